@@ -64,7 +64,8 @@ impl fmt::Display for Diagnosis {
     }
 }
 
-/// Which part of the storage is corrupt, ordered by how much its repair needs from other members.
+/// Which part of the storage is corrupt, ordered by how much data its repair needs from other
+/// members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Corruption {
     /// The value file, which holds large values.
@@ -82,8 +83,8 @@ impl Fatal {
         }
     }
 
-    /// Classifies the error as corruption. Returns `None` unless a file has lost its contents. A
-    /// failed write does not count, because a repair would have to write too.
+    /// Returns which part of the storage is corrupt; `None` unless a file's contents are corrupt or
+    /// lost. A failed write is not treated as corruption, because a repair would have to write too.
     pub fn corruption(&self) -> Option<Corruption> {
         let file = match self {
             Fatal::Lost(corruption, _) => return Some(*corruption),

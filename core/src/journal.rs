@@ -8,7 +8,8 @@ use crate::platform::Platform;
 use crate::sync::Mutex;
 use crate::trace::{Event, Note};
 
-/// How many entries of each action are kept, so that frequent ones do not displace rare ones.
+/// How many entries are kept per action, so that frequent actions do not evict the entries of rare
+/// ones.
 const MAX_ENTRIES_PER_ACTION: usize = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,7 +68,7 @@ pub struct Entry {
     pub unix_millis: u64,
     /// Describes the action in a sentence whose implied subject is the member. Contains no key,
     /// user or file names.
-    pub text: String,
+    pub description: String,
     /// The corruption that triggered the action, if any. May contain file names.
     pub cause: Option<String>,
 }
@@ -95,7 +96,8 @@ impl Journal {
     }
 }
 
-/// Counts an attempt to repair the log or the database. Returns false if the disk keeps failing.
+/// Records an attempt to repair the log or the database. Returns false if there were more than
+/// `MAX_REPAIR_ATTEMPTS` in the last hour, which indicates a failing disk.
 pub(crate) fn allow_repair(platform: &dyn Platform) -> bool {
     let (journal, now) = (platform.journal(), platform.unix_millis());
     let mut attempts = journal.repair_attempts.lock();
@@ -109,15 +111,15 @@ pub(crate) fn allow_repair(platform: &dyn Platform) -> bool {
 
 /// Logs and counts an action of the member on `platform`.
 pub fn record(platform: &dyn Platform, action: Action, text: String) {
-    add(platform, action, text, None);
+    add_entry(platform, action, text, None);
 }
 
 /// Like [`record`], for an action that was triggered by the corruption described in `cause`.
 pub(crate) fn record_repair(platform: &dyn Platform, action: Action, text: String, cause: String) {
-    add(platform, action, text, Some(cause));
+    add_entry(platform, action, text, Some(cause));
 }
 
-fn add(platform: &dyn Platform, action: Action, text: String, cause: Option<String>) {
+fn add_entry(platform: &dyn Platform, action: Action, text: String, cause: Option<String>) {
     let line = cause.as_ref().map_or_else(|| text.clone(), |it| format!("{text} because {it}"));
     match action.is_corruption_recovery() {
         true => crate::log!(warn, action = action.name(), "self-healing: {line}"),
@@ -131,6 +133,6 @@ fn add(platform: &dyn Platform, action: Action, text: String, cause: Option<Stri
     platform.trace().emit(|| Event::Note(Note::SelfHealing { text: line }));
     let (count, kept) = &mut journal.actions.lock()[action as usize];
     *count += 1;
-    kept.push_front(Entry { action, unix_millis, text, cause });
+    kept.push_front(Entry { action, unix_millis, description: text, cause });
     kept.truncate(MAX_ENTRIES_PER_ACTION);
 }

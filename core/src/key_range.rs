@@ -93,7 +93,7 @@ impl<'a> KeyRange<&'a [u8]> {
 }
 
 /// A set of keys and ranges. Overlapping ranges are merged, so that lookups stay fast however many
-/// ranges a client names. `K` is a key, borrowed from a request or owned.
+/// ranges a client specifies. `K` is a key, borrowed from a request or owned.
 #[derive(Debug)]
 pub struct KeySet<K> {
     /// Maps each range's start to its end.
@@ -179,8 +179,8 @@ impl<K: Borrow<[u8]> + Ord + Clone> KeySet<K> {
         self.range_containing(key).is_some() || self.keys.contains(key)
     }
 
-    /// Whether the ranges contain all keys of a sorted collection. The seek function
-    /// `first_id_from` is called at most once per gap between the ranges.
+    /// Whether the ranges contain all keys of a sorted collection. The seek function `first_from`
+    /// is called at most once per gap between the ranges.
     pub fn contains_all(&self, first_from: &SeekFn<'_>) -> bool {
         let mut gap: &[u8] = &[];
         while let Some(key) = first_from(gap) {
@@ -200,13 +200,14 @@ impl<K: Borrow<[u8]> + Ord + Clone> KeySet<K> {
     }
 
     /// Whether one range of the set covers all possible keys of `range`; single keys in the set do
-    /// not count. A range whose end is before its start is covered if both of its ends are.
+    /// not count. An inverted range is covered if both of its bounds lie within one range of the
+    /// set.
     pub fn covers(&self, range: &KeyRange<&[u8]>) -> bool {
         match *range {
             KeyRange::Key(key) => self.contains(key),
             KeyRange::Between(from, before) => {
                 self.range_containing(from).is_some_and(|(start, end)| {
-                    start.borrow() < before && (end.is_after(before) || end.is_at(before))
+                    start.borrow() < before && (end.is_after(before) || end.equals_key(before))
                 })
             }
             KeyRange::From(from) => {
@@ -224,7 +225,7 @@ impl<K: Borrow<[u8]>> RangeEnd<K> {
         }
     }
 
-    fn is_at(&self, key: &[u8]) -> bool {
+    fn equals_key(&self, key: &[u8]) -> bool {
         matches!(self, RangeEnd::Before(end) if end.borrow() == key)
     }
 }
@@ -241,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn kv_01_what_a_range_contains() {
+    fn kv_01_range_end_determines_the_contained_keys() {
         for (range, inside) in [
             (KeyRange::new(b"a", b""), [true, false, false]),
             (KeyRange::new(b"a", b"ab"), [true, true, false]),
@@ -277,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn a_set_holds_the_keys_of_its_ranges_in_any_order_of_insertion() {
+    fn key_set_contents_are_independent_of_insertion_order() {
         let ranges = all_ranges();
         for (n, first) in ranges.iter().enumerate() {
             for second in &ranges[n / 2..] {

@@ -7,10 +7,10 @@
 //! A thread that holds a lock may only take locks of a later level. It never takes a lock
 //! twice, even for reading: a writer that arrives in between would block the second read.
 //!
-//! 1. `Backend::writing`, the Raft log's `Shared::writer`, `LongResponse::unsent`,
+//! 1. `Backend::write_lock`, the Raft log's `Shared::writer`, `LongResponse::unsent`,
 //!    `DivergenceDetector::state`, `IncomingSnapshot::0`, `StateTransfers::0`,
 //!    `Context::log_end_reported`, `Consensus::leader_exited`
-//! 2. `Backend::batch`, `Backend::numbering`, the Raft log's `Shared::state`
+//! 2. `Backend::batch`, `Backend::file_number_lock`, the Raft log's `Shared::state`
 //! 3. `Store::writer`
 //! 4. `Store::compaction`
 //! 5. `Store::index`
@@ -20,19 +20,19 @@
 //!    `Hub::state` and `Context::state`. A borrow of one of openraft's watch channels is a read
 //!    lock, and a leaf too.
 //!
-//! Entries are applied under `Backend::batch`, so applying must not flush, or call anything
-//! else that takes `Backend::writing`, such as `Backend::view`.
+//! Entries are applied under `Backend::batch`, so applying must not flush, or call anything else
+//! that takes `Backend::write_lock`, such as `Backend::view`.
 //!
 //! The host's disk, clocks, random number generator and logger, `Worker::submit`, trace listeners
 //! and wakers may be called under any lock. They may have locks of their own, but must not call
 //! back into the node; a waker only schedules its task.
 //!
-//! `on_fatal`, `on_corruption` and `Healing::or_stop` may take `Members::table`, so their callers
-//! must hold no lock of level 6 or 7. The following functions run a closure under a lock, and the
-//! order applies to that closure: `Store::replace`, `Store::visit_indexed` and
+//! `on_fatal`, `on_corruption` and `StorageFailurePolicy::or_stop` may take `Members::table`, so
+//! their callers must hold no lock of level 6 or 7. The following functions run a closure under a
+//! lock, and the order applies to that closure: `Store::replace`, `Store::visit_indexed` and
 //! `Store::write_checkpoint` (level 5), `Store::compact_step_if` (4), `WriteTxn::delete_range` (3),
-//! `Lessor::visit_keys`, `Lessor::all_keys` and `Peer::with_contact` (7). The order also applies to
-//! destructors: those of `WatchStream` and `Reservation`, for example, take leaves.
+//! `Lessor::visit_keys`, `Lessor::all_keys_match` and `Peer::with_contact` (7). The order also
+//! applies to destructors: those of `WatchStream` and `Reservation`, for example, take leaf locks.
 //!
 //! No lock guard is held across an `.await`, or while waiting for a worker's job. Note that a guard
 //! created in the head of a `match`, `if let` or `for` is also held in its body.

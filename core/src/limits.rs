@@ -24,7 +24,7 @@ pub const MAX_LEASE_TTL: i64 = 9_000_000_000;
 /// Clients' writes are rejected while more committed entries than this wait to be applied.
 pub const MAX_COMMIT_APPLY_GAP: u64 = 5_000;
 /// While more committed entries than this wait to be applied, the leader's internal proposals are
-/// rejected too, and a follower accepts no more entries (rule 21).
+/// rejected too, and a follower accepts no more entries (rule 21 in `raft/mod.rs`).
 pub const MAX_APPLY_BACKLOG: u64 = 65_536;
 /// Maximum bytes of applied but unflushed changes. Above this, applying blocks until they are
 /// flushed.
@@ -34,8 +34,8 @@ pub const DEFAULT_QUOTA_BYTES: i64 = 2 * 1024 * 1024 * 1024;
 /// Base number of expired leases that are revoked in one batch. The batch grows by one for each
 /// lease granted since the previous batch.
 pub const REVOKE_BATCH: usize = 512;
-/// A revocation batch grows to at most this multiple of `REVOKE_BATCH`. It must leave room below
-/// [`MAX_COMMIT_APPLY_GAP`] for clients' writes.
+/// A revocation batch grows to at most this multiple of `REVOKE_BATCH`. The largest batch must stay
+/// far enough below [`MAX_COMMIT_APPLY_GAP`] that client writes are still accepted.
 pub const REVOKE_BATCH_GROWTH: usize = 6;
 /// Grants are throttled while an expired lease has waited this long for its revocation.
 pub const MAX_LEASE_EXPIRY_LAG: Duration = Duration::from_secs(1);
@@ -46,10 +46,10 @@ pub const GRANT_THROTTLE_TIMEOUT: Duration = Duration::from_secs(3);
 pub const MAX_IN_FLIGHT_RENEWALS: usize = 2_048;
 /// Maximum number of in-flight messages with forwarded writes on a follower's connection to the
 /// leader. The remaining capacity is left for lease renewals and reads.
-pub const FORWARDED_MESSAGES: usize = 1_536;
+pub const MAX_FORWARDED_MESSAGES: usize = 1_536;
 /// Maximum number of in-flight lease TTL requests on a follower's connection to the leader. Each
 /// waits for the leader to apply its log.
-pub const FORWARDED_TTL_REQUESTS: u64 = 256;
+pub const MAX_FORWARDED_TTL_REQUESTS: u64 = 256;
 /// Maximum number of leases in one checkpoint entry.
 pub const MAX_LEASE_CHECKPOINT_BATCH: usize = 1_000;
 /// Maximum number of keys that a range, delete or compaction visits each time it locks the key
@@ -57,8 +57,9 @@ pub const MAX_LEASE_CHECKPOINT_BATCH: usize = 1_000;
 pub const RANGE_SLICE_KEYS: usize = 1_000;
 /// Maximum number of values that a range reads each time it locks the backend.
 pub const RANGE_SLICE_VALUES: usize = 128;
-/// How many times a read of the latest revision is attempted when compactions keep overtaking it.
-pub const READ_ATTEMPTS: usize = 8;
+/// Maximum number of attempts for a read of the latest revision, which is retried if a concurrent
+/// compaction removes that revision.
+pub const MAX_READ_ATTEMPTS: usize = 8;
 /// Bytes of values that a range reads before it yields to other requests. Also the chunk size in
 /// which a long response is sent.
 pub const RANGE_STEP_BYTES: usize = 256 * 1024;
@@ -91,7 +92,8 @@ pub const LARGE_VALUE_BYTES: usize = 1_500;
 /// applied on the backend's worker thread; a cheaper one is not, because that thread may be busy
 /// flushing. A revision with more events than this is not held in memory.
 pub const STEP_KEYS: usize = 4_096;
-/// Reading or storing this many bytes is as much work as deleting one key.
+/// Conversion factor for cost estimates: reading or storing this many bytes costs as much as
+/// deleting one key.
 pub const BYTES_PER_KEY: usize = 1_024;
 /// Maximum number of keys and changes that a watcher's catch-up visits in the key index before it
 /// falls back to scanning the history in revision order.
@@ -115,14 +117,14 @@ pub const LOG_CACHE_BYTES: usize = 12 * 1024 * 1024;
 /// bytes of older entries are retained. A smaller quota lowers this limit.
 pub const SNAPSHOT_LOG_BYTES: u64 = 256 * 1024 * 1024;
 /// Maximum number of entries in one message to a follower.
-pub const PAYLOAD_ENTRIES: u64 = 1_024;
+pub const MAX_PAYLOAD_ENTRIES: u64 = 1_024;
 /// Flow control: a leader sends a member no more entries while this many bytes of entries are
 /// unacknowledged.
 pub const REPLICATION_WINDOW_BYTES: usize = 8 * 1024 * 1024;
 /// Maximum number of in-flight messages with entries per member, and of in-flight ReadIndex
 /// confirmations.
-pub const MAX_PIPELINED: usize = 40;
-/// The largest ping with which members compare their links, in bytes.
+pub const MAX_PIPELINE_DEPTH: usize = 40;
+/// Maximum size of a ping with which members measure the latency of their links, in bytes.
 pub const MAX_PING_BYTES: usize = 256 * 1024;
 /// Maximum bytes of log that are retained for a member that is catching up after a snapshot, unless
 /// the backend's quota is smaller.
@@ -145,7 +147,7 @@ pub const LINEAGE_DIGESTS: usize = 16 * 1024;
 /// Maximum number of peers outside the member table that a member checks for divergence.
 pub const MAX_UNLISTED_PEERS: usize = 32;
 /// How long a write that exceeds the quota waits for a compaction or a defragmentation.
-pub const QUOTA_WAIT: Duration = Duration::from_secs(4);
+pub const QUOTA_WAIT_TIMEOUT: Duration = Duration::from_secs(4);
 /// Maximum number of membership changes queued at the leader; further ones are retried later.
 pub const MAX_QUEUED_MEMBER_CHANGES: usize = 16;
 /// Keys that a compaction removes in one step.
@@ -154,13 +156,13 @@ pub const COMPACTION_BATCH: usize = 1_000;
 pub const LEASE_CHECKPOINT_INTERVAL: Duration = Duration::from_secs(300);
 /// Maximum number of leases that may expire in the same second after a leader change.
 pub const MAX_LEASE_EXPIRIES_PER_SECOND: usize = 750;
-/// After this time the revocation of an expired lease is proposed again.
+/// The retry interval for proposing the revocation of an expired lease.
 pub const LEASE_EXPIRY_RETRY: Duration = Duration::from_secs(3);
 /// Maximum number of simple tokens that a member stores; a new token evicts the oldest.
 pub const MAX_SIMPLE_TOKENS: usize = 65_536;
 /// Maximum number of passwords queued for hashing or verification; further requests are rejected.
 pub const MAX_PASSWORD_JOBS: usize = 64;
-/// bcrypt ignores further bytes of a password, so longer ones are rejected.
+/// Maximum password length. bcrypt ignores any further bytes, so longer passwords are rejected.
 pub const MAX_PASSWORD_BYTES: usize = 72;
 /// Revisions that the watch hub keeps in memory.
 pub const WATCH_RING_REVISIONS: usize = 4_096;

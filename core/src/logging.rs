@@ -14,7 +14,7 @@ use crate::humanize::humanize_duration;
 const SLOW_SYNC_THRESHOLD: Duration = Duration::from_secs(1);
 
 thread_local! {
-    static CAPTURED: RefCell<Option<Vec<Line>>> = const { RefCell::new(None) };
+    static CAPTURED_LINES: RefCell<Option<Vec<Line>>> = const { RefCell::new(None) };
 }
 
 /// A captured log line.
@@ -33,13 +33,13 @@ pub enum Value {
 
 /// Returns the lines that this thread logs during `work`.
 pub fn capture(work: impl FnOnce()) -> Vec<Line> {
-    let outer = CAPTURED.replace(Some(Vec::new()));
+    let outer = CAPTURED_LINES.replace(Some(Vec::new()));
     work();
-    CAPTURED.replace(outer).unwrap_or_default()
+    CAPTURED_LINES.replace(outer).unwrap_or_default()
 }
 
 pub(crate) fn is_captured() -> bool {
-    CAPTURED.with_borrow(Option::is_some)
+    CAPTURED_LINES.with_borrow(Option::is_some)
 }
 
 pub(crate) fn write(
@@ -49,7 +49,7 @@ pub(crate) fn write(
 ) {
     let fields = fields.iter().filter_map(|(name, it)| Some((*name, it.value()?))).collect();
     let line = Line { level, message: message.to_string(), fields };
-    CAPTURED.with_borrow_mut(|lines| lines.as_mut().map(|lines| lines.push(line)));
+    CAPTURED_LINES.with_borrow_mut(|lines| lines.as_mut().map(|lines| lines.push(line)));
 }
 
 pub(crate) trait Field {

@@ -52,18 +52,18 @@ pub struct ExponentialHistogram {
 }
 
 impl ExponentialHistogram {
-    /// A histogram with `bounds` bounds; the first one is `first_bound`.
+    /// Creates a histogram with `bounds` bucket upper bounds, starting at `first_bound`.
     pub fn new(first_bound: f64, bounds: usize) -> ExponentialHistogram {
         let buckets = (0..=bounds).map(|_| AtomicU64::new(0)).collect();
         ExponentialHistogram { first_bound, buckets, sum: AtomicU64::new(0) }
     }
 
     pub fn observe(&self, value: f64) {
-        self.observe_times(value, 1);
+        self.observe_many(value, 1);
     }
 
     /// Records `count` observations of `value`.
-    pub fn observe_times(&self, value: f64, count: u64) {
+    pub fn observe_many(&self, value: f64, count: u64) {
         let mut bound = self.first_bound;
         let last = self.buckets.len() - 1;
         let mut bucket = 0;
@@ -73,7 +73,7 @@ impl ExponentialHistogram {
         }
         self.buckets[bucket].fetch_add(count, Ordering::Relaxed);
         let add = |sum| Some((f64::from_bits(sum) + value * count as f64).to_bits());
-        // Fails only if the closure returns `None`.
+        // `fetch_update` fails only if the closure returns `None`, which `add` never does.
         _ = self.sum.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add);
     }
 
@@ -221,7 +221,7 @@ impl NodeMetrics {
         self.range[usize::from(success)].observe_duration(took);
     }
 
-    /// The durations of successful or of failed ranges.
+    /// The latency histogram of successful or of failed range requests.
     pub fn range_histogram(&self, success: bool) -> Histogram {
         self.range[usize::from(success)].histogram()
     }

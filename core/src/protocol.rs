@@ -1,4 +1,4 @@
-//! The protocol that a cluster uses while its members run different releases of Coracle.
+//! Negotiates the protocol version among members that run different releases of Coracle.
 //!
 //! A protocol covers everything that members write into the log and the state, and send to each
 //! other. Commit 0040950 supports protocol 1. A cluster uses the newest protocol that all of its
@@ -34,29 +34,30 @@ pub const OLDEST: u32 = 1;
 pub const RELEASE: &str = env!("CARGO_PKG_VERSION");
 /// The key in [`Bucket::Cluster`] under which a newer protocol than [`OLDEST`] is stored: 8 bytes,
 /// little-endian.
-pub(crate) const KEY: &[u8] = b"protocol";
+pub(crate) const PROTOCOL_KEY: &[u8] = b"protocol";
 
 /// The protocol that a member's cluster uses, according to the entries that the member has applied.
 pub struct Protocol {
     backend: Arc<Backend>,
-    newest: u32,
+    newest_supported: u32,
     cluster_protocol: AtomicU32,
 }
 
 impl Protocol {
     /// Reads the protocol from `backend`, for a member that supports protocols up to `newest`.
-    pub(crate) fn open(backend: Arc<Backend>, newest: u32) -> Result<Protocol, Fatal> {
-        let protocol = Protocol { backend, newest, cluster_protocol: AtomicU32::new(OLDEST) };
+    pub(crate) fn open(backend: Arc<Backend>, newest_supported: u32) -> Result<Protocol, Fatal> {
+        let protocol =
+            Protocol { backend, newest_supported, cluster_protocol: AtomicU32::new(OLDEST) };
         protocol.reload()?;
         Ok(protocol)
     }
 
     /// Reads the protocol again, after a raft snapshot replaced the backend.
     pub(crate) fn reload(&self) -> Result<(), Fatal> {
-        let stored = self.backend.get(Bucket::Cluster, KEY)?;
+        let stored = self.backend.get(Bucket::Cluster, PROTOCOL_KEY)?;
         let number = stored.and_then(|bytes| Some(u64::from_le_bytes(bytes[..].try_into().ok()?)));
         let number = number.map_or(OLDEST, |number| u32::try_from(number).unwrap_or(u32::MAX));
-        self.check("the state", number)?;
+        self.check_supported("the state", number)?;
         self.cluster_protocol.store(number, Ordering::Release);
         Ok(())
     }
@@ -73,17 +74,17 @@ impl Protocol {
     }
 
     /// The newest protocol that this member supports.
-    pub fn newest(&self) -> u32 {
-        self.newest
+    pub fn newest_supported(&self) -> u32 {
+        self.newest_supported
     }
 
     /// Applies `ProtocolSet`. Returns a fatal error if this member does not support the protocol.
     pub(crate) fn set(&self, number: u32) -> Result<(), Fatal> {
-        self.check("the log", number)?;
+        self.check_supported("the log", number)?;
         // Idempotent, because two successive leaders may propose the same protocol.
         if number > self.get() {
             let stored = Bytes::copy_from_slice(&u64::from(number).to_le_bytes());
-            self.backend.put(Bucket::Cluster, Bytes::from_static(KEY), stored);
+            self.backend.put(Bucket::Cluster, Bytes::from_static(PROTOCOL_KEY), stored);
             self.cluster_protocol.store(number, Ordering::Release);
             crate::log!(
                 info,
@@ -94,12 +95,12 @@ impl Protocol {
         Ok(())
     }
 
-    fn check(&self, source_name: &str, number: u32) -> Result<(), Fatal> {
-        match number > self.newest {
+    fn check_supported(&self, source_name: &str, number: u32) -> Result<(), Fatal> {
+        match number > self.newest_supported {
             true => Err(Fatal::Newer {
                 file: source_name.to_owned(),
                 format: number.into(),
-                known: self.newest.into(),
+                known: self.newest_supported.into(),
             }),
             false => Ok(()),
         }
@@ -123,7 +124,7 @@ mod tests {
     }
 
     /// The disk of a member whose cluster uses protocol 2.
-    fn disk_of_protocol_2() -> MemoryDisk {
+    fn disk_with_protocol_2() -> MemoryDisk {
         let disk = MemoryDisk::default();
         let backend = open(&disk).unwrap();
         let protocol = Protocol::open(backend.clone(), 2).unwrap();
@@ -137,7 +138,7 @@ mod tests {
 
     #[test]
     fn state_with_a_newer_protocol_is_rejected() {
-        let disk = disk_of_protocol_2();
+        let disk = disk_with_protocol_2();
         let Err(rejected) = open(&disk) else { panic!("it would be read by halves") };
         assert_eq!(
             rejected.to_string(),

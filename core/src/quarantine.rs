@@ -22,8 +22,8 @@ pub(crate) struct QuarantineSet {
 }
 
 impl QuarantineSet {
-    /// Makes room for another quarantine set, and for a new database of `bytes`. Fails if that
-    /// would require deleting a set which may hold the only copy of some writes.
+    /// Frees disk space for another quarantine set, and for a new database of `bytes`. Fails if
+    /// that would require deleting a set which may hold the only copy of some writes.
     pub(crate) fn prepare(disk: &dyn Disk, bytes: u64) -> Result<QuarantineSet, Fatal> {
         let names = disk.list().map_err(|source| io_error("list", "*", source))?;
         let mut sets: BTreeMap<u64, BTreeSet<String>> = BTreeMap::new();
@@ -36,7 +36,7 @@ impl QuarantineSet {
         let mut count = sets.len();
         for (number, mut names) in sets {
             let is_low_on_space = disk.free_bytes("db-").is_some_and(|free| free < bytes);
-            let marker = QuarantineSet { number }.name(SUPERSEDED_MARKER);
+            let marker = QuarantineSet { number }.quarantined_name(SUPERSEDED_MARKER);
             if (count >= MAX_QUARANTINE_SETS || is_low_on_space) && names.remove(&marker) {
                 for name in names.iter().chain([&marker]) {
                     disk.remove(name).map_err(|source| io_error("remove", name, source))?;
@@ -57,12 +57,12 @@ impl QuarantineSet {
 
     /// Records that the new state includes everything in this set, so that the set may be deleted.
     pub(crate) fn mark_superseded(self, disk: &dyn Disk) -> Result<(), Fatal> {
-        let name = self.name(SUPERSEDED_MARKER);
+        let name = self.quarantined_name(SUPERSEDED_MARKER);
         disk.open(&name, true).map(drop).map_err(|source| io_error("create", &name, source))
     }
 
     /// The name under which the file `name` is quarantined in this set.
-    pub(crate) fn name(self, name: &str) -> String {
+    pub(crate) fn quarantined_name(self, name: &str) -> String {
         match self.number {
             1 => format!("{CORRUPT_FILE_PREFIX}{name}"),
             number => format!("{CORRUPT_FILE_PREFIX}{name}.{number}"),
@@ -81,7 +81,7 @@ mod tests {
 
     fn repair(disk: &MemoryDisk, is_superseded: bool) -> Result<(), Fatal> {
         let set = QuarantineSet::prepare(disk, 0)?;
-        disk.open(&set.name("db"), true).unwrap();
+        disk.open(&set.quarantined_name("db"), true).unwrap();
         if is_superseded { set.mark_superseded(disk) } else { Ok(()) }
     }
 

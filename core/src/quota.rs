@@ -41,16 +41,16 @@ impl Quota {
         self.bytes
     }
 
-    /// Whether a backend of [`size`](crate::backend::Backend::size) `size` has room for a request
-    /// of this `cost`.
-    pub fn has_room(&self, size: u64, cost: u64) -> bool {
+    /// Whether a request of this `cost` fits in the quota, given the backend's
+    /// [`size`](crate::backend::Backend::size).
+    pub fn has_capacity(&self, size: u64, cost: u64) -> bool {
         cost == 0 || self.bytes < 0 || size + cost < self.bytes.unsigned_abs()
     }
 
     /// Checks a request that is being applied. Exceeding the quota only notifies `exceeded` and
     /// does not fail the request, because all members must apply it.
     pub fn check_applied(&self, size: u64, request: &Request) {
-        if !self.has_room(size, cost(request)) {
+        if !self.has_capacity(size, cost(request)) {
             self.exceeded.notify();
         }
     }

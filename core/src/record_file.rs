@@ -1,8 +1,8 @@
 //! A small file with one message: its length and its CRC-32C (4 bytes each, little-endian), and the
 //! message in protobuf.
 //!
-//! It is overwritten in place, so a crash can destroy it. It therefore holds only what the member
-//! can write again from its other files.
+//! The file is overwritten in place, so a crash can corrupt it. It therefore holds only data that
+//! the member can rebuild from its other files.
 
 use std::io;
 

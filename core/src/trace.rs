@@ -126,8 +126,8 @@ pub enum Event {
     SnapshotInstalled {
         index: u64,
     },
-    /// Explains other events. A comparison of two runs must ignore notes, because a later release
-    /// may add notes to the same run.
+    /// Extra detail about other events. A comparison of two runs must ignore notes, because a later
+    /// release may add notes to the same run.
     Note(Note),
 }
 
@@ -153,13 +153,13 @@ pub enum Note {
     Confirmed { index: u64 },
     /// This member rejected a vote request. `pre_vote` means that it was only a pre-vote request.
     VoteRefused { candidate: u64, term: u64, pre_vote: bool, why: VoteRejection },
-    /// The leader is transferring leadership to this member.
+    /// This member is the target of a leadership transfer.
     AskedToLead,
     /// This new leader has restarted the timers of all leases. Each pair is a lease ID and its
     /// remaining TTL in milliseconds.
     LeasesPassedOn { leases: Vec<(i64, u64)> },
     /// A self-healing finding or action of this member, as in its [journal](crate::journal). The
-    /// text is only for display; checkers match the notes below.
+    /// text is only for display; checkers match the structured variants below.
     SelfHealing { text: String },
     /// A scrub has read all files and found no corruption.
     Scrubbed,
@@ -209,16 +209,16 @@ pub fn change_of_command(encoded: Bytes) -> (Change, u64) {
 
 /// The first put or deletion in an encoded command, if it is a transaction.
 pub(crate) fn first_write_of_txn(encoded: Bytes) -> Option<Change> {
-    fn first(txn: TxnRequest) -> Option<Request> {
+    fn first_write(txn: TxnRequest) -> Option<Request> {
         txn.success.into_iter().chain(txn.failure).find_map(|op| match op.request? {
             Operation::RequestPut(put) => Some(Request::Put(put)),
             Operation::RequestDeleteRange(delete) => Some(Request::DeleteRange(delete)),
-            Operation::RequestTxn(inner) => first(inner),
+            Operation::RequestTxn(inner) => first_write(inner),
             Operation::RequestRange(_) => None,
         })
     }
     let Request::Txn(txn) = Command::decode(encoded).ok()?.request? else { return None };
-    Some(change_of_request(Some(first(txn)?)))
+    Some(change_of_request(Some(first_write(txn)?)))
 }
 
 fn change_of_request(request: Option<Request>) -> Change {

@@ -551,7 +551,7 @@ async fn run(
         }
         context.log_end_at_start.get_or_init(|| hibernation::log_end(&node));
     } else {
-        node.lessor().record_renewals(metadata::lease_renewals(context.disk.rows()));
+        node.lessor().start_tracking_renewals(metadata::lease_renewals(context.disk.rows()));
     }
     metadata::restore_tokens(&context, &node);
     let _ = started.send(node.clone());

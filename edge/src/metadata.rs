@@ -121,7 +121,10 @@ pub(crate) fn lease_renewals(rows: &dyn RowStore) -> BTreeMap<i64, RenewalRecord
         let ([millis, mark], []) = entry.as_chunks() else { return None };
         Some((
             id,
-            RenewalRecord { millis: u64::from_le_bytes(*millis), mark: u64::from_le_bytes(*mark) },
+            RenewalRecord {
+                renewed_millis: u64::from_le_bytes(*millis),
+                mark_index: u64::from_le_bytes(*mark),
+            },
         ))
     };
     rows.metadata_names(RENEWED_PREFIX).into_iter().filter_map(read).collect()
@@ -138,7 +141,9 @@ fn store_leases(context: &Context, node: &EdgeNode) {
     }
     for (id, renewed) in node.lessor().take_renewals(context.unix_millis(now)) {
         let name = format!("{RENEWED_PREFIX}{id:016x}");
-        match renewed.map(|renewed| [renewed.millis, renewed.mark].map(u64::to_le_bytes)) {
+        match renewed
+            .map(|renewed| [renewed.renewed_millis, renewed.mark_index].map(u64::to_le_bytes))
+        {
             Some(entry) => rows.write_metadata(&name, entry.as_flattened()),
             None => rows.remove_metadata(&name),
         }

@@ -59,7 +59,7 @@ impl Platform for EdgePlatform {
         self.disk.rows().read_metadata(&metadata::index_part(part))
     }
 
-    fn passwords(&self) -> Option<Arc<dyn PasswordHasher>> {
+    fn password_hasher(&self) -> Option<Arc<dyn PasswordHasher>> {
         Some(Arc::new(Bcrypt))
     }
 }

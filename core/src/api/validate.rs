@@ -1,7 +1,7 @@
 //! Validates requests before they are proposed or served.
 //!
-//! The checks run in etcd's order, so that a request with two faults gets the same error as in etcd
-//! (etcd: `v3rpc/key.go`).
+//! The checks run in etcd's order, so that a request that fails two checks gets the same error as
+//! in etcd (etcd: `v3rpc/key.go`).
 
 use std::collections::BTreeSet;
 
@@ -50,7 +50,8 @@ pub fn check_range_stream(request: &RangeRequest) -> Result<(), Error> {
     Ok(())
 }
 
-/// Checks a put: it needs a key, and must not set a value or lease that it says to ignore (PUT-01).
+/// Checks a put: it needs a key, and must not combine a value with `ignore_value` or a lease with
+/// `ignore_lease` (PUT-01).
 pub fn check_put(request: &PutRequest) -> Result<(), Error> {
     if request.key.is_empty() {
         return Err(Error::EmptyKey);
@@ -187,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn kv_01_kv_05_ranges() {
+    fn kv_01_kv_05_range_needs_a_key_and_valid_sort_options() {
         let request = RangeRequest { key: "a".into(), ..Default::default() };
         assert_eq!(check_range(&request), Ok(()));
         assert_eq!(check_range(&RangeRequest::default()), Err(Error::EmptyKey));
@@ -197,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn put_01_puts() {
+    fn put_01_rejects_empty_key_and_conflicting_ignore_flags() {
         let request = PutRequest { key: "a".into(), ..Default::default() };
         assert_eq!(check_put(&PutRequest::default()), Err(Error::EmptyKey));
         let with = PutRequest { ignore_value: true, ..request.clone() };
@@ -276,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn txn_05_etcds_quirks() {
+    fn txn_05_duplicate_key_check_matches_etcd_quirks() {
         let put_nested = || txn(vec![put("a")], vec![]);
         let delete_nested = || txn(vec![del("a", "")], vec![]);
         assert_eq!(check(vec![put_nested(), delete_nested()]), Ok(()));

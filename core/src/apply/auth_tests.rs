@@ -106,7 +106,7 @@ fn auth_07_a_write_proposed_before_authentication_was_enabled_is_rejected() {
 }
 
 #[test]
-fn auth_07_the_keys_of_a_lease_that_are_returned_are_the_ones_checked() {
+fn auth_07_lease_key_listing_checks_the_returned_keys() {
     let mut member = Member::new();
     let permission = Permission { perm_type: 2, key: "a".into(), range_end: Bytes::new() };
     let grant = pb::AuthRoleGrantPermissionRequest { name: "r".to_owned(), perm: Some(permission) };
@@ -134,7 +134,7 @@ fn auth_12_internal_commands_need_no_permissions() {
 
 /// With an alarm raised, etcd 3.5 does not check permissions (etcd #22386).
 #[test]
-fn auth_06_an_alarm_does_not_stop_the_checks() {
+fn auth_06_permissions_are_checked_during_an_alarm() {
     let mut member = Member::new();
     let alarm = pb::AlarmRequest {
         action: AlarmAction::Activate as i32,
@@ -152,7 +152,7 @@ fn auth_06_an_alarm_does_not_stop_the_checks() {
 }
 
 #[test]
-fn auth_07_an_old_token_may_revoke_only_leases_without_keys() {
+fn auth_07_stale_token_may_revoke_only_leases_without_keys() {
     let mut member = Member::new();
     for id in [7, 8, 9] {
         let grant = pb::LeaseGrantRequest { id, ttl: 60 };

@@ -34,9 +34,9 @@ impl Authorizer<'_> {
             return Ok(());
         }
         match request {
-            Request::Put(put) => self.check_with(|permissions| self.may_put(permissions, put)),
+            Request::Put(put) => self.check_predicate(|permissions| self.may_put(permissions, put)),
             Request::DeleteRange(delete) => {
-                self.check_with(|permissions| may_delete(permissions, delete))
+                self.check_predicate(|permissions| may_delete(permissions, delete))
             }
             Request::Txn(txn) => self.check_txn(txn),
             Request::LeaseGrant(_) => self.auth.check_user(self.who),
@@ -63,32 +63,32 @@ impl Authorizer<'_> {
 
     /// Whether `who` may run the whole transaction.
     pub fn check_txn(&self, request: &TxnRequest) -> Result<(), Error> {
-        self.check_with(|permissions| self.may_run_txn(permissions, request))
+        self.check_predicate(|permissions| self.may_run_txn(permissions, request))
     }
 
     /// Whether `who` may renew or revoke a lease, which decides how long its keys live. Any
     /// authenticated user may change a lease that has no keys.
     pub fn check_lease_change(&self, id: i64) -> Result<(), Error> {
-        self.check_lease_with(Permissions::may_write_all, &|from| {
+        self.check_lease_predicate(Permissions::may_write_all, &|from| {
             self.leases.first_key_from(id, from)
         })
     }
 
-    /// Whether `who` may read the names of `check_with`, which are sorted.
+    /// Checks that the caller may read the names of `keys`, which must be sorted.
     pub fn check_read_keys(&self, keys: &[Bytes]) -> Result<(), Error> {
         let first_from = |from: &[u8]| keys.get(keys.partition_point(|key| key < from)).cloned();
-        self.check_lease_with(Permissions::may_read_all, &first_from)
+        self.check_lease_predicate(Permissions::may_read_all, &first_from)
     }
 
     /// Whether `who` may read the names of the lease's keys.
     pub fn check_read_lease_keys(&self, id: i64) -> Result<(), Error> {
-        self.check_lease_with(Permissions::may_read_all, &|from| {
+        self.check_lease_predicate(Permissions::may_read_all, &|from| {
             self.leases.first_key_from(id, from)
         })
     }
 
     /// Checks the caller's permissions with the predicate `may`, unless the caller needs none.
-    fn check_with(&self, may: impl FnOnce(&Permissions) -> bool) -> Result<(), Error> {
+    fn check_predicate(&self, may: impl FnOnce(&Permissions) -> bool) -> Result<(), Error> {
         match self.auth.current_permissions(self.who)? {
             Some(permissions) if !permissions.is_admin() && !may(&permissions) => {
                 Err(Error::PermissionDenied)
@@ -100,7 +100,7 @@ impl Authorizer<'_> {
     /// Checks a lease's keys with the predicate `may`. As in etcd, an identity with a stale auth
     /// revision is an error only if there is a key to check: signed tokens (JWT) go stale with
     /// every user change, and their leases would otherwise expire.
-    fn check_lease_with(
+    fn check_lease_predicate(
         &self,
         may: fn(&Permissions, &SeekFn<'_>) -> bool,
         first_from: &SeekFn<'_>,

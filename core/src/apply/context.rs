@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use crate::mvcc::Store;
 
-/// What `apply` needs of the lessor: which leases exist, and which keys are attached to them.
+/// The lessor's interface for `apply`: which leases exist, and which keys are attached to them.
 pub trait LeaseAttachments {
     /// Whether the lease was granted and not revoked.
     fn exists(&self, id: i64) -> bool;

@@ -12,8 +12,8 @@ use crate::limits::{BYTES_PER_KEY, STEP_KEYS};
 const KEY_COST: usize = 16;
 const VALUE_COST: usize = 8 * KEY_COST;
 
-/// Changes `txn` so that its ranges read nothing, because no client of this member waits for them.
-/// Its effects and its errors stay the same.
+/// Rewrites the range requests in `txn` to read nothing, for use when no client of this member is
+/// waiting for the response. The transaction's effects and errors stay the same.
 pub(super) fn omit_ranges(txn: &mut TxnRequest) {
     for op in txn.success.iter_mut().chain(&mut txn.failure) {
         match &mut op.request {
@@ -34,8 +34,8 @@ impl ReplicatedState {
         let budget = limit.saturating_mul(KEY_COST);
         let mut left = budget;
         match request {
-            Request::DeleteRange(delete) => self.subtract_delete(delete, &mut left),
-            Request::Txn(txn) => self.subtract_txn(txn, &mut left),
+            Request::DeleteRange(delete) => self.subtract_delete_cost(delete, &mut left),
+            Request::Txn(txn) => self.subtract_txn_cost(txn, &mut left),
             Request::LeaseRevoke(revoke) => return self.lessor.key_count(revoke.id),
             Request::LeaseCheckpoint(request) => return request.checkpoints.len(),
             _ => {}
@@ -48,7 +48,7 @@ impl ReplicatedState {
     }
 
     /// The total size of the values that `request` reads, for a request whose ranges have few keys.
-    /// Stops counting at the cost of one step.
+    /// Stops counting at the byte equivalent of `STEP_KEYS`.
     fn bytes_read(&self, request: &Request) -> usize {
         const MAX_BYTES: usize = STEP_KEYS * BYTES_PER_KEY;
         let mut bytes = 0;
@@ -64,32 +64,34 @@ impl ReplicatedState {
         bytes
     }
 
-    fn subtract_txn(&self, txn: &TxnRequest, left: &mut usize) {
+    fn subtract_txn_cost(&self, txn: &TxnRequest, left: &mut usize) {
         for compare in &txn.compare {
-            self.subtract(&compare.key, &compare.range_end, VALUE_COST, left);
+            self.subtract_range_cost(&compare.key, &compare.range_end, VALUE_COST, left);
         }
         for op in txn.success.iter().chain(&txn.failure) {
             match &op.request {
                 Some(OpRequest::RequestRange(range)) => {
                     let work =
                         if range.keys_only || range.count_only { KEY_COST } else { VALUE_COST };
-                    self.subtract(&range.key, &range.range_end, work, left);
+                    self.subtract_range_cost(&range.key, &range.range_end, work, left);
                 }
-                Some(OpRequest::RequestDeleteRange(delete)) => self.subtract_delete(delete, left),
-                Some(OpRequest::RequestTxn(nested)) => self.subtract_txn(nested, left),
+                Some(OpRequest::RequestDeleteRange(delete)) => {
+                    self.subtract_delete_cost(delete, left)
+                }
+                Some(OpRequest::RequestTxn(nested)) => self.subtract_txn_cost(nested, left),
                 Some(OpRequest::RequestPut(_)) | None => *left = left.saturating_sub(KEY_COST),
             }
         }
     }
 
-    fn subtract_delete(&self, delete: &DeleteRangeRequest, left: &mut usize) {
+    fn subtract_delete_cost(&self, delete: &DeleteRangeRequest, left: &mut usize) {
         let work = if delete.prev_kv { VALUE_COST } else { KEY_COST };
-        self.subtract(&delete.key, &delete.range_end, work, left);
+        self.subtract_range_cost(&delete.key, &delete.range_end, work, left);
     }
 
-    /// Subtracts `estimate_cost` for each live key of a range from `left`, and one for each deleted
-    /// key.
-    fn subtract(&self, key: &[u8], range_end: &[u8], work: usize, left: &mut usize) {
+    /// Subtracts a range's cost from the budget `left`: `work` for each live key, and one for each
+    /// deleted key.
+    fn subtract_range_cost(&self, key: &[u8], range_end: &[u8], work: usize, left: &mut usize) {
         if range_end.is_empty() || *left == 0 {
             *left = left.saturating_sub(KEY_COST);
             return;

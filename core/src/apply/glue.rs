@@ -48,7 +48,7 @@ impl History for Store {
         Store::events(self, from, max_revisions)
     }
 
-    fn events_in(
+    fn events_in_ranges(
         &self,
         ranges: &[KeyRange<&[u8]>],
         revisions: Range<i64>,
@@ -67,7 +67,11 @@ impl History for Store {
         Store::search_changes(self, range, revision, search)
     }
 
-    fn events_of(&self, revision: i64, subs: Range<u32>) -> ApplyResult<Vec<NumberedEvent>> {
+    fn revision_events_page(
+        &self,
+        revision: i64,
+        subs: Range<u32>,
+    ) -> ApplyResult<Vec<NumberedEvent>> {
         Store::events_of(self, revision, subs)
     }
 
@@ -75,8 +79,8 @@ impl History for Store {
         Store::removed_revision(self)
     }
 
-    fn unremoved_value_at(&self, key: &[u8], revision: i64) -> Result<Option<KeyValue>, Fatal> {
-        Store::unremoved_value_at(self, key, revision)
+    fn retained_value_at(&self, key: &[u8], revision: i64) -> Result<Option<KeyValue>, Fatal> {
+        Store::retained_value_at(self, key, revision)
     }
 
     fn value_at(&self, key: &[u8], revision: i64) -> Result<Option<KeyValue>, Fatal> {

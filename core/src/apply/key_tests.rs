@@ -60,7 +60,7 @@ impl Fixture {
         ApplyContext { store: &self.store, leases: &self.leases, is_awaited: true }
     }
 
-    fn attached(&self, id: i64) -> Vec<Bytes> {
+    fn attached_keys(&self, id: i64) -> Vec<Bytes> {
         self.leases.0.lock()[&id].iter().cloned().collect()
     }
 
@@ -88,10 +88,10 @@ impl Fixture {
     }
 
     /// Whether a transaction with these compares succeeds, both as a write and as a read.
-    fn holds(&self, compare: Vec<Compare>) -> bool {
+    fn compares_succeed(&self, compare: Vec<Compare>) -> bool {
         let request = TxnRequest { compare, ..default() };
         let written = self.txn(request.clone()).unwrap().succeeded;
-        let holds = |compare| txn::holds(&self.store.view(), compare).unwrap().unwrap();
+        let holds = |compare| txn::evaluate_compare(&self.store.view(), compare).unwrap().unwrap();
         let read = request.compare.iter().all(holds);
         assert_eq!(written, read);
         written
@@ -130,7 +130,7 @@ fn compare(
 }
 
 #[test]
-fn put_01_flags_on_a_missing_key() {
+fn put_01_ignore_flags_require_an_existing_key() {
     let fixture = Fixture::new();
     for (ignore_value, ignore_lease) in [(true, false), (false, true)] {
         let request = PutRequest { key: "a".into(), ignore_value, ignore_lease, ..default() };
@@ -146,21 +146,21 @@ fn put_02_a_key_has_one_lease_at_most() {
     assert_eq!(with(3), Err(Error::LeaseNotFound));
     with(1).unwrap();
     with(1).unwrap();
-    assert_eq!(fixture.attached(1), ["a"]);
+    assert_eq!(fixture.attached_keys(1), ["a"]);
     with(2).unwrap();
-    assert_eq!((fixture.attached(1), fixture.attached(2)), (vec![], vec!["a".into()]));
+    assert_eq!((fixture.attached_keys(1), fixture.attached_keys(2)), (vec![], vec!["a".into()]));
     let keep = PutRequest { key: "a".into(), value: "v".into(), ignore_lease: true, ..default() };
     fixture.put(keep).unwrap();
-    assert_eq!((fixture.get("a").unwrap().lease, fixture.attached(2)), (2, vec!["a".into()]));
+    assert_eq!((fixture.get("a").unwrap().lease, fixture.attached_keys(2)), (2, vec!["a".into()]));
     with(0).unwrap();
-    assert_eq!((fixture.get("a").unwrap().lease, fixture.attached(2)), (0, vec![]));
+    assert_eq!((fixture.get("a").unwrap().lease, fixture.attached_keys(2)), (0, vec![]));
     with(1).unwrap();
     fixture.delete("a", "");
-    assert_eq!(fixture.attached(1), Vec::<Bytes>::new());
+    assert_eq!(fixture.attached_keys(1), Vec::<Bytes>::new());
 }
 
 #[test]
-fn put_03_put_04_previous_and_empty_values() {
+fn put_03_put_04_returns_prev_kv_and_accepts_empty_values() {
     let fixture = Fixture::new();
     let with = |value: &'static str| PutRequest {
         key: "a".into(),
@@ -194,7 +194,7 @@ fn del_01_counts_deleted_keys_and_bumps_the_revision_only_if_any() {
 }
 
 #[test]
-fn txn_01_targets_and_results() {
+fn txn_01_compares_support_every_target_and_operator() {
     use CompareResult::{Equal, Greater, Less, NotEqual};
     use CompareTarget::{Create, Mod, Value, Version};
     let fixture = Fixture::new();
@@ -210,24 +210,25 @@ fn txn_01_targets_and_results() {
         (Version, TargetUnion::Lease(2), [false, true, false, true]),
         (Value, TargetUnion::Version(2), [false, true, false, true]),
     ] {
-        let holds = [Equal, Greater, Less, NotEqual]
-            .map(|result| fixture.holds(vec![compare("a", target, result, union.clone())]));
+        let holds = [Equal, Greater, Less, NotEqual].map(|result| {
+            fixture.compares_succeed(vec![compare("a", target, result, union.clone())])
+        });
         assert_eq!(holds, expected, "{target:?} {union:?}");
     }
-    assert!(fixture.holds(vec![]));
+    assert!(fixture.compares_succeed(vec![]));
     let yes = compare("a", Version, Equal, TargetUnion::Version(2));
     let no = compare("a", Version, Equal, TargetUnion::Version(1));
-    assert!(!fixture.holds(vec![yes, no]));
+    assert!(!fixture.compares_succeed(vec![yes, no]));
 }
 
 #[test]
 fn txn_02_missing_keys_compare_as_zero_and_fail_value_compares() {
     let fixture = Fixture::new();
     let zero = compare("a", CompareTarget::Mod, CompareResult::Equal, TargetUnion::ModRevision(0));
-    assert!(fixture.holds(vec![zero]));
+    assert!(fixture.compares_succeed(vec![zero]));
     for result in [CompareResult::Equal, CompareResult::NotEqual, CompareResult::Less] {
         let value = compare("a", CompareTarget::Value, result, TargetUnion::Value("".into()));
-        assert!(!fixture.holds(vec![value]));
+        assert!(!fixture.compares_succeed(vec![value]));
     }
 }
 
@@ -239,13 +240,13 @@ fn txn_03_a_compare_of_a_range_holds_for_every_key() {
         ..compare("a", CompareTarget::Create, result, union)
     };
     let none = empty(CompareResult::Equal, TargetUnion::CreateRevision(0));
-    assert!(fixture.holds(vec![none.clone()]));
+    assert!(fixture.compares_succeed(vec![none.clone()]));
     fixture.set("b", "1");
     fixture.set("c", "1");
-    assert!(!fixture.holds(vec![none]));
+    assert!(!fixture.compares_succeed(vec![none]));
     let below = |revision| empty(CompareResult::Less, TargetUnion::CreateRevision(revision));
-    assert!(fixture.holds(vec![below(4)]));
-    assert!(!fixture.holds(vec![below(3)]));
+    assert!(fixture.compares_succeed(vec![below(4)]));
+    assert!(!fixture.compares_succeed(vec![below(3)]));
 }
 
 #[test]
@@ -341,7 +342,7 @@ fn txn_10_read_only_transactions_are_recognized() {
 }
 
 #[test]
-fn cmp_01_compaction_bounds() {
+fn cmp_01_compaction_rejects_compacted_and_future_revisions() {
     let fixture = Fixture::new();
     fixture.set("a", "1");
     let at = |revision| {

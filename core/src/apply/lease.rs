@@ -18,7 +18,7 @@ pub(super) fn load_records(contents: &dyn Contents) -> Result<Vec<LeaseRecord>, 
         LeaseRecord::decode(value)
             .map_err(|error| Fatal::Backend(format!("a stored lease: {error}")))
     };
-    contents.all(Bucket::Lease)?.into_iter().map(decode).collect()
+    contents.all_entries(Bucket::Lease)?.into_iter().map(decode).collect()
 }
 
 impl ReplicatedState {
@@ -42,7 +42,7 @@ impl ReplicatedState {
             Ok(keys) => keys,
             Err(error) => return Ok(Err(error)),
         };
-        self.backend.delete(Bucket::Lease, key(request.id));
+        self.backend.delete(Bucket::Lease, lease_record_key(request.id));
         let mut txn = self.store.write();
         let mut deleted = 0;
         for key in keys {
@@ -67,12 +67,12 @@ impl ReplicatedState {
     }
 
     fn store_lease(&self, id: i64) {
-        if let Some(record) = self.lessor.record(id) {
-            self.backend.put(Bucket::Lease, key(id), record.encode_to_vec().into());
+        if let Some(record) = self.lessor.lease_record(id) {
+            self.backend.put(Bucket::Lease, lease_record_key(id), record.encode_to_vec().into());
         }
     }
 }
 
-fn key(id: i64) -> Bytes {
+fn lease_record_key(id: i64) -> Bytes {
     Bytes::copy_from_slice(&id.to_be_bytes())
 }

@@ -3,8 +3,8 @@
 //! same on every member.
 //!
 //! [`ReplicatedState::apply`] decodes a command, changes the key space, the leases, the members or
-//! the alarms, and publishes the events of the new revision, if there is one. An [`Error`] is a
-//! reply; a [`Fatal`] stops the member.
+//! the alarms, and publishes the events of the new revision, if there is one. An [`Error`] is
+//! returned to the client; a [`Fatal`] stops the member.
 
 mod auth;
 #[cfg(test)]
@@ -57,7 +57,8 @@ use crate::quota::Quota;
 use crate::timeline::{Timeline, is_backed_up};
 use crate::watch::{Hub, RevisionEvents, WatchOptions};
 
-/// The result of applying one entry. An error is the same on every member, so it is a reply.
+/// The result of applying one entry. An error is the same on every member, and is returned to the
+/// client.
 pub type Outcome = Result<Reply, Error>;
 
 /// The reply to a command, without the cluster, member and term of its header.
@@ -151,7 +152,7 @@ impl ReplicatedState {
         store.step_keys = watch.step_keys.max(1);
         let store = Arc::new(store);
         let records = lease::load_records(&*backend)?;
-        let lessor = Arc::new(Lessor::open(records, attachments).with_step(watch.step_keys));
+        let lessor = Arc::new(Lessor::open(records, attachments).with_step_keys(watch.step_keys));
         let alarms = Arc::new(Alarms::open(backend.clone())?);
         let auth = Arc::new(AuthStore::open(backend.clone())?);
         let version = Arc::new(ClusterVersion::open(backend.clone())?);
@@ -369,7 +370,8 @@ impl ReplicatedState {
 /// The operation name in metrics for a command that cannot be decoded.
 const UNDECODABLE: &str = "Undecodable";
 
-/// Decodes a command. Bytes that fail here must not be proposed, since no member could apply them.
+/// Decodes a command. Bytes that fail to decode must not be proposed, since no member could apply
+/// them.
 pub fn decode(encoded: Bytes) -> Result<Command, Error> {
     Command::decode(encoded).map_err(|_| {
         let text = "etcdserver: the command cannot be decoded";

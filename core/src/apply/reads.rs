@@ -19,11 +19,12 @@ pub(crate) enum Access<'a> {
 }
 
 impl<'a> Access<'a> {
-    /// Visits the accesses of `request` if its comparisons have the outcome `succeeds`. Both
-    /// branches of nested transactions count.
+    /// Visits the accesses that `request` makes if its compares evaluate to `succeeds`. Both
+    /// branches of nested transactions are visited.
     pub(crate) fn visit(request: &'a Request, succeeds: bool, visit: &mut dyn FnMut(Access<'a>)) {
         match request {
-            // A plain delete is never rejected for the number of keys in its range.
+            // A delete without `prev_kv` is not visited, because it is never rejected for the
+            // number of keys in its range.
             Request::DeleteRange(delete) if delete.prev_kv && succeeds => {
                 visit(Access::Delete(delete))
             }
@@ -52,11 +53,11 @@ impl<'a> Access<'a> {
 
     /// The access's `key` and `range_end`.
     pub(crate) fn bounds(self) -> (&'a Bytes, &'a Bytes) {
-        static NO_END: Bytes = Bytes::new();
+        static EMPTY_RANGE_END: Bytes = Bytes::new();
         match self {
             Access::Compare(compare) => (&compare.key, &compare.range_end),
             Access::Range(range) => (&range.key, &range.range_end),
-            Access::Put(put) => (&put.key, &NO_END),
+            Access::Put(put) => (&put.key, &EMPTY_RANGE_END),
             Access::Delete(delete) => (&delete.key, &delete.range_end),
         }
     }

@@ -1,4 +1,4 @@
-//! Applying entries of any content, and replacing the whole state by a snapshot.
+//! Tests of applying invalid entries, and of replacing the whole state with a snapshot.
 
 use std::io;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use crate::platform::{Disk, File, MemoryDisk};
 use crate::quota::Quota;
 use crate::sync::Mutex;
 
-fn state() -> ReplicatedState {
+fn new_state() -> ReplicatedState {
     state_on_disk(Arc::new(MemoryDisk::default()))
 }
 
@@ -39,7 +39,7 @@ fn too_deeply_nested_command() -> Bytes {
 #[test]
 fn txn_04_every_member_rejects_a_committed_command_that_cannot_be_decoded() {
     for encoded in [too_deeply_nested_command(), Bytes::from_static(b"\xffgarbage")] {
-        let outcomes = [state(), state()].map(|applier| {
+        let outcomes = [new_state(), new_state()].map(|applier| {
             let applied =
                 applier.apply(1, decode(encoded.clone())).expect("it does not stop the member");
             assert_eq!(applier.store.current_revision(), 1);
@@ -130,8 +130,8 @@ fn receive_snapshot(state: &ReplicatedState, view: &BackendView) {
 }
 
 #[test]
-fn watch_14_readers_see_the_former_state_while_a_snapshot_is_loaded() {
-    let leader = state();
+fn watch_14_readers_see_the_old_state_while_a_snapshot_loads() {
+    let leader = new_state();
     put_all(&leader, 1, "1");
     put_all(&leader, 401, "2");
     leader.store.compact(801).unwrap();
@@ -149,8 +149,8 @@ fn watch_14_readers_see_the_former_state_while_a_snapshot_is_loaded() {
         assert!(read.expect("not compacted").kvs[0].value.starts_with(b"1"));
         let events = probed.store.events(2, 10).expect("no watcher stops the member");
         assert_eq!(events.expect("not compacted").len(), 10, "history without holes");
-        // The node's thread polls this ten times per second, so it must not block while the file is
-        // read.
+        // The node thread polls `compaction_pending` ten times per second, so the call must not
+        // block while the file is read.
         assert!(!probed.store.compaction_pending());
         *count.lock() += 1;
     }));
@@ -164,8 +164,8 @@ fn watch_14_readers_see_the_former_state_while_a_snapshot_is_loaded() {
 }
 
 #[test]
-fn a_member_stops_at_a_protocol_that_it_does_not_know() {
-    let applier = state();
+fn unsupported_protocol_version_is_fatal() {
+    let applier = new_state();
     let set = |protocol| {
         let request = Some(Request::ProtocolSet(ProtocolSet { protocol }));
         let encoded = Command { id: 7, request, ..Command::default() }.encode_to_vec();
@@ -179,9 +179,9 @@ fn a_member_stops_at_a_protocol_that_it_does_not_know() {
 
 #[test]
 fn mnt_06_a_hash_restarts_after_a_snapshot_with_an_unfinished_compaction() {
-    let [leader, follower] = [state(), state()];
+    let [leader, follower] = [new_state(), new_state()];
     for member in [&leader, &follower] {
-        // More changes than one step hashes, and then 400 that the compaction removes.
+        // Write more revisions than one hash step covers, then 400 that the compaction removes.
         let mut txn = member.store.write();
         (0..5_000).for_each(|n| _ = txn.put(format!("other{n}").into(), Bytes::new(), 0));
         member.hub.reset(txn.commit().revision);
@@ -189,7 +189,7 @@ fn mnt_06_a_hash_restarts_after_a_snapshot_with_an_unfinished_compaction() {
         put_all(member, 401, "2");
         member.store.compact(802).unwrap();
     }
-    // The leader has not removed the changes before the compacted revision yet.
+    // Finish the compaction on the follower only; the leader still has the compacted revisions.
     while follower.store.compact_step(1_000).unwrap() {}
     let expected = follower.store.hash_kv(0).unwrap();
     let mut steps = crate::mvcc::HashKvSteps::new(0);

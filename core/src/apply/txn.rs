@@ -35,23 +35,23 @@ pub fn txn(
         Ok(path) => path,
         Err(error) => return Ok(Err(error)),
     };
-    context.store.count_ranges(path.reads());
-    if let Err(error) = check(context, &txn.view(), &path)? {
+    context.store.count_ranges(path.read_count());
+    if let Err(error) = check_path(context, &txn.view(), &path)? {
         return Ok(Err(error));
     }
     let responses = match execute(&path, &mut |op| write_op(context, &mut txn, op))? {
         Ok(responses) => responses,
         // The operations were checked above, so this is a bug, and some changes may already be
         // made.
-        Err(error) => return Err(failed_after_check(error)),
+        Err(error) => return Err(partial_txn_error(error)),
     };
     let header = header(txn.revision());
     let response = TxnResponse { header, succeeded: path.succeeded, responses };
     Ok(Ok((response, txn.commit())))
 }
 
-/// Returns the ranges that a transaction which [`is_read_only`] reads at `view` (TXN-10). `passed`
-/// is the number of leading compares that are true.
+/// Returns the range requests that a read-only transaction ([`is_read_only`]) executes at `view`
+/// (TXN-10). `passed` is the number of leading compares that are true.
 pub fn read_only_ranges<'a>(
     store: &Store,
     view: View<'_>,
@@ -69,13 +69,13 @@ pub fn read_only_ranges<'a>(
     Ok(ranges.iter().try_for_each(|range| check_range(&view, range)).map(|()| ranges))
 }
 
-/// Whether a transaction only reads, whichever branch it takes. A nested one counts as a write.
+/// Whether both branches of a transaction only read. A nested transaction counts as a write.
 pub fn is_read_only(request: &TxnRequest) -> bool {
     let reads = |op: &RequestOp| matches!(op.request, Some(Request::RequestRange(_)));
     request.success.iter().chain(&request.failure).all(reads)
 }
 
-fn failed_after_check(error: Error) -> Fatal {
+fn partial_txn_error(error: Error) -> Fatal {
     Fatal::Invariant(format!("a checked transaction was rejected halfway: {error}"))
 }
 
@@ -86,29 +86,29 @@ struct TxnPath<'a> {
     /// The paths of the nested transactions among `ops`, in order.
     nested: Vec<TxnPath<'a>>,
     /// The number of compares that were evaluated.
-    compared: u64,
+    compare_count: u64,
 }
 
 impl TxnPath<'_> {
-    /// How often the state before the transaction is read: once for each compare, and for each put
+    /// The number of reads of the pre-transaction state: one for each compare, and one for each put
     /// that needs its key to exist.
-    fn reads(&self) -> u64 {
+    fn read_count(&self) -> u64 {
         let needs_key = |op: &&RequestOp| match &op.request {
             Some(Request::RequestPut(put)) => put.ignore_value || put.ignore_lease,
             _ => false,
         };
-        let nested: u64 = self.nested.iter().map(TxnPath::reads).sum();
-        self.compared + self.ops.iter().filter(needs_key).count() as u64 + nested
+        let nested: u64 = self.nested.iter().map(TxnPath::read_count).sum();
+        self.compare_count + self.ops.iter().filter(needs_key).count() as u64 + nested
     }
 }
 
 /// Evaluates the compares of `request`, and of the nested transactions that it would run.
 fn choose_path<'a>(view: &View<'_>, request: &'a TxnRequest) -> ApplyResult<TxnPath<'a>> {
     let mut succeeded = true;
-    let mut compared = 0;
+    let mut compare_count = 0;
     for compare in &request.compare {
-        compared += 1;
-        match holds(view, compare)? {
+        compare_count += 1;
+        match evaluate_compare(view, compare)? {
             Ok(true) => {}
             Ok(false) => {
                 succeeded = false;
@@ -127,7 +127,7 @@ fn choose_path<'a>(view: &View<'_>, request: &'a TxnRequest) -> ApplyResult<TxnP
             }
         }
     }
-    Ok(Ok(TxnPath { succeeded, ops, nested, compared }))
+    Ok(Ok(TxnPath { succeeded, ops, nested, compare_count }))
 }
 
 /// Incrementally evaluates whether a compare is true for every key in its range. An empty range
@@ -136,7 +136,7 @@ fn choose_path<'a>(view: &View<'_>, request: &'a TxnRequest) -> ApplyResult<TxnP
 pub struct CompareEvaluator {
     cursor: VisitCursor,
     /// The result for the last key visited.
-    holds: Option<bool>,
+    last_result: Option<bool>,
 }
 
 impl CompareEvaluator {
@@ -145,14 +145,14 @@ impl CompareEvaluator {
     pub fn step(&mut self, view: &View<'_>, compare: &Compare) -> ApplyResult<Option<bool>> {
         let range = KeyRange::new(&compare.key, &compare.range_end);
         let by_value = compare.target == CompareTarget::Value as i32;
-        let mut visit = |kv: &KeyValue| *self.holds.insert(compare_kv(compare, kv));
+        let mut visit = |kv: &KeyValue| *self.last_result.insert(compare_kv(compare, kv));
         let is_done = view.visit_step(&mut self.cursor, &range, by_value, &mut visit)?;
         let without_keys = || !by_value && compare_kv(compare, &KeyValue::default());
-        Ok(is_done.map(|is_done| is_done.then(|| self.holds.unwrap_or_else(without_keys))))
+        Ok(is_done.map(|is_done| is_done.then(|| self.last_result.unwrap_or_else(without_keys))))
     }
 }
 
-pub(super) fn holds(view: &View<'_>, compare: &Compare) -> ApplyResult<bool> {
+pub(super) fn evaluate_compare(view: &View<'_>, compare: &Compare) -> ApplyResult<bool> {
     let mut evaluator = CompareEvaluator::default();
     loop {
         if let Some(holds) = evaluator.step(view, compare)?.transpose() {
@@ -199,9 +199,9 @@ fn compare_kv(compare: &Compare, kv: &KeyValue) -> bool {
     }
 }
 
-/// Checks whatever could make an operation on the path fail: first puts, then ranges, as etcd 3.5
-/// does.
-fn check(context: &ApplyContext<'_>, view: &View<'_>, path: &TxnPath<'_>) -> ApplyResult<()> {
+/// Checks everything that could make an operation on the path fail: first puts, then ranges, as
+/// etcd 3.5 does.
+fn check_path(context: &ApplyContext<'_>, view: &View<'_>, path: &TxnPath<'_>) -> ApplyResult<()> {
     if let Err(error) = check_puts(context, view, path, &mut KeySet::default())? {
         return Ok(Err(error));
     }
@@ -279,9 +279,9 @@ fn check_ranges(view: &View<'_>, path: &TxnPath<'_>) -> Result<(), Error> {
     Ok(())
 }
 
-/// Checks a range's revision. Outside transactions, a negative revision means the latest; here etcd
-/// treats it as older than the compact revision, unless the store was never compacted, which is
-/// compact revision -1 (TXN-07).
+/// Checks a range's revision. Outside transactions, a negative revision means the latest. Inside
+/// one, etcd compares it with the compact revision (-1 if the store was never compacted), and
+/// rejects it as compacted if it is lower (TXN-07).
 fn check_range(view: &View<'_>, range: &RangeRequest) -> Result<(), Error> {
     match range.revision {
         0 => Ok(()),

@@ -80,7 +80,7 @@ impl AuthStore {
         }
         self.delete_user(&mut state, &request.name);
         self.commit_revision(&mut state);
-        self.tokens.drop_user(&request.name);
+        self.tokens.revoke_user_tokens(&request.name);
         Ok(())
     }
 
@@ -97,7 +97,7 @@ impl AuthStore {
         }
         self.put_user(&mut state, user);
         self.commit_revision(&mut state);
-        self.tokens.drop_user(&request.name);
+        self.tokens.revoke_user_tokens(&request.name);
         Ok(())
     }
 

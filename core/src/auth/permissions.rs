@@ -89,7 +89,8 @@ fn interval(permission: &Permission) -> Interval {
     }
 }
 
-/// Whether a permission has a valid range: a key, and no end before it (AUTH-05).
+/// Whether a permission's range is valid: the key is not empty, and the range end does not precede
+/// it (AUTH-05).
 pub(super) fn is_valid_range(key: &[u8], range_end: &[u8]) -> bool {
     !key.is_empty() && (matches!(range_end, [] | [0]) || key < range_end)
 }

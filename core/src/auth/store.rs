@@ -17,8 +17,8 @@ use crate::sync::Mutex;
 /// The keys in the `auth` bucket, and the values that etcd stores for enabled and disabled.
 pub(crate) const ENABLED_KEY: &[u8] = b"authEnabled";
 const REVISION_KEY: &[u8] = b"authRevision";
-const ON: &[u8] = &[1];
-const OFF: &[u8] = &[0];
+const ENABLED_VALUE: &[u8] = &[1];
+const DISABLED_VALUE: &[u8] = &[0];
 /// The revision of a store that was never changed. AUTH-04.
 const FIRST_REVISION: u64 = 1;
 
@@ -62,13 +62,14 @@ impl LoadedAuth {
     /// Reads the users and roles in `contents`.
     pub fn load(contents: &dyn Contents) -> Result<LoadedAuth, Fatal> {
         let mut state = AuthState::default();
-        for (key, value) in contents.all(Bucket::AuthUsers)? {
-            state.users.insert(name(&key)?, decode("user", value)?);
+        for (key, value) in contents.all_entries(Bucket::AuthUsers)? {
+            state.users.insert(decode_name(&key)?, decode("user", value)?);
         }
-        for (key, value) in contents.all(Bucket::AuthRoles)? {
-            state.roles.insert(name(&key)?, decode("role", value)?);
+        for (key, value) in contents.all_entries(Bucket::AuthRoles)? {
+            state.roles.insert(decode_name(&key)?, decode("role", value)?);
         }
-        let enabled = contents.get(Bucket::Auth, ENABLED_KEY)?.is_some_and(|on| on == ON);
+        let enabled =
+            contents.get(Bucket::Auth, ENABLED_KEY)?.is_some_and(|on| on == ENABLED_VALUE);
         let revision = match contents.get(Bucket::Auth, REVISION_KEY)? {
             None => FIRST_REVISION,
             Some(stored) => {
@@ -119,10 +120,10 @@ impl AuthStore {
         }
     }
 
-    /// Writes `export`, from [`AuthStore::export`] or from etcd's buckets, into the buckets of
+    /// Writes `stored`, from [`AuthStore::export`] or from etcd's buckets, into the buckets of
     /// `backend`, which must be empty.
     pub fn import(backend: &Backend, stored: &StoredAuth) {
-        let enabled = if stored.enabled { ON } else { OFF };
+        let enabled = if stored.enabled { ENABLED_VALUE } else { DISABLED_VALUE };
         backend.put(Bucket::Auth, ENABLED_KEY.into(), Bytes::from_static(enabled));
         put_revision(backend, stored.revision);
         for user in &stored.users {
@@ -165,13 +166,13 @@ impl AuthStore {
     }
 
     pub(super) fn persist_enabled(&self, enabled: bool) {
-        let value = Bytes::from_static(if enabled { ON } else { OFF });
+        let value = Bytes::from_static(if enabled { ENABLED_VALUE } else { DISABLED_VALUE });
         self.backend.put(Bucket::Auth, ENABLED_KEY.into(), value);
         self.set_enabled(enabled);
     }
 
     pub(super) fn put_user(&self, state: &mut AuthState, user: User) {
-        let name = text(&user.name);
+        let name = name_to_string(&user.name);
         self.backend.put(Bucket::AuthUsers, user.name.clone(), user.encode_to_vec().into());
         state.users.insert(name, user);
     }
@@ -182,7 +183,7 @@ impl AuthStore {
     }
 
     pub(super) fn put_role(&self, state: &mut AuthState, role: Role) {
-        let name = text(&role.name);
+        let name = name_to_string(&role.name);
         self.backend.put(Bucket::AuthRoles, role.name.clone(), role.encode_to_vec().into());
         state.roles.insert(name, role);
     }
@@ -280,8 +281,8 @@ impl AuthStore {
     }
 }
 
-/// Rejects a password for a user that was added without one. etcd sends this error without a code
-/// of its own.
+/// Rejects a password for a user that was added without one. As in etcd, the error has no specific
+/// gRPC code.
 pub(super) fn check_has_password(user: &User) -> Result<(), Error> {
     match user.options.as_ref().is_some_and(|options| options.no_password) {
         true => Err(no_password_user_error()),
@@ -300,14 +301,14 @@ fn put_revision(backend: &Backend, revision: u64) {
     backend.put(Bucket::Auth, REVISION_KEY.into(), value);
 }
 
-fn name(key: &Bytes) -> Result<String, Fatal> {
+fn decode_name(key: &Bytes) -> Result<String, Fatal> {
     String::from_utf8(key.to_vec())
         .map_err(|_| Fatal::Backend(format!("the name {} of a user or role", hex(key))))
 }
 
 /// Converts a stored name to a string. The name is valid UTF-8, because it came from a request or
 /// was validated when it was loaded.
-fn text(name: &[u8]) -> String {
+fn name_to_string(name: &[u8]) -> String {
     String::from_utf8_lossy(name).into_owned()
 }
 

@@ -88,7 +88,7 @@ fn user(store: &AuthStore, name: &str) -> Identity {
 }
 
 #[test]
-fn auth_01_enabling_needs_root_with_its_role() {
+fn auth_01_enabling_requires_root_user_with_root_role() {
     let store = store();
     assert_eq!(store.enable(), Err(Error::RootUserNotExist));
     add_user(&store, "root").unwrap();
@@ -217,7 +217,7 @@ fn auth_08_root_cannot_be_removed_while_auth_is_enabled() {
 }
 
 #[test]
-fn auth_09_other_errors_and_order() {
+fn auth_09_invalid_changes_fail_and_lists_are_sorted() {
     let store = store();
     assert_eq!(add_user(&store, ""), Err(Error::UserEmpty));
     assert_eq!(add_role(&store, ""), Err(Error::RoleEmpty));
@@ -253,7 +253,7 @@ fn auth_09_other_errors_and_order() {
 }
 
 #[test]
-fn auth_02_which_users_can_log_in() {
+fn auth_02_login_requires_auth_enabled_and_a_password() {
     let store = enabled_store(&[]);
     let options = Some(UserAddOptions { no_password: true });
     let name = "certificate".to_owned();
@@ -303,7 +303,7 @@ fn auth_03_simple_tokens_expire_one_ttl_after_their_last_use() {
 }
 
 #[test]
-fn auth_03_which_changes_invalidate_tokens() {
+fn auth_03_auth_changes_invalidate_affected_tokens() {
     let ttl = Duration::from_secs(300);
     let name = || "alice".to_owned();
     type Invalidation<'a> = &'a dyn Fn(&AuthStore);

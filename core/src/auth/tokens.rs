@@ -61,7 +61,7 @@ pub enum TokenLookup {
 }
 
 impl SimpleTokens {
-    /// The letters of a new token; `random` gives 64 random bits.
+    /// Generates the letters of a new token. Each call to `random` returns 64 random bits.
     pub fn random_letters(mut random: impl FnMut() -> u64) -> String {
         // The modulo bias of 64 random bits is less than one part in 2^58.
         (0..TOKEN_LETTERS).map(|_| char::from(ALPHABET[(random() % 52) as usize])).collect()
@@ -104,7 +104,7 @@ impl SimpleTokens {
             .retain(|_, token| *token.expires.get_or_insert(now.saturating_add(ttl)) > now);
     }
 
-    pub(super) fn drop_user(&self, user: &str) {
+    pub(super) fn revoke_user_tokens(&self, user: &str) {
         self.tokens.lock().retain(|_, token| token.user != user);
         self.changes.fetch_add(1, Ordering::Relaxed);
     }

@@ -10,7 +10,7 @@ pub enum Bucket {
     Members,
     MembersRemoved,
     Alarm,
-    /// Single values: compaction revisions, the applied log ID, Raft's membership, and the member's
+    /// Metadata: compaction revisions, the applied log ID, Raft's membership, and the member's
     /// [`local_records`].
     Meta,
     /// Whether authentication is enabled, and the auth revision.

@@ -15,8 +15,8 @@ use crate::sync::Mutex;
 /// The size of redb's smallest pages, in bytes. Only the file's header is accessed in other units.
 const PAGE_BYTES: usize = 4096;
 
-/// A file whose reads fail for a page that has changed without a write. A page must not be read
-/// while it is being written.
+/// A file wrapper that fails a read if a page no longer matches its checksum. A page must not be
+/// read while it is being written.
 pub(super) struct CheckedFile {
     file: Arc<dyn File>,
     /// The CRC-32C of each page, if it is known.
@@ -115,8 +115,8 @@ impl File for CheckedFile {
         self.file.len()
     }
 
-    fn allocated(&self) -> Option<u64> {
-        self.file.allocated()
+    fn allocated_bytes(&self) -> Option<u64> {
+        self.file.allocated_bytes()
     }
 
     fn sync(&self) -> io::Result<()> {

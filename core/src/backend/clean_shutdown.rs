@@ -28,7 +28,7 @@ const CHUNK_BYTES: usize = 1 << 20;
 const SEED: u32 = 1;
 
 /// Writes the clean-shutdown record for database file `number`, which must not change afterwards.
-pub(super) fn record(disk: &dyn Disk, number: u64, file: &CheckedFile) -> io::Result<()> {
+pub(super) fn write_record(disk: &dyn Disk, number: u64, file: &CheckedFile) -> io::Result<()> {
     if file.check_length()? <= MAX_FILE_BYTES {
         let summary = fingerprint(file)?;
         let record = disk.open(&files::shutdown_record_name(number), true)?;
@@ -54,8 +54,9 @@ pub(super) fn is_unchanged(
         Err(_) => return Ok(false),
     };
     files::remove(disk, &name)?;
-    let length =
-        file.len().map_err(|error| files::io_error("measuring", &files::name(number), error))?;
+    let length = file
+        .len()
+        .map_err(|error| files::io_error("measuring", &files::database_name(number), error))?;
     // Skip reading the file if its length already differs.
     let is_candidate = recorded.is_some_and(|recorded| recorded[..8] == length.to_le_bytes());
     // If the file cannot be read, the page verification reports the error.

@@ -9,7 +9,7 @@ use super::database::Database;
 use super::snapshot::PinnedCommit;
 use super::{Backend, BackendView};
 
-/// The open client views, each with the disk's count of written bytes when the view was created.
+/// The open client views, each with the total bytes written to disk at the time of its creation.
 pub(super) type ClientViews = Vec<(Weak<PinnedCommit>, u64)>;
 
 impl Backend {

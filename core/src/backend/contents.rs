@@ -29,7 +29,7 @@ pub trait Contents {
     fn visit(&self, bucket: Bucket, visit: &mut VisitFn<'_>) -> Result<(), Fatal>;
 
     /// All entries of a small bucket.
-    fn all(&self, bucket: Bucket) -> Result<Entries, Fatal> {
+    fn all_entries(&self, bucket: Bucket) -> Result<Entries, Fatal> {
         self.scan(bucket, &[], usize::MAX, usize::MAX)
     }
 }
@@ -44,19 +44,19 @@ pub type Entries = Vec<(Bytes, Bytes)>;
 /// size of the bucket or its entries.
 pub struct Pager {
     bucket: Bucket,
-    from: Bytes,
+    next_key: Bytes,
 }
 
 impl Pager {
     pub fn new(bucket: Bucket, from: impl Into<Bytes>) -> Pager {
-        Pager { bucket, from: from.into() }
+        Pager { bucket, next_key: from.into() }
     }
 
     /// Returns the next page of entries; empty at the end of the bucket.
     pub fn next(&mut self, contents: &dyn Contents) -> Result<Entries, Fatal> {
-        let page = contents.scan(self.bucket, &self.from, PAGE_ENTRIES, PAGE_BYTES)?;
+        let page = contents.scan(self.bucket, &self.next_key, PAGE_ENTRIES, PAGE_BYTES)?;
         if let Some((last, _)) = page.last() {
-            self.from = [last, &[0][..]].concat().into();
+            self.next_key = [last, &[0][..]].concat().into();
         }
         Ok(page)
     }

@@ -57,8 +57,8 @@ const PAGE_CACHE_DIVISOR: u64 = 32;
 
 /// A database file at one commit. Reads return the data of that commit.
 pub(super) struct Database {
-    // Declared before the file, so that it is dropped first: redb ends reads when its database is
-    // dropped.
+    // Declared before the file, so that it is dropped first: redb invalidates read transactions
+    // when its database is dropped.
     tables: [Table; Bucket::ALL.len()],
     file: Arc<DatabaseFile>,
     size: SimulatedSize,
@@ -78,19 +78,19 @@ struct DatabaseFile {
     number: u64,
 }
 
-/// The format of a file whose cluster uses `protocol`, if that is newer than the oldest protocol. A
-/// release supports the formats up to that of its newest protocol.
-fn format_of(protocol: u64) -> u64 {
+/// The file format version for a cluster that uses `protocol`, which must be newer than the oldest
+/// protocol. A release supports all formats up to that of its newest protocol.
+fn format_for_protocol(protocol: u64) -> u64 {
     protocol.saturating_add(VALUE_FILE_FORMAT) - u64::from(protocol::OLDEST)
 }
 
-fn definition(bucket: Bucket) -> Definition {
+fn table_definition(bucket: Bucket) -> Definition {
     TableDefinition::new(bucket.name())
 }
 
-fn make_tables(write: &redb::WriteTransaction) -> Result<(), redb::Error> {
+fn create_tables(write: &redb::WriteTransaction) -> Result<(), redb::Error> {
     for bucket in Bucket::ALL {
-        write.open_table(definition(bucket))?;
+        write.open_table(table_definition(bucket))?;
     }
     Ok(())
 }
@@ -107,7 +107,7 @@ impl Database {
         size.commit(true);
         let created = file.redb.begin_write().map_err(redb::Error::from).and_then(|mut write| {
             write.set_two_phase_commit(true);
-            make_tables(&write)?;
+            create_tables(&write)?;
             let mut metadata = write.open_table(METADATA)?;
             metadata.insert(FORMAT, &FIRST_FORMAT.to_le_bytes()[..])?;
             if options.large_value_bytes != usize::MAX {
@@ -121,7 +121,7 @@ impl Database {
         Database::at_last_commit(Arc::new(file), size)
     }
 
-    /// Opens the complete file `number`.
+    /// Opens database file `number`, which must have been completely written.
     pub(super) fn open(
         disk: Arc<dyn Disk>,
         number: u64,
@@ -151,7 +151,7 @@ impl Database {
     /// Opens a read view of the file's last commit, whose size is `size`.
     fn at_last_commit(file: Arc<DatabaseFile>, size: SimulatedSize) -> Result<Database, Fatal> {
         let read = file.redb.begin_read().map_err(|error| file.to_fatal(error.into()))?;
-        let tables = Bucket::ALL.map(|bucket| read.open_table(definition(bucket)));
+        let tables = Bucket::ALL.map(|bucket| read.open_table(table_definition(bucket)));
         let mut opened = Vec::with_capacity(tables.len());
         for table in tables {
             opened.push(table.map_err(|error| file.to_fatal(error.into()))?);
@@ -160,7 +160,7 @@ impl Database {
             return Err(Fatal::Invariant("a table for each bucket".into()));
         };
         let disk_usage =
-            |file: &dyn File| file.allocated().or_else(|| file.len().ok()).unwrap_or(0);
+            |file: &dyn File| file.allocated_bytes().or_else(|| file.len().ok()).unwrap_or(0);
         let disk_bytes = disk_usage(&*file.file) + file.values.file().map_or(0, disk_usage);
         let commit = CommitSeq::default();
         Ok(Database { tables, file, size, disk_bytes, epoch: Epoch::default(), commit })
@@ -220,7 +220,7 @@ impl Database {
     pub(super) fn record_clean_shutdown(&self, disk: &dyn Disk) -> Result<(), Fatal> {
         self.record_free_pages()?;
         let file = &self.file;
-        clean_shutdown::record(disk, file.number, &file.file)
+        clean_shutdown::write_record(disk, file.number, &file.file)
             .map_err(|error| file.to_fatal(redb::Error::Io(error)))
     }
 
@@ -256,7 +256,8 @@ impl Database {
         self.file.metadata(FORMAT).unwrap()
     }
 
-    /// Simulates a commit by a release without [`SIZE`]. `recorded` keeps the existing size record.
+    /// Simulates a commit by a release without [`SIZE`]. If `recorded` is true, the existing size
+    /// record is kept.
     #[cfg(test)]
     pub(super) fn commit_as_legacy_release(&self, recorded: bool) {
         let write = self.file.redb.begin_write().unwrap();
@@ -270,7 +271,7 @@ impl Database {
     }
 
     pub(super) fn get(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Bytes>, Fatal> {
-        self.find(bucket, key)?.map(|stored| self.file.values.read(stored)).transpose()
+        self.get_stored(bucket, key)?.map(|stored| self.file.values.read(stored)).transpose()
     }
 
     /// Like [`Database::get`] for the key bucket, but bypasses the read cache.
@@ -280,7 +281,11 @@ impl Database {
     }
 
     /// Like [`Database::get`], but returns the locator of a large value instead of reading it.
-    pub(super) fn find(&self, bucket: Bucket, key: &[u8]) -> Result<Option<StoredValue>, Fatal> {
+    pub(super) fn get_stored(
+        &self,
+        bucket: Bucket,
+        key: &[u8],
+    ) -> Result<Option<StoredValue>, Fatal> {
         let read = || self.find_in_table(bucket, key);
         match bucket {
             Bucket::Key => self.file.read_cache.get_or_read(self.commit, key, read),
@@ -434,7 +439,7 @@ impl Database {
             file.values.sync()?;
         }
         let mut removed = Vec::new();
-        if file.file.allocated().is_some() {
+        if file.file.allocated_bytes().is_some() {
             size.track_disk_usage(self.disk_bytes);
         }
         let committed = file.redb.begin_write().map_err(redb::Error::from).and_then(|mut write| {
@@ -463,7 +468,7 @@ impl Database {
 /// Sets the file's format to `format`, unless it has a later one.
 fn raise_format(write: &redb::WriteTransaction, format: u64) -> Result<(), redb::Error> {
     let mut metadata = write.open_table(METADATA)?;
-    let format = format.max(number(metadata.get(FORMAT)?));
+    let format = format.max(decode_u64(metadata.get(FORMAT)?));
     metadata.insert(FORMAT, &format.to_le_bytes()[..])?;
     Ok(())
 }
@@ -476,7 +481,7 @@ fn write_size(write: &redb::WriteTransaction, size: &SimulatedSize) -> Result<()
 }
 
 /// Decodes a number from the [`METADATA`] table; 0 if it is missing.
-fn number(stored: Option<redb::AccessGuard<'_, &'static [u8]>>) -> u64 {
+fn decode_u64(stored: Option<redb::AccessGuard<'_, &'static [u8]>>) -> u64 {
     let bytes = stored.and_then(|stored| stored.value().try_into().ok());
     bytes.map_or(0, u64::from_le_bytes)
 }
@@ -488,7 +493,7 @@ impl DatabaseFile {
         create: bool,
         options: BackendOptions,
     ) -> Result<Self, Fatal> {
-        let name = files::name(number);
+        let name = files::database_name(number);
         let file = disk.open(&name, create).map_err(|error| match error.kind() {
             io::ErrorKind::NotFound if !create => files::missing_error(&name),
             _ => files::io_error("opening", &name, error),
@@ -520,12 +525,12 @@ impl DatabaseFile {
 
     /// The number stored under `name` in the metadata table; 0 if there is none.
     fn metadata(&self, name: &[u8]) -> Result<u64, Fatal> {
-        let read = || Ok(number(self.redb.begin_read()?.open_table(METADATA)?.get(name)?));
+        let read = || Ok(decode_u64(self.redb.begin_read()?.open_table(METADATA)?.get(name)?));
         read().map_err(|error| self.to_fatal(error))
     }
 
     /// Writes `layer` into the tables of `write`, with the locators `added` in place of its large
-    /// values, and updates `size`. Returns the locators that it has removed.
+    /// values, and updates `size`. Returns the locators of the removed values.
     fn write_layer(
         &self,
         write: &redb::WriteTransaction,
@@ -538,7 +543,7 @@ impl DatabaseFile {
             if layer.entries(bucket).is_empty() {
                 continue;
             }
-            let mut table = write.open_table(definition(bucket))?;
+            let mut table = write.open_table(table_definition(bucket))?;
             let mut on_removed = |key: &Bytes, old: &[u8], size: &mut SimulatedSize| {
                 let locator = stored_locator(bucket, key, old);
                 let inline = old.len().saturating_sub(CHECKSUM_BYTES);
@@ -573,18 +578,18 @@ impl DatabaseFile {
             }
         }
         assert_eq!(added.len(), 0, "a written value is not referenced");
-        if let Some(Some(protocol)) = layer.entries(Bucket::Cluster).get(protocol::KEY) {
+        if let Some(Some(protocol)) = layer.entries(Bucket::Cluster).get(protocol::PROTOCOL_KEY) {
             let protocol = protocol[..].try_into().map_or(0, u64::from_le_bytes);
-            raise_format(write, format_of(protocol))?;
+            raise_format(write, format_for_protocol(protocol))?;
         }
         Ok(removed)
     }
 
     /// Rejects a file from a newer release, before it is read or changed.
     fn check_format(&self) -> Result<(), Fatal> {
-        let known = format_of(protocol::NEWEST.into());
+        let known = format_for_protocol(protocol::NEWEST.into());
         match self.metadata(FORMAT)? {
-            0 => Err(self.corrupt("it has no format number".to_owned())),
+            0 => Err(self.corruption_error("it has no format number".to_owned())),
             format if format > known => {
                 Err(Fatal::Newer { file: self.name.clone(), format, known })
             }
@@ -601,7 +606,7 @@ impl DatabaseFile {
         }
         let mut write = self.redb.begin_write()?;
         write.set_two_phase_commit(true);
-        make_tables(&write)?;
+        create_tables(&write)?;
         Ok(write.commit()?)
     }
 
@@ -611,11 +616,11 @@ impl DatabaseFile {
         let metadata = self.redb.begin_read()?.open_table(METADATA)?;
         let size =
             metadata.get(SIZE)?.and_then(|record| SimulatedSize::from_record(record.value()));
-        let live_bytes = number(metadata.get(LIVE_BYTES)?);
+        let live_bytes = decode_u64(metadata.get(LIVE_BYTES)?);
         Ok(size.filter(|size| size.entries_bytes() == live_bytes))
     }
 
-    /// The record in `stored`, if its checksum is correct.
+    /// Verifies the checksum of `stored`, and returns the record in it.
     fn verify_record<'a>(
         &self,
         bucket: Bucket,
@@ -627,10 +632,10 @@ impl DatabaseFile {
         }
         let (key, bucket) = (hex(key), bucket.name());
         let detail = format!("the value at {key} in '{bucket}' fails its checksum");
-        Err(self.corrupt(detail))
+        Err(self.corruption_error(detail))
     }
 
-    fn corrupt(&self, detail: String) -> Fatal {
+    fn corruption_error(&self, detail: String) -> Fatal {
         Fatal::Corrupt { file: self.name.clone(), offset: 0, detail }
     }
 

@@ -1,8 +1,8 @@
 //! Defragmentation: copies the current file in steps, with flushes in between.
 //!
-//! A flush also writes to the part of the copy that is already done; the rest is copied later,
-//! including the flush's changes. So once everything is copied, the copy equals the current file,
-//! and replaces it.
+//! Each flush is also mirrored to the key range that has already been copied; the remaining keys
+//! are copied later, including the flush's changes. So once everything is copied, the copy equals
+//! the current file, and replaces it.
 //!
 //! Until then nothing depends on the copy. If it cannot be written, it is removed, and the backend
 //! continues with the current file.
@@ -23,8 +23,8 @@ const STEP_BYTES: usize = 4 << 20;
 /// Why a defragmentation failed.
 #[derive(Debug, thiserror::Error)]
 pub enum DefragmentError {
-    /// A file other than the current database could not be written or removed. The backend works as
-    /// before.
+    /// A file other than the current database could not be written or removed. The backend remains
+    /// usable.
     #[error("{0}; the data is intact: free up disk space or repair the disk, and defragment again")]
     Aborted(Fatal),
     /// The backend itself has failed.
@@ -46,22 +46,22 @@ pub(super) struct DefragCopy {
     /// removed.
     restorer: Result<Restorer, Fatal>,
     /// The copy's progress: all earlier buckets are copied, and in this bucket all keys before
-    /// `from`.
+    /// `next_key`.
     bucket: usize,
-    from: Bytes,
+    next_key: Bytes,
 }
 
 impl Backend {
     /// Copies the database to a new file without the free pages of the old one.
     ///
-    /// Blocks until this is done; [`Backend::defragment_step`] does not.
+    /// Blocks until the copy is complete; [`Backend::defragment_step`] is the incremental version.
     pub fn defragment(&self) -> Result<(), DefragmentError> {
         while self.defragment_step()? {}
         Ok(())
     }
 
-    /// Starts or continues a defragmentation; returns false when it is done. Reads and writes
-    /// continue all the time, and flushes run between the steps.
+    /// Starts or continues a defragmentation; returns false when it is done. Reads and writes are
+    /// never blocked, and flushes run between the steps.
     ///
     /// Does nothing while a raft snapshot is being received, which will replace the file anyway.
     /// Installing a snapshot cancels a running defragmentation.
@@ -74,7 +74,7 @@ impl Backend {
         &self,
         options: BackendOptions,
     ) -> Result<bool, DefragmentError> {
-        let mut writing = self.writing.lock();
+        let mut writing = self.write_lock.lock();
         self.check_not_failed()?;
         let mut copy = match writing.take() {
             Some(copy) => copy,
@@ -93,7 +93,7 @@ impl Backend {
         }
         drop(database);
         let copied = self.finish_copy(copy.restorer.map_err(DefragmentError::Aborted)?)?;
-        // The copy equals the file; only pending writes are not in either.
+        // The copy now equals the current file. Pending writes are in neither, so keep them.
         let replaced = RestoredDatabase::new(self, copied, writing).install_keeping_pending();
         replaced.remove().map_err(DefragmentError::Aborted)?;
         Ok(false)
@@ -106,17 +106,17 @@ impl Backend {
     ) -> Result<Option<DefragCopy>, DefragmentError> {
         self.flush_locked(writing)?;
         let restorer = self.create_copy(options).map_err(DefragmentError::Aborted)?;
-        Ok(restorer.map(|new| DefragCopy { restorer: Ok(new), bucket: 0, from: Bytes::new() }))
+        Ok(restorer.map(|new| DefragCopy { restorer: Ok(new), bucket: 0, next_key: Bytes::new() }))
     }
 
     /// Creates the file for a copy, unless another new file is being written.
     fn create_copy(&self, options: BackendOptions) -> Result<Option<Restorer>, Fatal> {
-        let _numbering = self.numbering.lock();
+        let _numbering = self.file_number_lock.lock();
         let database = self.state().database.clone();
         if files::highest_number(&*self.disk)? > database.number() {
             return Ok(None);
         }
-        let name = files::name(database.number());
+        let name = files::database_name(database.number());
         let disk = ReservingDisk::new(self.disk.clone(), &name, database.size().entries_bytes())?;
         Restorer::create(Arc::new(disk), options).map(Some)
     }
@@ -147,10 +147,10 @@ impl DefragCopy {
             if copied >= STEP_BYTES {
                 return Ok(true);
             }
-            let page = database.scan(*bucket, &self.from, usize::MAX, STEP_BYTES - copied)?;
+            let page = database.scan(*bucket, &self.next_key, usize::MAX, STEP_BYTES - copied)?;
             match page.last() {
-                Some((last, _)) => self.from = [last, &[0][..]].concat().into(),
-                None => (self.bucket, self.from) = (self.bucket + 1, Bytes::new()),
+                Some((last, _)) => self.next_key = [last, &[0][..]].concat().into(),
+                None => (self.bucket, self.next_key) = (self.bucket + 1, Bytes::new()),
             }
             for (key, value) in page {
                 copied += key.len() + value.len();
@@ -164,14 +164,14 @@ impl DefragCopy {
     pub(super) fn mirror_flush(&mut self, layer: &Layer) {
         for (number, bucket) in Bucket::ALL.into_iter().enumerate().take(self.bucket + 1) {
             for (key, value) in layer.entries(bucket) {
-                if number < self.bucket || *key < self.from {
+                if number < self.bucket || *key < self.next_key {
                     self.write(bucket, key.clone(), value.clone());
                 }
             }
         }
     }
 
-    /// Adds an entry to the copy or, without a value, removes it.
+    /// Adds an entry to the copy, or removes it if `value` is `None`.
     fn write(&mut self, bucket: Bucket, key: Bytes, value: Option<Bytes>) {
         let Ok(restorer) = &mut self.restorer else { return };
         let written = match value {

@@ -1,4 +1,4 @@
-//! Fencing: keeps a stopped member from writing to a disk that its successor uses.
+//! Fencing: keeps a stopped member from writing to a disk that the restarted member uses.
 
 use std::io;
 use std::sync::Arc;
@@ -42,21 +42,21 @@ impl FencedDisk {
         self.fence.operations.load(Ordering::Relaxed)
     }
 
-    /// The bytes of all writes so far.
+    /// The total number of bytes written.
     pub(super) fn written_bytes(&self) -> u64 {
         self.fence.written_bytes.load(Ordering::Relaxed)
     }
 }
 
 impl Fence {
-    fn unless_fenced<T>(&self, change: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+    fn run_unless_fenced<T>(&self, change: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
         match *self.is_fenced.read() {
             true => Err(io::Error::other("the member to which the disk belonged has stopped")),
-            false => self.count(change()),
+            false => self.count_operation(change()),
         }
     }
 
-    fn count<T>(&self, result: T) -> T {
+    fn count_operation<T>(&self, result: T) -> T {
         self.operations.fetch_add(1, Ordering::Relaxed);
         result
     }
@@ -64,7 +64,7 @@ impl Fence {
 
 impl Disk for FencedDisk {
     fn open(&self, name: &str, create: bool) -> io::Result<Arc<dyn File>> {
-        let file = self.fence.unless_fenced(|| self.disk.open(name, create))?;
+        let file = self.fence.run_unless_fenced(|| self.disk.open(name, create))?;
         Ok(Arc::new(FencedFile { file, fence: self.fence.clone() }))
     }
 
@@ -73,11 +73,11 @@ impl Disk for FencedDisk {
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
-        self.fence.unless_fenced(|| self.disk.remove(name))
+        self.fence.run_unless_fenced(|| self.disk.remove(name))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.fence.unless_fenced(|| self.disk.rename(from, to))
+        self.fence.run_unless_fenced(|| self.disk.rename(from, to))
     }
 
     fn free_bytes(&self, name: &str) -> Option<u64> {
@@ -96,16 +96,16 @@ struct FencedFile {
 
 impl File for FencedFile {
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
-        self.fence.count(self.file.read_at(offset, buffer))
+        self.fence.count_operation(self.file.read_at(offset, buffer))
     }
 
     fn write_at(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         self.fence.written_bytes.fetch_add(data.len() as u64, Ordering::Relaxed);
-        self.fence.unless_fenced(|| self.file.write_at(offset, data))
+        self.fence.run_unless_fenced(|| self.file.write_at(offset, data))
     }
 
     fn set_len(&self, length: u64) -> io::Result<()> {
-        self.fence.unless_fenced(|| self.file.set_len(length))
+        self.fence.run_unless_fenced(|| self.file.set_len(length))
     }
 
     fn len(&self) -> io::Result<u64> {
@@ -116,11 +116,11 @@ impl File for FencedFile {
         self.file.drop_cache(offset, length);
     }
 
-    fn allocated(&self) -> Option<u64> {
-        self.file.allocated()
+    fn allocated_bytes(&self) -> Option<u64> {
+        self.file.allocated_bytes()
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.fence.unless_fenced(|| self.file.sync())
+        self.fence.run_unless_fenced(|| self.file.sync())
     }
 }

@@ -17,32 +17,32 @@ use crate::error::{Corruption, Diagnosis, Fatal};
 use crate::platform::Disk;
 use crate::quarantine::QuarantineSet;
 
-const COMPLETE: &str = ".complete";
-const DATABASE: &str = "db-";
-const VALUES: &str = "values-";
-const CLOSED: &str = "closed-";
+const COMPLETE_SUFFIX: &str = ".complete";
+const DATABASE_PREFIX: &str = "db-";
+const VALUES_PREFIX: &str = "values-";
+const SHUTDOWN_RECORD_PREFIX: &str = "closed-";
 
 /// The name of database file `number`.
-pub(super) fn name(number: u64) -> String {
-    format!("{DATABASE}{number:016x}")
+pub(super) fn database_name(number: u64) -> String {
+    format!("{DATABASE_PREFIX}{number:016x}")
 }
 
 /// The name of the value file of database file `number`.
 pub(super) fn values_name(number: u64) -> String {
-    format!("{VALUES}{number:016x}")
+    format!("{VALUES_PREFIX}{number:016x}")
 }
 
 /// The name of the clean-shutdown record of database file `number`.
 pub(super) fn shutdown_record_name(number: u64) -> String {
-    format!("{CLOSED}{number:016x}")
+    format!("{SHUTDOWN_RECORD_PREFIX}{number:016x}")
 }
 
 /// The number of the database file called `name`.
-fn number(name: &str) -> Option<u64> {
-    number_after(DATABASE, name)
+fn database_number(name: &str) -> Option<u64> {
+    parse_file_number(DATABASE_PREFIX, name)
 }
 
-fn number_after(prefix: &str, name: &str) -> Option<u64> {
+fn parse_file_number(prefix: &str, name: &str) -> Option<u64> {
     let digits = name.strip_prefix(prefix)?;
     if digits.len() != 16 {
         return None;
@@ -53,7 +53,7 @@ fn number_after(prefix: &str, name: &str) -> Option<u64> {
 /// The highest number of any database file, complete or not; 0 if there is none.
 pub(super) fn highest_number(disk: &dyn Disk) -> Result<u64, Fatal> {
     // Count markers too, so that an orphaned marker cannot make a new file look complete.
-    let numbered = |name: &String| number(name.trim_end_matches(COMPLETE));
+    let numbered = |name: &String| database_number(name.trim_end_matches(COMPLETE_SUFFIX));
     Ok(list(disk)?.iter().filter_map(numbered).max().unwrap_or(0))
 }
 
@@ -61,27 +61,31 @@ pub(super) fn highest_number(disk: &dyn Disk) -> Result<u64, Fatal> {
 /// there is no complete file: then the state was lost, and opening it must fail.
 pub(super) fn newest_complete(disk: &dyn Disk) -> Result<Option<u64>, Fatal> {
     let names = list(disk)?;
-    let marked = names.iter().filter_map(|name| number(name.strip_suffix(COMPLETE)?));
-    let present = marked.clone().filter(|number| names.contains(&name(*number)));
+    let marked =
+        names.iter().filter_map(|name| database_number(name.strip_suffix(COMPLETE_SUFFIX)?));
+    let present = marked.clone().filter(|number| names.contains(&database_name(*number)));
     Ok(present.max().or_else(|| marked.max()))
 }
 
 /// The total size of all database files and value files, in bytes.
 pub(super) fn total_bytes(disk: &dyn Disk) -> Result<u64, Fatal> {
     let mut names = list(disk)?;
-    names.retain(|name| number(name).or(number_after(VALUES, name)).is_some());
+    names.retain(|name| database_number(name).or(parse_file_number(VALUES_PREFIX, name)).is_some());
     let length = |name: &String| disk.open(name, false).and_then(|file| file.len()).ok();
     Ok(names.iter().filter_map(length).sum())
 }
 
 /// How many databases are marked as complete.
 pub(super) fn count_complete(disk: &dyn Disk) -> Result<usize, Fatal> {
-    Ok(list(disk)?.iter().filter_map(|name| number(name.strip_suffix(COMPLETE)?)).count())
+    Ok(list(disk)?
+        .iter()
+        .filter_map(|name| database_number(name.strip_suffix(COMPLETE_SUFFIX)?))
+        .count())
 }
 
 /// Marks file `number`, which is durable, as complete.
 pub(super) fn mark_complete(disk: &dyn Disk, number: u64) -> Result<(), Fatal> {
-    let marker = name(number) + COMPLETE;
+    let marker = database_name(number) + COMPLETE_SUFFIX;
     disk.open(&marker, true).map_err(|source| io_error("creating", &marker, source))?;
     Ok(())
 }
@@ -89,7 +93,7 @@ pub(super) fn mark_complete(disk: &dyn Disk, number: u64) -> Result<(), Fatal> {
 /// Removes the database files numbered above `kept`. Call only at startup, when no other file is
 /// being written.
 pub(super) fn remove_above(disk: &dyn Disk, kept: u64) -> Result<(), Fatal> {
-    remove_all(disk, |number| number > kept)
+    remove_matching(disk, |number| number > kept)
 }
 
 /// Quarantines the data files of all databases numbered below `kept`, and removes their markers.
@@ -99,8 +103,11 @@ pub(super) fn quarantine_below(
     set: QuarantineSet,
 ) -> Result<(), Fatal> {
     for name in list(disk)? {
-        if number(&name).or(number_after(VALUES, &name)).is_some_and(|number| number < kept) {
-            let renamed = disk.rename(&name, &set.name(&name));
+        if database_number(&name)
+            .or(parse_file_number(VALUES_PREFIX, &name))
+            .is_some_and(|number| number < kept)
+        {
+            let renamed = disk.rename(&name, &set.quarantined_name(&name));
             renamed.map_err(|source| io_error("renaming", &name, source))?;
         }
     }
@@ -109,9 +116,9 @@ pub(super) fn quarantine_below(
 
 /// The error for when the only database, `number`, has data but no completion marker.
 pub(super) fn unmarked_error(disk: &dyn Disk, number: u64) -> Fatal {
-    let name = name(number);
+    let name = database_name(number);
     let cause = format!(
-        "the database {name} in {} lacks the empty file {name}{COMPLETE}",
+        "the database {name} in {} lacks the empty file {name}{COMPLETE_SUFFIX}",
         disk.directory_of(&name)
     );
     let advice = "If a copy or a clean-up has dropped that file, create it again. If a restore \
@@ -123,27 +130,30 @@ pub(super) fn missing_error(file: &str) -> Fatal {
     Fatal::Corrupt { file: file.to_owned(), offset: 0, detail: "the file is missing".to_owned() }
 }
 
-/// Removes the database files numbered below `kept`. A later file may be in the process of being
-/// written.
+/// Removes the database files numbered below `kept`. Higher-numbered files are left alone, because
+/// one may still be being written.
 pub(super) fn remove_below(disk: &dyn Disk, kept: u64) -> Result<(), Fatal> {
-    remove_all(disk, |number| number < kept)
+    remove_matching(disk, |number| number < kept)
 }
 
 /// Removes database file `number`, complete or not.
 pub(super) fn remove_database(disk: &dyn Disk, number: u64) -> Result<(), Fatal> {
-    remove(disk, &(name(number) + COMPLETE))?;
+    remove(disk, &(database_name(number) + COMPLETE_SUFFIX))?;
     remove(disk, &values_name(number))?;
-    remove(disk, &name(number))
+    remove(disk, &database_name(number))
 }
 
-fn remove_all(disk: &dyn Disk, is_stale: impl Fn(u64) -> bool) -> Result<(), Fatal> {
+fn remove_matching(disk: &dyn Disk, is_stale: impl Fn(u64) -> bool) -> Result<(), Fatal> {
     let names = list(disk)?;
-    let stale = |name: &str| number(name).is_some_and(&is_stale);
-    for marker in names.iter().filter(|name| name.strip_suffix(COMPLETE).is_some_and(stale)) {
+    let stale = |name: &str| database_number(name).is_some_and(&is_stale);
+    for marker in names.iter().filter(|name| name.strip_suffix(COMPLETE_SUFFIX).is_some_and(stale))
+    {
         remove(disk, marker)?;
     }
-    for prefix in [CLOSED, VALUES, DATABASE] {
-        for name in names.iter().filter(|name| number_after(prefix, name).is_some_and(&is_stale)) {
+    for prefix in [SHUTDOWN_RECORD_PREFIX, VALUES_PREFIX, DATABASE_PREFIX] {
+        for name in
+            names.iter().filter(|name| parse_file_number(prefix, name).is_some_and(&is_stale))
+        {
             remove(disk, name)?;
         }
     }

@@ -17,7 +17,7 @@ impl Backend {
     ///
     /// After a failure the file's content is unknown, and every later flush fails, too.
     pub fn flush(&self) -> Result<(), Fatal> {
-        self.flush_locked(&mut self.writing.lock())
+        self.flush_locked(&mut self.write_lock.lock())
     }
 
     pub(super) fn flush_locked(&self, writing: &mut WriteGuard<'_>) -> Result<(), Fatal> {
@@ -55,7 +55,7 @@ impl Backend {
     /// Flushes, and persists the free-page state. Until the next flush, a startup that [trusts the
     /// disk](BackendOptions::trusts_disk) then reads only a few pages.
     pub fn record_free_pages(&self) -> Result<(), Fatal> {
-        let mut writing = self.writing.lock();
+        let mut writing = self.write_lock.lock();
         self.flush_locked(&mut writing)?;
         let database = self.state().database.clone();
         database.record_free_pages().inspect_err(|_| self.mark_failed())
@@ -64,7 +64,7 @@ impl Backend {
     /// Flushes, and releases the disk: this backend does not change its files afterwards. Reads
     /// continue. Blocks, so call it off the node's thread.
     pub fn close(&self) -> Result<(), Fatal> {
-        let mut writing = self.writing.lock();
+        let mut writing = self.write_lock.lock();
         // An unfinished copy removes its file when it is dropped.
         drop(writing.take());
         let flushed = self.flush_locked(&mut writing);

@@ -1,4 +1,4 @@
-//! Misuse of the backend panics, and corruption of its files is an error.
+//! Tests that misuse of the backend panics, and that file corruption returns an error.
 
 use std::sync::Arc;
 
@@ -46,13 +46,13 @@ fn completing_a_partly_received_snapshot_panics() {
 }
 
 #[test]
-fn impossible_locators_and_sizes_are_not_decoded() {
+fn invalid_locators_and_sizes_fail_to_decode() {
     assert_eq!([locator(0, 0), locator(u64::MAX, 1)], [None, None]);
     assert!(SimulatedSize::from_record(&[0xff; 40]).is_none());
 }
 
 #[test]
-fn locators_that_contradict_each_other_are_corruption_of_the_database() {
+fn conflicting_locators_are_reported_as_database_corruption() {
     let value = Bytes::from(vec![7; 100]);
     let new = || ValueFile::new(Arc::new(MemoryDisk::default()), 1);
     let damage = |error: Option<Fatal>| error.and_then(|error| error.corruption());
@@ -70,7 +70,7 @@ fn locators_that_contradict_each_other_are_corruption_of_the_database() {
 }
 
 #[test]
-fn a_truncated_or_flipped_file_is_an_error_or_the_stored_data() {
+fn truncation_or_bit_flip_never_returns_wrong_data() {
     let disk = MemoryDisk::default();
     let backend = Backend::open(Arc::new(disk.clone()), OPTIONS).unwrap();
     for number in 0..20 {
@@ -81,7 +81,7 @@ fn a_truncated_or_flipped_file_is_an_error_or_the_stored_data() {
         );
     }
     backend.close().unwrap();
-    let expected = backend.all(Bucket::Key).unwrap();
+    let expected = backend.all_entries(Bucket::Key).unwrap();
     let read = |name: String| {
         let file = disk.open(&name, false).unwrap();
         let mut bytes = vec![0; file.len().unwrap() as usize];
@@ -89,7 +89,7 @@ fn a_truncated_or_flipped_file_is_an_error_or_the_stored_data() {
         (name, bytes)
     };
     let intact = Vec::from_iter(disk.list().unwrap().into_iter().map(read));
-    for target in [files::name(1), files::values_name(1), files::shutdown_record_name(1)] {
+    for target in [files::database_name(1), files::values_name(1), files::shutdown_record_name(1)] {
         for (step, truncates) in (0..24).flat_map(|step| [(step, false), (step, true)]) {
             let copy = MemoryDisk::default();
             for (name, mut bytes) in intact.clone() {
@@ -102,7 +102,7 @@ fn a_truncated_or_flipped_file_is_an_error_or_the_stored_data() {
                 copy.open(&name, true).unwrap().write_at(0, &bytes).unwrap();
             }
             let used = Backend::open(Arc::new(copy), OPTIONS).and_then(|backend| {
-                let found = backend.all(Bucket::Key)?;
+                let found = backend.all_entries(Bucket::Key)?;
                 for number in 10..13 {
                     backend.delete(Bucket::Key, vec![number].into());
                     backend.put(Bucket::Key, vec![number + 20].into(), vec![1; 150].into());

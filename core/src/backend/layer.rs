@@ -51,7 +51,8 @@ impl Layer {
     /// The write to `key`, if there is one; `Some(None)` if the key was deleted.
     pub(super) fn get(&self, bucket: Bucket, key: &[u8]) -> Option<Option<Bytes>> {
         let entries = &self.buckets[bucket as usize];
-        // Revisions only grow, so most reads are of older keys than the pending ones.
+        // Fast path: revisions increase monotonically, so most reads are for keys below all pending
+        // ones.
         if entries.first_key_value().is_none_or(|(first, _)| first.as_ref() > key) {
             return None;
         }
@@ -69,7 +70,7 @@ impl Layer {
     }
 
     /// The bytes of the layer's revisions, for
-    /// [`SimulatedSize::total_with`](super::size::SimulatedSize).
+    /// [`SimulatedSize::projected_total`](super::size::SimulatedSize).
     pub(super) fn revision_bytes(&self) -> u64 {
         self.revision_bytes
     }
@@ -119,12 +120,12 @@ impl Overlay {
     }
 
     /// The number of deletions in the overlay, each of which may hide a stored entry.
-    pub(super) fn removals(&self) -> usize {
+    pub(super) fn deletion_count(&self) -> usize {
         self.entries.values().filter(|value| value.is_none()).count()
     }
 
     /// Limits the overlay to keys up to `last`.
-    pub(super) fn end_at(&mut self, last: &Bytes) {
+    pub(super) fn truncate_after(&mut self, last: &Bytes) {
         if self.upper_bound.as_ref().is_none_or(|upper_bound| last < upper_bound) {
             self.upper_bound = Some(last.clone());
         }

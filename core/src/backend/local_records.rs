@@ -9,13 +9,14 @@ use bytes::Bytes;
 use super::{Bucket, Contents, Entries};
 use crate::error::Fatal;
 
-/// The IDs of the member and its cluster.
-pub const IDENTITY: &[u8] = b"identity";
-/// Whether this member has promised leaders not to vote during their lease.
-pub const LEASE_PROMISE: &[u8] = b"lease promise";
+/// The key of the record with the member ID and the cluster ID.
+pub const IDENTITY_KEY: &[u8] = b"identity";
+/// The key of the record that says whether this member has promised not to vote during a leader
+/// lease.
+pub const LEASE_PROMISE_KEY: &[u8] = b"lease promise";
 
 /// The keys of the local records, all in [`Bucket::Meta`].
-const LOCAL_KEYS: [&[u8]; 2] = [IDENTITY, LEASE_PROMISE];
+const LOCAL_KEYS: [&[u8]; 2] = [IDENTITY_KEY, LEASE_PROMISE_KEY];
 
 /// Whether the record at `key` is a local record.
 pub(super) fn is_local(bucket: Bucket, key: &[u8]) -> bool {
@@ -23,7 +24,7 @@ pub(super) fn is_local(bucket: Bucket, key: &[u8]) -> bool {
 }
 
 /// Reads the member's local records from `contents`.
-pub(crate) fn records(contents: &dyn Contents) -> Result<Entries, Fatal> {
+pub(crate) fn read_all(contents: &dyn Contents) -> Result<Entries, Fatal> {
     let mut records = Vec::new();
     for key in LOCAL_KEYS {
         if let Some(value) = contents.get(Bucket::Meta, key)? {

@@ -95,7 +95,7 @@ pub use write::BatchGuard;
 use write_cache::WriteCache;
 use write_checksum::WriteChecksum;
 
-/// The durable state of one member. Shared between threads; see the module's description.
+/// The durable state of one member. Shared between threads; see the module documentation.
 pub struct Backend {
     disk: Arc<FencedDisk>,
     options: BackendOptions,
@@ -104,10 +104,10 @@ pub struct Backend {
     batch: Mutex<()>,
     /// Locked while files are written: by flushes, defragmentation and replacement. Contains the
     /// unfinished copy of a defragmentation.
-    writing: Mutex<Option<DefragCopy>>,
+    write_lock: Mutex<Option<DefragCopy>>,
     /// Locked while a new file's number is allocated, because several files may be created
     /// concurrently.
-    numbering: Mutex<()>,
+    file_number_lock: Mutex<()>,
     client_views: Mutex<ClientViews>,
     pub(crate) write_checksum: WriteChecksum,
     /// Set after a failure that leaves the file's contents unknown.

@@ -1,4 +1,4 @@
-//! Opens a member's current database among the files that a crash or an operator has left.
+//! Finds and opens a member's current database, and cleans up leftover files.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -22,7 +22,7 @@ fn current_database(disk: Arc<dyn Disk>, options: BackendOptions) -> Result<Data
     }
     match files::highest_number(&*disk)? {
         0 => {}
-        1 if is_unused(&disk, options)? => files::remove_database(&*disk, 1)?,
+        1 if is_first_start_leftover(&disk, options)? => files::remove_database(&*disk, 1)?,
         number => return Err(files::unmarked_error(&*disk, number)),
     }
     let database = Database::create(disk.clone(), 1, options)?;
@@ -31,7 +31,7 @@ fn current_database(disk: Arc<dyn Disk>, options: BackendOptions) -> Result<Data
 
 /// Whether the unmarked first database is left over from a crash during the member's first startup:
 /// it is the only file, and has no entries.
-fn is_unused(disk: &Arc<dyn Disk>, options: BackendOptions) -> Result<bool, Fatal> {
+fn is_first_start_leftover(disk: &Arc<dyn Disk>, options: BackendOptions) -> Result<bool, Fatal> {
     match Database::open(disk.clone(), 1, options) {
         Ok(database) => {
             Ok(database.size().entries_bytes() == 0 && files::list(&**disk)?.len() == 1)
@@ -57,7 +57,7 @@ impl Backend {
         backend.remove_older().map(|()| backend)
     }
 
-    /// Removes the databases before the current one.
+    /// Removes the databases older than the current one.
     pub(crate) fn remove_older(&self) -> Result<(), Fatal> {
         files::remove_below(&*self.disk, self.file_number())
     }
@@ -81,8 +81,8 @@ impl Backend {
             options,
             state: RwLock::new(state),
             batch: Mutex::new(()),
-            writing: Mutex::new(None),
-            numbering: Mutex::new(()),
+            write_lock: Mutex::new(None),
+            file_number_lock: Mutex::new(()),
             client_views: Mutex::default(),
             write_checksum: WriteChecksum::default(),
             failed: AtomicBool::new(false),
@@ -94,13 +94,13 @@ impl Backend {
         Ok(files::highest_number(disk)? > 0)
     }
 
-    /// The bytes that the databases on `disk` take.
-    pub(crate) fn bytes_on(disk: &dyn Disk) -> Result<u64, Fatal> {
+    /// The total size of the databases on `disk`, in bytes.
+    pub(crate) fn disk_usage(disk: &dyn Disk) -> Result<u64, Fatal> {
         files::total_bytes(disk)
     }
 
     /// Removes the empty database that a rejected first startup has created.
-    pub(crate) fn remove_first(disk: &dyn Disk) -> Result<(), Fatal> {
+    pub(crate) fn remove_initial_database(disk: &dyn Disk) -> Result<(), Fatal> {
         files::remove_database(disk, 1)
     }
 
@@ -109,8 +109,8 @@ impl Backend {
         files::remove_above(disk, 0)
     }
 
-    /// Whether `disk` has a complete database from before the current one.
-    pub(crate) fn has_older(disk: &dyn Disk) -> Result<bool, Fatal> {
+    /// Whether `disk` has a complete database older than the current one.
+    pub(crate) fn has_older_database(disk: &dyn Disk) -> Result<bool, Fatal> {
         Ok(files::count_complete(disk)? > 1)
     }
 

@@ -12,7 +12,8 @@ pub struct BackendOptions {
     /// A stored key-value of at least this many bytes is written to the value file. With
     /// `usize::MAX`, a database stays one file in format 1.
     pub large_value_bytes: usize,
-    /// The quota, by which [`super::Backend::client_view`] limits the views of clients.
+    /// The storage quota, which limits the disk space that a [`super::Backend::client_view`] may
+    /// pin.
     pub quota_bytes: Option<u64>,
     /// Maximum bytes of writes that may be buffered in memory until a flush.
     pub pending_bytes: usize,

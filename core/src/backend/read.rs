@@ -16,7 +16,7 @@ impl Backend {
     pub fn get(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Bytes>, Fatal> {
         let database = {
             let state = self.state();
-            if let Some(buffered) = state.in_memory(bucket, key) {
+            if let Some(buffered) = state.get_in_memory(bucket, key) {
                 return Ok(buffered);
             }
             state.database.clone()
@@ -27,7 +27,7 @@ impl Backend {
     /// Like [`Backend::get`] for the key bucket, but bypasses the read cache. For bulk reads that
     /// would only pollute it.
     pub fn get_uncached(&self, key: &[u8]) -> Result<Option<Bytes>, Fatal> {
-        let (mut buffered, database) = self.in_memory(Bucket::Key, &[key]);
+        let (mut buffered, database) = self.get_all_in_memory(Bucket::Key, &[key]);
         buffered.pop().flatten().map_or_else(|| database.get_uncached(key), Ok)
     }
 
@@ -39,7 +39,7 @@ impl Backend {
         keys: &[K],
         bytes: usize,
     ) -> Result<Vec<Option<Bytes>>, Fatal> {
-        let (buffered, database) = self.in_memory(bucket, keys);
+        let (buffered, database) = self.get_all_in_memory(bucket, keys);
         let (mut values, mut read) = (Vec::with_capacity(keys.len()), 0);
         for (key, buffered) in keys.iter().zip(buffered) {
             let value = buffered.map_or_else(|| database.get(bucket, key.as_ref()), Ok)?;
@@ -54,10 +54,10 @@ impl Backend {
 
     /// The length of the value of `key`. Does not read a large value.
     pub fn value_len(&self, bucket: Bucket, key: &[u8]) -> Result<Option<usize>, Fatal> {
-        let (mut buffered, database) = self.in_memory(bucket, &[key]);
+        let (mut buffered, database) = self.get_all_in_memory(bucket, &[key]);
         match buffered.pop().flatten() {
             Some(buffered) => Ok(buffered.map(|value| value.len())),
-            None => Ok(database.find(bucket, key)?.map(|stored| stored.length())),
+            None => Ok(database.get_stored(bucket, key)?.map(|stored| stored.length())),
         }
     }
 
@@ -71,11 +71,11 @@ impl Backend {
         bytes: usize,
     ) -> Result<Vec<Option<(StoredValue, bool)>>, Fatal> {
         let (viewed, bucket) = (view.database()?, Bucket::Key);
-        let (buffered, database) = self.in_memory(bucket, keys);
+        let (buffered, database) = self.get_all_in_memory(bucket, keys);
         let (mut values, mut read) = (Vec::with_capacity(keys.len()), 0);
         let newer = |value| (StoredValue::Value(value), false);
         for (key, buffered) in keys.iter().zip(buffered) {
-            let value = match (viewed.find(bucket, key.as_ref())?, buffered) {
+            let value = match (viewed.get_stored(bucket, key.as_ref())?, buffered) {
                 (Some(stored), _) => Some((stored, true)),
                 (None, Some(buffered)) => buffered.map(newer),
                 (None, None) => database.get(bucket, key.as_ref())?.map(newer),
@@ -91,15 +91,15 @@ impl Backend {
         Ok(values)
     }
 
-    /// Looks up each of `keys` with [`Layers::in_memory`]. Also returns the database from which to
-    /// read the misses.
-    fn in_memory<K: AsRef<[u8]>>(
+    /// Looks up each of `keys` with [`Layers::get_in_memory`]. Also returns the database from which
+    /// to read the misses.
+    fn get_all_in_memory<K: AsRef<[u8]>>(
         &self,
         bucket: Bucket,
         keys: &[K],
     ) -> (Vec<Option<Option<Bytes>>>, Arc<Database>) {
         let state = self.state();
-        let buffered = keys.iter().map(|key| state.in_memory(bucket, key.as_ref()));
+        let buffered = keys.iter().map(|key| state.get_in_memory(bucket, key.as_ref()));
         (buffered.collect(), state.database.clone())
     }
 
@@ -142,11 +142,11 @@ impl Backend {
                 let layers = newest_first.into_iter().flatten();
                 (Overlay::new(layers, bucket, &from, limit), state.database.clone())
             };
-            let scan_limit = (limit - page.len()).saturating_add(overlay.removals());
+            let scan_limit = (limit - page.len()).saturating_add(overlay.deletion_count());
             let stored = database.scan_stored(bucket, &from, scan_limit, bytes)?;
             let read: usize = stored.iter().map(|(key, value)| key.len() + value.length()).sum();
             if let Some((last, _)) = stored.last().filter(|_| read >= bytes) {
-                overlay.end_at(last);
+                overlay.truncate_after(last);
             }
             let upper_bound = overlay.upper_bound();
             overlay.merge(convert(&database, stored)?, limit, &mut page);
@@ -205,9 +205,9 @@ impl Contents for Backend {
 }
 
 impl Layers {
-    /// The write to `key` that is in memory: its value, or `Some(None)` if it was deleted; `None`
-    /// if there is none.
-    fn in_memory(&self, bucket: Bucket, key: &[u8]) -> Option<Option<Bytes>> {
+    /// Looks up `key` in the in-memory layers. Returns `Some(None)` if it was deleted, and `None`
+    /// on a miss.
+    fn get_in_memory(&self, bucket: Bucket, key: &[u8]) -> Option<Option<Bytes>> {
         let buffered = self.pending.get(bucket, key);
         let buffered = buffered.or_else(|| self.flushing.as_ref()?.get(bucket, key));
         buffered.or_else(|| if bucket == Bucket::Key { self.write_cache.get(key) } else { None })

@@ -152,7 +152,7 @@ mod tests {
     }
 
     /// Reads `revisions`, and returns the number of cache misses.
-    fn misses(cache: &ReadCache, revisions: Range<i64>) -> usize {
+    fn count_misses(cache: &ReadCache, revisions: Range<i64>) -> usize {
         let mut misses = 0;
         for revision in revisions {
             let read = || {
@@ -167,21 +167,21 @@ mod tests {
     #[test]
     fn cache_is_bounded_and_evicts_idle_or_thrashing_shards() {
         let cache = ReadCache::new(320 * ENTRY_OVERHEAD);
-        assert_eq!(misses(&cache, 0..400), 400);
+        assert_eq!(count_misses(&cache, 0..400), 400);
         cache.evict_unused();
-        assert_eq!(misses(&cache, 0..400), 80);
+        assert_eq!(count_misses(&cache, 0..400), 80);
         cache.evict_unused();
         cache.evict_unused();
-        assert_eq!(misses(&cache, 0..320), 320);
+        assert_eq!(count_misses(&cache, 0..320), 320);
         for _ in 0..=REJECTIONS_PER_ENTRY {
-            assert_eq!(misses(&cache, 320..640), 320);
+            assert_eq!(count_misses(&cache, 320..640), 320);
         }
         cache.evict_unused();
-        assert_eq!([misses(&cache, 320..640), misses(&cache, 320..640)], [320, 0]);
+        assert_eq!([count_misses(&cache, 320..640), count_misses(&cache, 320..640)], [320, 0]);
     }
 
     #[test]
-    fn each_view_reads_its_own_commit_whatever_others_have_read() {
+    fn shared_cache_preserves_snapshot_isolation_of_views() {
         let options = BackendOptions { write_cache_bytes: 0, ..BackendOptions::DEFAULT };
         let backend = Backend::open(Arc::new(MemoryDisk::default()), options).unwrap();
         let mut views = Vec::new();

@@ -1,4 +1,4 @@
-//! What redb stores under a key: a value or its locator, followed by a checksum.
+//! The record format in redb: a value or its locator, followed by a checksum.
 
 use bytes::Bytes;
 
@@ -19,9 +19,10 @@ pub(super) enum Record<'a> {
 }
 
 impl Record<'_> {
-    /// The record in `stored`; `None` if it fails its checksum.
+    /// Parses the record in `stored`; `None` if it fails its checksum.
     pub(super) fn verify<'a>(bucket: Bucket, key: &[u8], stored: &'a [u8]) -> Option<Record<'a>> {
-        // Few values have a locator's length, so this order rarely computes two checksums.
+        // Try the locator first: few values have a locator's length, so this rarely computes two
+        // checksums.
         if let Some(locator) = stored_locator(bucket, key, stored) {
             return Some(Record::Locator(locator));
         }

@@ -14,7 +14,8 @@ const MAX_GAP: usize = 16;
 /// second time.
 const MAX_RUN_KEYS: usize = 512;
 
-/// Removes the ascending `keys`, and passes each that exists to `removed`, with its stored value.
+/// Removes `keys`, which must be sorted, and calls `removed` with each existing key and its stored
+/// value.
 pub(super) fn remove_all(
     table: &mut Table<'_>,
     mut keys: &[&Bytes],
@@ -33,7 +34,8 @@ pub(super) fn remove_all(
     Ok(())
 }
 
-/// How many leading `keys` are close to each other in the table; at least one.
+/// The length of the leading run of `keys` that are at most `MAX_GAP` entries apart in the table;
+/// at least one.
 fn run_length(table: &Table<'_>, keys: &[&Bytes]) -> Result<usize, redb::Error> {
     let (mut length, mut gap) = (1, 0);
     let mut entries = table.range(&keys[0][..]..)?;

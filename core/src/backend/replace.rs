@@ -33,14 +33,14 @@ impl Backend {
     /// Creates a new database file for the chunks of another member's [`BackendView`] (a raft
     /// snapshot). This member's [`local_records`] are preserved.
     pub fn restorer(&self) -> Result<Restorer, Fatal> {
-        let local = local_records::records(self)?;
-        let _numbering = self.numbering.lock();
+        let local = local_records::read_all(self)?;
+        let _numbering = self.file_number_lock.lock();
         Ok(Restorer::create(self.disk.clone(), self.same_format_options())?
             .with_local_records(local))
     }
 
-    /// The options for a new database that the operator has not requested. They keep the current
-    /// file format, so that the member can still be downgraded.
+    /// The options for a database that is created automatically, not at the operator's request.
+    /// They keep the current file format, so that the member can still be downgraded.
     pub(crate) fn same_format_options(&self) -> BackendOptions {
         BackendOptions {
             large_value_bytes: self.state().database.large_value_bytes(),
@@ -50,7 +50,7 @@ impl Backend {
 
     /// Opens the file that a [`Restorer`](super::Restorer) has finished.
     pub fn open_restored(&self) -> Result<RestoredDatabase<'_>, Fatal> {
-        let mut writing = self.writing.lock();
+        let mut writing = self.write_lock.lock();
         // Cancel any running defragmentation: its copy is no longer needed.
         drop(writing.take());
         // The layer of a failed flush stays visible, and would hide the restored values.

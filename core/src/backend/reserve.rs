@@ -1,4 +1,4 @@
-//! Keeps the copy of a defragmentation from filling the disk.
+//! Reserves free space, so that a defragmentation's copy cannot fill the disk.
 //!
 //! The log and the database are written during a defragmentation, and the member stops if one of
 //! those writes fails. So the copy's writes fail early, while there is still space for them.
@@ -26,7 +26,8 @@ pub(super) struct ReservingDisk {
 }
 
 impl ReservingDisk {
-    /// Wraps `disk` for a copy of the file `name`. Fails if not even `min_bytes` fit.
+    /// Wraps `disk` for a copy of the file `name`. Fails if there is not enough free space for
+    /// `min_bytes`.
     pub(super) fn new(disk: Arc<dyn Disk>, name: &str, min_bytes: u64) -> Result<Self, Fatal> {
         let reserve = disk.free_bytes(name).map_or(0, |free| MAX_RESERVE_BYTES.min(free / 4));
         let disk = ReservingDisk { disk, reserve };
@@ -52,7 +53,7 @@ impl Disk for ReservingDisk {
     fn open(&self, name: &str, create: bool) -> io::Result<Arc<dyn File>> {
         let file = self.disk.open(name, create)?;
         let (disk, name) = (self.clone(), name.to_owned());
-        Ok(Arc::new(ReservingFile { file, disk, name, written: AtomicU64::new(0) }))
+        Ok(Arc::new(ReservingFile { file, disk, name, written_bytes: AtomicU64::new(0) }))
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
@@ -68,8 +69,8 @@ struct ReservingFile {
     file: Arc<dyn File>,
     disk: ReservingDisk,
     name: String,
-    /// The bytes of all writes so far.
-    written: AtomicU64,
+    /// The total number of bytes written.
+    written_bytes: AtomicU64,
 }
 
 impl File for ReservingFile {
@@ -79,7 +80,7 @@ impl File for ReservingFile {
 
     fn write_at(&self, offset: u64, data: &[u8]) -> io::Result<()> {
         let bytes = data.len() as u64;
-        let before = self.written.fetch_add(bytes, Ordering::Relaxed);
+        let before = self.written_bytes.fetch_add(bytes, Ordering::Relaxed);
         if before % SPACE_CHECK_INTERVAL_BYTES + bytes >= SPACE_CHECK_INTERVAL_BYTES {
             self.disk.check_free_space(&self.name, bytes)?;
         }

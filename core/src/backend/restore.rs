@@ -7,7 +7,7 @@ use bytes::{Buf, Bytes, BytesMut};
 
 use super::database::Database;
 use super::layer::Layer;
-use super::snapshot::{END_MARKER, FRAME_HEADER, RECORD_HEADER};
+use super::snapshot::{END_MARKER, FRAME_HEADER_BYTES, RECORD_HEADER_BYTES};
 use super::{BackendOptions, Bucket, Entries, files, local_records};
 use crate::error::Fatal;
 use crate::limits::PEER_MESSAGE_BYTES;
@@ -30,10 +30,10 @@ pub struct Restorer {
     unsynced_bytes: usize,
     /// Received bytes of an incomplete frame.
     partial_frame: BytesMut,
-    records: u64,
-    is_stream_ended: bool,
+    record_count: u64,
+    has_end_marker: bool,
     /// The receiving member's local records, which replace the sender's.
-    local: Entries,
+    local_records: Entries,
 }
 
 impl Restorer {
@@ -42,7 +42,7 @@ impl Restorer {
     pub(crate) fn create(disk: Arc<dyn Disk>, options: BackendOptions) -> Result<Restorer, Fatal> {
         let number = files::highest_number(&*disk)?.checked_add(1).ok_or_else(|| {
             let detail = "its number is impossibly high".to_owned();
-            Fatal::Corrupt { file: files::name(u64::MAX), offset: 0, detail }
+            Fatal::Corrupt { file: files::database_name(u64::MAX), offset: 0, detail }
         })?;
         let database = Database::create(disk.clone(), number, options);
         let database = Some(database.inspect_err(|_| discard(&*disk, number))?);
@@ -56,9 +56,9 @@ impl Restorer {
             sync_bytes: stage_bytes,
             unsynced_bytes: 0,
             partial_frame: BytesMut::new(),
-            records: 0,
-            is_stream_ended: false,
-            local: Entries::new(),
+            record_count: 0,
+            has_end_marker: false,
+            local_records: Entries::new(),
         })
     }
 
@@ -75,7 +75,7 @@ impl Restorer {
 
     /// Replaces the sender's local records with `local`.
     pub(crate) fn with_local_records(mut self, local: Entries) -> Restorer {
-        self.local = local;
+        self.local_records = local;
         self
     }
 
@@ -85,25 +85,25 @@ impl Restorer {
     /// Fails if the bytes are corrupt, after which the restorer must not be used.
     pub fn write_chunk(&mut self, bytes: &[u8]) -> Result<(), Fatal> {
         self.partial_frame.extend_from_slice(bytes);
-        while self.partial_frame.len() >= FRAME_HEADER {
-            let mut header = &self.partial_frame[..FRAME_HEADER];
+        while self.partial_frame.len() >= FRAME_HEADER_BYTES {
+            let mut header = &self.partial_frame[..FRAME_HEADER_BYTES];
             let (length, checksum) = (header.get_u32_le(), header.get_u32_le());
             let end = length == END_MARKER;
             let length = if end { 8 } else { length as usize };
-            if self.is_stream_ended || length > PEER_MESSAGE_BYTES {
+            if self.has_end_marker || length > PEER_MESSAGE_BYTES {
                 return Err(corrupt_snapshot("it has trailing data or an oversized frame"));
             }
-            if self.partial_frame.len() < FRAME_HEADER + length {
+            if self.partial_frame.len() < FRAME_HEADER_BYTES + length {
                 break;
             }
-            self.partial_frame.advance(FRAME_HEADER);
+            self.partial_frame.advance(FRAME_HEADER_BYTES);
             let mut payload = self.partial_frame.split_to(length).freeze();
             if crc32c::crc32c(&payload) != checksum {
                 return Err(corrupt_snapshot("a frame fails its checksum"));
             }
             if end {
-                self.is_stream_ended = true;
-                if payload.get_u64_le() != self.records {
+                self.has_end_marker = true;
+                if payload.get_u64_le() != self.record_count {
                     return Err(corrupt_snapshot("records are missing"));
                 }
             } else {
@@ -115,7 +115,7 @@ impl Restorer {
 
     fn write_records(&mut self, mut payload: Bytes) -> Result<(), Fatal> {
         while !payload.is_empty() {
-            if payload.len() < RECORD_HEADER {
+            if payload.len() < RECORD_HEADER_BYTES {
                 return Err(corrupt_snapshot("a record is truncated"));
             }
             let number = payload.get_u8();
@@ -124,14 +124,15 @@ impl Restorer {
                 return Err(corrupt_snapshot("a record is truncated"));
             }
             let Some(bucket) = Bucket::from_number(number) else {
-                // The checksum is correct, so the unknown bucket is not corruption.
+                // The frame's checksum is correct, so an unknown bucket indicates a newer release,
+                // not corruption.
                 return Err(Fatal::Backend(format!(
                     "the received snapshot was made by a newer release of Coracle: it has bucket \
                      {number}, which this one does not know; start that release here too"
                 )));
             };
             let (key, value) = (payload.split_to(key), payload.split_to(value));
-            self.records += 1;
+            self.record_count += 1;
             if !local_records::is_local(bucket, &key) {
                 self.put(bucket, key, value)?;
             }
@@ -168,10 +169,10 @@ impl Restorer {
 
     /// Makes the file durable and marks it as complete. Fails if the stream has not ended.
     pub fn finish(mut self) -> Result<(), Fatal> {
-        if !self.is_stream_ended || !self.partial_frame.is_empty() {
+        if !self.has_end_marker || !self.partial_frame.is_empty() {
             return Err(corrupt_snapshot("it ended early"));
         }
-        for (key, value) in take(&mut self.local) {
+        for (key, value) in take(&mut self.local_records) {
             self.put(Bucket::Meta, key, value)?;
         }
         self.complete()
@@ -179,12 +180,15 @@ impl Restorer {
 
     pub(crate) fn complete(mut self) -> Result<(), Fatal> {
         assert!(self.partial_frame.is_empty(), "a database is completed within a frame");
-        assert!(self.local.is_empty(), "a database is completed without the member's records");
+        assert!(
+            self.local_records.is_empty(),
+            "a database is completed without the member's records"
+        );
         let Some(database) = self.database.take() else {
             return Err(Fatal::Invariant("a restorer finishes once".into()));
         };
         let number = self.number;
-        // This commit also makes the staged ones durable.
+        // This commit also makes the earlier staged commits durable.
         let committed = database.commit_packed(&self.layer)?;
         drop(database);
         // Close before marking the file complete: the next opener needs exclusive access, and

@@ -20,13 +20,13 @@ pub(crate) struct CorruptValues {
     /// The size of all revisions that were checked.
     pub checked_bytes: usize,
     /// The stored key at which the next scrub step starts.
-    pub next: Bytes,
+    pub next_key: Bytes,
 }
 
 impl Backend {
     /// Checks the pages from `offset` on; returns how many bytes it has read, 0 at the end.
     pub(crate) fn scrub_pages(&self, offset: u64) -> Result<usize, Fatal> {
-        let _writing = self.writing.lock();
+        let _writing = self.write_lock.lock();
         let database = self.state().database.clone();
         if offset == 0 {
             // A deleted file stays readable while it is open, so check that the files still exist.
@@ -34,26 +34,28 @@ impl Backend {
             files::mark_complete(&*self.disk, number)?;
             let has_values =
                 database.values().file().is_none() || names.contains(&files::values_name(number));
-            if !has_values || !names.contains(&files::name(number)) {
-                let cause = format!("a file of the database {} was deleted", files::name(number));
+            if !has_values || !names.contains(&files::database_name(number)) {
+                let cause =
+                    format!("a file of the database {} was deleted", files::database_name(number));
                 return Err(Fatal::Lost(Corruption::Database, Diagnosis { cause, advice: None }));
             }
         }
         database.scrub(offset, SCRUB_STEP_BYTES)
     }
 
-    /// Checks the large values of the next revisions, from the stored key `from` on; `None` at the
-    /// end.
+    /// Verifies the large values of the next batch of revisions, starting at the stored key `from`.
+    /// Returns `None` when no revisions remain.
     pub(crate) fn scrub_values(&self, from: &[u8]) -> Result<Option<CorruptValues>, Fatal> {
         let database = self.state().database.clone();
         let entries = database.scan_stored(Bucket::Key, from, PAGE_ENTRIES, SCRUB_STEP_BYTES)?;
         let (Some((last, _)), Some(_)) = (entries.last(), database.values().file()) else {
             return Ok(None);
         };
-        let next = [last, &[0][..]].concat().into();
+        let next_key = [last, &[0][..]].concat().into();
         let checked_bytes = entries.iter().map(|(_, stored)| stored.length()).sum();
         Ok(Some(
-            CorruptValues { database, entries, cause: None, checked_bytes, next }.retain_corrupt(),
+            CorruptValues { database, entries, cause: None, checked_bytes, next_key }
+                .retain_corrupt(),
         ))
     }
 }

@@ -18,61 +18,62 @@ use bytes::Bytes;
 
 use super::Bucket;
 
-const PAGE: u64 = 4096;
+const PAGE_BYTES: u64 = 4096;
 /// The size of a leaf's header, and of each entry's header, in bytes.
 const HEADER_BYTES: u64 = 16;
-/// The bytes to which a split fills a leaf of revisions: 90% of a page.
-const LEAF_FILL_BYTES: u64 = PAGE * 9 / 10;
+/// The fill threshold at which a leaf of revisions is split: 90% of a page.
+const LEAF_FILL_BYTES: u64 = PAGE_BYTES * 9 / 10;
 /// Leaves with this many entries or fewer are not split.
 const MAX_UNSPLIT_ENTRIES: usize = 4;
 /// The bytes that each leaf adds to the branch pages above it.
 const BRANCH_ENTRY_BYTES: u64 = 37;
 /// The size of an empty store.
-const EMPTY_STORE_BYTES: u64 = 6 * PAGE;
+const EMPTY_STORE_BYTES: u64 = 6 * PAGE_BYTES;
 /// The space factor for buckets other than `key`. They are written in random order, which leaves
 /// their pages about half full.
 const OTHER_BUCKETS_FACTOR: u64 = 2;
-/// Fragmentation estimate: one in this many of the bytes that a commit moves ends up in gaps that
-/// are too small for the next leaf. (Measured by filling etcd 3.5 with values of 10 kB to 1 MB, in
+/// Fragmentation estimate: 1/`HOLE_DIVISOR` of the bytes that a commit relocates are left as gaps
+/// too small for the next leaf. (Measured by filling etcd 3.5 with values of 10 kB to 1 MB, in
 /// small and large commits.)
 const HOLE_DIVISOR: u64 = 7;
 
 /// The files may use twice the simulated size plus this many bytes before the simulated size is
 /// raised to track them.
-const DISK_SLACK: u64 = 16 << 20;
-/// No store reaches this size, and sums of such sizes do not overflow.
-const RECORDED_MAX: u64 = 1 << 56;
+const DISK_SLACK_BYTES: u64 = 16 << 20;
+/// The upper bound for a size in a stored record. No real store reaches it, and sums of sizes below
+/// it cannot overflow.
+const MAX_RECORDED_BYTES: u64 = 1 << 56;
 
 /// The simulated size, and the changes since the last [`SimulatedSize::commit`].
 #[derive(Clone, Default)]
 pub(super) struct SimulatedSize {
     /// Bytes of the entries in the bucket `key`, except those in its last leaf.
-    stored: u64,
-    /// Bytes of the leaf pages that hold the `stored` entries.
-    leaves: u64,
+    stored_bytes: u64,
+    /// Bytes of the leaf pages that hold the entries counted in `stored_bytes`.
+    leaf_bytes: u64,
     /// Bytes of the entries in other buckets.
-    other_buckets: u64,
+    other_bucket_bytes: u64,
     /// Free space in gaps that are too small for a leaf.
-    holes: u64,
+    hole_bytes: u64,
     /// The largest size that the file has needed so far.
-    total: u64,
+    total_bytes: u64,
     /// The entries in the last leaf, with their sizes.
-    last: Vec<(Bytes, u64)>,
+    last_leaf_entries: Vec<(Bytes, u64)>,
     /// The size of the last leaf at the last commit.
-    last_leaf: u64,
-    added: u64,
-    removed: u64,
+    last_leaf_bytes: u64,
+    added_bytes: u64,
+    removed_bytes: u64,
 }
 
 impl SimulatedSize {
-    /// Counts a new entry. A revision goes to the end of its bucket.
+    /// Accounts for a new entry. Revisions are appended to the key bucket's last leaf.
     pub(super) fn add(&mut self, bucket: Bucket, key: &Bytes, value: usize) {
         let bytes = entry_bytes(key, value);
         if bucket == Bucket::Key {
-            self.last.push((key.clone(), bytes));
-            self.added += bytes;
+            self.last_leaf_entries.push((key.clone(), bytes));
+            self.added_bytes += bytes;
         } else {
-            self.other_buckets += bytes;
+            self.other_bucket_bytes += bytes;
         }
     }
 
@@ -80,70 +81,80 @@ impl SimulatedSize {
     pub(super) fn remove(&mut self, bucket: Bucket, key: &Bytes, value: usize) {
         let bytes = entry_bytes(key, value);
         if bucket != Bucket::Key {
-            self.other_buckets = self.other_buckets.saturating_sub(bytes);
-        } else if self.last.first().is_some_and(|(first, _)| first <= key) {
-            self.last.retain(|(last, _)| last != key);
+            self.other_bucket_bytes = self.other_bucket_bytes.saturating_sub(bytes);
+        } else if self.last_leaf_entries.first().is_some_and(|(first, _)| first <= key) {
+            self.last_leaf_entries.retain(|(last, _)| last != key);
         } else {
-            self.removed += bytes;
+            self.removed_bytes += bytes;
         }
     }
 
     /// Simulates a commit. `packed` means that the file is written sequentially, and has no free
     /// pages.
     pub(super) fn commit(&mut self, packed: bool) {
-        if self.removed > 0 {
+        if self.removed_bytes > 0 {
             // It is unknown which leaves lose entries, so assume that all shrink proportionally.
-            let left = self.stored.saturating_sub(self.removed);
-            self.leaves = scale(self.leaves, left, self.stored);
-            self.holes = scale(self.holes, left, self.stored);
-            self.stored = left;
+            let left = self.stored_bytes.saturating_sub(self.removed_bytes);
+            self.leaf_bytes = scale(self.leaf_bytes, left, self.stored_bytes);
+            self.hole_bytes = scale(self.hole_bytes, left, self.stored_bytes);
+            self.stored_bytes = left;
         }
-        let moved = if self.added > 0 { self.last_leaf } else { 0 };
-        self.split();
+        let moved = if self.added_bytes > 0 { self.last_leaf_bytes } else { 0 };
+        self.split_last_leaf();
         if packed {
-            (self.holes, self.total) = (0, self.in_use());
+            (self.hole_bytes, self.total_bytes) = (0, self.bytes_in_use());
         } else {
-            self.holes += moved.saturating_sub(PAGE).min(self.added) / HOLE_DIVISOR;
-            self.total = self.total.max(self.required_bytes(moved));
+            self.hole_bytes +=
+                moved.saturating_sub(PAGE_BYTES).min(self.added_bytes) / HOLE_DIVISOR;
+            self.total_bytes = self.total_bytes.max(self.required_bytes(moved));
         }
-        (self.added, self.removed) = (0, 0);
+        (self.added_bytes, self.removed_bytes) = (0, 0);
     }
 
     /// Raises the simulated size if the files' real disk usage, `allocated`, is far larger. This
     /// way the quota also limits space that the simulation does not model.
     pub(super) fn track_disk_usage(&mut self, allocated: u64) {
-        let floor = allocated.saturating_sub(DISK_SLACK) / 2;
-        self.total = self.total.max(floor.next_multiple_of(PAGE));
+        let floor = allocated.saturating_sub(DISK_SLACK_BYTES) / 2;
+        self.total_bytes = self.total_bytes.max(floor.next_multiple_of(PAGE_BYTES));
     }
 
-    /// Splits the last leaf as bbolt does, and keeps the rest for later entries.
-    fn split(&mut self) {
+    /// Splits full leaves off the last leaf, as bbolt does. The remaining entries form the new last
+    /// leaf.
+    fn split_last_leaf(&mut self) {
         let sum = |entries: &[(Bytes, u64)]| entries.iter().map(|(_, bytes)| bytes).sum::<u64>();
-        let (mut rest, mut bytes) = (&self.last[..], HEADER_BYTES + sum(&self.last));
-        while rest.len() > MAX_UNSPLIT_ENTRIES && bytes >= PAGE {
-            // At least two entries per leaf, whatever their size, and at least three remain.
+        let (mut rest, mut bytes) =
+            (&self.last_leaf_entries[..], HEADER_BYTES + sum(&self.last_leaf_entries));
+        while rest.len() > MAX_UNSPLIT_ENTRIES && bytes >= PAGE_BYTES {
+            // Each new leaf takes at least two entries, whatever their size, and at least three
+            // entries stay in the last leaf.
             let (mut count, mut leaf) = (0, HEADER_BYTES);
             while count < 2 || (count < rest.len() - 3 && leaf + rest[count].1 <= LEAF_FILL_BYTES) {
                 leaf += rest[count].1;
                 count += 1;
             }
-            self.stored += leaf - HEADER_BYTES;
-            self.leaves += leaf.next_multiple_of(PAGE) + BRANCH_ENTRY_BYTES;
+            self.stored_bytes += leaf - HEADER_BYTES;
+            self.leaf_bytes += leaf.next_multiple_of(PAGE_BYTES) + BRANCH_ENTRY_BYTES;
             bytes -= leaf - HEADER_BYTES;
             rest = &rest[count..];
         }
-        self.last_leaf = if rest.is_empty() { 0 } else { bytes.next_multiple_of(PAGE) };
-        let split = self.last.len() - rest.len();
-        self.last.drain(..split);
+        self.last_leaf_bytes = if rest.is_empty() { 0 } else { bytes.next_multiple_of(PAGE_BYTES) };
+        let split = self.last_leaf_entries.len() - rest.len();
+        self.last_leaf_entries.drain(..split);
     }
 
     /// Serializes the size for the database; [`SimulatedSize::from_record`] restores it.
     pub(super) fn to_record(&self) -> Vec<u8> {
-        assert_eq!(self.added, 0, "a size is recorded with uncommitted additions");
-        assert_eq!(self.removed, 0, "a size is recorded with uncommitted removals");
-        let last: u64 = self.last.iter().map(|(_, bytes)| bytes).sum();
-        let leaves = self.leaves + self.last_leaf;
-        let fields = [self.stored + last, leaves, self.other_buckets, self.holes, self.total];
+        assert_eq!(self.added_bytes, 0, "a size is recorded with uncommitted additions");
+        assert_eq!(self.removed_bytes, 0, "a size is recorded with uncommitted removals");
+        let last: u64 = self.last_leaf_entries.iter().map(|(_, bytes)| bytes).sum();
+        let leaves = self.leaf_bytes + self.last_leaf_bytes;
+        let fields = [
+            self.stored_bytes + last,
+            leaves,
+            self.other_bucket_bytes,
+            self.hole_bytes,
+            self.total_bytes,
+        ];
         fields.iter().flat_map(|field| field.to_le_bytes()).collect()
     }
 
@@ -151,50 +162,53 @@ impl SimulatedSize {
     pub(super) fn from_record(record: &[u8]) -> Option<SimulatedSize> {
         let (fields, []) = record.as_chunks::<8>() else { return None };
         let fields = <[[u8; 8]; 5]>::try_from(fields).ok()?.map(u64::from_le_bytes);
-        if fields.iter().any(|field| *field > RECORDED_MAX) {
+        if fields.iter().any(|field| *field > MAX_RECORDED_BYTES) {
             return None;
         }
-        let [stored, leaves, other_buckets, holes, total] = fields;
+        let [stored_bytes, leaf_bytes, other_bucket_bytes, hole_bytes, total_bytes] = fields;
         Some(SimulatedSize {
-            stored,
-            leaves,
-            other_buckets,
-            holes,
-            total,
+            stored_bytes,
+            leaf_bytes,
+            other_bucket_bytes,
+            hole_bytes,
+            total_bytes,
             ..SimulatedSize::default()
         })
     }
 
-    /// Bytes of the entries themselves.
+    /// The total size of the entries, without page overhead.
     pub(super) fn entries_bytes(&self) -> u64 {
-        let last: u64 = self.last.iter().map(|(_, bytes)| bytes).sum();
-        self.stored + last + self.other_buckets
+        let last: u64 = self.last_leaf_entries.iter().map(|(_, bytes)| bytes).sum();
+        self.stored_bytes + last + self.other_bucket_bytes
     }
 
     /// The file size that a commit needs if it rewrites a leaf of `moved` bytes.
     fn required_bytes(&self, moved: u64) -> u64 {
-        // Part of the pages that the previous commit rewrote are not free yet, either.
-        (self.in_use() + self.holes + moved * 3 / 2).next_multiple_of(PAGE)
+        // Add half as much again, because some pages that the previous commit rewrote are not free
+        // yet.
+        (self.bytes_in_use() + self.hole_bytes + moved * 3 / 2).next_multiple_of(PAGE_BYTES)
     }
 
-    /// The approximate size of the file with `revisions` more bytes of entries in `key`.
-    pub(super) fn total_with(&self, revisions: u64) -> u64 {
+    /// Estimates the file's size after another `revisions` bytes of entries are added to the key
+    /// bucket.
+    pub(super) fn projected_total(&self, revisions: u64) -> u64 {
         if revisions == 0 {
-            return self.total;
+            return self.total_bytes;
         }
         // Assume that new leaves are as full as the existing ones. Clamp the estimate, because a
-        // small store has too few leaves to go by.
-        let leaves = scale(self.leaves, revisions, self.stored).clamp(revisions, revisions * 2);
-        self.total.max(self.required_bytes(self.last_leaf) + leaves)
+        // small store has too few leaves for a reliable ratio.
+        let leaves =
+            scale(self.leaf_bytes, revisions, self.stored_bytes).clamp(revisions, revisions * 2);
+        self.total_bytes.max(self.required_bytes(self.last_leaf_bytes) + leaves)
     }
 
     /// The bytes of the file that are in use by entries.
-    pub(super) fn in_use(&self) -> u64 {
+    pub(super) fn bytes_in_use(&self) -> u64 {
         let bytes = EMPTY_STORE_BYTES
-            + self.leaves
-            + self.last_leaf
-            + self.other_buckets * OTHER_BUCKETS_FACTOR;
-        bytes.next_multiple_of(PAGE)
+            + self.leaf_bytes
+            + self.last_leaf_bytes
+            + self.other_bucket_bytes * OTHER_BUCKETS_FACTOR;
+        bytes.next_multiple_of(PAGE_BYTES)
     }
 }
 
@@ -235,7 +249,7 @@ mod tests {
         for (value, quota, in_commit, accepted) in PUTS_ACCEPTED_BY_ETCD {
             // Add what etcd stores with each value: a key of ten bytes, revisions and the version.
             let (mut size, value, mut count) = (SimulatedSize::default(), value + 24, 0);
-            while size.total_with(0) + (value as u64) < quota << 20 {
+            while size.projected_total(0) + (value as u64) < quota << 20 {
                 for _ in 0..in_commit {
                     size.add(Bucket::Key, &key(count), value);
                     count += 1;
@@ -250,14 +264,14 @@ mod tests {
     }
 
     #[test]
-    fn mnt_02_pending_writes_count_with_their_later_size() {
+    fn mnt_02_projected_size_approximates_the_size_after_commit() {
         let mut size = SimulatedSize::default();
         for (n, value) in [100, 1_000, 10_000].into_iter().enumerate() {
             let keys = (n as u64 * 1_000..).map(key).take(1_000);
-            let expected = size.total_with(1_000 * entry_bytes(&key(0), value));
+            let expected = size.projected_total(1_000 * entry_bytes(&key(0), value));
             keys.for_each(|key| size.add(Bucket::Key, &key, value));
             size.commit(false);
-            let total = size.total_with(0);
+            let total = size.projected_total(0);
             assert!(expected.abs_diff(total) * 3 < total, "{expected}, {total}: {value}");
         }
     }
@@ -271,19 +285,19 @@ mod tests {
                 size.add(Bucket::Lease, &key(n), 20);
             }
             size.commit(false);
-            let full = size.in_use();
+            let full = size.bytes_in_use();
             for n in 0..1_000 {
                 size.remove(Bucket::Key, &key(round * 1_000 + n), 1_000);
                 size.remove(Bucket::Lease, &key(n), 20);
             }
             size.commit(false);
-            assert_eq!(size.in_use(), EMPTY_STORE_BYTES, "round {round}");
-            assert!(size.total_with(0) < full * 11 / 10, "round {round}");
+            assert_eq!(size.bytes_in_use(), EMPTY_STORE_BYTES, "round {round}");
+            assert!(size.projected_total(0) < full * 11 / 10, "round {round}");
         }
         let recorded = SimulatedSize::from_record(&size.to_record()).unwrap();
         assert_eq!(
-            (recorded.total_with(0), recorded.in_use()),
-            (size.total_with(0), size.in_use())
+            (recorded.projected_total(0), recorded.bytes_in_use()),
+            (size.projected_total(0), size.bytes_in_use())
         );
     }
 }

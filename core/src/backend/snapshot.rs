@@ -18,10 +18,10 @@ use crate::sync::Mutex;
 
 /// The length field of the frame that ends a stream.
 pub(super) const END_MARKER: u32 = u32::MAX;
-/// Length and checksum before a payload, in bytes.
-pub(super) const FRAME_HEADER: usize = 8;
-/// Bucket and lengths before a record's key, in bytes.
-pub(super) const RECORD_HEADER: usize = 9;
+/// The size of a frame's header (length and checksum), in bytes.
+pub(super) const FRAME_HEADER_BYTES: usize = 8;
+/// The size of a record's header (bucket and lengths), in bytes.
+pub(super) const RECORD_HEADER_BYTES: usize = 9;
 
 /// A read-only view of the durable state at one commit. While it exists, that commit's space is not
 /// reused.
@@ -83,18 +83,18 @@ impl BackendView {
     /// The replicated state in the view, in chunks of about [`PEER_SNAPSHOT_CHUNK_BYTES`] for a
     /// [`Restorer`](super::Restorer). The iterator owns the view.
     pub fn chunks(&self) -> Chunks {
-        self.chunks_for(Entries::new(), PEER_SNAPSHOT_CHUNK_BYTES)
+        self.chunks_for_receiver(Entries::new(), PEER_SNAPSHOT_CHUNK_BYTES)
     }
 
     /// Like [`BackendView::chunks`], in chunks of about `chunk_bytes`, and with the receiver's
-    /// [`local_records`] in place of the sender's. Current receivers keep their own, but the first
-    /// release stores those in the stream.
-    pub fn chunks_for(&self, receiver_records: Entries, chunk_bytes: usize) -> Chunks {
+    /// [`local_records`] in place of the sender's. Current releases ignore local records in the
+    /// stream, but Coracle's first release stores them.
+    pub fn chunks_for_receiver(&self, receiver_records: Entries, chunk_bytes: usize) -> Chunks {
         let view = self.clone();
         Chunks {
             view,
             position: Some((0, Bytes::new())),
-            records: 0,
+            record_count: 0,
             receiver_records,
             chunk_bytes,
         }
@@ -121,13 +121,12 @@ impl Contents for BackendView {
     }
 }
 
-/// The chunks of a [`BackendView`], in order. Ends after an error.
+/// An iterator over the chunks of a [`BackendView`], in order. Stops after the first error.
 pub struct Chunks {
     view: BackendView,
-    /// The index of the bucket and the key from which to continue; `None` after the end was
-    /// written.
+    /// The bucket index and the key at which to resume; `None` once the end frame has been emitted.
     position: Option<(usize, Bytes)>,
-    records: u64,
+    record_count: u64,
     /// The receiver's local records, which are sent in place of this member's.
     receiver_records: Entries,
     chunk_bytes: usize,
@@ -138,9 +137,9 @@ impl Iterator for Chunks {
 
     fn next(&mut self) -> Option<Self::Item> {
         let (mut bucket, mut from) = self.position.take()?;
-        let mut chunk = vec![0; FRAME_HEADER];
+        let mut chunk = vec![0; FRAME_HEADER_BYTES];
         // At least one record per chunk, because an empty chunk would end the stream.
-        let full = self.chunk_bytes.max(FRAME_HEADER + 1);
+        let full = self.chunk_bytes.max(FRAME_HEADER_BYTES + 1);
         while chunk.len() < full {
             let Some(at) = Bucket::ALL.get(bucket) else {
                 break;
@@ -170,25 +169,25 @@ impl Iterator for Chunks {
                 chunk.extend((value.len() as u32).to_le_bytes());
                 chunk.extend_from_slice(&key);
                 chunk.extend_from_slice(&value);
-                self.records += 1;
+                self.record_count += 1;
             }
         }
-        let payload = chunk.len() - FRAME_HEADER;
+        let payload = chunk.len() - FRAME_HEADER_BYTES;
         if payload == 0 {
             assert_eq!(bucket, Bucket::ALL.len(), "a snapshot ends before the last bucket");
             return Some(Ok(self.end_frame()));
         }
         self.position = Some((bucket, from));
-        let checksum = crc32c::crc32c(&chunk[FRAME_HEADER..]);
+        let checksum = crc32c::crc32c(&chunk[FRAME_HEADER_BYTES..]);
         chunk[..4].copy_from_slice(&(payload as u32).to_le_bytes());
-        chunk[4..FRAME_HEADER].copy_from_slice(&checksum.to_le_bytes());
+        chunk[4..FRAME_HEADER_BYTES].copy_from_slice(&checksum.to_le_bytes());
         Some(Ok(chunk.into()))
     }
 }
 
 impl Chunks {
     fn end_frame(&self) -> Bytes {
-        let records = self.records.to_le_bytes();
+        let records = self.record_count.to_le_bytes();
         [&END_MARKER.to_le_bytes()[..], &crc32c::crc32c(&records).to_le_bytes(), &records]
             .concat()
             .into()

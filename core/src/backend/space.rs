@@ -45,7 +45,7 @@ impl FreeSpace {
         offset
     }
 
-    /// Whether none of these bytes is free.
+    /// Whether the whole extent is allocated.
     pub(super) fn is_allocated(&self, offset: u64, length: u64) -> bool {
         let end = offset + length;
         let last_gap = self.by_offset.range(..end).next_back();
@@ -97,7 +97,7 @@ mod tests {
         let mut random = SplitMix64(1);
         for _ in 0..50 {
             while used.len() < 1_000 {
-                let length = 2_000 + random.below(18_000);
+                let length = 2_000 + random.next_below(18_000);
                 used.push((space.allocate(length), length));
             }
             used.sort_unstable();
@@ -105,7 +105,8 @@ mod tests {
             let bytes: u64 = used.iter().map(|(_, length)| length).sum();
             assert!(space.end < bytes * 12 / 10, "{} for {bytes}", space.end);
             for _ in 0..400 {
-                let (offset, length) = used.swap_remove(random.below(used.len() as u64) as usize);
+                let (offset, length) =
+                    used.swap_remove(random.next_below(used.len() as u64) as usize);
                 space.free(offset, length);
             }
             assert_eq!(space, FreeSpace::from_used(used.clone()), "a restart finds the same gaps");

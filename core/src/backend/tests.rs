@@ -66,8 +66,8 @@ fn random_writes_and_flushes_match_a_map() {
         let mut backend = open(&disk);
         let mut model = BTreeMap::new();
         for step in 0..400 {
-            let key = format!("k{:02}", random.below(40));
-            match random.below(20) {
+            let key = format!("k{:02}", random.next_below(40));
+            match random.next_below(20) {
                 0 | 1 => backend.flush().unwrap(),
                 2 => {
                     backend.flush().unwrap();
@@ -80,22 +80,22 @@ fn random_writes_and_flushes_match_a_map() {
                     model.remove(&key);
                 }
                 _ => {
-                    let value = format!("{step}{}", "x".repeat(random.below(200) as usize));
+                    let value = format!("{step}{}", "x".repeat(random.next_below(200) as usize));
                     backend.put(bucket, bytes(&key), bytes(&value));
                     model.insert(key.clone(), value);
                 }
             }
             let (found, expected) = (get_in(&backend, bucket, &key), model.get(&key).cloned());
             assert_eq!(found, expected, "seed {seed} step {step}");
-            let from = format!("k{:02}", random.below(40));
-            let limit = random.below(12) as usize;
+            let from = format!("k{:02}", random.next_below(40));
+            let limit = random.next_below(12) as usize;
             let expected = model.range(from.clone()..);
             let expected = expected.map(|(key, value)| (bytes(key), bytes(value)));
             let expected: Vec<_> = expected.take(limit).collect();
             let page = backend.scan(bucket, from.as_bytes(), limit, usize::MAX).unwrap();
             assert_eq!(page, expected, "seed {seed} step {step}");
             // A byte limit may end a scan early; the next scan continues from there.
-            let max_bytes = random.below(400) as usize;
+            let max_bytes = random.next_below(400) as usize;
             let mut pieces = Vec::new();
             let mut next = bytes(&from);
             while pieces.len() < limit {
@@ -111,10 +111,10 @@ fn random_writes_and_flushes_match_a_map() {
 
 #[test]
 fn a_page_of_large_entries_is_bounded_in_bytes() {
-    const VALUE: usize = 100 << 10;
+    const VALUE_BYTES: usize = 100 << 10;
     let backend = open(&MemoryDisk::default());
     for n in 0..40 {
-        backend.put(Bucket::Key, bytes(&format!("k{n:02}")), Bytes::from(vec![0; VALUE]));
+        backend.put(Bucket::Key, bytes(&format!("k{n:02}")), Bytes::from(vec![0; VALUE_BYTES]));
         // Some of the entries are on disk, others only in memory.
         if n == 29 {
             backend.flush().unwrap();
@@ -130,10 +130,10 @@ fn a_page_of_large_entries_is_bounded_in_bytes() {
         keys += page.len();
         // Count only entries read from disk: buffered ones need no additional memory.
         let stored = page.iter().filter(|(key, _)| key < "k30").count();
-        longest = longest.max(stored * VALUE);
+        longest = longest.max(stored * VALUE_BYTES);
     }
     assert_eq!(keys, 40);
-    assert!((VALUE..PAGE_BYTES + VALUE).contains(&longest), "{longest}");
+    assert!((VALUE_BYTES..PAGE_BYTES + VALUE_BYTES).contains(&longest), "{longest}");
 }
 
 #[test]
@@ -176,7 +176,7 @@ fn an_interrupted_batch_never_becomes_durable() {
 }
 
 #[test]
-fn a_view_does_not_change() {
+fn view_is_isolated_from_later_writes() {
     let backend = open(&MemoryDisk::default());
     put(&backend, "a", "1");
     let view = backend.view().unwrap();
@@ -196,8 +196,12 @@ fn filled_backend(disk: &MemoryDisk) -> Backend {
 }
 
 /// The files of database `number`, which has large values.
-fn files_of(number: u64) -> [String; 3] {
-    [files::name(number), files::name(number) + ".complete", files::values_name(number)]
+fn database_file_names(number: u64) -> [String; 3] {
+    [
+        files::database_name(number),
+        files::database_name(number) + ".complete",
+        files::values_name(number),
+    ]
 }
 
 fn replace_with_restored(backend: &Backend) -> Result<(), Fatal> {
@@ -209,7 +213,7 @@ fn all_entries(backend: &Backend) -> Vec<(Bytes, Bytes)> {
 }
 
 fn try_all_entries(backend: &Backend) -> Result<Vec<(Bytes, Bytes)>, Fatal> {
-    let all = Bucket::ALL.map(|bucket| backend.all(bucket));
+    let all = Bucket::ALL.map(|bucket| backend.all_entries(bucket));
     let all: Result<Vec<_>, _> = all.into_iter().collect();
     Ok(all?.concat())
 }
@@ -300,7 +304,7 @@ fn defragmentation_is_skipped_only_while_a_snapshot_is_received() {
     assert!(disk.list().unwrap().contains(&"db-0000000000000001".to_owned()), "it waits");
     drop(receiving);
     backend.defragment().unwrap();
-    assert_eq!(disk.list().unwrap(), files_of(2));
+    assert_eq!(disk.list().unwrap(), database_file_names(2));
 }
 
 #[test]
@@ -321,9 +325,9 @@ fn mnt_05_flushes_continue_during_defragmentation() {
                 // Mimic the MVCC store: append new revisions, and delete anywhere.
                 newest += 1;
                 backend.put(Bucket::Key, Bytes::copy_from_slice(&newest.to_be_bytes()), value(9));
-                let old = random.below(newest).to_be_bytes();
+                let old = random.next_below(newest).to_be_bytes();
                 backend.delete(Bucket::Key, Bytes::copy_from_slice(&old));
-                let key = bytes(&format!("key{:05}", random.below(3_100)));
+                let key = bytes(&format!("key{:05}", random.next_below(3_100)));
                 match random.chance(50) {
                     true => backend.put(Bucket::Meta, key, bytes("changed")),
                     false => backend.delete(Bucket::Meta, key),
@@ -340,7 +344,7 @@ fn mnt_05_flushes_continue_during_defragmentation() {
         assert!(all_entries(&backend) == state);
         drop(backend);
         assert!(all_entries(&open(&disk)) == state, "seed {seed}");
-        assert_eq!(disk.list().unwrap(), files_of(2));
+        assert_eq!(disk.list().unwrap(), database_file_names(2));
     }
 }
 
@@ -356,24 +360,24 @@ fn mnt_05_a_snapshot_cancels_a_defragmentation() {
     }
     restorer.finish().unwrap();
     replace_with_restored(&backend).unwrap();
-    assert_eq!(disk.list().unwrap(), files_of(3));
+    assert_eq!(disk.list().unwrap(), database_file_names(3));
     backend.defragment().unwrap();
     assert!(all_entries(&backend) == all_entries(&source));
-    assert_eq!(disk.list().unwrap(), files_of(4));
+    assert_eq!(disk.list().unwrap(), database_file_names(4));
 }
 
 /// A flushed backend with `count` values of 100 kB.
-fn with_large_values(disk: &FaultyDisk, count: usize) -> Backend {
+fn backend_with_large_values(disk: &FaultyDisk, count: usize) -> Backend {
     let backend = Backend::open(Arc::new(disk.clone()), OPTIONS).unwrap();
     (0..count).for_each(|n| put(&backend, &format!("key{n:03}"), &"v".repeat(100_000)));
     backend.flush().unwrap();
     backend
 }
 
-/// Checks that `error` has left no copy, and that later writes are durable.
+/// Asserts that the aborted defragmentation left no copy behind, and that later writes are durable.
 fn assert_usable_after_abort(disk: &FaultyDisk, backend: &Backend, error: &DefragmentError) {
     assert!(matches!(error, DefragmentError::Aborted(_)), "{error}");
-    assert!(disk.list().unwrap().iter().all(|name| files_of(1).contains(name)));
+    assert!(disk.list().unwrap().iter().all(|name| database_file_names(1).contains(name)));
     put(backend, "later", "1");
     backend.flush().unwrap();
     let state = all_entries(backend);
@@ -381,12 +385,12 @@ fn assert_usable_after_abort(disk: &FaultyDisk, backend: &Backend, error: &Defra
 }
 
 #[test]
-fn mnt_05_the_backend_continues_whichever_write_of_the_copy_fails() {
+fn mnt_05_backend_survives_any_write_failure_in_the_defrag_copy() {
     for fault in [Fault::DiskFull, Fault::SyncError] {
         let mut failures = 0;
         for skip in 0..80 {
             let disk = FaultyDisk::default();
-            let backend = with_large_values(&disk, 1);
+            let backend = backend_with_large_values(&disk, 1);
             disk.inject(fault, skip);
             let Err(error) = backend.defragment() else { break };
             assert_usable_after_abort(&disk, &backend, &error);
@@ -397,7 +401,7 @@ fn mnt_05_the_backend_continues_whichever_write_of_the_copy_fails() {
 }
 
 #[test]
-fn mnt_05_a_copy_leaves_room_for_other_writes() {
+fn mnt_05_defrag_copy_reserves_disk_space_for_other_writes() {
     let disk = FaultyDisk::default();
     disk.set_capacity(Some(4 << 20));
     let reserving =
@@ -410,16 +414,16 @@ fn mnt_05_a_copy_leaves_room_for_other_writes() {
 }
 
 #[test]
-fn mnt_05_a_flush_succeeds_although_it_cannot_write_into_the_copy() {
+fn mnt_05_flush_succeeds_if_mirroring_to_the_defrag_copy_fails() {
     let disk = FaultyDisk::default();
     disk.set_capacity(Some(1 << 30));
-    let backend = with_large_values(&disk, 50);
+    let backend = backend_with_large_values(&disk, 50);
     assert!(backend.defragment_step().unwrap());
-    // Another program takes space, so that less than the reserve is left.
+    // Simulate another program filling the disk, so that the free space drops below the reserve.
     disk.set_capacity(Some(64 << 20));
     backend.put(Bucket::Key, bytes("long"), vec![7; 13 << 20].into());
     backend.flush().unwrap();
-    assert_eq!(disk.list().unwrap(), files_of(1), "the copy's space is free at once");
+    assert_eq!(disk.list().unwrap(), database_file_names(1), "the copy's space is free at once");
     assert_usable_after_abort(&disk, &backend, &backend.defragment_step().unwrap_err());
 }
 
@@ -454,7 +458,7 @@ fn an_incomplete_file_is_removed_at_start_and_the_old_one_kept() {
 }
 
 #[test]
-fn a_complete_file_that_is_lost_or_empty_stops_the_member() {
+fn missing_or_empty_database_marked_complete_is_fatal() {
     let disk = MemoryDisk::default();
     drop(open(&disk));
     disk.open("db-0000000000000001", false).unwrap().set_len(0).unwrap();
@@ -471,8 +475,8 @@ fn mnt_02_an_empty_backend_is_no_larger_than_etcds() {
     assert!(backend.size() <= 28_672, "{}", backend.size());
 }
 
-/// A backend with `count` revisions of a kilobyte each, of which the first half is deleted again.
-fn half_empty(disk: &MemoryDisk, count: u64) -> Backend {
+/// A backend with `count` revisions of a kilobyte each, the first half of which have been deleted.
+fn half_empty_backend(disk: &MemoryDisk, count: u64) -> Backend {
     let backend = open(disk);
     let key = |n: u64| Bytes::copy_from_slice(&n.to_be_bytes());
     for n in 0..count {
@@ -487,7 +491,7 @@ fn half_empty(disk: &MemoryDisk, count: u64) -> Backend {
 #[test]
 fn mnt_04_sizes_survive_a_restart_and_shrink_on_defragmentation() {
     let disk = MemoryDisk::default();
-    let backend = half_empty(&disk, 3_000);
+    let backend = half_empty_backend(&disk, 3_000);
     let sizes = (backend.size(), backend.size_in_use());
     assert!((4_096_000..4_300_000).contains(&sizes.0), "{sizes:?}");
     assert!((2_048_000..2_150_000).contains(&sizes.1), "{sizes:?}");
@@ -502,7 +506,7 @@ fn mnt_04_sizes_survive_a_restart_and_shrink_on_defragmentation() {
 #[test]
 fn a_missing_or_stale_size_record_is_recomputed() {
     let disk = MemoryDisk::default();
-    let backend = half_empty(&disk, 3_000);
+    let backend = half_empty_backend(&disk, 3_000);
     let (in_use, state) = (backend.size_in_use(), all_entries(&backend));
     drop(backend);
     // Simulate older releases, which write no size record and leave an existing one stale.
@@ -552,10 +556,10 @@ fn a_flipped_bit_causes_an_error_and_never_wrong_data() {
     let mut random = SplitMix64(7);
     let mut detected = 0;
     for _ in 0..60 {
-        let at = random.below(length);
+        let at = random.next_below(length);
         let mut byte = [0];
         file.read_exact_at(at, &mut byte).unwrap();
-        file.write_at(at, &[byte[0] ^ (1 << random.below(8))]).unwrap();
+        file.write_at(at, &[byte[0] ^ (1 << random.next_below(8))]).unwrap();
         let read = Backend::open(Arc::new(disk.clone()), OPTIONS);
         let read = read.and_then(|backend| try_all_entries(&backend));
         match read {
@@ -576,19 +580,19 @@ fn run_until_failure(disk: &FaultyDisk, random: &mut SplitMix64) -> [Vec<(Bytes,
         return [durable.clone(), durable];
     };
     for step in 0.. {
-        for _ in 0..1 + random.below(30) {
-            let key = bytes(&format!("k{:03}", random.below(300)));
+        for _ in 0..1 + random.next_below(30) {
+            let key = bytes(&format!("k{:03}", random.next_below(300)));
             match random.chance(25) {
                 true => backend.delete(Bucket::Meta, key),
                 false => {
-                    let value = format!("{step} {}", "x".repeat(random.below(2_000) as usize));
+                    let value = format!("{step} {}", "x".repeat(random.next_below(2_000) as usize));
                     backend.put(Bucket::Meta, key, bytes(&value));
                 }
             }
         }
         // The power loss may have hit while an old file was being closed, which reports no errors.
         let Ok(state) = try_all_entries(&backend) else { return [durable.clone(), durable] };
-        let done = match random.below(6) {
+        let done = match random.next_below(6) {
             0 => backend.defragment().map_err(DefragmentError::into_cause),
             1 => {
                 let view = backend.view();
@@ -614,7 +618,7 @@ fn restore_into(backend: &Backend, view: &BackendView) -> Result<(), Fatal> {
 }
 
 #[test]
-fn a_power_loss_at_any_sync_leaves_the_last_flush_or_the_next() {
+fn power_loss_at_any_sync_recovers_the_last_or_in_flight_flush() {
     for seed in 0..60 {
         let disk = FaultyDisk::default();
         disk.inject(Fault::PowerLoss, seed);
@@ -633,7 +637,7 @@ fn a_power_loss_at_any_sync_leaves_the_last_flush_or_the_next() {
 }
 
 #[test]
-fn no_snapshot_is_adopted_after_a_failed_flush() {
+fn no_snapshot_is_installed_after_a_failed_flush() {
     let disk = FaultyDisk::default();
     let backend = Backend::open(Arc::new(disk.clone()), OPTIONS).unwrap();
     put(&backend, "a", "1");
@@ -671,7 +675,7 @@ fn after_a_failed_write_or_sync_nothing_is_flushed_again() {
 }
 
 #[test]
-fn a_closed_backend_leaves_its_files_as_they_are() {
+fn closed_backend_does_not_modify_its_files() {
     let disk = MemoryDisk::default();
     let backend = filled_backend(&disk);
     backend.defragment_step().unwrap();
@@ -683,13 +687,13 @@ fn a_closed_backend_leaves_its_files_as_they_are() {
     let next = open(&disk);
     put(&next, "b", "3");
     next.flush().unwrap();
-    let files = || disk.list().unwrap().into_iter().map(|name| (contents(&disk, &name), name));
+    let files = || disk.list().unwrap().into_iter().map(|name| (read_file(&disk, &name), name));
     let before: Vec<_> = files().collect();
     put(&backend, "b", "late");
     assert!(backend.flush().is_err());
     assert!(restorer.complete().is_err());
     assert_eq!(read.get(Bucket::Meta, b"a").unwrap(), Some(bytes("1")));
-    // redb writes when it is closed.
+    // Dropping the last handle closes redb, which tries to write to the file.
     drop((backend, read));
     assert!(files().eq(before));
     drop(next);
@@ -711,8 +715,9 @@ fn pages_are_verified_unless_unchanged_since_a_clean_shutdown() {
     assert!(after_a_stop * 10 < after_a_crash, "{after_a_stop} and {after_a_crash}");
 
     let disk = stopped();
-    let file = disk.open(&files::name(1), false).unwrap();
-    let at = contents(&disk, &files::name(1)).windows(8).position(|part| part == b"key01234");
+    let file = disk.open(&files::database_name(1), false).unwrap();
+    let at =
+        read_file(&disk, &files::database_name(1)).windows(8).position(|part| part == b"key01234");
     file.write_at(at.unwrap() as u64, b"K").unwrap();
     let rejected = Backend::open(Arc::new(disk), OPTIONS).err();
     assert!(matches!(rejected, Some(Fatal::Corrupt { .. })), "{rejected:?}");
@@ -724,18 +729,19 @@ fn corrupted_while_open(disk: &MemoryDisk, at: usize) -> Backend {
     let backend = Backend::open(Arc::new(disk.clone()), options).unwrap();
     (0..500).for_each(|n| put(&backend, &format!("key{n:05}"), &format!("value{n:05}")));
     backend.defragment().unwrap();
-    let stored = contents(disk, &files::name(2));
+    let stored = read_file(disk, &files::database_name(2));
     for (page, bytes) in stored.chunks(4096).enumerate() {
         if bytes.windows(10).any(|part| part == b"value00234") {
-            let file = disk.open(&files::name(2), false).unwrap();
+            let file = disk.open(&files::database_name(2), false).unwrap();
             file.write_at((page * 4096 + at) as u64, &[bytes[at] ^ 16]).unwrap();
         }
     }
     backend
 }
 
-fn assert_names_the_file(error: Option<Fatal>) {
-    let is_named = matches!(&error, Some(Fatal::Corrupt { file, .. }) if *file == files::name(2));
+fn assert_corruption_names_file(error: Option<Fatal>) {
+    let is_named =
+        matches!(&error, Some(Fatal::Corrupt { file, .. }) if *file == files::database_name(2));
     assert!(is_named, "{error:?}");
 }
 
@@ -744,7 +750,7 @@ fn a_clean_shutdown_does_not_hide_corruption() {
     for at in [0, 2, 3, 5, 7, 100, 1_000] {
         let disk = MemoryDisk::default();
         corrupted_while_open(&disk, at).close().unwrap();
-        assert_names_the_file(Backend::open(Arc::new(disk), OPTIONS).err());
+        assert_corruption_names_file(Backend::open(Arc::new(disk), OPTIONS).err());
     }
 }
 
@@ -752,14 +758,14 @@ fn a_clean_shutdown_does_not_hide_corruption() {
 fn a_page_corrupted_at_runtime_is_neither_read_nor_copied() {
     for at in [0, 2, 3, 5, 7, 100, 1_000] {
         let backend = corrupted_while_open(&MemoryDisk::default(), at);
-        assert_names_the_file(try_all_entries(&backend).err());
+        assert_corruption_names_file(try_all_entries(&backend).err());
         let backend = corrupted_while_open(&MemoryDisk::default(), at);
         put(&backend, "key00234", "new");
-        assert_names_the_file(backend.flush().err());
+        assert_corruption_names_file(backend.flush().err());
     }
 }
 
-fn contents(disk: &MemoryDisk, name: &str) -> Vec<u8> {
+fn read_file(disk: &MemoryDisk, name: &str) -> Vec<u8> {
     let file = disk.open(name, false).unwrap();
     let mut contents = vec![0; file.len().unwrap() as usize];
     file.read_exact_at(0, &mut contents).unwrap();
@@ -782,11 +788,11 @@ fn the_readable_entries_of_a_corrupt_file_are_salvaged() {
         }
     }
     backend.close().unwrap();
-    let name = files::name(1);
+    let name = files::database_name(1);
     let file = disk.open(&name, false).unwrap();
     let length = file.len().unwrap();
     let mut random = SplitMix64(7);
-    for at in (0..320).step_by(9).chain((0..60).map(|_| random.below(length))) {
+    for at in (0..320).step_by(9).chain((0..60).map(|_| random.next_below(length))) {
         let mut byte = [0];
         file.read_exact_at(at, &mut byte).unwrap();
         file.write_at(at, &[byte[0] ^ 0x21]).unwrap();

@@ -19,15 +19,16 @@ impl Backend {
         self.state().pending.deleted_revisions()
     }
 
-    /// How many writes are only in memory.
+    /// The number of writes that have not been flushed yet.
     pub(crate) fn unflushed_records(&self) -> usize {
         let state = self.state();
         let layers = [Some(&state.pending), state.flushing.as_deref()].into_iter().flatten();
         layers.flat_map(|layer| Bucket::ALL.map(|bucket| layer.entries(bucket).len())).sum()
     }
 
-    /// Whether the next flush can be postponed: it would write much more than it stores, and it
-    /// would neither free a compaction's space nor persist a change of members, users or alarms.
+    /// Whether the next flush can be postponed: the commit's overhead would far exceed its payload,
+    /// and it would neither free a compaction's space nor persist a change of members, users or
+    /// alarms.
     pub(crate) fn can_postpone_flush(&self) -> bool {
         let pending = &self.state().pending;
         let can_wait = |bucket| match bucket {
@@ -43,7 +44,7 @@ impl Backend {
     pub fn size(&self) -> u64 {
         let state = self.state();
         let flushing = state.flushing.as_ref().map_or(0, |layer| layer.revision_bytes());
-        state.database.size().total_with(state.pending.revision_bytes() + flushing)
+        state.database.size().projected_total(state.pending.revision_bytes() + flushing)
     }
 
     /// The bytes of the revisions that the next flushes will add.
@@ -54,12 +55,12 @@ impl Backend {
 
     /// [`Backend::size`] at the last flush.
     pub(crate) fn flushed_size(&self) -> u64 {
-        self.state().database.size().total_with(0)
+        self.state().database.size().projected_total(0)
     }
 
     /// How many bytes of [`Backend::size`] contain data, at the last flush.
     pub fn size_in_use(&self) -> u64 {
-        self.state().database.size().in_use()
+        self.state().database.size().bytes_in_use()
     }
 
     /// The bytes that the database's files take on the disk, at the last flush.
@@ -67,9 +68,9 @@ impl Backend {
         self.state().database.disk_bytes()
     }
 
-    /// How many more bytes fit on the database's disk; `None` if that is not known.
+    /// The free space on the database's disk, in bytes; `None` if unknown.
     pub fn disk_free_bytes(&self) -> Option<u64> {
-        let name = files::name(self.state().database.number());
+        let name = files::database_name(self.state().database.number());
         self.disk.free_bytes(&name)
     }
 

@@ -36,7 +36,7 @@ fn churn(backend: &Backend, round: u64) {
     backend.flush().unwrap();
 }
 
-fn values_length(disk: &MemoryDisk, number: u64) -> u64 {
+fn value_file_len(disk: &MemoryDisk, number: u64) -> u64 {
     disk.open(&files::values_name(number), false).unwrap().len().unwrap()
 }
 
@@ -47,29 +47,29 @@ fn the_space_of_removed_values_is_reused_across_restarts() {
         let backend = open(&disk, OPTIONS);
         (start * 10..start * 10 + 10).for_each(|round| churn(&backend, round));
     }
-    assert_eq!(values_length(&disk, 1), 2 * 20 * 33_000, "the values of two commits");
+    assert_eq!(value_file_len(&disk, 1), 2 * 20 * 33_000, "the values of two commits");
 }
 
 #[test]
-fn a_view_keeps_the_values_that_are_removed_after_it() {
+fn view_pins_values_that_are_deleted_later() {
     let disk = MemoryDisk::default();
     churn(&open(&disk, OPTIONS), 0);
     let backend = open(&disk, OPTIONS);
     let view = backend.view().unwrap();
-    let before = view.all(Bucket::Key).unwrap();
+    let before = view.all_entries(Bucket::Key).unwrap();
     // Delete a value before the first write after the restart, which computes the free space.
     backend.delete(Bucket::Key, key(20));
     backend.flush().unwrap();
     (1..10).for_each(|round| churn(&backend, round));
-    assert!(view.all(Bucket::Key).unwrap() == before);
+    assert!(view.all_entries(Bucket::Key).unwrap() == before);
     drop(view);
-    let length = values_length(&disk, 1);
+    let length = value_file_len(&disk, 1);
     (10..30).for_each(|round| churn(&backend, round));
-    assert_eq!(values_length(&disk, 1), length);
+    assert_eq!(value_file_len(&disk, 1), length);
 }
 
 #[test]
-fn mnt_02_a_clients_view_is_revoked_before_the_files_pass_twice_the_quota() {
+fn mnt_02_client_view_is_revoked_before_files_exceed_twice_the_quota() {
     const QUOTA: u64 = 8 << 20;
     let disk = MemoryDisk::default();
     let backend = open(&disk, BackendOptions { quota_bytes: Some(QUOTA), ..OPTIONS });
@@ -80,13 +80,13 @@ fn mnt_02_a_clients_view_is_revoked_before_the_files_pass_twice_the_quota() {
         rounds.by_ref().take(3).for_each(|round| churn(&backend, round));
         assert!(!view.is_revoked(), "it holds little so far");
         rounds.by_ref().take(30).for_each(|round| churn(&backend, round));
-        assert!(view.is_revoked() && view.all(Bucket::Key).is_err());
+        assert!(view.is_revoked() && view.all_entries(Bucket::Key).is_err());
     }
     assert!(backend.disk_bytes() < 2 * QUOTA, "{}", backend.disk_bytes());
 }
 
 #[test]
-fn mnt_05_views_of_clients_keep_replaced_databases_open_only_up_to_the_quota() {
+fn mnt_05_client_views_pin_replaced_databases_only_up_to_the_quota() {
     let options = BackendOptions { quota_bytes: Some(8 << 20), ..OPTIONS };
     let backend = open(&MemoryDisk::default(), options);
     churn(&backend, 0);
@@ -103,26 +103,26 @@ fn mnt_05_views_of_clients_keep_replaced_databases_open_only_up_to_the_quota() {
 }
 
 #[test]
-fn a_power_loss_leaves_the_values_of_the_last_flush_or_the_next() {
+fn power_loss_recovers_values_of_the_last_or_in_flight_flush() {
     for seed in 0..150 {
         let (mut disk, mut random) = (FaultyDisk::default(), SplitMix64(seed));
         let (mut states, mut newest) = ([Entries::new(), Entries::new()], 0);
         for run in 0..3 {
             let backend = Backend::open(Arc::new(disk.clone()), OPTIONS).unwrap();
-            let found = backend.all(Bucket::Key).unwrap();
+            let found = backend.all_entries(Bucket::Key).unwrap();
             assert!(states.contains(&found), "seed {seed}, life {run}");
             states = [found.clone(), found];
-            disk.inject(Fault::PowerLoss, random.below(25));
+            disk.inject(Fault::PowerLoss, random.next_below(25));
             loop {
-                for _ in 0..1 + random.below(8) {
+                for _ in 0..1 + random.next_below(8) {
                     newest += 1;
-                    let length = random.below(3_000) as usize;
+                    let length = random.next_below(3_000) as usize;
                     backend.put(Bucket::Key, key(newest), value(newest, length));
-                    backend.delete(Bucket::Key, key(newest.saturating_sub(random.below(20))));
+                    backend.delete(Bucket::Key, key(newest.saturating_sub(random.next_below(20))));
                 }
-                let Ok(next) = backend.all(Bucket::Key) else { break };
+                let Ok(next) = backend.all_entries(Bucket::Key) else { break };
                 states[1] = next;
-                let done = match random.below(10) {
+                let done = match random.next_below(10) {
                     0 => backend.defragment().map_err(DefragmentError::into_cause),
                     _ => backend.flush(),
                 };
@@ -151,7 +151,7 @@ fn a_corrupt_value_is_an_error_and_the_others_are_salvaged() {
     assert!(reports_location(backend.visit(Bucket::Key, &mut |_, _| Ok(())).err()));
     assert!(reports_location(backend.defragment().err().map(DefragmentError::into_cause)));
     drop(backend);
-    let (file, mut found) = (disk.open(&files::name(1), false).unwrap(), 0);
+    let (file, mut found) = (disk.open(&files::database_name(1), false).unwrap(), 0);
     let losses = salvage::salvage(&*file, Some(&*values), &mut |_, _, _| found += 1).unwrap();
     assert_eq!((found, losses.entries), (19, vec![(Bucket::Key, key(21))]));
     assert!(salvage::salvage(&*file, None, &mut |_, _, _| ()).unwrap().is_value_file_missing);
@@ -165,7 +165,7 @@ fn format_1_values_stay_readable_and_migrate_on_defragmentation() {
     let disk = MemoryDisk::default();
     let backend = open(&disk, BackendOptions { large_value_bytes: usize::MAX, ..OPTIONS });
     churn(&backend, 0);
-    let mut expected = backend.all(Bucket::Key).unwrap();
+    let mut expected = backend.all_entries(Bucket::Key).unwrap();
     drop(backend);
     let backend = open(&disk, OPTIONS);
     backend.put(Bucket::Key, key(100), value(100, 100));
@@ -180,17 +180,17 @@ fn format_1_values_stay_readable_and_migrate_on_defragmentation() {
     restorer.finish().unwrap();
     backend.open_restored().unwrap().install().remove().unwrap();
     assert_eq!(backend.state().database.format(), 1, "also after a raft snapshot");
-    assert!(backend.all(Bucket::Key).unwrap() == expected);
+    assert!(backend.all_entries(Bucket::Key).unwrap() == expected);
     backend.defragment().unwrap();
     assert_eq!(backend.state().database.format(), 2);
-    assert_eq!(values_length(&disk, 3), 20 * 33_000 + 100);
+    assert_eq!(value_file_len(&disk, 3), 20 * 33_000 + 100);
     assert_eq!(disk.list().unwrap().len(), 3, "one database, its mark and its values");
     drop(backend);
-    assert!(open(&disk, OPTIONS).all(Bucket::Key).unwrap() == expected);
+    assert!(open(&disk, OPTIONS).all_entries(Bucket::Key).unwrap() == expected);
 }
 
 #[test]
-fn small_stages_share_a_sync_and_their_values_survive_a_power_loss() {
+fn staged_writes_share_an_fsync_and_survive_power_loss() {
     let restore = |stage_bytes| {
         let disk = FaultyDisk::default();
         let restorer = Restorer::create(Arc::new(disk.clone()), OPTIONS).unwrap();
@@ -201,12 +201,16 @@ fn small_stages_share_a_sync_and_their_values_survive_a_power_loss() {
         restorer.complete().unwrap();
         disk
     };
-    // Each value fills a stage, so the last commit has none of its own.
+    // Each value fills the staging buffer and is written at once, so the final commit writes no
+    // values itself.
     let disk = restore(1_000);
-    assert!(disk.syncs() <= restore(1 << 20).syncs() + 1, "20 stages need at most one more sync");
+    assert!(
+        disk.sync_count() <= restore(1 << 20).sync_count() + 1,
+        "20 stages need at most one more sync"
+    );
     let expected = Vec::from_iter((0..20).map(|number| (key(number), value(number, 5_000))));
     for seed in 0..10 {
         let backend = Backend::open(Arc::new(disk.crash(seed)), OPTIONS).unwrap();
-        assert!(backend.all(Bucket::Key).unwrap() == expected);
+        assert!(backend.all_entries(Bucket::Key).unwrap() == expected);
     }
 }

@@ -28,7 +28,8 @@ const RUN_BYTES: usize = 256 << 10;
 /// A value of at least this many bytes gets its own write call, which costs less than copying it
 /// into a batch.
 const DIRECT_WRITE_BYTES: usize = 32 << 10;
-/// No file reaches this offset, and adding lengths to it does not overflow.
+/// The upper bound for an offset. No real file reaches it, and adding a length to it cannot
+/// overflow.
 const OFFSET_MAX: u64 = 1 << 62;
 
 /// The location and checksum of a value in the value file.
@@ -58,7 +59,7 @@ impl Locator {
         (self.offset, self.length.into())
     }
 
-    /// Whether [`ValueFile::write`] could have returned it.
+    /// Whether this locator is one that [`ValueFile::write`] could have returned.
     fn is_valid(&self) -> bool {
         self.length > 0 && self.offset <= OFFSET_MAX
     }
@@ -150,7 +151,7 @@ impl ValueFile {
     /// Opens the value file, for a database whose metadata says that it has one.
     pub(super) fn open(&self) -> Result<(), Fatal> {
         let file = self.disk.open(&self.name, false).map_err(|error| match error.kind() {
-            io::ErrorKind::NotFound => self.corrupt(0, "the file is missing"),
+            io::ErrorKind::NotFound => self.corruption_error(0, "the file is missing"),
             _ => files::io_error("opening", &self.name, error),
         })?;
         self.file.get_or_init(|| file);
@@ -162,7 +163,7 @@ impl ValueFile {
         self.file.get().map(|file| &**file)
     }
 
-    /// Writes `values_name`, and returns their locators in the same order. They are durable after
+    /// Writes `values`, and returns their locators in the same order. They are durable after
     /// [`ValueFile::sync`]. `stored` returns the locators of the last commit.
     pub(super) fn write(
         &self,
@@ -183,7 +184,7 @@ impl ValueFile {
             None => {
                 let stored = stored()?;
                 let used = stored.iter().chain(retired.iter().flat_map(|(_, values)| values));
-                free.insert(self.space_around(used.map(Locator::extent).collect())?)
+                free.insert(self.build_free_space(used.map(Locator::extent).collect())?)
             }
         };
         let locators = values.iter().map(|value| Locator {
@@ -195,11 +196,11 @@ impl ValueFile {
         written.map_err(|error| files::io_error("writing", &self.name, error))
     }
 
-    /// The free space around the `used` extents. Fails if they overlap.
-    fn space_around(&self, mut used: Vec<(u64, u64)>) -> Result<FreeSpace, Fatal> {
+    /// Builds the free-space map from the `used` extents. Fails if they overlap.
+    fn build_free_space(&self, mut used: Vec<(u64, u64)>) -> Result<FreeSpace, Fatal> {
         used.sort_unstable();
         match used.windows(2).find(|pair| pair[0].0 + pair[0].1 > pair[1].0) {
-            Some(pair) => Err(self.corrupt_locator(pair[1].0, "overlaps another one")),
+            Some(pair) => Err(self.corrupt_locator_error(pair[1].0, "overlaps another one")),
             None => Ok(FreeSpace::from_used(used)),
         }
     }
@@ -247,9 +248,10 @@ impl ValueFile {
         while let Some((_, values)) = retired.pop_front_if(|(epoch, _)| epoch.upgrade().is_none()) {
             let Some(free) = free else { continue };
             for (offset, length) in values.iter().map(Locator::extent) {
-                // These locators were read from the database.
+                // The locators come from the database, so a double free indicates corruption rather
+                // than a bug.
                 if !free.is_allocated(offset, length) {
-                    return Err(self.corrupt_locator(offset, "is in free space"));
+                    return Err(self.corrupt_locator_error(offset, "is in free space"));
                 }
                 free.free(offset, length);
             }
@@ -259,7 +261,7 @@ impl ValueFile {
 
     /// Verifies these values on the disk, bypassing the OS page cache.
     pub(super) fn scrub(&self, locators: &[Locator]) -> Result<(), Fatal> {
-        for run in runs(locators) {
+        for run in contiguous_runs(locators) {
             let length = run.iter().map(|locator| u64::from(locator.length)).sum();
             self.file().inspect(|file| file.drop_cache(run[0].offset, length));
         }
@@ -305,7 +307,7 @@ impl ValueFile {
     ) -> Result<Vec<(Bytes, Bytes)>, Fatal> {
         let locators = locators(&entries);
         let mut values = VecDeque::with_capacity(locators.len());
-        for run in runs(&locators) {
+        for run in contiguous_runs(&locators) {
             let mut bytes = vec![0; run.iter().map(Locator::length).sum()];
             self.read_run(run, &mut bytes)?;
             let mut bytes = Bytes::from(bytes);
@@ -327,7 +329,7 @@ impl ValueFile {
         mut visit: impl FnMut(usize, &[u8]) -> Result<(), Fatal>,
     ) -> Result<(), Fatal> {
         let mut index = 0;
-        for run in runs(locators) {
+        for run in contiguous_runs(locators) {
             let length = run.iter().map(Locator::length).sum();
             buffer.resize(buffer.len().max(length), 0);
             self.read_run(run, &mut buffer[..length])?;
@@ -348,28 +350,29 @@ impl ValueFile {
         let offset = run.first().map_or(0, |first| first.offset);
         let end = run.last().map_or(0, Locator::end);
         assert_eq!(offset + buffer.len() as u64, end, "a run must fill its buffer exactly");
-        let file = self.file().ok_or_else(|| self.corrupt(0, "the file is missing"))?;
+        let file = self.file().ok_or_else(|| self.corruption_error(0, "the file is missing"))?;
         file.read_exact_at(offset, buffer).map_err(|error| match error.kind() {
-            io::ErrorKind::UnexpectedEof => self.corrupt(offset, "a value is truncated"),
+            io::ErrorKind::UnexpectedEof => self.corruption_error(offset, "a value is truncated"),
             _ => files::io_error("reading", &self.name, error),
         })?;
         for locator in run {
             let start = (locator.offset - offset) as usize;
             if checksum(&buffer[start..start + locator.length()]) != locator.checksum {
-                return Err(self.corrupt(locator.offset, "a value fails its checksum"));
+                return Err(self.corruption_error(locator.offset, "a value fails its checksum"));
             }
         }
         Ok(())
     }
 
-    fn corrupt(&self, offset: u64, detail: &str) -> Fatal {
+    fn corruption_error(&self, offset: u64, detail: &str) -> Fatal {
         Fatal::Corrupt { file: self.name.clone(), offset, detail: detail.to_owned() }
     }
 
-    /// The error for a locator that contradicts the others. The database is corrupt, not this file.
-    fn corrupt_locator(&self, offset: u64, fault: &str) -> Fatal {
+    /// The error for a locator that conflicts with other locators. It reports the database as
+    /// corrupt, not the value file.
+    fn corrupt_locator_error(&self, offset: u64, fault: &str) -> Fatal {
         let detail = format!("its value at offset {offset} of {} {fault}", self.name);
-        Fatal::Corrupt { file: files::name(self.number), offset: 0, detail }
+        Fatal::Corrupt { file: files::database_name(self.number), offset: 0, detail }
     }
 
     fn space(&self) -> MutexGuard<'_, Allocator> {
@@ -386,9 +389,9 @@ pub(super) fn locators(entries: &[(Bytes, StoredValue)]) -> Vec<Locator> {
     entries.iter().filter_map(locator).collect()
 }
 
-/// Groups of adjacent values. A group also ends where the offset passes a multiple of
-/// [`RUN_BYTES`].
-fn runs(locators: &[Locator]) -> impl Iterator<Item = &[Locator]> {
+/// Splits `locators` into runs of adjacent values. A run also ends where the offset passes a
+/// multiple of [`RUN_BYTES`].
+fn contiguous_runs(locators: &[Locator]) -> impl Iterator<Item = &[Locator]> {
     let block = |locator: &Locator| locator.offset / RUN_BYTES as u64;
     locators.chunk_by(move |one, next| one.end() == next.offset && block(one) == block(next))
 }

@@ -7,12 +7,12 @@ use bytes::Bytes;
 use super::{Backend, Bucket, Entries};
 
 impl Backend {
-    /// Begins a batch: until [`BatchGuard::end`], no flush takes its writes. If the guard is
-    /// dropped earlier, after an error or a panic, none of them ever becomes durable.
+    /// Begins a batch: flushes are blocked until [`BatchGuard::end`]. If the guard is dropped
+    /// earlier, after an error or a panic, none of the batch's writes ever becomes durable.
     ///
     /// Do not flush on the same thread while holding the guard; that would deadlock.
     pub fn batch(&self) -> BatchGuard<'_> {
-        BatchGuard { backend: self, ended: false, _lock: self.batch.lock() }
+        BatchGuard { backend: self, is_complete: false, _lock: self.batch.lock() }
     }
 
     /// Writes `value` at `key`. Reads see it immediately; it is durable after the next flush.
@@ -48,24 +48,24 @@ impl Backend {
     }
 }
 
-/// While this exists, no flush separates the writes of the batch. See [`Backend::batch`].
+/// A guard that makes a batch's writes atomic with respect to flushes. See [`Backend::batch`].
 #[must_use]
 pub struct BatchGuard<'a> {
     backend: &'a Backend,
-    ended: bool,
+    is_complete: bool,
     _lock: MutexGuard<'a, ()>,
 }
 
 impl BatchGuard<'_> {
     /// Marks the batch as complete, and releases it for flushing.
     pub fn end(mut self) {
-        self.ended = true;
+        self.is_complete = true;
     }
 }
 
 impl Drop for BatchGuard<'_> {
     fn drop(&mut self) {
-        if !self.ended {
+        if !self.is_complete {
             // Mark the failure before the lock is released, because a flush may be waiting for the
             // lock.
             self.backend.mark_failed();

@@ -1,8 +1,8 @@
 //! Checksums of stored records, which members compare to detect divergence.
 //!
-//! The checksums cover only what is equal on all healthy members. Members that took over from etcd
-//! may have different password salts, lease TTLs, member names, client URLs and auth revisions, so
-//! these are excluded.
+//! The checksums cover only what is equal on all healthy members. Members that were migrated from
+//! etcd may have different password salts, lease TTLs, member names, client URLs and auth
+//! revisions, so these are excluded.
 //!
 //! Members of different releases compare these checksums, so all later releases must compute the
 //! same values.
@@ -99,37 +99,50 @@ fn checksum_of_value(bucket: Bucket, value: &[u8]) -> u32 {
 mod tests {
     use super::*;
 
-    fn sum(bucket: Bucket, value: Option<&[u8]>) -> u64 {
+    fn record_checksum(bucket: Bucket, value: Option<&[u8]>) -> u64 {
         let write_checksum = WriteChecksum::default();
         write_checksum.record(bucket, b"key", value);
         write_checksum.take()
     }
 
-    fn user(password: &'static str, role: &str) -> u64 {
+    fn user_checksum(password: &'static str, role: &str) -> u64 {
         let user = User { password: password.into(), roles: vec![role.into()], ..User::default() };
-        sum(Bucket::AuthUsers, Some(&user.encode_to_vec()))
+        record_checksum(Bucket::AuthUsers, Some(&user.encode_to_vec()))
     }
 
-    fn member(client_url: &str, is_learner: bool) -> u64 {
+    fn member_checksum(client_url: &str, is_learner: bool) -> u64 {
         let member = Member { client_ur_ls: vec![client_url.into()], is_learner, ..<_>::default() };
-        sum(Bucket::Members, Some(&member.encode_to_vec()))
+        record_checksum(Bucket::Members, Some(&member.encode_to_vec()))
     }
 
     #[test]
     fn checksum_ignores_fields_that_vary_between_healthy_members() {
-        assert_eq!(user("one salt", "a"), user("another salt", "a"));
-        assert_ne!(user("one salt", "a"), user("one salt", "b"));
-        assert_eq!(member("http://a", false), member("http://b", false));
-        assert_ne!(member("http://a", false), member("http://a", true));
-        assert_eq!(sum(Bucket::Lease, Some(b"60 s")), sum(Bucket::Lease, Some(b"59 s")));
-        assert_ne!(sum(Bucket::Lease, Some(b"60 s")), sum(Bucket::Lease, None));
-        assert_ne!(sum(Bucket::Key, Some(b"a")), sum(Bucket::Key, Some(b"b")));
-        assert_eq!(sum(Bucket::Meta, Some(b"a")), 0);
+        assert_eq!(user_checksum("one salt", "a"), user_checksum("another salt", "a"));
+        assert_ne!(user_checksum("one salt", "a"), user_checksum("one salt", "b"));
+        assert_eq!(member_checksum("http://a", false), member_checksum("http://b", false));
+        assert_ne!(member_checksum("http://a", false), member_checksum("http://a", true));
+        assert_eq!(
+            record_checksum(Bucket::Lease, Some(b"60 s")),
+            record_checksum(Bucket::Lease, Some(b"59 s"))
+        );
+        assert_ne!(
+            record_checksum(Bucket::Lease, Some(b"60 s")),
+            record_checksum(Bucket::Lease, None)
+        );
+        assert_ne!(
+            record_checksum(Bucket::Key, Some(b"a")),
+            record_checksum(Bucket::Key, Some(b"b"))
+        );
+        assert_eq!(record_checksum(Bucket::Meta, Some(b"a")), 0);
     }
 
     #[test]
     fn checksums_are_stable_across_releases() {
-        let sums = [sum(Bucket::Key, Some(b"value")), user("", "root"), member("", true)];
+        let sums = [
+            record_checksum(Bucket::Key, Some(b"value")),
+            user_checksum("", "root"),
+            member_checksum("", true),
+        ];
         assert_eq!(sums, [2440791495302099991, 1089325947847005010, 10924620872647107879]);
     }
 }

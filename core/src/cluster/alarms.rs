@@ -27,8 +27,8 @@ impl Alarms {
     /// Reads the alarms again, after a raft snapshot replaced the backend.
     pub fn reload(&self) -> Result<(), Fatal> {
         let mut raised = BTreeSet::new();
-        for (key, _) in self.backend.all(Bucket::Alarm)? {
-            raised.insert(alarm_of_key(&key)?);
+        for (key, _) in self.backend.all_entries(Bucket::Alarm)? {
+            raised.insert(decode_alarm_key(&key)?);
         }
         *self.raised.lock() = raised;
         Ok(())
@@ -44,14 +44,14 @@ impl Alarms {
             AlarmAction::Activate => {
                 raised.insert(alarm);
                 self.backend.put(Bucket::Alarm, alarm_key(alarm), Bytes::new());
-                vec![member(alarm)]
+                vec![to_alarm_member(alarm)]
             }
             AlarmAction::Deactivate => {
                 if !raised.remove(&alarm) {
                     return Vec::new();
                 }
                 self.backend.delete(Bucket::Alarm, alarm_key(alarm));
-                vec![member(alarm)]
+                vec![to_alarm_member(alarm)]
             }
         }
     }
@@ -71,11 +71,11 @@ fn list(raised: &BTreeSet<(i32, u64)>, alarm: AlarmType) -> Vec<AlarmMember> {
     raised
         .iter()
         .filter(|(kind, _)| alarm == AlarmType::None || *kind == alarm as i32)
-        .map(|raised| member(*raised))
+        .map(|raised| to_alarm_member(*raised))
         .collect()
 }
 
-fn member((alarm, member_id): (i32, u64)) -> AlarmMember {
+fn to_alarm_member((alarm, member_id): (i32, u64)) -> AlarmMember {
     AlarmMember { member_id, alarm }
 }
 
@@ -87,8 +87,8 @@ pub(crate) fn alarm_key((alarm, member_id): (i32, u64)) -> Bytes {
     key.into()
 }
 
-/// The alarm with this stored key.
-pub(crate) fn alarm_of_key(key: &[u8]) -> Result<(i32, u64), Fatal> {
+/// Decodes a stored key into the alarm's kind and member ID.
+pub(crate) fn decode_alarm_key(key: &[u8]) -> Result<(i32, u64), Fatal> {
     let bytes: [u8; 12] =
         key.try_into().map_err(|_| Fatal::Backend(format!("alarm key {}", hex(key))))?;
     let (alarm, member) = bytes.split_at(4);

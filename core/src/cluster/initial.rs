@@ -2,7 +2,8 @@
 
 use crate::api::etcdserverpb::Member;
 
-/// The initial member called `name`, which must have exactly the advertised URLs.
+/// Finds the initial member called `name`, and checks that its peer URLs are exactly the advertised
+/// ones.
 pub fn local_member<'a>(
     initial: &'a [Member],
     name: &str,

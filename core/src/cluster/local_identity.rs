@@ -21,7 +21,7 @@ impl MemberIdentity {
     }
 
     pub(crate) fn read(contents: &dyn Contents) -> Result<Option<MemberIdentity>, Fatal> {
-        let Some(bytes) = contents.get(Bucket::Meta, local_records::IDENTITY)? else {
+        let Some(bytes) = contents.get(Bucket::Meta, local_records::IDENTITY_KEY)? else {
             return Ok(None);
         };
         let corrupt = || Fatal::Backend(format!("the identity record is {}", hex(&bytes)));
@@ -32,14 +32,14 @@ impl MemberIdentity {
     }
 
     pub fn store(self, backend: &Backend) {
-        let (key, record) = self.record();
+        let (key, record) = self.to_record();
         backend.put(Bucket::Meta, key, record);
     }
 
     /// The identity's key in the Meta bucket, and its value.
-    pub fn record(self) -> (Bytes, Bytes) {
+    pub fn to_record(self) -> (Bytes, Bytes) {
         let record = [self.member_id.to_be_bytes(), self.cluster_id.to_be_bytes()].concat();
-        (Bytes::from_static(local_records::IDENTITY), record.into())
+        (Bytes::from_static(local_records::IDENTITY_KEY), record.into())
     }
 }
 
@@ -47,11 +47,11 @@ impl MemberIdentity {
 #[derive(Debug, PartialEq, Eq)]
 pub enum IdentityCheck {
     Matches,
-    /// The data belongs to the member with this ID. The stored identity is a leader's, which the
-    /// first release stored together with the leader's snapshot.
+    /// The data belongs to the member with this ID. The stored identity is a leader's, because
+    /// Coracle's first release overwrote the local identity when it installed a leader's snapshot.
     BelongsTo(u64),
-    /// The stored identity is that of the given other member, and the table does not show whose
-    /// data this is.
+    /// The stored identity is that of the given other member, and the member table does not reveal
+    /// which member owns the data.
     Foreign(Member),
 }
 
@@ -100,7 +100,7 @@ mod tests {
     use crate::platform::MemoryDisk;
 
     /// A table of members with these IDs, names and ports.
-    fn table(members: &[(u64, &str, u16)]) -> Members {
+    fn member_table(members: &[(u64, &str, u16)]) -> Members {
         let disk = Arc::new(MemoryDisk::default());
         let backend = Arc::new(Backend::open(disk, BackendOptions::default()).unwrap());
         let table = Members::open(backend).unwrap();
@@ -110,7 +110,7 @@ mod tests {
             peer_ur_ls: vec![url(*port)],
             ..Member::default()
         };
-        table.seed(members.iter().map(member).collect(), false);
+        table.set_seeds(members.iter().map(member).collect(), false);
         table
     }
 
@@ -123,7 +123,7 @@ mod tests {
         let named = [(1, "a", 1), (2, "b", 2), (3, "c", 3)];
         let unnamed = [(1, "a", 1), (2, "", 2)];
         let same_name = [(1, "default", 1), (2, "default", 2)];
-        let foreign = |id| IdentityCheck::Foreign(table(&named).get(id).unwrap());
+        let foreign = |id| IdentityCheck::Foreign(member_table(&named).get(id).unwrap());
         for (members, stored, name, port, expected) in [
             (&named[..], 1, "a", 1, IdentityCheck::Matches),
             (&named, 1, "renamed", 1, IdentityCheck::Matches),
@@ -136,7 +136,7 @@ mod tests {
             (&named[..1], 1, "moved", 9, IdentityCheck::Matches),
             (&named, 7, "b", 2, IdentityCheck::Matches),
         ] {
-            let outcome = check_identity(stored, &table(members), name, &[url(port)]);
+            let outcome = check_identity(stored, &member_table(members), name, &[url(port)]);
             assert_eq!(outcome, expected, "{stored} in {members:?} started as {name}:{port}");
         }
     }

@@ -19,7 +19,7 @@ use bytes::Bytes;
 use prost::Message;
 
 pub use alarms::Alarms;
-pub(crate) use alarms::{alarm_key, alarm_of_key};
+pub(crate) use alarms::{alarm_key, decode_alarm_key};
 pub(crate) use identity::restored_cluster_id;
 pub use identity::{bootstrap_members, cluster_id, member_id};
 pub use initial::local_member;
@@ -81,12 +81,12 @@ impl Members {
     pub fn reload(&self) -> Result<(), Fatal> {
         self.protocol.reload()?;
         let mut table = Table::default();
-        for (key, value) in self.backend.all(Bucket::Members)? {
+        for (key, value) in self.backend.all_entries(Bucket::Members)? {
             let member = Member::decode(value)
                 .map_err(|error| Fatal::Backend(format!("member record {}: {error}", hex(&key))))?;
             table.members.insert(member.id, member);
         }
-        for (key, _) in self.backend.all(Bucket::MembersRemoved)? {
+        for (key, _) in self.backend.all_entries(Bucket::MembersRemoved)? {
             let id: [u8; 8] = key[..]
                 .try_into()
                 .map_err(|_| Fatal::Backend(format!("removed member key {}", hex(&key))))?;
@@ -100,9 +100,9 @@ impl Members {
         Ok(())
     }
 
-    /// Sets the seed members, which are used until the log records them. `new` means that they
+    /// Sets the seed members, which are used until the log records them. If `new` is true, they
     /// bootstrap a new cluster, whose first leader must record them.
-    pub fn seed(&self, members: Vec<Member>, new: bool) {
+    pub fn set_seeds(&self, members: Vec<Member>, new: bool) {
         let mut table = self.write();
         table.seeds = members.into_iter().map(|member| (member.id, member)).collect();
         table.is_bootstrapping = new;
@@ -138,14 +138,14 @@ impl Members {
         table.members.get(&id).or_else(seed).cloned()
     }
 
-    /// The member to which Raft's messages for `id` go. This includes members that were just
-    /// removed, because earlier entries may still need their acknowledgement.
+    /// Looks up the destination of Raft messages for member `id`. This includes recently removed
+    /// members, because earlier entries may still need their acknowledgement.
     pub fn raft_peer(&self, id: u64) -> Option<Member> {
         self.get(id).or_else(|| self.read().recently_removed.get(&id).cloned())
     }
 
     /// The target for peer requests to `member`: its URLs, and the protocol that it must support.
-    pub fn target(&self, member: Member) -> PeerTarget {
+    pub fn peer_target(&self, member: Member) -> PeerTarget {
         let protocol = self.protocol.get();
         PeerTarget { id: member.id, urls: member.peer_ur_ls, protocol }
     }
@@ -165,7 +165,7 @@ impl Members {
         self.read().removed.contains(&id)
     }
 
-    pub fn removed(&self) -> Vec<u64> {
+    pub fn removed_ids(&self) -> Vec<u64> {
         self.read().removed.iter().copied().collect()
     }
 
@@ -176,7 +176,7 @@ impl Members {
         if table.members.contains_key(&member.id) || table.removed.contains(&member.id) {
             return Err(Error::MemberExist);
         }
-        table.check_urls_free(member.id, &member.peer_ur_ls)?;
+        table.check_urls_unused(member.id, &member.peer_ur_ls)?;
         // Check the learner limit again at apply time, because two concurrent requests may both
         // have passed the earlier check.
         let learners = table.members.values().filter(|member| member.is_learner).count() as u64;
@@ -206,8 +206,8 @@ impl Members {
         );
         table.removed.insert(request.id);
         table.recently_removed.insert(request.id, member);
-        self.backend.delete(Bucket::Members, key(request.id));
-        self.backend.put(Bucket::MembersRemoved, key(request.id), Bytes::new());
+        self.backend.delete(Bucket::Members, member_key(request.id));
+        self.backend.put(Bucket::MembersRemoved, member_key(request.id), Bytes::new());
         Ok(table.list())
     }
 
@@ -215,7 +215,7 @@ impl Members {
     pub fn update(&self, request: MemberUpdateRequest) -> Result<Vec<Member>, Error> {
         let mut table = self.write();
         let member = table.members.get(&request.id).cloned().ok_or(Error::MemberNotFound)?;
-        table.check_urls_free(request.id, &request.peer_ur_ls)?;
+        table.check_urls_unused(request.id, &request.peer_ur_ls)?;
         crate::log!(
             info,
             updated_remote_peer_id = format!("{:x}", member.id),
@@ -280,7 +280,7 @@ impl Table {
         self.members.values().cloned().collect()
     }
 
-    fn check_urls_free(&self, id: u64, urls: &[String]) -> Result<(), Error> {
+    fn check_urls_unused(&self, id: u64, urls: &[String]) -> Result<(), Error> {
         let taken = self
             .members
             .values()
@@ -292,10 +292,10 @@ impl Table {
 
 /// A member's stored key and value.
 pub(crate) fn member_record(member: &Member) -> (Bytes, Bytes) {
-    (key(member.id), member.encode_to_vec().into())
+    (member_key(member.id), member.encode_to_vec().into())
 }
 
-fn key(id: u64) -> Bytes {
+fn member_key(id: u64) -> Bytes {
     Bytes::copy_from_slice(&id.to_be_bytes())
 }
 
@@ -312,10 +312,10 @@ mod tests {
     }
 
     #[test]
-    fn cl_05_a_new_cluster_has_all_its_members_while_they_are_recorded() {
+    fn cl_05_all_initial_members_are_listed_during_bootstrap() {
         let members = members();
         let seeds: Vec<Member> = [3, 1, 2].map(|id| Member { id, ..Member::default() }).to_vec();
-        members.seed(seeds.clone(), true);
+        members.set_seeds(seeds.clone(), true);
         let ids = || members.list().into_iter().map(|member| member.id).collect::<Vec<u64>>();
         assert_eq!(ids(), [1, 2, 3]);
         for seed in seeds {
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn cl_01_a_learner_above_the_limit_is_rejected_when_it_is_applied() {
+    fn cl_01_learner_limit_is_enforced_at_apply_time() {
         let members = members();
         let add = |id: u64, is_learner, max_learners| {
             let peer_ur_ls = vec![format!("http://127.0.0.1:{id}")];
@@ -335,8 +335,8 @@ mod tests {
             members.add(MemberAdd { member: Some(member), max_learners }).map(|all| all.len())
         };
         assert_eq!(add(1, false, Some(1)), Ok(1));
-        // Both learners were proposed while there was none, so both passed the check before
-        // proposal.
+        // Simulate two learners that were proposed concurrently, so that both passed the check
+        // before proposal.
         assert_eq!(add(2, true, Some(1)), Ok(2));
         assert_eq!(add(3, true, Some(1)), Err(Error::TooManyLearners));
         assert_eq!(add(4, false, Some(1)), Ok(3), "a voter is no learner");

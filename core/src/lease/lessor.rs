@@ -23,7 +23,7 @@ pub fn key_weight(key: &[u8]) -> usize {
     520 + 2 * key.len()
 }
 
-/// All leases of the cluster. It has its own lock, and every call is short.
+/// All leases of the cluster. The lessor has its own lock, which every call holds only briefly.
 ///
 /// Times are durations since an arbitrary start of the host's monotonic clock, TTLs are in seconds.
 pub struct Lessor {
@@ -32,7 +32,7 @@ pub struct Lessor {
 
 impl Default for Lessor {
     fn default() -> Lessor {
-        Lessor { state: Mutex::default() }.with_step(STEP_KEYS)
+        Lessor { state: Mutex::default() }.with_step_keys(STEP_KEYS)
     }
 }
 
@@ -42,7 +42,7 @@ struct LessorState {
     /// The lease deadlines. Only the leader ("primary" in etcd) has a clock.
     clock: Option<LeaseClock>,
     /// Set on a new leader until it starts its clock.
-    elected: Option<PendingPromotion>,
+    pending_promotion: Option<PendingPromotion>,
     /// Set while the new clock still lacks the deadlines of leases from earlier terms.
     promotion: Option<Promotion>,
     /// The clocks of earlier terms, which are freed incrementally.
@@ -52,12 +52,11 @@ struct LessorState {
     /// The number of clocks started so far. When it changes, tasks stop waiting for leases that an
     /// earlier clock reported as expired.
     clock_generation: u64,
-    /// Leases that were granted on the leader since the last call that passed the current time.
-    /// They have no deadline yet.
+    /// Leases that were granted on the leader since the last tick, and so have no deadline yet.
     without_deadline: VecDeque<i64>,
     /// The number of leases granted since startup.
     grant_count: u64,
-    /// Leases whose checkpoint was handed out to be proposed, but is not applied yet.
+    /// Leases whose checkpoint was returned for proposal, but is not applied yet.
     pending_checkpoints: BTreeSet<i64>,
     /// Leases whose checkpoint is cleared by an entry that is committed, but not applied yet.
     cleared_checkpoints: BTreeSet<i64>,
@@ -65,21 +64,20 @@ struct LessorState {
     revocation_waiters: BTreeMap<i64, Vec<Waker>>,
     /// Leases whose deadlines have changed since the host persisted them. Set by
     /// [`Lessor::resume`].
-    unpersisted: Option<BTreeSet<i64>>,
-    /// The time of each lease's last renewal. Set by [`Lessor::record_renewals`].
+    unpersisted_deadlines: Option<BTreeSet<i64>>,
+    /// The time of each lease's last renewal. Set by [`Lessor::start_tracking_renewals`].
     renewals: Option<Renewals>,
 }
 
 struct PendingPromotion {
     term: u64,
-    at: Duration,
+    elected_at: Duration,
 }
 
 #[derive(Default)]
 struct Lease {
     ttl: i64,
-    /// The position of this lease in grant order. All leases from before startup share one
-    /// position.
+    /// The sequence number of this lease's grant. All leases loaded at startup share one number.
     grant_sequence: u64,
     /// Seconds left at the last checkpoint; 0 means the full TTL.
     remaining_ttl: i64,
@@ -135,7 +133,7 @@ pub struct TimeToLive {
     pub remaining: i64,
 }
 
-/// The replicated part: the same calls in the same order on every member.
+/// Operations on the replicated state, which every member calls in the same order.
 impl Lessor {
     /// Creates a lessor from the stored `records` and the `attachments` of keys to leases. It
     /// starts as non-primary.
@@ -148,9 +146,9 @@ impl Lessor {
         lessor
     }
 
-    /// Sets the batch size; see [`STEP_KEYS`]. The lessor uses a quarter of `keys`, because
-    /// renewals wait for its lock.
-    pub fn with_step(self, keys: usize) -> Lessor {
+    /// Derives the batch size from `keys`; see [`STEP_KEYS`]. A batch is only a quarter of `keys`,
+    /// because renewals wait for the lessor's lock.
+    pub fn with_step_keys(self, keys: usize) -> Lessor {
         self.state.lock().batch_size = (keys / 4).max(2);
         self
     }
@@ -176,7 +174,7 @@ impl Lessor {
         std::mem::swap(&mut state.leases, &mut restored.leases);
         // The snapshot may contain renewal marks that this member has not seen.
         state.renewals.iter_mut().for_each(|renewals| renewals.retain(|_| false));
-        state.record_marks();
+        state.record_renewal_marks();
     }
 
     /// Creates lease `id` for `ttl` seconds. The caller has chosen the ID, and raised the TTL to
@@ -208,7 +206,7 @@ impl Lessor {
         let lease = state.leases.remove(&id).ok_or(Error::LeaseNotFound)?;
         state.pending_checkpoints.remove(&id);
         state.cleared_checkpoints.remove(&id);
-        state.unpersisted.as_mut().map(|unpersisted| unpersisted.insert(id));
+        state.unpersisted_deadlines.as_mut().map(|unpersisted| unpersisted.insert(id));
         state.renewals.iter_mut().for_each(|renewals| renewals.remove(id));
         if let Some(clock) = &mut state.clock {
             clock.remove(id);
@@ -250,7 +248,7 @@ impl Lessor {
     }
 
     /// Whether `predicate` returns true for every key of lease `id`. Holds the lock throughout.
-    pub fn all_keys(&self, id: i64, predicate: &mut dyn FnMut(&[u8]) -> bool) -> bool {
+    pub fn all_keys_match(&self, id: i64, predicate: &mut dyn FnMut(&[u8]) -> bool) -> bool {
         let state = self.state.lock();
         state.leases.get(&id).is_none_or(|lease| lease.keys.iter().all(|key| predicate(key)))
     }
@@ -258,7 +256,7 @@ impl Lessor {
     /// Whether the total [weight](key_weight) of the keys of lease `id` exceeds `most`.
     pub fn key_weight_exceeds(&self, id: i64, most: usize) -> bool {
         let mut weight = 0;
-        !self.all_keys(id, &mut |key| {
+        !self.all_keys_match(id, &mut |key| {
             weight += key_weight(key);
             weight <= most
         })
@@ -295,19 +293,19 @@ impl Lessor {
         let LessorState { leases, renewals, .. } = &mut *self.state.lock();
         let Some(lease) = leases.get_mut(&id) else { return };
         lease.checkpoint_index = index;
-        if let Some(renewals) = renewals.as_mut().filter(|_| lease.is_marked()) {
-            renewals.mark(id, index);
+        if let Some(renewals) = renewals.as_mut().filter(|_| lease.has_renewal_mark()) {
+            renewals.record_mark(id, index);
         }
     }
 
     /// The record of lease `id`, to be stored after a grant or a checkpoint.
-    pub fn record(&self, id: i64) -> Option<LeaseRecord> {
-        self.state.lock().leases.get(&id).map(|lease| lease.record(id))
+    pub fn lease_record(&self, id: i64) -> Option<LeaseRecord> {
+        self.state.lock().leases.get(&id).map(|lease| lease.to_record(id))
     }
 
     /// The records of all leases, ordered by ID.
-    pub fn records(&self) -> Vec<LeaseRecord> {
-        self.state.lock().leases.iter().map(|(&id, lease)| lease.record(id)).collect()
+    pub fn lease_records(&self) -> Vec<LeaseRecord> {
+        self.state.lock().leases.iter().map(|(&id, lease)| lease.to_record(id)).collect()
     }
 
     pub fn count(&self) -> usize {
@@ -315,7 +313,7 @@ impl Lessor {
     }
 
     /// The number of leases granted since startup.
-    pub fn grants(&self) -> u64 {
+    pub fn grant_count(&self) -> u64 {
         self.state.lock().grant_count
     }
 
@@ -336,27 +334,27 @@ impl Lessor {
     }
 }
 
-/// The leader's part: the lease clock.
+/// Leader-only operations on the lease clock.
 impl Lessor {
     /// Records that this member has become the leader of `term`, and stops the clock of an earlier
     /// term.
     pub fn record_elected(&self, term: u64, now: Duration) {
         self.demote();
-        self.state.lock().elected = Some(PendingPromotion { term, at: now });
+        self.state.lock().pending_promotion = Some(PendingPromotion { term, elected_at: now });
     }
 
     /// Starts the clock of `term`, whose leader has applied the entries of all earlier terms.
     /// Returns false if it has already started, or the term has ended.
     ///
-    /// Every lease gets its remaining time, counted from `extend` (one election timeout) after the
-    /// election, because clients must first find the leader; or from `now`, if that is later. With
-    /// many leases, [`Lessor::advance`] does most of this work.
+    /// Each lease's remaining time starts to run `extend` (one election timeout) after the
+    /// election, because clients must first find the leader, or at `now` if that is later. With
+    /// many leases, [`Lessor::advance`] sets most of the deadlines.
     pub fn promote(&self, term: u64, now: Duration, extend: Duration) -> bool {
         let mut state = self.state.lock();
-        let Some(elected) = state.elected.take_if(|elected| elected.term == term) else {
+        let Some(elected) = state.pending_promotion.take_if(|elected| elected.term == term) else {
             return false;
         };
-        let at = elected.at.max(now.saturating_sub(extend));
+        let at = elected.elected_at.max(now.saturating_sub(extend));
         state.clock = Some(LeaseClock::default());
         state.clock_generation += 1;
         state.promotion = Some(Promotion::new(at, extend, state.grant_count, state.leases.len()));
@@ -368,7 +366,7 @@ impl Lessor {
     /// [`Lessor::wait_revoked`].
     pub fn demote(&self) {
         let mut state = self.state.lock();
-        state.elected = None;
+        state.pending_promotion = None;
         let waiting = state.stop_clock();
         drop(state);
         waiting.for_each(Waker::wake);
@@ -385,8 +383,8 @@ impl Lessor {
         self.state.lock().clock.is_some()
     }
 
-    /// Sets the deadlines of the leases granted since the last call, unless they exceed one batch.
-    /// The other methods that take `now` do this too.
+    /// Sets the deadlines of the leases granted since the last tick, unless they exceed one batch.
+    /// The other methods that take `now` also tick.
     pub fn tick(&self, now: Duration) {
         self.state.lock().tick(now);
     }
@@ -400,7 +398,7 @@ impl Lessor {
             clock,
             pending_checkpoints,
             cleared_checkpoints,
-            unpersisted,
+            unpersisted_deadlines,
             renewals,
             ..
         } = &mut *state;
@@ -409,8 +407,8 @@ impl Lessor {
         if clock.deadline(id).is_some_and(|deadline| deadline <= now) {
             return Renewal::Expired;
         }
-        clock.set(id, now, now.saturating_add(seconds(lease.ttl)));
-        unpersisted.as_mut().map(|unpersisted| unpersisted.insert(id));
+        clock.set(id, now, now.saturating_add(ttl_duration(lease.ttl)));
+        unpersisted_deadlines.as_mut().map(|unpersisted| unpersisted.insert(id));
         renewals.iter_mut().for_each(|renewals| renewals.renew(id));
         let has_checkpoint = lease.remaining_ttl > 0 || pending_checkpoints.contains(&id);
         Renewal::Renewed {
@@ -419,15 +417,15 @@ impl Lessor {
         }
     }
 
-    /// Protects lease `id` while a renewal is in flight for up to `limit`: if the lease would
-    /// expire in that time, it gets its full TTL. This is safe without a quorum, because the holder
-    /// is not told.
+    /// Keeps lease `id` from expiring while a renewal is in flight for up to `limit`: if the lease
+    /// would expire in that time, it gets its full TTL. This is safe without a quorum, because the
+    /// extension is not acknowledged to the lease holder.
     pub fn extend_for_renewal(&self, id: i64, now: Duration, limit: Duration) {
         let LessorState { leases, clock: Some(clock), .. } = &mut *self.state.lock() else {
             return;
         };
         let Some((lease, deadline)) = leases.get(&id).zip(clock.deadline(id)) else { return };
-        let renewed = now.saturating_add(seconds(lease.ttl));
+        let renewed = now.saturating_add(ttl_duration(lease.ttl));
         if now < deadline && deadline < renewed.min(now.saturating_add(limit)) {
             clock.set(id, now, renewed);
         }
@@ -490,20 +488,20 @@ impl Lessor {
 
     /// Up to `limit` expired leases whose revocation must be proposed, the earliest first. A lease
     /// that still exists some seconds later is returned again, because its proposal was lost.
-    pub fn expired(&self, now: Duration, limit: usize) -> Vec<i64> {
+    pub fn take_expired(&self, now: Duration, limit: usize) -> Vec<i64> {
         let mut state = self.state.lock();
         state.tick(now);
         state.clock.as_mut().map_or_else(Vec::new, |clock| clock.take_expired(now, limit))
     }
 
-    /// Whether lease `id` exists, and has expired by the current clock.
+    /// Whether lease `id` exists, and has expired according to the current lease clock.
     pub fn has_expired(&self, id: i64, now: Duration) -> bool {
         let deadline = self.state.lock().clock.as_ref().and_then(|clock| clock.deadline(id));
         deadline.is_some_and(|deadline| deadline <= now)
     }
 
-    /// Up to `limit` checkpoints to propose: one every five minutes for each lease with more time
-    /// left than that.
+    /// Returns up to `limit` checkpoints to propose: one every five minutes for each lease with
+    /// more than five minutes left.
     pub fn due_checkpoints(&self, now: Duration, limit: usize) -> Vec<LeaseCheckpoint> {
         let mut state = self.state.lock();
         state.tick(now);
@@ -513,11 +511,11 @@ impl Lessor {
         let due = clock.as_mut().map_or_else(Vec::new, |clock| clock.take_checkpoints(now, limit));
         due.iter().for_each(|(id, _)| _ = cleared_checkpoints.remove(id));
         due.into_iter()
-            // The extension that `promote` added is not part of the TTL, so the TTL is still
-            // intact.
+            // Skip leases that still have their full TTL, which is possible because of the grace
+            // period that `promote` adds.
             .filter(|(id, left)| leases.get(id).is_some_and(|lease| *left < lease.ttl))
             // A checkpoint would replace the renewal mark, which is more precise.
-            .filter(|(id, _)| renewals.is_none() || !leases[id].is_marked())
+            .filter(|(id, _)| renewals.is_none() || !leases[id].has_renewal_mark())
             .inspect(|(id, _)| _ = pending_checkpoints.insert(*id))
             .map(|(id, remaining_ttl)| LeaseCheckpoint { id, remaining_ttl })
             .collect()
@@ -542,15 +540,18 @@ impl Lessor {
 /// Persisted deadlines, for a single-member cluster whose host stores them. No other leader can
 /// have renewed a lease while that member was down.
 impl Lessor {
-    /// Restores the deadlines that the host has persisted. Other leases keep their full time.
+    /// Restores the deadlines that the host has persisted. Leases without a stored deadline keep
+    /// their full remaining TTL.
     pub fn resume(&self, now: Duration, stored: BTreeMap<i64, Duration>) {
         let mut state = self.state.lock();
         while state.advance(now) {}
-        let LessorState { leases, clock: Some(clock), unpersisted, .. } = &mut *state else {
+        let LessorState { leases, clock: Some(clock), unpersisted_deadlines, .. } = &mut *state
+        else {
             return;
         };
         let is_stale = |id: &&i64| leases.contains_key(id) != stored.contains_key(id);
-        *unpersisted = Some(leases.keys().chain(stored.keys()).filter(is_stale).copied().collect());
+        *unpersisted_deadlines =
+            Some(leases.keys().chain(stored.keys()).filter(is_stale).copied().collect());
         for (id, deadline) in stored.iter().filter(|(id, _)| leases.contains_key(id)) {
             clock.set(*id, now, *deadline);
         }
@@ -561,16 +562,17 @@ impl Lessor {
     pub fn take_unpersisted(&self, now: Duration) -> Vec<(i64, Option<Duration>)> {
         let mut state = self.state.lock();
         while state.advance(now) {}
-        let LessorState { clock, unpersisted: Some(unpersisted), .. } = &mut *state else {
+        let LessorState { clock, unpersisted_deadlines: Some(unpersisted), .. } = &mut *state
+        else {
             return Vec::new();
         };
         let deadline = |id| (id, clock.as_ref().and_then(|clock| clock.deadline(id)));
         std::mem::take(unpersisted).into_iter().map(deadline).collect()
     }
 
-    /// When [`Lessor::expired`] next returns a lease.
+    /// The time at which [`Lessor::take_expired`] will next return a lease.
     pub fn next_expiry(&self) -> Option<Duration> {
-        self.state.lock().clock.as_ref()?.next_report()
+        self.state.lock().clock.as_ref()?.next_expiry_report()
     }
 }
 
@@ -579,13 +581,13 @@ impl Lessor {
     /// Starts tracking renewal times, beginning with the `stored` ones. The host must then call
     /// [`Lessor::take_renewals`] and persist the result before it persists the member's files or
     /// sends its messages.
-    pub fn record_renewals(&self, stored: BTreeMap<i64, RenewalRecord>) {
+    pub fn start_tracking_renewals(&self, stored: BTreeMap<i64, RenewalRecord>) {
         let mut state = self.state.lock();
         state.renewals = Some(Renewals::new(stored));
-        state.record_marks();
+        state.record_renewal_marks();
     }
 
-    pub fn records_renewals(&self) -> bool {
+    pub fn tracks_renewals(&self) -> bool {
         self.state.lock().renewals.is_some()
     }
 
@@ -611,14 +613,14 @@ impl Lessor {
     }
 
     /// Whether lease `id` has a renewal mark, and no other checkpoint is in flight for it.
-    pub fn is_marked(&self, id: i64) -> bool {
+    pub fn has_renewal_mark(&self, id: i64) -> bool {
         let state = self.state.lock();
-        state.leases.get(&id).is_some_and(Lease::is_marked)
+        state.leases.get(&id).is_some_and(Lease::has_renewal_mark)
             && !state.pending_checkpoints.contains(&id)
     }
 
     /// Returns up to `limit` renewal marks to propose, for the leases without a checkpoint.
-    pub fn due_marks(&self, limit: usize) -> Vec<LeaseCheckpoint> {
+    pub fn due_renewal_marks(&self, limit: usize) -> Vec<LeaseCheckpoint> {
         let LessorState { leases, clock: Some(_), pending_checkpoints, renewals: Some(_), .. } =
             &mut *self.state.lock()
         else {
@@ -635,7 +637,7 @@ impl Lessor {
     /// has applied the entries of all earlier terms. The holder could not renew during the
     /// election, so a lease gets at least `extend` from `now`, but in total no more than twice
     /// `extend` beyond its TTL.
-    pub fn resume_marked(&self, now: Duration, now_millis: u64, extend: Duration) {
+    pub fn resume_marked_leases(&self, now: Duration, now_millis: u64, extend: Duration) {
         let mut state = self.state.lock();
         while state.promotion.is_some() {
             state.continue_promotion();
@@ -644,13 +646,14 @@ impl Lessor {
         else {
             return;
         };
-        // A release that does not store renewal times may have revoked leases.
+        // Drop the records of leases that no longer exist: an older release, which does not store
+        // renewal times, may have revoked them.
         renewals.retain(|id| leases.contains_key(&id));
-        for (&id, lease) in leases.iter().filter(|(_, lease)| lease.is_marked()) {
-            let Some(millis) = renewals.millis(id) else { continue };
+        for (&id, lease) in leases.iter().filter(|(_, lease)| lease.has_renewal_mark()) {
+            let Some(millis) = renewals.last_renewal_millis(id) else { continue };
             let passed = Duration::from_millis(now_millis.saturating_sub(millis));
-            let left = seconds(lease.ttl).saturating_sub(passed);
-            let most = seconds(lease.ttl).saturating_add(2 * extend).saturating_sub(passed);
+            let left = ttl_duration(lease.ttl).saturating_sub(passed);
+            let most = ttl_duration(lease.ttl).saturating_add(2 * extend).saturating_sub(passed);
             let deadline = now.saturating_add(extend.clamp(left, most));
             if clock.deadline(id).is_some_and(|former| deadline < former) {
                 clock.set(id, now, deadline);
@@ -660,10 +663,10 @@ impl Lessor {
 }
 
 impl LessorState {
-    fn record_marks(&mut self) {
+    fn record_renewal_marks(&mut self) {
         let Some(renewals) = &mut self.renewals else { return };
-        for (id, lease) in self.leases.iter().filter(|(_, lease)| lease.is_marked()) {
-            renewals.mark(*id, lease.checkpoint_index);
+        for (id, lease) in self.leases.iter().filter(|(_, lease)| lease.has_renewal_mark()) {
+            renewals.record_mark(*id, lease.checkpoint_index);
         }
     }
 
@@ -723,21 +726,23 @@ impl LessorState {
             start.next_unvisited = rest.next().map(|(id, _)| *id);
         }
         for _ in 0..if start.next_unvisited.is_none() { *batch_size } else { 0 } {
-            let Some(LeaseDeadline { deadline, id }) = start.take_next() else {
+            let Some(LeaseDeadline { deadline, id }) = start.pop_earliest() else {
                 self.promotion = None;
                 return;
             };
-            // The lease may have been renewed or revoked meanwhile, and its ID reused.
+            // The lease may have been renewed or revoked since the promotion began, and its ID
+            // reused.
             let is_inherited =
                 leases.get(&id).is_some_and(|lease| lease.grant_sequence <= start.grant_count);
             if is_inherited && clock.deadline(id).is_none() {
-                clock.set(id, start.started_at, start.spread(deadline));
+                clock.set(id, start.started_at, start.stagger_deadline(deadline));
             }
         }
     }
 
     fn tick(&mut self, now: Duration) {
-        // Leave a larger backlog to `advance`: a series of calls would drain it without yielding.
+        // Leave a backlog of more than one batch to `advance`, because consecutive ticks would
+        // drain it without yielding.
         if self.without_deadline.len() <= self.batch_size {
             self.start_new_leases(now);
         }
@@ -750,7 +755,7 @@ impl LessorState {
             leases,
             clock: Some(clock),
             without_deadline,
-            unpersisted,
+            unpersisted_deadlines,
             batch_size,
             ..
         } = self
@@ -758,9 +763,9 @@ impl LessorState {
             return;
         };
         for id in without_deadline.drain(..without_deadline.len().min(*batch_size)) {
-            unpersisted.as_mut().map(|unpersisted| unpersisted.insert(id));
+            unpersisted_deadlines.as_mut().map(|unpersisted| unpersisted.insert(id));
             if let Some(lease) = leases.get(&id).filter(|_| clock.deadline(id).is_none()) {
-                clock.set(id, now, now.saturating_add(seconds(lease.ttl)));
+                clock.set(id, now, now.saturating_add(ttl_duration(lease.ttl)));
             }
         }
     }
@@ -769,20 +774,20 @@ impl LessorState {
 impl Lease {
     /// Whether the checkpoint is a renewal mark (see [`Renewals`]). Ordinary checkpoints hold less
     /// than the full TTL.
-    fn is_marked(&self) -> bool {
+    fn has_renewal_mark(&self) -> bool {
         self.remaining_ttl == self.ttl
     }
 
     fn remaining_time(&self) -> Duration {
-        seconds(if self.remaining_ttl > 0 { self.remaining_ttl } else { self.ttl })
+        ttl_duration(if self.remaining_ttl > 0 { self.remaining_ttl } else { self.ttl })
     }
 
-    fn record(&self, id: i64) -> LeaseRecord {
+    fn to_record(&self, id: i64) -> LeaseRecord {
         LeaseRecord { id, ttl: self.ttl, remaining_ttl: self.remaining_ttl }
     }
 }
 
 /// A TTL as a duration; negative ones count as 0.
-fn seconds(ttl: i64) -> Duration {
+fn ttl_duration(ttl: i64) -> Duration {
     Duration::from_secs(u64::try_from(ttl).unwrap_or(0))
 }

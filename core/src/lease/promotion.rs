@@ -13,12 +13,13 @@ pub(super) struct Promotion {
     /// When this member became leader.
     pub(super) started_at: Duration,
     /// The grace period that is added to each lease's remaining time.
-    extend: Duration,
+    grace_period: Duration,
     /// The lessor's grant count at promotion. Leases granted later are not inherited.
     pub(super) grant_count: u64,
-    /// The first lease ID that is not in `sorted` yet; `None` once all are.
+    /// The first lease ID that has not been added to `deadline_heap`; `None` once all have been
+    /// added.
     pub(super) next_unvisited: Option<i64>,
-    sorted: BinaryHeap<Reverse<LeaseDeadline>>,
+    deadline_heap: BinaryHeap<Reverse<LeaseDeadline>>,
     /// The most recently assigned deadlines, at most as many as may expire in one second.
     recent_deadlines: VecDeque<Duration>,
 }
@@ -32,38 +33,39 @@ pub(super) struct LeaseDeadline {
 impl Promotion {
     pub(super) fn new(
         started_at: Duration,
-        extend: Duration,
+        grace_period: Duration,
         grant_count: u64,
         leases: usize,
     ) -> Promotion {
-        let sorted = BinaryHeap::with_capacity(leases);
+        let deadline_heap = BinaryHeap::with_capacity(leases);
         Promotion {
             started_at,
-            extend,
+            grace_period,
             grant_count,
             next_unvisited: Some(i64::MIN),
-            sorted,
+            deadline_heap,
             recent_deadlines: VecDeque::new(),
         }
     }
 
     /// The deadline of a lease with `left` remaining, before expiries are spread out.
     pub(super) fn earliest_deadline(&self, left: Duration) -> Duration {
-        self.started_at.saturating_add(left).saturating_add(self.extend)
+        self.started_at.saturating_add(left).saturating_add(self.grace_period)
     }
 
     pub(super) fn add(&mut self, id: i64, left: Duration) {
-        self.sorted.push(Reverse(LeaseDeadline { deadline: self.earliest_deadline(left), id }));
+        self.deadline_heap
+            .push(Reverse(LeaseDeadline { deadline: self.earliest_deadline(left), id }));
     }
 
-    /// Removes and returns the added lease that expires first.
-    pub(super) fn take_next(&mut self) -> Option<LeaseDeadline> {
-        self.sorted.pop().map(|Reverse(due)| due)
+    /// Pops the lease with the earliest deadline.
+    pub(super) fn pop_earliest(&mut self) -> Option<LeaseDeadline> {
+        self.deadline_heap.pop().map(|Reverse(due)| due)
     }
 
     /// Postpones `deadline` so that at most [`MAX_LEASE_EXPIRIES_PER_SECOND`] leases expire in one
     /// second. That gives a large number of holders time to find the new leader and renew.
-    pub(super) fn spread(&mut self, deadline: Duration) -> Duration {
+    pub(super) fn stagger_deadline(&mut self, deadline: Duration) -> Duration {
         let is_full = self.recent_deadlines.len() >= MAX_LEASE_EXPIRIES_PER_SECOND;
         let earlier = self.recent_deadlines.pop_front_if(|_| is_full);
         let least = earlier.map_or(deadline, |it| it.saturating_add(Duration::from_secs(1)));

@@ -12,14 +12,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What a member persists about the last renewal of a lease.
+/// The persisted record of a lease's last renewal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RenewalRecord {
-    /// The lease was not renewed after this time, in Unix milliseconds.
-    pub millis: u64,
-    /// The log index of the last renewal mark that `millis` covers. A restart may apply that entry
-    /// again.
-    pub mark: u64,
+    /// An upper bound on the time of the last renewal, in Unix milliseconds.
+    pub renewed_millis: u64,
+    /// The log index of the last renewal mark that `renewed_millis` covers. After a restart, that
+    /// entry may be replayed.
+    pub mark_index: u64,
 }
 
 pub(super) struct Renewals {
@@ -34,9 +34,12 @@ impl Renewals {
     }
 
     /// Records the renewal mark in entry `index`, unless it was applied before.
-    pub(super) fn mark(&mut self, id: i64, index: u64) {
-        if self.times.get(&id).is_none_or(|known| known.mark < index) {
-            self.times.entry(id).or_insert(RenewalRecord { millis: 0, mark: 0 }).mark = index;
+    pub(super) fn record_mark(&mut self, id: i64, index: u64) {
+        if self.times.get(&id).is_none_or(|known| known.mark_index < index) {
+            self.times
+                .entry(id)
+                .or_insert(RenewalRecord { renewed_millis: 0, mark_index: 0 })
+                .mark_index = index;
             self.unpersisted.insert(id);
         }
     }
@@ -60,8 +63,8 @@ impl Renewals {
     }
 
     /// The time of the last renewal; `None` if it is unknown or not stored yet.
-    pub(super) fn millis(&self, id: i64) -> Option<u64> {
-        Some(self.times.get(&id).filter(|_| !self.unpersisted.contains(&id))?.millis)
+    pub(super) fn last_renewal_millis(&self, id: i64) -> Option<u64> {
+        Some(self.times.get(&id).filter(|_| !self.unpersisted.contains(&id))?.renewed_millis)
     }
 
     /// Stamps the records that changed since the last call with `now_millis`, and returns them.
@@ -70,7 +73,7 @@ impl Renewals {
         now_millis: u64,
     ) -> Vec<(i64, Option<RenewalRecord>)> {
         let stamp = |renewed: &mut RenewalRecord| {
-            renewed.millis = renewed.millis.max(now_millis);
+            renewed.renewed_millis = renewed.renewed_millis.max(now_millis);
             *renewed
         };
         let unpersisted = std::mem::take(&mut self.unpersisted).into_iter();

@@ -31,7 +31,7 @@ fn primary_lessor(now: Duration, leases: &[(i64, i64)]) -> Lessor {
     lessor
 }
 
-fn keys_of(lessor: &Lessor, id: i64) -> Vec<Bytes> {
+fn lease_keys(lessor: &Lessor, id: i64) -> Vec<Bytes> {
     let mut keys = Vec::new();
     assert_eq!(lessor.visit_keys(id, b"", &mut |key| keys.push(key.clone())), None);
     keys
@@ -44,7 +44,7 @@ fn listed_ids(lessor: &Lessor) -> Vec<i64> {
     sort_keys.iter().map(|sort_key| sort_key.id).collect()
 }
 
-fn remaining(lessor: &Lessor, id: i64, now: Duration) -> i64 {
+fn remaining_seconds(lessor: &Lessor, id: i64, now: Duration) -> i64 {
     lessor.time_to_live(id, now).unwrap().remaining
 }
 
@@ -64,26 +64,26 @@ fn lease_02_grant_rejects_a_too_large_ttl() {
     assert_eq!(lessor.grant(1, MAX_LEASE_TTL + 1), Err(Error::LeaseTTLTooLarge));
     assert_eq!(lessor.grant(1, MAX_LEASE_TTL), Ok(()));
     promote(&lessor, at(1), at(1));
-    assert_eq!(remaining(&lessor, 1, at(1)), MAX_LEASE_TTL + 1);
+    assert_eq!(remaining_seconds(&lessor, 1, at(1)), MAX_LEASE_TTL + 1);
 }
 
 #[test]
-fn lease_03_leases_expire_in_order_of_their_deadlines_and_within_the_limit() {
+fn lease_03_leases_expire_in_deadline_order_up_to_the_batch_limit() {
     let lessor = primary_lessor(at(100), &[(1, 30), (2, 10), (3, 20), (4, 20)]);
-    assert_eq!(lessor.expired(at(109), 10), []);
-    assert_eq!(lessor.expired(at(130), 3), [2, 3, 4]);
-    assert_eq!(lessor.expired(at(130), 3), [1]);
-    assert_eq!(lessor.expired(at(130), 3), []);
+    assert_eq!(lessor.take_expired(at(109), 10), []);
+    assert_eq!(lessor.take_expired(at(130), 3), [2, 3, 4]);
+    assert_eq!(lessor.take_expired(at(130), 3), [1]);
+    assert_eq!(lessor.take_expired(at(130), 3), []);
 }
 
 #[test]
 fn lease_03_a_lease_whose_revoke_was_lost_is_reported_again() {
     let lessor = primary_lessor(at(0), &[(1, 2)]);
-    assert_eq!(lessor.expired(at(2), 10), [1]);
-    assert_eq!(lessor.expired(at(4), 10), []);
-    assert_eq!(lessor.expired(at(5), 10), [1]);
+    assert_eq!(lessor.take_expired(at(2), 10), [1]);
+    assert_eq!(lessor.take_expired(at(4), 10), []);
+    assert_eq!(lessor.take_expired(at(5), 10), [1]);
     lessor.revoke(1).unwrap();
-    assert_eq!(lessor.expired(at(100), 10), []);
+    assert_eq!(lessor.take_expired(at(100), 10), []);
 }
 
 #[test]
@@ -92,9 +92,9 @@ fn lease_03_only_the_leader_has_a_clock() {
     assert!(lessor.is_primary());
     lessor.demote();
     assert!(!lessor.is_primary());
-    assert_eq!(lessor.expired(at(1000), 10), []);
+    assert_eq!(lessor.take_expired(at(1000), 10), []);
     assert_eq!(lessor.renew(1, at(1)), Renewal::NotPrimary);
-    assert_eq!(remaining(&lessor, 1, at(1000)), 2);
+    assert_eq!(remaining_seconds(&lessor, 1, at(1000)), 2);
 }
 
 #[test]
@@ -125,9 +125,9 @@ fn lease_05_renewal_gives_the_full_ttl() {
     let lessor = primary_lessor(at(0), &[(1, 10)]);
     let renewed = Renewal::Renewed { ttl: 10, clear_checkpoint: false };
     assert_eq!(lessor.renew(1, at(9)), renewed);
-    assert_eq!(lessor.expired(at(18), 10), []);
-    assert_eq!(remaining(&lessor, 1, at(18)), 1);
-    assert_eq!(lessor.expired(at(19), 10), [1]);
+    assert_eq!(lessor.take_expired(at(18), 10), []);
+    assert_eq!(remaining_seconds(&lessor, 1, at(18)), 1);
+    assert_eq!(lessor.take_expired(at(19), 10), [1]);
     assert_eq!(lessor.renew(2, at(9)), Renewal::NotFound);
 }
 
@@ -135,9 +135,9 @@ fn lease_05_renewal_gives_the_full_ttl() {
 fn lease_05_an_expired_lease_does_not_revive() {
     let lessor = primary_lessor(at(0), &[(1, 10)]);
     assert_eq!(lessor.renew(1, at(10)), Renewal::Expired);
-    assert_eq!(lessor.expired(at(10), 10), [1]);
+    assert_eq!(lessor.take_expired(at(10), 10), [1]);
     assert_eq!(lessor.renew(1, at(11)), Renewal::Expired);
-    assert_eq!(remaining(&lessor, 1, at(12)), 0);
+    assert_eq!(remaining_seconds(&lessor, 1, at(12)), 0);
     lessor.revoke(1).unwrap();
     assert_eq!(lessor.renew(1, at(12)), Renewal::NotFound);
 }
@@ -166,7 +166,7 @@ fn lease_05_renewing_an_expired_lease_waits_until_it_is_revoked() {
     assert_eq!(count.0.load(Ordering::Relaxed), 1);
     assert!(first.as_mut().poll(&mut context).is_ready());
     assert!(second.as_mut().poll(&mut context).is_pending());
-    // Demotion wakes the other waiter: its lease is now up to the new leader.
+    // Demotion wakes the other waiter, because the new leader is now responsible for its lease.
     lessor.demote();
     assert_eq!(count.0.load(Ordering::Relaxed), 2);
     assert!(second.as_mut().poll(&mut context).is_ready());
@@ -182,7 +182,7 @@ fn lease_08_the_clock_of_a_new_term_replaces_the_old_one() {
     assert_eq!(lessor.renew(1, at(10)), Renewal::Expired);
     assert!(settled.as_mut().poll(&mut context).is_pending());
     promote(&lessor, at(11), NO_EXTENSION);
-    assert_eq!(remaining(&lessor, 1, at(11)), 10);
+    assert_eq!(remaining_seconds(&lessor, 1, at(11)), 10);
     // The task that was waiting for a revocation under the old clock is woken.
     assert_eq!(count.0.load(Ordering::Relaxed), 1);
     assert!(settled.as_mut().poll(&mut context).is_ready());
@@ -197,9 +197,9 @@ fn lease_06_time_to_live_counts_whole_seconds_and_sorts_keys() {
     lessor.attach(1, Bytes::from("a"));
     let known = lessor.time_to_live(1, Duration::from_millis(500)).unwrap();
     assert_eq!((known.granted, known.remaining), (10, 9));
-    assert_eq!(keys_of(&lessor, 1), ["a", "b"]);
-    assert_eq!(remaining(&lessor, 1, Duration::from_millis(9_999)), 0);
-    assert_eq!(remaining(&lessor, 1, at(20)), 0);
+    assert_eq!(lease_keys(&lessor, 1), ["a", "b"]);
+    assert_eq!(remaining_seconds(&lessor, 1, Duration::from_millis(9_999)), 0);
+    assert_eq!(remaining_seconds(&lessor, 1, at(20)), 0);
     assert_eq!(lessor.time_to_live(2, at(0)), None);
 }
 
@@ -219,12 +219,12 @@ fn lease_07_the_leader_lists_the_next_to_expire_first() {
 }
 
 #[test]
-fn lease_08_a_new_leader_starts_every_lease_over_plus_one_election_timeout() {
+fn lease_08_new_leader_resets_leases_to_ttl_plus_election_timeout() {
     let lessor = primary_lessor(at(0), &[(1, 10)]);
     lessor.demote();
     promote(&lessor, at(100), at(1));
-    assert_eq!(lessor.expired(at(110), 10), []);
-    assert_eq!(lessor.expired(at(111), 10), [1]);
+    assert_eq!(lessor.take_expired(at(110), 10), []);
+    assert_eq!(lessor.take_expired(at(111), 10), [1]);
 }
 
 #[test]
@@ -234,23 +234,23 @@ fn lease_08_a_checkpointed_lease_resumes_with_its_remaining_ttl() {
     let checkpoints = lessor.due_checkpoints(at(300), 10);
     assert_eq!(checkpoints, [LeaseCheckpoint { id: 1, remaining_ttl: 700 }]);
     lessor.checkpoint(1, 700);
-    assert_eq!(lessor.records(), [LeaseRecord { id: 1, ttl: 1000, remaining_ttl: 700 }]);
+    assert_eq!(lessor.lease_records(), [LeaseRecord { id: 1, ttl: 1000, remaining_ttl: 700 }]);
     lessor.demote();
     promote(&lessor, at(5000), NO_EXTENSION);
-    assert_eq!(remaining(&lessor, 1, at(5000)), 700);
+    assert_eq!(remaining_seconds(&lessor, 1, at(5000)), 700);
     // A renewal must clear the checkpoint, which takes another entry.
     assert_eq!(lessor.renew(1, at(5001)), Renewal::Renewed { ttl: 1000, clear_checkpoint: true });
-    assert_eq!(remaining(&lessor, 1, at(5001)), 1000);
+    assert_eq!(remaining_seconds(&lessor, 1, at(5001)), 1000);
     lessor.checkpoint(1, 0);
     assert_eq!(lessor.renew(1, at(5002)), Renewal::Renewed { ttl: 1000, clear_checkpoint: false });
 }
 
 #[test]
-fn lease_08_an_in_flight_checkpoint_does_not_outlive_a_renewal() {
+fn lease_08_renewal_clears_an_in_flight_checkpoint() {
     let lessor = primary_lessor(at(0), &[(1, 1000)]);
     assert_eq!(lessor.due_checkpoints(at(300), 10).len(), 1);
-    // The checkpoint is proposed but not applied yet, so the entry that removes it must come later
-    // in the log.
+    // The checkpoint is proposed but not applied yet, so the renewal must still propose an entry
+    // that clears it.
     let renewed = |clear_checkpoint| Renewal::Renewed { ttl: 1000, clear_checkpoint };
     assert_eq!(lessor.renew(1, at(301)), renewed(true));
     lessor.checkpoint(1, 700);
@@ -264,7 +264,7 @@ fn lease_08_an_in_flight_checkpoint_does_not_outlive_a_renewal() {
 }
 
 #[test]
-fn lease_08_checkpoints_come_every_five_minutes_while_more_is_left() {
+fn lease_08_long_leases_are_checkpointed_every_five_minutes() {
     let lessor = primary_lessor(at(0), &[(1, 300), (2, 700), (3, 901)]);
     assert_eq!(lessor.due_checkpoints(at(300), 1), [LeaseCheckpoint { id: 2, remaining_ttl: 400 }]);
     assert_eq!(lessor.due_checkpoints(at(300), 9), [LeaseCheckpoint { id: 3, remaining_ttl: 601 }]);
@@ -299,7 +299,7 @@ fn lease_08_after_a_promotion_at_most_750_leases_expire_in_a_second() {
     let mut per_tick = Vec::new();
     for tick in 0..400 {
         let now = Duration::from_millis(50 * tick);
-        let expired = lessor.expired(now, usize::MAX);
+        let expired = lessor.take_expired(now, usize::MAX);
         assert!(expired.is_empty() || now >= at(10));
         for &id in &expired {
             assert!(id % 10 != 0 || now >= at(12));
@@ -312,15 +312,15 @@ fn lease_08_after_a_promotion_at_most_750_leases_expire_in_a_second() {
 }
 
 #[test]
-fn lease_08_a_lease_granted_on_the_leader_lives_its_ttl_at_least() {
+fn lease_08_new_lease_lives_at_least_its_ttl() {
     let lessor = primary_lessor(at(0), &[]);
     lessor.grant(1, 10).unwrap();
     lessor.tick(at(5));
     lessor.grant(2, 10).unwrap();
-    assert_eq!(lessor.expired(at(14), 10), []);
-    assert_eq!(lessor.expired(at(15), 10), [1]);
-    assert_eq!(lessor.expired(at(23), 10), [1]);
-    assert_eq!(lessor.expired(at(24), 10), [2]);
+    assert_eq!(lessor.take_expired(at(14), 10), []);
+    assert_eq!(lessor.take_expired(at(15), 10), [1]);
+    assert_eq!(lessor.take_expired(at(23), 10), [1]);
+    assert_eq!(lessor.take_expired(at(24), 10), [2]);
 }
 
 #[test]
@@ -329,14 +329,14 @@ fn lease_records_and_attachments_survive_a_restart() {
     lessor.grant(2, 20).unwrap();
     lessor.grant(1, 10).unwrap();
     lessor.checkpoint(2, 7);
-    let records = lessor.records();
-    assert_eq!(lessor.record(2), Some(records[1]));
-    assert_eq!(lessor.record(3), None);
+    let records = lessor.lease_records();
+    assert_eq!(lessor.lease_record(2), Some(records[1]));
+    assert_eq!(lessor.lease_record(3), None);
     let attachments = [(2, Bytes::from("b")), (2, Bytes::from("a")), (99, Bytes::from("x"))];
     let lessor = Lessor::open(records, attachments);
     assert!(!lessor.is_primary());
     promote(&lessor, at(0), NO_EXTENSION);
-    assert_eq!(remaining(&lessor, 2, at(0)), 7);
+    assert_eq!(remaining_seconds(&lessor, 2, at(0)), 7);
     assert_eq!(Vec::from_iter(lessor.revoke(2).unwrap()), ["a", "b"]);
     assert_eq!(lessor.revoke(99), Err(Error::LeaseNotFound));
 }
@@ -348,31 +348,31 @@ fn lease_restore_replaces_everything() {
     lessor.restore([LeaseRecord { id: 1, ttl: 30, remaining_ttl: 0 }], [(1, Bytes::from("new"))]);
     assert!(!lessor.is_primary());
     assert_eq!(listed_ids(&lessor), [1]);
-    assert_eq!(keys_of(&lessor, 1), ["new"]);
+    assert_eq!(lease_keys(&lessor, 1), ["new"]);
 }
 
 #[test]
-fn lease_08_a_new_leader_serves_while_it_starts_its_clock_in_steps() {
+fn lease_08_new_leader_serves_during_incremental_promotion() {
     for steps_before in 0..12 {
-        let lessor = Lessor::default().with_step(8);
+        let lessor = Lessor::default().with_step_keys(8);
         (1..=10).for_each(|id| lessor.grant(id, 10).unwrap());
         promote(&lessor, at(0), at(1));
-        assert_eq!(lessor.expired(at(1_000), 10), [], "no lease has a deadline yet");
+        assert_eq!(lessor.take_expired(at(1_000), 10), [], "no lease has a deadline yet");
         (0..steps_before).for_each(|_| _ = lessor.advance(at(1)));
-        assert_eq!(remaining(&lessor, 10, at(5)), 6);
+        assert_eq!(remaining_seconds(&lessor, 10, at(5)), 6);
         assert_eq!(lessor.renew(7, at(5)), Renewal::Renewed { ttl: 10, clear_checkpoint: false });
         [8, 9].into_iter().for_each(|id| _ = lessor.revoke(id).unwrap());
         lessor.grant(9, 60).unwrap();
         while lessor.advance(at(6)) {}
-        assert_eq!(lessor.expired(at(10), 10), []);
-        assert_eq!(lessor.expired(at(11), 10), [1, 2, 3, 4, 5, 6, 10]);
-        assert_eq!([7, 9].map(|id| remaining(&lessor, id, at(11))), [4, 55]);
+        assert_eq!(lessor.take_expired(at(10), 10), []);
+        assert_eq!(lessor.take_expired(at(11), 10), [1, 2, 3, 4, 5, 6, 10]);
+        assert_eq!([7, 9].map(|id| remaining_seconds(&lessor, id, at(11))), [4, 55]);
     }
 }
 
 #[test]
-fn lease_08_demotion_cancels_the_promotion_and_frees_the_clock_in_steps() {
-    let lessor = Lessor::default().with_step(8);
+fn lease_08_demotion_cancels_promotion_and_frees_clock_incrementally() {
+    let lessor = Lessor::default().with_step_keys(8);
     (1..=20).for_each(|id| lessor.grant(id, 10).unwrap());
     promote(&lessor, at(0), NO_EXTENSION);
     (0..15).for_each(|_| assert!(lessor.advance(at(0))));
@@ -389,12 +389,12 @@ fn promote(lessor: &Lessor, now: Duration, extend: Duration) {
 }
 
 #[test]
-fn lease_08_the_clock_starts_once_in_its_term_when_the_leader_has_caught_up() {
+fn lease_08_clock_starts_once_per_term_after_the_leader_catches_up() {
     for (caught_up, deadline) in [(100, 112), (101, 112), (130, 140)] {
         let lessor = Lessor::default();
         lessor.grant(1, 10).unwrap();
         lessor.record_elected(2, at(100));
-        assert_eq!(lessor.expired(at(caught_up), 10), []);
+        assert_eq!(lessor.take_expired(at(caught_up), 10), []);
         assert!(!lessor.promote(1, at(caught_up), at(2)));
         assert!(lessor.promote(2, at(caught_up), at(2)));
         assert!(!lessor.promote(2, at(caught_up + 1), at(2)));
@@ -412,8 +412,8 @@ fn lease_05_an_in_flight_renewal_extends_a_lease_but_does_not_revive_it() {
     lessor.grant(1, 10).unwrap();
     promote(&lessor, at(0), NO_EXTENSION);
     lessor.extend_for_renewal(1, at(9), at(7));
-    assert_eq!(lessor.expired(at(18), 10), []);
-    assert_eq!(lessor.expired(at(20), 10), [1]);
+    assert_eq!(lessor.take_expired(at(18), 10), []);
+    assert_eq!(lessor.take_expired(at(20), 10), [1]);
     lessor.extend_for_renewal(1, at(20), at(7));
     assert_eq!(lessor.renew(1, at(21)), Renewal::Expired);
     assert_eq!(lessor.expiry_lag(at(21)), at(2));

@@ -13,7 +13,7 @@ use crate::sync::Mutex;
 /// The tokens that one grant costs. Each revocation adds one token.
 const GRANT_COST: usize = 4;
 /// Maximum number of queued grants. Further grants are rejected.
-const MAX_WAITING: usize = 32_768;
+const MAX_QUEUED_GRANTS: usize = 32_768;
 
 /// A token bucket that revocations fill, with a FIFO queue.
 pub struct GrantThrottle {
@@ -25,7 +25,7 @@ pub struct GrantThrottle {
 struct ThrottleState {
     tokens: usize,
     waiting: VecDeque<oneshot::Sender<()>>,
-    /// Whether a grant was delayed or rejected since expiry was last on time.
+    /// Whether a grant has been delayed or rejected since lease expiry last caught up.
     is_throttling: bool,
 }
 
@@ -49,7 +49,7 @@ impl GrantThrottle {
         GrantThrottle { burst, state: Mutex::new(ThrottleState::full(burst)) }
     }
 
-    /// Admits, queues or rejects a grant that arrives while expiry is behind.
+    /// Admits, queues or rejects a grant that arrives while lease expiry is behind schedule.
     pub fn admit(&self, may_wait: bool) -> GrantAdmission {
         let mut state = self.state.lock();
         if state.tokens >= GRANT_COST {
@@ -60,7 +60,7 @@ impl GrantThrottle {
             crate::log!(warn, "lease expiry is late; throttling lease grants");
         }
         while state.waiting.pop_front_if(|first| first.is_canceled()).is_some() {}
-        if !may_wait || state.waiting.len() >= MAX_WAITING {
+        if !may_wait || state.waiting.len() >= MAX_QUEUED_GRANTS {
             return GrantAdmission::Reject;
         }
         let (sender, admitted) = oneshot::channel();
@@ -75,7 +75,7 @@ impl GrantThrottle {
         while state.tokens >= GRANT_COST
             && let Some(first) = state.waiting.pop_front()
         {
-            // Fails if the waiting request was cancelled.
+            // The send fails if the queued request was cancelled.
             if first.send(()).is_ok() {
                 state.tokens -= GRANT_COST;
             }
@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn after_the_burst_four_revocations_admit_the_first_grant_that_still_waits() {
+    fn after_the_burst_four_revocations_admit_the_oldest_queued_grant() {
         let throttle = GrantThrottle::new(1);
         assert!(matches!(throttle.admit(false), GrantAdmission::Proceed));
         assert!(matches!(throttle.admit(false), GrantAdmission::Reject));

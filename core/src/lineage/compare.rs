@@ -1,7 +1,7 @@
 //! Divergence detection: compares a member's own lineage with a peer's lineage summary
 //! ([`LineageSummary`]).
 //!
-//! Only entries that both have applied are compared, so a lagging member does not count as
+//! Only entries that both members have applied are compared, so a lagging member does not count as
 //! divergent. Anything that one side does not know counts as neither equal nor divergent.
 
 use std::ops::RangeInclusive;
@@ -10,28 +10,31 @@ use super::LineageState;
 use crate::api::coraclepb::finding::Kind;
 use crate::api::coraclepb::{DivergenceEvidence, LineageSummary, TermStart};
 
-/// How far two members are known to be equal.
+/// The extent to which two members' states are known to match.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Agreement {
     pub has_same_origin: bool,
     /// Both members have applied the same entries up to this index.
-    pub entries: Option<u64>,
+    pub entries_match_index: Option<u64>,
     /// The entries in this range changed the data of both members in the same way.
-    pub changes: Option<RangeInclusive<u64>>,
+    pub matching_digest_range: Option<RangeInclusive<u64>>,
     /// Both members had the same stored data at this index.
     pub stored_hash_index: Option<u64>,
 }
 
 impl Agreement {
-    /// Whether the two members are known to agree at the index of `finding`. A member that has not
-    /// reached that index would agree with both sides.
+    /// Whether the two members are known to agree at the index of `finding`. This excludes a member
+    /// that has not reached that index, which would appear to agree with both sides of the
+    /// divergence.
     pub(crate) fn covers(&self, finding: &DivergenceEvidence) -> bool {
         let reaches = |index: Option<u64>| index >= Some(finding.index);
         match finding.kind() {
             Kind::Origin => self.has_same_origin,
-            Kind::Entries => reaches(self.entries),
+            Kind::Entries => reaches(self.entries_match_index),
             Kind::Changes => {
-                self.changes.as_ref().is_some_and(|entries| entries.contains(&finding.index))
+                self.matching_digest_range
+                    .as_ref()
+                    .is_some_and(|entries| entries.contains(&finding.index))
                     || reaches(self.stored_hash_index)
             }
             Kind::Stored => reaches(self.stored_hash_index),
@@ -56,8 +59,8 @@ impl DivergenceEvidence {
     }
 }
 
-/// Compares `own` with a peer's lineage summary. If they diverge, the error is the most fundamental
-/// divergence.
+/// Compares `own` with a peer's lineage summary. If they diverge, returns the first mismatch in
+/// this order: origin, entries, digest, stored hash.
 pub(crate) fn compare(
     own: &LineageState,
     theirs: &LineageSummary,
@@ -66,12 +69,15 @@ pub(crate) fn compare(
     if has_origins && own.record.origin != theirs.origin {
         return Err(DivergenceEvidence::new(Kind::Origin, 1));
     }
-    let entries =
+    let entries_match_index =
         compare_entries(own, theirs).map_err(|at| DivergenceEvidence::new(Kind::Entries, at))?;
-    let mut agreement = Agreement { has_same_origin: has_origins, entries, ..Agreement::default() };
+    let mut agreement =
+        Agreement { has_same_origin: has_origins, entries_match_index, ..Agreement::default() };
     for their in [theirs.earlier_digest, theirs.digest].into_iter().flatten() {
         match own.digest_at(their.index).filter(|ours| ours.start == their.start) {
-            Some(ours) if ours == their => agreement.changes = Some(their.start + 1..=their.index),
+            Some(ours) if ours == their => {
+                agreement.matching_digest_range = Some(their.start + 1..=their.index)
+            }
             Some(_) => return Err(DivergenceEvidence::new(Kind::Changes, their.index)),
             None => {}
         }
@@ -87,8 +93,11 @@ pub(crate) fn compare(
     }
     // These invariants hold for any input from the peer.
     let both_applied = Some(own.applied.min(theirs.applied));
-    assert!(agreement.entries <= both_applied, "only what both have applied is compared");
-    let changed_upto = agreement.changes.as_ref().map(|entries| *entries.end());
+    assert!(
+        agreement.entries_match_index <= both_applied,
+        "only what both have applied is compared"
+    );
+    let changed_upto = agreement.matching_digest_range.as_ref().map(|entries| *entries.end());
     assert!(changed_upto <= Some(own.applied), "only applied entries have a digest");
     Ok(agreement)
 }
@@ -102,7 +111,9 @@ fn compare_entries(own: &LineageState, theirs: &LineageSummary) -> Result<Option
     };
     let common = our_first.index.max(their_first.index)..=own.applied.min(theirs.applied);
     if common.is_empty() {
-        // One member's entries end before the first one that the other knows. Terms never decrease.
+        // The known ranges do not overlap: one member's entries end before the other's first
+        // recorded term. Terms never decrease, so only a last term that is too high reveals a
+        // divergence.
         let (behind, first) =
             if own.applied < theirs.applied { (ours, their_first) } else { (their, our_first) };
         let is_too_high = |last: &TermStart| {

@@ -43,7 +43,7 @@ use crate::notify::Notify;
 use crate::sync::Mutex;
 
 /// The key of the [`pb::Lineage`] in [`Bucket::Meta`].
-const KEY: &[u8] = b"lineage";
+const LINEAGE_KEY: &[u8] = b"lineage";
 
 /// The lineage of a member's state. The state machine advances it.
 pub struct Lineage {
@@ -82,11 +82,11 @@ impl AppliedCommand {
 pub(crate) struct HashCheckpoint {
     pub index: u64,
     pub revision: i64,
-    /// The hash of everything except the keys; see [`pb::StoredHash::non_key_hash`].
+    /// The hash of everything except the keys; see [`pb::StoredHash::others`].
     pub non_key_hash: u64,
 }
 
-/// A lineage up to one entry.
+/// The in-memory lineage as of one applied entry.
 #[derive(Clone, Default)]
 pub(crate) struct LineageState {
     pub record: pb::Lineage,
@@ -105,8 +105,9 @@ pub(crate) struct LineageState {
 
 impl LineageState {
     pub(crate) fn load(backend: &Backend) -> Result<LineageState, Fatal> {
-        let record = pb::Lineage::decode(backend.get(Bucket::Meta, KEY)?.unwrap_or_default())
-            .map_err(|error| Fatal::Backend(format!("the stored lineage: {error}")))?;
+        let record =
+            pb::Lineage::decode(backend.get(Bucket::Meta, LINEAGE_KEY)?.unwrap_or_default())
+                .map_err(|error| Fatal::Backend(format!("the stored lineage: {error}")))?;
         let state = load_state(backend)?;
         let Some(last) = state.last_applied else { return Ok(LineageState::empty()) };
         let Some(LineageEnd { digest }) = state.lineage else {
@@ -149,7 +150,7 @@ impl LineageState {
     }
 
     /// The last applied entry.
-    pub(crate) fn last(&self) -> pb::LogId {
+    pub(crate) fn last_log_id(&self) -> pb::LogId {
         let term = self.record.terms.last().map_or(0, |last| last.term);
         pb::LogId { term, index: self.applied, node_id: 0 }
     }
@@ -182,7 +183,7 @@ impl LineageState {
         }
     }
 
-    /// Adds the entry after `applied`. `write_checksum` is a checksum of what it has changed.
+    /// Adds the entry after `applied`. `changes` is the checksum of the entry's writes.
     fn advance(&mut self, entry: pb::LogId, command: Option<AppliedCommand>, changes: u64) {
         assert!(self.applied == 0 || entry.index == self.applied + 1, "entries have no gaps");
         let origin = self.record.origin;
@@ -206,7 +207,7 @@ impl LineageState {
             self.digests.push_back(words.into_iter().fold(former, mix));
         }
         assert!(origin == 0 || self.record.origin == origin, "a known origin stays");
-        assert_eq!(self.last().term, entry.term);
+        assert_eq!(self.last_log_id().term, entry.term);
         assert_eq!(self.digest_at(entry.index).is_some(), self.digest_start.is_some());
         assert!(self.digests.len() <= LINEAGE_DIGESTS);
     }
@@ -254,7 +255,7 @@ impl Lineage {
         loaded.compact_revision = self.store.compact_revision();
         self.backend.write_checksum.take();
         let mut state = self.state.lock();
-        // A leader of an older release may not have stored the origin.
+        // Keep the known origin: a snapshot from a leader that runs an older release may lack it.
         if loaded.record.origin == 0 && state.record.origin != 0 {
             loaded.record.origin = state.record.origin;
             loaded.is_record_dirty = true;
@@ -297,11 +298,11 @@ impl Lineage {
 
     /// Writes the record to the backend if it has changed, at the end of a batch of entries.
     /// Returns the value to store with the applied log ID.
-    pub(crate) fn write(&self) -> LineageEnd {
+    pub(crate) fn persist(&self) -> LineageEnd {
         let mut state = self.state.lock();
         if std::mem::take(&mut state.is_record_dirty) {
             let record = state.record.encode_to_vec().into();
-            self.backend.put(Bucket::Meta, Bytes::from_static(KEY), record);
+            self.backend.put(Bucket::Meta, Bytes::from_static(LINEAGE_KEY), record);
         }
         LineageEnd { digest: state.digest_at(state.applied) }
     }

@@ -29,8 +29,9 @@ fn lineage_of(log: &str) -> LineageState {
     apply(LineageState::empty(), log)
 }
 
-/// A member whose entries up to `index`, of `term`, were applied by an older release.
-fn upgraded(term: u64, index: u64, log: &str) -> LineageState {
+/// The lineage of an upgraded member: an older release applied the entries up to `index` in `term`,
+/// and this release then applied `log`.
+fn upgraded_lineage(term: u64, index: u64, log: &str) -> LineageState {
     apply(LineageState::from_last_entry(pb::LogId { term, index, node_id: 0 }), log)
 }
 
@@ -45,8 +46,8 @@ fn compare_both_ways(
 }
 
 #[test]
-fn a_member_that_joins_an_upgraded_cluster_gets_the_origin_at_the_hash_checkpoint() {
-    let leader = upgraded(1, 3, "1m 1b");
+fn new_member_of_upgraded_cluster_gets_origin_at_hash_checkpoint() {
+    let leader = upgraded_lineage(1, 3, "1m 1b");
     for (log, has_same_origin) in [("0 1 1o 1a", false), ("0 1 1o 1a 1m", true)] {
         assert_eq!(
             compare_both_ways(&leader, &lineage_of(log)).unwrap().has_same_origin,
@@ -75,13 +76,17 @@ fn members_diverge_only_in_entries_that_both_have_applied() {
         ("a term with two leaders", lineage_of("0 1 1a 1b 2 2x"), diverges(Kind::Entries, 5)),
         ("one leader that went back", lineage_of("0 1 1a 1b 2 2c 2x"), diverges(Kind::Changes, 6)),
         ("another effect", lineage_of("0 1 1a 1b! 2 2c 2d 2e"), diverges(Kind::Changes, 6)),
-        ("upgraded", upgraded(2, 5, "2d"), Ok(Some(6))),
-        ("upgraded later", upgraded(3, 9, ""), Ok(None)),
-        ("upgraded with another log", upgraded(1, 5, ""), diverges(Kind::Entries, 5)),
-        ("a later entry of an earlier term", upgraded(1, 9, ""), diverges(Kind::Entries, 6)),
+        ("upgraded", upgraded_lineage(2, 5, "2d"), Ok(Some(6))),
+        ("upgraded later", upgraded_lineage(3, 9, ""), Ok(None)),
+        ("upgraded with another log", upgraded_lineage(1, 5, ""), diverges(Kind::Entries, 5)),
+        (
+            "a later entry of an earlier term",
+            upgraded_lineage(1, 9, ""),
+            diverges(Kind::Entries, 6),
+        ),
     ] {
         assert_eq!(
-            compare_both_ways(&own, &other).map(|agreement| agreement.entries),
+            compare_both_ways(&own, &other).map(|agreement| agreement.entries_match_index),
             expected,
             "{case}"
         );
@@ -90,16 +95,16 @@ fn members_diverge_only_in_entries_that_both_have_applied() {
 
 #[test]
 fn a_hash_checkpoint_gives_upgraded_members_an_origin_and_a_common_digest() {
-    let one = upgraded(2, 5, "2a 2m 2b");
-    let agreement = compare_both_ways(&one, &upgraded(2, 6, "2m 2b 2c")).unwrap();
-    assert_eq!((one.record.origin, agreement.changes), (7, Some(8..=8)));
+    let one = upgraded_lineage(2, 5, "2a 2m 2b");
+    let agreement = compare_both_ways(&one, &upgraded_lineage(2, 6, "2m 2b 2c")).unwrap();
+    assert_eq!((one.record.origin, agreement.matching_digest_range), (7, Some(8..=8)));
     assert_eq!(
-        compare_both_ways(&one, &upgraded(2, 6, "2m 2b!")),
+        compare_both_ways(&one, &upgraded_lineage(2, 6, "2m 2b!")),
         Err(DivergenceEvidence::new(Kind::Changes, 8))
     );
     assert_eq!(lineage_of("0 1 1a 1m").record.origin, u64::from(b'a'), "a known origin stays");
-    assert_eq!(upgraded(0, 3, "4 4a").record.origin, u64::from(b'a'), "a restored cluster");
-    assert_eq!(upgraded(2, 3, "4 4a").record.origin, 0);
+    assert_eq!(upgraded_lineage(0, 3, "4 4a").record.origin, u64::from(b'a'), "a restored cluster");
+    assert_eq!(upgraded_lineage(2, 3, "4 4a").record.origin, 0);
 }
 
 #[test]
@@ -108,7 +113,7 @@ fn a_lagging_member_confirms_neither_side_of_a_divergence() {
     let finding = compare_both_ways(&own, &other).unwrap_err();
     assert!(!compare_both_ways(&own, &lineage_of("0 1 1a 1b")).unwrap().covers(&finding));
     assert!(compare_both_ways(&own, &lineage_of("0 1 1a 1b 1c")).unwrap().covers(&finding));
-    // Digests that start after a divergence say nothing about it.
+    // Matching digests that start after the divergence are no evidence for either side.
     let later =
         compare_both_ways(&lineage_of("0 1 1a 1m 1b"), &lineage_of("0 1 1a! 1m 1b")).unwrap();
     assert!(!later.covers(&DivergenceEvidence::new(Kind::Changes, 2)));
@@ -134,7 +139,7 @@ fn keys_are_compared_only_at_equal_compact_revisions() {
 fn an_invalid_lineage_summary_is_compared_without_a_panic() {
     let own = lineage_of("0 1 1a 1b 2 2m 2d");
     let random = &mut SplitMix64(1);
-    let mut number = || [0, 1, 2, 3, 5, 6, 7, u64::MAX][random.below(8) as usize];
+    let mut number = || [0, 1, 2, 3, 5, 6, 7, u64::MAX][random.next_below(8) as usize];
     let mut agreements = 0;
     for _ in 0..20_000 {
         let mut summary = own.summary_for(number());
@@ -161,7 +166,7 @@ fn a_skipped_entry_panics() {
 }
 
 #[test]
-fn terms_and_digests_have_bounds() {
+fn term_and_digest_history_is_bounded() {
     let mut lineage = lineage_of("0 1 1a");
     for index in 3..=2 * LINEAGE_DIGESTS as u64 {
         lineage.advance(pb::LogId { term: index, index, node_id: 0 }, None, 0);
@@ -175,6 +180,6 @@ fn terms_and_digests_have_bounds() {
 }
 
 #[test]
-fn all_releases_compute_this_digest() {
+fn digest_is_stable_across_releases() {
     assert_eq!(lineage_of("0 1 1a 2 2b!").digest_at(4).unwrap().value, 3456740289978136433);
 }

@@ -22,7 +22,7 @@ const MAX_KEY_BYTES: usize = 1_024;
 /// The maximum number of revisions with deletions that are tracked. Beyond that, the half with the
 /// fewest deletions is dropped.
 const MAX_TRACKED_REVISIONS: usize = 2_048;
-/// A result has this many of the largest deletions, and this many of the latest.
+/// A result includes this many of the largest deletions, and as many of the most recent ones.
 const TOP_DELETIONS: usize = 5;
 /// The depth up to which slash-separated prefixes are checked for remaining keys.
 const MAX_PREFIX_DEPTH: usize = 8;
@@ -63,7 +63,8 @@ impl ChangeSummary {
 pub enum ChangeQuery {
     /// At most `earlier` revisions up to `revision`, and `later` after it.
     Around { revision: i64, earlier: usize, later: usize },
-    /// Keys that are still deleted, grouped by revision or by a prefix that has lost all its keys.
+    /// Keys that are still deleted, grouped by revision or by a prefix under which all keys were
+    /// deleted.
     Deletions,
 }
 
@@ -71,21 +72,22 @@ pub enum ChangeQuery {
 #[derive(Default)]
 struct PrefixGroup {
     prefix: Vec<u8>,
-    has_keys: bool,
-    deleted: ChangeSummary,
-    /// The nested prefixes that have lost all their keys.
-    emptied: Vec<ChangeSummary>,
+    has_live_keys: bool,
+    deletions: ChangeSummary,
+    /// The summaries of nested prefixes under which all keys were deleted.
+    emptied_prefixes: Vec<ChangeSummary>,
 }
 
 pub(crate) struct ChangeScan {
     query: ChangeQuery,
     ranges: VecDeque<Interval>,
-    /// The retained history: changes after the first revision and up to the second are considered.
-    retained: (i64, i64),
+    /// The bounds of the retained history: changes after the first revision, up to and including
+    /// the second, are considered.
+    retained_revisions: (i64, i64),
     /// Summaries of the earlier and the later revisions, by their distance from the queried
     /// revision.
     neighbors: [BTreeMap<u64, ChangeSummary>; 2],
-    deleted: BTreeMap<i64, ChangeSummary>,
+    deletions_by_revision: BTreeMap<i64, ChangeSummary>,
     /// The stack of prefixes of the current key. The first one is empty and covers all keys.
     groups: Vec<PrefixGroup>,
 }
@@ -95,9 +97,9 @@ impl ChangeScan {
         ChangeScan {
             query,
             ranges: ranges.into(),
-            retained: (store.compact_revision(), store.current_revision()),
+            retained_revisions: (store.compact_revision(), store.current_revision()),
             neighbors: Default::default(),
-            deleted: BTreeMap::new(),
+            deletions_by_revision: BTreeMap::new(),
             groups: vec![PrefixGroup::default()],
         }
     }
@@ -117,18 +119,18 @@ impl ChangeScan {
                     self.visit_changes(
                         key,
                         changes,
-                        revision.min(self.retained.1),
+                        revision.min(self.retained_revisions.1),
                         [earlier, later],
                     );
                 }
-                ChangeQuery::Deletions => self.visit_newest(key, changes.newest()),
+                ChangeQuery::Deletions => self.visit_latest_change(key, changes.newest()),
             }
         }
         false
     }
 
     fn visit_changes(&mut self, key: &[u8], index: &KeyIndex, revision: i64, limits: [usize; 2]) {
-        let (compacted, current) = self.retained;
+        let (compacted, current) = self.retained_revisions;
         let revision = revision.max(compacted);
         let count = index.count_since(i64::MIN) - index.count_since(revision + 1);
         let earlier = (0..count).rev().map(|position| index.nth(position));
@@ -155,7 +157,7 @@ impl ChangeScan {
         }
     }
 
-    fn visit_newest(&mut self, key: &[u8], change: Revision) {
+    fn visit_latest_change(&mut self, key: &[u8], change: Revision) {
         self.close_groups(key);
         // A leading slash does not count as a prefix separator.
         let start = self.groups.last().map_or(0, |group| group.prefix.len()).max(1);
@@ -165,16 +167,18 @@ impl ChangeScan {
             self.groups
                 .push(PrefixGroup { prefix: key[..=slash].to_vec(), ..PrefixGroup::default() });
         }
-        if !change.is_tombstone() || change.main > self.retained.1 {
-            self.groups.iter_mut().for_each(|group| group.has_keys = true);
-        } else if change.main > self.retained.0 {
-            self.groups.iter_mut().for_each(|group| group.deleted.add(key, change));
-            self.deleted.entry(change.main).or_default().add(key, change);
+        if !change.is_tombstone() || change.main > self.retained_revisions.1 {
+            self.groups.iter_mut().for_each(|group| group.has_live_keys = true);
+        } else if change.main > self.retained_revisions.0 {
+            self.groups.iter_mut().for_each(|group| group.deletions.add(key, change));
+            self.deletions_by_revision.entry(change.main).or_default().add(key, change);
         }
-        if self.deleted.len() > MAX_TRACKED_REVISIONS {
-            let mut ranks: Vec<_> = self.deleted.values().map(ChangeSummary::rank).collect();
+        if self.deletions_by_revision.len() > MAX_TRACKED_REVISIONS {
+            let mut ranks: Vec<_> =
+                self.deletions_by_revision.values().map(ChangeSummary::rank).collect();
             let middle = *ranks.select_nth_unstable(MAX_TRACKED_REVISIONS / 2).1;
-            self.deleted.retain(|revision, it| it.rank() < middle || *revision == change.main);
+            self.deletions_by_revision
+                .retain(|revision, it| it.rank() < middle || *revision == change.main);
         }
     }
 
@@ -182,11 +186,11 @@ impl ChangeScan {
         while let Some(group) = self.groups.pop_if(|group| !key.starts_with(&group.prefix))
             && let Some(parent) = self.groups.last_mut()
         {
-            match group.has_keys {
-                true => parent.emptied.extend(group.emptied),
-                false => parent.emptied.push(group.deleted),
+            match group.has_live_keys {
+                true => parent.emptied_prefixes.extend(group.emptied_prefixes),
+                false => parent.emptied_prefixes.push(group.deletions),
             }
-            keep_notable(&mut parent.emptied);
+            retain_top_deletions(&mut parent.emptied_prefixes);
         }
     }
 
@@ -197,22 +201,22 @@ impl ChangeScan {
             return later.rev().chain(earlier).collect();
         }
         self.close_groups(b"");
-        let mut found = self.groups.swap_remove(0).emptied;
-        // If one revision deleted most of a prefix, report that revision instead, because the state
-        // before it is the one of interest.
+        let mut found = self.groups.swap_remove(0).emptied_prefixes;
+        // If one revision deleted most of a prefix's keys, report that revision instead of the
+        // prefix, because the user needs the state just before that revision.
         found.retain(|group| {
-            let last = self.deleted.get(&group.last_revision);
+            let last = self.deletions_by_revision.get(&group.last_revision);
             last.is_none_or(|last| 2 * last.deletions <= group.deletions)
         });
-        found.extend(self.deleted.into_values());
-        keep_notable(&mut found);
+        found.extend(self.deletions_by_revision.into_values());
+        retain_top_deletions(&mut found);
         found.sort_by_key(|it| Reverse(it.last_revision));
         found
     }
 }
 
-/// Keeps the largest and the latest deletions of several keys.
-fn keep_notable(found: &mut Vec<ChangeSummary>) {
+/// Keeps only deletions of more than one key, and of those only the largest and the most recent.
+fn retain_top_deletions(found: &mut Vec<ChangeSummary>) {
     found.retain(|it| it.deletions > 1);
     if found.len() > 2 * TOP_DELETIONS {
         found.sort_by_key(ChangeSummary::rank);

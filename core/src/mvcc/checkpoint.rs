@@ -16,7 +16,7 @@ use crate::backend::{Bucket, Contents};
 use crate::error::Fatal;
 
 const FORMAT: u64 = 1;
-/// A part ends with the key that brings it to this size, in bytes.
+/// The target size of a part, in bytes. A part ends after the key that reaches this size.
 const PART_BYTES: usize = 512 * 1024;
 
 impl Store {
@@ -73,15 +73,17 @@ impl LoadedKeySpace {
     ) -> Result<Option<LoadedKeySpace>, Fatal> {
         let Some(first) = read(0) else { return Ok(None) };
         let Some(state) = verify_part(&first) else { return Ok(None) };
-        let Ok(current) = decode_varint(&mut &*state).map(|it| it as i64) else { return Ok(None) };
-        if state_fingerprint(contents, current)?.as_deref() != Some(state) {
+        let Ok(current_revision) = decode_varint(&mut &*state).map(|it| it as i64) else {
+            return Ok(None);
+        };
+        if state_fingerprint(contents, current_revision)?.as_deref() != Some(state) {
             return Ok(None);
         }
-        let compacted = compaction::finished_revision(contents)?.unwrap_or(NEVER_COMPACTED);
+        let compact_revision = compaction::finished_revision(contents)?.unwrap_or(NEVER_COMPACTED);
         Ok(decode_index(read).map(|index| LoadedKeySpace {
             index,
-            current,
-            compacted,
+            current_revision,
+            compact_revision,
             compaction: None,
         }))
     }

@@ -7,7 +7,7 @@
 //! 1. hash everything up to the revision, so that members can be compared later (MNT-06);
 //! 2. collect the [`Garbage`] of the changed keys, and delete it from the backend in ascending
 //!    order;
-//! 3. remove the garbage from the index, which until then tells hashes what to exclude;
+//! 3. remove the garbage from the index, where it is kept until now so that hashing can exclude it;
 //! 4. record that the compaction is *finished*.
 //!
 //! After a crash, a compaction resumes at step 2, with all keys, and no hash is recorded.
@@ -26,8 +26,8 @@ use crate::error::{Error, Fatal};
 use crate::limits::{COMPACTION_BATCH, RANGE_SLICE_KEYS};
 
 /// etcd's keys in the bucket `meta`.
-pub(crate) const SCHEDULED_COMPACTION: &[u8] = b"scheduledCompactRev";
-pub(crate) const FINISHED_COMPACTION: &[u8] = b"finishedCompactRev";
+pub(crate) const SCHEDULED_COMPACTION_KEY: &[u8] = b"scheduledCompactRev";
+pub(crate) const FINISHED_COMPACTION_KEY: &[u8] = b"finishedCompactRev";
 
 /// A compaction that is not finished yet.
 pub(super) struct Compaction {
@@ -37,7 +37,7 @@ pub(super) struct Compaction {
     finished_revision: i64,
     /// The newest compaction that is queued behind this one: its revision, and the previous compact
     /// revision.
-    next: Option<(i64, i64)>,
+    queued: Option<(i64, i64)>,
 }
 
 enum CompactionStage {
@@ -64,7 +64,7 @@ pub enum CompactionStep {
 impl Compaction {
     fn new(revision: i64, previous: i64, finished_revision: i64) -> Compaction {
         let stage = CompactionStage::Hashing(HashPass::new(previous, revision));
-        Compaction { revision, stage, finished_revision, next: None }
+        Compaction { revision, stage, finished_revision, queued: None }
     }
 
     /// A compaction that was interrupted by a restart.
@@ -73,22 +73,22 @@ impl Compaction {
             revision,
             stage: CompactionStage::AwaitingRemoval,
             finished_revision: NEVER_COMPACTED,
-            next: None,
+            queued: None,
         }
     }
 }
 
 /// The revision of the last scheduled compaction.
 pub(super) fn scheduled_revision(contents: &dyn Contents) -> Result<Option<i64>, Fatal> {
-    revision_at(contents, SCHEDULED_COMPACTION)
+    load_meta_revision(contents, SCHEDULED_COMPACTION_KEY)
 }
 
 /// The revision of the last finished compaction.
 pub(super) fn finished_revision(contents: &dyn Contents) -> Result<Option<i64>, Fatal> {
-    revision_at(contents, FINISHED_COMPACTION)
+    load_meta_revision(contents, FINISHED_COMPACTION_KEY)
 }
 
-fn revision_at(contents: &dyn Contents, name: &[u8]) -> Result<Option<i64>, Fatal> {
+fn load_meta_revision(contents: &dyn Contents, name: &[u8]) -> Result<Option<i64>, Fatal> {
     let stored = contents.get(Bucket::Meta, name)?;
     stored.map(|stored| Ok(decode_revision(&stored)?.main)).transpose()
 }
@@ -108,17 +108,17 @@ impl Store {
         if revision > self.current_revision() {
             return Err(Error::FutureRev);
         }
-        self.store_meta_revision(SCHEDULED_COMPACTION, revision);
+        self.store_meta_revision(SCHEDULED_COMPACTION_KEY, revision);
         let mut compaction = self.compaction.lock();
-        self.compacted.store(revision, Ordering::Release);
+        self.compact_revision.store(revision, Ordering::Release);
         match compaction.as_mut() {
             // Queue behind the running compaction: if each compaction replaced the previous one,
             // frequent compactions would never remove anything.
-            Some(current) => current.next = Some((revision, previous)),
+            Some(current) => current.queued = Some((revision, previous)),
             None => *compaction = Some(Compaction::new(revision, previous, previous)),
         }
         drop(compaction);
-        self.compaction_due.notify();
+        self.compaction_ready.notify();
         Ok(())
     }
 
@@ -151,8 +151,8 @@ impl Store {
             if self.removed_revision() < revision && !may_remove(revision) {
                 return Ok(CompactionStep::Blocked);
             }
-            self.removed.fetch_max(revision, Ordering::AcqRel);
-            let since = self.index().compacted();
+            self.removed_revision.fetch_max(revision, Ordering::AcqRel);
+            let since = self.index().compact_revision();
             current.stage =
                 CompactionStage::Deleting(Garbage::new(revision, since, GARBAGE_CAPACITY));
         }
@@ -175,15 +175,15 @@ impl Store {
             *from = next;
             return Ok(CompactionStep::Scanning);
         }
-        self.store_meta_revision(FINISHED_COMPACTION, revision);
-        let next = current.next;
+        self.store_meta_revision(FINISHED_COMPACTION_KEY, revision);
+        let next = current.queued;
         *compaction = next.map(|(next, previous)| Compaction::new(next, previous, revision));
         Ok(next.map_or(CompactionStep::Finished, |_| CompactionStep::InProgress))
     }
 
     /// Waits until there may be work for [`Store::compact_step`] again. Only one task may wait.
-    pub(crate) async fn compaction_due(&self) {
-        self.compaction_due.notified().await;
+    pub(crate) async fn wait_for_compaction_work(&self) {
+        self.compaction_ready.notified().await;
     }
 
     /// Whether [`Store::compact_step`] has work to do.
@@ -193,7 +193,7 @@ impl Store {
 
     /// Whether this member still stores changes that were compacted at `revision`, which is the
     /// current compact revision or an earlier one. Later compactions do not affect the result.
-    pub fn is_removing(&self, revision: i64) -> bool {
+    pub fn is_removal_pending(&self, revision: i64) -> bool {
         let compaction = self.compaction.lock();
         compaction.as_ref().is_some_and(|current| current.finished_revision < revision)
     }

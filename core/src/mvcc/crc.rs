@@ -1,5 +1,4 @@
-//! Combines CRC-32C checksums: extends a checksum by bytes of which only the checksum and the
-//! length are known.
+//! Combines two CRC-32C checksums into that of the concatenation, without rereading the data.
 //!
 //! `crc32c::crc32c_combine` does the same, but builds its matrices in every call, which takes
 //! longer than reading a value.
@@ -47,7 +46,7 @@ mod tests {
     use crc32c::crc32c;
 
     #[test]
-    fn combined_checksums_equal_that_of_all_bytes() {
+    fn combined_checksum_matches_checksum_of_concatenation() {
         let bytes: Vec<u8> = (0..1_600_000_u32).map(|n| (n.wrapping_mul(n) >> 7) as u8).collect();
         for (cut, end) in [(0, 0), (0, 9), (17, 17), (17, 1_517), (3, 65_539), (5, bytes.len())] {
             let (first, second) = (crc32c(&bytes[..cut]), crc32c(&bytes[cut..end]));

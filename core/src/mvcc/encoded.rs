@@ -19,7 +19,7 @@ pub struct EncodedKvs {
     parts: Vec<EncodedPart>,
     count: usize,
     length: usize,
-    memory: usize,
+    memory_bytes: usize,
 }
 
 pub enum EncodedPart {
@@ -34,7 +34,7 @@ pub enum EncodedPart {
 }
 
 impl EncodedPart {
-    /// How many of the bytes that the part adds to a response are not in memory.
+    /// The number of this part's response bytes that are still on disk rather than in memory.
     pub fn bytes_on_disk(&self) -> usize {
         match self {
             EncodedPart::Located(locator) => field_length(locator.length()),
@@ -58,7 +58,7 @@ impl EncodedKvs {
         if let Some(change) = reread {
             return self.push_part(EncodedPart::Reread(change, value.len() as u32));
         }
-        self.memory += length;
+        self.memory_bytes += length;
         if value.len() >= LARGE_VALUE_BYTES {
             return self.push_part(EncodedPart::Shared(value));
         }
@@ -81,7 +81,7 @@ impl EncodedKvs {
     }
 
     fn push_part(&mut self, part: EncodedPart) {
-        self.memory += size_of::<EncodedPart>();
+        self.memory_bytes += size_of::<EncodedPart>();
         self.parts.push(part);
     }
 
@@ -96,8 +96,8 @@ impl EncodedKvs {
     }
 
     /// The approximate memory of the parts, in bytes.
-    pub fn memory(&self) -> usize {
-        self.memory
+    pub fn memory_bytes(&self) -> usize {
+        self.memory_bytes
     }
 
     pub fn into_parts(self) -> Vec<EncodedPart> {

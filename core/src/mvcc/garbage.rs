@@ -11,9 +11,10 @@ use super::revision::Revision;
 use super::sorted_runs::SortedRuns;
 use crate::limits::RANGE_SLICE_KEYS;
 
-/// The number of changes that one search step collects and sorts.
-const RUN_CHANGES: usize = 16 * 1024;
-/// The garbage list holds about this many changes, in 64 MiB. Any more need another search.
+/// The maximum number of changes that one search step collects into a sorted run.
+const MAX_RUN_LEN: usize = 16 * 1024;
+/// The approximate maximum number of changes in the garbage list (64 MiB). Any further garbage is
+/// found by another search of the index.
 pub(super) const GARBAGE_CAPACITY: usize = 4 << 20;
 
 /// The changes that a compaction still has to remove, collected in batches from the lowest revision
@@ -22,7 +23,7 @@ pub(super) struct Garbage {
     /// The compact revision.
     revision: i64,
     /// Keys that have not changed since this revision have no garbage.
-    since: i64,
+    changed_since: i64,
     capacity: usize,
     /// Changes up to this one were listed by an earlier search.
     floor: Option<Revision>,
@@ -30,7 +31,7 @@ pub(super) struct Garbage {
     ceiling: Option<Revision>,
     /// Where the search continues; `None` once the list is complete.
     cursor: Option<Cursor>,
-    listed: SortedRuns,
+    pending: SortedRuns,
 }
 
 #[derive(Default)]
@@ -41,9 +42,9 @@ struct Cursor {
 }
 
 impl Garbage {
-    pub(super) fn new(revision: i64, since: i64, capacity: usize) -> Garbage {
-        let (cursor, listed) = (Some(Cursor::default()), SortedRuns::default());
-        Garbage { revision, since, capacity, floor: None, ceiling: None, cursor, listed }
+    pub(super) fn new(revision: i64, changed_since: i64, capacity: usize) -> Garbage {
+        let (cursor, pending) = (Some(Cursor::default()), SortedRuns::default());
+        Garbage { revision, changed_since, capacity, floor: None, ceiling: None, cursor, pending }
     }
 
     /// Runs one search step, unless the list is complete. Returns whether it is complete. No
@@ -52,22 +53,23 @@ impl Garbage {
         let Some(cursor) = self.cursor.take() else { return true };
         let bounds = (Bound::Included(&*cursor.key), Bound::Unbounded);
         let mut run = Vec::new();
-        for (visits, (key, changes)) in index.changed_since(bounds, self.since).enumerate() {
+        for (visits, (key, changes)) in index.changed_since(bounds, self.changed_since).enumerate()
+        {
             let visited = if *key == *cursor.key { cursor.visited } else { 0 };
             let up_to = |limit: Option<Revision>| limit.map(|limit| changes.count_up_to(limit));
             let start = visited.max(up_to(self.floor).unwrap_or(0));
             let end =
                 changes.garbage_count(self.revision).min(up_to(self.ceiling).unwrap_or(usize::MAX));
-            let taken = end.min(start + RUN_CHANGES.min(self.capacity) - run.len()).max(start);
+            let taken = end.min(start + MAX_RUN_LEN.min(self.capacity) - run.len()).max(start);
             run.extend((start..taken).map(|position| changes.nth(position)));
             if taken < end || visits >= RANGE_SLICE_KEYS {
                 self.cursor = Some(Cursor { key: key.into(), visited: taken });
                 break;
             }
         }
-        self.listed.add(run);
-        if self.listed.len() > self.capacity {
-            self.ceiling = self.listed.drop_upper_half();
+        self.pending.add(run);
+        if self.pending.len() > self.capacity {
+            self.ceiling = self.pending.drop_upper_half();
         }
         self.cursor.is_none()
     }
@@ -76,8 +78,8 @@ impl Garbage {
     /// exists, the next search begins.
     pub(super) fn take(&mut self, count: usize) -> Vec<Revision> {
         assert!(self.cursor.is_none(), "an incomplete list may lack lower changes");
-        let taken = std::iter::from_fn(|| self.listed.pop()).take(count).collect();
-        if self.listed.len() == 0 && self.ceiling.is_some() {
+        let taken = std::iter::from_fn(|| self.pending.pop()).take(count).collect();
+        if self.pending.len() == 0 && self.ceiling.is_some() {
             (self.floor, self.cursor) = (self.ceiling.take(), Some(Cursor::default()));
         }
         taken
@@ -85,7 +87,7 @@ impl Garbage {
 
     /// Whether all garbage has been taken.
     pub(super) fn is_exhausted(&self) -> bool {
-        self.cursor.is_none() && self.listed.len() == 0
+        self.cursor.is_none() && self.pending.len() == 0
     }
 }
 
@@ -96,11 +98,11 @@ mod tests {
     use crate::platform::SplitMix64;
 
     #[test]
-    fn each_change_is_listed_once_and_in_order_whatever_the_capacity() {
+    fn garbage_is_listed_once_and_in_order_at_any_capacity() {
         let (mut index, mut random) = (Index::default(), SplitMix64(1));
         for main in 2..30_000 {
-            // One key has more garbage than a run holds.
-            let key = if random.chance(70) { 0 } else { random.below(3_000) }.to_be_bytes();
+            // Key 0 gets most of the changes, so that its garbage spans several sorted runs.
+            let key = if random.chance(70) { 0 } else { random.next_below(3_000) }.to_be_bytes();
             match random.chance(10) {
                 true => {
                     index.delete(&KeyRange::Key(&key), None, 1, |_| Revision::tombstone(main, 0));
@@ -120,7 +122,7 @@ mod tests {
                 if garbage.search(&index) {
                     listed.extend(garbage.take(333));
                 }
-                assert!(garbage.listed.len() <= capacity.saturating_mul(3));
+                assert!(garbage.pending.len() <= capacity.saturating_mul(3));
             }
             assert!(listed == expected, "capacity {capacity}");
         }

@@ -12,8 +12,8 @@ use crate::error::{ApplyResult, Error, Fatal};
 use crate::key_range::KeyRange;
 use crate::limits::RANGE_SLICE_KEYS;
 
-/// Pages hashed in one step.
-const STEP_PAGES: usize = 4;
+/// The number of pages that one hashing step reads.
+const PAGES_PER_STEP: usize = 4;
 /// The limits of one hashing step: the number of entries, and their approximate size in bytes.
 const STEP_LIMITS: (usize, usize) = (4_096, 4 << 20);
 /// How many compactions' hashes are kept; the same as in etcd.
@@ -36,7 +36,7 @@ pub struct HashKvSteps {
     revision: i64,
     pass: Option<HashPass>,
     /// The store's count of installed raft snapshots when the pass began.
-    replacements: u64,
+    snapshot_installs: u64,
     reads_large_values: bool,
 }
 
@@ -44,8 +44,8 @@ pub struct HashKvSteps {
 pub(super) struct HashPass {
     compact_revision: i64,
     hash_revision: i64,
-    /// Of the changes that compaction may have removed, only those visible at this revision are
-    /// hashed. `None` before the first step.
+    /// Changes up to the compact revision are hashed only if they are visible at this revision.
+    /// `None` before the first step.
     visible_at: Option<i64>,
     hash: u32,
     /// The changes that the hash excludes because they are not visible at `visible_at`, and that
@@ -53,7 +53,7 @@ pub(super) struct HashPass {
     hidden: SortedRuns,
     search: HiddenSearch,
     /// The key in the backend from which to continue.
-    from: Vec<u8>,
+    next_key: Vec<u8>,
     /// A buffer for reading large values. If `None`, their stored checksums are trusted instead.
     buffer: Option<Vec<u8>>,
 }
@@ -67,7 +67,7 @@ enum HiddenSearch {
 impl HashKvSteps {
     /// Starts a hash of the state at `revision` (0: the current one at the first step).
     pub fn new(revision: i64) -> HashKvSteps {
-        HashKvSteps { revision, pass: None, replacements: 0, reads_large_values: true }
+        HashKvSteps { revision, pass: None, snapshot_installs: 0, reads_large_values: true }
     }
 
     /// Computes the same hash from the stored checksums of large values, without reading them.
@@ -80,7 +80,7 @@ impl HashKvSteps {
         // Restart after a raft snapshot: it may have restored changes that were compacted here,
         // which the pass would not know to exclude.
         let replacements = store.snapshot_installs.load(Ordering::Acquire);
-        if std::mem::replace(&mut self.replacements, replacements) != replacements {
+        if std::mem::replace(&mut self.snapshot_installs, replacements) != replacements {
             self.pass = None;
         }
         // Restart if a compaction has removed changes that belong to this hash.
@@ -127,7 +127,7 @@ impl HashPass {
                 true => HiddenSearch::Complete,
                 false => HiddenSearch::After(None),
             },
-            from: Vec::new(),
+            next_key: Vec::new(),
             buffer: None,
         }
     }
@@ -138,9 +138,9 @@ impl HashPass {
         HashKv { hash, compact_revision, hash_revision }
     }
 
-    /// The revision that decides which compacted changes are hashed. etcd hashes those visible at
-    /// the hash's revision or, if there are none, those that remain: the ones visible at the
-    /// compact revision.
+    /// The revision that decides which changes up to the compact revision are hashed. etcd hashes
+    /// those visible at the hash revision or, if no key is live there, those visible at the compact
+    /// revision.
     fn visible_at(&mut self, store: &Store) -> i64 {
         let (hash_revision, compact_revision) = (self.hash_revision, self.compact_revision);
         *self.visible_at.get_or_insert_with(|| {
@@ -155,7 +155,7 @@ impl HashPass {
         let HiddenSearch::Complete = self.search else { return Ok(false) };
         let page = store.backend.scan_stored(
             Bucket::Key,
-            &self.from,
+            &self.next_key,
             STEP_LIMITS,
             self.buffer.as_mut(),
         )?;
@@ -177,16 +177,16 @@ impl HashPass {
             };
         }
         let Some((last, _)) = page.last() else { return Ok(true) };
-        self.from = [last, &[0][..]].concat();
+        self.next_key = [last, &[0][..]].concat();
         // Check for the end now, so that a small store is hashed in one step.
-        Ok(store.backend.scan_stored(Bucket::Key, &self.from, (1, 0), None)?.is_empty())
+        Ok(store.backend.scan_stored(Bucket::Key, &self.next_key, (1, 0), None)?.is_empty())
     }
 
-    /// Collects more of the hidden changes. A compaction removes them from the backend before it
-    /// removes them from the index, so none is missed.
+    /// Continues the search for changes to exclude from the hash. A compaction removes them from
+    /// the backend before it removes them from the index, so the search misses none.
     fn find_hidden(&mut self, store: &Store) {
         let revisions = (self.compact_revision, self.visible_at(store));
-        for _ in 0..STEP_PAGES {
+        for _ in 0..PAGES_PER_STEP {
             let HiddenSearch::After(after) = &self.search else { return };
             let mut run = Vec::new();
             let last = store.index().hidden_changes(
@@ -218,7 +218,7 @@ impl HashSteps {
 
     /// Does the next step; returns `None` if there is more to read.
     pub fn step(&mut self) -> Result<Option<u32>, Fatal> {
-        for _ in 0..STEP_PAGES {
+        for _ in 0..PAGES_PER_STEP {
             let Some(bucket) = Bucket::ALL.get(self.bucket) else { return Ok(Some(self.hash)) };
             if *bucket == Bucket::Meta {
                 self.bucket += 1;
@@ -283,7 +283,7 @@ impl Store {
             if count.keys > 0 {
                 return true;
             }
-            after = count.last;
+            after = count.last_key;
             if after.is_none() {
                 return false;
             }

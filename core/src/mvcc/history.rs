@@ -25,7 +25,7 @@ pub struct RevisionEvents {
     /// Puts and deletes without their previous key-values.
     pub events: Vec<Event>,
     /// Set if the revision is too large to hold in memory: an interval that contains all its keys.
-    /// `events` is then empty, and [`Store::events_of`] reads them.
+    /// `events` is then empty, and [`Store::revision_events_page`] reads them.
     pub oversized: Option<Interval>,
 }
 
@@ -46,13 +46,13 @@ pub struct NumberedEvent {
     pub event: Event,
 }
 
-/// The state of [`Store::search_changes`].
+/// The progress of an incremental search with [`Store::search_changes`].
 #[derive(Clone, Debug, Default)]
 pub struct ChangeSearch {
     /// The last key that was visited.
-    after: Option<Box<[u8]>>,
-    /// The smallest range with the sub-revisions of all changes that were found.
-    pub subs: Range<u32>,
+    last_key: Option<Box<[u8]>>,
+    /// The smallest range that contains the sub-revisions of all changes found so far.
+    pub sub_revisions: Range<u32>,
     pub count: usize,
     pub is_complete: bool,
 }
@@ -60,8 +60,8 @@ pub struct ChangeSearch {
 impl ChangeSearch {
     /// Records a matching change at sub-revision `sub`.
     pub fn record(&mut self, sub: u32) {
-        let start = if self.count == 0 { sub } else { self.subs.start.min(sub) };
-        self.subs = start..self.subs.end.max(sub + 1);
+        let start = if self.count == 0 { sub } else { self.sub_revisions.start.min(sub) };
+        self.sub_revisions = start..self.sub_revisions.end.max(sub + 1);
         self.count += 1;
     }
 }
@@ -100,7 +100,7 @@ impl Store {
                     break 'pages;
                 }
                 let length = stored.len();
-                let event = event_of(change, decode(change, stored)?);
+                let event = to_event(change, decode(change, stored)?);
                 let full = revisions.len() >= max_revisions || bytes >= WATCH_BATCH_BYTES;
                 match revisions.last_mut().filter(|last| last.revision == change.main) {
                     Some(last)
@@ -167,12 +167,12 @@ impl Store {
                 let stored = self.backend.get(Bucket::Key, change.stored_key().as_ref())?;
                 let stored = match stored {
                     Some(stored) => stored,
-                    // At the compact revision itself, only a key's last change stays.
+                    // At the compact revision itself, compaction keeps only each key's last change.
                     None if change.main == self.removed_revision() => continue,
                     None => return self.missing_value_error(change, from),
                 };
                 bytes += stored.len();
-                entry.events.push(event_of(change, decode(change, stored)?));
+                entry.events.push(to_event(change, decode(change, stored)?));
             }
             found.push(entry);
         }
@@ -195,7 +195,7 @@ impl Store {
         revision: i64,
         search: &mut ChangeSearch,
     ) -> Result<usize, Error> {
-        let (index, after) = (self.index(), search.after.take());
+        let (index, after) = (self.index(), search.last_key.take());
         let limit = self.step_keys.min(RANGE_SLICE_KEYS);
         let bounds = range.bounds(after.as_deref());
         let keys = bounds.into_iter().flat_map(|bounds| index.changed_since(bounds, revision));
@@ -203,9 +203,9 @@ impl Store {
         for (key, changes) in keys.take(limit) {
             changes.changes(revision..revision + 1).for_each(|change| search.record(change.sub()));
             visited += 1;
-            search.after = (visited == limit).then(|| key.into());
+            search.last_key = (visited == limit).then(|| key.into());
         }
-        search.is_complete = search.after.is_none();
+        search.is_complete = search.last_key.is_none();
         if revision < self.removed_revision() { Err(Error::Compacted) } else { Ok(visited) }
     }
 
@@ -220,7 +220,7 @@ impl Store {
         {
             let change = decode_revision(&key)?;
             if change.main == revision && subs.contains(&change.sub()) {
-                let event = event_of(change, decode(change, stored)?);
+                let event = to_event(change, decode(change, stored)?);
                 events.push(NumberedEvent { sub: change.sub(), event });
             }
         }
@@ -254,7 +254,7 @@ impl Store {
             let stored = self.backend.get(Bucket::Key, change.stored_key().as_ref())?;
             let Some(stored) = stored.filter(|_| bytes < WATCH_BATCH_BYTES) else { break };
             bytes += stored.len();
-            events.push(event_of(change, decode(change, stored)?));
+            events.push(to_event(change, decode(change, stored)?));
         }
         events.reverse();
         let has_gap = before > after || events.len() < changes.len();
@@ -271,7 +271,7 @@ impl Store {
     }
 }
 
-fn event_of(change: Revision, kv: KeyValue) -> Event {
+fn to_event(change: Revision, kv: KeyValue) -> Event {
     let (r#type, kv) = if change.is_tombstone() {
         (EventType::Delete, KeyValue { mod_revision: change.main, ..kv })
     } else {

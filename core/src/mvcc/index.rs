@@ -16,16 +16,16 @@ pub(super) struct Index {
     /// The revision of the last compaction that has visited all keys. A key that has not changed
     /// since then has exactly one change, a put. Starts at 0, so nothing is assumed about a loaded
     /// state.
-    compacted: i64,
+    compact_revision: i64,
 }
 
-/// Part of a range, read under one lock.
+/// Part of a key range, read while the index is locked once.
 #[derive(Default)]
 pub(super) struct IndexSlice {
     /// The visible changes in key order.
     pub(super) visible: Vec<VisibleChange>,
     /// The last key that was visited, if the range may continue after it.
-    pub(super) last: Option<Box<[u8]>>,
+    pub(super) last_key: Option<Box<[u8]>>,
 }
 
 /// The change of a key that is visible at the read revision.
@@ -64,7 +64,7 @@ impl Index {
         self.keys.upsert(
             key,
             |index| {
-                let previous = index.alive();
+                let previous = index.live_change();
                 let generation = KeyIndex::generation_after_put(Some(index), change.main, lease);
                 index.push(change, generation);
                 (generation, previous.map_or(0, |(_, generation)| generation.lease))
@@ -88,7 +88,7 @@ impl Index {
     ) -> IndexSlice {
         let mut slice = IndexSlice::default();
         let visible = |key: &[u8], index: &KeyIndex| {
-            let (change, generation) = index.at(revision)?;
+            let (change, generation) = index.visible_at(revision)?;
             let key = if with_keys { Bytes::copy_from_slice(key) } else { Bytes::new() };
             Some(VisibleChange { key, change, generation })
         };
@@ -104,7 +104,7 @@ impl Index {
         for (visits, (key, index)) in self.keys.range(bounds).enumerate() {
             slice.visible.extend(visible(key, index));
             if slice.visible.len() >= limit || visits + 1 >= max_visits {
-                slice.last = Some(key.into());
+                slice.last_key = Some(key.into());
                 break;
             }
         }
@@ -142,7 +142,7 @@ impl Index {
         };
         let (mut visits, mut last) = (0, None);
         self.keys.visit_mut(bounds, i64::MIN, |key, index| {
-            if let Some((_, generation)) = index.alive() {
+            if let Some((_, generation)) = index.live_change() {
                 let change = tombstone(deleted.len());
                 index.push(change, Generation::default());
                 deleted.push((Box::from(key), change, generation.lease));
@@ -158,8 +158,8 @@ impl Index {
     }
 
     /// The revision of the last compaction that has passed over the whole index, or 0.
-    pub(super) fn compacted(&self) -> i64 {
-        self.compacted
+    pub(super) fn compact_revision(&self) -> i64 {
+        self.compact_revision
     }
 
     /// Removes the changes that a compaction at `revision` makes unreadable, for at most
@@ -172,7 +172,7 @@ impl Index {
     ) -> Option<Box<[u8]>> {
         let (mut visits, mut next) = (0, None);
         let bounds = (Bound::Included(from), Bound::Unbounded);
-        self.keys.visit_mut(bounds, self.compacted, |key, index| {
+        self.keys.visit_mut(bounds, self.compact_revision, |key, index| {
             visits += 1;
             if visits > max_visits {
                 next = Some(key.into());
@@ -181,7 +181,7 @@ impl Index {
             if index.compact(revision) { VisitAction::Continue } else { VisitAction::Remove }
         });
         if next.is_none() {
-            self.compacted = revision;
+            self.compact_revision = revision;
         }
         next
     }
@@ -192,7 +192,7 @@ impl Index {
         range: &KeyRange<&'a [u8]>,
     ) -> impl Iterator<Item = bool> + use<'a> {
         let keys = range.bounds(None).into_iter().flat_map(|bounds| self.keys.range(bounds));
-        keys.map(|(_, index)| index.alive().is_some())
+        keys.map(|(_, index)| index.live_change().is_some())
     }
 
     /// The changes in `ranges` whose main revisions are in `revisions`, in no order, and some twice
@@ -225,9 +225,9 @@ impl Index {
         hidden: &mut Vec<Revision>,
     ) -> Option<Box<[u8]>> {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
-        let keys = self.keys.changed_since((from, Bound::Unbounded), self.compacted);
+        let keys = self.keys.changed_since((from, Bound::Unbounded), self.compact_revision);
         for (visits, (key, index)) in keys.enumerate() {
-            let visible = index.at(revision).map(|(change, _)| change);
+            let visible = index.visible_at(revision).map(|(change, _)| change);
             let changes = index.changes(i64::MIN..compacted + 1);
             hidden.extend(changes.filter(|change| Some(*change) != visible));
             if visits + 1 >= max_visits {
@@ -237,7 +237,7 @@ impl Index {
         None
     }
 
-    /// Those of the keys within `bounds` that may have changed at `revision` or later, in order.
+    /// The keys within `bounds` that may have changed at `revision` or later, in order.
     pub(super) fn changed_since<'a>(
         &'a self,
         bounds: Bounds<'a>,
@@ -262,7 +262,7 @@ impl Index {
     /// The live keys that have a lease.
     pub(super) fn attachments(&self) -> impl Iterator<Item = (i64, &[u8])> {
         let all = self.keys.range((Bound::Unbounded, Bound::Unbounded));
-        all.filter_map(|(key, index)| match index.alive() {
+        all.filter_map(|(key, index)| match index.live_change() {
             Some((_, generation)) if generation.lease != 0 => Some((generation.lease, key)),
             _ => None,
         })
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn a_range_read_in_slices_is_the_whole_range() {
+    fn sliced_read_returns_the_whole_range() {
         let index = index(&["a", "b", "c", "d", "e"]);
         let range = KeyRange::new(b"a", b"e");
         for max_visits in 1..7 {
@@ -306,7 +306,7 @@ mod tests {
             loop {
                 let slice = index.slice(&range, after.as_deref(), 100, (100, max_visits), false);
                 visible.extend(slice.visible.iter().map(|visible| visible.change.main));
-                after = slice.last;
+                after = slice.last_key;
                 if after.is_none() {
                     break;
                 }
@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[test]
-    fn a_compaction_in_slices_drops_each_change_once() {
+    fn incremental_compaction_removes_each_change_once() {
         for max_visits in [1, 2, 100] {
             let mut index = index(&["a", "b", "c"]);
             for (n, key) in ["a", "a", "a", "b"].iter().enumerate() {

@@ -1,8 +1,8 @@
 //! The changes of one key, and its current generation (etcd: `keyIndex`).
 //!
 //! etcd keeps a list of generations, each from its first put to its tombstone. A flat list of
-//! changes with tombstones contains the same information. In addition, only the newest generation's
-//! numbers are kept, which writes and compares need.
+//! changes with tombstones contains the same information. The create revision and version, which
+//! writes and compares need, are kept only for the newest generation.
 
 use std::ops::Range;
 
@@ -17,7 +17,7 @@ pub(super) struct KeyIndex {
     newest_main: i64,
     /// The generation's create revision if the newest change is a put. For a tombstone, this and
     /// the other generation fields are zero.
-    created: i64,
+    create_revision: i64,
     newest_sub: SubAndKind,
     /// The low 32 bits of the version.
     version: u32,
@@ -33,12 +33,12 @@ struct KeyIndexExtra {
     version: i64,
 }
 
-/// What the index knows about a live key besides its changes: etcd's generation.
+/// The create revision, version and lease of a live key (etcd: a generation).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Generation {
     /// The revision of the generation's first put.
     pub(super) created: i64,
-    /// The number of puts since then, from 1.
+    /// The number of puts in this generation, starting at 1.
     pub(super) version: i64,
     pub(super) lease: i64,
 }
@@ -48,7 +48,7 @@ impl KeyIndex {
     pub(super) fn new(change: Revision, generation: Generation) -> KeyIndex {
         let mut index = KeyIndex {
             newest_main: 0,
-            created: 0,
+            create_revision: 0,
             newest_sub: change.sub_and_kind(),
             version: 0,
             extra: None,
@@ -96,14 +96,18 @@ impl KeyIndex {
     pub(super) fn generation(&self) -> Generation {
         let (lease, version) =
             self.extra.as_ref().map_or((0, 0), |extra| (extra.lease, extra.version));
-        Generation { created: self.created, version: version | i64::from(self.version), lease }
+        Generation {
+            created: self.create_revision,
+            version: version | i64::from(self.version),
+            lease,
+        }
     }
 
     /// Replaces the newest change.
     fn set(&mut self, change: Revision, generation: Generation) {
         let Generation { created, version, lease } = generation;
         (self.newest_main, self.newest_sub) = (change.main, change.sub_and_kind());
-        self.created = created;
+        self.create_revision = created;
         self.version = version as u32;
         let version = version & !i64::from(u32::MAX);
         if lease != 0 || version != 0 || self.extra.is_some() {
@@ -145,7 +149,7 @@ impl KeyIndex {
         main: i64,
         lease: i64,
     ) -> Generation {
-        match before.and_then(KeyIndex::alive) {
+        match before.and_then(KeyIndex::live_change) {
             Some((_, generation)) => {
                 Generation { version: generation.version + 1, lease, ..generation }
             }
@@ -154,15 +158,15 @@ impl KeyIndex {
     }
 
     /// The newest change and its generation, if the key is not deleted.
-    pub(super) fn alive(&self) -> Option<(Revision, Generation)> {
+    pub(super) fn live_change(&self) -> Option<(Revision, Generation)> {
         let newest = self.newest();
         (!newest.is_tombstone()).then(|| (newest, self.generation()))
     }
 
     /// The change visible at `revision`, with its generation if the index still knows it.
-    pub(super) fn at(&self, revision: i64) -> Option<(Revision, Option<Generation>)> {
+    pub(super) fn visible_at(&self, revision: i64) -> Option<(Revision, Option<Generation>)> {
         if self.newest_main <= revision {
-            return self.alive().map(|(change, generation)| (change, Some(generation)));
+            return self.live_change().map(|(change, generation)| (change, Some(generation)));
         }
         let older = self.older();
         let after = older.partition_point(|change| change.main <= revision);
@@ -219,17 +223,18 @@ mod tests {
         key.unwrap()
     }
 
-    fn numbers(changes: &[Revision]) -> Vec<i64> {
+    fn signed_revisions(changes: &[Revision]) -> Vec<i64> {
         changes.iter().map(|c| if c.is_tombstone() { -c.main } else { c.main }).collect()
     }
 
-    fn remaining(key: &KeyIndex) -> Vec<i64> {
-        numbers(&[key.older(), &[key.newest()]].concat())
+    fn remaining_revisions(key: &KeyIndex) -> Vec<i64> {
+        signed_revisions(&[key.older(), &[key.newest()]].concat())
     }
 
     #[test]
     fn rev_02_versions_count_from_the_first_put_of_a_generation() {
-        let generation = |changes: &[i64]| key(changes).alive().map(|(_, generation)| generation);
+        let generation =
+            |changes: &[i64]| key(changes).live_change().map(|(_, generation)| generation);
         assert_eq!(generation(&[2, 5]), Some(Generation { created: 2, version: 2, lease: 0 }));
         assert_eq!(generation(&[2, -3]), None);
         assert_eq!(generation(&[2, -3, 7]), Some(Generation { created: 7, version: 1, lease: 0 }));
@@ -238,13 +243,13 @@ mod tests {
     #[test]
     fn kv_02_reads_find_the_newest_change_up_to_the_revision() {
         let key = key(&[2, 4, -6, 8]);
-        let at = |revision| key.at(revision).map(|(change, _)| change.main);
+        let at = |revision| key.visible_at(revision).map(|(change, _)| change.main);
         let expected = [None, Some(2), Some(2), Some(4), Some(4), None, None, Some(8), Some(8)];
         assert_eq!((1..10).map(at).collect::<Vec<_>>(), expected);
     }
 
     #[test]
-    fn cmp_03_what_a_compaction_keeps() {
+    fn cmp_03_compaction_keeps_changes_that_are_still_readable() {
         let cases: [(&[i64], i64, &[i64]); 7] = [
             (&[2, 4, 6], 1, &[2, 4, 6]),
             (&[2, 4, 6], 4, &[4, 6]),
@@ -258,8 +263,8 @@ mod tests {
             let mut key = key(changes);
             let dropped: Vec<_> = (0..key.garbage_count(revision)).map(|n| key.nth(n)).collect();
             assert!(key.compact(revision));
-            assert_eq!(remaining(&key), kept, "{changes:?} at {revision}");
-            assert_eq!([numbers(&dropped), remaining(&key)].concat(), changes);
+            assert_eq!(remaining_revisions(&key), kept, "{changes:?} at {revision}");
+            assert_eq!([signed_revisions(&dropped), remaining_revisions(&key)].concat(), changes);
         }
         assert_eq!(key(&[2, -4]).garbage_count(5), 2);
         assert!(!key(&[2, -4]).compact(5));

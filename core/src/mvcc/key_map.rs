@@ -16,15 +16,15 @@ use std::ops::Bound;
 use super::key_index::KeyIndex;
 use crate::key_range::Bounds;
 
-/// A leaf with more keys is split.
-const LEAF_KEYS: usize = 128;
-/// A leaf with several keys and more bytes of keys than this is split, because an insertion shifts
-/// all later bytes.
-const LEAF_BYTES: usize = 32 * 1024;
-/// A branch with more leaves is split.
-const BRANCH_LEAVES: usize = 256;
+/// The maximum number of keys in a leaf; a larger leaf is split.
+const MAX_LEAF_KEYS: usize = 128;
+/// A leaf with several keys is split when their total size exceeds this, because an insertion
+/// shifts all later bytes.
+const MAX_LEAF_BYTES: usize = 32 * 1024;
+/// The maximum number of leaves in a branch; a larger branch is split.
+const MAX_BRANCH_LEAVES: usize = 256;
 
-/// The map. Neither a branch nor a leaf is ever empty.
+/// A two-level B-tree from keys to their changes. Neither a branch nor a leaf is ever empty.
 #[derive(Default)]
 pub(super) struct KeyMap {
     branches: Vec<Branch>,
@@ -32,27 +32,27 @@ pub(super) struct KeyMap {
 
 struct Branch {
     /// A lower bound of the branch's keys, which is greater than all keys of the previous branch.
-    first: Box<[u8]>,
+    lower_bound: Box<[u8]>,
     leaves: Vec<Leaf>,
     summary: NodeSummary,
 }
 
 struct Leaf {
     /// A lower bound of the leaf's keys, which is greater than all keys of the previous leaf.
-    first: Box<[u8]>,
+    lower_bound: Box<[u8]>,
     keys: PackedKeys,
     /// The changes of each key, in the order of `keys`.
     indexes: Vec<KeyIndex>,
     summary: NodeSummary,
 }
 
-/// Aggregates of a leaf or a branch, which avoid visiting its keys.
+/// Aggregates over the keys of a leaf or branch, so that a query can skip visiting them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct NodeSummary {
     /// The number of live keys.
     live: usize,
     /// The newest revision that changed one of the keys.
-    newest: i64,
+    newest_revision: i64,
 }
 
 /// Where a key is, or where it would be inserted.
@@ -68,7 +68,7 @@ struct KeyPosition {
 pub(super) struct KeyCount {
     pub(super) keys: usize,
     /// The last key that was counted, if the range may continue after it.
-    pub(super) last: Option<Box<[u8]>>,
+    pub(super) last_key: Option<Box<[u8]>>,
 }
 
 impl KeyMap {
@@ -82,7 +82,7 @@ impl KeyMap {
         found.then(|| &self.branches[pos.branch].leaves[pos.leaf].indexes[pos.key])
     }
 
-    /// Calls `upsert` with the key index of `key`, or inserts what `new` returns if the key is
+    /// Calls `change` with the key index of `key`, or inserts what `new` returns if the key is
     /// absent.
     pub(super) fn upsert<T>(
         &mut self,
@@ -124,8 +124,8 @@ impl KeyMap {
         entries.take_while(move |(key, _)| is_before_end(key, to))
     }
 
-    /// The changes of the keys within `bounds`, without those in leaves that have not changed at
-    /// `revision` or later.
+    /// The changes of the keys within `bounds`, skipping leaves that have not changed at `revision`
+    /// or later.
     pub(super) fn changed_since<'a>(
         &'a self,
         (from, to): Bounds<'a>,
@@ -134,16 +134,16 @@ impl KeyMap {
         let start = self.seek(from);
         let branches = self.branches.iter().enumerate().skip(start.branch);
         let branches = branches
-            .take_while(move |(_, branch)| is_before_end(&branch.first, to))
-            .filter(move |(_, branch)| branch.summary.newest >= revision);
+            .take_while(move |(_, branch)| is_before_end(&branch.lower_bound, to))
+            .filter(move |(_, branch)| branch.summary.newest_revision >= revision);
         let leaves = branches.flat_map(move |(nth, branch)| {
             let skipped = if nth == start.branch { start.leaf } else { 0 };
             let leaves = branch.leaves.iter().enumerate().skip(skipped);
             leaves.map(move |(at, leaf)| ((nth, at) == (start.branch, start.leaf), leaf))
         });
         let leaves = leaves
-            .take_while(move |(_, leaf)| is_before_end(&leaf.first, to))
-            .filter(move |(_, leaf)| leaf.summary.newest >= revision);
+            .take_while(move |(_, leaf)| is_before_end(&leaf.lower_bound, to))
+            .filter(move |(_, leaf)| leaf.summary.newest_revision >= revision);
         leaves.flat_map(move |(is_first, leaf)| {
             let positions = if is_first { start.key } else { 0 }..leaf.indexes.len();
             let positions = positions.take_while(move |at| is_before_end(leaf.keys.get(*at), to));
@@ -166,15 +166,16 @@ impl KeyMap {
         let mut is_done = false;
         while !is_done && pos.branch < self.branches.len() {
             let branch = &mut self.branches[pos.branch];
-            let has_changed = branch.summary.newest >= since;
+            let has_changed = branch.summary.newest_revision >= since;
             let Some(leaf) = branch.leaves.get_mut(pos.leaf).filter(|_| has_changed) else {
                 pos = KeyPosition { branch: pos.branch + 1, leaf: 0, key: 0 };
                 continue;
             };
             let before = leaf.summary;
-            is_done = before.newest >= since && leaf.visit_mut(pos.key, to, &mut visit);
+            is_done = before.newest_revision >= since && leaf.visit_mut(pos.key, to, &mut visit);
             branch.summary.live = branch.summary.live + leaf.summary.live - before.live;
-            branch.summary.newest = branch.summary.newest.max(leaf.summary.newest);
+            branch.summary.newest_revision =
+                branch.summary.newest_revision.max(leaf.summary.newest_revision);
             emptied |= leaf.indexes.is_empty();
             pos = KeyPosition { leaf: pos.leaf + 1, key: 0, ..pos };
         }
@@ -201,8 +202,8 @@ impl KeyMap {
             let next = self.branches.get(pos.branch + 1);
             let is_whole = pos.leaf == 0 && pos.key == 0;
             if is_whole
-                && branch.summary.newest <= revision
-                && next.is_some_and(|next| is_before_end(&next.first, to))
+                && branch.summary.newest_revision <= revision
+                && next.is_some_and(|next| is_before_end(&next.lower_bound, to))
             {
                 count.keys += branch.summary.live;
                 visits += 1;
@@ -212,8 +213,8 @@ impl KeyMap {
             while let Some(leaf) = branch.leaves.get(pos.leaf) {
                 let next = branch.leaves.get(pos.leaf + 1);
                 let is_whole = pos.key == 0
-                    && leaf.summary.newest <= revision
-                    && next.is_some_and(|next| is_before_end(&next.first, to));
+                    && leaf.summary.newest_revision <= revision
+                    && next.is_some_and(|next| is_before_end(&next.lower_bound, to));
                 if is_whole {
                     count.keys += leaf.summary.live;
                     visits += 1;
@@ -222,12 +223,12 @@ impl KeyMap {
                         if !is_before_end(leaf.keys.get(at), to) {
                             return count;
                         }
-                        count.keys += usize::from(leaf.indexes[at].at(revision).is_some());
+                        count.keys += usize::from(leaf.indexes[at].visible_at(revision).is_some());
                     }
                     visits += leaf.indexes.len() - pos.key;
                 }
                 if visits >= max_visits {
-                    count.last = leaf.keys.last().map(Box::from);
+                    count.last_key = leaf.keys.last().map(Box::from);
                     return count;
                 }
                 pos = KeyPosition { leaf: pos.leaf + 1, key: 0, ..pos };
@@ -239,12 +240,12 @@ impl KeyMap {
 
     /// The position of `key`, and whether the key is present.
     fn find(&self, key: &[u8]) -> (KeyPosition, bool) {
-        let above = self.branches.partition_point(|branch| *branch.first <= *key);
+        let above = self.branches.partition_point(|branch| *branch.lower_bound <= *key);
         let branch = above.saturating_sub(1);
         let Some(leaves) = self.branches.get(branch).map(|branch| &branch.leaves) else {
             return (KeyPosition { branch: 0, leaf: 0, key: 0 }, false);
         };
-        let above = leaves.partition_point(|leaf| *leaf.first <= *key);
+        let above = leaves.partition_point(|leaf| *leaf.lower_bound <= *key);
         let leaf = above.saturating_sub(1);
         let (at, found) = leaves[leaf].keys.find(key);
         (KeyPosition { branch, leaf, key: at }, found)
@@ -268,21 +269,22 @@ impl KeyMap {
         let Some(branch) = self.branches.get_mut(pos.branch) else {
             let leaf = Leaf::with_key(key, index);
             let leaves = vec![leaf];
-            self.branches.push(Branch { first: key.into(), leaves, summary });
+            self.branches.push(Branch { lower_bound: key.into(), leaves, summary });
             return;
         };
         branch.summary.add(summary);
         let is_last = pos.leaf + 1 == branch.leaves.len();
         let leaf = &mut branch.leaves[pos.leaf];
-        if *key < *leaf.first {
+        if *key < *leaf.lower_bound {
             // This happens only for a key that precedes all other keys of its branch.
-            leaf.first = key.into();
+            leaf.lower_bound = key.into();
         }
-        if *key < *branch.first {
-            branch.first = key.into();
+        if *key < *branch.lower_bound {
+            branch.lower_bound = key.into();
         }
         if leaf.is_full() && pos.key == leaf.indexes.len() && is_last {
-            // Keys that arrive in order fill each leaf instead of leaving it half empty.
+            // Start a new leaf instead of splitting, so that keys inserted in ascending order leave
+            // full leaves rather than half-empty ones.
             branch.leaves.push(Leaf::with_key(key, index));
         } else {
             leaf.keys.insert(pos.key, key);
@@ -294,14 +296,15 @@ impl KeyMap {
                 branch.leaves.insert(pos.leaf + 1, right);
             }
         }
-        if branch.leaves.len() > BRANCH_LEAVES {
+        if branch.leaves.len() > MAX_BRANCH_LEAVES {
             let is_last = pos.branch + 1 == self.branches.len();
-            let kept = if is_last { BRANCH_LEAVES * 7 / 8 } else { BRANCH_LEAVES / 2 };
+            let kept = if is_last { MAX_BRANCH_LEAVES * 7 / 8 } else { MAX_BRANCH_LEAVES / 2 };
             let branch = &mut self.branches[pos.branch];
             let leaves = branch.leaves.split_off(kept);
             branch.summary = NodeSummary::from_leaves(&branch.leaves);
-            let (first, summary) = (leaves[0].first.clone(), NodeSummary::from_leaves(&leaves));
-            self.branches.insert(pos.branch + 1, Branch { first, leaves, summary });
+            let (lower_bound, summary) =
+                (leaves[0].lower_bound.clone(), NodeSummary::from_leaves(&leaves));
+            self.branches.insert(pos.branch + 1, Branch { lower_bound, leaves, summary });
         }
     }
 }
@@ -328,16 +331,16 @@ impl Leaf {
         let mut keys = PackedKeys::default();
         keys.insert(0, key);
         let summary = NodeSummary::from_key(&index);
-        Leaf { first: key.into(), keys, indexes: vec![index], summary }
+        Leaf { lower_bound: key.into(), keys, indexes: vec![index], summary }
     }
 
     fn is_full(&self) -> bool {
-        self.indexes.len() >= LEAF_KEYS || self.keys.bytes.len() >= LEAF_BYTES
+        self.indexes.len() >= MAX_LEAF_KEYS || self.keys.bytes.len() >= MAX_LEAF_BYTES
     }
 
     fn is_overfull(&self) -> bool {
-        self.indexes.len() > LEAF_KEYS
-            || (self.indexes.len() > 1 && self.keys.bytes.len() > LEAF_BYTES)
+        self.indexes.len() > MAX_LEAF_KEYS
+            || (self.indexes.len() > 1 && self.keys.bytes.len() > MAX_LEAF_BYTES)
     }
 
     /// Splits off the second half as a new leaf.
@@ -348,7 +351,7 @@ impl Leaf {
         self.indexes.shrink_to_fit();
         self.summary = NodeSummary::from_keys(&self.indexes);
         let summary = NodeSummary::from_keys(&indexes);
-        Leaf { first: keys.get(0).into(), keys, indexes, summary }
+        Leaf { lower_bound: keys.get(0).into(), keys, indexes, summary }
     }
 
     /// Visits the leaf's keys from index `from`. Returns true if `visit` stopped or the bound `to`
@@ -391,7 +394,10 @@ impl Leaf {
 
 impl NodeSummary {
     fn from_key(index: &KeyIndex) -> NodeSummary {
-        NodeSummary { live: usize::from(index.alive().is_some()), newest: index.newest().main }
+        NodeSummary {
+            live: usize::from(index.live_change().is_some()),
+            newest_revision: index.newest().main,
+        }
     }
 
     fn from_keys(indexes: &[KeyIndex]) -> NodeSummary {
@@ -408,13 +414,13 @@ impl NodeSummary {
 
     fn add(&mut self, other: NodeSummary) {
         self.live += other.live;
-        self.newest = self.newest.max(other.newest);
+        self.newest_revision = self.newest_revision.max(other.newest_revision);
     }
 
     /// Updates the summary for one key that changed from `before` to `after`.
     fn replace(&mut self, before: NodeSummary, after: NodeSummary) {
         self.live = self.live + after.live - before.live;
-        self.newest = self.newest.max(after.newest);
+        self.newest_revision = self.newest_revision.max(after.newest_revision);
     }
 }
 
@@ -492,8 +498,8 @@ fn reserve<T>(elements: &mut Vec<T>, count: usize) {
     }
 }
 
-/// Converts a byte offset to `u32`. It always fits: a leaf has at most [`LEAF_BYTES`] plus one key,
-/// and a key is part of a message, whose length has 32 bits.
+/// Converts a byte offset to `u32`. It always fits: a leaf has at most [`MAX_LEAF_BYTES`] plus one
+/// key, and a key is part of a message, whose length has 32 bits.
 fn offset(bytes: usize) -> u32 {
     u32::try_from(bytes).expect("the keys of a leaf have fewer than 4 GiB")
 }

@@ -72,7 +72,7 @@ impl<'scope> Builder<'scope> {
             let (sender, receiver) = sync_channel(1);
             let spawned = thread::Builder::new()
                 .name("index".to_owned())
-                .spawn_scoped(scope, move || collect(receiver));
+                .spawn_scoped(scope, move || index_from_buffers(receiver));
             self.worker = spawned.ok().map(|thread| (sender, thread));
         }
         match &self.worker {
@@ -92,7 +92,7 @@ impl<'scope> Builder<'scope> {
     }
 }
 
-fn collect(receiver: Receiver<LoadBuffer>) -> Index {
+fn index_from_buffers(receiver: Receiver<LoadBuffer>) -> Index {
     let mut index = Index::default();
     for mut changes in receiver {
         changes.drain_into(&mut index);

@@ -9,8 +9,8 @@ use super::index::Index;
 use super::key_index::Generation;
 use super::revision::Revision;
 
-/// How many changes are sorted at a time, and how many bytes of keys. Hosts with WebAssembly have
-/// little memory.
+/// The maximum number of changes, and of key bytes, in one sorted batch. The limits are lower on
+/// WebAssembly, where memory is scarce.
 const MAX_CHANGES: usize = if cfg!(target_family = "wasm") { 1 << 13 } else { 1 << 16 };
 const MAX_KEY_BYTES: usize = MAX_CHANGES * 128;
 
@@ -45,8 +45,9 @@ impl LoadBuffer {
     /// Adds all changes to `index`, those of each key in the order of revisions.
     pub(super) fn drain_into(&mut self, index: &mut Index) {
         let key = |change: &BufferedChange| &self.keys[change.start..change.end];
-        let shared = self.shared_prefix();
-        // Comparing these eight bytes decides most comparisons without reading the keys.
+        let shared = self.common_prefix_len();
+        // Sort by the first eight bytes after the common prefix, which decide most comparisons
+        // without reading the full keys.
         let head = |change: &BufferedChange| {
             let mut head = [0; 8];
             let rest = &key(change)[shared..];
@@ -68,7 +69,7 @@ impl LoadBuffer {
     }
 
     /// The length of the common prefix of all keys.
-    fn shared_prefix(&self) -> usize {
+    fn common_prefix_len(&self) -> usize {
         let mut keys = self.changes.iter().map(|change| &self.keys[change.start..change.end]);
         let Some(first) = keys.next() else { return 0 };
         keys.fold(first.len(), |shared, key| {
@@ -104,7 +105,7 @@ mod tests {
         changes.drain_into(&mut index);
         for revision in 1..201 {
             for key in keys {
-                let at = |index: &Index| index.get(key).map(|changes| changes.at(revision));
+                let at = |index: &Index| index.get(key).map(|changes| changes.visible_at(revision));
                 assert_eq!(at(&index), at(&expected), "{revision}");
             }
         }

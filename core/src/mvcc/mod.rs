@@ -32,8 +32,8 @@
 //!   revision, whichever is higher: compaction may have removed the newest tombstones (etcd issue
 //!   17780).
 //!
-//! The stored format is etcd's, byte for byte: the key as above, the value a protobuf `KeyValue`.
-//! So [`Store::hash_kv`] returns the same as etcd.
+//! The storage format is byte for byte the same as etcd's: the key as in the diagram above, the
+//! value a protobuf `KeyValue`. [`Store::hash_kv`] therefore returns the same hash as etcd.
 //!
 //! Raft, lease expiry and watchers are layered on top of this module, which does not depend on
 //! them. See also etcd's "data model".
@@ -68,7 +68,7 @@ mod usage_tests;
 pub(crate) use change_summary::ChangeScan;
 pub use change_summary::{ChangeQuery, ChangeSummary};
 pub use compaction::CompactionStep;
-pub(crate) use compaction::{FINISHED_COMPACTION, SCHEDULED_COMPACTION};
+pub(crate) use compaction::{FINISHED_COMPACTION_KEY, SCHEDULED_COMPACTION_KEY};
 pub use hash::{HashKv, HashKvSteps, HashSteps};
 pub use history::{ChangeSearch, LatestEvents, NumberedEvent, RevisionEvents};
 pub use operations::Operations;

@@ -1,8 +1,8 @@
 //! Counts a store's operations as etcd's metrics do.
 //!
-//! etcd counts where the key space is read and written. So the numbers include the operations
-//! within transactions, the reads of compares, and the keys that are deleted with leases. Every
-//! member counts the writes that it applies, and only the reads that it serves.
+//! etcd counts at the layer that reads and writes the key space, so the counts include the
+//! operations within transactions, the reads of compares, and the keys that are deleted with
+//! leases. Every member counts the writes that it applies, and only the reads that it serves.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

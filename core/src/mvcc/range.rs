@@ -15,8 +15,8 @@ use crate::error::{ApplyResult, Error};
 use crate::key_range::KeyRange;
 use crate::limits::{RANGE_SLICE_KEYS, RANGE_SLICE_VALUES};
 
-/// A read view of the store at one revision. Holding a view costs nothing; once a later revision is
-/// compacted, its reads fail.
+/// A read view of the store at one revision. Holding a view costs nothing, but its reads fail once
+/// the store is compacted past that revision.
 #[derive(Clone, Copy)]
 pub struct View<'a> {
     pub(super) store: &'a Store,
@@ -59,7 +59,7 @@ impl View<'_> {
         loop {
             let part = self.count_part(range, after.as_deref())?;
             count += part.keys as i64;
-            after = part.last;
+            after = part.last_key;
             if after.is_none() {
                 return Ok(count);
             }
@@ -113,9 +113,9 @@ impl View<'_> {
         visit: &mut dyn FnMut(&KeyValue) -> bool,
     ) -> ApplyResult<bool> {
         if cursor.visited == cursor.visible.len() {
-            match self.slice(range, cursor.after.as_deref(), usize::MAX, false) {
-                Ok(IndexSlice { visible, last }) => {
-                    *cursor = VisitCursor { visible, visited: 0, after: last }
+            match self.slice(range, cursor.last_key.as_deref(), usize::MAX, false) {
+                Ok(IndexSlice { visible, last_key }) => {
+                    *cursor = VisitCursor { visible, visited: 0, last_key }
                 }
                 Err(error) => return Ok(Err(error)),
             }
@@ -124,22 +124,23 @@ impl View<'_> {
         let next = &visible[..visible.len().min(RANGE_SLICE_VALUES)];
         Ok(self.store.key_values(next, self.revision, values)?.map(|(kvs, _)| {
             cursor.visited += kvs.len();
-            !kvs.iter().all(visit) || (kvs.len() == visible.len() && cursor.after.is_none())
+            !kvs.iter().all(visit) || (kvs.len() == visible.len() && cursor.last_key.is_none())
         }))
     }
 
-    /// The size of the key-values in a short `range`, without reading large ones. `None` if it has
-    /// many keys or cannot be read.
+    /// The total size of the key-values in a small `range`, computed without reading large values.
+    /// `None` if the range has many keys or cannot be read.
     pub(crate) fn stored_bytes(&self, range: &KeyRange<&[u8]>) -> Option<usize> {
         let slice =
-            self.slice(range, None, usize::MAX, false).ok().filter(|it| it.last.is_none())?;
+            self.slice(range, None, usize::MAX, false).ok().filter(|it| it.last_key.is_none())?;
         let length = |visible: &VisibleChange| {
             self.store.backend.value_len(Bucket::Key, visible.change.stored_key().as_ref()).ok()?
         };
         slice.visible.iter().map(length).sum()
     }
 
-    /// Measures `range`. Its values are read only until they have more than `value_bytes`.
+    /// Counts the keys, key bytes and value bytes in `range`. Stops reading values once their total
+    /// size exceeds `value_bytes`.
     pub fn measure(&self, range: &KeyRange<&[u8]>, value_bytes: usize) -> ApplyResult<RangeSize> {
         let (mut size, mut after) = (RangeSize::default(), None);
         loop {
@@ -160,7 +161,7 @@ impl View<'_> {
                     Err(error) => return Ok(Err(error)),
                 }
             }
-            after = slice.last;
+            after = slice.last_key;
             if after.is_none() {
                 return Ok(Ok(size));
             }
@@ -195,7 +196,7 @@ impl View<'_> {
 pub struct VisitCursor {
     visible: Vec<VisibleChange>,
     visited: usize,
-    after: Option<Box<[u8]>>,
+    last_key: Option<Box<[u8]>>,
 }
 
 /// The size of a range.

@@ -1,4 +1,4 @@
-//! Reads a range at one revision, in steps of limited length.
+//! Reads a range at one revision, in steps that each do a bounded amount of work.
 //!
 //! A sorted or filtered range first selects its keys by the index, and then reads only their
 //! values. Only a range that is sorted by value needs all values in memory.
@@ -18,8 +18,8 @@ use crate::error::{ApplyResult, Error};
 use crate::key_range::KeyRange;
 use crate::limits::{RANGE_SLICE_KEYS, RANGE_SLICE_VALUES, RANGE_STEP_BYTES};
 
-/// The cost of visiting a key in the index and of looking it up in the backend, in bytes charged to
-/// a step.
+/// The cost of visiting a key in the index and of looking it up in the backend, in bytes charged
+/// against a step's budget.
 const INDEX_COST: usize = 32;
 const LOOKUP_COST: usize = 128;
 /// The memory for a key-value besides its key and value, in bytes.
@@ -28,10 +28,10 @@ pub(crate) const KEY_VALUE_OVERHEAD: usize = 160;
 /// The state of a range request that is being executed. Each method must be given the same request.
 pub struct RangeReader {
     /// The store's revision for the header, which may be newer than the requested one (HDR-01).
-    current: i64,
+    header_revision: i64,
     revision: i64,
     /// The last key that was visited in the index.
-    after: Option<Box<[u8]>>,
+    last_key: Option<Box<[u8]>>,
     /// Whether all keys of the range were visited.
     is_index_done: bool,
     /// Changes from the index whose key-values are not read yet.
@@ -47,11 +47,11 @@ pub struct RangeReader {
     /// The approximate memory of `kvs`, or of `selected`.
     bytes: usize,
     /// The encoded key-values that follow `kvs`, and the view that their locators point into.
-    rest: Option<(EncodedKvs, BackendView)>,
+    encoded_rest: Option<(EncodedKvs, BackendView)>,
     /// Whether small values are also left in the backend view, to be re-read when they are sent.
-    rereads: bool,
+    rereads_small_values: bool,
     /// The cost of all steps so far.
-    pub(crate) work: usize,
+    pub(crate) total_cost: usize,
 }
 
 impl RangeReader {
@@ -62,48 +62,48 @@ impl RangeReader {
             return Err(Error::FutureRev);
         }
         Ok(RangeReader {
-            current: view.revision,
+            header_revision: view.revision,
             revision,
-            after: None,
+            last_key: None,
             is_index_done: false,
             visible: VecDeque::new(),
             selected: selects_before_reading(request).then(Vec::new),
             has_more: None,
-            remaining: wanted(request),
+            remaining: read_limit(request),
             count: 0,
             kvs: Vec::new(),
             bytes: 0,
-            rest: None,
-            rereads: false,
-            work: 0,
+            encoded_rest: None,
+            rereads_small_values: false,
+            total_cost: 0,
         })
     }
 
-    /// Keeps further key-values encoded, and leaves their large values in `view`. Has no effect if
-    /// the request must decode them.
+    /// Keeps the remaining key-values encoded instead of decoding them, and leaves their large
+    /// values in `view`. Has no effect if the request needs them decoded.
     pub fn encode_rest(&mut self, request: &RangeRequest, view: impl FnOnce() -> BackendView) {
         let is_unchanged = !request.keys_only && sort_target(request) != SortTarget::Value;
         if is_unchanged && self.selected.is_none() && self.remaining > 0 {
-            self.rest.get_or_insert_with(|| (EncodedKvs::default(), view()));
+            self.encoded_rest.get_or_insert_with(|| (EncodedKvs::default(), view()));
         }
     }
 
     /// After [`RangeReader::encode_rest`], leaves small values in the view too, so that further
     /// key-values take hardly any memory. Returns false if they are not encoded.
     pub fn reread_small_values(&mut self) -> bool {
-        self.rereads = true;
-        self.rest.is_some()
+        self.rereads_small_values = true;
+        self.encoded_rest.is_some()
     }
 
     /// The approximate memory of what was read so far, in bytes.
     pub fn bytes(&self) -> usize {
-        self.bytes + self.rest.as_ref().map_or(0, |(rest, _)| rest.memory())
+        self.bytes + self.encoded_rest.as_ref().map_or(0, |(rest, _)| rest.memory_bytes())
     }
 
     /// What [`RangeReader::bytes`] would be without [`RangeReader::encode_rest`].
     pub fn decoded_bytes(&self) -> usize {
         let decoded = |rest: &EncodedKvs| rest.encoded_len() + rest.count() * KEY_VALUE_OVERHEAD;
-        self.bytes + self.rest.as_ref().map_or(0, |(rest, _)| decoded(rest))
+        self.bytes + self.encoded_rest.as_ref().map_or(0, |(rest, _)| decoded(rest))
     }
 
     /// Does a bounded amount of work. Returns true when the whole range is read. Fails with
@@ -127,7 +127,9 @@ impl RangeReader {
                 return Ok(Ok(true));
             };
             match done {
-                Ok(done) => (cost, self.work) = (cost + done, self.work.saturating_add(done)),
+                Ok(done) => {
+                    (cost, self.total_cost) = (cost + done, self.total_cost.saturating_add(done))
+                }
                 Err(error) => return Ok(Err(error)),
             }
         }
@@ -138,11 +140,11 @@ impl RangeReader {
     /// Finds the next keys or, if no more key-values are needed, counts them.
     fn visit_index(&mut self, view: View<'_>, request: &RangeRequest) -> Result<(), Error> {
         let range = KeyRange::new(&request.key, &request.range_end);
-        let after = self.after.as_deref();
+        let after = self.last_key.as_deref();
         if self.remaining == 0 {
             let part = view.count_part(&range, after)?;
             self.count += part.keys as i64;
-            self.after = part.last;
+            self.last_key = part.last_key;
         } else {
             let filters = has_filters(request);
             let candidates = if filters { usize::MAX } else { self.remaining };
@@ -153,13 +155,14 @@ impl RangeReader {
                     kv_from_index(visible).is_none_or(|kv| passes_filters(request, &kv))
                 });
             }
-            (self.visible, self.after) = (slice.visible.into(), slice.last);
+            (self.visible, self.last_key) = (slice.visible.into(), slice.last_key);
         }
-        self.is_index_done = self.after.is_none();
+        self.is_index_done = self.last_key.is_none();
         Ok(())
     }
 
-    /// Selects the next unread key if it passes the filters. Returns the cost.
+    /// Adds the next unread key to the selection if it passes the filters. Returns the cost in
+    /// bytes.
     fn select(&mut self, store: &Store, request: &RangeRequest) -> ApplyResult<usize> {
         let (Some(selected), Some(mut visible)) = (&mut self.selected, self.visible.pop_front())
         else {
@@ -197,19 +200,22 @@ impl RangeReader {
     fn read_values(&mut self, store: &Store, request: &RangeRequest) -> ApplyResult<usize> {
         let visible = self.visible.make_contiguous();
         let visible = &visible[..visible.len().min(RANGE_SLICE_VALUES)];
-        let (taken, bytes) = if let Some((rest, view)) = &mut self.rest {
+        let (taken, bytes) = if let Some((rest, view)) = &mut self.encoded_rest {
             let stored = match store.locate(view, visible, self.revision)? {
                 Ok(stored) => stored,
                 Err(error) => return Ok(Err(error)),
             };
-            let (taken, before) = (stored.len(), rest.memory());
+            let (taken, before) = (stored.len(), rest.memory_bytes());
             // The extra key-value beyond the limit is only needed to set `more`.
             let room = self.remaining - usize::from(request.limit > 0);
             for ((stored, is_in_view), visible) in stored.into_iter().zip(visible).take(room) {
-                rest.push(stored, (is_in_view && self.rereads).then_some(visible.change));
+                rest.push(
+                    stored,
+                    (is_in_view && self.rereads_small_values).then_some(visible.change),
+                );
             }
             self.remaining = self.remaining.saturating_sub(taken);
-            (taken, rest.memory() - before)
+            (taken, rest.memory_bytes() - before)
         } else {
             let (mut kvs, bytes) =
                 match store.key_values(visible, self.revision, needs_values(request))? {
@@ -219,7 +225,7 @@ impl RangeReader {
             let taken = kvs.len();
             kvs.retain(|kv| passes_filters(request, kv));
             self.remaining = self.remaining.saturating_sub(kvs.len());
-            self.bytes += kvs.iter().map(memory).sum::<usize>();
+            self.bytes += kvs.iter().map(kv_memory_bytes).sum::<usize>();
             match self.kvs.is_empty() {
                 true => self.kvs = kvs,
                 false => self.kvs.append(&mut kvs),
@@ -228,7 +234,7 @@ impl RangeReader {
                 // Ties stay in key order, because all later keys are greater.
                 sort_by_value(&mut self.kvs, request);
                 self.kvs.truncate(limit(request) + 1);
-                self.bytes = self.kvs.iter().map(memory).sum();
+                self.bytes = self.kvs.iter().map(kv_memory_bytes).sum();
             }
             (taken, bytes)
         };
@@ -242,12 +248,12 @@ impl RangeReader {
         self,
         request: &RangeRequest,
     ) -> (RangeResponse, Option<(EncodedKvs, BackendView)>) {
-        let RangeReader { current, mut kvs, count, rest, has_more, .. } = self;
+        let RangeReader { header_revision, mut kvs, count, encoded_rest, has_more, .. } = self;
         if sort_target(request) == SortTarget::Value {
             sort_by_value(&mut kvs, request);
         }
         let limit = limit(request);
-        let visible = if rest.is_some() { count as usize } else { kvs.len() };
+        let visible = if encoded_rest.is_some() { count as usize } else { kvs.len() };
         let more = has_more.unwrap_or(limit > 0 && visible > limit);
         if more {
             kvs.truncate(limit);
@@ -255,8 +261,8 @@ impl RangeReader {
         if request.keys_only && needs_values(request) {
             kvs.iter_mut().for_each(drop_value);
         }
-        let header = ResponseHeader { revision: current, ..Default::default() };
-        (RangeResponse { header: Some(header), kvs, more, count }, rest)
+        let header = ResponseHeader { revision: header_revision, ..Default::default() };
+        (RangeResponse { header: Some(header), kvs, more, count }, encoded_rest)
     }
 }
 
@@ -284,7 +290,7 @@ fn has_surplus(keys: usize, request: &RangeRequest) -> bool {
     limit(request) > 0 && keys / 2 > limit(request) && sorts_before_limit(request)
 }
 
-fn memory(kv: &KeyValue) -> usize {
+fn kv_memory_bytes(kv: &KeyValue) -> usize {
     kv.key.len() + kv.value.len() + KEY_VALUE_OVERHEAD
 }
 
@@ -293,7 +299,7 @@ fn needs_values(request: &RangeRequest) -> bool {
 }
 
 /// How many key-values must be read: one more than the limit, to know whether there are more.
-fn wanted(request: &RangeRequest) -> usize {
+fn read_limit(request: &RangeRequest) -> usize {
     if request.count_only {
         return 0;
     }
@@ -336,8 +342,8 @@ fn passes_filters(request: &RangeRequest, kv: &KeyValue) -> bool {
         && within(kv.create_revision, request.min_create_revision, request.max_create_revision)
 }
 
-/// Sorts `selected`, and keeps `spare` more than the limit; returns whether it has dropped any. The
-/// sort is stable, so equal elements stay in key order in both directions.
+/// Sorts `selected` and truncates it to the limit plus `spare`; returns whether any were dropped.
+/// The sort is stable, so equal elements stay in key order in both directions.
 fn sort_and_truncate(
     selected: &mut Vec<VisibleChange>,
     request: &RangeRequest,

@@ -1,8 +1,8 @@
-//! Streams a range in chunks of bounded size, all at the same revision. RS-01.
+//! Streams a range in chunks of bounded size, all at the same revision (RS-01).
 //!
-//! Between two chunks only the last key is kept, so a list of any length needs the memory of one
-//! chunk, and is read at the client's pace. A compaction above the revision ends the stream. Only a
-//! range that is sorted by something other than its keys is read all at once.
+//! Only the last key is kept between two chunks, so a range of any length needs the memory of one
+//! chunk, and is read at the client's pace. A compaction past the stream's revision makes the
+//! stream fail. Only a range that is sorted by something other than its keys is read all at once.
 
 use std::vec;
 
@@ -21,18 +21,18 @@ use crate::limits::{RANGE_STREAM_FIRST_KEYS, RANGE_STREAM_VALUES};
 pub struct RangeCursor {
     request: RangeRequest,
     /// The store's revision when the stream began, for the header.
-    current: i64,
+    header_revision: i64,
     /// The revision at which the range is read.
     revision: i64,
-    after: Option<Box<[u8]>>,
+    last_key: Option<Box<[u8]>>,
     /// Number of key-values for the next chunk. It doubles until chunks are large enough.
     chunk_keys: usize,
     /// Number of key-values that the request's limit still allows.
-    left: usize,
-    sent: i64,
+    remaining_limit: usize,
+    sent_count: i64,
     done: bool,
     chunk_bytes: usize,
-    /// The rest of a sorted range.
+    /// The unsent key-values of a sorted range, which is read all at once.
     sorted: Option<SortedRange>,
 }
 
@@ -50,19 +50,19 @@ impl RangeCursor {
         request: RangeRequest,
         chunk_bytes: usize,
     ) -> Result<RangeCursor, Error> {
-        let current = store.current_revision();
-        let revision = if request.revision <= 0 { current } else { request.revision };
-        if revision > current {
+        let header_revision = store.current_revision();
+        let revision = if request.revision <= 0 { header_revision } else { request.revision };
+        if revision > header_revision {
             return Err(Error::FutureRev);
         }
         let left = usize::try_from(request.limit).ok().filter(|limit| *limit > 0);
         Ok(RangeCursor {
-            current,
+            header_revision,
             revision,
-            after: None,
+            last_key: None,
             chunk_keys: RANGE_STREAM_FIRST_KEYS,
-            left: left.unwrap_or(usize::MAX),
-            sent: 0,
+            remaining_limit: left.unwrap_or(usize::MAX),
+            sent_count: 0,
             done: false,
             chunk_bytes,
             sorted: None,
@@ -72,11 +72,11 @@ impl RangeCursor {
 
     /// The store's revision when the stream began.
     pub fn current_revision(&self) -> i64 {
-        self.current
+        self.header_revision
     }
 
-    /// The next chunk; `None` after the last one, which alone has the header, `more` and `count`.
-    /// Merged, the chunks equal the result of [`Store::range`].
+    /// Returns the next chunk, or `None` after the last one. Only the last chunk has the header,
+    /// `more` and `count`. Merging the chunks gives the result of [`Store::range`].
     pub fn next(&mut self, store: &Store) -> Option<ApplyResult<RangeResponse>> {
         if self.done {
             return None;
@@ -102,9 +102,9 @@ impl RangeCursor {
                 Err(error) => return Ok(Err(error)),
             }
         };
-        self.sent += chunk.kvs.len() as i64;
-        self.left -= chunk.kvs.len().min(self.left);
-        let at_limit = self.request.count_only || self.left == 0;
+        self.sent_count += chunk.kvs.len() as i64;
+        self.remaining_limit -= chunk.kvs.len().min(self.remaining_limit);
+        let at_limit = self.request.count_only || self.remaining_limit == 0;
         if !ended && !at_limit {
             return Ok(Ok(chunk));
         }
@@ -115,13 +115,17 @@ impl RangeCursor {
                 Err(error) => return Ok(Err(error)),
             },
         };
-        self.finish(&mut chunk, !self.request.count_only && remaining > 0, self.sent + remaining);
+        self.finish(
+            &mut chunk,
+            !self.request.count_only && remaining > 0,
+            self.sent_count + remaining,
+        );
         Ok(Ok(chunk))
     }
 
     fn finish(&mut self, last: &mut RangeResponse, more: bool, count: i64) {
         self.done = true;
-        last.header = Some(ResponseHeader { revision: self.current, ..Default::default() });
+        last.header = Some(ResponseHeader { revision: self.header_revision, ..Default::default() });
         last.more = more;
         last.count = count;
     }
@@ -132,7 +136,7 @@ impl RangeCursor {
         let mut sorted = match self.sorted.take() {
             Some(sorted) => sorted,
             None => {
-                // The view is already at this revision.
+                // Revision 0 reads at the view's revision, which is already the requested one.
                 let request = RangeRequest { revision: 0, ..self.request.clone() };
                 match view.range(&request)? {
                     Ok(RangeResponse { kvs, more, count, .. }) => {
@@ -161,11 +165,11 @@ impl RangeCursor {
     /// Reads key-values into `chunk` until it is full. Returns whether the range has ended.
     fn fill(&mut self, view: View<'_>, chunk: &mut RangeResponse) -> ApplyResult<bool> {
         let range = KeyRange::new(&self.request.key, &self.request.range_end);
-        let chunk_keys = self.chunk_keys.min(self.left);
+        let chunk_keys = self.chunk_keys.min(self.remaining_limit);
         let (mut bytes, keys_only) = (0, self.request.keys_only);
         while chunk.kvs.len() < chunk_keys {
             let portion = (chunk_keys - chunk.kvs.len()).min(RANGE_STREAM_VALUES);
-            let after = self.after.as_deref();
+            let after = self.last_key.as_deref();
             let slice = match view.slice(&range, after, portion, keys_only) {
                 Ok(slice) => slice,
                 Err(error) => return Ok(Err(error)),
@@ -180,13 +184,13 @@ impl RangeCursor {
                 chunk.kvs.push(kv);
                 if bytes >= self.chunk_bytes {
                     self.chunk_keys = chunk.kvs.len();
-                    self.after = chunk.kvs.last().map(|kv| kv.key[..].into());
+                    self.last_key = chunk.kvs.last().map(|kv| kv.key[..].into());
                     return Ok(Ok(false));
                 }
             }
-            match slice.last {
-                _ if is_truncated => self.after = chunk.kvs.last().map(|kv| kv.key[..].into()),
-                Some(last) => self.after = Some(last),
+            match slice.last_key {
+                _ if is_truncated => self.last_key = chunk.kvs.last().map(|kv| kv.key[..].into()),
+                Some(last) => self.last_key = Some(last),
                 None => return Ok(Ok(true)),
             }
         }
@@ -199,7 +203,7 @@ impl RangeCursor {
     /// The number of keys in the range that were not sent.
     fn count_remaining(&self, view: View<'_>) -> Result<i64, Error> {
         let range = KeyRange::new(&self.request.key, &self.request.range_end);
-        view.count(&range, self.after.clone())
+        view.count(&range, self.last_key.clone())
     }
 }
 
@@ -304,7 +308,7 @@ mod tests {
     }
 
     #[test]
-    fn rs_01_chunks_grow_to_the_request_size_and_not_beyond_twice_that() {
+    fn rs_01_chunks_grow_to_the_request_size_and_at_most_double() {
         let store = store();
         for n in 0..3_000 {
             let bytes = if n < 2_000 { 100 } else { MAX_REQUEST_BYTES / 40 };

@@ -41,7 +41,7 @@ impl Revision {
         Revision { main, sub_and_kind: sub << 1 | 1 }
     }
 
-    /// The change from its two fields; see [`Revision::sub_and_kind`].
+    /// Builds a revision from its two fields; see [`Revision::sub_and_kind`].
     pub(super) fn from_parts(main: i64, sub_and_kind: SubAndKind) -> Revision {
         Revision { main, sub_and_kind }
     }
@@ -105,7 +105,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rev_01_stored_keys_are_etcds() {
+    fn rev_01_stored_keys_match_etcd_format() {
         let put = Revision::put(0x0102, 3).stored_key();
         assert_eq!(put.as_ref(), b"\0\0\0\0\0\0\x01\x02_\0\0\0\0\0\0\0\x03");
         let tombstone = Revision::tombstone(5, 0).stored_key();

@@ -50,7 +50,7 @@ impl SortedRuns {
         Some(lowest)
     }
 
-    /// Removes all revisions above a pivot near the median, and returns the pivot, which stays.
+    /// Removes all revisions above a pivot near the median, and returns the pivot, which is kept.
     pub(super) fn drop_upper_half(&mut self) -> Option<Revision> {
         let median = |run: &Run| run.rest.get(run.rest.len() / 2).copied().unwrap_or(run.lowest.0);
         let mut medians: Vec<Revision> = self.runs.iter().map(median).collect();

@@ -20,7 +20,7 @@ use crate::api::mvccpb::KeyValue;
 use crate::backend::{Backend, BackendView, Bucket, Contents, StoredValue};
 use crate::error::{ApplyResult, Error, Fatal, hex};
 use crate::key_range::KeyRange;
-use crate::limits::{RANGE_STEP_BYTES, READ_ATTEMPTS, STEP_KEYS};
+use crate::limits::{MAX_READ_ATTEMPTS, RANGE_STEP_BYTES, STEP_KEYS};
 use crate::notify::Notify;
 use crate::sync::{Mutex, RwLock};
 
@@ -35,16 +35,16 @@ pub struct Store {
     pub(super) index: RwLock<Index>,
     /// The newest committed revision. The index may contain changes of an unfinished transaction
     /// above it, which readers ignore.
-    pub(super) current: AtomicI64,
-    /// The compact revision. Changes below it are unreadable, but may not be removed yet.
-    pub(super) compacted: AtomicI64,
-    /// The highest compact revision whose removal has begun.
-    pub(super) removed: AtomicI64,
+    pub(super) current_revision: AtomicI64,
+    /// The compact revision. Changes below it are unreadable, although they may still be stored.
+    pub(super) compact_revision: AtomicI64,
+    /// The highest compact revision for which the physical removal of changes has begun.
+    pub(super) removed_revision: AtomicI64,
     pub(super) writer: Mutex<()>,
     /// The compaction in progress, if any.
     pub(super) compaction: Mutex<Option<Compaction>>,
     /// Notified when there is a compaction to run.
-    pub(super) compaction_due: Notify,
+    pub(super) compaction_ready: Notify,
     /// The hashes of the last compactions, each computed before anything was removed.
     pub(super) compaction_hashes: Mutex<VecDeque<HashKv>>,
     /// How many stored revisions compactions have removed since the store was opened.
@@ -61,8 +61,8 @@ pub struct Store {
 /// The part of a stored state that a store keeps in memory.
 pub struct LoadedKeySpace {
     pub(super) index: Index,
-    pub(super) current: i64,
-    pub(super) compacted: i64,
+    pub(super) current_revision: i64,
+    pub(super) compact_revision: i64,
     pub(super) compaction: Option<Compaction>,
 }
 
@@ -81,12 +81,12 @@ impl Store {
         Store {
             backend,
             index: RwLock::new(loaded.index),
-            current: AtomicI64::new(loaded.current),
-            compacted: AtomicI64::new(loaded.compacted),
-            removed: AtomicI64::new(loaded.compacted),
+            current_revision: AtomicI64::new(loaded.current_revision),
+            compact_revision: AtomicI64::new(loaded.compact_revision),
+            removed_revision: AtomicI64::new(loaded.compact_revision),
             writer: Mutex::new(()),
             compaction: Mutex::new(loaded.compaction),
-            compaction_due: Notify::default(),
+            compaction_ready: Notify::default(),
             compaction_hashes: Mutex::default(),
             compacted_keys: AtomicU64::new(0),
             deleted_keys: AtomicU64::new(0),
@@ -106,17 +106,17 @@ impl Store {
         let _writer = self.writer.lock();
         let mut compaction = self.compaction.lock();
         let mut index = self.index_mut();
-        // Set the compact revision first, because a reader that misses a value in the new contents
-        // checks it next.
-        self.compacted.store(loaded.compacted, Ordering::Release);
-        self.removed.store(loaded.compacted, Ordering::Release);
+        // Set the compact revision first: a reader that finds no value in the new contents checks
+        // the compact revision next.
+        self.compact_revision.store(loaded.compact_revision, Ordering::Release);
+        self.removed_revision.store(loaded.compact_revision, Ordering::Release);
         self.snapshot_installs.fetch_add(1, Ordering::Release);
         let swapped = swap();
-        self.current.store(loaded.current, Ordering::Release);
+        self.current_revision.store(loaded.current_revision, Ordering::Release);
         let old_index = std::mem::replace(&mut *index, loaded.index);
         *compaction = loaded.compaction;
         drop((index, compaction));
-        self.compaction_due.notify();
+        self.compaction_ready.notify();
         // Drop the old index outside the lock, because freeing many entries takes a while.
         drop(old_index);
         swapped
@@ -124,17 +124,17 @@ impl Store {
 
     /// The newest committed revision; 1 in a new store.
     pub fn current_revision(&self) -> i64 {
-        self.current.load(Ordering::Acquire)
+        self.current_revision.load(Ordering::Acquire)
     }
 
     /// The revision of the last compaction; -1 if there was none.
     pub fn compact_revision(&self) -> i64 {
-        self.compacted.load(Ordering::Acquire)
+        self.compact_revision.load(Ordering::Acquire)
     }
 
     /// The oldest revision from which the history is still stored in full, even if it is compacted.
     pub fn removed_revision(&self) -> i64 {
-        self.removed.load(Ordering::Acquire)
+        self.removed_revision.load(Ordering::Acquire)
     }
 
     /// How many stored revisions compactions have removed since the store was opened.
@@ -180,7 +180,7 @@ impl Store {
     /// other fails with [`Error::Compacted`].
     pub fn range(&self, request: &RangeRequest) -> ApplyResult<RangeResponse> {
         self.count_ranges(1);
-        for _ in 1..READ_ATTEMPTS {
+        for _ in 1..MAX_READ_ATTEMPTS {
             match self.view().range(request)? {
                 Err(Error::Compacted) if request.revision <= 0 => continue,
                 result => return Ok(result),
@@ -198,14 +198,14 @@ impl Store {
     pub fn value_at(&self, key: &[u8], revision: i64) -> Result<Option<KeyValue>, Fatal> {
         self.count_ranges(1);
         let view = View { store: self, revision };
-        // As for etcd's watchers, a compacted value counts as none.
+        // As in etcd's watchers, a compacted value is treated as absent.
         Ok(view.get(key)?.ok().flatten())
     }
 
     /// Like [`Store::value_at`], but also reads compacted revisions down to
     /// [`Store::removed_revision`], and bypasses the read cache.
-    pub fn unremoved_value_at(&self, key: &[u8], revision: i64) -> Result<Option<KeyValue>, Fatal> {
-        let visible = self.index().get(key).and_then(|changes| changes.at(revision));
+    pub fn retained_value_at(&self, key: &[u8], revision: i64) -> Result<Option<KeyValue>, Fatal> {
+        let visible = self.index().get(key).and_then(|changes| changes.visible_at(revision));
         let Some((change, _)) = visible else { return Ok(None) };
         match self.backend.get_uncached(change.stored_key().as_ref())? {
             _ if revision < self.removed_revision() => Ok(None),
@@ -214,8 +214,9 @@ impl Store {
         }
     }
 
-    /// Calls `visit` for each key in `range` with whether it is live, until it returns false. This
-    /// includes deleted keys that are not compacted. Holds the index lock throughout.
+    /// Calls `visit` for each key in `range`, passing whether the key is live, until `visit`
+    /// returns false. Includes deleted keys that are not yet compacted. Holds the index lock
+    /// throughout.
     pub fn visit_indexed(&self, range: &KeyRange<&[u8]>, visit: impl FnMut(bool) -> bool) {
         self.index().liveness(range).all(visit);
     }
@@ -231,7 +232,7 @@ impl Store {
         revision: i64,
     ) -> ApplyResult<Vec<KeyValue>> {
         let stored = match visible {
-            // A single key, by far the most common read.
+            // Fast path for a single key, by far the most common read.
             [only] => vec![self.backend.get(Bucket::Key, only.change.stored_key().as_ref())?],
             _ => self.backend.get_all(Bucket::Key, &stored_keys(visible), RANGE_STEP_BYTES)?,
         };
@@ -323,10 +324,15 @@ impl LoadedKeySpace {
         let newest = newest.map_or(FIRST_REVISION, |change| change.main);
         let scheduled = compaction::scheduled_revision(contents)?;
         let finished = compaction::finished_revision(contents)?;
-        let compacted = scheduled.max(finished).unwrap_or(NEVER_COMPACTED);
-        let compaction = (scheduled > finished).then(|| Compaction::resumed(compacted));
+        let compact_revision = scheduled.max(finished).unwrap_or(NEVER_COMPACTED);
+        let compaction = (scheduled > finished).then(|| Compaction::resumed(compact_revision));
         // The newest revisions may have been tombstones that a compaction has removed (REV-06).
-        Ok(LoadedKeySpace { index, current: newest.max(compacted), compacted, compaction })
+        Ok(LoadedKeySpace {
+            index,
+            current_revision: newest.max(compact_revision),
+            compact_revision,
+            compaction,
+        })
     }
 
     /// The leases of all keys that have one, in key order.

@@ -23,7 +23,7 @@ struct Random(SplitMix64);
 
 impl Random {
     fn below(&mut self, bound: i64) -> i64 {
-        self.0.below(bound as u64) as i64
+        self.0.next_below(bound as u64) as i64
     }
 
     fn chance(&mut self, percent: i64) -> bool {
@@ -46,16 +46,16 @@ impl Random {
 /// All changes ever made, as in a store without compaction and without an index.
 struct Model {
     changes: Vec<(Revision, KeyValue)>,
-    current: i64,
-    compacted: i64,
+    current_revision: i64,
+    compact_revision: i64,
 }
 
 impl Model {
     fn new() -> Model {
-        Model { changes: Vec::new(), current: 1, compacted: -1 }
+        Model { changes: Vec::new(), current_revision: 1, compact_revision: -1 }
     }
 
-    fn at(&self, revision: i64) -> BTreeMap<Bytes, KeyValue> {
+    fn state_at(&self, revision: i64) -> BTreeMap<Bytes, KeyValue> {
         let mut alive = BTreeMap::new();
         for (change, kv) in self.changes.iter().filter(|(change, _)| change.main <= revision) {
             match change.is_tombstone() {
@@ -67,7 +67,7 @@ impl Model {
     }
 
     fn put(&mut self, change: Revision, key: Bytes, value: Bytes, lease: i64) {
-        let before = self.at(change.main).remove(&key);
+        let before = self.state_at(change.main).remove(&key);
         let created = before.as_ref().map_or(change.main, |kv| kv.create_revision);
         let kv = KeyValue {
             key,
@@ -81,15 +81,15 @@ impl Model {
     }
 
     fn range(&self, request: &RangeRequest) -> Result<RangeResponse, Error> {
-        let revision = if request.revision <= 0 { self.current } else { request.revision };
-        if revision > self.current {
+        let revision = if request.revision <= 0 { self.current_revision } else { request.revision };
+        if revision > self.current_revision {
             return Err(Error::FutureRev);
         }
-        if revision < self.compacted {
+        if revision < self.compact_revision {
             return Err(Error::Compacted);
         }
         let range = KeyRange::new(&request.key, &request.range_end);
-        let alive = self.at(revision).into_values().filter(|kv| range.contains(&kv.key));
+        let alive = self.state_at(revision).into_values().filter(|kv| range.contains(&kv.key));
         let mut kvs: Vec<KeyValue> = alive.collect();
         let count = kvs.len() as i64;
         let filters = [
@@ -134,32 +134,32 @@ impl Model {
         if request.keys_only {
             kvs.iter_mut().for_each(|kv| kv.value.clear());
         }
-        let header = ResponseHeader { revision: self.current, ..Default::default() };
+        let header = ResponseHeader { revision: self.current_revision, ..Default::default() };
         Ok(RangeResponse { header: Some(header), kvs, more, count })
     }
 
     fn compact(&mut self, revision: i64) -> Result<(), Error> {
-        if revision <= self.compacted {
+        if revision <= self.compact_revision {
             return Err(Error::Compacted);
         }
-        if revision > self.current {
+        if revision > self.current_revision {
             return Err(Error::FutureRev);
         }
-        self.compacted = revision;
+        self.compact_revision = revision;
         Ok(())
     }
 
     /// The changes that remain after a finished compaction.
-    fn kept(&self) -> Vec<(Revision, KeyValue)> {
+    fn retained_changes(&self) -> Vec<(Revision, KeyValue)> {
         let newest = |change: &Revision, key: &Bytes| {
             let mut later =
                 self.changes.iter().filter(|(other, kv)| kv.key == key && other > change);
-            !later.any(|(other, _)| other.main <= self.compacted)
+            !later.any(|(other, _)| other.main <= self.compact_revision)
         };
         let kept = self.changes.iter().filter(|(change, kv)| {
-            change.main > self.compacted
+            change.main > self.compact_revision
                 || newest(change, &kv.key)
-                    && (!change.is_tombstone() || change.main == self.compacted)
+                    && (!change.is_tombstone() || change.main == self.compact_revision)
         });
         kept.cloned().collect()
     }
@@ -172,12 +172,15 @@ impl Model {
     /// The reference implementation of the hash (MNT-06): etcd's `keep` set contains what is
     /// visible at `revision`.
     fn hash(&self, revision: i64) -> u32 {
-        let keep = self.at(revision);
+        let keep = self.state_at(revision);
         let mut hash = crc32c::crc32c(b"key");
-        for (change, kv) in self.kept() {
+        for (change, kv) in self.retained_changes() {
             let kept = keep.is_empty() || keep.get(&kv.key) == Some(&kv);
-            let at_compacted = change.is_tombstone() && change.main == self.compacted;
-            if change.main > revision || change.main <= self.compacted && !kept || at_compacted {
+            let at_compacted = change.is_tombstone() && change.main == self.compact_revision;
+            if change.main > revision
+                || change.main <= self.compact_revision && !kept
+                || at_compacted
+            {
                 continue;
             }
             let stored = if change.is_tombstone() {
@@ -230,20 +233,20 @@ impl Fixture {
     fn write(&mut self) {
         let Fixture { store, model, random, .. } = self;
         let mut txn = store.write();
-        let main = model.current + 1;
+        let main = model.current_revision + 1;
         let mut sub = 0;
         for _ in 0..1 + random.below(3) {
             if random.chance(65) {
                 let (key, lease) = (random.key(), random.below(3));
                 let value = Bytes::from(format!("v{}", random.below(50)));
-                let before = model.at(main).get(&key).map_or(0, |kv| kv.lease);
+                let before = model.state_at(main).get(&key).map_or(0, |kv| kv.lease);
                 assert_eq!(txn.put(key.clone(), value.clone(), lease), before);
                 model.put(Revision::put(main, sub), key, value, lease);
                 sub += 1;
             } else {
                 let (key, end) = (random.key(), random.range_end());
                 let range = KeyRange::new(&key, &end);
-                let alive = model.at(main).into_values();
+                let alive = model.state_at(main).into_values();
                 let victims: Vec<_> = alive.filter(|kv| range.contains(&kv.key)).collect();
                 let leased = victims.iter().filter(|kv| kv.lease != 0);
                 let leased: Vec<_> = leased.map(|kv| (kv.lease, kv.key.clone())).collect();
@@ -257,14 +260,14 @@ impl Fixture {
                     sub += 1;
                 }
             }
-            let expected = if sub > 0 { main } else { model.current };
+            let expected = if sub > 0 { main } else { model.current_revision };
             assert_eq!(txn.revision(), expected, "REV-01, TXN-06");
         }
         let committed = txn.commit();
         if sub > 0 {
-            model.current = main;
+            model.current_revision = main;
         }
-        assert_eq!(committed.revision, model.current, "REV-03");
+        assert_eq!(committed.revision, model.current_revision, "REV-03");
         let TxnChanges::Events(events) = committed.changes else { panic!("no events") };
         let events: Vec<_> = events.into_iter().map(|event| event.kv.unwrap()).collect();
         let changes = model.changes.iter().filter(|(change, _)| change.main == main);
@@ -272,7 +275,7 @@ impl Fixture {
     }
 
     fn compact(&mut self) {
-        let revision = self.random.below(self.model.current + 3) - 1;
+        let revision = self.random.below(self.model.current_revision + 3) - 1;
         assert_eq!(self.store.compact(revision), self.model.compact(revision), "CMP-01");
     }
 
@@ -285,22 +288,23 @@ impl Fixture {
 
     fn check(&mut self) {
         let Fixture { store, model, random, .. } = self;
-        assert_eq!(store.current_revision(), model.current, "REV-06");
-        assert_eq!(store.compact_revision(), model.compacted);
-        assert_eq!(store.key_count(), model.at(i64::MAX).len() as u64, "MET-01");
-        let request = range_request(random, model.current);
+        assert_eq!(store.current_revision(), model.current_revision, "REV-06");
+        assert_eq!(store.compact_revision(), model.compact_revision);
+        assert_eq!(store.key_count(), model.state_at(i64::MAX).len() as u64, "MET-01");
+        let request = range_request(random, model.current_revision);
         assert_eq!(store.range(&request).unwrap(), model.range(&request), "{request:?}");
-        let revision = random.below(model.current + 2);
+        let revision = random.below(model.current_revision + 2);
         let key = random.key();
-        if revision >= model.compacted {
-            let expected = model.at(revision).remove(&key);
+        if revision >= model.compact_revision {
+            let expected = model.state_at(revision).remove(&key);
             assert_eq!(store.value_at(&key, revision).unwrap(), expected);
         }
-        let from = random.below(model.current + 2);
+        let from = random.below(model.current_revision + 2);
         let events = store.events(from, 3).unwrap();
         let removed = store.removed_revision();
         assert!(
-            removed == model.compacted || (removed < model.compacted && store.compaction_pending())
+            removed == model.compact_revision
+                || (removed < model.compact_revision && store.compaction_pending())
         );
         if from < removed {
             assert_eq!(events, Err(Error::Compacted));
@@ -328,17 +332,17 @@ impl Fixture {
             assert_eq!(without_superseded(flat.collect()), without_superseded(expected));
         }
         if random.chance(10) {
-            let revision = random.below(model.current + 2);
+            let revision = random.below(model.current_revision + 2);
             let hash = store.hash_kv(revision).unwrap();
-            let hashed = if revision == 0 { model.current } else { revision };
-            if revision > model.current {
+            let hashed = if revision == 0 { model.current_revision } else { revision };
+            if revision > model.current_revision {
                 assert_eq!(hash, Err(Error::FutureRev));
-            } else if revision > 0 && revision < model.compacted {
+            } else if revision > 0 && revision < model.compact_revision {
                 assert_eq!(hash, Err(Error::Compacted));
             } else {
                 let expected = HashKv {
                     hash: model.hash(hashed),
-                    compact_revision: model.compacted,
+                    compact_revision: model.compact_revision,
                     hash_revision: hashed,
                 };
                 assert_eq!(hash, Ok(expected), "MNT-06");
@@ -377,9 +381,9 @@ fn random_histories_match_the_model() {
             fixture.check();
         }
         while fixture.store.compact_step(COMPACTION_BATCH).unwrap() {}
-        let stored = fixture.backend.all(Bucket::Key).unwrap();
+        let stored = fixture.backend.all_entries(Bucket::Key).unwrap();
         let stored: Vec<_> = stored.iter().map(|(key, _)| key.clone()).collect();
-        let kept = fixture.model.kept();
+        let kept = fixture.model.retained_changes();
         let kept: Vec<Bytes> = kept.iter().map(|(change, _)| change.stored_key().into()).collect();
         assert_eq!(stored, kept, "CMP-03, seed {seed}");
     }
@@ -424,7 +428,7 @@ fn rev_06_the_revision_survives_the_compaction_of_the_newest_tombstones() {
     let (backend, store) = open(&disk);
     assert_eq!((store.current_revision(), store.compact_revision()), (5, 5));
     assert!(!store.compaction_pending());
-    let left = backend.all(Bucket::Key).unwrap();
+    let left = backend.all_entries(Bucket::Key).unwrap();
     assert_eq!(left.len(), 1, "the tombstone at the compact revision stays");
     assert_eq!(write(&store, &[("c", "1")]), 6);
 }
@@ -445,12 +449,12 @@ fn cmp_02_a_compaction_is_resumed_after_a_restart() {
     let old = RangeRequest { key: "a".into(), revision: 5, ..Default::default() };
     assert_eq!(store.range(&old).unwrap(), Err(Error::Compacted));
     while store.compact_step(COMPACTION_BATCH).unwrap() {}
-    assert_eq!(backend.all(Bucket::Key).unwrap().len(), 2);
+    assert_eq!(backend.all_entries(Bucket::Key).unwrap().len(), 2);
     assert_eq!(store.hash_kv(0).unwrap().unwrap(), hash, "the same however far removal has come");
 }
 
 #[test]
-fn cmp_02_a_crash_after_any_step_of_a_compaction_changes_no_key_and_no_hash() {
+fn cmp_02_crash_during_compaction_preserves_keys_and_hash() {
     let visible = |store: &Store| {
         let all = RangeRequest { key: "\0".into(), range_end: "\0".into(), ..Default::default() };
         (store.range(&all).unwrap().unwrap().kvs, store.hash_kv(0).unwrap().unwrap())
@@ -458,7 +462,7 @@ fn cmp_02_a_crash_after_any_step_of_a_compaction_changes_no_key_and_no_hash() {
     for steps in 0.. {
         let disk = MemoryDisk::default();
         let (backend, store) = open(&disk);
-        // The keys' order is the reverse of their revisions'.
+        // Write the keys in descending order, so that key order is the reverse of revision order.
         for key in ["c", "b", "a"] {
             for value in ["1", "2"] {
                 write(&store, &[(key, value), ("kept", "1")]);
@@ -476,7 +480,7 @@ fn cmp_02_a_crash_after_any_step_of_a_compaction_changes_no_key_and_no_hash() {
         assert_eq!(visible(&store), expected, "restarted after {steps} steps");
         while store.compact_step(1).unwrap() {}
         assert_eq!(visible(&store), expected, "resumed after {steps} steps");
-        assert_eq!(backend.all(Bucket::Key).unwrap().len(), 2);
+        assert_eq!(backend.all_entries(Bucket::Key).unwrap().len(), 2);
         if !is_interrupted {
             return assert!(steps > 14, "each of the 14 removed changes has its own step");
         }
@@ -486,7 +490,7 @@ fn cmp_02_a_crash_after_any_step_of_a_compaction_changes_no_key_and_no_hash() {
 #[test]
 fn cmp_02_frequent_compactions_do_not_starve_removal() {
     let (backend, store) = open(&MemoryDisk::default());
-    // Enough changes for a hash in several steps.
+    // Write enough changes that hashing takes several steps.
     for _ in 0..5_000 {
         write(&store, &[("a", "1")]);
     }
@@ -495,12 +499,12 @@ fn cmp_02_frequent_compactions_do_not_starve_removal() {
         store.compact_step(COMPACTION_BATCH).unwrap();
         store.compact(revision).unwrap();
     }
-    assert!(!store.is_removing(4_900));
-    assert!(store.is_removing(store.compact_revision()));
-    assert!(backend.all(Bucket::Key).unwrap().len() <= 102);
+    assert!(!store.is_removal_pending(4_900));
+    assert!(store.is_removal_pending(store.compact_revision()));
+    assert!(backend.all_entries(Bucket::Key).unwrap().len() <= 102);
     while store.compact_step(COMPACTION_BATCH).unwrap() {}
-    assert!(!store.is_removing(store.compact_revision()));
-    assert_eq!(backend.all(Bucket::Key).unwrap().len(), 3);
+    assert!(!store.is_removal_pending(store.compact_revision()));
+    assert_eq!(backend.all_entries(Bucket::Key).unwrap().len(), 3);
 }
 
 #[test]
@@ -571,7 +575,7 @@ fn a_corrupt_value_is_fatal() {
 }
 
 #[test]
-fn kv_09_long_ranges_and_deletes_cross_slices() {
+fn kv_09_ranges_and_deletes_span_several_index_slices() {
     let (_, store) = open(&MemoryDisk::default());
     let mut txn = store.write();
     for n in 0..2_500 {
@@ -616,7 +620,7 @@ fn a_store_reloads_the_content_of_a_snapshot() {
 }
 
 #[test]
-fn watch_14_readers_see_no_mixture_of_states_when_a_snapshot_replaces_one() {
+fn watch_14_snapshot_install_is_atomic_for_readers() {
     let (backend, store) = open(&MemoryDisk::default());
     write(&store, &[("a", "1")]);
     // The leader has the same history plus more revisions, and has compacted the oldest ones.
@@ -630,11 +634,11 @@ fn watch_14_readers_see_no_mixture_of_states_when_a_snapshot_replaces_one() {
         restorer.write_chunk(&chunk.unwrap()).unwrap();
     }
     restorer.finish().unwrap();
-    // A reader that has read the index, and will read the values later.
+    // Simulate a reader that has read the index but not yet the values.
     let found = store.view().slice(&KeyRange::Key(b"a"), None, 1, false).unwrap().visible;
     let restored = backend.open_restored().unwrap();
     let loaded = LoadedKeySpace::load(&restored.view()).unwrap();
-    // Until the swap nothing changes.
+    // Reads return the old state until the swap.
     assert_eq!(store.values(&found, 2).unwrap().unwrap()[0].value, "1");
     assert_eq!(store.events(2, 10).unwrap().unwrap().len(), 1);
     let replaced = store.replace(loaded, || {
@@ -650,7 +654,7 @@ fn watch_14_readers_see_no_mixture_of_states_when_a_snapshot_replaces_one() {
 }
 
 #[test]
-fn mnt_06_a_hash_computed_in_steps_is_that_of_one_revision() {
+fn mnt_06_incremental_hash_covers_a_single_revision() {
     let (_, store) = open(&MemoryDisk::default());
     for n in 0..6_000 {
         let mut txn = store.write();
@@ -707,8 +711,8 @@ fn mnt_06_the_hash_from_before_a_compaction_is_kept() {
     hashes[..2].fill(None);
     assert_eq!(kept.collect::<Vec<_>>(), hashes, "the last ten are kept");
     assert_eq!(store.hash_before_compaction(compactions[5] + 1), None);
-    // A compaction that is resumed after a restart has no hash, because some of its changes may be
-    // gone.
+    // A compaction that resumes after a restart records no hash, because it may already have
+    // removed some changes.
     let revision = write(&store, &[("a", "1")]);
     store.compact(revision).unwrap();
     backend.flush().unwrap();
@@ -760,7 +764,7 @@ fn watch_03_the_index_finds_the_same_events_as_the_history() {
     let mut random = SplitMix64(3);
     let backend = Backend::open(Arc::new(MemoryDisk::default()), BackendOptions::default());
     let (store, _) = Store::open(Arc::new(backend.unwrap())).unwrap();
-    let key = |random: &mut SplitMix64| Bytes::from(format!("{:05}", random.below(40_000)));
+    let key = |random: &mut SplitMix64| Bytes::from(format!("{:05}", random.next_below(40_000)));
     for _ in 0..2_000 {
         let mut txn = store.write();
         // Write more keys than one branch of the index holds.
@@ -779,11 +783,13 @@ fn watch_03_the_index_finds_the_same_events_as_the_history() {
         let end = [&from[..3], b"~"].concat();
         let between = KeyRange::Between(&from[..], &end[..]);
         let ranges = [between, KeyRange::Key(&single[..]), between];
-        let (first, until) = (500 + random.below(1_400) as i64, 1_900 + random.below(100) as i64);
+        let (first, until) =
+            (500 + random.next_below(1_400) as i64, 1_900 + random.next_below(100) as i64);
         let (mut found, mut next) = (Vec::new(), first);
         while next < until {
             let read = store.events_in(&ranges, next..until, 7, 100).unwrap().unwrap();
-            // The index may decline the last few revisions, if most of them have a matching event.
+            // The index lookup may return `None` for the last few revisions, if most of them have a
+            // matching event.
             let Some((revisions, covered)) = read else { break };
             found.extend(revisions.into_iter().flat_map(|revision| revision.events));
             next = covered;

@@ -1,4 +1,4 @@
-//! Writes: one transaction at a time, at one new revision.
+//! Write transactions, which run one at a time and each create at most one new revision.
 
 use std::sync::MutexGuard;
 use std::sync::atomic::Ordering;
@@ -18,7 +18,7 @@ use crate::backend::Bucket;
 use crate::key_range::KeyRange;
 use crate::limits::RANGE_SLICE_KEYS;
 
-/// The number of the field `key` in `KeyValue`.
+/// The protobuf field number of `key` in `KeyValue`.
 const KEY_FIELD: u32 = 1;
 
 /// A write transaction. It sees its own changes; others see them after the commit.
@@ -29,7 +29,7 @@ const KEY_FIELD: u32 = 1;
 pub struct WriteTxn<'a> {
     store: &'a Store,
     _writer: MutexGuard<'a, ()>,
-    begin: i64,
+    start_revision: i64,
     changes: TxnChanges,
     operations: Operations,
 }
@@ -48,7 +48,7 @@ pub enum TxnChanges {
     /// The events, whose `mod_revision` is the transaction's revision.
     Events(Vec<Event>),
     /// More than [`Store::step_keys`] changes, so only their count and key bounds are kept.
-    /// [`Store::events_of`] reads the events.
+    /// [`Store::revision_events_page`] reads the events.
     Oversized { count: usize, min_key: Bytes, max_key: Bytes },
 }
 
@@ -98,15 +98,21 @@ type DetachFn<'a> = dyn FnMut(i64, &[u8]) + 'a;
 impl<'a> WriteTxn<'a> {
     pub(super) fn begin(store: &'a Store) -> WriteTxn<'a> {
         let writer = store.writer.lock();
-        let begin = store.current_revision();
+        let start_revision = store.current_revision();
         let operations = Operations::default();
-        WriteTxn { store, _writer: writer, begin, changes: TxnChanges::default(), operations }
+        WriteTxn {
+            store,
+            _writer: writer,
+            start_revision,
+            changes: TxnChanges::default(),
+            operations,
+        }
     }
 
     /// The revision for a response within the transaction: the starting revision until the first
     /// change, then the new one.
     pub fn revision(&self) -> i64 {
-        self.begin + i64::from(self.changes.len() > 0)
+        self.start_revision + i64::from(self.changes.len() > 0)
     }
 
     /// The state including the transaction's changes so far.
@@ -125,7 +131,7 @@ impl<'a> WriteTxn<'a> {
     pub fn put(&mut self, key: Bytes, value: Bytes, lease: i64) -> i64 {
         self.operations.puts += 1;
         self.operations.put_bytes += (key.len() + value.len()) as u64;
-        let main = self.begin + 1;
+        let main = self.start_revision + 1;
         let change = Revision::put(main, self.next_sub());
         let (generation, previous) = self.store.index_mut().put(&key, change, lease);
         let kv = KeyValue {
@@ -144,7 +150,7 @@ impl<'a> WriteTxn<'a> {
     /// Deletes every key in `range`, and returns their number.
     pub fn delete_range(&mut self, range: &KeyRange<&[u8]>, detach: &mut DetachFn<'_>) -> usize {
         self.operations.deletes += 1;
-        let main = self.begin + 1;
+        let main = self.start_revision + 1;
         let before = self.changes.len();
         let mut after: Option<Box<[u8]>> = None;
         loop {
@@ -201,13 +207,13 @@ impl<'a> WriteTxn<'a> {
         u32::try_from(self.changes.len()).unwrap_or(u32::MAX)
     }
 
-    /// Stores `kv` as the value of `change`. The returned copy shares the stored bytes, so that
-    /// nothing keeps the request in memory.
+    /// Stores `kv` as the value of `change`. The returned copy points into the stored bytes, so
+    /// that the request's buffer can be freed.
     fn write(&self, change: Revision, kv: &KeyValue) -> KeyValue {
         let stored = Bytes::from(kv.encode_to_vec());
         let field = |bytes: &Bytes, end: usize| stored.slice(end - bytes.len()..end);
-        // The key is the first field and the value follows the numbers, so both are found by their
-        // ends.
+        // Locate the key and the value by their end offsets: the key is the first encoded field,
+        // and only the lease follows the value.
         let key_end = 1 + prost::length_delimiter_len(kv.key.len()) + kv.key.len();
         let lease_length = KeyValue { lease: kv.lease, ..Default::default() }.encoded_len();
         let value_end = stored.len() - lease_length;
@@ -224,7 +230,7 @@ impl<'a> WriteTxn<'a> {
     pub fn commit(mut self) -> CommittedTxn {
         let committed =
             CommittedTxn { revision: self.revision(), changes: std::mem::take(&mut self.changes) };
-        self.store.current.store(committed.revision, Ordering::Release);
+        self.store.current_revision.store(committed.revision, Ordering::Release);
         committed
     }
 }

@@ -16,17 +16,17 @@ use crate::backend::Bucket;
 use crate::error::Fatal;
 use crate::key_range::Interval;
 
-/// Writes are counted in this many of the latest revisions.
-const WRITE_REVISIONS: i64 = 10_000;
+/// The number of most recent revisions over which writes are counted.
+const WRITE_WINDOW_REVISIONS: i64 = 10_000;
 /// The distance between two samples doubles after this many samples.
 const SAMPLES_PER_STRIDE: u32 = 1_000;
 /// The maximum number of prefixes whose first change is always sampled.
-const SAMPLED_PREFIXES: u32 = 2_000;
+const MAX_SAMPLED_PREFIXES: u32 = 2_000;
 /// The limits of one step: keys visited, and sizes sampled.
-const STEP_KEYS: usize = 8_192;
-const STEP_SAMPLES: usize = 128;
+const KEYS_PER_STEP: usize = 8_192;
+const SAMPLES_PER_STEP: usize = 128;
 /// The longest prefix, in bytes.
-const PREFIX_BYTES: usize = 200;
+const MAX_PREFIX_BYTES: usize = 200;
 /// The maximum number of prefixes in each list of the result.
 const MAX_LISTED_PREFIXES: usize = 8;
 
@@ -56,7 +56,7 @@ pub struct Usage {
     pub by_bytes: Vec<PrefixUsage>,
     pub by_writes: Vec<PrefixUsage>,
     pub total: PrefixUsage,
-    /// The part of the total bytes that the newest versions of the existing keys take.
+    /// The share of the total bytes that is taken by the latest versions of live keys.
     pub current_bytes: u64,
     pub is_estimate: bool,
     /// The number of revisions in which writes were counted.
@@ -83,16 +83,17 @@ pub struct UsageScan {
     runs: VecDeque<SampleRun>,
     prefix: Option<Bytes>,
     /// The size of the last sample.
-    size: u64,
+    last_sample_bytes: u64,
     current_bytes: u64,
     totals: PrefixTotals,
 }
 
 impl UsageScan {
-    /// `ranges` must be in order, and must not overlap. `is_exact` looks up every change.
+    /// Starts a scan of `ranges`, which must be sorted and must not overlap. If `is_exact` is set,
+    /// the size of every change is looked up instead of sampled.
     pub fn new(store: &Store, ranges: Vec<Interval>, is_exact: bool) -> UsageScan {
         let current = store.current_revision();
-        let before = (current - WRITE_REVISIONS).max(store.compact_revision()).max(1);
+        let before = (current - WRITE_WINDOW_REVISIONS).max(store.compact_revision()).max(1);
         UsageScan {
             ranges: ranges.into(),
             first_write_revision: before + 1,
@@ -100,7 +101,7 @@ impl UsageScan {
             sampler: Sampler { is_exact, ..Sampler::default() },
             runs: VecDeque::new(),
             prefix: None,
-            size: 0,
+            last_sample_bytes: 0,
             current_bytes: 0,
             totals: PrefixTotals::default(),
         }
@@ -112,17 +113,17 @@ impl UsageScan {
             self.visit_index(store);
         }
         let mut samples = 0;
-        while samples < STEP_SAMPLES
+        while samples < SAMPLES_PER_STEP
             && let Some(SampleRun { mut usage, changes, sample }) = self.runs.pop_front()
         {
             if let Some(sample) = sample {
                 // A compaction may have removed the change.
                 let length = store.backend.value_len(Bucket::Key, sample.stored_key().as_ref())?;
-                self.size = length.unwrap_or(0) as u64;
+                self.last_sample_bytes = length.unwrap_or(0) as u64;
                 samples += 1;
             }
-            usage.bytes = changes * self.size;
-            self.current_bytes += usage.keys * self.size;
+            usage.bytes = changes * self.last_sample_bytes;
+            self.current_bytes += usage.keys * self.last_sample_bytes;
             self.totals.add(&usage);
         }
         Ok(self.runs.is_empty() && self.ranges.is_empty())
@@ -133,7 +134,7 @@ impl UsageScan {
         let to = end.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
         let index = store.index();
         for (visited, (key, changes)) in index.within((Bound::Included(&from), to)).enumerate() {
-            if visited >= STEP_KEYS {
+            if visited >= KEYS_PER_STEP {
                 self.ranges.push_front((Bytes::copy_from_slice(key), end.clone()));
                 return;
             }
@@ -161,7 +162,7 @@ impl UsageScan {
             let Some(run) = self.runs.back_mut() else { return };
             run.changes += changes as u64;
             if at == count {
-                run.usage.keys += u64::from(index.alive().is_some());
+                run.usage.keys += u64::from(index.live_change().is_some());
                 run.usage.writes += index.count_since(self.first_write_revision) as u64;
             }
         }
@@ -169,8 +170,8 @@ impl UsageScan {
 
     /// The result after the last step.
     pub fn finish(mut self) -> Usage {
-        self.totals.close(1);
-        self.totals.close(0);
+        self.totals.finish_prefix(1);
+        self.totals.finish_prefix(0);
         let PrefixTotals { total, unprefixed, rankings: [bytes, writes], .. } = self.totals;
         Usage {
             by_bytes: bytes.finish(&unprefixed),
@@ -185,7 +186,7 @@ impl UsageScan {
 
 /// The prefix of `key` with up to `depth` slashes after its first byte.
 fn prefix_of(key: &[u8], depth: usize) -> &[u8] {
-    let bytes = key.iter().take(PREFIX_BYTES).enumerate().skip(1);
+    let bytes = key.iter().take(MAX_PREFIX_BYTES).enumerate().skip(1);
     let slash = bytes.filter(|(_, byte)| **byte == b'/').take(depth).last();
     &key[..slash.map_or(0, |(at, _)| at + 1)]
 }
@@ -203,13 +204,13 @@ struct Sampler {
 
 impl Sampler {
     fn begin_prefix(&mut self) {
-        if self.prefixes < SAMPLED_PREFIXES {
+        if self.prefixes < MAX_SAMPLED_PREFIXES {
             (self.prefixes, self.skip) = (self.prefixes + 1, 0);
         }
     }
 
-    /// Takes at least one and at most `available` changes; returns whether the first is a sample,
-    /// and their number.
+    /// Consumes between one and `available` changes. Returns whether the first of them is sampled,
+    /// and how many were consumed.
     fn take(&mut self, available: usize) -> (bool, usize) {
         let is_sample = self.skip == 0;
         if is_sample {
@@ -232,18 +233,18 @@ struct PrefixTotals {
     total: PrefixUsage,
     /// The keys without a slash, which are not adjacent.
     unprefixed: PrefixUsage,
-    open: [PrefixUsage; 2],
+    current_by_depth: [PrefixUsage; 2],
     rankings: [Ranking; 2],
 }
 
 impl Default for PrefixTotals {
     fn default() -> PrefixTotals {
-        let (total, unprefixed, open) = Default::default();
-        let ranking = |measure| Ranking { measure, best: Default::default() };
+        let (total, unprefixed, current_by_depth) = Default::default();
+        let ranking = |metric| Ranking { metric, top_by_depth: Default::default() };
         PrefixTotals {
             total,
             unprefixed,
-            open,
+            current_by_depth,
             rankings: [ranking(|it| it.bytes), ranking(|it| it.writes)],
         }
     }
@@ -259,42 +260,42 @@ impl PrefixTotals {
             _ => &[parent, usage.prefix.len()],
         };
         for (depth, &length) in depths.iter().enumerate() {
-            if self.open[depth].prefix != usage.prefix[..length] {
-                self.close(depth);
-                self.open[depth].prefix = usage.prefix.slice(..length);
+            if self.current_by_depth[depth].prefix != usage.prefix[..length] {
+                self.finish_prefix(depth);
+                self.current_by_depth[depth].prefix = usage.prefix.slice(..length);
             }
-            self.open[depth].add(usage);
+            self.current_by_depth[depth].add(usage);
         }
     }
 
-    fn close(&mut self, depth: usize) {
-        let usage = std::mem::take(&mut self.open[depth]);
+    fn finish_prefix(&mut self, depth: usize) {
+        let usage = std::mem::take(&mut self.current_by_depth[depth]);
         self.rankings.iter_mut().for_each(|ranking| ranking.offer(depth, &usage));
     }
 }
 
-/// The largest prefixes of both depths.
+/// The top prefixes at each of the two depths, by bytes or by writes.
 struct Ranking {
-    measure: fn(&PrefixUsage) -> u64,
-    best: [Vec<PrefixUsage>; 2],
+    metric: fn(&PrefixUsage) -> u64,
+    top_by_depth: [Vec<PrefixUsage>; 2],
 }
 
 impl Ranking {
     fn offer(&mut self, depth: usize, usage: &PrefixUsage) {
-        let (best, amount) = (&mut self.best[depth], (self.measure)(usage));
-        let rank = best.partition_point(|other| (self.measure)(other) >= amount);
+        let (best, amount) = (&mut self.top_by_depth[depth], (self.metric)(usage));
+        let rank = best.partition_point(|other| (self.metric)(other) >= amount);
         if amount > 0 && rank < MAX_LISTED_PREFIXES {
             best.insert(rank, usage.clone());
             best.truncate(MAX_LISTED_PREFIXES);
         }
     }
 
-    /// Builds the final list. A second-level prefix is listed if it has at least 2% of its parent,
-    /// and the parent is listed unless those children make up 90% of it. Then any omitted prefix is
-    /// added that is larger than a listed one.
+    /// Builds the final list. A second-level prefix is listed if it accounts for at least 2% of its
+    /// parent, and the parent is listed unless those children make up 90% of it. Finally, any
+    /// omitted prefix that is larger than a listed one is added.
     fn finish(mut self, unprefixed: &PrefixUsage) -> Vec<PrefixUsage> {
         self.offer(0, unprefixed);
-        let (measure, [parents, children]) = (self.measure, self.best);
+        let (measure, [parents, children]) = (self.metric, self.top_by_depth);
         let mut listed = Vec::new();
         for parent in &parents {
             let is_child = |child: &&PrefixUsage| {

@@ -43,7 +43,7 @@ fn a_small_store_is_measured_exactly_with_its_history() {
 }
 
 #[test]
-fn an_estimate_finds_few_large_values_and_is_not_misled_by_a_pattern() {
+fn sampling_handles_rare_large_values_and_alternating_sizes() {
     let user = |number| {
         [("name", 10), ("photo", 300)]
             .map(|(field, length)| (format!("/users/{number}/{field}"), length))

@@ -184,7 +184,7 @@ pub struct Limits {
     pub step_keys: usize,
     /// See [`limits::MAX_IN_FLIGHT_RENEWALS`].
     pub max_in_flight_renewals: usize,
-    /// See [`limits::FORWARDED_MESSAGES`].
+    /// See [`limits::MAX_FORWARDED_MESSAGES`].
     pub max_forwarded_messages: usize,
     /// See [`limits::MAX_COMMIT_APPLY_GAP`].
     pub commit_apply_gap: u64,
@@ -222,12 +222,12 @@ impl Limits {
     pub const DEFAULT: Limits = Limits {
         watch_ring_revisions: limits::WATCH_RING_REVISIONS,
         snapshot_chunk_bytes: limits::PEER_SNAPSHOT_CHUNK_BYTES,
-        max_payload_entries: limits::PAYLOAD_ENTRIES,
+        max_payload_entries: limits::MAX_PAYLOAD_ENTRIES,
         splits_appends_by_term: false,
         large_value_bytes: limits::LARGE_VALUE_BYTES,
         step_keys: limits::STEP_KEYS,
         max_in_flight_renewals: limits::MAX_IN_FLIGHT_RENEWALS,
-        max_forwarded_messages: limits::FORWARDED_MESSAGES,
+        max_forwarded_messages: limits::MAX_FORWARDED_MESSAGES,
         commit_apply_gap: limits::MAX_COMMIT_APPLY_GAP,
         apply_backlog: limits::MAX_APPLY_BACKLOG,
         revoke_batch: limits::REVOKE_BATCH,

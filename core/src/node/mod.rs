@@ -79,7 +79,7 @@ use crate::auth::Caller;
 use crate::error::Error;
 use crate::lease::Lessor;
 use crate::metrics::NodeMetrics;
-use crate::platform::{Platform, on_worker};
+use crate::platform::{Platform, run_on_worker};
 
 pub use bootstrap::data_presence::DataDirState;
 pub use bootstrap::{DEFAULT_NAME, DEFAULT_PEER_URL};
@@ -374,7 +374,7 @@ impl Node {
             self.handles.log.wait_until_idle().await;
             return backend.abandon();
         }
-        let closed = on_worker(&self.handles.shared.worker, move || backend.close()).await;
+        let closed = run_on_worker(&self.handles.shared.worker, move || backend.close()).await;
         if let Err(fatal) = closed {
             crate::log!(error, %fatal, "the state could not be made durable; the WAL holds it");
         }
@@ -393,7 +393,7 @@ impl Node {
             Ok(())
         };
         // Fails only if the worker has exited.
-        _ = on_worker(&self.handles.shared.worker, release).await;
+        _ = run_on_worker(&self.handles.shared.worker, release).await;
     }
 
     pub fn lessor(&self) -> &Lessor {

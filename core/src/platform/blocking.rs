@@ -24,7 +24,7 @@ pub async fn yield_now() {
 
 /// Runs `step` on the backend's worker until it returns a result. Each step is a separate job, so
 /// that other jobs, especially flushes, can run in between.
-pub async fn in_steps<T: Send + 'static>(
+pub async fn run_in_steps<T: Send + 'static>(
     worker: &Arc<dyn Worker>,
     mut step: impl FnMut() -> Result<Option<T>, Fatal> + Send + 'static,
 ) -> Result<T, Fatal> {
@@ -33,7 +33,7 @@ pub async fn in_steps<T: Send + 'static>(
             let result = step()?;
             Ok((step, result))
         };
-        let (next, result) = on_worker(worker, job).await?;
+        let (next, result) = run_on_worker(worker, job).await?;
         match result {
             Some(result) => return Ok(result),
             None => step = next,
@@ -42,13 +42,13 @@ pub async fn in_steps<T: Send + 'static>(
 }
 
 /// Runs `job` on a worker and waits for it, without blocking the node's thread.
-pub async fn on_worker<T: Send + 'static>(
+pub async fn run_on_worker<T: Send + 'static>(
     worker: &Arc<dyn Worker>,
     job: impl FnOnce() -> Result<T, Fatal> + Send + 'static,
 ) -> Result<T, Fatal> {
     let (sender, receiver) = oneshot::channel();
     worker.submit(Box::new(move || {
-        // Fails only if the whole node was dropped.
+        // The send fails only if the whole node was dropped.
         let _ = sender.send(job());
     }));
     match receiver.await {

@@ -1,5 +1,4 @@
-//! The storage interface is a file, so the same WAL, backend and snapshot code runs on real files,
-//! on OPFS sync access handles, in memory and on the simulator's faulty disk.
+//! File traits, so that the same storage code runs on real files, OPFS and in-memory test disks.
 
 use std::io;
 use std::sync::Arc;
@@ -70,7 +69,7 @@ pub trait File: Send + Sync + 'static {
     }
 
     /// The disk space allocated to the file, excluding holes; `None` if unknown.
-    fn allocated(&self) -> Option<u64> {
+    fn allocated_bytes(&self) -> Option<u64> {
         None
     }
 

@@ -1,13 +1,13 @@
 //! An in-memory [`Disk`] that fails like a real one, deterministically for a given seed.
 //!
-//! Every file exists twice: as readers see it and as it is on the platter, with a list of the
-//! pending changes between the two. A sync applies the list to the platter. A power loss
-//! ([`FaultyDisk::crash`]) applies any subset of the list: each write completely, torn at any byte,
-//! or only in some of its sectors. Synced data stays. Creating and removing a file is durable at
-//! once, as [`Disk`] promises.
+//! Every file has two versions, the content that readers see and the durable content, with a list
+//! of the pending changes between them. A sync applies the list to the durable content. A power
+//! loss ([`FaultyDisk::crash`]) applies any subset of the list: each write completely, torn at any
+//! byte, or only in some of its sectors. Synced data survives. Creating or removing a file is
+//! durable immediately, as [`Disk`] guarantees.
 //!
 //! After a failed sync the file behaves as on Linux: its pages count as clean and reads still
-//! return them, but no later sync writes them to the platter; only a new write does.
+//! return them, but no later sync makes them durable unless they are written again.
 //!
 //! Not simulated: latency, and writes that corrupt neighbouring sectors.
 
@@ -20,8 +20,8 @@ use std::sync::Arc;
 use super::{Disk, File};
 use crate::sync::Mutex;
 
-/// A disk writes this many bytes either completely or not at all.
-const SECTOR: usize = 512;
+/// The unit of atomic disk writes, in bytes.
+const SECTOR_BYTES: usize = 512;
 
 /// A small generator of pseudo-random numbers (Steele, Lea and Flood, "Fast splittable
 /// pseudorandom number generators", 2014). Only for faults and tests.
@@ -38,13 +38,13 @@ impl SplitMix64 {
     }
 
     /// A number below `bound`; 0 if `bound` is 0.
-    pub fn below(&mut self, bound: u64) -> u64 {
+    pub fn next_below(&mut self, bound: u64) -> u64 {
         self.next_u64().checked_rem(bound).unwrap_or(0)
     }
 
     /// Returns true with a probability of `percent` %.
     pub fn chance(&mut self, percent: u64) -> bool {
-        self.below(100) < percent
+        self.next_below(100) < percent
     }
 }
 
@@ -55,7 +55,8 @@ pub enum Fault {
     WriteError,
     /// A write fails because the disk is full.
     DiskFull,
-    /// A sync fails: the data that it should have made durable may be lost, whatever follows.
+    /// A sync fails: the data that it should have made durable may be lost, even if a later sync
+    /// succeeds.
     SyncError,
     /// The power fails at a sync: this sync and everything after it fail, until
     /// [`FaultyDisk::crash`].
@@ -76,7 +77,7 @@ struct DiskState {
     /// The limit for the size of all files together.
     capacity: Option<u64>,
     powered_off: bool,
-    syncs: u64,
+    sync_count: u64,
 }
 
 #[derive(Default)]
@@ -145,8 +146,8 @@ impl FaultyDisk {
     }
 
     /// The number of syncs so far.
-    pub fn syncs(&self) -> u64 {
-        self.state.lock().syncs
+    pub fn sync_count(&self) -> u64 {
+        self.state.lock().sync_count
     }
 }
 
@@ -164,7 +165,7 @@ impl DiskState {
     }
 
     /// Counts this operation against the injected fault, if that is one of `kinds`. Returns the
-    /// fault when it is due.
+    /// fault once its skip count is used up.
     fn take_fault(&mut self, kinds: &[Fault]) -> Option<Fault> {
         let (fault, skip) = self.fault.as_mut()?;
         if !kinds.contains(fault) {
@@ -177,7 +178,7 @@ impl DiskState {
         self.fault.take().map(|(fault, _)| fault)
     }
 
-    /// Makes `apply_change` visible to reads, and keeps it pending until a sync.
+    /// Makes `change` visible to reads, and keeps it pending until a sync.
     fn apply_change(
         &mut self,
         content: &Mutex<FileContent>,
@@ -203,7 +204,7 @@ impl DiskState {
 
     fn sync(&mut self, content: &Mutex<FileContent>) -> io::Result<()> {
         self.check_power()?;
-        self.syncs += 1;
+        self.sync_count += 1;
         let fault = self.take_fault(&[Fault::SyncError, Fault::PowerLoss]);
         if fault == Some(Fault::PowerLoss) {
             self.powered_off = true;
@@ -247,7 +248,7 @@ impl PendingChange {
                     write_bytes(bytes, offset + part.start, &data[part]);
                 }
             }
-            PendingChange::SetLength(_) if random.below(4) < 2 => self.apply(bytes),
+            PendingChange::SetLength(_) if random.next_below(4) < 2 => self.apply(bytes),
             PendingChange::SetLength(_) => {}
         }
     }
@@ -260,15 +261,15 @@ pub fn surviving_ranges(
     length: usize,
     random: &mut SplitMix64,
 ) -> Vec<Range<usize>> {
-    match random.below(4) {
+    match random.next_below(4) {
         0 => Vec::new(),
         1 => once(0..length).collect(),
-        2 => once(0..random.below(length as u64 + 1) as usize).collect(),
+        2 => once(0..random.next_below(length as u64 + 1) as usize).collect(),
         _ => {
             let mut sectors = Vec::new();
             let mut from = 0;
             while from < length {
-                let to = (from + SECTOR - (offset + from) % SECTOR).min(length);
+                let to = (from + SECTOR_BYTES - (offset + from) % SECTOR_BYTES).min(length);
                 if random.chance(50) {
                     sectors.push(from..to);
                 }
@@ -401,7 +402,7 @@ mod tests {
     }
 
     #[test]
-    fn an_injected_fault_occurs_once_at_its_operation() {
+    fn injected_fault_fires_once_after_the_skipped_operations() {
         let disk = FaultyDisk::default();
         let file = disk.open("a", true).unwrap();
         disk.inject(Fault::DiskFull, 1);
@@ -413,7 +414,7 @@ mod tests {
         assert_eq!(file.set_len(3).unwrap_err().kind(), io::ErrorKind::StorageFull);
         disk.inject(Fault::PowerLoss, 0);
         assert!(file.sync().is_err() && file.sync().is_err() && disk.list().is_err());
-        assert_eq!(disk.syncs(), 2);
+        assert_eq!(disk.sync_count(), 2);
     }
 
     #[test]

@@ -36,7 +36,7 @@ pub trait Platform: Any + Send + Sync {
     fn worker(&self, name: &str) -> Arc<dyn Worker>;
 
     /// The password hasher. On a host without one, users have no passwords.
-    fn passwords(&self) -> Option<Arc<dyn PasswordHasher>> {
+    fn password_hasher(&self) -> Option<Arc<dyn PasswordHasher>> {
         None
     }
 
@@ -83,8 +83,8 @@ pub trait PasswordHasher: Send + Sync + 'static {
     /// Hashes a password for storage.
     fn hash(&self, password: String) -> BoxFuture<'static, Result<String, Error>>;
 
-    /// Whether the password matches the hash. Without a hash the result is false, and takes just as
-    /// long.
+    /// Whether the password matches the hash. Without a hash the result is false, but takes just as
+    /// long, so that the timing reveals nothing.
     fn verify(
         &self,
         password: String,
@@ -146,8 +146,8 @@ pub enum TransportError {
     /// Nothing was sent, because there was no connection.
     #[error("cannot reach the peer: {0}")]
     Unreachable(String),
-    /// Nothing was sent, because the program at the peer's address did not send a member's
-    /// greeting.
+    /// Nothing was sent, because the program at the peer's address did not complete the peer
+    /// handshake.
     #[error(
         "cannot reach the peer: {0}; members need a TCP connection to each other, without an HTTP \
          proxy"
@@ -169,7 +169,7 @@ pub enum TransportError {
 pub enum PeerMismatch {
     #[error("the peer belongs to cluster {theirs:x}, this member to {ours:x}")]
     Cluster { theirs: u64, ours: u64 },
-    /// Their protocols, member IDs or data are incompatible.
+    /// The members' protocols, member IDs or data are incompatible.
     #[error("{0}")]
     Other(String),
 }

@@ -1,7 +1,8 @@
 //! What a host provides to the core: files, transport, clock, runtime, randomness.
 //!
-//! The core itself has no platform. Each host (native server, browser worker, Durable Object,
-//! simulator) implements these small traits, and the code above them is the same everywhere.
+//! The core contains no platform-specific code. Each host (native server, browser worker, Durable
+//! Object, simulator) implements these small traits, and the code above them is the same
+//! everywhere.
 
 mod blocking;
 mod clock;
@@ -11,7 +12,7 @@ mod memory_disk;
 mod password_hash;
 mod runtime;
 
-pub use blocking::{in_steps, on_worker, yield_now};
+pub use blocking::{run_in_steps, run_on_worker, yield_now};
 pub use clock::Clock;
 pub use disk::{CORRUPT_FILE_PREFIX, Disk, File};
 pub use faulty_disk::{Fault, FaultyDisk, SplitMix64, surviving_ranges};

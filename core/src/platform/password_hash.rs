@@ -5,10 +5,10 @@ use crate::error::{Code, Error};
 /// Hashes a password. `cost` is the binary logarithm of the rounds, and `salt` must be random.
 ///
 /// # Errors
-/// If `cost` is not from 4 to 31.
+/// Fails if `cost` is outside the range 4 to 31.
 pub fn hash_password(password: &str, cost: u32, salt: [u8; 16]) -> Result<String, Error> {
     match bcrypt::hash_with_salt(password, cost, salt) {
-        // Go's version of the format, so that etcd can read it.
+        // Use bcrypt version 2a, as Go does, so that etcd can read the hash.
         Ok(parts) => Ok(parts.format_for_version(bcrypt::Version::TwoA)),
         Err(error) => Err(Error::Other(Code::Internal, format!("bcrypt: {error}"))),
     }

@@ -11,8 +11,8 @@ pub type Sleep = BoxFuture<'static, ()>;
 
 /// The part of an async runtime that a node uses outside Raft; see [`crate::raft::runtime`].
 ///
-/// It is stateless: a timer or a task belongs to the executor of the calling thread. A handle to
-/// one executor would move the timers of all requests to that thread.
+/// A `Runtime` is stateless: a timer or a task belongs to the executor of the calling thread. If it
+/// held a handle to one executor, the timers of all requests would run on that executor's thread.
 #[derive(Clone, Copy)]
 pub struct Runtime {
     pub(crate) sleep: fn(Duration) -> Sleep,

@@ -18,7 +18,7 @@ use super::context::{ConsensusHost, Context};
 use super::election::write_gate::WriteGate;
 use super::error::{ConsensusError, ProposeError};
 use super::network::NetworkFactory;
-use super::options::{ConsensusOptions, config};
+use super::options::{ConsensusOptions, openraft_config};
 use super::storage::log::{LogStore, RaftLog};
 use super::storage::state_machine::{ApplyProgress, StateMachine};
 use super::types::{Membership, Metrics, NO_MEMBER, Payload, ProposedCommand, TypeConfig};
@@ -29,9 +29,9 @@ use crate::sync::Mutex;
 /// What a proposal waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WaitFor {
-    /// The result of applying the entry on this member.
+    /// Wait for the result of applying the entry on this member.
     Apply,
-    /// Only the entry's commit, which an apply backlog does not delay. The outcome is then
+    /// Wait only for the entry's commit, which an apply backlog does not delay. The outcome is then
     /// [`Reply::Empty`].
     Commit,
 }
@@ -43,7 +43,7 @@ type Responder<R> = ProgressResponder<TypeConfig<R>, ClientWriteResult<TypeConfi
 /// The Raft group of one member.
 pub struct Consensus<R: AsyncRuntime> {
     pub(super) raft: Raft<TypeConfig<R>, StateMachine>,
-    pub(super) own_id: u64,
+    pub(super) local_id: u64,
     pub(super) context: Arc<Context<R>>,
     pub(super) metrics: Metrics<R>,
     pub(super) write_gate: WriteGate,
@@ -60,21 +60,29 @@ impl<R: AsyncRuntime> Consensus<R> {
         log: LogStore,
         state_machine: StateMachine,
     ) -> Result<Consensus<R>, ConsensusError> {
-        let own_id = host.identity.member_id;
-        assert_ne!(own_id, NO_MEMBER);
+        let local_id = host.identity.member_id;
+        assert_ne!(local_id, NO_MEMBER);
         let context = Arc::new(Context::new(host, options, log.clone())?);
-        let config = Arc::new(config(&options, &context.timeouts));
+        let config = Arc::new(openraft_config(&options, &context.timeouts));
         let apply_progress = Box::new(state_machine.progress());
         let heartbeat_millis = config.heartbeat_interval;
         let (network, log) = (NetworkFactory(context.clone()), RaftLog::<R>::new(log));
-        let raft = Raft::new(own_id, config, network, log, state_machine);
+        let raft = Raft::new(local_id, config, network, log, state_machine);
         let raft = raft.await.map_err(ConsensusError::openraft)?;
         preserve_seeded_elections::<R>(heartbeat_millis);
         let metrics = context.metrics.get_or_init(|| raft.metrics()).clone();
         context.state().recovery.start(context.now());
         let write_gate = WriteGate::default();
         let leader_exited = Mutex::new(TypeConfig::<R>::watch_channel(()).0);
-        Ok(Consensus { raft, own_id, context, metrics, write_gate, leader_exited, apply_progress })
+        Ok(Consensus {
+            raft,
+            local_id,
+            context,
+            metrics,
+            write_gate,
+            leader_exited,
+            apply_progress,
+        })
     }
 
     /// Bootstraps a new cluster of `voters`. Every voter may call this, with the same set.
@@ -180,7 +188,8 @@ fn responder<R: AsyncRuntime>(
         match applied.await {
             Ok(Ok(response)) => Ok((response.log_id.index, response.data)),
             Ok(Err(ClientWriteError::ForwardToLeader(_))) => Err(ProposeError::NotAccepted),
-            // Other members may have an entry that Raft was processing when it stopped.
+            // The outcome is unknown: Raft stopped while it was processing the entry, which other
+            // members may already have.
             Ok(Err(_)) | Err(_) => Err(ProposeError::Unknown),
         }
     };

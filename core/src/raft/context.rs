@@ -41,13 +41,14 @@ pub struct ConsensusHost {
     /// The worker that reads the state for raft snapshots, if the member [streams
     /// them](crate::node::NodeConfig::streams_catch_up).
     pub snapshot_reader: Option<Arc<dyn Worker>>,
-    pub meters: Arc<NodeMetrics>,
+    pub node_metrics: Arc<NodeMetrics>,
     pub clock: Clock,
     pub trace: Trace,
 }
 
-/// The state of the rules that Coracle adds to Raft. Its parts read no clock and send no message:
-/// their methods take the time as an argument. None of it is durable.
+/// The state of the rules that Coracle adds to Raft. Its components are sans-I/O: they read no
+/// clock and send no messages, and their methods take the time as an argument. None of it is
+/// durable.
 pub(super) struct State {
     pub timer: ElectionTimer,
     pub ballot: Ballot,
@@ -55,9 +56,9 @@ pub(super) struct State {
     pub pending_votes: BTreeSet<PendingVote>,
     pub recovery: LogRecovery,
     pub followers: Followers,
-    pub acknowledged: AckTracker,
-    pub confirmations: ReadConfirmations,
-    pub link_transfers: TransferBackoff,
+    pub ack_tracker: AckTracker,
+    pub read_confirmations: ReadConfirmations,
+    pub transfer_backoff: TransferBackoff,
     /// The log id of the last entry that this follower has passed to openraft.
     pub last_received: Option<LogId>,
     /// The first entry that some member may still need, according to the leader's last heartbeat.
@@ -86,7 +87,7 @@ impl<R: AsyncRuntime> Context<R> {
         log: LogStore,
     ) -> Result<Context<R>, ConsensusError> {
         let mut timeouts = Timeouts::new(options.heartbeat_interval, options.election_timeout)?;
-        if let Some(spread) = options.election_spread {
+        if let Some(spread) = options.election_jitter {
             timeouts = timeouts.with_spread(spread);
         }
         if options.tolerates_slowness {
@@ -98,9 +99,9 @@ impl<R: AsyncRuntime> Context<R> {
             pending_votes: BTreeSet::new(),
             recovery: LogRecovery::new(log.is_new() && !options.may_be_wiped),
             followers: Followers::default(),
-            acknowledged: AckTracker::default(),
-            confirmations: ReadConfirmations::new(host.identity.member_id),
-            link_transfers: TransferBackoff::default(),
+            ack_tracker: AckTracker::default(),
+            read_confirmations: ReadConfirmations::new(host.identity.member_id),
+            transfer_backoff: TransferBackoff::default(),
             last_received: None,
             keep_from: options.keeps_log_for_lagging.then_some(0),
             purge_plan: PurgePlan::default(),

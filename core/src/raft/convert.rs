@@ -74,7 +74,7 @@ impl TryFrom<pb::Membership> for Membership {
             message.configs.into_iter().map(|set| set.voters.into_iter().collect()).collect();
         let nodes: BTreeMap<u64, EmptyNode> =
             message.nodes.into_iter().map(|id| (id, EmptyNode {})).collect();
-        // openraft accepts a voter set without voters here, although it can have no majority.
+        // openraft accepts an empty voter set here, although such a set can never form a quorum.
         if configs.iter().any(BTreeSet::is_empty) {
             return Err(Malformed("a voter set is empty"));
         }
@@ -137,13 +137,13 @@ mod tests {
         LogId { leader_id: CommittedLeaderId::new(term), index }
     }
 
-    fn joint() -> Membership {
+    fn joint_membership() -> Membership {
         let configs = vec![BTreeSet::from([1, 2, 3]), BTreeSet::from([2, 3, 4])];
         Membership::new_with_defaults(configs, [5])
     }
 
     #[test]
-    fn votes_and_log_ids_survive_encoding_and_decoding() {
+    fn votes_and_log_ids_round_trip() {
         for vote in [Vote::new(7, 3), Vote::new_committed(u64::MAX, 1)] {
             assert_eq!(Vote::from(pb::Vote::from(vote)), vote);
         }
@@ -151,12 +151,12 @@ mod tests {
     }
 
     #[test]
-    fn every_payload_survives_encoding() {
+    fn every_payload_round_trips() {
         let payloads = [
             EntryPayload::Blank,
             EntryPayload::Normal(ProposedCommand(Bytes::from_static(b"command"))),
             EntryPayload::Normal(ProposedCommand(Bytes::new())),
-            EntryPayload::Membership(joint()),
+            EntryPayload::Membership(joint_membership()),
         ];
         for payload in payloads {
             let entry = Entry { log_id: log_id(2, 5), payload };
@@ -168,9 +168,10 @@ mod tests {
 
     #[test]
     fn a_stored_membership_keeps_its_log_id_and_may_be_empty() {
-        for stored in
-            [StoredMembership::new(Some(log_id(1, 2)), joint()), StoredMembership::default()]
-        {
+        for stored in [
+            StoredMembership::new(Some(log_id(1, 2)), joint_membership()),
+            StoredMembership::default(),
+        ] {
             assert_eq!(StoredMembership::try_from(pb::Membership::from(&stored)), Ok(stored));
         }
     }

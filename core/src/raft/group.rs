@@ -47,7 +47,7 @@ macro_rules! raft_group {
 }
 
 raft_group! {
-    // State.
+    // State queries and updates.
     fn status() -> RaftStatus;
     fn role() -> Role;
     fn progress() -> RaftProgress;

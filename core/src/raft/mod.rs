@@ -48,36 +48,39 @@
 //!    election. In a server, it draws a new random timeout for each leader, at most 1.5 *T* with
 //!    pre-votes. openraft's timer is disabled, because its minimum election timeout is also its
 //!    timeout for vote requests.
-//! 2. A member that lacks entries of another voter always waits the full timeout. Otherwise it
-//!    would raise the term before that voter can win. Without pre-votes, that voter campaigns in a
-//!    term above all terms in which it has rejected a vote request: openraft ignores the term of a
-//!    candidate with a shorter log, so two such candidates could stay ahead of it for ever. After
-//!    three such campaigns they request pre-votes, because over slow links the voter may still not
-//!    catch up. So does a member whose campaigns have three times been ahead of a member that has
-//!    all its entries.
+//! 2. A member whose log is behind another voter's always waits the full timeout. Otherwise it
+//!    would raise the term before that voter can win. Without pre-votes, the up-to-date voter
+//!    campaigns in a term above all terms in which it has rejected a vote request: openraft ignores
+//!    the term of a candidate with a shorter log, so two lagging candidates could keep their terms
+//!    above the voter's for ever. After three futile campaigns a lagging member requests pre-votes,
+//!    because over slow links the voter may still not catch up with its term. So does a member
+//!    whose term has three times been ahead of a candidate with an up-to-date log.
 //! 3. A voter that is being removed may campaign until the removal is committed. It may have the
 //!    longest log, and the others may need its vote.
 //!
 //! ## Voting
 //!
-//! 4. A member that has heard a leader within *T* grants no vote, except for a transfer. This keeps
-//!    an isolated member from deposing the leader, and makes `--lease-reads` safe. It replaces
-//!    openraft's lease, which also rejects all writes if a round trip takes longer than *T*.
+//! 4. A member that has heard from a leader within *T* grants no vote, except for a leadership
+//!    transfer. This keeps an isolated member from deposing the leader, and makes `--lease-reads`
+//!    safe. It replaces openraft's lease, which also rejects all writes if a round trip takes
+//!    longer than *T*.
 //! 5. With `--lease-reads`, a member neither votes nor campaigns for *T* after startup, or for its
-//!    previous *T* if that was longer. It has forgotten when it last heard from the leader.
+//!    previous *T* if that was longer, because the time of its last contact with the leader is not
+//!    persisted.
 //! 6. A member grants no pre-vote for *T* after it has voted, and of members with equal logs that
 //!    request pre-votes at the same time, only the highest ID continues. Otherwise they would split
 //!    the vote.
-//! 7. A granted vote restarts the voter's timer once it is synced, and a timeout during the sync
-//!    waits for that. A further vote for the same candidate does not restart it: a candidate that
-//!    receives no responses would otherwise keep all voters from campaigning.
-//! 8. After startup, and until a leader has shown that the member has all committed entries, it
-//!    requests pre-votes first and helps only the longest log to win: its own log may have been
-//!    rolled back. It waits 2 *T* for unresponsive voters, and 10 *T* for the voter with the
-//!    longest log, which may be unable to win. It never helps a candidate that lacks a committed
-//!    entry; a majority with intact disks always has another candidate. It may also have forgotten
-//!    a vote, so it neither votes nor acknowledges entries until it has the voters' responses, and
-//!    has entered the highest term among them.
+//! 7. A granted vote restarts the voter's election timer once it is synced, and a timeout that
+//!    expires during the sync waits for the sync to finish. A further vote for the same candidate
+//!    does not restart the timer: a candidate that receives no responses would otherwise keep all
+//!    voters from campaigning.
+//! 8. After startup, a member's log may have been rolled back. So until a leader has shown that the
+//!    member has all committed entries, it requests pre-votes first and supports only the candidate
+//!    with the longest log. It waits 2 *T* for unresponsive voters, and 10 *T* for the voter with
+//!    the longest log, which may be unable to win. It never supports a candidate that lacks a
+//!    committed entry; a majority with intact disks always has another candidate. It may also have
+//!    lost a vote, so it neither votes nor acknowledges entries until it has the voters' responses,
+//!    and has entered the highest term among them.
 //!
 //! ## Leading
 //!
@@ -89,10 +92,10 @@
 //!     Without such a majority the leader steps down when the log has been stalled for 5 *T*,
 //!     because the other voters may be able to reach each other. Rule 22 extends these timeouts if
 //!     the other voters are slow too.
-//! 11. A leader also transfers leadership if no majority can call it, because followers serve
-//!     clients through requests to the leader. If too few other voters respond, it waits 5 *T*
-//!     before this transfer, or before a transfer for a stalled state machine: the silent voters
-//!     may be down, or only isolated from it.
+//! 11. A leader also transfers leadership if requests from a majority cannot reach it, because
+//!     followers serve clients through requests to the leader. If too few other voters respond, it
+//!     waits 5 *T* before this transfer, or before a transfer for a stalled state machine: the
+//!     unresponsive voters may be down, or only isolated from the leader.
 //! 12. A restarted leader must be elected again, because the commit index is not synced.
 //! 13. A leader accepts writes only while Raft's voters are those of the member table
 //!     (`node/request_path/member_change.rs`).
@@ -105,18 +108,19 @@
 //!     previous notice and the member is not waiting for a write or read. In a server, a follower
 //!     also commits durable entries of the leader's term before the leader has received their
 //!     acknowledgement.
-//! 15. A read is confirmed only by responses to messages that were sent after it began. It sends
-//!     its own heartbeats, so that reads overlap.
-//! 16. A follower's request for a read index carries its term. If the two are a majority of a
-//!     committed membership, that confirms the reads that it requests, and no others: both were
-//!     still in that term after these reads began, so no later leader existed then.
+//! 15. A read is confirmed only by responses to messages that were sent after it began. Each read
+//!     triggers its own heartbeats, so that confirmations are pipelined.
+//! 16. A follower's request for a read index carries its term. If that follower and the leader are
+//!     a majority of a committed membership, the request itself confirms that follower's reads, and
+//!     no others: both were still in that term after these reads began, so no later leader existed
+//!     then.
 //! 17. With `--lease-reads`, each response promises for how long the voter will elect no other
 //!     leader. The leader lease lasts as long as the promises of a majority do, counted from the
 //!     sending of each message.
 //! 18. A voter whose connections with the leader have all closed, and whose attempt to reconnect
-//!     gets "connection refused", is released from rule 4 and requests pre-votes at once. Each
-//!     voter needs this evidence itself, so one broken link changes nothing. A voter that promises
-//!     leases is never released.
+//!     gets "connection refused", is exempt from rule 4 and requests pre-votes immediately. Each
+//!     voter must detect this itself, so one broken link cannot depose the leader. A voter that
+//!     promises leader leases is never exempt.
 //! 19. A leader transfers leadership only to a member that responds and has caught up. Writes pause
 //!     for at most *T* and a round trip until the successor has the last entry, and as long again
 //!     until it campaigns, each plus two of its syncs. Then the leader resumes, without a leader
@@ -137,18 +141,19 @@
 //! Replacing a slow leader helps only if its successor would be faster. The laboratory and the edge
 //! run without these rules ([`tolerates_slowness`](crate::node::NodeConfig::tolerates_slowness)).
 //!
-//! 22. A sync may take 5 s + 5 *T*, longer than any request. Only then does a follower reject the
-//!     leader's messages. Up to that limit, a stalled log counts for rule 10 only after three times
-//!     the time that a majority of others needs to acknowledge entries; a stalled state machine
-//!     after six times that of the fastest, up to twice the limit. A member that writes a vote
-//!     neither campaigns nor grants pre-votes, and its next election timeout counts that write as
-//!     one *T* if it took longer. Late votes count, and the winner leads without a further sync.
-//! 23. A pause of a member's own process counts little towards rule 1, and restarts a leader's
-//!     timeout for entries once. Messages may be waiting unread, or the others may be starved of
-//!     CPU time too.
-//! 24. A follower that has lost forwarded writes sends the leader a large probe, because a link
-//!     with a wrong MTU still carries heartbeats. If the probe is lost too, but reaches a majority
-//!     without the leader, the follower counts as unable to call it (rule 11).
+//! 22. A sync may take up to 5 s + 5 *T*, longer than any request. Only after that does a follower
+//!     reject the leader's messages. Up to that limit, a stalled log counts for rule 10 only after
+//!     three times the time that a majority of the other voters needs to acknowledge entries; a
+//!     stalled state machine counts after six times that of the fastest voter, up to twice the
+//!     limit. While a member persists a vote it neither campaigns nor grants pre-votes, and if that
+//!     write took longer than *T*, its next election timeout is scaled as if the write's duration
+//!     were *T*. Late votes count, and the winner leads without a further sync.
+//! 23. A pause of a member's own process mostly does not count towards the election timeout (rule
+//!     1), and restarts a leader's replication timeout once. Messages may be waiting unread, or the
+//!     other members may be starved of CPU time too.
+//! 24. A follower whose forwarded writes were lost sends the leader a large probe, because a link
+//!     with a wrong MTU still carries heartbeats. If that probe is lost too, but large probes reach
+//!     a majority without the leader, the follower counts as unable to reach the leader (rule 11).
 
 mod consensus;
 mod context;

@@ -70,13 +70,13 @@ impl<R: AsyncRuntime> Peer<R> {
         request: Request,
         timeout: Duration,
     ) -> Result<Response, TransportError> {
-        match self.exchange(request, timeout).await? {
+        match self.call_raw(request, timeout).await? {
             Response::Error(status) => Err(TransportError::Broken(status.message)),
             response => Ok(response),
         }
     }
 
-    pub(super) async fn exchange(
+    pub(super) async fn call_raw(
         &self,
         request: Request,
         timeout: Duration,
@@ -87,13 +87,13 @@ impl<R: AsyncRuntime> Peer<R> {
                 self.id
             )));
         };
-        let target = self.context.host.members.target(member);
+        let target = self.context.host.members.peer_target(member);
         let request = pb::PeerRequest::new(request);
         let reply = self.context.host.transport.call(target, request, timeout).await;
-        // A request that times out early and is retried is not a failure yet. The node's probes
-        // count members that do not respond at all.
+        // Timeouts are not counted as send failures, because the request may have timed out early
+        // and will be retried. The node's probes count members that do not respond at all.
         if !matches!(reply, Ok(_) | Err(TransportError::Timeout(_))) {
-            self.context.host.meters.peer(self.id).send_failures.add(1);
+            self.context.host.node_metrics.peer(self.id).send_failures.add(1);
         }
         let reply = reply?;
         let response = reply.response;
@@ -120,7 +120,7 @@ impl<R: AsyncRuntime> Peer<R> {
                 target: self.id,
                 timeout,
             }),
-            TransportError::Broken(_) => unexpected(&error.to_string()),
+            TransportError::Broken(_) => unexpected_response(&error.to_string()),
             TransportError::Unreachable(_)
             | TransportError::NoGreeting(_)
             | TransportError::Refused(_) => RPCError::Unreachable(Unreachable::from_string(error)),
@@ -134,7 +134,8 @@ impl<R: AsyncRuntime> RaftNetworkFactory<TypeConfig<R>> for NetworkFactory<R> {
     type Network = Network<R>;
 
     async fn new_client(&mut self, target: u64, _node: &EmptyNode) -> Network<R> {
-        let round_trip = self.0.state().followers.votes.get(&target).map(|reply| reply.took);
+        let round_trip =
+            self.0.state().followers.votes.get(&target).map(|reply| reply.vote_latency);
         Network {
             peer: self.0.peer(target),
             window: SendWindow::new(
@@ -143,7 +144,7 @@ impl<R: AsyncRuntime> RaftNetworkFactory<TypeConfig<R>> for NetworkFactory<R> {
                 &self.0.timeouts,
             ),
             has_rejected_tail: false,
-            rejections: RejectionBackoff::default(),
+            rejection_backoff: RejectionBackoff::default(),
             failed_transfers: 0,
         }
     }
@@ -156,7 +157,7 @@ pub(super) struct Network<R: AsyncRuntime> {
     /// Whether the member has rejected the tail of the log, so that openraft has to search for the
     /// last common entry.
     pub has_rejected_tail: bool,
-    pub rejections: RejectionBackoff,
+    pub rejection_backoff: RejectionBackoff,
     /// The number of consecutive failed snapshot transfers.
     pub failed_transfers: u32,
 }
@@ -174,7 +175,7 @@ impl<R: AsyncRuntime> RaftNetworkV2<TypeConfig<R>> for Network<R> {
     {
         let messages = input.map(|request| AppendMessage {
             vote: request.vote,
-            previous: request.prev_log_id,
+            prev_log_id: request.prev_log_id,
             entries: request.entries,
             commit: request.leader_commit,
             is_pipelined: false,
@@ -198,7 +199,8 @@ impl<R: AsyncRuntime> RaftNetworkV2<TypeConfig<R>> for Network<R> {
         self.peer.request_vote(rpc, false).await
     }
 
-    // openraft's default implementation grants every pre-vote, which would make it useless.
+    // Overridden because openraft's default implementation grants every pre-vote, which would
+    // defeat its purpose.
     async fn pre_vote(
         &mut self,
         rpc: VoteRequest<TypeConfig<R>>,
@@ -222,6 +224,6 @@ impl<R: AsyncRuntime> RaftNetworkV2<TypeConfig<R>> for Network<R> {
     }
 }
 
-pub(super) fn unexpected<R: AsyncRuntime>(message: &str) -> RPCError<TypeConfig<R>> {
+pub(super) fn unexpected_response<R: AsyncRuntime>(message: &str) -> RPCError<TypeConfig<R>> {
     RPCError::Network(NetworkError::from_string(message))
 }

@@ -1,4 +1,4 @@
-//! Raft's options, and what they mean for openraft.
+//! Raft's options, and the openraft configuration derived from them.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ pub struct ConsensusOptions {
     pub election_timeout: Duration,
     /// Upper bound on the random part of election timeouts; see
     /// [`NodeConfig::election_jitter`](crate::node::NodeConfig::election_jitter).
-    pub election_spread: Option<Duration>,
+    pub election_jitter: Option<Duration>,
     /// Whether a follower draws a new, shorter election timeout for each leader (rule 1).
     pub redraws_election_timeout: bool,
     /// Whether to distinguish slow members from failed ones (rules 22 to 24); see
@@ -24,7 +24,7 @@ pub struct ConsensusOptions {
     pub awaits_vote_sync: bool,
     /// Minimum delay before unacknowledged entries are resent; see
     /// [`NodeConfig::min_resend_delay`](crate::node::NodeConfig::min_resend_delay).
-    pub earliest_resend: Duration,
+    pub min_resend_delay: Duration,
     /// How long a commit notice may wait for the next entries (rule 14).
     pub commit_notice_delay: Duration,
     pub snapshot_count: u64,
@@ -38,19 +38,19 @@ pub struct ConsensusOptions {
     pub pre_vote: bool,
     /// Whether an empty log may be the result of a wiped disk, so that rule 8 applies to it too.
     pub may_be_wiped: bool,
-    /// Whether the member cannot have forgotten a vote, so that it need not query the voters'
-    /// terms.
+    /// Whether the disk is trusted never to lose a vote, so that the member need not query the
+    /// voters' terms after startup.
     pub trusts_disks: bool,
-    /// Set if this member promises leader leases: the longest promise that it may have made before
-    /// it started.
+    /// With leader leases enabled: the longest time for which this member may have promised not to
+    /// vote before it restarted. `None` if they are disabled.
     pub previous_lease_promise: Option<Duration>,
     /// Maximum bytes of unacknowledged entries in flight to one member.
     pub window_bytes: usize,
     /// Maximum number of entries in one message to a follower.
-    pub payload_entries: u64,
+    pub max_payload_entries: u64,
     /// Whether a message ends before the first entry of the leader's own term; see
     /// [`Limits::splits_appends_by_term`](crate::node::Limits::splits_appends_by_term).
-    pub separates_terms: bool,
+    pub splits_appends_by_term: bool,
     /// The size of one chunk of a raft snapshot, in bytes.
     pub snapshot_chunk_bytes: usize,
     /// The log may grow to this size for a member that catches up after a snapshot, however full
@@ -72,30 +72,32 @@ impl ConsensusOptions {
 }
 
 /// Builds openraft's configuration.
-pub(super) fn config(options: &ConsensusOptions, timeouts: &Timeouts) -> Config {
+pub(super) fn openraft_config(options: &ConsensusOptions, timeouts: &Timeouts) -> Config {
     let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     Config {
         cluster_name: "coracle".to_owned(),
         // openraft uses this as the timeout for heartbeat responses. The heartbeats themselves come
         // from `Consensus::lead`.
         heartbeat_interval: millis(timeouts.longest_round_trip),
-        // Elections come from `Consensus::run_election_timer`.
+        // Disabled, because `Consensus::run_election_timer` starts the elections.
         enable_elect: false,
         // The length of openraft's lease. Votes bypass it (`workarounds.rs`).
         election_timeout_max: millis(timeouts.openraft_lease),
-        // How long a successor waits for its last entry. openraft also counts later votes.
+        // openraft uses this as the time that the target of a leadership transfer waits for the
+        // last entry. Votes that arrive after it still count.
         election_timeout_min: millis(timeouts.response),
-        max_payload_entries: options.payload_entries,
+        max_payload_entries: options.max_payload_entries,
         // With 0, openraft would build snapshots endlessly, without new entries.
         snapshot_policy: SnapshotPolicy::LogsSinceLast(options.snapshot_count.max(1)),
-        // Purges come from `Consensus::purge_log`.
+        // Disables openraft's own log purging, which `Consensus::purge_log` replaces.
         max_in_snapshot_log_to_keep: u64::MAX,
         replication_lag_threshold: options.snapshot_catchup_entries,
         // Rule 12: the commit index is written without a sync, so a restarted leader must be
         // elected again before it may rely on it.
         enable_leader_restore: Some(false),
-        // Rule 21: each commit takes a slot, and openraft's main task blocks when none is left. The
-        // second half is for entries that were accepted before the backlog reached its limit.
+        // Rule 21: each commit takes a slot in this channel, and openraft's main task blocks when
+        // it is full. The size is doubled to hold entries that were accepted before the backlog
+        // reached its limit.
         state_machine_channel_size: Some(options.apply_backlog * 2),
         ..Config::default()
     }

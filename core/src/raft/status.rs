@@ -1,4 +1,4 @@
-//! What the node can read of Raft's state.
+//! Read access to Raft's state: term, role, membership and log progress.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -145,7 +145,8 @@ impl<R: AsyncRuntime> Consensus<R> {
         self.metrics.borrow_watched().vote.into()
     }
 
-    /// Whether an entry of the current term is applied here, and so all entries of earlier leaders.
+    /// Whether this member has applied an entry of the current term, and therefore all entries of
+    /// earlier terms.
     pub fn has_applied_this_term(&self) -> bool {
         let metrics = self.metrics.borrow_watched();
         let applied = metrics.last_applied.as_ref();
@@ -172,14 +173,14 @@ impl<R: AsyncRuntime> Consensus<R> {
         }
     }
 
-    /// On the leader: how long a quorum's responses were overdue at the last heartbeat.
+    /// On the leader: how overdue the responses of a quorum were, measured at the last heartbeat.
     pub fn quorum_silence(&self) -> Duration {
         self.context.state().followers.quorum_silence
     }
 
     /// Sets whether this member, as the leader, tells its followers that it cannot commit.
     pub fn set_commit_stalled(&self, is_stalled: bool) {
-        self.context.state().followers.cannot_commit = is_stalled;
+        self.context.state().followers.is_commit_stalled = is_stalled;
     }
 
     pub fn role(&self) -> Role {

@@ -16,15 +16,15 @@ pub(super) struct Timeouts {
 
     /// How long a voter waits for a leader before it campaigns (rule 1).
     pub campaign: Range<Duration>,
-    /// The narrower timeout range for a leader that has gone silent. Later attempts use `campaign`,
-    /// which is also a candidate's deadline.
+    /// The narrower timeout range for the first campaign after the leader stops responding. Later
+    /// attempts use `campaign`, which is also a candidate's deadline.
     pub leader_loss: Range<Duration>,
     /// The shorter timeout range after startup and after a lost election.
     pub early_campaign: Range<Duration>,
     /// Added to `early_campaign` after startup, so that an existing leader can connect.
-    pub first_campaign: Duration,
+    pub first_campaign_delay: Duration,
     /// How often a candidate counts the votes.
-    pub poll: Duration,
+    pub poll_interval: Duration,
     /// The timeout for the response to a pre-vote or a probe. If a round trip takes longer, no
     /// leader can be elected.
     pub response: Duration,
@@ -32,7 +32,7 @@ pub(super) struct Timeouts {
     pub vote: Duration,
 
     /// How often a restarted member queries the other voters for their last log ids (rule 8).
-    pub compare_logs: Duration,
+    pub log_query_interval: Duration,
     /// How long a restarted member rejects candidates in favour of a longer log (rule 8).
     pub longest_log_veto: Duration,
 
@@ -43,23 +43,24 @@ pub(super) struct Timeouts {
     pub quorum_loss: Duration,
     /// A leader transfers leadership if its log makes no progress for this long (rule 10).
     pub log_stall: Duration,
-    /// After this time without progress, the leader's disk counts as hung if the other voters are
-    /// faster.
+    /// If the leader's log makes no progress for this long while the other voters are faster, its
+    /// disk is considered hung.
     pub hung_disk: Duration,
-    /// A log whose write takes longer than this counts as hung, however slow the other voters are.
+    /// A log write that takes longer than this is considered hung, regardless of the other voters'
+    /// speed.
     pub longest_sync: Duration,
     /// openraft's leader rejects writes if no majority has responded for this long.
     pub openraft_lease: Duration,
-    /// How long the log is kept for a silent member, which may be installing a snapshot.
-    pub snapshot_silence: Duration,
+    /// How long the log is retained for an unresponsive member, which may be installing a snapshot.
+    pub snapshot_idle_timeout: Duration,
 
     /// The congestion threshold. A leader pipelines fewer messages if their responses take longer,
     /// and a follower waits at most this long for a reordered message (rule 14).
     pub congestion: Duration,
     /// The delay between the campaigns of two voters whose leader has exited (rule 18).
     pub failover_stagger: Duration,
-    /// How long a voter waits for its own evidence that the leader has exited.
-    pub failover_notice: Duration,
+    /// How long a voter that receives a vote request waits to detect the leader's exit itself.
+    pub exit_detection_wait: Duration,
     /// How often a leader checks the speed of its links (rule 20).
     pub link_check: Duration,
     /// The minimum latency per write that a leadership transfer must save (rule 20).
@@ -84,11 +85,11 @@ impl Timeouts {
             campaign: election + election / 10..election * 2,
             leader_loss: election + election / 10..election + election / 2,
             early_campaign: election / 5..election,
-            first_campaign: election * 3 / 10,
-            poll: (election / 20).max(Duration::from_millis(1)),
+            first_campaign_delay: election * 3 / 10,
+            poll_interval: (election / 20).max(Duration::from_millis(1)),
             response: election * 2,
             vote: election * 2,
-            compare_logs: election / 2,
+            log_query_interval: election / 2,
             longest_log_veto: election * 10,
             resend: election / 4,
             longest_round_trip: election * 5,
@@ -97,10 +98,10 @@ impl Timeouts {
             hung_disk: election * 5,
             longest_sync: election * 5,
             openraft_lease: election * 12,
-            snapshot_silence: election * 120,
+            snapshot_idle_timeout: election * 120,
             congestion: election / 2,
             failover_stagger: (election / 100).min(Duration::from_millis(10)),
-            failover_notice: election / 4,
+            exit_detection_wait: election / 4,
             link_check: election * 2,
             link_margin: (election / 30).max(Duration::from_millis(35)),
             link_measurement_ttl: election * 30,
@@ -116,7 +117,7 @@ impl Timeouts {
             wait.end = wait.end.min(wait.start + spread);
         }
         // A coarser poll interval would round narrow timeouts to the same value.
-        self.poll = Duration::from_millis(1);
+        self.poll_interval = Duration::from_millis(1);
         self
     }
 
@@ -132,14 +133,15 @@ impl Timeouts {
     fn assert_order(&self) {
         // A follower gets several heartbeats before it campaigns.
         assert!(self.heartbeat.max(self.resend) * 2 < self.campaign.start);
-        // The other voters may have heard the leader slightly later, and must be free to vote.
+        // The other voters may have heard from the leader slightly later, and their leader leases
+        // must have expired by the campaign.
         assert!(self.election < self.campaign.start);
         assert_eq!(self.leader_loss.start, self.campaign.start);
         assert!(self.early_campaign.end <= self.campaign.start);
         // A candidate gives up before its requests time out.
         assert!(self.campaign.end <= self.response);
         // A voter's last log id is queried again before its previous response goes stale.
-        assert!(self.compare_logs < self.response);
+        assert!(self.log_query_interval < self.response);
         // The member with the longest log gets several attempts.
         assert!(self.campaign.end * 2 < self.longest_log_veto);
         // A leader tries to transfer leadership before it steps down.
@@ -148,8 +150,9 @@ impl Timeouts {
         assert!(self.longest_round_trip * 2 + self.quorum_loss <= self.openraft_lease);
         // Heartbeats that queue behind entries arrive before a follower campaigns.
         assert!(self.congestion * 2 < self.campaign.start);
-        // A delayed response to a pre-vote still counts.
-        assert!(self.failover_notice < self.campaign.start);
+        // A pre-vote response that is delayed by `exit_detection_wait` still arrives before the
+        // candidate's deadline.
+        assert!(self.exit_detection_wait < self.campaign.start);
         // The other voters get two attempts before a former leader with slow links campaigns again.
         assert!(self.campaign.end * 2 < self.campaign_holdoff);
     }

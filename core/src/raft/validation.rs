@@ -11,14 +11,14 @@ use crate::api::coraclepb::peer_response::Response;
 
 /// Upper bound for terms and indexes. No cluster reaches it, and sums of valid numbers do not
 /// overflow.
-const NUMBER_MAX: u64 = 1 << 62;
+const MAX_TERM_OR_INDEX: u64 = 1 << 62;
 
-pub(crate) fn check_number(term_or_index: u64) -> Result<(), Malformed> {
-    require(term_or_index <= NUMBER_MAX, "a term or an index is impossibly high")
+pub(crate) fn check_term_or_index(term_or_index: u64) -> Result<(), Malformed> {
+    require(term_or_index <= MAX_TERM_OR_INDEX, "a term or an index is impossibly high")
 }
 
 pub(crate) fn check_log_id(id: pb::LogId) -> Result<(), Malformed> {
-    check_number(id.term.max(id.index))
+    check_term_or_index(id.term.max(id.index))
 }
 
 /// Checks a request to the member `own_id`.
@@ -65,7 +65,7 @@ fn check_append(append: &pb::AppendEntries, own_id: u64) -> Result<(), Malformed
     let first = append.prev_log_id.map_or(0, |previous| previous.index + 1);
     require(entries.zip(first..).all(|(id, index)| id.index == index), "entries with a gap")?;
     if let Some(commit) = append.leader_commit {
-        let fits = |id| fit_in_one_log(id, commit);
+        let fits = |id| are_log_ids_compatible(id, commit);
         require(sent.clone().all(fits), "a commit that is not in the leader's log")?;
     }
     Ok(())
@@ -77,25 +77,26 @@ fn check_leader(
     own_id: u64,
     ids: impl Iterator<Item = pb::LogId>,
 ) -> Result<(), Malformed> {
-    check_number(vote.term)?;
+    check_term_or_index(vote.term)?;
     require(vote.committed && vote.node_id != own_id, "entries from no leader")?;
     let mut before = None;
     for id in ids {
         check_log_id(id)?;
         require(id.term <= vote.term, "an entry of a later term than its leader's")?;
-        let is_in_order = before.replace(id).is_none_or(|before| fit_in_one_log(before, id));
+        let is_in_order =
+            before.replace(id).is_none_or(|before| are_log_ids_compatible(before, id));
         require(is_in_order, "an entry of an earlier term than the one before it")?;
     }
     Ok(())
 }
 
 /// Whether both entries can be in the same log, whose terms never decrease.
-fn fit_in_one_log(one: pb::LogId, other: pb::LogId) -> bool {
+fn are_log_ids_compatible(one: pb::LogId, other: pb::LogId) -> bool {
     one.term == other.term || one.term.cmp(&other.term) == one.index.cmp(&other.index)
 }
 
 fn check_numbers(vote: Option<pb::Vote>, ids: &[Option<pb::LogId>]) -> Result<(), Malformed> {
-    check_number(vote.unwrap_or_default().term)?;
+    check_term_or_index(vote.unwrap_or_default().term)?;
     ids.iter().flatten().copied().try_for_each(check_log_id)
 }
 

@@ -18,12 +18,12 @@ use super::replication::append::AppendMessage;
 use super::types::{CommittedLeaderId, LogId, NO_MEMBER, TypeConfig, Vote};
 use super::{Consensus, PeerError, ProposeError};
 
-/// Draws and discards the random duration that the openraft version of earlier releases drew at
-/// startup, for a timer that it no longer has.
+/// Draws and discards a random duration at startup, as an older openraft version did for a timer
+/// that it has since removed.
 ///
-/// openraft and the election timer share one random sequence. Without this draw, each seed of the
-/// laboratory would elect different leaders, but links, lessons and homework name nodes by their
-/// numbers. The range determines how many numbers the draw consumes.
+/// openraft and the election timer share one random sequence. Without this draw, each laboratory
+/// seed would elect different leaders, which would break the links, lessons and homework that refer
+/// to nodes by number. The range determines how many random numbers the draw consumes.
 pub(super) fn preserve_seeded_elections<R: AsyncRuntime>(openraft_heartbeat_millis: u64) {
     let period = Duration::from_millis((openraft_heartbeat_millis.saturating_mul(13) / 64).max(1));
     R::thread_rng().random_range(period..period * 2);
@@ -32,10 +32,11 @@ pub(super) fn preserve_seeded_elections<R: AsyncRuntime>(openraft_heartbeat_mill
 impl<R: AsyncRuntime> Consensus<R> {
     /// Handles a vote request by plain Raft rules, bypassing openraft's leader lease.
     ///
-    /// openraft has one lease for two purposes: its followers grant no vote during it, and its
-    /// leader accepts no write after it. Slow links need a long one, and elections a short one. So
-    /// the lease is long, rule 4 replaces it for votes, and each request is marked as a leadership
-    /// transfer by the leader that this member follows, for which openraft ignores the lease.
+    /// openraft uses one lease for two purposes: followers grant no vote while it lasts, and the
+    /// leader accepts no write after it expires. Slow links need a long lease, but fast elections
+    /// need a short one. So the lease is long, and rule 4 replaces it for votes. To make openraft
+    /// ignore the lease, each request is marked as a leadership transfer from this member's current
+    /// leader.
     ///
     /// If this member starts to follow another leader concurrently, openraft rejects the vote.
     pub(super) async fn vote_ignoring_lease(
@@ -43,7 +44,8 @@ impl<R: AsyncRuntime> Consensus<R> {
         vote: Vote,
         last_log_id: Option<LogId>,
     ) -> Result<VoteResponse<TypeConfig<R>>, PeerError> {
-        // Asking openraft for its vote would put an `await` between rule 4's check and this vote.
+        // Read the vote from the log store, because asking openraft would add an `await` between
+        // rule 4's check and this vote.
         let leadership_transfer_from = self.context.log.hard_state().0;
         let request = VoteRequest { vote, last_log_id, leadership_transfer_from };
         self.raft.vote(request).await.map_err(PeerError::failed)
@@ -70,11 +72,11 @@ impl<R: AsyncRuntime> Consensus<R> {
         self.raft.handle_transfer_leader(transfer).await.ok()?.ok()
     }
 
-    /// Becomes a follower in `term`, and withholds the vote in it, which Raft allows.
+    /// Becomes a follower in `term` without voting for any member, which Raft allows.
     ///
-    /// openraft enters a term only by voting in it. So this votes for a member that does not exist,
-    /// and claims the longest possible log for it. Returns in `term` or a later one, unless Raft
-    /// has stopped, which is reported elsewhere.
+    /// openraft enters a term only by voting in it, so this method votes for a nonexistent member
+    /// that claims the longest possible log. On return the member is in `term` or a later one,
+    /// unless Raft has stopped, which is reported elsewhere.
     pub(super) async fn enter_term_without_voting(&self, term: u64) {
         let longest = LogId { leader_id: CommittedLeaderId::new(term), index: u64::MAX };
         let mut leadership_transfer_from = self.context.log.hard_state().0;
@@ -82,7 +84,8 @@ impl<R: AsyncRuntime> Consensus<R> {
             let (vote, last_log_id) = (Vote::new(term, NO_MEMBER), Some(longest));
             let request = VoteRequest { vote, last_log_id, leadership_transfer_from };
             match self.raft.vote(request).await {
-                // A leader's message was ahead in openraft's queue, and has started a new lease.
+                // openraft first handled a queued message from a leader, which started a new lease,
+                // so retry.
                 Ok(VoteResponse { vote: own, .. })
                     if own.leader_id.term < term && leadership_transfer_from != Some(own) =>
                 {
@@ -98,8 +101,9 @@ impl<R: AsyncRuntime> Consensus<R> {
     /// another leader may exist.
     ///
     /// openraft's own read confirmation always takes a heartbeat round, with only one heartbeat in
-    /// flight per member, and uses neither a follower's request nor lease promises. So this call
-    /// accepts responses of any age within openraft's lease, and rules 15 to 17 confirm the leader.
+    /// flight per member, and cannot use a follower's request or a leader lease instead. So this
+    /// call accepts heartbeat responses of any age within openraft's lease, and rules 15 to 17
+    /// confirm the leadership.
     pub(super) async fn unconfirmed_read_index(&self) -> Result<LogId, ProposeError> {
         let any_age = LinearizerOption::new(Some(self.context.timeouts.openraft_lease), true);
         match self.raft.get_read_log_id(any_age).await {
@@ -118,22 +122,28 @@ impl<R: AsyncRuntime> Peer<R> {
     /// for the last common entry, with a round trip and up to a megabyte for each step. The Raft
     /// paper starts at the end, where the logs usually agree. If the member accepts this message,
     /// the pipeline responds to all steps of the search locally.
-    pub(super) fn tail_instead_of(&self, message: &AppendMessage) -> Option<AppendMessage> {
+    pub(super) fn build_tail_append(&self, message: &AppendMessage) -> Option<AppendMessage> {
         let (context, vote, commit) = (&self.context, message.vote, message.commit);
         let before_last = context.log.last_log_id()?.index.checked_sub(1)?;
         let after = {
             let state = context.state();
-            if state.acknowledged.last(self.id, vote).is_some() {
+            if state.ack_tracker.last_acked(self.id, vote).is_some() {
                 return None;
             }
             let response = state.followers.votes.get(&self.id);
             response.map_or(before_last, |response| response.last_index.min(before_last))
         };
-        if message.previous.is_some_and(|previous| after < previous.index) {
+        if message.prev_log_id.is_some_and(|previous| after < previous.index) {
             return None;
         }
         let (previous, entries) =
-            context.log.read_after(vote, after, context.options.payload_entries)?;
-        Some(AppendMessage { vote, previous: Some(previous), entries, commit, is_pipelined: false })
+            context.log.read_after(vote, after, context.options.max_payload_entries)?;
+        Some(AppendMessage {
+            vote,
+            prev_log_id: Some(previous),
+            entries,
+            commit,
+            is_pipelined: false,
+        })
     }
 }

@@ -9,15 +9,17 @@ use bytes::Bytes;
 use coracle_bolt::{Layout, WriteError, Writer};
 use prost::Message;
 
-use super::{CONF_STATE, CONSISTENT_INDEX, REMOVED, SOURCE_CLUSTER_ID, TERM, member_key};
+use super::{
+    CONF_STATE, CONSISTENT_INDEX, REMOVED_MEMBER_VALUE, SOURCE_CLUSTER_ID, TERM, member_key,
+};
 use crate::api::etcdserverpb::{AlarmMember, Member};
 use crate::backend::{BackendView, Bucket, Contents};
 use crate::checksum::Sha256;
-use crate::cluster::{MemberIdentity, alarm_of_key};
+use crate::cluster::{MemberIdentity, decode_alarm_key};
 use crate::error::{Fatal, hex};
-use crate::mvcc::{FINISHED_COMPACTION, SCHEDULED_COMPACTION};
-use crate::raft::storage::snapshot::first_term_in;
-use crate::raft::storage::snapshot::view_applied;
+use crate::mvcc::{FINISHED_COMPACTION_KEY, SCHEDULED_COMPACTION_KEY};
+use crate::raft::storage::snapshot::load_applied_from_view;
+use crate::raft::storage::snapshot::read_first_term;
 use crate::timeline::time_records;
 
 /// The bytes of entries to export in one step; a single entry may exceed this.
@@ -29,18 +31,18 @@ pub struct Export {
     tables: Vec<ExportBucket>,
     /// The index of the current table, and the key from which to continue.
     table: usize,
-    from: Bytes,
+    resume_key: Bytes,
     writer: Writer,
     layout: Option<Layout>,
     hash: Sha256,
-    remaining: u64,
+    remaining_bytes: u64,
     /// Whether the last byte was returned.
     is_complete: bool,
 }
 
 /// The result of a step of [`Export`].
 pub enum ExportStep {
-    /// Nothing yet: the file is being measured.
+    /// No output yet, because the first pass is still computing the file's layout.
     Measuring,
     /// The next bytes of the file, and how many follow them.
     Bytes { bytes: Bytes, remaining: u64 },
@@ -72,11 +74,11 @@ impl Export {
             view,
             tables,
             table: 0,
-            from: Bytes::new(),
+            resume_key: Bytes::new(),
             writer: Writer::measuring(),
             layout: None,
             hash: Sha256::default(),
-            remaining: 0,
+            remaining_bytes: 0,
             is_complete: false,
         })
     }
@@ -91,11 +93,12 @@ impl Export {
         if self.is_complete {
             return Ok(ExportStep::Checksum(std::mem::take(&mut self.hash).finish().into()));
         }
-        // A step also writes headers, padding, and the leaf that the last step left open.
-        self.writer.reserve(self.remaining.min(STEP_BYTES as u64 * 3 / 2) as usize);
+        // Reserve extra space, because a step also writes headers, padding, and the previous step's
+        // unfinished leaf page.
+        self.writer.reserve(self.remaining_bytes.min(STEP_BYTES as u64 * 3 / 2) as usize);
         let mut fed = 0;
         while fed < STEP_BYTES && self.table < self.tables.len() {
-            fed += self.feed()?;
+            fed += self.write_next_entries()?;
         }
         let ended = self.table == self.tables.len();
         if ended {
@@ -103,7 +106,7 @@ impl Export {
             if self.layout.is_none() {
                 self.layout = Some(layout);
                 self.writer = Writer::writing(layout);
-                self.remaining = layout.bytes();
+                self.remaining_bytes = layout.bytes();
                 self.table = 0;
                 return Ok(ExportStep::Measuring);
             }
@@ -114,14 +117,14 @@ impl Export {
         self.is_complete = ended;
         let bytes = Bytes::from(self.writer.take());
         self.hash.update(&bytes);
-        self.remaining -= bytes.len() as u64;
-        Ok(ExportStep::Bytes { bytes, remaining: self.remaining })
+        self.remaining_bytes -= bytes.len() as u64;
+        Ok(ExportStep::Bytes { bytes, remaining: self.remaining_bytes })
     }
 
     /// Passes some entries of the current table to the writer; returns their approximate size.
-    fn feed(&mut self) -> Result<usize, Fatal> {
+    fn write_next_entries(&mut self) -> Result<usize, Fatal> {
         let ExportBucket { name, content } = &self.tables[self.table];
-        if self.from.is_empty() {
+        if self.resume_key.is_empty() {
             self.writer.bucket(name.as_bytes()).map_err(encoding_error)?;
         }
         let mut fed = 0;
@@ -133,30 +136,30 @@ impl Export {
                 }
             }
             BucketContent::Stored(bucket) if self.layout.is_none() => {
-                let page = self.view.scan_stored(*bucket, &self.from, STEP_BYTES)?;
+                let page = self.view.scan_stored(*bucket, &self.resume_key, STEP_BYTES)?;
                 for (key, value) in &page {
                     self.writer.measure(key, value.length()).map_err(encoding_error)?;
                     fed += key.len() + value.length();
                 }
                 if let Some((last, _)) = page.last() {
-                    self.from = [last, &[0][..]].concat().into();
+                    self.resume_key = [last, &[0][..]].concat().into();
                     return Ok(fed);
                 }
             }
             BucketContent::Stored(bucket) => {
-                let page = self.view.scan(*bucket, &self.from, usize::MAX, STEP_BYTES)?;
+                let page = self.view.scan(*bucket, &self.resume_key, usize::MAX, STEP_BYTES)?;
                 for (key, value) in &page {
                     self.writer.put(key, value).map_err(encoding_error)?;
                     fed += key.len() + value.len();
                 }
                 if let Some((last, _)) = page.last() {
-                    self.from = [last, &[0][..]].concat().into();
+                    self.resume_key = [last, &[0][..]].concat().into();
                     return Ok(fed);
                 }
             }
         }
         self.table += 1;
-        self.from = Bytes::new();
+        self.resume_key = Bytes::new();
         Ok(fed)
     }
 }
@@ -172,11 +175,13 @@ fn tables(view: &BackendView) -> Result<Vec<ExportBucket>, Fatal> {
     for bucket in Bucket::ALL {
         let content = match bucket {
             Bucket::Alarm => BucketContent::Converted(alarms(view)?),
-            Bucket::Members => BucketContent::Converted(sorted(members.iter().map(member_entry))),
-            Bucket::MembersRemoved => BucketContent::Converted(removed(view)?),
-            Bucket::Meta => BucketContent::Converted(meta(view, &members)?),
-            // Left out, because a release of etcd rejects a state with a later version than its
-            // own.
+            Bucket::Members => {
+                BucketContent::Converted(sorted_entries(members.iter().map(member_entry)))
+            }
+            Bucket::MembersRemoved => BucketContent::Converted(removed_member_entries(view)?),
+            Bucket::Meta => BucketContent::Converted(meta_entries(view, &members)?),
+            // The cluster version is omitted, because etcd rejects a state with a later version
+            // than its own.
             Bucket::Cluster => BucketContent::Converted(Vec::new()),
             _ => BucketContent::Stored(bucket),
         };
@@ -186,7 +191,7 @@ fn tables(view: &BackendView) -> Result<Vec<ExportBucket>, Fatal> {
     Ok(tables)
 }
 
-fn sorted(entries: impl Iterator<Item = (Vec<u8>, Vec<u8>)>) -> Entries {
+fn sorted_entries(entries: impl Iterator<Item = (Vec<u8>, Vec<u8>)>) -> Entries {
     let mut entries: Entries = entries.collect();
     entries.sort();
     entries
@@ -194,18 +199,18 @@ fn sorted(entries: impl Iterator<Item = (Vec<u8>, Vec<u8>)>) -> Entries {
 
 fn alarms(view: &BackendView) -> Result<Entries, Fatal> {
     let mut alarms = Vec::new();
-    for (key, _) in view.all(Bucket::Alarm)? {
-        let (alarm, member_id) = alarm_of_key(&key)?;
+    for (key, _) in view.all_entries(Bucket::Alarm)? {
+        let (alarm, member_id) = decode_alarm_key(&key)?;
         alarms.push((AlarmMember { member_id, alarm }.encode_to_vec(), Vec::new()));
     }
-    Ok(sorted(alarms.into_iter()))
+    Ok(sorted_entries(alarms.into_iter()))
 }
 
 fn members(view: &BackendView) -> Result<Vec<Member>, Fatal> {
     let decode = |(_, value): (Bytes, Bytes)| {
         Member::decode(value).map_err(|error| Fatal::Backend(format!("a stored member: {error}")))
     };
-    view.all(Bucket::Members)?.into_iter().map(decode).collect()
+    view.all_entries(Bucket::Members)?.into_iter().map(decode).collect()
 }
 
 /// A member as etcd stores it: JSON under its ID in hexadecimal.
@@ -244,21 +249,21 @@ fn json_string(text: &str) -> String {
     json
 }
 
-fn removed(view: &BackendView) -> Result<Entries, Fatal> {
+fn removed_member_entries(view: &BackendView) -> Result<Entries, Fatal> {
     let mut removed = Vec::new();
-    for (key, _) in view.all(Bucket::MembersRemoved)? {
+    for (key, _) in view.all_entries(Bucket::MembersRemoved)? {
         let id = key[..]
             .try_into()
             .map_err(|_| Fatal::Backend(format!("removed member key {}", hex(&key))))?;
-        removed.push((member_key(u64::from_be_bytes(id)), REMOVED.to_vec()));
+        removed.push((member_key(u64::from_be_bytes(id)), REMOVED_MEMBER_VALUE.to_vec()));
     }
-    Ok(sorted(removed.into_iter()))
+    Ok(sorted_entries(removed.into_iter()))
 }
 
-fn meta(view: &BackendView, members: &[Member]) -> Result<Entries, Fatal> {
+fn meta_entries(view: &BackendView, members: &[Member]) -> Result<Entries, Fatal> {
     let times = time_records(view)?.into_iter();
     let mut meta: Entries = times.map(|(key, value)| (key.into(), value.into())).collect();
-    for name in [FINISHED_COMPACTION, SCHEDULED_COMPACTION] {
+    for name in [FINISHED_COMPACTION_KEY, SCHEDULED_COMPACTION_KEY] {
         if let Some(revision) = view.get(Bucket::Meta, name)? {
             meta.push((name.to_vec(), revision.to_vec()));
         }
@@ -266,12 +271,13 @@ fn meta(view: &BackendView, members: &[Member]) -> Result<Entries, Fatal> {
     if let Some(own) = MemberIdentity::read(view)? {
         meta.push((SOURCE_CLUSTER_ID.to_vec(), own.cluster_id.to_be_bytes().to_vec()));
     }
-    let (applied, _) = view_applied(view)?;
+    let (applied, _) = load_applied_from_view(view)?;
     let (index, term) = applied.map_or((0, 0), |id| (id.index, id.leader_id.term));
     meta.push((CONSISTENT_INDEX.to_vec(), index.max(1).to_be_bytes().to_vec()));
 
-    // etcd 3.6 rejects a file with term 0, which is that of a restored state without entries.
-    let term = if term == 0 { first_term_in(view)? } else { term };
+    // A restored state without entries has term 0, which etcd 3.6 rejects, so use its first term
+    // instead.
+    let term = if term == 0 { read_first_term(view)? } else { term };
     meta.push((TERM.to_vec(), term.max(1).to_be_bytes().to_vec()));
     let ids = |learners: bool| -> Vec<String> {
         let chosen = members.iter().filter(|member| member.is_learner == learners);
@@ -284,5 +290,5 @@ fn meta(view: &BackendView, members: &[Member]) -> Result<Entries, Fatal> {
     }
     state.push_str(",\"auto_leave\":false}");
     meta.push((CONF_STATE.to_vec(), state.into_bytes()));
-    Ok(sorted(meta.into_iter()))
+    Ok(sorted_entries(meta.into_iter()))
 }

@@ -1,10 +1,9 @@
 //! Imports an etcd snapshot as a new member's backend.
 //!
-//! As in etcd's restore, the member gets the state: every revision, the compactions, leases, users,
-//! roles and alarms. The members and their cluster are new, and so is Raft's log. The log starts
-//! after one placeholder entry per member, and those entries are stored nowhere: a member that
-//! joins later is therefore sent a snapshot, and does not replay a log that lacks the restored
-//! state.
+//! As in etcd's restore, the import keeps every revision, the compactions, leases, users, roles and
+//! alarms. The members, the cluster and the Raft log are new. The log starts after one placeholder
+//! entry per member, and those entries are not stored. A member that joins later is therefore sent
+//! a snapshot, instead of replaying a log that lacks the restored state.
 //!
 //! Unlike in etcd, Raft continues with the snapshot's term, because clients such as Patroni reject
 //! a member whose term has decreased.
@@ -26,7 +25,7 @@ use crate::cluster::{
     restored_cluster_id,
 };
 use crate::error::{Fatal, hex};
-use crate::mvcc::{FINISHED_COMPACTION, Revision, SCHEDULED_COMPACTION};
+use crate::mvcc::{FINISHED_COMPACTION_KEY, Revision, SCHEDULED_COMPACTION_KEY};
 use crate::platform::Disk;
 use crate::raft::storage::snapshot::first_term_record;
 use crate::timeline::TIMES_PREFIX;
@@ -34,8 +33,8 @@ use crate::timeline::TIMES_PREFIX;
 /// Buckets that describe the snapshot's own cluster, or that are not needed.
 const SKIPPED_BUCKETS: [&str; 4] = ["cluster", "members", "members_removed", "meta"];
 
-/// The largest revision, version and create revision that are accepted, so that a store can
-/// continue counting. No etcd comes near it.
+/// The largest accepted revision, version and create revision, which leaves room to increment them
+/// without overflow. No real etcd cluster comes near it.
 const MAX_REVISION: i64 = i64::MAX / 2;
 
 /// Why a snapshot cannot be imported.
@@ -59,8 +58,8 @@ pub struct NewCluster {
     /// How much to add to the newest revision. The history before it is then compacted, so that
     /// watchers of the old cluster are told to resync.
     pub bump_revision: Option<u64>,
-    /// Whether the cluster's ID also depends on the data. Members of the former cluster, and those
-    /// that were restored from other data, then cannot join it.
+    /// Whether the cluster ID is also derived from the data. This prevents members of the former
+    /// cluster, and members restored from other data, from joining.
     pub id_from_data: bool,
     /// The cluster that this one continues, if the member takes over a whole data directory.
     pub predecessor: Option<Predecessor>,
@@ -69,8 +68,8 @@ pub struct NewCluster {
     pub removed: Vec<u64>,
 }
 
-/// The identity and Raft position of a cluster that an imported member continues, which clients may
-/// remember.
+/// The ID and Raft position of the cluster that an imported member continues. They are preserved
+/// because clients may remember them.
 #[derive(Clone, Copy)]
 pub struct Predecessor {
     pub cluster_id: u64,
@@ -170,7 +169,7 @@ impl Import {
         let bucket = Bucket::ALL.into_iter().find(|bucket| bucket.name() == name);
         match bucket {
             Some(Bucket::Key) => {
-                let change = check_change(&key, &value).map_err(failed)?;
+                let change = check_key_record(&key, &value).map_err(failed)?;
                 self.latest_revision = self.latest_revision.max(change.main);
             }
             Some(Bucket::Lease) => check_lease(&key, &value).map_err(failed)?,
@@ -180,7 +179,7 @@ impl Import {
                 self.restorer.put(Bucket::Alarm, key, Bytes::new())?;
                 return Ok(());
             }
-            Some(Bucket::Meta) if is_compaction(&key) => {
+            Some(Bucket::Meta) if is_compaction_key(&key) => {
                 check_revision(&value).map_err(failed)?;
             }
             Some(Bucket::Meta) if key == TERM => {
@@ -189,8 +188,9 @@ impl Import {
                 self.term = term.ok_or_else(|| failed(format!("the term {}", hex(&value))))?;
                 return Ok(());
             }
-            // Unchanged data that is restored to the same members must not get their former cluster
-            // ID, because the index, and with etcd 3.4 the term, starts over.
+            // Include the source cluster's ID in the checksum. Restoring unchanged data to the same
+            // members must yield a new cluster ID, because the index, and with etcd 3.4 the term,
+            // starts over.
             Some(Bucket::Meta) if key == SOURCE_CLUSTER_ID => {
                 self.add_to_checksum(&key, &value);
                 return Ok(());
@@ -207,12 +207,12 @@ impl Import {
             }
         }
         if let Some(bucket) = bucket {
-            self.record(bucket, key, value)?;
+            self.put_record(bucket, key, value)?;
         }
         Ok(())
     }
 
-    fn record(&mut self, bucket: Bucket, key: Bytes, value: Bytes) -> Result<(), Fatal> {
+    fn put_record(&mut self, bucket: Bucket, key: Bytes, value: Bytes) -> Result<(), Fatal> {
         if matches!(bucket, Bucket::Key | Bucket::Lease | Bucket::AuthUsers | Bucket::AuthRoles) {
             self.add_to_checksum(&key, &value);
         }
@@ -249,7 +249,7 @@ impl Import {
         let (name, record) = first_term_record(term.max(self.term));
         self.restorer.put(Bucket::Meta, name, record)?;
         let own = MemberIdentity { member_id: cluster.own_id, cluster_id };
-        let (name, record) = own.record();
+        let (name, record) = own.to_record();
         self.restorer.put(Bucket::Meta, name, record)?;
         let (name, record) =
             applied_record(&initial_applied_state(&cluster.members, index_term, index));
@@ -274,7 +274,7 @@ impl Import {
             .filter(|bumped| *bumped <= MAX_REVISION)
             .ok_or_else(|| ImportError::Cluster(format!("the revision cannot grow by {amount}")))?;
         for (bucket, key, value) in revision_bump_records(bumped) {
-            self.record(bucket, key, value)?;
+            self.put_record(bucket, key, value)?;
         }
         Ok(())
     }
@@ -283,15 +283,15 @@ impl Import {
 /// The records that make `revision` the newest one, and compact the history before it.
 pub(super) fn revision_bump_records(revision: i64) -> [(Bucket, Bytes, Bytes); 2] {
     let change = Bytes::from(Revision::put(revision, 0).stored_key());
-    let compaction = Bytes::from_static(SCHEDULED_COMPACTION);
+    let compaction = Bytes::from_static(SCHEDULED_COMPACTION_KEY);
     [(Bucket::Key, change.clone(), Bytes::new()), (Bucket::Meta, compaction, change)]
 }
 
-fn is_compaction(key: &[u8]) -> bool {
-    key == SCHEDULED_COMPACTION || key == FINISHED_COMPACTION
+fn is_compaction_key(key: &[u8]) -> bool {
+    key == SCHEDULED_COMPACTION_KEY || key == FINISHED_COMPACTION_KEY
 }
 
-fn check_change(key: &[u8], value: &Bytes) -> Result<Revision, String> {
+fn check_key_record(key: &[u8], value: &Bytes) -> Result<Revision, String> {
     let change = check_revision(key)?;
     let kv =
         KeyValue::decode(value.clone()).map_err(|error| format!("at {change} no key: {error}"))?;
@@ -325,7 +325,8 @@ fn initial_applied_state(members: &[Member], term: u64, index: u64) -> pb::Appli
     pb::AppliedState {
         last_applied: log_id(index),
         membership: Some(pb::Membership {
-            // After a takeover, a member that lags must accept a later membership from a snapshot.
+            // After a takeover, date the membership at `index`, so that a lagging member accepts a
+            // later membership from a snapshot.
             log_id: log_id(if term == 0 { 0 } else { index }),
             configs: vec![pb::VoterSet { voters: voters.collect() }],
             nodes: members.iter().map(|member| member.id).collect(),

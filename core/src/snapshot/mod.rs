@@ -13,12 +13,12 @@
 //! | `meta` | compaction, `consistent_index`, `term`, `confState` | compaction, log id, voters |
 //! | `cluster` | the cluster's version: left out, so that any release may restore the file | |
 //!
-//! There is no storage version either, because etcd 3.6 and newer reject a file with a later
-//! version than their own. Without one, but with term and membership, all of them treat it as a
-//! file of 3.5.
+//! The file has no storage version either, because etcd 3.6 and newer reject a file with a later
+//! version than their own. They all treat a file without a storage version, but with a term and
+//! membership, as written by 3.5.
 //!
-//! Raft's own snapshots between members have another format (`backend::snapshot`), which need not
-//! be measured before the first byte is sent.
+//! Raft snapshots between members use another format (`backend::snapshot`), whose size need not be
+//! computed before the first byte is sent.
 
 mod export;
 mod import;
@@ -31,7 +31,7 @@ pub use export::{Export, ExportStep};
 pub use import::{Import, ImportError, NewCluster, Predecessor};
 pub use replay::BackupReplay;
 
-/// etcd's keys in the bucket `meta`, besides those about compaction.
+/// The key of etcd's consistent index in the `meta` bucket.
 const CONSISTENT_INDEX: &[u8] = b"consistent_index";
 const TERM: &[u8] = b"term";
 const CONF_STATE: &[u8] = b"confState";
@@ -39,7 +39,7 @@ const CONF_STATE: &[u8] = b"confState";
 /// ignores the key, and keeps it in its own snapshots.
 const SOURCE_CLUSTER_ID: &[u8] = b"coracleClusterID";
 /// The value in a removed member's entry.
-const REMOVED: &[u8] = b"removed";
+const REMOVED_MEMBER_VALUE: &[u8] = b"removed";
 
 /// A member's key in an etcd file.
 fn member_key(id: u64) -> Vec<u8> {

@@ -25,7 +25,7 @@ const COMMANDS_PER_COMPACTION_STEP: u64 = 64;
 
 pub struct BackupReplay {
     state: ReplicatedState,
-    commands: u64,
+    command_count: u64,
 }
 
 impl BackupReplay {
@@ -38,7 +38,7 @@ impl BackupReplay {
         let watch = WatchOptions { ring_revisions: 1, ..WatchOptions::default() };
         Ok(BackupReplay {
             state: ReplicatedState::open(backend, members, Quota::new(-1), watch)?,
-            commands: 0,
+            command_count: 0,
         })
     }
 
@@ -48,7 +48,8 @@ impl BackupReplay {
 
     pub fn apply(&mut self, index: u64, command: Command) -> Result<(), Fatal> {
         use Request::*;
-        // The restored cluster has its own members and version.
+        // Skip membership and version changes, because the restored cluster has its own members and
+        // version.
         if let Some(
             MemberAdd(_) | MemberRemove(_) | MemberUpdate(_) | MemberPromote(_) | MemberPublish(_)
             | ClusterVersionSet(_) | DowngradeInfoSet(_),
@@ -56,11 +57,11 @@ impl BackupReplay {
         {
             return Ok(());
         }
-        // A command that fails here has failed in the cluster too.
+        // Ignore the outcome: a command that fails here also failed in the original cluster.
         _ = self.state.apply_unawaited(index, command)?;
-        self.commands += 1;
+        self.command_count += 1;
         let is_full = self.state.backend.pending_bytes() >= FLUSH_BYTES;
-        if is_full || self.commands.is_multiple_of(COMMANDS_PER_COMPACTION_STEP) {
+        if is_full || self.command_count.is_multiple_of(COMMANDS_PER_COMPACTION_STEP) {
             self.state.store.compact_step(COMPACTION_BATCH)?;
         }
         if is_full { self.state.backend.flush() } else { Ok(()) }
@@ -78,7 +79,7 @@ impl BackupReplay {
         Ok(hash)
     }
 
-    /// The cluster's ID after [`BackupReplay::finish`] with these arguments.
+    /// The cluster ID that [`BackupReplay::finish`] assigns for these arguments.
     pub fn cluster_id(&self, origin: u64, revision: Option<i64>) -> u64 {
         let origin = origin.wrapping_add_signed(revision.unwrap_or(0).rotate_left(32));
         restored_cluster_id(&self.state.members.list(), origin)
@@ -97,7 +98,7 @@ impl BackupReplay {
         let cluster_id = self.cluster_id(origin, revision);
         let ReplicatedState { backend, timeline, .. } = self.state;
         timeline.write();
-        for (key, _) in backend.all(Bucket::Alarm)? {
+        for (key, _) in backend.all_entries(Bucket::Alarm)? {
             backend.delete(Bucket::Alarm, key);
         }
         if let Some(revision) = revision {

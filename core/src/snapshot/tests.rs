@@ -78,7 +78,7 @@ fn populated_state() -> ReplicatedState {
 }
 
 /// Exports a snapshot, verifies its checksum, and returns its bytes without the checksum.
-fn exported(state: &ReplicatedState) -> Bytes {
+fn export_snapshot(state: &ReplicatedState) -> Bytes {
     let mut export = Export::new(state.backend.view().unwrap()).unwrap();
     let (mut file, mut expected) = (Vec::new(), None);
     loop {
@@ -98,7 +98,7 @@ fn exported(state: &ReplicatedState) -> Bytes {
     }
 }
 
-fn content(file: &Bytes) -> Content {
+fn read_buckets(file: &Bytes) -> Content {
     let database = Database::open(file.clone()).unwrap();
     let mut content = Content::new();
     for bucket in database.buckets() {
@@ -120,7 +120,10 @@ fn cluster(bump_revision: Option<u64>) -> NewCluster {
     cluster
 }
 
-fn imported(content: &Content, cluster: &NewCluster) -> Result<ReplicatedState, ImportError> {
+fn import_snapshot(
+    content: &Content,
+    cluster: &NewCluster,
+) -> Result<ReplicatedState, ImportError> {
     let disk = MemoryDisk::default();
     let mut import = Import::create(Arc::new(disk.clone()), 100).unwrap();
     for (bucket, entries) in content {
@@ -139,7 +142,7 @@ fn hash(state: &ReplicatedState) -> HashKv {
 #[test]
 fn mnt_07_an_exported_file_has_etcds_buckets_and_encodings() {
     let state = populated_state();
-    let content = content(&exported(&state));
+    let content = read_buckets(&export_snapshot(&state));
     let names: Vec<_> = content.keys().map(String::as_str).collect();
     let expected = ["alarm", "cluster", "key", "lease", "members", "members_removed", "meta"];
     assert!(expected.iter().all(|name| names.contains(name)), "{names:?}");
@@ -166,11 +169,11 @@ fn mnt_07_an_exported_file_has_etcds_buckets_and_encodings() {
 #[test]
 fn mnt_07_the_state_is_restored_into_a_new_cluster() {
     let state = populated_state();
-    let file = exported(&state);
-    let restored = imported(&content(&file), &cluster(None)).unwrap();
+    let file = export_snapshot(&state);
+    let restored = import_snapshot(&read_buckets(&file), &cluster(None)).unwrap();
     assert_eq!(hash(&restored), hash(&state));
     assert_eq!(restored.store.current_revision(), state.store.current_revision());
-    assert_eq!(restored.lessor.records(), state.lessor.records());
+    assert_eq!(restored.lessor.lease_records(), state.lessor.lease_records());
     let keys = |state: &ReplicatedState| {
         let mut keys = Vec::new();
         assert_eq!(state.lessor.visit_keys(7, b"", &mut |key| keys.push(key.clone())), None);
@@ -181,23 +184,23 @@ fn mnt_07_the_state_is_restored_into_a_new_cluster() {
     let all = pb::AlarmType::None;
     assert_eq!(restored.alarms.list(all), state.alarms.list(all));
     assert_eq!(restored.members.list().len(), 2);
-    assert!(restored.members.removed().is_empty());
+    assert!(restored.members.removed_ids().is_empty());
     // A second export differs only in the cluster's members and the log position.
-    let (again, before) = (content(&exported(&restored)), content(&file));
+    let (again, before) = (read_buckets(&export_snapshot(&restored)), read_buckets(&file));
     for bucket in before.keys().filter(|name| !name.starts_with("me")) {
         assert!(again[bucket] == before[bucket], "bucket {bucket}");
     }
 }
 
 #[test]
-fn mnt_07_members_form_one_cluster_only_if_they_were_restored_from_the_same_data() {
+fn mnt_07_cluster_id_matches_only_if_restored_from_same_data() {
     let id = |content: &Content, bump_revision| {
         let mut cluster = cluster(bump_revision);
         cluster.id_from_data = true;
-        let restored = imported(content, &cluster).unwrap();
+        let restored = import_snapshot(content, &cluster).unwrap();
         crate::cluster::MemberIdentity::load(&restored.backend).unwrap().unwrap().cluster_id
     };
-    let mut content = content(&exported(&populated_state()));
+    let mut content = read_buckets(&export_snapshot(&populated_state()));
     let first = id(&content, None);
     assert_ne!(first, crate::cluster::cluster_id(cluster(None).members()));
     assert_ne!(first, id(&content, Some(1_000)));
@@ -210,7 +213,8 @@ fn mnt_07_members_form_one_cluster_only_if_they_were_restored_from_the_same_data
 #[test]
 fn mnt_07_a_bumped_revision_compacts_all_earlier_ones() {
     let state = populated_state();
-    let restored = imported(&content(&exported(&state)), &cluster(Some(1_000))).unwrap();
+    let restored =
+        import_snapshot(&read_buckets(&export_snapshot(&state)), &cluster(Some(1_000))).unwrap();
     let revision = state.store.current_revision() + 1_000;
     assert_eq!(restored.store.current_revision(), revision);
     assert_eq!(restored.store.compact_revision(), revision);
@@ -227,12 +231,13 @@ fn mnt_07_a_bumped_revision_compacts_all_earlier_ones() {
     apply(&restored, Request::Alarm(pb::AlarmRequest { action, member_id: 0xab, alarm }));
     put(&restored, "next", vec![1], 0);
     assert_eq!(restored.store.current_revision(), revision + 1);
-    let too_far = imported(&content(&exported(&state)), &cluster(Some(u64::MAX)));
+    let too_far =
+        import_snapshot(&read_buckets(&export_snapshot(&state)), &cluster(Some(u64::MAX)));
     assert!(too_far.err().is_some_and(|error| error.to_string().contains("cannot grow")));
 }
 
 #[test]
-fn mnt_07_files_that_etcd_cannot_have_written_are_rejected() {
+fn mnt_07_import_rejects_malformed_files() {
     let key = |key: &[u8]| Bytes::copy_from_slice(key);
     let revision = key(b"\0\0\0\0\0\0\0\x05_\0\0\0\0\0\0\0\0");
     let at = |main: i64| [&main.to_be_bytes()[..], b"_\0\0\0\0\0\0\0\0"].concat().into();
@@ -243,7 +248,7 @@ fn mnt_07_files_that_etcd_cannot_have_written_are_rejected() {
     for (bucket, key, value) in [
         ("key", key(b"short"), Bytes::new()),
         ("key", revision.clone(), Bytes::from_static(b"\xff\xff")),
-        // A store could not continue from these revisions.
+        // These revisions are outside the range that a store supports.
         ("key", at(0), kv(0, 1)),
         ("key", at(-1), kv(1, 1)),
         ("key", at(i64::MAX), kv(1, 1)),
@@ -257,7 +262,7 @@ fn mnt_07_files_that_etcd_cannot_have_written_are_rejected() {
         ("meta", key(b"scheduledCompactRev"), Bytes::from_static(b"5")),
     ] {
         let content = Content::from([(bucket.to_owned(), vec![(key, value)])]);
-        let rejected = imported(&content, &cluster(None)).err().expect(bucket);
+        let rejected = import_snapshot(&content, &cluster(None)).err().expect(bucket);
         assert!(rejected.to_string().starts_with(&format!("the bucket {bucket} holds")));
     }
     let alone = [("a".to_owned(), "http://a:1".to_owned())];

@@ -1,9 +1,9 @@
 //! A member's timeline: the timestamps of revisions, and the progress of its backup.
 //!
-//! Both come from fields of commands that older releases ignore, and are stored in the bucket
-//! `meta`, which no hash covers. No outcome of a command depends on them. So they need no newer
-//! protocol: a member that ran an older release only lacks the timestamps of that period, and
-//! reports that.
+//! Both come from command fields that older releases ignore, and are stored in the `meta` bucket,
+//! which no hash covers. No command's outcome depends on them, so they need no protocol upgrade. A
+//! member that ran an older release only lacks the timestamps of that period, and returns an error
+//! when asked for them.
 
 #[cfg(test)]
 mod tests;
@@ -30,7 +30,8 @@ use crate::sync::Mutex;
 /// starts a new backup generation.
 const BACKUP_MARK_KEY: &[u8] = b"backup";
 
-/// Whether a backup contains `command`. A login changes no stored data, and contains a live token.
+/// Whether `command` is included in backups. A login is excluded, because it changes no stored data
+/// and contains a valid token.
 pub fn is_backed_up(command: &Command) -> bool {
     match &command.request {
         Some(Request::Auth(auth)) => !matches!(auth.request, Some(AuthRequest::Authenticate(_))),
@@ -76,7 +77,7 @@ impl Timeline {
     /// Records that `command`, the entry at `index`, was applied or rejected.
     pub(crate) fn advance(&self, index: u64, command: &Command) {
         let (mut state, revision) = (self.state.lock(), self.store.current_revision());
-        let former = state.position.map_or(0, |it| it.unix_millis).max(state.times.latest());
+        let former = state.position.map_or(0, |it| it.unix_millis).max(state.times.latest_time());
         let unix_millis = former.max(command.unix_millis);
         let time = (command.unix_millis != 0).then_some(unix_millis);
         state.times.advance(&self.backend, revision, time);

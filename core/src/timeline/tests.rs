@@ -22,19 +22,19 @@ fn apply(state: &ReplicatedState, unix_millis: u64, request: Request) {
     state.timeline.write();
 }
 
-fn put_at(state: &ReplicatedState, times: impl IntoIterator<Item = u64>) {
+fn put_at_times(state: &ReplicatedState, times: impl IntoIterator<Item = u64>) {
     for time in times {
         apply(state, time, Request::Put(PutRequest { key: "k".into(), ..<_>::default() }));
     }
 }
 
 #[test]
-fn timestamps_are_compact_survive_a_restart_and_are_removed_by_compaction() {
+fn timestamps_are_small_durable_and_removed_by_compaction() {
     let applier = state();
     let timeline = &applier.timeline;
-    put_at(&applier, (2..1_000).map(|revision| revision * 10));
+    put_at_times(&applier, (2..1_000).map(|revision| revision * 10));
     timeline.reload().unwrap();
-    put_at(&applier, (1_000..2_000).map(|revision| revision * 10));
+    put_at_times(&applier, (1_000..2_000).map(|revision| revision * 10));
     for revision in 2..2_000 {
         let time = revision as u64 * 10;
         assert_eq!(timeline.time_of(revision).unwrap(), Ok(time));
@@ -57,9 +57,9 @@ fn timestamps_are_compact_survive_a_restart_and_are_removed_by_compaction() {
 #[test]
 fn timestamps_never_decrease_when_the_clock_goes_back() {
     let applier = state();
-    put_at(&applier, [500, 100]);
+    put_at_times(&applier, [500, 100]);
     applier.timeline.reload().unwrap();
-    put_at(&applier, [200, 600]);
+    put_at_times(&applier, [200, 600]);
     let times = [2, 3, 4, 5].map(|revision| applier.timeline.time_of(revision).unwrap());
     assert_eq!(times, [500, 500, 500, 600].map(Ok));
 }
@@ -67,9 +67,9 @@ fn timestamps_never_decrease_when_the_clock_goes_back() {
 #[test]
 fn revisions_of_an_older_release_have_no_timestamps() {
     let applier = state();
-    put_at(&applier, [0, 100, 200, 0]);
+    put_at_times(&applier, [0, 100, 200, 0]);
     apply(&applier, 400, Request::LeaseCheckpoint(Default::default()));
-    put_at(&applier, [500]);
+    put_at_times(&applier, [500]);
     let times = [2, 3, 4, 5, 6].map(|revision| applier.timeline.time_of(revision).unwrap().ok());
     assert_eq!(times, [None, Some(100), Some(200), None, Some(500)]);
     let found = [50, 150, 300, 450, 900].map(|at| applier.timeline.revision_at(at).unwrap().ok());

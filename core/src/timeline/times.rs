@@ -1,8 +1,8 @@
 //! Stores the timestamp of each revision in one to three bytes, until the revision is compacted.
 //!
-//! A record covers consecutive revisions. Its key ends with its *base*, the revision before them.
-//! Its value is a sequence of varints: a time at which the base was current, and then for each
-//! revision the milliseconds since the previous time.
+//! A record covers consecutive revisions. Its key ends with its *base*, the revision just before
+//! them. Its value is a sequence of varints: a timestamp at which the base was the current
+//! revision, followed by each revision's delta from the previous timestamp, in milliseconds.
 
 use std::collections::VecDeque;
 
@@ -16,7 +16,7 @@ use crate::error::{ApplyResult, Code, Error, Fatal};
 pub(crate) const TIMES_PREFIX: &[u8] = b"coracleTimes/";
 /// The size at which a new record starts. It is small, because the newest record is rewritten after
 /// each batch of entries.
-const RECORD_BYTES: usize = 256;
+const MAX_RECORD_BYTES: usize = 256;
 
 #[derive(Default)]
 pub(super) struct RevisionTimes {
@@ -27,19 +27,19 @@ pub(super) struct RevisionTimes {
     last: (i64, u64),
     is_dirty: bool,
     /// The store's current revision. It is ahead of `last` after commands without a timestamp.
-    current: i64,
+    current_revision: i64,
 }
 
 impl RevisionTimes {
-    pub(super) fn load(backend: &Backend, current: i64) -> Result<RevisionTimes, Fatal> {
-        let mut times = RevisionTimes { current, ..RevisionTimes::default() };
+    pub(super) fn load(backend: &Backend, current_revision: i64) -> Result<RevisionTimes, Fatal> {
+        let mut times = RevisionTimes { current_revision, ..RevisionTimes::default() };
         for (key, value) in time_records(backend)? {
             let base = key[TIMES_PREFIX.len()..].try_into().map_or(0, i64::from_be_bytes);
-            // An imported snapshot may contain anything.
+            // Skip invalid records, because an imported snapshot may contain arbitrary data.
             if let Some((first, last)) =
                 decode(base, &value).next().zip(decode(base, &value).last())
                 && base > 0
-                && last.0 <= current
+                && last.0 <= current_revision
             {
                 times.records.push_back(first);
                 (times.open_record, times.last) = (value.to_vec(), last);
@@ -48,18 +48,18 @@ impl RevisionTimes {
         Ok(times)
     }
 
-    pub(super) fn latest(&self) -> u64 {
+    pub(super) fn latest_time(&self) -> u64 {
         self.last.1
     }
 
-    /// Records that a command has left the store at `revision`. Its `time` must not be before
-    /// [`RevisionTimes::latest`].
+    /// Records the store's `revision` after a command. The command's `time` must not be before
+    /// [`RevisionTimes::latest_time`].
     pub(super) fn advance(&mut self, backend: &Backend, revision: i64, time: Option<u64>) {
-        let before = std::mem::replace(&mut self.current, revision);
+        let before = std::mem::replace(&mut self.current_revision, revision);
         let Some(time) = time else { return };
         if self.last.0 != before {
             self.begin_record(backend, (before, time));
-        } else if self.open_record.len() >= RECORD_BYTES {
+        } else if self.open_record.len() >= MAX_RECORD_BYTES {
             self.begin_record(backend, self.last);
         }
         if revision == before + 1 {
@@ -96,7 +96,7 @@ impl RevisionTimes {
         revision: i64,
         compacted: i64,
     ) -> ApplyResult<u64> {
-        if revision > self.current {
+        if revision > self.current_revision {
             return Ok(Err(Error::FutureRev));
         }
         if revision < compacted {
@@ -115,9 +115,9 @@ impl RevisionTimes {
     ) -> ApplyResult<i64> {
         let record = self.last_record(backend, |(_, first)| *first <= at)?;
         let (earlier, later) = record.split_at(record.partition_point(|(_, time)| *time <= at));
-        let oldest = self.records.front().map_or(self.current, |(base, _)| *base);
+        let oldest = self.records.front().map_or(self.current_revision, |(base, _)| *base);
         Ok(match earlier.last() {
-            Some(&(revision, _)) if later.is_empty() && revision < self.current => {
+            Some(&(revision, _)) if later.is_empty() && revision < self.current_revision => {
                 Err(no_timestamp_error(revision + 1))
             }
             Some(&(revision, _)) if revision < compacted => Err(Error::Compacted),

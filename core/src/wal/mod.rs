@@ -11,9 +11,9 @@
 //! ```
 //!
 //! [`Wal`] is synchronous and has one writer: fill a [`Batch`], [`Wal::write`] it, [`Wal::sync`].
-//! Its user (the raft log) defines the meaning of the records, with one exception: each segment
-//! begins with the user's whole state except entries. So earlier segments are needed only for their
-//! entries, and can be removed from the front.
+//! The caller (the Raft log) defines the meaning of the records, with one exception: each segment
+//! begins with a checkpoint of the caller's whole state except entries. So earlier segments are
+//! needed only for their entries, and can be removed oldest first.
 //!
 //! Invariants:
 //!
@@ -49,12 +49,13 @@ pub use record::{Batch, RecordKind, RecordPosition};
 pub use recovery::{RecordVisitor, RecoveredRecord};
 pub(crate) use segment::quarantine;
 pub use segment::{LocatedRecord, Segments};
-use segment::{corrupt, create_segment, io_error, remove_segment, segment_numbers};
+use segment::{corruption_error, create_segment, io_error, remove_segment, segment_numbers};
 
 /// The only format that this code writes and reads.
-const FORMAT: u32 = 1;
-/// The format and the end of the previous segment, which precede the user's state in a `Start`.
-const START_BYTES: usize = 8;
+const FORMAT_VERSION: u32 = 1;
+/// The size of a `Start` record's prefix, which holds the format version and the previous segment's
+/// end offset, and precedes the caller's state.
+const START_PREFIX_BYTES: usize = 8;
 /// Zeroes are written in chunks of at most this many bytes.
 const ZERO_CHUNK_BYTES: u64 = 256 * 1024;
 /// After a record of this many bytes, space is preallocated sparsely instead of with zeroes: for
@@ -100,10 +101,10 @@ pub struct Wal {
     zeroed_to: u64,
     /// The records before this offset were dropped from the page cache.
     uncached_to: u64,
-    /// The offset after the newest segment's `Start`; 0 if an existing segment was opened.
-    start_end: u64,
+    /// The offset after the newest segment's `Start` record; 0 if an existing segment was opened.
+    start_record_end: u64,
     failed: bool,
-    is_segment_ended: bool,
+    is_rotation_requested: bool,
 }
 
 impl Wal {
@@ -134,9 +135,9 @@ impl Wal {
             durable_to: newest.end,
             zeroed_to: newest.length,
             uncached_to: 0,
-            start_end: 0,
+            start_record_end: 0,
             failed: false,
-            is_segment_ended: false,
+            is_rotation_requested: false,
         };
         if wal.end == 0 {
             wal.write_start(0, state)?;
@@ -146,8 +147,8 @@ impl Wal {
 
     /// Writes `batch` after all earlier records. It is durable only after [`Wal::sync`].
     ///
-    /// If the batch begins a new segment, `state` returns what that segment starts with: everything
-    /// that recovery needs from earlier records, except entries.
+    /// If the batch begins a new segment, `state` is called for the payload of its `Start` record:
+    /// everything that recovery needs from earlier records, except entries.
     pub fn write(
         &mut self,
         batch: &mut Batch,
@@ -155,7 +156,9 @@ impl Wal {
     ) -> Result<(), Fatal> {
         self.poison_on_error(|wal| {
             let full = wal.end + batch.len() as u64 > wal.options.segment_bytes;
-            if std::mem::take(&mut wal.is_segment_ended) || (full && wal.end > wal.start_end) {
+            if std::mem::take(&mut wal.is_rotation_requested)
+                || (full && wal.end > wal.start_record_end)
+            {
                 wal.rotate(&state())?;
             }
             assert!(wal.durable_to > 0, "a record follows a start that is not durable");
@@ -163,9 +166,9 @@ impl Wal {
         })
     }
 
-    /// Writes `batch` only if the newest segment already has zeroed space for it; returns whether
-    /// it did. For records that are useful but not necessary, because they are not synced.
-    pub fn write_if_room(&mut self, batch: &mut Batch) -> Result<bool, Fatal> {
+    /// Writes `batch` only if it fits in the newest segment's preallocated space; returns whether
+    /// it did. Meant for best-effort records that are not synced.
+    pub fn write_if_preallocated(&mut self, batch: &mut Batch) -> Result<bool, Fatal> {
         if self.end + batch.len() as u64 > self.zeroed_to {
             return Ok(false);
         }
@@ -177,8 +180,8 @@ impl Wal {
         self.poison_on_error(|wal| wal.sync_newest())
     }
 
-    /// Drops synced records from the page cache, so that the next writes reuse their pages. New
-    /// pages cost more than the copy into them, especially in a virtual machine.
+    /// Evicts synced records from the page cache, so that later writes reuse their pages.
+    /// Allocating a new page costs more than copying data into it, especially in a virtual machine.
     pub fn drop_cache(&mut self) {
         let end = self.durable_to - self.durable_to % CACHE_DROP_BYTES;
         if end > self.uncached_to {
@@ -191,7 +194,7 @@ impl Wal {
 
     /// Removes all segments before `segment`, the oldest first, but never the newest.
     ///
-    /// The caller knows that none of their entries are needed, and that the record which says so is
+    /// The caller must ensure that all their entries are purged, and that the purge record is
     /// durable.
     pub fn remove_before(&mut self, segment: u64) -> Result<(), Fatal> {
         let limit = segment.min(self.newest);
@@ -210,8 +213,8 @@ impl Wal {
     }
 
     /// Makes the next write begin a new segment.
-    pub(crate) fn end_segment(&mut self) {
-        self.is_segment_ended = true;
+    pub(crate) fn request_rotation(&mut self) {
+        self.is_rotation_requested = true;
     }
 
     /// The reader of the log, for use on any thread.
@@ -238,7 +241,8 @@ impl Wal {
         }
         assert_eq!(self.durable_to, self.end, "only the newest segment may have a torn tail");
         let previous_end = self.end;
-        let exhausted = || corrupt(self.newest, 0u64, "the segment's number is impossibly high");
+        let exhausted =
+            || corruption_error(self.newest, 0u64, "the segment's number is impossibly high");
         let next = create_segment(&*self.disk, self.newest.checked_add(1).ok_or_else(exhausted)?)?;
         self.segments.insert(next.number, next.file.clone());
         self.newest = next.number;
@@ -250,12 +254,12 @@ impl Wal {
     fn write_start(&mut self, previous_end: u64, state: &[u8]) -> Result<(), Fatal> {
         let mut start = Batch::default();
         start.push(RecordKind::Start, |buffer| {
-            buffer.extend(FORMAT.to_le_bytes());
+            buffer.extend(FORMAT_VERSION.to_le_bytes());
             buffer.extend((previous_end as u32).to_le_bytes());
             buffer.extend(state);
         });
         self.append(&mut start)?;
-        self.start_end = self.end;
+        self.start_record_end = self.end;
         self.sync_newest()
     }
 
@@ -276,8 +280,8 @@ impl Wal {
         Ok(())
     }
 
-    /// Writes zeroes from `from` to the next step, but not beyond the segment's size limit. With
-    /// `sparse`, it only extends the file, which also reads as zeroes.
+    /// Writes zeroes from `from` to the next preallocation boundary, but not beyond the segment's
+    /// size limit. With `sparse`, it only extends the file, which also reads as zeroes.
     fn preallocate(&mut self, from: u64, sparse: bool) -> Result<(), Fatal> {
         assert!(from >= self.end, "zeroes would overwrite records");
         let step = self.options.preallocate_bytes.max(1);

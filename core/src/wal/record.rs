@@ -23,10 +23,10 @@ pub(super) const HEADER_BYTES: usize = 20;
 /// Records start at multiples of this.
 pub(super) const ALIGNMENT: usize = 4;
 
-/// The kind of a record. The WAL itself writes `Start`; its user writes the others.
+/// The kind of a record. The WAL itself writes `Start`; the Raft log writes the other kinds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum RecordKind {
-    /// The first record of a segment: the state in which it starts.
+    /// The first record of a segment, which holds the log's state at that point.
     Start = 1,
     /// A sync marker: only confirms, with its `durable_to`, that everything before it was synced.
     SyncMarker = 2,
@@ -127,7 +127,7 @@ pub struct Batch {
     records: Vec<PendingRecord>,
     /// The segment and offset of the first record, once the batch is written.
     segment: u64,
-    base: u64,
+    base_offset: u64,
 }
 
 struct PendingRecord {
@@ -180,7 +180,7 @@ impl Batch {
         assert!(durable_to <= base, "more is durable than was written");
         assert!(base.is_multiple_of(ALIGNMENT as u64), "a batch is misaligned");
         assert!(base + self.len() as u64 <= u64::from(u32::MAX), "an offset exceeds 32 bits");
-        (self.segment, self.base) = (segment, base);
+        (self.segment, self.base_offset) = (segment, base);
         for record in &self.records {
             let offset = base + record.start as u64;
             assert_eq!(
@@ -204,7 +204,7 @@ impl Batch {
     /// The positions of the records, in order. Only valid after the batch was written.
     pub fn positions(&self) -> impl Iterator<Item = (RecordKind, RecordPosition)> {
         self.records.iter().map(|record| {
-            let offset = (self.base + record.start as u64) as u32;
+            let offset = (self.base_offset + record.start as u64) as u32;
             let length = record.length as u32;
             (record.kind, RecordPosition { segment: self.segment, offset, length })
         })

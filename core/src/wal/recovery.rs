@@ -1,4 +1,4 @@
-//! Reads a segment: which records are valid, and what the rest of the file means.
+//! Recovers a segment: reads its valid records and classifies the rest of the file.
 //!
 //! Records are read in order until one is invalid. The bytes from there on are classified by one
 //! rule:
@@ -13,21 +13,22 @@
 //!   nothing of them was acknowledged. A crash can leave any part of them, even the last record
 //!   without the first. All of them are dropped.
 //!
-//! If a bit flips in what the very last sync made durable, this looks like a torn tail until the
-//! next write. [`RecordKind::SyncMarker`](super::RecordKind::SyncMarker) closes most of that gap:
-//! it is written without a sync once the log is idle.
+//! A bit flip in the records of the very last sync looks like a torn tail until the next write.
+//! [`RecordKind::SyncMarker`](super::RecordKind::SyncMarker) closes most of that window: it is
+//! written without a sync once the log is idle.
 //!
-//! Protocol-Aware Recovery (Alagappan et al., FAST 2018) shows what happens otherwise: a log that
-//! is truncated at any invalid checksum silently loses committed data.
+//! Protocol-Aware Recovery (Alagappan et al., FAST 2018) shows why this distinction matters: a log
+//! that is truncated at any invalid checksum silently loses committed data.
 
 use std::sync::Arc;
 
 use super::record::{ALIGNMENT, HEADER_BYTES, Header, RecordKind, RecordPosition, record_bytes};
 use super::segment::{
-    NewestSegment, Segments, corrupt, io_error, remove_segment, segment_name, segment_numbers,
+    NewestSegment, Segments, corruption_error, io_error, remove_segment, segment_name,
+    segment_numbers,
 };
-use super::window::{READ_BYTES, ReadWindow};
-use super::{FORMAT, START_BYTES};
+use super::window::{MIN_READ_BYTES, ReadWindow};
+use super::{FORMAT_VERSION, START_PREFIX_BYTES};
 use crate::error::Fatal;
 use crate::platform::{Disk, File};
 
@@ -35,7 +36,7 @@ use crate::platform::{Disk, File};
 pub struct RecoveredRecord<'a> {
     pub kind: RecordKind,
     pub position: RecordPosition,
-    /// For a [`RecordKind::Start`], the user's state.
+    /// The record's payload. For a [`RecordKind::Start`], only the caller's state.
     pub payload: &'a [u8],
 }
 
@@ -63,21 +64,24 @@ pub(super) fn recover(
     let mut last: Option<ScannedSegment> = None;
     for (at, number) in numbers.iter().enumerate() {
         if let Some(last) = last.as_ref().filter(|last| last.number + 1 != *number) {
-            return Err(corrupt(last.number + 1, 0u64, "the segment is missing"));
+            return Err(corruption_error(last.number + 1, 0u64, "the segment is missing"));
         }
         let mut scanner = Scanner::new(ReadWindow::open(disk, *number)?);
         let Some(start) = scanner.next()? else {
             let newest = at + 1 == numbers.len();
-            drop_unfinished_segment(disk, *number, &scanner.tail()?, newest, last.as_ref())?;
+            drop_unfinished_segment(disk, *number, &scanner.scan_tail()?, newest, last.as_ref())?;
             break;
         };
         check_start(&start, last.as_ref())?;
-        visit_record(RecoveredRecord { payload: &start.payload[START_BYTES..], ..start }, visit)?;
+        visit_record(
+            RecoveredRecord { payload: &start.payload[START_PREFIX_BYTES..], ..start },
+            visit,
+        )?;
         while let Some(record) = scanner.next()? {
             visit_record(record, visit)?;
         }
-        let unconfirmed = scanner.unconfirmed()?;
-        let tail = scanner.tail()?;
+        let unconfirmed = scanner.unconfirmed_bytes()?;
+        let tail = scanner.scan_tail()?;
         let ReadWindow { file, length, .. } = scanner.window;
         segments.insert(*number, file.clone());
         segments.set_durable_end(*number, tail.end);
@@ -92,26 +96,30 @@ pub(super) fn recover(
 /// Checks a segment's first record, and that the previous segment ends where this record says.
 fn check_start(start: &RecoveredRecord<'_>, before: Option<&ScannedSegment>) -> Result<(), Fatal> {
     let segment = start.position.segment;
-    let payload = match (start.kind, start.payload.first_chunk::<START_BYTES>()) {
+    let payload = match (start.kind, start.payload.first_chunk::<START_PREFIX_BYTES>()) {
         (RecordKind::Start, Some(payload)) => payload,
         _ => {
-            return Err(corrupt(segment, 0u64, "the segment does not begin with its start record"));
+            return Err(corruption_error(
+                segment,
+                0u64,
+                "the segment does not begin with its start record",
+            ));
         }
     };
     let [a, b, c, d, e, f, g, h] = *payload;
     let format = u32::from_le_bytes([a, b, c, d]);
-    if format > FORMAT {
-        let (format, known) = (format.into(), FORMAT.into());
+    if format > FORMAT_VERSION {
+        let (format, known) = (format.into(), FORMAT_VERSION.into());
         return Err(Fatal::Newer { file: segment_name(segment), format, known });
     }
-    if format != FORMAT {
-        return Err(corrupt(segment, 0u64, format!("format {format} is not known")));
+    if format != FORMAT_VERSION {
+        return Err(corruption_error(segment, 0u64, format!("format {format} is not known")));
     }
     let expected = u64::from(u32::from_le_bytes([e, f, g, h]));
     match before {
         Some(before) if before.tail.end != expected => {
             let detail = format!("records are missing or corrupt up to offset {expected}");
-            Err(corrupt(before.number, before.tail.end, detail))
+            Err(corruption_error(before.number, before.tail.end, detail))
         }
         _ => Ok(()),
     }
@@ -120,13 +128,13 @@ fn check_start(start: &RecoveredRecord<'_>, before: Option<&ScannedSegment>) -> 
 fn visit_record(record: RecoveredRecord<'_>, visit: &mut RecordVisitor<'_>) -> Result<(), Fatal> {
     let RecordPosition { segment, offset, .. } = record.position;
     if record.kind == RecordKind::Start && offset != 0 {
-        return Err(corrupt(segment, offset, "a start within a segment"));
+        return Err(corruption_error(segment, offset, "a start within a segment"));
     }
-    visit(record).map_err(|reason| corrupt(segment, offset, reason))
+    visit(record).map_err(|reason| corruption_error(segment, offset, reason))
 }
 
-/// Removes a segment whose first sync did not finish. It must be the newest one. The segment
-/// `before`, if there is one, was synced to its end then.
+/// Removes a segment whose first sync did not finish, which must be the newest one. The previous
+/// segment `before`, if any, must end cleanly, because it was fully synced before the rotation.
 fn drop_unfinished_segment(
     disk: &dyn Disk,
     number: u64,
@@ -136,11 +144,11 @@ fn drop_unfinished_segment(
 ) -> Result<(), Fatal> {
     let orphan = before.is_none() && number > 1;
     if !newest || orphan || tail.durability_proof.is_some() {
-        return Err(corrupt(number, 0u64, "the segment's start record is invalid"));
+        return Err(corruption_error(number, 0u64, "the segment's start record is invalid"));
     }
     if let Some(before) = before.filter(|before| before.tail.dirty_to > before.tail.end) {
         let detail = "a record is invalid, although a later segment exists";
-        return Err(corrupt(before.number, before.tail.end, detail));
+        return Err(corruption_error(before.number, before.tail.end, detail));
     }
     let file = segment_name(number);
     crate::log!(warn, file, bytes = tail.dirty_to, "dropped a segment that was never finished");
@@ -155,7 +163,7 @@ fn repair(segment: ScannedSegment) -> Result<NewestSegment, Fatal> {
         let detail = format!(
             "a record is invalid, but the one at {durability_proof} proves that it was durable"
         );
-        return Err(corrupt(number, tail.end, detail));
+        return Err(corruption_error(number, tail.end, detail));
     }
     assert!(tail.end <= length, "the records end beyond the file");
     let rewritten_to = tail.durable_to + unconfirmed.len() as u64;
@@ -171,8 +179,8 @@ fn repair(segment: ScannedSegment) -> Result<NewestSegment, Fatal> {
             "dropped a torn tail that no sync confirmed"
         );
     }
-    // Records that no later record confirms may be in the page cache only, even if this process has
-    // synced the file, so rewrite them.
+    // Rewrite the records that no later record confirms as durable. After a failed fsync they may
+    // exist only in the page cache, and another fsync would not write them.
     let zeroes = vec![0; dirty as usize];
     file.write_at(tail.durable_to, &unconfirmed)
         .and_then(|()| file.write_at(tail.end, &zeroes))
@@ -190,8 +198,8 @@ pub(super) struct SegmentTail {
     pub(super) durable_to: u64,
     /// The end of the last byte that is not zero; at most `end` if the end is clean.
     pub(super) dirty_to: u64,
-    /// The offset of a later record which proves that the bytes at `end` were durable, so they are
-    /// corrupt.
+    /// The offset of a later record which proves that the invalid bytes at `end` had been synced,
+    /// and so are corrupt rather than torn.
     pub(super) durability_proof: Option<u64>,
 }
 
@@ -211,7 +219,7 @@ impl Scanner {
         let (segment, at) = (self.window.segment, self.offset);
         let Ok(offset) = u32::try_from(at) else { return Ok(None) };
         let Some(ValidRecord { header, payload }) =
-            valid_at(&mut self.window, at, self.durable_to)?
+            valid_record_at(&mut self.window, at, self.durable_to)?
         else {
             return Ok(None);
         };
@@ -224,27 +232,28 @@ impl Scanner {
     /// Returns the bytes of the last records, which no later record confirms as durable. They are
     /// still in the window. A second read could return different bytes, if a failed sync has left
     /// them only in the page cache.
-    fn unconfirmed(&mut self) -> Result<Vec<u8>, Fatal> {
+    fn unconfirmed_bytes(&mut self) -> Result<Vec<u8>, Fatal> {
         if self.durable_to > self.offset {
             let detail = "a record claims a sync beyond the last one";
-            return Err(corrupt(self.window.segment, self.offset, detail));
+            return Err(corruption_error(self.window.segment, self.offset, detail));
         }
         Ok(self.window.read(self.durable_to..self.offset)?.to_vec())
     }
 
     /// Examines everything after the last record, up to the end of the file.
-    fn tail(&mut self) -> Result<SegmentTail, Fatal> {
+    fn scan_tail(&mut self) -> Result<SegmentTail, Fatal> {
         let (window, end) = (&mut self.window, self.offset);
         let mut dirty_to = end;
-        for start in (end..window.length).step_by(READ_BYTES as usize) {
-            let bytes = window.read(start..start + READ_BYTES)?;
+        for start in (end..window.length).step_by(MIN_READ_BYTES as usize) {
+            let bytes = window.read(start..start + MIN_READ_BYTES)?;
             if let Some(last) = bytes.iter().rposition(|byte| *byte != 0) {
                 dirty_to = start + last as u64 + 1;
             }
         }
         let mut durability_proof = None;
         for offset in (end..dirty_to).step_by(ALIGNMENT) {
-            if valid_at(window, offset, offset)?.is_some_and(|it| it.header.durable_to > end) {
+            if valid_record_at(window, offset, offset)?.is_some_and(|it| it.header.durable_to > end)
+            {
                 durability_proof = Some(offset);
                 break;
             }
@@ -260,7 +269,7 @@ struct ValidRecord<'a> {
 }
 
 /// The record at `offset`, if it is valid. The window keeps the bytes from `keep_from` on.
-fn valid_at(
+fn valid_record_at(
     window: &mut ReadWindow,
     offset: u64,
     keep_from: u64,

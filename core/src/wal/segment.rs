@@ -37,10 +37,10 @@ impl Segments {
         }
     }
 
-    /// The error for a log whose first segment is later than the first one needed.
+    /// The error for a log whose oldest segments, which hold `entry`, are missing.
     pub fn missing_segment_error(&self, entry: u64) -> Fatal {
         let detail = format!("entry {entry} is in an earlier segment, which is missing");
-        corrupt(self.oldest().unwrap_or_default(), 0u64, detail)
+        corruption_error(self.oldest().unwrap_or_default(), 0u64, detail)
     }
 
     /// The number of segments, and their total size in bytes.
@@ -58,8 +58,9 @@ impl Segments {
         assert!(before.unwrap_or(0) <= end, "a segment's durable end moved back");
     }
 
-    /// Scrubs the next durable records: verifies them on the medium, and advances the cursor `at`,
-    /// a segment and an offset. Returns how many bytes it has read, 0 at the end.
+    /// Scrubs the next durable records: verifies them on disk, bypassing the page cache, and
+    /// advances the cursor `at`, a segment and an offset. Returns the number of bytes read, 0 at
+    /// the end.
     ///
     /// Purged entries are checked too, because startup reads whole segments.
     pub(crate) fn scrub(&self, at: &mut (u64, u64)) -> Result<usize, Fatal> {
@@ -76,9 +77,9 @@ impl Segments {
         while checked == 0 || checked + HEADER_BYTES <= read {
             let (rest, offset) = (&bytes[checked..read], start + checked as u64);
             let header = Header::parse(rest, number, offset)
-                .ok_or_else(|| corrupt(number, offset, CORRUPT_RECORD))?;
+                .ok_or_else(|| corruption_error(number, offset, CORRUPT_RECORD))?;
             if header.payload(rest).is_none() {
-                // The record is corrupt, or extends beyond these bytes.
+                // The record is corrupt or extends beyond the buffer, so read it in full to check.
                 let position = RecordPosition {
                     segment: number,
                     offset: offset as u32,
@@ -95,10 +96,10 @@ impl Segments {
 
     /// Fails if a segment's file was deleted. Reads would not notice, because an open file stays
     /// readable.
-    pub(crate) fn check_listed(&self, disk: &dyn Disk) -> Result<(), Fatal> {
+    pub(crate) fn check_files_exist(&self, disk: &dyn Disk) -> Result<(), Fatal> {
         let (newest, listed) = (self.newest(), segment_numbers(disk)?);
         match (self.oldest().unwrap_or(u64::MAX)..=newest).find(|it| !listed.contains(it)) {
-            Some(number) => Err(corrupt(number, 0u64, "the segment is missing")),
+            Some(number) => Err(corruption_error(number, 0u64, "the segment is missing")),
             None => Ok(()),
         }
     }
@@ -114,7 +115,7 @@ impl Segments {
 
     pub(super) fn insert(&self, number: u64, file: Arc<dyn File>) {
         let mut files = self.files.write();
-        // Opening the log inserts the newest segment twice.
+        // `number` may equal `newest`, because opening the log inserts the newest segment twice.
         let newest = files.keys().next_back().copied().unwrap_or(number);
         assert!(number >= newest, "segments are added in order");
         assert!(number - newest <= 1, "segment numbers have no gaps");
@@ -144,21 +145,22 @@ impl LocatedRecord {
         let mut bytes = vec![0; self.position.record_bytes()];
         let read = self.file.read_exact_at(u64::from(offset), &mut bytes);
         read.map_err(|error| match error.kind() {
-            io::ErrorKind::UnexpectedEof => corrupt(segment, offset, "a record is truncated"),
+            io::ErrorKind::UnexpectedEof => {
+                corruption_error(segment, offset, "a record is truncated")
+            }
             _ => io_error("read", segment, error),
         })?;
         let header = Header::parse(&bytes, segment, u64::from(offset));
         let valid = header.filter(|header| header.length == length);
         if valid.and_then(|header| header.payload(&bytes)).is_none() {
-            return Err(corrupt(segment, offset, CORRUPT_RECORD));
+            return Err(corruption_error(segment, offset, CORRUPT_RECORD));
         }
         Ok(Bytes::from(bytes).slice(HEADER_BYTES..HEADER_BYTES + length))
     }
 
-    /// The error for a payload whose checksum is valid, but whose content is not what the WAL's
-    /// user wrote.
-    pub fn corrupt(&self, detail: String) -> Fatal {
-        corrupt(self.position.segment, self.position.offset, detail)
+    /// The error for a payload that has a valid checksum but invalid content.
+    pub fn corruption_error(&self, detail: String) -> Fatal {
+        corruption_error(self.position.segment, self.position.offset, detail)
     }
 }
 
@@ -192,7 +194,7 @@ pub(super) fn remove_segment(disk: &dyn Disk, number: u64) -> Result<(), Fatal> 
 pub(crate) fn quarantine(disk: &dyn Disk, quarantine: QuarantineSet) -> Result<(), Fatal> {
     segment_numbers(disk)?.into_iter().try_for_each(|number| {
         let name = segment_name(number);
-        let renamed = disk.rename(&name, &quarantine.name(&name));
+        let renamed = disk.rename(&name, &quarantine.quarantined_name(&name));
         renamed.map_err(|error| io_error("rename", number, error))
     })
 }
@@ -221,6 +223,10 @@ pub(super) fn io_error(action: &'static str, segment: u64, source: io::Error) ->
     Fatal::Io { action, file: segment_name(segment), source }
 }
 
-pub(super) fn corrupt(segment: u64, offset: impl Into<u64>, detail: impl Into<String>) -> Fatal {
+pub(super) fn corruption_error(
+    segment: u64,
+    offset: impl Into<u64>,
+    detail: impl Into<String>,
+) -> Fatal {
     Fatal::Corrupt { file: segment_name(segment), offset: offset.into(), detail: detail.into() }
 }

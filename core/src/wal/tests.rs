@@ -5,13 +5,13 @@ use crate::platform::{FaultyDisk, MemoryDisk};
 
 type Records = Vec<(RecordKind, Vec<u8>)>;
 
-const SMALL: WalOptions = WalOptions { segment_bytes: 512, preallocate_bytes: 128 };
-const FIRST: &str = "wal-0000000000000001";
-const SECOND: &str = "wal-0000000000000002";
+const SMALL_SEGMENT_OPTIONS: WalOptions = WalOptions { segment_bytes: 512, preallocate_bytes: 128 };
+const FIRST_SEGMENT: &str = "wal-0000000000000001";
+const SECOND_SEGMENT: &str = "wal-0000000000000002";
 
 fn open(disk: &(impl Disk + Clone)) -> Result<(Wal, Records), Fatal> {
     let mut records = Vec::new();
-    let wal = Wal::open(Arc::new(disk.clone()), SMALL, b"new", &mut |record| {
+    let wal = Wal::open(Arc::new(disk.clone()), SMALL_SEGMENT_OPTIONS, b"new", &mut |record| {
         records.push((record.kind, record.payload.to_vec()));
         Ok(())
     })?;
@@ -51,7 +51,7 @@ fn disk_with(files: &[(&str, &[u8])]) -> MemoryDisk {
 }
 
 /// Opens a corrupt log, and returns the file and offset that the error reports.
-fn corrupt_at(disk: &(impl Disk + Clone)) -> (String, u64) {
+fn corruption_location(disk: &(impl Disk + Clone)) -> (String, u64) {
     match open(disk) {
         Err(Fatal::Corrupt { file, offset, .. }) => (file, offset),
         Err(other) => panic!("another error: {other}"),
@@ -60,7 +60,7 @@ fn corrupt_at(disk: &(impl Disk + Clone)) -> (String, u64) {
 }
 
 #[test]
-fn records_come_back_in_order_and_segments_start_with_the_state() {
+fn records_replay_in_order_and_segments_start_with_state() {
     let disk = MemoryDisk::default();
     let (mut wal, records) = open(&disk).unwrap();
     assert!(records.is_empty());
@@ -93,7 +93,7 @@ fn a_batch_larger_than_a_segment_gets_its_own_segment() {
 }
 
 #[test]
-fn removal_takes_segments_from_the_front_and_never_the_newest() {
+fn remove_before_deletes_oldest_segments_but_keeps_newest() {
     let disk = MemoryDisk::default();
     let (mut wal, _) = open(&disk).unwrap();
     let positions: Vec<_> = (0..40u8).flat_map(|_| commit(&mut wal, &[&[1; 60]])).collect();
@@ -114,13 +114,13 @@ fn a_torn_last_record_is_dropped_wherever_it_is_truncated() {
     let disk = MemoryDisk::default();
     let (mut wal, _) = open(&disk).unwrap();
     commit(&mut wal, &[b"one", b"two"]);
-    let from = contents(&disk, FIRST);
+    let from = contents(&disk, FIRST_SEGMENT);
     let last = commit(&mut wal, &[b"three", b"four"]);
-    let whole = contents(&disk, FIRST);
+    let whole = contents(&disk, FIRST_SEGMENT);
     for cut in last[0].offset as usize..wal.end as usize {
         let rest = from.get(cut..).unwrap_or_default();
         let bytes = [&whole[..cut], rest].concat();
-        let disk = disk_with(&[(FIRST, &bytes)]);
+        let disk = disk_with(&[(FIRST_SEGMENT, &bytes)]);
         let (mut wal, records) = open(&disk).unwrap();
         let kept = entries(&records);
         // Padding is zeroes, so truncating it changes nothing.
@@ -128,26 +128,28 @@ fn a_torn_last_record_is_dropped_wherever_it_is_truncated() {
         assert_eq!(kept, [b"one".as_slice(), b"two", b"three"][..2 + usize::from(third)]);
         // Nothing of the torn batch may remain, because it could be mistaken for a record later.
         commit(&mut wal, &[b"after"]);
-        let bytes = contents(&disk, FIRST);
+        let bytes = contents(&disk, FIRST_SEGMENT);
         assert!(bytes[wal.end as usize..].iter().all(|byte| *byte == 0), "cut at {cut}");
         assert_eq!(entries(&open(&disk).unwrap().1).last(), Some(&b"after".as_slice()));
     }
 }
 
-/// A disk may keep the end of a batch and lose its beginning.
+/// A disk may reorder writes, and so persist the end of a batch but not its beginning.
 #[test]
 fn a_last_batch_that_lost_its_first_record_is_dropped_whole() {
     let disk = MemoryDisk::default();
     let (mut wal, _) = open(&disk).unwrap();
     commit(&mut wal, &[b"one"]);
-    let before = contents(&disk, FIRST);
+    let before = contents(&disk, FIRST_SEGMENT);
     let last = commit(&mut wal, &[b"two", b"three"]);
-    let mut bytes = contents(&disk, FIRST);
+    let mut bytes = contents(&disk, FIRST_SEGMENT);
     let lost = last[0].offset as usize..last[1].offset as usize;
     bytes[lost.clone()].copy_from_slice(&before[lost]);
-    let disk = disk_with(&[(FIRST, &bytes)]);
+    let disk = disk_with(&[(FIRST_SEGMENT, &bytes)]);
     assert_eq!(entries(&open(&disk).unwrap().1), [b"one"]);
-    assert!(contents(&disk, FIRST)[last[0].offset as usize..].iter().all(|byte| *byte == 0));
+    assert!(
+        contents(&disk, FIRST_SEGMENT)[last[0].offset as usize..].iter().all(|byte| *byte == 0)
+    );
 }
 
 /// Flips every bit that a later record proves to be durable.
@@ -161,10 +163,14 @@ fn a_flipped_bit_in_the_middle_is_reported_with_file_and_offset() {
     let confirmed = commit(&mut wal, &[b"four"])[0].offset;
     for offset in 0..u64::from(confirmed) {
         for bit in 0..8 {
-            disk.flip_bit(FIRST, offset, bit).unwrap();
+            disk.flip_bit(FIRST_SEGMENT, offset, bit).unwrap();
             let corrupted = starts.iter().rfind(|start| **start <= offset).unwrap();
-            assert_eq!(corrupt_at(&disk), (FIRST.to_owned(), *corrupted), "{offset} bit {bit}");
-            disk.flip_bit(FIRST, offset, bit).unwrap();
+            assert_eq!(
+                corruption_location(&disk),
+                (FIRST_SEGMENT.to_owned(), *corrupted),
+                "{offset} bit {bit}"
+            );
+            disk.flip_bit(FIRST_SEGMENT, offset, bit).unwrap();
         }
     }
     assert_eq!(entries(&open(&disk).unwrap().1).len(), 4);
@@ -177,9 +183,9 @@ fn a_sync_marker_proves_that_the_last_batch_was_durable() {
     let offset = u64::from(commit(&mut wal, &[b"last"])[0].offset);
     let mut mark = Batch::default();
     mark.push(RecordKind::SyncMarker, |_| {});
-    assert!(wal.write_if_room(&mut mark).unwrap());
-    disk.flip_bit(FIRST, offset + 21, 0).unwrap();
-    assert_eq!(corrupt_at(&disk), (FIRST.to_owned(), offset));
+    assert!(wal.write_if_preallocated(&mut mark).unwrap());
+    disk.flip_bit(FIRST_SEGMENT, offset + 21, 0).unwrap();
+    assert_eq!(corruption_location(&disk), (FIRST_SEGMENT.to_owned(), offset));
 }
 
 #[test]
@@ -190,15 +196,15 @@ fn a_flipped_bit_in_an_earlier_segment_is_rejected() {
     let in_first = positions.iter().filter(|position| position.segment == 1);
     for position in in_first {
         let offset = u64::from(position.offset);
-        disk.flip_bit(FIRST, offset + 30, 5).unwrap();
-        assert_eq!(corrupt_at(&disk), (FIRST.to_owned(), offset));
-        disk.flip_bit(FIRST, offset + 30, 5).unwrap();
+        disk.flip_bit(FIRST_SEGMENT, offset + 30, 5).unwrap();
+        assert_eq!(corruption_location(&disk), (FIRST_SEGMENT.to_owned(), offset));
+        disk.flip_bit(FIRST_SEGMENT, offset + 30, 5).unwrap();
     }
     // A flipped bit is also detected in each segment's `Start`, even in the last segment, because
     // entries follow it.
     for name in disk.list().unwrap() {
         disk.flip_bit(&name, 22, 1).unwrap();
-        assert_eq!(corrupt_at(&disk), (name.clone(), 0));
+        assert_eq!(corruption_location(&disk), (name.clone(), 0));
         disk.flip_bit(&name, 22, 1).unwrap();
     }
 }
@@ -208,7 +214,7 @@ fn lost_writes_and_truncated_segments_are_rejected() {
     let disk = MemoryDisk::default();
     let (mut wal, _) = open(&disk).unwrap();
     let positions: Vec<_> = (0..12u8).flat_map(|at| commit(&mut wal, &[&[at; 60]])).collect();
-    let (first, second) = (contents(&disk, FIRST), contents(&disk, SECOND));
+    let (first, second) = (contents(&disk, FIRST_SEGMENT), contents(&disk, SECOND_SEGMENT));
     assert_eq!(disk.list().unwrap().len(), 3);
     let third_name = &disk.list().unwrap()[2];
     let third = contents(&disk, third_name);
@@ -216,18 +222,37 @@ fn lost_writes_and_truncated_segments_are_rejected() {
 
     let mut lost = first.clone();
     lost[last..].fill(0);
-    let corrupted = disk_with(&[(FIRST, &lost), (SECOND, &second), (third_name, &third)]);
-    assert_eq!(corrupt_at(&corrupted), (FIRST.to_owned(), last as u64), "a lost write");
+    let corrupted =
+        disk_with(&[(FIRST_SEGMENT, &lost), (SECOND_SEGMENT, &second), (third_name, &third)]);
+    assert_eq!(
+        corruption_location(&corrupted),
+        (FIRST_SEGMENT.to_owned(), last as u64),
+        "a lost write"
+    );
 
     let cut = &first[..last];
-    let corrupted = disk_with(&[(FIRST, cut), (SECOND, &second), (third_name, &third)]);
-    assert_eq!(corrupt_at(&corrupted), (FIRST.to_owned(), last as u64), "a cut segment");
+    let corrupted =
+        disk_with(&[(FIRST_SEGMENT, cut), (SECOND_SEGMENT, &second), (third_name, &third)]);
+    assert_eq!(
+        corruption_location(&corrupted),
+        (FIRST_SEGMENT.to_owned(), last as u64),
+        "a cut segment"
+    );
 
-    let corrupted = disk_with(&[(FIRST, &first), (third_name, &third)]);
-    assert_eq!(corrupt_at(&corrupted), (SECOND.to_owned(), 0), "a missing segment");
+    let corrupted = disk_with(&[(FIRST_SEGMENT, &first), (third_name, &third)]);
+    assert_eq!(
+        corruption_location(&corrupted),
+        (SECOND_SEGMENT.to_owned(), 0),
+        "a missing segment"
+    );
 
-    let corrupted = disk_with(&[(FIRST, &first), (SECOND, &first), (third_name, &third)]);
-    assert_eq!(corrupt_at(&corrupted), (SECOND.to_owned(), 0), "a misdirected write");
+    let corrupted =
+        disk_with(&[(FIRST_SEGMENT, &first), (SECOND_SEGMENT, &first), (third_name, &third)]);
+    assert_eq!(
+        corruption_location(&corrupted),
+        (SECOND_SEGMENT.to_owned(), 0),
+        "a misdirected write"
+    );
 }
 
 #[test]
@@ -235,11 +260,11 @@ fn a_record_at_another_position_is_invalid() {
     let disk = MemoryDisk::default();
     let (mut wal, _) = open(&disk).unwrap();
     let position = commit(&mut wal, &[b"one"])[0];
-    let mut bytes = contents(&disk, FIRST);
+    let mut bytes = contents(&disk, FIRST_SEGMENT);
     let record = position.offset as usize..wal.end as usize;
     let copy = bytes[record].to_vec();
     bytes[wal.end as usize..][..copy.len()].copy_from_slice(&copy);
-    let disk = disk_with(&[(FIRST, &bytes)]);
+    let disk = disk_with(&[(FIRST_SEGMENT, &bytes)]);
     assert_eq!(entries(&open(&disk).unwrap().1), [b"one"], "dropped as a torn tail");
 }
 
@@ -248,25 +273,29 @@ fn an_unfinished_segment_is_dropped() {
     let disk = MemoryDisk::default();
     let (mut wal, _) = open(&disk).unwrap();
     commit(&mut wal, &[b"one"]);
-    let first = contents(&disk, FIRST);
+    let first = contents(&disk, FIRST_SEGMENT);
     let start = &first[..30];
     for unfinished in [b"".as_slice(), &[0; 100], &start[..25]] {
-        let disk = disk_with(&[(FIRST, &first), (SECOND, unfinished)]);
+        let disk = disk_with(&[(FIRST_SEGMENT, &first), (SECOND_SEGMENT, unfinished)]);
         let (mut wal, records) = open(&disk).unwrap();
         assert_eq!(entries(&records), [b"one"]);
         commit(&mut wal, &[b"two"]);
         assert_eq!(entries(&open(&disk).unwrap().1), [b"one", b"two"]);
         // An unfinished first segment is recreated.
-        let disk = disk_with(&[(FIRST, unfinished)]);
+        let disk = disk_with(&[(FIRST_SEGMENT, unfinished)]);
         assert!(open(&disk).unwrap().1.is_empty());
         // An unfinished second segment proves that the first was durable to its end.
         let mut torn = first.clone();
         torn[wal.end as usize - 30] ^= 1;
-        let disk = disk_with(&[(FIRST, &torn), (SECOND, unfinished)]);
-        assert_eq!(corrupt_at(&disk).0, FIRST);
-        assert_eq!(corrupt_at(&disk).0, FIRST, "and still does at the next try");
-        // Without the previous segment, part of the log is missing.
-        assert_eq!(corrupt_at(&disk_with(&[(SECOND, unfinished)])), (SECOND.to_owned(), 0));
+        let disk = disk_with(&[(FIRST_SEGMENT, &torn), (SECOND_SEGMENT, unfinished)]);
+        assert_eq!(corruption_location(&disk).0, FIRST_SEGMENT);
+        assert_eq!(corruption_location(&disk).0, FIRST_SEGMENT, "and still does at the next try");
+        // An unfinished second segment without the first is corrupt, because part of the log is
+        // missing.
+        assert_eq!(
+            corruption_location(&disk_with(&[(SECOND_SEGMENT, unfinished)])),
+            (SECOND_SEGMENT.to_owned(), 0)
+        );
     }
 }
 
@@ -275,16 +304,17 @@ fn records_that_the_caller_rejects_are_reported_as_corrupt() {
     let disk = MemoryDisk::default();
     let (mut wal, _) = open(&disk).unwrap();
     let offset = commit(&mut wal, &[b"one"])[0].offset;
-    let rejected = Wal::open(Arc::new(disk), SMALL, b"", &mut |record| match record.kind {
-        RecordKind::Entry => Err("not one of mine".to_owned()),
-        _ => Ok(()),
-    });
+    let rejected =
+        Wal::open(Arc::new(disk), SMALL_SEGMENT_OPTIONS, b"", &mut |record| match record.kind {
+            RecordKind::Entry => Err("not one of mine".to_owned()),
+            _ => Ok(()),
+        });
     let message = rejected.err().map(|error| error.to_string()).unwrap_or_default();
-    assert_eq!(message, format!("{FIRST} is corrupt at offset {offset}: not one of mine"));
+    assert_eq!(message, format!("{FIRST_SEGMENT} is corrupt at offset {offset}: not one of mine"));
 }
 
 #[test]
-fn other_files_are_not_changed() {
+fn wal_leaves_unrelated_files_unchanged() {
     let disk = disk_with(&[("db-0000000000000001", b"x"), ("wal-1", b"x"), ("wal-x", b"x")]);
     let (mut wal, _) = open(&disk).unwrap();
     commit(&mut wal, &[b"one"]);
@@ -336,7 +366,7 @@ impl File for DroppedRanges {
 }
 
 #[test]
-fn synced_records_leave_the_page_cache_in_whole_steps_in_each_segment() {
+fn synced_records_are_evicted_from_page_cache_in_chunks() {
     let disk = Arc::new(MemoryDisk::default());
     let mut wal = Wal::open(disk, WalOptions::default(), b"new", &mut |_| Ok(())).unwrap();
     for _ in 0..2 {
@@ -349,7 +379,7 @@ fn synced_records_leave_the_page_cache_in_whole_steps_in_each_segment() {
         let steps =
             [0..1, 0..2, 1..3].map(|it| it.start * CACHE_DROP_BYTES..it.end * CACHE_DROP_BYTES);
         assert_eq!(*dropped.0.lock(), steps);
-        wal.end_segment();
+        wal.request_rotation();
         commit(&mut wal, &[]);
     }
 }
@@ -360,18 +390,19 @@ fn a_segment_with_the_highest_number_has_no_successor() {
     start.push(RecordKind::Start, |buffer| buffer.extend([1, 0, 0, 0, 0, 0, 0, 0]));
     let disk = disk_with(&[("wal-ffffffffffffffff", start.seal(u64::MAX, 0, 0))]);
     let (mut wal, _) = open(&disk).unwrap();
-    wal.end_segment();
+    wal.request_rotation();
     let written = wal.write(&mut Batch::default(), Vec::new);
     assert!(matches!(written, Err(Fatal::Corrupt { .. })));
 }
 
-/// The checksums are correct, so only recovery's own checks protect the assertions.
+/// The forged records have valid checksums, so only recovery's own validation keeps them from
+/// triggering assertions.
 #[test]
-fn any_claim_of_durability_and_any_truncation_is_an_error_or_a_usable_log() {
+fn recovery_never_panics_on_forged_durable_to_or_truncation() {
     let disk = MemoryDisk::default();
     let (mut wal, _) = open(&disk).unwrap();
     let last = commit(&mut wal, &[b"one", b"two"])[1];
-    let whole = contents(&disk, FIRST);
+    let whole = contents(&disk, FIRST_SEGMENT);
     let truncated = (0..whole.len()).map(|length| whole[..length].to_vec());
     let forged = (0..200).chain([u32::MAX]).map(|claim| {
         let mut batch = Batch::default();
@@ -385,7 +416,7 @@ fn any_claim_of_durability_and_any_truncation_is_an_error_or_a_usable_log() {
         [&whole[..last.offset as usize], &record].concat()
     });
     for bytes in truncated.chain(forged) {
-        match open(&disk_with(&[(FIRST, &bytes)])) {
+        match open(&disk_with(&[(FIRST_SEGMENT, &bytes)])) {
             Ok((mut wal, records)) => {
                 assert!([b"one".as_slice(), b"two"].starts_with(&entries(&records)));
                 commit(&mut wal, &[b"more"]);
@@ -397,7 +428,7 @@ fn any_claim_of_durability_and_any_truncation_is_an_error_or_a_usable_log() {
 
 #[test]
 #[should_panic(expected = "a start is first, and only first")]
-fn writing_a_start_within_a_segment_panics() {
+fn writing_start_record_mid_segment_panics() {
     let (mut wal, _) = open(&MemoryDisk::default()).unwrap();
     let mut batch = Batch::default();
     batch.push(RecordKind::Start, |_| {});

@@ -8,7 +8,7 @@ use crate::error::Fatal;
 use crate::platform::{Disk, File};
 
 /// The minimum size of a read. Tests use a small size, so that records cross the chunk boundaries.
-pub(super) const READ_BYTES: u64 = if cfg!(test) { 100 } else { 256 * 1024 };
+pub(super) const MIN_READ_BYTES: u64 = if cfg!(test) { 100 } else { 256 * 1024 };
 
 /// A segment's file, with one range of it in memory.
 pub(super) struct ReadWindow {
@@ -37,7 +37,7 @@ impl ReadWindow {
         let buffered = self.start..self.start + self.bytes.len() as u64;
         if start < buffered.start || end > buffered.end {
             let kept = if buffered.contains(&start) { buffered.end - start } else { 0 };
-            let read_to = end.max(start + kept + READ_BYTES).min(self.length);
+            let read_to = end.max(start + kept + MIN_READ_BYTES).min(self.length);
             self.bytes.drain(..self.bytes.len() - kept as usize);
             self.bytes.resize((read_to - start) as usize, 0);
             self.start = start;
@@ -54,7 +54,7 @@ mod tests {
     use crate::platform::MemoryDisk;
 
     #[test]
-    fn a_window_holds_little_more_than_its_range_and_reads_no_byte_twice() {
+    fn window_bounds_memory_and_reads_each_byte_once() {
         let (disk, content) =
             (MemoryDisk::default(), Vec::from_iter((0..5_000).map(|at| at as u8)));
         let file = disk.open(&segment_name(1), true).unwrap();
@@ -66,7 +66,7 @@ mod tests {
                 window.read(start as u64..start as u64 + 330).unwrap(),
                 &content[start..end]
             );
-            assert!(window.bytes.len() <= 330 + READ_BYTES as usize);
+            assert!(window.bytes.len() <= 330 + MIN_READ_BYTES as usize);
             // Overwrite the range, so that a second read of the file would return different bytes.
             file.write_at(start as u64, &vec![0xff; end - start]).unwrap();
         }

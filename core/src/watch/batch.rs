@@ -1,12 +1,13 @@
-//! The events that one pass over some revisions found for a stream's watchers.
+//! A batch of revisions, and the events in them that match a stream's watchers.
 //!
 //! A batch holds each revision once and, for each watcher, the locations of its events in them.
 //! Responses are built lazily, when the consumer polls for them. Previous values are read then, and
 //! nothing is copied in advance.
 //!
-//! A message is length-prefixed, and a watcher without fragments must get a revision in one
-//! message. So the events of a long response are read twice: to measure it, and to send it in
-//! chunks. A compaction in between can shorten them, and the response then cannot be completed.
+//! A gRPC message is length-prefixed, and a watcher without fragments must get a revision in one
+//! message. So the events of a long response are read twice: first to compute its length, and then
+//! to send it in chunks. If a compaction in between removes some of the data, the response cannot
+//! be completed.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -24,17 +25,17 @@ use crate::limits::{GRPC_OVERHEAD_BYTES, RANGE_STEP_BYTES, WATCH_RESPONSE_EVENTS
 use crate::mvcc::encoded::field_length;
 use prost::Message;
 
-/// What protobuf adds to a message in a list, in bytes: a tag and a length.
+/// The protobuf overhead of one element of a repeated field, in bytes: a tag and a length.
 const FRAMING_BYTES: usize = 6;
 /// The protobuf field number of `events` in `WatchResponse`, its last field.
 const EVENTS_FIELD: u32 = 11;
 /// The maximum size of a response without events, in bytes.
 const EMPTY_RESPONSE_BYTES: usize = 64;
-/// The work budget of one step, in bytes read, and the bytes charged for an event and for a lookup
-/// of its previous value.
-const STEP_BYTES: usize = 1 << 20;
-const EVENT_WORK: usize = 64;
-const LOOKUP_WORK: usize = 512;
+/// The work budget of one step, in bytes read. Each event and each lookup of a previous value also
+/// has a fixed cost in the same unit.
+const STEP_BUDGET_BYTES: usize = 1 << 20;
+const EVENT_COST_BYTES: usize = 64;
+const LOOKUP_COST_BYTES: usize = 512;
 
 /// The events of some revisions, and their pending deliveries to a stream's watchers.
 #[derive(Default)]
@@ -49,7 +50,7 @@ pub(super) struct Batch {
     unsent: Option<Box<UnsentTail>>,
     /// The work done since the last response, chunk or yield.
     work: usize,
-    previous: BatchPrevCache,
+    prev_cache: BatchPrevCache,
     /// Set if the next delivery has the same events as the last response, which may then be reused.
     reuse_key: Option<ReuseKey>,
 }
@@ -60,7 +61,7 @@ pub(super) struct Batch {
 struct ReuseKey {
     prev_kv: bool,
     fragment: bool,
-    compacted: i64,
+    compact_revision: i64,
 }
 
 impl ReuseKey {
@@ -68,12 +69,12 @@ impl ReuseKey {
         ReuseKey {
             prev_kv: watcher.prev_kv,
             fragment: watcher.fragment,
-            compacted: watcher.compacted,
+            compact_revision: watcher.compacted,
         }
     }
 }
 
-/// The events for one watcher, in one response or, if that would be too large, several.
+/// The events to send to one watcher, in one response or, if that would be too large, in several.
 #[derive(Clone)]
 struct Delivery {
     /// The watcher's serial number within the stream. Unlike watch IDs, serials are never reused.
@@ -81,7 +82,7 @@ struct Delivery {
     events: DeliveryEvents,
     /// The position in `events` at which the next response begins.
     next: u32,
-    /// The revision up to which the watcher is complete once all these events are sent.
+    /// The watcher has received all events up to this revision once this delivery is sent.
     revision: i64,
 }
 
@@ -106,7 +107,7 @@ impl Delivery {
         }
     }
 
-    /// Where the event at `position` comes from. There must be an event at that position.
+    /// Where the event at `position`, which must exist, is read from.
     fn source(&self, position: u32) -> EventSource {
         match &self.events {
             DeliveryEvents::Matched(locations) => EventSource::Batch(locations[position as usize]),
@@ -139,10 +140,11 @@ struct DraftResponse {
     /// The encoded size of the events, including those that were only measured.
     bytes: usize,
     /// The last point at which the response may be split.
-    cut: Option<SplitPoint>,
+    split_point: Option<SplitPoint>,
     measured: Option<MeasuredTail>,
-    /// The history's removed revision when the draft began. Events up to it get no previous values.
-    removed: i64,
+    /// The value of `History::removed_revision` when the draft began. Events up to that revision
+    /// get no previous values.
+    removed_revision: i64,
 }
 
 #[derive(Clone, Copy)]
@@ -152,7 +154,7 @@ struct SplitPoint {
     position: u32,
 }
 
-/// The trailing events of a long response, which are measured but not kept in memory.
+/// The trailing events of a long response, whose size is counted but which are not kept in memory.
 struct MeasuredTail {
     /// The position of the first measured event.
     from: u32,
@@ -188,8 +190,13 @@ impl Batch {
         Batch { entries, ..Batch::default() }
     }
 
-    /// Adds the events of each watcher from one pass, which covers everything up to `revision`.
-    pub(super) fn deliver(&mut self, found: BTreeMap<u64, VecDeque<EventLocation>>, revision: i64) {
+    /// Queues a delivery for each watcher in `found`, the matches of a pass that covers all
+    /// revisions up to `revision`.
+    pub(super) fn queue_deliveries(
+        &mut self,
+        found: BTreeMap<u64, VecDeque<EventLocation>>,
+        revision: i64,
+    ) {
         let deliveries = found.into_iter();
         self.deliveries.extend(deliveries.map(|(serial, locations)| Delivery {
             serial,
@@ -202,7 +209,7 @@ impl Batch {
     /// Adds a lazily matched delivery for each of `watchers`, for the revision at `index`, which is
     /// oversized or has too many events to match for all watchers at once. The events `found` in
     /// earlier revisions are delivered first.
-    pub(super) fn deliver_unmatched<'a>(
+    pub(super) fn queue_unmatched_deliveries<'a>(
         &mut self,
         mut found: BTreeMap<u64, VecDeque<EventLocation>>,
         index: usize,
@@ -216,7 +223,7 @@ impl Batch {
             );
             !locations.is_empty()
         });
-        self.deliver(found, revision - 1);
+        self.queue_deliveries(found, revision - 1);
         for (&serial, watcher) in watchers {
             let events = match &entry.oversized {
                 Some(keys) if watcher.range.may_overlap(keys) => {
@@ -246,7 +253,7 @@ impl Batch {
         self.fragmented
     }
 
-    /// Drops the next delivery, because its watcher is gone.
+    /// Drops the next delivery, because its watcher was removed.
     pub(super) fn skip(&mut self) {
         self.deliveries.pop_front();
         (self.fragmented, self.draft, self.reuse_key) = Default::default();
@@ -273,9 +280,9 @@ impl Batch {
         self.reuse_key = identical.map(|_| ReuseKey::for_watcher(watcher));
     }
 
-    /// Builds the next response for `watcher`. It is split before it exceeds the largest request
-    /// plus the transport's overhead: between two revisions or, for a watcher that accepts
-    /// fragments, between any two events.
+    /// Builds the next response for `watcher`. The response is split before it exceeds the maximum
+    /// request size plus the transport's overhead: between two revisions or, for a watcher that
+    /// accepts fragments, between any two events.
     ///
     /// Returns `Pending` if the step's work budget ran out; the next call continues. Returns `None`
     /// if a lazily matched revision has no events for the watcher. With `in_chunks`, the later
@@ -289,8 +296,8 @@ impl Batch {
         let Some(mut delivery) = self.deliveries.pop_front() else { return Ok(Poll::Ready(None)) };
         self.reuse_key = None;
         let mut draft = self.draft.take().unwrap_or_else(|| {
-            let removed = hub.history.removed_revision();
-            DraftResponse { position: delivery.next, removed, ..DraftResponse::default() }
+            let removed_revision = hub.history.removed_revision();
+            DraftResponse { position: delivery.next, removed_revision, ..DraftResponse::default() }
         });
         let filled = self.fill(&mut draft, &mut delivery, watcher, hub, in_chunks)?;
         let is_valid = !draft.is_stale(hub.history.removed_revision());
@@ -323,13 +330,13 @@ impl Batch {
         in_chunks: bool,
     ) -> Result<FillOutcome, Fatal> {
         let limit = hub.options.max_request_bytes + GRPC_OVERHEAD_BYTES - EMPTY_RESPONSE_BYTES;
-        while self.work < STEP_BYTES {
+        while self.work < STEP_BUDGET_BYTES {
             let mut event = match self.read(delivery, &mut draft.position, watcher, hub)? {
                 ReadOutcome::Event(event) => event,
                 ReadOutcome::Pending { .. } => continue,
                 ReadOutcome::End => return Ok(FillOutcome::Complete),
                 ReadOutcome::Compacted => {
-                    let compacted = compacted(watcher.id, hub.history.compact_revision());
+                    let compacted = compacted_response(watcher.id, hub.history.compact_revision());
                     return Ok(FillOutcome::Cancelled(compacted));
                 }
                 ReadOutcome::TooManyEvents => {
@@ -340,19 +347,19 @@ impl Batch {
                 }
             };
             let is_large = draft.bytes >= limit || draft.events.len() >= WATCH_RESPONSE_EVENTS;
-            let next_revision = revision(&event);
+            let next_revision = event_revision(&event);
             let last = draft.events.last();
-            if last.is_some_and(|last| watcher.fragment || revision(last) != next_revision) {
-                draft.cut =
+            if last.is_some_and(|last| watcher.fragment || event_revision(last) != next_revision) {
+                draft.split_point =
                     Some(SplitPoint { events: draft.events.len(), position: draft.position });
             }
-            if let Some(cut) = draft.cut.filter(|_| is_large) {
+            if let Some(cut) = draft.split_point.filter(|_| is_large) {
                 return Ok(FillOutcome::SplitAt(cut));
             }
             let length =
                 self.attach_prev_kv(&mut event, delivery.source(draft.position), watcher, hub)?;
             draft.bytes += length + FRAMING_BYTES;
-            if let Some(cut) = draft.cut.filter(|_| draft.bytes >= limit) {
+            if let Some(cut) = draft.split_point.filter(|_| draft.bytes >= limit) {
                 return Ok(FillOutcome::SplitAt(cut));
             }
             if draft.bytes > hub.options.largest_response_bytes {
@@ -392,7 +399,7 @@ impl Batch {
             self.update_reuse_key(&delivery, watcher);
         }
         let covered = match events.last() {
-            Some(last) if cut.is_some() && !watcher.fragment => revision(last),
+            Some(last) if cut.is_some() && !watcher.fragment => event_revision(last),
             _ => delivery.revision,
         };
         if cut.is_some() {
@@ -422,7 +429,7 @@ impl Batch {
         let UnsentTail { delivery, until, bytes, watcher } = &mut *unsent;
         let mut chunk = Vec::with_capacity((RANGE_STEP_BYTES * 5 / 4).min(*bytes));
         let mut position = delivery.next;
-        while chunk.len() < RANGE_STEP_BYTES.min(*bytes) && self.work < STEP_BYTES {
+        while chunk.len() < RANGE_STEP_BYTES.min(*bytes) && self.work < STEP_BUDGET_BYTES {
             let mut event = match self.read(delivery, &mut position, watcher, hub)? {
                 ReadOutcome::Event(event) if position < *until => event,
                 ReadOutcome::Pending { .. } => continue,
@@ -457,7 +464,7 @@ impl Batch {
                 let rest = &self.entries[*index].events[*position as usize..];
                 let skipped = rest.iter().take_while(|event| !watcher.matches(event)).count();
                 *position += skipped as u32;
-                self.work += skipped * EVENT_WORK / 4;
+                self.work += skipped * EVENT_COST_BYTES / 4;
                 rest.get(skipped).cloned().map_or(ReadOutcome::End, ReadOutcome::Event)
             }
             DeliveryEvents::Matched(locations) => {
@@ -483,10 +490,11 @@ impl Batch {
         hub: &Hub,
     ) -> Result<usize, Fatal> {
         if watcher.prev_kv {
-            event.prev_kv = self.previous.read(event, source, watcher, hub)?;
+            event.prev_kv = self.prev_cache.read(event, source, watcher, hub)?;
         }
         let length = event.encoded_len();
-        self.work += EVENT_WORK + event.prev_kv.as_ref().map_or(0, |_| LOOKUP_WORK + length);
+        self.work +=
+            EVENT_COST_BYTES + event.prev_kv.as_ref().map_or(0, |_| LOOKUP_COST_BYTES + length);
         Ok(length)
     }
 
@@ -499,7 +507,7 @@ impl Batch {
 }
 
 impl DraftResponse {
-    /// Counts the event at `position`, whose encoding has this `length`.
+    /// Adds the encoded `length` of the event at `position` to the measured tail.
     fn measure(&mut self, revision: i64, length: usize) {
         let first = MeasuredTail { from: self.position, revision, count: 0, bytes: 0 };
         let measured = self.measured.get_or_insert(first);
@@ -507,10 +515,11 @@ impl DraftResponse {
         measured.bytes += field_length(length);
     }
 
-    /// Whether a compaction has removed previous values that may have been measured.
+    /// Whether a compaction has removed previous values that may be included in the measured
+    /// length.
     fn is_stale(&self, removed: i64) -> bool {
         self.measured.as_ref().is_some_and(|MeasuredTail { revision, .. }| {
-            self.removed < *revision && *revision <= removed
+            self.removed_revision < *revision && *revision <= removed
         })
     }
 }
@@ -523,7 +532,7 @@ fn tail_compacted_error() -> Error {
 /// The response that cancels watcher `id`, whose next revision is compacted (WATCH-09). As in etcd,
 /// it has no reason and no revision in its header, only the revision from which the client can
 /// watch again.
-pub(super) fn compacted(id: i64, compact_revision: i64) -> WatchResponse {
+pub(super) fn compacted_response(id: i64, compact_revision: i64) -> WatchResponse {
     let header = Some(ResponseHeader::default());
     WatchResponse { header, watch_id: id, canceled: true, compact_revision, ..Default::default() }
 }
@@ -541,6 +550,6 @@ fn too_large_response(id: i64, revision: i64) -> WatchResponse {
     }
 }
 
-fn revision(event: &Event) -> i64 {
+fn event_revision(event: &Event) -> i64 {
     event.kv.as_ref().map_or(0, |kv| kv.mod_revision)
 }

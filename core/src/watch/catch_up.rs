@@ -11,9 +11,9 @@ use crate::limits::{WATCH_BATCH_REVISIONS, WATCH_FIRST_READ_REVISIONS};
 
 /// The unsynced watchers of a stream, grouped by the next revision that they need.
 ///
-/// One read serves a whole group. The groups are served round-robin, so that one that is far behind
-/// does not starve the others. A group is never moved past the next one, so groups merge when they
-/// meet.
+/// One read serves a whole group. The groups are served round-robin, so that a group that is far
+/// behind does not starve the others. A group never advances past the next group, so the two merge
+/// when they reach the same revision.
 #[derive(Default)]
 pub(super) struct CatchUp {
     groups: BTreeMap<i64, BTreeSet<u64>>,
@@ -70,10 +70,11 @@ impl CatchUp {
     }
 }
 
-/// Reads revisions from `from` to before `until`: at most [`WATCH_BATCH_REVISIONS`] and, after the
-/// first one, at most `max_bytes`. They come from the ring if it still has them, otherwise from the
-/// history. The events outside `ranges` may be left out; `is_dense` says that there are few.
-pub(super) fn read_missed(
+/// Reads the revisions in `from..until`: at most [`WATCH_BATCH_REVISIONS`] and, after the first
+/// one, at most `max_bytes`. They come from the ring if it still has them, otherwise from the
+/// history. Events outside `ranges` may be omitted. `is_dense` means that most events are in
+/// `ranges`, so a sequential scan is cheaper than the key index.
+pub(super) fn read_missed_revisions(
     hub: &Hub,
     (from, until): (i64, i64),
     (ranges, is_dense): (&[KeyRange<&[u8]>], bool),
@@ -87,7 +88,7 @@ pub(super) fn read_missed(
         return Ok(CatchUpRead::Slice { entries, next });
     }
     if !is_dense {
-        match hub.history.events_in(ranges, from..until, WATCH_BATCH_REVISIONS, max_bytes)? {
+        match hub.history.events_in_ranges(ranges, from..until, WATCH_BATCH_REVISIONS, max_bytes)? {
             Ok(Some((entries, next))) => {
                 let entries = entries.into_iter().map(Arc::new).collect();
                 return Ok(CatchUpRead::Slice { entries, next });
@@ -106,8 +107,8 @@ pub(super) fn read_missed(
             Err(_) if next > from => break,
             Err(_) => return Ok(CatchUpRead::Compacted(hub.history.compact_revision())),
         };
-        // A read may end early, because its size is limited. Only one that finds nothing or reaches
-        // `until` is complete.
+        // A read may stop early at its size limit, so it is complete only if it is empty or reaches
+        // `until`.
         let complete = read.last().is_none_or(|last| last.revision + 1 >= until);
         let mut is_truncated = false;
         for entry in read.into_iter().take_while(|entry| entry.revision < until) {

@@ -24,7 +24,7 @@ use crate::sync::Mutex;
 pub struct Hub {
     pub(super) history: Arc<dyn History>,
     pub(super) options: WatchOptions,
-    pub(super) previous: SharedPrevCache,
+    pub(super) prev_cache: SharedPrevCache,
     state: Mutex<HubState>,
     /// The number of events in responses so far.
     events: AtomicU64,
@@ -49,8 +49,8 @@ struct HubState {
     ring_bytes: usize,
     interests: Interests<StreamHandle>,
     streams: BTreeMap<u64, StreamHandle>,
-    /// Streams to wake at the next publication, whatever its keys.
-    awaiting: BTreeSet<StreamHandle>,
+    /// Streams to wake when the next revision is published, whether or not its keys match.
+    revision_waiters: BTreeSet<StreamHandle>,
     next_stream: u64,
     closed: bool,
     watchers: usize,
@@ -63,8 +63,8 @@ pub(super) struct StreamSignal {
     /// The first matching revision that the stream has not processed; 0 if there is none. Only
     /// changed while the hub is locked.
     pending: AtomicI64,
-    /// The oldest revision that is no longer pending, but that a watcher has not been sent yet; 0
-    /// if there is none.
+    /// The oldest revision that the stream has taken from `pending` but not yet sent to all its
+    /// watchers; 0 if there is none.
     unsent: AtomicI64,
     /// When the consumer last polled for a response, in milliseconds, or [`IDLE`].
     read_at: AtomicU64,
@@ -84,9 +84,9 @@ pub(super) struct StreamHandle(pub(super) Arc<StreamSignal>);
 pub(super) enum StreamPosition {
     /// The hub is closed; there are no more events.
     Closed,
-    /// Nothing is pending. This is the next revision that may matter.
+    /// Nothing is pending. Holds the next revision that may match a watcher.
     CaughtUp(i64),
-    /// The ring has pending revisions from this one on.
+    /// The ring has pending revisions, starting at the given one.
     Pending(i64),
     /// The ring no longer has the first pending revision, `from`. The stream's position is now
     /// `cursor`, and its watchers must read the revisions before that from the history.
@@ -109,15 +109,15 @@ impl Hub {
             ring_bytes: 0,
             interests: Interests::default(),
             streams: BTreeMap::new(),
-            awaiting: BTreeSet::new(),
+            revision_waiters: BTreeSet::new(),
             next_stream: 1,
             closed: false,
             watchers: 0,
             slow_watchers: 0,
         };
-        let previous = SharedPrevCache::default();
+        let prev_cache = SharedPrevCache::default();
         let state = Mutex::new(state);
-        Arc::new(Hub { history, options, previous, state, events: AtomicU64::new(0) })
+        Arc::new(Hub { history, options, prev_cache, state, events: AtomicU64::new(0) })
     }
 
     /// A new stream without watchers; each RPC has one.
@@ -137,18 +137,20 @@ impl Hub {
         WatchStream::new(self.clone(), StreamHandle(signal), cursor)
     }
 
-    /// Publishes the next revision, after the store has committed it: once per entry that changes
-    /// something, in the order of revisions. The time depends on the number of matching streams,
-    /// and it does not wait for any of them.
+    /// Publishes the next revision after the store has committed it. Must be called once per
+    /// revision, in order. The cost depends on the number of matching streams, and the call blocks
+    /// on none of them.
     ///
     /// # Panics
-    /// If the revision does not follow the last one, because watchers would miss events.
+    /// Panics if the revision does not directly follow the last one, because watchers would miss
+    /// events.
     pub fn publish(&self, entry: RevisionEvents) {
         let (entry, mut woken) = (Arc::new(entry), Vec::new());
         let mut guard = self.state.lock();
         let state = &mut *guard;
         assert_eq!(entry.revision, state.published + 1, "revisions are published once, in order");
-        // Beyond this many visits, it is cheaper to wake every stream and let it match the events.
+        // After this many subscriber matches, it is cheaper to wake every stream and let each match
+        // the events itself.
         let mut visits_left = state.streams.len() + WATCH_BATCH_EVENTS;
         for kv in entry.events.iter().filter_map(|event| event.kv.as_ref()) {
             state.interests.visit(&kv.key, &mut |stream| {
@@ -165,7 +167,7 @@ impl Hub {
             let streams = state.streams.values();
             woken.extend(streams.filter(|stream| stream.mark_pending(entry.revision)).cloned());
         }
-        woken.extend(std::mem::take(&mut state.awaiting));
+        woken.extend(std::mem::take(&mut state.revision_waiters));
         state.push(entry, &self.options);
         drop(guard);
         wake_all(woken);
@@ -191,16 +193,16 @@ impl Hub {
     /// from their positions, and read the missed revisions from the history.
     ///
     /// # Panics
-    /// If the snapshot is older than the last published revision.
+    /// Panics if the snapshot is older than the last published revision.
     pub fn reset(&self, revision: i64) {
-        self.previous.clear();
+        self.prev_cache.clear();
         let mut state = self.state.lock();
         assert!(revision >= state.published, "a raft snapshot never takes revisions back");
         let missed = state.published + 1;
         state.ring.clear();
         state.ring_bytes = 0;
         state.published = revision;
-        state.awaiting.clear();
+        state.revision_waiters.clear();
         let streams: Vec<_> = state.streams.values().cloned().collect();
         if revision >= missed {
             streams.iter().for_each(|stream| {
@@ -257,7 +259,7 @@ impl Hub {
     pub(super) fn remove(&self, stream: &StreamHandle) {
         let mut state = self.state.lock();
         state.streams.remove(&stream.0.id);
-        state.awaiting.remove(stream);
+        state.revision_waiters.remove(stream);
     }
 
     pub(super) fn count_events(&self, events: usize) {
@@ -307,8 +309,8 @@ impl Hub {
         RingSlice { entries, backlog }
     }
 
-    /// Makes the revisions from `from` on pending again, because not all that were taken were
-    /// processed.
+    /// Marks the revisions from `from` on as pending again, because the stream took them but did
+    /// not process them.
     pub(super) fn return_pending(&self, stream: &StreamHandle, from: i64) {
         let state = self.state.lock();
         stream.set_pending((from <= state.published).then_some(from));
@@ -333,7 +335,7 @@ impl Hub {
         let mut state = self.state.lock();
         let published = revision <= state.published;
         if !published {
-            state.awaiting.insert(stream.clone());
+            state.revision_waiters.insert(stream.clone());
         }
         published
     }
@@ -409,8 +411,8 @@ impl StreamHandle {
         self.0.read_at.store(now.map_or(IDLE, |now| now.as_millis() as u64), Memory::Relaxed);
     }
 
-    /// How long the consumer has left a response unread. For an idle consumer, that time starts
-    /// now.
+    /// How long the consumer has gone without reading. For an idle consumer, this call starts the
+    /// timer.
     fn stalled_for(&self, now: Duration) -> Duration {
         let millis = now.as_millis() as u64;
         let read_at =

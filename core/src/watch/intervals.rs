@@ -1,4 +1,4 @@
-//! An interval tree, which finds those of many key intervals that contain a key.
+//! An interval tree, which finds all key intervals that contain a given key.
 //!
 //! It is a balanced (AVL) search tree of intervals, sorted by start and then by end. Every node
 //! also stores the greatest end in its subtree, so that a search can skip subtrees whose intervals
@@ -11,9 +11,9 @@
 //!                                                  [d, k) hit; right starts after "e": skipped
 //! ```
 //!
-//! The tree is always balanced. Clients choose the intervals, and could turn an unbalanced tree
-//! into a list, in which every search slows down the writes of all clients. The tree has one node
-//! per distinct interval, however much they overlap.
+//! The tree must stay balanced because clients choose the intervals. They could otherwise degrade
+//! it into a list, whose linear searches would slow down the writes of all clients. The tree has
+//! one node per distinct interval, however much the intervals overlap.
 //!
 //! Source: Cormen et al., "Introduction to Algorithms", section 17.3 (interval trees).
 
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn finds_the_same_intervals_as_a_list() {
+    fn tree_search_matches_linear_scan() {
         let mut random = 42u64;
         let mut draw = move |bound: u64| {
             random = random.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);

@@ -19,13 +19,12 @@
 //!     batch             what the last pass found, as positions; responses are made when pulled
 //! ```
 //!
-//! If a stream is not woken, no new revision matches any of its watchers, and it only needs to know
-//! that those revisions have passed. So its cursor is the first matching revision that it has not
-//! processed or, if there is none, the one after the newest. If the ring no longer contains a
-//! stream's cursor, the stream is behind: its watchers become unsynced at that cursor and read the
-//! history. A watcher that starts in the past is unsynced at its start revision. An unsynced
-//! watcher becomes synced when it reaches the stream's cursor; from then on it gets its events from
-//! the ring.
+//! A stream is woken only by revisions that match one of its watchers, and can skip all others. So
+//! its cursor is the first matching revision that it has not processed or, if there is none, the
+//! one after the newest. If the ring no longer contains a stream's cursor, the stream is behind:
+//! its watchers become unsynced at that cursor and read the history. A watcher that starts in the
+//! past is unsynced at its start revision. An unsynced watcher becomes synced when it reaches the
+//! stream's cursor; from then on it gets its events from the ring.
 //!
 //! A revision with very many events is *oversized*: the ring and the batches have only the bounds
 //! of its keys, and each watcher reads its events from the history, a page at a time (the
@@ -38,8 +37,9 @@
 //! Invariants:
 //! - a watcher gets "created", then events ordered by revision and sub-revision, then "canceled";
 //! - all events of one revision are in one response, or in marked fragments (WATCH-08);
-//! - the revision in a response's header is never one of which the watcher still lacks an event
-//!   (WATCH-12); the same holds for progress notifications, which have `cursor - 1` (WATCH-11, etcd
+//! - a response's header never has a revision until the watcher has been sent all events up to it
+//!   (WATCH-12); the same holds for progress notifications, which report `cursor - 1` (WATCH-11,
+//!   etcd #15220);
 //!   #15220);
 //! - the cost of [`Hub::publish`] depends on the number of matching streams, and it blocks on none
 //!   of them;
@@ -97,7 +97,7 @@ pub trait History: Send + Sync + 'static {
 
     /// Reads the events in `ranges` for a prefix of `revisions`, within the limits. Also returns
     /// the first revision that is not covered. `None` if [`History::events`] is cheaper.
-    fn events_in(
+    fn events_in_ranges(
         &self,
         _ranges: &[KeyRange<&[u8]>],
         _revisions: Range<i64>,
@@ -118,7 +118,11 @@ pub trait History: Send + Sync + 'static {
 
     /// Reads a page of the events of `revision` whose sub-revisions are in `subs`. Empty only if
     /// there are none. Fails below [`History::removed_revision`].
-    fn events_of(&self, revision: i64, subs: Range<u32>) -> ApplyResult<Vec<NumberedEvent>>;
+    fn revision_events_page(
+        &self,
+        revision: i64,
+        subs: Range<u32>,
+    ) -> ApplyResult<Vec<NumberedEvent>>;
 
     /// `key` at `revision`; `None` if it did not exist or is compacted.
     fn value_at(&self, key: &[u8], revision: i64) -> Result<Option<KeyValue>, Fatal>;
@@ -130,7 +134,7 @@ pub trait History: Send + Sync + 'static {
 
     /// Like [`History::value_at`], but also reads compacted revisions down to
     /// [`History::removed_revision`].
-    fn unremoved_value_at(&self, key: &[u8], revision: i64) -> Result<Option<KeyValue>, Fatal> {
+    fn retained_value_at(&self, key: &[u8], revision: i64) -> Result<Option<KeyValue>, Fatal> {
         self.value_at(key, revision)
     }
 }
@@ -141,7 +145,7 @@ pub struct WatchOptions {
     /// The largest request in bytes. A response that would exceed this plus the transport's
     /// overhead is split.
     pub max_request_bytes: usize,
-    /// Revisions that are kept in memory.
+    /// The maximum number of revisions in the in-memory ring buffer.
     pub ring_revisions: usize,
     /// Bytes of events that are kept in memory; the newest revision is always kept.
     pub ring_bytes: usize,

@@ -11,15 +11,16 @@ use crate::api::mvccpb::Event;
 use crate::error::Fatal;
 use crate::mvcc::{ChangeSearch, NumberedEvent};
 
-/// The work charged for a search step, a visited key and a decoded event, in bytes read.
-const SEARCH_WORK: usize = 512;
-const KEY_WORK: usize = 16;
-const DECODE_WORK: usize = 192;
+/// The cost of a search step, a visited key and a decoded event, counted against the work budget in
+/// bytes read.
+const SEARCH_COST_BYTES: usize = 512;
+const KEY_COST_BYTES: usize = 16;
+const DECODE_COST_BYTES: usize = 192;
 
 #[derive(Clone, Default)]
 pub(super) struct OversizedReader {
     search: ChangeSearch,
-    /// The watcher's events with the sub-revisions `covered`.
+    /// The watcher's events whose sub-revisions are in `covered`.
     page: Vec<NumberedEvent>,
     covered: Range<u32>,
 }
@@ -27,7 +28,7 @@ pub(super) struct OversizedReader {
 /// The result of reading the next event.
 pub(super) enum ReadOutcome {
     Event(Event),
-    /// No event yet. This much work was done, and the caller must call again.
+    /// No event was found yet. `work` is the cost so far, and the caller must call again.
     Pending {
         work: usize,
     },
@@ -50,15 +51,17 @@ impl OversizedReader {
         if !self.search.is_complete {
             let range = watcher.range.borrowed();
             return Ok(match hub.history.search_changes(&range, revision, &mut self.search) {
-                Ok(keys) => ReadOutcome::Pending { work: SEARCH_WORK + keys * KEY_WORK },
+                Ok(keys) => {
+                    ReadOutcome::Pending { work: SEARCH_COST_BYTES + keys * KEY_COST_BYTES }
+                }
                 Err(_) => ReadOutcome::Compacted,
             });
         }
         if self.search.count > hub.options.largest_revision_events {
             return Ok(ReadOutcome::TooManyEvents);
         }
-        *position = self.search.subs.start.max(*position);
-        if *position >= self.search.subs.end {
+        *position = self.search.sub_revisions.start.max(*position);
+        if *position >= self.search.sub_revisions.end {
             return Ok(ReadOutcome::End);
         }
         if !self.covered.contains(position) {
@@ -78,15 +81,16 @@ impl OversizedReader {
         watcher: &Watcher,
         hub: &Hub,
     ) -> Result<ReadOutcome, Fatal> {
-        let end = self.search.subs.end;
-        let Ok(page) = hub.history.events_of(revision, from..end)? else {
+        let end = self.search.sub_revisions.end;
+        let Ok(page) = hub.history.revision_events_page(revision, from..end)? else {
             return Ok(ReadOutcome::Compacted);
         };
         self.page = page;
         self.covered = from..self.page.last().map_or(end, |last| last.sub + 1);
-        let mut work = SEARCH_WORK;
+        let mut work = SEARCH_COST_BYTES;
         self.page.retain(|NumberedEvent { event, .. }| {
-            work += DECODE_WORK + event.kv.as_ref().map_or(0, |kv| kv.key.len() + kv.value.len());
+            work +=
+                DECODE_COST_BYTES + event.kv.as_ref().map_or(0, |kv| kv.key.len() + kv.value.len());
             watcher.matches(event)
         });
         Ok(ReadOutcome::Pending { work })

@@ -13,8 +13,9 @@ use crate::error::Fatal;
 use crate::limits::WATCH_BATCH_BYTES;
 use crate::sync::Mutex;
 
-/// [`RecentPrevValues`] may use the memory of the hub's ring divided by this.
-const CACHE_DIVISOR: usize = 16;
+/// The memory limit of [`RecentPrevValues`] is the byte limit of the hub's ring divided by this
+/// number.
+const CACHE_SIZE_DIVISOR: usize = 16;
 
 /// The cache of previous values that all streams share.
 #[derive(Default)]
@@ -57,10 +58,10 @@ impl SharedPrevCache {
         }
         let value = hub.history.value_at(&kv.key, revision - 1)?;
         if value.is_none() && revision <= hub.history.compact_revision() {
-            return hub.history.unremoved_value_at(&kv.key, revision - 1);
+            return hub.history.retained_value_at(&kv.key, revision - 1);
         }
         if let Some(value) = &value {
-            self.recent.lock().insert(revision, value, hub.options.ring_bytes / CACHE_DIVISOR);
+            self.recent.lock().insert(revision, value, hub.options.ring_bytes / CACHE_SIZE_DIVISOR);
         }
         Ok(value)
     }
@@ -102,12 +103,12 @@ impl BatchPrevCache {
             return Ok(None);
         }
         let EventSource::Batch(location) = source else {
-            return hub.history.unremoved_value_at(&kv.key, kv.mod_revision - 1);
+            return hub.history.retained_value_at(&kv.key, kv.mod_revision - 1);
         };
         if let Some(cached) = self.values.get(&location) {
             return Ok(cached.clone());
         }
-        let value = hub.previous.prev_value(kv, hub)?;
+        let value = hub.prev_cache.prev_value(kv, hub)?;
         let bytes = value.as_ref().map_or(0, |kv| kv.key.len() + kv.value.len());
         if self.bytes + bytes <= WATCH_BATCH_BYTES {
             self.bytes += bytes;

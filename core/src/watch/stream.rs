@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::batch::{Batch, EventLocation, compacted};
-use super::catch_up::{CatchUp, CatchUpRead, read_missed};
+use super::batch::{Batch, EventLocation, compacted_response};
+use super::catch_up::{CatchUp, CatchUpRead, read_missed_revisions};
 use super::hub::{Hub, StreamHandle, StreamPosition};
 use super::interests::Interests;
 use super::watcher::Watcher;
@@ -26,9 +26,11 @@ use crate::limits::{
 const NO_WATCHER: i64 = -1;
 /// How many passes one poll makes before it yields to other tasks.
 const PASSES_PER_POLL: usize = 8;
-/// In groups of up to this many unsynced watchers, each one is checked for every event.
-const SMALL_GROUP: usize = 16;
-/// Matching this many events to watchers costs as much as deleting one key.
+/// In a group of up to this many unsynced watchers, each event is matched by a linear scan of the
+/// watchers instead of the index.
+const LINEAR_SCAN_MAX_WATCHERS: usize = 16;
+/// The number of event matches that cost as much as deleting one key, which is the unit of
+/// `step_keys`.
 const MATCHES_PER_KEY: usize = 64;
 
 /// A client's watch stream: takes requests, and returns responses.
@@ -43,8 +45,8 @@ pub struct WatchStream {
     watchers: BTreeMap<u64, Watcher>,
     /// Maps the client-visible watch IDs to the watchers' serials.
     serials: BTreeMap<i64, u64>,
-    /// IDs of watchers that a compaction cancelled. As in etcd, an ID stays in use until the client
-    /// cancels it, which gets a reply.
+    /// IDs of watchers that a compaction cancelled. As in etcd, such an ID stays in use until the
+    /// client sends its own cancel request, which gets a reply.
     compacted_ids: BTreeSet<i64>,
     interests: Interests<u64>,
     /// How many watchers have each [`Watcher::progress_floor`].
@@ -61,8 +63,8 @@ pub struct WatchStream {
     in_chunks: bool,
     /// Replies to requests, and cancellations.
     replies: VecDeque<WatchResponse>,
-    /// Cancellations of new watchers below the compact revision. As in etcd, they follow the
-    /// replies to the requests that have arrived together.
+    /// Cancellations of new watchers that start below the compact revision. As in etcd, they are
+    /// sent after the replies to all requests that arrived together.
     rejections: VecDeque<WatchResponse>,
     /// Pending progress requests, each with the revision that the stream must reach before it
     /// responds.
@@ -82,7 +84,7 @@ enum PassOutcome {
     Closed,
 }
 
-/// Requests of the client.
+/// Handling of the client's requests.
 impl WatchStream {
     pub(super) fn new(hub: Arc<Hub>, handle: StreamHandle, cursor: i64) -> WatchStream {
         WatchStream {
@@ -125,7 +127,7 @@ impl WatchStream {
     }
 
     /// The number of watchers on this stream.
-    pub fn watchers(&self) -> usize {
+    pub fn watcher_count(&self) -> usize {
         self.watchers.len()
     }
 
@@ -170,14 +172,13 @@ impl WatchStream {
     fn add(&mut self, mut watcher: Watcher) {
         if watcher.next < watcher.compacted {
             self.compacted_ids.insert(watcher.id);
-            return self.rejections.push_back(compacted(watcher.id, watcher.compacted));
+            return self.rejections.push_back(compacted_response(watcher.id, watcher.compacted));
         }
         let serial = self.next_serial;
         self.next_serial += 1;
         self.interests.add(&watcher.range, &serial);
-        // From now on, matching revisions are pending for the watcher. Revisions that were
-        // published earlier, from the stream's cursor on, must still be processed for all its
-        // watchers.
+        // Subscribing makes later matching revisions pending. Revisions already published, from the
+        // stream's cursor on, must still be processed for all of the stream's watchers.
         self.cursor = self.hub.subscribe(&self.handle, &watcher.range);
         watcher.synced = watcher.next >= self.cursor;
         if !watcher.synced {
@@ -271,7 +272,7 @@ impl WatchStream {
     /// The next response; `None` when the hub is closed. Dropping the future loses no response.
     ///
     /// # Errors
-    /// If the history could not be read. The member must stop then.
+    /// Fails if the history could not be read. The member must then stop.
     pub async fn next(&mut self) -> Option<Result<WatchResponse, Fatal>> {
         poll_fn(|context| self.poll_next(context)).await
     }
@@ -283,14 +284,14 @@ impl WatchStream {
         self.in_chunks = true;
     }
 
-    /// Whether the next response needs no further search for events.
+    /// Whether a response is already queued, so that producing it needs no search for events.
     pub fn has_response(&self) -> bool {
         !self.replies.is_empty() || self.batch.next_serial().is_some()
     }
 
     /// Consumes the next response if it equals the last response with events except for the watch
     /// ID, and returns that ID. The caller can then reuse the encoded events.
-    pub fn next_identical(&mut self) -> Option<i64> {
+    pub fn take_identical_response(&mut self) -> Option<i64> {
         let serial = self.batch.next_serial().filter(|_| self.replies.is_empty())?;
         let watcher = self.watchers.get_mut(&serial)?;
         self.batch.reuse_response(watcher, &self.hub).then(|| {
@@ -299,7 +300,7 @@ impl WatchStream {
         })
     }
 
-    /// How many bytes must follow the encoding of the last response.
+    /// The number of bytes of the last response that remain to be sent as chunks.
     pub fn unsent_bytes(&self) -> usize {
         self.batch.unsent_bytes()
     }
@@ -322,7 +323,8 @@ impl WatchStream {
         self.handle.set_read_at(Some(now));
     }
 
-    /// Tells the hub the oldest revision that the watchers need, apart from the pending ones.
+    /// Reports to the hub the oldest revision that the watchers still need, excluding pending
+    /// revisions.
     fn update_unsent(&self) {
         self.handle.set_unsent(
             self.batch.oldest_revision().into_iter().chain(self.catch_up.oldest_revision()).min(),
@@ -429,8 +431,8 @@ impl WatchStream {
         Ok(PassOutcome::Worked)
     }
 
-    /// Queues the progress notifications that are due. Every synced watcher has everything before
-    /// the cursor.
+    /// Queues the scheduled progress notifications. Every synced watcher has already received all
+    /// events before the cursor.
     fn report_progress(&mut self) -> bool {
         let revision = self.cursor - 1;
         let before = self.replies.len();
@@ -499,15 +501,15 @@ impl WatchStream {
             }
             if entry.oversized.is_some() || events.len() > 0 {
                 let watchers = self.watchers.iter().filter(|(_, watcher)| needs(watcher));
-                batch.deliver_unmatched(std::mem::take(&mut found), index, watchers);
+                batch.queue_unmatched_deliveries(std::mem::take(&mut found), index, watchers);
                 total = usize::MAX;
             }
             self.cursor = entry.revision + 1;
             if !lags {
-                batch.deliver(std::mem::take(&mut found), entry.revision);
+                batch.queue_deliveries(std::mem::take(&mut found), entry.revision);
             }
         }
-        batch.deliver(found, self.cursor - 1);
+        batch.queue_deliveries(found, self.cursor - 1);
         self.batch = batch;
     }
 
@@ -525,7 +527,12 @@ impl WatchStream {
         let watchers = group.iter().filter_map(|serial| self.watchers.get(serial));
         let ranges: Vec<_> = watchers.map(|watcher| watcher.range.borrowed()).collect();
         let max_bytes = max_bytes.min(self.hub.options.batch_bytes);
-        match read_missed(&self.hub, (from, until), (&ranges, self.is_history_dense), max_bytes)? {
+        match read_missed_revisions(
+            &self.hub,
+            (from, until),
+            (&ranges, self.is_history_dense),
+            max_bytes,
+        )? {
             CatchUpRead::Compacted(compact_revision) => {
                 self.cancel_compacted(group, compact_revision)
             }
@@ -538,8 +545,8 @@ impl WatchStream {
         Ok(())
     }
 
-    /// Makes a batch for `group`, whose position is `from`, from `entries`, which cover the
-    /// revisions up to before `next`. Returns the group's new position.
+    /// Builds a batch for `group` from `entries`, which cover the revisions `from..next`. Returns
+    /// the group's new position.
     fn match_missed_events(
         &mut self,
         from: i64,
@@ -570,7 +577,7 @@ impl WatchStream {
                         total += 1;
                     }
                 };
-                if group.len() <= SMALL_GROUP {
+                if group.len() <= LINEAR_SCAN_MAX_WATCHERS {
                     let members = group.iter().filter_map(|s| Some((s, self.watchers.get(s)?)));
                     members
                         .filter(|(_, watcher)| watcher.range.contains(&kv.key))
@@ -586,13 +593,13 @@ impl WatchStream {
             }
             if entry.oversized.is_some() || events.len() > 0 {
                 let watchers = group.iter().filter_map(|it| self.watchers.get_key_value(it));
-                batch.deliver_unmatched(std::mem::take(&mut found), index, watchers);
+                batch.queue_unmatched_deliveries(std::mem::take(&mut found), index, watchers);
                 total = usize::MAX;
             }
         }
         let read: usize = entries.iter().map(|entry| entry.events.len()).sum();
         self.is_history_dense = total > read / 2 && entries.len() as i64 * 2 > next - from;
-        batch.deliver(found, reached - 1);
+        batch.queue_deliveries(found, reached - 1);
         self.batch = batch;
         reached
     }
@@ -626,7 +633,7 @@ impl WatchStream {
     fn cancel_compacted(&mut self, group: BTreeSet<u64>, compact_revision: i64) {
         for serial in group {
             let Some(id) = self.cancel_by_server(serial) else { continue };
-            self.replies.push_back(compacted(id, compact_revision));
+            self.replies.push_back(compacted_response(id, compact_revision));
         }
     }
 }
@@ -665,7 +672,7 @@ impl WatchStream {
         }
     }
 
-    /// Resumes `saved` on this new stream, without sending any reply.
+    /// Restores the `saved` watchers on this new stream, without sending any reply.
     pub fn resume(&mut self, saved: SavedStream) {
         let compacted = self.hub.history.compact_revision();
         self.compacted_ids = saved.compacted_ids.into_iter().collect();
@@ -698,7 +705,7 @@ fn reply(revision: i64, id: i64) -> WatchResponse {
     }
 }
 
-/// The keys that a request wants to watch (WATCH-02); `None` if there are none.
+/// The key range of a create request (WATCH-02); `None` if the range is empty.
 fn watched_range(request: &WatchCreateRequest) -> Option<KeyRange<Bytes>> {
     const FIRST_KEY: Bytes = Bytes::from_static(b"\0");
     let start = if request.key.is_empty() { FIRST_KEY } else { request.key.clone() };

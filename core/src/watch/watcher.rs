@@ -14,9 +14,10 @@ pub(super) struct Watcher {
     /// The client-visible watch ID.
     pub(super) id: i64,
     pub(super) range: KeyRange<Bytes>,
-    /// The first revision for this watcher. While it is unsynced, the next one that it needs.
+    /// The watcher's start revision or, while it is unsynced, the next revision that it needs.
     pub(super) next: i64,
-    /// Whether it gets its events from the stream's passes over the ring.
+    /// Whether the watcher has caught up, and so gets its events from the ring instead of the
+    /// history.
     pub(super) synced: bool,
     /// The compact revision when the watcher was created. Events up to it get no previous values.
     pub(super) compacted: i64,
@@ -58,7 +59,7 @@ impl Watcher {
         }
     }
 
-    /// The request that creates this watcher again.
+    /// The create request that would recreate this watcher.
     pub(super) fn to_request(&self) -> WatchCreateRequest {
         let (key, range_end) = match self.range.clone() {
             KeyRange::Key(key) => (key, Bytes::new()),

@@ -171,7 +171,7 @@ impl Schedule {
                 let first = (number - FIRST_DOUBLE_FAULT) as usize;
                 vec![first, first + kinds]
             }
-            _ => (0..=random.below(3)).map(|_| random.below(1 << 16) as usize).collect(),
+            _ => (0..=random.next_below(3)).map(|_| random.next_below(1 << 16) as usize).collect(),
         };
         // A small run is easier to read, so each trigger is first tried with only two calls.
         let is_large = match indexes.first() {

@@ -302,7 +302,7 @@ impl File for NativeFile {
         );
     }
 
-    fn allocated(&self) -> Option<u64> {
+    fn allocated_bytes(&self) -> Option<u64> {
         // Some file systems reserve blocks past the end of a growing file, and free them later.
         let metadata = self.file.metadata().ok()?;
         Some(metadata.len().min(metadata.blocks() * 512))

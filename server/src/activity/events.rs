@@ -92,7 +92,7 @@ impl EventDetector<'_> {
             let at_ms = entry.unix_millis;
             let kind = TimelineEventKind::from(entry.action.name().to_owned());
             let text = EventMessage {
-                action: format!("{} {}", self.name, entry.text),
+                action: format!("{} {}", self.name, entry.description),
                 cause: entry.cause,
             };
             let event = TimelineEvent { at_ms, kind, text, ..TimelineEvent::default() };

@@ -253,7 +253,7 @@ fn to_self_healing(entry: journal::Entry) -> console::SelfHealingEvent {
     console::SelfHealingEvent {
         at_ms: entry.unix_millis,
         follows_damage: entry.action.is_corruption_recovery(),
-        text: console::EventMessage { action: entry.text, cause: entry.cause },
+        text: console::EventMessage { action: entry.description, cause: entry.cause },
     }
 }
 

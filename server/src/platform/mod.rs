@@ -105,7 +105,7 @@ impl Platform for NativePlatform {
         rand::random()
     }
 
-    fn passwords(&self) -> Option<Arc<dyn PasswordHasher>> {
+    fn password_hasher(&self) -> Option<Arc<dyn PasswordHasher>> {
         Some(self.secrets.passwords.clone())
     }
 

@@ -307,8 +307,8 @@ impl WatchSendMetrics {
             self.progress.observe_duration(took);
         } else {
             let each = took.as_secs_f64() / count as f64;
-            self.events.observe_times(each, count);
-            self.per_event.observe_times(each / events as f64, count);
+            self.events.observe_many(each, count);
+            self.per_event.observe_many(each / events as f64, count);
         }
     }
 }

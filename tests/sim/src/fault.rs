@@ -212,12 +212,12 @@ impl FaultKind {
             FaultKind::SlowDisk | FaultKind::SlowLink | FaultKind::SlowLinks => {
                 log_uniform(random, 5, 2_000) as u32
             }
-            FaultKind::OtherTimeout => 800 + random.below(800) as u32,
-            FaultKind::LossyNetwork => 10 + random.below(300) as u32,
+            FaultKind::OtherTimeout => 800 + random.next_below(800) as u32,
+            FaultKind::LossyNetwork => 10 + random.next_below(300) as u32,
             FaultKind::Reordering => log_uniform(random, 5, 1_000) as u32,
             FaultKind::WrongClock => match random.chance(50) {
-                true => 1_000 + random.below(1_000) as u32,
-                false => 500 + random.below(500) as u32,
+                true => 1_000 + random.next_below(1_000) as u32,
+                false => 500 + random.next_below(500) as u32,
             },
             _ => random.next_u64() as u32,
         }
@@ -226,7 +226,7 @@ impl FaultKind {
 
 /// A log-uniform random number from `min` to `max`: all orders of magnitude are equally likely.
 pub fn log_uniform(random: &mut SplitMix64, min: u64, max: u64) -> u64 {
-    let share = random.below(1 << 32) as f64 / (1u64 << 32) as f64;
+    let share = random.next_below(1 << 32) as f64 / (1u64 << 32) as f64;
     let drawn = (min as f64) * (max as f64 / min as f64).powf(share);
     (drawn.round() as u64).clamp(min, max)
 }

@@ -98,8 +98,8 @@ impl Load {
     pub fn new(plan: &Plan) -> Load {
         let mut random = SplitMix64(plan.seed ^ 0x10ad);
         let mut client = |role| Client {
-            node: 1 + random.below(plan.settings.nodes.into()) as NodeNumber,
-            next: Some(random.below(2_000) * MILLISECOND),
+            node: 1 + random.next_below(plan.settings.nodes.into()) as NodeNumber,
+            next: Some(random.next_below(2_000) * MILLISECOND),
             role,
         };
         let usual = (0..plan.clients).map(|_| ClientRole::Random);
@@ -152,7 +152,7 @@ impl Load {
         let state = &mut self.clients[client];
         state.next = None;
         if !nodes.contains(&state.node) || !self.random.chance(SAME_NODE_PERCENT) {
-            state.node = nodes[self.random.below(nodes.len() as u64) as usize];
+            state.node = nodes[self.random.next_below(nodes.len() as u64) as usize];
         }
         let node = state.node;
         let (mut line, purpose) = match state.role {
@@ -178,12 +178,12 @@ impl Load {
             true => {
                 log_uniform(&mut self.random, self.round_trip_us / 20 + 1, self.round_trip_us * 4)
             }
-            false => [300_000, 1_000_000, 5_000_000][self.random.below(3) as usize],
+            false => [300_000, 1_000_000, 5_000_000][self.random.next_below(3) as usize],
         }
     }
 
     fn draw_command(&mut self, now: Nanos, watched: i64) -> (CommandLine, Purpose) {
-        match self.random.below(100) {
+        match self.random.next_below(100) {
             48..68 if self.compacts_deletions => {
                 let write = self.delete();
                 self.write(None, vec![write])
@@ -208,7 +208,7 @@ impl Load {
     }
 
     fn key(&mut self) -> Bytes {
-        format!("k{}", self.random.below(KEYS)).into()
+        format!("k{}", self.random.next_below(KEYS)).into()
     }
 
     fn put(&mut self) -> Write {
@@ -289,17 +289,17 @@ impl Load {
         };
         let live: Vec<usize> =
             (0..self.leases.len()).filter(|index| is_live(&self.leases[*index])).collect();
-        let drawn = self.random.below(100);
+        let drawn = self.random.next_below(100);
         if live.is_empty() || drawn < 15 {
             return self.grant();
         }
-        let index = live[self.random.below(live.len() as u64) as usize];
+        let index = live[self.random.next_below(live.len() as u64) as usize];
         let value = self.value();
         let id = self.leases[index].id;
         match drawn {
             15..50 => {
                 // Few keys, so that they often move to another lease or lose theirs.
-                let key = format!("lease{}", self.random.below(4)).into();
+                let key = format!("lease{}", self.random.next_below(4)).into();
                 let write = Write::Put { key, value };
                 let attached = if self.random.chance(80) { id } else { 0 };
                 let line =
@@ -316,7 +316,7 @@ impl Load {
     }
 
     fn grant(&mut self) -> (CommandLine, Purpose) {
-        let ttl = 1 + self.random.below(6);
+        let ttl = 1 + self.random.next_below(6);
         (CommandLine::new(format!("lease grant {ttl}")), Purpose::Grant)
     }
 
@@ -329,13 +329,13 @@ impl Load {
     /// A maintenance command that operators run occasionally. Only revisions that a watcher has
     /// received are compacted.
     fn maintenance(&mut self, watched: i64) -> (CommandLine, Purpose) {
-        let line = match self.random.below(10) {
+        let line = match self.random.next_below(10) {
             0..6 if watched > 1 && !self.fills_quota => {
                 let behind = log_uniform(&mut self.random, 1, 50) as i64 - 1;
                 return (self.compact((watched - behind).max(1)), Purpose::Maintenance);
             }
             0..8 => "defrag".to_owned(),
-            _ => QUERIES[self.random.below(QUERIES.len() as u64) as usize].to_owned(),
+            _ => QUERIES[self.random.next_below(QUERIES.len() as u64) as usize].to_owned(),
         };
         (CommandLine::new(line), Purpose::Maintenance)
     }
@@ -394,8 +394,8 @@ impl Load {
     /// already have proposed its revocation.
     fn next_renewal(&mut self, index: usize, now: Nanos) -> Nanos {
         let Lease { ttl, renewed, .. } = self.leases[index];
-        let share = if self.random.chance(60) { 20 + self.random.below(40) } else { 100 };
-        let due = renewed + (ttl * share * 10 + self.random.below(1_000)) * MILLISECOND;
+        let share = if self.random.chance(60) { 20 + self.random.next_below(40) } else { 100 };
+        let due = renewed + (ttl * share * 10 + self.random.next_below(1_000)) * MILLISECOND;
         due.max(now + RETRY_PAUSE)
     }
 

@@ -95,7 +95,7 @@ impl Plan {
         if !checks_liveness && random.chance(30) {
             settings.tuning.quota_bytes = log_uniform(&mut random, 300_000, 1_000_000) as i64;
         }
-        let clients = 2 + random.below(5) as u32;
+        let clients = 2 + random.next_below(5) as u32;
         let think_time_ms = log_uniform_skewed(&mut random, 30, 600);
         let has_users = random.chance(15);
         let mut plan = Plan {
@@ -184,9 +184,9 @@ pub(crate) fn round_trip_us(settings: &Settings) -> u64 {
 
 fn draw_settings(seed: u64, nodes: Option<NodeNumber>, random: &mut SplitMix64) -> Settings {
     const CLUSTER_SIZES: [NodeNumber; 10] = [3, 3, 3, 3, 3, 3, 5, 5, 4, 1];
-    let drawn = CLUSTER_SIZES[random.below(CLUSTER_SIZES.len() as u64) as usize];
+    let drawn = CLUSTER_SIZES[random.next_below(CLUSTER_SIZES.len() as u64) as usize];
     let heartbeat_ms = log_uniform_skewed(random, 10, 500) as u32;
-    let election_ms = (heartbeat_ms * (5 + random.below(15) as u32)).clamp(50, 5_000);
+    let election_ms = (heartbeat_ms * (5 + random.next_below(15) as u32)).clamp(50, 5_000);
     // A healthy cluster must be able to elect a leader: an election timeout is at least as long as
     // a round trip with a sync, and usually several times as long.
     let slowest = u64::from(election_ms) * 1_000 / if random.chance(25) { 6 } else { 20 };
@@ -194,7 +194,7 @@ fn draw_settings(seed: u64, nodes: Option<NodeNumber>, random: &mut SplitMix64) 
     let disk_latency_us = log_uniform(random, 50, slowest) as u32;
     let snapshot_count = log_uniform(random, 1, 5_000) as u32 - 1;
     let tuning = Tuning {
-        catchup_entries: Some(random.below(u64::from(snapshot_count) + 1) as u32),
+        catchup_entries: Some(random.next_below(u64::from(snapshot_count) + 1) as u32),
         segment_bytes: log_uniform(random, 4 * 1024, 1024 * 1024) as u32,
         pre_vote: random.chance(85),
         lease_reads: false,
@@ -215,7 +215,7 @@ fn draw_settings(seed: u64, nodes: Option<NodeNumber>, random: &mut SplitMix64) 
         snapshot_count,
         network: Network {
             delay_us,
-            jitter_us: random.below(u64::from(delay_us)) as u32,
+            jitter_us: random.next_below(u64::from(delay_us)) as u32,
             ..Network::default()
         },
         disk_latency_us,
@@ -245,7 +245,7 @@ fn draw_faults(settings: &Settings, duration_ms: u64, random: &mut SplitMix64) -
     let mut latest_end = 0;
     while !kinds.is_empty() {
         at += log_uniform(random, rate / 10, rate * 3);
-        let kind = kinds[random.below(kinds.len() as u64) as usize];
+        let kind = kinds[random.next_below(kinds.len() as u64) as usize];
         let mut end = at + log_uniform(random, 20, longest);
         if kind == FaultKind::FailedChange {
             end += membership_change_ms(settings);
@@ -273,7 +273,7 @@ fn draw_faults(settings: &Settings, duration_ms: u64, random: &mut SplitMix64) -
 fn draw_victim(percent: u64, random: &mut SplitMix64) -> Victim {
     match random.chance(percent) {
         true => Victim::Leader,
-        false => Victim::Node(random.below(9) as u8),
+        false => Victim::Node(random.next_below(9) as u8),
     }
 }
 
@@ -293,11 +293,11 @@ fn add_lasting_faults(
         FaultKind::independent().filter(|kind| kind.can_persist()).collect();
     let silent_losses = faults.iter().filter(|fault| fault.kind.loses_data_silently());
     let earliest = silent_losses.map(|fault| fault.end).max().unwrap_or(WARM_UP_MS);
-    for number in 0..=random.below(3) {
+    for number in 0..=random.next_below(3) {
         let (kind, lead_time) = match number == 0 && random.chance(30) {
             true => (FaultKind::FailedChange, membership_change_ms(settings)),
             false => {
-                let kind = kinds[random.below(kinds.len() as u64) as usize];
+                let kind = kinds[random.next_below(kinds.len() as u64) as usize];
                 (kind, log_uniform(random, 20, membership_change_ms(settings)))
             }
         };
@@ -320,18 +320,18 @@ fn draw_leader_churn(settings: &Settings, duration_ms: u64, random: &mut SplitMi
         FaultKind::Deaf,
     ];
     let election = u64::from(settings.election_ms);
-    let mut at = WARM_UP_MS + random.below(duration_ms);
+    let mut at = WARM_UP_MS + random.next_below(duration_ms);
     let mut faults = Vec::new();
-    for _ in 0..5 + random.below(25) {
+    for _ in 0..5 + random.next_below(25) {
         at += log_uniform(random, election / 5, election * 4);
         let end = at + log_uniform(random, election / 2, election * 8);
         if end >= duration_ms {
             break;
         }
-        let kind = KINDS[random.below(KINDS.len() as u64) as usize];
+        let kind = KINDS[random.next_below(KINDS.len() as u64) as usize];
         let amount = match kind {
             // While the new leader writes its first entries.
-            FaultKind::PowerLoss => random.below(8) as u32,
+            FaultKind::PowerLoss => random.next_below(8) as u32,
             _ => kind.draw_amount(random),
         };
         faults.push(Fault { kind, begin: at, end, victim: Victim::Leader, amount });

@@ -84,7 +84,7 @@ impl Users {
         }
         if self.guest.command.is_none() && self.guest.next <= now && !self.permissions.is_empty() {
             let newest = self.permissions.len() - 1;
-            let index = newest.saturating_sub(self.random.below(2) as usize);
+            let index = newest.saturating_sub(self.random.next_below(2) as usize);
             let line = format!("put guest{index} {now} --prev-kv -w protobuf {GUEST}");
             let id = commands.begin(lab, self.node(up), CommandLine::new(line));
             self.guest.command = Some((id, index));
@@ -97,7 +97,7 @@ impl Users {
     }
 
     fn node(&mut self, up: &[NodeNumber]) -> NodeNumber {
-        up[self.random.below(up.len() as u64) as usize]
+        up[self.random.next_below(up.len() as u64) as usize]
     }
 
     /// The operator's next command, and the index of the permission that it concerns.
@@ -122,7 +122,7 @@ impl Users {
     /// Processes a command that has exited. Returns `None` for a command that was not started here,
     /// `Some(None)` for the operator's, and `Some` with the guest's write otherwise.
     pub fn on_exit(&mut self, id: u64, command: &Command, now: Nanos) -> Option<Option<Request>> {
-        let next = now + self.random.below(2 * PAUSE) * MILLISECOND;
+        let next = now + self.random.next_below(2 * PAUSE) * MILLISECOND;
         let is_done = command.exit_code == Some(0);
         if let Some((_, index)) = self.operator.command.take_if(|(own, _)| *own == id) {
             self.operator.next = next;

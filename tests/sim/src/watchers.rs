@@ -104,7 +104,7 @@ impl Watchers {
         for number in 1..=PARTIAL_WATCHERS {
             let (key, end) = match random.chance(50) {
                 true => ("k", "l"),
-                false => (["k0", "k1", "k2"][random.below(3) as usize], ""),
+                false => (["k0", "k1", "k2"][random.next_below(3) as usize], ""),
             };
             let name = format!("of a part {number}");
             watchers.push(Watcher::new(name, key, end, random.chance(50)));
@@ -156,7 +156,7 @@ impl Watchers {
                     }
                 }
                 None if watcher.next <= now && !up.is_empty() => {
-                    let node = up[self.random.below(up.len() as u64) as usize];
+                    let node = up[self.random.next_below(up.len() as u64) as usize];
                     if let Some(compacted @ 1..) = restarts_at
                         && !watcher.watches_all()
                         && self.random.chance(30)

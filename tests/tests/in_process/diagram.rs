@@ -31,7 +31,7 @@ fn simulate(seed: u64) -> Value {
         lab.act(Action::RuleOff(Rule::Sync));
     }
     for number in 1..=30 {
-        let (node, key) = (random.below(3) as u8 + 1, random.below(2));
+        let (node, key) = (random.next_below(3) as u8 + 1, random.next_below(2));
         match number {
             6 | 21 => lab.act(Action::Isolate(node)),
             18 => {
@@ -41,14 +41,14 @@ fn simulate(seed: u64) -> Value {
             }
             _ => {}
         }
-        let line = match random.below(10) {
+        let line = match random.next_below(10) {
             0..4 => format!("put {key} {number}"),
             4 => format!("del {key}"),
             5..8 if seed.is_multiple_of(2) => format!("get {key} --consistency=s"),
             _ => format!("get {key}"),
         };
         lab.begin(&format!("{line} --command-timeout=400ms"), node, None);
-        lab.run(1 + random.below(20).pow(2) / 2);
+        lab.run(1 + random.next_below(20).pow(2) / 2);
     }
     lab.run(500);
     let look = Query::Diagram(TimeRange { from_ms: 0, to_ms: 0 });

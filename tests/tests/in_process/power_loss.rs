@@ -131,7 +131,7 @@ fn run_script(script: &Script, disk: FaultyDisk, seed: u64) -> Result<()> {
             disk = disk.crash(random.next_u64());
         }
         if loss + 1 < MAX_POWER_LOSSES && random.chance(50) {
-            disk.inject(Fault::PowerLoss, random.below(12));
+            disk.inject(Fault::PowerLoss, random.next_below(12));
         }
     }
     Err(anyhow!("the member failed after the last injected fault"))
@@ -195,7 +195,7 @@ impl Script {
             expected: vec![StoreState::read(&store)?],
         };
         while script.commands.len() < COMMANDS {
-            let count = 1 + random.below(4) as usize;
+            let count = 1 + random.next_below(4) as usize;
             for _ in 0..count {
                 let command = random_command(&mut random, script.commands.len() as u64, &store);
                 apply_command(&store, &command)?;
@@ -203,7 +203,7 @@ impl Script {
                 script.expected.push(StoreState::read(&store)?);
             }
             script.actions.push(Action::Commands(count));
-            script.actions.push(match random.below(10) {
+            script.actions.push(match random.next_below(10) {
                 0..=2 => Action::Flush,
                 3 => Action::Defragment,
                 4..=5 => Action::CompactStep,
@@ -222,7 +222,7 @@ impl Script {
         member.run_script(self, &mut progress, &mut SplitMix64(self.seed))?;
         member.compare(self, &progress)?;
         drop(member);
-        Ok(disk.syncs())
+        Ok(disk.sync_count())
     }
 }
 
@@ -267,15 +267,15 @@ impl LeaseAttachments for NoLeases {
 
 fn random_command(random: &mut SplitMix64, id: u64, store: &Store) -> Command {
     let put = |random: &mut SplitMix64| PutRequest {
-        key: key(random.below(KEYS)),
-        value: format!("{id:0width$}", width = random.below(200) as usize).into(),
+        key: key(random.next_below(KEYS)),
+        value: format!("{id:0width$}", width = random.next_below(200) as usize).into(),
         ..Default::default()
     };
-    let request = match random.below(10) {
+    let request = match random.next_below(10) {
         0..=4 => Request::Put(put(random)),
         5..=6 => Request::DeleteRange(DeleteRangeRequest {
-            key: key(random.below(KEYS)),
-            range_end: key(random.below(KEYS + 1)),
+            key: key(random.next_below(KEYS)),
+            range_end: key(random.next_below(KEYS + 1)),
             ..Default::default()
         }),
         7..=8 => {
@@ -287,7 +287,7 @@ fn random_command(random: &mut SplitMix64, id: u64, store: &Store) -> Command {
         _ => {
             // Some revisions are compacted already. The compaction is then rejected, but it is
             // still a log entry.
-            let revision = 1 + random.below(store.current_revision() as u64) as i64;
+            let revision = 1 + random.next_below(store.current_revision() as u64) as i64;
             Request::Compaction(CompactionRequest { revision, physical: false })
         }
     };
@@ -476,7 +476,7 @@ impl Member {
     /// Flushes the backend and deletes log entries up to the last applied one, or slightly fewer.
     fn purge(&mut self, random: &mut SplitMix64) -> Result<(), Fatal> {
         self.backend.flush()?;
-        let purged = self.applied.saturating_sub(random.below(4) as usize).max(self.purged);
+        let purged = self.applied.saturating_sub(random.next_below(4) as usize).max(self.purged);
         let mut batch = Batch::default();
         batch.push(RecordKind::Purge, |buffer| buffer.put_u64_le(purged as u64));
         let before = self.purged;

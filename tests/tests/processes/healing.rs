@@ -137,19 +137,19 @@ async fn soak(kinds: &[&str], times: usize) -> Result<()> {
         })
     })?;
     for (round, kind) in (0..times).flat_map(|round| kinds.iter().map(move |kind| (round, kind))) {
-        let (index, cuts, runs) = (random.below(3) as usize, round % 2 == 1, round % 4 < 2);
+        let (index, cuts, runs) = (random.next_below(3) as usize, round % 2 == 1, round % 4 < 2);
         if !runs {
             if random.chance(50) { cluster.kill(index)? } else { _ = cluster.stop(index)? }
         }
         let (file, bytes) = open_member_file(&cluster, index, kind)?;
         // Skip zero bytes, most of which are unused space.
         let used: Vec<usize> = (0..bytes.len()).filter(|at| bytes[*at] != 0).collect();
-        let Some(&at) = used.get(random.below(used.len().max(1) as u64) as usize) else {
+        let Some(&at) = used.get(random.next_below(used.len().max(1) as u64) as usize) else {
             anyhow::bail!("{kind} is empty")
         };
         match cuts {
             true => file.set_len(at as u64)?,
-            false => file.write_all_at(&[bytes[at] ^ (1 << random.below(8))], at as u64)?,
+            false => file.write_all_at(&[bytes[at] ^ (1 << random.next_below(8))], at as u64)?,
         }
         if !runs {
             cluster.restart(index)?;

@@ -12,20 +12,20 @@ use crate::platform::SplitMix64;
 struct Model(BTreeMap<Vec<u8>, Vec<Revision>>);
 
 impl Model {
-    fn at(changes: &[Revision], revision: i64) -> bool {
+    fn is_live_at(changes: &[Revision], revision: i64) -> bool {
         let last = changes.iter().rev().find(|change| change.main <= revision);
         last.is_some_and(|change| !change.is_tombstone())
     }
 
     fn count(&self, bounds: Bounds<'_>, revision: i64) -> usize {
         let range = self.0.range::<[u8], _>(bounds);
-        range.filter(|(_, changes)| Model::at(changes, revision)).count()
+        range.filter(|(_, changes)| Model::is_live_at(changes, revision)).count()
     }
 }
 
 /// A random key. The keys have different lengths, and many share a prefix.
 fn key(random: &mut SplitMix64, distinct_keys: u64) -> Vec<u8> {
-    let number = random.below(distinct_keys);
+    let number = random.next_below(distinct_keys);
     match number % 3 {
         0 => format!("/registry/pods/{number}").into_bytes(),
         1 => number.to_be_bytes().to_vec(),
@@ -61,7 +61,7 @@ fn check(map: &KeyMap, model: &Model, random: &mut SplitMix64, distinct_keys: u6
         let expected: Vec<_> =
             model.0.range::<[u8], _>(bounds).map(|(key, _)| key.clone()).collect();
         assert_eq!(found, expected);
-        let revision = newest - random.below(newest as u64 + 1) as i64 / 4;
+        let revision = newest - random.next_below(newest as u64 + 1) as i64 / 4;
         for max_visits in [1, 100, usize::MAX] {
             assert_eq!(count(map, bounds, revision, max_visits), model.count(bounds, revision));
         }
@@ -73,7 +73,7 @@ fn check(map: &KeyMap, model: &Model, random: &mut SplitMix64, distinct_keys: u6
 fn count(map: &KeyMap, (from, to): Bounds<'_>, revision: i64, max_visits: usize) -> usize {
     let mut part = map.count((from, to), revision, max_visits);
     let mut sum = part.keys;
-    while let Some(last) = part.last {
+    while let Some(last) = part.last_key {
         part = map.count((Bound::Excluded(&last), to), revision, max_visits);
         sum += part.keys;
     }
@@ -81,14 +81,14 @@ fn count(map: &KeyMap, (from, to): Bounds<'_>, revision: i64, max_visits: usize)
 }
 
 #[test]
-fn the_map_agrees_with_a_simple_one_under_random_changes() {
+fn map_matches_reference_model_under_random_changes() {
     for (seed, distinct_keys) in [(1, 30), (2, 1_000), (3, 100_000)] {
         let mut random = SplitMix64(seed);
         let (mut map, mut model) = (KeyMap::default(), Model::default());
         for main in 1..20_000 {
             let key = key(&mut random, distinct_keys);
-            let is_live = model.0.get(&key).is_some_and(|changes| Model::at(changes, main));
-            let change = match is_live && random.below(2) == 0 {
+            let is_live = model.0.get(&key).is_some_and(|changes| Model::is_live_at(changes, main));
+            let change = match is_live && random.next_below(2) == 0 {
                 true => Revision::tombstone(main, 0),
                 false => Revision::put(main, 0),
             };
@@ -117,14 +117,14 @@ fn compact(map: &mut KeyMap, model: &mut Model, revision: i64) {
 }
 
 #[test]
-fn keys_in_order_fill_the_leaves_and_can_all_be_removed() {
+fn ascending_keys_fill_the_leaves_and_can_all_be_removed() {
     let mut map = KeyMap::default();
     let mut model = Model::default();
     for main in 0..100_000i64 {
         push(&mut map, &mut model, format!("{main:08}").as_bytes(), Revision::put(main + 2, 0));
     }
     let leaves = map.branches.iter().flat_map(|branch| &branch.leaves);
-    assert!(leaves.map(|leaf| leaf.indexes.len()).rev().skip(1).all(|keys| keys == LEAF_KEYS));
+    assert!(leaves.map(|leaf| leaf.indexes.len()).rev().skip(1).all(|keys| keys == MAX_LEAF_KEYS));
     let mut random = SplitMix64(1);
     check(&map, &model, &mut random, 100, 100_002);
     let mut seen = 0;
@@ -140,6 +140,6 @@ fn keys_in_order_fill_the_leaves_and_can_all_be_removed() {
 }
 
 #[test]
-fn an_entry_stays_small() {
+fn key_index_is_32_bytes() {
     assert_eq!(size_of::<KeyIndex>(), 32);
 }

@@ -49,7 +49,7 @@ impl DataDirState {
         for file in disk.list().map_err(unlisted)? {
             let is_log = file.starts_with(wal::SEGMENT_PREFIX);
             let cleared = match quarantine {
-                Some(set) if is_log => disk.rename(&file, &set.name(&file)),
+                Some(set) if is_log => disk.rename(&file, &set.quarantined_name(&file)),
                 _ if is_log || file == LOG_END_FILE || file == MEMBER_FILE => disk.remove(&file),
                 _ => Ok(()),
             };
@@ -66,5 +66,5 @@ fn is_blank_database(config: &NodeConfig, disk: &Arc<dyn Disk>) -> Result<bool, 
     let backend = Backend::open_keeping_older(disk.clone(), config.backend_options())?;
     let is_blank = MemberIdentity::load(&backend)?.is_none() && load_applied(&backend)?.0.is_none();
     backend.close()?;
-    Ok(is_blank && !Backend::has_older(&**disk)?)
+    Ok(is_blank && !Backend::has_older_database(&**disk)?)
 }

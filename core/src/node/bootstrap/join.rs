@@ -218,7 +218,7 @@ pub(in crate::node) fn adopt_identity(
     members: &Members,
 ) -> Result<MemberIdentity, StartError> {
     let own = local_record(config, reply)?;
-    members.seed(reply.members.clone(), false);
+    members.set_seeds(reply.members.clone(), false);
     Ok(MemberIdentity { member_id: own.id, cluster_id: reply.cluster_id })
 }
 

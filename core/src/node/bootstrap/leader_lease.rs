@@ -20,7 +20,7 @@ pub(in crate::node) fn store(
     config: &NodeConfig,
     backend: &Backend,
 ) -> Result<Option<Duration>, Fatal> {
-    let record = backend.get(Bucket::Meta, local_records::LEASE_PROMISE)?;
+    let record = backend.get(Bucket::Meta, local_records::LEASE_PROMISE_KEY)?;
     if record.is_none() && !config.lease_reads {
         return Ok(None);
     }
@@ -35,7 +35,7 @@ pub(in crate::node) fn store(
 
 fn write_duration(backend: &Backend, promise: Duration) {
     let record = Bytes::copy_from_slice(&(promise.as_millis() as u64).to_le_bytes());
-    backend.put(Bucket::Meta, Bytes::from_static(local_records::LEASE_PROMISE), record);
+    backend.put(Bucket::Meta, Bytes::from_static(local_records::LEASE_PROMISE_KEY), record);
 }
 
 /// Lowers the stored lease duration to the current election timeout once the previous, longer lease

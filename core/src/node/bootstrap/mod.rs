@@ -190,7 +190,7 @@ fn seed_on_restart(
     }
     if initial.iter().any(|member| member.id == identity.member_id) {
         let initial_voters = initial.iter().map(|member| member.id).collect();
-        members.seed(initial, true);
+        members.set_seeds(initial, true);
         return initial_voters;
     }
     if members.is_empty() {
@@ -203,7 +203,7 @@ fn seed_on_restart(
             peer_ur_ls: config.advertise_peer_urls.clone(),
             ..Member::default()
         });
-        members.seed(known, false);
+        members.set_seeds(known, false);
     }
     BTreeSet::new()
 }
@@ -217,7 +217,7 @@ fn seed_new_cluster(
     let own = own.map_err(StartError::Config)?;
     let identity = MemberIdentity { member_id: own.id, cluster_id: cluster_id(&initial) };
     let voters = initial.iter().map(|member| member.id).collect();
-    members.seed(initial, true);
+    members.set_seeds(initial, true);
     Ok((identity, voters))
 }
 

@@ -196,7 +196,7 @@ mod tests {
     }
 
     fn agreement_up_to(upto: u64) -> Result<Agreement, DivergenceEvidence> {
-        Ok(Agreement { entries: Some(upto), ..Agreement::default() })
+        Ok(Agreement { entries_match_index: Some(upto), ..Agreement::default() })
     }
 
     /// The divergence log of member 1 after it has detected that member 2, at applied index 12, has

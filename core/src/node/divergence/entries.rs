@@ -26,7 +26,7 @@ pub(in crate::node) fn find_committed_conflict(
         return None;
     }
     let logged = log.last_committed().unwrap_or_default();
-    let applied = lineage.state().last();
+    let applied = lineage.state().last_log_id();
     let last = if logged.index > applied.index { logged } else { applied };
     let own_term = |index| {
         let applied = lineage.state().term_at(index);

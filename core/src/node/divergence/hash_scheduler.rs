@@ -14,7 +14,7 @@ use crate::node::failure::storage::StorageFailurePolicy;
 use crate::node::leader::proposals::Propose;
 use crate::node::leader::state::LeaderState;
 use crate::platform::Runtime;
-use crate::platform::{Worker, in_steps};
+use crate::platform::{Worker, run_in_steps};
 
 /// The minimum interval between two hash checkpoints of one leader, in election timeouts.
 const MIN_CHECKPOINT_INTERVAL_FACTOR: u32 = 5;
@@ -95,7 +95,7 @@ impl HashScheduler {
         // A member that applied the first command under an older release lacks the origin, although
         // others may have it. The leader therefore generates an origin only if all members have
         // reported that they have none.
-        let equal = peers.iter().filter(|peer| peer.agreement.entries.is_some());
+        let equal = peers.iter().filter(|peer| peer.agreement.entries_match_index.is_some());
         let known = [own.origin].into_iter().chain(equal.map(|it| it.origin)).find(|it| *it != 0);
         let has_none = |peer: &&PeerLineage| peer.origin == 0 && peer.applied >= Some(since);
         let invents = peers.len() == others.len() && peers.iter().all(has_none);
@@ -141,7 +141,7 @@ impl HashScheduler {
             let store = self.store.clone();
             // Large values need not be read: the scrub verifies them against their checksums.
             let mut steps = HashKvSteps::new(revision).trusting_checksums();
-            match in_steps(&self.worker, move || steps.step(&store)).await {
+            match run_in_steps(&self.worker, move || steps.step(&store)).await {
                 Ok(Ok(hash)) => {
                     let (compact_revision, keys) = (hash.compact_revision, hash.hash);
                     lineage.state().stored_hash =

@@ -101,7 +101,8 @@ impl DivergenceResolver {
         let all = members.list().into_iter().chain(unlisted);
         for member in all.filter(|it| it.id != identity.member_id && !it.peer_ur_ls.is_empty()) {
             let ping = PeerRequest::new(Request::Ping(Default::default()));
-            let call = self.transport.call(members.target(member), ping, self.election_timeout * 2);
+            let call =
+                self.transport.call(members.peer_target(member), ping, self.election_timeout * 2);
             let stop = self.stop.clone();
             // Raft sends nothing to a diverged member, so only the response to this ping can tell
             // this member that it was removed.

@@ -21,7 +21,7 @@ use crate::node::request_path::RequestPath;
 use crate::node::request_path::authenticator::Authenticator;
 use crate::node::request_path::propose::Proposer;
 use crate::node::request_path::read_index::ReadIndexBatcher;
-use crate::platform::{Platform, on_worker};
+use crate::platform::{Platform, run_on_worker};
 use crate::raft::storage::snapshot::view_position;
 use crate::raft::{LogStore, StateMachineContext};
 use crate::snapshot::Export;
@@ -130,7 +130,7 @@ impl BackupSource {
             Ok((view_position(&view)?, Export::new(view)?))
         };
         let (position, export) =
-            self.failure_policy.or_stop(on_worker(&self.shared.worker, begin).await)?;
+            self.failure_policy.or_stop(run_on_worker(&self.shared.worker, begin).await)?;
         let mut position = position.ok_or(Error::LeaderChanged)?;
         // Without a trusted cluster time, the snapshot may contain writes made after its last
         // timestamp, so clear that timestamp.

@@ -18,7 +18,7 @@ use crate::node::request_path::RequestPath;
 use crate::node::request_path::primary_lessor::PrimaryLessor;
 use crate::node::request_path::read_index::ReadIndexBatcher;
 use crate::node::task::leases::LeaseExpirer;
-use crate::platform::{Clock, Platform, Worker, on_worker};
+use crate::platform::{Clock, Platform, Worker, run_on_worker};
 use crate::raft::{LogStore, RaftGroup};
 
 /// Prepares the member for being unloaded, and resumes it.
@@ -73,7 +73,8 @@ impl Hibernation {
         self.primary_lessor.start_lease_clock(self.leader_state.term());
         self.lessor.resume(self.clock.now(), deadlines);
         loop {
-            let expired = self.lessor.expired(self.clock.now(), self.config.limits.revoke_batch);
+            let expired =
+                self.lessor.take_expired(self.clock.now(), self.config.limits.revoke_batch);
             if expired.is_empty() {
                 return Ok(());
             }
@@ -84,7 +85,8 @@ impl Hibernation {
 
     /// Whether the state is flushed to disk, and no compaction is running.
     pub fn is_settled(&self) -> bool {
-        self.backend.pending_bytes() == 0 && !self.store.is_removing(self.store.compact_revision())
+        self.backend.pending_bytes() == 0
+            && !self.store.is_removal_pending(self.store.compact_revision())
     }
 
     /// For a single-member cluster: purges the log and prepares the backend, so that the next
@@ -95,7 +97,7 @@ impl Hibernation {
         }
         let backend = self.backend.clone();
         self.failure_policy
-            .or_stop(on_worker(&self.worker, move || backend.record_free_pages()).await)
+            .or_stop(run_on_worker(&self.worker, move || backend.record_free_pages()).await)
     }
 
     /// Passes a checkpoint of the key index to `write`, in the parts that

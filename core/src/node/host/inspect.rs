@@ -158,7 +158,8 @@ impl Inspector {
         timeout: Duration,
     ) -> Result<Option<Bytes>, TransportError> {
         let unknown = || TransportError::Unreachable(format!("member {member:x} is not known"));
-        let target = self.state.members.target(self.state.members.get(member).ok_or_else(unknown)?);
+        let target =
+            self.state.members.peer_target(self.state.members.get(member).ok_or_else(unknown)?);
         let request = Some(Request::Report(ReportRequest { question: query }));
         let call = self.platform.transport().call(
             target,

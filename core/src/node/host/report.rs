@@ -113,7 +113,7 @@ impl Reporter {
 
     /// The members that were removed from the cluster.
     pub fn removed_members(&self) -> Vec<u64> {
-        self.state.members.removed()
+        self.state.members.removed_ids()
     }
 
     /// This node's Raft and store progress. Cheap enough to poll after every step.

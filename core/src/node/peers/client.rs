@@ -87,7 +87,7 @@ impl PeerClient {
         let Some(member) = self.members.get(id) else {
             return Err(TransportError::Unreachable(format!("member {id:x} is not known")));
         };
-        let target = self.members.target(member);
+        let target = self.members.peer_target(member);
         let request =
             pb::PeerRequest { asker: who.to_requester(), ..pb::PeerRequest::new(request) };
         let is_leader = self.leader_state.role().leader == Some(id);

@@ -87,7 +87,7 @@ impl StateOffer<'_> {
                 "its data ends at entry {}, and this member has the committed entry {}",
                 self.applied.index, own.applied
             )),
-            false => Ok(own.applied == 0 || agreement.entries >= Some(own.applied)),
+            false => Ok(own.applied == 0 || agreement.entries_match_index >= Some(own.applied)),
         }
     }
 }
@@ -127,7 +127,7 @@ fn confirms_offer(response: &PeerResponse, offer: StateOffer<'_>) -> bool {
     let offered = offer
         .summary
         .map_or_else(|| LineageState::from_last_entry(offer.applied), LineageState::from_summary);
-    compare(&offered, second).is_ok_and(|agreement| agreement.entries >= Some(index))
+    compare(&offered, second).is_ok_and(|agreement| agreement.entries_match_index >= Some(index))
 }
 
 #[cfg(test)]

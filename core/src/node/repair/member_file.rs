@@ -14,7 +14,7 @@ use crate::lineage::LineageState;
 use crate::node::config::NodeConfig;
 use crate::node::failure::storage::StorageFailurePolicy;
 use crate::platform::Runtime;
-use crate::platform::{Disk, PeerTarget, Platform, Worker, on_worker};
+use crate::platform::{Disk, PeerTarget, Platform, Worker, run_on_worker};
 use crate::raft::storage::log::{LogOwner, StoppedLog};
 use crate::record_file;
 
@@ -48,11 +48,11 @@ impl MemberFile {
         members: &Members,
     ) -> Result<MemberFile, Fatal> {
         let MemberIdentity { cluster_id, member_id } = identity;
-        let mut own = local_records::records(backend)?;
+        let mut own = local_records::read_all(backend)?;
         // Use the identity from the argument, because startup stores it in the backend only after
         // validating the log.
-        own.retain(|(key, _)| key != local_records::IDENTITY);
-        let own = own.into_iter().chain([identity.record()]);
+        own.retain(|(key, _)| key != local_records::IDENTITY_KEY);
+        let own = own.into_iter().chain([identity.to_record()]);
         Ok(MemberFile {
             owner: LogOwner { cluster_id, member_id },
             others: members.list().into_iter().filter(|member| member.id != member_id).collect(),
@@ -175,7 +175,7 @@ impl MemberFileUpdater {
             let (file, disk) = (self.current(), platform.disk());
             let members = self.members.clone();
             let store = move || file?.store(&members, &*disk);
-            if let Err(fatal) = on_worker(&self.worker, store).await {
+            if let Err(fatal) = run_on_worker(&self.worker, store).await {
                 return self.failure_policy.fail(fatal);
             }
         }

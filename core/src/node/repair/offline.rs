@@ -262,7 +262,7 @@ impl Repair {
         };
         let own = self.local_lineage(log);
         let kept_log = log.filter(|_| self.cause != RepairCause::Corruption(Corruption::Log));
-        let mut oldest = kept_log.map(|log| log.oldest_state);
+        let mut oldest = kept_log.map(|log| log.min_applied_index);
         let silent = |peer: &PeerTarget| (peer.id, FetchError::Unresponsive);
         let mut failures: BTreeMap<_, _> = self.peers.targets.iter().map(silent).collect();
         let timeout = self.config.election_timeout * REPAIR_ELECTION_TIMEOUTS;
@@ -389,7 +389,7 @@ impl Repair {
         let is_allowed = self.config.self_healing || self.cause == RepairCause::Requested;
         assert!(is_allowed, "files are replaced only with the operator's consent");
         Backend::remove_unfinished(&*self.disk)?;
-        let quarantine = QuarantineSet::prepare(&*self.disk, Backend::bytes_on(&*self.disk)?)?;
+        let quarantine = QuarantineSet::prepare(&*self.disk, Backend::disk_usage(&*self.disk)?)?;
         // These writes make the next startup redo the repair after a crash.
         if self.cause == RepairCause::Wiped {
             self.log().invalidate()?;

@@ -15,9 +15,9 @@ use crate::error::{Code, Error, Fatal};
 use crate::limits::SNAPSHOT_WINDOW_CHUNKS;
 use crate::node::failure::storage::StorageFailurePolicy;
 use crate::node::leader::proposals::Propose;
-use crate::platform::{in_steps, on_worker};
+use crate::platform::{run_in_steps, run_on_worker};
 use crate::raft::StateMachineContext;
-use crate::raft::storage::snapshot::view_applied;
+use crate::raft::storage::snapshot::load_applied_from_view;
 use crate::sync::Mutex;
 
 pub(in crate::node) struct RepairServer {
@@ -107,7 +107,7 @@ impl RepairServer {
             }
             _ => Ok(Some(None)),
         };
-        let chunk = in_steps(&self.shared.worker, read).await;
+        let chunk = run_in_steps(&self.shared.worker, read).await;
         let chunk = chunk.map_err(|fatal| self.failure_policy.report(fatal))?;
         chunk.ok_or_else(|| unavailable("it has ended the transfer"))
     }
@@ -136,12 +136,12 @@ impl RepairServer {
             backend.flush()?;
             let (view, id) = (backend.client_view(), request.transfer);
             let last_response = FetchedState {
-                applied: view_applied(&view)?.0.map(Into::into),
+                applied: load_applied_from_view(&view)?.0.map(Into::into),
                 ..Default::default()
             };
             let applied = last_response.applied.map_or(0, |entry| entry.index);
             assert!(applied >= least_applied, "the state has the barrier, or joins the kept log");
-            let state = Some((view.clone(), view.chunks_for(Vec::new(), chunk_bytes)));
+            let state = Some((view.clone(), view.chunks_for_receiver(Vec::new(), chunk_bytes)));
             let mut transfers = transfers.0.lock();
             if transfers.get(&from).is_none_or(|transfer| transfer.id != id) {
                 transfers.insert(
@@ -165,7 +165,9 @@ impl RepairServer {
         &self,
         job: impl FnOnce() -> Result<T, Fatal> + Send + 'static,
     ) -> Result<T, Error> {
-        on_worker(&self.shared.worker, job).await.map_err(|fatal| self.failure_policy.report(fatal))
+        run_on_worker(&self.shared.worker, job)
+            .await
+            .map_err(|fatal| self.failure_policy.report(fatal))
     }
 
     /// Drops the transfers that peers have abandoned, which releases their backend views.

@@ -14,7 +14,7 @@ use crate::limits::SCRUB_RATE;
 use crate::node::config::NodeConfig;
 use crate::node::failure::storage::StorageFailurePolicy;
 use crate::platform::Runtime;
-use crate::platform::{Worker, on_worker};
+use crate::platform::{Worker, run_on_worker};
 use crate::raft::LogStore;
 use crate::trace::{Event, Note};
 
@@ -70,8 +70,8 @@ impl Scrubber {
     async fn scrub(&self) -> Result<u64, Fatal> {
         let (segments, mut at) = (self.log.segments(), (0, 0));
         let (listed, disk) = (segments.clone(), self.failure_policy.platform.disk());
-        let measure = move || listed.check_listed(&*disk).and_then(|()| listed.size());
-        let (_, log_bytes) = on_worker(&self.worker, measure).await?;
+        let measure = move || listed.check_files_exist(&*disk).and_then(|()| listed.size());
+        let (_, log_bytes) = run_on_worker(&self.worker, measure).await?;
         self.log.rewrite_end_file();
         let log = self
             .scrub_in_steps(
@@ -87,7 +87,7 @@ impl Scrubber {
         let (backend, mut from) = (self.backend.clone(), Bytes::new());
         let values = move || {
             let Some(checked) = backend.scrub_values(&from)? else { return Ok(0) };
-            from = checked.next;
+            from = checked.next_key;
             checked.cause.map_or(Ok(checked.checked_bytes), Err)
         };
         Ok(log + pages + self.scrub_in_steps(self.backend.size(), Box::new(values)).await?)
@@ -99,7 +99,7 @@ impl Scrubber {
         let mut total = 0;
         while total <= max_bytes {
             let bytes;
-            (bytes, step) = on_worker(&self.worker, move || Ok((step()? as u64, step))).await?;
+            (bytes, step) = run_on_worker(&self.worker, move || Ok((step()? as u64, step))).await?;
             if bytes == 0 {
                 break;
             }

@@ -15,7 +15,7 @@ use crate::backend::{Backend, Bucket, CorruptValues};
 use crate::error::Fatal;
 use crate::journal::{self, Action};
 use crate::limits::SCRUB_STEP_BYTES;
-use crate::platform::{Worker, on_worker};
+use crate::platform::{Worker, run_on_worker};
 
 /// Verifies all large values, and repairs the corrupt ones. Fails if no peer has one of them.
 pub(super) async fn repair(
@@ -26,10 +26,11 @@ pub(super) async fn repair(
     let (mut from, mut count, mut first) = (Bytes::new(), 0, None);
     loop {
         let backend = backend.clone();
-        let Some(corrupt) = on_worker(worker, move || backend.scrub_values(&from)).await? else {
+        let Some(corrupt) = run_on_worker(worker, move || backend.scrub_values(&from)).await?
+        else {
             break;
         };
-        from = corrupt.next.clone();
+        from = corrupt.next_key.clone();
         if let Some(cause) = &corrupt.cause {
             first.get_or_insert_with(|| cause.to_string());
             count += corrupt.keys().len();
@@ -56,7 +57,7 @@ async fn fetch(
         if let Ok(RepairResponse { response: Response::FetchValues(fetched), .. }) =
             peers.call_with_retry(&peer, request).await
         {
-            corrupt = on_worker(worker, move || corrupt.repair(fetched.values)).await?;
+            corrupt = run_on_worker(worker, move || corrupt.repair(fetched.values)).await?;
         }
     }
     corrupt.cause.map_or(Ok(()), Err)

@@ -25,7 +25,7 @@ use crate::metrics::{NodeMetrics, PeerMetrics};
 use crate::node::failure::stop::Spawner;
 use crate::node::handles::Handles;
 use crate::node::leader::state::LeaderState;
-use crate::platform::{Clock, Worker, on_worker};
+use crate::platform::{Clock, Worker, run_on_worker};
 use crate::raft::{PeerError, RaftGroup};
 use crate::sync::Mutex;
 
@@ -248,7 +248,7 @@ impl SnapshotReceiver {
         }
         let next = chunk.offset + chunk.data.len() as u64;
         let backend = self.backend.clone();
-        let written = on_worker(&self.worker, move || {
+        let written = run_on_worker(&self.worker, move || {
             let new = || backend.restorer().map(Box::new);
             let mut restorer = restorer.map_or_else(new, Ok)?;
             restorer.write_chunk(&chunk.data)?;

@@ -222,6 +222,6 @@ struct UnregisterOnDrop<'a> {
 
 impl Drop for UnregisterOnDrop<'_> {
     fn drop(&mut self) {
-        self.shared.forwarded.forget(self.id);
+        self.shared.forwarded.unregister(self.id);
     }
 }

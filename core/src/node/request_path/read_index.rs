@@ -15,7 +15,7 @@ use crate::api::coraclepb::peer_request::Request as PeerMessage;
 use crate::api::coraclepb::peer_response::Response as PeerReply;
 use crate::error::Error;
 use crate::humanize::humanize_duration;
-use crate::limits::MAX_PIPELINED;
+use crate::limits::MAX_PIPELINE_DEPTH;
 use crate::metrics::NodeMetrics;
 use crate::node::config::NodeConfig;
 use crate::node::divergence::DivergenceDetector;
@@ -183,7 +183,7 @@ impl ReadIndexBatcher {
                     break;
                 }
             }
-            while in_flight.len() >= MAX_PIPELINED {
+            while in_flight.len() >= MAX_PIPELINE_DEPTH {
                 in_flight.next().await;
             }
             // Pause so that more reads join the batch. The pause ends early once no confirmation is
@@ -195,7 +195,10 @@ impl ReadIndexBatcher {
             }
             let batch = self.queue.take();
             if !batch.is_empty() {
-                assert!(in_flight.len() < MAX_PIPELINED, "confirmations in flight are bounded");
+                assert!(
+                    in_flight.len() < MAX_PIPELINE_DEPTH,
+                    "confirmations in flight are bounded"
+                );
                 last_started = self.clock.now();
                 in_flight.push(self.confirm_batch(batch));
             }

@@ -15,7 +15,7 @@ use crate::error::{Code, Error};
 use crate::humanize::humanize_bytes;
 use crate::key_range::KeyRange;
 use crate::limits::{
-    BUDGET_RETRY_INTERVAL, MAX_UNMEASURED_READS, READ_ATTEMPTS, RESPONSE_BUDGET_WAIT,
+    BUDGET_RETRY_INTERVAL, MAX_READ_ATTEMPTS, MAX_UNMEASURED_READS, RESPONSE_BUDGET_WAIT,
 };
 use crate::mvcc::{KEY_VALUE_OVERHEAD, RangeReader, Store};
 use crate::node::config::NodeConfig;
@@ -137,14 +137,14 @@ impl WriteAdmission {
     /// measuring above `limit`.
     async fn measure_range(&self, range: &RangeRequest, limit: usize) -> Result<usize, Error> {
         let store = &self.store;
-        for _ in 0..READ_ATTEMPTS {
+        for _ in 0..MAX_READ_ATTEMPTS {
             // Clamp a future revision instead of failing, because it may exist by the time the
             // write is applied.
             let revision = range.revision.min(store.current_revision());
             let range = &RangeRequest { revision, ..range.clone() };
             let mut reader = RangeReader::new(store.view(), range)?;
             while let Ok(is_read) = self.failure_policy.or_stop(reader.step(store, range))? {
-                let work = if range.range_end.is_empty() { 0 } else { reader.work };
+                let work = if range.range_end.is_empty() { 0 } else { reader.total_cost };
                 let bytes = reader.decoded_bytes().max(work);
                 if is_read || bytes > limit {
                     return Ok(bytes);

@@ -93,7 +93,7 @@ impl AuthService {
     }
 
     fn password_hasher(&self) -> Result<Arc<dyn PasswordHasher>, Error> {
-        self.platform.passwords().ok_or_else(|| {
+        self.platform.password_hasher().ok_or_else(|| {
             let text = "passwords are not available on this host";
             Error::Other(Code::Unimplemented, text.to_owned())
         })

@@ -281,7 +281,7 @@ impl LeaseService {
             self.authenticator.authorizer(who).check_lease_change(id)?;
             match self.state.lessor.renew(id, self.clock.now()) {
                 Renewal::Renewed { ttl, clear_checkpoint } => {
-                    if clear_checkpoint && self.state.lessor.records_renewals() {
+                    if clear_checkpoint && self.state.lessor.tracks_renewals() {
                         self.broadcast_renewal(id).await?;
                     } else if clear_checkpoint {
                         self.clear_checkpoint(term, id).await?;
@@ -332,7 +332,7 @@ impl LeaseService {
     /// takes over.
     async fn broadcast_renewal(&self, id: i64) -> Result<(), Error> {
         let term = self.leader_state.term();
-        if self.state.lessor.is_marked(id) {
+        if self.state.lessor.has_renewal_mark(id) {
             let others =
                 self.state.members.list().into_iter().filter(|it| it.id != self.identity.member_id);
             let message = || PeerMessage::LeaseKeepAlive(pb::LeaseKeepAliveRequest { id });
@@ -416,7 +416,7 @@ impl LeaseService {
         request: &pb::LeaseTimeToLiveRequest,
     ) -> Result<LeaseTimeToLiveReply, Error> {
         let in_flight = &self.forwarded_ttl_requests;
-        if in_flight.load(Ordering::Relaxed) >= limits::FORWARDED_TTL_REQUESTS {
+        if in_flight.load(Ordering::Relaxed) >= limits::MAX_FORWARDED_TTL_REQUESTS {
             // Too many TTL requests are in flight, so make the caller retry. The rest of the
             // connection's capacity is reserved for renewals.
             return Err(Error::NotLeader);

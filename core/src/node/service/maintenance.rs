@@ -36,7 +36,7 @@ use crate::node::space::{Defragmenter, PinnedHistory};
 use crate::node::task::corruption::CorruptionChecker;
 use crate::node::task::version::VersionMonitor;
 use crate::node::version::{ETCD_VERSION, STORAGE_VERSION};
-use crate::platform::{Clock, Runtime, Worker, in_steps, on_worker};
+use crate::platform::{Clock, Runtime, Worker, run_in_steps, run_on_worker};
 use crate::raft::RaftGroup;
 use crate::snapshot::{Export, ExportStep};
 
@@ -185,9 +185,9 @@ impl MaintenanceService {
         let backend = self.state.backend.clone();
         let start = self.clock.now();
         let hash = async {
-            let view = on_worker(&self.worker, move || backend.view()).await?;
+            let view = run_on_worker(&self.worker, move || backend.view()).await?;
             let mut steps = HashSteps::new(view);
-            in_steps(&self.worker, move || steps.step()).await
+            run_in_steps(&self.worker, move || steps.step()).await
         };
         let hash = hash.await;
         self.metrics.hash.observe_duration(self.clock.since(start));
@@ -244,7 +244,7 @@ impl MaintenanceService {
         self.authenticator.require_admin(by).await?;
         let backend = self.state.backend.clone();
         let begin = move || backend.flush().and_then(|()| Export::new(backend.client_view()));
-        let export = self.failure_policy.or_stop(on_worker(&self.worker, begin).await)?;
+        let export = self.failure_policy.or_stop(run_on_worker(&self.worker, begin).await)?;
         let (sender, blobs) = mpsc::channel(1);
         self.runtime.spawn(send_export(
             export,
@@ -382,7 +382,7 @@ async fn send_export(
             let piece = export.step()?;
             Ok((export, piece))
         };
-        let piece = match on_worker(&worker, step).await {
+        let piece = match run_on_worker(&worker, step).await {
             Ok((rest, piece)) => {
                 export = rest;
                 piece

@@ -261,11 +261,11 @@ impl PeerService {
         pb::MembersResponse {
             cluster_id: self.identity.cluster_id,
             members: self.members.list(),
-            removed: self.members.removed(),
+            removed: self.members.removed_ids(),
             server_version: ETCD_VERSION.to_owned(),
             cluster_version: self.version.get().map(Version::to_semver).unwrap_or_default(),
             up_millis: self.peers.local_uptime().as_millis() as u64,
-            newest_protocol: self.members.protocol.newest(),
+            newest_protocol: self.members.protocol.newest_supported(),
             takes_large_messages: true,
             refuses_clients: self.divergence.has_stopped_serving(),
             unix_millis: if self.config.revision_times { self.platform.unix_millis() } else { 0 },

@@ -16,7 +16,7 @@ use crate::auth::Caller;
 use crate::error::Error;
 use crate::key_range::KeyRange;
 use crate::limits::{
-    BUDGET_RETRY_INTERVAL, LARGEST_RESPONSE_BYTES, RANGE_STEP_BYTES, READ_ATTEMPTS,
+    BUDGET_RETRY_INTERVAL, LARGEST_RESPONSE_BYTES, MAX_READ_ATTEMPTS, RANGE_STEP_BYTES,
     RESPONSE_BUDGET_WAIT,
 };
 use crate::mvcc::{RangeReader, View};
@@ -204,7 +204,7 @@ impl KvService {
             match self.read_at(self.store.view(), request, read_state).await {
                 // A concurrent compaction has removed the revision being read. Retry at the newest
                 // one.
-                Err(Error::Compacted) if request.revision <= 0 && attempts < READ_ATTEMPTS => {}
+                Err(Error::Compacted) if request.revision <= 0 && attempts < MAX_READ_ATTEMPTS => {}
                 output => break output,
             }
             attempts += 1;
@@ -263,7 +263,7 @@ impl KvService {
         let mut attempts = 1;
         let result = loop {
             match self.read_txn_at(self.store.view(), request, read_state).await {
-                Err(Error::Compacted) if is_newest && attempts < READ_ATTEMPTS => {
+                Err(Error::Compacted) if is_newest && attempts < MAX_READ_ATTEMPTS => {
                     (read_state.bytes, read_state.length) = (0, 0)
                 }
                 result => break result?,

@@ -146,7 +146,7 @@ impl NodeWatch {
 
     /// The number of watchers on this stream.
     pub fn watcher_count(&self) -> usize {
-        self.stream.watchers()
+        self.stream.watcher_count()
     }
 
     /// Moves all watchers out of this stream. Dropping the result removes them, which takes a while
@@ -183,9 +183,9 @@ impl NodeWatch {
         self.stream.has_response()
     }
 
-    /// See [`WatchStream::next_identical`]. No trace event is emitted for the response.
+    /// See [`WatchStream::take_identical_response`]. No trace event is emitted for the response.
     pub fn next_identical(&mut self) -> Option<i64> {
-        self.stream.next_identical()
+        self.stream.take_identical_response()
     }
 
     /// See [`WatchStream::unsent_bytes`].

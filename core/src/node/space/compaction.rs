@@ -15,7 +15,7 @@ use crate::humanize::humanize_bytes;
 use crate::journal::{self, Action};
 use crate::limits::DEFAULT_QUOTA_BYTES;
 use crate::node::leader::proposals::Propose;
-use crate::platform::on_worker;
+use crate::platform::run_on_worker;
 
 /// A compaction starts when the data reaches this percentage of the quota, and aims for
 /// `TARGET_PERCENT`. The rest of the quota is headroom for concurrent writes.
@@ -81,7 +81,7 @@ impl SpaceReclaimer {
                         backend.flush().map(|()| true)
                     }
                 };
-                match on_worker(worker, flush).await {
+                match run_on_worker(worker, flush).await {
                     Ok(true) => measured = compacted,
                     Ok(false) => continue,
                     Err(fatal) => return failure_policy.fail(fatal),

@@ -15,7 +15,7 @@ use crate::mvcc::{CompactionStep, Store};
 use crate::node::failure::stop::StopSignal;
 use crate::node::failure::storage::StorageFailurePolicy;
 use crate::platform::Runtime;
-use crate::platform::{Clock, Worker, in_steps};
+use crate::platform::{Clock, Worker, run_in_steps};
 
 #[derive(Clone)]
 pub(in crate::node) struct Defragmenter {
@@ -77,7 +77,7 @@ impl Defragmenter {
             );
             let done = loop {
                 metrics.defrag_inflight.add(1);
-                let outcome = in_steps(&worker, step.clone()).await;
+                let outcome = run_in_steps(&worker, step.clone()).await;
                 metrics.defrag_inflight.subtract(1);
                 match outcome {
                     Ok(DefragOutcome::Done(done)) => break done,
@@ -127,7 +127,7 @@ impl Defragmenter {
                 return Ok(Some(DefragOutcome::Done(Err(Error::Stopped))));
             }
             // Compacted revisions are removed first, so that they take no space in the copy.
-            if store.is_removing(compact_revision) {
+            if store.is_removal_pending(compact_revision) {
                 match (retention.compact_step(limits::COMPACTION_BATCH)?, pinned) {
                     (CompactionStep::Blocked, PinnedHistory::Await) => {
                         return Ok(Some(DefragOutcome::BlockedByWatchers));

@@ -22,7 +22,7 @@ use crate::api::etcdserverpb::{AlarmMember, AlarmRequest, AlarmType, Member};
 use crate::cluster::{Alarms, Members};
 use crate::humanize::humanize_bytes;
 use crate::journal::{self, Action};
-use crate::limits::QUOTA_WAIT;
+use crate::limits::QUOTA_WAIT_TIMEOUT;
 use crate::node::config::{AutoCompaction, NodeConfig};
 use crate::node::leader::proposals::Propose;
 use crate::node::leader::state::LeaderState;
@@ -131,7 +131,7 @@ impl SpaceReclaimer {
         let query = |member: Member| async move {
             let id = member.id;
             let request = pb::PeerRequest::new(Request::Space(pb::Empty {}));
-            let target = self.members.target(member);
+            let target = self.members.peer_target(member);
             let reply = self.transport.call(target, request, self.config.election_timeout).await;
             match reply.ok()?.response? {
                 Response::Space(space) => Some((id, space)),
@@ -154,8 +154,8 @@ impl SpaceReclaimer {
             return false;
         }
         let started = self.clock.now();
-        while !self.quota.has_room(self.defragmenter.backend.size(), cost) {
-            if self.clock.since(started) >= QUOTA_WAIT {
+        while !self.quota.has_capacity(self.defragmenter.backend.size(), cost) {
+            if self.clock.since(started) >= QUOTA_WAIT_TIMEOUT {
                 return false;
             }
             self.defragmenter.retention.release();

@@ -66,7 +66,7 @@ impl Node {
         let is_empty = disk.list().is_ok_and(|names| names.is_empty());
         let opened = open::<R>(&config, &platform).await;
         if opened.is_err() && is_empty && !crate::wal::exists_on(&*disk)? {
-            Backend::remove_first(&*disk)?;
+            Backend::remove_initial_database(&*disk)?;
         }
         let opened: OpenedStorage = opened?;
         let OpenedStorage {
@@ -101,7 +101,7 @@ impl Node {
             on_removed: stop_on_removal(stop),
             on_corruption: Arc::new(move |fatal| _ = reported.report(fatal)),
             snapshot_reader: config.streams_catch_up.then(|| shared.worker.clone()),
-            meters: shared.meters.clone(),
+            node_metrics: shared.metrics.clone(),
             clock: shared.clock.clone(),
             trace: platform.trace(),
         };
@@ -114,7 +114,7 @@ impl Node {
         if !bootstrap.initial_voters.is_empty() {
             consensus.initialize(bootstrap.initial_voters.clone()).await?;
         }
-        shared.command_ids.begin_at(platform.random());
+        shared.command_ids.set_first_id(platform.random());
         let former_promise = *previous_lease_promise;
         let lost_cluster =
             Arc::new(FormerCluster { has_members: AtomicBool::new(forced), unrecorded_members });
@@ -268,7 +268,7 @@ impl OpenedStorage {
             runtime,
             identity: start.identity,
             response_budget: Arc::new(ResponseBudget::new(config.limits.response_budget_bytes)),
-            metrics: shared.meters.clone(),
+            metrics: shared.metrics.clone(),
             clock: shared.clock.clone(),
             trace: platform.trace(),
             spawner: Spawner { runtime, stop: stop.clone() },
@@ -315,7 +315,7 @@ impl OpenedStorage {
             worker: self.shared.worker.clone(),
             failure_policy: self.failure_policy.clone(),
             stop: self.stop.clone(),
-            metrics: self.shared.meters.clone(),
+            metrics: self.shared.metrics.clone(),
             clock: self.shared.clock.clone(),
         };
         SpaceReclaimer {
@@ -433,7 +433,7 @@ async fn open_log<R: AsyncRuntime>(
     // kubeadm restores by copying a backup over the data directory. That replaces the log, but
     // leaves behind a database file that a later defragmentation created.
     let is_overwritten = options.is_only_member
-        && Backend::has_older(&*host.disk)?
+        && Backend::has_older_database(&*host.disk)?
         && crate::wal::exists_on(&*host.disk)?;
     let log = LogStore::open_for_backend(
         backend,
@@ -478,7 +478,7 @@ async fn force_new_cluster<R: AsyncRuntime>(
 fn seed_sole_member(config: &NodeConfig, own: MemberIdentity, members: &Members) -> Vec<Member> {
     let mut lost = members.unrecorded_seeds();
     lost.retain(|member| member.id != own.member_id);
-    members.seed(vec![bootstrap::sole_member_record(config, own, members)], true);
+    members.set_seeds(vec![bootstrap::sole_member_record(config, own, members)], true);
     lost
 }
 
@@ -491,11 +491,11 @@ fn consensus_options(
         apply_backlog: config.limits.apply_backlog,
         heartbeat_interval: config.heartbeat_interval,
         election_timeout: config.election_timeout,
-        election_spread: config.election_jitter,
+        election_jitter: config.election_jitter,
         redraws_election_timeout: config.redraws_election_timeout,
         tolerates_slowness: config.tolerates_slowness,
         awaits_vote_sync: config.awaits_vote_sync,
-        earliest_resend: config.min_resend_delay,
+        min_resend_delay: config.min_resend_delay,
         commit_notice_delay: config.commit_notice_delay,
         snapshot_count: config.snapshot_count,
         snapshot_catchup_entries: config.snapshot_catchup_entries,
@@ -505,8 +505,8 @@ fn consensus_options(
         trusts_disks: config.trusts_disks,
         previous_lease_promise,
         window_bytes: config.limits.replication_window_bytes,
-        payload_entries: config.limits.max_payload_entries,
-        separates_terms: config.limits.splits_appends_by_term,
+        max_payload_entries: config.limits.max_payload_entries,
+        splits_appends_by_term: config.limits.splits_appends_by_term,
         snapshot_chunk_bytes: config.limits.snapshot_chunk_bytes,
         snapshot_log_bytes: match u64::try_from(config.quota_backend_bytes) {
             Ok(quota @ 1..) => {
@@ -536,7 +536,7 @@ fn state_machine_context(
         on_fatal: Arc::new(move |fatal| failure_policy.fail(fatal)),
         trace: platform.trace(),
         slow: SlowApplyLogger::new(config.warning_apply_duration),
-        meters: Arc::default(),
+        metrics: Arc::default(),
         clock: Clock::from_platform(platform),
     }
 }

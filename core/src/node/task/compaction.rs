@@ -13,7 +13,7 @@ use crate::node::config::NodeConfig;
 use crate::node::failure::storage::StorageFailurePolicy;
 use crate::node::handles::Handles;
 use crate::node::space::{HistoryRetention, PINNED_RETRY_DELAY};
-use crate::platform::{Clock, Platform, Runtime, Worker, on_worker};
+use crate::platform::{Clock, Platform, Runtime, Worker, run_on_worker};
 
 /// Without a fixed interval, a compaction pauses for as long as it has spent deleting, clamped
 /// between `MIN_PAUSE` and `MAX_PAUSE`. Timers are too coarse for shorter pauses, and a slow fsync
@@ -57,7 +57,7 @@ impl Compactor {
     /// Frees the space of compacted revisions, batch by batch.
     pub(in crate::node) async fn run(self: Arc<Self>) {
         while self.finish_compaction().await.is_ok() {
-            self.store.compaction_due().await;
+            self.store.wait_for_compaction_work().await;
         }
     }
 
@@ -65,12 +65,12 @@ impl Compactor {
     /// member's backend. CMP-02.
     pub(in crate::node) async fn finish_compaction(&self) -> Result<(), Error> {
         let compact_revision = self.store.compact_revision();
-        if !self.store.is_removing(compact_revision) {
+        if !self.store.is_removal_pending(compact_revision) {
             return Ok(());
         }
         let started = self.clock.now();
         let mut worked = Duration::ZERO;
-        while self.store.is_removing(compact_revision) {
+        while self.store.is_removal_pending(compact_revision) {
             let (step, took) = self.step().await.map_err(|fatal| {
                 self.failure_policy.fail(fatal);
                 Error::Stopped
@@ -127,7 +127,7 @@ impl Compactor {
             }
             Ok((step, clock.since(start)))
         };
-        on_worker(&self.worker, step).await
+        run_on_worker(&self.worker, step).await
     }
 }
 

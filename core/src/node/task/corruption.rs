@@ -41,7 +41,7 @@ use crate::node::request_path::RequestPath;
 use crate::node::request_path::header::HeaderBuilder;
 use crate::node::request_path::propose::Proposer;
 use crate::node::request_path::read_index::ReadIndexBatcher;
-use crate::platform::{Runtime, in_steps};
+use crate::platform::{Runtime, run_in_steps};
 use crate::raft::StateMachineContext;
 
 /// The timeout for a peer to hash all its data.
@@ -266,7 +266,7 @@ impl CorruptionChecker {
     pub(in crate::node) async fn local_hash(&self, revision: i64) -> Result<HashKv, Error> {
         let store = self.store.clone();
         let mut steps = HashKvSteps::new(revision);
-        let hash = in_steps(&self.shared.worker, move || steps.step(&store)).await;
+        let hash = run_in_steps(&self.shared.worker, move || steps.step(&store)).await;
         self.failure_policy.or_stop(hash)?
     }
 

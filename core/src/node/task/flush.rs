@@ -12,7 +12,7 @@ use crate::node::failure::storage::StorageFailurePolicy;
 use crate::node::handles::Handles;
 use crate::node::repair::RepairServer;
 use crate::node::replication::snapshot_receiver::SnapshotReceiver;
-use crate::platform::{Clock, Runtime, on_worker};
+use crate::platform::{Clock, Runtime, run_on_worker};
 use crate::raft::{LogStore, RaftGroup, StateMachineContext};
 use crate::trace::{Event, Trace};
 
@@ -91,7 +91,7 @@ impl BackendFlusher {
                 meters.backend_commit.observe_duration(clock.since(start));
                 flushed
             };
-            if let Err(fatal) = on_worker(&self.shared.worker, flush).await {
+            if let Err(fatal) = run_on_worker(&self.shared.worker, flush).await {
                 self.failure_policy.fail(fatal);
                 return;
             }

@@ -102,7 +102,7 @@ impl LeaseExpirer {
     /// previous one, up to a limit, so that revocations keep up with grants. While expiry is behind
     /// schedule, batches have the maximum size.
     async fn revoke_and_checkpoint(&self, term: u64) {
-        let mut grants = self.lessor.grants();
+        let mut grants = self.lessor.grant_count();
         let smallest = self.config.limits.revoke_batch;
         let largest = smallest * limits::REVOKE_BATCH_GROWTH;
         let mut expired = self.find_expired(term, smallest).await;
@@ -114,7 +114,7 @@ impl LeaseExpirer {
                 return;
             }
             self.advance_lease_clock().await;
-            let former = std::mem::replace(&mut grants, self.lessor.grants());
+            let former = std::mem::replace(&mut grants, self.lessor.grant_count());
             let growth = if self.primary_lessor.is_expiry_late() {
                 largest
             } else {
@@ -131,7 +131,7 @@ impl LeaseExpirer {
         if self.leader_state.term() != term {
             return ExpiredBatch::default();
         }
-        let ids = self.lessor.expired(self.clock.now(), limit);
+        let ids = self.lessor.take_expired(self.clock.now(), limit);
         assert!(ids.len() <= limit, "a full batch is recognized by its length");
         self.metrics.leases_expired.add(ids.len() as u64);
         for id in &ids {
@@ -151,7 +151,7 @@ impl LeaseExpirer {
         let mut checkpoints = lessor.due_checkpoints(self.clock.now(), limit);
         let is_full = checkpoints.len() == limit;
         if checkpoints.is_empty() {
-            checkpoints = lessor.due_marks(limit);
+            checkpoints = lessor.due_renewal_marks(limit);
         }
         if checkpoints.is_empty() {
             return false;
@@ -165,12 +165,12 @@ impl LeaseExpirer {
     /// Returns whether it did.
     async fn resume_recorded_leases(&self, term: u64) -> bool {
         // An unapplied entry of an earlier term may invalidate a lease's recorded renewal.
-        let is_current = self.lessor.records_renewals()
+        let is_current = self.lessor.tracks_renewals()
             && self.read_index.linearize().await.is_ok()
             && self.leader_state.term() == term;
         if is_current {
             let (now, now_millis) = (self.clock.now(), self.platform.unix_millis());
-            self.lessor.resume_marked(now, now_millis, self.config.election_timeout);
+            self.lessor.resume_marked_leases(now, now_millis, self.config.election_timeout);
         }
         is_current
     }
@@ -209,7 +209,7 @@ impl LeaseExpirer {
 /// all still attached to it. `None` if no such key is left.
 fn delete_key_batch_txn(lessor: &Lessor, id: i64) -> Option<TxnRequest> {
     let (mut txn, mut weight) = (TxnRequest::default(), 0);
-    lessor.all_keys(id, &mut |key| {
+    lessor.all_keys_match(id, &mut |key| {
         // Skip a key that would make the entry too large, and leave it to the revocation. That is
         // cheap, because the tombstone shares its memory with the lease's copy of the key.
         if key_weight(key) > DELETE_BATCH_WEIGHT {

@@ -48,7 +48,7 @@ impl ProtocolUpgrader {
     /// On the leader: polls the members for their supported protocols, until the cluster uses this
     /// member's newest one.
     pub(in crate::node) async fn run(self: Arc<Self>) {
-        while !self.members.protocol.is_at_least(self.members.protocol.newest()) {
+        while !self.members.protocol.is_at_least(self.members.protocol.newest_supported()) {
             self.runtime.sleep(PROTOCOL_POLL_INTERVAL).await;
             let role = self.leader_state.role();
             if !role.is_leader {
@@ -76,6 +76,6 @@ impl ProtocolUpgrader {
             }
         });
         let others: Option<Vec<u32>> = join_all(requests).await.into_iter().collect();
-        others?.into_iter().chain([self.members.protocol.newest()]).min()
+        others?.into_iter().chain([self.members.protocol.newest_supported()]).min()
     }
 }

@@ -48,7 +48,7 @@ impl QuotaGuard {
     /// its quota. Raises no alarm.
     pub fn put_rejection(&self) -> Option<Error> {
         let cost = put_cost(&pb::PutRequest::default());
-        let fits = self.quota.has_room(self.backend.size(), cost);
+        let fits = self.quota.has_capacity(self.backend.size(), cost);
         self.alarm_error().or((!fits).then_some(Error::NoSpace))
     }
 
@@ -68,7 +68,7 @@ impl QuotaGuard {
             Box::pin(self.read_index.linearize()).await.map_err(|_| error)?;
             self.alarm_error().map_or(Ok(()), Err)?;
         }
-        if self.quota.has_room(self.backend.size(), cost)
+        if self.quota.has_capacity(self.backend.size(), cost)
             || Box::pin(self.space.wait_for_space(cost)).await
         {
             return Ok(());

@@ -176,7 +176,7 @@ fn lease_05_checkpointed_lease_renews_with_one_entry_despite_full_backlog() {
     (0..3).for_each(|_| assert_eq!(renew(&cluster, 1), Ok(Duration::ZERO)));
     assert_eq!(node.progress().last_log_index, last + 1);
     cluster.run(seconds(20));
-    assert_eq!(node.handles.state.lessor.record(LEASE).unwrap().remaining_ttl, 0);
+    assert_eq!(node.handles.state.lessor.lease_record(LEASE).unwrap().remaining_ttl, 0);
 }
 
 #[test]

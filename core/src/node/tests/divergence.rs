@@ -174,7 +174,7 @@ fn two_leaders_of_the_same_term_are_detected_as_divergence() {
         cluster.start(a);
         cluster.start(b);
         put_keys(&cluster, a, prefix, 10 + 50 * terms.len());
-        terms.push(cluster.nodes[&a].handles.state.lineage.state().last().term);
+        terms.push(cluster.nodes[&a].handles.state.lineage.state().last_log_id().term);
     }
     assert_eq!(terms[0], terms[1]);
     cluster.heal();
@@ -250,7 +250,7 @@ fn stored_data_is_compared_regularly() {
         let backend = &cluster.nodes[&a].handles.state.backend;
         match bucket {
             Bucket::Key => {
-                let all = crate::backend::Contents::all(&**backend, bucket).unwrap();
+                let all = crate::backend::Contents::all_entries(&**backend, bucket).unwrap();
                 backend.put(bucket, all[0].0.clone(), all[1].1.clone());
             }
             _ => backend.put(bucket, "role".into(), "".into()),

@@ -22,7 +22,7 @@ use crate::snapshot::{Import, NewCluster};
 /// Changes the value of the oldest key on the disk, as a broken disk or a bug might.
 fn corrupt(disk: &MemoryDisk) {
     let backend = Backend::open(Arc::new(disk.clone()), BackendOptions::default()).expect("opens");
-    let (key, stored) = backend.all(Bucket::Key).expect("a scan").remove(0);
+    let (key, stored) = backend.all_entries(Bucket::Key).expect("a scan").remove(0);
     let kv = KeyValue::decode(stored).expect("a key-value");
     let changed = KeyValue { value: b"corrupt".to_vec().into(), ..kv };
     backend.put(Bucket::Key, key, changed.encode_to_vec().into());

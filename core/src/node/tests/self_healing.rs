@@ -230,7 +230,7 @@ fn database_repair_from_one_peer_keeps_log_leader_lease_and_format() {
             .handles
             .state
             .backend
-            .get(Bucket::Meta, local_records::LEASE_PROMISE)
+            .get(Bucket::Meta, local_records::LEASE_PROMISE_KEY)
             .unwrap()
             .is_some()
     );

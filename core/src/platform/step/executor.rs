@@ -18,7 +18,7 @@ pub type Tag = u32;
 type TaskId = u64;
 type TaskFuture = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// Maximum number of polls while virtual time stands still. More indicate a livelock.
+/// The maximum number of polls without virtual time advancing. Exceeding it indicates a livelock.
 const MAX_POLLS_PER_INSTANT: u64 = 10_000_000;
 
 thread_local! {
@@ -26,7 +26,7 @@ thread_local! {
     static CURRENT: RefCell<Option<Executor>> = const { RefCell::new(None) };
 }
 
-/// A single-threaded executor over virtual time. Clones are the same executor.
+/// A single-threaded executor over virtual time. Clones share the same state.
 #[derive(Clone)]
 pub struct Executor {
     state: Arc<Mutex<ExecutorState>>,
@@ -36,12 +36,12 @@ pub struct Executor {
 struct ExecutorState {
     now: Duration,
     tasks: BTreeMap<TaskId, Task>,
-    next_task: TaskId,
+    next_task_id: TaskId,
     /// Pending timers, ordered by deadline and then by creation.
     timers: BTreeMap<(Duration, u64), Waker>,
-    next_timer: u64,
+    next_timer_id: u64,
     seed: u64,
-    random: BTreeMap<Tag, SplitMix64>,
+    rngs: BTreeMap<Tag, SplitMix64>,
     running_tag: Tag,
 }
 
@@ -76,11 +76,11 @@ impl Executor {
         let state = ExecutorState {
             now: Duration::ZERO,
             tasks: BTreeMap::new(),
-            next_task: 0,
+            next_task_id: 0,
             timers: BTreeMap::new(),
-            next_timer: 0,
+            next_timer_id: 0,
             seed,
-            random: BTreeMap::new(),
+            rngs: BTreeMap::new(),
             running_tag: 0,
         };
         Executor { state: Arc::new(Mutex::new(state)), ready: Arc::default() }
@@ -89,7 +89,8 @@ impl Executor {
     /// The executor that runs the calling task.
     ///
     /// # Panics
-    /// Outside of [`Executor::run_until_idle`] and [`Executor::enter`], where there is no runtime.
+    /// Panics if called outside [`Executor::run_until_idle`] and [`Executor::enter`], where there
+    /// is no current executor.
     #[track_caller]
     pub fn current() -> Executor {
         let current = CURRENT.with_borrow(Clone::clone);
@@ -98,13 +99,13 @@ impl Executor {
 
     /// Adds a task of `tag`; it runs at the next [`Executor::run_until_idle`].
     pub fn spawn(&self, tag: Tag, future: impl Future<Output = ()> + Send + 'static) {
-        self.add(tag, Box::pin(future));
+        self.spawn_boxed(tag, Box::pin(future));
     }
 
-    fn add(&self, tag: Tag, future: TaskFuture) {
+    fn spawn_boxed(&self, tag: Tag, future: TaskFuture) {
         let mut state = self.state.lock();
-        let id = state.next_task;
-        state.next_task += 1;
+        let id = state.next_task_id;
+        state.next_task_id += 1;
         let waker = TaskWaker { id, queued: AtomicBool::new(true), ready: self.ready.clone() };
         let task = Task { tag, future: Some(future), waker: Arc::new(waker) };
         state.tasks.insert(id, task);
@@ -120,7 +121,7 @@ impl Executor {
     /// Polls woken tasks until none is left. Time does not advance meanwhile.
     ///
     /// # Panics
-    /// If tasks wake each other endlessly.
+    /// Panics on a livelock, when tasks wake each other endlessly.
     pub fn run_until_idle(&self) {
         let mut polls = 0;
         while self.run_one() {
@@ -175,7 +176,7 @@ impl Executor {
         result
     }
 
-    /// Drops all tasks of `tag`, whatever they are doing.
+    /// Drops all tasks of `tag`, to simulate a crash of that node.
     pub fn crash(&self, tag: Tag) {
         let mut dropped = Vec::new();
         {
@@ -213,7 +214,7 @@ impl Executor {
     pub fn random(&self) -> u64 {
         let mut state = self.state.lock();
         let (tag, seed) = (state.running_tag, state.seed);
-        state.random.entry(tag).or_insert_with(|| rng_for_tag(seed, tag)).next_u64()
+        state.rngs.entry(tag).or_insert_with(|| rng_for_tag(seed, tag)).next_u64()
     }
 }
 
@@ -257,8 +258,8 @@ impl Future for Sleep {
         let key = match self.timer {
             Some(key) => key,
             None => {
-                state.next_timer += 1;
-                (self.deadline, state.next_timer)
+                state.next_timer_id += 1;
+                (self.deadline, state.next_timer_id)
             }
         };
         state.timers.insert(key, context.waker().clone());

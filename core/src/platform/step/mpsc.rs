@@ -1,7 +1,8 @@
 //! Bounded queues between tasks.
 //!
 //! openraft requests large capacities that it rarely uses, and a bounded channel of the crate
-//! `async-channel` allocates all its slots at once. So this module bounds an unbounded one.
+//! `async-channel` allocates all its slots at once. So this module enforces the capacity on top of
+//! an unbounded channel.
 
 use std::future::poll_fn;
 use std::ops::RangeInclusive;
@@ -76,7 +77,8 @@ impl Mpsc for StepMpsc {
 impl<T: OptionalSend> MpscSender<StepMpsc, T> for Sender<T> {
     async fn send(&self, message: T) -> Result<(), SendError<T>> {
         let SenderInner { queue, capacity, blocked } = &*self.0;
-        // The executor has one thread, so nothing happens between the check and the next statement.
+        // The executor is single-threaded, so the capacity check cannot race with the statement
+        // after it.
         poll_fn(|context| {
             if queue.len() < *capacity || queue.is_closed() {
                 return Poll::Ready(());

@@ -93,7 +93,7 @@ impl TryRng for StepRandom {
     type Error = Infallible;
 
     fn try_next_u32(&mut self) -> Result<u32, Infallible> {
-        // The upper half has the better bits in any generator.
+        // Use the upper 32 bits, which generally have the better statistical quality.
         Ok((Executor::current().random() >> 32) as u32)
     }
 
@@ -171,12 +171,13 @@ impl AsyncRuntime for StepRuntime {
         T::Output: OptionalSend + 'static,
     {
         let (sender, receiver) = oneshot::channel();
-        // Boxed, so that tasks with the same result type share the code around them.
+        // Boxed, so that the wrapper below is monomorphised once per result type instead of once
+        // per future.
         let future: BoxFuture<'static, T::Output> = Box::pin(future);
         let work = AssertUnwindSafe(future).catch_unwind();
         Executor::current().spawn_sibling(async move {
             let result = work.await.map_err(|_| JoinError::Panicked);
-            // Fails if the join handle was dropped.
+            // The send fails if the join handle was dropped.
             let _ = sender.send(result);
         });
         JoinHandle(receiver)
@@ -230,7 +231,7 @@ impl AsyncRuntime for StepRuntime {
             if let Poll::Ready(value) = poll {
                 return value;
             }
-            // The future waits for a task or for a timer.
+            // The future is pending: run the woken tasks, or else advance to the next timer.
             if self.executor.run_woken() {
                 continue;
             }
@@ -244,7 +245,7 @@ impl AsyncRuntime for StepRuntime {
         F: FnOnce() -> T + Send + 'static,
         T: Send + 'static,
     {
-        // There is no other thread, so the function runs here.
+        // There is no thread pool, so the blocking function runs inline.
         Ok(function())
     }
 }

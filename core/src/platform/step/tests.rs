@@ -18,7 +18,7 @@ fn push_line(log: &Log, line: impl Into<String>) {
 }
 
 #[test]
-fn openraft_accepts_the_runtime() {
+fn runtime_passes_the_openraft_test_suite() {
     Suite::<StepRuntime>::test_all();
 }
 
@@ -73,7 +73,7 @@ fn random_numbers_are_determined_by_the_seed_and_the_node() {
 }
 
 #[test]
-fn tasks_that_wait_for_a_value_wake_in_order() {
+fn watch_channel_wakes_waiters_in_fifo_order() {
     let executor = Executor::new(1);
     let log = Log::default();
     let (sender, receiver) = StepWatch::channel(0);

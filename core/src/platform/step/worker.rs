@@ -10,8 +10,8 @@ use crate::platform::Worker;
 
 type Job = Box<dyn FnOnce() + Send>;
 
-/// Runs jobs in order of submission. A job runs atomically when its latency has elapsed, so an
-/// earlier crash leaves no trace of it; the disk simulates torn writes.
+/// Runs jobs in order of submission. A job runs atomically when its latency has elapsed, so it has
+/// no effect if the node crashes earlier; the disk simulates torn writes.
 pub struct StepWorker {
     jobs: async_channel::Sender<Job>,
 }
@@ -41,7 +41,8 @@ impl StepWorker {
 
 impl Worker for StepWorker {
     fn submit(&self, job: Job) {
-        // Fails only if the node's tasks are gone, and with them the tasks that wait for the job.
+        // The send fails only if the node's tasks were dropped, including any that would wait for
+        // the job.
         let _ = self.jobs.try_send(job);
     }
 }

@@ -79,7 +79,7 @@ impl Ballot {
     pub(super) fn is_lost(&self) -> bool {
         let granted =
             self.outcomes.values().flatten().filter(|a| matches!(a, VoteOutcome::Granted));
-        // This member votes for itself.
+        // The `+ 1` counts this member's vote for itself.
         let wins = 2 * (granted.count() + 1) > self.outcomes.len() + 1;
         !self.outcomes.is_empty() && self.outcomes.values().all(Option::is_some) && !wins
     }

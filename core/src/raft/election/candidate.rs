@@ -15,16 +15,16 @@ use crate::api::coraclepb as pb;
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::peer_response::Response;
 use crate::raft::Consensus;
-use crate::raft::network::{Peer, RpcResult, unexpected};
+use crate::raft::network::{Peer, RpcResult, unexpected_response};
 use crate::raft::replication::followers::VoterInfo;
 use crate::raft::types::{LogId, TypeConfig};
 use crate::trace::Event;
 
 /// How the wait for the election timeout ends.
 enum TimerOutcome {
-    /// No leader was heard, or its process has exited.
+    /// No message arrived from a leader in time, or the leader's process has exited.
     Expired,
-    /// A leader was heard during the wait.
+    /// A message from a leader arrived during the wait.
     LeaderHeard,
     RaftStopped,
 }
@@ -41,7 +41,7 @@ impl<R: AsyncRuntime> Consensus<R> {
         );
         loop {
             if next != NextCampaign::Immediately {
-                let wait = next.wait(random(), &context.timeouts);
+                let wait = next.random_timeout(random(), &context.timeouts);
                 let millis = wait.as_millis() as u64;
                 context.host.trace.emit(|| Event::ElectionTimeout { millis });
                 match self.wait_for_election_timeout(wait, next, random).await {
@@ -61,18 +61,21 @@ impl<R: AsyncRuntime> Consensus<R> {
             next = outcome;
             if is_failover {
                 state.timer.end_failover();
-                // The other voters may still hear the leader.
+                // Wait a full election timeout next, because the other voters may still be in
+                // contact with the leader.
                 next = NextCampaign::AfterSilence;
             }
         }
     }
 
-    /// Starts an election at once, unless another leader may rely on this member's promise.
+    /// Starts an election immediately, unless the current leader may hold a leader lease that
+    /// relies on this member's promise not to vote.
     pub async fn elect(&self) {
         self.leave_stepped_down_term().await;
-        let (voter, uses_leader_leases) = (self.voter(), self.context.options.uses_leader_leases());
+        let (voter, uses_leader_leases) =
+            (self.voter_state(), self.context.options.uses_leader_leases());
         if uses_leader_leases
-            && (voter.hears_leader || voter.keeps_promise)
+            && (voter.has_leader_contact || voter.has_lease_promise)
             && self.voters().len() > 1
         {
             return;
@@ -81,7 +84,8 @@ impl<R: AsyncRuntime> Consensus<R> {
         let _ = self.raft.trigger().elect(false).await;
     }
 
-    /// Waits until no leader was heard for `wait`, or for the timeout drawn for the current leader.
+    /// Waits until no message has arrived from a leader for `wait`, or for the random timeout drawn
+    /// for the current leader.
     async fn wait_for_election_timeout(
         &self,
         wait: Duration,
@@ -102,8 +106,8 @@ impl<R: AsyncRuntime> Consensus<R> {
                     return TimerOutcome::RaftStopped;
                 }
                 if leads {
-                    // After stepping down, a leader waits like a member that has just heard from
-                    // one.
+                    // A leader that has stepped down restarts its election timer, as a follower
+                    // does on a heartbeat.
                     context.state().timer.reset(context.now());
                 }
                 continue;
@@ -122,12 +126,13 @@ impl<R: AsyncRuntime> Consensus<R> {
             if timer.reset_at != begun && next != NextCampaign::AfterSilence {
                 return TimerOutcome::LeaderHeard;
             }
-            // Redraw for each leader, or the losers of elections would keep their long timeouts.
-            let term = timer.term_heard_after(begun);
+            // Draw a new random timeout for each leader; otherwise members that lost an election
+            // would keep their long timeouts.
+            let term = timer.leader_term_since(begun);
             if context.options.redraws_election_timeout && term != drawn_for_term {
                 drawn_for_term = term;
-                let next = NextCampaign::after_leader(context.options.pre_vote);
-                leader_wait = term.map(|_| next.wait(random(), &context.timeouts));
+                let next = NextCampaign::after_leader_contact(context.options.pre_vote);
+                leader_wait = term.map(|_| next.random_timeout(random(), &context.timeouts));
             }
             let wait = leader_wait.unwrap_or(wait);
             let deadline = timer.deadline(wait).max(self.deadline_after_vote(wait));
@@ -155,9 +160,9 @@ impl<R: AsyncRuntime> Consensus<R> {
         } else if options.redraws_election_timeout {
             // A new leader does not interrupt the sleep, and the timeout drawn for it may be
             // shorter.
-            remaining.clamp(timeouts.poll, timeouts.election)
+            remaining.clamp(timeouts.poll_interval, timeouts.election)
         } else {
-            remaining.max(timeouts.poll)
+            remaining.max(timeouts.poll_interval)
         }
     }
 
@@ -176,7 +181,7 @@ impl<R: AsyncRuntime> Consensus<R> {
     fn may_campaign(&self, metrics: &RaftServerMetrics<TypeConfig<R>>) -> bool {
         let committed = metrics.committed_membership_config.membership().voter_ids();
         let mut voters = metrics.membership_config.membership().voter_ids().chain(committed);
-        metrics.state != ServerState::Leader && voters.any(|voter| voter == self.own_id)
+        metrics.state != ServerState::Leader && voters.any(|voter| voter == self.local_id)
     }
 
     /// Runs one campaign through openraft, and returns when to start the next. Returns `None` if
@@ -189,19 +194,21 @@ impl<R: AsyncRuntime> Consensus<R> {
             return Some(NextCampaign::AfterSilence);
         }
         let pre_vote = context.options.pre_vote || context.state().timer.needs_pre_vote();
-        crate::log!(info, "{:x} is starting a new election at term {}", self.own_id, self.term());
+        crate::log!(info, "{:x} is starting a new election at term {}", self.local_id, self.term());
         let begun = context.now();
         context.state().timer.reset(begun);
-        let deadline = begun + NextCampaign::AfterSilence.wait(random(), &context.timeouts);
-        self.recover_term(&pb::Vote { node_id: self.own_id, ..Default::default() }).await;
+        let deadline =
+            begun + NextCampaign::AfterSilence.random_timeout(random(), &context.timeouts);
+        self.recover_term(&pb::Vote { node_id: self.local_id, ..Default::default() }).await;
         self.end_lease().await?;
         let rejected_term = context.state().timer.rejected_term;
         if !pre_vote && rejected_term > self.term() {
             self.enter_term_without_voting(rejected_term).await;
         }
         self.await_pending_votes().await;
-        // A leader that was heard in the meantime relies on this member not to campaign.
-        if context.state().timer.reset_at != begun || self.voter().hears_leader {
+        // Abort if a leader has made contact in the meantime, because it relies on this member not
+        // to campaign.
+        if context.state().timer.reset_at != begun || self.voter_state().has_leader_contact {
             return Some(NextCampaign::AfterSilence);
         }
         let is_recovering = !context.state().recovery.has_all_committed_entries();
@@ -209,13 +216,14 @@ impl<R: AsyncRuntime> Consensus<R> {
         Some(self.await_votes(begun, deadline, random).await)
     }
 
-    /// Waits for the votes that this member is syncing, which may restart its timer (rule 7). It
-    /// ignores later requests, or a series of them could prevent every campaign.
+    /// Waits for the votes that this member is syncing, which may restart its election timer (rule
+    /// 7). Votes requested later are not awaited, because a stream of requests could otherwise
+    /// prevent every campaign.
     async fn await_pending_votes(&self) {
         let context = &self.context;
         let pending = context.state().pending_votes.clone();
         while !context.state().pending_votes.is_disjoint(&pending) {
-            R::sleep(context.timeouts.poll).await;
+            R::sleep(context.timeouts.poll_interval).await;
         }
     }
 
@@ -229,7 +237,7 @@ impl<R: AsyncRuntime> Consensus<R> {
         let (context, timeouts) = (&self.context, &self.context.timeouts);
         let (mut round, mut wait) = (None, deadline - begun);
         while context.now() < deadline.max(self.deadline_after_vote(wait)) {
-            R::sleep(timeouts.poll).await;
+            R::sleep(timeouts.poll_interval).await;
             let may_campaign = self.may_campaign(&self.raft.server_metrics().borrow_watched());
             let is_outdated = round.is_some_and(|(term, _)| self.term() > term);
             let state = context.state();
@@ -238,13 +246,13 @@ impl<R: AsyncRuntime> Consensus<R> {
             }
             if state.ballot.is_lost() || is_outdated {
                 crate::log!(warn, "no leader was elected; {}", state.ballot.describe());
-                let took = context.since(begun).saturating_sub(timeouts.poll);
+                let took = context.since(begun).saturating_sub(timeouts.poll_interval);
                 return NextCampaign::after_defeat(state.ballot.lacks_entries(), took, timeouts);
             }
             // After the pre-vote, the vote gets its own timeout.
             if state.ballot.round() != round {
                 round = state.ballot.round();
-                wait = NextCampaign::AfterSilence.wait(random(), timeouts);
+                wait = NextCampaign::AfterSilence.random_timeout(random(), timeouts);
                 deadline = context.now() + wait;
             }
         }
@@ -272,9 +280,9 @@ impl<R: AsyncRuntime> Peer<R> {
         };
         let request = if pre_vote { Request::PreVote(message) } else { Request::Vote(message) };
         let (mut response, may_lead) =
-            join(self.vote_call(term, request), context.may_elect(&message)).await;
+            join(self.send_vote_rpc(term, request), context.may_elect(&message)).await;
         if pre_vote && context.state().timer.failover() == Some(Failover::Yielded) {
-            response = Err(unexpected("this member supports another candidate"));
+            response = Err(unexpected_response("this member supports another candidate"));
         }
         let outcome = match &response {
             _ if !may_lead => VoteOutcome::MayLackEntries,
@@ -285,10 +293,14 @@ impl<R: AsyncRuntime> Peer<R> {
             Err(error) => VoteOutcome::Failed(error.to_string()),
         };
         context.state().ballot.record_outcome(term, pre_vote, self.id, outcome);
-        if may_lead { response } else { Err(unexpected("another voter may have newer entries")) }
+        if may_lead {
+            response
+        } else {
+            Err(unexpected_response("another voter may have newer entries"))
+        }
     }
 
-    async fn vote_call(
+    async fn send_vote_rpc(
         &self,
         term: u64,
         request: Request,
@@ -300,19 +312,23 @@ impl<R: AsyncRuntime> Peer<R> {
         let response = self.call(request, limit).await;
         let response = response.map_err(|error| self.rpc_error(RPCTypes::Vote, error))?;
         let (Response::Vote(response) | Response::PreVote(response)) = response else {
-            return Err(unexpected("not the answer to a vote request"));
+            return Err(unexpected_response("not the answer to a vote request"));
         };
         if let Some(last) = response.last_log_id {
-            let mut took = context.since(start);
+            let mut vote_latency = context.since(start);
             if context.options.tolerates_slowness {
-                // This duration sets the timeout for the first entries, which may be lost.
-                took = took.min(context.timeouts.longest_round_trip);
+                // Cap the measured round trip, because it determines the timeout for the first
+                // AppendEntries, which may be lost.
+                vote_latency = vote_latency.min(context.timeouts.longest_round_trip);
             }
-            let vote_info = VoterInfo { term, last_index: last.index, took };
+            let vote_info = VoterInfo { term, last_index: last.index, vote_latency };
             context.state().followers.votes.insert(self.id, vote_info);
         }
         Ok(VoteResponse {
-            vote: response.vote.ok_or_else(|| unexpected("an answer without a vote"))?.into(),
+            vote: response
+                .vote
+                .ok_or_else(|| unexpected_response("an answer without a vote"))?
+                .into(),
             vote_granted: response.granted,
             last_log_id: response.last_log_id.map(LogId::from),
         })

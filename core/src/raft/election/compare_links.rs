@@ -1,5 +1,4 @@
-//! Measures the links between the voters for [`link_speed`](super::link_speed), and transfers
-//! leadership if the leader's links are slow.
+//! Transfers leadership when the leader's links are slow; see [`link_speed`](super::link_speed).
 
 use std::time::Duration;
 
@@ -25,14 +24,14 @@ const SLOW_PINGS_REQUIRED: u32 = 3;
 impl<R: AsyncRuntime> Consensus<R> {
     /// Monitors the leader's links for as long as this member leads. Sends nothing while a majority
     /// responds quickly.
-    pub(super) async fn watch_links(&self, term: u64) {
+    pub(super) async fn monitor_links(&self, term: u64) {
         let (context, timeouts) = (&self.context, &self.context.timeouts);
         let mut measurement = None;
         loop {
             R::sleep(timeouts.link_check).await;
             let Some(load) = self.take_load() else { continue };
             if load.wait < timeouts.link_margin
-                || !context.state().link_transfers.may_transfer(context.now())
+                || !context.state().transfer_backoff.may_transfer(context.now())
                 || self.find_faster_leader(load, &mut measurement).await.is_none()
             {
                 continue;
@@ -57,16 +56,17 @@ impl<R: AsyncRuntime> Consensus<R> {
         let mut bytes = 0;
         for (id, contact) in &mut self.context.state().followers.contacts {
             let load = contact.take_load(now);
-            if contact.silence(now) < self.context.timeouts.election {
+            if contact.overdue_for(now) < self.context.timeouts.election {
                 bytes += load.bytes;
             }
             loads.extend(others.iter().any(|(voter, _)| voter == id).then_some(load.wait));
         }
         loads.sort_unstable();
-        let wait = *loads.get(quorum.needed.checked_sub(1)?)?;
-        // All messages may share one uplink, as do a candidate's pings to the other followers.
-        let bytes = bytes.checked_div(quorum.others - 1)?;
-        (quorum.responsive >= quorum.majority).then_some(LinkLoad { wait, bytes })
+        let wait = *loads.get(quorum.required_peers.checked_sub(1)?)?;
+        // The followers' traffic may share one uplink. Divide it by the number of pings that a
+        // candidate sends, which share its uplink too.
+        let bytes = bytes.checked_div(quorum.peer_count - 1)?;
+        (quorum.responsive_peers >= quorum.majority).then_some(LinkLoad { wait, bytes })
     }
 
     /// Returns a voter whose links would carry `load` much faster, if there is one.
@@ -82,11 +82,11 @@ impl<R: AsyncRuntime> Consensus<R> {
         {
             let mut best = self.fastest_voter(bytes).await;
             if best.is_none() {
-                // The other voters' links may lack the bandwidth for that size, and still be much
-                // better.
+                // Retry with smaller pings: the other voters' links may lack the bandwidth for the
+                // full size, and still be much faster than the leader's.
                 best = self.fastest_voter(bytes / 16).await;
             }
-            *measurement = Some(LinkMeasurement { best, at: context.now(), bytes });
+            *measurement = Some(LinkMeasurement { best, measured_at: context.now(), bytes });
         }
         let candidate = measurement.as_ref()?.best?;
         if load.wait <= candidate.slow_threshold(load.bytes, timeouts) {
@@ -100,7 +100,7 @@ impl<R: AsyncRuntime> Consensus<R> {
         let early = if context.options.tolerates_slowness { timeouts.link_margin } else { limit };
         for _ in 0..SLOW_PINGS_REQUIRED {
             let begun = context.now();
-            let took = self.ping_majority(self.own_id, bytes, limit).await;
+            let took = self.ping_majority(self.local_id, bytes, limit).await;
             if took.is_some() || context.since(begun) < early {
                 return None;
             }
@@ -123,12 +123,12 @@ impl<R: AsyncRuntime> Consensus<R> {
                 bytes,
             })
         };
-        let others = self.voters().into_iter().filter(|id| *id != self.own_id);
+        let others = self.voters().into_iter().filter(|id| *id != self.local_id);
         let candidates = join_all(others.map(measure)).await.into_iter().flatten();
         candidates.min_by_key(|candidate| candidate.round_trip + candidate.transfer_time)
     }
 
-    /// Tells `leader` how fast this member reaches a majority without it.
+    /// Measures, for `leader`, how quickly this member reaches a majority that excludes the leader.
     pub async fn measure_links(
         &self,
         leader: u64,
@@ -150,9 +150,9 @@ impl<R: AsyncRuntime> Consensus<R> {
         let (needed, padding) = (voters.len() / 2, Bytes::from(vec![0; bytes]));
         let ping = |id: u64| {
             let (peer, request) = (self.context.peer(id), Request::Ping(padding.clone()));
-            async move { peer.exchange(request, limit).await.ok() }
+            async move { peer.call_raw(request, limit).await.ok() }
         };
-        let others = voters.into_iter().filter(|id| ![leader, self.own_id].contains(id));
+        let others = voters.into_iter().filter(|id| ![leader, self.local_id].contains(id));
         let pings: FuturesUnordered<_> = others.map(ping).collect();
         let responses = pings.filter_map(ready).take(needed).count().await;
         (responses == needed).then(|| self.context.since(begun))
@@ -168,11 +168,12 @@ impl<R: AsyncRuntime> Consensus<R> {
             majority_answered_in = humanize_duration(load.wait),
             between_the_others = humanize_duration(candidate.round_trip + candidate.transfer_time),
             "{:x} hands over its leadership since its links are much slower than the others'",
-            self.own_id
+            self.local_id
         );
-        context.state().link_transfers.record_transfer(context.now(), &context.timeouts);
-        // A low-bandwidth link may need minutes for the backlog. The voter with the longest log can
-        // win without those entries, which are not committed.
+        context.state().transfer_backoff.record_transfer(context.now(), &context.timeouts);
+        // A low-bandwidth link may need minutes to replicate the backlog. If the candidate does not
+        // catch up, choose the voter with the longest log, which can win without the uncommitted
+        // entries.
         let last = self.catch_up_successor(candidate.id).await;
         let Some(successor) = last.map(|_| candidate.id).or_else(|| self.successor()) else {
             return;

@@ -1,5 +1,4 @@
-//! Queries the other voters for their terms and last log ids, which [`recovery`](super::recovery)
-//! needs.
+//! Queries the other voters' terms and last log ids for [`recovery`](super::recovery).
 
 use std::sync::Arc;
 
@@ -26,9 +25,11 @@ impl<R: AsyncRuntime> Consensus<R> {
         let context = &self.context;
         while !context.state().recovery.has_all_committed_entries() {
             for voter in context.other_voters() {
-                drop(R::spawn(context.clone().query_log_end(context.host.members.target(voter))));
+                drop(R::spawn(
+                    context.clone().query_last_log_id(context.host.members.peer_target(voter)),
+                ));
             }
-            R::sleep(context.timeouts.compare_logs).await;
+            R::sleep(context.timeouts.log_query_interval).await;
         }
     }
 
@@ -42,10 +43,11 @@ impl<R: AsyncRuntime> Consensus<R> {
         let mut log_end_reported = context.log_end_reported.lock().subscribe();
         while !context.knows_other_logs() {
             // The loop checks whether a response or the timer ended the wait.
-            let _ = R::timeout(context.timeouts.poll, log_end_reported.changed()).await;
+            let _ = R::timeout(context.timeouts.poll_interval, log_end_reported.changed()).await;
         }
-        let term = context.state().recovery.forgotten_term(sender.node_id);
-        // A sender in a later term, or the elected leader of that term, makes this unnecessary.
+        let term = context.state().recovery.max_possible_vote_term(sender.node_id);
+        // No term change is needed if the sender is in a later term, or is the elected leader of
+        // `term`.
         let is_passed = sender.term > term || (sender.term == term && sender.committed);
         if !is_passed && term > context.log.term() {
             self.enter_term_without_voting(term).await;
@@ -57,10 +59,11 @@ impl<R: AsyncRuntime> Context<R> {
     /// Whether this member already knows which voters' logs are longer than its own.
     pub(super) fn knows_other_logs(&self) -> bool {
         let others: Vec<u64> = self.other_voters().map(|voter| voter.id).collect();
-        self.state().recovery.knows_logs(&others, self.now(), &self.timeouts)
+        self.state().recovery.has_all_log_reports(&others, self.now(), &self.timeouts)
     }
 
-    /// Whether this member may help the sender of `request`, which may be itself, to become leader.
+    /// Whether this member may support the candidate that sent `request` (rule 8). The candidate
+    /// may be this member itself.
     pub(super) async fn may_elect(&self, request: &pb::VoteRequest) -> bool {
         if request.leadership_transfer {
             return true;
@@ -73,7 +76,7 @@ impl<R: AsyncRuntime> Context<R> {
             let verdict = self.state().recovery.may_elect(end, &others, self.now(), &self.timeouts);
             match verdict {
                 Some(verdict) => return verdict,
-                None => R::sleep(self.timeouts.poll).await,
+                None => R::sleep(self.timeouts.poll_interval).await,
             }
         }
         false
@@ -91,7 +94,7 @@ impl<R: AsyncRuntime> Context<R> {
 
     /// Queries the voter's last log id with a pre-vote for term 0, which has no effect on the
     /// voter.
-    async fn query_log_end(self: Arc<Self>, voter: PeerTarget) {
+    async fn query_last_log_id(self: Arc<Self>, voter: PeerTarget) {
         let id = voter.id;
         let vote = pb::Vote { node_id: self.host.identity.member_id, ..Default::default() };
         let probe = pb::VoteRequest { vote: Some(vote), ..Default::default() };
@@ -103,14 +106,14 @@ impl<R: AsyncRuntime> Context<R> {
             Ok(pb::PeerResponse { response: Some(Response::PreVote(reply)), .. }) => Some(reply),
             Ok(_) | Err(TransportError::Timeout(_)) => return,
             Err(TransportError::Refused(_)) => None,
-            // A member that cannot be connected to counts as having no entries.
+            // An unreachable member counts as having an empty log.
             Err(_) => Some(pb::VoteResponse::default()),
         };
         match reply {
             Some(reply) => self.state().recovery.record_response(id, &reply, self.now()),
             None => self.state().recovery.record_foreign_voter(id, self.now()),
         }
-        // Fails if no task is waiting.
+        // The send fails if no task is waiting.
         let _ = self.log_end_reported.lock().send(());
     }
 }

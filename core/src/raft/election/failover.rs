@@ -9,7 +9,8 @@ impl<R: AsyncRuntime> Consensus<R> {
     /// Called when all connections to `member` have closed, and reconnecting gets "connection
     /// refused".
     pub fn on_member_exited(&self, member: u64) {
-        // A proxy can cause the same symptoms while the leader still runs and relies on its lease.
+        // No fast failover with leader leases: a proxy can refuse connections while the leader
+        // still runs and relies on its lease.
         if self.context.options.uses_leader_leases() {
             return;
         }
@@ -28,17 +29,17 @@ impl<R: AsyncRuntime> Consensus<R> {
     /// Staggers campaigns by member ID. All voters detect the exit of `leader` at the same time,
     /// and would otherwise split the vote.
     pub(super) async fn wait_for_failover_slot(&self, leader: u64) {
-        let before = self.voters().into_iter().filter(|id| *id > self.own_id && *id != leader);
+        let before = self.voters().into_iter().filter(|id| *id > self.local_id && *id != leader);
         R::sleep(self.context.timeouts.failover_stagger * before.count() as u32).await;
     }
 
-    /// Waits briefly for this member's own evidence when a candidate reports that the leader has
-    /// exited. A rejection would cost another campaign.
+    /// When a candidate reports that the leader has exited, waits briefly until this member detects
+    /// the exit too. Rejecting the candidate would force another campaign.
     pub(super) async fn wait_for_leader_exit(&self) {
         let mut exited = self.leader_exited.lock().subscribe();
-        if self.voter().hears_leader && !self.leads() {
-            // Without the evidence, rule 4 rejects the candidate.
-            let _ = R::timeout(self.context.timeouts.failover_notice, exited.changed()).await;
+        if self.voter_state().has_leader_contact && !self.is_active_leader() {
+            // If the exit is not detected in time, rule 4 rejects the candidate.
+            let _ = R::timeout(self.context.timeouts.exit_detection_wait, exited.changed()).await;
         }
     }
 }

@@ -30,16 +30,16 @@ impl<R: AsyncRuntime> Consensus<R> {
                 self.reset_contacts(term);
                 let leading = async {
                     let (heartbeats, links) =
-                        (self.send_heartbeats(term), self.watch_links(term).map(|()| None));
+                        (self.send_heartbeats(term), self.monitor_links(term).map(|()| None));
                     let exit = select(pin!(heartbeats), pin!(links)).await.factor_first().0;
                     if let Some(exit) = exit {
                         self.end_leadership(term, exit, on_step_down).await;
                     }
                 };
-                self.during_term(term, leading).await;
+                self.run_during_term(term, leading).await;
                 let mut state = self.context.state();
                 state.followers.set_quorum_status(Duration::ZERO, false);
-                state.confirmations.end_term(term);
+                state.read_confirmations.end_term(term);
             }
             if !roles.changed().await {
                 return;
@@ -47,14 +47,15 @@ impl<R: AsyncRuntime> Consensus<R> {
         }
     }
 
-    /// Forgets the contacts of earlier terms. This term's first entry may already be in flight.
+    /// Clears the follower contact records of earlier terms. This term's first entry may already be
+    /// in flight.
     fn reset_contacts(&self, term: u64) {
         let context = &self.context;
         context.state().followers.contacts.clear();
         let last = context.log.last_log_id().filter(|_| context.options.tolerates_slowness);
-        let (Some(last), vote) = (last, Vote::new_committed(term, self.own_id)) else { return };
-        for id in self.voters().into_iter().filter(|id| *id != self.own_id) {
-            if context.state().acknowledged.last(id, vote) < Some(last) {
+        let (Some(last), vote) = (last, Vote::new_committed(term, self.local_id)) else { return };
+        for id in self.voters().into_iter().filter(|id| *id != self.local_id) {
+            if context.state().ack_tracker.last_acked(id, vote) < Some(last) {
                 let now = context.now();
                 context.peer(id).with_contact(|it| it.store_time.record_sent(last.index, now));
             }
@@ -63,7 +64,7 @@ impl<R: AsyncRuntime> Consensus<R> {
 
     /// Runs `work` until it completes, or until this member is no longer openraft's leader in
     /// `term`.
-    pub(super) async fn during_term(&self, term: u64, work: impl Future<Output = ()>) {
+    pub(super) async fn run_during_term(&self, term: u64, work: impl Future<Output = ()>) {
         let mut roles = self.watch_role();
         let ended = async {
             while self.elected_term() == Some(term) {
@@ -83,7 +84,7 @@ impl<R: AsyncRuntime> Consensus<R> {
     }
 
     /// Whether this member is the leader and has not stepped down.
-    pub(in crate::raft) fn leads(&self) -> bool {
+    pub(in crate::raft) fn is_active_leader(&self) -> bool {
         self.elected_term()
             .is_some_and(|term| !self.context.state().followers.has_stepped_down(term))
     }
@@ -107,12 +108,16 @@ impl<R: AsyncRuntime> Consensus<R> {
             let apply = (self.apply_progress)();
             let progress = (apply.applied, apply.deleted_keys);
             let is_apply_stalled = applied < committed && progress == former_progress;
-            let apply_stall = is_apply_stalled.then_some(ApplyStall { allowance: apply.allowance });
+            let apply_stall =
+                is_apply_stalled.then_some(ApplyStall { grace_period: apply.grace_period });
             former_progress = progress;
             let (quorum, _) = self.quorum_status();
-            context.state().followers.set_quorum_status(quorum.silence, quorum.cannot_call > 0);
+            context
+                .state()
+                .followers
+                .set_quorum_status(quorum.overdue_for, quorum.one_way_peers > 0);
             if context.options.keeps_log_for_lagging {
-                let first = self.first_needed();
+                let first = self.first_needed_index();
                 context.state().keep_from = first;
             }
 
@@ -124,14 +129,14 @@ impl<R: AsyncRuntime> Consensus<R> {
         }
     }
 
-    /// Returns the quorum's status, and the other voters sorted by how long they have been silent.
+    /// Returns the quorum's status, and the other voters sorted by how overdue their responses are.
     pub(super) fn quorum_status(&self) -> (QuorumStatus, Vec<(u64, FollowerContact)>) {
         let (now, timeouts, voters) = (self.context.now(), &self.context.timeouts, self.voters());
         let followers = &mut self.context.state().followers;
-        let others = voters.iter().copied().filter(|id| *id != self.own_id);
+        let others = voters.iter().copied().filter(|id| *id != self.local_id);
         let mut others: Vec<_> =
             others.map(|id| (id, *followers.contact(id, now, timeouts))).collect();
-        others.sort_by_key(|(_, contact)| contact.silence(now));
+        others.sort_by_key(|(_, contact)| contact.overdue_for(now));
         (QuorumStatus::from_contacts(voters.len(), &others, now, timeouts), others)
     }
 
@@ -139,7 +144,8 @@ impl<R: AsyncRuntime> Consensus<R> {
     pub(super) fn successor(&self) -> Option<u64> {
         let status = Some(self.status()).filter(|status| status.is_leader)?;
         let rank = |(id, contact): &(u64, FollowerContact)| {
-            let responses = contact.silence(self.context.now()) < self.context.timeouts.election;
+            let responses =
+                contact.overdue_for(self.context.now()) < self.context.timeouts.election;
             (responses, status.matched.get(id).copied(), contact.last_heard)
         };
         self.quorum_status().1.into_iter().max_by_key(rank).map(|(id, _)| id)
@@ -149,13 +155,13 @@ impl<R: AsyncRuntime> Consensus<R> {
     /// openraft's leader in `term`.
     async fn end_leadership(&self, term: u64, exit: LeaderExit, on_step_down: &(dyn Fn() + Sync)) {
         let (LeaderExit::Transfer(reason) | LeaderExit::StepDown(reason)) = exit;
-        crate::log!(warn, "{:x} stepped down to follower since {reason}", self.own_id);
+        crate::log!(warn, "{:x} stepped down to follower since {reason}", self.local_id);
         let _paused = self.write_gate.pause();
         if let (LeaderExit::Transfer(_), Some(successor)) = (exit, self.successor()) {
             self.send_transfer_request(term, successor, self.context.log.last_log_id()).await;
         }
         self.context.state().followers.step_down(term);
-        self.context.state().confirmations.end_term(term);
+        self.context.state().read_confirmations.end_term(term);
         on_step_down();
         while self.elected_term() == Some(term) {
             // This member may have the longest log, so it must be able to campaign again.
@@ -167,11 +173,11 @@ impl<R: AsyncRuntime> Consensus<R> {
     }
 
     async fn reaches_majority(&self) -> bool {
-        let (QuorumStatus { needed, .. }, others) = self.quorum_status();
+        let (QuorumStatus { required_peers, .. }, others) = self.quorum_status();
         let probe = |id: u64| self.context.peer(id).probe();
         let mut responses: FuturesUnordered<_> =
             others.into_iter().map(|(id, _)| id).map(probe).collect();
-        let mut missing = needed;
+        let mut missing = required_peers;
         while missing > 0
             && let Some(has_responded) = responses.next().await
         {
@@ -182,21 +188,21 @@ impl<R: AsyncRuntime> Consensus<R> {
 
     /// Makes a leader that has stepped down a follower in openraft too.
     pub(super) async fn leave_stepped_down_term(&self) {
-        let Some(term) = self.elected_term().filter(|_| !self.leads()) else { return };
+        let Some(term) = self.elected_term().filter(|_| !self.is_active_leader()) else { return };
         self.enter_term_without_voting(term + 1).await;
     }
 
-    /// Logs a heartbeat that was sent `after` the previous one, if that is more than twice the
-    /// `interval`: this process or its thread was blocked. The text is etcd's, which blames the
-    /// disk.
+    /// Logs a warning if the time between two heartbeats, `after`, exceeds twice the `interval`,
+    /// which means that this process or its thread was blocked. The message is etcd's, which blames
+    /// the disk.
     fn log_late_heartbeat(&self, interval: Duration, after: Duration) {
         let Some(exceeded) = after.checked_sub(interval * 2).filter(|more| !more.is_zero()) else {
             return;
         };
         let metrics = self.metrics.borrow_watched();
         let members = metrics.membership_config.membership().nodes().map(|(id, _)| *id);
-        for to in members.filter(|id| *id != self.own_id) {
-            self.context.host.meters.heartbeat_send_failures.add(1);
+        for to in members.filter(|id| *id != self.local_id) {
+            self.context.host.node_metrics.heartbeat_send_failures.add(1);
             crate::log!(
                 warn,
                 to = format!("{to:x}"),

@@ -35,7 +35,7 @@ impl VoterLinks {
 /// A measurement of the other voters' links.
 #[derive(Clone, Copy)]
 pub(super) struct LinkMeasurement {
-    pub at: Duration,
+    pub measured_at: Duration,
     pub bytes: usize,
     pub best: Option<VoterLinks>,
 }
@@ -43,12 +43,13 @@ pub(super) struct LinkMeasurement {
 impl LinkMeasurement {
     /// Whether this measurement can be reused instead of a new one with pings of `bytes`.
     pub(super) fn is_valid(&self, bytes: usize, now: Duration, timeouts: &Timeouts) -> bool {
-        now < self.at + timeouts.link_measurement_ttl && bytes <= self.bytes * 4
+        now < self.measured_at + timeouts.link_measurement_ttl && bytes <= self.bytes * 4
     }
 }
 
-/// Exponential backoff between this member's transfers for slow links, since startup. It keeps
-/// leader changes rare even if the measurements mislead all members.
+/// Exponential backoff between the leadership transfers that this member makes because of slow
+/// links, counted since startup. It keeps leader changes rare even if the measurements are wrong on
+/// all members.
 #[derive(Default)]
 pub(in crate::raft) struct TransferBackoff {
     transfers: u32,

@@ -2,10 +2,10 @@
 //!
 //! The member's log may have been rolled back to an older copy while it was down. With its vote, a
 //! leader that lacks committed entries could be elected, or this member could become that leader.
-//! So until a leader has shown that this member has all committed entries, it only takes part in
-//! electing the member with the longest log that it can find: if one of the running members still
-//! has the entries, that member becomes leader. If it does not within ten election timeouts, for
-//! example because its disk hangs, any candidate is accepted that has all entries which a voter has
+//! So until a leader has shown that this member has all committed entries, it supports only the
+//! candidate with the longest log that it can find: if a running member still has the entries, that
+//! member becomes leader. If that member does not win within ten election timeouts, for example
+//! because its disk hangs, any candidate is accepted that has all entries which a voter has
 //! reported as committed.
 //!
 //! The member may also have forgotten a vote. It would then vote twice in that term, or acknowledge
@@ -22,21 +22,21 @@ use crate::raft::types::LogId;
 /// What this member has learned about the other voters' logs since it started.
 #[derive(Default)]
 pub(in crate::raft) struct LogRecovery {
-    started: Duration,
+    started_at: Duration,
     is_finished: bool,
     /// The last log id that each voter has reported, and when the response arrived.
-    log_ends: BTreeMap<u64, (Option<LogId>, Duration)>,
+    last_log_ids: BTreeMap<u64, (Option<LogId>, Duration)>,
     /// The last entry that each voter has reported as committed.
     committed: BTreeMap<u64, LogId>,
     /// The term in each voter's first response. Later terms began after this member started.
     terms: BTreeMap<u64, u64>,
     /// When this member first rejected a candidate in favour of a longer log.
-    first_veto: Option<Duration>,
+    first_rejection_at: Option<Duration>,
 }
 
-/// Whether the receiver of `message` has all committed entries. A leader knows which these are only
-/// after it has committed an entry of its own term.
-pub(in crate::raft) fn reaches_commit(message: &pb::AppendEntries) -> bool {
+/// Whether accepting `message` gives the receiver all committed entries. This requires a commit
+/// index from the leader's own term, because an older one may be stale.
+pub(in crate::raft) fn covers_commit_index(message: &pb::AppendEntries) -> bool {
     let last = message.entries.last().map_or(message.prev_log_id, |entry| entry.log_id);
     let term = message.vote.unwrap_or_default().term;
     let commit = message.leader_commit.filter(|commit| commit.term == term);
@@ -51,7 +51,7 @@ impl LogRecovery {
     }
 
     pub(in crate::raft) fn start(&mut self, now: Duration) {
-        self.started = now;
+        self.started_at = now;
     }
 
     /// Called when a leader has shown that this member has all committed entries.
@@ -76,27 +76,32 @@ impl LogRecovery {
         if let Some(vote) = response.vote {
             self.terms.entry(voter).or_insert(vote.term);
         }
-        self.log_ends.insert(voter, (response.last_log_id.map(LogId::from), now));
+        self.last_log_ids.insert(voter, (response.last_log_id.map(LogId::from), now));
     }
 
-    /// Forgets the responses of a voter whose entries do not belong to this cluster.
+    /// Discards the responses of a voter whose entries belong to another cluster.
     pub(super) fn record_foreign_voter(&mut self, voter: u64, now: Duration) {
         self.committed.remove(&voter);
         self.terms.remove(&voter);
-        self.log_ends.insert(voter, (None, now));
+        self.last_log_ids.insert(voter, (None, now));
     }
 
     /// The highest term in which this member may have voted for a member other than `sender`.
-    pub(super) fn forgotten_term(&self, sender: u64) -> u64 {
+    pub(super) fn max_possible_vote_term(&self, sender: u64) -> u64 {
         let others = self.terms.iter().filter(|(voter, _)| **voter != sender);
         others.map(|(_, term)| *term).max().unwrap_or(0)
     }
 
     /// Whether each of `voters` has reported its last log id, or has timed out.
-    pub(super) fn knows_logs(&self, voters: &[u64], now: Duration, timeouts: &Timeouts) -> bool {
+    pub(super) fn has_all_log_reports(
+        &self,
+        voters: &[u64],
+        now: Duration,
+        timeouts: &Timeouts,
+    ) -> bool {
         self.is_finished
-            || now >= self.started + timeouts.response
-            || voters.iter().all(|voter| self.log_ends.contains_key(voter))
+            || now >= self.started_at + timeouts.response
+            || voters.iter().all(|voter| self.last_log_ids.contains_key(voter))
     }
 
     /// Whether a candidate whose log ends at `end` may be elected, rather than one of the `others`.
@@ -111,16 +116,19 @@ impl LogRecovery {
         if self.is_finished {
             return Some(true);
         }
-        if !self.knows_logs(others, now, timeouts) {
+        if !self.has_all_log_reports(others, now, timeouts) {
             return None;
         }
         if end < self.committed.values().max().copied() {
             return Some(false);
         }
-        let mut responses = others.iter().filter_map(|voter| self.log_ends.get(voter));
+        let mut responses = others.iter().filter_map(|voter| self.last_log_ids.get(voter));
         let is_longest =
             !responses.any(|(other, at)| *other > end && now < *at + timeouts.response);
-        Some(is_longest || now >= *self.first_veto.get_or_insert(now) + timeouts.longest_log_veto)
+        Some(
+            is_longest
+                || now >= *self.first_rejection_at.get_or_insert(now) + timeouts.longest_log_veto,
+        )
     }
 }
 
@@ -130,7 +138,7 @@ mod tests {
 
     /// The other voter has 10 entries, of which 8 are committed. The cases run in sequence.
     #[test]
-    fn a_restarted_member_supports_only_the_longest_log_for_a_while() {
+    fn restarted_member_supports_only_the_longest_log_until_a_timeout() {
         let entry = |index| Some(pb::LogId { term: 1, index, node_id: 0 });
         let response =
             pb::VoteResponse { last_log_id: entry(10), committed: entry(8), ..Default::default() };

@@ -10,9 +10,9 @@ pub(super) struct VoterState {
     pub id: u64,
     /// The voter has recently heard from a leader or, if it is the leader, from a majority (rule
     /// 4).
-    pub hears_leader: bool,
+    pub has_leader_contact: bool,
     /// A leader may still rely on a lease that the voter promised before it restarted (rule 5).
-    pub keeps_promise: bool,
+    pub has_lease_promise: bool,
     /// The voter has recently voted (rule 6).
     pub has_voted: bool,
     /// The voter is requesting pre-votes itself (rule 6).
@@ -20,17 +20,17 @@ pub(super) struct VoterState {
 }
 
 impl VoterState {
-    /// Returns why this voter rejects a pre-vote, if it does. `response` is what plain Raft rules
-    /// give.
+    /// Returns why this voter rejects a pre-vote, if it does. `response` is the result of standard
+    /// Raft's rules, before Coracle's are applied.
     pub(super) fn check_pre_vote(
         &self,
         request: &VoteRequest,
         response: &VoteResponse,
     ) -> Option<VoteRejection> {
-        if self.keeps_promise {
+        if self.has_lease_promise {
             return Some(VoteRejection::KeepsPromise);
         }
-        if !response.granted || self.hears_leader || self.has_voted {
+        if !response.granted || self.has_leader_contact || self.has_voted {
             return Some(self.rejection_reason(request, response));
         }
         let has_precedence = request.vote.unwrap_or_default().node_id < self.id;
@@ -47,7 +47,7 @@ impl VoterState {
         let end = |last: Option<LogId>| last.map_or((0, 0), |last| (last.term, last.index));
         let (theirs, ours) = (end(request.last_log_id), end(response.last_log_id));
         let own = response.vote.unwrap_or_default();
-        if own.committed && !request.leadership_transfer && self.hears_leader {
+        if own.committed && !request.leadership_transfer && self.has_leader_contact {
             VoteRejection::HearsLeader { leader: own.node_id }
         } else if theirs < ours {
             VoteRejection::OlderLog { theirs, ours }
@@ -64,13 +64,13 @@ mod tests {
     use super::*;
     use crate::api::coraclepb::Vote;
 
-    /// Member 5 followed member 1 in term 2, and its log ends at index 10.
+    /// The voter is member 5, which followed member 1 in term 2, and whose log ends at index 10.
     #[test]
-    fn pre_votes_are_rejected_by_rules_4_to_6() {
+    fn pre_vote_is_rejected_for_a_live_leader_lease_or_recent_vote() {
         use VoteRejection::*;
         let free = VoterState { id: 5, ..VoterState::default() };
-        let follows = VoterState { hears_leader: true, ..free };
-        let promised = VoterState { keeps_promise: true, ..free };
+        let follows = VoterState { has_leader_contact: true, ..free };
+        let promised = VoterState { has_lease_promise: true, ..free };
         let voted = VoterState { has_voted: true, ..free };
         let is_campaigning = VoterState { is_campaigning: true, ..free };
         let shorter = OlderLog { theirs: (2, 9), ours: (2, 10) };

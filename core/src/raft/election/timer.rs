@@ -1,5 +1,4 @@
-//! The election timer: when this member last supported a leader or candidate, and how long it waits
-//! before it campaigns.
+//! The election timer: tracks contact with leaders and candidates, and decides when to campaign.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -21,14 +20,14 @@ pub(in crate::raft) struct ElectionTimer {
     /// When the timer was last reset, that is, when this member last had a reason not to campaign.
     pub reset_at: Duration,
     /// How long this process has been paused since `reset_at` (rule 23).
-    paused: Duration,
+    paused_for: Duration,
     /// The highest term in which this member has rejected a vote request (rule 2).
     pub rejected_term: u64,
-    /// The number of futile campaigns since this member last followed a leader: either a voter with
-    /// a longer log rejected it, or it rejected a candidate only because its own campaigns had
-    /// raised the term.
+    /// The number of futile campaigns since this member last followed a leader. A campaign is
+    /// futile if a voter with a longer log rejected it, or if it only raised the term so that this
+    /// member rejected another candidate.
     pub futile_campaigns: u32,
-    supported: SupportedMember,
+    last_supported: SupportedMember,
 }
 
 /// A vote request that this member will probably grant, but has not responded to yet.
@@ -67,10 +66,10 @@ impl ElectionTimer {
             promised_until: now + previous_lease_promise.unwrap_or_default(),
             no_campaign_until: now,
             reset_at: now,
-            paused: Duration::ZERO,
+            paused_for: Duration::ZERO,
             rejected_term: 0,
             futile_campaigns: 0,
-            supported: SupportedMember::None,
+            last_supported: SupportedMember::None,
         }
     }
 
@@ -82,11 +81,13 @@ impl ElectionTimer {
 
     /// When an election timeout of `wait` expires.
     pub(super) fn deadline(&self, wait: Duration) -> Duration {
-        (self.reset_at + self.paused + wait).max(self.promised_until).max(self.no_campaign_until)
+        (self.reset_at + self.paused_for + wait)
+            .max(self.promised_until)
+            .max(self.no_campaign_until)
     }
 
-    /// When an election timeout of `wait` expires if it starts after this member's last vote was
-    /// written, and counts the duration of that write as one election timeout (rule 22).
+    /// The deadline of the election timeout `wait`, counted from the end of this member's last vote
+    /// write, and scaled as if that write's duration were one election timeout (rule 22).
     pub(super) fn deadline_after_vote(
         &self,
         write: VoteWrite,
@@ -95,7 +96,7 @@ impl ElectionTimer {
     ) -> Duration {
         match write {
             VoteWrite::Pending => Duration::MAX,
-            VoteWrite::Durable { at, took } if self.term_heard_after(at).is_none() => {
+            VoteWrite::Durable { at, took } if self.leader_term_since(at).is_none() => {
                 let took = took.min(timeouts.longest_sync);
                 at + wait.mul_f64(took.div_duration_f64(timeouts.election))
             }
@@ -105,19 +106,21 @@ impl ElectionTimer {
 
     /// Records that this process was just paused for `pause`.
     pub(super) fn record_pause(&mut self, pause: Duration, now: Duration) {
-        self.paused += pause.min(now.saturating_sub(self.reset_at));
+        self.paused_for += pause.min(now.saturating_sub(self.reset_at));
     }
 
     pub(in crate::raft) fn reset(&mut self, now: Duration) {
         self.reset_at = now;
-        self.paused = Duration::ZERO;
+        self.paused_for = Duration::ZERO;
     }
 
-    /// Restarts the timer because a leader was heard.
-    pub(in crate::raft) fn follow(&mut self, id: u64, term: u64, now: Duration) {
-        // A late message from an earlier leader must not end the promise to the current one.
-        if !matches!(self.supported, SupportedMember::Leader { term: known, .. } if known > term) {
-            self.supported = SupportedMember::Leader { id, term, at: now };
+    /// Restarts the timer because a message from leader `id` arrived.
+    pub(in crate::raft) fn record_leader_contact(&mut self, id: u64, term: u64, now: Duration) {
+        // Ignore a late message from an earlier leader, which must not cancel this member's promise
+        // to the current one.
+        if !matches!(self.last_supported, SupportedMember::Leader { term: known, .. } if known > term)
+        {
+            self.last_supported = SupportedMember::Leader { id, term, at: now };
             self.futile_campaigns = 0;
             self.reset(now);
         }
@@ -127,43 +130,50 @@ impl ElectionTimer {
     /// previous vote (rule 7). Its request arrived at `requested_at`.
     pub(super) fn record_vote(&mut self, candidate: u64, requested_at: Duration, now: Duration) {
         assert!(requested_at <= now);
-        let is_new = match self.supported {
+        let is_new = match self.last_supported {
             SupportedMember::None | SupportedMember::ExitedLeader(_) => true,
-            // A leader that was heard since the request arrived relies on this member's support.
+            // Keep following a leader that made contact after the vote request arrived, because it
+            // relies on this member's support.
             SupportedMember::Leader { at, .. } => at < requested_at,
             SupportedMember::Candidate { id, .. } => id != candidate,
         };
         if is_new {
-            self.supported = SupportedMember::Candidate { id: candidate, at: now };
+            self.last_supported = SupportedMember::Candidate { id: candidate, at: now };
             self.reset(now);
         }
     }
 
-    /// Whether this member has recently heard a leader of `own_term` or a later one (rule 4).
-    pub(super) fn follows(&self, own_term: u64, now: Duration, timeouts: &Timeouts) -> bool {
-        let SupportedMember::Leader { term, at, .. } = self.supported else { return false };
+    /// Whether this member has recently heard from a leader of `own_term` or a later one (rule 4).
+    pub(super) fn has_leader_contact(
+        &self,
+        own_term: u64,
+        now: Duration,
+        timeouts: &Timeouts,
+    ) -> bool {
+        let SupportedMember::Leader { term, at, .. } = self.last_supported else { return false };
         term >= own_term && now < at + timeouts.election
     }
 
-    /// The term of the leader that this member follows, if it has heard that leader after `time`.
-    pub(super) fn term_heard_after(&self, time: Duration) -> Option<u64> {
-        let SupportedMember::Leader { term, at, .. } = self.supported else { return None };
+    /// The term of the leader that this member follows, if a message from that leader has arrived
+    /// after `time`.
+    pub(super) fn leader_term_since(&self, time: Duration) -> Option<u64> {
+        let SupportedMember::Leader { term, at, .. } = self.last_supported else { return None };
         (at > time).then_some(term)
     }
 
     /// Stops following `member`, whose process has exited. Returns whether it was the leader in
     /// `own_term`.
     pub(super) fn on_member_exited(&mut self, member: u64, own_term: u64) -> bool {
-        let SupportedMember::Leader { id, term, .. } = self.supported else { return false };
+        let SupportedMember::Leader { id, term, .. } = self.last_supported else { return false };
         let has_led = id == member && term >= own_term;
         if has_led {
-            self.supported = SupportedMember::ExitedLeader(Failover::Replacing(member));
+            self.last_supported = SupportedMember::ExitedLeader(Failover::Replacing(member));
         }
         has_led
     }
 
     pub(super) fn failover(&self) -> Option<Failover> {
-        let SupportedMember::ExitedLeader(failover) = self.supported else { return None };
+        let SupportedMember::ExitedLeader(failover) = self.last_supported else { return None };
         Some(failover)
     }
 
@@ -173,16 +183,16 @@ impl ElectionTimer {
 
     pub(super) fn record_pre_vote(&mut self) {
         if self.is_failing_over() {
-            self.supported = SupportedMember::ExitedLeader(Failover::Yielded);
+            self.last_supported = SupportedMember::ExitedLeader(Failover::Yielded);
         }
     }
 
     pub(super) fn end_failover(&mut self) {
         match self.failover() {
             Some(Failover::Replacing(id)) => {
-                self.supported = SupportedMember::ExitedLeader(Failover::Failed(id))
+                self.last_supported = SupportedMember::ExitedLeader(Failover::Failed(id))
             }
-            Some(Failover::Yielded) => self.supported = SupportedMember::None,
+            Some(Failover::Yielded) => self.last_supported = SupportedMember::None,
             Some(Failover::Failed(_)) | None => {}
         }
     }
@@ -191,14 +201,14 @@ impl ElectionTimer {
     /// leader's exit, and would now grant its vote.
     pub(super) fn retry_failover(&mut self) {
         if let Some(Failover::Failed(id)) = self.failover() {
-            self.supported = SupportedMember::ExitedLeader(Failover::Replacing(id));
+            self.last_supported = SupportedMember::ExitedLeader(Failover::Replacing(id));
         }
     }
 
     /// Whether this member has recently voted for another member (rule 6).
     pub(super) fn has_voted(&self, now: Duration, timeouts: &Timeouts) -> bool {
         matches!(
-            self.supported,
+            self.last_supported,
             SupportedMember::Candidate { at, .. } if now < at + timeouts.election
         )
     }
@@ -207,7 +217,8 @@ impl ElectionTimer {
 /// When the next campaign begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum NextCampaign {
-    /// After a fraction of an election timeout plus this duration, unless a leader is heard.
+    /// After a fraction of an election timeout plus this duration, unless a leader makes contact
+    /// first.
     Early(Duration),
     /// After one to two election timeouts without a leader.
     AfterSilence,
@@ -217,28 +228,28 @@ pub(super) enum NextCampaign {
 }
 
 impl NextCampaign {
-    /// The first campaign after startup (rules 1 and 5). A pre-vote cannot disrupt a leader that
-    /// was not heard yet.
+    /// When to start the first campaign after startup (rules 1 and 5). A pre-vote may start early,
+    /// because it cannot disrupt a leader that has not made contact yet.
     pub(super) fn after_start(
         pre_vote: bool,
         uses_leader_leases: bool,
         timeouts: &Timeouts,
     ) -> NextCampaign {
         match pre_vote && !uses_leader_leases {
-            true => NextCampaign::Early(timeouts.first_campaign),
+            true => NextCampaign::Early(timeouts.first_campaign_delay),
             false => NextCampaign::AfterSilence,
         }
     }
 
-    /// The campaign after a leader's last message (rule 1). Without pre-votes, simultaneous
-    /// candidates split the vote (rule 6), so they need the wider range.
-    pub(super) fn after_leader(pre_vote: bool) -> NextCampaign {
+    /// When to campaign after a leader's last message (rule 1). Without pre-votes, simultaneous
+    /// candidates split the vote (rule 6), so the random timeout needs a wider range.
+    pub(super) fn after_leader_contact(pre_vote: bool) -> NextCampaign {
         if pre_vote { NextCampaign::AfterLeaderLoss } else { NextCampaign::AfterSilence }
     }
 
-    /// The campaign after a lost election (rules 1 and 2). Another member may have won, and its
-    /// first message needs some round trips and syncs, so the timeout grows with the time that the
-    /// responses `took`.
+    /// When to campaign after a lost election (rules 1 and 2). Another member may have won, and its
+    /// first message needs some round trips and syncs, so the timeout grows with `took`, the
+    /// latency of the vote responses.
     pub(super) fn after_defeat(
         lacks_entries: bool,
         took: Duration,
@@ -251,7 +262,7 @@ impl NextCampaign {
     }
 
     /// Draws the timeout, in whole milliseconds, using the number `random`.
-    pub(super) fn wait(self, random: u64, timeouts: &Timeouts) -> Duration {
+    pub(super) fn random_timeout(self, random: u64, timeouts: &Timeouts) -> Duration {
         let draw = |range: &Range<Duration>| {
             let width = u64::try_from((range.end - range.start).as_millis()).unwrap_or(u64::MAX);
             range.start + Duration::from_millis(random % width.max(1))
@@ -279,8 +290,13 @@ mod tests {
             |lacks, took| NextCampaign::after_defeat(lacks, Duration::from_millis(took), timeouts);
         for (case, next, shortest, longest) in [
             ("1: there is no leader", NextCampaign::AfterSilence, 1_100, 1_999),
-            ("1: the leader is silent", NextCampaign::after_leader(true), 1_100, 1_499),
-            ("1: the same without pre-votes", NextCampaign::after_leader(false), 1_100, 1_999),
+            ("1: the leader is silent", NextCampaign::after_leader_contact(true), 1_100, 1_499),
+            (
+                "1: the same without pre-votes",
+                NextCampaign::after_leader_contact(false),
+                1_100,
+                1_999,
+            ),
             ("1: a start", start(true, false), 500, 1_299),
             ("1: a start without pre-votes", start(false, false), 1_100, 1_999),
             ("5: a start with leases", start(true, true), 1_100, 1_999),
@@ -288,18 +304,20 @@ mod tests {
             ("1: a defeat over slow links", defeat(false, 900), 1_200, 1_999),
             ("2: a defeat by a longer log", defeat(true, 10), 1_100, 1_999),
         ] {
-            let waits = || (0..1_000).map(|random| next.wait(random, timeouts).as_millis());
+            let waits =
+                || (0..1_000).map(|random| next.random_timeout(random, timeouts).as_millis());
             assert_eq!((waits().min(), waits().max()), (Some(shortest), Some(longest)), "{case}");
         }
     }
 
     #[test]
-    fn a_pause_extends_only_the_wait_in_which_it_occurs() {
+    fn process_pause_extends_only_the_current_election_timeout() {
         let (mut timer, at) = (ElectionTimer::start(Duration::ZERO, None), Duration::from_secs);
         timer.record_pause(at(60), at(61));
         assert_eq!(timer.deadline(at(2)), at(62));
-        // After the next pause, the leader's message is read first.
-        timer.follow(7, 1, at(120));
+        // A second pause does not extend the timeout, because a leader's message resets the timer
+        // before the pause is recorded.
+        timer.record_leader_contact(7, 1, at(120));
         timer.record_pause(at(58), at(120));
         assert_eq!(timer.deadline(at(2)), at(122));
     }

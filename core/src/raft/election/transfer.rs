@@ -37,17 +37,17 @@ impl<R: AsyncRuntime> Consensus<R> {
                 }
             }
         };
-        self.during_term(term, attempts).await;
+        self.run_during_term(term, attempts).await;
     }
 
     /// Waits until `successor` responds and has caught up, and no other transfer is in progress.
-    /// Writes continue meanwhile, so a member that is down costs the clients nothing.
+    /// Writes continue meanwhile, so a successor that is down causes no unavailability.
     async fn wait_until_ready(&self, term: u64, successor: u64) {
         let peer = self.context.peer(successor);
         loop {
             let last = self.context.log.last_log_id();
             if peer.clone().heartbeat(peer.empty_append(term)).await == Ok(AppendOutcome::Stored)
-                && self.stores_in_time(successor, last).await
+                && self.await_replication(successor, last).await
                 && !self.write_gate.is_paused()
             {
                 return;
@@ -59,16 +59,16 @@ impl<R: AsyncRuntime> Consensus<R> {
     /// Waits until `successor` has the last entry, and returns that entry; `None` on timeout.
     pub(super) async fn catch_up_successor(&self, successor: u64) -> Option<LogId> {
         assert!(self.write_gate.is_paused());
-        while !self.write_gate.is_empty() {
+        while !self.write_gate.is_drained() {
             R::sleep(Duration::from_millis(1)).await;
         }
         // openraft handles this call after the proposals that are already in its queue.
         let last =
             self.raft.with_raft_state(|state| state.log_ids.last().copied()).await.ok()??;
-        self.stores_in_time(successor, Some(last)).await.then_some(last)
+        self.await_replication(successor, Some(last)).await.then_some(last)
     }
 
-    async fn stores_in_time(&self, member: u64, entry: Option<LogId>) -> bool {
+    async fn await_replication(&self, member: u64, entry: Option<LogId>) -> bool {
         let mut metrics = self.metrics.clone();
         let stored = async {
             loop {
@@ -93,14 +93,14 @@ impl<R: AsyncRuntime> Consensus<R> {
         assert!(self.write_gate.is_paused());
         crate::log!(
             info,
-            local_member_id = format!("{:x}", self.own_id),
+            local_member_id = format!("{:x}", self.local_id),
             target_leader_member_id = format!("{successor:x}"),
             "leadership transfer starting"
         );
         let (peer, timeouts) = (self.context.peer(successor), &self.context.timeouts);
         let (begun, limit) = (self.context.now(), self.transfer_timeout(successor));
-        self.context.state().confirmations.record_transfer(term);
-        let from = Some(Vote::new_committed(term, self.own_id).into());
+        self.context.state().read_confirmations.record_transfer(term);
+        let from = Some(Vote::new_committed(term, self.local_id).into());
         let message = pb::TransferLeader { from, to: successor, last_log_id: last.map(Into::into) };
         let send = || peer.call(Request::TransferLeader(message), limit).boxed();
         if hedged_request(runtime::<R>(), timeouts.resend, timeouts.resend, send).await.is_ok() {
@@ -108,18 +108,19 @@ impl<R: AsyncRuntime> Consensus<R> {
         }
     }
 
-    /// How long writes wait for each step of a transfer, which takes the successor two syncs.
+    /// How long writes are paused for each step of a transfer. Each step needs two syncs on the
+    /// successor.
     fn transfer_timeout(&self, successor: u64) -> Duration {
         let timeouts = &self.context.timeouts;
         let contact = self.context.peer(successor).with_contact(|contact| *contact);
-        let syncs = (contact.store_time.last * 2).min(timeouts.longest_sync);
+        let syncs = (contact.store_time.last_latency * 2).min(timeouts.longest_sync);
         timeouts.election + contact.round_trip + syncs
     }
 
     /// Handles a leader's request to transfer leadership to this member.
     pub async fn accept_leadership(&self, message: pb::TransferLeader) -> Result<(), PeerError> {
         // A leader of an older release sends the request to all voters.
-        if message.to == self.own_id {
+        if message.to == self.local_id {
             self.context.host.trace.emit(|| Event::Note(Note::AskedToLead));
         }
         let request = TransferLeaderRequest::new(

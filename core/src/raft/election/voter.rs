@@ -14,10 +14,10 @@ use crate::raft::types::{LogId, TypeConfig};
 use crate::raft::{Consensus, PeerError};
 use crate::trace::{Event, Note, VoteRejection};
 
-const NO_VOTE: Malformed = Malformed("a vote request without a vote");
+const MISSING_VOTE_ERROR: Malformed = Malformed("a vote request without a vote");
 
-/// A guard that delays this member's campaigns until it is dropped, which also covers a cancelled
-/// request.
+/// A guard that delays this member's campaigns until it is dropped, so that a cancelled vote
+/// request also ends the delay.
 struct CampaignDelayGuard<'a, R: AsyncRuntime> {
     context: &'a Context<R>,
     vote: PendingVote,
@@ -32,7 +32,7 @@ impl<R: AsyncRuntime> Drop for CampaignDelayGuard<'_, R> {
 impl<R: AsyncRuntime> Consensus<R> {
     /// Handles a candidate's vote request.
     pub async fn vote(&self, request: pb::VoteRequest) -> Result<pb::VoteResponse, PeerError> {
-        let (context, vote) = (&self.context, request.vote.ok_or(NO_VOTE)?);
+        let (context, vote) = (&self.context, request.vote.ok_or(MISSING_VOTE_ERROR)?);
         if request.leadership_transfer {
             self.recover_term(&vote).await;
         } else if let Some(reason) = self.check_vote(&request).await {
@@ -50,17 +50,17 @@ impl<R: AsyncRuntime> Consensus<R> {
             self.trace_rejection(
                 &request,
                 false,
-                self.voter().rejection_reason(&request, &response),
+                self.voter_state().rejection_reason(&request, &response),
             );
-            self.record_outrun_candidate(&request, &response);
+            self.record_disruptive_campaign(&request, &response);
             let timer = &mut context.state().timer;
             timer.rejected_term = timer.rejected_term.max(vote.term);
         }
         Ok(response)
     }
 
-    /// Delays campaigns while the vote is synced (rule 7). A candidate with an old term or log is
-    /// rejected, and delays nothing.
+    /// Delays this member's campaigns while its vote is synced (rule 7). Returns `None` for a
+    /// candidate with a stale term or log, which will be rejected.
     fn delay_campaigns(&self, request: &pb::VoteRequest) -> Option<CampaignDelayGuard<'_, R>> {
         let (context, vote) = (&*self.context, request.vote?);
         let vote = PendingVote { term: vote.term, candidate: vote.node_id };
@@ -73,13 +73,14 @@ impl<R: AsyncRuntime> Consensus<R> {
     }
 
     /// Counts a futile campaign if this member's own campaigns have raised its term above that of a
-    /// candidate that has all its entries (rule 2). With a fast clock or a short timeout, this
-    /// member gets no response in time, and learns only here that it keeps others from winning.
-    fn record_outrun_candidate(&self, request: &pb::VoteRequest, response: &pb::VoteResponse) {
+    /// candidate whose log is at least as recent (rule 2). A member with a fast clock or a short
+    /// timeout gets no vote responses in time, so only this check reveals that it disrupts
+    /// elections.
+    fn record_disruptive_campaign(&self, request: &pb::VoteRequest, response: &pb::VoteResponse) {
         let own = response.vote.unwrap_or_default();
         // A request without a log id only queries this member's last log id.
         let is_outrun = request.last_log_id.is_some()
-            && own.node_id == self.own_id
+            && own.node_id == self.local_id
             && own.term > request.vote.unwrap_or_default().term
             && request.last_log_id.map(LogId::from) >= response.last_log_id.map(LogId::from);
         self.context.state().timer.futile_campaigns += u32::from(is_outrun);
@@ -87,7 +88,7 @@ impl<R: AsyncRuntime> Consensus<R> {
 
     /// Applies rules 5, 8 and 4 to a vote request. Returns the reason if they reject it.
     async fn check_vote(&self, request: &pb::VoteRequest) -> Option<VoteRejection> {
-        if self.voter().keeps_promise {
+        if self.voter_state().has_lease_promise {
             return Some(VoteRejection::KeepsPromise);
         }
         if !self.context.may_elect(request).await {
@@ -97,7 +98,7 @@ impl<R: AsyncRuntime> Consensus<R> {
         // Nothing may be awaited between this check and the vote: a heartbeat that is acknowledged
         // in between would renew the leader's lease.
         let leader = self.current_vote().node_id;
-        self.voter().hears_leader.then_some(VoteRejection::HearsLeader { leader })
+        self.voter_state().has_leader_contact.then_some(VoteRejection::HearsLeader { leader })
     }
 
     /// Handles a pre-vote, with which a member checks whether it would win an election. Term and
@@ -106,12 +107,12 @@ impl<R: AsyncRuntime> Consensus<R> {
         if request.leader_ended {
             self.wait_for_leader_exit().await;
         }
-        let (vote, mut voter) = (request.vote.ok_or(NO_VOTE)?, self.voter());
+        let (vote, mut voter) = (request.vote.ok_or(MISSING_VOTE_ERROR)?, self.voter_state());
         let response =
             self.pre_vote_ignoring_lease(vote.into(), request.last_log_id.map(LogId::from));
         let mut response = vote_response(response.await?);
         // This member may have started to campaign in the meantime.
-        voter.is_campaigning = self.voter().is_campaigning;
+        voter.is_campaigning = self.voter_state().is_campaigning;
         let rejection = match voter.check_pre_vote(&request, &response) {
             None if self.vetoes_pre_vote(&request).await => Some(VoteRejection::MayLackEntries),
             rejection => rejection,
@@ -120,23 +121,25 @@ impl<R: AsyncRuntime> Consensus<R> {
             if request.leader_ended && matches!(reason, VoteRejection::OlderLog { .. }) {
                 self.retry_failover();
             }
-            // A voter that cannot win has missed this member's campaign. Waiting for as long as the
-            // campaign's write took would only delay the next one.
+            // The sender has an older log, so cannot win, and has missed this member's campaign.
+            // Drop the backoff for the slow vote write (rule 22), which would only delay the next
+            // campaign.
             if matches!(reason, VoteRejection::OlderLog { .. })
-                && self.current_vote().node_id == self.own_id
+                && self.current_vote().node_id == self.local_id
                 && !self.context.state().ballot.has_granted(vote.node_id)
             {
-                self.context.log.forget_vote_write();
+                self.context.log.reset_vote_write();
             }
             self.trace_rejection(&request, true, reason);
-            self.record_outrun_candidate(&request, &response);
+            self.record_disruptive_campaign(&request, &response);
             response.granted = false;
         } else {
             self.context.state().timer.record_pre_vote();
         }
         // A recovering member needs the commit index and the last log id, even from a rejection.
         let metrics = self.metrics.borrow_watched();
-        // Commits of a stale copy that has elected itself alone must not veto all candidates.
+        // Report the commit index only to members of this membership. Otherwise the commits of a
+        // stale copy that elected itself as the only voter would block all candidates.
         let membership = metrics.membership_config.membership();
         let committed =
             metrics.local_committed.filter(|_| membership.get_node(&vote.node_id).is_some());
@@ -144,25 +147,25 @@ impl<R: AsyncRuntime> Consensus<R> {
         Ok(response)
     }
 
-    /// Whether rule 8 would reject the vote after this pre-vote. If granted the pre-vote, the
-    /// candidate would keep raising the term, ahead of the one member that can be elected. The
-    /// laboratory grants it, so that its saved runs replay unchanged.
+    /// Whether rule 8 would reject the vote after this pre-vote. If the pre-vote were granted, the
+    /// candidate would keep raising the term, and so block the only member that can be elected. The
+    /// laboratory skips this check, so that its saved runs replay unchanged.
     async fn vetoes_pre_vote(&self, request: &pb::VoteRequest) -> bool {
         let is_candidacy = request.last_log_id.is_some();
         is_candidacy && !self.context.options.trusts_disks && !self.context.may_elect(request).await
     }
 
-    pub(super) fn voter(&self) -> VoterState {
+    pub(super) fn voter_state(&self) -> VoterState {
         let (context, timeouts) = (&self.context, &self.context.timeouts);
-        let (now, term, leads) = (context.now(), self.term(), self.leads());
+        let (now, term, leads) = (context.now(), self.term(), self.is_active_leader());
         let is_voting = context.options.tolerates_slowness
             && matches!(context.log.vote_write(), VoteWrite::Pending);
         let state = context.state();
         VoterState {
-            id: self.own_id,
-            hears_leader: state.timer.follows(term, now, timeouts)
+            id: self.local_id,
+            has_leader_contact: state.timer.has_leader_contact(term, now, timeouts)
                 || (leads && state.followers.quorum_silence < timeouts.election),
-            keeps_promise: now < state.timer.promised_until,
+            has_lease_promise: now < state.timer.promised_until,
             has_voted: is_voting || state.timer.has_voted(now, timeouts),
             is_campaigning: state.ballot.is_pre_vote() || state.timer.is_failing_over(),
         }
@@ -171,7 +174,7 @@ impl<R: AsyncRuntime> Consensus<R> {
     fn trace_rejection(&self, request: &pb::VoteRequest, pre_vote: bool, reason: VoteRejection) {
         // A request without a log id only queries this member's last log id (`compare_logs.rs`).
         let (Some(vote), Some(_)) = (request.vote, request.last_log_id) else { return };
-        let (own, kind) = (self.own_id, if pre_vote { "MsgPreVote" } else { "MsgVote" });
+        let (own, kind) = (self.local_id, if pre_vote { "MsgPreVote" } else { "MsgVote" });
         crate::log!(
             info,
             "{own:x} rejected {kind} from {:x} at term {}",

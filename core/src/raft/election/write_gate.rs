@@ -42,7 +42,7 @@ impl WriteGate {
         self.pauses.load(Ordering::SeqCst) > 0
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(super) fn is_drained(&self) -> bool {
         self.in_flight.load(Ordering::SeqCst) == 0
     }
 }

@@ -1,5 +1,4 @@
-//! Tracks what each member has acknowledged to this leader, and backs off when a member keeps
-//! rejecting a message.
+//! Tracks each member's acknowledged entries, and backs off after repeated rejections.
 //!
 //! When a member rejects entries, openraft retries immediately, because it expects to find the last
 //! common entry further back. But a member whose log was rolled back rejects the same message every
@@ -27,8 +26,8 @@ struct LastAck {
 }
 
 impl AckTracker {
-    /// Records that `member` has everything up to `entry`. A response can arrive after this member
-    /// has been elected again; it then says nothing about the new term, and is ignored.
+    /// Records that `member` has all entries up to `entry`. A response that arrives after this
+    /// member has been re-elected is stale, and is ignored.
     pub(super) fn record(&mut self, member: u64, vote: Vote, entry: Option<LogId>) {
         let Some(entry) = entry else { return };
         match self.0.get_mut(&member) {
@@ -39,13 +38,13 @@ impl AckTracker {
     }
 
     /// The last entry that `member` has acknowledged to the leader with this vote.
-    pub(in crate::raft) fn last(&self, member: u64, vote: Vote) -> Option<LogId> {
+    pub(in crate::raft) fn last_acked(&self, member: u64, vote: Vote) -> Option<LogId> {
         self.0.get(&member).filter(|last_ack| last_ack.vote == vote).map(|last_ack| last_ack.entry)
     }
 
     /// Whether `member`, which reports that it lacks `entry`, had acknowledged that entry to this
     /// leader. Logs a warning the first time.
-    pub(super) fn was_lost(&mut self, member: u64, vote: Vote, entry: Option<LogId>) -> bool {
+    pub(super) fn has_lost_entry(&mut self, member: u64, vote: Vote, entry: Option<LogId>) -> bool {
         let last_ack = self.0.get_mut(&member).filter(|last_ack| last_ack.vote == vote);
         let (Some(entry), Some(last_ack)) = (entry, last_ack) else { return false };
         if entry > last_ack.entry {
@@ -104,17 +103,17 @@ mod tests {
     fn acknowledgements_count_only_in_the_term_of_their_leader() {
         let (vote, later) = (Vote::new_committed(1, 7), Vote::new_committed(2, 7));
         let mut acknowledged = AckTracker::default();
-        assert!(!acknowledged.was_lost(3, vote, entry(1)));
+        assert!(!acknowledged.has_lost_entry(3, vote, entry(1)));
         acknowledged.record(3, vote, entry(5));
         acknowledged.record(3, vote, entry(4));
-        assert!(acknowledged.was_lost(3, vote, entry(5)));
-        assert!(!acknowledged.was_lost(3, vote, entry(6)));
-        assert!(!acknowledged.was_lost(4, vote, entry(5)));
-        assert!(!acknowledged.was_lost(3, later, entry(5)));
-        assert!(!acknowledged.was_lost(3, vote, None));
+        assert!(acknowledged.has_lost_entry(3, vote, entry(5)));
+        assert!(!acknowledged.has_lost_entry(3, vote, entry(6)));
+        assert!(!acknowledged.has_lost_entry(4, vote, entry(5)));
+        assert!(!acknowledged.has_lost_entry(3, later, entry(5)));
+        assert!(!acknowledged.has_lost_entry(3, vote, None));
         acknowledged.record(3, later, entry(2));
-        assert!(acknowledged.was_lost(3, later, entry(2)));
-        assert!(!acknowledged.was_lost(3, later, entry(5)));
+        assert!(acknowledged.has_lost_entry(3, later, entry(2)));
+        assert!(!acknowledged.has_lost_entry(3, later, entry(5)));
     }
 
     #[test]
@@ -123,8 +122,8 @@ mod tests {
         let mut acknowledged = AckTracker::default();
         acknowledged.record(3, vote, entry(5));
         acknowledged.record(3, earlier, entry(4));
-        assert_eq!(acknowledged.last(3, vote), entry(5));
-        assert!(acknowledged.was_lost(3, vote, entry(5)));
+        assert_eq!(acknowledged.last_acked(3, vote), entry(5));
+        assert!(acknowledged.has_lost_entry(3, vote, entry(5)));
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Sends one `AppendEntries` to a member, and records what the response proves.
+//! Sends one `AppendEntries` to a member, and records the response.
 
 use std::time::Duration;
 
@@ -20,10 +20,10 @@ use crate::trace::{Event, Note};
 #[derive(Clone)]
 pub(in crate::raft) struct AppendMessage {
     pub vote: Vote,
-    pub previous: Option<LogId>,
+    pub prev_log_id: Option<LogId>,
     pub entries: Vec<Entry>,
     pub commit: Option<LogId>,
-    /// Whether `previous` is in a message that is still in flight.
+    /// Whether the preceding entry is in a message that is still in flight.
     pub is_pipelined: bool,
 }
 
@@ -41,15 +41,15 @@ pub(in crate::raft) type AppendCallResult = Result<AppendOutcome, TransportError
 impl AppendMessage {
     /// Removes the entries of the leader's own term if entries of older terms precede them. Returns
     /// whether it removed any.
-    pub(super) fn keep_older_terms(&mut self) -> bool {
+    pub(super) fn trim_current_term(&mut self) -> bool {
         let term = self.vote.leader_id.term;
         let older = self.entries.partition_point(|entry| entry.log_id.leader_id.term < term);
         older > 0 && self.entries.drain(older..).count() > 0
     }
 
     /// The last entry that the receiver has if it accepts this message.
-    pub(super) fn end(&self) -> Option<LogId> {
-        self.entries.last().map(|entry| entry.log_id).or(self.previous)
+    pub(super) fn last_log_id(&self) -> Option<LogId> {
+        self.entries.last().map(|entry| entry.log_id).or(self.prev_log_id)
     }
 }
 
@@ -60,8 +60,8 @@ impl<R: AsyncRuntime> Peer<R> {
         timeout: Duration,
     ) -> AppendCallResult {
         let (context, end, has_entries) =
-            (&self.context, message.end(), !message.entries.is_empty());
-        let AppendMessage { vote, previous, entries, commit, is_pipelined } = message;
+            (&self.context, message.last_log_id(), !message.entries.is_empty());
+        let AppendMessage { vote, prev_log_id: previous, entries, commit, is_pipelined } = message;
         assert_eq!(vote.leader_id.voted_for, context.host.identity.member_id);
         assert!(vote.committed, "only a leader sends entries");
         context.log.only_voter().record_commit_sent(commit.map_or(0, |commit| commit.index));
@@ -79,10 +79,10 @@ impl<R: AsyncRuntime> Peer<R> {
                 return Err(TransportError::Unreachable("this leader has resigned".to_owned()));
             }
             request.quorum_silence_millis = state.followers.quorum_silence.as_millis() as u64;
-            request.call_back = state.followers.call_back;
-            request.cannot_commit = state.followers.cannot_commit;
+            request.call_back = state.followers.requests_reachability_check;
+            request.cannot_commit = state.followers.is_commit_stalled;
             request.keep_from = state.keep_from.filter(|_| context.options.keeps_log_for_lagging);
-            state.confirmations.stamp(vote.leader_id.term, context.now())
+            state.read_confirmations.next_stamp(vote.leader_id.term, context.now())
         };
 
         if let Some(end) = end.filter(|_| has_entries && context.options.tolerates_slowness) {
@@ -105,32 +105,33 @@ impl<R: AsyncRuntime> Peer<R> {
 
         self.with_contact(|contact| {
             contact.last_heard = context.now();
-            contact.cannot_call = response.cannot_call_leader;
+            contact.cannot_reach_leader = response.cannot_call_leader;
         });
         if outcome == AppendOutcome::Stored {
             let stored = end.map_or(0, |end| end.index);
-            self.with_contact(|contact| contact.store_time.record_stored(stored, context.now()));
+            self.with_contact(|contact| contact.store_time.record_acked(stored, context.now()));
             if let (true, Some(LogId { index: upto, .. })) = (has_entries, end) {
                 let note = Note::Acknowledged { member: self.id, upto };
                 context.host.trace.emit(|| Event::Note(note));
             }
             let promise = Duration::from_millis(response.lease_millis);
             let mut state = context.state();
-            state.acknowledged.record(self.id, vote, end);
-            state.confirmations.record_response(self.id, stamp, promise);
+            state.ack_tracker.record(self.id, vote, end);
+            state.read_confirmations.record_response(self.id, stamp, promise);
         }
         Ok(outcome)
     }
 
-    /// Sends a message without entries, and resends it until a response arrives: otherwise one lost
-    /// message would silence the leader for the whole timeout.
+    /// Sends a heartbeat, and resends it until a response arrives: otherwise, after one lost
+    /// message, the follower would get no heartbeat for the whole timeout.
     pub(in crate::raft) async fn heartbeat(self, message: AppendMessage) -> AppendCallResult {
         assert!(message.entries.is_empty());
         let (timeouts, start) = (&self.context.timeouts, self.context.now());
         let send = || {
             let mut message = message.clone();
             if self.context.options.tolerates_slowness {
-                // Over a slow link, entries are committed while the first copy is in flight.
+                // Refresh the commit index on each resend, because over a slow link it advances
+                // while the first copy is in flight.
                 let newest = self.empty_append(message.vote.leader_id.term).commit;
                 message.commit = message.commit.max(newest);
             }
@@ -148,7 +149,7 @@ impl<R: AsyncRuntime> Peer<R> {
         let vote = Vote::new_committed(term, self.context.host.identity.member_id);
         // Until a leader has committed an entry of its own, its commit index may be stale.
         let commit = self.context.log.hard_state().1.filter(|entry| entry.leader_id.term == term);
-        let previous = self.context.state().acknowledged.last(self.id, vote);
-        AppendMessage { vote, previous, entries: Vec::new(), commit, is_pipelined: false }
+        let prev_log_id = self.context.state().ack_tracker.last_acked(self.id, vote);
+        AppendMessage { vote, prev_log_id, entries: Vec::new(), commit, is_pipelined: false }
     }
 }

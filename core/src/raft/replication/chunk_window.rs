@@ -10,29 +10,38 @@ pub(super) struct ChunkWindow {
     bytes: u64,
     chunk_bytes: u64,
     /// The shortest round trip so far.
-    round_trip: Duration,
-    /// The window shrinks if a chunk takes this much longer than `round_trip`, and grows if the
-    /// delay is less than half of this.
-    congestion: Duration,
+    min_round_trip: Duration,
+    /// The window shrinks if a chunk takes this much longer than the shortest round trip, and grows
+    /// if the extra delay is less than half of this.
+    congestion_threshold: Duration,
 }
 
 impl ChunkWindow {
-    pub(super) fn new(chunk_bytes: usize, round_trip: Duration, congestion: Duration) -> Self {
-        ChunkWindow { bytes: 0, chunk_bytes: chunk_bytes as u64, round_trip, congestion }
+    pub(super) fn new(
+        chunk_bytes: usize,
+        min_round_trip: Duration,
+        congestion_threshold: Duration,
+    ) -> Self {
+        ChunkWindow {
+            bytes: 0,
+            chunk_bytes: chunk_bytes as u64,
+            min_round_trip,
+            congestion_threshold,
+        }
     }
 
-    /// Whether another chunk may follow `unacknowledged` bytes.
-    pub(super) fn has_room(&self, unacknowledged: u64) -> bool {
+    /// Whether the window allows another chunk while `unacknowledged` bytes are in flight.
+    pub(super) fn has_capacity(&self, unacknowledged: u64) -> bool {
         unacknowledged <= self.bytes
     }
 
     /// Records a response. The receiver accepts chunks that begin at most `advertised` bytes after
     /// the next one that it needs; members of older releases advertise 0.
     pub(super) fn acknowledge(&mut self, took: Duration, advertised: u64) {
-        self.round_trip = self.round_trip.min(took);
-        let bytes = match took - self.round_trip {
-            delay if delay < self.congestion / 2 => self.bytes + self.chunk_bytes,
-            delay if delay < self.congestion => self.bytes,
+        self.min_round_trip = self.min_round_trip.min(took);
+        let bytes = match took - self.min_round_trip {
+            delay if delay < self.congestion_threshold / 2 => self.bytes + self.chunk_bytes,
+            delay if delay < self.congestion_threshold => self.bytes,
             _ => self.bytes.saturating_sub(self.chunk_bytes),
         };
         self.bytes = bytes.min(advertised);
@@ -44,10 +53,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_window_follows_the_delay_and_the_receiver() {
+    fn window_adapts_to_latency_and_the_advertised_limit() {
         let millis = Duration::from_millis;
         let mut window = ChunkWindow::new(10, millis(100), millis(500));
-        assert!(window.has_room(0) && !window.has_room(1));
+        assert!(window.has_capacity(0) && !window.has_capacity(1));
         for (took, advertised, expected) in [
             (110, 0, 0),
             (5_000, 25, 0),

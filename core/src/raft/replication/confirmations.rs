@@ -9,19 +9,20 @@ use std::time::Duration;
 
 use futures_channel::oneshot;
 
-use crate::limits::MAX_PIPELINED;
+use crate::limits::MAX_PIPELINE_DEPTH;
 use crate::raft::types::StoredMembership;
 
-/// Maximum number of heartbeats for reads in flight to one member. They serve the reads of all
-/// members.
-const MAX_READ_HEARTBEATS: usize = 7 * MAX_PIPELINED;
+/// The maximum number of ReadIndex heartbeats in flight to one member. The limit is shared by the
+/// reads that all members forward to the leader.
+const MAX_READ_HEARTBEATS: usize = 7 * MAX_PIPELINE_DEPTH;
 
-/// Orders the leader's messages and reads by when they began. Later stamps compare greater.
+/// A logical timestamp that orders the leader's messages and reads by when they began. Later stamps
+/// compare greater.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct SendStamp {
     term: u64,
-    number: u64,
-    issued: Duration,
+    sequence: u64,
+    issued_at: Duration,
 }
 
 /// What one member has acknowledged and promised to this leader.
@@ -29,21 +30,22 @@ pub(super) struct SendStamp {
 struct MemberSupport {
     /// The stamp of the newest message that the member has acknowledged.
     last_acked: SendStamp,
-    /// Until when the member elects no other leader, on the leader's clock.
+    /// The time, on the leader's clock, until which the member has promised not to elect another
+    /// leader.
     promised_until: Duration,
     /// The number of heartbeats in flight that were sent only for reads.
     in_flight: usize,
 }
 
 struct PendingRead {
-    begun: SendStamp,
+    start_stamp: SendStamp,
     membership: Arc<StoredMembership>,
     confirmed: oneshot::Sender<()>,
 }
 
 #[derive(Default)]
 pub(in crate::raft) struct ReadConfirmations {
-    own_id: u64,
+    local_id: u64,
     stamp_count: u64,
     support: BTreeMap<u64, MemberSupport>,
     reads: Vec<PendingRead>,
@@ -59,13 +61,13 @@ pub(super) fn is_majority(membership: &StoredMembership, counts: impl Fn(u64) ->
 }
 
 impl ReadConfirmations {
-    pub(in crate::raft) fn new(own_id: u64) -> ReadConfirmations {
-        ReadConfirmations { own_id, ..ReadConfirmations::default() }
+    pub(in crate::raft) fn new(local_id: u64) -> ReadConfirmations {
+        ReadConfirmations { local_id, ..ReadConfirmations::default() }
     }
 
-    pub(super) fn stamp(&mut self, term: u64, now: Duration) -> SendStamp {
+    pub(super) fn next_stamp(&mut self, term: u64, now: Duration) -> SendStamp {
         self.stamp_count += 1;
-        SendStamp { term, number: self.stamp_count, issued: now }
+        SendStamp { term, sequence: self.stamp_count, issued_at: now }
     }
 
     /// Registers a read. The returned receiver fires when a majority has acknowledged messages with
@@ -76,29 +78,31 @@ impl ReadConfirmations {
         membership: Arc<StoredMembership>,
         now: Duration,
     ) -> oneshot::Receiver<()> {
-        let (begun, (confirmed, receiver)) = (self.stamp(term, now), oneshot::channel());
+        let (start_stamp, (confirmed, receiver)) = (self.next_stamp(term, now), oneshot::channel());
         self.reads.retain(|read| !read.confirmed.is_canceled());
-        self.reads.push(PendingRead { begun, membership, confirmed });
+        self.reads.push(PendingRead { start_stamp, membership, confirmed });
         receiver
     }
 
-    /// Records that `member` has accepted a message, and elects no other leader for `promise`.
+    /// Records that `member` has accepted the message with `stamp`, and will not elect another
+    /// leader for the duration `promise`.
     pub(super) fn record_response(&mut self, member: u64, stamp: SendStamp, promise: Duration) {
-        assert_ne!(member, self.own_id);
-        assert!(stamp.number <= self.stamp_count);
+        assert_ne!(member, self.local_id);
+        assert!(stamp.sequence <= self.stamp_count);
         let support = self.support.entry(member).or_default();
         if stamp <= support.last_acked {
             return;
         }
-        (support.last_acked, support.promised_until) = (stamp, stamp.issued + promise);
-        let is_confirmed = |PendingRead { begun, membership, .. }: &mut PendingRead| {
-            let is_later =
-                |it: &MemberSupport| it.last_acked.term == begun.term && it.last_acked > *begun;
-            let confirms = |id| id == self.own_id || self.support.get(&id).is_some_and(is_later);
-            stamp > *begun && is_majority(membership, confirms)
+        (support.last_acked, support.promised_until) = (stamp, stamp.issued_at + promise);
+        let is_confirmed = |PendingRead { start_stamp, membership, .. }: &mut PendingRead| {
+            let is_later = |it: &MemberSupport| {
+                it.last_acked.term == start_stamp.term && it.last_acked > *start_stamp
+            };
+            let confirms = |id| id == self.local_id || self.support.get(&id).is_some_and(is_later);
+            stamp > *start_stamp && is_majority(membership, confirms)
         };
         for read in self.reads.extract_if(.., is_confirmed) {
-            // Fails if the read was cancelled.
+            // The send fails if the read was cancelled.
             let _ = read.confirmed.send(());
         }
     }
@@ -111,7 +115,7 @@ impl ReadConfirmations {
         now: Duration,
     ) -> bool {
         let holds = |it: &MemberSupport| it.last_acked.term == term && now < it.promised_until;
-        let has_promised = |id| id == self.own_id || self.support.get(&id).is_some_and(holds);
+        let has_promised = |id| id == self.local_id || self.support.get(&id).is_some_and(holds);
         term > self.transfer_term && is_majority(membership, has_promised)
     }
 
@@ -123,7 +127,7 @@ impl ReadConfirmations {
 
     /// Fails the pending reads of `term`.
     pub(in crate::raft) fn end_term(&mut self, term: u64) {
-        self.reads.retain(|read| read.begun.term > term);
+        self.reads.retain(|read| read.start_stamp.term > term);
     }
 
     /// Reserves a slot for a read's heartbeat to `member`. Returns false if too many are in flight.
@@ -144,14 +148,15 @@ mod tests {
     use super::*;
     use crate::raft::types::Membership;
 
-    /// Member 1 leads. Member 9 is a learner.
+    /// Builds a membership from the voter `sets`, with member 9 as a learner. In these tests member
+    /// 1 is the leader.
     fn membership(sets: &[&[u64]]) -> Arc<StoredMembership> {
         let sets = sets.iter().map(|set| set.iter().copied().collect()).collect();
         Arc::new(StoredMembership::new(None, Membership::new_with_defaults(sets, [9])))
     }
 
     #[test]
-    fn only_a_majority_of_later_responses_in_its_term_confirms_a_read() {
+    fn read_is_confirmed_only_by_a_quorum_of_newer_same_term_responses() {
         let (three, five) = (membership(&[&[1, 2, 3]]), membership(&[&[1, 2, 3, 4, 5]]));
         let (joint, without) = (membership(&[&[1, 2, 3], &[1, 4, 5]]), membership(&[&[2, 3]]));
         for (case, voters, responding, term, is_later, expected) in [
@@ -167,10 +172,10 @@ mod tests {
             ("a leader that is being removed", &without, vec![2], 2, true, false),
         ] {
             let (mut all, now) = (ReadConfirmations::new(1), Duration::ZERO);
-            let earlier = all.stamp(term, now);
+            let earlier = all.next_stamp(term, now);
             let mut read = all.begin_read(2, voters.clone(), now);
             for member in responding {
-                let stamp = if is_later { all.stamp(term, now) } else { earlier };
+                let stamp = if is_later { all.next_stamp(term, now) } else { earlier };
                 all.record_response(member, stamp, Duration::ZERO);
             }
             assert_eq!(read.try_recv().unwrap().is_some(), expected, "{case}");
@@ -178,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_lasts_as_long_as_the_promises_of_a_majority() {
+    fn leader_lease_expires_with_the_promises_of_a_majority() {
         let (five, seconds) = (membership(&[&[1, 2, 3, 4, 5]]), Duration::from_secs);
         for (promises, transfer_term, expected) in
             [([5, 3, 1, 0], 1, 3), ([5, 0, 0, 0], 1, 0), ([5, 5, 5, 5], 2, 0)]
@@ -186,7 +191,7 @@ mod tests {
             let mut all = ReadConfirmations::new(1);
             all.record_transfer(transfer_term);
             for (member, promise) in (2..).zip(promises) {
-                let stamp = all.stamp(2, Duration::ZERO);
+                let stamp = all.next_stamp(2, Duration::ZERO);
                 all.record_response(member, stamp, seconds(promise));
             }
             assert_eq!((0..9).find(|now| !all.has_lease(2, &five, seconds(*now))), Some(expected));

@@ -1,4 +1,4 @@
-//! What a leader knows about its contact with the other members.
+//! The leader's per-follower state: last contact, latency and replication load.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,10 +16,10 @@ pub(in crate::raft) struct Followers {
     pub votes: BTreeMap<u64, VoterInfo>,
     /// How long a majority's responses were overdue at the last heartbeat.
     pub quorum_silence: Duration,
-    /// Whether heartbeats tell the followers to check that they can call the leader.
-    pub call_back: bool,
+    /// Whether heartbeats ask the followers to check that their requests reach the leader.
+    pub requests_reachability_check: bool,
     /// Whether heartbeats tell the followers that commits have been stalled for a long time.
-    pub cannot_commit: bool,
+    pub is_commit_stalled: bool,
     /// The last term in which this member stepped down.
     stepped_down_term: Option<u64>,
 }
@@ -33,11 +33,11 @@ pub(in crate::raft) struct FollowerContact {
     pub round_trip: Duration,
     pub store_time: StoreTime,
     /// Whether the member has reported that its own requests do not reach the leader.
-    pub cannot_call: bool,
+    pub cannot_reach_leader: bool,
     /// The index of the snapshot that the member is receiving, or from which it is still catching
     /// up.
-    pub snapshot: Option<u64>,
-    pub notices: NoticePolicy,
+    pub snapshot_index: Option<u64>,
+    pub notice_policy: NoticePolicy,
     /// When the oldest unacknowledged entries were sent, and the size of all unacknowledged
     /// entries.
     backlog: Option<(Duration, usize)>,
@@ -54,25 +54,25 @@ pub(in crate::raft) struct LinkLoad {
     pub bytes: usize,
 }
 
-/// What a new leader knows about a member before it has sent it entries.
+/// What a voter's vote response tells a new leader about it, before any entries are sent.
 #[derive(Clone, Copy)]
 pub(in crate::raft) struct VoterInfo {
     pub term: u64,
     pub last_index: u64,
-    pub took: Duration,
+    pub vote_latency: Duration,
 }
 
 impl FollowerContact {
-    /// The contact with a member that has not responded yet. Its first response needs a connection
-    /// and a sync, so it is due after an election timeout.
+    /// The record for a member that has not responded yet. Its first response needs a connection
+    /// and a sync, so it is overdue only after an election timeout.
     fn new(now: Duration, election_timeout: Duration) -> FollowerContact {
         FollowerContact {
             last_heard: now,
             round_trip: election_timeout,
             store_time: StoreTime::default(),
-            cannot_call: false,
-            snapshot: None,
-            notices: NoticePolicy::default(),
+            cannot_reach_leader: false,
+            snapshot_index: None,
+            notice_policy: NoticePolicy::default(),
             backlog: None,
             load: LinkLoad::default(),
         }
@@ -88,9 +88,9 @@ impl FollowerContact {
         self.load = LinkLoad { wait: self.load.wait.max(wait), bytes: self.load.bytes.max(bytes) };
     }
 
-    /// Records a failed message. An outage says nothing about the member's disk.
+    /// Records a failed message. An outage must not count as disk latency on the member.
     pub(super) fn record_failure(&mut self, now: Duration, timeouts: &Timeouts) {
-        if self.silence(now) >= timeouts.election {
+        if self.overdue_for(now) >= timeouts.election {
             self.store_time = StoreTime::default();
         }
     }
@@ -98,14 +98,15 @@ impl FollowerContact {
     /// Returns and resets the peak load since the last call.
     pub(in crate::raft) fn take_load(&mut self, now: Duration) -> LinkLoad {
         self.record_backlog(self.backlog, now);
-        // The backlog's age restarts whenever entries are resent.
-        self.record_load(self.round_trip.max(self.store_time.pending(now)), 0);
+        // Also count the heartbeat and acknowledgement latencies, because the backlog's age
+        // restarts whenever entries are resent.
+        self.record_load(self.round_trip.max(self.store_time.pending_for(now)), 0);
         std::mem::take(&mut self.load)
     }
 
     /// How long the member's next response is overdue. A heartbeat is sent when the previous one is
     /// acknowledged, so responses are a round trip apart.
-    pub(in crate::raft) fn silence(&self, now: Duration) -> Duration {
+    pub(in crate::raft) fn overdue_for(&self, now: Duration) -> Duration {
         now.saturating_sub(self.last_heard + self.round_trip)
     }
 }
@@ -120,10 +121,11 @@ impl Followers {
         self.contacts.entry(id).or_insert_with(|| FollowerContact::new(now, timeouts.election))
     }
 
-    /// Sets what the next heartbeats tell the followers, in whole milliseconds.
+    /// Sets the quorum status that the next heartbeats carry. `silence` is rounded down to whole
+    /// milliseconds.
     pub(in crate::raft) fn set_quorum_status(&mut self, silence: Duration, call_back: bool) {
         self.quorum_silence = Duration::from_millis(silence.as_millis() as u64);
-        self.call_back = call_back;
+        self.requests_reachability_check = call_back;
     }
 
     pub(in crate::raft) fn step_down(&mut self, term: u64) {

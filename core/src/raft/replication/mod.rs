@@ -1,5 +1,4 @@
-//! Replicates the leader's log to the other members, and confirms leadership for reads. The rules
-//! and their reasons are in [the parent module](super).
+//! Log replication and ReadIndex. The rules are explained in [the parent module](super).
 //!
 //! | | decides, without side effects | waits and sends |
 //! |---|---|---|

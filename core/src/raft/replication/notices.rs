@@ -15,11 +15,11 @@ use crate::raft::Consensus;
 /// Decides whether to defer the commit notices for one member. Times are on the host's clock.
 #[derive(Clone, Copy, Default)]
 pub(in crate::raft) struct NoticePolicy {
-    /// When the first notice after the last entries was due.
+    /// When the first commit notice after the most recent entries became ready to send.
     due_at: Option<Duration>,
-    /// Whether the last entries followed a notice within the delay. Otherwise deferring would only
-    /// add a timer.
-    entries_follow: bool,
+    /// Whether the most recent entries were sent within the notice delay after a notice. If not,
+    /// deferring is unlikely to save a message, and would only add a timer.
+    expects_entries: bool,
     /// Until this time, notices are not deferred, because the member has a client waiting for a
     /// write or read.
     expedited_until: Duration,
@@ -36,7 +36,7 @@ impl NoticePolicy {
     /// Whether to defer a notice that is due now.
     pub(super) fn should_defer(&mut self, now: Duration) -> bool {
         self.due_at.get_or_insert(now);
-        self.is_deferring = self.entries_follow && now >= self.expedited_until;
+        self.is_deferring = self.expects_entries && now >= self.expedited_until;
         self.is_deferring
     }
 
@@ -46,7 +46,7 @@ impl NoticePolicy {
 
     pub(super) fn record_entries_sent(&mut self, now: Duration, delay: Duration) {
         if let Some(due_at) = self.due_at.take() {
-            self.entries_follow = now < due_at + delay && !delay.is_zero();
+            self.expects_entries = now < due_at + delay && !delay.is_zero();
         }
         self.is_deferring = false;
     }
@@ -66,7 +66,9 @@ impl<R: AsyncRuntime> Consensus<R> {
         let until = context.now() + context.timeouts.heartbeat;
         let is_deferred = {
             let contacts = &mut context.state().followers.contacts;
-            contacts.get_mut(&member).is_some_and(|contact| contact.notices.expedite_until(until))
+            contacts
+                .get_mut(&member)
+                .is_some_and(|contact| contact.notice_policy.expedite_until(until))
         };
         if is_deferred && let Some(term) = self.elected_term() {
             self.send_heartbeat(member, term);

@@ -15,9 +15,10 @@ use crate::raft::types::Entry;
 #[derive(Default)]
 pub(in crate::raft) struct OnlyVoter {
     /// The index of the last membership entry that this process has appended.
-    membership: AtomicU64,
-    /// One more than `membership` when this member was last confirmed to be the only voter.
-    confirmed: AtomicU64,
+    membership_index: AtomicU64,
+    /// One more than the membership index at which this member was last confirmed to be the only
+    /// voter.
+    confirmed_marker: AtomicU64,
     /// The highest commit index that was sent to another member.
     commit_sent: AtomicU64,
 }
@@ -25,14 +26,14 @@ pub(in crate::raft) struct OnlyVoter {
 impl OnlyVoter {
     /// Tracks the membership entries among `entries`. Must be called before another member can
     /// receive them.
-    pub(in crate::raft) fn append(&self, entries: &[Entry]) {
+    pub(in crate::raft) fn record_append(&self, entries: &[Entry]) {
         let is_membership = |entry: &&Entry| matches!(entry.payload, EntryPayload::Membership(_));
         if let Some(last) = entries.iter().rfind(is_membership) {
-            self.membership.store(last.log_id.index, Ordering::SeqCst);
+            self.membership_index.store(last.log_id.index, Ordering::SeqCst);
         }
     }
 
-    /// Must be called before the commit index `commit` is sent to another member.
+    /// Records the commit index `commit`. Must be called before it is sent to another member.
     pub(super) fn record_commit_sent(&self, commit: u64) {
         self.commit_sent.fetch_max(commit, Ordering::SeqCst);
     }
@@ -41,15 +42,16 @@ impl OnlyVoter {
     /// `membership`, and has confirmed its leadership.
     pub(super) fn confirm(&self, membership: u64) {
         // Load only once: an entry that is appended concurrently must invalidate the confirmation.
-        let appended = self.membership.load(Ordering::SeqCst);
+        let appended = self.membership_index.load(Ordering::SeqCst);
         if membership >= appended {
-            self.confirmed.store(appended + 1, Ordering::SeqCst);
+            self.confirmed_marker.store(appended + 1, Ordering::SeqCst);
         }
     }
 
     /// Whether the state with everything up to `applied` has all acknowledged writes.
     pub(super) fn may_read(&self, applied: u64) -> bool {
-        self.confirmed.load(Ordering::SeqCst) == self.membership.load(Ordering::SeqCst) + 1
+        self.confirmed_marker.load(Ordering::SeqCst)
+            == self.membership_index.load(Ordering::SeqCst) + 1
             && self.commit_sent.load(Ordering::SeqCst) <= applied
     }
 }
@@ -76,16 +78,16 @@ mod tests {
     }
 
     #[test]
-    fn a_new_membership_ends_reads_without_a_quorum() {
+    fn membership_change_disables_reads_without_a_quorum() {
         let voter = OnlyVoter::default();
         assert!(!voter.may_read(100), "nothing is confirmed yet");
         voter.confirm(1);
         assert!(voter.may_read(100));
-        voter.append(&[entry(7, EntryPayload::Blank)]);
+        voter.record_append(&[entry(7, EntryPayload::Blank)]);
         assert!(voter.may_read(100));
-        voter.append(&[membership(8), entry(9, EntryPayload::Blank)]);
+        voter.record_append(&[membership(8), entry(9, EntryPayload::Blank)]);
         assert!(!voter.may_read(100));
-        // A stale view of the membership confirms nothing.
+        // A confirmation for a stale membership index is ignored.
         voter.confirm(1);
         assert!(!voter.may_read(100));
         voter.confirm(8);

@@ -30,14 +30,14 @@ use openraft::raft::{AppendError, AppendResult};
 use super::append::{AppendCallResult, AppendMessage, AppendOutcome};
 use super::notices::DeferredNotice;
 use super::window::{SendOutcome, send_spacing};
-use crate::limits::MAX_PIPELINED;
+use crate::limits::MAX_PIPELINE_DEPTH;
 use crate::platform::TransportError;
-use crate::raft::network::{Network, RpcResult, unexpected};
+use crate::raft::network::{Network, RpcResult, unexpected_response};
 use crate::raft::storage::log::entry_bytes;
 use crate::raft::types::{LogId, TypeConfig, Vote};
 
-/// The transport's timeout for entries. The pipeline applies its own, which depends on the messages
-/// ahead of them.
+/// The transport's timeout for entries, effectively unlimited. The pipeline applies its own
+/// timeout, which depends on the messages ahead in the queue.
 const TRANSPORT_TIMEOUT: Duration = Duration::from_secs(3_600);
 
 /// What is reported to openraft about a response.
@@ -49,10 +49,10 @@ type AppendFuture = BoxFuture<'static, AppendCallResult>;
 struct SentMessage {
     kind: MessageKind,
     vote: Vote,
-    previous: Option<LogId>,
-    end: Option<LogId>,
+    prev_log_id: Option<LogId>,
+    last_log_id: Option<LogId>,
     bytes: usize,
-    at: Duration,
+    sent_at: Duration,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -61,9 +61,10 @@ enum MessageKind {
     Entries,
     /// Entries that were sent while earlier ones were still in flight.
     Pipelined,
-    /// The end of the log, in place of openraft's message ([`Peer::tail_instead_of`]).
+    /// A message with the log's last entries, sent instead of openraft's first message to avoid its
+    /// binary search ([`Peer::build_tail_append`]).
     ///
-    /// [`Peer::tail_instead_of`]: crate::raft::network::Peer::tail_instead_of
+    /// [`Peer::build_tail_append`]: crate::raft::network::Peer::tail_instead_of
     Tail,
 }
 
@@ -82,17 +83,18 @@ pub(in crate::raft) struct Pipeline<'a, R: AsyncRuntime> {
     network: &'a mut Network<R>,
     /// openraft's messages; `None` once the pipeline sends no more.
     input: Option<BoxStream<'static, AppendMessage>>,
-    has_begun: bool,
-    acknowledged: Option<LogId>,
-    acknowledged_at: Duration,
+    has_sent_message: bool,
+    last_acked: Option<LogId>,
+    last_acked_at: Duration,
     resumed_at: Duration,
     /// The first message, if it has no entries.
     heartbeat: Option<(SentMessage, AppendFuture)>,
     /// The in-flight messages with entries, oldest first.
     entries: VecDeque<(SentMessage, AppendFuture)>,
-    /// Messages that only carry the commit index. The next heartbeat replaces a lost one.
+    /// In-flight commit notices, which only carry the commit index. A lost notice is not resent,
+    /// because the next heartbeat carries the index too.
     notices: VecDeque<AppendFuture>,
-    deferred: Option<DeferredNotice>,
+    deferred_notice: Option<DeferredNotice>,
 }
 
 impl<'a, R: AsyncRuntime> Pipeline<'a, R> {
@@ -103,14 +105,14 @@ impl<'a, R: AsyncRuntime> Pipeline<'a, R> {
         let pipeline = Box::new(Pipeline {
             network,
             input: Some(input),
-            has_begun: false,
-            acknowledged: None,
-            acknowledged_at: Duration::ZERO,
+            has_sent_message: false,
+            last_acked: None,
+            last_acked_at: Duration::ZERO,
             resumed_at: Duration::ZERO,
             heartbeat: None,
             entries: VecDeque::new(),
             notices: VecDeque::new(),
-            deferred: None,
+            deferred_notice: None,
         });
         Box::pin(unfold(Some(pipeline), |pipeline| async {
             let mut pipeline = pipeline?;
@@ -123,41 +125,42 @@ impl<'a, R: AsyncRuntime> Pipeline<'a, R> {
     async fn next_report(&mut self) -> Option<ReplicationReport<R>> {
         while self.input.is_some() || self.heartbeat.is_some() || !self.entries.is_empty() {
             match self.next_event().await {
-                PipelineEvent::Message(Some(message)) if self.is_stored(&message) => {
-                    self.acknowledged = message.end();
-                    return Some(Ok(Ok(self.acknowledged)));
+                PipelineEvent::Message(Some(message)) if self.is_already_acked(&message) => {
+                    self.last_acked = message.last_log_id();
+                    return Some(Ok(Ok(self.last_acked)));
                 }
                 PipelineEvent::Message(Some(message)) => self.send(message),
                 PipelineEvent::Message(None) => self.input = None,
                 PipelineEvent::Response(sent, Ok(AppendOutcome::Stored)) => {
                     self.acknowledge(sent);
-                    if self.delays_overdue_purge() {
-                        // The stream ends after the in-flight messages, and a snapshot follows.
+                    if self.blocks_overdue_log_purge() {
+                        // Stop sending: the pipeline ends after the in-flight messages, and the
+                        // member then gets a snapshot.
                         self.input = None;
                     }
-                    return Some(Ok(Ok(self.acknowledged)));
+                    return Some(Ok(Ok(self.last_acked)));
                 }
                 PipelineEvent::Response(sent, Ok(AppendOutcome::Conflict))
                     if sent.kind == MessageKind::Pipelined =>
                 {
                     self.adjust_window(sent, SendOutcome::Reordered(self.entries.len()));
-                    self.entries.retain(|(other, _)| other.end < sent.end);
+                    self.entries.retain(|(other, _)| other.last_log_id < sent.last_log_id);
                     self.input = None;
                 }
                 PipelineEvent::Response(sent, Ok(AppendOutcome::Conflict)) => {
-                    return Some(self.conflict(sent).await);
+                    return Some(self.handle_conflict(sent).await);
                 }
                 PipelineEvent::Response(_, Ok(AppendOutcome::HigherVote(vote))) => {
                     return Some(Ok(Err(AppendError::HigherVote(vote))));
                 }
                 PipelineEvent::Response(sent, Err(error)) => {
-                    return Some(self.fail(sent, error).await);
+                    return Some(self.handle_failure(sent, error).await);
                 }
                 PipelineEvent::MaySend => {}
                 PipelineEvent::Resumed => self.resumed_at = self.network.peer.context.now(),
                 PipelineEvent::NoticeDue => {
-                    if let Some(DeferredNotice { notice, .. }) = self.deferred.take() {
-                        self.network.peer.with_contact(|it| it.notices.record_notice_sent());
+                    if let Some(DeferredNotice { notice, .. }) = self.deferred_notice.take() {
+                        self.network.peer.with_contact(|it| it.notice_policy.record_notice_sent());
                         self.send_notice(notice);
                     }
                 }
@@ -169,12 +172,14 @@ impl<'a, R: AsyncRuntime> Pipeline<'a, R> {
     /// Waits for a response, for the oldest message to time out, or for a message that may be sent.
     async fn next_event(&mut self) -> PipelineEvent {
         let (context, window) = (&self.network.peer.context, self.network.window);
-        let has_room =
-            self.entries.len() < window.messages && self.bytes() < context.options.window_bytes;
+        let has_room = self.entries.len() < window.max_in_flight
+            && self.in_flight_bytes() < context.options.window_bytes;
         let (now, oldest) = (context.now(), self.entries.front().map(|(sent, _)| *sent));
-        let spaced =
-            self.entries.back().map_or(now, |(last, _)| last.at + send_spacing(self.entries.len()));
-        let (is_early, acknowledged_at) = (has_room && now < spaced, self.acknowledged_at);
+        let spaced = self
+            .entries
+            .back()
+            .map_or(now, |(last, _)| last.sent_at + send_spacing(self.entries.len()));
+        let (is_early, acknowledged_at) = (has_room && now < spaced, self.last_acked_at);
         let resumed_at = self.resumed_at;
         let mut timer = pin!(async {
             let Some(oldest) = oldest else { return std::future::pending().await };
@@ -182,11 +187,12 @@ impl<'a, R: AsyncRuntime> Pipeline<'a, R> {
                 R::sleep(spaced - now).await;
                 return PipelineEvent::MaySend;
             }
-            let begun = oldest.at.max(acknowledged_at);
-            let limit = window.timeout_for(oldest.bytes).max(context.options.earliest_resend);
+            let begun = oldest.sent_at.max(acknowledged_at);
+            let limit = window.timeout_for(oldest.bytes).max(context.options.min_resend_delay);
             let due = begun.max(resumed_at) + limit;
             R::sleep(due.saturating_sub(now)).await;
-            // The response may be waiting unread, so the timeout restarts, once (rule 23).
+            // After a pause of this process the response may be waiting unread, so restart the
+            // timeout, but only once (rule 23).
             let was_paused = context.since(due) > context.timeouts.heartbeat;
             if was_paused && resumed_at <= begun && context.options.tolerates_slowness {
                 return PipelineEvent::Resumed;
@@ -205,7 +211,7 @@ impl<'a, R: AsyncRuntime> Pipeline<'a, R> {
             {
                 return Poll::Ready(PipelineEvent::Message(message));
             }
-            if self.deferred.as_mut().is_some_and(|it| it.timer.poll_unpin(cx).is_ready()) {
+            if self.deferred_notice.as_mut().is_some_and(|it| it.timer.poll_unpin(cx).is_ready()) {
                 return Poll::Ready(PipelineEvent::NoticeDue);
             }
             timer.poll_unpin(cx)
@@ -213,30 +219,38 @@ impl<'a, R: AsyncRuntime> Pipeline<'a, R> {
         .await
     }
 
-    fn delays_overdue_purge(&self) -> bool {
-        let next = self.acknowledged.map_or(0, |last| last.index + 1);
+    fn blocks_overdue_log_purge(&self) -> bool {
+        let next = self.last_acked.map_or(0, |last| last.index + 1);
         next < self.network.peer.context.state().purge_plan.overdue_before
     }
 
     /// Whether the member has acknowledged the message's entries in an earlier pipeline.
-    fn is_stored(&self, message: &AppendMessage) -> bool {
+    fn is_already_acked(&self, message: &AppendMessage) -> bool {
         let peer = &self.network.peer;
-        !self.has_begun
+        !self.has_sent_message
             && !message.entries.is_empty()
-            && message.end() <= peer.context.state().acknowledged.last(peer.id, message.vote)
+            && message.last_log_id()
+                <= peer.context.state().ack_tracker.last_acked(peer.id, message.vote)
     }
 
     fn send(&mut self, mut message: AppendMessage) {
-        let (peer, AppendMessage { vote, previous, .. }) = (self.network.peer.clone(), &message);
-        let (vote, previous, end, at) = (*vote, *previous, message.end(), peer.context.now());
-        let mut sent =
-            SentMessage { kind: MessageKind::Entries, vote, previous, end, bytes: 0, at };
-        let is_first = !std::mem::replace(&mut self.has_begun, true);
+        let (peer, AppendMessage { vote, prev_log_id, .. }) = (self.network.peer.clone(), &message);
+        let (vote, prev_log_id, last_log_id, sent_at) =
+            (*vote, *prev_log_id, message.last_log_id(), peer.context.now());
+        let mut sent = SentMessage {
+            kind: MessageKind::Entries,
+            vote,
+            prev_log_id,
+            last_log_id,
+            bytes: 0,
+            sent_at,
+        };
+        let is_first = !std::mem::replace(&mut self.has_sent_message, true);
         if is_first {
-            self.acknowledged = previous;
+            self.last_acked = prev_log_id;
         }
-        let sent_up_to = self.entries.back().map_or(self.acknowledged, |(last, _)| last.end);
-        assert_eq!(previous, sent_up_to, "each message continues the one before it");
+        let sent_up_to = self.entries.back().map_or(self.last_acked, |(last, _)| last.last_log_id);
+        assert_eq!(prev_log_id, sent_up_to, "each message continues the one before it");
 
         if message.entries.is_empty() && is_first {
             sent.kind = MessageKind::Heartbeat;
@@ -244,37 +258,38 @@ impl<'a, R: AsyncRuntime> Pipeline<'a, R> {
             return;
         }
         // This message supersedes a deferred notice, because its commit index is newer.
-        let (replaced, delay) = (self.deferred.take(), peer.context.options.commit_notice_delay);
+        let (replaced, delay) =
+            (self.deferred_notice.take(), peer.context.options.commit_notice_delay);
         if message.entries.is_empty() {
-            if peer.with_contact(|contact| contact.notices.should_defer(at)) {
+            if peer.with_contact(|contact| contact.notice_policy.should_defer(sent_at)) {
                 let timer = replaced.map_or_else(|| R::sleep(delay).boxed(), |it| it.timer);
-                self.deferred = Some(DeferredNotice { notice: message, timer });
+                self.deferred_notice = Some(DeferredNotice { notice: message, timer });
             } else {
                 self.send_notice(message);
             }
             return;
         }
-        peer.with_contact(|contact| contact.notices.record_entries_sent(at, delay));
+        peer.with_contact(|contact| contact.notice_policy.record_entries_sent(sent_at, delay));
         if !self.entries.is_empty() {
             (sent.kind, message.is_pipelined) = (MessageKind::Pipelined, true);
         } else if is_first
             && !self.network.has_rejected_tail
-            && let Some(tail) = peer.tail_instead_of(&message)
+            && let Some(tail) = peer.build_tail_append(&message)
         {
             (sent.kind, message, self.input) = (MessageKind::Tail, tail, None);
         }
-        if peer.context.options.separates_terms && message.keep_older_terms() {
+        if peer.context.options.splits_appends_by_term && message.trim_current_term() {
             self.input = None;
         }
-        sent.end = end.min(message.end());
+        sent.last_log_id = last_log_id.min(message.last_log_id());
         sent.bytes = message.entries.iter().map(entry_bytes).sum();
         self.entries.push_back((sent, peer.append(message, TRANSPORT_TIMEOUT).boxed()));
         self.record_backlog();
     }
 
     fn send_notice(&mut self, mut notice: AppendMessage) {
-        notice.previous = self.acknowledged;
-        if self.notices.len() < MAX_PIPELINED {
+        notice.prev_log_id = self.last_acked;
+        if self.notices.len() < MAX_PIPELINE_DEPTH {
             let peer = self.network.peer.clone();
             let limit = peer.context.timeouts.response;
             self.notices.push_back(peer.append(notice, limit).boxed());
@@ -282,36 +297,45 @@ impl<'a, R: AsyncRuntime> Pipeline<'a, R> {
     }
 
     fn acknowledge(&mut self, sent: SentMessage) {
-        assert!(sent.end >= self.acknowledged);
+        assert!(sent.last_log_id >= self.last_acked);
         self.heartbeat = None;
-        self.network.rejections.reset();
+        self.network.rejection_backoff.reset();
         if sent.kind != MessageKind::Heartbeat {
-            (self.acknowledged, self.acknowledged_at) = (sent.end, self.network.peer.context.now());
-            self.entries.retain(|(other, _)| other.end > sent.end);
-            self.adjust_window(sent, SendOutcome::Responded(self.acknowledged_at - sent.at));
+            (self.last_acked, self.last_acked_at) =
+                (sent.last_log_id, self.network.peer.context.now());
+            self.entries.retain(|(other, _)| other.last_log_id > sent.last_log_id);
+            self.adjust_window(sent, SendOutcome::Responded(self.last_acked_at - sent.sent_at));
             self.record_backlog();
         }
     }
 
-    async fn conflict(&mut self, sent: SentMessage) -> ReplicationReport<R> {
+    async fn handle_conflict(&mut self, sent: SentMessage) -> ReplicationReport<R> {
         let peer = self.network.peer.clone();
-        self.adjust_window(sent, SendOutcome::Responded(peer.context.since(sent.at)));
+        self.adjust_window(sent, SendOutcome::Responded(peer.context.since(sent.sent_at)));
         if sent.kind == MessageKind::Tail {
             self.network.has_rejected_tail = true;
-            return Err(unexpected("the member lacks the end of the log"));
+            return Err(unexpected_response("the member lacks the end of the log"));
         }
         self.back_off_after_rejection(sent).await;
-        if peer.context.state().acknowledged.was_lost(peer.id, sent.vote, sent.previous) {
-            // openraft assumes that a member keeps what it has acknowledged.
-            return Err(unexpected("the member has lost entries that it had acknowledged"));
+        if peer.context.state().ack_tracker.has_lost_entry(peer.id, sent.vote, sent.prev_log_id) {
+            // Report an error instead of a conflict, because openraft assumes that a member never
+            // loses acknowledged entries.
+            return Err(unexpected_response(
+                "the member has lost entries that it had acknowledged",
+            ));
         }
-        let missing =
-            sent.previous.ok_or_else(|| unexpected("a conflict before the first entry"))?;
-        // The protocol between members has no field for a hint.
+        let missing = sent
+            .prev_log_id
+            .ok_or_else(|| unexpected_response("a conflict before the first entry"))?;
+        // No hint is passed, because the peer protocol has no field for a conflict hint.
         Ok(Err(AppendError::Conflict { log_id: missing, hint: None }))
     }
 
-    async fn fail(&mut self, sent: SentMessage, error: TransportError) -> ReplicationReport<R> {
+    async fn handle_failure(
+        &mut self,
+        sent: SentMessage,
+        error: TransportError,
+    ) -> ReplicationReport<R> {
         let is_late = matches!(error, TransportError::Timeout(_));
         self.adjust_window(sent, if is_late { SendOutcome::TimedOut } else { SendOutcome::Failed });
         if matches!(error, TransportError::Broken(_)) {
@@ -322,7 +346,7 @@ impl<'a, R: AsyncRuntime> Pipeline<'a, R> {
 
     async fn back_off_after_rejection(&mut self, sent: SentMessage) {
         if sent.kind != MessageKind::Heartbeat {
-            let pause = self.network.rejections.next_delay(sent.vote, sent.previous);
+            let pause = self.network.rejection_backoff.next_delay(sent.vote, sent.prev_log_id);
             if !pause.is_zero() {
                 R::sleep(pause).await;
             }
@@ -333,20 +357,21 @@ impl<'a, R: AsyncRuntime> Pipeline<'a, R> {
         let Network { peer, window, .. } = self.network;
         let (contact, timeouts) = (peer.with_contact(|contact| *contact), &peer.context.timeouts);
         let now = peer.context.now();
-        let is_heard = contact.silence(now) < timeouts.election;
-        // Unlike a heartbeat, entries wait for the member's disk.
+        let is_heard = contact.overdue_for(now) < timeouts.election;
+        // Include the member's sync latency, because entries, unlike heartbeats, wait for its disk.
         let store_time = contact.store_time.estimate(now).min(timeouts.longest_round_trip);
         let round_trip = is_heard.then_some(contact.round_trip.max(store_time));
-        *window = window.after(outcome, sent.bytes, round_trip, timeouts);
+        *window = window.adjusted(outcome, sent.bytes, round_trip, timeouts);
     }
 
-    fn bytes(&self) -> usize {
+    fn in_flight_bytes(&self) -> usize {
         self.entries.iter().map(|(sent, _)| sent.bytes).sum()
     }
 
     fn record_backlog(&self) {
         let peer = &self.network.peer;
-        let backlog = self.entries.front().map(|(oldest, _)| (oldest.at, self.bytes()));
+        let backlog =
+            self.entries.front().map(|(oldest, _)| (oldest.sent_at, self.in_flight_bytes()));
         peer.with_contact(|contact| contact.record_backlog(backlog, peer.context.now()));
     }
 }

@@ -32,44 +32,45 @@ impl<R: AsyncRuntime> Consensus<R> {
             (last, is_committed && !is_joint)
         };
         let follows =
-            |id| id == self.own_id || (is_settled && evidence.follower == Some((id, term)));
+            |id| id == self.local_id || (is_settled && evidence.follower == Some((id, term)));
         let confirmed = {
             let (mut state, now) = (context.state(), context.now());
             if state.followers.has_stepped_down(term) {
                 return Err(ProposeError::NotAccepted);
             }
             if is_majority(&membership, follows)
-                || (evidence.lease && state.confirmations.has_lease(term, &membership, now))
+                || (evidence.lease && state.read_confirmations.has_lease(term, &membership, now))
             {
                 return Ok(index);
             }
-            state.confirmations.begin_read(term, membership.clone(), now)
+            state.read_confirmations.begin_read(term, membership.clone(), now)
         };
-        for voter in membership.membership().voter_ids().filter(|id| *id != self.own_id) {
+        for voter in membership.membership().voter_ids().filter(|id| *id != self.local_id) {
             self.send_heartbeat(voter, term);
         }
-        // If these messages are lost, the read needs the heartbeat after the one in flight.
+        // Allow two round trips: if these heartbeats are lost, only the regular heartbeat after the
+        // one in flight can confirm the read.
         let confirmed = R::timeout(context.timeouts.longest_round_trip * 2, confirmed).await;
         if matches!(confirmed, Ok(Ok(()))) { Ok(index) } else { Err(ProposeError::NotAccepted) }
     }
 
     /// Sends a heartbeat now. openraft would first wait for the response to its previous one.
     pub(super) fn send_heartbeat(&self, voter: u64, term: u64) {
-        if !self.context.state().confirmations.begin_heartbeat(voter) {
+        if !self.context.state().read_confirmations.begin_heartbeat(voter) {
             return;
         }
         let peer = self.context.peer(voter);
         drop(R::spawn(async move {
             let limit = peer.context.timeouts.longest_round_trip;
-            // The call itself records the confirmation. openraft learns the rest from its own
-            // heartbeats.
+            // The result is ignored: `append` records the confirmation itself, and openraft learns
+            // of conflicts and higher terms from its own heartbeats.
             let _ = peer.clone().append(peer.empty_append(term), limit).await;
-            peer.context.state().confirmations.end_heartbeat(voter);
+            peer.context.state().read_confirmations.end_heartbeat(voter);
         }));
     }
 
-    /// The term in which this member currently follows `leader`. Also `None` while its disk may
-    /// have been rolled back, and so may lack a later vote.
+    /// The term in which this member currently follows `leader`; `None` if it does not, or while
+    /// its disk may have been rolled back and so may lack a later vote.
     pub fn term_following(&self, leader: u64) -> Option<u64> {
         // A vote reaches the log before it is sent, but may reach openraft's metrics later.
         let Vote { leader_id, committed } = self.context.log.hard_state().0?;
@@ -88,7 +89,7 @@ impl<R: AsyncRuntime> Consensus<R> {
     pub fn record_read_confirmed(&self) {
         let metrics = self.metrics.borrow_watched();
         let membership = &metrics.membership_config;
-        if membership.membership().voter_ids().eq([self.own_id]) {
+        if membership.membership().voter_ids().eq([self.local_id]) {
             let index = membership.log_id().map_or(0, |log_id| log_id.index);
             self.context.log.only_voter().confirm(index);
         }

@@ -9,7 +9,7 @@ use crate::api::coraclepb as pb;
 use crate::api::coraclepb::append_entries_response::Kind;
 use crate::backend::Restorer;
 use crate::raft::convert::Malformed;
-use crate::raft::election::recovery::reaches_commit;
+use crate::raft::election::recovery::covers_commit_index;
 use crate::raft::storage::snapshot::RaftSnapshot;
 use crate::raft::types::{Entry, LogId, StoredMembership, TypeConfig, Vote};
 use crate::raft::{Consensus, PeerError};
@@ -28,13 +28,13 @@ impl<R: AsyncRuntime> Consensus<R> {
         if message.pipelined && context.state().last_received != previous {
             Box::pin(self.wait_for_entry(previous)).await;
         }
-        let is_complete = reaches_commit(&message);
+        let is_complete = covers_commit_index(&message);
         let entries: Result<Vec<Entry>, _> =
             message.entries.into_iter().map(Entry::try_from).collect();
         let vote: Vote = message.vote.ok_or(Malformed("append entries without a vote"))?.into();
         // Reset the election timer now, however long storing the entries takes.
         if vote.leader_id.term >= self.term() {
-            context.state().timer.follow(
+            context.state().timer.record_leader_contact(
                 vote.leader_id.voted_for,
                 vote.leader_id.term,
                 context.now(),
@@ -43,7 +43,8 @@ impl<R: AsyncRuntime> Consensus<R> {
         if !context.state().recovery.has_all_committed_entries() {
             Box::pin(self.recover_term(&vote.into())).await;
         }
-        // Reject if the disk hangs, or the leader's retries would pile up in memory.
+        // Reject the message if the disk hangs; otherwise the leader's retries would pile up in
+        // memory.
         if context.log.stalled_for() > context.timeouts.longest_sync {
             return Err(PeerError::DiskHangs);
         }
@@ -56,9 +57,9 @@ impl<R: AsyncRuntime> Consensus<R> {
         if let Some(last) = request.entries.last() {
             context.state().last_received = Some(last.log_id);
         } else if context.options.tolerates_slowness && request.leader_commit > previous {
-            // Only entries up to `previous` get committed, and the leader sets it to the last entry
-            // that it has seen acknowledged. A durable entry of its term also proves that the logs
-            // match.
+            // A heartbeat commits entries only up to `previous`, the last entry that the leader has
+            // seen acknowledged. A durable entry of the leader's term also proves that the logs
+            // match, so use it if it is newer.
             let durable = context.log.last_durable();
             let matching = durable.filter(|entry| entry.leader_id.term == vote.leader_id.term);
             if matching.map(|entry| entry.index) > previous.map(|entry| entry.index) {
@@ -67,7 +68,8 @@ impl<R: AsyncRuntime> Consensus<R> {
         }
         let result = self.raft.append_entries(request).await.map_err(PeerError::failed)?;
         if !matches!(result, Err(AppendError::HigherVote(_))) {
-            // The leader may be waiting for this response before it sends its next message.
+            // Reset the election timer again, because the leader may have been waiting for this
+            // response before it sends its next message.
             context.state().timer.reset(context.now());
             context.state().keep_from = message.keep_from;
         }

@@ -27,7 +27,7 @@ use crate::api::coraclepb::peer_response::Response;
 use crate::backend::Chunks;
 use crate::cluster::MemberIdentity;
 use crate::humanize::humanize_bytes;
-use crate::platform::{TransportError, on_worker};
+use crate::platform::{TransportError, run_on_worker};
 use crate::raft::PeerError;
 use crate::raft::network::{Network, Peer};
 use crate::raft::storage::snapshot::RaftSnapshot;
@@ -38,7 +38,7 @@ const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
 /// Over a link with at least this throughput, in bytes per second, a chunk is sent only once.
 const MIN_CHUNK_RATE: u64 = 32 * 1024;
 /// How long a member may be silent or unreachable before the transfer fails.
-const MAX_SILENCE: Duration = Duration::from_secs(60);
+const UNRESPONSIVE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The delay before a chunk is resent.
 const RESEND_DELAY: Duration = Duration::from_secs(2);
 /// The initial backoff after a failed transfer; doubled each time.
@@ -52,20 +52,20 @@ type StreamResult<R, T> = Result<T, StreamingError<TypeConfig<R>>>;
 /// A chunk that the member has not acknowledged.
 struct InFlightChunk {
     chunk: pb::SnapshotChunk,
-    sent: Duration,
+    sent_at: Duration,
     /// The chunk's latest transmission, which resolves to the response and its arrival time.
     attempt: MaybeDone<BoxFuture<'static, SendAttempt>>,
 }
 
 struct SendAttempt {
     response: Result<Response, TransportError>,
-    ended: Duration,
+    completed_at: Duration,
 }
 
 struct ChunkAck {
     vote: Vote,
     window_bytes: u64,
-    took: Duration,
+    latency: Duration,
 }
 
 impl<R: AsyncRuntime> Network<R> {
@@ -76,7 +76,7 @@ impl<R: AsyncRuntime> Network<R> {
         snapshot: OutgoingSnapshot,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
     ) -> Result<SnapshotResponse<TypeConfig<R>>, StreamingError<TypeConfig<R>>> {
-        let meters = self.peer.context.host.meters.clone();
+        let meters = self.peer.context.host.node_metrics.clone();
         let peer = meters.peer(self.peer.id);
         let start = self.peer.context.now();
         peer.snapshots_sending.add(1);
@@ -95,7 +95,7 @@ impl<R: AsyncRuntime> Network<R> {
             }
             Err(error) => {
                 peer.snapshots_failed.add(1);
-                self.peer.with_contact(|contact| contact.snapshot = None);
+                self.peer.with_contact(|contact| contact.snapshot_index = None);
                 if matches!(error, StreamingError::Network(_)) {
                     self.failed_transfers += 1;
                     let remote_peer_id = format!("{:x}", self.peer.id);
@@ -119,15 +119,16 @@ impl<R: AsyncRuntime> Peer<R> {
             return Err(network_error("a received snapshot cannot be sent on"));
         };
         let first = pb::SnapshotChunk {
-            // Lets the receiver tell transfers apart.
+            // The current time serves as a transfer ID, by which the receiver distinguishes
+            // transfers.
             transfer: self.context.now().as_nanos() as u64,
             vote: Some(vote.into()),
             last_log_id: snapshot.meta.last_log_id.map(Into::into),
             membership: Some((&snapshot.meta.last_membership).into()),
             ..pb::SnapshotChunk::default()
         };
-        // Probe first: if the member's host is down, nothing rejects messages, and the chunk
-        // timeout is long. A member that is repairing itself responds with an error.
+        // Probe first, because chunks sent to a host that is down would fail only after the long
+        // chunk timeout. A member that is repairing itself responds to the probe with an error.
         let probe_sent = self.context.now();
         if let Err(error) =
             self.call(Request::Members(pb::Members {}), self.response_timeout()).await
@@ -138,25 +139,25 @@ impl<R: AsyncRuntime> Peer<R> {
             (self.context.options.snapshot_chunk_bytes, self.context.timeouts.congestion);
         let window = ChunkWindow::new(chunk_bytes, self.context.since(probe_sent), congestion);
         let snapshot_index = snapshot.meta.last_log_id.map_or(0, |id| id.index);
-        self.with_contact(|contact| contact.snapshot = Some(snapshot_index));
+        self.with_contact(|contact| contact.snapshot_index = Some(snapshot_index));
         let remote_peer_id = format!("{:x}", self.id);
         crate::log!(info, snapshot_index, remote_peer_id, "sending database snapshot");
         let receiver = MemberIdentity { member_id: self.id, ..self.context.host.identity };
-        let own = vec![receiver.record()];
-        let chunks = view.chunks_for(own, chunk_bytes);
-        // The database is then pinned only until the last chunk is read.
+        let own = vec![receiver.to_record()];
+        let chunks = view.chunks_for_receiver(own, chunk_bytes);
+        // Drop the view now, so that the database is pinned only until the last chunk is read.
         drop(view);
         let mut last = pb::SnapshotChunk { done: true, ..first.clone() };
         // A higher vote means that another leader has taken over, and makes openraft step down.
         let sent = {
             let sending = pin!(self.send_data(&first, chunks, window, &mut last.offset));
-            select(sending, pin!(self.until_obsolete(snapshot_index))).await.factor_first().0
+            select(sending, pin!(self.fail_when_obsolete(snapshot_index))).await.factor_first().0
         };
         if let Some(higher) = sent? {
             return Ok(SnapshotResponse::new(higher));
         }
         let (bytes, size) = (last.offset, humanize_bytes(last.offset));
-        let installed = self.deliver(self.transmit(last), 0).await?;
+        let installed = self.retry_until_acked(self.transmit(last), 0).await?;
         crate::log!(info, snapshot_index, remote_peer_id, bytes, size, "sent database snapshot");
         Ok(SnapshotResponse::new(installed.vote))
     }
@@ -172,8 +173,8 @@ impl<R: AsyncRuntime> Peer<R> {
     ) -> StreamResult<R, Option<Vote>> {
         let (mut in_flight, mut unread) = (VecDeque::new(), Some(chunks));
         loop {
-            let unacknowledged = bytes_of(&in_flight);
-            if let Some(chunks) = unread.take_if(|_| window.has_room(unacknowledged)) {
+            let unacknowledged = in_flight_bytes(&in_flight);
+            if let Some(chunks) = unread.take_if(|_| window.has_capacity(unacknowledged)) {
                 if let Some((data, rest)) =
                     drive_in_flight(&mut in_flight, self.read_chunk(chunks)).await?
                 {
@@ -186,18 +187,19 @@ impl<R: AsyncRuntime> Peer<R> {
             }
             let Some(oldest) = in_flight.pop_front() else { return Ok(None) };
             let reply =
-                drive_in_flight(&mut in_flight, self.deliver(oldest, unacknowledged)).await?;
+                drive_in_flight(&mut in_flight, self.retry_until_acked(oldest, unacknowledged))
+                    .await?;
             if Some(reply.vote) != first.vote.map(Vote::from) {
                 return Ok(Some(reply.vote));
             }
             let streams = self.context.host.snapshot_reader.is_some();
-            window.acknowledge(reply.took, if streams { reply.window_bytes } else { 0 });
+            window.acknowledge(reply.latency, if streams { reply.window_bytes } else { 0 });
         }
     }
 
     /// Fails once the entries after the snapshot are purged: the member would need another
     /// snapshot, and the view keeps the database from reusing space.
-    async fn until_obsolete<T>(&self, snapshot_index: u64) -> StreamResult<R, T> {
+    async fn fail_when_obsolete<T>(&self, snapshot_index: u64) -> StreamResult<R, T> {
         if self.context.host.snapshot_reader.is_none() {
             return std::future::pending().await;
         }
@@ -211,7 +213,7 @@ impl<R: AsyncRuntime> Peer<R> {
     async fn read_chunk(&self, mut chunks: Chunks) -> StreamResult<R, Option<(Bytes, Chunks)>> {
         let read = move || Ok(chunks.next().transpose()?.map(|data| (data, chunks)));
         let read = match &self.context.host.snapshot_reader {
-            Some(worker) => on_worker(worker, read).await,
+            Some(worker) => run_on_worker(worker, read).await,
             None => read(),
         };
         read.map_err(|fatal| {
@@ -225,25 +227,29 @@ impl<R: AsyncRuntime> Peer<R> {
     fn transmit(&self, chunk: pb::SnapshotChunk) -> InFlightChunk {
         let (peer, request) = (self.clone(), Request::Snapshot(chunk.clone()));
         let attempt = async move {
-            let response = peer.exchange(request, CHUNK_TIMEOUT).await;
-            SendAttempt { response, ended: peer.context.now() }
+            let response = peer.call_raw(request, CHUNK_TIMEOUT).await;
+            SendAttempt { response, completed_at: peer.context.now() }
         };
-        InFlightChunk { chunk, sent: self.context.now(), attempt: maybe_done(attempt.boxed()) }
+        InFlightChunk { chunk, sent_at: self.context.now(), attempt: maybe_done(attempt.boxed()) }
     }
 
     /// Retransmits the oldest chunk until the member has accepted it.
-    async fn deliver(&self, mut oldest: InFlightChunk, load: u64) -> StreamResult<R, ChunkAck> {
-        let (sent, mut heard) = (oldest.sent, self.context.now());
+    async fn retry_until_acked(
+        &self,
+        mut oldest: InFlightChunk,
+        load: u64,
+    ) -> StreamResult<R, ChunkAck> {
+        let (sent, mut heard) = (oldest.sent_at, self.context.now());
         // A chunk that failed together with an earlier one has already waited, so skip its first
         // delay.
         let mut pauses = !matches!(oldest.attempt, MaybeDone::Done(_));
         loop {
             self.with_contact(|contact| contact.record_load(Duration::ZERO, load as usize));
-            let SendAttempt { response, ended } = self.await_response(&mut oldest).await;
+            let SendAttempt { response, completed_at } = self.await_response(&mut oldest).await;
             match response {
                 Ok(Response::Snapshot(pb::SnapshotResponse { vote: Some(vote), window_bytes })) => {
-                    let took = ended.saturating_sub(sent);
-                    return Ok(ChunkAck { vote: vote.into(), window_bytes, took });
+                    let latency = completed_at.saturating_sub(sent);
+                    return Ok(ChunkAck { vote: vote.into(), window_bytes, latency });
                 }
                 Ok(Response::Error(status))
                     if PeerError::from_wire(&status) == PeerError::ChunkInProgress =>
@@ -259,7 +265,7 @@ impl<R: AsyncRuntime> Peer<R> {
                 {
                     return Err(streaming_error(error));
                 }
-                Err(error) if self.context.since(heard) > MAX_SILENCE => {
+                Err(error) if self.context.since(heard) > UNRESPONSIVE_TIMEOUT => {
                     return Err(streaming_error(error));
                 }
                 Err(_) => {}
@@ -271,9 +277,9 @@ impl<R: AsyncRuntime> Peer<R> {
         }
     }
 
-    /// Waits for the response to a chunk, and resends the chunk while that is overdue: a majority
-    /// may need the member, and the chunk may be lost. Errors for the duplicates are ignored,
-    /// because a member of the first release rejects them while it works on the original.
+    /// Waits for the response to a chunk, and resends the chunk while the response is overdue: the
+    /// chunk may be lost, and the quorum may need this member. Errors for the duplicates are
+    /// ignored, because a member of the first release rejects them while it processes the original.
     async fn await_response(&self, oldest: &mut InFlightChunk) -> SendAttempt {
         let InFlightChunk { chunk, attempt, .. } = oldest;
         let transfer = Duration::from_millis(chunk.data.len() as u64 * 1_000 / MIN_CHUNK_RATE);
@@ -283,7 +289,7 @@ impl<R: AsyncRuntime> Peer<R> {
                 R::sleep(due).await;
                 let copy = Request::Snapshot(pb::SnapshotChunk { again: true, ..chunk.clone() });
                 if let Ok(reply) = self.call(copy, due).await {
-                    return SendAttempt { response: Ok(reply), ended: self.context.now() };
+                    return SendAttempt { response: Ok(reply), completed_at: self.context.now() };
                 }
             }
         });
@@ -301,7 +307,7 @@ impl<R: AsyncRuntime> Peer<R> {
     }
 }
 
-fn bytes_of(in_flight: &VecDeque<InFlightChunk>) -> u64 {
+fn in_flight_bytes(in_flight: &VecDeque<InFlightChunk>) -> u64 {
     in_flight.iter().map(|it| it.chunk.data.len() as u64).sum()
 }
 

@@ -1,6 +1,7 @@
 //! Measures how long a member takes to acknowledge entries, which includes a sync of its log.
 //!
-//! The leader needs no report for this, so it also works with members of older releases.
+//! The leader measures this without any report from the member, so it also works with members of
+//! older releases.
 
 use std::time::Duration;
 
@@ -9,45 +10,48 @@ use std::time::Duration;
 #[derive(Clone, Copy, Default)]
 pub(in crate::raft) struct StoreTime {
     /// The duration of the last completed measurement, or of a longer one shortly before it.
-    pub last: Duration,
+    pub last_latency: Duration,
     completed_at: Duration,
-    measured: Option<FirstSent>,
-    newest: FirstSent,
+    current_sample: Option<SentEntry>,
+    newest_sent: SentEntry,
 }
 
 #[derive(Clone, Copy, Default)]
-struct FirstSent {
+struct SentEntry {
     index: u64,
-    at: Duration,
+    first_sent_at: Duration,
 }
 
 impl StoreTime {
     /// Records a message that ends with the entry `index`.
     pub(in crate::raft) fn record_sent(&mut self, index: u64, now: Duration) {
-        if index > self.newest.index {
-            self.newest = FirstSent { index, at: now };
-            self.measured.get_or_insert(self.newest);
+        if index > self.newest_sent.index {
+            self.newest_sent = SentEntry { index, first_sent_at: now };
+            self.current_sample.get_or_insert(self.newest_sent);
         }
     }
 
-    pub(super) fn record_stored(&mut self, index: u64, now: Duration) {
-        if let Some(measured) = self.measured.filter(|measured| measured.index <= index) {
-            // Decay slowly: when a stall ends, the entries that arrived just before look fast.
-            let remembered = self.last.saturating_sub(now.saturating_sub(self.completed_at) * 4);
-            self.last = now.saturating_sub(measured.at).max(remembered);
+    pub(super) fn record_acked(&mut self, index: u64, now: Duration) {
+        if let Some(measured) = self.current_sample.filter(|measured| measured.index <= index) {
+            // Let the previous latency decay slowly, because entries sent just before a stall ends
+            // show a misleadingly low latency.
+            let remembered =
+                self.last_latency.saturating_sub(now.saturating_sub(self.completed_at) * 4);
+            self.last_latency = now.saturating_sub(measured.first_sent_at).max(remembered);
             self.completed_at = now;
-            self.measured = Some(self.newest).filter(|newest| newest.index > index);
+            self.current_sample = Some(self.newest_sent).filter(|newest| newest.index > index);
         }
     }
 
     /// The last duration, or that of the current measurement if it is already longer.
     pub(in crate::raft) fn estimate(&self, now: Duration) -> Duration {
-        self.last.max(self.pending(now))
+        self.last_latency.max(self.pending_for(now))
     }
 
     /// How long the current measurement has been running.
-    pub(super) fn pending(&self, now: Duration) -> Duration {
-        self.measured.map_or(Duration::ZERO, |measured| now.saturating_sub(measured.at))
+    pub(super) fn pending_for(&self, now: Duration) -> Duration {
+        self.current_sample
+            .map_or(Duration::ZERO, |measured| now.saturating_sub(measured.first_sent_at))
     }
 }
 
@@ -63,13 +67,13 @@ mod tests {
         time.record_sent(2, at(13));
         assert_eq!(time.estimate(at(13)), at(3));
         // Both entries share a sync, and their responses arrive together.
-        time.record_stored(1, at(15));
-        time.record_stored(2, at(15));
+        time.record_acked(1, at(15));
+        time.record_acked(2, at(15));
         assert_eq!(time.estimate(at(60)), at(5));
         time.record_sent(3, at(60));
-        time.record_stored(2, at(60));
+        time.record_acked(2, at(60));
         assert_eq!(time.estimate(at(61)), at(5));
-        time.record_stored(3, at(61));
+        time.record_acked(3, at(61));
         assert_eq!(time.estimate(at(61)), at(1));
     }
 }

@@ -67,7 +67,7 @@ fn append(previous: u64, entries: u64) -> AppendEntriesRequest<Config> {
 
 /// Runs `work` for a minute against a member that always returns `response`; returns how many
 /// requests the member received.
-fn requests<F: Future<Output = ()>>(
+fn count_requests<F: Future<Output = ()>>(
     response: Response,
     work: impl FnOnce(Network<StepRuntime>) -> F,
 ) -> u64 {
@@ -76,7 +76,7 @@ fn requests<F: Future<Output = ()>>(
     let backend = Arc::new(Backend::open(disk, BackendOptions::default()).unwrap());
     let members = Members::open(backend).unwrap();
     let member = crate::api::etcdserverpb::Member { id: 2, ..Default::default() };
-    members.seed(vec![member], true);
+    members.set_seeds(vec![member], true);
     let requests = Arc::new(AtomicU64::new(0));
     let clock = executor.clone();
     let model = Cluster::new(1).raft(1).context.clone();
@@ -96,7 +96,7 @@ fn requests<F: Future<Output = ()>>(
         transport: Arc::new(FixedResponder { response, requests: requests.clone() }),
         identity: MemberIdentity { member_id: 1, cluster_id: 1 },
         on_removed: Arc::new(|| ()),
-        meters: Arc::default(),
+        node_metrics: Arc::default(),
         clock: Clock::new(move || clock.now()),
     };
     let context = Context::new(host, options, model.log.clone()).unwrap();
@@ -114,7 +114,7 @@ fn requests<F: Future<Output = ()>>(
 }
 
 #[test]
-fn a_member_that_rejects_the_same_entries_is_not_flooded_with_them() {
+fn leader_backs_off_when_a_member_keeps_rejecting_the_same_entries() {
     let conflict = {
         let mut response = pb::AppendEntriesResponse::default();
         response.set_kind(Kind::Conflict);
@@ -122,7 +122,7 @@ fn a_member_that_rejects_the_same_entries_is_not_flooded_with_them() {
     };
     let error = Response::Error(pb::Status { code: 14, message: "raft has stopped".to_owned() });
     for response in [conflict, error] {
-        let count = requests(response, |mut network| async move {
+        let count = count_requests(response, |mut network| async move {
             let option = RPCOption::new(Duration::from_millis(750));
             for _ in 0..1_000 {
                 let input = stream::iter([append(5, 3)]);

@@ -1,9 +1,8 @@
-//! Flow control for replication: how many messages with entries may be in flight, and their timeout
-//! (rule 14).
+//! Flow control for replication: the window of in-flight messages, and their timeout (rule 14).
 
 use std::time::Duration;
 
-use crate::limits::MAX_PIPELINED;
+use crate::limits::MAX_PIPELINE_DEPTH;
 use crate::raft::timeouts::Timeouts;
 
 /// The initial size of a new leader's window, in messages.
@@ -18,8 +17,9 @@ const SLOWEST_LINK_RATE: u64 = 1024;
 
 /// The minimum interval between two requests while `in_flight` earlier ones await a response.
 ///
-/// Work that arrives meanwhile shares the next request, so a busy member still sends batches. The
-/// time grows so that [`MAX_PIPELINED`] requests cover a round trip of 280 ms.
+/// Work that arrives meanwhile is batched into the next request, so a busy member still sends
+/// batches. The interval grows so that [`MAX_PIPELINE_DEPTH`] requests cover a round trip of 280
+/// ms.
 pub(crate) fn send_spacing(in_flight: usize) -> Duration {
     Duration::from_millis(in_flight.div_ceil(3) as u64)
 }
@@ -43,10 +43,10 @@ pub(super) enum SendOutcome {
 /// the link.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::raft) struct SendWindow {
-    pub messages: usize,
+    pub max_in_flight: usize,
     /// The base timeout: twice the latency of the last response, and doubled each time it expires.
     timeout: Duration,
-    /// Whether the limits stay wide for a member that is slow (rule 14).
+    /// Whether the window stays large for a member that is slow, rather than congested (rule 14).
     tolerates_slowness: bool,
 }
 
@@ -57,18 +57,18 @@ impl SendWindow {
         timeouts: &Timeouts,
     ) -> SendWindow {
         let timeout = timeouts.heartbeat.max(round_trip * 2);
-        SendWindow { messages: INITIAL_WINDOW, timeout, tolerates_slowness }
+        SendWindow { max_in_flight: INITIAL_WINDOW, timeout, tolerates_slowness }
     }
 
-    /// The timeout for the oldest in-flight message, of `bytes`. The message may be large, so it is
-    /// resent only when it counts as lost.
+    /// The timeout for the oldest in-flight message, of size `bytes`. It includes the transfer
+    /// time, so that a large message is not resent while it is still in transit.
     pub(super) fn timeout_for(&self, bytes: usize) -> Duration {
         self.timeout + transfer_time(bytes, SLOW_LINK_RATE)
     }
 
     /// Returns the window after a message of `bytes` had this `outcome`. `round_trip` is the
     /// member's response time, if it responds to heartbeats.
-    pub(super) fn after(
+    pub(super) fn adjusted(
         self,
         outcome: SendOutcome,
         bytes: usize,
@@ -76,22 +76,27 @@ impl SendWindow {
         timeouts: &Timeouts,
     ) -> SendWindow {
         let remembered = match self.tolerates_slowness {
-            // A CPU-starved member responds in bursts, whose last responses look fast.
+            // Decay the timeout slowly: a CPU-starved member responds in bursts, and the last
+            // responses of a burst look fast.
             true => self.timeout - self.timeout / 16,
             false => Duration::ZERO,
         };
         let (messages, timeout) = match outcome {
             SendOutcome::Responded(took) if took < timeouts.congestion => {
-                (self.messages + 1, remembered.max(took * 2))
+                (self.max_in_flight + 1, remembered.max(took * 2))
             }
-            // Entries that wait for the window would only make the next message larger.
+            // A late response to a small message does not indicate congestion, so keep the window
+            // large. Holding entries back would only make the next message larger.
             SendOutcome::Responded(took)
                 if self.tolerates_slowness && bytes < SMALL_MESSAGE_BYTES =>
             {
-                ((self.messages + 1).max(INITIAL_WINDOW), remembered.max(took * 2))
+                ((self.max_in_flight + 1).max(INITIAL_WINDOW), remembered.max(took * 2))
             }
-            // A window of one would also hold back the commit notice.
-            SendOutcome::Responded(took) => ((self.messages / 2).max(2), remembered.max(took * 2)),
+            // Halve the window, but keep at least two slots, because a window of one would also
+            // block the commit notice.
+            SendOutcome::Responded(took) => {
+                ((self.max_in_flight / 2).max(2), remembered.max(took * 2))
+            }
             SendOutcome::Reordered(in_flight) => (in_flight / 2, self.timeout),
             SendOutcome::TimedOut if self.tolerates_slowness => {
                 (1, self.timeout.max(round_trip.unwrap_or_default()) * 2)
@@ -105,7 +110,7 @@ impl SendWindow {
             timeouts.response.max(round_trip * 2) + transfer_time(bytes, SLOWEST_LINK_RATE)
         });
         SendWindow {
-            messages: messages.clamp(1, MAX_PIPELINED),
+            max_in_flight: messages.clamp(1, MAX_PIPELINE_DEPTH),
             timeout: timeout.clamp(timeouts.heartbeat, longest),
             ..self
         }
@@ -118,12 +123,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_window_stays_wide_for_a_slow_member() {
+    fn window_stays_large_for_a_slow_member() {
         let (millis, timeouts) = (Duration::from_millis, &Timeouts::etcd_defaults());
         let mut window = SendWindow::new(Duration::ZERO, true, timeouts);
         for (took, expected) in [(800, (9, 1_600)), (1, (10, 1_500))] {
-            window = window.after(Responded(millis(took)), 0, Some(millis(1)), timeouts);
-            assert_eq!((window.messages, window.timeout.as_millis()), expected);
+            window = window.adjusted(Responded(millis(took)), 0, Some(millis(1)), timeouts);
+            assert_eq!((window.max_in_flight, window.timeout.as_millis()), expected);
         }
     }
 
@@ -142,17 +147,17 @@ mod tests {
             ((8, 1_500), Failed, false, (1, 100)),
         ] {
             let window = SendWindow {
-                messages: before.0,
+                max_in_flight: before.0,
                 timeout: millis(before.1),
                 tolerates_slowness: false,
             };
-            let after = window.after(
+            let after = window.adjusted(
                 outcome,
                 10_000,
                 is_heard.then_some(millis(1)),
                 &Timeouts::etcd_defaults(),
             );
-            assert_eq!((after.messages, after.timeout.as_millis()), expected, "{outcome:?}");
+            assert_eq!((after.max_in_flight, after.timeout.as_millis()), expected, "{outcome:?}");
         }
     }
 }

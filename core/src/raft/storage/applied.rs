@@ -51,8 +51,7 @@ impl AppliedIndex {
             waiters.entry(index).or_default().push(sender);
             receiver
         };
-        // An error means that the member is stopping. Its callers notice that through their
-        // timeouts.
+        // An error means that the member is stopping, which callers detect through their timeouts.
         let _ = receiver.await;
     }
 }

@@ -1,8 +1,9 @@
 //! Log retention for members that are down or lagging, so that they can catch up without a
 //! snapshot.
 //!
-//! The log is kept while it is smaller than a snapshot, and fits into the disk and the quota. The
-//! leader tells its followers what to keep, because one of them may lead when the member returns.
+//! The log is retained while it is smaller than a snapshot, and fits on the disk and in the quota.
+//! The leader tells its followers which entries to retain, because one of them may be the leader
+//! when the lagging member returns.
 
 use std::ops::RangeInclusive;
 
@@ -11,7 +12,7 @@ use openraft::AsyncRuntime;
 use crate::raft::consensus::Consensus;
 
 /// Maximum number of entries kept for lagging members. Each entry takes 32 bytes of memory.
-const MAX_KEPT_ENTRIES: u64 = 4_000_000;
+const MAX_RETAINED_ENTRIES: u64 = 4_000_000;
 
 /// The disk and database sizes that limit log retention, in bytes.
 #[derive(Clone, Copy, Debug)]
@@ -24,18 +25,19 @@ pub struct LogSpace {
     pub snapshot: u64,
     /// How much the database may still grow within its quota.
     pub headroom: u64,
-    /// Whether the database's files are growing towards the size at which they raise `NOSPACE`. A
-    /// snapshot transfer causes that, because its view prevents the reuse of compacted space.
+    /// Whether the database files are growing towards the size that raises `NOSPACE`. A snapshot
+    /// transfer causes such growth, because its read view prevents the reuse of compacted space.
     pub is_database_bloating: bool,
 }
 
 impl LogSpace {
-    /// The size up to which a log of `log_bytes` may grow. It leaves half of the spare space to
-    /// other programs, and to the writes until a purge takes effect.
+    /// The maximum size to which a log of `log_bytes` may grow. Half of the spare space is reserved
+    /// for other programs, and for writes that arrive before a purge takes effect.
     ///
-    /// A returning member applies entries faster than its compactions free space. All of them must
-    /// therefore fit into the quota, where a small entry takes up to twice its size.
-    fn allowance(&self, log_bytes: u64) -> u64 {
+    /// A member that is catching up applies entries faster than its compactions free space. All
+    /// retained entries must therefore fit in the quota, where a small entry takes up to twice its
+    /// size.
+    fn max_log_bytes(&self, log_bytes: u64) -> u64 {
         let spare = self.free.saturating_add(log_bytes).saturating_sub(self.reserve);
         spare.min(self.headroom) / 2
     }
@@ -43,27 +45,28 @@ impl LogSpace {
 
 impl<R: AsyncRuntime> Consensus<R> {
     /// On the leader: the first entry in the log that another member may lack.
-    pub(in crate::raft) fn first_needed(&self) -> Option<u64> {
-        self.first_needed_from(self.context.log.first_index())
+    pub(in crate::raft) fn first_needed_index(&self) -> Option<u64> {
+        self.first_needed_index_from(self.context.log.first_index())
     }
 
-    /// The first entry that lagging members need, within the limits.
-    pub(super) fn first_for_lagging(&self, room: &LogSpace) -> Option<u64> {
+    /// The index of the first entry to retain for lagging members, within the space limits.
+    pub(super) fn first_index_for_catch_up(&self, room: &LogSpace) -> Option<u64> {
         let log = &self.context.log;
-        let oldest = self.first_that_fits(room.snapshot, room);
+        let oldest = self.first_index_within_limits(room.snapshot, room);
         if self.status().is_leader {
-            return self.first_needed_from(oldest.max(log.first_index()));
+            return self.first_needed_index_from(oldest.max(log.first_index()));
         }
         self.context.state().keep_from.map(|first| first.max(oldest))
     }
 
-    /// The first index of the longest log suffix that takes at most `bytes`, and fits into `room`.
-    pub(super) fn first_that_fits(&self, bytes: u64, room: &LogSpace) -> u64 {
+    /// The first index of the longest log suffix that takes at most `bytes` and respects the disk
+    /// and quota limits in `room`.
+    pub(super) fn first_index_within_limits(&self, bytes: u64, room: &LogSpace) -> u64 {
         let log = &self.context.log;
         let log_bytes = log.size().map_or(0, |(_, bytes)| bytes);
-        let by_bytes = log.first_within(u64::MAX, bytes.min(room.allowance(log_bytes)));
+        let by_bytes = log.first_index_within(u64::MAX, bytes.min(room.max_log_bytes(log_bytes)));
         let last = log.last_log_id().map_or(0, |last| last.index);
-        by_bytes.unwrap_or(0).max(last.saturating_sub(MAX_KEPT_ENTRIES))
+        by_bytes.unwrap_or(0).max(last.saturating_sub(MAX_RETAINED_ENTRIES))
     }
 
     #[cfg(test)]
@@ -74,13 +77,14 @@ impl<R: AsyncRuntime> Consensus<R> {
 
     /// The first entry that another member needs. Ignores members that need an entry before
     /// `oldest`, because they need a snapshot anyway.
-    fn first_needed_from(&self, oldest: u64) -> Option<u64> {
+    fn first_needed_index_from(&self, oldest: u64) -> Option<u64> {
         let useful = self.missing_entry_bounds().into_iter().filter(|first| *first.end() >= oldest);
         useful.map(|first| oldest.max(*first.start())).min()
     }
 
-    /// For each other member, the bounds of the first entry that it lacks. A new leader knows only
-    /// that a silent member, such as the former leader, has no entry of the current term.
+    /// For each other member, the range that contains the index of its first missing entry. If a
+    /// member, such as the former leader, has not responded yet, a new leader knows only that it
+    /// has no entry of the current term.
     fn missing_entry_bounds(&self) -> Vec<RangeInclusive<u64>> {
         let (status, own) = (self.status(), self.context.host.identity.member_id);
         let term_start = self.context.log.last_before_term(status.term).map_or(0, |last| last + 1);

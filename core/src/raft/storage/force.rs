@@ -17,8 +17,8 @@ use crate::raft::types::{
 /// commit the log. This also commits entries that were never committed, which etcd drops; both are
 /// correct, because the clients of those writes got no response.
 ///
-/// The log may end before `applied`, if that state came from a snapshot: a leader's, or the file
-/// from which `utl snapshot restore` made this member. The log then continues after it.
+/// The log may end before `applied` if the state came from a snapshot, either sent by a leader or
+/// restored with `utl snapshot restore`. The log then continues after `applied`.
 ///
 /// Returns false if the member has neither a log nor a state.
 pub async fn force_single_voter<R: AsyncRuntime>(

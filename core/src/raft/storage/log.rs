@@ -1,10 +1,10 @@
 //! The raft log and the vote, stored in the [WAL](crate::wal).
 //!
 //! openraft's main task appends, votes, truncates and purges; its readers replicate and apply. Each
-//! request first changes what readers see, at once and under one lock. Then it joins a queue, in
-//! the same order, and makes sure that a drain job is running on the [`Worker`]. The job takes all
-//! queued requests, writes them as one batch, syncs once, and completes each request. This gives
-//! group commit without a timer.
+//! request first updates the in-memory state that readers see, immediately and under one lock. It
+//! is then queued in the same order, and starts a drain job on the [`Worker`] if none is running.
+//! The job takes all queued requests, writes them as one batch, syncs once, and completes each
+//! request. This gives group commit without a timer.
 //!
 //! ```text
 //!   append, vote ... ──▶ State { index, cache, vote, queue }      readers ◀── cache, segments
@@ -80,7 +80,7 @@ pub struct LogOptions {
     pub wal: WalOptions,
     /// The size of the entry cache, in addition to the entries that are not durable yet.
     pub cache_bytes: usize,
-    /// When a batch is this large, no further request is added.
+    /// The batch size at which no further request is added to the batch.
     pub batch_bytes: usize,
     /// The approximate maximum size of one read, for a reader that accepts a partial result.
     pub read_bytes: usize,
@@ -90,8 +90,8 @@ pub struct LogOptions {
     /// Whether to leave written entries in the page cache because they are read again soon, for
     /// example by a continuous backup.
     pub keeps_page_cache: bool,
-    /// Whether Raft continues without waiting for the sync that marks a vote as committed, that is,
-    /// records that its candidate has won.
+    /// Whether Raft skips waiting for the sync of a committed vote, which only records that the
+    /// vote's candidate won the election.
     pub defers_committed_votes: bool,
 }
 
@@ -142,7 +142,7 @@ struct LogShared {
     options: LogOptions,
 }
 
-/// What readers see, and what the drain job still has to write.
+/// The in-memory log state that readers see, and the queue of requests to write.
 struct State {
     owner: LogOwner,
     index: EntryIndex,
@@ -160,7 +160,7 @@ struct State {
     failure: Option<LogFailure>,
 }
 
-/// The state of the last vote write that Raft had to wait for. Times are on the host's clock.
+/// The status of the last vote write that Raft waited for. Times are on the host's clock.
 #[derive(Clone, Copy, Default)]
 pub(in crate::raft) enum VoteWrite {
     #[default]
@@ -185,7 +185,7 @@ struct QueuedRequest {
 #[derive(Clone)]
 struct LogFailure {
     kind: io::ErrorKind,
-    text: String,
+    message: String,
 }
 
 impl LogFailure {
@@ -195,11 +195,11 @@ impl LogFailure {
             Fatal::Corrupt { .. } => io::ErrorKind::InvalidData,
             _ => io::ErrorKind::Other,
         };
-        LogFailure { kind, text: fatal.to_string() }
+        LogFailure { kind, message: fatal.to_string() }
     }
 
     fn error(&self) -> io::Error {
-        io::Error::new(self.kind, self.text.clone())
+        io::Error::new(self.kind, self.message.clone())
     }
 }
 
@@ -210,11 +210,11 @@ impl LogStore {
     /// missing. A torn tail that cannot have been acknowledged is dropped with a warning.
     pub fn open(host: LogHost, options: LogOptions) -> Result<LogStore, Fatal> {
         let (wal, replay) = replay::open(host.disk.clone(), options.wal.clone(), options.owner)?;
-        let replay::LogReplay { mut base, index, highest, .. } = replay;
+        let replay::LogReplay { mut base, index, max_index_by_segment, .. } = replay;
         base.owner = base.owner.or(options.owner);
         let segments = wal.segments();
-        let mut writer = LogWriter::new(wal, base, highest);
-        // There may have been a crash between a purge and the removal of its segments.
+        let mut writer = LogWriter::new(wal, base, max_index_by_segment);
+        // Remove segments left behind by a crash between a purge and their removal.
         writer.remove_purged()?;
         let state = State {
             owner: base.owner,
@@ -247,7 +247,8 @@ impl LogStore {
         self.shared.state.lock().index.last().is_none()
     }
 
-    /// Enters the term in which the restored `backend` begins, unless this log has a vote.
+    /// Stores a vote for no member in the first term of the restored `backend`, unless the log
+    /// already has a vote.
     pub async fn enter_first_term(&self, backend: &Backend) -> Result<(), Fatal> {
         let term = super::snapshot::load_first_term(backend)?;
         if term == 0 || self.hard_state().0.is_some() {
@@ -265,8 +266,9 @@ impl LogStore {
                 committed: vote.committed,
             });
         }
-        // The term and the candidate are durable already, and so are all entries, because none is
-        // appended between a vote and its win. Raft does not need the win to survive a crash.
+        // A vote that only records an election win need not survive a crash, so do not wait for its
+        // sync. The term and the candidate are already durable, and so are all entries, because
+        // none is appended between a vote and the win.
         let is_won = vote.committed
             && self.hard_state().0 == Some(Vote { committed: false, ..vote })
             && self.shared.options.defers_committed_votes;
@@ -289,8 +291,8 @@ impl LogStore {
         self.shared.state.lock().vote_write
     }
 
-    /// Forgets how long the last completed write of a vote took.
-    pub(in crate::raft) fn forget_vote_write(&self) {
+    /// Clears the recorded timing of the last vote write, if that write has completed.
+    pub(in crate::raft) fn reset_vote_write(&self) {
         let mut state = self.shared.state.lock();
         if matches!(state.vote_write, VoteWrite::Durable { .. }) {
             state.vote_write = VoteWrite::None;
@@ -337,13 +339,13 @@ impl LogStore {
 
     /// The index after the last purged entry.
     pub(in crate::raft) fn first_index(&self) -> u64 {
-        self.shared.state.lock().index.first()
+        self.shared.state.lock().index.first_index()
     }
 
     /// The first index of the longest run of entries before `end` that takes at most `bytes`;
     /// `None` if all entries fit.
-    pub(in crate::raft) fn first_within(&self, end: u64, bytes: u64) -> Option<u64> {
-        self.shared.state.lock().index.first_within(end, bytes)
+    pub(in crate::raft) fn first_index_within(&self, end: u64, bytes: u64) -> Option<u64> {
+        self.shared.state.lock().index.first_index_within(end, bytes)
     }
 
     /// The total size of the durable entries before `end`.
@@ -365,12 +367,12 @@ impl LogStore {
         }
     }
 
-    /// A handle that shows how far the log is durable, now and later.
+    /// A shared handle that tracks the log's last durable index.
     pub fn durable_end(&self) -> DurableEnd {
         self.shared.durable.clone()
     }
 
-    /// The tracker of whether reads need a quorum, which depends on the memberships in the log.
+    /// The tracker that decides from the log's memberships whether reads need quorum confirmation.
     pub(in crate::raft) fn only_voter(&self) -> &OnlyVoter {
         &self.shared.only_voter
     }
@@ -388,7 +390,7 @@ impl LogStore {
     /// Makes all earlier requests durable, including the committed log ID. Called at shutdown.
     ///
     /// The second record confirms that the first sync completed, like the sync marker of an idle
-    /// log. Without it, corruption of what that sync made durable would look like a torn tail.
+    /// log. Without it, corruption of the records in the first sync would look like a torn tail.
     pub async fn flush(&self) -> io::Result<()> {
         for _ in 0..2 {
             self.submit_and_wait(|_| Ok(LogRequest::Flush)).await?;
@@ -406,8 +408,8 @@ impl LogStore {
         durable.await.map_err(|_| io::Error::other("the log's worker is gone"))?
     }
 
-    /// Changes what readers see, and queues the request that `change` returns. `done` is completed
-    /// once that is durable. An error is returned, and also completes `done`.
+    /// Applies `change` to the in-memory state, and queues the request that it returns. `done` is
+    /// called once the request is durable. An error is both returned and passed to `done`.
     fn submit(
         &self,
         done: Completion,
@@ -455,7 +457,7 @@ impl LogStore {
 }
 
 impl State {
-    /// Whether the log is recorded as lacking acknowledged entries at its end; see
+    /// Whether acknowledged entries are known to be missing from the end of the log; see
     /// [`LogStore::record_missing_entry`].
     fn lacks_entries(&self) -> bool {
         let index = |id: Option<LogId>| id.map(|id| id.index);
@@ -476,13 +478,13 @@ impl State {
 
     fn truncate(&mut self, after: Option<LogId>) -> LogRequest {
         self.index.truncate(after);
-        self.cache.drop_from(self.index.next());
+        self.cache.drop_from(self.index.next_index());
         LogRequest::Truncate(after)
     }
 
     fn purge(&mut self, upto: LogId) -> LogRequest {
         self.index.purge(upto);
-        self.cache.drop_before(self.index.first());
+        self.cache.drop_before(self.index.first_index());
         LogRequest::Purge(upto)
     }
 }

@@ -25,8 +25,8 @@ pub enum RaftSnapshot {
     Received(Box<Restorer>),
 }
 
-/// Records in the backend up to which entry its content is applied, and how many of these entries
-/// are in the log.
+/// Stores the applied log ID and membership in the backend, together with how many of the applied
+/// entries are durable in the log.
 pub fn store_applied(
     backend: &Backend,
     applied: Option<LogId>,
@@ -47,18 +47,18 @@ pub fn store_applied(
     backend.put(Bucket::Meta, key, record);
 }
 
-/// The key in the Meta bucket and the value for the term in which a restored member begins.
+/// The key and value of the Meta bucket record that holds a restored member's first term.
 pub fn first_term_record(term: u64) -> (Bytes, Bytes) {
     (Bytes::from_static(FIRST_TERM_KEY), Bytes::copy_from_slice(&term.to_be_bytes()))
 }
 
 /// Reads the record of [`first_term_record`]; 0 without one.
 pub fn load_first_term(backend: &Backend) -> Result<u64, Fatal> {
-    first_term_in(backend)
+    read_first_term(backend)
 }
 
 /// Reads the record of [`first_term_record`] from a backend or a view; 0 without one.
-pub fn first_term_in(backend: &dyn Contents) -> Result<u64, Fatal> {
+pub fn read_first_term(backend: &dyn Contents) -> Result<u64, Fatal> {
     let Some(stored) = backend.get(Bucket::Meta, FIRST_TERM_KEY)? else { return Ok(0) };
     let term = stored[..].try_into().map(u64::from_be_bytes);
     term.map_err(|_| Fatal::Backend(format!("the first term is {}", hex(&stored))))
@@ -66,13 +66,15 @@ pub fn first_term_in(backend: &dyn Contents) -> Result<u64, Fatal> {
 
 /// Reads the record of [`store_applied`]; empty in a new backend.
 pub fn load_applied(backend: &Backend) -> Result<(Option<LogId>, StoredMembership), Fatal> {
-    applied_in(load_state(backend)?)
+    decode_applied(load_state(backend)?)
 }
 
 /// Reads the record of [`store_applied`] from a view, whose content may be older than the
 /// backend's.
-pub fn view_applied(view: &BackendView) -> Result<(Option<LogId>, StoredMembership), Fatal> {
-    applied_in(load_state_from(view)?)
+pub fn load_applied_from_view(
+    view: &BackendView,
+) -> Result<(Option<LogId>, StoredMembership), Fatal> {
+    decode_applied(load_state_from(view)?)
 }
 
 /// The position of the last backed-up command that is applied in `view`.
@@ -80,7 +82,7 @@ pub fn view_position(view: &BackendView) -> Result<Option<Position>, Fatal> {
     Ok(load_state_from(view)?.position)
 }
 
-fn applied_in(state: AppliedState) -> Result<(Option<LogId>, StoredMembership), Fatal> {
+fn decode_applied(state: AppliedState) -> Result<(Option<LogId>, StoredMembership), Fatal> {
     let applied = state.last_applied.map(LogId::from);
     let membership = match state.membership {
         None => StoredMembership::default(),

@@ -51,12 +51,13 @@ pub struct StateMachine {
     read_entries: EntryReader,
     /// Maximum applied but unflushed bytes. Beyond this, applying waits for a flush.
     max_pending_bytes: usize,
-    /// The work, in keys, after which applying yields; see [`STEP_KEYS`](crate::limits::STEP_KEYS).
+    /// The amount of work after which the apply task yields, in key deletions; see
+    /// [`STEP_KEYS`](crate::limits::STEP_KEYS).
     step_keys: usize,
-    /// The work done on the node's thread since this task last yielded, in keys.
-    work: usize,
-    /// The work, in keys, of the long-running entry that is being applied, or 0.
-    long_work: Arc<AtomicUsize>,
+    /// The estimated work done on the node's thread since the last yield, in key deletions.
+    work_since_yield: usize,
+    /// The estimated work of the long-running entry being applied, in key deletions, or 0.
+    long_entry_work: Arc<AtomicUsize>,
     shared: Arc<StateMachineContext>,
 }
 
@@ -67,16 +68,17 @@ enum ApplyThread {
     Worker,
 }
 
-/// The progress indicators from which a leader tells whether applying is slow or hung.
+/// The progress indicators that a leader uses to distinguish a slow apply from a hung one.
 #[derive(Clone, Copy, Default)]
 pub(in crate::raft) struct ApplyProgress {
-    /// The applied index. openraft's own advances only after a whole batch of commits.
+    /// The applied index. Unlike openraft's applied index, it also advances within a batch of
+    /// commits.
     pub applied: u64,
     /// The number of deleted keys, which grows while a long-running entry deletes them.
     pub deleted_keys: u64,
     /// How long the current long-running entry and the next flush may take without visible
     /// progress.
-    pub allowance: Duration,
+    pub grace_period: Duration,
 }
 
 /// What the node shares with its state machine.
@@ -88,7 +90,7 @@ pub struct StateMachineContext {
     pub on_fatal: Arc<dyn Fn(Fatal) + Send + Sync>,
     pub trace: Trace,
     pub slow: SlowApplyLogger,
-    pub meters: Arc<NodeMetrics>,
+    pub metrics: Arc<NodeMetrics>,
     pub clock: Clock,
 }
 
@@ -100,7 +102,7 @@ pub struct CommandIds {
 }
 
 impl CommandIds {
-    pub fn begin_at(&self, random: u64) {
+    pub fn set_first_id(&self, random: u64) {
         self.first.store(random, Ordering::Relaxed);
     }
 
@@ -113,8 +115,8 @@ impl CommandIds {
     }
 }
 
-/// Proposals of this member that the leader appended. Their outcome comes from applying the entry
-/// *here*, so that a client can read its own write on the member that it used.
+/// The pending proposals that this member has forwarded to the leader. Each completes when this
+/// member applies the entry, which gives clients read-your-writes consistency on it.
 #[derive(Default)]
 pub struct ForwardedProposals {
     count: AtomicUsize,
@@ -133,7 +135,7 @@ impl ForwardedProposals {
     }
 
     /// Removes a proposal whose caller was cancelled.
-    pub fn forget(&self, command_id: u64) {
+    pub fn unregister(&self, command_id: u64) {
         let mut waiting = self.waiting.lock();
         waiting.remove(&command_id);
         self.count.store(waiting.len(), Ordering::Release);
@@ -177,8 +179,8 @@ impl StateMachine {
             read_entries,
             max_pending_bytes,
             step_keys,
-            work: 0,
-            long_work: Arc::default(),
+            work_since_yield: 0,
+            long_entry_work: Arc::default(),
             shared,
         })
     }
@@ -191,7 +193,7 @@ impl StateMachine {
             return Ok(());
         }
         let backend = self.state.backend.clone();
-        crate::platform::on_worker(&self.shared.worker, move || backend.flush()).await
+        crate::platform::run_on_worker(&self.shared.worker, move || backend.flush()).await
     }
 
     /// Takes the first entries out of `committed`, which is not empty, and reads their payloads
@@ -212,12 +214,12 @@ impl StateMachine {
         Ok(entries.into_iter().zip(responders).collect())
     }
 
-    /// Applies all entries of `group`. So that this thread keeps sending heartbeats, a long-running
-    /// entry is applied on the backend's worker, and short ones in steps.
+    /// Applies all entries of `group` without blocking this thread's heartbeats: a long-running
+    /// entry runs on the backend's worker, and short ones in steps that yield.
     async fn apply_all<R: AsyncRuntime>(&mut self, group: &mut EntryBatch<R>) -> Result<(), Fatal> {
         while !group.is_empty() {
-            if self.work >= self.step_keys {
-                self.work = 0;
+            if self.work_since_yield >= self.step_keys {
+                self.work_since_yield = 0;
                 yield_now().await;
             }
             self.flush_if_full().await?;
@@ -227,9 +229,9 @@ impl StateMachine {
                 let apply = move || {
                     machine.apply_batch(&mut [long].into(), ApplyThread::Worker).map(|_| machine)
                 };
-                *self = crate::platform::on_worker(&self.shared.worker, apply).await?;
-                self.work = 0;
-                self.long_work.store(0, Ordering::Relaxed);
+                *self = crate::platform::run_on_worker(&self.shared.worker, apply).await?;
+                self.work_since_yield = 0;
+                self.long_entry_work.store(0, Ordering::Relaxed);
             }
         }
         Ok(())
@@ -240,16 +242,16 @@ impl StateMachine {
     }
 
     pub(in crate::raft) fn progress(&self) -> impl Fn() -> ApplyProgress + Send + Sync + use<> {
-        let (state, long_work) = (Arc::downgrade(&self.state), self.long_work.clone());
+        let (state, long_work) = (Arc::downgrade(&self.state), self.long_entry_work.clone());
         let shared = Arc::downgrade(&self.shared);
         move || {
             let Some((state, shared)) = state.upgrade().zip(shared.upgrade()) else {
                 return ApplyProgress::default();
             };
             let keys = long_work.load(Ordering::Relaxed) + state.backend.unflushed_records();
-            let allowance = TIME_PER_KEY * u32::try_from(keys).unwrap_or(u32::MAX);
+            let grace_period = TIME_PER_KEY * u32::try_from(keys).unwrap_or(u32::MAX);
             let (applied, deleted_keys) = (shared.applied.get(), state.store.deleted_keys());
-            ApplyProgress { applied, deleted_keys, allowance }
+            ApplyProgress { applied, deleted_keys, grace_period }
         }
     }
 
@@ -264,8 +266,8 @@ impl StateMachine {
         let mut is_next_long = false;
         let mut responses = Vec::with_capacity(group.len());
         {
-            // After an error in the middle the batch stays open, so none of it ever becomes
-            // durable.
+            // If an error interrupts this block, the backend batch stays open, so none of it ever
+            // becomes durable.
             let backend = self.state.backend.clone();
             let batch = backend.batch();
             let mut has_begun = false;
@@ -281,7 +283,8 @@ impl StateMachine {
                 });
                 let permitted = self.state.check_permissions(decoded, is_awaited);
                 if let Ok(command @ Command { request: Some(_), .. }) = &permitted.command {
-                    let pauses = has_begun && (self.work >= self.step_keys || self.is_over_limit());
+                    let pauses = has_begun
+                        && (self.work_since_yield >= self.step_keys || self.is_over_limit());
                     is_next_long = !pauses && !self.charge_work(command, thread);
                     if pauses || is_next_long {
                         group.push_front((entry, responder));
@@ -302,7 +305,7 @@ impl StateMachine {
                         Ok(Reply::Empty)
                     }
                     EntryPayload::Normal(command) => {
-                        self.work += command.0.len() / BYTES_PER_KEY;
+                        self.work_since_yield += command.0.len() / BYTES_PER_KEY;
                         let start = self.shared.clock.now();
                         let (id, operation, outcome) =
                             self.state.apply_checked(log_id.index, permitted)?;
@@ -330,8 +333,8 @@ impl StateMachine {
         Ok(is_next_long)
     }
 
-    /// Adds the work of `command` to the current step. Returns false if it is too much for
-    /// `thread`.
+    /// Adds the estimated cost of `command` to the current step. Returns false if the command is
+    /// too expensive to run on `thread`.
     fn charge_work(&mut self, command: &Command, thread: ApplyThread) -> bool {
         let most = if thread == ApplyThread::Node { self.step_keys } else { usize::MAX };
         let work = match &command.request {
@@ -342,8 +345,8 @@ impl StateMachine {
         };
         match thread {
             ApplyThread::Node if work >= most => return false,
-            ApplyThread::Node => self.work += work.max(1),
-            ApplyThread::Worker => self.long_work.store(work, Ordering::Relaxed),
+            ApplyThread::Node => self.work_since_yield += work.max(1),
+            ApplyThread::Worker => self.long_entry_work.store(work, Ordering::Relaxed),
         }
         true
     }
@@ -351,7 +354,7 @@ impl StateMachine {
     fn store_applied(&self) {
         let ReplicatedState { backend, timeline, lineage, .. } = &*self.state;
         let position = timeline.write();
-        let lineage = Some(lineage.write());
+        let lineage = Some(lineage.persist());
         let membership = &self.membership;
         snapshot::store_applied(backend, self.applied, membership, &self.log, position, lineage);
     }
@@ -368,7 +371,7 @@ impl StateMachine {
     }
 
     fn record_metrics(&self, operation: &'static str, outcome: &Outcome, took: Duration) {
-        let meters = &self.shared.meters;
+        let meters = &self.shared.metrics;
         meters.observe_apply(operation, succeeded(outcome), took);
         match outcome {
             Ok(Reply::LeaseGrant(lease)) => {
@@ -450,10 +453,10 @@ impl<R: AsyncRuntime> RaftStateMachine<TypeConfig<R>> for StateMachine {
             restorer.finish()?;
             state.replace_with_restored()
         };
-        let meters = self.shared.meters.clone();
+        let meters = self.shared.metrics.clone();
         let start = self.shared.clock.now();
         meters.snapshot_apply_in_progress.set(1);
-        let replaced = crate::platform::on_worker(&self.shared.worker, replace).await;
+        let replaced = crate::platform::run_on_worker(&self.shared.worker, replace).await;
         meters.snapshot_apply_in_progress.set(0);
         meters.snapshot_db_save.observe_duration(self.shared.clock.since(start));
         replaced.map_err(|fatal| self.stop(fatal))?;
@@ -502,7 +505,7 @@ pub(super) fn describe(payload: &Payload) -> (Change, u64) {
     }
 }
 
-/// Flushes the applied state, which is all that a snapshot needs here.
+/// Builds a Raft snapshot by flushing the applied state; no data is copied.
 pub struct SnapshotBuilder {
     state: Arc<ReplicatedState>,
     shared: Arc<StateMachineContext>,
@@ -526,9 +529,9 @@ async fn build(
     shared: &Arc<StateMachineContext>,
 ) -> Result<OutgoingSnapshot, io::Error> {
     let backend = state.backend.clone();
-    let built = crate::platform::on_worker(&shared.worker, move || {
+    let built = crate::platform::run_on_worker(&shared.worker, move || {
         let view = backend.view()?;
-        let (last_log_id, last_membership) = snapshot::view_applied(&view)?;
+        let (last_log_id, last_membership) = snapshot::load_applied_from_view(&view)?;
         Ok((Meta { last_log_id, last_membership }, view))
     })
     .await;
@@ -586,12 +589,12 @@ mod tests {
             on_fatal: Arc::new(|_| ()),
             trace: Trace::default(),
             slow: SlowApplyLogger::new(Duration::MAX),
-            meters: Arc::default(),
+            metrics: Arc::default(),
             clock: Clock::stopped(),
         };
         let state = ReplicatedState::open(backend, members, Quota::new(0), WatchOptions::default())
             .unwrap();
-        // Each entry of this log puts the key `a`, and a read ends after 7 entries.
+        // In this mock log, each entry puts the key `a`, and a read returns at most 7 entries.
         let read_entries: EntryReader =
             Arc::new(|range, _| Ok(range.take(7).map(|index| entry(index, put("a")).0).collect()));
         let (state, shared) = (Arc::new(state), Arc::new(shared));
@@ -624,7 +627,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_are_read_from_the_log_in_batches_and_must_have_the_committed_ids() {
+    fn apply_reads_commands_in_batches_and_checks_their_log_ids() {
         let mut machine = open(&MemoryDisk::default());
         apply(&mut machine, 1, 1..601).unwrap();
         assert_eq!(machine.state.store.current_revision(), 601);
@@ -634,7 +637,7 @@ mod tests {
     }
 
     #[test]
-    fn the_work_of_short_entries_accumulates_across_batches_until_a_yield() {
+    fn apply_work_accumulates_across_batches_until_yield() {
         let mut machine = open(&MemoryDisk::default());
         let yields = (1..=9).map(|index| {
             let mut group = [entry(index, put("a"))].into();
@@ -645,7 +648,7 @@ mod tests {
     }
 
     #[test]
-    fn applying_pauses_while_too_much_is_unflushed() {
+    fn apply_pauses_while_unflushed_bytes_exceed_limit() {
         let mut machine = open(&MemoryDisk::default());
         let mut highest = [0, 0];
         for (round, highest) in highest.iter_mut().enumerate() {

@@ -1,12 +1,13 @@
 //! Reads Raft's state from the files of a stopped member, for a migration to etcd and for the
 //! operator.
 //!
-//! Committed entries are applied to the backend. The later ones must stay entries: other members
-//! may have committed them, or may replace them.
+//! Committed entries are applied to the backend. Later entries must remain in the log, because the
+//! other members may either have committed them or overwrite them.
 //!
-//! An entry's outcome depends only on the entries before it, so it is known before the commit. The
-//! later entries are therefore applied in memory, to find those that fail: etcd has different
-//! rules, and must not apply on one member what another member has rejected.
+//! An entry's outcome depends only on the entries before it, so it can be computed before the
+//! commit. The uncommitted entries are therefore applied in memory, to find those that fail: etcd
+//! validates differently, and must not apply on one member a command that another member has
+//! rejected.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -33,15 +34,14 @@ const BATCH_BYTES: usize = 16 << 20;
 /// The state that Raft requires a member to persist.
 pub struct RaftState {
     pub term: u64,
-    /// The member that got the vote of this term; 0 for none.
+    /// The member voted for in this term; 0 for none.
     pub vote: u64,
     /// The committed state.
     pub view: BackendView,
     /// The term and index of the last entry that the committed state contains.
     pub applied_term: u64,
     pub applied_index: u64,
-    /// Raft's voters at the last applied entry. The next fields hold the current and the removed
-    /// members.
+    /// Raft's voters at the last applied entry.
     pub voters: BTreeSet<u64>,
     pub members: Vec<Member>,
     pub removed: Vec<u64>,
@@ -79,7 +79,7 @@ impl ReplayedMember {
     }
 
     /// The number of entries that are not known to be committed.
-    pub fn uncommitted(&self) -> usize {
+    pub fn uncommitted_count(&self) -> usize {
         self.uncommitted.len()
     }
 }
@@ -99,7 +99,7 @@ pub fn recover(
     own: MemberIdentity,
 ) -> Result<RaftState, Fatal> {
     let ReplayedMember { state, mut raft, uncommitted, .. } = replay(disk, backend, own)?;
-    // This batch never ends, so none of its writes becomes durable.
+    // This backend batch is never ended, so none of the trial writes becomes durable.
     let _trial = state.backend.batch();
     for entry in uncommitted {
         raft.uncommitted.push((entry.log_id.leader_id.term, trial_apply(&state, entry)?));
@@ -114,7 +114,7 @@ fn inline_log_host(disk: Arc<dyn Disk>) -> LogHost {
         disk,
         worker: Arc::new(InlineWorker),
         clock: Clock::stopped(),
-        // The failing call also returns the error.
+        // No handler is needed, because the failing call also returns the error.
         on_fatal: Arc::new(|_| ()),
         trace: Trace::default(),
     }
@@ -187,7 +187,7 @@ pub fn replay(
         applied_index: applied.map_or(0, |id| id.index),
         voters: membership.membership().voter_ids().collect(),
         members: members.list(),
-        removed: members.removed(),
+        removed: members.removed_ids(),
         uncommitted: Vec::new(),
     };
     Ok(ReplayedMember { state, raft, stored_index, uncommitted })

@@ -11,7 +11,8 @@ use crate::api::coraclepb::peer_request::Request;
 use crate::node::tests::cluster::{Cluster, RunOnCluster};
 use crate::sync::Mutex;
 
-/// A cluster and one of its followers, with the request of a candidate whose log is complete.
+/// Returns a cluster, one of its followers, and the vote and last log ID of an up-to-date
+/// candidate.
 fn follower_and_candidate() -> (Cluster, u32, Vote, Option<LogId>) {
     let cluster = Cluster::new(3);
     cluster.run(Duration::from_secs(1));
@@ -22,7 +23,7 @@ fn follower_and_candidate() -> (Cluster, u32, Vote, Option<LogId>) {
 }
 
 #[test]
-fn only_a_transfer_gets_a_vote_during_the_lease() {
+fn only_leadership_transfer_bypasses_lease_for_votes() {
     let (cluster, follower, vote, last) = follower_and_candidate();
     let voter = cluster.raft(follower);
     assert!(
@@ -33,7 +34,7 @@ fn only_a_transfer_gets_a_vote_during_the_lease() {
 }
 
 #[test]
-fn no_request_gets_a_pre_vote_during_the_lease() {
+fn openraft_rejects_all_pre_votes_during_leader_lease() {
     let (cluster, follower, vote, last) = follower_and_candidate();
     let voter = cluster.raft(follower);
     let leadership_transfer_from = voter.context.log.hard_state().0;
@@ -44,7 +45,7 @@ fn no_request_gets_a_pre_vote_during_the_lease() {
 }
 
 #[test]
-fn a_member_requests_pre_votes_only_after_its_lease() {
+fn openraft_requests_pre_votes_only_after_lease_ends() {
     let (cluster, follower, ..) = follower_and_candidate();
     let candidate = cluster.raft(follower);
     cluster.drop_messages(|_| true);
@@ -59,18 +60,18 @@ fn a_member_requests_pre_votes_only_after_its_lease() {
 }
 
 #[test]
-fn a_member_enters_a_term_only_by_a_vote() {
+fn openraft_advances_term_only_on_granted_vote() {
     let (cluster, _, vote, _) = follower_and_candidate();
     let (leader, term) = (cluster.raft(cluster.leader()), vote.leader_id.term);
     leader.vote_ignoring_lease(vote, None).block_on(&cluster).unwrap();
-    assert_eq!((leader.term(), leader.leads()), (term - 1, true));
+    assert_eq!((leader.term(), leader.is_active_leader()), (term - 1, true));
     leader.enter_term_without_voting(term).block_on(&cluster);
-    assert_eq!((leader.term(), leader.leads()), (term, false));
+    assert_eq!((leader.term(), leader.is_active_leader()), (term, false));
     assert_eq!(leader.current_vote().node_id, NO_MEMBER);
 }
 
 #[test]
-fn a_member_enters_a_term_although_a_new_leader_is_ahead_in_the_queue() {
+fn entering_term_succeeds_despite_queued_leader_heartbeat() {
     let (cluster, follower, vote, last) = follower_and_candidate();
     let (member, term) = (cluster.raft(follower), vote.leader_id.term);
     cluster.drop_messages(|_| true);
@@ -91,7 +92,7 @@ fn a_member_enters_a_term_although_a_new_leader_is_ahead_in_the_queue() {
 }
 
 #[test]
-fn the_read_index_needs_no_new_responses() {
+fn unconfirmed_read_index_needs_no_heartbeat_round() {
     let (cluster, follower, _, last) = follower_and_candidate();
     let leader = cluster.raft(cluster.leader());
     cluster.drop_messages(|_| true);
@@ -103,7 +104,7 @@ fn the_read_index_needs_no_new_responses() {
 }
 
 #[test]
-fn a_new_leader_searches_the_log_only_for_a_member_that_rejects_its_tail() {
+fn new_leader_searches_log_only_if_follower_rejects_tail() {
     let mut cluster = Cluster::with_config(5, |config| config.limits.max_payload_entries = 4);
     let former = cluster.leader();
     let lagging = cluster.others(former)[0];

@@ -2,13 +2,13 @@
 
 use bytes::Bytes;
 
-use super::{Harness, from, watch_on};
+use super::{Harness, watch_on, with_start_revision};
 use crate::api::etcdserverpb::watch_create_request::FilterType;
 use crate::api::etcdserverpb::{WatchCreateRequest, WatchRequest};
 use crate::watch::WatchOptions;
 
 #[test]
-fn watch_01_created_comes_before_events_and_canceled_after_them() {
+fn watch_01_responses_are_ordered_created_events_canceled() {
     let harness = Harness::new();
     let mut client = harness.stream();
     client.create(watch_on("a"));
@@ -26,7 +26,7 @@ fn watch_01_created_comes_before_events_and_canceled_after_them() {
 }
 
 #[test]
-fn watch_02_a_watcher_covers_a_key_an_interval_a_tail_or_all_keys() {
+fn watch_02_watcher_covers_key_interval_open_range_or_all_keys() {
     let harness = Harness::new();
     let mut client = harness.stream();
     client.watch(watch_on("b"));
@@ -60,15 +60,15 @@ fn watch_02_an_empty_range_is_rejected_and_the_stream_continues() {
 }
 
 #[test]
-fn watch_03_start_revisions_now_past_and_future() {
+fn watch_03_start_revision_may_be_current_past_or_future() {
     let harness = Harness::new();
     for value in ["2", "3", "4"] {
         harness.put("a", value);
     }
     let mut client = harness.stream();
     client.watch(watch_on("a"));
-    client.watch(from(3, watch_on("a")));
-    client.watch(from(7, watch_on("a")));
+    client.watch(with_start_revision(3, watch_on("a")));
+    client.watch(with_start_revision(7, watch_on("a")));
     assert_eq!(client.summaries(), ["w1@4 PUT a=3 PUT a=4"]);
     harness.put("a", "5");
     harness.put("a", "6");
@@ -84,7 +84,7 @@ fn watch_03_start_revisions_now_past_and_future() {
 fn watch_03_a_negative_start_revision_is_rejected() {
     let harness = Harness::new();
     let mut client = harness.stream();
-    client.create(from(-1, watch_on("a")));
+    client.create(with_start_revision(-1, watch_on("a")));
     let reason = "etcdserver: mvcc: required revision has been compacted";
     assert_eq!(client.summaries(), [format!("w-1@1 created canceled ({reason})")]);
 }
@@ -125,7 +125,7 @@ fn watch_05_filters_drop_puts_or_deletes_without_empty_responses() {
 }
 
 #[test]
-fn watch_06_prev_kv_is_the_value_before_and_absent_for_creates() {
+fn watch_06_prev_kv_has_previous_value_except_on_create() {
     let harness = Harness::new();
     let mut client = harness.stream();
     client.watch(WatchCreateRequest { prev_kv: true, ..watch_on("a") });
@@ -167,18 +167,18 @@ fn watch_08_all_events_of_a_revision_come_in_one_response_in_order() {
     client.watch(watch_on("*"));
     harness.apply(&[("c", Some("1")), ("a", Some("2")), ("b", None)]);
     assert_eq!(client.summaries(), ["w0@2 PUT c=1 PUT a=2 DELETE b"]);
-    client.watch(from(2, watch_on("*")));
+    client.watch(with_start_revision(2, watch_on("*")));
     assert_eq!(client.summaries(), ["w1@2 PUT c=1 PUT a=2 DELETE b"]);
 }
 
 /// Limits responses to 100 bytes above the transport's overhead of 512 KiB.
-fn small_responses() -> Harness {
+fn small_response_harness() -> Harness {
     Harness::with_options(WatchOptions { max_request_bytes: 100, ..WatchOptions::default() })
 }
 
 #[test]
-fn watch_08_a_large_revision_is_split_only_for_watchers_that_accept_fragments() {
-    let harness = small_responses();
+fn watch_08_large_revision_is_fragmented_only_if_requested() {
+    let harness = small_response_harness();
     let mut client = harness.stream();
     client.watch(watch_on("*"));
     client.watch(WatchCreateRequest { fragment: true, ..watch_on("*") });
@@ -190,8 +190,8 @@ fn watch_08_a_large_revision_is_split_only_for_watchers_that_accept_fragments() 
 }
 
 #[test]
-fn watch_08_one_large_event_and_small_revisions_are_never_fragments() {
-    let harness = small_responses();
+fn watch_08_single_event_or_small_revision_is_not_fragmented() {
+    let harness = small_response_harness();
     let mut client = harness.stream();
     client.watch(WatchCreateRequest { fragment: true, ..watch_on("*") });
     harness.put("a", &"x".repeat(1024 * 1024));
@@ -202,13 +202,13 @@ fn watch_08_one_large_event_and_small_revisions_are_never_fragments() {
 
 #[test]
 fn watch_08_a_large_backlog_is_split_between_revisions() {
-    let harness = small_responses();
+    let harness = small_response_harness();
     let value = "x".repeat(100 * 1024);
     for _ in 0..8 {
         harness.apply(&[("a", Some(&value)), ("b", Some(&value))]);
     }
     let mut client = harness.stream();
-    client.watch(from(2, watch_on("*")));
+    client.watch(with_start_revision(2, watch_on("*")));
     let shapes: Vec<_> = client
         .drain()
         .iter()
@@ -218,7 +218,7 @@ fn watch_08_a_large_backlog_is_split_between_revisions() {
 }
 
 #[test]
-fn watch_08_no_revision_is_skipped_after_a_read_that_ended_early() {
+fn watch_08_partial_history_read_skips_no_revision() {
     let harness = Harness::new();
     let megabyte = "x".repeat(1024 * 1024);
     harness.store.commit(&[("a", Some(&megabyte.repeat(3)))]);
@@ -230,7 +230,7 @@ fn watch_08_no_revision_is_skipped_after_a_read_that_ended_early() {
     harness.hub.reset(12);
     for fragment in [false, true] {
         let mut client = harness.stream();
-        client.watch(WatchCreateRequest { fragment, ..from(2, watch_on("*")) });
+        client.watch(WatchCreateRequest { fragment, ..with_start_revision(2, watch_on("*")) });
         let responses = client.drain();
         let events = responses.iter().flat_map(|response| &response.events);
         let seen: Vec<i64> = events.map(|event| event.kv.as_ref().unwrap().mod_revision).collect();
@@ -240,15 +240,15 @@ fn watch_08_no_revision_is_skipped_after_a_read_that_ended_early() {
 }
 
 #[test]
-fn watch_09_a_compacted_start_is_created_and_then_canceled() {
+fn watch_09_watcher_at_compacted_revision_is_created_then_canceled() {
     let harness = Harness::new();
     for value in ["2", "3", "4", "5"] {
         harness.put("a", value);
     }
     harness.store.compact(4);
     let mut client = harness.stream();
-    client.create(from(3, watch_on("a")));
-    client.create(from(4, watch_on("a")));
+    client.create(with_start_revision(3, watch_on("a")));
+    client.create(with_start_revision(4, watch_on("a")));
     assert_eq!(
         client.summaries(),
         ["w0@5 created", "w1@5 created", "w0@0 canceled compacted=4", "w1@5 PUT a=4 PUT a=5"]
@@ -270,7 +270,7 @@ fn watch_09_a_watcher_that_fell_behind_is_canceled_by_compaction() {
         harness.put("a", value);
     }
     harness.store.compact(5);
-    // Which of the watchers missed events is not known, so both are cancelled.
+    // The stream cannot tell which watchers missed events, so it cancels both.
     let canceled = ["w0@0 canceled compacted=5", "w1@0 canceled compacted=5"];
     assert_eq!(client.summaries(), canceled);
     assert_eq!(harness.hub.stats().slow_watchers, 0);
@@ -287,7 +287,7 @@ fn watch_10_canceling_an_unknown_watcher_gets_no_reply() {
 }
 
 #[test]
-fn watch_10_a_canceled_watcher_gets_no_events_that_were_already_read() {
+fn watch_10_cancel_drops_buffered_events() {
     let harness = Harness::new();
     let mut client = harness.stream();
     client.watch(watch_on("a"));
@@ -300,7 +300,7 @@ fn watch_10_a_canceled_watcher_gets_no_events_that_were_already_read() {
 }
 
 #[test]
-fn watch_11_progress_is_reported_after_all_events_before_it() {
+fn watch_11_progress_follows_all_earlier_events() {
     let harness = Harness::new();
     let mut client = harness.stream();
     client.request_progress();
@@ -316,14 +316,14 @@ fn watch_11_progress_is_reported_after_all_events_before_it() {
 }
 
 #[test]
-fn watch_11_no_progress_while_a_watcher_is_unsynced_or_in_the_future() {
+fn watch_11_no_progress_with_unsynced_or_future_revision_watcher() {
     let harness = Harness::new();
     harness.put("a", "2");
     let mut client = harness.stream();
-    client.watch(from(2, watch_on("a")));
+    client.watch(with_start_revision(2, watch_on("a")));
     client.request_progress();
     assert_eq!(client.summaries(), ["w0@2 PUT a=2"]);
-    client.watch(from(4, watch_on("a")));
+    client.watch(with_start_revision(4, watch_on("a")));
     client.request_progress();
     assert_eq!(client.summaries(), Vec::<String>::new());
     harness.put("b", "3");
@@ -333,7 +333,7 @@ fn watch_11_no_progress_while_a_watcher_is_unsynced_or_in_the_future() {
 }
 
 #[test]
-fn watch_11_progress_waits_for_what_is_committed_but_not_published() {
+fn watch_11_progress_waits_for_unpublished_revisions() {
     let harness = Harness::new();
     let mut client = harness.stream();
     client.watch(watch_on("a"));
@@ -345,13 +345,13 @@ fn watch_11_progress_waits_for_what_is_committed_but_not_published() {
 }
 
 #[test]
-fn watch_12_the_header_of_a_catch_up_batch_never_runs_ahead_of_its_events() {
+fn watch_12_catch_up_header_revision_never_passes_unsent_events() {
     let harness = Harness::with_ring(1);
     for value in 2..=1_500 {
         harness.put("a", &value.to_string());
     }
     let mut client = harness.stream();
-    client.watch(from(2, watch_on("a")));
+    client.watch(with_start_revision(2, watch_on("a")));
     let responses = client.drain();
     assert_eq!(responses.len(), 2);
     let mut next = 2;
@@ -371,7 +371,7 @@ fn watch_13_idle_watchers_receive_progress_if_they_requested_it() {
     client.watch(notified("a"));
     client.watch(watch_on("a"));
     client.watch(notified("b"));
-    client.watch(from(5, notified("b")));
+    client.watch(with_start_revision(5, notified("b")));
     harness.put("a", "2");
     assert_eq!(client.summaries(), ["w0@2 PUT a=2", "w1@2 PUT a=2"]);
     client.tick();
@@ -386,7 +386,7 @@ fn watch_13_idle_watchers_receive_progress_if_they_requested_it() {
 }
 
 #[test]
-fn watch_13_ticks_on_a_stream_that_is_not_read_do_not_accumulate() {
+fn watch_13_progress_ticks_coalesce_on_unread_stream() {
     let harness = Harness::new();
     let mut client = harness.stream();
     client.watch(WatchCreateRequest { progress_notify: true, ..watch_on("a") });
@@ -395,7 +395,7 @@ fn watch_13_ticks_on_a_stream_that_is_not_read_do_not_accumulate() {
 }
 
 #[test]
-fn watch_14_watchers_continue_with_past_events_after_a_raft_snapshot() {
+fn watch_14_watchers_catch_up_after_raft_snapshot() {
     let harness = Harness::new();
     let (mut client, mut behind) = (harness.stream(), harness.stream());
     client.watch(watch_on("a"));
@@ -445,12 +445,12 @@ fn watch_15_only_streams_with_matching_watchers_are_woken() {
 }
 
 #[test]
-fn watch_16_a_watch_created_between_commit_and_publication_sees_an_event_once() {
+fn watch_16_watch_created_between_commit_and_publish_gets_event_once() {
     let harness = Harness::new();
     let mut client = harness.stream();
     let entry = harness.store.commit(&[("a", Some("2"))]);
     client.create(watch_on("a"));
-    client.create(from(2, watch_on("a")));
+    client.create(with_start_revision(2, watch_on("a")));
     harness.hub.publish(entry);
     harness.put("a", "3");
     assert_eq!(
@@ -485,7 +485,7 @@ fn watch_stats_count_streams_watchers_and_events() {
     let harness = Harness::with_ring(1);
     let mut client = harness.stream();
     client.watch(watch_on("a"));
-    client.watch(from(1, watch_on("b")));
+    client.watch(with_start_revision(1, watch_on("b")));
     harness.apply(&[("a", Some("2")), ("b", Some("2"))]);
     let stats = harness.hub.stats();
     assert_eq!((stats.streams, stats.watchers, stats.slow_watchers, stats.events), (1, 2, 1, 0));
@@ -499,7 +499,7 @@ fn watch_stats_count_streams_watchers_and_events() {
 
 #[test]
 #[should_panic(expected = "revisions are published once, in order")]
-fn watch_a_gap_in_publication_panics() {
+fn publishing_with_revision_gap_panics() {
     let harness = Harness::new();
     harness.store.commit(&[("a", Some("2"))]);
     harness.hub.publish(harness.store.commit(&[("a", Some("3"))]));

@@ -4,13 +4,13 @@ use std::sync::atomic::Ordering;
 
 use futures_util::FutureExt;
 
-use super::{Harness, from, summarize, watch_on};
+use super::{Harness, summarize, watch_on, with_start_revision};
 use crate::api::etcdserverpb::{WatchCreateRequest, WatchResponse};
 use crate::limits::{WATCH_RING_BYTES, WATCH_RING_REVISIONS, WATCH_STREAM_LAG};
 use crate::watch::WatchOptions;
 
 #[test]
-fn watch_15_a_stream_that_is_not_read_neither_blocks_nor_grows() {
+fn watch_15_stalled_stream_neither_blocks_writes_nor_grows() {
     let harness = Harness::new();
     let mut stuck = harness.stream();
     stuck.watch(watch_on("a"));
@@ -40,14 +40,14 @@ fn watch_15_the_ring_is_bounded_in_bytes_and_keeps_the_newest_revision() {
 }
 
 #[test]
-fn watch_15_a_long_backlog_does_not_keep_the_other_watchers_waiting() {
+fn watch_15_long_backlog_does_not_starve_other_watchers() {
     let harness = Harness::with_ring(16);
     for value in 2..=50_000 {
         harness.put("a", &value.to_string());
     }
     let mut client = harness.stream();
-    client.watch(from(2, watch_on("a")));
-    client.watch(from(49_000, watch_on("b")));
+    client.watch(with_start_revision(2, watch_on("a")));
+    client.watch(with_start_revision(49_000, watch_on("b")));
     client.watch(watch_on("b"));
     harness.put("b", "now");
     let responses: Vec<_> = client.drain().iter().map(summarize).collect();
@@ -66,7 +66,7 @@ fn watch_15_watchers_at_the_same_revision_share_one_read() {
     let reads = |watchers: i64| {
         let mut client = harness.stream();
         for watcher in 0..watchers {
-            client.watch(from(2 + watcher % 7, watch_on("a")));
+            client.watch(with_start_revision(2 + watcher % 7, watch_on("a")));
         }
         let before = harness.store.reads.load(Ordering::Relaxed);
         let events: usize = client.drain().iter().map(|response| response.events.len()).sum();
@@ -112,7 +112,7 @@ fn watch_15_a_client_that_sends_without_reading_gets_backpressure() {
 }
 
 #[test]
-fn watch_15_ten_thousand_watchers_on_one_stream_see_an_event_each() {
+fn watch_15_event_reaches_ten_thousand_watchers_on_one_stream() {
     let harness = Harness::new();
     let mut client = harness.stream();
     for watcher in 0..10_000 {
@@ -127,7 +127,7 @@ fn watch_15_ten_thousand_watchers_on_one_stream_see_an_event_each() {
 }
 
 #[test]
-fn streams_share_one_read_of_a_previous_value_until_it_is_compacted() {
+fn streams_share_cached_prev_kv_until_compaction() {
     let harness = Harness::new();
     harness.put("a", "old");
     let mut clients = [(); 4].map(|()| harness.stream());
@@ -168,7 +168,7 @@ fn reused_responses_equal_freshly_built_ones() {
         let response = response.unwrap().unwrap();
         made += 1;
         responses.push(response.clone());
-        while let Some(watch_id) = repeating.stream.next_identical() {
+        while let Some(watch_id) = repeating.stream.take_identical_response() {
             responses.push(WatchResponse { watch_id, ..response.clone() });
         }
     }
@@ -177,7 +177,7 @@ fn reused_responses_equal_freshly_built_ones() {
 }
 
 #[test]
-fn watch_15_many_watchers_of_a_revision_with_many_events_get_them_once_and_in_order() {
+fn watch_15_large_revision_reaches_many_watchers_once_in_order() {
     let keys = Vec::from_iter((0..10).map(|number| format!("k{number}")));
     let changes = Vec::from_iter(keys.iter().map(|key| (key.as_str(), Some("1"))));
     for start in [0, 2] {
@@ -187,7 +187,7 @@ fn watch_15_many_watchers_of_a_revision_with_many_events_get_them_once_and_in_or
         let mut client = harness.stream();
         (start > 0).then(write);
         for number in 0..200 {
-            client.create(from(start, watch_on(["k*", "k9", "other"][number % 3])));
+            client.create(with_start_revision(start, watch_on(["k*", "k9", "other"][number % 3])));
         }
         (start == 0).then(write);
         let mut values = vec![String::new(); 200];

@@ -38,12 +38,12 @@ pub(super) struct TestStore {
 
 struct StoreState {
     log: Vec<RevisionEvents>,
-    compacted: i64,
+    compact_revision: i64,
 }
 
 impl TestStore {
     /// The revisions from `first` to `last`, even if they are compacted.
-    pub(super) fn between(&self, first: i64, last: i64) -> Vec<RevisionEvents> {
+    pub(super) fn revisions_between(&self, first: i64, last: i64) -> Vec<RevisionEvents> {
         let state = self.state.lock();
         let revisions = state.log.iter().skip(log_index(first));
         revisions.take_while(|entry| entry.revision <= last).cloned().collect()
@@ -51,7 +51,7 @@ impl TestStore {
 
     pub(super) fn compact(&self, revision: i64) {
         let mut state = self.state.lock();
-        state.compacted = state.compacted.max(revision);
+        state.compact_revision = state.compact_revision.max(revision);
     }
 
     /// Commits one revision: `(key, Some(value))` puts, `(key, None)` deletes.
@@ -96,7 +96,7 @@ impl TestStore {
 
     /// The events of `revision`, unless it is compacted.
     fn numbered_events(&self, revision: i64) -> Result<Vec<NumberedEvent>, Error> {
-        let events = self.between(revision, revision).remove(0).events;
+        let events = self.revisions_between(revision, revision).remove(0).events;
         let events = (0..).zip(events).map(|(sub, event)| NumberedEvent { sub, event });
         (revision >= self.compact_revision()).then(|| events.collect()).ok_or(Error::Compacted)
     }
@@ -117,7 +117,7 @@ impl History for TestStore {
     }
 
     fn compact_revision(&self) -> i64 {
-        self.state.lock().compacted
+        self.state.lock().compact_revision
     }
 
     fn events(
@@ -127,7 +127,7 @@ impl History for TestStore {
     ) -> Result<Result<Vec<RevisionEvents>, Error>, Fatal> {
         self.reads.fetch_add(1, Ordering::Relaxed);
         let state = self.state.lock();
-        if from < state.compacted {
+        if from < state.compact_revision {
             return Ok(Err(Error::Compacted));
         }
         let (mut read, mut bytes): (Vec<RevisionEvents>, _) = (Vec::new(), 0);
@@ -154,7 +154,11 @@ impl History for TestStore {
         Ok(events.len())
     }
 
-    fn events_of(&self, revision: i64, subs: Range<u32>) -> ApplyResult<Vec<NumberedEvent>> {
+    fn revision_events_page(
+        &self,
+        revision: i64,
+        subs: Range<u32>,
+    ) -> ApplyResult<Vec<NumberedEvent>> {
         let events = self.numbered_events(revision).map(|events| {
             events.into_iter().filter(|it| subs.contains(&it.sub)).take(self.step_keys).collect()
         });
@@ -186,7 +190,7 @@ impl Harness {
 
     pub(super) fn with_options(options: WatchOptions) -> Harness {
         let store = Arc::new(TestStore {
-            state: Mutex::new(StoreState { log: Vec::new(), compacted: -1 }),
+            state: Mutex::new(StoreState { log: Vec::new(), compact_revision: -1 }),
             step_keys: options.step_keys,
             reads: AtomicUsize::new(0),
             lookups: AtomicUsize::new(0),
@@ -257,7 +261,7 @@ impl Client {
         self.stream.progress_tick();
     }
 
-    /// Whether the stream was woken, or never waited.
+    /// Whether the stream needs polling: it was woken, or is not waiting for a wake-up.
     pub(super) fn is_woken(&self) -> bool {
         self.woken.0.load(Ordering::Relaxed)
     }
@@ -311,7 +315,10 @@ pub(super) fn watch_on(key: &str) -> WatchCreateRequest {
     WatchCreateRequest { key, range_end, ..WatchCreateRequest::default() }
 }
 
-pub(super) fn from(start_revision: i64, request: WatchCreateRequest) -> WatchCreateRequest {
+pub(super) fn with_start_revision(
+    start_revision: i64,
+    request: WatchCreateRequest,
+) -> WatchCreateRequest {
     WatchCreateRequest { start_revision, ..request }
 }
 

@@ -33,9 +33,9 @@ impl Random {
 struct WatcherModel {
     request: WatchCreateRequest,
     /// The first revision for the watcher.
-    start: i64,
+    start_revision: i64,
     /// The watcher has received all events below this revision.
-    next: i64,
+    next_revision: i64,
     /// Events from a fragmented response that is incomplete.
     partial: Vec<Event>,
 }
@@ -58,7 +58,7 @@ impl WatcherModel {
 
     /// The watcher's events in the revisions from `next` to `last`.
     fn events(&self, last: i64, store: &TestStore) -> Vec<Event> {
-        let revisions = store.between(self.next, last);
+        let revisions = store.revisions_between(self.next_revision, last);
         let events = revisions.into_iter().flat_map(|entry| entry.events);
         events
             .filter(|event| self.matches(event))
@@ -79,10 +79,10 @@ struct CheckedClient {
     client: Client,
     live: BTreeMap<i64, WatcherModel>,
     /// Create requests that have no reply yet, in order.
-    creating: Vec<WatchCreateRequest>,
+    pending_creates: Vec<WatchCreateRequest>,
     /// The watcher whose next fragment must be the next response.
     fragmented: Option<i64>,
-    canceling: BTreeSet<i64>,
+    pending_cancels: BTreeSet<i64>,
     coverage: Coverage,
 }
 
@@ -93,8 +93,8 @@ struct Coverage {
     fragments: usize,
     canceled: usize,
     compacted: usize,
-    several_revisions: usize,
-    slow: usize,
+    multi_revision_responses: usize,
+    max_slow_watchers: usize,
 }
 
 impl CheckedClient {
@@ -103,36 +103,45 @@ impl CheckedClient {
         let id = response.watch_id;
         assert!(revision <= store.current_revision());
         if let Some(fragmented) = self.fragmented.take() {
-            assert!(id == fragmented || self.canceling.contains(&fragmented), "{fragmented} {id}");
+            assert!(
+                id == fragmented || self.pending_cancels.contains(&fragmented),
+                "{fragmented} {id}"
+            );
         }
         self.fragmented = response.fragment.then_some(id);
         if response.created {
-            let request = self.creating.remove(0);
+            let request = self.pending_creates.remove(0);
             let start = match request.start_revision {
                 0 => revision + 1,
                 start => start,
             };
-            let expected = WatcherModel { request, start, next: start, partial: Vec::new() };
+            let expected = WatcherModel {
+                request,
+                start_revision: start,
+                next_revision: start,
+                partial: Vec::new(),
+            };
             assert!(self.live.insert(id, expected).is_none(), "{response:?}");
         } else if response.canceled {
             let Some(expected) = self.live.remove(&id) else {
                 // A compaction cancelled the watcher before the client did.
-                assert!(self.canceling.remove(&id), "only live watchers are canceled");
+                assert!(self.pending_cancels.remove(&id), "only live watchers are canceled");
                 return;
             };
             // After a cancellation by a compaction, the client's own cancellation still gets a
             // reply.
-            let is_requested = response.compact_revision == 0 && self.canceling.remove(&id);
+            let is_requested = response.compact_revision == 0 && self.pending_cancels.remove(&id);
             assert!(is_requested || response.compact_revision != 0);
             self.coverage.canceled += 1;
             if response.compact_revision != 0 {
                 self.coverage.compacted += 1;
                 // Only an oversized revision can be compacted between its fragments.
                 let begun = expected.partial.first().map(mod_revision);
-                let begun = begun.map(|revision| store.between(revision, revision).remove(0));
+                let begun =
+                    begun.map(|revision| store.revisions_between(revision, revision).remove(0));
                 assert!(begun.is_none_or(|entry| entry.events.len() > store.step_keys));
                 assert!(response.compact_revision <= store.compact_revision());
-                assert!(expected.next < response.compact_revision);
+                assert!(expected.next_revision < response.compact_revision);
             }
         } else if id == -1 {
             self.coverage.progress += 1;
@@ -153,7 +162,8 @@ impl CheckedClient {
             self.coverage.fragments += 1;
             return;
         }
-        // The header has the last revision that is covered, so no event up to it may be missing.
+        // The response covers all revisions up to the one in its header, so no event up to that
+        // revision may be missing.
         let mut wanted = expected.events(revision, store);
         for (got, wanted) in expected.partial.iter().zip(&mut wanted) {
             if got.prev_kv.is_none() && mod_revision(got) - 1 < store.compact_revision() {
@@ -161,12 +171,12 @@ impl CheckedClient {
             }
         }
         let revisions: BTreeSet<_> = wanted.iter().map(mod_revision).collect();
-        self.coverage.several_revisions += usize::from(revisions.len() > 1);
-        let (got, next) = (summary(&expected.partial), expected.next);
+        self.coverage.multi_revision_responses += usize::from(revisions.len() > 1);
+        let (got, next) = (summary(&expected.partial), expected.next_revision);
         let wanted = summary(&wanted);
         assert_eq!(got, wanted, "watcher {id} from revision {next} up to {revision}");
         expected.partial.clear();
-        expected.next = expected.start.max(revision + 1);
+        expected.next_revision = expected.start_revision.max(revision + 1);
     }
 
     fn pull(&mut self, store: &TestStore) -> bool {
@@ -202,7 +212,7 @@ impl CheckedClient {
             watch_id: 0,
             fragment: random.one_in(3),
         };
-        self.creating.push(request.clone());
+        self.pending_creates.push(request.clone());
         self.client.create(request);
     }
 }
@@ -225,7 +235,7 @@ fn check_progress(expected: &mut WatcherModel, revision: i64, store: &TestStore)
     // Progress means that there are no more events up to this revision.
     assert_eq!(summary(&expected.events(revision, store)), []);
     assert!(revision >= expected.request.start_revision, "no progress before the start");
-    expected.next = expected.next.max(revision + 1);
+    expected.next_revision = expected.next_revision.max(revision + 1);
 }
 
 fn commit(harness: &Harness, random: &mut Random) -> RevisionEvents {
@@ -260,28 +270,30 @@ fn run(seed: u64, step_keys: usize, coverage: &mut Coverage) {
             55..57 if clients.len() < 6 => clients.push(CheckedClient {
                 client: harness.stream(),
                 live: BTreeMap::new(),
-                creating: Vec::new(),
+                pending_creates: Vec::new(),
                 fragmented: None,
-                canceling: BTreeSet::new(),
+                pending_cancels: BTreeSet::new(),
                 coverage: Coverage::default(),
             }),
             57 => harness.store.compact((current - 15).max(1)),
             58 if random.one_in(4) => {
-                // A raft snapshot overtakes publication.
+                // Simulate a Raft snapshot that is installed before the committed revisions are
+                // published.
                 unpublished.clear();
                 harness.hub.reset(current);
             }
             59 if clients.len() > 1 && random.one_in(8) => drop(clients.remove(chosen)),
             _ => {}
         }
-        coverage.slow = coverage.slow.max(harness.hub.stats().slow_watchers);
+        coverage.max_slow_watchers =
+            coverage.max_slow_watchers.max(harness.hub.stats().slow_watchers);
         let Some(client) = clients.get_mut(chosen) else { continue };
         match random.below(100) {
             0..6 => client.create(random, current),
             6..8 => {
                 if let Some((&id, _)) = client.live.first_key_value() {
                     client.client.cancel(id);
-                    client.canceling.insert(id);
+                    client.pending_cancels.insert(id);
                 }
             }
             8..12 => client.client.request_progress(),
@@ -297,12 +309,12 @@ fn run(seed: u64, step_keys: usize, coverage: &mut Coverage) {
     let current = harness.store.current_revision();
     for client in &mut clients {
         while client.pull(&harness.store) {}
-        assert!(client.creating.is_empty());
+        assert!(client.pending_creates.is_empty());
         coverage.progress += client.coverage.progress;
         coverage.fragments += client.coverage.fragments;
         coverage.canceled += client.coverage.canceled;
         coverage.compacted += client.coverage.compacted;
-        coverage.several_revisions += client.coverage.several_revisions;
+        coverage.multi_revision_responses += client.coverage.multi_revision_responses;
         for (id, expected) in &client.live {
             let missing = expected.events(current, &harness.store);
             assert_eq!(summary(&missing), [], "watcher {id} misses events");
@@ -329,8 +341,12 @@ fn run_seeds(step_keys: usize) {
         println!("seed {seed}");
         run(seed, step_keys, &mut coverage);
     }
-    let rarest =
-        [coverage.progress, coverage.fragments, coverage.canceled, coverage.several_revisions];
+    let rarest = [
+        coverage.progress,
+        coverage.fragments,
+        coverage.canceled,
+        coverage.multi_revision_responses,
+    ];
     assert!(rarest.into_iter().min() > Some(50) && coverage.compacted > 10, "{coverage:?}");
-    assert!(coverage.slow > 5, "{coverage:?}");
+    assert!(coverage.max_slow_watchers > 5, "{coverage:?}");
 }

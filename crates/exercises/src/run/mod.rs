@@ -297,6 +297,6 @@ impl Run {
     }
 
     fn random_below(&mut self, bound: u32) -> u32 {
-        self.random.below(bound.into()) as u32
+        self.random.next_below(bound.into()) as u32
     }
 }

@@ -108,7 +108,7 @@ impl Platform for LabPlatform {
         Arc::new(DiskWorker { inner, shared: self.shared.clone(), writes_log })
     }
 
-    fn passwords(&self) -> Option<Arc<dyn PasswordHasher>> {
+    fn password_hasher(&self) -> Option<Arc<dyn PasswordHasher>> {
         Some(self.passwords.clone())
     }
 

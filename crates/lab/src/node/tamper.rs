@@ -64,7 +64,7 @@ fn alter_newest_value(disk: Arc<dyn Disk>, kind: DiskTampering) -> Result<(), Fa
         return Ok(());
     }
     let backend = Backend::open(disk, BackendOptions::default())?;
-    let mut newest_first = backend.all(Bucket::Key)?.into_iter().rev();
+    let mut newest_first = backend.all_entries(Bucket::Key)?.into_iter().rev();
     let decode = |(key, stored): (Bytes, Bytes)| Some((key, KeyValue::decode(stored).ok()?));
     if let Some((key, kv)) = newest_first.find_map(|it| decode(it).filter(|(_, kv)| kv.version > 0))
     {

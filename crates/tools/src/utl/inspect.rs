@@ -94,7 +94,7 @@ impl MemberReport {
             last_log_term: replayed.last_term(),
             committed_index: raft.applied_index,
             applied_index: replayed.stored_index,
-            uncommitted_entries: replayed.uncommitted(),
+            uncommitted_entries: replayed.uncommitted_count(),
             revision,
             compact_revision: store.compact_revision().max(0),
             keys: count_keys(store),

@@ -201,10 +201,10 @@ mod tests {
             let files = files.map(Result::unwrap);
             files[1].write_at(0, &original).unwrap();
             for step in 1..20 {
-                let offset = random.below(30_000);
-                let data = vec![step; 1 + random.below(9_000) as usize];
+                let offset = random.next_below(30_000);
+                let data = vec![step; 1 + random.next_below(9_000) as usize];
                 let resizes = random.chance(25);
-                let from = random.below(30_000);
+                let from = random.next_below(30_000);
                 let [found, expected] = files.each_ref().map(|file| {
                     if resizes { file.set_len(offset) } else { file.write_at(offset, &data) }
                         .unwrap();

@@ -53,7 +53,7 @@ impl StateSource {
         let given = Path::new(path);
         if let Some(root) = coracle_data_dir(path).or(given.is_dir().then_some(given)) {
             let member = StoppedMember::open(&DataDir::new(root, wal_dir), parsed)?.replayed;
-            let kind = SourceKind::Directory { uncommitted: member.uncommitted() };
+            let kind = SourceKind::Directory { uncommitted: member.uncommitted_count() };
             return Ok(StateSource { kind, state: member.state, _temp_dir: None });
         }
         let is_own = salvage::is_coracle_database(path)?;

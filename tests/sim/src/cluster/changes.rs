@@ -44,16 +44,16 @@ impl Cluster {
         if changes.is_empty() {
             return;
         }
-        let (kind, steps) = changes[random.below(changes.len() as u64) as usize];
-        let change = Fault { kind, victim: Victim::Node(random.below(9) as u8), ..fault };
+        let (kind, steps) = changes[random.next_below(changes.len() as u64) as usize];
+        let change = Fault { kind, victim: Victim::Node(random.next_below(9) as u8), ..fault };
         if fault.kind == FaultKind::CancelledChange {
             let round_trip = round_trip_us(&self.settings);
             let micros = log_uniform(&mut random, round_trip / 4 + 1, round_trip * 5) as u32;
             self.act([Action::CancelChanges(Some(micros))]);
             self.active.push((fault, CLIENT));
         } else {
-            let kind = FAILURES[random.below(FAILURES.len() as u64) as usize];
-            self.await_step(Fault { kind, ..fault }, random.below(steps) as usize);
+            let kind = FAILURES[random.next_below(FAILURES.len() as u64) as usize];
+            self.await_step(Fault { kind, ..fault }, random.next_below(steps) as usize);
         }
         self.begin(change);
     }

@@ -27,7 +27,7 @@ impl Cluster {
             if candidates.iter().any(is_healthy) && random.chance(PREFER_HEALTHY_PERCENT) {
                 candidates.retain(is_healthy);
             }
-            self.heal(candidates[random.below(candidates.len() as u64) as usize]);
+            self.heal(candidates[random.next_below(candidates.len() as u64) as usize]);
             has_healed = true;
         }
         has_healed

@@ -56,7 +56,7 @@ impl Backlog {
         (plan.clients, plan.think_time_ms) = (4, 200);
         let settings = &mut plan.settings;
         (settings.nodes, settings.heartbeat_ms, settings.election_ms) = (3, 100, 1_000);
-        settings.network.delay_us = 200 + random.below(500) as u32;
+        settings.network.delay_us = 200 + random.next_below(500) as u32;
         settings.network.jitter_us = settings.network.delay_us / 4;
         settings.disk_latency_us = 200;
         // A member that installs a snapshot may cancel its watchers.
@@ -83,7 +83,7 @@ impl Backlog {
             }
             Backlog::GrantStorm => {
                 tuning.low_limits = false;
-                settings.disk_latency_us = 80_000 + random.below(40_000) as u32;
+                settings.disk_latency_us = 80_000 + random.next_below(40_000) as u32;
             }
         }
         let starts =

@@ -36,10 +36,10 @@ pub(super) fn disturb(plan: &mut Plan) {
     plan.has_users = false;
     let election = u64::from(plan.settings.election_ms);
     let fault = |_| {
-        let kind = KINDS[random.below(KINDS.len() as u64) as usize];
+        let kind = KINDS[random.next_below(KINDS.len() as u64) as usize];
         let begin = log_uniform(random, 1, 3 * election);
         let end = begin + log_uniform(random, election / 20, 3 * election);
-        let victim = Victim::Node(random.below(9) as u8);
+        let victim = Victim::Node(random.next_below(9) as u8);
         Fault { kind, begin, end, victim, amount: kind.draw_amount(random) }
     };
     plan.faults = (0..4 * plan.settings.nodes).map(fault).collect();

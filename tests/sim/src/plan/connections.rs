@@ -25,8 +25,8 @@ pub(super) fn add(plan: &mut Plan) {
     }
     let kinds = [Exit, ClosedLink, ClosedLinks, Reconnect, Reconnect, OtherTimeout];
     for _ in 0..log_uniform(random, 2, 20) {
-        let kind = kinds[random.below(kinds.len() as u64) as usize];
-        let begin = WARM_UP_MS + random.below(plan.duration_ms);
+        let kind = kinds[random.next_below(kinds.len() as u64) as usize];
+        let begin = WARM_UP_MS + random.next_below(plan.duration_ms);
         let (end, victim) = (begin + log_uniform(random, 20, 3_000), draw_victim(60, random));
         if end < plan.duration_ms {
             plan.faults.push(Fault { kind, begin, end, victim, amount: kind.draw_amount(random) });

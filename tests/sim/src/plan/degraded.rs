@@ -42,17 +42,17 @@ pub(super) fn apply(plan: &mut Plan) {
     for degradation in [SlowSyncs, SlowLinks, Starvation, LargeLoss] {
         cases.extend(targets.map(|target| (degradation, target)));
     }
-    let (degradation, target) = cases[random.below(cases.len() as u64) as usize];
+    let (degradation, target) = cases[random.next_below(cases.len() as u64) as usize];
     plan.set_situation(format_args!("{degradation:?}On{target:?}"));
     prepare(plan, random);
 
     let (kind, amount) = match (degradation, target) {
         // An election takes several syncs.
-        (SlowSyncs, Target::Survivors) => (FaultKind::SlowDisk, 500 + random.below(2_000)),
-        (SlowSyncs, _) => (FaultKind::SlowDisk, 500 + random.below(6_000)),
+        (SlowSyncs, Target::Survivors) => (FaultKind::SlowDisk, 500 + random.next_below(2_000)),
+        (SlowSyncs, _) => (FaultKind::SlowDisk, 500 + random.next_below(6_000)),
         (SlowLinks, Target::All) => (FaultKind::SlowLinks, log_uniform(random, 100, 500)),
         (SlowLinks, _) => (FaultKind::SlowLinks, log_uniform(random, 100, 1_500)),
-        (Starvation, _) => (FaultKind::Starved, 400 + random.below(2_100)),
+        (Starvation, _) => (FaultKind::Starved, 400 + random.next_below(2_100)),
         (LargeLoss, _) if random.chance(50) => (FaultKind::LosesLarge, 1_400),
         (LargeLoss, _) => (FaultKind::LosesLargeInbound, 1_400),
     };
@@ -96,7 +96,7 @@ fn prepare(plan: &mut Plan, random: &mut SplitMix64) {
     let settings = &mut plan.settings;
     settings.nodes = if random.chance(30) { 5 } else { 3 };
     (settings.heartbeat_ms, settings.election_ms) = (100, 1_000);
-    settings.network.delay_us = 1_000 + random.below(4_000) as u32;
+    settings.network.delay_us = 1_000 + random.next_below(4_000) as u32;
     settings.network.jitter_us = settings.network.delay_us / 4;
     settings.disk_latency_us = 1_000;
     let tuning = &mut settings.tuning;

@@ -51,7 +51,7 @@ impl Directed {
             InterruptedSnapshots,
         ];
         let mut random = SplitMix64(seed ^ 0xddf8);
-        let situation = all[random.below(all.len() as u64) as usize];
+        let situation = all[random.next_below(all.len() as u64) as usize];
         random.chance(SHARE_PERCENT).then_some(Directed { situation, random })
     }
 
@@ -74,7 +74,7 @@ impl Directed {
         }
         let random = &mut self.random;
         let election = u64::from(plan.settings.election_ms);
-        let follower = Victim::Follower(random.below(9) as u8);
+        let follower = Victim::Follower(random.next_below(9) as u8);
         match self.situation {
             Situation::UselessLeader => {
                 let begin = clear_final_faults(plan, log_uniform(random, 20, 2 * election))?;
@@ -89,7 +89,7 @@ impl Directed {
                 }
             }
             Situation::DivergedTerms => {
-                let begin = clear_final_faults(plan, (2 + random.below(4)) * election)?;
+                let begin = clear_final_faults(plan, (2 + random.next_below(4)) * election)?;
                 plan.settings.tuning.pre_vote = false;
                 // Slow messages and syncs make elections overlap.
                 let slow = plan.settings.election_ms * 1_000 / 8;
@@ -126,12 +126,12 @@ fn slow_removals(plan: &mut Plan, random: &mut SplitMix64) {
     let mut begin = WARM_UP_MS + HEALTH_INTERVAL;
     while begin + 2 * length < plan.duration_ms {
         for index in 0..plan.settings.nodes {
-            let (victim, amount) = (Victim::Node(index), 300 + random.below(1_200) as u32);
+            let (victim, amount) = (Victim::Node(index), 300 + random.next_below(1_200) as u32);
             let end = begin + length;
             plan.faults.push(Fault { kind: FaultKind::SlowDisk, begin, end, victim, amount });
         }
         // A member that loses its disk is replaced, so the number of voters is restored.
-        let victim = Victim::Node(random.below(9) as u8);
+        let victim = Victim::Node(random.next_below(9) as u8);
         add(plan, random, FaultKind::LoseDisk, victim, begin, begin);
         begin += 2 * length + HEALTH_INTERVAL;
     }
@@ -145,13 +145,13 @@ fn interrupt_snapshots(plan: &mut Plan, random: &mut SplitMix64, victim: Victim)
     // failures it can exceed the liveness limit, but not the recovery timeout.
     plan.checks_liveness = false;
     let mut begin = plan.duration_ms - (plan.duration_ms / 2).min(20_000);
-    plan.settings.snapshot_count = 1 + random.below(4) as u32;
+    plan.settings.snapshot_count = 1 + random.next_below(4) as u32;
     plan.settings.tuning.catchup_entries = Some(0);
     let length = 1_000 + u64::from(plan.settings.election_ms);
     while begin + 2 * length < plan.duration_ms {
         add(plan, random, FaultKind::Isolate, victim, begin, begin + length);
         begin += length;
-        let (end, amount) = (begin + length, random.below(30) as u32);
+        let (end, amount) = (begin + length, random.next_below(30) as u32);
         plan.faults.push(Fault { kind: FaultKind::PowerLoss, begin, end, victim, amount });
         begin = end;
     }

@@ -24,7 +24,7 @@ pub(super) fn add(plan: &mut Plan) {
     for _ in 0..log_uniform(random, 3, 30) {
         let kind = if random.chance(20) { FaultKind::DamageLog } else { FaultKind::Damage };
         let (begin, victim) =
-            (WARM_UP_MS + random.below(plan.duration_ms), draw_victim(40, random));
+            (WARM_UP_MS + random.next_below(plan.duration_ms), draw_victim(40, random));
         if begin < plan.duration_ms {
             plan.faults.push(Fault {
                 kind,

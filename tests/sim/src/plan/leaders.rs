@@ -49,7 +49,7 @@ pub(super) fn try_apply(plan: &mut Plan, may_resize: bool) -> bool {
     let settings = &mut plan.settings;
     settings.nodes = if random.chance(30) { 5 } else { 3 };
     (settings.heartbeat_ms, settings.election_ms) = (100, 1_000);
-    settings.network.delay_us = 1_000 + random.below(4_000) as u32;
+    settings.network.delay_us = 1_000 + random.next_below(4_000) as u32;
     settings.network.jitter_us = settings.network.delay_us / 4;
     settings.disk_latency_us = 1_000;
     let tuning = &mut settings.tuning;
@@ -76,9 +76,9 @@ pub(super) fn try_apply(plan: &mut Plan, may_resize: bool) -> bool {
 /// Returns the period of the faults in milliseconds.
 fn known_leader(plan: &mut Plan, random: &mut SplitMix64) -> (u64, Vec<FaultTemplate>) {
     use {ExpectedLeader::*, FaultKind::*, KnownLeader::*, Victim::*};
-    let any = random.below(100) as u32;
+    let any = random.next_below(100) as u32;
     let all = [EndedLeader, OneClosedLink, UnreachableSuccessor, SlowLeader, EquallyBadLinks];
-    let situation = all[random.below(all.len() as u64) as usize];
+    let situation = all[random.next_below(all.len() as u64) as usize];
     plan.set_situation(situation);
     let (expected, period, steps) = match situation {
         // 100 ms and six round trips.
@@ -112,7 +112,7 @@ fn stale_leader(plan: &mut Plan, random: &mut SplitMix64) -> (u64, Vec<FaultTemp
         ClosedLeaderLinks,
         InterruptedTransfer,
     ];
-    let situation = all[random.below(all.len() as u64) as usize];
+    let situation = all[random.next_below(all.len() as u64) as usize];
     plan.set_situation(situation);
     let settings = &mut plan.settings;
     if matches!(situation, LeaderInMinority) {
@@ -123,7 +123,7 @@ fn stale_leader(plan: &mut Plan, random: &mut SplitMix64) -> (u64, Vec<FaultTemp
     let shorten = |index, at| (OtherTimeout, Follower(index), 150, at, at + 100);
     let isolate = |at| (Isolate, Leader, 0, at, at + 4_000);
     match situation {
-        LeaderInMinority => (4_000, vec![(Partition, Leader, 2 << random.below(5), 0, 3_000)]),
+        LeaderInMinority => (4_000, vec![(Partition, Leader, 2 << random.next_below(5), 0, 3_000)]),
         ShorterPromises => (12_000, vec![shorten(0, 0), shorten(1, 1_000), isolate(5_000)]),
         RestartedVoters => (8_000, vec![isolate(0), shorten(0, 1), shorten(1, 2)]),
         ClosedLeaderLinks => (8_000, vec![(ClosedLinks, Leader, 0, 0, 4_000)]),

@@ -40,7 +40,7 @@ pub(super) fn add(plan: &mut Plan, nodes: Option<NodeNumber>) {
     plan.has_users = false;
     plan.settings.tuning.quota_bytes = 0;
     plan.faults.retain(|fault| fault.end != LASTING && !fault.kind.loses_data_silently());
-    let situation = match random.below(if nodes.is_some() { 1 } else { 12 }) {
+    let situation = match random.next_below(if nodes.is_some() { 1 } else { 12 }) {
         0..6 => Situation::RandomLosses,
         6 | 7 => Situation::OnlyCopy,
         8 => Situation::DeposedLeader,
@@ -63,7 +63,7 @@ pub(super) fn add(plan: &mut Plan, nodes: Option<NodeNumber>) {
 fn random_losses(plan: &mut Plan, random: &mut SplitMix64) {
     let is_single = random.chance(50);
     for _ in 0..log_uniform(random, 1, 6) {
-        let copied = WARM_UP_MS + random.below(plan.duration_ms / 2);
+        let copied = WARM_UP_MS + random.next_below(plan.duration_ms / 2);
         let begin = copied + log_uniform(random, 100, plan.duration_ms / 3);
         let end = begin + log_uniform(random, 20, 5_000);
         let kind = if random.chance(60) { FaultKind::RollBack } else { FaultKind::Wipe };

@@ -64,7 +64,7 @@ impl Situation {
         settings.nodes = 3;
         settings.heartbeat_ms = 100;
         settings.election_ms = 1_000;
-        settings.network.delay_us = 1_000 + random.below(4_000) as u32;
+        settings.network.delay_us = 1_000 + random.next_below(4_000) as u32;
         settings.network.jitter_us = settings.network.delay_us / 4;
         settings.disk_latency_us = 1_000;
         settings.tuning.pre_vote = true;
@@ -89,7 +89,7 @@ impl Situation {
             // Many clients must wait at the slow follower at the same time.
             Situation::SlowReadIndex => plan.clients = 16,
             Situation::UnappliedRevocation | Situation::RenewedWhileRevoked => {
-                settings.disk_latency_us = 100_000 + random.below(50_000) as u32;
+                settings.disk_latency_us = 100_000 + random.next_below(50_000) as u32;
             }
             // Most disk operations are then on the log.
             Situation::TornLogs => {
@@ -142,14 +142,14 @@ impl Situation {
                 fault(FaultKind::NotDialling, Victim::Leader, 2_500, 8_000),
             ],
             Situation::SlowReadIndex => {
-                let amount = 150 + random.below(150) as u32;
+                let amount = 150 + random.next_below(150) as u32;
                 vec![Fault { amount, ..fault(FaultKind::SlowLink, Victim::Leader, 0, 9_500) }]
             }
             Situation::UnappliedRevocation => {
                 vec![fault(FaultKind::Exit, Victim::RevokingLeader, 0, 3_000)]
             }
             Situation::TornLogs => {
-                let amount = random.below(6) as u32;
+                let amount = random.next_below(6) as u32;
                 vec![Fault { amount, ..fault(FaultKind::PowerLoss, Victim::Follower(0), 0, 300) }]
             }
             Situation::ReplacedEntries => {

@@ -23,7 +23,7 @@ pub(super) fn add(plan: &mut Plan, random: &mut SplitMix64) {
         return;
     }
     let election = u64::from(plan.settings.election_ms);
-    let situation = match random.below(100) {
+    let situation = match random.next_below(100) {
         0..12 => Situation::KilledRevoker,
         12..30 if election <= 1_200 => Situation::DeafLeader,
         30..40 => Situation::FailedChanges,
@@ -36,7 +36,7 @@ pub(super) fn add(plan: &mut Plan, random: &mut SplitMix64) {
             repeat(plan, random, FaultKind::Crash, Victim::RevokingLeader, 2_000 + 4 * election);
         }
         Situation::DeafLeader => {
-            plan.settings.snapshot_count = 1 + random.below(4) as u32;
+            plan.settings.snapshot_count = 1 + random.next_below(4) as u32;
             plan.settings.tuning.catchup_entries = Some(0);
             repeat(plan, random, FaultKind::Deaf, Victim::Leader, 500 + 3 * election);
         }
@@ -50,11 +50,11 @@ pub(super) fn add(plan: &mut Plan, random: &mut SplitMix64) {
 /// Adds faults of `length` milliseconds, with time for recovery between them.
 fn repeat(plan: &mut Plan, random: &mut SplitMix64, kind: FaultKind, victim: Victim, length: u64) {
     let pause = 1_000 + 2 * u64::from(plan.settings.election_ms);
-    let mut begin = WARM_UP_MS + random.below(pause);
+    let mut begin = WARM_UP_MS + random.next_below(pause);
     while begin + length < plan.duration_ms {
         let amount = kind.draw_amount(random);
         plan.faults.push(Fault { kind, begin, end: begin + length, victim, amount });
-        begin += length + pause + random.below(pause);
+        begin += length + pause + random.next_below(pause);
     }
     plan.faults.sort_by_key(|fault| fault.begin);
 }

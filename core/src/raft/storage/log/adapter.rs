@@ -73,7 +73,7 @@ impl<R: AsyncRuntime> RaftLogReader<TypeConfig<R>> for RaftLog<R> {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
-        self.read_for_member(start..end).await
+        self.read_for_replication(start..end).await
     }
 }
 
@@ -114,7 +114,7 @@ impl<R: AsyncRuntime> RaftLogStorage<TypeConfig<R>> for RaftLog<R> {
         I::IntoIter: OptionalSend,
     {
         let entries: Vec<Entry> = entries.into_iter().collect();
-        self.shared.only_voter.append(&entries);
+        self.shared.only_voter.record_append(&entries);
         if let (Some(first), Some(last)) = (entries.first(), entries.last()) {
             self.shared.host.trace.emit(|| Event::Appended {
                 first: first.log_id.index,

@@ -25,7 +25,7 @@ const FALLBACK_ADVICE: &str = "If it is lost, remove the member from the cluster
                          and add it again; a cluster's only member goes on with its database alone \
                          after one start with --force-new-cluster";
 
-/// How far a member's log is durable.
+/// A shared handle to the last durable index of a member's log.
 #[derive(Clone, Default)]
 pub struct DurableEnd {
     member_id: u64,
@@ -75,7 +75,8 @@ impl LogStore {
     /// Opens the log whose entries `backend` has applied. Fails if the log on the disk belongs to
     /// another database, or lacks entries.
     ///
-    /// Missing entries at the end do not matter if the member continues `alone`.
+    /// Entries missing from the end of the log are tolerated if `alone` is set, that is, if the
+    /// member restarts as a single-member cluster.
     pub fn open_for_backend(
         backend: &Backend,
         host: LogHost,
@@ -111,8 +112,8 @@ impl LogStore {
         if logged.max(committed) > end && !alone {
             return Err(log_incomplete_error(disk, end, logged.max(committed)));
         }
-        // A vote is stored before the entries of its term. A member that continues alone votes
-        // again.
+        // A vote is stored before the entries of its term, so no entry may have a higher term. With
+        // `alone` the member votes again, so this bound does not apply.
         let voted = log_state.vote.filter(|_| !alone).map_or(u64::MAX, |it| it.leader_id.term);
         if let Some(entry) = log_state.index.term_out_of_order(voted) {
             return Err(term_order_error(disk, entry));
@@ -128,8 +129,9 @@ impl LogStore {
         let end_file = EndFile::new(log.shared.host.disk.clone(), owner);
         let end = log.shared.writer.lock().end();
         if let Err(lost) = end_file.check(end) {
-            // The only member has no vote to forget and no better copy to fetch. Its directory may
-            // also be a backup that was copied while it ran.
+            // Tolerate the loss in a single-member cluster, where a lost vote is harmless and no
+            // peer has a better copy. The directory may also be a backup that was copied while the
+            // member ran.
             if !alone && !log.shared.options.is_only_member {
                 return Err(lost);
             }

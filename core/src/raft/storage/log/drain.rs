@@ -25,8 +25,8 @@ impl LogShared {
         let mut writer = self.writer.lock();
         let mut marked = false;
         while let Some(work) = self.take_work(marked) {
-            // After a flush, only requested records are written, because the caller may have
-            // released the disk.
+            // Write no sync marker after a flush, because the caller may already have released the
+            // disk.
             marked = match &work {
                 DrainWork::Batch(batch, _) => {
                     batch.iter().any(|queued| matches!(queued.request, LogRequest::Flush))
@@ -70,7 +70,7 @@ impl LogShared {
             let result = failure.as_ref().map_or(Ok(()), |failure| Err(failure.error()));
             (queued.done)(result);
         }
-        // The requests are complete, so they do not wait for this cleanup.
+        // Clean up only after completing the requests, so that the cleanup does not delay them.
         if !self.options.keeps_page_cache {
             writer.drop_cache();
         }
@@ -106,8 +106,8 @@ impl LogShared {
         error
     }
 
-    /// Takes the queued requests. `None` ends the job, under the same lock that shows the queue to
-    /// be empty.
+    /// Dequeues the next batch. Returns `None` to end the drain job, and clears `draining` under
+    /// the same lock as the check for an empty queue.
     fn take_work(&self, marked: bool) -> Option<DrainWork> {
         let mut state = self.state.lock();
         if state.queue.is_empty() && (marked || state.failure.is_some()) {

@@ -1,11 +1,12 @@
 //! The end file: a separate file that records how far the log was synced.
 //!
-//! A truncated log looks like one that was never longer, and corruption of its last records looks
-//! like a torn write. The member would then forget a vote, or entries that it has acknowledged.
+//! Without this file, a truncated log would look like a shorter intact one, and corruption of its
+//! last records like a torn write. The member would then silently lose a vote, or entries that it
+//! has acknowledged.
 //!
-//! The file is written after each sync of the log, so it never claims too much. It is itself synced
-//! only after a vote: following a power loss it can lag by the latest entries, which rule 8 and
-//! `node/replication/append_receiver.rs` still cover.
+//! The file is written after each sync of the log, so it is never ahead of the log. The file itself
+//! is synced only after a vote, so after a power loss it can miss the latest entries. Raft rule 8
+//! and `node/replication/append_receiver.rs` guard against the loss of those entries.
 
 use std::io;
 use std::sync::Arc;
@@ -76,7 +77,7 @@ impl EndFile {
     }
 
     pub(super) fn remove(&self) -> Result<(), Fatal> {
-        self.disk.remove(LOG_END_FILE).map_err(failed)
+        self.disk.remove(LOG_END_FILE).map_err(write_error)
     }
 
     /// Writes `end` to the file. With `syncs`, it also syncs the file, and recreates it if it was
@@ -90,17 +91,17 @@ impl EndFile {
             record_file::write(&**file, &LogEnd { owner: self.owner, end })?;
             if syncs { file.sync() } else { Ok(()) }
         };
-        record_file::ignore_disk_full(write()).map_err(failed)
+        record_file::ignore_disk_full(write()).map_err(write_error)
     }
 
     /// Makes [`EndFile::check`] fail for any log, until the next end is recorded.
     pub(super) fn invalidate_log(&self) -> Result<(), Fatal> {
         let beyond =
             LogEnd { owner: self.owner, end: WalEnd { term: u64::MAX, ..WalEnd::default() } };
-        record_file::store(&*self.disk, LOG_END_FILE, &beyond).map_err(failed)
+        record_file::store(&*self.disk, LOG_END_FILE, &beyond).map_err(write_error)
     }
 }
 
-fn failed(source: io::Error) -> Fatal {
+fn write_error(source: io::Error) -> Fatal {
     Fatal::Io { action: "write", file: LOG_END_FILE.to_owned(), source }
 }

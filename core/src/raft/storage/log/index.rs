@@ -6,8 +6,8 @@ use super::record::{LogChange, later_log_id};
 use crate::raft::types::{CommittedLeaderId, LogId};
 use crate::wal::RecordPosition;
 
-/// Up to this capacity, a purge frees no memory.
-const SPARE_SLOTS: usize = 64 * 1024;
+/// A purge does not shrink `slots` while its capacity is at most this many slots.
+const SHRINK_THRESHOLD_SLOTS: usize = 64 * 1024;
 
 /// The term and position of each entry after the purge point, without gaps.
 #[derive(Clone, Debug, Default)]
@@ -24,18 +24,18 @@ pub(super) struct IndexSlot {
     /// The entry's position in the WAL; `None` while it is not durable.
     pub(super) position: Option<RecordPosition>,
     /// A running sum of the lengths of the durable entries before this one.
-    start: u64,
+    bytes_before: u64,
 }
 
 impl IndexSlot {
-    fn end(&self) -> u64 {
-        self.start + self.position.map_or(0, |position| position.length.into())
+    fn cumulative_bytes(&self) -> u64 {
+        self.bytes_before + self.position.map_or(0, |position| position.length.into())
     }
 }
 
 impl EntryIndex {
     /// An index for a log of which only the bounds are known: it is purged up to `purged` and ends
-    /// with `last`. The entries in between are missing; see [`EntryIndex::hole`].
+    /// with `last`. The entries in between are missing; see [`EntryIndex::find_missing_index`].
     pub(super) fn without_entries(purged: Option<LogId>, last: Option<LogId>) -> EntryIndex {
         let first = last.map_or(0, |id| id.index + 1);
         EntryIndex { purged, first, slots: VecDeque::new() }
@@ -49,7 +49,7 @@ impl EntryIndex {
     /// The last entry, or the last purged one.
     pub(super) fn last(&self) -> Option<LogId> {
         let slot = self.slots.back();
-        slot.map(|slot| log_id(slot.term, self.next() - 1)).or(self.purged)
+        slot.map(|slot| log_id(slot.term, self.next_index() - 1)).or(self.purged)
     }
 
     pub(super) fn last_durable(&self) -> Option<LogId> {
@@ -58,12 +58,12 @@ impl EntryIndex {
     }
 
     /// The index of the first entry in the log.
-    pub(super) fn first(&self) -> u64 {
+    pub(super) fn first_index(&self) -> u64 {
         self.first
     }
 
     /// The index of the next entry.
-    pub(super) fn next(&self) -> u64 {
+    pub(super) fn next_index(&self) -> u64 {
         self.first + self.slots.len() as u64
     }
 
@@ -80,7 +80,7 @@ impl EntryIndex {
     /// anywhere.
     pub(super) fn accepts(&self, index: u64) -> bool {
         let is_new = self.slots.is_empty() && self.purged.is_none() && self.first == 0;
-        index == self.next() || is_new
+        index == self.next_index() || is_new
     }
 
     /// Adds the entry `id`, which [`accepts`](EntryIndex::accepts) must allow.
@@ -90,8 +90,8 @@ impl EntryIndex {
         if self.slots.is_empty() {
             self.first = id.index;
         }
-        let start = self.slots.back().map_or(0, IndexSlot::end);
-        self.slots.push_back(IndexSlot { term: id.leader_id.term, position, start });
+        let start = self.slots.back().map_or(0, IndexSlot::cumulative_bytes);
+        self.slots.push_back(IndexSlot { term: id.leader_id.term, position, bytes_before: start });
     }
 
     /// Records that the entry `id` is durable at `position`, if the log still has it.
@@ -99,18 +99,22 @@ impl EntryIndex {
         if self.log_id(id.index) != Some(id) {
             return;
         }
-        let start =
-            id.index.checked_sub(1).and_then(|before| self.get(before)).map_or(0, IndexSlot::end);
+        let start = id
+            .index
+            .checked_sub(1)
+            .and_then(|before| self.get(before))
+            .map_or(0, IndexSlot::cumulative_bytes);
         let slot = &mut self.slots[(id.index - self.first) as usize];
-        (slot.position, slot.start) = (Some(position), start);
+        (slot.position, slot.bytes_before) = (Some(position), start);
     }
 
     /// The first index of the longest run of durable entries before `end` that takes at most
     /// `bytes`; `None` if all entries fit.
-    pub(super) fn first_within(&self, end: u64, bytes: u64) -> Option<u64> {
+    pub(super) fn first_index_within(&self, end: u64, bytes: u64) -> Option<u64> {
         let last = self.last_durable()?.index.min(end.checked_sub(1)?);
-        let start = self.get(last)?.end().saturating_sub(bytes);
-        let skipped = self.slots.partition_point(|it| it.position.is_some() && it.start < start);
+        let start = self.get(last)?.cumulative_bytes().saturating_sub(bytes);
+        let skipped =
+            self.slots.partition_point(|it| it.position.is_some() && it.bytes_before < start);
         (skipped > 0).then_some(self.first + skipped as u64)
     }
 
@@ -118,7 +122,8 @@ impl EntryIndex {
     pub(super) fn bytes_before(&self, end: u64) -> u64 {
         let last = self.last_durable().zip(end.checked_sub(1));
         let last = last.and_then(|(durable, last)| self.get(durable.index.min(last)));
-        last.zip(self.slots.front()).map_or(0, |(last, first)| last.end() - first.start)
+        last.zip(self.slots.front())
+            .map_or(0, |(last, first)| last.cumulative_bytes() - first.bytes_before)
     }
 
     /// The index of the last entry with a term below `term`, if that entry is in the log or is the
@@ -147,7 +152,7 @@ impl EntryIndex {
         let gone = usize::try_from(next.saturating_sub(self.first)).unwrap_or(usize::MAX);
         self.slots.drain(..gone.min(self.slots.len()));
         // Release the memory of a long log that was kept for a lagging member.
-        if self.slots.capacity() > (self.slots.len() * 8).max(SPARE_SLOTS) {
+        if self.slots.capacity() > (self.slots.len() * 8).max(SHRINK_THRESHOLD_SLOTS) {
             self.slots.shrink_to(self.slots.len() * 2);
         }
         self.first = self.first.max(next);
@@ -162,7 +167,7 @@ impl EntryIndex {
     ) -> Result<(), String> {
         match *change {
             LogChange::Appended(id) if !self.accepts(id.index) => {
-                return Err(format!("entry {} follows entry {}", id.index, self.next() - 1));
+                return Err(format!("entry {} follows entry {}", id.index, self.next_index() - 1));
             }
             LogChange::Appended(id) => self.append(id, Some(position)),
             LogChange::Truncate(after) => self.truncate(after),
@@ -181,8 +186,8 @@ impl EntryIndex {
         self.slots.iter().position(is_wrong).map(|at| self.first + at as u64)
     }
 
-    /// The index of an entry that should be there but is missing, if the replay began too late.
-    pub(super) fn hole(&self) -> Option<u64> {
+    /// The index of a missing entry, if the replay started after the segment that held it.
+    pub(super) fn find_missing_index(&self) -> Option<u64> {
         let expected = self.purged.map_or(0, |id| id.index + 1);
         (self.first > expected).then_some(expected)
     }

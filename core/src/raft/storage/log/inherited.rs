@@ -1,4 +1,4 @@
-//! Creates a member's log from the vote and the last entries that etcd has left, during a takeover.
+//! Creates a member's log from etcd's vote and last entries when taking over its data directory.
 
 use std::sync::Arc;
 
@@ -22,16 +22,17 @@ const BATCH_ENTRIES: usize = 256;
 pub struct InheritedLog {
     pub member_id: u64,
     pub base: Predecessor,
-    /// The member that got the vote in the highest term; 0 for none.
+    /// The member voted for in the highest term; 0 for none.
     pub vote: u64,
     /// The last entry that is known to be committed.
     pub commit: u64,
-    /// The entries after the database, each with its term. An entry without a command is a no-op.
+    /// The entries not yet applied to the database, each with its term. An entry without a command
+    /// is a no-op.
     pub entries: Vec<(u64, Option<Command>)>,
 }
 
 impl InheritedLog {
-    /// Writes the log durably to a `disk` that has none.
+    /// Durably writes the log to `disk`, which must not contain a log yet.
     pub fn write(self, disk: Arc<dyn Disk>, options: WalOptions) -> Result<(), Fatal> {
         let Predecessor { cluster_id, term, index, index_term } = self.base;
         let id = |term, index| LogId { leader_id: CommittedLeaderId::new(term), index };

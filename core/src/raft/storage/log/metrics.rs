@@ -44,7 +44,7 @@ impl LogCounters {
         metrics.written_bytes += bytes as u64;
         metrics.writes += 1;
         metrics.write_time += took;
-        if let Some(bucket) = metrics.write_buckets.get_mut(bucket_of(took)) {
+        if let Some(bucket) = metrics.write_buckets.get_mut(bucket_index(took)) {
             *bucket += 1;
         }
     }
@@ -54,13 +54,13 @@ impl LogCounters {
         metrics.fsyncs += 1;
         metrics.fsync_time += took;
         metrics.requests += requests as u64;
-        if let Some(bucket) = metrics.fsync_buckets.get_mut(bucket_of(took)) {
+        if let Some(bucket) = metrics.fsync_buckets.get_mut(bucket_index(took)) {
             *bucket += 1;
         }
     }
 }
 
-fn bucket_of(took: Duration) -> usize {
+fn bucket_index(took: Duration) -> usize {
     let limit = |bucket: &usize| Duration::from_millis(1 << bucket);
     (0..LogMetrics::BUCKETS).find(|bucket| took <= limit(bucket)).unwrap_or(LogMetrics::BUCKETS)
 }
@@ -70,11 +70,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn buckets_are_those_of_etcd() {
-        assert_eq!(bucket_of(Duration::ZERO), 0);
-        assert_eq!(bucket_of(Duration::from_millis(1)), 0);
-        assert_eq!(bucket_of(Duration::from_micros(1001)), 1);
-        assert_eq!(bucket_of(Duration::from_millis(8192)), 13);
-        assert_eq!(bucket_of(Duration::from_millis(8193)), 14, "only in the sum");
+    fn histogram_buckets_match_etcd() {
+        assert_eq!(bucket_index(Duration::ZERO), 0);
+        assert_eq!(bucket_index(Duration::from_millis(1)), 0);
+        assert_eq!(bucket_index(Duration::from_micros(1001)), 1);
+        assert_eq!(bucket_index(Duration::from_millis(8192)), 13);
+        assert_eq!(bucket_index(Duration::from_millis(8193)), 14, "only in the sum");
     }
 }

@@ -1,7 +1,7 @@
 //! Reads entries from the cache or from their segments.
 //!
-//! What to read is determined under the state's lock, but the reading itself needs no lock: entries
-//! that are purged or truncated meanwhile are still read.
+//! Entries are located under the state lock, but read without it. Entries that are purged or
+//! truncated in between are still returned.
 
 use std::io;
 use std::ops::{Bound, Range, RangeBounds};
@@ -17,7 +17,7 @@ use openraft::storage::{LeaderBoundedStreamError, LeaderBoundedStreamResult};
 use super::record::{decode_entry, entry_bytes};
 use super::{LogStore, State};
 use crate::error::Fatal;
-use crate::platform::on_worker;
+use crate::platform::run_on_worker;
 use crate::raft::types::{AsyncRuntime, Entry, LeaderId, LogId, TypeConfig, Vote};
 use crate::wal::{LocatedRecord, Segments};
 
@@ -37,9 +37,11 @@ impl EntrySource {
             EntrySource::Segment(log_id, located) => (log_id, located),
         };
         let entry = decode_entry(located.read()?);
-        let entry = entry.map_err(|malformed| located.corrupt(malformed.to_string()))?;
+        let entry = entry.map_err(|malformed| located.corruption_error(malformed.to_string()))?;
         if entry.log_id != log_id {
-            return Err(located.corrupt(format!("entry {} in place of {log_id}", entry.log_id)));
+            return Err(
+                located.corruption_error(format!("entry {} in place of {log_id}", entry.log_id))
+            );
         }
         Ok(entry)
     }
@@ -56,7 +58,9 @@ impl State {
     ) -> Result<Vec<EntrySource>, Fatal> {
         let mut sources = Vec::new();
         let mut bytes = 0;
-        for index in range.start.max(self.index.first())..range.end.min(self.index.next()) {
+        for index in
+            range.start.max(self.index.first_index())..range.end.min(self.index.next_index())
+        {
             if bytes >= limit {
                 break;
             }
@@ -91,7 +95,7 @@ impl LogStore {
     /// Reads the first entries in `range` for one replication message, on the reader worker unless
     /// they are cached. Reading gigabytes for a member that catches up would otherwise block the
     /// node's thread on the disk.
-    pub(super) async fn read_for_member(&self, range: Range<u64>) -> io::Result<Vec<Entry>> {
+    pub(super) async fn read_for_replication(&self, range: Range<u64>) -> io::Result<Vec<Entry>> {
         let shared = &self.shared;
         let sources =
             shared.state.lock().locate(&shared.segments, range, shared.options.read_bytes);
@@ -99,7 +103,7 @@ impl LogStore {
         let is_cached = sources.iter().all(|source| matches!(source, EntrySource::Cache(_)));
         let read = move || sources.into_iter().map(EntrySource::read).collect();
         let entries = match &shared.host.reader {
-            Some(reader) if !is_cached => on_worker(reader, read).await,
+            Some(reader) if !is_cached => run_on_worker(reader, read).await,
             _ => read(),
         };
         entries.map_err(|fatal| shared.fail(fatal))
@@ -114,7 +118,7 @@ impl LogStore {
     /// Returns the encoded command of each of the first entries in `range`, or empty bytes for an
     /// entry without one. Returns nothing if the log lacks the first entry.
     pub(crate) fn commands(&self, range: Range<u64>, limit: usize) -> Vec<Bytes> {
-        // On a failure, the log has already notified its node.
+        // The error can be ignored, because the log has already reported it to the node.
         let entries = self.read(range.clone(), limit).unwrap_or_default();
         let wanted = entries.into_iter().zip(range).take_while(|(it, at)| it.log_id.index == *at);
         let command = |(entry, _): (Entry, u64)| match entry.payload {
@@ -154,8 +158,8 @@ impl LogStore {
         entries.map(|entries| (vote, entries)).map_err(|fatal| self.shared.fail(fatal))
     }
 
-    /// The entries in `range` that can be read, for display. A corrupt entry stops the member only
-    /// when the member needs it.
+    /// Returns the readable entries in `range`, for display. Unlike a normal read, this does not
+    /// stop the member if an entry is corrupt.
     pub(super) fn peek(&self, range: Range<u64>) -> Vec<Entry> {
         let sources = self.shared.state.lock().locate(&self.shared.segments, range, usize::MAX);
         sources.into_iter().flatten().map_while(|source| source.read().ok()).collect()
@@ -164,21 +168,21 @@ impl LogStore {
 
 /// The log IDs in `range`, each as an entry without a payload.
 ///
-/// openraft calls this only for committed entries. It collects the whole range, and up to 1,024
-/// further entries, before the state machine applies them, and it counts no bytes. With their
-/// commands, the entries of a member whose state lags could take gigabytes. So the state machine
-/// reads the payloads itself, with [`LogStore::entry_reader`].
+/// openraft calls this only for committed entries. It buffers the whole range, and up to 1,024
+/// further entries, before the state machine applies them, with no limit on bytes. With payloads,
+/// that buffer could take gigabytes on a member whose apply lags. So the state machine reads the
+/// payloads itself, with [`LogStore::entry_reader`].
 pub(super) fn entries_stream(
     log: &LogStore,
     range: Range<u64>,
 ) -> impl Stream<Item = io::Result<Entry>> + Send + use<> {
     let index = &log.shared.state.lock().index;
-    let stored = range.start.max(index.first())..range.end.min(index.next());
+    let stored = range.start.max(index.first_index())..range.end.min(index.next_index());
     let log_ids: Vec<LogId> = stored.map_while(|at| index.log_id(at)).collect();
     stream::iter(log_ids).map(|log_id| Ok(Entry { log_id, payload: EntryPayload::Blank }))
 }
 
-/// The entries in `range`, as long as the vote is for the established `leader`.
+/// Streams the entries in `range` for as long as the stored vote is a committed vote for `leader`.
 pub(super) fn leader_bounded_stream<R: AsyncRuntime>(
     log: LogStore,
     leader: LeaderId,
@@ -201,12 +205,17 @@ struct ChunkedEntries<F> {
     range: Range<u64>,
     chunk: vec::IntoIter<Entry>,
     /// Whether a read was made. Even an empty range is read once, because that may return an error.
-    begun: bool,
+    has_read: bool,
 }
 
 impl<F> ChunkedEntries<F> {
     fn new(range: &impl RangeBounds<u64>, read: F) -> Self {
-        ChunkedEntries { read, range: bounds(range), chunk: Vec::new().into_iter(), begun: false }
+        ChunkedEntries {
+            read,
+            range: bounds(range),
+            chunk: Vec::new().into_iter(),
+            has_read: false,
+        }
     }
 }
 
@@ -217,10 +226,10 @@ impl<E, F: FnMut(Range<u64>) -> Result<Vec<Entry>, E>> Iterator for ChunkedEntri
         if let Some(entry) = self.chunk.next() {
             return Some(Ok(entry));
         }
-        if self.begun && self.range.is_empty() {
+        if self.has_read && self.range.is_empty() {
             return None;
         }
-        self.begun = true;
+        self.has_read = true;
         match (self.read)(self.range.clone()) {
             Ok(entries) => {
                 let next = entries.last().map_or(self.range.end, |last| last.log_id.index + 1);

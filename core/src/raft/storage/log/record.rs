@@ -12,13 +12,13 @@ use prost::Message;
 use crate::api::coraclepb as pb;
 use crate::raft::convert::{Malformed, membership_message};
 use crate::raft::types::{CommittedLeaderId, Entry, LogId, Membership, ProposedCommand, Vote};
-use crate::raft::validation::{check_log_id, check_number};
+use crate::raft::validation::{check_log_id, check_term_or_index};
 use crate::wal::{Batch, RecordKind};
 
 const LOG_ID_BYTES: usize = 16;
-const BLANK: u8 = 0;
-const COMMAND: u8 = 1;
-const MEMBERSHIP: u8 = 2;
+const TAG_BLANK: u8 = 0;
+const TAG_COMMAND: u8 = 1;
+const TAG_MEMBERSHIP: u8 = 2;
 
 /// The member that owns the log. All zeroes in a log of the first release, which did not record it.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
@@ -36,7 +36,7 @@ impl LogOwner {
     }
 }
 
-/// What a segment starts with: the result of all earlier records, except entries.
+/// The first record of a segment: the log state after all earlier records, without the entries.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub(super) struct StoredState {
     #[prost(message, optional, tag = "1")]
@@ -79,7 +79,7 @@ impl LogBase {
     pub(super) fn decode(bytes: &[u8]) -> Result<LogBase, Malformed> {
         let stored = StoredState::decode(bytes);
         let stored = stored.map_err(|_| Malformed("a segment's start is not a state"))?;
-        check_number(stored.vote.unwrap_or_default().term)?;
+        check_term_or_index(stored.vote.unwrap_or_default().term)?;
         [stored.purged, stored.last, stored.committed]
             .into_iter()
             .flatten()
@@ -135,8 +135,8 @@ impl LogChange {
         let change = match kind {
             RecordKind::Start | RecordKind::SyncMarker => return Ok(None),
             RecordKind::Vote => {
-                let vote = pb::Vote::decode(payload).map_err(|_| NOT_A_VOTE)?;
-                check_number(vote.term)?;
+                let vote = pb::Vote::decode(payload).map_err(|_| MALFORMED_VOTE)?;
+                check_term_or_index(vote.term)?;
                 return Ok(Some(LogChange::Vote(vote.into())));
             }
             // The payload is decoded when the entry is read.
@@ -150,7 +150,7 @@ impl LogChange {
     }
 }
 
-const NOT_A_VOTE: Malformed = Malformed("a vote record holds no vote");
+const MALFORMED_VOTE: Malformed = Malformed("a vote record holds no vote");
 
 pub(super) fn push_vote(batch: &mut Batch, vote: Vote) {
     batch.push(RecordKind::Vote, |buffer| buffer.extend(pb::Vote::from(vote).encode_to_vec()));
@@ -177,13 +177,13 @@ pub(super) fn push_entry(batch: &mut Batch, entry: &Entry) {
     batch.push(RecordKind::Entry, |buffer| {
         put_log_id(buffer, entry.log_id);
         match &entry.payload {
-            EntryPayload::Blank => buffer.push(BLANK),
+            EntryPayload::Blank => buffer.push(TAG_BLANK),
             EntryPayload::Normal(command) => {
-                buffer.push(COMMAND);
+                buffer.push(TAG_COMMAND);
                 buffer.extend_from_slice(&command.0);
             }
             EntryPayload::Membership(membership) => {
-                buffer.push(MEMBERSHIP);
+                buffer.push(TAG_MEMBERSHIP);
                 buffer.extend(membership_message(membership, None).encode_to_vec());
             }
         }
@@ -195,9 +195,9 @@ pub(super) fn decode_entry(mut payload: Bytes) -> Result<Entry, Malformed> {
     let log_id = get_log_id(&mut payload)?;
     let tag = payload.try_get_u8().map_err(|_| Malformed("an entry has no payload"))?;
     let payload = match tag {
-        BLANK => EntryPayload::Blank,
-        COMMAND => EntryPayload::Normal(ProposedCommand(payload)),
-        MEMBERSHIP => {
+        TAG_BLANK => EntryPayload::Blank,
+        TAG_COMMAND => EntryPayload::Normal(ProposedCommand(payload)),
+        TAG_MEMBERSHIP => {
             let message = pb::Membership::decode(payload);
             let message = message.map_err(|_| Malformed("an entry holds no membership"))?;
             EntryPayload::Membership(Membership::try_from(message)?)
@@ -207,9 +207,9 @@ pub(super) fn decode_entry(mut payload: Bytes) -> Result<Entry, Malformed> {
     Ok(Entry { log_id, payload })
 }
 
-/// The bytes that an entry is charged besides its command. This is not its real size in memory,
-/// because it limits batches, and a run must be deterministic across platforms with different
-/// pointer sizes.
+/// The fixed overhead counted for each entry, in addition to its command. It is not the real
+/// in-memory size, because it affects batch limits, and a run must be deterministic across
+/// platforms with different pointer sizes.
 const ENTRY_OVERHEAD_BYTES: usize = 64;
 
 /// The approximate memory for an entry, in bytes.

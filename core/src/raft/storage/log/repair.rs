@@ -11,7 +11,7 @@ use super::writer::{LogRequest, LogWriter};
 use super::{LogOwner, LogStore};
 use crate::api::coraclepb as pb;
 use crate::error::{Corruption, Fatal};
-use crate::platform::{Clock, Disk, on_worker};
+use crate::platform::{Clock, Disk, run_on_worker};
 use crate::quarantine::QuarantineSet;
 use crate::raft::types::{LogId, NO_MEMBER, Vote};
 use crate::wal::{self, Segments, Wal, WalOptions};
@@ -29,8 +29,8 @@ impl LogStore {
     /// Waits until the log's worker has nothing to do. A failed log rejects a flush, but may still
     /// be writing.
     pub(crate) async fn wait_until_idle(&self) {
-        // If the worker is gone, it is idle too.
-        let _ = on_worker(&self.shared.host.worker, || Ok(())).await;
+        // A stopped worker counts as idle, so the error is ignored.
+        let _ = run_on_worker(&self.shared.host.worker, || Ok(())).await;
     }
 
     pub(crate) fn segments(&self) -> Segments {
@@ -66,7 +66,7 @@ pub(crate) struct StoppedLog {
 #[derive(Clone, Copy)]
 pub(crate) struct IntactLog {
     /// The applied index of the oldest state from which the log can continue.
-    pub oldest_state: u64,
+    pub min_applied_index: u64,
     /// The last entry that is known to be committed.
     pub committed: Option<pb::LogId>,
 }
@@ -94,7 +94,7 @@ impl StoppedLog {
             }
             Ok(base) if base.vote.is_none() || index(base.committed) > index(base.last) => Ok(None),
             Ok(base) => Ok(Some(IntactLog {
-                oldest_state: index(base.purged).unwrap_or(0),
+                min_applied_index: index(base.purged).unwrap_or(0),
                 committed: base.committed.or(base.purged).map(Into::into),
             })),
             Err(fatal) if fatal.corruption() == Some(Corruption::Log) => Ok(None),
@@ -105,14 +105,14 @@ impl StoppedLog {
     /// Prepares an intact log to continue from the state at `applied`. Returns false if the log has
     /// a different entry at that index, from a deposed leader.
     pub(crate) fn align_with_state(&self, applied: pb::LogId) -> Result<bool, Fatal> {
-        let ((wal, LogReplay { base, index, highest, .. }), applied) =
+        let ((wal, LogReplay { base, index, max_index_by_segment, .. }), applied) =
             (self.open()?, LogId::from(applied));
         if base.last.is_some_and(|last| last.index >= applied.index) {
             return Ok(index.log_id(applied.index).or(base.purged) == Some(applied));
         }
         if base.vote.is_none_or(|vote| vote.leader_id.term < applied.leader_id.term) {
-            let vote = [LogRequest::Vote(abstention(applied))];
-            LogWriter::new(wal, base, highest).write(
+            let vote = [LogRequest::Vote(abstention_vote(applied))];
+            LogWriter::new(wal, base, max_index_by_segment).write(
                 vote.iter(),
                 None,
                 &Clock::stopped(),
@@ -134,7 +134,7 @@ impl StoppedLog {
         self.invalidate()?;
         install()?;
         wal::quarantine(&*self.disk, quarantine)?;
-        let (vote, last) = (Some(abstention(applied.into())), Some(applied.into()));
+        let (vote, last) = (Some(abstention_vote(applied.into())), Some(applied.into()));
         let base = LogBase { vote, purged: last, last, committed: last, owner: self.owner };
         let wal =
             Wal::open(self.disk.clone(), self.options.clone(), &base.encode(), &mut |_| Ok(()))?;
@@ -154,8 +154,8 @@ impl StoppedLog {
     }
 }
 
-/// A vote for no member in the term of `applied`, because the member may already have voted in that
-/// term.
-fn abstention(applied: LogId) -> Vote {
+/// Returns a vote for no member in the term of `applied`. It prevents a double vote, because the
+/// member may already have voted in that term.
+fn abstention_vote(applied: LogId) -> Vote {
     Vote::new(applied.leader_id.term, NO_MEMBER)
 }

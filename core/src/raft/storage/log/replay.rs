@@ -15,7 +15,7 @@ pub(super) struct LogReplay {
     pub(super) base: LogBase,
     pub(super) index: EntryIndex,
     /// The highest entry index in each segment.
-    pub(super) highest: BTreeMap<u64, u64>,
+    pub(super) max_index_by_segment: BTreeMap<u64, u64>,
     started: bool,
 }
 
@@ -28,7 +28,7 @@ pub(super) fn open(
     let mut replay = LogReplay::default();
     let empty = LogBase { owner, ..replay.base }.encode();
     let wal = Wal::open(disk, options, &empty, &mut |record| replay.apply_record(record))?;
-    match replay.index.hole() {
+    match replay.index.find_missing_index() {
         Some(entry) => Err(wal.segments().missing_segment_error(entry)),
         None => Ok((wal, replay)),
     }
@@ -42,7 +42,7 @@ impl LogReplay {
         let change = LogChange::decode(record.kind, record.payload).map_err(|e| e.to_string())?;
         let Some(change) = change else { return Ok(()) };
         if let LogChange::Appended(id) = change {
-            let highest = self.highest.entry(record.position.segment).or_default();
+            let highest = self.max_index_by_segment.entry(record.position.segment).or_default();
             *highest = id.index.max(*highest);
         }
         self.index.replay(&change, record.position)?;

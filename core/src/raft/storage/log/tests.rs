@@ -126,10 +126,10 @@ fn entry_range(term: u64, indexes: std::ops::Range<u64>) -> Vec<Entry> {
 }
 
 #[test]
-fn entries_are_readable_at_once_and_complete_together_with_one_sync() {
+fn appends_are_readable_immediately_and_share_one_sync() {
     let fixture = LogFixture::new(FaultyDisk::default());
     let mut log = fixture.open(LogOptions::default()).unwrap();
-    let syncs = fixture.disk.syncs();
+    let syncs = fixture.disk.sync_count();
     let mut durable: Vec<_> = (0..100)
         .map(|index| Box::pin(append(&mut log, entry_range(1, index..index + 1))))
         .collect();
@@ -138,13 +138,13 @@ fn entries_are_readable_at_once_and_complete_together_with_one_sync() {
     assert_eq!(fixture.worker.submitted.load(Ordering::Relaxed), 1, "one job for all");
     fixture.worker.run();
     assert!(durable.iter_mut().all(|one| one.as_mut().now_or_never().unwrap().is_ok()));
-    assert_eq!(fixture.disk.syncs(), syncs + 1);
+    assert_eq!(fixture.disk.sync_count(), syncs + 1);
     let metrics = log.metrics();
     assert_eq!((metrics.fsyncs, metrics.requests, metrics.fsync_buckets[0]), (1, 100, 1));
 }
 
 #[test]
-fn entries_beyond_the_cache_are_read_from_their_segments() {
+fn evicted_entries_are_read_from_segments() {
     let fixture = LogFixture::new(FaultyDisk::default());
     let mut log = fixture.open(small_options()).unwrap();
     for index in 0..200 {
@@ -159,7 +159,7 @@ fn entries_beyond_the_cache_are_read_from_their_segments() {
 }
 
 #[test]
-fn the_entries_that_openraft_reads_ahead_have_no_commands() {
+fn read_ahead_entries_have_no_payload() {
     use futures_util::StreamExt;
     let fixture = LogFixture::new(FaultyDisk::default());
     let mut log = fixture.open(small_options()).unwrap();
@@ -190,7 +190,7 @@ fn streams_read_in_chunks_and_stop_when_the_leader_changes() {
 }
 
 #[test]
-fn purge_removes_segments_and_a_reopened_log_knows_where_it_begins() {
+fn purge_removes_segments_and_survives_reopen() {
     let fixture = LogFixture::new(FaultyDisk::default());
     let mut log = fixture.open(small_options()).unwrap();
     for index in 0..200 {
@@ -213,23 +213,24 @@ fn purge_removes_segments_and_a_reopened_log_knows_where_it_begins() {
 }
 
 #[test]
-fn the_newest_committed_log_id_goes_with_the_next_batch() {
+fn committed_log_id_is_written_with_next_batch() {
     let fixture = LogFixture::new(FaultyDisk::default());
     let mut log = fixture.open(small_options()).unwrap();
     fixture.wait(append(&mut log, entry_range(1, 0..3))).unwrap();
-    let syncs = fixture.disk.syncs();
+    let syncs = fixture.disk.sync_count();
     for index in 0..3 {
         log.save_committed(Some(log_id(1, index))).now_or_never().unwrap().unwrap();
     }
     fixture.worker.run();
-    assert_eq!(fixture.disk.syncs(), syncs, "a commit is not worth a sync");
+    assert_eq!(fixture.disk.sync_count(), syncs, "a commit is not worth a sync");
     fixture.wait(log.flush()).unwrap();
     let mut log = fixture.open(small_options()).unwrap();
     let committed = log.read_committed().now_or_never().unwrap().unwrap();
     assert_eq!(committed, Some(log_id(1, 2)));
 }
 
-/// The caller may open the log again at once, as when a member is restarted within its process.
+/// Nothing may be written after a flush, because the caller may reopen the log immediately, as in
+/// an in-process restart.
 #[test]
 fn after_a_flush_nothing_is_written() {
     let fixture = LogFixture::new(FaultyDisk::default());
@@ -256,7 +257,7 @@ fn corruption_of_records_synced_at_shutdown_is_not_a_torn_tail() {
 }
 
 #[test]
-fn a_hole_is_rejected() {
+fn append_with_index_gap_is_rejected() {
     let fixture = LogFixture::new(FaultyDisk::default());
     let mut log = fixture.open(small_options()).unwrap();
     fixture.wait(append(&mut log, entry_range(1, 0..3))).unwrap();
@@ -277,13 +278,13 @@ fn a_failed_sync_poisons_the_log() {
         fixture.worker.run();
         assert!(first.now_or_never().unwrap().is_err());
         assert!(second.now_or_never().unwrap().is_err());
-        let writes = fixture.disk.syncs();
+        let writes = fixture.disk.sync_count();
         assert!(fixture.wait(log.save_vote(&Vote::new(1, 1))).is_err());
         assert!(
             log.append(entry_range(1, 5..6), IOFlushed::noop()).now_or_never().unwrap().is_err()
         );
         fixture.worker.run();
-        assert_eq!(fixture.disk.syncs(), writes, "nothing is tried again");
+        assert_eq!(fixture.disk.sync_count(), writes, "nothing is tried again");
         assert_eq!(fixture.fatal.lock().len(), 1, "told once: {:?}", fixture.fatal);
     }
 }

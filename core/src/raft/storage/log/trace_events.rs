@@ -19,7 +19,7 @@ impl LogStore {
         }
         let (first, next, ids) = {
             let state = self.shared.state.lock();
-            let (first, next) = (state.index.first(), state.index.next());
+            let (first, next) = (state.index.first_index(), state.index.next_index());
             let ids: Vec<LogId> = (first..next).filter_map(|at| state.index.log_id(at)).collect();
             (first, next, ids)
         };
@@ -36,7 +36,7 @@ impl LogStore {
     /// Describes the last `count` entries: the index, term and content of each and, for a
     /// transaction, its first write.
     pub(crate) fn tail(&self, count: u64) -> Vec<(u64, u64, Change, Option<Change>)> {
-        let next = self.shared.state.lock().index.next();
+        let next = self.shared.state.lock().index.next_index();
         let described = |entry: Entry| {
             let write = match &entry.payload {
                 EntryPayload::Normal(command) => first_write_of_txn(command.0.clone()),
@@ -61,7 +61,7 @@ impl LogStore {
         let own_term = leads.map(|leader| leader.term);
         for entry in entries {
             let term = entry.log_id.leader_id.term;
-            // Every initial member creates the first entry itself.
+            // Term 0 has no leader: every initial member creates the first entry itself.
             if term == 0 || Some(term) == own_term {
                 trace_entry(trace, entry);
             }
@@ -69,7 +69,7 @@ impl LogStore {
     }
 }
 
-/// Traces consecutive entries, with one event for those of the same term.
+/// Traces consecutive log IDs, with one event per term.
 fn trace_log_ids(trace: &Trace, ids: impl Iterator<Item = LogId>) {
     let mut run: Option<(u64, u64, u64)> = None;
     let emit_run =

@@ -14,7 +14,7 @@ use crate::raft::types::{Entry, LogId, Vote};
 use crate::wal::{Batch, RecordKind, RecordPosition, Wal};
 
 /// How much of the encoding buffer is kept for the next batch, in bytes.
-const KEPT_BUFFER_BYTES: usize = 1024 * 1024;
+const RETAINED_BUFFER_BYTES: usize = 1024 * 1024;
 
 /// A queued write request to the log.
 pub(super) enum LogRequest {
@@ -28,20 +28,24 @@ pub(super) enum LogRequest {
     Rotate,
 }
 
-/// The WAL, and the state that its records result in.
+/// The log's writer: owns the WAL, and tracks the log state after the written records.
 pub(super) struct LogWriter {
     wal: Wal,
     pub(super) end_file: Option<EndFile>,
     base: LogBase,
     /// The highest entry index in each segment, including truncated entries. A segment is needed
     /// until that entry is purged.
-    highest: BTreeMap<u64, u64>,
+    max_index_by_segment: BTreeMap<u64, u64>,
     batch: Batch,
 }
 
 impl LogWriter {
-    pub(super) fn new(wal: Wal, base: LogBase, highest: BTreeMap<u64, u64>) -> LogWriter {
-        LogWriter { wal, end_file: None, base, highest, batch: Batch::default() }
+    pub(super) fn new(
+        wal: Wal,
+        base: LogBase,
+        max_index_by_segment: BTreeMap<u64, u64>,
+    ) -> LogWriter {
+        LogWriter { wal, end_file: None, base, max_index_by_segment, batch: Batch::default() }
     }
 
     /// The last written entry.
@@ -62,7 +66,7 @@ impl LogWriter {
         let before = self.base;
         let mut ids = Vec::new();
         let mut count = 0;
-        self.batch.clear(KEPT_BUFFER_BYTES);
+        self.batch.clear(RETAINED_BUFFER_BYTES);
         // Reserve up front, or a growing buffer would copy large entries several times.
         let entries = requests.clone().flat_map(|request| match request {
             LogRequest::Append(entries) => &entries[..],
@@ -95,7 +99,7 @@ impl LogWriter {
         let placed: Vec<_> = ids.into_iter().zip(entries.map(|(_, position)| position)).collect();
         assert_eq!(placed.len(), appended, "each appended entry has a record");
         for (id, position) in &placed {
-            let highest = self.highest.entry(position.segment).or_default();
+            let highest = self.max_index_by_segment.entry(position.segment).or_default();
             *highest = id.index.max(*highest);
         }
         Ok(placed)
@@ -136,7 +140,7 @@ impl LogWriter {
                 self.base.apply(&LogChange::Purge(*upto));
             }
             LogRequest::Rotate => {
-                self.wal.end_segment();
+                self.wal.request_rotation();
                 self.batch.push(RecordKind::SyncMarker, |_| {});
             }
             LogRequest::Flush => self.batch.push(RecordKind::SyncMarker, |_| {}),
@@ -146,10 +150,10 @@ impl LogWriter {
     /// Removes the segments whose entries are all purged, durably.
     pub(super) fn remove_purged(&mut self) -> Result<(), Fatal> {
         let Some(purged) = self.base.purged else { return Ok(()) };
-        let needed = self.highest.iter().find(|(_, highest)| **highest > purged.index);
+        let needed = self.max_index_by_segment.iter().find(|(_, highest)| **highest > purged.index);
         // Segments without entries are removed together with the ones before them.
         let needed = needed.map_or(u64::MAX, |(segment, _)| *segment);
-        self.highest.retain(|segment, _| *segment >= needed);
+        self.max_index_by_segment.retain(|segment, _| *segment >= needed);
         self.wal.remove_before(needed)
     }
 
@@ -157,12 +161,12 @@ impl LogWriter {
     /// its place. It is not synced, and losing it in a crash does no harm. With it, recovery can
     /// tell a corrupt last record from a torn one.
     pub(super) fn write_sync_marker(&mut self, committed: Option<LogId>) -> Result<(), Fatal> {
-        self.batch.clear(KEPT_BUFFER_BYTES);
+        self.batch.clear(RETAINED_BUFFER_BYTES);
         match committed {
             Some(committed) => push_committed(&mut self.batch, committed),
             None => self.batch.push(RecordKind::SyncMarker, |_| {}),
         }
-        let written = self.wal.write_if_room(&mut self.batch)?;
+        let written = self.wal.write_if_preallocated(&mut self.batch)?;
         if let (true, Some(committed)) = (written, committed) {
             self.base.apply(&LogChange::Committed(committed));
         }

@@ -23,11 +23,11 @@ pub(super) fn export(dir: &DataDir, file: &Path) -> Result<()> {
         dir.wal.display()
     );
     let replayed = StoppedMember::read(dir, open_overlay(dir)?)?.replayed;
-    if replayed.uncommitted() > 0 {
+    if replayed.uncommitted_count() > 0 {
         warn(&format!(
             "skipping WAL entries that this member did not know to be committed (entries: {}); \
              `coracle utl inspect` shows whether another member's data reaches further",
-            replayed.uncommitted()
+            replayed.uncommitted_count()
         ));
     }
     write_snapshot(&replayed.state.backend, file)

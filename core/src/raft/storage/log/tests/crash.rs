@@ -1,9 +1,9 @@
 //! Seeded crash tests of the log: power losses, kills and failed syncs.
 //!
 //! A model records all requested steps in order: a vote, one entry, a truncation, a purge. Because
-//! the log has one queue, a crash must leave the result of a prefix of the steps, which includes
-//! all completed ones. This covers everything: no acknowledged step is lost, there is no gap, and
-//! no vote is taken back.
+//! the log has one queue, the state after a crash must equal the result of a prefix of the steps
+//! that includes all completed ones. This one check implies that no acknowledged step is lost, the
+//! log has no gap, and no vote is rolled back.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -48,7 +48,7 @@ impl Model {
         self.entries.values().next_back().map(|entry| entry.log_id).or(self.purged)
     }
 
-    fn next(&self) -> u64 {
+    fn next_index(&self) -> u64 {
         self.last().map_or(0, |id| id.index + 1)
     }
 
@@ -97,12 +97,12 @@ impl LogRun {
         }
     }
 
-    fn request(&mut self, step: Step) {
+    fn record_step(&mut self, step: Step) {
         self.requested.apply(&step);
         self.steps.push(step);
     }
 
-    fn wait_for(&mut self, mut call: PendingCall) {
+    fn track_call(&mut self, mut call: PendingCall) {
         if call.as_mut().now_or_never().is_none() {
             self.waiting.push_back((self.steps.len(), call));
         }
@@ -110,48 +110,52 @@ impl LogRun {
 
     fn random_action(&mut self) {
         let mut log = self.log.clone();
-        match self.random.below(100) {
+        match self.random.next_below(100) {
             0..60 => {
                 let mut entries = Vec::new();
-                for _ in 0..1 + self.random.below(4) {
+                for _ in 0..1 + self.random.next_below(4) {
                     let fill = self.random.next_u64() as u8;
-                    let command = vec![fill; self.random.below(300) as usize];
-                    entries.push(entry(self.term, self.requested.next(), command));
-                    self.request(Step::Entry(entries[entries.len() - 1].clone()));
+                    let command = vec![fill; self.random.next_below(300) as usize];
+                    entries.push(entry(self.term, self.requested.next_index(), command));
+                    self.record_step(Step::Entry(entries[entries.len() - 1].clone()));
                 }
                 let (done, durable) = TypeConfig::<StepRuntime>::oneshot();
                 let appended = log.append(entries, IOFlushed::signal(done)).now_or_never();
                 if appended.expect("append never waits").is_ok() {
-                    self.wait_for(Box::pin(durable.map(|done| done.expect("completed"))));
+                    self.track_call(Box::pin(durable.map(|done| done.expect("completed"))));
                 }
             }
             60..75 => {
                 self.term += 1;
-                let vote = Vote::new(self.term, self.random.below(5));
-                self.request(Step::Vote(vote));
-                self.wait_for(Box::pin(async move { log.save_vote(&vote).await }));
+                let vote = Vote::new(self.term, self.random.next_below(5));
+                self.record_step(Step::Vote(vote));
+                self.track_call(Box::pin(async move { log.save_vote(&vote).await }));
             }
             75..85 => {
                 // Committed entries are never truncated.
                 let from = self.committed.map_or(0, |id| id.index + 1);
                 let uncommitted = self.requested.entries.range(from..).count() as u64;
-                let kept = self.requested.entries.len() as u64 - self.random.below(uncommitted + 1);
+                let kept =
+                    self.requested.entries.len() as u64 - self.random.next_below(uncommitted + 1);
                 let after = self.requested.entries.values().take(kept as usize).next_back();
                 let after = after.map(|entry| entry.log_id).or(self.requested.purged);
                 self.term += 1;
-                self.request(Step::Truncate(after));
-                self.wait_for(Box::pin(async move { log.truncate_after(after).await }));
+                self.record_step(Step::Truncate(after));
+                self.track_call(Box::pin(async move { log.truncate_after(after).await }));
             }
             85..93 => {
                 let ids: Vec<_> =
                     self.requested.entries.values().map(|entry| entry.log_id).collect();
-                let mut upto = ids.get(self.random.below(ids.len() as u64) as usize).copied();
+                let mut upto = ids.get(self.random.next_below(ids.len() as u64) as usize).copied();
                 if self.random.chance(10) {
                     self.term += 1;
-                    upto = Some(log_id(self.term, self.requested.next() + self.random.below(9)));
+                    upto = Some(log_id(
+                        self.term,
+                        self.requested.next_index() + self.random.next_below(9),
+                    ));
                 }
                 if let Some(upto) = upto {
-                    self.request(Step::Purge(upto));
+                    self.record_step(Step::Purge(upto));
                     log.purge(upto).now_or_never().expect("purge never waits").ok();
                 }
             }
@@ -208,7 +212,7 @@ enum CrashKind {
 fn open(disk: FaultyDisk, random: &mut SplitMix64, options: &LogOptions) -> (LogFixture, Log) {
     let mut fixture = LogFixture::new(disk);
     while random.chance(20) {
-        fixture.disk.inject(Fault::PowerLoss, random.below(2));
+        fixture.disk.inject(Fault::PowerLoss, random.next_below(2));
         let opened = fixture.open(options.clone());
         assert!(!matches!(opened, Err(Fatal::Corrupt { .. })), "{:?}", opened.err());
         fixture = LogFixture::new(fixture.disk.crash(random.next_u64()));
@@ -239,13 +243,13 @@ fn run_actions(fixture: &LogFixture, log_run: &mut LogRun, actions: usize, end: 
 fn random_options(random: &mut SplitMix64) -> LogOptions {
     LogOptions {
         wal: WalOptions {
-            segment_bytes: 256 + random.below(4000),
-            preallocate_bytes: 1 + random.below(2000),
+            segment_bytes: 256 + random.next_below(4000),
+            preallocate_bytes: 1 + random.next_below(2000),
         },
-        cache_bytes: random.below(3000) as usize,
-        batch_bytes: 1 + random.below(2000) as usize,
-        read_bytes: 1 + random.below(1000) as usize,
-        owner: LogOwner { cluster_id: random.below(2), member_id: random.below(2) },
+        cache_bytes: random.next_below(3000) as usize,
+        batch_bytes: 1 + random.next_below(2000) as usize,
+        read_bytes: 1 + random.next_below(1000) as usize,
+        owner: LogOwner { cluster_id: random.next_below(2), member_id: random.next_below(2) },
         ..LogOptions::default()
     }
 }
@@ -265,8 +269,8 @@ fn run_crash_cycles(seed: u64, ends: impl Fn(&mut SplitMix64) -> CrashKind) {
         };
         let (opened, mut log) = open(disk, &mut random, &options);
         let found = log_run.check(&mut log);
-        // Whatever an opened log returns must be durable; otherwise a vote that it returned could
-        // be taken back.
+        // Crash again: everything that a reopened log returns must already be durable, or a vote
+        // that it returned could be rolled back.
         let (opened, mut log) = open(opened.disk.crash(random.next_u64()), &mut random, &options);
         assert_eq!(Model::from_log(&mut log), found);
         (fixture, log_run) = (opened, LogRun::new(random.next_u64(), log));
@@ -274,16 +278,17 @@ fn run_crash_cycles(seed: u64, ends: impl Fn(&mut SplitMix64) -> CrashKind) {
 }
 
 #[test]
-fn nothing_acknowledged_is_lost_in_1000_seeds_of_power_losses() {
+fn acknowledged_writes_survive_power_loss_in_1000_seeds() {
     for seed in 0..1000 {
-        let run =
-            || run_crash_cycles(seed, |random| CrashKind::PowerLoss { syncs: random.below(40) });
+        let run = || {
+            run_crash_cycles(seed, |random| CrashKind::PowerLoss { syncs: random.next_below(40) })
+        };
         with_seed_report(seed, run);
     }
 }
 
 #[test]
-fn a_power_loss_at_every_sync_boundary() {
+fn log_recovers_from_power_loss_at_every_sync_boundary() {
     for seed in 0..20 {
         for syncs in 0..40 {
             with_seed_report(seed, || run_crash_cycles(seed, |_| CrashKind::PowerLoss { syncs }));
@@ -297,7 +302,7 @@ fn records_recovered_after_a_kill_or_a_failed_sync_are_durable() {
         let run = || {
             run_crash_cycles(seed, |random| match random.chance(50) {
                 true => CrashKind::Kill,
-                false => CrashKind::SyncError { syncs: random.below(30) },
+                false => CrashKind::SyncError { syncs: random.next_below(30) },
             })
         };
         with_seed_report(seed, run);

@@ -138,6 +138,6 @@ fn openraft_suite_with_small_segments_and_no_cache() {
 }
 
 #[test]
-fn openraft_suite_with_jobs_that_run_later() {
+fn openraft_suite_with_deferred_jobs() {
     run(TaskWorker, small_options());
 }
