@@ -183,7 +183,7 @@ impl BackupSource for MemberSource {
         self.member.client_rejection().is_some()
     }
 
-    fn monotonic(&self) -> Duration {
+    fn monotonic_now(&self) -> Duration {
         self.member.platform().monotonic()
     }
 

@@ -19,7 +19,7 @@ const END_MARKER_BYTES_MAX: u64 = 64 << 20;
 pub(crate) struct EndMarkers {
     pub(crate) intact: Vec<EndMarker>,
     pub(crate) corrupt: Vec<String>,
-    pub(crate) list_names: Vec<String>,
+    pub(crate) file_names: Vec<String>,
     pub(crate) is_forked: bool,
 }
 
@@ -50,12 +50,12 @@ impl EndMarkers {
         // listing.
         for _ in 0..2 {
             ends = EndMarkers {
-                list_names: EndMarkers::list_names(destination, generation)?,
+                file_names: EndMarkers::list_names(destination, generation)?,
                 ..EndMarkers::default()
             };
-            ends.is_forked = ends.list_names.iter().any(|name| name == FORK_MARKER);
+            ends.is_forked = ends.file_names.iter().any(|name| name == FORK_MARKER);
             for name in ends
-                .list_names
+                .file_names
                 .iter()
                 .filter(|name| *name != FORK_MARKER)
                 .map(|it| generation.marker_path(it))
@@ -71,7 +71,7 @@ impl EndMarkers {
                     None => {}
                 }
             }
-            if ends.intact.len() + usize::from(ends.is_forked) >= ends.list_names.len().max(1) {
+            if ends.intact.len() + usize::from(ends.is_forked) >= ends.file_names.len().max(1) {
                 break;
             }
         }
@@ -92,8 +92,9 @@ pub struct Catalog {
     pub logs: Vec<Span>,
     pub bytes: u64,
     pub layers: EncodingLayers,
-    /// Snapshots and logs whose encoding layers are not the generation's. Restores ignore them.
-    pub stray_files: Vec<String>,
+    /// Snapshots and logs whose compression or encryption differs from the generation's. Restores
+    /// ignore them.
+    pub ignored_files: Vec<String>,
     /// The error, if the generation cannot be read. The catalog then has no marker, and only the
     /// files that could be listed.
     pub read_error: Option<String>,
@@ -104,7 +105,7 @@ pub(crate) fn generations(destination: &dyn Destination) -> Result<Vec<Generatio
     Ok(destination.list("")?.iter().filter_map(|(name, _)| Generation::parse(name)).collect())
 }
 
-/// How far a cluster has written a generation.
+/// The cluster that writes a generation, and the latest revision that it has backed up.
 pub struct GenerationProgress {
     /// The ID of the cluster, or 0 if the end marker is lost.
     pub cluster_id: u64,
@@ -202,7 +203,7 @@ impl Catalog {
             bytes: snapshots.iter().chain(logs).map(|(_, bytes)| bytes).sum(),
             snapshots: Vec::new(),
             logs: Vec::new(),
-            stray_files: Vec::new(),
+            ignored_files: Vec::new(),
             read_error: None,
         };
         catalog.snapshots =
@@ -213,8 +214,8 @@ impl Catalog {
         catalog
     }
 
-    /// Parses the names of the files in `dir` that have the generation's encoding layers, and
-    /// records the others as stray files.
+    /// Parses the names of the files in `dir` that have the generation's encoding layers, and adds
+    /// the other files to `ignored_files`.
     fn parse_file_names<T>(
         &mut self,
         files: &[(String, u64)],
@@ -226,7 +227,7 @@ impl Catalog {
             let (plain, layers) = EncodingLayers::split_file_name(name);
             match parse(plain) {
                 Some(parsed) if layers == self.layers => selected.push(parsed),
-                Some(_) => self.stray_files.push(format!("{}/{dir}/{name}", self.generation)),
+                Some(_) => self.ignored_files.push(format!("{}/{dir}/{name}", self.generation)),
                 None => {}
             }
         }
@@ -241,7 +242,8 @@ impl Catalog {
         self.generation.log_path(span, self.layers)
     }
 
-    /// Whether the snapshot or log at `path` is older than all that the retention keeps.
+    /// Whether the snapshot or log at `path` is older than every snapshot within the retention
+    /// period.
     pub fn has_expired(&self, path: &str) -> bool {
         let oldest = self.end_marker.as_ref().and_then(EndMarker::oldest_index);
         oldest.is_some_and(|index| is_before(path, index))
@@ -290,13 +292,13 @@ impl Catalog {
         let mut problems: Vec<_> = corrupt
             .map(|name| Problem::in_file(name, "is corrupt").with_advice(&before(u64::MAX)))
             .collect();
-        if let Some(first) = self.stray_files.first() {
+        if let Some(first) = self.ignored_files.first() {
             let layers = self.layers;
-            let count = self.stray_files.len();
+            let count = self.ignored_files.len();
             let fault = format!("is not {layers} like its generation (such files: {count})");
             problems.push(Problem::in_file(first, &fault).with_advice("move it elsewhere"));
         }
-        // The empty first marker of format 2 lists no files.
+        // A generation in format 2 starts with an empty end marker, which lists no files to check.
         let Some(end) = self.end_marker.as_ref().filter(|end| end.position.index > 0) else {
             if self.corrupt_markers.is_empty() {
                 let text = format!(
@@ -317,7 +319,8 @@ impl Catalog {
             let text = format!("{generation} has no snapshot; {}", last_restore_point_advice(None));
             problems.push(Problem::in_generation(text));
         }
-        // The marker is behind the logs if the destination rejected its replacement.
+        // The end marker lags behind the logs if the destination rejected the write that would have
+        // replaced it.
         let is_reached =
             |newest: &Position| periods.last().is_some_and(|it| it.to.index >= newest.index);
         let last = self.newest_position().filter(|it| !is_reached(it)).unwrap_or(end.position);

@@ -26,7 +26,8 @@ use crate::time;
 
 /// The first line of a log's plain content, and of an end marker in format 1.
 pub(crate) const HEADER: &str = "coracle backup 1\n";
-/// The first line of an end marker in format 2. It stops a writer of 0.3.0, which cannot encrypt.
+/// The first line of an end marker in format 2. Release 0.3.0 rejects it, and so cannot add
+/// unencrypted files to the generation.
 const HEADER_V2: &str = "coracle backup 2\n";
 /// The name of a file, stored among the end markers, that closes a generation because two clusters
 /// have continued it.

@@ -1,4 +1,4 @@
-//! Writes and reads a file of commands.
+//! Encodes and decodes a backup's log file, which holds a sequence of commands.
 //!
 //! Each command is followed by a checksum of the file's name and all commands so far. So a reader
 //! can apply a command at once, and detects a file that was truncated, reordered or renamed.
@@ -18,21 +18,26 @@ use crate::format::{HEADER, Span};
 pub(crate) struct Encoder {
     buffer: Vec<u8>,
     checksum: u32,
-    /// The index of the last command that was written, and of the file's last one.
+    /// The log index of the last command written. `last_index` is that of the file's final command.
     index: u64,
-    last: u64,
+    last_index: u64,
 }
 
 impl Encoder {
     pub(crate) fn new(span: Span) -> Encoder {
         let (index, last) = (span.from.index, span.to.index);
         assert!(index < last, "a log must advance the backup");
-        Encoder { buffer: HEADER.into(), checksum: crc32c(span.name().as_bytes()), index, last }
+        Encoder {
+            buffer: HEADER.into(),
+            checksum: crc32c(span.name().as_bytes()),
+            index,
+            last_index: last,
+        }
     }
 
     pub(crate) fn push(&mut self, index: u64, command: &[u8]) {
         assert!(index > self.index, "the indexes in a log must ascend");
-        assert!(index <= self.last, "a command is beyond its log's span");
+        assert!(index <= self.last_index, "a command is beyond its log's span");
         assert!(command.len() <= PEER_MESSAGE_BYTES, "a command is too long to be read back");
         self.index = index;
         let start = self.buffer.len();
@@ -52,7 +57,7 @@ impl Encoder {
 pub struct Decoder {
     file: BufReader<Reader>,
     checksum: u32,
-    /// The index of the last command that was read, and of the file's last one.
+    /// The log index of the last command read. `last_index` is that of the file's final command.
     index: u64,
     last_index: u64,
 }
@@ -115,17 +120,17 @@ mod tests {
         Span { from: at(from), to: at(to) }
     }
 
-    /// A log of the entries 11 to 14 with correct checksums, whatever the `indexes` are.
-    fn forged(indexes: &[u64]) -> Vec<u8> {
+    /// Builds a log file for entries 11 to 14 that has valid checksums but arbitrary `indexes`.
+    fn forge_log(indexes: &[u64]) -> Vec<u8> {
         let mut encoder = Encoder::new(span(10, 14));
         for index in indexes {
-            (encoder.index, encoder.last) = (0, u64::MAX);
+            (encoder.index, encoder.last_index) = (0, u64::MAX);
             encoder.push(*index, &[]);
         }
         encoder.take().into()
     }
 
-    fn indexes_in(file: Vec<u8>) -> Result<Vec<u64>> {
+    fn decode_indexes(file: Vec<u8>) -> Result<Vec<u64>> {
         let mut decoder = Decoder::new(span(10, 14), Box::new(Cursor::new(file)))?;
         std::iter::from_fn(|| decoder.next_command().transpose()).map(|it| Ok(it?.0)).collect()
     }
@@ -141,10 +146,10 @@ mod tests {
     }
 
     #[test]
-    fn every_truncation_and_bit_flip_of_a_log_or_a_marker_is_detected() {
-        let log = forged(&[11, 13, 14]);
-        assert_eq!(indexes_in(log.clone()).unwrap(), [11, 13, 14]);
-        assert!(corruptions(&log).all(|file| indexes_in(file).is_err()));
+    fn truncations_and_bit_flips_are_detected() {
+        let log = forge_log(&[11, 13, 14]);
+        assert_eq!(decode_indexes(log.clone()).unwrap(), [11, 13, 14]);
+        assert!(corruptions(&log).all(|file| decode_indexes(file).is_err()));
         let marker = EndMarker::default().encode().unwrap();
         assert!(corruptions(&marker).all(|file| EndMarker::decode(&file).unwrap().is_none()));
     }
@@ -153,7 +158,7 @@ mod tests {
     fn indexes_out_of_order_or_outside_the_span_are_errors() {
         for indexes in [&[10, 14][..], &[12, 12, 14], &[13, 12, 14], &[11, 15], &[u64::MAX], &[11]]
         {
-            assert!(indexes_in(forged(indexes)).is_err(), "{indexes:?}");
+            assert!(decode_indexes(forge_log(indexes)).is_err(), "{indexes:?}");
         }
     }
 

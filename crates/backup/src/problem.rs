@@ -8,7 +8,7 @@ pub struct Problem {
     file: Option<String>,
     is_missing: bool,
     /// The complete message for the operator.
-    text: String,
+    message: String,
 }
 
 impl Problem {
@@ -18,18 +18,22 @@ impl Problem {
 
     /// Creates a problem whose message is the file's name followed by `fault`.
     pub fn in_file(file: &str, fault: &str) -> Problem {
-        Problem { file: Some(file.to_owned()), is_missing: false, text: format!("{file} {fault}") }
+        Problem {
+            file: Some(file.to_owned()),
+            is_missing: false,
+            message: format!("{file} {fault}"),
+        }
     }
 
-    pub(crate) fn in_generation(text: String) -> Problem {
-        Problem { file: None, is_missing: false, text }
+    pub(crate) fn in_generation(message: String) -> Problem {
+        Problem { file: None, is_missing: false, message }
     }
 
     pub fn with_advice(self, advice: &str) -> Problem {
-        Problem { text: format!("{}; {advice}", self.text), ..self }
+        Problem { message: format!("{}; {advice}", self.message), ..self }
     }
 
-    pub fn concerns(&self, file: &str) -> bool {
+    pub fn affects_file(&self, file: &str) -> bool {
         self.file.as_deref() == Some(file)
     }
 
@@ -40,6 +44,6 @@ impl Problem {
 
 impl fmt::Display for Problem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.text)
+        f.write_str(&self.message)
     }
 }

@@ -1,4 +1,4 @@
-//! Determines which backup generation in a destination succeeds which.
+//! Determines the successor relation between the backup generations in a destination.
 //!
 //! The first writer of a generation compares its cluster with the existing generations, and records
 //! a link to each in the end marker. `--start-from-backup` follows all these links; the backup
@@ -15,12 +15,12 @@ use crate::format::{EndMarker, Generation, Position};
 const REVISION_MARGIN: i64 = 1_000_000_000;
 
 /// The revision after a restore from a destination whose highest revision is `highest`.
-pub fn raised_revision(highest: i64) -> i64 {
+pub fn bumped_revision(highest: i64) -> i64 {
     (highest / REVISION_MARGIN + 2).saturating_mul(REVISION_MARGIN)
 }
 
-/// The revision at which a restore has started a cluster that is now at `revision`, unless it has
-/// advanced by more than the margin.
+/// Infers the revision at which a restored cluster started from its current `revision`. Valid only
+/// if the cluster has advanced by less than [`REVISION_MARGIN`] since the restore.
 pub fn restored_revision(revision: i64) -> i64 {
     revision / REVISION_MARGIN * REVISION_MARGIN
 }
@@ -39,7 +39,7 @@ pub struct EarlierGeneration {
 pub enum Relation {
     /// The same cluster wrote the earlier generation, before `backup end` or with different flags.
     Continued,
-    /// The cluster was restored from this destination afterwards.
+    /// The cluster was restored from this destination after the earlier generation was written.
     Restored,
     /// The cluster does not have the earlier generation's data.
     Unrelated,
@@ -47,19 +47,19 @@ pub enum Relation {
 
 /// The generations that have no successor.
 pub fn heads(all: &[Catalog]) -> impl Iterator<Item = &Catalog> {
-    all.iter().filter(|earlier| !all.iter().any(|later| continues(later, earlier)))
+    all.iter().filter(|earlier| !all.iter().any(|later| is_successor(later, earlier)))
 }
 
 /// Whether the cluster that wrote `earlier` went on to write `later`. This is known from the
 /// cluster ID and the log, whereas a restore can only be inferred from the revision.
 pub fn continues_in_same_cluster(later: &Catalog, earlier: &Catalog) -> bool {
-    continues(later, earlier)
+    is_successor(later, earlier)
         && links_to(earlier, later).any(|link| link.relation == Relation::Continued)
 }
 
-/// Whether `later` succeeds `earlier`. It does not if `earlier` has grown since, because two
-/// clusters have then run concurrently.
-pub fn continues(later: &Catalog, earlier: &Catalog) -> bool {
+/// Whether `later` is a successor of `earlier`. False if `earlier` has grown since the link was
+/// recorded, because two clusters must then have run concurrently.
+pub fn is_successor(later: &Catalog, earlier: &Catalog) -> bool {
     let end = end_position(earlier);
     let later_end = end_position(later);
     links_to(earlier, later).any(|link| match link.relation {
@@ -87,7 +87,8 @@ fn links_to<'a>(
 
 /// Computes the links from a new generation to the `others`. `own` has the new generation's cluster
 /// and position. `last` is the cluster's previous generation, if the backup mark names one.
-/// Otherwise, `is_foreign` must report whether a position is absent from the cluster's log.
+/// Otherwise, `is_foreign_position` must report whether a position is absent from the cluster's
+/// log.
 pub(crate) fn link_to_earlier(
     own: &EndMarker,
     last: Option<Generation>,
@@ -99,11 +100,12 @@ pub(crate) fn link_to_earlier(
         index: end_position(catalog).index,
         relation,
     };
-    // The revision reveals a restore, even a manual one through a snapshot file.
+    // Detect a restore by its revision bump, which also works for a manual restore from a snapshot
+    // file.
     let highest = others.iter().map(|other| end_position(other).revision).max().unwrap_or(0);
     let last = others.iter().find(|other| Some(other.generation) == last);
     if last.is_none()
-        && own.position.revision / REVISION_MARGIN == raised_revision(highest) / REVISION_MARGIN
+        && own.position.revision / REVISION_MARGIN == bumped_revision(highest) / REVISION_MARGIN
     {
         return others.iter().map(|other| link(other, Relation::Restored)).collect();
     }
@@ -112,14 +114,16 @@ pub(crate) fn link_to_earlier(
         links.push(link(last, Relation::Continued));
         links.extend(inherited_links(last));
     }
-    // An unreadable generation may be another user's. Without a link, it counts as not continued.
+    // Skip unreadable generations, which may belong to another user. Without a link, they have no
+    // successor.
     for head in heads(others).filter(|head| head.read_error.is_none()) {
         if links.iter().any(|link| link.history == head.generation.0) {
             continue;
         }
         let mut known = others.iter().flat_map(|other| links_to(head, other));
         let was_unrelated = known.any(|link| link.relation == Relation::Unrelated);
-        // An empty cluster with the same flags has the same ID, but other commands.
+        // A cluster bootstrapped again with the same flags has the same ID, so check the commands
+        // in its log too.
         let is_own = |end: &EndMarker| {
             last.is_none()
                 && !was_unrelated
@@ -167,50 +171,51 @@ mod tests {
         ));
     }
 
-    fn newest(all: &[Catalog]) -> Vec<u64> {
+    fn head_ids(all: &[Catalog]) -> Vec<u64> {
         heads(all).map(|head| head.generation.0).collect()
     }
 
     #[test]
-    fn the_chain_leads_through_restores_and_new_flags_also_after_a_deletion() {
+    fn succession_survives_restores_flag_changes_and_deletions() {
         let mut all = Vec::new();
         start_generation(&mut all, 1, 1, 50);
-        start_generation(&mut all, 2, 2, raised_revision(50) + 3);
-        start_generation(&mut all, 2, 2, raised_revision(50) + 9);
-        assert_eq!(newest(&all), [3]);
+        start_generation(&mut all, 2, 2, bumped_revision(50) + 3);
+        start_generation(&mut all, 2, 2, bumped_revision(50) + 9);
+        assert_eq!(head_ids(&all), [3]);
         all.remove(1);
-        assert_eq!(newest(&all), [3]);
-        start_generation(&mut all, 3, 3, raised_revision(raised_revision(50)));
-        assert_eq!(newest(&all), [4]);
+        assert_eq!(head_ids(&all), [3]);
+        start_generation(&mut all, 3, 3, bumped_revision(bumped_revision(50)));
+        assert_eq!(head_ids(&all), [4]);
     }
 
     #[test]
-    fn an_empty_cluster_with_the_same_id_continues_nothing() {
+    fn recreated_cluster_with_same_id_is_not_a_successor() {
         let mut all = Vec::new();
         start_generation(&mut all, 1, 1, 50);
         start_generation(&mut all, 1, 2, 70);
-        assert_eq!(newest(&all), [1, 2]);
-        // Later, the cluster's log no longer shows that the first generation is foreign.
+        assert_eq!(head_ids(&all), [1, 2]);
+        // The first generation stays unrelated even once the cluster's log can no longer prove that
+        // another cluster wrote it.
         let links = link_to_earlier(all[1].end_marker.as_ref().unwrap(), None, &all, |_| false);
         let relations = Vec::from_iter(links.iter().map(|link| link.relation));
         assert_eq!(relations, [Relation::Unrelated, Relation::Continued]);
     }
 
     #[test]
-    fn a_member_rolled_back_into_its_earlier_generation_makes_a_fork() {
+    fn rolled_back_member_creates_a_fork() {
         let mut all = Vec::new();
         start_generation(&mut all, 1, 1, 50);
         start_generation(&mut all, 1, 1, 70);
         all[0].end_marker.as_mut().unwrap().position.unix_millis += 1;
-        assert_eq!(newest(&all), [1, 2]);
+        assert_eq!(head_ids(&all), [1, 2]);
     }
 
     #[test]
-    fn a_cluster_that_keeps_running_alongside_its_restored_copy_makes_a_fork() {
+    fn original_running_alongside_restored_copy_creates_a_fork() {
         let mut all = Vec::new();
         start_generation(&mut all, 1, 1, 50);
-        start_generation(&mut all, 2, 2, raised_revision(50));
+        start_generation(&mut all, 2, 2, bumped_revision(50));
         all[0].end_marker.as_mut().unwrap().position.index += 1;
-        assert_eq!(newest(&all), [1, 2]);
+        assert_eq!(head_ids(&all), [1, 2]);
     }
 }

@@ -161,7 +161,7 @@ fn cfg_01_all_backup_keys_are_used_and_an_empty_key_list_is_detected() {
     for (source, value) in
         [(SettingSource::Argument, ","), (SettingSource::Variable, ""), (SettingSource::File, "")]
     {
-        assert!(parse_with(source, flag, value, &[]).unwrap().backup_encoding.names_no_key);
+        assert!(parse_with(source, flag, value, &[]).unwrap().backup_encoding.is_key_list_empty);
     }
     let first = format!("--{}={OTHER_KEY}", flag.name);
     for source in [SettingSource::Argument, SettingSource::File] {

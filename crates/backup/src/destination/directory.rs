@@ -15,12 +15,14 @@ use super::{Chunks, Destination, Reader, RootIdentity, spare_bytes};
 /// A file is fsynced after this many bytes, so that a WAL on the same disk never waits for a larger
 /// flush.
 const SYNC_BYTES: usize = 8 << 20;
-/// A partial file that has not changed for this long was left by a process that has exited.
-const ABANDONED_AFTER: Duration = Duration::from_secs(3600);
+/// A partial file that is unmodified for this long is deleted, because the process that wrote it
+/// has exited.
+const PARTIAL_FILE_MAX_AGE: Duration = Duration::from_secs(3600);
 
 pub(super) struct DirectoryDestination {
     root: PathBuf,
-    /// The devices that hold the member's own files, on which the backup must leave free space.
+    /// The IDs of the devices that hold the member's data, on which the backup must leave free
+    /// space.
     protected_devices: Vec<u64>,
 }
 
@@ -40,7 +42,7 @@ impl DirectoryDestination {
         create_dir_synced(&partial)?;
         for entry in fs::read_dir(&partial)?.flatten() {
             let changed = entry.metadata().and_then(|it| it.modified());
-            if changed.is_ok_and(|at| at.elapsed().is_ok_and(|age| age > ABANDONED_AFTER)) {
+            if changed.is_ok_and(|at| at.elapsed().is_ok_and(|age| age > PARTIAL_FILE_MAX_AGE)) {
                 ignore_not_found(fs::remove_file(entry.path()))?;
             }
         }

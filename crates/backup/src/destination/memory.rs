@@ -46,7 +46,7 @@ impl MemoryDestination {
         *self.fault.lock() == Some(fault)
     }
 
-    fn request(&self, kind: &'static str) -> Result<(), Outage> {
+    fn record_request(&self, kind: &'static str) -> Result<(), Outage> {
         self.requests.lock().push(kind);
         self.check_available()
     }
@@ -67,7 +67,7 @@ impl fmt::Display for MemoryDestination {
 
 impl Destination for MemoryDestination {
     fn list(&self, dir: &str) -> Result<Vec<(String, u64)>> {
-        self.request("LIST")?;
+        self.record_request("LIST")?;
         let files = self.files.lock();
         let below = files.range(dir.to_owned()..).map_while(|(it, _)| it.strip_prefix(dir));
         let names = below.filter_map(|rest| rest.trim_start_matches('/').split('/').next());
@@ -77,7 +77,7 @@ impl Destination for MemoryDestination {
     }
 
     fn put(&self, name: &str, chunks: Chunks<'_>) -> Result<()> {
-        self.request("PUT")?;
+        self.record_request("PUT")?;
         ensure!(!self.has_fault(Fault::Full), "full");
         let content = chunks.collect::<Result<Vec<_>>>()?.concat();
         let mut files = self.files.lock();
@@ -89,14 +89,14 @@ impl Destination for MemoryDestination {
     }
 
     fn open_at(&self, name: &str, offset: u64) -> Result<Option<Reader>> {
-        self.request("GET")?;
+        self.record_request("GET")?;
         let files = self.files.lock();
         let rest = files.get(name).map(|content| Cursor::new(content[offset as usize..].to_vec()));
-        Ok(rest.map(|rest| Box::new(Download { memory: self.clone(), rest }) as _))
+        Ok(rest.map(|remaining| Box::new(Download { memory: self.clone(), remaining }) as _))
     }
 
     fn remove(&self, name: &str) -> Result<()> {
-        self.request("DELETE")?;
+        self.record_request("DELETE")?;
         ensure!(!self.has_fault(Fault::NoDeletions), "denied");
         self.files.lock().remove(name);
         Ok(())
@@ -105,12 +105,12 @@ impl Destination for MemoryDestination {
 
 struct Download {
     memory: MemoryDestination,
-    rest: Cursor<Vec<u8>>,
+    remaining: Cursor<Vec<u8>>,
 }
 
 impl Read for Download {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         self.memory.check_available().map_err(io::Error::other)?;
-        self.rest.read(buffer)
+        self.remaining.read(buffer)
     }
 }

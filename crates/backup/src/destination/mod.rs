@@ -32,8 +32,8 @@ pub struct Outage {
     has_connected: bool,
 }
 
-/// Identifies what is currently at a destination's address, to detect that a different file system
-/// is mounted there later.
+/// Identifies the bucket or directory at a destination's address, so that a later mount of a
+/// different file system there can be detected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RootIdentity {
     Bucket,
@@ -94,8 +94,8 @@ impl fmt::Display for Address {
 }
 
 impl Address {
-    /// The same destination under a name that depends neither on the working directory nor, if it
-    /// exists, on symbolic links.
+    /// Returns the canonical address: a directory's path is made absolute and, if it exists, its
+    /// symbolic links are resolved.
     pub fn canonical(&self) -> Address {
         let Address::Directory(path) = self else { return self.clone() };
         let resolved = path.canonicalize().or_else(|_| std::path::absolute(path));

@@ -38,7 +38,7 @@ pub struct RetryingDestination {
 struct RetryState {
     has_responded: bool,
     reported_at: Option<Instant>,
-    /// The error of the request whose retries timed out. All later requests fail with it
+    /// The error of the request that exhausted its retries. All later requests fail with it
     /// immediately.
     final_error: Option<String>,
 }
@@ -202,7 +202,7 @@ mod tests {
     }
 
     /// Reads a file whose download is interrupted after two bytes. Also returns the elapsed time.
-    fn read_through(outage: Duration) -> (io::Result<String>, Duration, RetryingDestination) {
+    fn read_during_outage(outage: Duration) -> (io::Result<String>, Duration, RetryingDestination) {
         let memory = Arc::new(MemoryDestination::default());
         memory.put("file", &mut [Ok("abcdef".into())].into_iter()).unwrap();
         let start = Instant::now();
@@ -220,15 +220,15 @@ mod tests {
     }
 
     #[test]
-    fn a_download_resumes_after_an_outage_of_two_minutes() {
-        let (rest, _, retrying) = read_through(Duration::from_secs(120));
+    fn download_resumes_after_two_minute_outage() {
+        let (rest, _, retrying) = read_during_outage(Duration::from_secs(120));
         assert_eq!(rest.unwrap(), "cdef");
         retrying.check().unwrap();
     }
 
     #[test]
-    fn a_lasting_outage_fails_all_requests() {
-        let (rest, waited, retrying) = read_through(Duration::MAX);
+    fn persistent_outage_fails_all_requests() {
+        let (rest, waited, retrying) = read_during_outage(Duration::MAX);
         assert!(rest.unwrap_err().to_string().contains("gave up after 180 s"));
         assert!(waited <= RETRY_TIMEOUT + BACKOFF_MAX);
         retrying.check().unwrap_err();

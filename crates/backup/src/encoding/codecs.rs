@@ -33,7 +33,7 @@ impl Write for SharedBuffer {
 
 /// Writes each chunk to `filter`, and yields whatever `filter` has written to `output` in the
 /// meantime.
-fn filtered<'a, W: Write + 'a>(
+fn pipe_through<'a, W: Write + 'a>(
     mut chunks: Stream<'a>,
     filter: W,
     finish: fn(W) -> io::Result<SharedBuffer>,
@@ -58,7 +58,7 @@ pub(super) fn compress(chunks: Stream<'_>) -> Result<Stream<'_>> {
     let output = SharedBuffer::default();
     let mut encoder = zstd::Encoder::new(output.clone(), zstd::DEFAULT_COMPRESSION_LEVEL)?;
     encoder.include_checksum(true)?;
-    Ok(filtered(chunks, encoder, zstd::Encoder::finish, output))
+    Ok(pipe_through(chunks, encoder, zstd::Encoder::finish, output))
 }
 
 pub(super) fn decompress(file: Reader) -> Result<Reader> {
@@ -70,7 +70,7 @@ pub(super) fn encrypt<'a>(chunks: Stream<'a>, public_keys: &[String]) -> Result<
     let encryptor = Encryptor::with_recipients(recipients.iter().map(|it| &**it))?;
     let output = SharedBuffer::default();
     let writer = encryptor.wrap_output(output.clone())?;
-    Ok(filtered(chunks, writer, age::stream::StreamWriter::finish, output))
+    Ok(pipe_through(chunks, writer, age::stream::StreamWriter::finish, output))
 }
 
 #[expect(deprecated, reason = "X25519 is the kind of key that `age-keygen` makes by default")]
@@ -125,7 +125,7 @@ mod tests {
 
     /// Generates a key pair. The private key is read from a file with a BOM and CRLF, as Windows
     /// saves it.
-    fn key() -> (Identity, String) {
+    fn generate_key_pair() -> (Identity, String) {
         let key = age::x25519::Identity::generate();
         let mut file = tempfile::NamedTempFile::new().unwrap();
         write!(file, "\u{feff}# created\r\n{}\r\n", key.to_string().expose_secret()).unwrap();
@@ -134,7 +134,7 @@ mod tests {
 
     #[test]
     fn each_key_decrypts_a_file_and_detects_truncation() {
-        let keys = [key(), key()];
+        let keys = [generate_key_pair(), generate_key_pair()];
         let plain = Bytes::from("a secret ".repeat(8_000));
         for is_compressed in [false, true] {
             let encoding = Encoding::new(is_compressed, keys.iter().map(|it| &*it.1)).unwrap();
@@ -151,14 +151,14 @@ mod tests {
                 assert_eq!(read(identity, stored.len()).unwrap(), plain);
                 read(identity, stored.len() - 1).unwrap_err();
             }
-            read(&key().0, stored.len()).unwrap_err();
+            read(&generate_key_pair().0, stored.len()).unwrap_err();
         }
     }
 
     #[test]
     fn an_invalid_key_is_rejected_without_being_quoted() {
         let private = age::x25519::Identity::generate().to_string();
-        let public = key().1;
+        let public = generate_key_pair().1;
         for text in [private.expose_secret(), &public[..40], "key.txt"] {
             let error = Encoding::new(false, [text].into_iter()).unwrap_err().to_string();
             assert!(error.contains("age-keygen") && !error.contains(text), "{error}");

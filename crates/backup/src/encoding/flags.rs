@@ -23,8 +23,8 @@ pub struct EncodingFlags {
     /// The encoding with only the keys that release 0.4.0 read from the same settings. A member
     /// continues a generation with this encoding, because an upgrade must not stop the backup.
     pub legacy: Encoding,
-    /// Whether `--backup-encrypt-to` is given, and names no key.
-    pub names_no_key: bool,
+    /// Whether `--backup-encrypt-to` is set but yields no public key.
+    pub is_key_list_empty: bool,
     /// The number of unusable entries in overridden values. They are tolerated because release
     /// 0.4.0 started despite them.
     pub unusable_entries: usize,
@@ -41,13 +41,13 @@ impl EncodingFlags {
     /// precedence under etcd's rules.
     pub fn read(is_compressed: bool, given: &[String], last: &str) -> Result<EncodingFlags> {
         let encoding = |keys: &[String]| Encoding::new(is_compressed, keys.iter().map(|it| &**it));
-        // A file may be a pipe, which can be read only once.
+        // Cache each file's keys, because a file may be a pipe, which can be read only once.
         let mut entries = BTreeMap::new();
-        for word in given.iter().flat_map(|value| words(value)).chain(words(last)) {
-            entries.entry(word).or_insert_with(|| keys_in(word));
+        for word in given.iter().flat_map(|value| split_words(value)).chain(split_words(last)) {
+            entries.entry(word).or_insert_with(|| resolve_keys(word));
         }
-        let of_last =
-            words(last).map(|it| entries[it].as_deref().map_err(|error| anyhow!("{error:#}")));
+        let of_last = split_words(last)
+            .map(|it| entries[it].as_deref().map_err(|error| anyhow!("{error:#}")));
         let legacy = encoding(&of_last.collect::<Result<Vec<_>>>()?.concat())?;
         let mut configured = legacy.clone();
         let mut unusable_entries = entries.values().filter(|keys| keys.is_err()).count();
@@ -57,30 +57,31 @@ impl EncodingFlags {
                 Err(_) => unusable_entries += 1,
             }
         }
-        let names_no_key = !given.is_empty() && configured.public_keys.is_empty();
-        Ok(EncodingFlags { configured, legacy, names_no_key, unusable_entries })
+        let is_key_list_empty = !given.is_empty() && configured.public_keys.is_empty();
+        Ok(EncodingFlags { configured, legacy, is_key_list_empty, unusable_entries })
     }
 }
 
 /// Returns the keys in the file named `word`, or `word` itself if it is not a path.
-fn keys_in(word: &str) -> Result<Vec<String>> {
+fn resolve_keys(word: &str) -> Result<Vec<String>> {
     if !word.contains('/') && !Path::new(word).is_file() {
         return Ok(vec![word.to_owned()]);
     }
     let mut bytes = Vec::new();
     let read = |file: File| file.take(FILE_BYTES_MAX).read_to_end(&mut bytes);
     File::open(word).and_then(read).with_context(|| format!("cannot read {word}"))?;
-    Ok(words(&String::from_utf8_lossy(&text::decode(&bytes))).map(str::to_owned).collect())
+    Ok(split_words(&String::from_utf8_lossy(&text::decode(&bytes))).map(str::to_owned).collect())
 }
 
 /// Splits `lines` into words. As in age's files, only a whole line can be a comment. A `#` within a
 /// line is rejected later, because a shell may have joined lines, and further keys may follow it.
-fn words(lines: &str) -> impl Iterator<Item = &str> {
+fn split_words(lines: &str) -> impl Iterator<Item = &str> {
     let lines = lines.lines().map(str::trim).filter(|line| !line.starts_with('#'));
     let words = lines.flat_map(|line| {
         text::split_addresses(line.strip_prefix(PUBLIC_KEY_LABEL).unwrap_or(line))
     });
-    // A list in brackets or quotes may have several lines.
+    // Trim brackets and quotes from each word, because a list enclosed in them may span several
+    // lines.
     words.map(|word| word.trim_matches(['[', ']', '"', '\''])).filter(|word| !word.is_empty())
 }
 
@@ -98,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn every_way_of_listing_two_keys_yields_both() {
+    fn all_list_syntaxes_yield_both_keys() {
         let [one, other] = [new_key(), new_key()];
         let both = Encoding::new(false, [&*one, &*other].into_iter()).unwrap();
         let recipients = format!("# Ann\r\n{one}\r\n\r\n# Bob, not {}\r\n{other}\r\n", new_key());
@@ -115,7 +116,7 @@ mod tests {
             &[&one, "", &other, ""],
         ] {
             let flags = read(given).unwrap();
-            assert!(flags.configured == both && !flags.names_no_key, "{}", given.len());
+            assert!(flags.configured == both && !flags.is_key_list_empty, "{}", given.len());
         }
         let with_invalid_entry = read(&[&format!("{one},/no/such/file"), &other]).unwrap();
         assert!(with_invalid_entry.configured == both && with_invalid_entry.unusable_entries == 1);
@@ -140,10 +141,10 @@ mod tests {
     }
 
     #[test]
-    fn a_value_without_a_key_differs_from_no_value() {
-        assert!(!read(&[]).unwrap().names_no_key);
+    fn empty_key_list_differs_from_unset_flag() {
+        assert!(!read(&[]).unwrap().is_key_list_empty);
         for given in [&[""][..], &[" "], &[","], &["[]"], &["\"\""], &["# Ann"], &["age1cut", ""]] {
-            assert!(read(given).unwrap().names_no_key, "{given:?}");
+            assert!(read(given).unwrap().is_key_list_empty, "{given:?}");
         }
     }
 }

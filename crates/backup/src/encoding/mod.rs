@@ -30,7 +30,8 @@ pub struct Encoding {
     pub public_keys: Vec<String>,
 }
 
-/// The encoding that a file name's suffix indicates. A greater value is safer or smaller.
+/// The compression and encryption that a file name's suffix indicates. Encrypted sorts above
+/// unencrypted, and then compressed above uncompressed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct EncodingLayers {
     pub is_encrypted: bool,
@@ -145,7 +146,7 @@ impl fmt::Display for EncodingLayers {
     }
 }
 
-/// The private keys in a file of `age-keygen`.
+/// The private keys from an identity file, as `age-keygen` writes it.
 pub struct Identity {
     keys: PrivateKeys,
 }

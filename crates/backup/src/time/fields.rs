@@ -18,7 +18,7 @@ pub(super) struct DateTimeFields {
     day: Option<i8>,
     /// Monday is 1.
     weekday: Option<i8>,
-    /// From `today` or `yesterday`.
+    /// The day relative to now: 0 for `today`, 1 for `yesterday`.
     days_ago: Option<i8>,
     time_of_day: Option<Time>,
     is_afternoon: Option<bool>,
@@ -30,7 +30,7 @@ fn set_once<T>(field: &mut Option<T>, value: T) -> Option<()> {
     field.replace(value).is_none().then_some(())
 }
 
-fn number<T: std::str::FromStr>(text: &str) -> Option<T> {
+fn parse_number<T: std::str::FromStr>(text: &str) -> Option<T> {
     text.bytes().all(|it| it.is_ascii_digit()).then(|| text.parse().ok())?
 }
 
@@ -42,7 +42,7 @@ fn position_of_name(names: &str, word: &str) -> Option<i8> {
 }
 
 /// Inserts spaces between the date, the time and the zone in formats that join them.
-fn split_with_spaces(text: &str) -> String {
+fn normalize_separators(text: &str) -> String {
     // Strip the zone's long name that JavaScript appends, and the monotonic clock reading that Go
     // appends.
     let text = text.split_once(" m=").map_or(text, |(time, _)| time);
@@ -55,7 +55,7 @@ fn split_with_spaces(text: &str) -> String {
         let word = spaced.rsplit(' ').next().unwrap_or_default();
         spaced.push(match letter {
             'T' | 't' | '_' if is_between_digits => ' ',
-            // As in `31/Dec/2026:07:06:00`.
+            // A colon after the date separates it from the time, as in `31/Dec/2026:07:06:00`.
             ':' if word.matches('/').count() == 2 => ' ',
             ',' if is_between_digits && word.contains(':') => '.',
             ',' | '[' | ']' | '(' | ')' => ' ',
@@ -71,7 +71,7 @@ impl DateTimeFields {
     /// Returns `None` if `text` is not a time. Fails if it is ambiguous.
     pub(super) fn parse(text: &str) -> Result<Option<DateTimeFields>> {
         let mut fields = DateTimeFields::default();
-        let spaced = split_with_spaces(text);
+        let spaced = normalize_separators(text);
         let mut words = spaced.split_whitespace().peekable();
         while let Some(word) = words.next() {
             let half_follows = words.peek().is_some_and(|next| parse_is_pm(next).is_some());
@@ -113,12 +113,12 @@ impl DateTimeFields {
                 Vec::from_iter((0..whole.len()).step_by(2).filter_map(|at| whole.get(at..at + 2)))
             }
         };
-        let part = |position: usize| parts.get(position).map_or(Some(0), |it| number(it));
-        let nanos = number(&format!("{fraction:0<9.9}"))?;
+        let part = |position: usize| parts.get(position).map_or(Some(0), |it| parse_number(it));
+        let nanos = parse_number(&format!("{fraction:0<9.9}"))?;
         if parts.len() > 3 || (parts.len() < 3 && !fraction.is_empty()) {
             return None;
         }
-        // A leap second counts as the one before it.
+        // Clamp a leap second (60) to 59.
         let second = part(2).filter(|it| *it <= 60)?.min(59);
         set_once(&mut self.time_of_day, Time::new(part(0)?, part(1)?, second, nanos).ok()?)?;
         if rest.is_empty() { Some(()) } else { self.read_name(rest) }
@@ -130,9 +130,11 @@ impl DateTimeFields {
         let word = ordinal.unwrap_or(word);
         let parts = Vec::from_iter(word.split(['-', '/', '.']));
         Ok(match parts[..] {
-            [day] if day.len() <= 2 => number(day).and_then(|day| set_once(&mut self.day, day)),
+            [day] if day.len() <= 2 => {
+                parse_number(day).and_then(|day| set_once(&mut self.day, day))
+            }
             [year] if year.len() == 4 => {
-                number(year).and_then(|year| set_once(&mut self.year, year))
+                parse_number(year).and_then(|year| set_once(&mut self.year, year))
             }
             [joined] if joined.len() >= 8 && joined.is_ascii() => {
                 let date = self.set_date(&joined[..4], &joined[4..6], &joined[6..8]);
@@ -142,19 +144,19 @@ impl DateTimeFields {
             }
             [year, month, day] if year.len() == 4 => self.set_date(year, month, day),
             [first, second, year] if year.len() == 4 => {
-                let is_month = |text| number::<u8>(text).is_some_and(|it| it <= 12);
+                let is_month = |text| parse_number::<u8>(text).is_some_and(|it| it <= 12);
                 let is_dotted = word.contains('.');
                 if !is_dotted && is_month(first) && is_month(second) && first != second {
                     bail!(
                         "write {year}-{first:0>2}-{second:0>2} or {year}-{second:0>2}-{first:0>2}"
                     );
                 }
-                match !is_dotted && is_month(first) && number::<u8>(second).is_some() {
+                match !is_dotted && is_month(first) && parse_number::<u8>(second).is_some() {
                     true => self.set_date(year, first, second),
                     false => self.set_date(year, second, first),
                 }
             }
-            // A date and time joined as in a file name.
+            // Reject a date and time joined by the same separator, as in a file name.
             [year, month, day, _, _, ..] if year.len() == 4 => bail!(
                 "write the time of day with colons, as in {year}-{month}-{day} {}",
                 parts[3..].join(":")
@@ -168,9 +170,12 @@ impl DateTimeFields {
     }
 
     fn set_date(&mut self, year: &str, month: &str, day: &str) -> Option<()> {
-        set_once(&mut self.year, number(year)?)?;
-        set_once(&mut self.month, number(month).or_else(|| position_of_name(MONTHS, month))?)?;
-        set_once(&mut self.day, number(day)?)
+        set_once(&mut self.year, parse_number(year)?)?;
+        set_once(
+            &mut self.month,
+            parse_number(month).or_else(|| position_of_name(MONTHS, month))?,
+        )?;
+        set_once(&mut self.day, parse_number(day)?)
     }
 
     /// Reads a word that does not begin with a digit.
@@ -179,7 +184,7 @@ impl DateTimeFields {
         let offset = zone::parse_offset(upper.trim_start_matches("UTC").trim_start_matches("GMT"));
         // Kubernetes' logs begin with the level, the month and the day.
         let logged = word.strip_prefix(['I', 'W', 'E', 'F']).filter(|it| it.len() == 4);
-        if let Some(month_and_day) = logged.and_then(number::<u16>) {
+        if let Some(month_and_day) = logged.and_then(parse_number::<u16>) {
             set_once(&mut self.month, (month_and_day / 100) as i8)?;
             set_once(&mut self.day, (month_and_day % 100) as i8)
         } else if let Some(offset) = offset {

@@ -18,7 +18,7 @@ use jiff::tz::TimeZone;
 pub use self::age::parse_duration;
 use self::fields::DateTimeFields;
 
-const EXAMPLES: &str =
+const FORMAT_EXAMPLES: &str =
     "use 2027-01-31T14:05:00Z, a local time such as 14:05, or an age such as 10m";
 
 /// A time that a user has typed.
@@ -50,7 +50,7 @@ fn parse_relative_to(
 ) -> Result<Timestamp> {
     let is_wrapping = |letter: char| letter.is_whitespace() || "\"'`“”‘’".contains(letter);
     let bare = text.trim_matches(is_wrapping);
-    let no_time = || format!("{text:?} is not a valid time; {EXAMPLES}");
+    let no_time = || format!("{text:?} is not a valid time; {FORMAT_EXAMPLES}");
     if let Some(age) = age::parse(bare).with_context(|| format!("{text:?} is ambiguous"))? {
         let oldest = Duration::from_millis(now.as_millisecond() as u64);
         return Ok(now.checked_sub(age.min(oldest))?);
@@ -75,7 +75,7 @@ fn parse_unix_time(text: &str) -> Result<Option<Timestamp>> {
     let missing_digits = match whole.len() {
         10 | 13 | 16 | 19 => 19 - whole.len(),
         ..10 if marked.is_some() => 9,
-        // A date without separators.
+        // This is a date without separators, such as `20261231`, not a Unix time.
         8 | 12 | 14 if whole.starts_with("20") => return Ok(None),
         _ => bail!(
             "{text:?} is ambiguous: add a unit for an age, such as {whole}s or {whole}m; for a \

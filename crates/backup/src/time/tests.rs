@@ -5,14 +5,14 @@ use super::*;
 /// The current time in these tests, a Thursday.
 const NOW: &str = "2026-12-31T09:06:00Z";
 
-fn read_in(zone: Result<TimeZone, String>, text: &str) -> Result<String, String> {
+fn parse_in_zone(zone: Result<TimeZone, String>, text: &str) -> Result<String, String> {
     let time = parse_relative_to(text, NOW.parse().unwrap(), &zone)
         .map_err(|error| format!("{error:#}"))?;
     Ok(format_millis(time.as_millisecond() as u64))
 }
 
-fn read_in_berlin(text: &str) -> Result<String, String> {
-    read_in(Ok(TimeZone::get("Europe/Berlin").unwrap()), text)
+fn parse_in_berlin(text: &str) -> Result<String, String> {
+    parse_in_zone(Ok(TimeZone::get("Europe/Berlin").unwrap()), text)
 }
 
 #[test]
@@ -37,7 +37,7 @@ fn each_format_of_the_same_instant_is_parsed() {
         1798700760000000 | 1798700760000000000 | 2h | -2h | 120m | 1h60m | 2h ago | 2 hours ago
         1 hour and 60 minutes ago | an hour, 3600 seconds ago | 1.5h30min | now-2h | PT120M";
     for text in spellings.split(['|', '\n']) {
-        assert_eq!(read_in_berlin(text).as_deref(), Ok("2026-12-31T07:06:00.000Z"), "{text}");
+        assert_eq!(parse_in_berlin(text).as_deref(), Ok("2026-12-31T07:06:00.000Z"), "{text}");
     }
 }
 
@@ -57,7 +57,7 @@ fn fractions_days_and_dst_transitions_are_parsed() {
         ("2025-10-26 02:30+02:00", "2025-10-26T00:30:00.000Z"),
         ("2025-10-26 02:30 CET", "2025-10-26T01:30:00.000Z"),
     ] {
-        assert_eq!(read_in_berlin(text).as_deref(), Ok(time), "{text}");
+        assert_eq!(parse_in_berlin(text).as_deref(), Ok(time), "{text}");
     }
     let january = "2027-01-01T00:10:00Z".parse().unwrap();
     let last_year = parse_relative_to("Dec 31 23:50:00", january, &Ok(TimeZone::UTC)).unwrap();
@@ -91,21 +91,21 @@ fn invalid_and_ambiguous_times_are_explained() {
         ("1é345678 ñ", "is not a valid time"),
         ("", "is not a valid time"),
     ] {
-        let error = read_in_berlin(text).unwrap_err();
+        let error = parse_in_berlin(text).unwrap_err();
         assert!(error.contains(advice), "{text}: {error}");
     }
 }
 
 #[test]
-fn an_abbreviation_of_the_local_zone_has_its_local_meaning() {
-    let in_zone = |name| read_in(Ok(TimeZone::get(name).unwrap()), "2026-12-31 07:06 CST");
+fn ambiguous_abbreviation_resolves_to_the_local_zone() {
+    let in_zone = |name| parse_in_zone(Ok(TimeZone::get(name).unwrap()), "2026-12-31 07:06 CST");
     assert_eq!(in_zone("Asia/Shanghai").unwrap(), "2026-12-30T23:06:00.000Z");
     assert_eq!(in_zone("America/Chicago").unwrap(), "2026-12-31T13:06:00.000Z");
 }
 
 #[test]
-fn an_unknown_local_zone_fails_only_the_times_that_need_it() {
-    let unknown = |text| read_in(Err("no known zone".to_owned()), text);
+fn unknown_local_zone_fails_only_local_times() {
+    let unknown = |text| parse_in_zone(Err("no known zone".to_owned()), text);
     assert!(unknown("14:05").unwrap_err().contains("no known zone"));
     assert!(["14:05Z", "10m", "1798700760"].into_iter().all(|text| unknown(text).is_ok()));
 }

@@ -35,7 +35,7 @@ pub(super) struct ZoneHints {
     pub(super) abbreviation: Option<String>,
 }
 
-/// The zone of `TZ`, or else that of the machine. A machine without one uses UTC.
+/// Returns the time zone from `TZ`, falling back to the system's zone and then to UTC.
 pub(super) fn local() -> Result<TimeZone, String> {
     TimeZone::try_system().or_else(|_| match std::env::var_os("TZ") {
         Some(name) => Err(format!(

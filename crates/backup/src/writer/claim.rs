@@ -8,7 +8,7 @@ use anyhow::{Result, anyhow, bail, ensure};
 use coracle_core::api::coraclepb::BackupMark;
 
 use super::mount_guard::MountGuard;
-use super::schedule::{Compatibility, compatibility, continued_encoding, layers_of};
+use super::schedule::{Compatibility, check_compatibility, continued_encoding, mark_layers};
 use super::session::WriterSession;
 use super::{Writer, retention};
 use crate::catalog::{Catalog, EndMarkers, generations};
@@ -45,11 +45,12 @@ impl Claimant {
 
     /// Whether this member has seen the files of `generation`, and would therefore detect a missing
     /// mount.
-    pub(super) fn has_seen(&self, generation: Generation) -> bool {
-        self.mount_guard.has_seen(&*self.writer.destination, generation)
+    pub(super) fn has_seen_files(&self, generation: Generation) -> bool {
+        self.mount_guard.has_seen_files(&*self.writer.destination, generation)
     }
 
-    /// Fails if the destination does not respond, or is not the one that held `generation`.
+    /// Fails if the destination is unreachable, or is no longer the file system that held
+    /// `generation`.
     pub(super) fn probe(&mut self, generation: Generation) -> Result<()> {
         let destination = &*self.writer.destination;
         let find = || Ok(!EndMarkers::list_names(destination, generation)?.is_empty());
@@ -62,7 +63,7 @@ impl Claimant {
         let seen = self.writer.source.mark();
         let mark = seen.unwrap_or_default();
         let history = Generation(mark.history);
-        match compatibility(seen, &self.writer.encoding) {
+        match check_compatibility(seen, &self.writer.encoding) {
             Compatibility::NoGeneration if seen.is_none() => {
                 self.require_key(mark)?;
                 self.reject_plaintext().and_then(|()| self.start_generation(mark))
@@ -75,13 +76,13 @@ impl Claimant {
                 self.probe(history)?;
                 let session = self.start_generation(mark)?;
                 if session.is_some() {
-                    tracing::warn!(%history, files = %layers_of(mark),
+                    tracing::warn!(%history, files = %mark_layers(mark),
                         "the backup is starting a new generation for its new flags; the earlier \
                          one never expires, so delete it when you no longer need it");
                 }
                 Ok(session)
             }
-            Compatibility::Reject => Err(self.encoding_mismatch(history, layers_of(mark))),
+            Compatibility::Reject => Err(self.encoding_mismatch(history, mark_layers(mark))),
         }
     }
 
@@ -114,7 +115,8 @@ impl Claimant {
         Ok(())
     }
 
-    /// Reads the generations that have data, except this cluster's `own`.
+    /// Reads the catalogs of all generations that have data, except this cluster's generation
+    /// `own`.
     fn other_generations(&self, own: Generation) -> Result<Vec<Catalog>> {
         let mut others = Catalog::read_all(&*self.writer.destination)?;
         others.retain(|other| other.generation != own && other.has_data());
@@ -126,25 +128,27 @@ impl Claimant {
         let mut end =
             EndMarker { position: source.position().unwrap_or_default(), ..EndMarker::default() };
         source.fill_end_marker(&mut end);
-        // If the entry is purged, assume that only a cluster that had a backup can have written a
-        // generation.
+        // If the entry was purged from the log, assume that the position is another cluster's only
+        // if this cluster never had a backup mark.
         let is_foreign = |position: Position| {
             let is_purged =
                 source.commands(position.index..position.index.saturating_add(1)).is_empty();
-            self.writer.is_foreign(position) || (is_purged && former.sequence == 0)
+            self.writer.is_foreign_position(position) || (is_purged && former.sequence == 0)
         };
         link_to_earlier(&end, Some(Generation(former.last_generation())), others, is_foreign)
     }
 
-    /// If `--backup-encrypt-to` names no key, allows only the successor of an unencrypted
-    /// generation to start. Templates leave variables empty on purpose, and such a cluster's backup
-    /// must continue.
+    /// If `--backup-encrypt-to` is set but empty, fails unless the new generation succeeds an
+    /// unencrypted one. Deployment templates leave the variable empty on purpose, and such a
+    /// cluster's backup must continue.
     fn require_key(&self, mark: BackupMark) -> Result<()> {
-        if !self.writer.encoding.names_no_key {
+        if !self.writer.encoding.is_key_list_empty {
             return Ok(());
         }
         ensure!(mark.keys == 0, NO_KEY_MESSAGE);
-        // A restored cluster has no mark, and an older release ends a generation without naming it.
+        // Infer the previous generation from the destination if the mark does not record it: a
+        // restored cluster has no mark, and an older release omits the generation when it ends a
+        // backup.
         if mark.last_generation() == 0 {
             let others = self.other_generations(self.next_generation)?;
             let former = predecessor(&others, &self.links_to(&others, mark));
@@ -162,13 +166,13 @@ impl Claimant {
             return Ok(());
         }
         for generation in generations(destination)? {
-            // The directory of another cluster may belong to another user.
+            // Ignore read errors, because another cluster's directory may belong to another user.
             let markers = EndMarkers::read(destination, generation).unwrap_or_default();
             let mut layers: Vec<EncodingLayers> =
                 markers.intact.iter().map(|end| end.encoding.layers()).collect();
             if layers.is_empty() {
                 let snapshots = match destination.list(&format!("{generation}/snapshot")) {
-                    Err(error) if is_denied(&error) => continue,
+                    Err(error) if is_permission_denied(&error) => continue,
                     listed => listed?,
                 };
                 layers.extend(
@@ -189,7 +193,8 @@ impl Claimant {
     fn start_generation(&mut self, former: BackupMark) -> Result<Option<WriterSession>> {
         let writer = &*self.writer;
         let generation = self.next_generation;
-        // Later generations inherit the retention, or query all members for it.
+        // Only a cluster's first generation starts with the local retention. Later ones inherit it,
+        // or query all members for it.
         let retention_millis = (former.sequence == 0).then(|| writer.options.retention_millis());
         let end = EndMarker {
             encoding: writer.encoding.configured.clone(),
@@ -198,7 +203,8 @@ impl Claimant {
         };
         let markers = Vec::from_iter((!end.encoding.is_plain()).then(|| generation.to_string()));
         for name in &markers {
-            // A member of 0.3.0 ignores the encoding in the mark, but stops at this marker.
+            // Write an empty format 2 marker first: release 0.3.0 ignores the encoding in the
+            // backup mark, but rejects this marker.
             writer.destination.create(&generation.to_string())?;
             writer.put(&generation.marker_path(name), &mut once(end.encode()))?;
         }
@@ -226,7 +232,7 @@ impl Claimant {
         let (destination, mut markers) = (&*self.writer.destination, EndMarkers::default());
         self.mount_guard.check(destination, generation, || {
             markers = EndMarkers::read(destination, generation)?;
-            Ok(!markers.list_names.is_empty())
+            Ok(!markers.file_names.is_empty())
         })?;
         if let Some(other) = markers.intact.iter().find(|end| end.encoding != *encoding) {
             bail!(self.encoding_mismatch(generation, other.encoding.layers()));
@@ -234,20 +240,22 @@ impl Claimant {
         Ok(markers)
     }
 
-    /// Resumes the generation of the mark `seen` from the end of its files.
+    /// Resumes the generation that the backup mark `seen` names, from its last uploaded position.
     fn resume(&mut self, seen: BackupMark) -> Result<Option<WriterSession>> {
         let writer = self.writer.clone();
         let history = Generation(seen.history);
-        // A proposal that seemed to have failed may have taken effect.
+        // An earlier proposal to start this generation may have committed despite an error, so its
+        // ID must not be reused.
         if self.next_generation == history {
             self.next_generation = Generation(rand::random());
         }
-        // The markers are read before the claim, so that afterwards this member has applied every
-        // entry that a marker of its own cluster names.
+        // Read the markers before proposing the claim. Once the claim is applied, this member has
+        // applied every entry that its own cluster's markers refer to.
         let encoding = continued_encoding(seen, &writer.encoding).expect("the flags accord");
         let markers = self.read_markers(history, encoding)?;
         let mut end = EndMarker { encoding: encoding.clone(), ..merge_markers(&markers.intact) };
-        // The files are back if the server's listing was only temporarily empty.
+        // Clear the recorded loss if the files have reappeared, because the server's listing was
+        // only temporarily empty.
         let is_back = |last: &mut Position| {
             markers.intact.iter().any(|it| {
                 it.oldest_index().is_some_and(|first| first <= last.index)
@@ -258,14 +266,16 @@ impl Claimant {
         let reach = end.snapshots.first().map(|_| end.position);
         let claim = |mark: BackupMark| {
             let is_own = mark.member == writer.source.member_id() && mark.history == history.0;
-            // The mark must not promise more than this destination has.
+            // Cap the mark's saved position at what this destination really contains.
             let saved = mark.saved.map(Position::from).min(reach).map(Into::into);
             (is_own || mark == seen).then_some(BackupMark { saved, ..mark })
         };
         if !writer.propose_mark(claim) {
             return Ok(None);
         }
-        if markers.is_forked || markers.intact.iter().any(|end| writer.is_foreign(end.position)) {
+        if markers.is_forked
+            || markers.intact.iter().any(|end| writer.is_foreign_position(end.position))
+        {
             let text = "Two clusters have continued this history. Each now has a new one.\n";
             writer.put(&history.marker_path(FORK_MARKER), &mut once(Ok(text.into())))?;
             tracing::warn!(%history,
@@ -278,11 +288,13 @@ impl Claimant {
             writer.state().counts.failures += 1;
             tracing::warn!(%history,
                 "this member sees no files of the backup; beginning with a new snapshot");
-            // With a local directory on each machine, a member may never have had the files.
-            end.emptied_at = seen.saved.filter(|_| self.has_seen(history)).map(Position::from);
+            // Record a loss only if this member has seen the files before. With a local directory
+            // on each machine, it may never have had them.
+            end.emptied_at =
+                seen.saved.filter(|_| self.has_seen_files(history)).map(Position::from);
         }
-        let mut session = WriterSession::new(history, end, markers.list_names);
-        // The former writer may have found that files are lost.
+        let mut session = WriterSession::new(history, end, markers.file_names);
+        // A mark without a saved position means that the previous writer detected lost files.
         session.is_broken = reach.is_some() && seen.saved.is_none();
         Ok(Some(session))
     }
@@ -311,15 +323,16 @@ pub(super) fn merge_markers(markers: &[EndMarker]) -> EndMarker {
     end.snapshots.extend(others.filter(|snapshot| snapshot.position.index > first).cloned());
     end.snapshots.sort_by_key(|snapshot| snapshot.position);
     end.snapshots.dedup_by_key(|snapshot| snapshot.position);
-    // In an idle cluster, the positions do not tell which marker is the newest.
+    // In an idle cluster, several markers have the same position and the newest is unknown, so take
+    // the longest of their retentions.
     for other in markers.iter().filter(|other| other.position == last.position) {
         let both = end.retention_millis.zip(other.retention_millis);
-        end.retention_millis = both.map(|(one, other)| retention::longest(one, other));
+        end.retention_millis = both.map(|(one, other)| retention::max_retention(one, other));
     }
     end
 }
 
-fn is_denied(error: &anyhow::Error) -> bool {
+fn is_permission_denied(error: &anyhow::Error) -> bool {
     let mut causes = error.chain().filter_map(|cause| cause.downcast_ref::<std::io::Error>());
     causes.any(|cause| cause.kind() == std::io::ErrorKind::PermissionDenied)
 }

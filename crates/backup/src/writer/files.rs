@@ -82,7 +82,8 @@ impl Writer {
         export: Export,
     ) -> Result<Snapshot> {
         let name = generation.snapshot_path(position, encoding.layers());
-        // A snapshot without a time counts as old, so a new one is taken once the clock is trusted.
+        // Without a trusted clock, use timestamp 0. The snapshot then looks old, so a new one is
+        // taken once the clock is trusted.
         let taken_millis = self.source.trusted_time().unwrap_or(0);
         let mut exported =
             SnapshotExport { writer: self, export: Some(export), bytes: 0, sha256: String::new() };

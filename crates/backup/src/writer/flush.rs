@@ -1,12 +1,12 @@
 //! Uploads a stopping member's last commands without claiming the backup.
 //!
-//! The other members keep committing after the writer has stopped, and then lose the quorum that a
-//! claim needs. So every member continues the generation where its end markers end. It uploads only
-//! applied commands, so overlapping files agree. It deletes nothing, and starts neither a snapshot
-//! nor a generation.
+//! During a cluster shutdown, the other members keep committing after the writer has stopped, and
+//! then lose the quorum that a claim needs. So every stopping member appends to the generation,
+//! from the position in its end markers. It uploads only applied commands, so overlapping files
+//! agree. It deletes nothing, and starts neither a snapshot nor a generation.
 //!
-//! The new marker makes a running writer claim again, and so detect whether this member belonged to
-//! a copy of the cluster.
+//! A running writer that finds the new end marker claims the backup again, and thereby detects
+//! whether the stopping member belonged to a copy of the cluster.
 
 use std::iter::once;
 
@@ -14,7 +14,7 @@ use anyhow::{Context, Result, ensure};
 
 use super::Writer;
 use super::claim::{Claimant, merge_markers};
-use super::schedule::{continued_encoding, layers_of};
+use super::schedule::{continued_encoding, mark_layers};
 use crate::catalog::{Catalog, EndMarkers, generations};
 use crate::format::{Generation, Position, Span};
 use crate::succession::Relation;
@@ -27,10 +27,10 @@ pub(super) fn flush(writer: &Writer, claimant: &mut Claimant, marker: &str) -> R
     let mark = source.mark().filter(|mark| !mark.is_ended).context("no generation has started")?;
     let generation = Generation(mark.history);
     let encoding = continued_encoding(mark, &writer.encoding)
-        .ok_or_else(|| claimant.encoding_mismatch(generation, layers_of(mark)))?;
+        .ok_or_else(|| claimant.encoding_mismatch(generation, mark_layers(mark)))?;
     let markers = claimant.read_markers(generation, encoding)?;
     let is_foreign =
-        |position: Position| position.index <= own.index && writer.is_foreign(position);
+        |position: Position| position.index <= own.index && writer.is_foreign_position(position);
     ensure!(
         !markers.is_forked && !markers.intact.iter().any(|end| is_foreign(end.position)),
         "a copy of this cluster has written to the generation {generation}"
@@ -51,7 +51,8 @@ pub(super) fn flush(writer: &Writer, claimant: &mut Claimant, marker: &str) -> R
         source.fill_end_marker(&mut end);
         writer.put(&generation.marker_path(marker), &mut once(end.encode()))?;
     }
-    // The writer may have found that files are lost.
+    // A mark without a saved position may mean that the writer detected lost files, so verify that
+    // the backup is restorable.
     if mark.saved.is_none() {
         let periods = Catalog::read(&*writer.destination, generation)?.restorable_spans();
         let is_restorable = periods.last().is_some_and(|period| period.to.index >= own.index);
@@ -64,7 +65,7 @@ pub(super) fn flush(writer: &Writer, claimant: &mut Claimant, marker: &str) -> R
 }
 
 /// Logs the revisions that the backup may lack, unless the cluster has reported them as saved.
-pub(super) fn warn_of_missing(writer: &Writer, error: &str) {
+pub(super) fn warn_unsaved_revisions(writer: &Writer, error: &str) {
     let Some(own) = writer.source.position().filter(|own| !is_saved(writer, *own)) else { return };
     let saved = writer.source.mark().and_then(|mark| mark.saved);
     let saved_revision = saved.map_or(0, |it| it.revision.max(writer.state().flushed_revision));
@@ -84,11 +85,11 @@ fn is_saved(writer: &Writer, position: Position) -> bool {
     saved.is_some_and(|saved| saved.index >= position.index)
 }
 
-/// Whether the cluster was restored or has run `backup end` without this member. If its generation
-/// grew now, the later one would no longer count as continuing it.
+/// Whether another generation succeeds `own`, because the cluster was restored or ran `backup end`
+/// without this member. Appending to `own` would then invalidate the successor's link to it.
 fn has_successor(writer: &Writer, own: Generation) -> Result<bool> {
     let others = generations(&*writer.destination)?.into_iter().filter(|other| *other != own);
-    // The directory of another cluster may belong to another user.
+    // Ignore read errors, because another cluster's directory may belong to another user.
     let markers =
         others.flat_map(|it| EndMarkers::read(&*writer.destination, it).unwrap_or_default().intact);
     let mut links = markers.flat_map(|end| end.earlier);

@@ -12,7 +12,7 @@ const SAMPLES_MAX: usize = 4_096;
 #[derive(Clone, Copy)]
 pub(super) struct Lag {
     pub(super) age: Duration,
-    /// How long writes have waited without a new backup mark.
+    /// How long unsaved writes have been pending since the backup mark last changed.
     pub(super) since_last_mark: Duration,
 }
 
@@ -27,8 +27,8 @@ impl Lag {
 #[derive(Clone, Copy)]
 struct Sample {
     index: u64,
-    /// When the index was first seen, and its age at that time.
-    seen_at: Duration,
+    /// When the index was first observed. `age` is the age of its writes at that time.
+    observed_at: Duration,
     age: Duration,
 }
 
@@ -37,23 +37,23 @@ pub(super) struct LagMeter {
     samples: VecDeque<Sample>,
     /// The sequence number of the current backup mark, and when it was first seen.
     sequence: Option<u64>,
-    mark_seen_at: Duration,
+    mark_observed_at: Duration,
     has_observed: bool,
 }
 
 impl LagMeter {
     pub(super) fn observe(&mut self, source: &dyn BackupSource) -> Lag {
         let mark = source.mark().unwrap_or_default();
-        let now = source.monotonic();
+        let now = source.monotonic_now();
         if self.sequence.replace(mark.sequence) != Some(mark.sequence) {
-            self.mark_seen_at = now;
+            self.mark_observed_at = now;
         }
         if let Some(position) = source.position() {
             let is_first = !std::mem::replace(&mut self.has_observed, true);
             if self.samples.back().is_none_or(|last| last.index < position.index) {
                 // The writes in the first sample predate this process, so estimate their age.
                 let age = if is_first { source.lag_from_revision_times() } else { Duration::ZERO };
-                self.samples.push_back(Sample { index: position.index, seen_at: now, age });
+                self.samples.push_back(Sample { index: position.index, observed_at: now, age });
             }
         }
         let saved = mark.saved.map_or(0, |saved| saved.index);
@@ -63,7 +63,7 @@ impl LagMeter {
             self.samples =
                 pairs.map(|pair| Sample { index: pair[pair.len() - 1].index, ..pair[0] }).collect();
         }
-        let age = self.samples.front().map_or(Duration::ZERO, |it| now - it.seen_at + it.age);
-        Lag { age, since_last_mark: age.min(now - self.mark_seen_at) }
+        let age = self.samples.front().map_or(Duration::ZERO, |it| now - it.observed_at + it.age);
+        Lag { age, since_last_mark: age.min(now - self.mark_observed_at) }
     }
 }

@@ -16,9 +16,10 @@ use crate::catalog::{Catalog, is_before};
 use crate::format::{EndMarker, Generation, KvHash, Snapshot};
 use crate::problem::Problem;
 
-/// A new process deletes nothing for this many [upload intervals](super::Options::upload_interval).
-/// If its disk is a copy, the original cluster has detected that by then.
-const PROBATION_INTERVALS: u32 = 3 * IDLE_INTERVALS;
+/// A new process deletes no files for this many [upload
+/// intervals](super::Options::upload_interval). If it runs on a copied disk, the original cluster
+/// detects the fork within that time.
+const DELETION_DELAY_INTERVALS: u32 = 3 * IDLE_INTERVALS;
 /// Upload intervals between audits, which list all files to detect missing ones.
 const AUDIT_INTERVALS: u32 = 150;
 /// The pause after a hash is this many times as long as the hash took.
@@ -27,16 +28,16 @@ const HASH_PAUSE_FACTOR: u32 = 200;
 enum JobResult {
     Snapshot(Result<Snapshot>),
     Hash(Option<KvHash>),
-    Audit(Result<Audit>),
+    Audit(Result<AuditResult>),
     Retentions(Vec<PeerRetention>),
 }
 
-struct Audit {
+struct AuditResult {
     is_restorable: bool,
     /// See [`retention::expired_before`].
     expired_before: Option<u64>,
     lost_files: Vec<String>,
-    deletion: Result<()>,
+    deletion_result: Result<()>,
 }
 
 /// A job's result and duration. The job measures its own time, because the uploader may collect the
@@ -49,16 +50,17 @@ struct FinishedJob {
 pub(super) struct Maintenance {
     writer: Arc<Writer>,
     job: Option<JoinHandle<FinishedJob>>,
-    /// Whether another member has written the backup since the job began.
+    /// Whether the running job's result must be discarded, because another member has written the
+    /// backup since the job began.
     is_outdated: bool,
     /// The index of the oldest snapshot that the retention keeps.
     oldest_retained: u64,
-    /// The log index before which the last audit was told to delete files.
+    /// The deletion cutoff that was passed to the last audit: files before this log index were to
+    /// be deleted.
     deleted_before: u64,
-    /// The log index before which, according to the last audit, the retention has deleted all
-    /// files.
+    /// The last audit found that all files before this log index have expired and been deleted.
     expired_before: u64,
-    deletes_from: Duration,
+    deletions_allowed_at: Duration,
     next_snapshot: Duration,
     next_audit: Duration,
     next_hash: Duration,
@@ -69,19 +71,19 @@ pub(super) struct Maintenance {
     logged_retention: Option<Option<u64>>,
 }
 
-/// The earliest time to retry after a failed attempt that lasted `elapsed`. A destination that
-/// rejects every snapshot must not keep the member's disk busy.
+/// The earliest time to retry after a failed attempt that lasted `elapsed`. The backoff keeps the
+/// member's disk from being constantly busy if the destination rejects every snapshot.
 pub(super) fn backoff_deadline(writer: &Writer, elapsed: Duration) -> Duration {
-    writer.source.monotonic()
+    writer.source.monotonic_now()
         + (elapsed * 5).min(Duration::from_secs(600))
         + writer.options.upload_interval()
 }
 
 impl Maintenance {
     pub(super) fn new(writer: Arc<Writer>) -> Maintenance {
-        let now = writer.source.monotonic();
+        let now = writer.source.monotonic_now();
         Maintenance {
-            deletes_from: now + writer.options.upload_interval() * PROBATION_INTERVALS,
+            deletions_allowed_at: now + writer.options.upload_interval() * DELETION_DELAY_INTERVALS,
             writer,
             job: None,
             is_outdated: false,
@@ -120,7 +122,7 @@ impl Maintenance {
             && !self.is_outdated
         {
             let result = JobResult::Snapshot(Err(anyhow!("a job has panicked")));
-            self.finish(
+            self.apply_job_result(
                 job.join().unwrap_or(FinishedJob { result, elapsed: Duration::ZERO }),
                 session,
             );
@@ -131,7 +133,7 @@ impl Maintenance {
         // marker.
         let expired = snapshots.partition_point(|it| it.position.index < self.expired_before);
         snapshots.drain(..expired.min(snapshots.len().saturating_sub(1)));
-        if source.monotonic() >= self.deletes_from
+        if source.monotonic_now() >= self.deletions_allowed_at
             && let Some(now) = source.trusted_time()
             && let Some(needed) = retention::oldest_needed(snapshots, now, self.options())
         {
@@ -144,8 +146,8 @@ impl Maintenance {
         }
     }
 
-    /// The writer's options with the cluster's retention. While that is unknown, everything is
-    /// kept.
+    /// The writer's options with the cluster-wide retention, or with unlimited retention while that
+    /// is unknown.
     fn options(&self) -> Options {
         let retention = Duration::from_millis(self.retention_millis.unwrap_or(0));
         Options { retention, ..self.writer.options }
@@ -155,7 +157,8 @@ impl Maintenance {
         let own = self.writer.options.retention_millis();
         let agreed = retention::cluster_retention(session.end_marker.retention_millis, own, others);
         if agreed != self.retention_millis {
-            // Files that have not been deleted yet may be needed again.
+            // The retention has changed, so cancel pending deletions: those files may be needed
+            // again.
             self.oldest_retained = 0;
         }
         self.retention_millis = agreed;
@@ -179,7 +182,7 @@ impl Maintenance {
         }
     }
 
-    fn finish(
+    fn apply_job_result(
         &mut self,
         FinishedJob { result, elapsed }: FinishedJob,
         session: &mut WriterSession,
@@ -202,13 +205,18 @@ impl Maintenance {
             JobResult::Hash(hash) => {
                 session.end_marker.hash = hash.or(session.end_marker.hash);
                 let pause = (elapsed * HASH_PAUSE_FACTOR).max(writer.options.upload_interval());
-                self.next_hash = writer.source.monotonic() + pause;
+                self.next_hash = writer.source.monotonic_now() + pause;
             }
             JobResult::Retentions(others) => self.adopt_retention(&others, session),
-            JobResult::Audit(Ok(Audit { is_restorable, expired_before, lost_files, deletion })) => {
+            JobResult::Audit(Ok(AuditResult {
+                is_restorable,
+                expired_before,
+                lost_files,
+                deletion_result,
+            })) => {
                 writer.state().lost_files = lost_files;
                 self.expired_before = expired_before.unwrap_or(0);
-                let error = deletion.err().map(|error| writer.record_failure(&error));
+                let error = deletion_result.err().map(|error| writer.record_failure(&error));
                 writer.state().errors.audit = error;
                 if !is_restorable && !session.is_broken {
                     let lost = anyhow!("files needed for the newest writes are lost");
@@ -227,11 +235,11 @@ impl Maintenance {
     }
 
     /// Starts the most urgent job, if one is due and none runs.
-    pub(super) fn start(&mut self, session: &WriterSession) {
+    pub(super) fn start_next_job(&mut self, session: &WriterSession) {
         if self.job.is_some() {
             return;
         }
-        let now = self.writer.source.monotonic();
+        let now = self.writer.source.monotonic_now();
         let options = self.options();
         let generation = session.generation;
         let position = session.end_marker.position;
@@ -274,8 +282,8 @@ impl Maintenance {
         assert!(self.job.is_none(), "only one job runs at a time");
         let writer = self.writer.clone();
         let timed = move || {
-            let began = writer.source.monotonic();
-            FinishedJob { result: job(&writer), elapsed: writer.source.monotonic() - began }
+            let began = writer.source.monotonic_now();
+            FinishedJob { result: job(&writer), elapsed: writer.source.monotonic_now() - began }
         };
         match thread::Builder::new().name("backup-upkeep".to_owned()).spawn(timed) {
             Ok(job) => {
@@ -287,7 +295,7 @@ impl Maintenance {
     }
 
     #[cfg(test)]
-    pub(super) fn is_working(&self) -> bool {
+    pub(super) fn is_job_running(&self) -> bool {
         self.job.as_ref().is_some_and(|job| !job.is_finished())
     }
 
@@ -298,15 +306,15 @@ impl Maintenance {
     }
 }
 
-/// Checks that the position of `end_marker` can be restored, and only then deletes the files before
-/// log index `oldest_retained`.
+/// Checks that the position of `end` can be restored, and only then deletes the files before log
+/// index `oldest`.
 fn audit(
     writer: &Writer,
     generation: Generation,
     end: &EndMarker,
     oldest: u64,
     options: Options,
-) -> Result<Audit> {
+) -> Result<AuditResult> {
     let catalog = Catalog::read(&*writer.destination, generation)?;
     let now = writer.source.trusted_time();
     // While the cluster's retention is unknown, an older release may have deleted files according
@@ -320,7 +328,7 @@ fn audit(
     let mut problems = catalog.problems();
     problems.retain(|problem| !has_expired(problem));
     let lost = problems.iter().filter(|problem| problem.missing_file().is_some());
-    let emptied = marker_loss(&catalog, end, now, judged);
+    let emptied = describe_marker_loss(&catalog, end, now, judged);
     let lost_files = lost.map(Problem::to_string).chain(emptied.clone()).collect();
     for problem in problems.iter().map(Problem::to_string).chain(emptied) {
         tracing::warn!(problem, "the backup has lost a file");
@@ -328,19 +336,19 @@ fn audit(
     let is_restorable =
         catalog.restorable_spans().iter().any(|it| it.to.index >= end.position.index);
     let retention = options.retention_millis();
-    let deletion = match is_restorable {
+    let deletion_result = match is_restorable {
         true => retention::delete_before(&*writer.destination, &catalog, oldest, retention)
             .context(
                 "expired files cannot be deleted; permit deletions, or set --backup-retention=0",
             ),
         false => Ok(()),
     };
-    Ok(Audit { is_restorable, expired_before, lost_files, deletion })
+    Ok(AuditResult { is_restorable, expired_before, lost_files, deletion_result })
 }
 
 /// Describes an earlier loss of the end marker, unless the files that it listed would have expired
 /// by now.
-fn marker_loss(
+fn describe_marker_loss(
     catalog: &Catalog,
     end: &EndMarker,
     now: Option<u64>,

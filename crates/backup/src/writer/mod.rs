@@ -1,7 +1,8 @@
 //! Writes a member's continuous backup, on dedicated threads.
 //!
-//! A replicated [`BackupMark`] names the one member that writes; it need not be the leader. With
-//! *L* as `--backup-max-lag`, and counted from the oldest write that is not backed up:
+//! A replicated [`BackupMark`] names the one member that writes the backup; it need not be the
+//! leader. In this schedule, *L* is `--backup-max-lag`, and times count from the oldest write that
+//! is not backed up:
 //!
 //! | after | this happens |
 //! |---|---|
@@ -9,11 +10,13 @@
 //! | 0.5 *L* | A writer that is still uploading, without errors, renews its mark. |
 //! | 0.65 *L* | Without a new mark, the other members claim the backup; one claim succeeds. |
 //!
-//! A member whose log no longer has the next entries gives the others time to claim the backup.
-//! `schedule` has these rules, and `tests` runs the writers of a cluster in virtual time.
+//! A member that has purged the log entries that the backup needs next waits, so that a peer can
+//! claim the backup. `schedule` implements these rules, and `tests` runs the writers of a cluster
+//! in virtual time.
 //!
-//! The mark only avoids double work. Two writers upload only applied commands, so their files
-//! agree wherever they overlap. A stopping member therefore [uploads](flush) without a claim.
+//! The mark only avoids duplicate work; it is not needed for safety. Concurrent writers upload only
+//! applied commands, so their files agree wherever they overlap. A stopping member therefore
+//! [uploads](flush) without a claim.
 
 mod claim;
 mod files;
@@ -55,7 +58,7 @@ use crate::encoding::EncodingFlags;
 use crate::format::{EndMarker, KvHash, Position};
 
 /// The polling interval of the backup threads.
-const TICK: Duration = Duration::from_millis(100);
+const TICK_INTERVAL: Duration = Duration::from_millis(100);
 /// Minimum interval between identical warnings.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// Ticks to wait before warning about the lag. A member that starts or resumes must first receive
@@ -70,9 +73,10 @@ pub trait BackupSource: Send + Sync {
     fn member_id(&self) -> u64;
     fn is_leader(&self) -> bool;
     fn has_peers(&self) -> bool;
-    /// Whether the member rejects clients because no majority agrees with its data.
+    /// Whether the member rejects clients because no majority has confirmed that its data has not
+    /// diverged.
     fn may_have_diverged(&self) -> bool;
-    fn monotonic(&self) -> Duration;
+    fn monotonic_now(&self) -> Duration;
     /// The Unix time in milliseconds, or `None` for some minutes after a clock jump.
     fn trusted_time(&self) -> Option<u64>;
     /// The backup's lag, estimated from the timestamps of revisions.
@@ -139,17 +143,17 @@ struct WriterState {
     meter: LagMeter,
     counts: BackupCounters,
     errors: LastErrors,
-    others: ReportedGenerations,
+    other_generations: ReportedGenerations,
     /// Files within the retention that the last audit found missing.
     lost_files: Vec<String>,
     /// When an upload last started or made progress. `None` before the first upload, and while the
-    /// member yields to its peers.
-    progressed_at: Option<Duration>,
+    /// member waits for a peer to take over.
+    last_progress_at: Option<Duration>,
     warned_at: Option<Duration>,
     /// The last backed-up revision that the final flush found in the destination.
     flushed_revision: i64,
-    /// Whether the outcome of the final flush is settled, and logged if it has failed.
-    is_flush_over: bool,
+    /// Whether the result of the final flush has been recorded, and logged if it was a failure.
+    is_flush_finished: bool,
 }
 
 /// The last error of each operation. Only a success of the same operation clears it.
@@ -164,7 +168,7 @@ struct LastErrors {
 #[derive(Default)]
 struct LagWatchState {
     warned_at: Option<Duration>,
-    late_ticks: u32,
+    lagging_ticks: u32,
     /// The last warning logged about unused encryption keys.
     unused_keys: Option<String>,
 }
@@ -184,7 +188,7 @@ impl WriterThreads {
             let mut watch = LagWatchState::default();
             while !watched.is_stopping() {
                 watched.check_lag(&mut watch);
-                thread::sleep(TICK);
+                thread::sleep(TICK_INTERVAL);
             }
         };
         let mut threads = WriterThreads { writer, handles: Vec::new() };
@@ -243,7 +247,8 @@ impl Writer {
         let lag = self.observe_lag();
         let unused_keys = self.unused_keys();
         let state = self.state();
-        let ReportedGenerations { orphans, rivals, sharers, forked } = state.others.clone();
+        let ReportedGenerations { orphans, rivals, sharing_destination, forked } =
+            state.other_generations.clone();
         let LastErrors { upload, snapshot, audit } = &state.errors;
         let backup = Backup {
             lag_ms: lag.millis(),
@@ -253,7 +258,7 @@ impl Writer {
             lacks_flag: false,
             orphans,
             rivals,
-            sharers,
+            sharers: sharing_destination,
             forked,
             lost_files: state.lost_files.len() as u64,
             loss: state.lost_files.first().cloned(),
@@ -267,7 +272,7 @@ impl Writer {
     /// See [`Backup::unused_keys`].
     fn unused_keys(&self) -> Option<String> {
         let used = schedule::continued_encoding(self.source.mark()?, &self.encoding)?;
-        if self.encoding.names_no_key {
+        if self.encoding.is_key_list_empty {
             let text = "--backup-encrypt-to is given but names no key, so the backup continues \
                         unencrypted; set it to the output of `age-keygen -y`, or remove it";
             return Some(text.to_owned());
@@ -298,8 +303,8 @@ impl Writer {
     }
 
     fn record_progress(&self) {
-        if let Some(progressed) = &mut self.state().progressed_at {
-            *progressed = self.source.monotonic();
+        if let Some(progressed) = &mut self.state().last_progress_at {
+            *progressed = self.source.monotonic_now();
         }
     }
 
@@ -309,22 +314,21 @@ impl Writer {
 
     /// Records the result of the final flush. Calls after the first are ignored.
     fn finish_flush(&self, result: Result<()>) {
-        let was_over = std::mem::replace(&mut self.state().is_flush_over, true);
+        let was_over = std::mem::replace(&mut self.state().is_flush_finished, true);
         if let (Err(error), false) = (result, was_over) {
-            flush::warn_of_missing(self, &format!("{error:#}"));
+            flush::warn_unsaved_revisions(self, &format!("{error:#}"));
         }
     }
 
-    /// Whether this member has applied commands after `index`, but its log no longer has the first
-    /// of them.
+    /// Whether this member has applied the entry after `index`, but has purged it from its log.
     fn lacks_log_after(&self, index: u64) -> bool {
         self.source.position().is_some_and(|own| own.index > index)
             && self.source.commands(index + 1..index + 2).is_empty()
     }
 
-    /// Whether this cluster's log certainly never had `position`. If two clusters continue the same
-    /// generation, the one that is behind always detects it this way.
-    fn is_foreign(&self, position: Position) -> bool {
+    /// Whether `position` is provably not from this cluster's log. If two clusters write to the
+    /// same generation, the one with the shorter log always detects the fork through this check.
+    fn is_foreign_position(&self, position: Position) -> bool {
         let source = &self.source;
         match source.commands(position.index..position.index.saturating_add(1)).pop() {
             _ if position == Position::default() => false,
@@ -357,7 +361,7 @@ impl Writer {
     fn record_failure(&self, error: &anyhow::Error) -> String {
         let error = format!("{error:#}");
         let mut state = self.state();
-        let now = self.source.monotonic();
+        let now = self.source.monotonic_now();
         state.counts.failures += 1;
         if state.warned_at.is_none_or(|at| now - at >= WARNING_INTERVAL) && !self.is_stopping() {
             state.warned_at = Some(now);
@@ -376,16 +380,16 @@ impl Writer {
         }
         let lag = self.observe_lag();
         let state = self.state();
-        let progressed = state.progressed_at.filter(|_| state.errors.upload.is_none());
+        let progressed = state.last_progress_at.filter(|_| state.errors.upload.is_none());
         drop(state);
-        let now = self.source.monotonic();
+        let now = self.source.monotonic_now();
         if lag.age <= self.options.max_lag {
-            watch.late_ticks = 0;
+            watch.lagging_ticks = 0;
             if watch.warned_at.take().is_some() {
                 tracing::info!("the backup has caught up");
             }
-        } else if watch.late_ticks < WARNING_TICKS {
-            watch.late_ticks += 1;
+        } else if watch.lagging_ticks < WARNING_TICKS {
+            watch.lagging_ticks += 1;
         } else if watch.warned_at.is_none_or(|at| now - at >= WARNING_INTERVAL) {
             watch.warned_at = Some(now);
             let destination = self.destination.to_string();

@@ -39,7 +39,7 @@ impl BackupMonitor {
             return None;
         };
         let lag = state.meter.observe(&*self.source);
-        let now = self.source.monotonic();
+        let now = self.source.monotonic_now();
         if (!self.source.has_peers() || lag.since_last_mark > MAX_LAG)
             && state.warned_at.is_none_or(|at| now - at >= WARNING_INTERVAL)
         {

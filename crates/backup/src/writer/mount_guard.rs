@@ -1,8 +1,7 @@
-//! Detects a missing mount by remembering, across restarts, where this member has seen its
-//! generation's files.
+//! Detects a missing mount by persisting where this member last found its generation's files.
 //!
 //! While a network file system is unmounted, its path is missing or is an empty local directory. A
-//! backup that started over there would look healthy, and be hidden when the mount returns.
+//! backup restarted there would look healthy, but be hidden once the file system is mounted again.
 
 use std::sync::Arc;
 
@@ -36,26 +35,31 @@ impl MountGuard {
         MountGuard { dir, location: serde_json::from_slice(&bytes).ok() }
     }
 
-    pub(super) fn has_seen(&self, destination: &dyn Destination, generation: Generation) -> bool {
+    pub(super) fn has_seen_files(
+        &self,
+        destination: &dyn Destination,
+        generation: Generation,
+    ) -> bool {
         let address = destination.to_string();
         self.location.as_ref().is_some_and(|it| it.history == generation.0 && it.address == address)
     }
 
-    /// Runs `find`, which reports whether the destination has files of `generation`. Fails if it
-    /// has none and is not the directory in which they were seen. If the files were deleted from
-    /// that same directory, or from a bucket, there is no mount to wait for.
+    /// Runs `find`, which reports whether the destination has files of `generation`. Fails if there
+    /// are none and the destination is no longer the directory that held them. Succeeds if they
+    /// were deleted from that same directory, or from a bucket, because no mount is missing then.
     pub(super) fn check(
         &mut self,
         destination: &dyn Destination,
         generation: Generation,
         find: impl FnOnce() -> Result<bool>,
     ) -> Result<()> {
-        // A mount may come or go during `find`.
+        // The file system may be mounted or unmounted during `find`, so identify the root
+        // beforehand too.
         let root = destination.root();
         let has_files = find()?;
         let is_steady = root == destination.root();
         if has_files && is_steady {
-            self.remember(KnownLocation {
+            self.persist_location(KnownLocation {
                 history: generation.0,
                 address: destination.to_string(),
                 root,
@@ -63,19 +67,20 @@ impl MountGuard {
         }
         let is_same = is_steady && self.location.as_ref().is_some_and(|it| it.root == root);
         ensure!(
-            has_files || is_same || !self.has_seen(destination, generation),
+            has_files || is_same || !self.has_seen_files(destination, generation),
             "{destination} is no longer the directory that holds the generation {generation}; \
              mount that again, or start a new generation with `coracle ctl backup end`"
         );
         Ok(())
     }
 
-    fn remember(&mut self, location: KnownLocation) {
+    fn persist_location(&mut self, location: KnownLocation) {
         if self.location.as_ref() == Some(&location) {
             return;
         }
         let save = || anyhow::Ok(self.dir.replace(FILE_NAME, &serde_json::to_vec(&location)?)?);
-        // Only warn: a member whose own disk is full needs its backup most.
+        // A failure to save the location is only a warning, because the backup must continue when
+        // the member's disk is full.
         if let Err(error) = save() {
             tracing::warn!(error = format!("{error:#}"), "could not note the backup's place");
         }

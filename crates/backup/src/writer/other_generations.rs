@@ -1,8 +1,9 @@
 //! Monitors the other generations in the destination, and reports those that affect this cluster.
 //!
-//! After the loss of all disks, a cluster without `--start-from-backup` starts empty. Members that
-//! start on their former disks after a restore continue their own generation. A copy that is
-//! restored as a test claims to succeed the original. All these clusters look healthy.
+//! Three situations look healthy without this check. After the loss of all disks, a cluster without
+//! `--start-from-backup` starts empty. After a restore, members that start on their old disks
+//! continue their old generation. A test restore creates a copy whose generation is recorded as the
+//! original's successor.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,7 +17,8 @@ use crate::destination::Outage;
 use crate::format::{EndMarker, Generation};
 use crate::succession::Relation;
 
-/// Maximum interval between checks while an orphan or rival generation is reported.
+/// Maximum interval between checks while a [`Verdict::Orphan`] or [`Verdict::Rival`] generation is
+/// reported.
 const RECHECK_INTERVAL_MAX: Duration = Duration::from_secs(10);
 /// How many of the harmless generations each check rereads, round-robin. It is limited because
 /// checks delay uploads.
@@ -27,7 +29,7 @@ const REREADS_PER_CHECK: usize = 4;
 pub(super) struct ReportedGenerations {
     pub(super) orphans: Vec<String>,
     pub(super) rivals: Vec<String>,
-    pub(super) sharers: Vec<String>,
+    pub(super) sharing_destination: Vec<String>,
     pub(super) forked: Option<String>,
 }
 
@@ -36,16 +38,17 @@ enum Verdict {
     /// The generation has no data yet, and therefore no links to others.
     Undecided,
     Harmless,
-    /// Another cluster writes the generation, and does not claim to succeed this cluster.
+    /// An unrelated cluster writes the generation, which is not recorded as a successor of this
+    /// cluster's.
     SharesDestination,
     /// This cluster started without the generation's data, and the generation has not grown since.
     Orphan,
-    /// The generation has writes that this cluster lacks, or claims to succeed this cluster's
-    /// generation.
+    /// The generation has writes that this cluster lacks, or is recorded as the successor of this
+    /// cluster's generation.
     Rival,
-    /// Neither the generation nor this cluster's own has a link to the other. It is harmless only
-    /// while a third generation continues it.
-    Unclaimed {
+    /// There is no link in either direction between the generation and this cluster's. It is
+    /// harmless only while a third generation succeeds it.
+    Unlinked {
         is_idle: bool,
     },
 }
@@ -55,23 +58,23 @@ struct KnownGeneration {
     read_at: Duration,
     /// The generation's last log index at the first check of this writer session.
     first_index: Option<u64>,
-    /// The IDs of the generations that this one continues.
-    continued: Vec<u64>,
+    /// The IDs of this generation's predecessors.
+    predecessors: Vec<u64>,
 }
 
 #[derive(Default)]
 pub(super) struct OtherGenerations {
     next_check: Duration,
     has_checked: bool,
-    /// What the checks have found, by generation ID.
-    known: BTreeMap<u64, KnownGeneration>,
+    /// The cached results of the checks, by generation ID.
+    generations: BTreeMap<u64, KnownGeneration>,
 }
 
 impl OtherGenerations {
-    /// Updates the writer's status if a check is due. `other_marker` is the marker of this
-    /// cluster's `generation`.
+    /// Checks the other generations and updates the writer's status, if the check interval has
+    /// elapsed. `end` is the end marker of this cluster's `generation`.
     pub(super) fn check(&mut self, writer: &Writer, generation: Generation, end: &EndMarker) {
-        let now = writer.source.monotonic();
+        let now = writer.source.monotonic_now();
         if now < self.next_check {
             return;
         }
@@ -83,8 +86,8 @@ impl OtherGenerations {
         self.next_check =
             now + if is_quiet { idle_pause } else { idle_pause.min(RECHECK_INTERVAL_MAX) };
         if let Some(found) = found {
-            let former = std::mem::replace(&mut writer.state().others, found.clone());
-            warn(writer, &found, &former);
+            let former = std::mem::replace(&mut writer.state().other_generations, found.clone());
+            log_warnings(writer, &found, &former);
         }
     }
 
@@ -96,9 +99,9 @@ impl OtherGenerations {
     ) -> Result<ReportedGenerations> {
         let mut listed = generations(&*writer.destination)?;
         listed.retain(|other| *other != own);
-        self.known.retain(|id, _| listed.contains(&Generation(*id)));
+        self.generations.retain(|id, _| listed.contains(&Generation(*id)));
         let harmless_since = |other: &Generation| {
-            self.known
+            self.generations
                 .get(&other.0)
                 .filter(|it| {
                     !matches!(it.verdict, Verdict::Undecided | Verdict::Orphan | Verdict::Rival)
@@ -127,7 +130,7 @@ impl OtherGenerations {
                 Err(_) => None,
             };
             let index = end.as_ref().and_then(|end| Some(end.as_ref()?.position.index));
-            let first_index = match self.known.get(&other.0) {
+            let first_index = match self.generations.get(&other.0) {
                 Some(known) => known.first_index,
                 None => index.filter(|_| !self.has_checked),
             };
@@ -135,10 +138,11 @@ impl OtherGenerations {
             let is_unrelated = own_link.is_some_and(|link| link.relation == Relation::Unrelated);
             let links = end.iter().flatten().flat_map(|end| &end.earlier);
             let continued = links.filter(|link| link.relation != Relation::Unrelated);
-            let continued = continued.map(|link| link.history).collect();
+            let predecessors = continued.map(|link| link.history).collect();
             let has_snapshots = || writer.destination.list(&format!("{other}/snapshot"));
             let verdict = match end {
-                // A fork is reported separately, and only in the generation that follows it.
+                // A forked predecessor is reported separately, and only while the current
+                // generation directly follows it.
                 _ if is_forked && own_link.is_some() && !is_unrelated => Verdict::Harmless,
                 // A copy of this cluster started the generation after the two forked.
                 Some(Some(EndMarker { forked_from: Some(common), .. }))
@@ -159,32 +163,34 @@ impl OtherGenerations {
                 Some(None) if own_link.is_none() => Verdict::Undecided,
                 _ => Verdict::Harmless,
             };
-            let read_at = writer.source.monotonic();
-            self.known
-                .insert(other.0, KnownGeneration { verdict, read_at, first_index, continued });
+            let read_at = writer.source.monotonic_now();
+            self.generations
+                .insert(other.0, KnownGeneration { verdict, read_at, first_index, predecessors });
         }
         self.has_checked = true;
         Ok(self.report(own_marker))
     }
 
     fn report(&self, own_marker: &EndMarker) -> ReportedGenerations {
-        let is_continued = |id| self.known.values().any(|later| later.continued.contains(id));
+        let is_continued =
+            |id| self.generations.values().any(|later| later.predecessors.contains(id));
         let verdict_on = |id, known: &KnownGeneration| match known.verdict {
-            Verdict::Unclaimed { .. } if is_continued(id) => Verdict::Harmless,
-            Verdict::Unclaimed { is_idle: true } => Verdict::Orphan,
-            Verdict::Unclaimed { is_idle: false } => Verdict::SharesDestination,
+            Verdict::Unlinked { .. } if is_continued(id) => Verdict::Harmless,
+            Verdict::Unlinked { is_idle: true } => Verdict::Orphan,
+            Verdict::Unlinked { is_idle: false } => Verdict::SharesDestination,
             verdict => verdict,
         };
         let with = |verdict| {
-            let found = self.known.iter().filter(|(id, known)| verdict_on(*id, known) == verdict);
+            let found =
+                self.generations.iter().filter(|(id, known)| verdict_on(*id, known) == verdict);
             found.map(|(id, _)| Generation(*id).to_string()).collect()
         };
-        let forked = own_marker.forked_from.filter(|id| self.known.contains_key(id));
+        let forked = own_marker.forked_from.filter(|id| self.generations.contains_key(id));
         let forked = forked.map(|id| Generation(id).to_string());
         ReportedGenerations {
             orphans: with(Verdict::Orphan),
             rivals: with(Verdict::Rival),
-            sharers: with(Verdict::SharesDestination),
+            sharing_destination: with(Verdict::SharesDestination),
             forked,
         }
     }
@@ -217,16 +223,19 @@ fn classify(
         }
         (Some(Relation::Restored), _) => has_grown,
         // The former writer may have finished an upload after the link was recorded.
-        (Some(Relation::Continued), _) => has_grown && writer.is_foreign(other_marker.position),
-        // An isolated member does not know that its own cluster started that generation.
+        (Some(Relation::Continued), _) => {
+            has_grown && writer.is_foreign_position(other_marker.position)
+        }
+        // An isolated member may not know that its own cluster started the successor, so report a
+        // rival only if this member can still renew the mark.
         (None, Some(Relation::Continued)) => writer.renew_mark(|mark| mark),
         (None, Some(Relation::Restored)) => true,
-        (None, None) => return Verdict::Unclaimed { is_idle },
+        (None, None) => return Verdict::Unlinked { is_idle },
     };
     if is_rival { Verdict::Rival } else { Verdict::Harmless }
 }
 
-fn warn(writer: &Writer, found: &ReportedGenerations, former: &ReportedGenerations) {
+fn log_warnings(writer: &Writer, found: &ReportedGenerations, former: &ReportedGenerations) {
     let destination = writer.destination.to_string();
     if !found.orphans.is_empty() && found.orphans != former.orphans {
         tracing::warn!(

@@ -28,7 +28,7 @@ pub enum PeerRetention {
 }
 
 /// The longer of two retentions, where zero means unlimited.
-pub(super) fn longest(one: u64, other: u64) -> u64 {
+pub(super) fn max_retention(one: u64, other: u64) -> u64 {
     if one == 0 || other == 0 { 0 } else { one.max(other) }
 }
 
@@ -40,10 +40,10 @@ pub(super) fn cluster_retention(
     others: &[PeerRetention],
 ) -> Option<u64> {
     others.iter().try_fold(own, |so_far, other| match other {
-        PeerRetention::Millis(millis) => Some(longest(so_far, *millis)),
+        PeerRetention::Millis(millis) => Some(max_retention(so_far, *millis)),
         PeerRetention::NoDestination => Some(so_far),
         PeerRetention::Unreported => None,
-        PeerRetention::Unreachable => recorded.map(|recorded| longest(so_far, recorded)),
+        PeerRetention::Unreachable => recorded.map(|recorded| max_retention(so_far, recorded)),
     })
 }
 
@@ -57,22 +57,23 @@ pub(super) fn format_retention(millis: u64) -> String {
 
 /// How many snapshots are kept regardless of their age, or `None` if all are.
 ///
-/// A clock that is far ahead makes all snapshots look expired. So keep as many as a busy cluster
-/// takes within the retention.
-fn kept_snapshots(Options { retention, snapshot_interval, .. }: Options) -> Option<usize> {
+/// A clock that is far ahead makes all snapshots look expired, so always keep as many as a busy
+/// cluster would create within the retention period.
+fn min_snapshots_to_keep(Options { retention, snapshot_interval, .. }: Options) -> Option<usize> {
     let intervals = retention.as_millis().div_ceil(snapshot_interval.as_millis().max(1));
     let kept = usize::try_from(intervals + 1).ok()?.max(KEPT_SNAPSHOTS_MIN);
     (!retention.is_zero()).then_some(kept)
 }
 
-/// The index of the oldest snapshot, if the files are as [`delete_before`] leaves them: that
-/// snapshot is from before the retention, no log is older, and as many snapshots exist as the
-/// retention keeps. Earlier snapshots have expired then, even if an end marker still lists them.
+/// Returns the oldest snapshot's log index if the files look as they do after [`delete_before`]:
+/// that snapshot predates the retention period, no log is older, and the minimum number of
+/// snapshots exists. Any earlier snapshots have then expired rather than been lost, even if an end
+/// marker still lists them.
 pub(super) fn expired_before(catalog: &Catalog, now: u64, options: Options) -> Option<u64> {
     let oldest = catalog.snapshots.first()?;
     let cutoff_millis = now.checked_sub(options.retention.as_millis() as u64)?;
     let has_older_log = catalog.logs.iter().any(|log| log.to.index <= oldest.index);
-    let has_enough = catalog.snapshots.len() >= kept_snapshots(options)?;
+    let has_enough = catalog.snapshots.len() >= min_snapshots_to_keep(options)?;
     (oldest.unix_millis <= cutoff_millis && !has_older_log && has_enough).then_some(oldest.index)
 }
 
@@ -82,7 +83,7 @@ pub(super) fn oldest_needed(snapshots: &[Snapshot], now: u64, options: Options) 
     let retention = options.retention;
     let cutoff_millis =
         now.checked_sub(retention.as_millis() as u64).filter(|_| !retention.is_zero())?;
-    let candidates = &snapshots[..=snapshots.len().checked_sub(kept_snapshots(options)?)?];
+    let candidates = &snapshots[..=snapshots.len().checked_sub(min_snapshots_to_keep(options)?)?];
     // If the clocks were once behind, an expired timestamp may follow an unexpired one.
     let first_kept = |it: &Snapshot| (cutoff_millis + 1..=now).contains(&it.taken_millis);
     let before = &candidates[..candidates.iter().position(first_kept).unwrap_or(candidates.len())];
@@ -96,7 +97,7 @@ pub(super) fn delete_before(
     index: u64,
     retention_millis: u64,
 ) -> Result<()> {
-    // If that snapshot is missing, the one before it is needed instead.
+    // If the snapshot at `index` is missing, keep the one before it instead.
     let kept = catalog.snapshots.iter().rfind(|snapshot| snapshot.index <= index);
     let Some(kept) = kept.filter(|_| !catalog.is_forked) else { return Ok(()) };
     let snapshots = catalog.snapshots.iter().filter(|snapshot| snapshot.index < kept.index);

@@ -10,10 +10,11 @@ use crate::encoding::{Encoding, EncodingFlags, EncodingLayers};
 
 /// The least time that a writer has to replicate a mark before other members claim the backup.
 const MARK_GRACE_PERIOD: Duration = Duration::from_millis(1_500);
-/// How long, in addition to `--backup-max-lag`, a member whose log would leave a gap yields to its
-/// peers.
+/// How long, in addition to `--backup-max-lag`, a member that has purged needed log entries waits
+/// for a peer to take over.
 const YIELD_MARGIN: Duration = Duration::from_secs(5);
-/// A writer that has made no progress for this long lets another member try.
+/// A writer that has made no progress for this long stops renewing its mark, so that another member
+/// can take over.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// An idle member checks the end markers once per this many [upload
 /// intervals](Options::upload_interval).
@@ -25,19 +26,24 @@ pub(super) enum Compatibility {
     /// The cluster has no generation, or its operator has ended it.
     NoGeneration,
     Continue,
-    /// The member has a flag that the generation lacks, so it starts a new generation.
+    /// The member enables compression or encryption that the generation lacks, so it starts a new
+    /// generation.
     Replace,
-    /// The generation is better protected than this member's files would be, or has different keys.
+    /// The generation has encryption or compression that this member's flags lack, or has different
+    /// keys.
     Reject,
 }
 
-pub(super) fn layers_of(mark: BackupMark) -> EncodingLayers {
+pub(super) fn mark_layers(mark: BackupMark) -> EncodingLayers {
     EncodingLayers { is_encrypted: mark.keys != 0, is_compressed: mark.is_compressed }
 }
 
 /// Compares `flags` with the generation of `mark`. Of two members with different flags, only one
 /// replaces the other's generation, so generations do not flap during a rolling restart.
-pub(super) fn compatibility(mark: Option<BackupMark>, flags: &EncodingFlags) -> Compatibility {
+pub(super) fn check_compatibility(
+    mark: Option<BackupMark>,
+    flags: &EncodingFlags,
+) -> Compatibility {
     let Some(mark) = mark.filter(|mark| !mark.is_ended) else { return Compatibility::NoGeneration };
     match (compatibility_with(mark, &flags.configured), compatibility_with(mark, &flags.legacy)) {
         (_, Compatibility::Continue) => Compatibility::Continue,
@@ -56,9 +62,9 @@ pub(super) fn continued_encoding(mark: BackupMark, flags: &EncodingFlags) -> Opt
 
 fn compatibility_with(mark: BackupMark, own: &Encoding) -> Compatibility {
     let keeps_keys = mark.keys == 0 || mark.keys == own.keys_checksum();
-    if own.layers() > layers_of(mark) && keeps_keys {
+    if own.layers() > mark_layers(mark) && keeps_keys {
         Compatibility::Replace
-    } else if own.layers() == layers_of(mark) && own.keys_checksum() == mark.keys {
+    } else if own.layers() == mark_layers(mark) && own.keys_checksum() == mark.keys {
         Compatibility::Continue
     } else {
         Compatibility::Reject
@@ -69,7 +75,7 @@ fn compatibility_with(mark: BackupMark, own: &Encoding) -> Compatibility {
 pub(super) enum Role {
     /// The member writes the backup, and knows where its files end.
     Writer { has_pending_changes: bool },
-    /// The member is to write, but has not read the end markers yet.
+    /// The member is designated as the writer, but has not read the end markers yet.
     StartingWriter,
     /// Another member is the writer.
     Standby,
@@ -82,16 +88,17 @@ pub(super) struct ScheduleInput {
     pub(super) lag: Duration,
     /// How long writes have waited without a new backup mark.
     pub(super) since_last_mark: Duration,
-    pub(super) attempts: Attempts,
+    pub(super) attempts: AttemptTimes,
 }
 
 /// The timing of the member's recent requests to the destination.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Attempts {
+pub(super) struct AttemptTimes {
     /// The earliest time for a retry after a failure.
     pub(super) not_before: Duration,
     pub(super) last_attempt_at: Option<Duration>,
-    /// Since when the destination has responded to every [`Step::YieldToPeers`] probe.
+    /// When the member began waiting for a peer to take over. Reset if a [`Step::YieldToPeers`]
+    /// probe of the destination fails.
     pub(super) yielding_since: Option<Duration>,
 }
 
@@ -151,8 +158,8 @@ fn failover_timeout(options: Options) -> Duration {
     options.max_lag / 2 + MARK_GRACE_PERIOD.max(options.max_lag * 3 / 20)
 }
 
-/// The delay after a failed attempt. If each failed attempt replicated a mark in time, no other
-/// member would ever take over.
+/// The backoff after a failed attempt. With `delays_others`, it exceeds the failover timeout:
+/// otherwise each retry would renew the mark, and no other member could take over.
 pub(super) fn retry_delay(options: Options, delays_others: bool) -> Duration {
     if delays_others {
         failover_timeout(options) + MARK_GRACE_PERIOD

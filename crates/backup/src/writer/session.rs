@@ -14,7 +14,8 @@ use crate::format::{EndMarker, Generation, Snapshot, Span};
 /// version to the object, and some servers then rewrite all its earlier versions.
 const UPLOADS_PER_NAME: u32 = 50;
 
-/// The name of this process's end marker. It is random, because a copied disk has the same IDs.
+/// The file name of this process's end marker. It is random, because a member on a copied disk has
+/// the same member and cluster IDs.
 pub(super) struct MarkerName {
     pub(super) name: String,
     /// Upload attempts under this name. Failed ones count too, because they may have taken effect.
@@ -34,9 +35,9 @@ struct StoredMarker {
 
 pub(super) struct WriterSession {
     pub(super) generation: Generation,
-    /// The next end marker, and the last one that this member has stored.
+    /// The next end marker to upload. `stored_marker` is the last one that this member uploaded.
     pub(super) end_marker: EndMarker,
-    stored: Option<StoredMarker>,
+    stored_marker: Option<StoredMarker>,
     /// The names of the other end markers that have not been deleted: first those found by the
     /// claim, sorted, and then this member's previous ones.
     other_markers: Vec<String>,
@@ -60,7 +61,7 @@ impl WriterSession {
         WriterSession {
             generation,
             end_marker,
-            stored: None,
+            stored_marker: None,
             other_markers,
             has_tried_cleanup: false,
             may_rename: false,
@@ -69,35 +70,38 @@ impl WriterSession {
         }
     }
 
-    pub(super) fn has_stored(&self) -> bool {
-        self.stored.is_some()
+    pub(super) fn has_stored_marker(&self) -> bool {
+        self.stored_marker.is_some()
     }
 
     /// The log index before which files may be deleted now, given that those before `oldest` have
     /// expired.
     ///
-    /// A reader reports a snapshot as missing while the stored marker lists it, so the marker is
-    /// replaced first. Only a full destination needs the deletions before it accepts a marker.
+    /// Readers report a deleted snapshot as missing while the stored marker lists it, so the marker
+    /// is replaced first. The exception is a full destination, which needs the deletions before it
+    /// can accept a marker.
     pub(super) fn deletable_before(&self, oldest: u64) -> u64 {
-        let listed = self.stored.as_ref().and_then(|it| it.marker.oldest_index()).unwrap_or(0);
+        let listed =
+            self.stored_marker.as_ref().and_then(|it| it.marker.oldest_index()).unwrap_or(0);
         if self.needs_space { oldest } else { oldest.min(listed) }
     }
 
-    /// Whether the end marker or the backup mark must be replaced immediately. A new hash waits for
-    /// the next log, or for an idle writer's next check, which saves three requests.
+    /// Whether the end marker or the backup mark must be replaced immediately. A new hash alone is
+    /// deferred to the next log upload or idle check, which saves three requests.
     pub(super) fn has_pending_changes(&self, mark: BackupMark) -> bool {
         let is_changed = |StoredMarker { marker, .. }: &StoredMarker| {
             marker.snapshots != self.end_marker.snapshots
                 || marker.retention_millis != self.end_marker.retention_millis
         };
-        self.stored.as_ref().is_none_or(is_changed) || (self.is_broken && mark.saved.is_some())
+        self.stored_marker.as_ref().is_none_or(is_changed)
+            || (self.is_broken && mark.saved.is_some())
     }
 
     /// Whether the destination has this member's last marker, and no unknown one. Otherwise another
     /// member has written, or the destination was emptied, replaced or rolled back.
     pub(super) fn is_destination_unchanged(&self, writer: &Writer) -> Result<bool> {
         let mut names = EndMarkers::list_names(&*writer.destination, self.generation)?;
-        let Some(stored) = &self.stored else {
+        let Some(stored) = &self.stored_marker else {
             names.sort();
             return Ok(names == self.other_markers);
         };
@@ -120,11 +124,12 @@ impl WriterSession {
     pub(super) fn put_snapshot(&mut self, writer: &Writer) -> Result<()> {
         let gap_from = self.end_marker.snapshots.first().map(|_| self.end_marker.position);
         let (position, export) = writer.source.snapshot()?;
-        // A server that is shutting down may list no files. If they reappear, continuing them
-        // requires the retained log.
+        // Do not advance `keep_from` just because no files were listed: a server that is shutting
+        // down may list none, and appending to them once they reappear requires the retained log.
         let kept = writer.source.mark().map_or(0, |mark| mark.keep_from);
         if gap_from.is_some() || kept == 0 || writer.lacks_log_after(kept) {
-            // Without this mark the upload still succeeds, but may be followed by another gap.
+            // Ask the members to retain their logs from the snapshot on. If this proposal fails,
+            // the upload still succeeds, but another gap may follow.
             writer.renew_mark(|mark| BackupMark { keep_from: position.index, ..mark });
         }
         let snapshot =
@@ -155,13 +160,13 @@ impl WriterSession {
     }
 
     /// Uploads the end marker, replicates the backup mark, and deletes older markers.
-    pub(super) fn store(&mut self, writer: &Writer, own: &mut MarkerName) -> Result<()> {
+    pub(super) fn store_progress(&mut self, writer: &Writer, own: &mut MarkerName) -> Result<()> {
         assert!(!self.end_marker.snapshots.is_empty(), "progress is reported without a snapshot");
         writer.source.fill_end_marker(&mut self.end_marker);
-        if self.stored.as_ref().is_none_or(|stored| stored.marker != self.end_marker) {
+        if self.stored_marker.as_ref().is_none_or(|stored| stored.marker != self.end_marker) {
             self.put_marker(writer, own)?;
         }
-        let stored = self.stored.as_ref().expect("the marker was stored above, or earlier");
+        let stored = self.stored_marker.as_ref().expect("the marker was stored above, or earlier");
         assert_eq!(
             stored.marker.position, self.end_marker.position,
             "the mark must match the marker"
@@ -173,13 +178,15 @@ impl WriterSession {
         let replicate = || writer.renew_mark(|mark| BackupMark { saved, keep_from, ..mark });
         if (is_replicated || (!writer.is_stopping() && replicate())) && !self.has_tried_cleanup {
             self.has_tried_cleanup = true;
-            // An older marker is harmless, so credentials without delete permission are sufficient.
+            // Ignore failed deletions: an older marker is harmless, so credentials without delete
+            // permission are sufficient.
             self.other_markers.retain(|other| {
                 let removed = writer.destination.remove(&self.generation.marker_path(other));
                 let error = removed.err().map(|error| format!("{error:#}"));
                 error.inspect(|error| tracing::debug!(error, "an older end marker stays")).is_some()
             });
-            // Readers fetch every marker, so the name stays while deletions fail.
+            // Do not rotate the marker's name while deletions fail, because old markers would
+            // accumulate and readers fetch them all.
             self.may_rename = self.other_markers.is_empty();
         }
         Ok(())
@@ -194,7 +201,7 @@ impl WriterSession {
         writer.put(&self.generation.marker_path(&own.name), &mut once(self.end_marker.encode()))?;
         self.other_markers.retain(|other| *other != own.name);
         let stored = StoredMarker { name: own.name.clone(), marker: self.end_marker.clone() };
-        match self.stored.replace(stored) {
+        match self.stored_marker.replace(stored) {
             None => {
                 let history = self.generation.to_string();
                 let destination = writer.destination.to_string();

@@ -11,9 +11,11 @@ use super::claim::Claimant;
 use super::flush::flush;
 use super::maintenance::{Maintenance, backoff_deadline};
 use super::other_generations::{OtherGenerations, ReportedGenerations};
-use super::schedule::{self, Attempts, Compatibility, Role, Step, compatibility, layers_of};
+use super::schedule::{
+    self, AttemptTimes, Compatibility, Role, Step, check_compatibility, mark_layers,
+};
 use super::session::{MarkerName, WriterSession};
-use super::{TICK, Writer};
+use super::{TICK_INTERVAL, Writer};
 use crate::format::Generation;
 
 pub(super) struct Uploader {
@@ -21,7 +23,7 @@ pub(super) struct Uploader {
     claimant: Claimant,
     session: Option<WriterSession>,
     pub(super) maintenance: Maintenance,
-    attempts: Attempts,
+    attempts: AttemptTimes,
     marker_name: MarkerName,
     other_generations: OtherGenerations,
     /// This cluster's generation at the time when `other_generations` was last reset.
@@ -37,7 +39,7 @@ impl Uploader {
             maintenance: Maintenance::new(writer.clone()),
             writer,
             session: None,
-            attempts: Attempts::default(),
+            attempts: AttemptTimes::default(),
             marker_name: MarkerName::new(),
             other_generations: OtherGenerations::default(),
             monitored_generation: None,
@@ -48,7 +50,7 @@ impl Uploader {
     pub(super) fn run(mut self) {
         while !self.writer.is_stopping() {
             self.tick();
-            thread::sleep(TICK);
+            thread::sleep(TICK_INTERVAL);
         }
         let flushed = self.flush();
         self.writer.finish_flush(flushed);
@@ -72,7 +74,7 @@ impl Uploader {
         let own = writer.is_writer().then_some(generation);
         if std::mem::replace(&mut self.monitored_generation, own) != own {
             self.other_generations = OtherGenerations::default();
-            writer.state().others = ReportedGenerations::default();
+            writer.state().other_generations = ReportedGenerations::default();
         }
         if let Some(session) = &mut self.session {
             self.maintenance.update(session);
@@ -82,20 +84,20 @@ impl Uploader {
             self.attempts.last_attempt_at =
                 self.attempts.last_attempt_at.filter(|_| self.session.is_some());
         }
-        let now = writer.source.monotonic();
+        let now = writer.source.monotonic_now();
         let state = self.schedule_input();
         let step = schedule::next_step(writer.options, state, now, || self.would_leave_gap());
         self.execute(step, generation);
         if state.role == Role::Standby && state.lag < writer.options.upload_interval() {
-            let is_rejected =
-                compatibility(writer.source.mark(), &writer.encoding) == Compatibility::Reject;
+            let is_rejected = check_compatibility(writer.source.mark(), &writer.encoding)
+                == Compatibility::Reject;
             writer.state().errors.upload.take_if(|_| !is_rejected);
         }
         // Run maintenance even after a failure, because a full destination needs the deletions.
         if let Some(session) =
             self.session.as_ref().filter(|session| !session.end_marker.snapshots.is_empty())
         {
-            self.maintenance.start(session);
+            self.maintenance.start_next_job(session);
             if self.monitored_generation == Some(session.generation) {
                 self.other_generations.check(&writer, session.generation, &session.end_marker);
             }
@@ -106,7 +108,7 @@ impl Uploader {
         let writer = &self.writer;
         let mark = writer.source.mark();
         let lag = writer.observe_lag();
-        let role = match (&self.session, compatibility(mark, &writer.encoding)) {
+        let role = match (&self.session, check_compatibility(mark, &writer.encoding)) {
             (Some(session), _) => Role::Writer {
                 has_pending_changes: session.has_pending_changes(mark.unwrap_or_default()),
             },
@@ -117,7 +119,8 @@ impl Uploader {
             (None, _) if writer.is_writer() => Role::StartingWriter,
             (None, _) => Role::Standby,
         };
-        // Until a broken backup has its snapshot, nothing is saved and the lag only grows.
+        // While files are lost, nothing counts as saved until the next snapshot and the lag only
+        // grows, so schedule by the time since the last attempt instead.
         let age = match &self.session {
             Some(session) if session.is_broken => self.since_last_attempt(),
             _ => lag.age,
@@ -133,7 +136,7 @@ impl Uploader {
     fn since_last_attempt(&self) -> Duration {
         self.writer
             .source
-            .monotonic()
+            .monotonic_now()
             .saturating_sub(self.attempts.last_attempt_at.unwrap_or_default())
     }
 
@@ -146,14 +149,14 @@ impl Uploader {
             }
             None => mark.and_then(|mark| mark.saved).map(|saved| saved.index),
         };
-        compatibility(mark, &writer.encoding) == Compatibility::Continue
+        check_compatibility(mark, &writer.encoding) == Compatibility::Continue
             && writer.source.has_peers()
             && end.is_some_and(|index| writer.lacks_log_after(index))
     }
 
     fn execute(&mut self, step: Step, generation: Generation) {
         let writer = self.writer.clone();
-        let now = writer.source.monotonic();
+        let now = writer.source.monotonic_now();
         let former = writer.source.mark();
         let since = self.attempts.yielding_since.take();
         let result = match step {
@@ -165,17 +168,17 @@ impl Uploader {
             Step::Probe => self.probe(generation),
             Step::YieldToPeers => {
                 // Stop renewing the mark, so that a peer can claim the backup.
-                writer.state().progressed_at = None;
+                writer.state().last_progress_at = None;
                 let probed = self.claimant.probe(generation);
                 self.attempts.yielding_since = since.or(Some(now)).filter(|_| probed.is_ok());
                 probed
             }
             Step::Upload => {
-                writer.state().progressed_at = Some(now);
+                writer.state().last_progress_at = Some(now);
                 self.upload()
             }
         };
-        let now = writer.source.monotonic();
+        let now = writer.source.monotonic_now();
         self.attempts.last_attempt_at = Some(now);
         let error = result.err().map(|error| writer.record_failure(&error));
         if error.is_some() {
@@ -190,10 +193,10 @@ impl Uploader {
     /// A standby member's periodic check of its encoding flags and the destination.
     fn probe(&mut self, generation: Generation) -> Result<()> {
         let Some(mark) = self.writer.source.mark() else { return Ok(()) };
-        if compatibility(Some(mark), &self.writer.encoding) == Compatibility::Reject {
-            return Err(self.claimant.encoding_mismatch(generation, layers_of(mark)));
+        if check_compatibility(Some(mark), &self.writer.encoding) == Compatibility::Reject {
+            return Err(self.claimant.encoding_mismatch(generation, mark_layers(mark)));
         }
-        if mark.saved.is_some() && !self.claimant.has_seen(generation) {
+        if mark.saved.is_some() && !self.claimant.has_seen_files(generation) {
             return self.claimant.probe(generation);
         }
         Ok(())
@@ -206,8 +209,8 @@ impl Uploader {
         if writer.source.position().is_none() {
             drop(writer.source.snapshot()?);
         }
-        // Report the loss before any request, because the lag must show it even if the requests
-        // fail.
+        // Clear the mark's saved position before any request to the destination, so that the lag
+        // shows the lost files even if the requests fail.
         let is_saved = writer.source.mark().is_some_and(|mark| mark.saved.is_some());
         if is_saved && self.session.as_ref().is_some_and(|session| session.is_broken) {
             writer.renew_mark(|mark| BackupMark { saved: None, ..mark });
@@ -215,7 +218,7 @@ impl Uploader {
         if let Some(session) = &self.session
             && !session.is_destination_unchanged(&writer)?
         {
-            if session.has_stored() {
+            if session.has_stored_marker() {
                 self.maintenance.abandon();
             }
             self.session = None;
@@ -230,17 +233,17 @@ impl Uploader {
             self.claimant.link_earlier_generations(session)?;
         }
         if session.needs_snapshot(&writer) {
-            let began = writer.source.monotonic();
+            let began = writer.source.monotonic_now();
             session.put_snapshot(&writer).inspect_err(|_| {
                 self.attempts.not_before =
-                    backoff_deadline(&writer, writer.source.monotonic() - began);
+                    backoff_deadline(&writer, writer.source.monotonic_now() - began);
             })?;
         } else {
             session.put_log(&writer)?;
         }
         let generation = session.generation;
-        let is_first = !session.has_stored();
-        session.store(&writer, &mut self.marker_name)?;
+        let is_first = !session.has_stored_marker();
+        session.store_progress(&writer, &mut self.marker_name)?;
         if is_first {
             self.claimant.probe(generation)?;
         }

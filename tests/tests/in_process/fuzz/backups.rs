@@ -176,7 +176,7 @@ fn is_complete(root: &Path) -> bool {
     let Ok(all) = Catalog::read_all_with_data(&*destination) else { return false };
     succession::heads(&all).all(|catalog| {
         let newest = catalog.newest_position().unwrap_or_default();
-        succession::raised_revision(newest.revision) > 0 && catalog.problems().is_empty()
+        succession::bumped_revision(newest.revision) > 0 && catalog.problems().is_empty()
     })
 }
 

@@ -7,9 +7,9 @@ const HOSTED_STYLE_SETTING: &str = "AWS_VIRTUAL_HOSTED_STYLE_REQUEST=true";
 const PATH_STYLE_REJECTIONS: [&str; 6] =
     ["virtual", "pathstyle", "path style", "path-style", "domainforbidden", "invalidpathaccess"];
 
-/// The endpoint for a profile with `addressing_style = virtual`; `None` if the bucket must stay in
-/// the path. The fallback also keeps servers reachable for users who had this setting while Coracle
-/// still ignored it.
+/// The virtual-hosted endpoint for a profile with `addressing_style = virtual`, or `None` to fall
+/// back to path-style requests. The fallback also keeps profiles working that had this setting when
+/// Coracle still ignored it.
 pub(super) fn virtual_hosted_endpoint(endpoint: &str, bucket: &str) -> Option<String> {
     virtual_hosted_endpoint_with(endpoint, bucket, |name| (name, 0).to_socket_addrs().is_ok())
 }
@@ -23,16 +23,22 @@ fn virtual_hosted_endpoint_with(
     let host = rest.split([':', '/']).next()?;
     let is_address = host.starts_with('[') || host.parse::<IpAddr>().is_ok();
     let is_label = |letter: char| letter.is_ascii_lowercase() || letter.is_ascii_digit();
-    // A certificate for `*.HOST` covers only one label.
+    // A wildcard certificate for `*.HOST` covers only one label, so a bucket name with dots works
+    // only over plain HTTP.
     let fits =
         bucket.chars().all(|it| is_label(it) || it == '-' || (it == '.' && scheme == "http"));
-    // Behind a proxy, neither name resolves.
+    // Behind a proxy, even the plain host does not resolve, so a failed DNS lookup proves nothing.
     let is_reachable = || resolves(&format!("{bucket}.{host}")) || !resolves(host);
     (!is_address && fits && is_reachable()).then(|| format!("{scheme}://{bucket}.{rest}"))
 }
 
 /// Returns advice on the addressing style after the server at `endpoint` responded with `error`.
-pub(super) fn advice(error: &str, endpoint: &str, bucket: &str, is_hosted: bool) -> Option<String> {
+pub(super) fn addressing_advice(
+    error: &str,
+    endpoint: &str,
+    bucket: &str,
+    is_hosted: bool,
+) -> Option<String> {
     let (scheme, rest) = endpoint.split_once("://")?;
     let has_bucket = rest.starts_with(&format!("{bucket}."));
     let error = error.to_ascii_lowercase();
@@ -54,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_bucket_goes_into_the_host_only_where_that_can_work() {
+    fn virtual_hosted_style_falls_back_to_path_style() {
         let resolves = |name: &str| name.ends_with("s3.test") || name == "minio";
         for (endpoint, bucket, expected) in [
             ("https://s3.test:9/", "b-1", Some("https://b-1.s3.test:9")),
@@ -80,7 +86,7 @@ mod tests {
             ("AccessDenied", "https://s3.test", false, false),
             ("AccessDenied", "https://b.s3.test", true, false),
         ] {
-            let advice = advice(error, endpoint, "b", is_hosted);
+            let advice = addressing_advice(error, endpoint, "b", is_hosted);
             assert_eq!(advice.is_some_and(|it| it.ends_with("=https://b.s3.test")), is_advised);
         }
     }

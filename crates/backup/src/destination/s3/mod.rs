@@ -26,7 +26,7 @@ use tokio::runtime::{Builder, Runtime};
 use self::settings::Settings;
 use super::{Chunks, Destination, Outage, Reader};
 
-/// The size of the parts of a large file. S3 allows 10,000 parts, so a file may have 167 GB.
+/// The part size of a multipart upload. S3 allows 10,000 parts, which limits a file to 167 GB.
 const PART_BYTES: usize = 16 << 20;
 /// The timeout of a request. An upload gets one more second per `MIN_BYTES_PER_SECOND` bytes.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
@@ -37,8 +37,8 @@ const SETTINGS_TTL: Duration = Duration::from_secs(1);
 /// other credentials.
 const METADATA_PATH: &str = "/latest/api/token";
 
-/// The runtime for S3 requests, driven by the threads that block on them. It is never dropped,
-/// because that is not allowed within another runtime.
+/// The tokio runtime for S3 requests, driven by the threads that block on them. It is never
+/// dropped, because tokio forbids dropping a runtime within another runtime.
 static RUNTIME: LazyLock<io::Result<Runtime>> =
     LazyLock::new(|| Builder::new_current_thread().enable_all().build());
 
@@ -91,10 +91,12 @@ impl S3 {
             return Ok(client.clone());
         }
         let settings = Settings::read(settings::env_vars()).with_context(|| self.to_string())?;
-        // Otherwise `object_store` would fall back to the instance role.
+        // If the profile has lost its keys, `object_store` would silently fall back to the instance
+        // role.
         ensure!(settings.has_keys() || !had_keys, "{self}: the profile no longer has keys");
         let former = former.map(|(client, _)| client).filter(|client| client.settings == settings);
-        // A name that did not resolve is looked up again.
+        // Reuse the virtual-hosted endpoint. If there is none because its DNS lookup failed, retry
+        // the lookup.
         let hosted_endpoint =
             former.as_ref().and_then(|it| it.hosted_endpoint.clone()).or_else(|| {
                 let endpoint = settings.endpoint().filter(|_| settings.adds_bucket_to_host())?;
@@ -158,7 +160,8 @@ impl S3 {
             let mut sent = Vec::new();
             let mut part = first;
             while part.content_length() > 0 {
-                // An upload may outlast the credentials that it started with.
+                // Get the client again, because a long upload may outlast the credentials that it
+                // started with.
                 let client = self.client()?;
                 let request = client.store.put_part(key, &id, sent.len(), part);
                 sent.push(client.run(PART_BYTES, request)?);
@@ -167,7 +170,8 @@ impl S3 {
             let client = self.client()?;
             client.run(PART_BYTES, client.store.complete_multipart(key, &id, sent)).map(drop)
         };
-        // If this fails too, the bucket's lifecycle rule removes the parts.
+        // Abort the failed upload. If the abort fails too, the bucket's lifecycle rule removes the
+        // parts.
         send().inspect_err(|_| _ = client.run(0, client.store.abort_multipart(key, &id)))
     }
 }
@@ -213,7 +217,9 @@ impl Client {
         let endpoint = self.settings.endpoint().filter(|_| self.hosted_endpoint.is_none());
         let is_hosted = self.settings.endpoint_has_bucket();
         let response = text.strip_prefix(&self.address).unwrap_or(&text);
-        match endpoint.and_then(|it| addressing::advice(response, &it, &self.bucket, is_hosted)) {
+        match endpoint
+            .and_then(|it| addressing::addressing_advice(response, &it, &self.bucket, is_hosted))
+        {
             Some(advice) => format!("{text}; {advice}"),
             None => text,
         }
@@ -252,7 +258,8 @@ impl Destination for S3 {
             let listed = client.run(0, client.store.list_with_delimiter(Some(&key)))?;
             return Ok(listed.common_prefixes.iter().map(|path| (name(path), 0)).collect());
         }
-        // These directories contain only files, but so many that each page needs its own timeout.
+        // These directories have no subdirectories, but so many files that each page of the listing
+        // needs its own timeout.
         let mut listed = client.store.list(Some(&key));
         let mut files = Vec::new();
         while let Some(file) = client.run(0, listed.try_next())? {
@@ -263,7 +270,7 @@ impl Destination for S3 {
 
     fn put(&self, name: &str, chunks: Chunks<'_>) -> Result<()> {
         let key = self.key(name)?;
-        let mut parts = PartSplitter { chunks, rest: Bytes::new(), taken: 0 };
+        let mut parts = PartSplitter { chunks, remainder: Bytes::new(), part_count: 0 };
         let first = parts.next()?;
         let had_checksum = self.needs_checksums.load(Ordering::Relaxed);
         let requires_checksum = |error: &anyhow::Error| {
@@ -271,7 +278,7 @@ impl Destination for S3 {
             ["checksum", "md5", "object lock"].iter().any(|word| text.contains(word))
         };
         match self.upload(&key, first.clone(), &mut parts) {
-            Err(error) if !had_checksum && parts.taken == 1 && requires_checksum(&error) => {
+            Err(error) if !had_checksum && parts.part_count == 1 && requires_checksum(&error) => {
                 self.needs_checksums.store(true, Ordering::Relaxed);
                 self.upload(&key, first, &mut parts)
             }
@@ -308,24 +315,24 @@ async fn ignore_not_found<T>(
 /// Splits a file into parts for a multipart upload.
 struct PartSplitter<'a> {
     chunks: Chunks<'a>,
-    rest: Bytes,
-    taken: usize,
+    remainder: Bytes,
+    part_count: usize,
 }
 
 impl PartSplitter<'_> {
     /// Returns the next part. All but the last have exactly [`PART_BYTES`], which some servers
     /// require.
     fn next(&mut self) -> Result<PutPayload> {
-        self.taken += 1;
+        self.part_count += 1;
         let mut part = Vec::new();
         let mut room = PART_BYTES;
         while room > 0 {
-            if self.rest.is_empty() {
+            if self.remainder.is_empty() {
                 let Some(chunk) = self.chunks.next() else { break };
-                self.rest = chunk?;
+                self.remainder = chunk?;
                 continue;
             }
-            let taken = self.rest.split_to(room.min(self.rest.len()));
+            let taken = self.remainder.split_to(room.min(self.remainder.len()));
             room -= taken.len();
             part.push(taken);
         }

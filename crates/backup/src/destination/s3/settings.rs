@@ -12,11 +12,11 @@ use object_store::{Certificate, ClientOptions};
 const GENERAL_SETTINGS: [(&str, &str); 4] = [
     ("region", "AWS_REGION"),
     ("endpoint_url", "AWS_ENDPOINT_URL"),
-    ("ca_bundle", CA_BUNDLE),
-    ("addressing_style", ADDRESSING_STYLE),
+    ("ca_bundle", CA_BUNDLE_VAR),
+    ("addressing_style", ADDRESSING_STYLE_VAR),
 ];
 const CREDENTIAL_SETTINGS: [(&str, &str); 3] = [
-    ("aws_access_key_id", KEY_ID),
+    ("aws_access_key_id", ACCESS_KEY_ID_VAR),
     ("aws_secret_access_key", "AWS_SECRET_ACCESS_KEY"),
     ("aws_session_token", "AWS_SESSION_TOKEN"),
 ];
@@ -29,14 +29,14 @@ const UNSUPPORTED_SETTINGS: [&str; 6] = [
     "credential_source",
     "login_session",
 ];
-const KEY_ID: &str = "AWS_ACCESS_KEY_ID";
-const ADDRESSING_STYLE: &str = "AWS_S3_ADDRESSING_STYLE";
-const CA_BUNDLE: &str = "AWS_CA_BUNDLE";
-const WEB_IDENTITY: &str = "AWS_WEB_IDENTITY_TOKEN_FILE";
+const ACCESS_KEY_ID_VAR: &str = "AWS_ACCESS_KEY_ID";
+const ADDRESSING_STYLE_VAR: &str = "AWS_S3_ADDRESSING_STYLE";
+const CA_BUNDLE_VAR: &str = "AWS_CA_BUNDLE";
+const WEB_IDENTITY_VAR: &str = "AWS_WEB_IDENTITY_TOKEN_FILE";
 /// Variables that must be set together. With only the first, `object_store` would use the instance
 /// role.
 const PAIRED_VARIABLES: [(&str, &str); 2] = [
-    (WEB_IDENTITY, "AWS_ROLE_ARN"),
+    (WEB_IDENTITY_VAR, "AWS_ROLE_ARN"),
     ("AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE"),
 ];
 
@@ -56,7 +56,8 @@ pub(super) struct Settings {
 pub(super) fn env_vars() -> SettingMap {
     let all = env::vars_os().filter_map(|(name, value)| {
         let (name, value) = (name.into_string().ok()?, value.into_string().ok()?);
-        // A value that comes from a file often ends with a line break. A secret may end in a space.
+        // Trim the value, because one copied from a file often ends with a line break. Secrets keep
+        // their spaces, which may be significant.
         let is_secret = name.contains("SECRET");
         let value = if is_secret { value.trim_matches(['\r', '\n']) } else { value.trim() };
         Some((name, value.to_owned()))
@@ -69,7 +70,8 @@ impl Settings {
     /// Merges `values` with the AWS config and credentials files, which `object_store` does not
     /// read. `values` take precedence.
     pub(super) fn read(mut values: SettingMap) -> Result<Settings> {
-        let has_identity = values.contains_key(KEY_ID) || values.contains_key(WEB_IDENTITY);
+        let has_identity =
+            values.contains_key(ACCESS_KEY_ID_VAR) || values.contains_key(WEB_IDENTITY_VAR);
         let profile = profile(&values, has_identity)?;
         let keys = if has_identity { &[][..] } else { &CREDENTIAL_SETTINGS };
         for (name, variable) in GENERAL_SETTINGS.iter().chain(keys) {
@@ -80,19 +82,20 @@ impl Settings {
             }
         }
         let has = |name: &str| values.contains_key(name);
-        if !has(KEY_ID) && !has("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI") {
+        if !has(ACCESS_KEY_ID_VAR) && !has("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI") {
             let first = PAIRED_VARIABLES.iter().find(|(first, _)| has(first));
             if let Some((first, second)) = first.filter(|(_, second)| !has(second)) {
                 bail!("{first} is set, but not {second}");
             }
         }
-        let read = |path| fs::read(path).with_context(|| format!("cannot read {CA_BUNDLE} {path}"));
-        let ca_bundle = values.get(CA_BUNDLE).map(read).transpose()?;
+        let read =
+            |path| fs::read(path).with_context(|| format!("cannot read {CA_BUNDLE_VAR} {path}"));
+        let ca_bundle = values.get(CA_BUNDLE_VAR).map(read).transpose()?;
         Ok(Settings { values, ca_bundle })
     }
 
     pub(super) fn has_keys(&self) -> bool {
-        self.values.contains_key(KEY_ID)
+        self.values.contains_key(ACCESS_KEY_ID_VAR)
     }
 
     pub(super) fn secrets(&self) -> Vec<String> {
@@ -119,7 +122,7 @@ impl Settings {
 
     /// Whether the bucket is to be added to the endpoint's host name.
     pub(super) fn adds_bucket_to_host(&self) -> bool {
-        let style = self.values.get(ADDRESSING_STYLE);
+        let style = self.values.get(ADDRESSING_STYLE_VAR);
         style.is_some_and(|style| style.eq_ignore_ascii_case("virtual"))
             && !self.values.contains_key("AWS_VIRTUAL_HOSTED_STYLE_REQUEST")
     }
@@ -152,7 +155,7 @@ impl Settings {
             Some(pem) => Certificate::from_pem_bundle(&coracle_api::text::decode(pem))
                 .ok()
                 .filter(|all| !all.is_empty())
-                .with_context(|| format!("{CA_BUNDLE} must be a file of PEM certificates"))?,
+                .with_context(|| format!("{CA_BUNDLE_VAR} must be a file of PEM certificates"))?,
             None if rustls_native_certs::load_native_certs().certs.is_empty() => {
                 let known = webpki_root_certs::TLS_SERVER_ROOT_CERTS.iter();
                 known.map(|der| Certificate::from_der(der)).collect::<Result<_, _>>()?
@@ -192,7 +195,8 @@ fn profile(values: &SettingMap, has_identity: bool) -> Result<SettingMap> {
         };
         match fs::read(&path) {
             Ok(bytes) => read_section(&bytes, name, &mut profile),
-            // A service may have no access to its home directory.
+            // Tolerate an unreadable file that is not needed: a service may have no access to its
+            // home directory.
             Err(_) if has_identity || (!needs_keys && !path.exists()) => {}
             Err(error) => bail!("cannot read {}: {error}", path.display()),
         }
@@ -243,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn an_identity_that_cannot_be_used_is_not_replaced_by_another() {
+    fn unusable_credentials_fail_without_fallback() {
         let role = "[default]\naws_access_key_id=A\naws_secret_access_key=B\nrole_arn=R";
         for (config, variables, cause) in [
             (role, &[][..], "has role_arn"),
@@ -251,18 +255,18 @@ mod tests {
             ("[default]\r\ncredential_process = x\r\n", &[], "has credential_process"),
             ("", &[("AWS_PROFILE", "p")], "no profile \"p\""),
             ("", &[("AWS_SHARED_CREDENTIALS_FILE", "missing")], "cannot read missing"),
-            ("", &[(WEB_IDENTITY, "token")], "but not AWS_ROLE_ARN"),
+            ("", &[(WEB_IDENTITY_VAR, "token")], "but not AWS_ROLE_ARN"),
             ("[default]\nca_bundle = missing", &[], "cannot read AWS_CA_BUNDLE"),
         ] {
             let error = read(config, variables).err().expect(cause).to_string();
             assert!(error.contains(cause), "{error}");
         }
-        let own = read(role, &[(KEY_ID, "C"), ("AWS_SECRET_ACCESS_KEY", "D")]).unwrap();
+        let own = read(role, &[(ACCESS_KEY_ID_VAR, "C"), ("AWS_SECRET_ACCESS_KEY", "D")]).unwrap();
         assert_eq!(own.secrets(), ["C", "D"]);
     }
 
     #[test]
-    fn variables_take_precedence_under_each_of_their_names() {
+    fn env_vars_and_their_aliases_override_the_profile() {
         let settings = read("[default]\nregion=a", &[("AWS_DEFAULT_REGION", "b")]).unwrap();
         assert_eq!(builder(&settings.values).get_config_value(&Key::Region).unwrap(), "b");
     }

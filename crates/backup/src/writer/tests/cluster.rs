@@ -20,7 +20,8 @@ use crate::encoding::EncodingFlags;
 use crate::format::{EndMarker, KvHash, Position};
 use crate::writer::uploader::Uploader;
 use crate::writer::{
-    BackupCounters, BackupSource, Export, LagWatchState, Options, PeerRetention, TICK, Writer,
+    BackupCounters, BackupSource, Export, LagWatchState, Options, PeerRetention, TICK_INTERVAL,
+    Writer,
 };
 
 pub(super) const OPTIONS: Options = Options {
@@ -29,7 +30,7 @@ pub(super) const OPTIONS: Options = Options {
     retention: Duration::ZERO,
 };
 
-/// What a member has applied.
+/// The replicated state as a member has applied it: its position and the backup mark.
 #[derive(Clone, Copy, Default)]
 pub(super) struct AppliedState {
     pub(super) position: Position,
@@ -39,10 +40,10 @@ pub(super) struct AppliedState {
 #[derive(Clone, Copy, Default)]
 pub(super) struct Machine {
     /// The frozen state of an isolated member; `None` while it is connected.
-    pub(super) stale: Option<AppliedState>,
+    pub(super) frozen_state: Option<AppliedState>,
     /// The member's log is purged up to this index.
-    pub(super) purged: u64,
-    pub(super) clock_ahead: Duration,
+    pub(super) purged_index: u64,
+    pub(super) clock_skew: Duration,
     pub(super) has_diverged: bool,
     /// The retention that the member reports to its peers; `None` while it is down.
     pub(super) retention: Option<PeerRetention>,
@@ -86,29 +87,29 @@ impl SharedState {
 
 struct MockNode {
     shared: Arc<Mutex<SharedState>>,
-    number: usize,
+    index: usize,
 }
 
 impl MockNode {
     fn applied(&self) -> AppliedState {
         let shared = self.shared.lock();
-        shared.machines[self.number].stale.unwrap_or(shared.applied)
+        shared.machines[self.index].frozen_state.unwrap_or(shared.applied)
     }
 
-    fn connected(&self) -> Result<MutexGuard<'_, SharedState>> {
+    fn lock_if_connected(&self) -> Result<MutexGuard<'_, SharedState>> {
         let shared = self.shared.lock();
-        ensure!(shared.machines[self.number].stale.is_none(), "no leader");
+        ensure!(shared.machines[self.index].frozen_state.is_none(), "no leader");
         Ok(shared)
     }
 }
 
 impl BackupSource for MockNode {
     fn member_id(&self) -> u64 {
-        self.number as u64 + 1
+        self.index as u64 + 1
     }
 
     fn is_leader(&self) -> bool {
-        self.number == 0
+        self.index == 0
     }
 
     fn has_peers(&self) -> bool {
@@ -116,17 +117,17 @@ impl BackupSource for MockNode {
     }
 
     fn may_have_diverged(&self) -> bool {
-        self.shared.lock().machines[self.number].has_diverged
+        self.shared.lock().machines[self.index].has_diverged
     }
 
-    fn monotonic(&self) -> Duration {
+    fn monotonic_now(&self) -> Duration {
         self.shared.lock().now
     }
 
     /// Unlike a real node, the mock trusts every clock jump immediately.
     fn trusted_time(&self) -> Option<u64> {
         let shared = self.shared.lock();
-        Some((shared.now + shared.machines[self.number].clock_ahead).as_millis() as u64)
+        Some((shared.now + shared.machines[self.index].clock_skew).as_millis() as u64)
     }
 
     fn lag_from_revision_times(&self) -> Duration {
@@ -143,7 +144,7 @@ impl BackupSource for MockNode {
     }
 
     fn propose(&self, mark: BackupMark) -> Result<()> {
-        let current = &mut self.connected()?.applied.mark;
+        let current = &mut self.lock_if_connected()?.applied.mark;
         if mark.sequence > current.map_or(0, |it| it.sequence) {
             *current = Some(mark);
         }
@@ -153,7 +154,7 @@ impl BackupSource for MockNode {
     fn commands(&self, range: Range<u64>) -> Vec<Bytes> {
         let end = range.end.min(self.applied().position.index + 1);
         let shared = self.shared.lock();
-        let is_kept = range.start > shared.machines[self.number].purged;
+        let is_kept = range.start > shared.machines[self.index].purged_index;
         (range.start..end)
             .filter(|_| is_kept)
             .map(|it| shared.log[it as usize - 1].clone())
@@ -161,7 +162,7 @@ impl BackupSource for MockNode {
     }
 
     fn snapshot(&self) -> Result<(Position, Export)> {
-        let mut shared = self.connected()?;
+        let mut shared = self.lock_if_connected()?;
         if shared.lacks_position {
             shared.write();
         }
@@ -177,10 +178,10 @@ impl BackupSource for MockNode {
 
     fn peer_retentions(&self) -> Vec<PeerRetention> {
         let machines = self.shared.lock().machines.clone();
-        let is_isolated = machines[self.number].stale.is_some();
-        let others = machines.iter().enumerate().filter(|(number, _)| *number != self.number);
-        let reported =
-            others.map(|(_, it)| it.retention.filter(|_| it.stale.is_none() && !is_isolated));
+        let is_isolated = machines[self.index].frozen_state.is_some();
+        let others = machines.iter().enumerate().filter(|(number, _)| *number != self.index);
+        let reported = others
+            .map(|(_, it)| it.retention.filter(|_| it.frozen_state.is_none() && !is_isolated));
         reported.map(|reported| reported.unwrap_or(PeerRetention::Unreachable)).collect()
     }
 
@@ -214,11 +215,15 @@ impl Cluster {
     /// Starts one member for each destination, and writes until the backup has begun.
     pub(super) fn new(destinations: Vec<Arc<dyn Destination>>, options: Options) -> Cluster {
         let machines = vec![Machine::default(); destinations.len()];
-        Cluster::from(SharedState { machines, ..SharedState::default() }, destinations, options)
+        Cluster::with_state(
+            SharedState { machines, ..SharedState::default() },
+            destinations,
+            options,
+        )
     }
 
     /// As [`Cluster::new`], with the state of a copied or restored cluster.
-    pub(super) fn from(
+    pub(super) fn with_state(
         mut shared: SharedState,
         destinations: Vec<Arc<dyn Destination>>,
         options: Options,
@@ -244,11 +249,11 @@ impl Cluster {
     }
 
     /// Starts a member, or kills it and starts it again.
-    pub(super) fn start(&mut self, number: usize) {
-        let source = Box::new(MockNode { shared: self.shared.clone(), number });
-        let Member { destination, options, encoding, dir, process, .. } = &mut self.members[number];
+    pub(super) fn start(&mut self, index: usize) {
+        let source = Box::new(MockNode { shared: self.shared.clone(), index });
+        let Member { destination, options, encoding, dir, process, .. } = &mut self.members[index];
         let retention = PeerRetention::Millis(options.retention_millis());
-        self.shared.lock().machines[number].retention = Some(retention);
+        self.shared.lock().machines[index].retention = Some(retention);
         let dir = Arc::new(coracle_native::directory::Directory::open(dir.path()).unwrap());
         let writer =
             Arc::new(Writer::new(source, destination.clone(), *options, encoding.clone(), dir));
@@ -265,9 +270,9 @@ impl Cluster {
     /// its final flush.
     pub(super) fn stop(&mut self, number: usize) -> Result<()> {
         let applied = self.shared().applied;
-        self.shared().machines[number].stale.get_or_insert(applied);
+        self.shared().machines[number].frozen_state.get_or_insert(applied);
         let flushed = self.members[number].process.as_mut().unwrap().uploader.flush();
-        self.shared().machines[number].stale = None;
+        self.shared().machines[number].frozen_state = None;
         self.kill(number);
         flushed
     }
@@ -276,7 +281,7 @@ impl Cluster {
         self.shared().applied.mark.unwrap_or_default()
     }
 
-    /// The number of the member that the mark names.
+    /// The index of the member that the backup mark names as the writer.
     pub(super) fn writer(&self) -> usize {
         self.mark().member as usize - 1
     }
@@ -294,12 +299,12 @@ impl Cluster {
     }
 
     pub(super) fn idle_for(&mut self, seconds: u64) {
-        for _ in 0..u128::from(seconds) * 1_000 / TICK.as_millis() {
-            self.shared().now += TICK;
+        for _ in 0..u128::from(seconds) * 1_000 / TICK_INTERVAL.as_millis() {
+            self.shared().now += TICK_INTERVAL;
             let running = self.members.iter_mut().filter(|member| !member.is_paused);
             for process in running.filter_map(|member| member.process.as_mut()) {
                 process.uploader.tick();
-                while process.uploader.maintenance.is_working() {
+                while process.uploader.maintenance.is_job_running() {
                     std::thread::yield_now();
                 }
                 process.writer.check_lag(&mut process.watch);

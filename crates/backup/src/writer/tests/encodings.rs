@@ -1,4 +1,4 @@
-//! Tests members with encryption keys, without them, and with settings that name no key.
+//! Tests members whose `--backup-encrypt-to` has keys, is unset, or is set but empty.
 
 use super::*;
 use crate::encoding::{Encoding, EncodingFlags};
@@ -14,20 +14,20 @@ fn restart_with(cluster: &mut Cluster, member: usize, encoding: &Encoding) {
     cluster.write_for(12);
 }
 
-fn plain_files(link: &MemoryDestination) -> usize {
+fn count_plaintext_files(link: &MemoryDestination) -> usize {
     let files = link.files.lock();
     files.keys().filter(|name| !name.contains("/end/") && !name.ends_with(".age")).count()
 }
 
 #[test]
-fn after_one_member_has_a_key_no_other_writes_plain_text() {
+fn no_plaintext_is_written_once_one_member_encrypts() {
     let (mut cluster, links) = start(3, OPTIONS);
     let key = new_key();
     restart_with(&mut cluster, 2, &key);
-    let plain = plain_files(&links[0]);
+    let plain = count_plaintext_files(&links[0]);
     cluster.kill(2);
     cluster.write_for(20);
-    assert!(error_of(&cluster, 0).contains("is compressed and encrypted, but"));
+    assert!(backup_error(&cluster, 0).contains("is compressed and encrypted, but"));
     // A member of 0.3.0 replicates marks without the encoding.
     let mark = BackupMark { is_compressed: false, keys: 0, ..cluster.mark() };
     let former = cluster.shared().applied.mark.replace(mark);
@@ -36,7 +36,7 @@ fn after_one_member_has_a_key_no_other_writes_plain_text() {
     cluster.shared().applied.mark = former;
     restart_with(&mut cluster, 1, &key);
     assert_eq!(settle_and_count_gaps(&mut cluster, &links[0]), 0);
-    assert_eq!(plain_files(&links[0]), plain);
+    assert_eq!(count_plaintext_files(&links[0]), plain);
     assert_eq!(Catalog::read_all_with_data(&links[0]).unwrap().len(), 2);
 }
 
@@ -46,7 +46,7 @@ fn changing_or_removing_the_key_requires_ending_the_backup() {
         let (mut cluster, links) = start(1, OPTIONS);
         restart_with(&mut cluster, 0, &new_key());
         restart_with(&mut cluster, 0, &other);
-        assert!(error_of(&cluster, 0).contains("coracle ctl backup end"));
+        assert!(backup_error(&cluster, 0).contains("coracle ctl backup end"));
         end_backup(&cluster);
         settle_and_count_gaps(&mut cluster, &links[0]);
         assert_eq!(catalog(&cluster, &links[0]).end_marker.unwrap().encoding, other);
@@ -54,27 +54,27 @@ fn changing_or_removing_the_key_requires_ending_the_backup() {
 }
 
 #[test]
-fn a_restored_cluster_writes_no_plaintext_alongside_an_encrypted_generation() {
+fn restored_cluster_adds_no_plaintext_to_encrypted_destination() {
     let (mut original, links) = start(1, OPTIONS);
     restart_with(&mut original, 0, &new_key());
-    let plain = plain_files(&links[0]);
+    let plain = count_plaintext_files(&links[0]);
     let mut restored = Cluster::new(vec![Arc::new(links[0].clone())], OPTIONS);
-    assert!(error_of(&restored, 0).contains("has the encrypted generation"));
-    assert_eq!(plain_files(&links[0]), plain);
+    assert!(backup_error(&restored, 0).contains("has the encrypted generation"));
+    assert_eq!(count_plaintext_files(&links[0]), plain);
     end_backup(&restored);
     settle_and_count_gaps(&mut restored, &links[0]);
 }
 
-fn without_key() -> EncodingFlags {
-    EncodingFlags { names_no_key: true, ..EncodingFlags::default() }
+fn empty_key_list_flags() -> EncodingFlags {
+    EncodingFlags { is_key_list_empty: true, ..EncodingFlags::default() }
 }
 
-fn unused_keys(cluster: &Cluster) -> String {
+fn unused_keys_warning(cluster: &Cluster) -> String {
     cluster.status(0).0.unused_keys.unwrap_or_default()
 }
 
 #[test]
-fn a_setting_without_a_key_begins_no_first_backup_and_follows_no_encrypted_one() {
+fn empty_key_list_blocks_first_backup_and_encryption_downgrade() {
     for was_encrypted in [false, true] {
         let (mut cluster, links) = start(1, OPTIONS);
         restart_with(&mut cluster, 0, &new_key());
@@ -84,27 +84,29 @@ fn a_setting_without_a_key_begins_no_first_backup_and_follows_no_encrypted_one()
         if !was_encrypted {
             cluster.shared().applied.mark = None;
         }
-        let plain = plain_files(&links[0]);
-        cluster.members[0].encoding = without_key();
+        let plain = count_plaintext_files(&links[0]);
+        cluster.members[0].encoding = empty_key_list_flags();
         cluster.start(0);
         for _ in 0..2 {
             cluster.write_for(20);
-            assert!(cluster.status(0).0.lag_ms > 10_000 && plain_files(&links[0]) == plain);
+            assert!(
+                cluster.status(0).0.lag_ms > 10_000 && count_plaintext_files(&links[0]) == plain
+            );
             end_backup(&cluster);
         }
-        assert!(error_of(&cluster, 0).contains("names no key"));
+        assert!(backup_error(&cluster, 0).contains("names no key"));
     }
 }
 
 #[test]
-fn a_setting_without_a_key_continues_a_plain_backup_and_its_successors_with_a_warning() {
+fn empty_key_list_continues_unencrypted_backup_with_warning() {
     let (mut cluster, links) = start(1, OPTIONS);
-    cluster.members[0].encoding = without_key();
+    cluster.members[0].encoding = empty_key_list_flags();
     cluster.start(0);
     for _ in 0..2 {
         cluster.write_for(10);
         assert_eq!(settle_and_count_gaps(&mut cluster, &links[0]), 0);
-        assert!(unused_keys(&cluster).contains("continues unencrypted"));
+        assert!(unused_keys_warning(&cluster).contains("continues unencrypted"));
         end_backup(&cluster);
         links[0].files.lock().clear();
     }
@@ -112,15 +114,15 @@ fn a_setting_without_a_key_continues_a_plain_backup_and_its_successors_with_a_wa
     cluster.kill(0);
     let unreachable = MemoryDestination::default();
     unreachable.set_fault(Some(Fault::Down));
-    let mut restored = others::restored(&unreachable);
+    let mut restored = shared_destination::restored_cluster(&unreachable);
     restored.members[0].destination = Arc::new(links[0].clone());
-    restored.members[0].encoding = without_key();
+    restored.members[0].encoding = empty_key_list_flags();
     restored.start(0);
     assert_eq!(settle_and_count_gaps(&mut restored, &links[0]), 0);
 }
 
 #[test]
-fn a_generation_with_the_keys_of_an_older_release_continues_until_it_is_ended() {
+fn generation_with_legacy_keys_continues_until_backup_end() {
     let (mut cluster, links) = start(1, OPTIONS);
     let former = new_key();
     restart_with(&mut cluster, 0, &former);
@@ -134,9 +136,9 @@ fn a_generation_with_the_keys_of_an_older_release_continues_until_it_is_ended() 
         (settle_and_count_gaps(&mut cluster, &links[0]), cluster.mark().history),
         (0, generation)
     );
-    assert!(unused_keys(&cluster).contains("1 of the 2 keys"));
+    assert!(unused_keys_warning(&cluster).contains("1 of the 2 keys"));
     end_backup(&cluster);
     settle_and_count_gaps(&mut cluster, &links[0]);
     assert_eq!(catalog(&cluster, &links[0]).end_marker.unwrap().encoding, wanted);
-    assert_eq!(unused_keys(&cluster), "");
+    assert_eq!(unused_keys_warning(&cluster), "");
 }

@@ -4,11 +4,11 @@
 mod cluster;
 #[cfg(feature = "encodings")]
 mod encodings;
-mod losses;
+mod lost_files;
 mod markers;
-mod others;
 mod retentions;
-mod stops;
+mod shared_destination;
+mod shutdown;
 
 use std::fs;
 use std::path::Path;
@@ -42,7 +42,8 @@ fn catalog(cluster: &Cluster, destination: &dyn Destination) -> Catalog {
     Catalog::read(destination, Generation(cluster.mark().history)).unwrap()
 }
 
-/// Checks that the files reach at least as far as the members report.
+/// Asserts that the backup can be restored at least up to the position that the members report as
+/// saved.
 fn assert_reported_is_restorable(cluster: &Cluster, destination: &dyn Destination) {
     let reach =
         catalog(cluster, destination).restorable_spans().last().map(|period| period.to.index);
@@ -62,7 +63,7 @@ fn settle_and_count_gaps(cluster: &mut Cluster, destination: &dyn Destination) -
     catalog.restorable_spans().len() - 1
 }
 
-fn error_of(cluster: &Cluster, member: usize) -> String {
+fn backup_error(cluster: &Cluster, member: usize) -> String {
     cluster.status(member).0.error.unwrap_or_default()
 }
 
@@ -95,14 +96,14 @@ fn random_faults_leave_no_gap_and_no_false_report() {
                 0 => cluster.kill(member),
                 1 | 2 => cluster.start(member),
                 3 => cluster.members[member].is_paused ^= true,
-                4 => cluster.shared().machines[member].stale = Some(applied),
+                4 => cluster.shared().machines[member].frozen_state = Some(applied),
                 5 => {
-                    cluster.shared().machines[member].clock_ahead = YEAR * random.random_range(0..2)
+                    cluster.shared().machines[member].clock_skew = YEAR * random.random_range(0..2)
                 }
                 6 => links[member].set_fault(fault),
                 7 => links.iter().for_each(|link| link.set_fault(fault)),
                 8 | 9 => links.iter().for_each(|link| link.set_fault(None)),
-                _ => cluster.shared().machines[member].stale = None,
+                _ => cluster.shared().machines[member].frozen_state = None,
             }
             for _ in 0..random.random_range(1..6) {
                 cluster.write_for(random.random_range(0..8));
@@ -111,7 +112,7 @@ fn random_faults_leave_no_gap_and_no_false_report() {
         }
         for (member, link) in links.iter().enumerate() {
             link.set_fault(None);
-            cluster.shared().machines[member].stale = None;
+            cluster.shared().machines[member].frozen_state = None;
             if !std::mem::take(&mut cluster.members[member].is_paused) {
                 cluster.start(member);
             }
@@ -127,13 +128,13 @@ fn random_faults_leave_no_gap_and_no_false_report() {
 }
 
 #[test]
-fn the_lag_stays_within_its_limit_whatever_stops_the_writer() {
+fn lag_stays_within_limit_after_any_writer_failure() {
     let stops: [fn(&mut Cluster, &MemoryDestination); 5] = [
         |cluster, _| cluster.kill(0),
         |cluster, _| cluster.members[0].is_paused = true,
         |cluster, _| {
             let mut shared = cluster.shared();
-            shared.machines[0].stale = Some(shared.applied);
+            shared.machines[0].frozen_state = Some(shared.applied);
         },
         |_, link| link.set_fault(Some(Fault::Down)),
         |_, link| link.set_fault(Some(Fault::Full)),
@@ -150,7 +151,7 @@ fn the_lag_stays_within_its_limit_whatever_stops_the_writer() {
 }
 
 #[test]
-fn a_member_that_cannot_upload_its_first_snapshot_loses_its_claim() {
+fn writer_loses_claim_if_first_snapshot_upload_fails() {
     let full = MemoryDestination::default();
     full.set_fault(Some(Fault::Full));
     let working = full.without_faults();
@@ -159,13 +160,13 @@ fn a_member_that_cannot_upload_its_first_snapshot_loses_its_claim() {
 }
 
 #[test]
-fn a_repaired_writer_lets_a_member_with_the_entries_continue() {
+fn writer_with_purged_log_yields_to_a_peer() {
     for outage in [0, 100] {
         let (mut cluster, links) = start(3, OPTIONS);
         links.iter().for_each(|link| link.set_fault(Some(Fault::Down)));
         cluster.write_for(3);
         let last = cluster.shared().applied.position.index;
-        cluster.shared().machines[0].purged = last;
+        cluster.shared().machines[0].purged_index = last;
         cluster.start(0);
         cluster.write_for(outage);
         links.iter().for_each(|link| link.set_fault(None));
@@ -175,23 +176,23 @@ fn a_repaired_writer_lets_a_member_with_the_entries_continue() {
 }
 
 #[test]
-fn if_no_member_has_the_entries_the_backup_continues_after_a_gap() {
+fn backup_continues_with_a_gap_if_all_logs_are_purged() {
     let (mut cluster, links) = start(3, OPTIONS);
     links.iter().for_each(|link| link.set_fault(Some(Fault::Down)));
     cluster.write_for(30);
     let last = cluster.shared().applied.position.index;
-    cluster.shared().machines.iter_mut().for_each(|machine| machine.purged = last);
+    cluster.shared().machines.iter_mut().for_each(|machine| machine.purged_index = last);
     links.iter().for_each(|link| link.set_fault(None));
     assert_eq!(settle_and_count_gaps(&mut cluster, &links[0]), 1);
 }
 
 #[test]
-fn a_clock_that_is_a_year_ahead_deletes_no_snapshot_of_the_retention() {
+fn forward_clock_jump_deletes_no_retained_snapshot() {
     let (mut cluster, links) = start(1, SHORT_RETENTION);
     cluster.write_for(500);
     let before = catalog(&cluster, &links[0]).snapshots;
     assert!(before[0].index > 1, "the retention has not begun");
-    cluster.shared().machines[0].clock_ahead = YEAR;
+    cluster.shared().machines[0].clock_skew = YEAR;
     cluster.write_for(12);
     let after = catalog(&cluster, &links[0]).snapshots;
     assert!(before[before.len() - 5..].iter().all(|it| after.contains(it)), "{after:?}");
@@ -199,14 +200,15 @@ fn a_clock_that_is_a_year_ahead_deletes_no_snapshot_of_the_retention() {
 
 /// Creates a single-member cluster with as many snapshots as the retention keeps, plus one that
 /// will soon expire.
-fn before_an_expiry() -> (Cluster, MemoryDestination) {
+fn cluster_with_expiring_snapshot() -> (Cluster, MemoryDestination) {
     let (mut cluster, mut links) = start(1, OPTIONS);
     let link = links.remove(0);
     while catalog(&cluster, &link).snapshots.len() < 7 {
         cluster.write_for(1);
     }
     cluster.write_for(10);
-    // A new process deletes nothing at first.
+    // Restart with the short retention. A new process delays its first deletion, so the oldest
+    // snapshot still exists afterwards.
     cluster.members[0].options = SHORT_RETENTION;
     cluster.start(0);
     cluster.write_for(10);
@@ -214,8 +216,8 @@ fn before_an_expiry() -> (Cluster, MemoryDestination) {
 }
 
 #[test]
-fn no_file_is_deleted_while_the_marker_that_lists_it_cannot_be_replaced() {
-    let (mut cluster, link) = before_an_expiry();
+fn deletions_wait_until_the_end_marker_is_replaced() {
+    let (mut cluster, link) = cluster_with_expiring_snapshot();
     let oldest = catalog(&cluster, &link).snapshots[0];
     link.set_fault(Some(Fault::WriteOnce));
     for _ in 0..40 {
@@ -228,8 +230,8 @@ fn no_file_is_deleted_while_the_marker_that_lists_it_cannot_be_replaced() {
 }
 
 #[test]
-fn the_next_writer_does_not_list_what_was_deleted_to_make_room() {
-    let (mut cluster, link) = before_an_expiry();
+fn next_writer_drops_snapshots_deleted_to_free_space() {
+    let (mut cluster, link) = cluster_with_expiring_snapshot();
     link.set_fault(Some(Fault::Full));
     cluster.write_for(200);
     assert_eq!(catalog(&cluster, &link).snapshots.len(), 6, "a full destination gets room");
@@ -241,29 +243,30 @@ fn the_next_writer_does_not_list_what_was_deleted_to_make_room() {
 
 #[test]
 fn the_next_writer_still_lists_lost_snapshots() {
-    /// A loss of the files with `suffix` that precede the snapshot at list position `before`.
-    struct Loss {
-        before: usize,
+    /// A test case that deletes the files ending in `suffix` that are older than the snapshot at
+    /// index `before_snapshot` in the catalog.
+    struct FileLossCase {
+        before_snapshot: usize,
         suffix: &'static str,
         options: Options,
     }
     // With these options, more snapshots remain than the retention keeps, but none has expired.
     let day = Duration::from_secs(24 * 3_600);
     let rare_snapshots = Options { retention: day, snapshot_interval: day, ..OPTIONS };
-    for Loss { before, suffix, options } in [
-        Loss { before: 1, suffix: ".db", options: SHORT_RETENTION },
-        Loss { before: 3, suffix: "", options: SHORT_RETENTION },
-        Loss { before: 2, suffix: "", options: rare_snapshots },
+    for FileLossCase { before_snapshot, suffix, options } in [
+        FileLossCase { before_snapshot: 1, suffix: ".db", options: SHORT_RETENTION },
+        FileLossCase { before_snapshot: 3, suffix: "", options: SHORT_RETENTION },
+        FileLossCase { before_snapshot: 2, suffix: "", options: rare_snapshots },
     ] {
-        let (mut cluster, link) = before_an_expiry();
+        let (mut cluster, link) = cluster_with_expiring_snapshot();
         let whole = catalog(&cluster, &link);
-        let index = whole.snapshots[before].index;
+        let index = whole.snapshots[before_snapshot].index;
         link.files.lock().retain(|name, _| !(is_before(name, index) && name.ends_with(suffix)));
         cluster.members[0].options = options;
         cluster.start(0);
         cluster.write_for(20);
         let problems = catalog(&cluster, &link).problems();
-        let lost = whole.snapshots[..before].iter().map(|it| whole.snapshot_name(*it));
+        let lost = whole.snapshots[..before_snapshot].iter().map(|it| whole.snapshot_name(*it));
         let reported = problems.iter().filter_map(|problem| problem.missing_file());
         assert_eq!(Vec::from_iter(reported), Vec::from_iter(lost));
     }
@@ -281,13 +284,13 @@ fn credentials_without_delete_permission_fail_only_the_retention() {
         assert_eq!((status.lag_ms, catalog(&cluster, &links[0]).snapshots.len()), (0, 9));
         match options.retention.is_zero() {
             true => assert_eq!((status.error, counts.failures), (None, 0)),
-            false => assert!(error_of(&cluster, 0).contains("--backup-retention=0")),
+            false => assert!(backup_error(&cluster, 0).contains("--backup-retention=0")),
         }
     }
 }
 
 #[test]
-fn an_emptied_or_rolled_back_destination_gets_the_writes_again() {
+fn writes_are_reuploaded_to_emptied_or_rolled_back_destination() {
     for is_emptied in [false, true] {
         let (mut cluster, links) = start(1, OPTIONS);
         let earlier = links[0].files.lock().clone();
@@ -300,14 +303,14 @@ fn an_emptied_or_rolled_back_destination_gets_the_writes_again() {
 }
 
 #[test]
-fn a_failing_server_that_lists_no_files_for_a_while_leaves_no_gap() {
+fn temporarily_empty_listing_causes_no_gap() {
     let (mut cluster, links) = start(1, OPTIONS);
     cluster.write_for(20);
     let files = std::mem::take(&mut *links[0].files.lock());
     links[0].set_fault(Some(Fault::Full));
     cluster.write_for(30);
     let released = cluster.mark().keep_from;
-    cluster.shared().machines[0].purged = released;
+    cluster.shared().machines[0].purged_index = released;
     *links[0].files.lock() = files;
     links[0].set_fault(None);
     assert_eq!(settle_and_count_gaps(&mut cluster, &links[0]), 0);
@@ -327,9 +330,9 @@ fn a_lost_snapshot_counts_as_lag_until_it_is_replaced() {
     assert_reported_is_restorable(&cluster, &links[0]);
 }
 
-/// `docs/backups.md` computes the price from these numbers.
+/// `docs/backups.md` estimates the S3 cost from these request counts.
 #[test]
-fn three_members_make_four_requests_for_each_log_and_few_while_idle() {
+fn cluster_makes_four_requests_per_log_and_few_while_idle() {
     let options = Options { snapshot_interval: YEAR, ..OPTIONS };
     let (mut cluster, links) = start(3, options);
     let take = || {
@@ -358,7 +361,7 @@ fn cluster_in_directory(path: &Path) -> (Cluster, Arc<dyn Destination>) {
 }
 
 #[test]
-fn no_member_writes_beneath_an_absent_mount_even_after_a_restart() {
+fn unmounted_destination_is_not_written_even_after_restart() {
     for below in ["mount", "mount/backups"] {
         let home = tempfile::tempdir().unwrap();
         let [mount, away] = ["mount", "away"].map(|name| home.path().join(name));
@@ -371,19 +374,19 @@ fn no_member_writes_beneath_an_absent_mount_even_after_a_restart() {
             assert!(status.lag_ms > 60_000 && counts.failures > 0);
             assert!(status.error.unwrap().contains("mount that again"));
         }
-        // This fails unless the mount point is still empty.
+        // The rename fails if a member has written into the empty mount point.
         fs::rename(&away, &mount).unwrap();
         assert_eq!(settle_and_count_gaps(&mut cluster, &*dir), 0);
     }
 }
 
 #[test]
-fn the_operator_abandons_a_lost_directory_by_ending_the_backup() {
+fn backup_end_recovers_from_a_lost_directory() {
     let home = tempfile::tempdir().unwrap();
     let (mut cluster, dir) = cluster_in_directory(&home.path().join("backups"));
     fs::remove_dir_all(home.path().join("backups")).unwrap();
     cluster.write_for(10);
-    assert!(error_of(&cluster, 0).contains("coracle ctl backup end"));
+    assert!(backup_error(&cluster, 0).contains("coracle ctl backup end"));
     end_backup(&cluster);
     settle_and_count_gaps(&mut cluster, &*dir);
 }

@@ -5,7 +5,8 @@ use crate::writer::PeerRetention;
 
 const DAY_RETENTION: Options = Options { retention: Duration::from_secs(86_400), ..OPTIONS };
 
-/// The writer, member 0, has a short retention, and member 2 has `other`.
+/// Starts a cluster in which the writer, member 0, has a short retention, and member 2 has the
+/// options `other`.
 fn start_with_mixed_retentions(other: Options) -> (Cluster, MemoryDestination) {
     let (mut cluster, mut links) = start(3, SHORT_RETENTION);
     cluster.members[2].options = other;
@@ -14,8 +15,9 @@ fn start_with_mixed_retentions(other: Options) -> (Cluster, MemoryDestination) {
     (cluster, links.remove(0))
 }
 
-/// Writes for longer than the short retention. Returns whether the oldest snapshot stays.
-fn keeps_all(cluster: &mut Cluster, link: &MemoryDestination) -> bool {
+/// Writes for longer than the short retention, and returns whether the oldest snapshot still
+/// exists.
+fn oldest_snapshot_survives(cluster: &mut Cluster, link: &MemoryDestination) -> bool {
     let oldest = catalog(cluster, link).snapshots[0];
     cluster.write_for(500);
     assert_eq!(settle_and_count_gaps(cluster, link), 0);
@@ -27,21 +29,24 @@ fn keeps_all(cluster: &mut Cluster, link: &MemoryDestination) -> bool {
 fn the_longest_retention_wins_until_all_members_have_a_shorter_one() {
     for longer in [DAY_RETENTION, OPTIONS] {
         let (mut cluster, link) = start_with_mixed_retentions(longer);
-        assert!(keeps_all(&mut cluster, &link));
+        assert!(oldest_snapshot_survives(&mut cluster, &link));
         cluster.kill(2);
         cluster.start(0);
-        assert!(keeps_all(&mut cluster, &link), "the marker has it while its member is down");
+        assert!(
+            oldest_snapshot_survives(&mut cluster, &link),
+            "the marker has it while its member is down"
+        );
         end_backup(&cluster);
         cluster.write_for(5);
-        assert!(keeps_all(&mut cluster, &link), "the next history inherits it");
+        assert!(oldest_snapshot_survives(&mut cluster, &link), "the next history inherits it");
         cluster.members[2].options = SHORT_RETENTION;
         cluster.start(2);
-        assert!(!keeps_all(&mut cluster, &link));
+        assert!(!oldest_snapshot_survives(&mut cluster, &link));
     }
 }
 
 #[test]
-fn a_lost_marker_does_not_shorten_the_retention_of_a_member_that_is_down() {
+fn lost_marker_does_not_shorten_offline_members_retention() {
     let (mut cluster, link) = start_with_mixed_retentions(DAY_RETENTION);
     cluster.kill(2);
     let oldest = catalog(&cluster, &link).snapshots[0];
@@ -57,18 +62,18 @@ fn files_expire_while_a_member_is_down_or_has_no_destination() {
         cluster.kill(2);
         cluster.shared().machines[2].retention = reported;
         cluster.start(0);
-        assert!(!keeps_all(&mut cluster, &link));
+        assert!(!oldest_snapshot_survives(&mut cluster, &link));
     }
 }
 
 #[test]
-fn nothing_expires_until_a_member_of_an_older_release_reports_its_retention() {
+fn nothing_expires_while_a_peers_retention_is_unreported() {
     let (mut cluster, link) = start_with_mixed_retentions(SHORT_RETENTION);
     cluster.shared().machines[2].retention = Some(PeerRetention::Unreported);
-    assert!(keeps_all(&mut cluster, &link));
+    assert!(oldest_snapshot_survives(&mut cluster, &link));
     cluster.kill(2);
     cluster.start(0);
-    assert!(keeps_all(&mut cluster, &link));
+    assert!(oldest_snapshot_survives(&mut cluster, &link));
     cluster.start(2);
-    assert!(!keeps_all(&mut cluster, &link));
+    assert!(!oldest_snapshot_survives(&mut cluster, &link));
 }

@@ -9,7 +9,7 @@ use coracle_backup::catalog::Catalog;
 use coracle_backup::destination::{Address, Destination, RetryingDestination};
 use coracle_backup::encoding::Identity;
 use coracle_backup::format::{Generation, Position};
-use coracle_backup::succession::{heads, raised_revision};
+use coracle_backup::succession::{bumped_revision, heads};
 use coracle_core::api::coraclepb::FoundBackup;
 use coracle_core::api::etcdserverpb::Member;
 use coracle_core::snapshot::NewCluster;
@@ -176,7 +176,7 @@ impl LatestBackup {
         let scratch = create_staging_dir(dir)?;
         let RestoredBackup { replay, position, members, temp_dir, .. } =
             Restorer::new(&self.0, catalog, cluster, &scratch).restore(RestoreTarget::Latest)?;
-        let revision = raised_revision(self.0.highest_revision());
+        let revision = bumped_revision(self.0.highest_revision());
         let term = catalog.end_marker.as_ref().map_or(0, |end| end.term);
         replay.finish(token, Some(revision), term)?.close()?;
         let members = members.started();

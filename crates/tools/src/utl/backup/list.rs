@@ -3,7 +3,7 @@
 use coracle_api::humanize::humanize_bytes;
 use coracle_backup::catalog::Catalog;
 use coracle_backup::format::Span;
-use coracle_backup::succession::continues;
+use coracle_backup::succession::is_successor;
 use coracle_ctl::args::ParsedArgs;
 use serde_json::json;
 
@@ -24,7 +24,7 @@ pub(in crate::utl) fn list(parsed: &ParsedArgs) -> Result<String, Failure> {
     print(&(text + "\n"));
     // An unreadable generation that has a successor may have been archived on purpose.
     let is_archived = |catalog: &Catalog| {
-        catalog.read_error.is_some() && backup.selected().any(|later| continues(later, catalog))
+        catalog.read_error.is_some() && backup.selected().any(|later| is_successor(later, catalog))
     };
     let is_whole = backup.selected().all(|it| it.problems().is_empty() || is_archived(it));
     match is_whole {
@@ -44,7 +44,7 @@ pub(super) fn public_keys(catalog: &Catalog) -> &[String] {
 /// The generations among `all` that continue `catalog`.
 fn successors(catalog: &Catalog, all: &[Catalog]) -> Vec<String> {
     all.iter()
-        .filter(|later| continues(later, catalog))
+        .filter(|later| is_successor(later, catalog))
         .map(|it| it.generation.to_string())
         .collect()
 }

@@ -18,7 +18,7 @@ use coracle_backup::catalog::Catalog;
 use coracle_backup::destination::{Address, RetryingDestination};
 use coracle_backup::encoding::Identity;
 use coracle_backup::format::Generation;
-use coracle_backup::succession::{continues, continues_in_same_cluster, heads};
+use coracle_backup::succession::{continues_in_same_cluster, heads, is_successor};
 use coracle_ctl::args::ParsedArgs;
 
 pub use self::at_start::{BackupLookup, LatestBackup, MissingKey, StagedRestore, dry_run_start};
@@ -106,7 +106,7 @@ impl Backup {
     pub(crate) fn keep_cluster(&mut self, id: u64) -> Result<()> {
         let is_own = |it: &Catalog| it.end_marker.as_ref().is_some_and(|end| end.cluster_id == id);
         let is_foreign = |catalog: &Catalog| {
-            let mut later = self.catalogs.iter().filter(|later| continues(later, catalog));
+            let mut later = self.catalogs.iter().filter(|later| is_successor(later, catalog));
             catalog.read_error.is_none()
                 || later.any(|later| !is_own(later) || !continues_in_same_cluster(later, catalog))
         };
@@ -171,8 +171,8 @@ impl Backup {
     fn warn_of_newer_generations(&self, chosen: &Catalog) {
         for other in self.catalogs.iter().filter(|other| other.generation != chosen.generation) {
             let (generation, end) = (other.generation, other.newest_position().unwrap_or_default());
-            let is_continued = self.catalogs.iter().any(|later| continues(later, other));
-            if continues(other, chosen) {
+            let is_continued = self.catalogs.iter().any(|later| is_successor(later, other));
+            if is_successor(other, chosen) {
                 warn(&format!(
                     "the later generation {generation} continues {}, up to {end}",
                     chosen.generation

@@ -6,7 +6,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{self, Path};
 
 use anyhow::{Context, Result, bail, ensure};
-use coracle_backup::succession::raised_revision;
+use coracle_backup::succession::bumped_revision;
 use coracle_core::backend::Backend;
 use coracle_core::snapshot::{Export, ExportStep, NewCluster};
 use coracle_ctl::args::ParsedArgs;
@@ -116,7 +116,7 @@ fn restore_in(
         Restorer::new(backup, catalog, cluster, scratch).restore(target)?;
     let revision = match parsed.int64("new-revision") {
         _ if parsed.is_enabled("keep-revisions") => None,
-        0 => Some(raised_revision(backup.highest_revision())),
+        0 => Some(bumped_revision(backup.highest_revision())),
         given if (position.revision + 1..i64::MAX / 2).contains(&given) => Some(given),
         _ => bail!("--new-revision must be above {} and below 2^62", position.revision),
     };

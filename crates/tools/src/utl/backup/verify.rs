@@ -45,7 +45,7 @@ pub(in crate::utl) fn verify(parsed: &ParsedArgs) -> Result<String, Failure> {
         for (index, log) in unread.iter().enumerate() {
             let checked = verification.restorer.check_log(*log, &unread[index + 1..]);
             let name = catalog.log_name(*log);
-            if checked.is_err() && !verification.problems.iter().any(|it| it.concerns(&name)) {
+            if checked.is_err() && !verification.problems.iter().any(|it| it.affects_file(&name)) {
                 verification.collect_problem(checked)?;
             }
         }

@@ -10,7 +10,7 @@ use std::{fs, thread};
 use anyhow::{Result, anyhow};
 use coracle_backup::catalog::{GenerationProgress, generation_progress};
 use coracle_backup::destination::Address;
-use coracle_backup::succession::{raised_revision, restored_revision};
+use coracle_backup::succession::{bumped_revision, restored_revision};
 use coracle_native::disk::belongs_to_log;
 
 use crate::utl::DataDir;
@@ -74,10 +74,10 @@ impl RevisionEvidence<'_> {
         // data.
         let is_lost = seen.is_none() && self.unused_revision == 0 && given.is_none();
         let kept =
-            self.old_data_revision.map(|kept| if is_lost { raised_revision(kept) } else { kept });
+            self.old_data_revision.map(|kept| if is_lost { bumped_revision(kept) } else { kept });
         let highest = seen.max(kept).unwrap_or(0).max(in_source);
         let known = if self.unused_revision > 0 { seen.max(kept) } else { seen };
-        let revision = given.unwrap_or(raised_revision(highest).max(self.unused_revision));
+        let revision = given.unwrap_or(bumped_revision(highest).max(self.unused_revision));
         if revision <= highest {
             warn(&format!("revisions will repeat: --new-revision is not above {highest}"));
         } else if given.is_none() && known < Some(in_source) && is_complete {

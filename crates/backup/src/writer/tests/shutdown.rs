@@ -1,9 +1,9 @@
 //! Tests members that stop gracefully and upload their last commands without a claim.
 
-use super::others::restored;
+use super::shared_destination::restored_cluster;
 use super::*;
 
-fn last_restorable(cluster: &Cluster, link: &MemoryDestination) -> u64 {
+fn last_restorable_index(cluster: &Cluster, link: &MemoryDestination) -> u64 {
     let catalog = catalog(cluster, link);
     assert_eq!(catalog.problems(), []);
     catalog.restorable_spans().last().unwrap().to.index
@@ -18,7 +18,7 @@ fn members_that_stop_in_any_order_leave_the_backup_complete() {
             cluster.shared().write();
             cluster.stop(member).unwrap();
             let last = cluster.shared().applied.position;
-            assert_eq!(last_restorable(&cluster, &links[0]), last.index);
+            assert_eq!(last_restorable_index(&cluster, &links[0]), last.index);
         }
         assert_eq!(catalog(&cluster, &links[0]).snapshots, snapshots);
         (0..3).for_each(|member| cluster.start(member));
@@ -34,7 +34,7 @@ fn rolling_restarts_start_no_generation_and_leave_one_marker() {
     for round in 0..60 {
         let (member, behind) = (round as usize % 3, cluster.shared().applied);
         cluster.write_for(round % 7);
-        cluster.shared().machines[member].stale = Some(behind).filter(|_| round % 4 == 0);
+        cluster.shared().machines[member].frozen_state = Some(behind).filter(|_| round % 4 == 0);
         cluster.stop(member).unwrap();
         cluster.write_for(round % 11);
         cluster.start(member);
@@ -46,14 +46,14 @@ fn rolling_restarts_start_no_generation_and_leave_one_marker() {
 }
 
 #[test]
-fn a_member_that_must_not_upload_gives_the_reason() {
-    type Prepare = fn(&mut Cluster, &MemoryDestination);
-    let cases: [(&str, Prepare); 6] = [
+fn failed_final_flush_reports_the_reason() {
+    type SetupFn = fn(&mut Cluster, &MemoryDestination);
+    let cases: [(&str, SetupFn); 6] = [
         ("down", |_, link| link.set_fault(Some(Fault::Down))),
-        ("no longer has them", |cluster, _| cluster.shared().machines[1].purged = u64::MAX),
+        ("no longer has them", |cluster, _| cluster.shared().machines[1].purged_index = u64::MAX),
         ("diverged", |cluster, _| cluster.shared().machines[1].has_diverged = true),
         ("no generation has started", |cluster, _| end_backup(cluster)),
-        ("a later generation", |_, link| drop(restored(link))),
+        ("a later generation", |_, link| drop(restored_cluster(link))),
         ("is encrypted", |cluster, _| {
             let mark = BackupMark { keys: 7, ..cluster.mark() };
             cluster.shared().applied.mark = Some(mark);
@@ -74,13 +74,13 @@ fn a_member_that_must_not_upload_gives_the_reason() {
 fn a_former_writer_does_not_extend_a_generation_that_was_replaced() {
     let (mut cluster, links) = start(2, OPTIONS);
     cluster.shared().write();
-    drop(restored(&links[0]));
+    drop(restored_cluster(&links[0]));
     let error = format!("{:#}", cluster.stop(0).unwrap_err());
     assert!(error.contains("a later generation"), "{error}");
 }
 
 #[test]
-fn the_writer_notices_the_last_upload_of_a_copy() {
+fn writer_detects_final_flush_of_a_cluster_copy() {
     let (mut original, _) = start(2, OPTIONS);
     let (generation, shared) = (original.mark().history, original.shared().clone());
     original.shared().command_id_offset = 1 << 40;

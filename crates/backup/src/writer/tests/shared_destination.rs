@@ -2,26 +2,26 @@
 
 use super::cluster::{Machine, SharedState};
 use super::*;
-use crate::succession::{heads, raised_revision};
+use crate::succession::{bumped_revision, heads};
 
-/// The time within which a writer notices another cluster.
-const NOTICE_SECONDS: u64 = 40;
+/// The time within which a writer detects another cluster's generation.
+const DETECTION_SECONDS: u64 = 40;
 
 fn other_cluster(link: &MemoryDestination, revision_offset: i64) -> Cluster {
     let mut shared = SharedState::default();
     (shared.machines, shared.command_id_offset, shared.revision_offset) =
         (vec![Machine::default()], 1 << 40, revision_offset);
-    Cluster::from(shared, vec![Arc::new(link.clone())], OPTIONS)
+    Cluster::with_state(shared, vec![Arc::new(link.clone())], OPTIONS)
 }
 
-pub(super) fn restored(link: &MemoryDestination) -> Cluster {
-    other_cluster(link, raised_revision(0))
+pub(super) fn restored_cluster(link: &MemoryDestination) -> Cluster {
+    other_cluster(link, bumped_revision(0))
 }
 
-fn copy_of(original: &Cluster, link: &MemoryDestination) -> Cluster {
+fn copy_cluster(original: &Cluster, link: &MemoryDestination) -> Cluster {
     let mut shared = original.shared().clone();
     shared.command_id_offset = 1 << 40;
-    Cluster::from(shared, vec![Arc::new(link.clone())], OPTIONS)
+    Cluster::with_state(shared, vec![Arc::new(link.clone())], OPTIONS)
 }
 
 fn generation_name(cluster: &Cluster) -> String {
@@ -34,7 +34,7 @@ fn has_no_warnings(cluster: &Cluster) -> bool {
 }
 
 #[test]
-fn a_returning_cluster_warns_until_the_other_clusters_generation_is_gone() {
+fn restarted_cluster_warns_until_rival_generation_is_removed() {
     let (mut former, links) = start(1, OPTIONS);
     former.kill(0);
     let mut other = Cluster::new(vec![Arc::new(links[0].clone())], OPTIONS);
@@ -59,7 +59,7 @@ fn a_returning_cluster_warns_until_the_other_clusters_generation_is_gone() {
 }
 
 #[test]
-fn an_idle_cluster_reports_a_restored_copy_that_claims_to_succeed_it() {
+fn idle_cluster_reports_its_restored_copy_as_rival() {
     let (mut original, links) = start(3, OPTIONS);
     // Create more generations than a single check rereads.
     for _ in 0..8 {
@@ -68,11 +68,11 @@ fn an_idle_cluster_reports_a_restored_copy_that_claims_to_succeed_it() {
         assert!(has_no_warnings(&original));
     }
     original.idle_for(100);
-    let copy = restored(&links[0]);
-    original.idle_for(NOTICE_SECONDS);
+    let copy = restored_cluster(&links[0]);
+    original.idle_for(DETECTION_SECONDS);
     assert_eq!(original.status(original.writer()).0.rivals, [generation_name(&copy)]);
     links[0].files.lock().retain(|path, _| !path.starts_with(&generation_name(&copy)));
-    original.idle_for(NOTICE_SECONDS);
+    original.idle_for(DETECTION_SECONDS);
     assert!(has_no_warnings(&original));
 }
 
@@ -80,8 +80,8 @@ fn an_idle_cluster_reports_a_restored_copy_that_claims_to_succeed_it() {
 fn a_copied_disk_is_reported_until_the_backup_is_ended() {
     let (mut original, links) = start(1, OPTIONS);
     let common = generation_name(&original);
-    drop(copy_of(&original, &links[0]));
-    original.idle_for(NOTICE_SECONDS);
+    drop(copy_cluster(&original, &links[0]));
+    original.idle_for(DETECTION_SECONDS);
     original.start(0);
     original.write_for(10);
     let (status, _) = original.status(0);
@@ -92,25 +92,25 @@ fn a_copied_disk_is_reported_until_the_backup_is_ended() {
 }
 
 #[test]
-fn after_a_fork_only_the_generation_of_the_copy_must_be_moved_away() {
+fn removing_the_copys_generation_clears_fork_warnings() {
     let (mut original, links) = start(1, OPTIONS);
-    let mut copy = copy_of(&original, &links[0]);
+    let mut copy = copy_cluster(&original, &links[0]);
     for _ in 0..10 {
         original.write_for(5);
         copy.write_for(5);
     }
     end_backup(&original);
-    original.write_for(NOTICE_SECONDS);
+    original.write_for(DETECTION_SECONDS);
     let (status, _) = original.status(0);
     assert_eq!((status.rivals, status.orphans), (vec![generation_name(&copy)], Vec::new()));
     links[0].files.lock().retain(|path, _| !path.starts_with(&generation_name(&copy)));
-    original.write_for(NOTICE_SECONDS);
+    original.write_for(DETECTION_SECONDS);
     assert!(has_no_warnings(&original));
     assert_eq!(heads(&Catalog::read_all_with_data(&links[0]).unwrap()).count(), 1);
 }
 
 #[test]
-fn a_copy_that_continues_an_earlier_generation_or_starts_the_next_is_reported() {
+fn copy_writing_an_earlier_or_later_generation_is_reported() {
     for is_copy_ended in [false, true] {
         let (mut original, links) = start(1, OPTIONS);
         original.idle_for(10);
@@ -122,14 +122,14 @@ fn a_copy_that_continues_an_earlier_generation_or_starts_the_next_is_reported() 
             end_backup(&original);
             original.write_for(30);
         }
-        let copy = Cluster::from(shared, vec![Arc::new(links[0].clone())], OPTIONS);
-        original.idle_for(NOTICE_SECONDS);
+        let copy = Cluster::with_state(shared, vec![Arc::new(links[0].clone())], OPTIONS);
+        original.idle_for(DETECTION_SECONDS);
         assert_eq!(original.status(0).0.rivals, [generation_name(&copy)], "{is_copy_ended}");
     }
 }
 
 #[test]
-fn two_clusters_that_only_share_the_destination_keep_their_own_chains() {
+fn unrelated_clusters_keep_separate_generation_chains() {
     let (mut first, links) = start(1, OPTIONS);
     let mut second = other_cluster(&links[0], 0);
     for _ in 0..5 {
@@ -140,7 +140,7 @@ fn two_clusters_that_only_share_the_destination_keep_their_own_chains() {
     assert_eq!(first.status(0).0.sharers, [generation_name(&second)]);
     // Purge the first cluster's log, so that it no longer shows which commands were its own.
     let last = first.shared().applied.position.index;
-    first.shared().machines[0].purged = last;
+    first.shared().machines[0].purged_index = last;
     end_backup(&first);
     first.write_for(20);
     let all = Catalog::read_all_with_data(&links[0]).unwrap();
@@ -150,20 +150,20 @@ fn two_clusters_that_only_share_the_destination_keep_their_own_chains() {
 }
 
 #[test]
-fn an_isolated_writer_does_not_report_the_next_generation_of_its_cluster() {
+fn isolated_writer_ignores_own_clusters_next_generation() {
     let (mut cluster, _) = start(3, OPTIONS);
     let applied = cluster.shared().applied;
-    cluster.shared().machines[0].stale = Some(applied);
+    cluster.shared().machines[0].frozen_state = Some(applied);
     end_backup(&cluster);
-    cluster.write_for(2 * NOTICE_SECONDS);
+    cluster.write_for(2 * DETECTION_SECONDS);
     assert!(cluster.status(0).0.rivals.is_empty() && has_no_warnings(&cluster));
 }
 
 #[test]
-fn an_earlier_generation_is_reported_once_its_successor_is_moved_away() {
+fn earlier_generation_is_reported_after_successor_is_removed() {
     let (mut former, links) = start(1, OPTIONS);
     former.kill(0);
-    let mut successor = restored(&links[0]);
+    let mut successor = restored_cluster(&links[0]);
     successor.write_for(20);
     successor.kill(0);
     let mut empty = Cluster::new(vec![Arc::new(links[0].clone())], OPTIONS);
@@ -176,6 +176,6 @@ fn an_earlier_generation_is_reported_once_its_successor_is_moved_away() {
             links[0].remove(&format!("{generation}/{dir}/{file}")).unwrap();
         }
     }
-    empty.write_for(NOTICE_SECONDS);
+    empty.write_for(DETECTION_SECONDS);
     assert_eq!(empty.status(0).0.orphans, [generation_name(&former)]);
 }
