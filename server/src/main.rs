@@ -204,7 +204,10 @@ fn ctl(invocation: Invocation, arguments: &[String], raw_arguments: Vec<OsString
     match utl::from_etcdctl_arguments(arguments) {
         None => coracle_tools::ctl::run(invocation, raw_arguments, config::check_etcd_flags),
         Some(words) => {
-            print_error(&format!("Deprecated: use `{}` for this command.\n", invocation.utl()));
+            print_error(&format!(
+                "Deprecated: use `{}` for this command.\n",
+                invocation.utl_command()
+            ));
             utl::run(invocation, &words)
         }
     }

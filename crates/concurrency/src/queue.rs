@@ -135,7 +135,7 @@ pub(crate) async fn leave(session: &Session, position: &QueuePosition) -> Result
     session.cleaner.reclaim(&position.key).leave(position).await
 }
 
-/// Deletes our key unless it has been recreated. Returns the same as [`leave`].
+/// Deletes our key unless it has been recreated. Returns the same as [`dequeue`].
 pub(crate) async fn delete(client: &Client, position: &QueuePosition) -> Result<bool> {
     let txn =
         Txn::new().when([is_held(position)]).and_then([TxnOp::delete(position.key.clone(), None)]);

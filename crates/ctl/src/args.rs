@@ -230,12 +230,12 @@ pub enum FlagError {
 /// The parsed flags and arguments of one command.
 #[derive(Debug, Default)]
 pub struct ParsedArgs {
-    sets: Vec<&'static [Flag]>,
+    flag_sets: Vec<&'static [Flag]>,
     values: Vec<(&'static Flag, String)>,
     /// The arguments that are not flags, in order.
     pub arguments: Vec<Vec<u8>>,
     /// How many arguments preceded a `--`, if there was one.
-    pub(crate) before_dashes: Option<usize>,
+    pub(crate) args_before_dashes: Option<usize>,
     /// The name that the program was called by, which selects the wording of errors.
     pub(crate) invocation: Invocation,
 }
@@ -252,11 +252,12 @@ impl ParsedArgs {
         sets: &[&'static [Flag]],
         words: &[Vec<u8>],
     ) -> Result<ParsedArgs, FlagError> {
-        let mut parsed = ParsedArgs { sets: sets.to_vec(), invocation, ..ParsedArgs::default() };
+        let mut parsed =
+            ParsedArgs { flag_sets: sets.to_vec(), invocation, ..ParsedArgs::default() };
         let mut words = words.iter();
         while let Some(word) = words.next() {
             if word == b"--" {
-                parsed.before_dashes = Some(parsed.arguments.len());
+                parsed.args_before_dashes = Some(parsed.arguments.len());
                 parsed.arguments.extend(words.by_ref().cloned());
             } else if let Some(name) = word.strip_prefix(b"--") {
                 parsed.parse_long(sets, name, &mut words)?;
@@ -292,7 +293,7 @@ impl ParsedArgs {
         let value = match (value, flag.kind) {
             (Some(value), _) => value,
             (None, FlagKind::Bool) => "true".into(),
-            (None, _) => lossy(words.next())
+            (None, _) => to_string_lossy(words.next())
                 .ok_or_else(|| FlagError::Bad(format!("flag needs an argument: --{name}")))?,
         };
         self.set(flag, value)
@@ -325,7 +326,7 @@ impl ParsedArgs {
                 continue;
             }
             let value = match rest.as_str() {
-                "" => lossy(words.next()).ok_or_else(|| {
+                "" => to_string_lossy(words.next()).ok_or_else(|| {
                     FlagError::Bad(format!("flag needs an argument: '{letter}' in -{letter}"))
                 })?,
                 value => value.into(),
@@ -382,7 +383,9 @@ impl ParsedArgs {
         let mut given = self.values.iter().rev();
         match given.find(|(flag, _)| flag.name == name) {
             Some((_, value)) => value,
-            None => find_flag(&self.sets, |flag| flag.name == name).map_or("", |flag| flag.default),
+            None => {
+                find_flag(&self.flag_sets, |flag| flag.name == name).map_or("", |flag| flag.default)
+            }
         }
     }
 
@@ -423,7 +426,7 @@ fn find_flag(sets: &[&'static [Flag]], predicate: impl Fn(&Flag) -> bool) -> Opt
     sets.iter().copied().flatten().find(|flag| predicate(flag))
 }
 
-fn lossy(word: Option<&Vec<u8>>) -> Option<String> {
+fn to_string_lossy(word: Option<&Vec<u8>>) -> Option<String> {
     word.map(|word| String::from_utf8_lossy(word).into_owned())
 }
 
@@ -474,7 +477,7 @@ pub(crate) fn first_argument(command: &Command, words: &[Vec<u8>]) -> Option<usi
 mod tests {
     use super::*;
 
-    static LOCAL: [Flag; 3] = [
+    static LOCAL_FLAGS: [Flag; 3] = [
         Flag::switch("prefix", ""),
         Flag::new("rev", FlagKind::Int64, "0", ""),
         Flag::switch("interactive", "").short('i'),
@@ -485,7 +488,7 @@ mod tests {
     }
 
     fn parse(line: &str) -> Result<ParsedArgs, FlagError> {
-        ParsedArgs::parse(&[&LOCAL, &GLOBAL_FLAGS], &words(line))
+        ParsedArgs::parse(&[&LOCAL_FLAGS, &GLOBAL_FLAGS], &words(line))
     }
 
     #[test]
@@ -497,7 +500,7 @@ mod tests {
         assert!(parsed.is_enabled("insecure-transport"));
         assert_eq!(parsed.text("write-out"), "json");
         assert_eq!(parsed.arguments, words("foo --bar -x"));
-        assert_eq!(parsed.before_dashes, Some(1));
+        assert_eq!(parsed.args_before_dashes, Some(1));
 
         let parsed = parse("-iw=fields --rev 0x10 --prefix=false - foo").expect("parses");
         assert!(parsed.is_enabled("interactive"));
@@ -514,7 +517,7 @@ mod tests {
     }
 
     #[test]
-    fn ctl_02_invalid_flags_cause_pflag_s_errors() {
+    fn ctl_02_invalid_flags_produce_pflag_errors() {
         for (line, message) in [
             ("--bogus", "unknown flag: --bogus"),
             ("--bogus=1", "unknown flag: --bogus"),

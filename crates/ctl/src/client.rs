@@ -21,7 +21,7 @@ use futures_util::stream::LocalBoxStream;
 
 use crate::commands::UNIMPLEMENTED;
 
-/// A failed RPC: the gRPC status of the reply, or of the attempt to get one.
+/// The gRPC status of a failed RPC, from the server or from the transport.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct RpcError {
@@ -37,8 +37,8 @@ pub const HANDSHAKE_FAILED: &str = "authentication handshake failed";
 /// The cause reported when a TLS connection reaches a server that speaks plain HTTP.
 pub const NO_TLS: &str = "the server does not use TLS";
 
-/// etcd gives many errors the same code, so only the message identifies one on the wire. Commands
-/// use these methods instead of reading the message.
+/// etcd gives many errors the same gRPC code, so only the message distinguishes them. Commands use
+/// these methods instead of matching the message themselves.
 impl RpcError {
     /// Whether the server responded with `error`.
     pub fn is(&self, error: Error) -> bool {
@@ -96,7 +96,7 @@ pub struct BidiStream<Q, A> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Effect {
     Reads,
-    /// A write that etcd's client retries.
+    /// A write that etcd's client treats as safe to retry.
     Repeatable,
     Writes,
 }
@@ -169,9 +169,9 @@ pub trait Client {
     declare! { moment Moment Reads MomentRequest Moment; }
     declare! { end_backup EndBackup Writes EndBackupRequest EndBackupResponse; }
 
-    /// Opens a watch stream that needs its member to have a leader (metadata `hasleader: true`). It
-    /// returns immediately, because a server may send its first header only with its first reply,
-    /// which needs a request. A failure to open the stream is the first item of the replies.
+    /// Opens a watch stream that requires its member to have a leader (metadata `hasleader: true`).
+    /// Returns immediately, because a server may withhold its response headers until it has a
+    /// request to reply to. A failure to open the stream is the first item of the replies.
     fn watch(&self) -> BidiStream<WatchRequest, WatchResponse>;
 
     /// Opens a watch stream that stays open while its member has no leader. Defaults to
@@ -184,7 +184,7 @@ pub trait Client {
     /// leader.
     fn lease_keep_alive(&self) -> BidiStream<LeaseKeepAliveRequest, LeaseKeepAliveResponse>;
 
-    /// Fails unless the member responds, votes and has a leader.
+    /// Fails unless the member is reachable, is a voter, and has a leader.
     fn ping(&self) -> Reply<'_, ()> {
         Box::pin(std::future::ready(Ok(())))
     }

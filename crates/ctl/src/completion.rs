@@ -7,16 +7,16 @@ use crate::outline::{FlagOutline, Outline};
 /// The script for `shell`, which is bash, zsh, fish or powershell.
 pub fn completion_script(program: &Outline, shell: &str) -> Option<String> {
     match shell {
-        "bash" => Some(bash(program)),
-        "zsh" => Some(zsh(program)),
-        "fish" => Some(fish(program)),
-        "powershell" => Some(powershell(program)),
+        "bash" => Some(bash_script(program)),
+        "zsh" => Some(zsh_script(program)),
+        "fish" => Some(fish_script(program)),
+        "powershell" => Some(powershell_script(program)),
         _ => None,
     }
 }
 
-/// Every command with its path below the root, the root itself first.
-fn commands(program: &Outline) -> Vec<(String, &Outline)> {
+/// Lists every command with its path from the root command, starting with the root.
+fn all_commands(program: &Outline) -> Vec<(String, &Outline)> {
     let mut all = vec![(String::new(), program)];
     let mut index = 0;
     while let Some((path, command)) = all.get(index).cloned() {
@@ -28,7 +28,7 @@ fn commands(program: &Outline) -> Vec<(String, &Outline)> {
     all
 }
 
-/// The flags that `command` shares with all commands below it.
+/// The flags of `command` that all its subcommands inherit.
 fn global_flags(command: &Outline) -> impl Iterator<Item = &FlagOutline> {
     command.flags.iter().filter(|flag| flag.is_global)
 }
@@ -38,10 +38,10 @@ fn local_flags(command: &Outline) -> impl Iterator<Item = &FlagOutline> {
     command.flags.iter().filter(|flag| !flag.is_global)
 }
 
-/// The words that may follow the command at `path`: its subcommands, its flags, and the global
-/// flags. In `coracle`, the global flags belong to the tool at the start of the path, such as
-/// `ctl`.
-fn words(program: &Outline, path: &str, command: &Outline) -> String {
+/// The completion candidates after the command at `path`: its subcommands, its flags, and the
+/// global flags. In `coracle`, the global flags belong to the tool at the start of the path, such
+/// as `ctl`.
+fn candidates(program: &Outline, path: &str, command: &Outline) -> String {
     let subcommands = command.commands.iter().map(|command| command.name.to_owned());
     let tool = program.commands.iter().find(|tool| path.split(' ').next() == Some(tool.name));
     let inherited = global_flags(program).chain(tool.into_iter().flat_map(global_flags));
@@ -49,10 +49,10 @@ fn words(program: &Outline, path: &str, command: &Outline) -> String {
     subcommands.chain(flags).chain(["--help".to_owned()]).collect::<Vec<_>>().join(" ")
 }
 
-fn bash(program: &Outline) -> String {
+fn bash_script(program: &Outline) -> String {
     let name = program.name;
-    let cases = commands(program).into_iter().map(|(path, command)| {
-        format!("        \"{path}\") words=\"{}\" ;;\n", words(program, &path, command))
+    let cases = all_commands(program).into_iter().map(|(path, command)| {
+        format!("        \"{path}\") words=\"{}\" ;;\n", candidates(program, &path, command))
     });
     let cases: String = cases.collect();
     // The script drops flags from the typed words, then drops trailing words until the rest names a
@@ -77,10 +77,10 @@ fn bash(program: &Outline) -> String {
 
 /// Generates the zsh script. It can be sourced, or saved in a directory of `fpath`, from which zsh
 /// autoloads it as a function.
-fn zsh(program: &Outline) -> String {
+fn zsh_script(program: &Outline) -> String {
     let name = program.name;
-    let cases = commands(program).into_iter().map(|(path, command)| {
-        let words = words(program, &path, command);
+    let cases = all_commands(program).into_iter().map(|(path, command)| {
+        let words = candidates(program, &path, command);
         format!("        \"{path}\") compadd -- {words} || _files; return ;;\n")
     });
     let cases: String = cases.collect();
@@ -102,10 +102,10 @@ fn zsh(program: &Outline) -> String {
     )
 }
 
-fn fish(program: &Outline) -> String {
+fn fish_script(program: &Outline) -> String {
     let name = program.name;
     let mut script = String::new();
-    for (path, command) in commands(program) {
+    for (path, command) in all_commands(program) {
         let condition = match path.as_str() {
             "" => "__fish_use_subcommand".to_owned(),
             path => format!(
@@ -124,7 +124,7 @@ fn fish(program: &Outline) -> String {
                 subcommand.short.replace('\'', "\\'")
             );
         }
-        // The root's global flags need no condition, and follow below.
+        // Skip the root command's global flags; they are emitted below, without a condition.
         for flag in command.flags.iter().filter(|flag| !(flag.is_global && path.is_empty())) {
             script += &format!(
                 "complete -c {name} -n '{condition}' -l {} -d '{}'\n",
@@ -140,10 +140,10 @@ fn fish(program: &Outline) -> String {
     script
 }
 
-fn powershell(program: &Outline) -> String {
+fn powershell_script(program: &Outline) -> String {
     let name = program.name;
-    let cases = commands(program).into_iter().map(|(path, command)| {
-        let words = words(program, &path, command).replace(' ', "', '");
+    let cases = all_commands(program).into_iter().map(|(path, command)| {
+        let words = candidates(program, &path, command).replace(' ', "', '");
         format!("        '{path}' {{ @('{words}') }}\n")
     });
     let cases: String = cases.collect();

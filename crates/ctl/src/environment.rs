@@ -1,11 +1,11 @@
-//! What a host provides to the commands: a terminal, time, files, connections.
+//! The interface that a host provides to commands: terminal, clock, files and connections.
 //!
 //! The native program uses the process's streams, tokio's timer, the file system and gRPC; the web
 //! UI's terminal uses its scrollback, the browser's timer, downloads and messages to its worker.
 //! This crate does I/O only through this trait, so it also runs in a browser.
 //!
-//! Output is bytes, because keys and values are printed unchanged. A host that shows text replaces
-//! invalid UTF-8 itself.
+//! Output is bytes, because keys and values are printed unchanged. A host that needs valid UTF-8
+//! must do the lossy conversion itself.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use crate::client::{Client, RpcError};
 use crate::invocation::Invocation;
 
 /// The error of [`Environment::output_file`] on a terminal.
-pub const TERMINAL_OUTPUT: &str =
+pub const TERMINAL_OUTPUT_ERROR: &str =
     "standard output is a terminal; redirect it, or specify a file name instead of -";
 
 /// Where and how to connect: the connection flags of the command line.
@@ -63,7 +63,7 @@ pub struct Tls {
     pub skip_verify: bool,
     /// `false` forces TLS even for endpoints without `https://`.
     pub insecure_transport: bool,
-    /// The name that the servers' certificates must have, if it is not that of the endpoint.
+    /// The server name to verify in TLS certificates, if it differs from the endpoint's host name.
     pub server_name: Option<String>,
 }
 
@@ -79,10 +79,10 @@ pub struct UndoArgs<'a> {
     pub time: Option<u64>,
 }
 
-/// The error of a failed [`UndoArgs`].
+/// The error returned by [`Environment::undo`].
 pub struct UndoError {
     pub message: String,
-    /// The underlying RPC error, if the message reports only that.
+    /// The underlying RPC error, if `message` adds nothing to it.
     pub rpc: Option<RpcError>,
 }
 
@@ -100,7 +100,7 @@ pub struct Job {
     pub set_deadline: Box<dyn Fn(JobDeadline)>,
     /// Resolves when the job's processes have exited. Deadlines and signals reach the job only
     /// while this is polled.
-    pub end: LocalBoxFuture<'static, JobOutcome>,
+    pub outcome: LocalBoxFuture<'static, JobOutcome>,
 }
 
 /// How a [`Job`] ended.
@@ -111,7 +111,7 @@ pub enum JobOutcome {
     Exited(i32),
     /// The deadline has passed, and all processes have exited.
     Stopped,
-    /// A process is still running, for this reason.
+    /// A process could not be killed and is still running. Contains the reason.
     Survived(String),
     /// The program could not be started or supervised.
     Failed(String),
@@ -126,9 +126,9 @@ pub trait FileWriter {
     fn finish(self: Box<Self>) -> LocalBoxFuture<'static, Result<(), String>>;
 }
 
-/// The host of one run of a command.
+/// The host environment in which a command runs: standard streams, clock, files and connections.
 pub trait Environment {
-    /// How the program was called.
+    /// The name under which the program was invoked.
     fn invocation(&self) -> Invocation {
         Invocation::Etcd
     }
@@ -141,8 +141,8 @@ pub trait Environment {
     /// The next line of standard input with its terminator, if it has one; `None` at the end.
     fn read_line(&self) -> LocalBoxFuture<'_, Result<Option<Vec<u8>>, String>>;
 
-    /// Reads the pending input that no later command would receive. Must not wait for EOF, which a
-    /// terminal or an open pipe never reaches.
+    /// Reads the piped input that is already available, which would otherwise be discarded on exit.
+    /// Must not wait for EOF, which a terminal or an open pipe never reaches.
     fn read_pending(&self) -> LocalBoxFuture<'_, Result<Vec<u8>, String>>;
 
     /// Whether standard input is a file.
@@ -154,7 +154,7 @@ pub trait Environment {
     fn read_password(&self, prompt: &str) -> LocalBoxFuture<'_, Result<String, String>>;
 
     /// The value of the environment variable `name`.
-    fn variable(&self, name: &str) -> Option<String>;
+    fn env_var(&self, name: &str) -> Option<String>;
 
     /// Monotonic time since an arbitrary fixed start.
     fn now(&self) -> Duration;
@@ -165,9 +165,10 @@ pub trait Environment {
     /// offers a download. Errors have Go's form: `open x.part: no such file or directory`.
     fn create_file(&self, path: &str) -> LocalBoxFuture<'_, Result<Box<dyn FileWriter>, String>>;
 
-    /// Standard output as a file, whose writes report every error. Fails if it is a terminal.
+    /// Returns a writer for standard output that reports every write error. Fails if standard
+    /// output is a terminal.
     fn output_file(&self) -> Result<Box<dyn FileWriter>, String> {
-        Err(TERMINAL_OUTPUT.into())
+        Err(TERMINAL_OUTPUT_ERROR.into())
     }
 
     /// Fails if the files of `tls` cannot be used. Called before the first connection; hosts
@@ -202,8 +203,8 @@ pub trait Environment {
         false
     }
 
-    /// Whether long-running commands may hedge a request by sending it to several members. Saved
-    /// experiments replay the laboratory's commands, so their requests must not change.
+    /// Whether long-running commands may hedge a request by sending it to several members. The
+    /// laboratory disables hedging, because saved experiments must replay the same requests.
     fn hedges_requests(&self) -> bool {
         false
     }
@@ -259,7 +260,7 @@ pub trait Environment {
         unix_millis.to_string()
     }
 
-    /// Removes the plan of an earlier `undo`, unless that is partly applied.
+    /// Removes the plan file of an earlier `undo`, unless the plan has been partly applied.
     fn discard_plan(&self, _path: &str) -> Result<(), String> {
         Ok(())
     }
@@ -291,5 +292,5 @@ pub trait Environment {
 
     /// Called when an interrupt has cancelled a command that does not handle interrupts. A host
     /// with signals may let the signal terminate the process.
-    fn ended_by_interrupt(&self) {}
+    fn on_unhandled_interrupt(&self) {}
 }

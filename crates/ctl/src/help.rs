@@ -6,17 +6,17 @@ use crate::args::{Command, Flag, FlagKind, GLOBAL_FLAGS};
 use crate::commands::{API_VERSION, VERSION};
 use crate::invocation::{Invocation, RELEASE};
 
-/// What the user types to run the last command of `path`, which starts with the root.
+/// The command line that invokes a command. `path` lists the commands from the root down to it.
 pub(crate) fn command_line(path: &[&Command], invocation: Invocation) -> String {
     let names = path.iter().skip(1).map(|command| command.name);
-    Vec::from_iter([invocation.ctl()].into_iter().chain(names)).join(" ")
+    Vec::from_iter([invocation.ctl_command()].into_iter().chain(names)).join(" ")
 }
 
-/// The help of the last command of `path`, which starts with the root.
+/// Renders the help text of a command. `path` lists the commands from the root down to it.
 pub(crate) fn help(path: &[&Command], invocation: Invocation) -> String {
     let Some((command, parents)) = path.split_last() else { return String::new() };
     let mut names: Vec<_> = path.iter().map(|command| command.name).collect();
-    names[0] = invocation.ctl();
+    names[0] = invocation.ctl_command();
     let is_root = parents.is_empty();
     let title = if is_root { names[0].to_string() } else { names[1..].join(" ") };
 
@@ -73,8 +73,8 @@ pub(crate) fn global_options() -> String {
     options_text(GLOBAL_FLAGS.iter().map(flag_row).collect())
 }
 
-/// Collects the commands below `command`: for the root all of them with their paths, otherwise the
-/// next level.
+/// Collects the subcommands of `command`: recursively and with their paths for the root, otherwise
+/// only the direct ones.
 fn list_commands(
     command: &Command,
     path: &str,
@@ -118,17 +118,17 @@ fn options_text(mut rows: Vec<OptionRow>) -> String {
     align_columns(&rows)
 }
 
-/// Aligns two columns with tab stops of eight; the first column is at least one wider than its
-/// widest cell.
+/// Aligns two columns using 8-character tab stops. The first column is at least one character wider
+/// than its widest cell.
 fn align_columns<L: AsRef<str>, R: AsRef<str>>(rows: &[(L, R)]) -> String {
-    const TAB: usize = 8;
-    // The tab before a command counts as a tab stop of its own, so it adds no width.
+    const TAB_WIDTH: usize = 8;
+    // A leading tab ends exactly at a tab stop, so it does not affect the alignment.
     let width = |cell: &str| cell.trim_start_matches('\t').len();
     let widest = rows.iter().map(|(left, _)| width(left.as_ref())).max().unwrap_or(0);
-    let column = (widest + 1).next_multiple_of(TAB);
+    let column = (widest + 1).next_multiple_of(TAB_WIDTH);
     let mut text = String::new();
     for (left, right) in rows {
-        let tabs = (column - width(left.as_ref())).div_ceil(TAB);
+        let tabs = (column - width(left.as_ref())).div_ceil(TAB_WIDTH);
         let _ = writeln!(text, "{}{}{}", left.as_ref(), "\t".repeat(tabs), right.as_ref());
     }
     text

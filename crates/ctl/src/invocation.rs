@@ -1,21 +1,23 @@
-//! The name by which the program was called, which decides how it refers to itself.
+//! The name under which the program was invoked, which determines the names in its output.
 
-/// Coracle's release.
+/// Coracle's version number.
 pub const RELEASE: &str = env!("CARGO_PKG_VERSION");
 
-/// How the program was called.
+/// The name under which the program was invoked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Invocation {
-    /// As `etcd`, `etcdctl` or `etcdutl`. The output is that program's, because scripts parse it.
+    /// Invoked as `etcd`, `etcdctl` or `etcdutl`. The output matches that program's, because
+    /// scripts parse it.
     #[default]
     Etcd,
-    /// As `coracle`, or by any other name. etcd's names may not be installed then.
+    /// Invoked as `coracle`, or by any other name. Commands such as `etcdctl` may not be installed
+    /// in this case.
     Coracle,
 }
 
 impl Invocation {
     /// The command that runs etcdctl's subcommands.
-    pub fn ctl(self) -> &'static str {
+    pub fn ctl_command(self) -> &'static str {
         match self {
             Invocation::Etcd => "etcdctl",
             Invocation::Coracle => "coracle ctl",
@@ -23,7 +25,7 @@ impl Invocation {
     }
 
     /// The command that runs etcdutl's subcommands.
-    pub fn utl(self) -> &'static str {
+    pub fn utl_command(self) -> &'static str {
         match self {
             Invocation::Etcd => "etcdutl",
             Invocation::Coracle => "coracle utl",
@@ -31,15 +33,15 @@ impl Invocation {
     }
 
     /// The program that has the `gateway` and `grpc-proxy` subcommands.
-    pub fn server(self) -> &'static str {
+    pub fn server_command(self) -> &'static str {
         match self {
             Invocation::Etcd => "etcd",
             Invocation::Coracle => "coracle",
         }
     }
 
-    /// The line with Coracle's release that follows etcd's lines in version output; empty when
-    /// called by one of etcd's names.
+    /// The line with Coracle's version that follows etcd's lines in `version` output; empty when
+    /// invoked under one of etcd's names.
     pub fn release_line(self) -> String {
         match self {
             Invocation::Etcd => String::new(),
@@ -50,7 +52,7 @@ impl Invocation {
     /// Replaces the tool names in `help` with those of this invocation. `help` must not contain
     /// user data.
     pub fn rewrite_help(self, help: &str) -> String {
-        help.replace("etcdctl", self.ctl()).replace("etcdutl", self.utl())
+        help.replace("etcdctl", self.ctl_command()).replace("etcdutl", self.utl_command())
     }
 
     /// Replaces the tool name of a command line with that of this invocation. The arguments stay
@@ -68,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_tool_of_a_command_line_is_renamed() {
+    fn rewrite_command_replaces_only_the_tool_name() {
         for (line, renamed) in [
             ("etcdctl get '/etcdctl x'", "coracle ctl get '/etcdctl x'"),
             ("etcdutl inspect DATA_DIR", "coracle utl inspect DATA_DIR"),

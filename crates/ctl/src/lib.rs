@@ -51,7 +51,7 @@ use environment::Environment;
 pub use outline::{FlagOutline, Outline, describe_flag, outline};
 
 /// Exit code of a command that the user interrupted, as for a program killed by `SIGINT`.
-const INTERRUPTED: i32 = 130;
+const INTERRUPTED_EXIT_CODE: i32 = 130;
 
 /// Runs one command line and returns its exit code. `arguments` are bytes, as keys and values are,
 /// and do not include the program's name.
@@ -64,7 +64,7 @@ pub async fn run(arguments: Vec<Vec<u8>>, environment: &dyn Environment) -> i32 
     if path.len() == 1
         && let Some(index) = first_argument(command, &words)
     {
-        return unknown_command(&words[index], environment);
+        return report_unknown_command(&words[index], environment);
     }
     let invocation = environment.invocation();
     let print_help =
@@ -95,13 +95,14 @@ pub async fn run(arguments: Vec<Vec<u8>>, environment: &dyn Environment) -> i32 
             return 1;
         }
     };
-    parsed.fill_from_env(|name| environment.variable(name));
+    parsed.fill_from_env(|name| environment.env_var(name));
     let Some(run) = command.run else {
         if command.name == "help" {
             print_help(&help_topic(parsed.arguments, environment));
         } else {
             print_help(&path);
-            if let Some(hint) = parsed.arguments.first().and_then(|it| hint(&path, it, invocation))
+            if let Some(hint) =
+                parsed.arguments.first().and_then(|it| replacement_hint(&path, it, invocation))
             {
                 environment.stderr(hint.as_bytes());
             }
@@ -130,8 +131,8 @@ async fn execute(run: CommandFn, context: Context<'_>) -> i32 {
         Either::Left((outcome, _)) => outcome,
         Either::Right(((), rest)) if context.handles_interrupts.get() => rest.await,
         Either::Right(_) => {
-            context.environment.ended_by_interrupt();
-            return INTERRUPTED;
+            context.environment.on_unhandled_interrupt();
+            return INTERRUPTED_EXIT_CODE;
         }
     };
     match outcome {
@@ -156,14 +157,14 @@ fn help_topic(mut words: Vec<Vec<u8>>, environment: &dyn Environment) -> Vec<&'s
     path
 }
 
-fn unknown_command(name: &[u8], environment: &dyn Environment) -> i32 {
+fn report_unknown_command(name: &[u8], environment: &dyn Environment) -> i32 {
     let name = String::from_utf8_lossy(name);
     let invocation = environment.invocation();
-    let program = invocation.ctl();
+    let program = invocation.ctl_command();
     let mut message = format!("Error: unknown command \"{name}\" for \"{program}\"\n");
     let similar = ROOT.subcommands.iter().filter(|command| is_similar(command.name, &name));
     let similar: Vec<_> = similar.map(|command| format!("\t{}\n", command.name)).collect();
-    if let Some(hint) = hint(&[&ROOT], name.as_bytes(), invocation) {
+    if let Some(hint) = replacement_hint(&[&ROOT], name.as_bytes(), invocation) {
         message.push_str(&hint);
     } else if !similar.is_empty() {
         message.push_str(&format!("\nDid you mean this?\n{}\n", similar.concat()));
@@ -175,8 +176,8 @@ fn unknown_command(name: &[u8], environment: &dyn Environment) -> i32 {
 }
 
 /// A hint that names the real command to use instead of the unknown subcommand `name` of `path`.
-fn hint(path: &[&Command], name: &[u8], invocation: Invocation) -> Option<String> {
-    let replacement = hints::replacement(path.last()?, name)?;
+fn replacement_hint(path: &[&Command], name: &[u8], invocation: Invocation) -> Option<String> {
+    let replacement = hints::suggested_command(path.last()?, name)?;
     let (group, name) = (help::command_line(path, invocation), String::from_utf8_lossy(name));
     (invocation == Invocation::Coracle)
         .then(|| format!("Instead of `{name}`, use `{group} {replacement}`.\n"))
@@ -185,10 +186,10 @@ fn hint(path: &[&Command], name: &[u8], invocation: Invocation) -> Option<String
 /// Whether `typed` may be a typo for `name`: it is a prefix of `name`, or their edit distance is at
 /// most two.
 fn is_similar(name: &str, typed: &str) -> bool {
-    const DISTANCE: usize = 2;
+    const MAX_EDIT_DISTANCE: usize = 2;
     let typed = typed.to_ascii_lowercase();
     let letters: Vec<char> = typed.chars().collect();
-    // One row of the table of edit distances between the prefixes of both words.
+    // The current row of the Levenshtein distance matrix.
     let mut row: Vec<usize> = (0..=letters.len()).collect();
     for (index, letter) in name.chars().enumerate() {
         let mut diagonal = row[0];
@@ -199,5 +200,5 @@ fn is_similar(name: &str, typed: &str) -> bool {
             row[column + 1] = substituted.min(diagonal + 1).min(row[column] + 1);
         }
     }
-    row[letters.len()] <= DISTANCE || name.starts_with(&typed)
+    row[letters.len()] <= MAX_EDIT_DISTANCE || name.starts_with(&typed)
 }

@@ -23,7 +23,7 @@ pub struct FlagOutline {
     pub name: &'static str,
     pub short: Option<char>,
     pub help: &'static str,
-    /// The default value; empty if it is not worth mentioning.
+    /// The default value; empty if the documentation should omit it.
     pub default: &'static str,
     /// Whether the flag needs a value; otherwise it is a switch.
     pub takes_value: bool,

@@ -29,7 +29,7 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The help text.
 pub fn usage(invocation: Invocation) -> String {
-    format!("Usage:\n  {} gateway start [flags]\n\n{FLAGS_HELP}", invocation.server())
+    format!("Usage:\n  {} gateway start [flags]\n\n{FLAGS_HELP}", invocation.server_command())
 }
 
 const FLAGS_HELP: &str = "\
@@ -50,10 +50,11 @@ pub struct GatewayConfig {
     pub endpoints: Vec<String>,
     pub listen_address: String,
     pub retry_delay: Duration,
-    /// The domain whose records name the members; empty if `endpoints` lists them.
+    /// The domain whose SRV records list the members; empty if `--endpoints` lists them.
     pub discovery_srv: String,
     pub discovery_srv_name: String,
-    /// Whether members from the records need no TLS and no certificate for the domain.
+    /// Whether members discovered through SRV records are accepted without TLS and a certificate
+    /// for the domain.
     pub insecure_discovery: bool,
     /// The CA bundle for verifying discovered members. If empty, the system's CAs are trusted.
     pub trusted_ca_file: String,
@@ -70,10 +71,10 @@ pub static FLAGS: [Flag; 7] = [
     Flag::new("trusted-ca-file", FlagKind::Text, "", "CA bundle for verifying discovered members"),
 ];
 
-/// An invalid command line, with cobra's text.
+/// An invalid command line. The messages match cobra's, as in etcd.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UsageError {
-    #[error("unknown command {name:?} for \"{} gateway\"", .invocation.server())]
+    #[error("unknown command {name:?} for \"{} gateway\"", .invocation.server_command())]
     Command { name: String, invocation: Invocation },
     #[error("{0}")]
     Flag(String),
@@ -99,7 +100,7 @@ pub fn parse(
     }
     let text = |name| parsed.text(name).to_owned();
     Ok(Some(GatewayConfig {
-        endpoints: endpoints(parsed.text("endpoints"))?,
+        endpoints: parse_endpoints(parsed.text("endpoints"))?,
         listen_address: text("listen-addr"),
         retry_delay: parsed.duration("retry-delay"),
         discovery_srv: text("discovery-srv"),
@@ -110,7 +111,7 @@ pub fn parse(
 }
 
 /// Parses the endpoints. They may be URLs, of which only the address is used.
-fn endpoints(text: &str) -> Result<Vec<String>, UsageError> {
+fn parse_endpoints(text: &str) -> Result<Vec<String>, UsageError> {
     let address = |text: &str| {
         let text = text.trim();
         let address = text.split_once("://").map_or(text, |(_, rest)| rest);
@@ -128,7 +129,7 @@ async fn resolve_members(config: &GatewayConfig) -> io::Result<Vec<Remote>> {
             .await
             .map_err(io::Error::other)?;
         if !config.insecure_discovery {
-            check_security(&found, config).await?;
+            verify_member_certificates(&found, config).await?;
         }
     }
     if found.is_empty() {
@@ -140,7 +141,10 @@ async fn resolve_members(config: &GatewayConfig) -> io::Result<Vec<Remote>> {
 }
 
 /// Fails unless every member speaks TLS and has a certificate for the domain.
-async fn check_security(members: &[Endpoint], config: &GatewayConfig) -> io::Result<()> {
+async fn verify_member_certificates(
+    members: &[Endpoint],
+    config: &GatewayConfig,
+) -> io::Result<()> {
     let identity = Identity {
         trusted_ca_file: config.trusted_ca_file.clone(),
         protocol: Some("h2"),
@@ -188,7 +192,7 @@ impl Remotes {
             let mut left: Vec<&Remote> = self.all.iter().filter(is_candidate).collect();
             while !left.is_empty() {
                 let counter = self.round_robin.fetch_add(1, Ordering::Relaxed);
-                let remote = left.swap_remove(pick(&left, counter));
+                let remote = left.swap_remove(pick_weighted(&left, counter));
                 if let Ok(stream) = remote.dial().await {
                     return Some(stream);
                 }
@@ -211,7 +215,7 @@ impl Remotes {
 
 /// Picks a candidate with the best priority by weighted round-robin. Weight 3 is picked three times
 /// as often as weight 1; without weights, all are picked equally often.
-fn pick(candidates: &[&Remote], counter: usize) -> usize {
+fn pick_weighted(candidates: &[&Remote], counter: usize) -> usize {
     let best = candidates.iter().map(|remote| remote.priority).min();
     let best = candidates.iter().enumerate().filter(|(_, remote)| Some(remote.priority) == best);
     let least = u16::from(best.clone().all(|(_, remote)| remote.weight == 0));
@@ -288,14 +292,14 @@ mod tests {
 
     use super::*;
 
-    fn parsed(arguments: &[&str]) -> Result<Option<GatewayConfig>, UsageError> {
+    fn parse_args(arguments: &[&str]) -> Result<Option<GatewayConfig>, UsageError> {
         let arguments: Vec<_> = arguments.iter().map(|text| (*text).to_owned()).collect();
         parse(Invocation::Etcd, &arguments)
     }
 
     #[test]
-    fn gateway_flags_are_read() {
-        let config = parsed(&[
+    fn parses_gateway_flags() {
+        let config = parse_args(&[
             "start",
             "--endpoints=http://a:1,b:2",
             "--listen-addr",
@@ -306,18 +310,18 @@ mod tests {
         assert_eq!(config.endpoints, ["a:1", "b:2"]);
         assert_eq!(config.listen_address, "127.0.0.1:7");
         assert_eq!(config.retry_delay, Duration::from_secs(5));
-        let config = parsed(&["start", "--discovery-srv=x.org", "--insecure-discovery"]);
+        let config = parse_args(&["start", "--discovery-srv=x.org", "--insecure-discovery"]);
         let config = config.unwrap().unwrap();
         assert_eq!((config.discovery_srv.as_str(), config.insecure_discovery), ("x.org", true));
-        assert_eq!(parsed(&[]), Ok(None));
-        assert_eq!(parsed(&["start", "-h"]), Ok(None));
-        let before = parsed(&["--endpoints", "c:3", "start"]).unwrap().unwrap();
+        assert_eq!(parse_args(&[]), Ok(None));
+        assert_eq!(parse_args(&["start", "-h"]), Ok(None));
+        let before = parse_args(&["--endpoints", "c:3", "start"]).unwrap().unwrap();
         assert_eq!(before.endpoints, ["c:3"]);
-        let twice = parsed(&["start", "--endpoints=a:1", "--endpoints=b:2"]).unwrap().unwrap();
+        let twice = parse_args(&["start", "--endpoints=a:1", "--endpoints=b:2"]).unwrap().unwrap();
         assert_eq!(twice.endpoints, ["a:1", "b:2"]);
-        assert_eq!(parsed(&["--endpoints=c:3"]), Ok(None));
-        assert!(parsed(&["start", "start"]).is_err());
-        assert!(parsed(&["stop"]).is_err() && parsed(&["start", "--foo=1"]).is_err());
+        assert_eq!(parse_args(&["--endpoints=c:3"]), Ok(None));
+        assert!(parse_args(&["start", "start"]).is_err());
+        assert!(parse_args(&["stop"]).is_err() && parse_args(&["start", "--foo=1"]).is_err());
     }
 
     #[test]
@@ -325,11 +329,11 @@ mod tests {
         let remote = |priority, weight| Remote::new(String::new(), priority, weight);
         let weighted = [remote(1, 3), remote(1, 1), remote(2, 9)];
         let weighted: Vec<_> = weighted.iter().collect();
-        let picked: Vec<_> = (0..8).map(|counter| pick(&weighted, counter)).collect();
+        let picked: Vec<_> = (0..8).map(|counter| pick_weighted(&weighted, counter)).collect();
         assert_eq!(picked, [0, 0, 0, 1, 0, 0, 0, 1]);
         let plain = [remote(5, 0), remote(0, 0), remote(0, 0)];
         let plain: Vec<_> = plain.iter().collect();
-        let picked: Vec<_> = (0..4).map(|counter| pick(&plain, counter)).collect();
+        let picked: Vec<_> = (0..4).map(|counter| pick_weighted(&plain, counter)).collect();
         assert_eq!(picked, [1, 2, 1, 2]);
     }
 

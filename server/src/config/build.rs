@@ -134,7 +134,8 @@ fn directories(values: &mut FlagValues, name: &str) -> MemberDirs {
     let wal = Some(values.get("wal-dir")).filter(|path| !path.is_empty()).map(PathBuf::from);
     let given = MemberDirs { data, wal };
     let Some(volume) = EtcdVolume::find() else { return given };
-    let placement = volume.place(given, values.has_container_dir.then_some(etcd_default.as_path()));
+    let placement =
+        volume.choose_dirs(given, values.has_container_dir.then_some(etcd_default.as_path()));
     values.warn(placement.warning);
     placement.directories
 }

@@ -7,7 +7,7 @@
 
 use coracle_core::api::coraclepb::{FoundBackup, JoinerStatus};
 use coracle_core::api::etcdserverpb::Member;
-use coracle_tools::utl::shell_word;
+use coracle_tools::utl::shell_quote;
 
 use super::reason::{describe, restore};
 use super::{
@@ -185,7 +185,7 @@ fn bootstrap_cluster(flags: &JoinFlags, results: &ProbeResults) -> Result<JoinSt
         (Some(_), _) => Ok(JoinStep::StageBackup),
         (None, _) if flags.starts_from_snapshot => match results.received {
             ReceivedState::Nothing => {
-                Err(vec![BlockedReason::NeedsSnapshot { data_dir: shell_word(&flags.data_dir) }])
+                Err(vec![BlockedReason::NeedsSnapshot { data_dir: shell_quote(&flags.data_dir) }])
             }
             _ => Ok(JoinStep::ImportSnapshot),
         },

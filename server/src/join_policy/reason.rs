@@ -4,7 +4,7 @@
 
 use coracle_core::api::etcdserverpb::Member;
 use coracle_core::node::DEFAULT_PEER_URL;
-use coracle_tools::utl::shell_word;
+use coracle_tools::utl::shell_quote;
 
 use super::{FormerPeer, JoinFlags};
 
@@ -211,7 +211,7 @@ impl BlockedReason {
             0 => first.to_string(),
             more => format!("{first}, and {more} more"),
         };
-        Some(BlockedReason::FormerCluster { witnesses, data_dir: shell_word(&flags.data_dir) })
+        Some(BlockedReason::FormerCluster { witnesses, data_dir: shell_quote(&flags.data_dir) })
     }
 
     /// The reason for a backup that cannot be restored as is. `choice` has the flags with which the
@@ -221,20 +221,20 @@ impl BlockedReason {
     }
 
     pub(crate) fn snapshot_unusable(flags: &JoinFlags, cause: String) -> BlockedReason {
-        BlockedReason::SnapshotUnusable { cause, data_dir: shell_word(&flags.data_dir) }
+        BlockedReason::SnapshotUnusable { cause, data_dir: shell_quote(&flags.data_dir) }
     }
 }
 
 /// The `coracle restore` command that restores the backup into this waiting member.
 pub(super) fn restore(flags: &JoinFlags) -> String {
-    let (source, data_dir) = (shell_word(&flags.backup_to), shell_word(&flags.data_dir));
+    let (source, data_dir) = (shell_quote(&flags.backup_to), shell_quote(&flags.data_dir));
     format!("coracle restore {source} --data-dir={data_dir}")
 }
 
 /// A `coracle ctl` command for the member at `url`, since the waiting member's own client port is
 /// closed.
 pub(crate) fn ctl_command(command: &str, url: &str) -> String {
-    format!("coracle ctl {command} --endpoints={}", shell_word(url))
+    format!("coracle ctl {command} --endpoints={}", shell_quote(url))
 }
 
 pub(super) fn remove_command(member: &Member, url: &str) -> String {

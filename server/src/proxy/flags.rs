@@ -107,7 +107,7 @@ pub(crate) static FLAGS: &[Flag] = &[
 pub fn usage(invocation: Invocation) -> String {
     format!(
         "Usage:\n  {} grpc-proxy start [flags]\n\nFlags:\n{}",
-        invocation.server(),
+        invocation.server_command(),
         coracle_tools::utl::describe_flags(FLAGS)
     )
 }
@@ -125,7 +125,7 @@ pub fn parse(invocation: Invocation, arguments: &[String]) -> Result<Option<Pars
         command == b"start",
         "unknown command \"{}\" for \"{} grpc-proxy\"",
         command.escape_ascii(),
-        invocation.server()
+        invocation.server_command()
     );
     let (registers, ttl) = (!flags.text("resolver-prefix").is_empty(), flags.int64("resolver-ttl"));
     ensure!(!registers || ttl > 0, "invalid resolver-ttl {ttl}");

@@ -39,7 +39,8 @@ pub(crate) fn confirm(question: &str) -> bool {
     window().confirm_with_message(question).unwrap_or(false)
 }
 
-/// Makes the browser prompt before closing or reloading the page whenever `is_needed` returns true.
+/// Makes the browser prompt before closing or reloading the page whenever `needs_trial` returns
+/// true.
 pub(crate) fn guard_unload(is_needed: fn() -> bool) -> Listener {
     Listener::new(window().into(), "beforeunload", move |event| {
         if is_needed() {

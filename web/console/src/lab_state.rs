@@ -121,7 +121,7 @@ fn round_trips(observation: &Observation) -> Vec<((NodeNumber, NodeNumber), (Str
         for (other, b) in members().filter(|(_, b)| a < *b) {
             let rtt = observation.round_trip(one, other);
             all.extend(rtt.map(|it| {
-                ((a, b), (strings::format_millis(it.median_ms), observation.is_slow(it)))
+                ((a, b), (strings::format_millis(it.median_ms), observation.is_slow_link(it)))
             }));
         }
     }

@@ -15,7 +15,7 @@ fn the_manual_lists_every_kind_of_finding() {
     let page = std::fs::read_to_string(path).unwrap();
     let (before, section) = page.split_once(HEADING).unwrap();
     let (_, after) = section.split_once("\n\n").unwrap();
-    let item = |kind: &FindingKind| format!("- `{}`: {}\n", kind.name(), kind.meaning());
+    let item = |kind: &FindingKind| format!("- `{}`: {}\n", kind.name(), kind.description());
     let list = String::from_iter(FindingKind::ALL.iter().map(item));
     let expected = format!("{before}{HEADING}{list}\n{after}");
     if std::env::var_os("CORACLE_BLESS").is_some() {

@@ -55,7 +55,7 @@ pub(super) async fn alarms(
         member_id: 0,
         alarm: AlarmType::None.into(),
     };
-    context.within_timeout(client.alarm(request)).await
+    context.with_command_timeout(client.alarm(request)).await
 }
 
 /// Disarms all alarms, one by one, and shows them.
@@ -67,7 +67,7 @@ async fn disarm(context: &Context<'_>) -> Result<(), Failure> {
     for AlarmMember { member_id, alarm } in raised.alarms {
         let action = AlarmAction::Deactivate.into();
         let request = AlarmRequest { action, member_id, alarm };
-        let response = context.within_timeout(client.alarm(request)).await?;
+        let response = context.with_command_timeout(client.alarm(request)).await?;
         disarmed.alarms.extend(response.alarms);
     }
     context.show(&Output::Alarm(disarmed))

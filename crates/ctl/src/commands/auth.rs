@@ -53,14 +53,14 @@ async fn enable(context: &Context<'_>) -> Result<(), Failure> {
     context.no_arguments("auth enable command does not accept any arguments")?;
     let client = context.client().await?;
     loop {
-        match context.within_timeout(client.auth_enable(AuthEnableRequest {})).await {
+        match context.with_command_timeout(client.auth_enable(AuthEnableRequest {})).await {
             Ok(_) => break,
             Err(error) if error.is(Error::RootRoleNotExist) => {
                 let root = || "root".to_owned();
                 let add = AuthRoleAddRequest { name: root() };
-                context.within_timeout(client.role_add(add)).await?;
+                context.with_command_timeout(client.role_add(add)).await?;
                 let grant = AuthUserGrantRoleRequest { user: root(), role: root() };
-                context.within_timeout(client.user_grant_role(grant)).await?;
+                context.with_command_timeout(client.user_grant_role(grant)).await?;
             }
             Err(error) => return Err(error.into()),
         }
@@ -72,7 +72,7 @@ async fn enable(context: &Context<'_>) -> Result<(), Failure> {
 async fn disable(context: &Context<'_>) -> Result<(), Failure> {
     context.no_arguments("auth disable command does not accept any arguments")?;
     let client = context.client().await?;
-    context.within_timeout(client.auth_disable(AuthDisableRequest {})).await?;
+    context.with_command_timeout(client.auth_disable(AuthDisableRequest {})).await?;
     context.print("Authentication Disabled");
     Ok(())
 }
@@ -80,6 +80,6 @@ async fn disable(context: &Context<'_>) -> Result<(), Failure> {
 async fn status(context: &Context<'_>) -> Result<(), Failure> {
     context.no_arguments("auth status command does not accept any arguments")?;
     let client = context.client().await?;
-    let response = context.within_timeout(client.auth_status(AuthStatusRequest {})).await?;
+    let response = context.with_command_timeout(client.auth_status(AuthStatusRequest {})).await?;
     context.show(&Output::AuthStatus(response))
 }

@@ -29,7 +29,7 @@ async fn end(context: &Context<'_>) -> Result<(), Failure> {
         return Err(Failure::arguments("backup end takes no arguments"));
     }
     let client = context.client().await?;
-    let ended = context.within_timeout(client.end_backup(EndBackupRequest {})).await;
+    let ended = context.with_command_timeout(client.end_backup(EndBackupRequest {})).await;
     let ended = ended.map_err(|error| match error.code {
         UNIMPLEMENTED => Failure::new(ExitStatus::Error, "this server has no backup to end"),
         _ => error.into(),

@@ -53,7 +53,8 @@ const FILTER_FLAGS: &[Flag] = &[
 fn caller_filter(context: &Context<'_>) -> Result<CallerId, Failure> {
     context.no_arguments("select callers with --name, --certificate or --address")?;
     let text = |flag| match context.parsed.text(flag) {
-        // An unset variable in a script must not widen the selection.
+        // Reject an empty value, so that an unset variable in a script does not select more
+        // callers.
         "" if context.parsed.is_set(flag) => Err(Failure::arguments(format!("--{flag} is empty"))),
         text => Ok(text.to_owned()),
     };

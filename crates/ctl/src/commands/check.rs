@@ -126,8 +126,8 @@ async fn perf(context: &Context<'_>) -> Result<(), Failure> {
         select_workload(context, [(50, 150), (200, 1_000), (500, 8_000), (1_000, 15_000)])?;
     let prefix = context.parsed.text("prefix");
     let delete_command =
-        format!("'{} del --prefix {prefix}'", context.environment.invocation().ctl());
-    let clients = clients(context, prefix, &delete_command, workload.clients).await?;
+        format!("'{} del --prefix {prefix}'", context.environment.invocation().ctl_command());
+    let clients = connect_clients(context, prefix, &delete_command, workload.clients).await?;
     let load = Load::at_rate(workload.puts, PERF_DURATION, VALUE_BYTES);
     let report = load.run(context, &clients, prefix).await;
     clean_up(context, &*clients[0], prefix, Some(PERF_DELETE_TIMEOUT)).await?;
@@ -155,7 +155,7 @@ fn print_verdict(context: &Context<'_>, report: &Report, target_rate: u64) -> Re
         format!("Throughput is {writes} writes/s"),
         format!("FAIL: Throughput too low: {writes} writes/s"),
     );
-    // As in etcdctl, these two lines do not say FAIL.
+    // As in etcdctl, the messages for latency and standard deviation have no `FAIL:` prefix.
     let slowest = report.max_latency();
     check(
         slowest <= MAX_LATENCY,
@@ -181,8 +181,8 @@ async fn datascale(context: &Context<'_>) -> Result<(), Failure> {
     let prefix = context.parsed.text("prefix");
     // etcdctl prints this command without quotes here, and with them in `check perf`.
     let delete_command =
-        format!("{} del --prefix {prefix}", context.environment.invocation().ctl());
-    let clients = clients(context, prefix, &delete_command, workload.clients).await?;
+        format!("{} del --prefix {prefix}", context.environment.invocation().ctl_command());
+    let clients = connect_clients(context, prefix, &delete_command, workload.clients).await?;
     let before =
         resident_memory(context).await.map_err(|error| memory_read_failure("before", &error))?;
     context.print(&format!(
@@ -229,7 +229,7 @@ async fn resident_memory(context: &Context<'_>) -> Result<f64, String> {
 
 /// Opens `count` connections. Fails if there are keys under `prefix`; `delete_command` is the
 /// command suggested for deleting them.
-async fn clients(
+async fn connect_clients(
     context: &Context<'_>,
     prefix: &str,
     delete_command: &str,
@@ -244,7 +244,7 @@ async fn clients(
         limit: 1,
         ..RangeRequest::default()
     };
-    if !context.within_timeout(first.range(request)).await?.kvs.is_empty() {
+    if !context.with_command_timeout(first.range(request)).await?.kvs.is_empty() {
         let quoted = quote(prefix.as_bytes());
         let message = format!("prefix {quoted} has keys. Delete with {delete_command} first");
         return Err(Failure::new(ExitStatus::InvalidInput, message));

@@ -32,7 +32,7 @@ async fn compaction(context: &Context<'_>) -> Result<(), Failure> {
     })?;
     let client = context.client().await?;
     let request = CompactionRequest { revision, physical: context.parsed.is_enabled("physical") };
-    context.within_timeout(client.compact(request)).await?;
+    context.with_command_timeout(client.compact(request)).await?;
     context.print(&format!("compacted revision {revision}"));
     Ok(())
 }

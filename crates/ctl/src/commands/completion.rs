@@ -25,7 +25,7 @@ fn completion(context: &Context<'_>) -> Result<(), Failure> {
         let message = format!(
             "invalid argument \"{shell}\" for \"{} completion\": expected bash, zsh, fish or \
              powershell",
-            context.environment.invocation().ctl()
+            context.environment.invocation().ctl_command()
         );
         return Err(Failure::arguments(message));
     };

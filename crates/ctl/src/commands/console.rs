@@ -16,7 +16,7 @@ pub(super) async fn call_console<R: Route>(
     request: &R,
 ) -> Result<R::Response, Failure> {
     let reply = client.console(path, effect, json(request).into_bytes());
-    let response = context.within_timeout(reply).await.map_err(|error| {
+    let response = context.with_command_timeout(reply).await.map_err(|error| {
         let text = "this endpoint does not provide reports: it is etcd, a proxy, the edge, or an \
                     older release of Coracle";
         if error.code == UNIMPLEMENTED {

@@ -16,7 +16,7 @@ pub(super) const COMMAND: Command = Command {
     run: Some(|context| Box::pin(defrag(context))),
 };
 
-static FLAGS: [Flag; 1] = [endpoint::CLUSTER];
+static FLAGS: [Flag; 1] = [endpoint::CLUSTER_FLAG];
 
 async fn defrag(context: &Context<'_>) -> Result<(), Failure> {
     let mut has_failed = false;
@@ -24,7 +24,7 @@ async fn defrag(context: &Context<'_>) -> Result<(), Failure> {
     for endpoint in endpoint::endpoints(context, &connection).await? {
         let client = context.client_if_reachable(connection.with_endpoint(&endpoint)).await?;
         let defragmented =
-            async { context.within_timeout(client?.defragment(DefragmentRequest {})).await };
+            async { context.with_command_timeout(client?.defragment(DefragmentRequest {})).await };
         let started = context.environment.now();
         let result = defragmented.await;
         let took = format_duration(context.environment.now().saturating_sub(started));

@@ -2,7 +2,7 @@
 
 use coracle_api::etcdserverpb::DeleteRangeRequest;
 
-use super::{Context, Failure, range};
+use super::{Context, Failure, parse_key_range};
 use crate::args::{Command, Flag, ParsedArgs};
 use crate::format::Output;
 
@@ -28,20 +28,20 @@ pub(super) static FLAGS: [Flag; 4] = [
 ];
 
 async fn del(context: &Context<'_>) -> Result<(), Failure> {
-    let request = request(&context.parsed)?;
+    let request = build_request(&context.parsed)?;
     let client = context.client().await?;
-    let response = context.within_timeout(client.delete_range(request)).await?;
+    let response = context.with_command_timeout(client.delete_range(request)).await?;
     context.show(&Output::Delete(response))
 }
 
 /// Builds the request from the arguments.
-pub(super) fn request(parsed: &ParsedArgs) -> Result<DeleteRangeRequest, Failure> {
+pub(super) fn build_request(parsed: &ParsedArgs) -> Result<DeleteRangeRequest, Failure> {
     if !matches!(parsed.arguments.len(), 1 | 2) {
         return Err(Failure::arguments(
             "del command needs one argument as key and an optional argument as range_end",
         ));
     }
-    let (key, range_end) = range(parsed)?;
+    let (key, range_end) = parse_key_range(parsed)?;
     Ok(DeleteRangeRequest {
         key: key.into(),
         range_end: range_end.into(),

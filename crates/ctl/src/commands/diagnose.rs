@@ -1,4 +1,4 @@
-//! `diagnose`: the console's findings in the terminal.
+//! `diagnose`: prints the console's health findings in the terminal.
 
 use std::time::Duration;
 
@@ -42,7 +42,7 @@ async fn diagnose(context: &Context<'_>) -> Result<(), Failure> {
             ));
         }
     };
-    let observation = match observe(context).await {
+    let observation = match sample_cluster(context).await {
         Ok(observation) => observation,
         Err(Failure { mut message, rpc, .. }) => {
             if let (Some(text), Some(error)) = (&mut message, &rpc) {
@@ -56,7 +56,7 @@ async fn diagnose(context: &Context<'_>) -> Result<(), Failure> {
             return Err(Failure { exit: ExitStatus::Program(3), message, rpc });
         }
     };
-    let (mut findings, unchecked) = (warnings(&observation), unchecked(&observation));
+    let (mut findings, unchecked) = (warnings(&observation), describe_skipped_checks(&observation));
     for command in findings.iter_mut().flat_map(|finding| &mut finding.commands) {
         *command = context.environment.invocation().rewrite_command(command);
     }
@@ -79,7 +79,7 @@ async fn diagnose(context: &Context<'_>) -> Result<(), Failure> {
                 format!("{all} for {members}, {critical} critical.")
             }
         };
-        for line in findings.iter().flat_map(lines).chain([summary]).chain(unchecked) {
+        for line in findings.iter().flat_map(format_finding).chain([summary]).chain(unchecked) {
             context.print(&line);
         }
     }
@@ -104,7 +104,7 @@ fn advice(context: &Context<'_>, error: &RpcError) -> &'static str {
     }
 }
 
-async fn observe(context: &Context<'_>) -> Result<Observation, Failure> {
+async fn sample_cluster(context: &Context<'_>) -> Result<Observation, Failure> {
     let (client, mut observer) = (context.client().await?, Observer::default());
     let mut sample = async || -> Result<Observation, Failure> {
         let cluster =
@@ -118,7 +118,7 @@ async fn observe(context: &Context<'_>) -> Result<Observation, Failure> {
 }
 
 /// Describes what could not be checked.
-fn unchecked(observation: &Observation) -> Vec<String> {
+fn describe_skipped_checks(observation: &Observation) -> Vec<String> {
     let mut all = Vec::new();
     if observation.cluster.is_restricted {
         all.push("Other users' requests were not checked: that requires the root role.".to_owned());
@@ -144,7 +144,7 @@ fn unchecked(observation: &Observation) -> Vec<String> {
     all
 }
 
-fn lines(finding: &Warning) -> Vec<String> {
+fn format_finding(finding: &Warning) -> Vec<String> {
     let severity = format!("{:?}", finding.severity).to_uppercase();
     let mut lines = vec![format!("{severity}: {}", finding.title), format!("  {}", finding.advice)];
     lines.extend(finding.commands.iter().map(|command| format!("    {command}")));

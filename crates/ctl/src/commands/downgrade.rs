@@ -30,7 +30,9 @@ pub(super) const COMMAND: Command = Command {
             long: "",
             flags: &[],
             subcommands: &[],
-            run: Some(|context| Box::pin(to_version(context, DowngradeAction::Enable))),
+            run: Some(|context| {
+                Box::pin(run_with_target_version(context, DowngradeAction::Enable))
+            }),
         },
         Command {
             name: "validate",
@@ -39,13 +41,18 @@ pub(super) const COMMAND: Command = Command {
             long: "",
             flags: &[],
             subcommands: &[],
-            run: Some(|context| Box::pin(to_version(context, DowngradeAction::Validate))),
+            run: Some(|context| {
+                Box::pin(run_with_target_version(context, DowngradeAction::Validate))
+            }),
         },
     ],
     run: None,
 };
 
-async fn to_version(context: &Context<'_>, action: DowngradeAction) -> Result<(), Failure> {
+async fn run_with_target_version(
+    context: &Context<'_>,
+    action: DowngradeAction,
+) -> Result<(), Failure> {
     let version = match context.arguments() {
         [] => return Err(Failure::arguments("TARGET_VERSION not provided")),
         [version] if version.is_empty() => {
@@ -68,6 +75,6 @@ async fn send(
 ) -> Result<(), Failure> {
     let client = context.client().await?;
     let request = DowngradeRequest { action: action.into(), version };
-    let response = context.within_timeout(client.downgrade(request)).await?;
+    let response = context.with_command_timeout(client.downgrade(request)).await?;
     context.show(&Output::Downgrade(action, response))
 }

@@ -7,7 +7,7 @@ use coracle_api::mvccpb::event::EventType;
 use super::failover::{FailoverClient, attempt};
 use super::renewal::RENEWALS_PER_TTL;
 use super::session::{
-    DEFAULT_TTL, Session, SessionEvent, WaitOutcome, canceled, first_key_request,
+    DEFAULT_TTL, Session, SessionEvent, WaitOutcome, canceled_error, first_key_request,
 };
 use super::watches::Watches;
 use super::{Context, ExitStatus, Failure};
@@ -40,7 +40,7 @@ async fn elect(context: &Context<'_>) -> Result<(), Failure> {
         }
     };
     let cluster = FailoverClient::wait_for_member(context).await?;
-    let mut session = Session::begin(&cluster, DEFAULT_TTL, RENEWALS_PER_TTL).await?;
+    let mut session = Session::start(&cluster, DEFAULT_TTL, RENEWALS_PER_TTL).await?;
     if let Some(proposal) = proposal {
         return campaign(context, &mut session, name, proposal).await;
     }
@@ -49,7 +49,8 @@ async fn elect(context: &Context<'_>) -> Result<(), Failure> {
         match session.run(&mut observing).await {
             SessionEvent::Signalled => return Ok(()),
             SessionEvent::Done(Err(failure)) => return Err(failure),
-            // An observer has no key that depends on the lease.
+            // An observer ignores the session's expiry, because it has no key attached to the
+            // lease.
             SessionEvent::Expired => {}
             _ => return Err(Failure::new(ExitStatus::Error, "elect: observer lost")),
         }
@@ -72,17 +73,17 @@ async fn campaign(
             return Err(expired());
         }
         SessionEvent::Done(Err(failure)) => {
-            entry.abandon().await;
+            entry.dequeue_best_effort().await;
             return Err(failure);
         }
         SessionEvent::Signalled => {
-            entry.leave().await?;
-            return Err(canceled());
+            entry.dequeue().await?;
+            return Err(canceled_error());
         }
     }
     match session.run(std::future::pending::<()>()).await {
         SessionEvent::Expired | SessionEvent::Overdue => Err(expired()),
-        _ => Ok(entry.leave().await?),
+        _ => Ok(entry.dequeue().await?),
     }
 }
 
@@ -95,7 +96,7 @@ async fn observe(cluster: &FailoverClient<'_>, name: &[u8]) -> Result<(), Failur
         let (leader, last_revision) = match found.kvs.into_iter().next() {
             Some(leader) => {
                 let last_revision = header.unwrap_or_default().revision;
-                show(context, header, leader.clone())?;
+                print_leader(context, header, leader.clone())?;
                 (leader, last_revision)
             }
             None => {
@@ -109,7 +110,7 @@ async fn observe(cluster: &FailoverClient<'_>, name: &[u8]) -> Result<(), Failur
 }
 
 /// Prints the leader's key as a range response without `count`, like Go's observer.
-fn show(
+fn print_leader(
     context: &Context<'_>,
     header: Option<ResponseHeader>,
     kv: KeyValue,
@@ -145,7 +146,7 @@ async fn wait_for_leader(
         if let Some(kv) = puts.filter_map(|event| event.kv).next() {
             let revision = kv.mod_revision;
             let header = reply.header.map(|header| ResponseHeader { revision, ..header });
-            show(cluster.context, header, kv.clone())?;
+            print_leader(cluster.context, header, kv.clone())?;
             return Ok(Some(kv));
         }
     }
@@ -165,7 +166,8 @@ async fn follow_leader(
     });
     loop {
         let reply = watches.next().await?;
-        // A compaction past the watch's revision hides events, so the caller reads the key again.
+        // The watch was cancelled because a compaction removed its events, so the caller must read
+        // the key again.
         if reply.canceled {
             return Ok(());
         }
@@ -174,7 +176,7 @@ async fn follow_leader(
             if event.r#type() == EventType::Delete {
                 return Ok(());
             }
-            show(cluster.context, reply.header, event.kv.unwrap_or_default())?;
+            print_leader(cluster.context, reply.header, event.kv.unwrap_or_default())?;
         }
     }
 }

@@ -13,7 +13,7 @@ use crate::environment::ConnectionConfig;
 use crate::format::{EndpointHealth, Output};
 use crate::go::format_duration;
 
-pub(super) const CLUSTER: Flag =
+pub(super) const CLUSTER_FLAG: Flag =
     Flag::switch("cluster", "use all endpoints from the cluster member list");
 
 pub(super) const COMMAND: Command = Command {
@@ -57,10 +57,10 @@ pub(super) const COMMAND: Command = Command {
     run: None,
 };
 
-static GROUP_FLAGS: [Flag; 1] = [CLUSTER];
-static FLAGS: [Flag; 1] = [CLUSTER.inherited()];
+static GROUP_FLAGS: [Flag; 1] = [CLUSTER_FLAG];
+static FLAGS: [Flag; 1] = [CLUSTER_FLAG.inherited()];
 static HASHKV_FLAGS: [Flag; 2] = [
-    CLUSTER.inherited(),
+    CLUSTER_FLAG.inherited(),
     Flag::new("rev", FlagKind::Int64, "0", "maximum revision to hash (default: latest revision)"),
 ];
 
@@ -74,7 +74,7 @@ pub(super) async fn endpoints(
     }
     let client = context.client_if_reachable(connection.clone()).await?;
     let request = MemberListRequest { linearizable: true };
-    let listed = async { context.within_timeout(client?.member_list(request)).await };
+    let listed = async { context.with_command_timeout(client?.member_list(request)).await };
     let response = listed.await.map_err(|error| {
         let what = "failed to fetch endpoints from etcd cluster member list";
         Failure::new(ExitStatus::Error, format!("{what}: {error}"))
@@ -109,13 +109,13 @@ async fn check_health(
     let read = async {
         let client = context.connect(connection.with_endpoint(&endpoint)).await?;
         let request = RangeRequest { key: "health".into(), ..RangeRequest::default() };
-        match context.within_timeout(client.range(request)).await {
+        match context.with_command_timeout(client.range(request)).await {
             Err(error) if !error.is(Error::PermissionDenied) => Err(error),
             _ => Ok(client),
         }
     };
     let read = read.await;
-    let took = format_duration(context.environment.now().saturating_sub(started));
+    let duration = format_duration(context.environment.now().saturating_sub(started));
     let error = match read {
         Err(error) => format_rpc_error(error),
         Ok(client) => match alarm::alarms(context, client.as_ref()).await {
@@ -123,7 +123,7 @@ async fn check_health(
             Err(_) => "Unable to fetch the alarm list".into(),
         },
     };
-    EndpointHealth { endpoint, is_healthy: error.is_empty(), took, error }
+    EndpointHealth { endpoint, is_healthy: error.is_empty(), duration, error }
 }
 
 /// Formats the alarms as the reason for an unhealthy result; empty if there are none.
@@ -145,7 +145,8 @@ async fn status(context: &Context<'_>) -> Result<(), Failure> {
     let connection = context.connection().await?;
     for endpoint in endpoints(context, &connection).await? {
         let client = context.client_if_reachable(connection.with_endpoint(&endpoint)).await?;
-        let outcome = async { context.within_timeout(client?.status(StatusRequest {})).await };
+        let outcome =
+            async { context.with_command_timeout(client?.status(StatusRequest {})).await };
         match outcome.await {
             Ok(response) => list.push((endpoint, response)),
             Err(error) => {
@@ -166,7 +167,7 @@ async fn hash_kv(context: &Context<'_>) -> Result<(), Failure> {
     for endpoint in endpoints(context, &connection).await? {
         let request = HashKvRequest { revision: context.parsed.int64("rev") };
         let client = context.client_if_reachable(connection.with_endpoint(&endpoint)).await?;
-        let outcome = async { context.within_timeout(client?.hash_kv(request)).await };
+        let outcome = async { context.with_command_timeout(client?.hash_kv(request)).await };
         match outcome.await {
             Ok(response) => list.push((endpoint, response)),
             Err(error) => {

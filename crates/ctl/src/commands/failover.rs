@@ -65,7 +65,8 @@ impl<'a> FailoverClient<'a> {
         connection: ConnectionConfig,
         mut client: Box<dyn Client>,
     ) -> FailoverClient<'a> {
-        // Without this, a ping could reach a different member than the stream that it checks.
+        // Pin the client to one member. Otherwise a ping could reach a different member than the
+        // stream whose health it checks.
         client.disable_failover();
         let current = RefCell::new(Rc::from(client));
         FailoverClient { context, connection, current, last_error: RefCell::default() }
@@ -79,16 +80,16 @@ impl<'a> FailoverClient<'a> {
         Rc::ptr_eq(&self.current.borrow(), client)
     }
 
-    pub(super) fn hedges(&self) -> bool {
+    pub(super) fn is_hedging_enabled(&self) -> bool {
         self.context.environment.hedges_requests()
     }
 
     /// Whether a stream could fail over to another endpoint.
     pub(super) fn has_alternatives(&self) -> bool {
-        self.hedges() && self.connection.endpoints.len() > 1
+        self.is_hedging_enabled() && self.connection.endpoints.len() > 1
     }
 
-    /// Why no member is responding.
+    /// The most relevant error since the last success, or a deadline error if there was none.
     pub(super) fn last_error(&self) -> RpcError {
         self.last_error.borrow().clone().unwrap_or_else(deadline_exceeded)
     }
@@ -102,20 +103,21 @@ impl<'a> FailoverClient<'a> {
 
     /// Sends a hedged request, limited by `--command-timeout`.
     pub(super) async fn call<T>(&self, attempt: Attempt<'_, '_, T>) -> Result<T, RpcError> {
-        let outcome = self.context.within_timeout(Box::pin(self.hedge(HEDGE_DELAY, attempt))).await;
+        let outcome =
+            self.context.with_command_timeout(Box::pin(self.hedge(HEDGE_DELAY, attempt))).await;
         outcome.map_err(|error| match self.last_error() {
             failure if error.is_deadline_exceeded() && failure.is_from_store() => failure,
             _ => error,
         })
     }
 
-    /// Sends a request that is retried throughout an outage, if the host hedges. The caller applies
-    /// the timeout.
+    /// Sends a request, retrying it throughout an outage if the host enables hedging. The caller
+    /// applies the timeout.
     pub(super) async fn call_with_retry<T>(
         &self,
         attempt: Attempt<'_, '_, T>,
     ) -> Result<T, RpcError> {
-        match self.hedges() {
+        match self.is_hedging_enabled() {
             true => self.hedge(HEDGE_DELAY, attempt).await,
             false => self.call(attempt).await,
         }
@@ -134,7 +136,7 @@ impl<'a> FailoverClient<'a> {
         attempt: Attempt<'_, '_, T>,
     ) -> Result<T, RpcError> {
         let client = self.client();
-        if !self.hedges() {
+        if !self.is_hedging_enabled() {
             return attempt(client).await;
         }
         let first = async {
@@ -173,8 +175,9 @@ impl<'a> FailoverClient<'a> {
             let timeout = self.context.parsed.duration("command-timeout");
             let long_attempts =
                 self.try_endpoint(endpoint, RetryTiming { delay, timeout }, attempt);
-            // A request can hang although a retry would succeed: etcd's follower keeps waiting for
-            // a frozen leader, and a load balancer may have chosen a frozen member.
+            // Also make attempts with a short timeout, because a request can hang although a retry
+            // would succeed: etcd's follower keeps waiting for a frozen leader, and a load balancer
+            // may have chosen a frozen member.
             let short_attempts = async {
                 self.context.environment.sleep(delay).await;
                 self.try_endpoint(endpoint, RetryTiming { delay, timeout: delay }, attempt).await

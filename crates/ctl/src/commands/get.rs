@@ -5,7 +5,7 @@ use coracle_api::etcdserverpb::{RangeRequest, RangeResponse};
 use futures_util::StreamExt;
 
 use super::revision;
-use super::{Context, ExitStatus, Failure, range};
+use super::{Context, ExitStatus, Failure, parse_key_range};
 use crate::args::{Command, Flag, FlagKind, ParsedArgs};
 use crate::client::{Client, RpcError};
 use crate::format::{Format, Output, Style};
@@ -21,11 +21,11 @@ pub(super) const COMMAND: Command = Command {
     run: Some(|context| Box::pin(get(context))),
 };
 
-pub(super) const CONSISTENCY: Flag =
+pub(super) const CONSISTENCY_FLAG: Flag =
     Flag::new("consistency", FlagKind::Text, "l", "Linearizable(l) or Serializable(s)");
 
 pub(super) static FLAGS: [Flag; 16] = [
-    CONSISTENCY,
+    CONSISTENCY_FLAG,
     Flag::switch("count-only", "Get only the count"),
     Flag::switch(
         "from-key",
@@ -52,18 +52,18 @@ pub(super) static FLAGS: [Flag; 16] = [
 ];
 
 async fn get(context: &Context<'_>) -> Result<(), Failure> {
-    let mut request = request(&context.parsed)?;
+    let mut request = build_request(&context.parsed)?;
     context.warn_of_extra_arguments();
-    let time = revision::time(context, &context.parsed)?;
+    let time = revision::parse_time_flag(context, &context.parsed)?;
     let client = context.client().await?;
     if let Some(time) = time {
-        request.revision = revision::at_time(context, &*client, time).await?;
+        request.revision = revision::revision_at_time(context, &*client, time).await?;
     }
     let response = if context.parsed.is_enabled("stream") {
         let stream = Box::pin(read_stream(&*client, request));
-        context.within_timeout(stream).await?
+        context.with_command_timeout(stream).await?
     } else {
-        context.within_timeout(client.range(request)).await?
+        context.with_command_timeout(client.range(request)).await?
     };
     let format = context.format()?;
     if context.parsed.is_enabled("count-only") && format != Format::Fields {
@@ -102,7 +102,7 @@ async fn read_stream(
     Ok(whole)
 }
 
-/// Parses the flag [`CONSISTENCY`].
+/// Parses the flag [`CONSISTENCY_FLAG`].
 pub(super) fn is_serializable(parsed: &ParsedArgs) -> Result<bool, Failure> {
     match parsed.text("consistency") {
         "s" => Ok(true),
@@ -115,13 +115,13 @@ pub(super) fn is_serializable(parsed: &ParsedArgs) -> Result<bool, Failure> {
 }
 
 /// Builds the request from the arguments.
-pub(super) fn request(parsed: &ParsedArgs) -> Result<RangeRequest, Failure> {
+pub(super) fn build_request(parsed: &ParsedArgs) -> Result<RangeRequest, Failure> {
     if parsed.arguments.is_empty() {
         return Err(Failure::arguments(
             "get command needs one argument as key and an optional argument as range_end",
         ));
     }
-    let (key, range_end) = range(parsed)?;
+    let (key, range_end) = parse_key_range(parsed)?;
     let (keys_only, count_only) = (parsed.is_enabled("keys-only"), parsed.is_enabled("count-only"));
     if keys_only && count_only {
         return Err(Failure::arguments(
@@ -129,7 +129,7 @@ pub(super) fn request(parsed: &ParsedArgs) -> Result<RangeRequest, Failure> {
         ));
     }
     let serializable = is_serializable(parsed)?;
-    let (sort_order, sort_target) = sort(parsed)?;
+    let (sort_order, sort_target) = parse_sort_flags(parsed)?;
     let (min_create_revision, max_create_revision) = revision_limits(parsed, "Create")?;
     let (min_mod_revision, max_mod_revision) = revision_limits(parsed, "Mod")?;
     Ok(RangeRequest {
@@ -160,7 +160,7 @@ fn revision_limits(parsed: &ParsedArgs, kind: &str) -> Result<(i64, i64), Failur
     Ok((min, max))
 }
 
-fn sort(parsed: &ParsedArgs) -> Result<(SortOrder, SortTarget), Failure> {
+fn parse_sort_flags(parsed: &ParsedArgs) -> Result<(SortOrder, SortTarget), Failure> {
     let bad =
         |what, value| Err(Failure::new(ExitStatus::BadFeature, format!("bad sort {what} {value}")));
     let order = parsed.text("order");

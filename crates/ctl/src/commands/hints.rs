@@ -93,13 +93,14 @@ pub(super) async fn parse_member(
     Err(with_member_id_hint(context, text, failure).await)
 }
 
-/// Awaits a request about the member in the first argument. A name such as `db1` is also a valid
-/// ID, so only the cluster's rejection reveals the mistake.
+/// Awaits an RPC on the member whose ID is the first argument, and adds a hint if the user gave a
+/// name instead. A name such as `db1` is also a valid hexadecimal ID, so only the cluster's
+/// rejection reveals the mistake.
 pub(super) async fn await_member_call<T>(
     context: &Context<'_>,
     reply: Reply<'_, T>,
 ) -> Result<T, Failure> {
-    match context.within_timeout(reply).await {
+    match context.with_command_timeout(reply).await {
         Err(error) if error.is(Error::MemberNotFound) || error.is(Error::BadLeaderTransferee) => {
             let text = String::from_utf8_lossy(&context.arguments()[0]);
             Err(with_member_id_hint(context, &text, error.into()).await)
@@ -115,7 +116,7 @@ async fn with_member_id_hint(context: &Context<'_>, text: &str, failure: Failure
         return failure;
     }
     let Ok(connection) = context.connection().await else { return failure };
-    let list = context.within_timeout(Box::pin(async {
+    let list = context.with_command_timeout(Box::pin(async {
         let client = context.environment.connect(connection).await?;
         client.member_list(MemberListRequest { linearizable: false }).await
     }));
@@ -130,7 +131,7 @@ async fn with_member_id_hint(context: &Context<'_>, text: &str, failure: Failure
 
 /// The command to suggest instead of the unknown subcommand `name` of `group`. Most of the
 /// recognised names are commands of etcd's v2 API, or of other programs.
-pub(crate) fn replacement(group: &Command, name: &[u8]) -> Option<&'static str> {
+pub(crate) fn suggested_command(group: &Command, name: &[u8]) -> Option<&'static str> {
     let has = |name: &&str| group.subcommands.iter().any(|command| command.name == *name);
     let candidates: &[&str] = match name {
         b"ls" | b"list" | b"keys" if has(&"put") => return Some("get PREFIX --prefix --keys-only"),

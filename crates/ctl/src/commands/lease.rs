@@ -89,7 +89,8 @@ async fn grant(context: &Context<'_>) -> Result<(), Failure> {
     let argument = context.only_argument("lease grant command needs TTL argument")?;
     let ttl = hints::parse_ttl(context.environment.invocation(), &argument)?;
     let client = context.client().await?;
-    let response = context.within_timeout(client.lease_grant(LeaseGrantRequest { ttl, id: 0 }));
+    let response =
+        context.with_command_timeout(client.lease_grant(LeaseGrantRequest { ttl, id: 0 }));
     let response = response.await.map_err(|error| {
         Failure::new(ExitStatus::Error, format!("failed to grant lease ({error})"))
     })?;
@@ -99,7 +100,7 @@ async fn grant(context: &Context<'_>) -> Result<(), Failure> {
 async fn revoke(context: &Context<'_>) -> Result<(), Failure> {
     let id = lease_id(context, "lease revoke command needs 1 argument")?;
     let client = context.client().await?;
-    let response = context.within_timeout(client.lease_revoke(LeaseRevokeRequest { id }));
+    let response = context.with_command_timeout(client.lease_revoke(LeaseRevokeRequest { id }));
     let response = response.await.map_err(|error| {
         Failure::new(ExitStatus::Error, format!("failed to revoke lease ({error})"))
     })?;
@@ -111,13 +112,13 @@ async fn time_to_live(context: &Context<'_>) -> Result<(), Failure> {
     let keys = context.parsed.is_enabled("keys");
     let client = context.client().await?;
     let request = LeaseTimeToLiveRequest { id, keys };
-    let response = context.within_timeout(client.lease_time_to_live(request)).await;
+    let response = context.with_command_timeout(client.lease_time_to_live(request)).await;
     context.show(&Output::LeaseTimeToLive(response.map_err(bad_connection)?, keys))
 }
 
 async fn list(context: &Context<'_>) -> Result<(), Failure> {
     let client = context.client().await?;
-    let response = context.within_timeout(client.lease_leases(LeaseLeasesRequest {})).await;
+    let response = context.with_command_timeout(client.lease_leases(LeaseLeasesRequest {})).await;
     context.show(&Output::LeaseList(response.map_err(bad_connection)?))
 }
 
@@ -130,14 +131,14 @@ async fn keep_alive(context: &Context<'_>) -> Result<(), Failure> {
     let cluster = FailoverClient::connect(context).await?;
     let renewer = LeaseRenewer::new(&cluster, id, None);
     if context.parsed.is_enabled("once") {
-        let renewal = cluster.call(&|client| renewer.attempt(client)).await;
+        let renewal = cluster.call(&|client| renewer.renew_once(client)).await;
         let gone = || Failure::new(ExitStatus::BadConnection, Error::LeaseNotFound.to_string());
         let renewal = renewal.map_err(bad_connection)?.ok_or_else(gone)?;
         return context.show(&Output::LeaseKeepAlive(renewal.response));
     }
     let (environment, parsed) = (context.environment, &context.parsed);
     let mut first_limit = parsed.duration("dial-timeout") + Duration::from_secs(1);
-    if cluster.hedges() {
+    if cluster.is_hedging_enabled() {
         first_limit = first_limit.max(parsed.duration("command-timeout"));
     }
     let mut deadline = environment.now() + first_limit;
@@ -160,12 +161,12 @@ async fn keep_alive(context: &Context<'_>) -> Result<(), Failure> {
         let message = format!("cannot renew lease {id:016x}: {cause}");
         return Err(Failure::new(ExitStatus::BadConnection, message));
     }
-    // The lease may still be alive, for example after quorum loss. Scripts rely on the command
-    // exiting, and on its exit code, to stop the work that the lease protects.
+    // Only warn, because the lease may still exist, for example after quorum loss. Scripts rely on
+    // the command exiting, and on its exit code, to stop the work that the lease protects.
     context.eprint(&format!(
         "Warning: giving up on lease {id:016x}: no keep-alive has succeeded within its TTL \
          ({cause}); check it with `{} lease timetolive`",
-        environment.invocation().ctl()
+        environment.invocation().ctl_command()
     ));
     Ok(())
 }

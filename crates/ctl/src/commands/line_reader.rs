@@ -20,7 +20,7 @@ impl<'a> LineReader<'a> {
     }
 
     /// The next line; `None` at the end. The last one may lack its terminator.
-    pub(super) async fn line(&mut self) -> Result<Option<Vec<u8>>, String> {
+    pub(super) async fn next_line(&mut self) -> Result<Option<Vec<u8>>, String> {
         if let Some(line) = self.buffered.pop_front() {
             return Ok(Some(line));
         }

@@ -8,7 +8,7 @@ use futures_util::future::{Either, select};
 
 use super::failover::FailoverClient;
 use super::renewal::{LeaseValidity, RENEWALS_PER_TTL};
-use super::session::{QueueEntry, Session, SessionEvent, WaitOutcome, canceled};
+use super::session::{QueueEntry, Session, SessionEvent, WaitOutcome, canceled_error};
 use super::{Context, ExitStatus, Failure};
 use crate::args::{Command, Flag, FlagKind};
 use crate::environment::{JobDeadline, JobOutcome};
@@ -42,15 +42,16 @@ static FLAGS: [Flag; 4] = [
     ),
 ];
 
-/// Percentages of the TTL without a successful keep-alive, after which the program receives
-/// `SIGTERM`, and after which it receives `SIGKILL` or the user gets a warning. The remainder
-/// allows for clock drift and scheduling delays.
+/// Deadlines as percentages of the TTL since the last successful keep-alive. At the first, the
+/// program receives `SIGTERM`; at the second, it receives `SIGKILL` or the user gets a warning. The
+/// rest of the TTL allows for clock drift and scheduling delays.
 const TERMINATE_PERCENT: u32 = 70;
 const KILL_PERCENT: u32 = 90;
 /// Keep-alives per TTL with `--stop-on-loss`. The higher rate lets a program outlast an outage of
 /// 60 % of the TTL, instead of 37 %.
 const JOB_RENEWALS_PER_TTL: u32 = 10;
-/// The time between `SIGTERM` and `SIGKILL` once the lock is lost, when a successor may be running.
+/// The time between `SIGTERM` and `SIGKILL` once the lock is lost. It is short because the next
+/// holder may already be running.
 const GRACE_AFTER_LOSS: Duration = Duration::from_secs(1);
 
 async fn lock(context: &Context<'_>) -> Result<(), Failure> {
@@ -72,7 +73,7 @@ async fn lock(context: &Context<'_>) -> Result<(), Failure> {
     } else {
         RENEWALS_PER_TTL
     };
-    let mut session = Session::begin(&cluster, context.parsed.int64("ttl"), per_ttl).await?;
+    let mut session = Session::start(&cluster, context.parsed.int64("ttl"), per_ttl).await?;
     let entry = session.enqueue(name, b"").await?;
     let failure = match session.run(entry.wait(max_wait)).await {
         SessionEvent::Done(Ok(WaitOutcome::Acquired(owned))) if command.is_empty() => {
@@ -81,7 +82,7 @@ async fn lock(context: &Context<'_>) -> Result<(), Failure> {
                 SessionEvent::Expired | SessionEvent::Overdue => {
                     Err(Failure::new(ExitStatus::Error, "session expired"))
                 }
-                _ => Ok(entry.leave().await?),
+                _ => Ok(entry.dequeue().await?),
             };
         }
         SessionEvent::Done(Ok(WaitOutcome::Acquired(owned))) => {
@@ -96,15 +97,15 @@ async fn lock(context: &Context<'_>) -> Result<(), Failure> {
         }
         // Leave the queue, so that later waiters are not blocked.
         SessionEvent::Signalled => {
-            entry.leave().await?;
-            return Err(canceled());
+            entry.dequeue().await?;
+            return Err(canceled_error());
         }
         SessionEvent::Done(Ok(WaitOutcome::TimedOut)) => {
             lock_held_failure(name, max_wait.unwrap_or_default())
         }
         SessionEvent::Done(Err(failure)) => failure,
     };
-    entry.abandon().await;
+    entry.dequeue_best_effort().await;
     Err(failure)
 }
 
@@ -141,7 +142,7 @@ struct LockHolder<'a> {
 /// Why a holder cannot rely on its lock any more.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum LockLoss {
-    /// The lease or the key is gone.
+    /// The lease has expired or was revoked, or the lock key was deleted.
     Confirmed,
     /// No keep-alive has succeeded. The lease may still exist, for example after quorum loss.
     Possible,
@@ -160,7 +161,7 @@ impl LockHolder<'_> {
             true => self.run_until_loss(&command, &variables).await?,
             false => self.run_to_completion(&command, &variables).await,
         };
-        let released = self.entry.leave().await;
+        let released = self.entry.dequeue().await;
         match exited {
             Ok(0) => Ok(released?),
             // Go reports -1 as the exit code of a program that was killed by a signal.
@@ -199,15 +200,17 @@ impl LockHolder<'_> {
         }
     }
 
-    /// Runs the program under a deadline that each keep-alive extends. The host enforces it, even
-    /// if this process is stopped or killed. The outer error is the loss of the lock.
+    /// Runs the program under a deadline that each keep-alive extends. The host enforces the
+    /// deadline even if this process is stopped or killed. The outer error reports the loss of the
+    /// lock.
     async fn run_until_loss(
         &mut self,
         command: &[String],
         variables: &[(String, String)],
     ) -> Result<Result<i32, String>, Failure> {
         let environment = self.context.environment;
-        // After an outage, the lock may be acquired shortly before the next keep-alive succeeds.
+        // After an outage, the lock may be acquired when the deadline has already passed, so wait
+        // for a keep-alive before starting the program.
         while environment.now() >= self.session.validity().at_percent(TERMINATE_PERCENT) {
             match self.session.step(100, pending::<()>()).await {
                 Some(SessionEvent::Signalled) => return Ok(Err("context canceled".to_owned())),
@@ -226,8 +229,12 @@ impl LockHolder<'_> {
         let mut loss = None;
         let end = loop {
             let step = match loss {
-                Some(LockLoss::Confirmed) => break job.end.await,
-                _ => self.session.step(TERMINATE_PERCENT, select(&mut job.end, &mut deleted)).await,
+                Some(LockLoss::Confirmed) => break job.outcome.await,
+                _ => {
+                    self.session
+                        .step(TERMINATE_PERCENT, select(&mut job.outcome, &mut deleted))
+                        .await
+                }
             };
             let next = match step {
                 Some(SessionEvent::Done(Either::Left((end, _)))) => break end,
@@ -258,7 +265,8 @@ impl LockHolder<'_> {
             // The program exited before the deadline, so it held the lock for its whole run.
             (JobOutcome::Exited(code), None | Some(LockLoss::Possible)) => return Ok(Ok(code)),
             (JobOutcome::Failed(error), _) => return Ok(Err(error)),
-            // Leave the lock key in place, so that the next holder starts as late as possible.
+            // The program could not be stopped, so leave the lock key in place to delay the next
+            // holder as long as possible.
             (JobOutcome::Survived(cause), _) => {
                 let message = format!("could not stop the command: {cause}");
                 return Err(Failure::new(ExitStatus::LockLost, message));
@@ -267,7 +275,7 @@ impl LockHolder<'_> {
             (JobOutcome::Stopped, _) => "the lease was not renewed in time",
         };
         if loss != Some(LockLoss::Confirmed) {
-            self.entry.abandon().await;
+            self.entry.dequeue_best_effort().await;
         }
         let message = format!("the command was stopped, because {reason}");
         Err(Failure::new(ExitStatus::LockLost, message))
@@ -278,7 +286,7 @@ impl LockHolder<'_> {
         match loss {
             LockLoss::Confirmed => format!("lock {name} is lost: its lease or its key is gone"),
             LockLoss::Possible => {
-                let silence = self.context.environment.now() - self.session.validity().since;
+                let silence = self.context.environment.now() - self.session.validity().sent_at;
                 format!(
                     "lock {name} may be lost: no keep-alive has succeeded for {:.1}s ({})",
                     silence.as_secs_f64(),

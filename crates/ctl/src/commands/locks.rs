@@ -6,14 +6,14 @@ use super::console::{call_console, print_json, print_rows, wants_json};
 use super::{Context, Failure};
 use crate::args::Command;
 use crate::client::Effect;
-use crate::findings::display::{escape_bytes, format_caller, format_tenure};
+use crate::findings::display::{escape_bytes, format_caller, format_lock_duration};
 
 pub(super) const COMMAND: Command = command!(
     "locks" "[prefix]" "Lists locks and elections with their holders and waiters (not in etcd)"
     &[], locks
 );
 
-const HEADING: [&str; 6] = ["NAME", "STATE", "FOR", "CALLER", "LEASE", "VALUE"];
+const COLUMN_HEADINGS: [&str; 6] = ["NAME", "STATE", "FOR", "CALLER", "LEASE", "VALUE"];
 
 async fn locks(context: &Context<'_>) -> Result<(), Failure> {
     let prefix = match context.arguments() {
@@ -27,7 +27,7 @@ async fn locks(context: &Context<'_>) -> Result<(), Failure> {
         call_console(context, &*client, LOCKS_RPC, Effect::Reads, &ListLocks { prefix }).await?;
     match is_json {
         true => print_json(context, &found),
-        false => print_rows(context, &HEADING, found.locks.iter().flat_map(rows).collect()),
+        false => print_rows(context, &COLUMN_HEADINGS, found.locks.iter().flat_map(rows).collect()),
     }
     if found.has_more {
         context.eprint("There are more results. Specify a prefix to see them.");
@@ -40,7 +40,7 @@ fn rows(lock: &Lock) -> Vec<Vec<String>> {
         vec![
             escape_bytes(&lock.name),
             state.to_owned(),
-            format_tenure(contender),
+            format_lock_duration(contender),
             contender.who.as_ref().map_or_else(|| "unknown".into(), format_caller),
             contender
                 .lease
@@ -54,7 +54,7 @@ fn rows(lock: &Lock) -> Vec<Vec<String>> {
     let more = lock.waiter_count.saturating_sub(lock.waiters.len() as u64);
     if more > 0 {
         let mut last = vec![escape_bytes(&lock.name), format!("{more} more")];
-        last.resize(HEADING.len(), String::new());
+        last.resize(COLUMN_HEADINGS.len(), String::new());
         rows.push(last);
     }
     rows

@@ -108,12 +108,12 @@ async fn make_mirror(context: &Context<'_>) -> Result<(), Failure> {
         prefix,
         target_prefix,
         max_txn_ops: usize::try_from(parsed.int64("max-txn-ops")).unwrap_or(1).max(1),
-        copied: Cell::new(0),
+        copied_count: Cell::new(0),
     };
     let progress = async {
         loop {
             context.environment.sleep(PROGRESS_INTERVAL).await;
-            context.print(&mirror.copied.get().to_string());
+            context.print(&mirror.copied_count.get().to_string());
         }
     };
     match select(Box::pin(mirror.run(parsed.int64("rev"))), Box::pin(progress)).await {
@@ -153,14 +153,14 @@ struct Mirror<'a> {
     /// The largest number of operations in one transaction.
     max_txn_ops: usize,
     /// Changes written to the destination.
-    copied: Cell<u64>,
+    copied_count: Cell<u64>,
 }
 
 impl Mirror<'_> {
     /// Copies all keys, unless a start revision is given, and then mirrors changes indefinitely.
     /// Writes to the destination have no timeout: the mirror waits until it is reachable again.
     async fn run(&self, revision: i64) -> Result<(), Failure> {
-        let start = if revision > 1 { revision } else { self.copy_base().await? + 1 };
+        let start = if revision > 1 { revision } else { self.copy_initial_keys().await? + 1 };
         let mut watches = Watches::open_without_leader(self.source);
         let (key, range_end) = self.range();
         watches.add(WatchCreateRequest {
@@ -187,7 +187,7 @@ impl Mirror<'_> {
     }
 
     /// Copies all keys; returns the revision at which they were read.
-    async fn copy_base(&self) -> Result<i64, Failure> {
+    async fn copy_initial_keys(&self) -> Result<i64, Failure> {
         let (mut key, range_end) = self.range();
         let mut revision = 0;
         loop {
@@ -207,7 +207,7 @@ impl Mirror<'_> {
                 let key = self.destination_key(&kv.key);
                 let request = PutRequest { key, value: kv.value, ..PutRequest::default() };
                 self.target.put(request).await?;
-                self.copied.update(|copied| copied + 1);
+                self.copied_count.update(|copied| copied + 1);
             }
             if !page.more {
                 return Ok(revision);
@@ -222,16 +222,16 @@ impl Mirror<'_> {
         let revision = |event: &Event| event.kv.as_ref().map(|kv| kv.mod_revision);
         for events in reply.events.chunk_by(|one, other| revision(one) == revision(other)) {
             for part in events.chunks(self.max_txn_ops) {
-                let success: Vec<_> = part.iter().map(|event| self.operation(event)).collect();
+                let success: Vec<_> = part.iter().map(|event| self.event_to_op(event)).collect();
                 let request = TxnRequest { success, ..TxnRequest::default() };
                 self.target.txn(request).await?;
-                self.copied.update(|copied| copied + part.len() as u64);
+                self.copied_count.update(|copied| copied + part.len() as u64);
             }
         }
         Ok(())
     }
 
-    fn operation(&self, event: &Event) -> RequestOp {
+    fn event_to_op(&self, event: &Event) -> RequestOp {
         let kv = event.kv.clone().unwrap_or_default();
         let key = self.destination_key(&kv.key);
         let request = match event.r#type() {

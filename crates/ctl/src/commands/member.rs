@@ -5,7 +5,7 @@ use coracle_api::etcdserverpb::{
     MemberRemoveRequest, MemberUpdateRequest,
 };
 
-use super::get::{CONSISTENCY, is_serializable};
+use super::get::{CONSISTENCY_FLAG, is_serializable};
 use super::{Context, ExitStatus, Failure, hints};
 use crate::args::{Command, Flag, FlagKind};
 use crate::format::{Format, Output};
@@ -81,7 +81,7 @@ static UPDATE_FLAGS: [Flag; 1] = [Flag::new(
     "comma separated peer URLs for the updated member.",
 )];
 
-static LIST_FLAGS: [Flag; 1] = [CONSISTENCY];
+static LIST_FLAGS: [Flag; 1] = [CONSISTENCY_FLAG];
 
 async fn member_id(context: &Context<'_>) -> Result<u64, Failure> {
     let argument = context.only_argument("member ID is not provided")?;
@@ -93,7 +93,7 @@ async fn list(context: &Context<'_>) -> Result<(), Failure> {
     let linearizable = !is_serializable(&context.parsed)?;
     let client = context.client().await?;
     let request = MemberListRequest { linearizable };
-    let response = context.within_timeout(client.member_list(request)).await?;
+    let response = context.with_command_timeout(client.member_list(request)).await?;
     context.show(&Output::MemberList(response))
 }
 
@@ -103,8 +103,8 @@ async fn add(context: &Context<'_>) -> Result<(), Failure> {
     let client = context.client().await?;
     check_urls(&peer_ur_ls)?;
     let request = MemberAddRequest { peer_ur_ls, is_learner: context.parsed.is_enabled("learner") };
-    let response = context.within_timeout(client.member_add(request)).await?;
-    let settings = settings_of_new_member(&name, context.parsed.text("peer-urls"), &response);
+    let response = context.with_command_timeout(client.member_add(request)).await?;
+    let settings = new_member_env_vars(&name, context.parsed.text("peer-urls"), &response);
     context.show(&Output::MemberAdd(response))?;
     if context.format()? == Format::Simple {
         context.print(&settings);
@@ -114,7 +114,7 @@ async fn add(context: &Context<'_>) -> Result<(), Failure> {
 
 /// The environment variables with which to start the new member. The response does not contain its
 /// name yet.
-fn settings_of_new_member(name: &str, peer_urls: &str, response: &MemberAddResponse) -> String {
+fn new_member_env_vars(name: &str, peer_urls: &str, response: &MemberAddResponse) -> String {
     let id = response.member.as_ref().map_or(0, |member| member.id);
     let mut cluster = Vec::new();
     for member in &response.members {

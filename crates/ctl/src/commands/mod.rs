@@ -4,7 +4,7 @@
 //! 128), then connects, makes its requests and shows the results. The order is visible to users: a
 //! usage error is reported even if no member can be reached.
 
-/// A subcommand of a group. The modules below use this macro, so it must precede them.
+/// Declares a subcommand of a group. The modules below use this macro, so it must precede them.
 macro_rules! command {
     ($name:literal $usage:literal $short:literal $flags:expr, $run:ident) => {
         Command {
@@ -85,7 +85,7 @@ use crate::format::{Format, Output, Style, render};
 use crate::go::quote;
 use crate::invocation::Invocation;
 
-/// The release of etcdctl whose commands these are, and its API version.
+/// The etcdctl release that these commands mirror, and its API version.
 pub(crate) const VERSION: &str = "3.7.1";
 pub(crate) const API_VERSION: &str = "3.7";
 
@@ -166,7 +166,7 @@ pub(crate) enum ExitStatus {
     /// The server or a connection error aborted a command that had started.
     Interrupted,
     BadArguments,
-    /// `lock` has given up waiting (`EX_TEMPFAIL`).
+    /// `lock` timed out waiting for the lock (`EX_TEMPFAIL`).
     LockHeld,
     /// `lock --stop-on-loss` has stopped its program.
     LockLost,
@@ -343,7 +343,7 @@ impl Context<'_> {
         let last_error = RefCell::new(None);
         let record_error = |error| drop(last_error.replace(Some(error)));
         let attempts = self.connect_with_retry(connection, &record_error);
-        let outcome = self.within_timeout(Box::pin(attempts)).await;
+        let outcome = self.with_command_timeout(Box::pin(attempts)).await;
         // Print the last connection error too, because the timeout alone does not say what is
         // wrong.
         if outcome.is_err()
@@ -355,9 +355,10 @@ impl Context<'_> {
     }
 
     /// Connects for a long-running command. As in etcdctl, it waits indefinitely for a member, so
-    /// that a service may be started before its cluster, unless the host starts its members before
-    /// any command. Waiting rarely fixes a certificate, so the first TLS failure starts
-    /// `--command-timeout`. The first error and the first TLS failure are printed.
+    /// that a service may be started before its cluster; hosts that always start their members
+    /// first skip this wait. Retries rarely fix a certificate error, so after the first TLS failure
+    /// it waits only for `--command-timeout`. The first error and the first TLS failure are
+    /// printed.
     pub(crate) async fn wait_for_client(
         &self,
         connection: ConnectionConfig,
@@ -390,7 +391,7 @@ impl Context<'_> {
     ) -> Result<Box<dyn Client>, Failure> {
         self.eprint(&failure.message);
         let attempts = Box::pin(self.connect_with_retry(connection, &drop));
-        self.within_timeout(attempts).await.map_err(connection_failure)
+        self.with_command_timeout(attempts).await.map_err(connection_failure)
     }
 
     /// Connects, retrying while no member is available. Calls `on_error` after each failed attempt.
@@ -488,7 +489,8 @@ impl Context<'_> {
             trusted_ca: path("cacert")?,
             skip_verify: parsed.is_enabled("insecure-skip-tls-verify"),
             insecure_transport: parsed.is_enabled("insecure-transport"),
-            // Unless discovery may be insecure, the members' certificates must name the domain.
+            // Unless `--insecure-discovery` is set, the members' certificates must be valid for the
+            // discovery domain.
             server_name: match parsed.text("discovery-srv") {
                 "" => None,
                 _ if parsed.is_enabled("insecure-discovery") => None,
@@ -520,7 +522,7 @@ impl Context<'_> {
     }
 
     /// Awaits `reply` for no longer than `--command-timeout`.
-    pub(crate) async fn within_timeout<T>(&self, reply: Reply<'_, T>) -> Result<T, RpcError> {
+    pub(crate) async fn with_command_timeout<T>(&self, reply: Reply<'_, T>) -> Result<T, RpcError> {
         self.with_timeout(self.parsed.duration("command-timeout"), reply).await
     }
 
@@ -611,7 +613,7 @@ fn from_key_range(key: &[u8]) -> (Vec<u8>, Vec<u8>) {
 }
 
 /// The key range given by a key, an optional end, and the flags `--prefix` and `--from-key`.
-fn range(parsed: &ParsedArgs) -> Result<(Vec<u8>, Vec<u8>), Failure> {
+fn parse_key_range(parsed: &ParsedArgs) -> Result<(Vec<u8>, Vec<u8>), Failure> {
     let (prefix, from_key) = (parsed.is_enabled("prefix"), parsed.is_enabled("from-key"));
     if prefix && from_key {
         return Err(Failure::arguments(

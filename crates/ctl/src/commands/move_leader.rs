@@ -1,4 +1,4 @@
-//! `move-leader`.
+//! The `move-leader` command, which transfers leadership to another member.
 
 use coracle_api::etcdserverpb::{MoveLeaderRequest, StatusRequest};
 
@@ -23,7 +23,7 @@ async fn move_leader(context: &Context<'_>) -> Result<(), Failure> {
     let connection = context.connection().await?;
     for endpoint in &connection.endpoints {
         let client = context.client_for(connection.with_endpoint(endpoint)).await?;
-        let status = context.within_timeout(client.status(StatusRequest {})).await?;
+        let status = context.with_command_timeout(client.status(StatusRequest {})).await?;
         if status.header.is_none_or(|header| header.member_id != status.leader) {
             continue;
         }

@@ -1,4 +1,4 @@
-//! `options`: the flags that every command has.
+//! The `options` command, which prints the global flags.
 
 use super::{Context, Failure};
 use crate::args::Command;

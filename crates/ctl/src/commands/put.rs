@@ -1,4 +1,4 @@
-//! `put`.
+//! The `put` command.
 
 use coracle_api::etcdserverpb::PutRequest;
 
@@ -39,7 +39,7 @@ async fn put(context: &Context<'_>) -> Result<(), Failure> {
     let request = request(&context.parsed, Some(context.environment)).await?;
     context.warn_of_extra_arguments();
     let client = context.client().await?;
-    let response = context.within_timeout(client.put(request)).await?;
+    let response = context.with_command_timeout(client.put(request)).await?;
     context.show(&Output::Put(response))
 }
 
@@ -82,8 +82,8 @@ async fn read_stdin_value(environment: &dyn Environment) -> Result<Vec<u8>, Fail
     while let Ok(Some(line)) = environment.read_line().await {
         value.extend_from_slice(&line);
     }
-    // An empty file is an empty value. Other empty input may come from a program that failed, so it
-    // is not stored.
+    // Accept an empty value only if stdin is a file. An empty pipe may mean that the upstream
+    // program failed, so it is rejected.
     if value.is_empty() && !environment.is_stdin_a_file() {
         return Err(Failure::arguments(ARG_COUNT_ERROR));
     }

@@ -20,23 +20,23 @@ pub(super) const RENEWALS_PER_TTL: u32 = 3;
 /// Delay before a failed keep-alive is retried.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// The period in which a lease cannot expire. It starts when the request is sent, because the
-/// leader starts its own timer at some point before the response arrives.
+/// The period in which a lease cannot expire. It is measured from when the request was sent,
+/// because the leader restarts the TTL at an unknown time between the request and the response.
 #[derive(Clone, Copy)]
 pub(super) struct LeaseValidity {
-    /// When the last successful request was sent, by [`Environment::now`].
-    pub(super) since: Duration,
+    /// When the last successful request was sent, as measured by [`Environment::now`].
+    pub(super) sent_at: Duration,
     pub(super) ttl: Duration,
 }
 
 impl LeaseValidity {
-    pub(super) fn new(since: Duration, ttl_seconds: i64) -> LeaseValidity {
-        LeaseValidity { since, ttl: Duration::from_secs(ttl_seconds.unsigned_abs()) }
+    pub(super) fn new(sent_at: Duration, ttl_seconds: i64) -> LeaseValidity {
+        LeaseValidity { sent_at, ttl: Duration::from_secs(ttl_seconds.unsigned_abs()) }
     }
 
     /// The time at which `percent` of the TTL has elapsed.
     pub(super) fn at_percent(self, percent: u32) -> Duration {
-        self.since.saturating_add((self.ttl / 100).saturating_mul(percent))
+        self.sent_at.saturating_add((self.ttl / 100).saturating_mul(percent))
     }
 }
 
@@ -46,7 +46,7 @@ pub(super) struct Renewal {
     pub(super) validity: LeaseValidity,
 }
 
-/// A keep-alive stream, and the client of its member.
+/// A keep-alive stream, and the client that opened it.
 struct KeepAliveStream {
     client: Rc<dyn Client>,
     stream: BidiStream<LeaseKeepAliveRequest, LeaseKeepAliveResponse>,
@@ -72,7 +72,7 @@ impl<'a> LeaseRenewer<'a> {
     }
 
     /// Renews the lease now, and then `per_ttl` times per TTL. The stream ends only when the
-    /// cluster reports that the lease is gone, and yields nothing during an outage.
+    /// cluster reports that the lease no longer exists, and yields nothing during an outage.
     pub(super) fn renewals(self, per_ttl: u32) -> LocalBoxStream<'a, Renewal> {
         let next = move |(mut renewer, due): (LeaseRenewer<'a>, Option<Duration>)| async move {
             let environment = renewer.cluster.context.environment;
@@ -82,7 +82,8 @@ impl<'a> LeaseRenewer<'a> {
             let renewal = renewer.renew_with_retry().await?;
             let validity = renewal.validity;
             renewer.validity = Some(validity);
-            // A slow response must not use up the time for the next keep-alive.
+            // Cap the delay at 40% of the TTL after the last request, so that a slow response
+            // leaves enough time for the next keep-alive.
             let due = (environment.now() + validity.ttl / per_ttl).min(validity.at_percent(40));
             Some((renewal, (renewer, Some(due))))
         };
@@ -93,7 +94,7 @@ impl<'a> LeaseRenewer<'a> {
         let environment = self.cluster.context.environment;
         let delay = self.validity.map_or(HEDGE_DELAY, |it| HEDGE_DELAY.min(it.ttl / 10));
         loop {
-            match self.cluster.hedge(delay, &|client| self.attempt(client)).await {
+            match self.cluster.hedge(delay, &|client| self.renew_once(client)).await {
                 Ok(renewal) => return renewal,
                 Err(error) => self.cluster.record_failure(&error),
             }
@@ -101,8 +102,8 @@ impl<'a> LeaseRenewer<'a> {
         }
     }
 
-    /// Sends one keep-alive to one member. The result is `None` if the lease is gone.
-    pub(super) fn attempt(&self, client: Rc<dyn Client>) -> Reply<'a, Option<Renewal>> {
+    /// Sends one keep-alive to one member. The result is `None` if the lease no longer exists.
+    pub(super) fn renew_once(&self, client: Rc<dyn Client>) -> Reply<'a, Option<Renewal>> {
         let (cluster, id, kept) = (self.cluster, self.id, self.cached_stream.clone());
         Box::pin(async move {
             let since = cluster.context.environment.now();
@@ -110,9 +111,10 @@ impl<'a> LeaseRenewer<'a> {
             let mut open = open
                 .unwrap_or_else(|| KeepAliveStream { stream: client.lease_keep_alive(), client });
             let mut response = open.keep_alive(id).await?;
-            // A hedged request may reach a deposed leader, which does not know newer leases, or one
-            // that has not applied the grant yet. etcd 3.5 then reports a live lease as gone.
-            if response.is_none() && cluster.hedges() {
+            // A hedged request may reach a deposed leader, which does not know newer leases, or a
+            // leader that has not applied the grant yet. etcd 3.5 then reports a live lease as
+            // expired, so retry after a linearizable read.
+            if response.is_none() && cluster.is_hedging_enabled() {
                 open.stream = open.client.lease_keep_alive();
                 match open.client.member_list(MemberListRequest { linearizable: true }).await {
                     Err(error) if is_transient(&error) => return Err(error),
@@ -120,8 +122,13 @@ impl<'a> LeaseRenewer<'a> {
                 }
             }
             kept.set(Some(open));
-            // Saved experiments replay with etcdctl's timing, which counts from the response.
-            let since = if cluster.hedges() { since } else { cluster.context.environment.now() };
+            // Without hedging, measure the TTL from the response, as etcdctl does. Saved laboratory
+            // experiments depend on that timing to replay.
+            let since = if cluster.is_hedging_enabled() {
+                since
+            } else {
+                cluster.context.environment.now()
+            };
             let renewal = |response: LeaseKeepAliveResponse| Renewal {
                 validity: LeaseValidity::new(since, response.ttl),
                 response,

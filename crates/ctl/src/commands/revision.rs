@@ -1,4 +1,4 @@
-//! `revision`, and the flag `--time` of other commands.
+//! The `revision` command, and the `--time` flag of other commands.
 
 use coracle_api::moment::{Moment, MomentRequest};
 
@@ -22,7 +22,7 @@ pub(super) const TIME: Flag = Flag::new(
 );
 
 async fn revision(context: &Context<'_>) -> Result<(), Failure> {
-    let unix_millis = time(context, &context.parsed)?;
+    let unix_millis = parse_time_flag(context, &context.parsed)?;
     let revision = match (context.arguments(), unix_millis) {
         ([], _) => Some(0),
         ([number], None) => String::from_utf8_lossy(number).parse().ok().filter(|it| *it >= 0),
@@ -32,7 +32,7 @@ async fn revision(context: &Context<'_>) -> Result<(), Failure> {
         revision.ok_or_else(|| Failure::arguments("specify either one revision or --time"))?;
     let request = MomentRequest { revision, unix_millis, serializable: false };
     let Moment { revision, unix_millis } =
-        query_moment(context, &*context.client().await?, request).await?;
+        query_revision_time(context, &*context.client().await?, request).await?;
     context.print(&match (
         context.format()?,
         unix_millis.map(|it| context.environment.format_time(it)),
@@ -44,8 +44,11 @@ async fn revision(context: &Context<'_>) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The value of [`TIME`], if it is given.
-pub(super) fn time(context: &Context<'_>, parsed: &ParsedArgs) -> Result<Option<u64>, Failure> {
+/// Parses the [`TIME`] flag into Unix milliseconds, if it is set.
+pub(super) fn parse_time_flag(
+    context: &Context<'_>,
+    parsed: &ParsedArgs,
+) -> Result<Option<u64>, Failure> {
     if parsed.is_set("time") && parsed.is_set("rev") {
         return Err(Failure::arguments("specify only one of --rev and --time"));
     }
@@ -54,22 +57,22 @@ pub(super) fn time(context: &Context<'_>, parsed: &ParsedArgs) -> Result<Option<
 }
 
 /// The revision that was current at `unix_millis`.
-pub(super) async fn at_time(
+pub(super) async fn revision_at_time(
     context: &Context<'_>,
     client: &dyn Client,
     unix_millis: u64,
 ) -> Result<i64, Failure> {
     let serializable = context.parsed.text("consistency") == "s";
     let request = MomentRequest { revision: 0, unix_millis: Some(unix_millis), serializable };
-    Ok(query_moment(context, client, request).await?.revision)
+    Ok(query_revision_time(context, client, request).await?.revision)
 }
 
-async fn query_moment(
+async fn query_revision_time(
     context: &Context<'_>,
     client: &dyn Client,
     request: MomentRequest,
 ) -> Result<Moment, Failure> {
-    context.within_timeout(client.moment(request)).await.map_err(|error| match error.code {
+    context.with_command_timeout(client.moment(request)).await.map_err(|error| match error.code {
         UNIMPLEMENTED => Failure::new(
             ExitStatus::Error,
             "this server does not record revision timestamps; use --rev",

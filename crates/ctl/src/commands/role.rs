@@ -56,7 +56,7 @@ async fn add(context: &Context<'_>) -> Result<(), Failure> {
     let client = context.client().await?;
     let text = format!("Role {name} created");
     let request = AuthRoleAddRequest { name };
-    let added = context.within_timeout(client.role_add(request)).await?;
+    let added = context.with_command_timeout(client.role_add(request)).await?;
     context.show(&Output::AuthChanged { text, header: added.header })
 }
 
@@ -65,7 +65,7 @@ async fn delete(context: &Context<'_>) -> Result<(), Failure> {
     let client = context.client().await?;
     let text = format!("Role {role} deleted");
     let request = AuthRoleDeleteRequest { role };
-    let deleted = context.within_timeout(client.role_delete(request)).await?;
+    let deleted = context.with_command_timeout(client.role_delete(request)).await?;
     context.show(&Output::AuthChanged { text, header: deleted.header })
 }
 
@@ -73,7 +73,7 @@ async fn get(context: &Context<'_>) -> Result<(), Failure> {
     let role = context.only_argument("role get command requires role name as its argument")?;
     let client = context.client().await?;
     let request = AuthRoleGetRequest { role: role.clone() };
-    let response = context.within_timeout(client.role_get(request)).await?;
+    let response = context.with_command_timeout(client.role_get(request)).await?;
     context.show(&Output::RoleGet(role, response))
 }
 
@@ -81,7 +81,7 @@ async fn list(context: &Context<'_>) -> Result<(), Failure> {
     context.no_arguments("role list command requires no arguments")?;
     let client = context.client().await?;
     let request = AuthRoleListRequest {};
-    let response = context.within_timeout(client.role_list(request)).await?;
+    let response = context.with_command_timeout(client.role_list(request)).await?;
     context.show(&Output::RoleList(response))
 }
 
@@ -92,7 +92,7 @@ async fn grant_permission(context: &Context<'_>) -> Result<(), Failure> {
     if range.is_empty() {
         return Err(grant_usage_error());
     }
-    let (name, kind) = (text(role), text(kind));
+    let (name, kind) = (lossy_string(role), lossy_string(kind));
     // As in Go's client, the permission type is case-insensitive.
     let perm_kind = match kind.to_ascii_uppercase().as_str() {
         "READ" => Type::Read,
@@ -106,7 +106,7 @@ async fn grant_permission(context: &Context<'_>) -> Result<(), Failure> {
     let (key, range_end) = (key.into(), range_end.into());
     let perm = Some(Permission { perm_type: perm_kind as i32, key, range_end });
     let request = AuthRoleGrantPermissionRequest { name, perm };
-    let granted = context.within_timeout(client.role_grant_permission(request)).await?;
+    let granted = context.with_command_timeout(client.role_grant_permission(request)).await?;
     context.show(&Output::AuthChanged { text: done, header: granted.header })
 }
 
@@ -125,11 +125,11 @@ async fn revoke_permission(context: &Context<'_>) -> Result<(), Failure> {
     if range.is_empty() {
         return Err(Failure::arguments(usage_error));
     }
-    let role = text(role);
+    let role = lossy_string(role);
     let (key, range_end) = permission_range(&context.parsed, range)?;
     let client = context.client().await?;
     // As in etcdctl, the message shows the key as it was given.
-    let (first, end) = (text(&range[0]), text(&range_end));
+    let (first, end) = (lossy_string(&range[0]), lossy_string(&range_end));
     let done = match end.as_str() {
         "" => format!("Permission of key {first} is revoked from role {role}"),
         "\0" => format!("Permission of range [{first}, <open ended> is revoked from role {role}"),
@@ -137,7 +137,7 @@ async fn revoke_permission(context: &Context<'_>) -> Result<(), Failure> {
     };
     let (key, range_end) = (key.into(), range_end.into());
     let request = AuthRoleRevokePermissionRequest { role, key, range_end };
-    let revoked = context.within_timeout(client.role_revoke_permission(request)).await?;
+    let revoked = context.with_command_timeout(client.role_revoke_permission(request)).await?;
     context.show(&Output::AuthChanged { text: done, header: revoked.header })
 }
 
@@ -168,6 +168,6 @@ fn permission_range(
     }
 }
 
-fn text(bytes: &[u8]) -> String {
+fn lossy_string(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }

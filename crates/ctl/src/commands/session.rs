@@ -46,17 +46,17 @@ pub(super) struct Session<'a> {
     validity: LeaseValidity,
     /// Whether [`SessionEvent::Overdue`] or [`SessionEvent::Expired`] was returned since the last
     /// keep-alive.
-    is_reported: bool,
+    is_expiry_reported: bool,
     renewals: LocalBoxStream<'a, Renewal>,
     /// Resolves on an interrupt or `SIGTERM`.
-    signalled: LocalBoxFuture<'a, ()>,
+    shutdown_signal: LocalBoxFuture<'a, ()>,
 }
 
 /// Why [`Session::run`] returned. Each signal, expiry and outage is reported once.
 pub(super) enum SessionEvent<T> {
     Done(T),
     Signalled,
-    /// The cluster has reported that the lease is gone.
+    /// The cluster has reported that the lease has expired or was revoked.
     Expired,
     /// No keep-alive succeeded in time. Keep-alives continue if the session is run again.
     Overdue,
@@ -65,7 +65,7 @@ pub(super) enum SessionEvent<T> {
 impl<'a> Session<'a> {
     /// Starts a session by granting a lease of `ttl` seconds. As in Go, a non-positive `ttl`
     /// selects the default. From then on, the session handles interrupts.
-    pub(super) async fn begin(
+    pub(super) async fn start(
         cluster: &'a FailoverClient<'a>,
         ttl: i64,
         renewals_per_ttl: u32,
@@ -75,7 +75,7 @@ impl<'a> Session<'a> {
         context.handles_interrupts.set(true);
         let environment = context.environment;
         let signalled = select(environment.interrupted(), environment.terminated());
-        let mut signalled: LocalBoxFuture<'a, ()> = Box::pin(async { drop(signalled.await) });
+        let mut shutdown_signal: LocalBoxFuture<'a, ()> = Box::pin(async { drop(signalled.await) });
         let grant = Box::pin(async {
             cluster
                 .call(&|client| {
@@ -88,20 +88,27 @@ impl<'a> Session<'a> {
                 })
                 .await
         });
-        let (lease, validity) = match select(grant, &mut signalled).await {
+        let (lease, validity) = match select(grant, &mut shutdown_signal).await {
             Either::Left((granted, _)) => granted?,
-            Either::Right(_) => return Err(canceled()),
+            Either::Right(_) => return Err(canceled_error()),
         };
         let renewals = LeaseRenewer::new(cluster, lease, Some(validity)).renewals(renewals_per_ttl);
-        Ok(Session { cluster, lease, validity, is_reported: false, renewals, signalled })
+        Ok(Session {
+            cluster,
+            lease,
+            validity,
+            is_expiry_reported: false,
+            renewals,
+            shutdown_signal,
+        })
     }
 
     pub(super) fn validity(&self) -> LeaseValidity {
         self.validity
     }
 
-    /// Drives `work` and the keep-alives, until the work ends, a signal comes, or the lease may
-    /// have expired.
+    /// Drives `work` and the keep-alives until the work completes, a signal arrives, or the lease
+    /// may have expired.
     pub(super) async fn run<T>(&mut self, work: impl Future<Output = T>) -> SessionEvent<T> {
         let mut work = Box::pin(work);
         loop {
@@ -119,13 +126,13 @@ impl<'a> Session<'a> {
         work: impl Future<Output = T> + Unpin,
     ) -> Option<SessionEvent<T>> {
         let environment = self.cluster.context.environment;
-        let overdue = match self.is_reported {
+        let overdue = match self.is_expiry_reported {
             true => Box::pin(pending()),
             false => sleep_until(environment, self.validity.at_percent(percent)),
         };
         // Poll the timer first: if this process was paused, a finished job does not prove that the
         // lease is still valid.
-        let lease = select(&mut self.signalled, self.renewals.next());
+        let lease = select(&mut self.shutdown_signal, self.renewals.next());
         let event = match select(overdue, select(work, lease)).await {
             Either::Left(_) => Either::Left(SessionEvent::Overdue),
             Either::Right((Either::Left((done, _)), _)) => return Some(SessionEvent::Done(done)),
@@ -136,12 +143,14 @@ impl<'a> Session<'a> {
             },
         };
         match &event {
-            Either::Left(SessionEvent::Signalled) => self.signalled = Box::pin(pending()),
+            Either::Left(SessionEvent::Signalled) => self.shutdown_signal = Box::pin(pending()),
             Either::Left(SessionEvent::Expired) => {
-                (self.renewals, self.is_reported) = (stream::pending().boxed_local(), true);
+                (self.renewals, self.is_expiry_reported) = (stream::pending().boxed_local(), true);
             }
-            Either::Left(_) => self.is_reported = true,
-            Either::Right(renewal) => (self.validity, self.is_reported) = (renewal.validity, false),
+            Either::Left(_) => self.is_expiry_reported = true,
+            Either::Right(renewal) => {
+                (self.validity, self.is_expiry_reported) = (renewal.validity, false)
+            }
         }
         match event {
             Either::Left(ended) => Some(ended),
@@ -149,7 +158,7 @@ impl<'a> Session<'a> {
         }
     }
 
-    /// Puts the session's key into the queue `prefix`.
+    /// Creates the session's key in the wait queue `name`.
     pub(super) async fn enqueue(
         &self,
         name: &[u8],
@@ -167,8 +176,8 @@ impl<'a> Session<'a> {
         let get = RangeRequest { key: key.clone().into(), ..RangeRequest::default() };
         let request = TxnRequest {
             compare: vec![compare_create_revision(&key, 0)],
-            success: vec![op(OpRequest::RequestPut(put))],
-            failure: vec![op(OpRequest::RequestRange(get))],
+            success: vec![request_op(OpRequest::RequestPut(put))],
+            failure: vec![request_op(OpRequest::RequestRange(get))],
         };
         let attempts = Cell::new(0);
         let response = self
@@ -180,7 +189,7 @@ impl<'a> Session<'a> {
             })
             .await?;
         let revision = response.header.unwrap_or_default().revision;
-        let found = response.responses.into_iter().next().and_then(only_kv);
+        let found = response.responses.into_iter().next().and_then(first_kv);
         Ok(QueueEntry {
             cluster: self.cluster,
             prefix: [name, b"/"].concat(),
@@ -208,15 +217,15 @@ pub(super) struct QueueEntry<'a> {
 
 /// The outcome of [`QueueEntry::wait`].
 pub(super) enum WaitOutcome {
-    /// The key is first in the queue. Contains a read of the key.
+    /// The key is first in the queue. Contains the range response for that key.
     Acquired(RangeResponse),
     KeyDeleted,
     TimedOut,
 }
 
 impl QueueEntry<'_> {
-    /// Waits until the key is first in the queue. `max_wait` limits the wait for earlier keys; the
-    /// requests that find them may take `--command-timeout` longer.
+    /// Waits until the key is first in the queue. `max_wait` limits the wait for its predecessors;
+    /// the range requests that look them up may take up to `--command-timeout` longer.
     pub(super) async fn wait(&self, max_wait: Option<Duration>) -> Result<WaitOutcome, Failure> {
         let (context, waiting) = (self.cluster.context, Box::pin(self.wait_in_queue(max_wait)));
         let timeout = context.parsed.duration("command-timeout");
@@ -303,11 +312,12 @@ impl QueueEntry<'_> {
         }
     }
 
-    /// Deletes the key, so that the next waiter need not wait for the lease to expire. After an
-    /// outage of a whole TTL, it only prints a warning, because the expiry then deletes the key.
-    pub(super) async fn leave(&self) -> Result<(), RpcError> {
+    /// Deletes the key, so that the next waiter need not wait for the lease to expire. If the
+    /// cluster is unavailable for a whole TTL, only prints a warning, because lease expiry then
+    /// deletes the key.
+    pub(super) async fn dequeue(&self) -> Result<(), RpcError> {
         let context = self.cluster.context;
-        if !self.cluster.hedges() {
+        if !self.cluster.is_hedging_enabled() {
             return self.delete().await;
         }
         let limit = self.ttl.max(context.parsed.duration("command-timeout"));
@@ -324,8 +334,8 @@ impl QueueEntry<'_> {
 
     /// Makes a best-effort attempt to delete the key after a failure, with a timeout so that the
     /// user sees the failure soon.
-    pub(super) async fn abandon(&self) {
-        let _ = self.cluster.context.within_timeout(self.delete()).await;
+    pub(super) async fn dequeue_best_effort(&self) {
+        let _ = self.cluster.context.with_command_timeout(self.delete()).await;
     }
 
     fn delete(&self) -> Reply<'_, ()> {
@@ -340,7 +350,7 @@ impl QueueEntry<'_> {
             let delete = DeleteRangeRequest { key: self.key.clone().into(), ..Default::default() };
             let request = TxnRequest {
                 compare: vec![compare_create_revision(&self.key, self.revision)],
-                success: vec![op(OpRequest::RequestDeleteRange(delete))],
+                success: vec![request_op(OpRequest::RequestDeleteRange(delete))],
                 failure: Vec::new(),
             };
             self.cluster.hedge(HEDGE_DELAY, attempt!(txn, request)).await.map(drop)
@@ -349,11 +359,11 @@ impl QueueEntry<'_> {
 }
 
 /// Go's `context canceled` error.
-pub(super) fn canceled() -> Failure {
+pub(super) fn canceled_error() -> Failure {
     Failure::new(ExitStatus::Error, "context canceled")
 }
 
-/// A request for the first key in the queue `prefix`.
+/// Builds a request for the first key in the wait queue `name`.
 pub(super) fn first_key_request(name: &[u8]) -> RangeRequest {
     let (key, range_end) = prefix_range(&[name, b"/"].concat());
     RangeRequest {
@@ -376,11 +386,11 @@ fn compare_create_revision(key: &[u8], revision: i64) -> Compare {
     }
 }
 
-fn op(request: OpRequest) -> RequestOp {
+fn request_op(request: OpRequest) -> RequestOp {
     RequestOp { request: Some(request) }
 }
 
-fn only_kv(response: ResponseOp) -> Option<KeyValue> {
+fn first_kv(response: ResponseOp) -> Option<KeyValue> {
     match response.response {
         Some(OpResponse::ResponseRange(range)) => range.kvs.into_iter().next(),
         _ => None,

@@ -1,7 +1,7 @@
-//! `snapshot save`.
+//! The `snapshot save` command.
 //!
-//! The stream is a backend's bytes, followed by their SHA-256 (32 bytes). Here only the length is
-//! checked; `snapshot restore` checks the hash.
+//! The stream contains the database file, followed by its SHA-256 (32 bytes). This command checks
+//! only the length; `snapshot restore` verifies the hash.
 
 use coracle_api::etcdserverpb::{SnapshotRequest, SnapshotResponse};
 use futures_util::StreamExt;
@@ -52,17 +52,19 @@ async fn save(context: &Context<'_>) -> Result<(), Failure> {
     let connection = context.connection().await?;
     if connection.endpoints.len() > 1 {
         let list = connection.endpoints.join(" ");
-        return Err(interrupted(format!(
+        return Err(interrupted_error(format!(
             "snapshot must be requested to one selected node, not multiple [{list}]"
         )));
     }
     let client = context.connect(connection).await;
-    let client = client.map_err(|error| interrupted(format_rpc_error(error)))?;
+    let client = client.map_err(|error| interrupted_error(format_rpc_error(error)))?;
     let file = match output {
         Some(output) => output,
         None => {
             let file = context.environment.create_file(&path).await;
-            file.map_err(|error| interrupted(format!("could not open {path}.part ({error})")))?
+            file.map_err(|error| {
+                interrupted_error(format!("could not open {path}.part ({error})"))
+            })?
         }
     };
     let replies = client.snapshot(SnapshotRequest {});
@@ -70,7 +72,7 @@ async fn save(context: &Context<'_>) -> Result<(), Failure> {
         let timeout = context.environment.sleep(context.parsed.duration("command-timeout"));
         match select(Box::pin(download(replies, file)), timeout).await {
             Either::Left((result, _)) => result?,
-            Either::Right(_) => return Err(interrupted(deadline_exceeded().message)),
+            Either::Right(_) => return Err(interrupted_error(deadline_exceeded().message)),
         }
     } else {
         download(replies, file).await?
@@ -94,20 +96,20 @@ async fn download(
     let mut size = 0;
     let mut version = String::new();
     while let Some(reply) = replies.next().await {
-        let response = reply.map_err(|error| interrupted(format_rpc_error(error)))?;
+        let response = reply.map_err(|error| interrupted_error(format_rpc_error(error)))?;
         size += response.blob.len() as u64;
         if version.is_empty() {
             version = response.version;
         }
-        file.write(response.blob).await.map_err(interrupted)?;
+        file.write(response.blob).await.map_err(interrupted_error)?;
     }
     if size % PAGE_BYTES != HASH_BYTES {
-        return Err(interrupted(format!("sha256 checksum not found [bytes: {size}]")));
+        return Err(interrupted_error(format!("sha256 checksum not found [bytes: {size}]")));
     }
-    file.finish().await.map_err(interrupted)?;
+    file.finish().await.map_err(interrupted_error)?;
     Ok(version)
 }
 
-fn interrupted(message: String) -> Failure {
+fn interrupted_error(message: String) -> Failure {
     Failure::new(ExitStatus::Interrupted, message)
 }

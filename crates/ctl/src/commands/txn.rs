@@ -11,13 +11,14 @@
 //!
 //! A compare is `target("key") op "value"`, where the target is `create` (`c`), `mod` (`m`),
 //! `version` (`ver`), `value` (`val`) or `lease`, and the operator one of `=`, `!=`, `<`, `>`. An
-//! operation is written like the command of its name, with its flags and abbreviations. Words are
-//! split as in a shell, with Go's escapes between double quotes (so `"\xff"` is a key).
+//! operation has the same syntax as the command of the same name, including flags and
+//! abbreviations. Words are split as in a shell, with Go's escapes between double quotes (so
+//! `"\xff"` is a key).
 //!
-//! etcdctl silently drops what it does not expect: the rest of a compare, further words of an
-//! operation, a quote that is not closed, and lines after the third section. It then commits a
-//! different transaction from the one that the user wrote. Here all of these are errors, except for
-//! a trailing `;` or comment (`# ...`, `// ...`).
+//! etcdctl silently ignores unexpected input: text after a compare, extra arguments of an
+//! operation, an unterminated quote, and lines after the third section. It then commits a different
+//! transaction from the one that the user wrote. Here all of these are errors, except for a
+//! trailing `;` or comment (`# ...`, `// ...`).
 //!
 //! etcdctl 3.5 crashes on an unknown operator and on a lease compare. Here the first is an error
 //! and the second works, as in newer releases.
@@ -60,19 +61,19 @@ async fn txn(context: &Context<'_>) -> Result<(), Failure> {
     let mut input = Input { reader: LineReader::new(context.environment), lines_read: 0 };
     prompt("compares:");
     let mut compare = Vec::new();
-    while let Some(line) = input.line_of_section().await? {
+    while let Some(line) = input.next_section_line().await? {
         compare.push(parse_compare(&line)?);
     }
     prompt("success requests (get, put, del):");
     let mut success = Vec::new();
-    while let Some(line) = input.line_of_section().await? {
+    while let Some(line) = input.next_section_line().await? {
         success.push(parse_operation(&line).await?);
     }
     prompt("failure requests (get, put, del):");
     let mut failure = Vec::new();
     // Many editors save the last line without a terminator, so the end of the input also ends this
     // section.
-    while let Some(line) = input.line().await?
+    while let Some(line) = input.next_line().await?
         && !line.text.is_empty()
     {
         failure.push(parse_operation(&line).await?);
@@ -83,7 +84,7 @@ async fn txn(context: &Context<'_>) -> Result<(), Failure> {
     input.expect_end().await?;
     let client = context.client_for(connection).await?;
     let request = TxnRequest { compare, success, failure };
-    let response = context.within_timeout(client.txn(request)).await?;
+    let response = context.with_command_timeout(client.txn(request)).await?;
     context.show(&Output::Txn(response))
 }
 
@@ -95,11 +96,12 @@ struct Line {
 }
 
 impl Line {
-    /// The error for a line that would not be executed as it is written.
+    /// Builds the error that rejects this line because it cannot be executed as written.
     fn error(&self, reason: &str) -> Failure {
-        // On a terminal, a carriage return would make the line overwrite the reason.
+        // Escape carriage returns, which would make the quoted line overwrite the error message on
+        // a terminal.
         let shown = String::from_utf8_lossy(&self.text).replace('\r', "\\r");
-        invalid(format!("line {}: {reason}: {shown}", self.number))
+        invalid_input_error(format!("line {}: {reason}: {shown}", self.number))
     }
 }
 
@@ -109,7 +111,7 @@ struct Input<'a> {
 }
 
 impl Input<'_> {
-    fn number_line(&mut self, text: &[u8]) -> Line {
+    fn make_numbered_line(&mut self, text: &[u8]) -> Line {
         self.lines_read += 1;
         // etcdctl also trims Unicode spaces, such as a no-break space from a web page.
         let text = match std::str::from_utf8(text) {
@@ -120,23 +122,23 @@ impl Input<'_> {
     }
 
     /// The next line; `None` at the end of the input.
-    async fn line(&mut self) -> Result<Option<Line>, Failure> {
-        let text = self.reader.line().await.map_err(invalid)?;
-        Ok(text.map(|text| self.number_line(&text)))
+    async fn next_line(&mut self) -> Result<Option<Line>, Failure> {
+        let text = self.reader.next_line().await.map_err(invalid_input_error)?;
+        Ok(text.map(|text| self.make_numbered_line(&text)))
     }
 
-    /// The next line; `None` if it is empty. The end of the input is an error here, because a
-    /// truncated transaction must not run.
-    async fn line_of_section(&mut self) -> Result<Option<Line>, Failure> {
-        let line = self.line().await?.ok_or_else(|| invalid("EOF"))?;
+    /// The next line of the current section; `None` at the blank line that ends it. EOF is an error
+    /// here, because a truncated transaction must not run.
+    async fn next_section_line(&mut self) -> Result<Option<Line>, Failure> {
+        let line = self.next_line().await?.ok_or_else(|| invalid_input_error("EOF"))?;
         Ok((!line.text.is_empty()).then_some(line))
     }
 
     /// Rejects text after the third section. It usually means that an extra empty line has moved
     /// the operations into the wrong branch.
     async fn expect_end(&mut self) -> Result<(), Failure> {
-        for text in self.reader.pending_lines().await.map_err(invalid)? {
-            let line = self.number_line(&text);
+        for text in self.reader.pending_lines().await.map_err(invalid_input_error)? {
+            let line = self.make_numbered_line(&text);
             if !is_trailer(&line.text) {
                 return Err(line.error(
                     "text follows the end of the transaction; separate its three sections with \
@@ -148,14 +150,15 @@ impl Input<'_> {
     }
 }
 
-fn invalid(message: impl Into<String>) -> Failure {
+fn invalid_input_error(message: impl Into<String>) -> Failure {
     Failure::new(ExitStatus::InvalidInput, message)
 }
 
 /// Parses one compare.
 fn parse_compare(line: &Line) -> Result<Compare, Failure> {
     let shown = String::from_utf8_lossy(&line.text);
-    let malformed = |detail: String| invalid(format!("malformed comparison: {shown}{detail}"));
+    let malformed =
+        |detail: String| invalid_input_error(format!("malformed comparison: {shown}{detail}"));
     let Some(open) = line.text.iter().position(|byte| *byte == b'(') else {
         return Err(malformed(String::new()));
     };
@@ -168,7 +171,7 @@ fn parse_compare(line: &Line) -> Result<Compare, Failure> {
     let number = |radix| {
         let text = String::from_utf8_lossy(&value);
         parse_i64(&text, radix)
-            .map_err(|_| invalid(format!("invalid txn compare request: {shown}")))
+            .map_err(|_| invalid_input_error(format!("invalid txn compare request: {shown}")))
     };
     let (target, union) = match target.as_ref() {
         "ver" | "version" => (CompareTarget::Version, TargetUnion::Version(number(10)?)),
@@ -206,7 +209,7 @@ struct CompareParts<'a> {
     key: Vec<u8>,
     operator: String,
     value: Option<Vec<u8>>,
-    /// What follows the value.
+    /// The unparsed input after the value.
     rest: &'a [u8],
 }
 
@@ -238,12 +241,12 @@ async fn parse_operation(line: &Line) -> Result<RequestOp, Failure> {
     let shown = String::from_utf8_lossy(&line.text);
     let words = operation_words(line)?;
     let [name, words @ ..] = words.as_slice() else {
-        return Err(invalid(format!("invalid txn compare request: {shown}")));
+        return Err(invalid_input_error(format!("invalid txn compare request: {shown}")));
     };
     if words.is_empty() {
-        return Err(invalid(format!("invalid txn compare request: {shown}")));
+        return Err(invalid_input_error(format!("invalid txn compare request: {shown}")));
     }
-    let unknown = || invalid(format!("invalid txn request: {shown}"));
+    let unknown = || invalid_input_error(format!("invalid txn request: {shown}"));
     let command = OPERATIONS.subcommand(name).ok_or_else(unknown)?;
     let parsed = ParsedArgs::parse(&[command.flags], words).map_err(|_| unknown())?;
     if parsed.arguments.len() > 2 {
@@ -256,8 +259,8 @@ async fn parse_operation(line: &Line) -> Result<RequestOp, Failure> {
     let request = match command.name {
         "put" => request_op::Request::RequestPut(put::request(&parsed, None).await?),
         "get" if parsed.is_set("time") => return Err(unknown()),
-        "get" => request_op::Request::RequestRange(get::request(&parsed)?),
-        _ => request_op::Request::RequestDeleteRange(del::request(&parsed)?),
+        "get" => request_op::Request::RequestRange(get::build_request(&parsed)?),
+        _ => request_op::Request::RequestDeleteRange(del::build_request(&parsed)?),
     };
     Ok(RequestOp { request: Some(request) })
 }
@@ -275,9 +278,9 @@ fn operation_words(line: &Line) -> Result<Vec<Vec<u8>>, Failure> {
     Ok(words)
 }
 
-/// Whether `rest`, which follows `words`, contains no more of the operation. Keys and values may
-/// begin with `#` too, so a comment begins only where the operation has no use for another
-/// argument.
+/// Whether the operation ends after `words`, so that `rest` is at most a `;` and a comment. Keys
+/// and values may begin with `#` too, so a comment is recognised only where the operation takes no
+/// further argument.
 fn is_end_of_operation(words: &[Vec<u8>], rest: &[u8]) -> bool {
     let next = rest.trim_ascii_start();
     if next.is_empty() {
@@ -287,18 +290,19 @@ fn is_end_of_operation(words: &[Vec<u8>], rest: &[u8]) -> bool {
         return false;
     }
     let Some((name, words)) = words.split_first() else { return false };
-    // An invalid operation is reported whatever follows it.
+    // An invalid operation fails later anyway, so the rest of the line does not matter.
     let Some(command) = OPERATIONS.subcommand(name) else { return true };
     let Ok(parsed) = ParsedArgs::parse(&[command.flags], words) else { return true };
     match parsed.arguments.as_slice() {
         [] => false,
         [_] if command.name == put::COMMAND.name => parsed.is_enabled("ignore-value"),
-        // As a range end, a stray `;` would make `del /a ;` delete most keys.
+        // If a stray `;` were parsed as the range end, `del /a ;` would delete most keys.
         [_] if next.starts_with(b";") => true,
         [key] => {
             let has_end = parsed.is_enabled("prefix") || parsed.is_enabled("from-key");
             let word = next.split(u8::is_ascii_whitespace).next().unwrap_or(next);
-            // A range that ends before its key would be empty, so that word is a comment.
+            // A word that does not sort after the key would give an empty range, so treat it as a
+            // comment, not as the range end.
             has_end || word <= key.as_slice()
         }
         _ => true,
@@ -375,7 +379,11 @@ mod tests {
                 r#"malformed comparison: mod("key1") >= "0" (unknown operator >=)"#,
             ),
         ] {
-            assert_eq!(parse_compare(&first_line(line)), Err(invalid(message)), "{line}");
+            assert_eq!(
+                parse_compare(&first_line(line)),
+                Err(invalid_input_error(message)),
+                "{line}"
+            );
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use coracle_api::error::Error;
 
-use super::{Context, ExitStatus, Failure, range, revision};
+use super::{Context, ExitStatus, Failure, parse_key_range, revision};
 use crate::args::{Command, Flag, FlagKind};
 use crate::environment::{Environment, UndoArgs};
 
@@ -29,7 +29,7 @@ pub(super) const COMMAND: Command = Command {
     run: Some(|context| Box::pin(undo(context))),
 };
 
-/// Discards the previously saved plan when the `words` of a new preview cannot even be parsed.
+/// Discards the previously saved plan when the arguments (`words`) of a new preview fail to parse.
 pub(crate) fn discard_stale_plan(words: &[Vec<u8>], environment: &dyn Environment) {
     let words = Vec::from_iter(words.iter().map(|word| String::from_utf8_lossy(word)));
     // A misspelt `--apply` must not discard the plan.
@@ -38,7 +38,7 @@ pub(crate) fn discard_stale_plan(words: &[Vec<u8>], environment: &dyn Environmen
     let separate = words.windows(2).rfind(|pair| pair[0] == "--plan").map(|pair| &*pair[1]);
     let path = words.iter().rev().find_map(|word| word.strip_prefix("--plan=")).or(separate);
     if is_preview {
-        // Ignore this error, so that the user sees the flag error.
+        // Ignore a failure to discard the plan, so that it does not mask the flag parsing error.
         _ = environment.discard_plan(path.unwrap_or(DEFAULT_PLAN_PATH));
     }
 }
@@ -54,7 +54,7 @@ async fn undo(context: &Context<'_>) -> Result<(), Failure> {
         let discarded = context.environment.discard_plan(parsed.text("plan"));
         discarded.map_err(|error| Failure::new(ExitStatus::Error, error))?;
     }
-    let (range, time) = (range(parsed)?, revision::time(context, parsed)?);
+    let (range, time) = (parse_key_range(parsed)?, revision::parse_time_flag(context, parsed)?);
     let has_target = time.is_some() || parsed.int64("rev") > 0;
     if parsed.is_enabled("apply") {
         if has_target || !parsed.arguments.is_empty() {
@@ -70,7 +70,7 @@ async fn undo(context: &Context<'_>) -> Result<(), Failure> {
     let client = &*context.client().await?;
     let undone = async {
         let revision = match time.filter(|_| !parsed.is_set("from-backup")) {
-            Some(time) => revision::at_time(context, client, time).await?,
+            Some(time) => revision::revision_at_time(context, client, time).await?,
             None => parsed.int64("rev"),
         };
         let undone =

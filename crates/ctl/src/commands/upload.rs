@@ -1,4 +1,4 @@
-//! `snapshot upload`.
+//! The `snapshot upload` command.
 
 use futures_util::future::{Either, pending, select};
 

@@ -77,7 +77,7 @@ async fn add(context: &Context<'_>) -> Result<(), Failure> {
     let options = Some(UserAddOptions { no_password });
     let text = format!("User {name} created");
     let request = AuthUserAddRequest { name, password, options, hashed_password: String::new() };
-    let added = context.within_timeout(client.user_add(request)).await?;
+    let added = context.with_command_timeout(client.user_add(request)).await?;
     context.show(&Output::AuthChanged { text, header: added.header })
 }
 
@@ -85,7 +85,7 @@ async fn add(context: &Context<'_>) -> Result<(), Failure> {
 /// input instead.
 async fn new_password(context: &Context<'_>, name: &str) -> Result<String, Failure> {
     if !context.parsed.is_enabled("interactive") {
-        let line = LineReader::new(context.environment).line().await;
+        let line = LineReader::new(context.environment).next_line().await;
         let line = line.map_err(Failure::arguments)?.unwrap_or_default();
         let line = String::from_utf8_lossy(&line).into_owned();
         return Ok(line.split_whitespace().next().unwrap_or_default().to_owned());
@@ -110,7 +110,7 @@ async fn delete(context: &Context<'_>) -> Result<(), Failure> {
     let client = context.client().await?;
     let text = format!("User {name} deleted");
     let request = AuthUserDeleteRequest { name };
-    let deleted = context.within_timeout(client.user_delete(request)).await?;
+    let deleted = context.with_command_timeout(client.user_delete(request)).await?;
     context.show(&Output::AuthChanged { text, header: deleted.header })
 }
 
@@ -118,7 +118,7 @@ async fn get(context: &Context<'_>) -> Result<(), Failure> {
     let name = context.only_argument("user get command requires user name as its argument")?;
     let client = context.client().await?;
     let request = AuthUserGetRequest { name: name.clone() };
-    let response = context.within_timeout(client.user_get(request)).await?;
+    let response = context.with_command_timeout(client.user_get(request)).await?;
     if !context.parsed.is_enabled("detail") {
         return context.show(&Output::UserGet(name, response));
     }
@@ -126,7 +126,7 @@ async fn get(context: &Context<'_>) -> Result<(), Failure> {
     for role in response.roles {
         context.print("");
         let request = AuthRoleGetRequest { role: role.clone() };
-        let response = context.within_timeout(client.role_get(request)).await?;
+        let response = context.with_command_timeout(client.role_get(request)).await?;
         context.show(&Output::RoleGet(role, response))?;
     }
     Ok(())
@@ -136,7 +136,7 @@ async fn list(context: &Context<'_>) -> Result<(), Failure> {
     context.no_arguments("user list command requires no arguments")?;
     let client = context.client().await?;
     let request = AuthUserListRequest {};
-    let response = context.within_timeout(client.user_list(request)).await?;
+    let response = context.with_command_timeout(client.user_list(request)).await?;
     context.show(&Output::UserList(response))
 }
 
@@ -146,7 +146,7 @@ async fn passwd(context: &Context<'_>) -> Result<(), Failure> {
     let client = context.client().await?;
     let hashed_password = String::new();
     let request = AuthUserChangePasswordRequest { name, password, hashed_password };
-    let changed = context.within_timeout(client.user_change_password(request)).await?;
+    let changed = context.with_command_timeout(client.user_change_password(request)).await?;
     let text = "Password updated".to_owned();
     context.show(&Output::AuthChanged { text, header: changed.header })
 }
@@ -157,7 +157,7 @@ async fn grant_role(context: &Context<'_>) -> Result<(), Failure> {
     let client = context.client().await?;
     let text = format!("Role {role} is granted to user {user}");
     let request = AuthUserGrantRoleRequest { user, role };
-    let granted = context.within_timeout(client.user_grant_role(request)).await?;
+    let granted = context.with_command_timeout(client.user_grant_role(request)).await?;
     context.show(&Output::AuthChanged { text, header: granted.header })
 }
 
@@ -167,6 +167,6 @@ async fn revoke_role(context: &Context<'_>) -> Result<(), Failure> {
     let client = context.client().await?;
     let text = format!("Role {role} is revoked from user {name}");
     let request = AuthUserRevokeRoleRequest { name, role };
-    let revoked = context.within_timeout(client.user_revoke_role(request)).await?;
+    let revoked = context.with_command_timeout(client.user_revoke_role(request)).await?;
     context.show(&Output::AuthChanged { text, header: revoked.header })
 }

@@ -1,4 +1,4 @@
-//! `version`.
+//! The `version` command.
 
 use super::{API_VERSION, Context, Failure, VERSION};
 use crate::args::Command;

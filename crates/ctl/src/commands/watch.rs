@@ -46,7 +46,7 @@ async fn watch(context: &Context<'_>) -> Result<(), Failure> {
     let env_range = EnvRange::from_environment(context)?;
     if !context.parsed.is_enabled("interactive") {
         let watcher = Watcher::parse(&context.parsed, &env_range)?.map_err(Failure::arguments)?;
-        let time = revision::time(context, &context.parsed)?;
+        let time = revision::parse_time_flag(context, &context.parsed)?;
         let cluster = FailoverClient::wait_for_member(context).await?;
         let mut printer = Printer::new(&cluster);
         printer.add(time, watcher).await?;
@@ -110,7 +110,9 @@ async fn handle_input_line(
                     FlagError::Help => Failure::arguments("pflag: help requested"),
                 })?;
             match Watcher::parse(&parsed, env_range)? {
-                Ok(watcher) => printer.add(revision::time(context, &parsed)?, watcher).await?,
+                Ok(watcher) => {
+                    printer.add(revision::parse_time_flag(context, &parsed)?, watcher).await?
+                }
                 Err(error) => context.eprint(&format!("Invalid command {shown} ({error})")),
             }
         }
@@ -130,7 +132,7 @@ struct EnvRange {
 
 impl EnvRange {
     fn from_environment(context: &Context<'_>) -> Result<EnvRange, Failure> {
-        let variable = |name| context.environment.variable(name).unwrap_or_default().into_bytes();
+        let variable = |name| context.environment.env_var(name).unwrap_or_default().into_bytes();
         let key = variable("ETCDCTL_WATCH_KEY");
         let range_end = variable("ETCDCTL_WATCH_RANGE_END");
         if key.is_empty() && !range_end.is_empty() {
@@ -158,11 +160,11 @@ impl Watcher {
         env_range: &EnvRange,
     ) -> Result<Result<Watcher, &'static str>, Failure> {
         let arguments = parsed.arguments.as_slice();
-        let (words, command) = match parsed.before_dashes {
+        let (words, command) = match parsed.args_before_dashes {
             Some(index) => arguments.split_at(index),
             None => (arguments, &[][..]),
         };
-        if parsed.before_dashes.is_some() && command.is_empty() {
+        if parsed.args_before_dashes.is_some() && command.is_empty() {
             let message = format!("{ARG_COUNT_ERROR} (found separator --, but no commands)");
             return Err(Failure::arguments(message));
         }
@@ -215,18 +217,20 @@ impl<'a> Printer<'a> {
         Printer { context: cluster.context, cluster, watches, commands: BTreeMap::new() }
     }
 
-    /// Adds a watch. With a `time`, it starts at the first revision written at or after that time.
+    /// Adds a watch. If `time` is given, the watch starts at the first revision written at or after
+    /// that time.
     async fn add(&mut self, time: Option<u64>, mut watcher: Watcher) -> Result<(), Failure> {
         if let Some(time) = time {
             let client = self.cluster.client();
-            let before = revision::at_time(self.context, &*client, time.saturating_sub(1)).await?;
+            let before =
+                revision::revision_at_time(self.context, &*client, time.saturating_sub(1)).await?;
             watcher.request.start_revision = before + 1;
         }
         self.commands.insert(self.watches.add(watcher.request), watcher.command);
         Ok(())
     }
 
-    /// Prints a response, and removes the watch that it cancels.
+    /// Prints a response, and removes the watch if the response cancels it.
     async fn handle_reply(
         &mut self,
         reply: Result<WatchResponse, RpcError>,
@@ -245,7 +249,7 @@ impl<'a> Printer<'a> {
         };
         for id in self.watches.target_ids(&reply) {
             if !reply.created || reply.canceled {
-                self.show(&reply, id).await?;
+                self.print_response(&reply, id).await?;
             }
             if reply.canceled {
                 self.commands.remove(&id);
@@ -255,7 +259,7 @@ impl<'a> Printer<'a> {
         Ok(())
     }
 
-    async fn show(&self, reply: &WatchResponse, id: i64) -> Result<(), Failure> {
+    async fn print_response(&self, reply: &WatchResponse, id: i64) -> Result<(), Failure> {
         if reply.canceled {
             self.context.eprint(&format!("watch was canceled ({})", cancel_reason(reply)));
         }
@@ -267,13 +271,13 @@ impl<'a> Printer<'a> {
         let command = &self.commands[&id];
         if !command.is_empty() {
             for event in &reply.events {
-                self.execute(command, revision, event).await?;
+                self.run_event_command(command, revision, event).await?;
             }
         }
         Ok(())
     }
 
-    async fn execute(
+    async fn run_event_command(
         &self,
         command: &[String],
         revision: i64,

@@ -1,8 +1,8 @@
 //! Watches that share one stream, and fail over to another member if the current one fails.
 //!
-//! If the stream breaks it is reopened, and each watch resumes after the last revision that it has
-//! seen, so that no event is missed or repeated. A frozen or isolated member does not break the
-//! stream, so with several endpoints a silent member is pinged.
+//! If the stream breaks it is reopened, and each watch resumes after its last received revision, so
+//! that no event is missed or repeated. A frozen or isolated member does not break the stream, so
+//! with several endpoints the client pings the member to detect that.
 
 use std::future::pending;
 use std::rc::Rc;
@@ -22,12 +22,11 @@ use crate::client::{BidiStream, Client, RpcError};
 
 /// Delay before a broken stream is reopened.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
-/// The interval between pings, and how long the member may take before the ping is hedged to the
-/// other members.
+/// The interval between pings, and the timeout after which a ping is hedged to the other members.
 const PING_INTERVAL: Duration = Duration::from_secs(2);
 const PING_TIMEOUT: Duration = Duration::from_secs(3);
 /// The watch ID of a response that is not addressed to a single watch.
-const NO_ID: i64 = -1;
+const NO_WATCH_ID: i64 = -1;
 
 struct Watch {
     /// The create request. Its `start_revision` is where the watch resumes.
@@ -41,7 +40,7 @@ struct Watch {
 #[derive(Clone, Copy)]
 struct Progress {
     revision: i64,
-    received: Duration,
+    received_at: Duration,
 }
 
 pub(super) struct Watches<'a> {
@@ -133,7 +132,7 @@ impl<'a> Watches<'a> {
             let reply = match select(self.stream.replies.next(), &mut self.ping).await {
                 Either::Left((reply, _)) => reply,
                 Either::Right(_) => {
-                    self.after_ping();
+                    self.on_ping_complete();
                     continue;
                 }
             };
@@ -154,21 +153,21 @@ impl<'a> Watches<'a> {
         self.cluster.context.environment.now()
     }
 
-    fn after_ping(&mut self) {
+    fn on_ping_complete(&mut self) {
         self.ping = next_ping(self.cluster);
         self.is_broken = !self.cluster.is_current(&self.client);
-        // Request progress, or a watch on an idle key would resume at a revision that was compacted
-        // long ago.
+        // Request a progress notification. Otherwise a watch on an idle key could later try to
+        // resume at a revision that has been compacted.
         if !self.is_broken && self.cluster.has_alternatives() {
             self.send(RequestUnion::ProgressRequest(WatchProgressRequest {}));
         }
     }
 
-    /// Consumes a progress notification that the caller did not request. Before 3.5.13, etcd's
-    /// notification may overtake events, so it is trusted only once the next one arrives without
-    /// events in between.
+    /// Consumes a progress notification that the caller did not request. Before etcd 3.5.13, a
+    /// notification can arrive ahead of earlier events, so it is trusted only once the next one
+    /// arrives without events in between.
     fn consume_progress(&mut self, reply: &WatchResponse) -> bool {
-        if reply.watch_id != NO_ID || reply.created || reply.canceled {
+        if reply.watch_id != NO_WATCH_ID || reply.created || reply.canceled {
             return false;
         }
         if self.pending_progress > 0 || !self.cluster.has_alternatives() {
@@ -176,10 +175,10 @@ impl<'a> Watches<'a> {
             return false;
         }
         let revision = reply.header.unwrap_or_default().revision;
-        let report = Progress { revision, received: self.now() };
+        let report = Progress { revision, received_at: self.now() };
         for watch in self.watches.iter_mut().filter(|watch| watch.is_created) {
             match watch.progress {
-                Some(last) if report.received < last.received + PING_INTERVAL / 2 => continue,
+                Some(last) if report.received_at < last.received_at + PING_INTERVAL / 2 => continue,
                 Some(last) => {
                     let start = &mut watch.request.start_revision;
                     *start = (*start).max(last.revision + 1);
@@ -208,8 +207,8 @@ impl<'a> Watches<'a> {
         environment.sleep(RETRY_DELAY).await;
         if self.cluster.has_alternatives() {
             let found = Box::pin(self.cluster.find_member(HEDGE_DELAY));
-            // If no member with a leader is found, reopen on the current member and let its error
-            // decide.
+            // If no member that has a leader is found, reopen the stream on the current member; the
+            // resulting error determines whether to retry.
             match select(found, environment.sleep(PING_TIMEOUT)).await {
                 Either::Left((Err(error), _)) if error.is(Error::NotSupportedForLearner) => {
                     return Err(error);
@@ -252,8 +251,8 @@ impl<'a> Watches<'a> {
     pub(super) fn target_ids(&self, reply: &WatchResponse) -> Vec<i64> {
         let rejected = self.watches.iter().find(|watch| !watch.is_created);
         let is_for = |id: &i64| match (reply.watch_id, reply.created) {
-            (NO_ID, true) => rejected.is_some_and(|watch| watch.request.watch_id == *id),
-            (NO_ID, false) => true,
+            (NO_WATCH_ID, true) => rejected.is_some_and(|watch| watch.request.watch_id == *id),
+            (NO_WATCH_ID, false) => true,
             (target_id, _) => target_id == *id,
         };
         self.watches.iter().map(|watch| watch.request.watch_id).filter(is_for).collect()
@@ -267,13 +266,13 @@ fn open_stream(client: &dyn Client, needs_leader: bool) -> BidiStream<WatchReque
 /// Sleeps, then pings the current member. With a single endpoint it only sleeps, after which the
 /// caller checks whether a keep-alive has switched to a new connection.
 fn next_ping<'a>(cluster: &'a FailoverClient<'a>) -> LocalBoxFuture<'a, ()> {
-    if !cluster.hedges() {
+    if !cluster.is_hedging_enabled() {
         return Box::pin(pending());
     }
     Box::pin(async move {
         cluster.context.environment.sleep(PING_INTERVAL).await;
         if cluster.has_alternatives() {
-            // Ignore the error: if it persists, the stream fails too.
+            // Ignore a failed ping: if the error persists, the watch stream fails too.
             let _ = cluster.find_member(PING_TIMEOUT).await;
         }
     })

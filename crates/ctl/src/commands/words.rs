@@ -11,12 +11,12 @@ pub(super) struct Word<'a> {
     pub(super) rest: &'a [u8],
 }
 
-/// Reads `"..."` with Go's escapes, `'...'` unchanged, or any run without spaces. `text` must not
-/// begin with a space.
+/// Parses one word: `"..."` with Go's escapes, `'...'` verbatim, or a run of non-space bytes.
+/// `text` must not begin with a space.
 pub(super) fn first_word(text: &[u8]) -> Result<Word<'_>, Failure> {
     let unclosed = |rest| Word { value: None, rest };
     Ok(match text {
-        [b'"', rest @ ..] if !is_closed(rest) => unclosed(rest),
+        [b'"', rest @ ..] if !has_closing_quote(rest) => unclosed(rest),
         [b'"', ..] => {
             let invalid = || Failure::new(ExitStatus::InvalidInput, "invalid syntax");
             let (value, rest) = scan_quoted(text).ok_or_else(invalid)?;
@@ -33,7 +33,7 @@ pub(super) fn first_word(text: &[u8]) -> Result<Word<'_>, Failure> {
     })
 }
 
-/// All words of a line. A quote that is not closed is skipped.
+/// Splits a line into words. An unterminated quote is skipped.
 pub(super) fn split_words(line: &[u8]) -> Result<Vec<Vec<u8>>, Failure> {
     let mut words = Vec::new();
     let mut rest = line.trim_ascii_start();
@@ -46,7 +46,7 @@ pub(super) fn split_words(line: &[u8]) -> Result<Vec<Vec<u8>>, Failure> {
 }
 
 /// Whether `text`, which follows a double quote, contains the closing quote.
-fn is_closed(text: &[u8]) -> bool {
+fn has_closing_quote(text: &[u8]) -> bool {
     let mut index = 0;
     loop {
         match text.get(index) {

@@ -1,4 +1,4 @@
-//! Findings about the audit log, and about clients whose calls keep being denied.
+//! Findings about the audit log, and about clients whose calls are repeatedly denied.
 
 use coracle_api::console::{FailingClient, Member, Report};
 use coracle_api::error::{Error, denial};
@@ -12,7 +12,7 @@ use super::warnings::{Warning, warning};
 const RECENT_DROP_MS: u64 = 3_600_000;
 const RECENT_DENIAL_MS: u64 = 60_000;
 
-pub(super) fn dropped_lines(member: &Member, report: &Report) -> Option<Warning> {
+pub(super) fn check_dropped_lines(member: &Member, report: &Report) -> Option<Warning> {
     let log = report.audit_log.as_ref().filter(|log| log.dropped_lines > 0)?;
     let title =
         format!("The audit log on {} has dropped {} lines", member_name(member), log.dropped_lines);
@@ -22,11 +22,15 @@ pub(super) fn dropped_lines(member: &Member, report: &Report) -> Option<Warning>
         format_seconds(log.dropped_ago_ms / 1_000),
         log.cause
     );
-    Some(warning(FindingKind::AuditLog, title, advice).note_if(log.dropped_ago_ms > RECENT_DROP_MS))
+    Some(
+        warning(FindingKind::AuditLog, title, advice)
+            .downgrade_to_note_if(log.dropped_ago_ms > RECENT_DROP_MS),
+    )
 }
 
-/// One finding for each client, from the member that has denied it most often.
-pub(super) fn failing_clients(observation: &Observation) -> Vec<Warning> {
+/// Returns one finding per repeatedly denied client, based on the member that has denied it most
+/// often.
+pub(super) fn check_denied_clients(observation: &Observation) -> Vec<Warning> {
     let mut all = Vec::new();
     for (member, report) in observation.reports() {
         all.extend(report.failing_clients.iter().map(|client| (member, client)));
@@ -59,7 +63,7 @@ pub(super) fn failing_clients(observation: &Observation) -> Vec<Warning> {
         );
         let finding =
             warning(FindingKind::DeniedClient, format!("{user} at {address} {fault}"), advice);
-        finding.note_if(client.last_ago_ms > RECENT_DENIAL_MS)
+        finding.downgrade_to_note_if(client.last_ago_ms > RECENT_DENIAL_MS)
     };
     all.into_iter().map(describe).collect()
 }

@@ -12,40 +12,40 @@ use super::kind::FindingKind;
 use super::observation::Observation;
 use super::warnings::{Warning, warning};
 
-pub(super) fn all(observation: &Observation) -> impl Iterator<Item = Warning> {
+pub(super) fn findings(observation: &Observation) -> impl Iterator<Item = Warning> {
     [
-        backup_failure,
-        lost_files,
-        encryption_mismatch,
-        retention_mismatch,
-        forked_backup,
-        earlier_backup,
-        rival_backup,
-        shared_destination,
+        check_backup_failure,
+        check_lost_files,
+        check_encryption_mismatch,
+        check_retention_mismatch,
+        check_forked_backup,
+        check_orphaned_generation,
+        check_conflicting_generation,
+        check_shared_destination,
     ]
     .into_iter()
     .filter_map(|find| find(observation))
 }
 
-fn reports(observation: &Observation) -> impl Iterator<Item = (&Member, &Backup)> {
+fn backup_reports(observation: &Observation) -> impl Iterator<Item = (&Member, &Backup)> {
     observation.reports().filter_map(|(member, report)| Some((member, report.backup.as_ref()?)))
 }
 
 /// The reports of backup writers. There can be several, because an isolated member may still
 /// believe that it is the writer.
-fn writers(observation: &Observation) -> impl Iterator<Item = &Backup> {
-    reports(observation).map(|(_, backup)| backup).filter(|backup| backup.is_writer)
+fn writer_reports(observation: &Observation) -> impl Iterator<Item = &Backup> {
+    backup_reports(observation).map(|(_, backup)| backup).filter(|backup| backup.is_writer)
 }
 
-/// The backup status with the newest backed-up revision. A lagging or isolated member overstates
-/// the backup's lag.
+/// The backup status with the highest backed-up revision. The status from a lagging or isolated
+/// member would overstate the backup's lag.
 pub fn newest_backup(observation: &Observation) -> Option<&Backup> {
     let all = observation.reports().filter_map(|(_, report)| report.backup.as_ref());
     all.max_by_key(|it| (it.revision, !it.lacks_flag, it.is_writer))
 }
 
-fn backup_failure(observation: &Observation) -> Option<Warning> {
-    let all = || reports(observation);
+fn check_backup_failure(observation: &Observation) -> Option<Warning> {
+    let all = || backup_reports(observation);
     let newest = newest_backup(observation)?;
     let unsaved = format!("Revisions after {} are not backed up.", newest.revision);
     // A member that does not respond, or runs an older release, may be the one with `--backup-to`.
@@ -82,8 +82,8 @@ fn backup_failure(observation: &Observation) -> Option<Warning> {
     Some(warning(FindingKind::Backup, title, advice))
 }
 
-fn earlier_backup(observation: &Observation) -> Option<Warning> {
-    let writer = writers(observation).find(|backup| !backup.orphans.is_empty())?;
+fn check_orphaned_generation(observation: &Observation) -> Option<Warning> {
+    let writer = writer_reports(observation).find(|backup| !backup.orphans.is_empty())?;
     let title = "This cluster was bootstrapped without the data of an earlier backup".to_owned();
     let advice = format!(
         "The --backup-to destination also contains the generation {}. If the members lost their \
@@ -94,8 +94,8 @@ fn earlier_backup(observation: &Observation) -> Option<Warning> {
     Some(warning(FindingKind::EarlierBackup, title, advice))
 }
 
-fn rival_backup(observation: &Observation) -> Option<Warning> {
-    let writer = writers(observation).find(|backup| !backup.rivals.is_empty())?;
+fn check_conflicting_generation(observation: &Observation) -> Option<Warning> {
+    let writer = writer_reports(observation).find(|backup| !backup.rivals.is_empty())?;
     let title = "The backup has writes that this cluster lacks".to_owned();
     let advice = format!(
         "Another cluster has written the generation {} to the --backup-to destination. If the \
@@ -106,19 +106,19 @@ fn rival_backup(observation: &Observation) -> Option<Warning> {
     Some(warning(FindingKind::RivalBackup, title, advice))
 }
 
-fn shared_destination(observation: &Observation) -> Option<Warning> {
-    let writer = writers(observation).find(|backup| !backup.sharers.is_empty())?;
+fn check_shared_destination(observation: &Observation) -> Option<Warning> {
+    let writer = writer_reports(observation).find(|backup| !backup.sharers.is_empty())?;
     let title = "Another cluster uses the same backup destination".to_owned();
     let advice = format!(
         "While its generation {} is there, a restore needs --history, and --start-from-backup \
          waits. Give each cluster its own --backup-to and move that directory.",
         writer.sharers.join(" and ")
     );
-    Some(warning(FindingKind::SharedBackup, title, advice).note_if(true))
+    Some(warning(FindingKind::SharedBackup, title, advice).downgrade_to_note_if(true))
 }
 
-fn forked_backup(observation: &Observation) -> Option<Warning> {
-    let generation = writers(observation).find_map(|backup| backup.forked.as_ref())?;
+fn check_forked_backup(observation: &Observation) -> Option<Warning> {
+    let generation = writer_reports(observation).find_map(|backup| backup.forked.as_ref())?;
     let title = "A copy of this cluster has written to its backup".to_owned();
     let advice = format!(
         "The last writes in the generation {generation} may come from either cluster, so this \
@@ -128,8 +128,8 @@ fn forked_backup(observation: &Observation) -> Option<Warning> {
     Some(warning(FindingKind::ForkedBackup, title, advice))
 }
 
-fn lost_files(observation: &Observation) -> Option<Warning> {
-    let loss = writers(observation).find_map(|backup| backup.loss.as_deref())?;
+fn check_lost_files(observation: &Observation) -> Option<Warning> {
+    let loss = writer_reports(observation).find_map(|backup| backup.loss.as_deref())?;
     let title = "The backup has lost files within its retention period".to_owned();
     let advice = format!(
         "The first loss: {}. Run coracle utl backup list to see what can still be restored. Find \
@@ -141,9 +141,9 @@ fn lost_files(observation: &Observation) -> Option<Warning> {
     Some(warning(FindingKind::LostBackupFiles, title, advice))
 }
 
-fn encryption_mismatch(observation: &Observation) -> Option<Warning> {
+fn check_encryption_mismatch(observation: &Observation) -> Option<Warning> {
     let (member, cause) =
-        reports(observation).find_map(|(at, it)| Some((at, it.unused_keys.as_ref()?)))?;
+        backup_reports(observation).find_map(|(at, it)| Some((at, it.unused_keys.as_ref()?)))?;
     let title =
         format!("The backup's encryption does not match the settings of {}", member_name(member));
     Some(warning(
@@ -153,9 +153,9 @@ fn encryption_mismatch(observation: &Observation) -> Option<Warning> {
     ))
 }
 
-fn retention_mismatch(observation: &Observation) -> Option<Warning> {
+fn check_retention_mismatch(observation: &Observation) -> Option<Warning> {
     let mut groups = BTreeMap::<u64, Vec<&Member>>::new();
-    for (member, backup) in reports(observation) {
+    for (member, backup) in backup_reports(observation) {
         if let Some(millis) = backup.retention_ms {
             groups.entry(millis).or_default().push(member);
         }

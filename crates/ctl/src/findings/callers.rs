@@ -9,7 +9,7 @@ use coracle_api::console::{
 };
 use coracle_api::hidden::escape_hidden;
 
-use super::causes::CLIENTS_MAX;
+use super::causes::MAX_REPORTED_CLIENTS;
 use super::display::{
     caller_subject, format_caller, format_count, member_name, member_names, plural,
 };
@@ -18,38 +18,44 @@ use super::observation::Observation;
 use super::warnings::{DetailsView, Warning, usable_endpoint, warning};
 
 /// Warn when this percentage of a member's connection slots is in use.
-const CROWDED_PERCENT: u64 = 80;
-/// Warning thresholds for one caller, summed over all members. Kubernetes' API server has a
-/// connection and a watcher for each kind of resource, which makes a few hundred.
+const SLOT_USAGE_WARN_PERCENT: u64 = 80;
+/// Warning thresholds for one caller, summed over all members. For comparison, Kubernetes' API
+/// server has a connection and a watcher for each kind of resource, a few hundred in total.
 const CONNECTIONS_THRESHOLD: u64 = 5_000;
 const WATCHERS_THRESHOLD: u64 = 10_000;
 const LEASES_THRESHOLD: u64 = 10_000;
-/// If more than this percentage of a caller's watchers are on ordinary connections, disconnecting
-/// it is not suggested, because that would also hit healthy clients at its address.
-const BYSTANDERS_PERCENT: u64 = 10;
-/// A lease storm is `STORM_RATE` grants per second by a caller that holds `STORM_LEASES` leases. A
-/// caller that revokes its leases, as after releasing a lock, holds few.
-const STORM_RATE: u64 = 50;
-const STORM_LEASES: u64 = 1_000;
+/// If more than this percentage of a caller's watchers are on connections with a normal watcher
+/// count, no disconnect command is suggested, because it would also disconnect healthy clients at
+/// the same address.
+const MAX_HEALTHY_WATCHERS_PERCENT: u64 = 10;
+/// A lease storm is `STORM_GRANTS_PER_SECOND` grants per second by a caller that holds
+/// `STORM_MIN_LEASES` leases. The second condition excludes callers that revoke their leases
+/// promptly, for example after releasing a lock.
+const STORM_GRANTS_PER_SECOND: u64 = 50;
+const STORM_MIN_LEASES: u64 = 1_000;
 
-pub(super) fn all(observation: &Observation) -> Vec<Warning> {
+pub(super) fn findings(observation: &Observation) -> Vec<Warning> {
     let mut all = Vec::new();
     for (member, callers) in caller_lists(observation) {
-        all.extend(crowded(observation, member, callers));
+        all.extend(check_connection_slots(observation, member, callers));
     }
     if all.is_empty() {
-        all.extend(many_connections(observation));
+        all.extend(check_connection_counts(observation));
     }
-    all.extend(many_watchers(observation));
-    all.extend(many_leases(observation));
-    all.extend(unattributed_leases(observation));
+    all.extend(check_watcher_counts(observation));
+    all.extend(check_lease_usage(observation));
+    all.extend(check_unattributed_leases(observation));
     for (member, callers) in caller_lists(observation) {
         all.extend(
-            callers.callers.iter().filter_map(|it| throttled_caller(member, it)).take(CLIENTS_MAX),
+            callers
+                .callers
+                .iter()
+                .filter_map(|it| check_throttled_caller(member, it))
+                .take(MAX_REPORTED_CLIENTS),
         );
-        all.extend(rejected_limits_file(member, callers));
+        all.extend(check_limits_file(member, callers));
     }
-    all.extend(unused_rules(observation));
+    all.extend(check_unused_rules(observation));
     all
 }
 
@@ -58,8 +64,8 @@ fn caller_lists(observation: &Observation) -> impl Iterator<Item = (&Member, &Ca
 }
 
 /// Returns `metric`, or 0 if it is within a limit that the operator has configured.
-/// [`throttled_caller`] reports a caller that reaches its limit.
-fn unless_allowed(metric: u64, limit: Option<u64>) -> u64 {
+/// [`check_throttled_caller`] reports a caller that reaches its limit.
+fn zero_if_within_limit(metric: u64, limit: Option<u64>) -> u64 {
     if limit.is_some_and(|limit| metric <= limit) { 0 } else { metric }
 }
 
@@ -84,12 +90,16 @@ fn top_callers(
     let mut all = Vec::from_iter(totals_by_caller(observation, metric));
     all.retain(|(who, sum)| *sum >= least && **who != CallerId::default());
     all.sort_by_key(|(_, sum)| Reverse(*sum));
-    all.into_iter().take(CLIENTS_MAX)
+    all.into_iter().take(MAX_REPORTED_CLIENTS)
 }
 
-fn crowded(observation: &Observation, member: &Member, list: &Callers) -> Option<Warning> {
+fn check_connection_slots(
+    observation: &Observation,
+    member: &Member,
+    list: &Callers,
+) -> Option<Warning> {
     let percent = list.connections.saturating_mul(100).checked_div(list.connection_places)?;
-    if percent < CROWDED_PERCENT {
+    if percent < SLOT_USAGE_WARN_PERCENT {
         return None;
     }
     let slots = format_count(list.connection_places);
@@ -108,17 +118,18 @@ fn crowded(observation: &Observation, member: &Member, list: &Callers) -> Option
     };
     let advice = format!("When all are in use, only a few new clients can connect. {remedy}");
     let finding = warning(FindingKind::ClientConnections, title, advice);
-    let finding = with_commands(observation, finding, holder.map(|it| &it.who));
+    let finding = with_caller_commands(observation, finding, holder.map(|it| &it.who));
     Some(if percent >= 100 { finding.critical() } else { finding })
 }
 
-fn many_connections(observation: &Observation) -> impl Iterator<Item = Warning> {
-    let connections = |it: &CallerState| unless_allowed(it.connections, it.allowed.connections);
+fn check_connection_counts(observation: &Observation) -> impl Iterator<Item = Warning> {
+    let connections =
+        |it: &CallerState| zero_if_within_limit(it.connections, it.allowed.connections);
     top_callers(observation, CONNECTIONS_THRESHOLD, connections).map(|(who, held)| {
         let title = format!("{} holds {} connections", caller_subject(who), format_count(held));
         let advice = "Each uses memory and a file descriptor. Unless the client is a proxy, make \
                       it reuse one connection, or limit its connections with --limits-file.";
-        with_commands(
+        with_caller_commands(
             observation,
             warning(FindingKind::ClientConnections, title, advice),
             Some(who),
@@ -126,12 +137,12 @@ fn many_connections(observation: &Observation) -> impl Iterator<Item = Warning> 
     })
 }
 
-fn many_watchers(observation: &Observation) -> impl Iterator<Item = Warning> {
+fn check_watcher_counts(observation: &Observation) -> impl Iterator<Item = Warning> {
     let all: u64 = observation.reports().map(|(_, Report { watchers, .. })| watchers).sum();
     let mut holders = BTreeMap::<CallerId, WatcherTotals>::new();
     let mut named = BTreeMap::<CallerId, WatcherTotals>::new();
     for state in caller_lists(observation).flat_map(|(_, list)| &list.callers) {
-        if unless_allowed(state.watchers, state.allowed.watchers) > 0 {
+        if zero_if_within_limit(state.watchers, state.allowed.watchers) > 0 {
             holders.entry(state.who.clone()).or_default().add(state);
             let name = CallerId { address: String::new(), ..state.who.clone() };
             named.entry(name).or_default().add(state);
@@ -143,13 +154,14 @@ fn many_watchers(observation: &Observation) -> impl Iterator<Item = Warning> {
     holders.retain(has_many);
     named.retain(has_many);
     if !holders.values().any(WatcherTotals::is_leak) {
-        // Replicas of a program leak in the same way from several addresses, so also group by name.
+        // Replicas of one program leak watchers from several addresses, so also group callers by
+        // name, ignoring the address.
         holders.extend(named.into_iter().filter(|(_, totals)| totals.is_leak()));
     }
     let mut holders = Vec::from_iter(holders);
-    holders.sort_by_key(|(_, totals)| Reverse((totals.crowded, totals.watchers)));
+    holders.sort_by_key(|(_, totals)| Reverse((totals.suspected_leaked, totals.watchers)));
     let finding = move |(who, totals)| watchers_warning(observation, &who, &totals, all);
-    holders.into_iter().take(CLIENTS_MAX).map(finding)
+    holders.into_iter().take(MAX_REPORTED_CLIENTS).map(finding)
 }
 
 /// A caller's connections and watchers, summed over all members.
@@ -157,24 +169,25 @@ fn many_watchers(observation: &Observation) -> impl Iterator<Item = Warning> {
 struct WatcherTotals {
     connections: u64,
     watchers: u64,
-    /// The watchers on connections that have unusually many.
-    crowded: u64,
+    /// The number of watchers on connections that have an unusually high watcher count.
+    suspected_leaked: u64,
 }
 
 impl WatcherTotals {
     fn add(&mut self, state: &CallerState) {
-        // A member that runs 0.4.0 reports only the totals.
+        // A member that runs 0.4.0 reports only totals, so estimate from the average number of
+        // watchers per connection.
         let average = state.watchers / state.connections.max(1);
         let estimate = if average >= CROWDED_CONNECTION_WATCHERS { state.watchers } else { 0 };
         self.connections += state.connections;
         self.watchers += state.watchers;
-        self.crowded += state.crowded_watchers.unwrap_or(estimate);
+        self.suspected_leaked += state.crowded_watchers.unwrap_or(estimate);
     }
 
     /// Whether the caller seems to leak watchers. All clients behind a load balancer are one
     /// caller, so the total alone does not show a leak.
     fn is_leak(&self) -> bool {
-        self.crowded >= WATCHERS_THRESHOLD
+        self.suspected_leaked >= WATCHERS_THRESHOLD
     }
 }
 
@@ -186,7 +199,8 @@ fn watchers_warning(
     all: u64,
 ) -> Warning {
     let held = totals.watchers;
-    // A report lists only the largest callers.
+    // A total over several addresses is a lower bound, because a report lists only the largest
+    // callers.
     let least = if who.address.is_empty() { "at least " } else { "" };
     let title = format!("{} holds {least}{} watchers", caller_subject(who), format_count(held));
     if !totals.is_leak() {
@@ -195,16 +209,20 @@ fn watchers_warning(
              If this is expected, allow this caller enough watchers in --limits-file.",
             plural(totals.connections, "connection")
         );
-        return with_commands(
+        return with_caller_commands(
             observation,
-            warning(FindingKind::ManyWatchers, title, advice).note_if(true),
+            warning(FindingKind::ManyWatchers, title, advice).downgrade_to_note_if(true),
             None,
         );
     }
-    let is_shared = (held - totals.crowded.min(held)) * 100 > held * BYSTANDERS_PERCENT;
+    let is_shared =
+        (held - totals.suspected_leaked.min(held)) * 100 > held * MAX_HEALTHY_WATCHERS_PERCENT;
     let share = if is_shared {
         let least = format_count(CROWDED_CONNECTION_WATCHERS);
-        format!("{} of them are on connections with {least} or more", format_count(totals.crowded))
+        format!(
+            "{} of them are on connections with {least} or more",
+            format_count(totals.suspected_leaked)
+        )
     } else {
         format!("That is {} % of all", held * 100 / all.max(held))
     };
@@ -212,26 +230,32 @@ fn watchers_warning(
         "{share}, and each uses memory. Check that it cancels watches it no longer needs, have it \
          watch a prefix, or limit its watchers with --limits-file."
     );
-    with_commands(
+    with_caller_commands(
         observation,
         warning(FindingKind::ManyWatchers, title, advice),
         (!is_shared).then_some(who),
     )
 }
 
-fn many_leases(observation: &Observation) -> impl Iterator<Item = Warning> {
+fn check_lease_usage(observation: &Observation) -> impl Iterator<Item = Warning> {
     let rates = totals_by_caller(observation, |it| {
         let rate = it.granted_leases * 1_000 / it.recent_ms.max(10_000);
-        // A burst can lift the measured rate slightly above an enforced limit.
-        unless_allowed(rate, it.allowed.leases_per_second.map(|limit| limit + limit.div_ceil(10)))
+        // Allow a 10% margin, because a burst can push the measured rate slightly above an enforced
+        // limit.
+        zero_if_within_limit(
+            rate,
+            it.allowed.leases_per_second.map(|limit| limit + limit.div_ceil(10)),
+        )
     });
     let held = totals_by_caller(observation, |it| it.leases);
-    let excess = totals_by_caller(observation, |it| unless_allowed(it.leases, it.allowed.leases));
-    let suspects = top_callers(observation, STORM_LEASES, |it| it.leases.max(it.granted_leases));
+    let excess =
+        totals_by_caller(observation, |it| zero_if_within_limit(it.leases, it.allowed.leases));
+    let suspects =
+        top_callers(observation, STORM_MIN_LEASES, |it| it.leases.max(it.granted_leases));
     suspects.filter_map(move |(who, _)| {
         let leases = format_count(held[who]);
         let title = match rates[who] {
-            rate @ STORM_RATE.. => {
+            rate @ STORM_GRANTS_PER_SECOND.. => {
                 format!(
                     "{} grants {} leases per second and holds {leases}",
                     caller_subject(who),
@@ -245,27 +269,27 @@ fn many_leases(observation: &Observation) -> impl Iterator<Item = Warning> {
         };
         let advice = "Every grant and expiry is a write. Have the client attach many keys to one \
                       lease and keep it alive, or limit its lease grants with --limits-file.";
-        let finding =
-            warning(FindingKind::ManyLeases, title, advice).note_if(held[who] < STORM_LEASES);
-        Some(with_commands(observation, finding, None))
+        let finding = warning(FindingKind::ManyLeases, title, advice)
+            .downgrade_to_note_if(held[who] < STORM_MIN_LEASES);
+        Some(with_caller_commands(observation, finding, None))
     })
 }
 
 /// The finding for many leases without a known owner. Only a note, because many callers may
 /// legitimately hold one each.
-fn unattributed_leases(observation: &Observation) -> Option<Warning> {
+fn check_unattributed_leases(observation: &Observation) -> Option<Warning> {
     let all = observation.newest_report()?.leases;
     let known: u64 = totals_by_caller(observation, |it| it.leases).values().sum();
     let title = format!("The cluster has {} leases", format_count(all));
     let advice = "They belong to many callers or predate the members' last restart. If you expect \
                   fewer, inspect their keys.";
     (all.saturating_sub(known) >= LEASES_THRESHOLD)
-        .then(|| warning(FindingKind::ManyLeases, title, advice).note_if(true))
+        .then(|| warning(FindingKind::ManyLeases, title, advice).downgrade_to_note_if(true))
 }
 
 /// The finding for a throttled caller. It is only a note if the limit merely delays calls, as
 /// intended.
-fn throttled_caller(member: &Member, state: &CallerState) -> Option<Warning> {
+fn check_throttled_caller(member: &Member, state: &CallerState) -> Option<Warning> {
     let verb = match (state.refused, state.is_report_only) {
         (0, _) if state.delayed == 0 => return None,
         (0, false) => "delays",
@@ -290,12 +314,12 @@ fn throttled_caller(member: &Member, state: &CallerState) -> Option<Warning> {
     let is_harmless = state.refused == 0 || state.is_report_only;
     Some(
         warning(FindingKind::Limit, title, advice)
-            .note_if(is_harmless)
+            .downgrade_to_note_if(is_harmless)
             .with_details(DetailsView::Clients),
     )
 }
 
-fn rejected_limits_file(member: &Member, list: &Callers) -> Option<Warning> {
+fn check_limits_file(member: &Member, list: &Callers) -> Option<Warning> {
     let error = list.limits.as_ref()?.error.as_ref()?;
     let advice = format!(
         "The last valid rules remain in effect. Fix the file before the member restarts. The \
@@ -308,9 +332,9 @@ fn rejected_limits_file(member: &Member, list: &Callers) -> Option<Warning> {
     ))
 }
 
-/// Findings about rules that match no caller, one for all members whose limits files have the same
-/// such rules.
-fn unused_rules(observation: &Observation) -> impl Iterator<Item = Warning> {
+/// Reports rules in the limits file that match no caller. Members with the same unused rules share
+/// one finding.
+fn check_unused_rules(observation: &Observation) -> impl Iterator<Item = Warning> {
     let mut by_faults = BTreeMap::<&[String], Vec<&Member>>::new();
     for (member, list) in caller_lists(observation) {
         if let Some(file) = list.limits.as_ref().filter(|file| !file.unused_rules.is_empty()) {
@@ -324,8 +348,9 @@ fn unused_rules(observation: &Observation) -> impl Iterator<Item = Warning> {
     })
 }
 
-/// Adds the command that lists the callers, and the one that disconnects `holder`.
-fn with_commands(
+/// Adds suggested commands to the finding: one that lists the callers, and one that disconnects
+/// `holder`.
+fn with_caller_commands(
     observation: &Observation,
     finding: Warning,
     holder: Option<&CallerId>,
@@ -337,8 +362,8 @@ fn with_commands(
         "caller list",
     );
     let Some(CallerId { user, certificate, address }) = holder else { return finding };
-    // An identity field that `holder` lacks is not filtered on, so the command could also match
-    // other callers.
+    // The disconnect command does not filter on empty fields of `holder`, so omit it if it would
+    // also match other callers.
     let also_matches = |other: &CallerId| {
         other.address == *address
             && (user.is_empty() || other.user == *user)

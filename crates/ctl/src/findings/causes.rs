@@ -14,57 +14,77 @@ use super::kind::FindingKind;
 use super::observation::Observation;
 use super::warnings::{DetailsView, Warning, usable_endpoint, warning};
 
-/// The mean request latency from which CPU load or a busy client counts as a cause of slowness.
-const SLOW_MS: f64 = 50.0;
+/// The mean request latency above which CPU load or a busy client is reported as a cause of
+/// slowness.
+const SLOW_LATENCY_MS: f64 = 50.0;
 /// The minimum sampling time before CPU load is evaluated.
 const CPU_SAMPLE_MIN_MS: u64 = 5_000;
-/// A client's large lists cause a warning once they reach both this count and this total size.
-const LISTS_MIN: u64 = 3;
-const LIST_BYTES_MIN: u64 = 10_000_000;
-/// A client is reported as busy from this many writes or bytes per second, if they are also this
-/// share of the total.
-const BUSY_WRITES: f64 = 50.0;
-const BUSY_BYTES: f64 = 100_000.0;
+/// A client's large range reads (lists) cause a warning once they reach both this count and this
+/// total size.
+const MIN_LARGE_LIST_COUNT: u64 = 3;
+const MIN_LARGE_LIST_BYTES: u64 = 10_000_000;
+/// A client is reported as a heavy writer if it reaches this many writes or bytes per second, and
+/// also this share of the cluster's total.
+const BUSY_WRITES_PER_SECOND: f64 = 50.0;
+const BUSY_BYTES_PER_SECOND: f64 = 100_000.0;
 const BUSY_SHARE: f64 = 0.75;
 /// A client writes too much if it would fill the whole quota within this time.
-const FILL_SECONDS: f64 = 900.0;
+const QUOTA_FILL_SECONDS: f64 = 900.0;
 /// This many elections within this time cause a warning. A rolling restart of three members causes
 /// fewer.
-const ELECTIONS_MIN: usize = 4;
-const ELECTIONS_MS: u64 = 300_000;
+const ELECTION_WARN_THRESHOLD: usize = 4;
+const ELECTION_WINDOW_MS: u64 = 300_000;
 /// The minimum number of deleted keys for a finding. Smaller deletions appear only in the activity
 /// history.
-const DELETED_MIN: u64 = 10;
-/// This many long round trips in a minute cause a note.
-const LONG_TRIPS_MIN: u64 = 3;
+const MIN_DELETED_KEYS: u64 = 10;
+/// The number of slow round trips per minute at which a link is reported, with the severity `Note`.
+const MIN_SLOW_ROUND_TRIPS: u64 = 3;
 /// The maximum number of findings of one kind about clients.
-pub(super) const CLIENTS_MAX: usize = 3;
+pub(super) const MAX_REPORTED_CLIENTS: usize = 3;
 
-pub(super) fn all(observation: &Observation) -> Vec<Warning> {
-    let mut all = Vec::from_iter(slow_links(observation).or_else(|| uneven_link(observation)));
+pub(super) fn findings(observation: &Observation) -> Vec<Warning> {
+    let mut all =
+        Vec::from_iter(check_slow_links(observation).or_else(|| check_link_jitter(observation)));
     all.extend(
-        observation.recent_activities().filter_map(|(member, recent)| busy_cpu(member, recent)),
+        observation
+            .recent_activities()
+            .filter_map(|(member, recent)| check_cpu_load(member, recent)),
     );
     let (listers, writers) =
         (merged_loads(observation, |it| &it.listers), merged_loads(observation, |it| &it.writers));
-    all.extend(listers.iter().filter_map(|it| large_lists(observation, it)).take(CLIENTS_MAX));
-    all.extend(writers.iter().filter_map(|it| heavy_writer(observation, it)).take(CLIENTS_MAX));
     all.extend(
-        [slow_watcher(observation), elections(observation), crashes(observation)]
-            .into_iter()
-            .flatten(),
+        listers
+            .iter()
+            .filter_map(|it| check_large_lists(observation, it))
+            .take(MAX_REPORTED_CLIENTS),
     );
-    all.extend(deletions(observation));
+    all.extend(
+        writers
+            .iter()
+            .filter_map(|it| check_heavy_writer(observation, it))
+            .take(MAX_REPORTED_CLIENTS),
+    );
+    all.extend(
+        [
+            check_slow_watchers(observation),
+            check_elections(observation),
+            check_crashes(observation),
+        ]
+        .into_iter()
+        .flatten(),
+    );
+    all.extend(check_bulk_deletions(observation));
     all
 }
 
-fn slow_links(observation: &Observation) -> Option<Warning> {
+fn check_slow_links(observation: &Observation) -> Option<Warning> {
     let (members, mut slow) = (&observation.cluster.members, Vec::new());
     let mut are_explained = true;
     for (index, one) in members.iter().enumerate() {
         for other in &members[index + 1..] {
-            let trip = observation.round_trip(one, other).filter(|trip| observation.is_slow(trip));
-            are_explained &= trip.is_none() || is_starved(one) || is_starved(other);
+            let trip =
+                observation.round_trip(one, other).filter(|trip| observation.is_slow_link(trip));
+            are_explained &= trip.is_none() || is_cpu_starved(one) || is_cpu_starved(other);
             let pair = format!("between {} and {}", member_name(one), member_name(other));
             slow.extend(trip.map(|trip| format!("{} {pair}", format_millis(trip.median_ms))));
         }
@@ -90,14 +110,14 @@ fn slow_links(observation: &Observation) -> Option<Warning> {
     );
     Some(
         warning(FindingKind::SlowLink, title, advice)
-            .note_if(are_explained)
+            .downgrade_to_note_if(are_explained)
             .with_details(DetailsView::Charts),
     )
 }
 
-/// Reports the link with the most long round trips. CPU load causes them too, so this is only a
-/// note.
-fn uneven_link(observation: &Observation) -> Option<Warning> {
+/// Reports the link with the most latency spikes. High CPU load causes such spikes too, so the
+/// severity is only `Note`.
+fn check_link_jitter(observation: &Observation) -> Option<Warning> {
     let all = observation
         .recent_activities()
         .flat_map(|(from, it)| it.round_trips.iter().map(move |it| (from, it)));
@@ -112,12 +132,12 @@ fn uneven_link(observation: &Observation) -> Option<Warning> {
     let advice =
         "If this continues, check for packet loss on the link and for high CPU load at either end.";
     let finding = warning(FindingKind::UnevenLink, title, advice)
-        .note_if(true)
+        .downgrade_to_note_if(true)
         .with_details(DetailsView::Charts);
-    (trip.long.count >= LONG_TRIPS_MIN).then_some(finding)
+    (trip.long.count >= MIN_SLOW_ROUND_TRIPS).then_some(finding)
 }
 
-fn is_starved(member: &Member) -> bool {
+fn is_cpu_starved(member: &Member) -> bool {
     let recent = member.report.as_ref().and_then(|report| report.recent.as_ref());
     recent.is_some_and(|RecentActivity { sample, .. }| {
         sample.millis >= CPU_SAMPLE_MIN_MS
@@ -140,12 +160,14 @@ fn describe_write_latency(observation: &Observation) -> String {
     slowest_writes(observation).map(sentence).unwrap_or_default()
 }
 
-fn busy_cpu(
+fn check_cpu_load(
     member: &Member,
     RecentActivity { sample, cores, .. }: &RecentActivity,
 ) -> Option<Warning> {
     let requests: Timing = sample.reads.plus(sample.writes());
-    if sample.millis < CPU_SAMPLE_MIN_MS || requests.mean_ms() < SLOW_MS && !is_starved(member) {
+    if sample.millis < CPU_SAMPLE_MIN_MS
+        || requests.mean_ms() < SLOW_LATENCY_MS && !is_cpu_starved(member)
+    {
         return None;
     }
     let percent = |micros: u64| (micros / 10 / sample.millis).min(100);
@@ -190,18 +212,18 @@ fn merged_loads(
     all
 }
 
-/// The period that the loads cover. It is at least 10 s, so that a short burst after a start does
-/// not count as a high rate.
-fn load_seconds(observation: &Observation) -> f64 {
+/// The length of the window over which caller loads were measured. It is at least 10 s, so that a
+/// short burst after startup does not count as a high rate.
+fn load_window_seconds(observation: &Observation) -> f64 {
     observation.recent_activities().map(|(_, recent)| recent.load_ms).fold(10_000, u64::max) as f64
         / 1e3
 }
 
-fn large_lists(
+fn check_large_lists(
     observation: &Observation,
     CallerLoad { who, prefix, counts }: &CallerLoad,
 ) -> Option<Warning> {
-    if counts.lists < LISTS_MIN || counts.list_bytes < LIST_BYTES_MIN {
+    if counts.lists < MIN_LARGE_LIST_COUNT || counts.list_bytes < MIN_LARGE_LIST_BYTES {
         return None;
     }
     let title = format!("{} keeps listing all keys{}", caller_subject(who), prefix_clause(prefix));
@@ -210,7 +232,7 @@ fn large_lists(
          for CPU time and memory. Have it paginate (--limit), or list once and then watch.",
         format_count(counts.lists),
         format_size(counts.list_bytes / counts.lists),
-        load_seconds(observation),
+        load_window_seconds(observation),
         port_clause(counts.port)
     );
     Some(warning(FindingKind::LargeLists, title, advice).with_details(DetailsView::Clients))
@@ -218,12 +240,12 @@ fn large_lists(
 
 /// Reports a client that writes heavily. A high rate alone is only a note; it is a warning if it
 /// fills the quota or slows down other writes.
-fn heavy_writer(
+fn check_heavy_writer(
     observation: &Observation,
     CallerLoad { who, prefix, counts }: &CallerLoad,
 ) -> Option<Warning> {
-    let [rate, bytes] =
-        [counts.writes, counts.written_bytes].map(|it| it as f64 / load_seconds(observation));
+    let [rate, bytes] = [counts.writes, counts.written_bytes]
+        .map(|it| it as f64 / load_window_seconds(observation));
     let all = observation
         .recent_activities()
         .map(|(_, recent)| recent.writes)
@@ -232,21 +254,22 @@ fn heavy_writer(
     let share = counts.writes as f64 / all as f64;
     let disk = &observation.newest_report()?.disk;
     let grows = observation.recent_activities().any(|(_, recent)| recent.growth > 0);
-    let filled = disk.quota.filter(|quota| grows && bytes * FILL_SECONDS >= *quota as f64);
+    let filled = disk.quota.filter(|quota| grows && bytes * QUOTA_FILL_SECONDS >= *quota as f64);
     let byte_rate = |it: &RecentActivity| it.sample.written_bytes * 1_000 / it.sample.millis.max(1);
     let all_bytes =
         observation.recent_activities().map(|(_, recent)| byte_rate(recent)).sum::<u64>() as f64;
-    let is_busiest = rate >= BUSY_WRITES && share >= BUSY_SHARE
-        || bytes >= BUSY_BYTES.max(all_bytes * BUSY_SHARE);
+    let is_busiest = rate >= BUSY_WRITES_PER_SECOND && share >= BUSY_SHARE
+        || bytes >= BUSY_BYTES_PER_SECOND.max(all_bytes * BUSY_SHARE);
     if filled.is_none() && !is_busiest {
         return None;
     }
-    // Without any load, a write through a follower takes at least two of its shortest round trips.
+    // Even on an idle cluster, a write through a follower takes at least twice the follower's
+    // minimum round-trip time, so add that to the threshold.
     let nearest =
         |it: &RecentActivity| it.round_trips.iter().map(|trip| trip.least_ms).reduce(f64::min);
     let distance =
         observation.recent_activities().filter_map(|(_, it)| nearest(it)).fold(0.0, f64::max);
-    let slow_ms = SLOW_MS + 2.0 * distance;
+    let slow_ms = SLOW_LATENCY_MS + 2.0 * distance;
     let delays =
         all > counts.writes && slowest_writes(observation).is_some_and(|it| it.1 >= slow_ms);
     let mut advice = format!(
@@ -272,12 +295,12 @@ fn heavy_writer(
     );
     Some(
         warning(FindingKind::HeavyWriter, title, advice.trim_end())
-            .note_if(is_harmless)
+            .downgrade_to_note_if(is_harmless)
             .with_details(DetailsView::Clients),
     )
 }
 
-fn slow_watcher(observation: &Observation) -> Option<Warning> {
+fn check_slow_watchers(observation: &Observation) -> Option<Warning> {
     let all = observation
         .recent_activities()
         .flat_map(|(member, it)| it.slow_watches.iter().map(move |it| (member, it)));
@@ -295,7 +318,7 @@ fn slow_watcher(observation: &Observation) -> Option<Warning> {
     Some(warning(FindingKind::SlowWatcher, title, advice).with_details(DetailsView::Clients))
 }
 
-fn elections(observation: &Observation) -> Option<Warning> {
+fn check_elections(observation: &Observation) -> Option<Warning> {
     let events = observation.recent_activities().flat_map(|(_, recent)| &recent.events);
     let mut all: Vec<_> =
         events.filter(|event| event.kind == TimelineEventKind::Election).collect();
@@ -309,17 +332,17 @@ fn elections(observation: &Observation) -> Option<Warning> {
     );
     let advice = "Writes stall during an election. Check for a restart, a slow disk, a slow link \
                   or high CPU load at that time.";
-    let are_few = ages().filter(|age| *age < ELECTIONS_MS).count() < ELECTIONS_MIN;
+    let are_few = ages().filter(|age| *age < ELECTION_WINDOW_MS).count() < ELECTION_WARN_THRESHOLD;
     Some(
         warning(FindingKind::Elections, title, advice)
-            .note_if(are_few)
+            .downgrade_to_note_if(are_few)
             .with_details(DetailsView::Charts),
     )
 }
 
 /// Reports restarts after a crash. A report contains a start event only if the start followed a
 /// crash.
-fn crashes(observation: &Observation) -> Option<Warning> {
+fn check_crashes(observation: &Observation) -> Option<Warning> {
     let started = |(member, recent): (&Member, &RecentActivity)| {
         let at_ms =
             recent.events.iter().find(|event| event.kind == TimelineEventKind::Start)?.at_ms;
@@ -331,17 +354,19 @@ fn crashes(observation: &Observation) -> Option<Warning> {
     let advice = "Read the member's log leading up to that time, and check whether its machine \
                   rebooted or ran out of memory.";
     (!all.is_empty()).then(|| {
-        warning(FindingKind::Crash, title, advice).note_if(true).with_details(DetailsView::Charts)
+        warning(FindingKind::Crash, title, advice)
+            .downgrade_to_note_if(true)
+            .with_details(DetailsView::Charts)
     })
 }
 
-fn deletions(observation: &Observation) -> Vec<Warning> {
+fn check_bulk_deletions(observation: &Observation) -> Vec<Warning> {
     let events = observation.recent_activities().flat_map(|(_, recent)| &recent.events);
     let mut all: Vec<_> = events.filter_map(|it| Some((it.at_ms, it.deletion.as_ref()?))).collect();
-    all.retain(|(_, deletion)| deletion.keys >= DELETED_MIN);
+    all.retain(|(_, deletion)| deletion.keys >= MIN_DELETED_KEYS);
     all.sort_by_key(|(_, deletion)| Reverse(deletion.keys));
     let mut finding = Vec::new();
-    for (at_ms, it) in all.into_iter().take(CLIENTS_MAX) {
+    for (at_ms, it) in all.into_iter().take(MAX_REPORTED_CLIENTS) {
         let age = format_seconds(observation.cluster.now_ms.saturating_sub(at_ms) / 1_000);
         let title = format!(
             "{} deleted {} keys{} {age} ago",
@@ -362,16 +387,17 @@ fn deletions(observation: &Observation) -> Vec<Warning> {
                  you have a backup, recover them with coracle ctl undo --from-backup."
             ),
         };
-        // Without a shared prefix, a `get` would read the whole store, and an undo would revert
-        // every later change in it.
+        // If the deleted keys have no common prefix, a `get` would read the whole store, and an
+        // undo would revert all later changes to every key.
         let can_undo = is_kept && !matches!(&it.prefix.0[..], [] | [b'/']);
         let view = if can_undo {
             DetailsView::Undo(it.prefix.clone(), before)
         } else {
             DetailsView::Charts
         };
-        let mut note =
-            warning(FindingKind::Deletion, title, advice).note_if(true).with_details(view);
+        let mut note = warning(FindingKind::Deletion, title, advice)
+            .downgrade_to_note_if(true)
+            .with_details(view);
         // Allow only shell-safe prefixes, because the operator pastes the command into a shell.
         if can_undo && it.prefix.iter().all(|it| it.is_ascii_alphanumeric() || b"/._-".contains(it))
         {

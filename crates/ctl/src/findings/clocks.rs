@@ -9,12 +9,12 @@ use super::warnings::{Warning, warning};
 
 /// The tolerated clock skew, as in etcd.
 const MAX_SKEW_MS: u64 = 1_000;
-const ADVICE: &str = "Check time synchronization, for example with timedatectl. Leases and \
+const CLOCK_SKEW_ADVICE: &str = "Check time synchronization, for example with timedatectl. Leases and \
                       elections do not depend on wall-clock time, but certificates, JWTs, logs and \
                       revision timestamps do.";
 
-/// Each member's clock offset, relative to the member that has measured the most clocks.
-fn offsets(observation: &Observation) -> BTreeMap<u64, i64> {
+/// Each member's clock offset, as measured by the member that has measurements for the most peers.
+fn clock_offsets(observation: &Observation) -> BTreeMap<u64, i64> {
     let views = observation.reports().map(|(member, report)| {
         let peers = report.contacts.iter().filter_map(|it| Some((it.peer, it.clock_ahead_ms?)));
         peers.chain([(member.id, 0)]).collect()
@@ -22,10 +22,10 @@ fn offsets(observation: &Observation) -> BTreeMap<u64, i64> {
     views.max_by_key(BTreeMap::len).unwrap_or_default()
 }
 
-/// Converts the times in the reports to the clock of the member that served the request, from which
-/// ages are computed.
+/// Converts the timestamps in the reports to the clock of the queried member, because event ages
+/// are computed against that clock.
 pub(super) fn align_timestamps(observation: &mut Observation) {
-    let offsets = offsets(observation);
+    let offsets = clock_offsets(observation);
     let Some(own) = offsets.get(&observation.cluster.viewpoint) else { return };
     for member in &mut observation.cluster.members {
         let offset = offsets.get(&member.id).filter(|it| it.abs_diff(*own) > MAX_SKEW_MS);
@@ -42,9 +42,10 @@ pub(super) fn align_timestamps(observation: &mut Observation) {
 
 /// Reports clock skew. A specific member is blamed only if a majority of the clocks agree with each
 /// other.
-pub(super) fn all(observation: &Observation) -> Vec<Warning> {
-    let known =
-        offsets(observation).into_iter().filter_map(|(id, it)| Some((it, observation.member(id)?)));
+pub(super) fn findings(observation: &Observation) -> Vec<Warning> {
+    let known = clock_offsets(observation)
+        .into_iter()
+        .filter_map(|(id, it)| Some((it, observation.member(id)?)));
     let mut clocks: Vec<_> = known.collect();
     clocks.sort_by_key(|(offset, _)| *offset);
     let [(least, earliest), .., (most, latest)] = clocks[..] else { return Vec::new() };
@@ -57,7 +58,7 @@ pub(super) fn all(observation: &Observation) -> Vec<Warning> {
     if wrong.is_empty() || right.len() <= wrong.len() {
         let pair = member_names(&[earliest, latest]);
         let title = format!("The clocks of {pair} differ by {}", format_skew(least, most));
-        return vec![warning(FindingKind::Clock, title, ADVICE)];
+        return vec![warning(FindingKind::Clock, title, CLOCK_SKEW_ADVICE)];
     }
     right.sort_by_key(|&(_, member)| &member.name);
     let others = member_names(&right.into_iter().map(|(_, member)| member).collect::<Vec<_>>());
@@ -66,7 +67,7 @@ pub(super) fn all(observation: &Observation) -> Vec<Warning> {
         let amount = format_skew(offset, median);
         let title =
             format!("The clock of {} is {amount} {side} those of {others}", member_name(member));
-        warning(FindingKind::Clock, title, ADVICE)
+        warning(FindingKind::Clock, title, CLOCK_SKEW_ADVICE)
     };
     wrong.into_iter().map(blame).collect()
 }

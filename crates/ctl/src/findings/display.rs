@@ -25,19 +25,19 @@ pub fn format_count(number: u64) -> String {
 pub fn format_size(bytes: u64) -> String {
     let units = [(1e12, "TB"), (1e9, "GB"), (1e6, "MB"), (1e3, "kB")];
     match units.into_iter().find(|(unit, _)| bytes as f64 >= *unit) {
-        Some((unit, name)) => format!("{} {name}", rounded(bytes as f64 / unit)),
+        Some((unit, name)) => format!("{} {name}", format_rounded(bytes as f64 / unit)),
         None => format!("{bytes} B"),
     }
 }
 
 pub fn format_millis(millis: f64) -> String {
     match millis < 1e3 {
-        true => format!("{} ms", rounded(millis)),
-        false => format!("{} s", rounded(millis / 1e3)),
+        true => format!("{} ms", format_rounded(millis)),
+        false => format!("{} s", format_rounded(millis / 1e3)),
     }
 }
 
-fn rounded(number: f64) -> String {
+fn format_rounded(number: f64) -> String {
     if number < 10.0 { format!("{number:.1}") } else { format!("{number:.0}") }
 }
 
@@ -101,7 +101,7 @@ pub(crate) fn escape_bytes(key: &[u8]) -> String {
 }
 
 /// Formats how long a contender has held or waited for a lock.
-pub fn format_tenure(contender: &Contender) -> String {
+pub fn format_lock_duration(contender: &Contender) -> String {
     match contender.seconds {
         None => "an unknown time".into(),
         Some(seconds) if contender.is_longer => format!("at least {}", format_seconds(seconds)),

@@ -10,15 +10,19 @@ use super::kind::FindingKind;
 use super::observation::Observation;
 use super::warnings::{Warning, warning};
 
-/// One warning for each member that rejects clients, or that a majority has outvoted.
-pub(super) fn all(observation: &Observation) -> Vec<Warning> {
+/// Returns one warning for each member that rejects clients, or whose data disagrees with that of a
+/// majority.
+pub(super) fn findings(observation: &Observation) -> Vec<Warning> {
     let mut found = BTreeMap::new();
     for (member, report) in observation.reports() {
-        // The outvoted member may be down, or unable to report.
+        // Use the other members' reports, because the diverged member itself may be down or unable
+        // to report.
         for it in
             report.differences.iter().filter(|it| it.is_outvoted || is_learner(observation, it))
         {
-            found.entry(it.member).or_insert_with(|| outvoted(observation, member, it));
+            found
+                .entry(it.member)
+                .or_insert_with(|| minority_member_warning(observation, member, it));
         }
     }
     for (member, report) in observation.reports().filter(|(_, report)| report.refuses_clients) {
@@ -26,7 +30,7 @@ pub(super) fn all(observation: &Observation) -> Vec<Warning> {
         if let Some(first) = open.first() {
             found
                 .entry(member.id)
-                .or_insert_with(|| rejecting_clients(observation, member, first, &open));
+                .or_insert_with(|| rejecting_clients_warning(observation, member, first, &open));
         }
     }
     found.into_values().collect()
@@ -39,7 +43,11 @@ pub(super) fn has_diverged(observation: &Observation, member: &Member) -> bool {
         || observation.reports().any(|(_, report)| report.differences.iter().any(is_named))
 }
 
-fn outvoted(observation: &Observation, reporter: &Member, found: &Divergence) -> Warning {
+fn minority_member_warning(
+    observation: &Observation,
+    reporter: &Member,
+    found: &Divergence,
+) -> Warning {
     let other = diverged_member_name(observation, found);
     let title =
         format!("{other} has diverged from {}", agreeing_names(observation, reporter, found));
@@ -52,7 +60,7 @@ fn outvoted(observation: &Observation, reporter: &Member, found: &Divergence) ->
          the others lack. Stop it and compare its directory with a snapshot of the cluster. If the \
          cluster has the right data, the last command makes {other} set its files aside and fetch \
          that data.{unlisted}",
-        evidence(observation, found)
+        describe_evidence(observation, found)
     );
     let mut found = warning(FindingKind::Divergence, title, advice).critical();
     found = found.with_command(&[reporter], "snapshot save cluster.db");
@@ -61,7 +69,7 @@ fn outvoted(observation: &Observation, reporter: &Member, found: &Divergence) ->
     found
 }
 
-fn rejecting_clients(
+fn rejecting_clients_warning(
     observation: &Observation,
     member: &Member,
     first: &Divergence,
@@ -79,7 +87,7 @@ fn rejecting_clients(
          right data, the last command makes this member fetch it. If no side has a majority, stop \
          the members, compare their directories, and continue from the right one with \
          --force-new-cluster.",
-        evidence(observation, first),
+        describe_evidence(observation, first),
         agreeing_names(observation, member, first)
     );
     let mut found = warning(FindingKind::Divergence, title, advice).critical();
@@ -89,7 +97,7 @@ fn rejecting_clients(
     found
 }
 
-fn evidence(observation: &Observation, found: &Divergence) -> String {
+fn describe_evidence(observation: &Observation, found: &Divergence) -> String {
     let age = format_seconds(observation.cluster.now_ms.saturating_sub(found.since_ms) / 1_000);
     format!("Found {age} ago: {}.", found.evidence)
 }
@@ -120,7 +128,7 @@ mod tests {
 
     /// The titles of the findings when `a` and `c` have diverged. `b` is down; `has_agreed` says
     /// whether it agreed with `a`.
-    fn titles(has_agreed: bool) -> Vec<String> {
+    fn finding_titles(has_agreed: bool) -> Vec<String> {
         let member =
             |id, name: &str, report| Member { id, name: name.into(), report, ..<_>::default() };
         let report = |member, is_outvoted: bool| {
@@ -134,16 +142,19 @@ mod tests {
             member(3, "c", report(1, false)),
         ];
         let cluster = Cluster { viewpoint: 1, members, ..Cluster::default() };
-        all(&Observer::default().observe(cluster, 0.0)).into_iter().map(|it| it.title).collect()
+        findings(&Observer::default().observe(cluster, 0.0))
+            .into_iter()
+            .map(|it| it.title)
+            .collect()
     }
 
     #[test]
-    fn only_a_majority_decides_which_member_is_named() {
-        assert_eq!(titles(true), ["c has diverged from a and b"]);
+    fn a_member_is_blamed_only_if_a_majority_disagrees_with_it() {
+        assert_eq!(finding_titles(true), ["c has diverged from a and b"]);
         let both = [
             "a is rejecting clients: its data has diverged from c",
             "c is rejecting clients: its data has diverged from a",
         ];
-        assert_eq!(titles(false), both);
+        assert_eq!(finding_titles(false), both);
     }
 }

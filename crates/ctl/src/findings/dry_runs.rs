@@ -1,4 +1,4 @@
-//! Findings about what would fail after a loss of data.
+//! Findings from dry runs, which check whether a rejoin or restore would work after data loss.
 
 use coracle_api::console::{BootstrapFlags, Member, Report};
 
@@ -10,7 +10,7 @@ use super::warnings::{Warning, warning};
 /// Appended to the advice, because a member's dry runs check the settings that it was started with.
 const RESTART_ADVICE: &str = "Restart the member after correcting a setting.";
 
-pub(super) fn failed_rejoin(member: &Member, report: &Report) -> Option<Warning> {
+pub(super) fn check_rejoin_dry_run(member: &Member, report: &Report) -> Option<Warning> {
     let cause = report.dry_runs.join.as_ref()?;
     let title =
         format!("{} could not rejoin the cluster after losing its disk", member_name(member));
@@ -21,11 +21,11 @@ pub(super) fn failed_rejoin(member: &Member, report: &Report) -> Option<Warning>
     ))
 }
 
-pub(super) fn all(observation: &Observation) -> impl Iterator<Item = Warning> {
-    [failed_restore(observation), mismatched_bootstrap_flags(observation)].into_iter().flatten()
+pub(super) fn findings(observation: &Observation) -> impl Iterator<Item = Warning> {
+    [check_restore_dry_run(observation), check_bootstrap_flags(observation)].into_iter().flatten()
 }
 
-fn failed_restore(observation: &Observation) -> Option<Warning> {
+fn check_restore_dry_run(observation: &Observation) -> Option<Warning> {
     let (member, cause) = observation
         .reports()
         .find_map(|(member, it)| Some((member, it.dry_runs.backup.as_ref()?)))?;
@@ -34,9 +34,10 @@ fn failed_restore(observation: &Observation) -> Option<Warning> {
     Some(warning(FindingKind::BackupDryRun, title, advice))
 }
 
-/// Reports members whose bootstrap flags disagree. This matters only with a source to restore from;
-/// otherwise they would merely fail to bootstrap an empty cluster.
-fn mismatched_bootstrap_flags(observation: &Observation) -> Option<Warning> {
+/// Reports members whose bootstrap flags disagree. This matters only if a backup or snapshot to
+/// restore from is configured; otherwise the members would merely fail to bootstrap an empty
+/// cluster.
+fn check_bootstrap_flags(observation: &Observation) -> Option<Warning> {
     let all =
         || observation.reports().filter_map(|(member, it)| Some((member, it.dry_runs.bootstrap?)));
     let restores = |flags: &BootstrapFlags| flags.starts_from_backup || flags.starts_from_snapshot;

@@ -8,18 +8,18 @@ use super::observation::Observation;
 use super::warnings::{DetailsView, Warning, warning};
 
 /// Fewer failures than this in a minute are not reported.
-const FAILURES_MIN: u64 = 5;
-/// Fewer slow fsyncs or commits than this in a minute are only a note.
-const LONG_MIN: u64 = 3;
+const MIN_FAILURES_PER_MINUTE: u64 = 5;
+/// With fewer slow fsyncs or commits than this per minute, the finding's severity is only `Note`.
+const SLOW_IO_WARN_THRESHOLD: u64 = 3;
 /// The p99 latency above which etcd's alert considers requests slow.
 const SLOW_P99_MS: f64 = 150.0;
 
-pub(super) fn all(observation: &Observation) -> Vec<Warning> {
+pub(super) fn findings(observation: &Observation) -> Vec<Warning> {
     let each = |(member, recent)| {
         [
-            failed_calls(member, recent),
-            failed_proposals(member, recent),
-            long_commits(member, recent),
+            check_failed_calls(member, recent),
+            check_failed_proposals(member, recent),
+            check_slow_commits(member, recent),
         ]
     };
     observation.recent_activities().flat_map(each).flatten().collect()
@@ -29,9 +29,10 @@ fn format_fraction(share: Fraction) -> String {
     format!("{} of {}", format_count(share.count), format_count(share.of))
 }
 
-/// Reports the method with the most failures.
-fn failed_calls(member: &Member, recent: &RecentActivity) -> Option<Warning> {
-    let matters = |it: &&FailedCalls| it.share.count >= FAILURES_MIN && it.share.exceeds(1);
+/// Reports the RPC method with the most failed calls.
+fn check_failed_calls(member: &Member, recent: &RecentActivity) -> Option<Warning> {
+    let matters =
+        |it: &&FailedCalls| it.share.count >= MIN_FAILURES_PER_MINUTE && it.share.exceeds(1);
     let all = recent.minute.failed_calls.iter().filter(matters);
     let FailedCalls { method, code, share } = all.max_by_key(|it| it.share.count)?;
     let title = format!(
@@ -62,14 +63,15 @@ fn failed_calls(member: &Member, recent: &RecentActivity) -> Option<Warning> {
         title,
         format!("Most failed with the code {code}. {cause}"),
     );
-    // A healthy cluster also rejects the first attempts of joining members, and scripts that create
-    // something that may already exist.
+    // Some failures are normal in a healthy cluster: the first attempts of a joining member, and
+    // scripts that create something that may already exist.
     let is_harmless = recent.sample.failed == 0 || code == "FailedPrecondition" || is_join;
-    Some(finding.note_if(is_harmless).with_details(DetailsView::Clients))
+    Some(finding.downgrade_to_note_if(is_harmless).with_details(DetailsView::Clients))
 }
 
-fn failed_proposals(member: &Member, recent: &RecentActivity) -> Option<Warning> {
-    let failed = Some(recent.minute.failed_proposals).filter(|it| *it >= FAILURES_MIN)?;
+fn check_failed_proposals(member: &Member, recent: &RecentActivity) -> Option<Warning> {
+    let failed =
+        Some(recent.minute.failed_proposals).filter(|it| *it >= MIN_FAILURES_PER_MINUTE)?;
     let title = format!(
         "{} proposals on {} failed in the last minute",
         format_count(failed),
@@ -78,10 +80,10 @@ fn failed_proposals(member: &Member, recent: &RecentActivity) -> Option<Warning>
     let advice = "These writes timed out but may still take effect. Check for a lost leader, a \
                   slow disk or a slow link at that time.";
     let finding = warning(FindingKind::FailedProposals, title, advice);
-    Some(finding.note_if(recent.sample.failed == 0).with_details(DetailsView::Charts))
+    Some(finding.downgrade_to_note_if(recent.sample.failed == 0).with_details(DetailsView::Charts))
 }
 
-pub(super) fn long_syncs(member: &Member, report: &Report) -> Option<Warning> {
+pub(super) fn check_fsync_tail_latency(member: &Member, report: &Report) -> Option<Warning> {
     let long = Some(report.recent.as_ref()?.minute.long_syncs).filter(|it| it.exceeds(1))?;
     let title = format!(
         "The disk of {} took more than 0.5 s for {} syncs in the last minute",
@@ -92,14 +94,14 @@ pub(super) fn long_syncs(member: &Member, report: &Report) -> Option<Warning> {
                   on a faster one with --wal-dir.";
     Some(
         warning(FindingKind::SlowDisk, title, advice)
-            .note_if(long.count < LONG_MIN)
+            .downgrade_to_note_if(long.count < SLOW_IO_WARN_THRESHOLD)
             .with_details(DetailsView::Charts),
     )
 }
 
 /// Reports slow backend commits. This is often only a note: writes do not wait for each commit, and
 /// a large commit is slow on a good disk too.
-fn long_commits(member: &Member, recent: &RecentActivity) -> Option<Warning> {
+fn check_slow_commits(member: &Member, recent: &RecentActivity) -> Option<Warning> {
     let long = Some(recent.minute.long_commits).filter(|it| it.count > 1 && it.exceeds(1))?;
     let title = format!(
         "The database of {} took more than 0.25 s for {} commits in the last minute",
@@ -108,12 +110,12 @@ fn long_commits(member: &Member, recent: &RecentActivity) -> Option<Warning> {
     );
     let advice = "Writes slow down if commits cannot keep up. Check the --data-dir disk with \
                   iostat -x, and move other programs off it.";
-    let are_few = long.count < LONG_MIN || !long.exceeds(50);
-    Some(warning(FindingKind::SlowCommits, title, advice).note_if(are_few))
+    let are_few = long.count < SLOW_IO_WARN_THRESHOLD || !long.exceeds(50);
+    Some(warning(FindingKind::SlowCommits, title, advice).downgrade_to_note_if(are_few))
 }
 
 /// Reports a high p99 latency of requests that stay below `--warning-unary-request-duration`.
-pub(super) fn high_p99_latency(observation: &Observation) -> Option<Warning> {
+pub(super) fn check_p99_latency(observation: &Observation) -> Option<Warning> {
     let all = observation
         .recent_activities()
         .filter_map(|(member, it)| Some((member, it.sample.p99_ms()?)));
@@ -126,7 +128,7 @@ pub(super) fn high_p99_latency(observation: &Observation) -> Option<Warning> {
     let advice = "This covers reads and writes in the last ten seconds. If it persists, compare it \
                   with the disk, network and CPU charts.";
     let finding = warning(FindingKind::SlowRequests, title, advice)
-        .note_if(true)
+        .downgrade_to_note_if(true)
         .with_details(DetailsView::Charts);
     (p99_ms > SLOW_P99_MS).then_some(finding)
 }

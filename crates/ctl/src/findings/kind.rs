@@ -1,7 +1,7 @@
 //! The kinds of findings. A test generates their list in `docs/troubleshooting.md` from this file.
 
 macro_rules! finding_kinds {
-    ($($variant:ident = $name:literal: $meaning:literal,)*) => {
+    ($($variant:ident = $name:literal: $description:literal,)*) => {
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum FindingKind {
             $($variant,)*
@@ -18,9 +18,9 @@ macro_rules! finding_kinds {
             }
 
             /// A description for the manual, in Markdown.
-            pub fn meaning(self) -> &'static str {
+            pub fn description(self) -> &'static str {
                 match self {
-                    $(FindingKind::$variant => $meaning,)*
+                    $(FindingKind::$variant => $description,)*
                 }
             }
         }

@@ -12,7 +12,7 @@ pub enum LeaderStatus<'a> {
     Confirmed(&'a Member, usize),
     /// Only this many voters respond, which is less than a quorum.
     NoQuorum(usize),
-    /// Members name this leader, but no majority confirms it.
+    /// Some members report this member as their leader, but no majority confirms it.
     Unconfirmed(&'a Member),
     Leaderless,
 }
@@ -47,7 +47,7 @@ pub fn leader_status(observation: &Observation) -> LeaderStatus<'_> {
     }
 }
 
-/// The name of the member that queries the others, or "the demo".
+/// The name of the member that collects the reports, or "the demo" if the demo's supervisor does.
 pub fn requester_name(observation: &Observation) -> String {
     observation.member(observation.cluster.viewpoint).map_or_else(|| "the demo".into(), member_name)
 }

@@ -11,10 +11,10 @@ use super::clocks;
 const WINDOW_MS: f64 = 10_000.0;
 /// A member lags if it has not applied what was committed this long ago. Reports from a single poll
 /// cannot show lag, because members respond at different times.
-const LAG_MS: f64 = 1_000.0;
+const LAG_THRESHOLD_MS: f64 = 1_000.0;
 const SLOW_LINK_MIN_MS: f64 = 25.0;
 
-/// The latest state of a cluster.
+/// The latest reports of a cluster, with the trends derived from earlier ones.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Observation {
     pub cluster: Cluster,
@@ -54,9 +54,9 @@ impl Observation {
         both.min_by(|a, b| a.median_ms.total_cmp(&b.median_ms))
     }
 
-    /// Whether all recent round trips took at least half of the heartbeat interval. CPU load would
-    /// delay only some of them.
-    pub fn is_slow(&self, trip: &RoundTrip) -> bool {
+    /// Whether all recent round trips took at least half of the heartbeat interval. That indicates
+    /// a slow link, because CPU load would delay only some of them.
+    pub fn is_slow_link(&self, trip: &RoundTrip) -> bool {
         let limit = (f64::from(self.cluster.heartbeat_ms) / 2.0).max(SLOW_LINK_MIN_MS);
         trip.count >= 3 && trip.least_ms >= limit
     }
@@ -71,7 +71,7 @@ impl Observation {
         reports.max_by_key(|report| (!report.refuses_clients, report.applied))
     }
 
-    /// The alarms that are raised.
+    /// The active alarms, as pairs of member ID and alarm name.
     pub fn alarms(&self) -> &[(u64, String)] {
         self.newest_report().map_or(&[], |report| &report.alarms)
     }
@@ -81,7 +81,7 @@ impl Observation {
     }
 
     /// Whether key reads may be stale, because the member that serves them has no leader. The demo
-    /// prefers a member that has one.
+    /// reads from a member that has a leader, if there is any.
     pub fn may_be_stale(&self) -> bool {
         let serves_reads = |member: &Member| self.is_demo() || member.id == self.cluster.viewpoint;
         !self.reports().any(|(member, report)| serves_reads(member) && report.leader.is_some())
@@ -115,7 +115,7 @@ impl Observer {
         self.cluster_id = cluster.cluster_id;
         let mut observation = Observation { cluster, trends: Vec::new() };
         clocks::align_timestamps(&mut observation);
-        // A diverged member may have any index.
+        // Ignore diverged members, whose log indexes are not comparable with the cluster's.
         let serving = observation.reports().filter(|(_, report)| !report.refuses_clients);
         let committed = serving.map(|(_, report)| report.committed).max().unwrap_or(0);
         let disks = observation
@@ -129,7 +129,8 @@ impl Observer {
     }
 
     fn trend(&self, id: u64, report: &Report, at_ms: f64) -> Trend {
-        let is_missed = |it: &Sample| at_ms - it.at_ms >= LAG_MS && it.committed > report.applied;
+        let is_missed =
+            |it: &Sample| at_ms - it.at_ms >= LAG_THRESHOLD_MS && it.committed > report.applied;
         let committed = self.samples.iter().map(|sample| sample.committed).max().unwrap_or(0);
         let lag = self.samples.iter().any(is_missed).then(|| committed - report.applied);
 

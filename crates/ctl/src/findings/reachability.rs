@@ -1,5 +1,4 @@
-//! Distinguishes members that are down from broken links, using all members' contact with their
-//! peers.
+//! Distinguishes member failures from broken links, using each member's view of its peers.
 
 use coracle_api::console::{Member, PeerContact, Report};
 
@@ -8,19 +7,19 @@ use super::divergence;
 use super::kind::FindingKind;
 use super::leadership::{LeaderStatus, cannot_reach, leader_status, no_response_title, voters};
 use super::observation::Observation;
-use super::warnings::{AdviceLayout, Warning, missing_report, usable_endpoint, warning};
+use super::warnings::{AdviceLayout, Warning, check_missing_report, usable_endpoint, warning};
 
-/// Members probe at different times, so their last responses from a dead member can be this far
-/// apart.
-const SPREAD_MS: u64 = 2_000;
+/// Members probe their peers at different times, so the times at which they last heard from a
+/// failed member can differ by this much.
+const PROBE_SKEW_MS: u64 = 2_000;
 const DAY_MS: u64 = 86_400_000;
 
 fn contact_with<'a>(report: &'a Report, peer: &Member) -> Option<&'a PeerContact> {
     report.contacts.iter().find(|contact| contact.peer == peer.id)
 }
 
-/// The members that have had a response from `member` well after the queried member last did. An
-/// open connection proves nothing, because a hung member's connection stays open.
+/// The members that have received a response from `member` much more recently than the queried
+/// member has. An open connection is not enough, because a hung member's connection stays open.
 pub(super) fn members_in_contact<'a>(
     observation: &'a Observation,
     member: &Member,
@@ -28,8 +27,8 @@ pub(super) fn members_in_contact<'a>(
     let queried =
         observation.member(observation.cluster.viewpoint).and_then(|it| it.report.as_ref());
     let fresh_ms = match queried.and_then(|report| contact_with(report, member)) {
-        Some(own) => own.quiet_ms.saturating_sub(SPREAD_MS) / 2,
-        None => SPREAD_MS,
+        Some(own) => own.quiet_ms.saturating_sub(PROBE_SKEW_MS) / 2,
+        None => PROBE_SKEW_MS,
     };
     let hears = |(other, report): &(&Member, &Report)| {
         !cannot_reach(&observation.cluster, other, member)
@@ -54,7 +53,7 @@ fn is_running(observation: &Observation, member: &Member) -> bool {
 
 /// A sentence, with a leading space, saying how long `member` has not responded; empty if no member
 /// knows.
-pub(super) fn describe_silence(observation: &Observation, member: &Member) -> String {
+pub(super) fn describe_downtime(observation: &Observation, member: &Member) -> String {
     let all = || observation.reports().filter_map(|(_, report)| contact_with(report, member));
     let last = all().filter(|it| it.has_answered).map(|it| it.quiet_ms).min();
     let Some(quiet_ms) = last.or(all().map(|it| it.quiet_ms).max()) else { return String::new() };
@@ -69,21 +68,22 @@ pub(super) fn describe_silence(observation: &Observation, member: &Member) -> St
 }
 
 /// Reports the members that do not respond for an unknown reason.
-pub(super) fn unresponsive_members(observation: &Observation) -> Option<Warning> {
+pub(super) fn check_unresponsive_members(observation: &Observation) -> Option<Warning> {
     let is_silent = |member: &&Member| {
         member.error.is_some()
-            && missing_report(observation, member).is_none()
+            && check_missing_report(observation, member).is_none()
             && !is_running(observation, member)
     };
     let silent: Vec<_> = observation.cluster.members.iter().filter(is_silent).collect();
     let first = silent.first()?;
-    let times: String = silent.iter().map(|member| describe_silence(observation, member)).collect();
+    let times: String =
+        silent.iter().map(|member| describe_downtime(observation, member)).collect();
     let before = format!(
         "A member may be down, overloaded or isolated by a network partition.{times} Check its \
          process, its log and the network. "
     );
     let (label, error) = (format!("The error for {}: ", member_name(first)), first.error.clone()?);
-    let lost = silent.iter().find(|member| is_lost_to_majority(observation, member));
+    let lost = silent.iter().find(|member| is_unreachable_by_majority(observation, member));
     let after = match (lost, &connected_members(observation, first)[..]) {
         (Some(lost), _) => {
             format!(
@@ -120,7 +120,7 @@ fn connected_members<'a>(observation: &'a Observation, member: &Member) -> Vec<&
 
 /// Whether the leader and a majority of the voters cannot reach `member`, and no report contradicts
 /// them.
-fn is_lost_to_majority(observation: &Observation, member: &Member) -> bool {
+fn is_unreachable_by_majority(observation: &Observation, member: &Member) -> bool {
     let LeaderStatus::Confirmed(leader, _) = leader_status(observation) else { return false };
     let missing = voters(observation)
         .filter(|voter| cannot_reach(&observation.cluster, voter, member))
@@ -137,8 +137,8 @@ fn is_dead_link(observation: &Observation, one: &Member, other: &Member) -> bool
 
 /// Reports broken links between running members. Each pair is reported for the member that has more
 /// broken links.
-pub(super) fn broken_links(observation: &Observation, member: &Member) -> Option<Warning> {
-    // Diverged members reject each other's connections.
+pub(super) fn check_broken_links(observation: &Observation, member: &Member) -> Option<Warning> {
+    // Ignore diverged members, whose connections are rejected on purpose.
     let counts =
         |it: &&Member| is_running(observation, it) && !divergence::has_diverged(observation, it);
     let missed = |from: &Member| -> Vec<&Member> {
@@ -202,8 +202,9 @@ fn can_elect_without(observation: &Observation, failed: &Member) -> bool {
     left.iter().any(|candidate| votes(candidate) > voters(observation).count() / 2)
 }
 
-/// Reports the members that cannot dial `member`, and rely on the connections that it opens.
-pub(super) fn one_way_links(observation: &Observation, member: &Member) -> Option<Warning> {
+/// Reports the members that cannot dial `member`, and so depend on the connections that `member`
+/// opens to them.
+pub(super) fn check_one_way_links(observation: &Observation, member: &Member) -> Option<Warning> {
     let cannot_dial = |(other, report): &(&Member, &Report)| {
         contact_with(report, member).is_some_and(|it| it.is_one_way)
             && !is_dead_link(observation, other, member)

@@ -10,17 +10,18 @@ use super::warnings::{
 };
 
 /// The free space that the WAL needs, in addition to the copy that a defragmentation makes.
-const SPARE_BYTES: u64 = 256_000_000;
-/// Growth is reported if it would fill the quota within `FULL_SECONDS`, as in etcd's alert. It
-/// becomes a warning once it has lasted `LASTING_SECONDS`.
-const FULL_SECONDS: u64 = 4 * 3_600;
-const LASTING_SECONDS: u64 = 1_800;
-/// A database that is more than half unused causes a note from this many unused bytes, and a
-/// warning from this many used bytes, as in etcd's alert.
-const FRAGMENTED_BYTES: u64 = 100 << 20;
+const WAL_HEADROOM_BYTES: u64 = 256_000_000;
+/// Growth is reported if it would fill the quota within `QUOTA_FORECAST_SECONDS`, as in etcd's
+/// alert. It becomes a warning once it has lasted `SUSTAINED_GROWTH_SECONDS`.
+const QUOTA_FORECAST_SECONDS: u64 = 4 * 3_600;
+const SUSTAINED_GROWTH_SECONDS: u64 = 1_800;
+/// The fragmentation threshold. A database that is more than half unused is reported once this many
+/// bytes are unused. That is a note, or a warning if more than this many bytes are also in use, as
+/// in etcd's alert.
+const FRAGMENTATION_MIN_BYTES: u64 = 100 << 20;
 
-pub(super) fn free_space(member: &Member, report: &Report) -> Option<Warning> {
-    let needed = report.disk.size_in_use.saturating_add(SPARE_BYTES);
+pub(super) fn check_free_space(member: &Member, report: &Report) -> Option<Warning> {
+    let needed = report.disk.size_in_use.saturating_add(WAL_HEADROOM_BYTES);
     let free = report.disk.free.filter(|free| *free < needed)?;
     let title = format!("The disk of {} has only {} free", member_name(member), format_size(free));
     let advice = format!(
@@ -31,7 +32,7 @@ pub(super) fn free_space(member: &Member, report: &Report) -> Option<Warning> {
     Some(warning(FindingKind::FreeSpace, title, advice))
 }
 
-pub(super) fn quota(observation: &Observation) -> Option<Warning> {
+pub(super) fn check_quota(observation: &Observation) -> Option<Warning> {
     let (member, report) =
         observation.reports().max_by_key(|(_, report)| percent_of_quota(report))?;
     let is_raised = observation.has_alarm("NOSPACE");
@@ -48,7 +49,8 @@ pub(super) fn quota(observation: &Observation) -> Option<Warning> {
     };
     let contact = usable_endpoint(observation);
     let newest = observation.newest_report()?;
-    // A second compaction at the same revision fails.
+    // Do not suggest compacting a revision that is already compacted, because the command would
+    // fail.
     if newest.compact_revision < newest.revision && usage != DominantUsage::Unused {
         finding =
             finding.with_command(&contact, &format!("compact --physical {}", newest.revision));
@@ -67,7 +69,8 @@ enum DominantUsage {
     Keys {
         percent: u64,
     },
-    /// The queried member runs an older release, which does not report the history's share.
+    /// The queried member runs an older release, which does not report how much space old revisions
+    /// use.
     Unknown,
 }
 
@@ -133,20 +136,21 @@ fn long_term_remedy(observation: &Observation) -> &'static str {
 
 /// Early warnings about growth and fragmentation, while the quota is not yet nearly full.
 pub(super) fn early_warnings(observation: &Observation) -> Vec<Warning> {
-    if quota(observation).is_some() {
+    if check_quota(observation).is_some() {
         return Vec::new();
     }
-    [growth(observation), fragmentation(observation)].into_iter().flatten().collect()
+    [check_growth(observation), check_fragmentation(observation)].into_iter().flatten().collect()
 }
 
-fn growth(observation: &Observation) -> Option<Warning> {
+fn check_growth(observation: &Observation) -> Option<Warning> {
     let all = observation.reports().filter_map(|(_, Report { disk, recent, .. })| {
-        // After a large compaction, writes reuse its space.
+        // Ignore growth in a mostly unused database, as after a large compaction, because writes
+        // reuse the free space.
         let growth = recent.as_ref()?.steady_growth.filter(|_| !is_mostly_unused(disk))?;
         Some((disk.quota?.saturating_sub(disk.size).checked_div(growth.bytes_per_second)?, growth))
     });
     let (left, growth) =
-        all.min_by_key(|(left, _)| *left).filter(|(left, _)| *left < FULL_SECONDS)?;
+        all.min_by_key(|(left, _)| *left).filter(|(left, _)| *left < QUOTA_FORECAST_SECONDS)?;
     let title = format!(
         "At its current growth rate, the database will fill the quota in {}",
         format_seconds(left)
@@ -157,15 +161,15 @@ fn growth(observation: &Observation) -> Option<Warning> {
         format_seconds(growth.seconds),
         long_term_remedy(observation)
     );
-    let may_end = growth.seconds < LASTING_SECONDS || has_auto_compaction(observation);
+    let may_end = growth.seconds < SUSTAINED_GROWTH_SECONDS || has_auto_compaction(observation);
     Some(
         warning(FindingKind::Growth, title, advice)
-            .note_if(may_end)
+            .downgrade_to_note_if(may_end)
             .with_details(DetailsView::Clients),
     )
 }
 
-fn fragmentation(observation: &Observation) -> Option<Warning> {
+fn check_fragmentation(observation: &Observation) -> Option<Warning> {
     let unused = |disk: &Disk| disk.size.saturating_sub(disk.size_in_use);
     let all = observation.reports().filter(|(_, report)| is_mostly_unused(&report.disk));
     let (member, Report { disk, .. }) = all.max_by_key(|(_, report)| unused(&report.disk))?;
@@ -179,6 +183,6 @@ fn fragmentation(observation: &Observation) -> Option<Warning> {
                   members defragment automatically, at most once an hour.";
     let finding = warning(FindingKind::Fragmentation, title, advice)
         .with_command(&usable_endpoint(observation), "defrag --cluster");
-    (unused(disk) >= FRAGMENTED_BYTES)
-        .then(|| finding.note_if(disk.size_in_use <= FRAGMENTED_BYTES))
+    (unused(disk) >= FRAGMENTATION_MIN_BYTES)
+        .then(|| finding.downgrade_to_note_if(disk.size_in_use <= FRAGMENTATION_MIN_BYTES))
 }

@@ -54,7 +54,7 @@ fn only_finding_with(change: impl FnOnce(&mut RecentActivity)) -> Warning {
     warning
 }
 
-fn load(counts: RequestCounts) -> Vec<CallerLoad> {
+fn caller_load(counts: RequestCounts) -> Vec<CallerLoad> {
     let who = CallerId { user: "ada".into(), address: "::1".into(), ..CallerId::default() };
     vec![CallerLoad { who, prefix: Data(b"/jobs/".into()), counts }]
 }
@@ -74,14 +74,14 @@ fn a_link_is_slow_only_if_all_its_round_trips_are() {
 }
 
 #[test]
-fn one_report_shows_a_slow_disk() {
+fn a_slow_disk_is_detected_from_a_single_report() {
     let title =
         only_finding_with(|it| it.sample.syncs = Timing { count: 10, micros: 800_000 }).title;
     assert_eq!(title, "The disk of a takes 80 ms per sync");
 }
 
 #[test]
-fn a_busy_cpu_matters_only_while_requests_are_slow() {
+fn high_cpu_load_is_reported_only_while_requests_are_slow() {
     assert_eq!(findings_with(|it| it.sample.node_wait_us = 7_000_000), []);
     let slow =
         only_finding_with(|it| (it.sample.node_wait_us, it.sample.puts.count) = (7_000_000, 100));
@@ -90,8 +90,9 @@ fn a_busy_cpu_matters_only_while_requests_are_slow() {
 
 #[test]
 fn only_repeated_large_lists_cause_a_warning() {
-    let lists =
-        |lists| load(RequestCounts { lists, list_bytes: 90_000_000, ..RequestCounts::default() });
+    let lists = |lists| {
+        caller_load(RequestCounts { lists, list_bytes: 90_000_000, ..RequestCounts::default() })
+    };
     assert_eq!(findings_with(|it| it.listers = lists(1)), []);
     assert_eq!(
         only_finding_with(|it| it.listers = lists(9)).title,
@@ -100,9 +101,13 @@ fn only_repeated_large_lists_cause_a_warning() {
 }
 
 #[test]
-fn many_writes_cause_a_warning_only_if_they_do_harm() {
+fn a_heavy_writer_warns_only_if_it_delays_writes_or_fills_the_quota() {
     let writes = |writes, each| {
-        load(RequestCounts { writes, written_bytes: writes * each, ..RequestCounts::default() })
+        caller_load(RequestCounts {
+            writes,
+            written_bytes: writes * each,
+            ..RequestCounts::default()
+        })
     };
     assert_eq!(findings_with(|it| it.writers = writes(10_000, 300)), []);
     assert_eq!(only_finding_with(|it| it.writers = writes(29_000, 300)).severity, Severity::Note);
@@ -142,7 +147,7 @@ fn elections_are_deduplicated_and_old_ones_are_only_a_note() {
 }
 
 #[test]
-fn a_crash_is_a_note() {
+fn a_crash_is_reported_with_note_severity() {
     let start =
         TimelineEvent { at_ms: NOW_MS - 600_000, kind: TimelineEventKind::Start, ..<_>::default() };
     let Warning { severity, title, .. } = only_finding_with(|it| it.events = vec![start]);

@@ -16,18 +16,19 @@ use super::{
     audit, backup, callers, causes, clocks, divergence, dry_runs, failures, reachability, space,
 };
 
-/// A disk is slow from this mean latency over several fsyncs. etcd recommends at most 10 ms.
+/// A disk counts as slow if its mean latency over several fsyncs reaches this threshold. etcd
+/// recommends at most 10 ms.
 pub const SLOW_SYNC_MS: f64 = 25.0;
-const SYNCS_MIN: u64 = 5;
-pub const STALLED_MS: u64 = 1_000;
+const MIN_FSYNC_SAMPLES: u64 = 5;
+pub const DISK_STALL_MS: u64 = 1_000;
 /// Warn when this percentage of the quota is used.
 const NEARLY_FULL_PERCENT: u64 = 80;
 /// A slow request causes a warning for this long after it finished.
-const RECENT_MS: u64 = 60_000;
+const SLOW_REQUEST_WINDOW_MS: u64 = 60_000;
 /// A certificate causes a warning in the last fifth of its lifetime, but for at most 30 days. Tools
 /// usually renew short-lived certificates when a third of the lifetime is left.
 const EXPIRY_LIFETIME_DIVISOR: i64 = 5;
-const EXPIRY_SECONDS: i64 = 30 * 86_400;
+const MAX_EXPIRY_NOTICE_SECONDS: i64 = 30 * 86_400;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -53,14 +54,14 @@ pub struct Warning {
     /// How the console shows the advice.
     #[serde(skip)]
     pub layout: AdviceLayout,
-    /// The index of the command that cannot be undone.
+    /// The index in `commands` of the irreversible command, if there is one.
     #[serde(skip)]
     pub irreversible: Option<usize>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AdviceLayout {
-    Whole,
+    Full,
     /// Show only this short remedy, so that it fits on one line.
     Brief(String),
     /// Show the advice in parts, around a quoted error.
@@ -88,7 +89,7 @@ pub(super) fn warning(kind: FindingKind, title: String, advice: impl Into<String
         advice: advice.into(),
         commands: vec![],
         details: None,
-        layout: AdviceLayout::Whole,
+        layout: AdviceLayout::Full,
         irreversible: None,
     }
 }
@@ -98,7 +99,7 @@ impl Warning {
         Warning { severity: Severity::Critical, ..self }
     }
 
-    pub(super) fn note_if(self, is_harmless: bool) -> Warning {
+    pub(super) fn downgrade_to_note_if(self, is_harmless: bool) -> Warning {
         if is_harmless { Warning { severity: Severity::Note, ..self } } else { self }
     }
 
@@ -111,7 +112,8 @@ impl Warning {
         self.with_tool_command("etcdctl", members, arguments)
     }
 
-    /// Adds the command that removes `member`, to be sent to `usable_endpoint`.
+    /// Adds a suggested command that removes `member`, with the members in `contact` as its
+    /// endpoints.
     pub(super) fn with_removal_command(self, contact: &[&Member], member: &Member) -> Warning {
         let finding = Warning { irreversible: Some(self.commands.len()), ..self };
         finding.with_command(contact, &format!("member remove {:x}", member.id))
@@ -143,50 +145,54 @@ impl Warning {
 /// All warnings, the critical ones first.
 pub fn warnings(observation: &Observation) -> Vec<Warning> {
     let mut all: Vec<_> = [
-        leader_problem(observation),
-        corruption(observation),
-        space::quota(observation),
-        reachability::unresponsive_members(observation),
+        check_leader(observation),
+        check_corrupt_alarm(observation),
+        space::check_quota(observation),
+        reachability::check_unresponsive_members(observation),
     ]
     .into_iter()
     .flatten()
     .collect();
-    all.extend(backup::all(observation));
-    all.extend(dry_runs::all(observation));
-    all.splice(0..0, divergence::all(observation));
+    all.extend(backup::findings(observation));
+    all.extend(dry_runs::findings(observation));
+    all.splice(0..0, divergence::findings(observation));
     for (member, trend) in observation.members() {
-        all.extend(reachability::broken_links(observation, member));
+        all.extend(reachability::check_broken_links(observation, member));
         match &member.report {
-            None => all.extend(missing_report(observation, member)),
+            None => all.extend(check_missing_report(observation, member)),
             Some(report) => {
-                all.extend(ignored_force(member, report));
-                all.extend(reachability::one_way_links(observation, member));
+                all.extend(check_ignored_force_flag(member, report));
+                all.extend(reachability::check_one_way_links(observation, member));
                 all.extend(
-                    foreign_join(member, report)
-                        .or_else(|| dry_runs::failed_rejoin(member, report)),
+                    check_join_cluster_mismatch(member, report)
+                        .or_else(|| dry_runs::check_rejoin_dry_run(member, report)),
                 );
                 all.extend(
-                    lag(member, trend).filter(|_| !divergence::has_diverged(observation, member)),
+                    check_lag(member, trend)
+                        .filter(|_| !divergence::has_diverged(observation, member)),
                 );
                 all.extend(
-                    slow_disk(member, report, trend)
-                        .or_else(|| failures::long_syncs(member, report)),
+                    check_slow_disk(member, report, trend)
+                        .or_else(|| failures::check_fsync_tail_latency(member, report)),
                 );
-                all.extend(audit::dropped_lines(member, report));
-                all.extend(space::free_space(member, report));
+                all.extend(audit::check_dropped_lines(member, report));
+                all.extend(space::check_free_space(member, report));
                 all.extend(super::private_tmp::check(member, report));
             }
         }
     }
-    all.extend(callers::all(observation));
-    all.extend(audit::failing_clients(observation));
-    all.extend(causes::all(observation));
-    all.extend(failures::all(observation));
-    all.extend(clocks::all(observation));
+    all.extend(callers::findings(observation));
+    all.extend(audit::check_denied_clients(observation));
+    all.extend(causes::findings(observation));
+    all.extend(failures::findings(observation));
+    all.extend(clocks::findings(observation));
     all.extend(space::early_warnings(observation));
-    all.extend(certificates(observation));
-    all.extend(slow_requests(observation).or_else(|| failures::high_p99_latency(observation)));
-    // Escape hidden characters everywhere, because errors and events can quote names too.
+    all.extend(check_certificate_expiry(observation));
+    all.extend(
+        check_slow_requests(observation).or_else(|| failures::check_p99_latency(observation)),
+    );
+    // Escape invisible characters in all text, because error messages and events can also contain
+    // user-supplied names.
     for warning in &mut all {
         warning.title = escape_hidden(&warning.title);
         warning.advice = escape_hidden(&warning.advice);
@@ -205,13 +211,13 @@ pub(super) fn usable_endpoint(observation: &Observation) -> Vec<&Member> {
     led.map(|(member, _)| member).take(1).collect()
 }
 
-fn ignored_force(member: &Member, report: &Report) -> Option<Warning> {
+fn check_ignored_force_flag(member: &Member, report: &Report) -> Option<Warning> {
     let title =
         format!("{} has no quorum, and has ignored --force-new-cluster", member_name(member));
     Some(warning(FindingKind::IgnoredForce, title, report.ignored_force.clone()?).critical())
 }
 
-fn leader_problem(observation: &Observation) -> Option<Warning> {
+fn check_leader(observation: &Observation) -> Option<Warning> {
     let title = match leader_status(observation) {
         LeaderStatus::Confirmed(..) => return None,
         LeaderStatus::NoQuorum(_) if observation.is_demo() => {
@@ -255,7 +261,7 @@ fn leader_problem(observation: &Observation) -> Option<Warning> {
 }
 
 /// Reports a member that has sent no report, if the reason is known.
-pub(super) fn missing_report(observation: &Observation, member: &Member) -> Option<Warning> {
+pub(super) fn check_missing_report(observation: &Observation, member: &Member) -> Option<Warning> {
     let name = member_name(member);
     let again = "Click it in the diagram and choose “Restart”.";
     let mut finding = match (&member.process, &member.error) {
@@ -294,11 +300,11 @@ pub(super) fn missing_report(observation: &Observation, member: &Member) -> Opti
         }
         (_, Some(_)) => return None,
     };
-    finding.advice += &reachability::describe_silence(observation, member);
+    finding.advice += &reachability::describe_downtime(observation, member);
     Some(if member.is_learner { finding } else { finding.critical() })
 }
 
-fn foreign_join(member: &Member, report: &Report) -> Option<Warning> {
+fn check_join_cluster_mismatch(member: &Member, report: &Report) -> Option<Warning> {
     let name = member_name(member);
     let title = format!("--join on {name} points to another cluster");
     let advice = format!(
@@ -311,7 +317,7 @@ fn foreign_join(member: &Member, report: &Report) -> Option<Warning> {
     (!report.foreign_join_urls.is_empty()).then(|| warning(FindingKind::ForeignJoin, title, advice))
 }
 
-fn lag(member: &Member, trend: Trend) -> Option<Warning> {
+fn check_lag(member: &Member, trend: Trend) -> Option<Warning> {
     let entries = if trend.lag? == 1 { "entry" } else { "entries" };
     let title = format!("{} lags by {} {entries}", member_name(member), format_count(trend.lag?));
     let advice = "Its serializable reads and watches are stale. After a restart it catches up \
@@ -322,9 +328,9 @@ fn lag(member: &Member, trend: Trend) -> Option<Warning> {
     )
 }
 
-fn slow_disk(member: &Member, report: &Report, trend: Trend) -> Option<Warning> {
+fn check_slow_disk(member: &Member, report: &Report, trend: Trend) -> Option<Warning> {
     let (name, stalled_ms) = (member_name(member), report.disk.stalled_ms);
-    if stalled_ms >= STALLED_MS {
+    if stalled_ms >= DISK_STALL_MS {
         let title = format!(
             "A write on {name} has waited {} for the disk",
             format_millis(stalled_ms as f64)
@@ -344,7 +350,7 @@ fn slow_disk(member: &Member, report: &Report, trend: Trend) -> Option<Warning> 
 }
 
 pub fn has_slow_syncs(trend: Trend) -> bool {
-    trend.sync_ms >= SLOW_SYNC_MS && trend.syncs >= SYNCS_MIN
+    trend.sync_ms >= SLOW_SYNC_MS && trend.syncs >= MIN_FSYNC_SAMPLES
 }
 
 /// The percentage of its quota that a member uses.
@@ -356,7 +362,7 @@ pub fn is_nearly_full(report: &Report) -> bool {
     percent_of_quota(report).is_some_and(|percent| percent >= NEARLY_FULL_PERCENT)
 }
 
-fn corruption(observation: &Observation) -> Option<Warning> {
+fn check_corrupt_alarm(observation: &Observation) -> Option<Warning> {
     observation.has_alarm("CORRUPT").then(|| {
         let advice = "The members' data has diverged. Stop the member whose hash differs, compare \
                       its keys with coracle utl diff, and move its data aside. Then disarm the \
@@ -373,8 +379,9 @@ fn corruption(observation: &Observation) -> Option<Warning> {
     })
 }
 
-/// Certificates are often issued together, so one warning lists all that expire soon.
-fn certificates(observation: &Observation) -> Option<Warning> {
+/// Reports certificates that expire soon. They are often issued together, so one warning lists them
+/// all.
+fn check_certificate_expiry(observation: &Observation) -> Option<Warning> {
     let mut soon = Vec::new();
     for (member, report) in observation.reports() {
         for certificate in &report.certificates {
@@ -382,7 +389,7 @@ fn certificates(observation: &Observation) -> Option<Warning> {
                 certificate.expires.saturating_sub((observation.cluster.now_ms / 1_000) as i64);
             let location = format!("{} of {}", certificate.flag, member_name(member));
             let lifetime = certificate.expires.saturating_sub(certificate.begins);
-            let notice = (lifetime / EXPIRY_LIFETIME_DIVISOR).clamp(1, EXPIRY_SECONDS);
+            let notice = (lifetime / EXPIRY_LIFETIME_DIVISOR).clamp(1, MAX_EXPIRY_NOTICE_SECONDS);
             soon.extend((left < notice).then_some((left, location)));
         }
     }
@@ -400,15 +407,16 @@ fn certificates(observation: &Observation) -> Option<Warning> {
     Some(if *left > 0 { finding } else { finding.critical() })
 }
 
-fn slow_requests(observation: &Observation) -> Option<Warning> {
+fn check_slow_requests(observation: &Observation) -> Option<Warning> {
     let all =
         observation.reports().flat_map(|(at, it)| it.slow_requests.iter().map(move |it| (at, it)));
-    let recent =
-        all.filter(|(_, it)| observation.cluster.now_ms.saturating_sub(it.at_ms) < RECENT_MS);
+    let recent = all.filter(|(_, it)| {
+        observation.cluster.now_ms.saturating_sub(it.at_ms) < SLOW_REQUEST_WINDOW_MS
+    });
     let recent: Vec<_> = recent.collect();
     let (member, slowest) = recent.iter().max_by_key(|(_, request)| request.took_ms)?;
     let longest = format_millis(slowest.took_ms as f64);
-    // Say "at least", because a report lists only the latest slow requests.
+    // The title says "at least", because a report lists only the latest slow requests.
     let requests = plural(recent.len() as u64, "slow request");
     let title = format!("At least {requests} in the last minute, up to {longest}");
     let spent = match &slowest.phases[..] {
@@ -425,10 +433,10 @@ fn slow_requests(observation: &Observation) -> Option<Warning> {
     } else {
         spent + "Check the leader, the disks and the links."
     };
-    // Up to 1 % of slow requests is normal on a busy machine.
+    // On a busy machine, it is normal for up to 1 % of requests to be slow.
     let are_rare = recent.iter().all(|(member, _)| {
         let sample = member.report.as_ref().and_then(|it| it.recent.as_ref()).map(|it| &it.sample);
         sample.is_some_and(|it| it.slow <= it.reads.plus(it.writes()).count / 100)
     });
-    Some(warning(FindingKind::SlowRequests, title, advice).note_if(are_rare))
+    Some(warning(FindingKind::SlowRequests, title, advice).downgrade_to_note_if(are_rare))
 }

@@ -9,14 +9,14 @@ use coracle_api::hidden::escape_hidden;
 use super::Output;
 use crate::commands::prefix_end;
 
-/// Prints into a buffer, which cannot fail.
+/// Like `writeln!`, but ignores the result, because writing to an in-memory buffer cannot fail.
 macro_rules! line {
     ($buffer:expr, $($argument:tt)*) => {
         let _ = writeln!($buffer, $($argument)*);
     };
 }
 
-pub(super) fn simple(out: &mut Vec<u8>, output: &Output) {
+pub(super) fn write_simple(out: &mut Vec<u8>, output: &Output) {
     match output {
         Output::AuthChanged { text, .. } => {
             line!(out, "{}", escape_hidden(text));
@@ -29,8 +29,8 @@ pub(super) fn simple(out: &mut Vec<u8>, output: &Output) {
             let roles: String = response.roles.iter().map(|role| format!(" {role}")).collect();
             line!(out, "User: {}\nRoles:{}", escape_hidden(name), escape_hidden(&roles));
         }
-        Output::UserList(response) => names(out, &response.users),
-        Output::RoleList(response) => names(out, &response.roles),
+        Output::UserList(response) => write_names(out, &response.users),
+        Output::RoleList(response) => write_names(out, &response.roles),
         Output::RoleGet(name, response) => {
             line!(out, "Role {}", escape_hidden(name));
             for (heading, kind) in [("KV Read:", Type::Read), ("KV Write:", Type::Write)] {
@@ -40,21 +40,21 @@ pub(super) fn simple(out: &mut Vec<u8>, output: &Output) {
                     line!(out, "\t[, <open ended>");
                 }
                 let held = |each: &&Permission| [kind, Type::Readwrite].contains(&each.perm_type());
-                response.perm.iter().filter(held).for_each(|each| permission(out, each));
+                response.perm.iter().filter(held).for_each(|each| write_permission(out, each));
             }
         }
         _ => {}
     }
 }
 
-fn names(out: &mut Vec<u8>, names: &[String]) {
+fn write_names(out: &mut Vec<u8>, names: &[String]) {
     for name in names {
         line!(out, "{}", escape_hidden(name));
     }
 }
 
-/// Prints a range as `[from, to)`, and whether it is a prefix.
-fn permission(out: &mut Vec<u8>, permission: &Permission) {
+/// Prints a permission's key range as `[from, to)`, and notes if the range is a prefix.
+fn write_permission(out: &mut Vec<u8>, permission: &Permission) {
     let (key, end) = (&permission.key[..], &permission.range_end[..]);
     out.push(b'\t');
     if end.is_empty() {

@@ -8,12 +8,12 @@ use coracle_api::etcdserverpb::{
 };
 use coracle_api::mvccpb::KeyValue;
 
-use super::simple::{alarm_type, event_type};
+use super::simple::{alarm_type_name, event_type_name};
 use super::{Output, Style, Unsupported};
 use crate::go::quote;
 
 pub(super) fn render(output: &Output, style: Style) -> Result<Vec<u8>, Unsupported> {
-    let mut out = Fields { text: String::new(), hex: style.hex };
+    let mut out = FieldsWriter { text: String::new(), hex: style.hex };
     match output {
         Output::Put(response) => out.put(response),
         Output::Get(response) => out.get(response),
@@ -22,7 +22,7 @@ pub(super) fn render(output: &Output, style: Style) -> Result<Vec<u8>, Unsupport
         Output::Watch(response) => {
             out.header(&response.header);
             for event in &response.events {
-                out.field("Type", event_type(event.r#type));
+                out.field("Type", event_type_name(event.r#type));
                 if let Some(prev_kv) = &event.prev_kv {
                     out.key_value("Prev", prev_kv);
                 }
@@ -59,8 +59,8 @@ pub(super) fn render(output: &Output, style: Style) -> Result<Vec<u8>, Unsupport
             out.header(&response.header);
             for alarm in &response.alarms {
                 out.id("MemberID", alarm.member_id);
-                out.field("AlarmType", alarm_type(alarm.alarm));
-                out.end_of_group();
+                out.field("AlarmType", alarm_type_name(alarm.alarm));
+                out.end_group();
             }
         }
         Output::AuthChanged { header, .. } => out.header(header),
@@ -79,18 +79,18 @@ pub(super) fn render(output: &Output, style: Style) -> Result<Vec<u8>, Unsupport
                 out.field("RangeEnd", quote(&permission.range_end));
             }
         }
-        _ => out.lists(output)?,
+        _ => out.list_output(output)?,
     }
     Ok(out.text.into_bytes())
 }
 
-struct Fields {
+struct FieldsWriter {
     text: String,
     /// Whether IDs are hexadecimal.
     hex: bool,
 }
 
-impl Fields {
+impl FieldsWriter {
     fn field(&mut self, name: &str, value: impl Display) {
         // Writing to a string cannot fail.
         let _ = writeln!(self.text, "\"{name}\" : {value}");
@@ -113,7 +113,7 @@ impl Fields {
         }
     }
 
-    fn end_of_group(&mut self) {
+    fn end_group(&mut self) {
         self.text.push('\n');
     }
 
@@ -193,12 +193,11 @@ impl Fields {
         let downgrade = status.downgrade_info.clone().unwrap_or_default();
         self.field("DowngradeTargetVersion", quote(downgrade.target_version.as_bytes()));
         self.field("DowngradeEnabled", downgrade.enabled);
-        self.end_of_group();
+        self.end_group();
     }
 
-    /// Writes the results that are lists of members or endpoints, with a group of fields for each
-    /// item.
-    fn lists(&mut self, output: &Output) -> Result<(), Unsupported> {
+    /// Writes a member list or a per-endpoint result, with one group of fields per item.
+    fn list_output(&mut self, output: &Output) -> Result<(), Unsupported> {
         match output {
             Output::MemberList(response) => {
                 self.header(&response.header);
@@ -212,16 +211,16 @@ impl Fields {
                         self.field("ClientURL", quote(url.as_bytes()));
                     }
                     self.field("IsLearner", member.is_learner);
-                    self.end_of_group();
+                    self.end_group();
                 }
             }
             Output::EndpointHealth(list) => {
                 for health in list {
                     self.field("Endpoint", quote(health.endpoint.as_bytes()));
                     self.field("Health", health.is_healthy);
-                    self.field("Took", &health.took);
+                    self.field("Took", &health.duration);
                     self.field("Error", &health.error);
-                    self.end_of_group();
+                    self.end_group();
                 }
             }
             Output::EndpointStatus(list) => {
@@ -235,7 +234,7 @@ impl Fields {
                     self.field("Endpoint", quote(endpoint.as_bytes()));
                     self.field("Hash", response.hash);
                     self.field("HashRevision", response.hash_revision);
-                    self.end_of_group();
+                    self.end_group();
                 }
             }
             _ => return Err(Unsupported),

@@ -11,8 +11,8 @@
 //! If a format does not support a result, the command fails with exit code 4. As in etcdctl, this
 //! happens *after* the request was sent: `put -w table` writes the key.
 //!
-//! The formats are those of etcdctl 3.7. Scripts find cells by their position, so tables have the
-//! borders of 3.5, and `table` and `simple` have its columns unless `--all-columns` is set.
+//! The formats are those of etcdctl 3.7. Scripts find cells by position, so tables keep the borders
+//! of 3.5, and `table` and `simple` keep the columns of 3.5 unless `--all-columns` is set.
 
 mod auth;
 mod fields;
@@ -75,7 +75,7 @@ pub(crate) struct Style {
     pub(crate) hex: bool,
     /// `get --print-value-only`: omit the keys.
     pub(crate) value_only: bool,
-    /// `--all-columns`: also the columns that etcdctl 3.5 does not have.
+    /// `--all-columns`: also print the columns that etcdctl 3.5 does not have.
     pub(crate) all_columns: bool,
 }
 
@@ -85,7 +85,7 @@ pub(crate) struct EndpointHealth {
     pub(crate) endpoint: String,
     pub(crate) is_healthy: bool,
     /// The duration of the check, formatted as in Go.
-    pub(crate) took: String,
+    pub(crate) duration: String,
     /// Why the endpoint is unhealthy, or empty.
     pub(crate) error: String,
 }
@@ -114,8 +114,8 @@ pub(crate) enum Output {
     EndpointHashKv(Vec<(String, HashKvResponse)>),
     Alarm(AlarmResponse),
     Downgrade(DowngradeAction, DowngradeResponse),
-    /// A change to users or roles: a human-readable message, and the header, which is the whole
-    /// response.
+    /// The result of a change to users or roles: a human-readable message, and the response header
+    /// (the response has no other fields).
     AuthChanged {
         text: String,
         header: Option<ResponseHeader>,

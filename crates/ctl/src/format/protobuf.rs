@@ -1,8 +1,8 @@
-//! `-w protobuf`: the reply's bytes.
+//! `-w protobuf`: the response in the protobuf wire format.
 //!
-//! For a lease, etcdctl writes only the bytes of the reply's *header*, and nothing for `revoke`,
-//! because its client wraps these replies in structs that embed the header. Programs that decode
-//! the output expect that, so it is the same here.
+//! For lease commands, etcdctl writes only the encoded response *header*, and nothing for `revoke`,
+//! because its client wraps these responses in structs that embed the header. Programs that decode
+//! the output expect that, so this module does the same.
 
 use coracle_api::etcdserverpb::{AuthEnableResponse, ResponseHeader, WatchResponse};
 use prost::Message;
@@ -21,10 +21,10 @@ pub(super) fn render(output: &Output) -> Result<Vec<u8>, Unsupported> {
             let shown = WatchResponse { watch_id, cancel_reason, ..response.clone() };
             shown.encode_to_vec()
         }
-        Output::LeaseGrant(response) => header(&response.header),
-        Output::LeaseKeepAlive(response) => header(&response.header),
-        Output::LeaseTimeToLive(response, _) => header(&response.header),
-        Output::LeaseList(response) => header(&response.header),
+        Output::LeaseGrant(response) => encode_header(&response.header),
+        Output::LeaseKeepAlive(response) => encode_header(&response.header),
+        Output::LeaseTimeToLive(response, _) => encode_header(&response.header),
+        Output::LeaseList(response) => encode_header(&response.header),
         Output::MemberList(response) => response.encode_to_vec(),
         Output::MemberAdd(response) => response.encode_to_vec(),
         Output::MemberRemove(_, response) => response.encode_to_vec(),
@@ -49,6 +49,6 @@ pub(super) fn render(output: &Output) -> Result<Vec<u8>, Unsupported> {
     })
 }
 
-fn header(header: &Option<ResponseHeader>) -> Vec<u8> {
+fn encode_header(header: &Option<ResponseHeader>) -> Vec<u8> {
     header.unwrap_or_default().encode_to_vec()
 }

@@ -1,4 +1,4 @@
-//! `-w simple`: lines for people and shell scripts.
+//! `-w simple`: plain text lines for humans and shell scripts.
 
 use std::io::Write;
 
@@ -10,7 +10,7 @@ use coracle_api::mvccpb::{KeyValue, event::EventType};
 
 use super::{EndpointHealth, Output, Rendered, Style, auth, table};
 
-/// Prints into a buffer, which cannot fail.
+/// Like `writeln!`, but ignores the result, because writing to an in-memory buffer cannot fail.
 macro_rules! line {
     ($buffer:expr, $($argument:tt)*) => {
         let _ = writeln!($buffer, $($argument)*);
@@ -21,11 +21,11 @@ pub(super) fn render(output: &Output, style: Style) -> Rendered {
     let mut rendered = Rendered::default();
     let out = &mut rendered.stdout;
     match output {
-        Output::Put(response) => put(out, style, response),
-        Output::Get(response) => get(out, style, response),
-        Output::Delete(response) => delete(out, style, response),
-        Output::Txn(response) => txn(out, style, response),
-        Output::Watch(response) => watch(out, style, response),
+        Output::Put(response) => write_put(out, style, response),
+        Output::Get(response) => write_get(out, style, response),
+        Output::Delete(response) => write_delete(out, style, response),
+        Output::Txn(response) => write_txn(out, style, response),
+        Output::Watch(response) => write_watch(out, style, response),
         Output::LeaseGrant(response) => {
             line!(out, "lease {:016x} granted with TTL({}s)", response.id, response.ttl);
         }
@@ -35,7 +35,7 @@ pub(super) fn render(output: &Output, style: Style) -> Rendered {
         Output::LeaseKeepAlive(response) => {
             line!(out, "lease {:016x} keepalived with TTL({})", response.id, response.ttl);
         }
-        Output::LeaseTimeToLive(response, keys) => time_to_live(out, response, *keys),
+        Output::LeaseTimeToLive(response, keys) => write_time_to_live(out, response, *keys),
         Output::LeaseList(response) => {
             line!(out, "found {} leases", response.leases.len());
             for lease in &response.leases {
@@ -71,7 +71,7 @@ pub(super) fn render(output: &Output, style: Style) -> Rendered {
         | Output::UserGet(..)
         | Output::UserList(_)
         | Output::RoleGet(..)
-        | Output::RoleList(_) => auth::simple(out, output),
+        | Output::RoleList(_) => auth::write_simple(out, output),
         Output::MoveLeader { from, to, .. } => {
             line!(out, "Leadership transferred from {from:x} to {to:x}");
         }
@@ -80,7 +80,7 @@ pub(super) fn render(output: &Output, style: Style) -> Rendered {
             let version = &response.version;
             line!(out, "Downgrade {done} success, cluster version {version}");
         }
-        Output::EndpointHealth(list) => health(&mut rendered, list),
+        Output::EndpointHealth(list) => write_health(&mut rendered, list),
         Output::MemberList(_) | Output::EndpointStatus(_) | Output::EndpointHashKv(_) => {
             for row in table::rows(output, style).unwrap_or_default().1 {
                 line!(out, "{}", row.join(", "));
@@ -94,14 +94,14 @@ fn cluster_id(header: &Option<ResponseHeader>) -> u64 {
     header.as_ref().map_or(0, |header| header.cluster_id)
 }
 
-fn key_value(out: &mut Vec<u8>, style: Style, kv: &KeyValue) {
+fn write_key_value(out: &mut Vec<u8>, style: Style, kv: &KeyValue) {
     if !style.value_only {
-        bytes(out, style, &kv.key);
+        write_bytes(out, style, &kv.key);
     }
-    bytes(out, style, &kv.value);
+    write_bytes(out, style, &kv.value);
 }
 
-fn bytes(out: &mut Vec<u8>, style: Style, value: &[u8]) {
+fn write_bytes(out: &mut Vec<u8>, style: Style, value: &[u8]) {
     if style.hex {
         for byte in value {
             let _ = write!(out, "\\x{byte:02x}");
@@ -112,59 +112,59 @@ fn bytes(out: &mut Vec<u8>, style: Style, value: &[u8]) {
     out.push(b'\n');
 }
 
-fn put(out: &mut Vec<u8>, style: Style, response: &PutResponse) {
+fn write_put(out: &mut Vec<u8>, style: Style, response: &PutResponse) {
     line!(out, "OK");
     if let Some(prev_kv) = &response.prev_kv {
-        key_value(out, style, prev_kv);
+        write_key_value(out, style, prev_kv);
     }
 }
 
-fn get(out: &mut Vec<u8>, style: Style, response: &RangeResponse) {
+fn write_get(out: &mut Vec<u8>, style: Style, response: &RangeResponse) {
     for kv in &response.kvs {
-        key_value(out, style, kv);
+        write_key_value(out, style, kv);
     }
 }
 
-fn delete(out: &mut Vec<u8>, style: Style, response: &DeleteRangeResponse) {
+fn write_delete(out: &mut Vec<u8>, style: Style, response: &DeleteRangeResponse) {
     line!(out, "{}", response.deleted);
     for kv in &response.prev_kvs {
-        key_value(out, style, kv);
+        write_key_value(out, style, kv);
     }
 }
 
-fn txn(out: &mut Vec<u8>, style: Style, response: &TxnResponse) {
+fn write_txn(out: &mut Vec<u8>, style: Style, response: &TxnResponse) {
     line!(out, "{}", if response.succeeded { "SUCCESS" } else { "FAILURE" });
     for operation in &response.responses {
         line!(out, "");
         match &operation.response {
-            Some(response_op::Response::ResponseRange(response)) => get(out, style, response),
-            Some(response_op::Response::ResponsePut(response)) => put(out, style, response),
+            Some(response_op::Response::ResponseRange(response)) => write_get(out, style, response),
+            Some(response_op::Response::ResponsePut(response)) => write_put(out, style, response),
             Some(response_op::Response::ResponseDeleteRange(response)) => {
-                delete(out, style, response);
+                write_delete(out, style, response);
             }
-            Some(response_op::Response::ResponseTxn(response)) => txn(out, style, response),
+            Some(response_op::Response::ResponseTxn(response)) => write_txn(out, style, response),
             None => {}
         }
     }
 }
 
-fn watch(out: &mut Vec<u8>, style: Style, response: &WatchResponse) {
+fn write_watch(out: &mut Vec<u8>, style: Style, response: &WatchResponse) {
     for event in &response.events {
-        line!(out, "{}", event_type(event.r#type));
+        line!(out, "{}", event_type_name(event.r#type));
         if let Some(prev_kv) = &event.prev_kv {
-            key_value(out, style, prev_kv);
+            write_key_value(out, style, prev_kv);
         }
         if let Some(kv) = &event.kv {
-            key_value(out, style, kv);
+            write_key_value(out, style, kv);
         }
     }
 }
 
-pub(super) fn event_type(number: i32) -> &'static str {
+pub(super) fn event_type_name(number: i32) -> &'static str {
     EventType::try_from(number).map_or("UNKNOWN", |kind| kind.as_str_name())
 }
 
-fn time_to_live(out: &mut Vec<u8>, response: &LeaseTimeToLiveResponse, keys: bool) {
+fn write_time_to_live(out: &mut Vec<u8>, response: &LeaseTimeToLiveResponse, keys: bool) {
     let id = response.id;
     if response.granted_ttl == 0 && response.ttl == -1 {
         line!(out, "lease {id:016x} already expired");
@@ -180,19 +180,19 @@ fn time_to_live(out: &mut Vec<u8>, response: &LeaseTimeToLiveResponse, keys: boo
     out.push(b'\n');
 }
 
-/// An alarm as its protobuf text form, which ends in a space.
+/// Formats an alarm in the protobuf text format, with a trailing space.
 fn alarm_text(alarm: &AlarmMember) -> String {
     let mut text = String::new();
     if alarm.member_id != 0 {
         text.push_str(&format!("memberID:{} ", alarm.member_id));
     }
     if alarm.alarm != 0 {
-        text.push_str(&format!("alarm:{} ", alarm_type(alarm.alarm)));
+        text.push_str(&format!("alarm:{} ", alarm_type_name(alarm.alarm)));
     }
     text
 }
 
-pub(super) fn alarm_type(number: i32) -> String {
+pub(super) fn alarm_type_name(number: i32) -> String {
     match AlarmType::try_from(number) {
         Ok(alarm) => alarm.as_str_name().into(),
         Err(_) => number.to_string(),
@@ -200,9 +200,9 @@ pub(super) fn alarm_type(number: i32) -> String {
 }
 
 /// Healthy endpoints are printed to standard output, the others to standard error.
-fn health(rendered: &mut Rendered, list: &[EndpointHealth]) {
+fn write_health(rendered: &mut Rendered, list: &[EndpointHealth]) {
     for health in list {
-        let EndpointHealth { endpoint, took, error, .. } = health;
+        let EndpointHealth { endpoint, duration: took, error, .. } = health;
         if error.is_empty() {
             line!(
                 rendered.stdout,

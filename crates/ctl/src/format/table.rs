@@ -24,9 +24,9 @@ const OPTIONAL_COLUMNS: [&str; 7] = [
 
 type Rows = (&'static [&'static str], Vec<Vec<String>>);
 
-/// The table of `output`; `None` if this result has no table.
+/// The headings and rows for `output`; `None` if this result has no table format.
 pub(super) fn rows(output: &Output, style: Style) -> Option<(Vec<&'static str>, Vec<Vec<String>>)> {
-    let (heading, mut rows) = all_columns(output)?;
+    let (heading, mut rows) = rows_with_all_columns(output)?;
     let mut heading = heading.to_vec();
     for index in (0..heading.len()).rev() {
         if !style.all_columns && OPTIONAL_COLUMNS.contains(&heading[index]) {
@@ -39,14 +39,14 @@ pub(super) fn rows(output: &Output, style: Style) -> Option<(Vec<&'static str>, 
     Some((heading, rows))
 }
 
-fn all_columns(output: &Output) -> Option<Rows> {
+fn rows_with_all_columns(output: &Output) -> Option<Rows> {
     Some(match output {
         Output::MemberList(response) => (
             &["ID", "STATUS", "NAME", "PEER ADDRS", "CLIENT ADDRS", "IS LEARNER"],
-            response.members.iter().map(member).collect(),
+            response.members.iter().map(member_row).collect(),
         ),
         Output::EndpointHealth(list) => {
-            (&["ENDPOINT", "HEALTH", "TOOK", "ERROR"], list.iter().map(health).collect())
+            (&["ENDPOINT", "HEALTH", "TOOK", "ERROR"], list.iter().map(health_row).collect())
         }
         Output::EndpointStatus(list) => (
             &[
@@ -67,16 +67,16 @@ fn all_columns(output: &Output) -> Option<Rows> {
                 "DOWNGRADE TARGET VERSION",
                 "DOWNGRADE ENABLED",
             ],
-            list.iter().map(status).collect(),
+            list.iter().map(status_row).collect(),
         ),
         Output::EndpointHashKv(list) => {
-            (&["ENDPOINT", "HASH", "HASH REVISION"], list.iter().map(hash_kv).collect())
+            (&["ENDPOINT", "HASH", "HASH REVISION"], list.iter().map(hash_kv_row).collect())
         }
         _ => return None,
     })
 }
 
-fn member(member: &Member) -> Vec<String> {
+fn member_row(member: &Member) -> Vec<String> {
     let status = if member.name.is_empty() { "unstarted" } else { "started" };
     vec![
         format!("{:x}", member.id),
@@ -88,12 +88,12 @@ fn member(member: &Member) -> Vec<String> {
     ]
 }
 
-fn health(health: &EndpointHealth) -> Vec<String> {
-    let EndpointHealth { endpoint, is_healthy, took, error } = health.clone();
-    vec![endpoint, is_healthy.to_string(), took, error]
+fn health_row(health: &EndpointHealth) -> Vec<String> {
+    let EndpointHealth { endpoint, is_healthy, duration, error } = health.clone();
+    vec![endpoint, is_healthy.to_string(), duration, error]
 }
 
-fn status((endpoint, status): &(String, StatusResponse)) -> Vec<String> {
+fn status_row((endpoint, status): &(String, StatusResponse)) -> Vec<String> {
     let member_id = status.header.as_ref().map_or(0, |header| header.member_id);
     let percent_in_use =
         (i128::from(status.db_size_in_use) * 100).checked_div(i128::from(status.db_size));
@@ -118,7 +118,7 @@ fn status((endpoint, status): &(String, StatusResponse)) -> Vec<String> {
     ]
 }
 
-fn hash_kv((endpoint, response): &(String, HashKvResponse)) -> Vec<String> {
+fn hash_kv_row((endpoint, response): &(String, HashKvResponse)) -> Vec<String> {
     vec![endpoint.clone(), response.hash.to_string(), response.hash_revision.to_string()]
 }
 
@@ -177,8 +177,8 @@ fn wrap(cell: &str) -> Vec<String> {
     let words: Vec<&str> = cell.split([' ', '\n']).collect();
     let widest = words.iter().map(|word| width(word)).max().unwrap_or(0);
     let limit = widest.max(width(cell).min(WRAP_WIDTH));
-    // For each index, the cheapest way to break the words from there on: its cost, and the end of
-    // its first line.
+    // `best[i]` describes the cheapest wrapping of `words[i..]`: its cost, and the index at which
+    // its first line ends.
     let mut best = vec![(usize::MAX, words.len()); words.len()];
     for start in (0..words.len()).rev() {
         let mut line = 0;

@@ -1,8 +1,8 @@
 //! Compares the output with fixtures recorded from etcdctl 3.5.1.
 //!
-//! Each file in `fixtures` has the command on its first line and the server's reply on the second
-//! (name and bytes of the message), then etcdctl's output in every format, `protobuf` in
-//! hexadecimal. `member promote` has only one format: in the others that release crashes.
+//! Each file in `fixtures` has the command on its first line and the server's response on the
+//! second (message name and bytes), then etcdctl's output in every format, `protobuf` in
+//! hexadecimal. `member promote` has only one format, because etcdctl 3.5.1 crashes in the others.
 //!
 //! Lines that etcdctl 3.7.1 prints differently are written by hand according to its source.
 
@@ -21,7 +21,7 @@ struct Fixture {
     command: String,
     output: Output,
     /// The format's name and the recorded output.
-    texts: Vec<(String, Vec<u8>)>,
+    expected_outputs: Vec<(String, Vec<u8>)>,
 }
 
 fn fixtures() -> Vec<(PathBuf, Fixture)> {
@@ -36,18 +36,18 @@ fn parse(file: &[u8]) -> Fixture {
     let mut lines = file.split_inclusive(|byte| *byte == b'\n');
     let mut text = || String::from_utf8(lines.next().unwrap().trim_ascii_end().to_vec()).unwrap();
     let (command, reply) = (text(), text());
-    let mut texts: Vec<(String, Vec<u8>)> = Vec::new();
+    let mut expected_outputs: Vec<(String, Vec<u8>)> = Vec::new();
     for line in lines {
         match line.strip_prefix(b"--- ") {
             Some(name) => {
                 let name = String::from_utf8(name.trim_ascii_end().to_vec()).unwrap();
-                texts.push((name, Vec::new()));
+                expected_outputs.push((name, Vec::new()));
             }
-            None => texts.last_mut().unwrap().1.extend_from_slice(line),
+            None => expected_outputs.last_mut().unwrap().1.extend_from_slice(line),
         }
     }
     let output = decode_output(&command, &reply);
-    Fixture { command, output, texts }
+    Fixture { command, output, expected_outputs }
 }
 
 fn decode_output(command: &str, reply: &str) -> Output {
@@ -92,10 +92,10 @@ fn decode_output(command: &str, reply: &str) -> Output {
 fn ctl_03_every_format_matches_etcdctl_byte_for_byte() {
     let fixtures = fixtures();
     assert!(fixtures.len() > 30);
-    for (path, Fixture { command, output, texts }) in fixtures {
-        assert!(!texts.is_empty(), "{}", path.display());
+    for (path, Fixture { command, output, expected_outputs }) in fixtures {
+        assert!(!expected_outputs.is_empty(), "{}", path.display());
         let style = Style { hex: command.contains("--hex"), ..Style::default() };
-        for (name, recorded) in texts {
+        for (name, recorded) in expected_outputs {
             let format = Format::parse(&name).unwrap();
             let shown = match render(&output, format, style) {
                 Ok(rendered) if format == Format::Protobuf => {
@@ -116,26 +116,26 @@ fn ctl_03_every_format_matches_etcdctl_byte_for_byte() {
     }
 }
 
-fn health(took: &str) -> Output {
+fn health_output(took: &str) -> Output {
     Output::EndpointHealth(vec![
         EndpointHealth {
             endpoint: "127.0.0.1:12379".into(),
             is_healthy: true,
-            took: took.into(),
+            duration: took.into(),
             error: String::new(),
         },
         EndpointHealth {
             endpoint: "127.0.0.1:1".into(),
             is_healthy: false,
-            took: "5.001850708s".into(),
+            duration: "5.001850708s".into(),
             error: "context deadline exceeded".into(),
         },
     ])
 }
 
 #[test]
-fn ctl_03_the_health_of_endpoints_in_every_format() {
-    let show = |format| render(&health("1.829399ms"), format, Style::default()).unwrap();
+fn ctl_03_endpoint_health_renders_in_every_format() {
+    let show = |format| render(&health_output("1.829399ms"), format, Style::default()).unwrap();
     let simple = show(Format::Simple);
     assert_eq!(
         String::from_utf8(simple.stdout).unwrap(),
@@ -169,7 +169,7 @@ fn ctl_03_the_health_of_endpoints_in_every_format() {
          \"Endpoint\" : \"127.0.0.1:1\"\n\"Health\" : false\n\"Took\" : 5.001850708s\n\
          \"Error\" : context deadline exceeded\n\n"
     );
-    assert_eq!(render(&health("1ms"), Format::Protobuf, Style::default()), Err(Unsupported));
+    assert_eq!(render(&health_output("1ms"), Format::Protobuf, Style::default()), Err(Unsupported));
 }
 
 #[test]
@@ -190,7 +190,7 @@ fn ctl_03_hex_and_value_only_affect_only_the_simple_format() {
     assert_eq!(show(true, true), b"\\x00\\xff\n");
 }
 
-fn printed(output: &Output, format: Format, style: Style) -> String {
+fn render_to_string(output: &Output, format: Format, style: Style) -> String {
     String::from_utf8(render(output, format, style).unwrap().stdout).unwrap()
 }
 
@@ -200,25 +200,25 @@ fn ctl_03_hex_applies_to_the_ids_of_leases_and_added_members() {
     let header = Some(ResponseHeader { cluster_id: 10, member_id: 11, ..Default::default() });
     for (id, text) in [(31, "000000000000001f"), (-31, "-00000000000001f")] {
         let output = Output::LeaseGrant(LeaseGrantResponse { header, id, ..Default::default() });
-        let fields = printed(&output, Format::Fields, style);
+        let fields = render_to_string(&output, Format::Fields, style);
         assert!(fields.contains(&format!("\"ID\" : {text}\n")), "{fields}");
     }
     let member = Member { id: 12, ..Default::default() };
     let added = MemberAddResponse { header, member: Some(member.clone()), members: vec![member] };
     assert_eq!(
-        printed(&Output::MemberAdd(added), Format::Json, style),
+        render_to_string(&Output::MemberAdd(added), Format::Json, style),
         "{\"header\":{\"cluster_id\":\"a\",\"member_id\":\"b\"},\
          \"member\":{\"ID\":\"c\"},\"members\":[{\"ID\":\"c\"}]}\n"
     );
 }
 
 #[test]
-fn ctl_03_the_role_root_is_shown_with_all_keys() {
+fn ctl_03_the_root_role_is_shown_with_access_to_all_keys() {
     let everything = Permission { perm_type: 2, range_end: "\0".into(), ..Default::default() };
     for perm in [Vec::new(), vec![everything]] {
         let output = Output::RoleGet("root".into(), AuthRoleGetResponse { header: None, perm });
         assert_eq!(
-            printed(&output, Format::Simple, Style::default()),
+            render_to_string(&output, Format::Simple, Style::default()),
             "Role root\nKV Read:\n\t[, <open ended>\nKV Write:\n\t[, <open ended>\n"
         );
     }

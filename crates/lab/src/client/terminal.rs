@@ -114,7 +114,7 @@ impl Environment for Terminal {
         })
     }
 
-    fn variable(&self, name: &str) -> Option<String> {
+    fn env_var(&self, name: &str) -> Option<String> {
         let endpoints = || {
             let all = self.nodes.iter().map(|node| format!("{}:2379", node_name(*node)));
             all.collect::<Vec<_>>().join(",")

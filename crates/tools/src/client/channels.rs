@@ -17,7 +17,7 @@ use tonic::{ConnectError, Status};
 
 use super::dial::{COLD_START_TIMEOUT, Dialer, Dialers};
 use super::fetch;
-use super::grpc::{is_from_learner, probe, probe_leader, rpc_error};
+use super::grpc::{is_learner_rejection, probe, probe_leader, rpc_error};
 
 /// Minimum keepalive interval. gRPC servers treat shorter ones as abuse; etcd's client uses the
 /// same minimum.
@@ -26,20 +26,21 @@ const MIN_KEEPALIVE: Duration = Duration::from_secs(10);
 const STREAM_WINDOW: u32 = 1024 * 1024;
 const CONNECTION_WINDOW: u32 = 16 * 1024 * 1024;
 /// How long to wait for a server's first bytes before assuming that it supports gRPC.
-const GREETING_TIMEOUT: Duration = Duration::from_secs(1);
+const PREFACE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The error of [`Channels::connect`] for a server that speaks only HTTP/1.
-const NO_GRPC: &str = "the server does not support gRPC";
+const NO_GRPC_ERROR: &str = "the server does not support gRPC";
 /// The cause reported if a server closes the connection instead of sending an HTTP/2 frame.
-const NO_GREETING: &str =
+const NO_PREFACE_ERROR: &str =
     "no HTTP/2 response; check whether the server requires TLS or a client certificate";
 /// How long to wait for one endpoint before the next one is tried in parallel (RFC 8305, section
 /// 5).
 const CONNECTION_ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
-/// Connections to all endpoints, opened on demand. One is used until it fails.
+/// Lazily opened connections to all endpoints. Calls use the current connection until it fails, and
+/// then fail over to the next.
 #[derive(Clone)]
 pub(super) struct Channels {
-    all: Arc<[Channel]>,
+    channels: Arc<[Channel]>,
     current: Arc<AtomicUsize>,
 }
 
@@ -54,50 +55,54 @@ impl Channels {
         let mut dialers = Dialers::new(&connection.tls)?;
         let mut targets = Vec::with_capacity(connection.endpoints.len());
         let mut failure = None;
-        for text in &connection.endpoints {
-            match dialers.endpoint(text) {
+        for address in &connection.endpoints {
+            match dialers.endpoint(address) {
                 Ok((endpoint, dialer)) => {
                     let endpoint = configure_endpoint(endpoint, connection).connect_timeout(limit);
-                    targets.push(DialTarget { text, endpoint, dialer });
+                    targets.push(DialTarget { address, endpoint, dialer });
                 }
                 Err(error) => failure = Some(error),
             }
         }
-        // An invalid endpoint counts as unreachable if there are others.
+        // Fail only if all endpoints are invalid. Otherwise an invalid endpoint is skipped, like an
+        // unreachable one.
         if let Some(failure) = failure.filter(|_| targets.is_empty()) {
             return Err(failure);
         }
-        let (index, first) = first_to_respond(&targets, limit).await?;
+        let (index, first) = dial_first_healthy(&targets, limit).await?;
         targets.rotate_left(index);
         let others = targets.into_iter().skip(1).map(DialTarget::dial_lazily);
-        let all = iter::once(first).chain(others).collect();
-        Ok(Channels { all, current: Arc::default() })
+        let channels = iter::once(first).chain(others).collect();
+        Ok(Channels { channels, current: Arc::default() })
     }
 
     pub(super) fn count(&self) -> usize {
-        self.all.len()
+        self.channels.len()
     }
 
     /// Returns a set with only the connection that is in use, which disables failover.
     pub(super) fn only_current(&self) -> Channels {
-        Channels { all: Arc::new([self.current().1]), current: Arc::default() }
+        Channels { channels: Arc::new([self.current().1]), current: Arc::default() }
     }
 
     /// The connection to use, and its index.
     pub(super) fn current(&self) -> (usize, Channel) {
         let number = self.current.load(Ordering::Relaxed);
-        (number, self.all[number].clone())
+        (number, self.channels[number].clone())
     }
 
     /// Like [`Channels::current`], but returns a learner only if all endpoints are learners.
-    /// Streams need this check beforehand, because their requests cannot be sent again.
+    /// Streams must check this before opening, because their requests cannot be retried.
     pub(super) async fn skip_learners(&self) -> Result<(usize, Channel), Status> {
         let mut number = self.current.load(Ordering::Relaxed);
         for _ in 1..self.count() {
-            match probe(&self.all[number]).await {
-                Err(status) if is_from_learner(&status) => self.record_failure(number, &status),
-                // Opening the stream would wait for the dial timeout a second time.
-                Err(status) if code_of(&status) == tonic::Code::Unavailable => {
+            match probe(&self.channels[number]).await {
+                Err(status) if is_learner_rejection(&status) => {
+                    self.record_failure(number, &status)
+                }
+                // Fail now, because opening the stream would wait for the dial timeout a second
+                // time.
+                Err(status) if normalized_code(&status) == tonic::Code::Unavailable => {
                     self.record_failure(number, &status);
                     return Err(status);
                 }
@@ -105,15 +110,15 @@ impl Channels {
             }
             number = (number + 1) % self.count();
         }
-        Ok((number, self.all[number].clone()))
+        Ok((number, self.channels[number].clone()))
     }
 
     /// Records a failed call on connection `number`: after `Unavailable` or a learner's rejection,
     /// the next connection is used.
     pub(super) fn record_failure(&self, number: usize, status: &Status) {
-        if code_of(status) == tonic::Code::Unavailable || is_from_learner(status) {
-            let next = (number + 1) % self.all.len();
-            // Does nothing if another call has already switched.
+        if normalized_code(status) == tonic::Code::Unavailable || is_learner_rejection(status) {
+            let next = (number + 1) % self.channels.len();
+            // A no-op if a concurrent call has already failed over.
             _ = self.current.compare_exchange(number, next, Ordering::Relaxed, Ordering::Relaxed);
         }
     }
@@ -121,7 +126,7 @@ impl Channels {
 
 /// An endpoint with its dialer.
 struct DialTarget<'a> {
-    text: &'a str,
+    address: &'a str,
     endpoint: Endpoint,
     dialer: Dialer,
 }
@@ -149,45 +154,46 @@ impl DialTarget<'_> {
     async fn dial(&self) -> Result<Channel, RpcError> {
         let dialled = self.endpoint.connect_with_connector(self.dialer.clone()).await;
         let channel = dialled.map_err(|error| {
-            if error_chain(error.source()).any(is_without_http2) {
-                return no_grpc();
+            if error_chain(error.source()).any(is_http2_rejected) {
+                return no_grpc_error();
             }
-            cannot_connect(self.text, error.source().unwrap_or(&error))
+            connect_error(self.address, error.source().unwrap_or(&error))
         })?;
-        if !self.dialer.speaks_no_http2(GREETING_TIMEOUT).await {
+        if !self.dialer.lacks_http2(PREFACE_TIMEOUT).await {
             return Ok(channel);
         }
-        // A server that is stopping or rejects our TLS settings looks the same, but serves no
-        // HTTP/1 response.
+        // Confirm with an HTTP/1 request: a server that is shutting down or rejects our TLS
+        // settings also sends no HTTP/2 frame, but does not respond to HTTP/1 either.
         match timeout(COLD_START_TIMEOUT, fetch::read(self.dialer.clone(), "/version")).await {
-            Ok(Ok(_)) => Err(no_grpc()),
+            Ok(Ok(_)) => Err(no_grpc_error()),
             // In TLS 1.3, a rejected client certificate is reported only after the handshake.
             Ok(Err(error)) if error.chain().any(is_tls_error) => {
-                Err(cannot_connect(self.text, error.root_cause()))
+                Err(connect_error(self.address, error.root_cause()))
             }
-            _ => Err(unreachable_error(self.text, NO_GREETING)),
+            _ => Err(unreachable_error(self.address, NO_PREFACE_ERROR)),
         }
     }
 
-    /// The error if the response to a probe shows that this endpoint cannot serve gRPC calls.
-    fn failure_in(&self, status: &Status) -> Option<RpcError> {
+    /// Converts a probe's status to an error if it shows that this endpoint cannot serve gRPC
+    /// calls.
+    fn probe_error(&self, status: &Status) -> Option<RpcError> {
         if let Some(cause) = causes(status).find(|cause| is_tls_error(*cause)) {
-            return Some(cannot_connect(self.text, cause));
+            return Some(connect_error(self.address, cause));
         }
-        // A proxy's error does not tell which protocol the server behind it speaks.
+        // A gateway error from a proxy does not reveal whether the server behind it supports gRPC.
         if ["502", "503", "504"].iter().any(|code| has_http_status(status, code)) {
-            return Some(unreachable_error(self.text, status.message()));
+            return Some(unreachable_error(self.address, status.message()));
         }
-        has_http_status(status, "4").then(no_grpc)
+        has_http_status(status, "4").then(no_grpc_error)
     }
 
-    /// Connects to the only endpoint. Web servers with TLS speak HTTP/2 as well, so a first request
-    /// finds out whether this one serves gRPC.
+    /// Connects to the only endpoint. Ordinary HTTPS servers also speak HTTP/2, so with TLS a probe
+    /// request checks that the endpoint serves gRPC.
     async fn dial_sole_endpoint(&self) -> Result<Channel, RpcError> {
         let channel = self.dial().await?;
         if self.dialer.is_secure()
             && let Ok(Err(status)) = timeout(COLD_START_TIMEOUT, probe(&channel)).await
-            && let Some(failure) = self.failure_in(&status)
+            && let Some(failure) = self.probe_error(&status)
         {
             return Err(failure);
         }
@@ -202,12 +208,14 @@ impl DialTarget<'_> {
         // cold start.
         let limit = if self.dialer.is_secure() { limit.max(COLD_START_TIMEOUT) } else { limit };
         let health = match timeout(limit, probe_leader(&channel)).await {
-            Ok(Err(status)) if is_from_learner(&status) => EndpointHealth::Learner,
+            Ok(Err(status)) if is_learner_rejection(&status) => EndpointHealth::Learner,
             Ok(Err(status)) if status.message() == Error::NoLeader.message() => {
                 EndpointHealth::Leaderless
             }
             // Any other error also shows that the server responds.
-            Ok(Err(status)) => self.failure_in(&status).map_or(Ok(EndpointHealth::Serving), Err)?,
+            Ok(Err(status)) => {
+                self.probe_error(&status).map_or(Ok(EndpointHealth::Serving), Err)?
+            }
             Ok(Ok(())) => EndpointHealth::Serving,
             Err(_) => {
                 return Err(rpc_error(Code::DeadlineExceeded, "context deadline exceeded".into()));
@@ -217,11 +225,11 @@ impl DialTarget<'_> {
     }
 }
 
-/// Dials the targets in order, starting each when the previous one has failed or has not responded
-/// for a while. Returns the index and connection of the first voter with a leader. Other members
-/// fail most calls, so the healthiest of them is chosen only if all remaining targets have failed
-/// or not responded for a while.
-async fn first_to_respond(
+/// Dials the targets in order, starting the next when the previous one fails or
+/// `CONNECTION_ATTEMPT_DELAY` elapses. Returns the index and connection of the first voter that has
+/// a leader. Learners and leaderless members fail most calls, so the healthiest of them is chosen
+/// only if all other targets have failed or not responded within that delay.
+async fn dial_first_healthy(
     targets: &[DialTarget<'_>],
     limit: Duration,
 ) -> Result<(usize, Channel), RpcError> {
@@ -260,8 +268,8 @@ async fn first_to_respond(
     }
 }
 
-pub(crate) fn no_grpc() -> RpcError {
-    rpc_error(Code::Unimplemented, NO_GRPC.to_owned())
+pub(crate) fn no_grpc_error() -> RpcError {
+    rpc_error(Code::Unimplemented, NO_GRPC_ERROR.to_owned())
 }
 
 fn unreachable_error(endpoint: &str, cause: &str) -> RpcError {
@@ -269,7 +277,7 @@ fn unreachable_error(endpoint: &str, cause: &str) -> RpcError {
 }
 
 /// The error of a failed connection. It marks TLS failures for [`RpcError::is_tls_failure`].
-pub(super) fn cannot_connect(endpoint: &str, cause: Cause<'_>) -> RpcError {
+pub(super) fn connect_error(endpoint: &str, cause: Cause<'_>) -> RpcError {
     match error_chain(Some(cause)).find(|cause| is_tls_error(*cause)) {
         Some(cause) => unreachable_error(endpoint, &format!("{HANDSHAKE_FAILED}: {cause}")),
         None => unreachable_error(endpoint, &cause.to_string()),
@@ -293,7 +301,7 @@ pub(super) fn configure_endpoint(endpoint: Endpoint, connection: &ConnectionConf
 
 /// The code of a failed call. As in etcd's client, every broken connection counts as `Unavailable`;
 /// tonic reports some as `Canceled` or `Unknown`.
-pub(super) fn code_of(status: &Status) -> tonic::Code {
+pub(super) fn normalized_code(status: &Status) -> tonic::Code {
     // A member that becomes unavailable in the middle of a message resets the stream with this
     // reason.
     let is_lost =
@@ -306,7 +314,7 @@ pub(super) fn code_of(status: &Status) -> tonic::Code {
     let is_broken = |cause: Cause<'_>| {
         cause.downcast_ref().is_some_and(is_lost) || cause.downcast_ref().is_some_and(is_closed)
     };
-    // When etcd with TLS stops, it ends its streams without a status.
+    // When etcd with TLS shuts down, it closes its streams without a gRPC status.
     let is_truncated = status.message().starts_with("protocol error: missing grpc-status trailer");
     match is_truncated || causes(status).any(|cause| is_unsent(cause) || is_broken(cause)) {
         true => tonic::Code::Unavailable,
@@ -325,7 +333,7 @@ fn error_chain(first: Option<Cause<'_>>) -> impl Iterator<Item = Cause<'_>> {
 }
 
 /// Whether a server with TLS rejected HTTP/2.
-fn is_without_http2(cause: Cause<'_>) -> bool {
+fn is_http2_rejected(cause: Cause<'_>) -> bool {
     let error = cause.downcast_ref::<io::Error>();
     error.is_some_and(|error| error.kind() == io::ErrorKind::Unsupported)
 }
@@ -349,23 +357,24 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn connecting_fails_with_a_hint_if_the_server_closes_each_connection() {
+    async fn connect_error_has_a_hint_if_server_closes_the_connection() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let text = &format!("http://{}", listener.local_addr().unwrap());
         tokio::spawn(async move {
             while let Ok((socket, _)) = listener.accept().await {
-                // Closing earlier could fail the client's handshake, which has its own error.
+                // Wait for the client's first bytes: closing earlier could fail its handshake,
+                // which gives a different error.
                 _ = socket.readable().await;
             }
         });
         let (endpoint, dialer) = Dialers::new(&Tls::default()).unwrap().endpoint(text).unwrap();
-        let error = DialTarget { text, endpoint, dialer }.dial().await.unwrap_err();
-        let message = format!("cannot connect to {text}: {NO_GREETING}");
+        let error = DialTarget { address: text, endpoint, dialer }.dial().await.unwrap_err();
+        let message = format!("cannot connect to {text}: {NO_PREFACE_ERROR}");
         assert_eq!(error, rpc_error(Code::Unavailable, message));
     }
 
     #[tokio::test]
-    async fn a_connection_that_ends_before_the_response_headers_is_unavailable() {
+    async fn close_before_response_headers_maps_to_unavailable() {
         for is_reset in [true, false] {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             let url = format!("http://{}", listener.local_addr().unwrap());
@@ -381,7 +390,7 @@ mod tests {
             };
             let (response, ()) = tokio::join!(probe(&channel), server);
             let status = response.unwrap_err();
-            assert_eq!(code_of(&status), tonic::Code::Unavailable, "{status:?}");
+            assert_eq!(normalized_code(&status), tonic::Code::Unavailable, "{status:?}");
             // The server may have executed the call, so a write must not be retried.
             assert!(!causes(&status).any(is_unsent), "{status:?}");
         }

@@ -19,9 +19,9 @@ use super::grpc::rpc_error;
 /// tonic would allocate 8 KiB for every call.
 const BUFFER_BYTES: usize = 256;
 /// A stream's messages are batched up to this many bytes.
-const YIELD_BYTES: usize = 32 * 1024;
+const STREAM_BATCH_BYTES: usize = 32 * 1024;
 /// Capacity of a stream's queue of unsent requests.
-const QUEUED_REQUESTS: usize = 1024;
+const REQUEST_QUEUE_CAPACITY: usize = 1024;
 
 pub(super) fn encode(request: &impl Message) -> Bytes {
     request.encode_to_vec().into()
@@ -48,7 +48,7 @@ pub(super) fn decode_replies<A: Message + Default + 'static>(
 pub(super) fn duplex<Q: Message, A: Message + Default + 'static>(
     open: impl FnOnce(ReceiverStream<Bytes>) -> ReplyStream<Bytes>,
 ) -> BidiStream<Q, A> {
-    let (sender, receiver) = mpsc::channel(QUEUED_REQUESTS);
+    let (sender, receiver) = mpsc::channel(REQUEST_QUEUE_CAPACITY);
     BidiStream {
         requests: Box::new(RequestQueue(sender)),
         replies: decode_replies(open(receiver.into())),
@@ -92,7 +92,7 @@ impl Encoder for BytesCodec {
     }
 
     fn buffer_settings(&self) -> BufferSettings {
-        BufferSettings::new(BUFFER_BYTES, YIELD_BYTES)
+        BufferSettings::new(BUFFER_BYTES, STREAM_BATCH_BYTES)
     }
 }
 
@@ -105,6 +105,6 @@ impl Decoder for BytesCodec {
     }
 
     fn buffer_settings(&self) -> BufferSettings {
-        BufferSettings::new(BUFFER_BYTES, YIELD_BYTES)
+        BufferSettings::new(BUFFER_BYTES, STREAM_BATCH_BYTES)
     }
 }

@@ -28,8 +28,8 @@ use super::grpc::rpc_error;
 
 /// The `User-Agent` header, without which CDNs may block requests.
 pub(super) const USER_AGENT_VALUE: &str = concat!("coracle/", env!("CARGO_PKG_VERSION"));
-/// How long a server may take to respond to the first request. A store at the edge may be queued
-/// for a cold start. A short command fails earlier, at its own timeout.
+/// The timeout for the first response, which is long because an edge deployment may be waiting for
+/// a cold start. A short-running command fails earlier, at its command timeout.
 pub(super) const COLD_START_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// Dials one endpoint.
@@ -39,7 +39,7 @@ pub(super) struct Dialer {
     tls: Option<Arc<Connector>>,
     server_name: Option<String>,
     /// Whether the server's first bytes were HTTP/2; `None` until they arrive.
-    greeting: Arc<watch::Sender<Option<bool>>>,
+    speaks_http2: Arc<watch::Sender<Option<bool>>>,
 }
 
 /// Creates dialers from the TLS settings that a command's endpoints share.
@@ -93,7 +93,7 @@ impl Dialers {
             tls => tls,
         };
         let authority = authority(&url);
-        let bad = |error| invalid(format!("bad endpoint {text}: {error}"));
+        let bad = |error| invalid_input_error(format!("bad endpoint {text}: {error}"));
         // tonic always sees a plain connection; the dialer adds TLS. Requests carry the true
         // scheme.
         let mut endpoint = Endpoint::from_shared(format!("http://{authority}"))
@@ -104,7 +104,7 @@ impl Dialers {
             endpoint = endpoint.origin(origin.map_err(|error| bad(error.to_string()))?);
         }
         let server_name = self.server_name.clone();
-        Ok((endpoint, Dialer { url, tls, server_name, greeting: Arc::default() }))
+        Ok((endpoint, Dialer { url, tls, server_name, speaks_http2: Arc::default() }))
     }
 
     fn fallback(&mut self) -> Result<Arc<Connector>, RpcError> {
@@ -137,11 +137,11 @@ fn connector(tls: &Tls, protocol: Option<&'static str>) -> Result<Arc<Connector>
     };
     Connector::new(identity, &TlsPolicy::default())
         .map(Arc::new)
-        .map_err(|error| invalid(error.to_string()))
+        .map_err(|error| invalid_input_error(error.to_string()))
 }
 
-/// Whether an endpoint is a web address (`https` without a port), such as a store at the edge. etcd
-/// does not listen there, and such servers may speak HTTP/2 without gRPC.
+/// Whether an endpoint is a hosted URL (`https` without a port), such as an edge deployment. etcd
+/// does not listen on that port, and such servers may speak HTTP/2 without gRPC.
 pub fn is_hosted(text: &str) -> bool {
     let Some((scheme, rest)) = text::unquoted(text).split_once("://") else { return false };
     let address = rest.split(['/', '?', '#']).next().unwrap_or_default();
@@ -151,14 +151,14 @@ pub fn is_hosted(text: &str) -> bool {
 
 struct ParsedEndpoint {
     url: Url,
-    /// Whether the scheme leaves it to the flags to enable TLS.
+    /// Whether the TLS flags, rather than the scheme, determine if TLS is used.
     tls_follows_flags: bool,
 }
 
 fn parse(text: &str) -> Result<ParsedEndpoint, RpcError> {
     let text = text::unquoted(text);
-    let bad = |error| invalid(format!("bad endpoint {text}: {error}"));
-    // `unix:path` is gRPC's form, and `unixs:path` is what etcd's client makes of it.
+    let bad = |error| invalid_input_error(format!("bad endpoint {text}: {error}"));
+    // `unix:path` is gRPC's syntax, and `unixs:path` is the TLS variant in etcd's client.
     for (prefix, secure) in [("unix:", false), ("unixs:", true)] {
         let path = text.strip_prefix(prefix).filter(|path| !path.starts_with("//"));
         if let Some(path) = path {
@@ -177,7 +177,7 @@ fn parse(text: &str) -> Result<ParsedEndpoint, RpcError> {
     let port = if is_hosted(text) { ":443" } else { "" };
     let mut url =
         Url::parse(&format!("{scheme}://{rest}{port}")).map_err(|error| bad(error.to_string()))?;
-    // As in Go, `:2379` means this machine.
+    // As in Go, an empty host, as in `:2379`, means localhost.
     if let Address::Tcp { host, .. } = &mut url.address
         && host.is_empty()
     {
@@ -186,7 +186,7 @@ fn parse(text: &str) -> Result<ParsedEndpoint, RpcError> {
     Ok(ParsedEndpoint { url, tls_follows_flags })
 }
 
-fn invalid(text: String) -> RpcError {
+fn invalid_input_error(text: String) -> RpcError {
     rpc_error(Code::InvalidArgument, text)
 }
 
@@ -221,8 +221,8 @@ impl Dialer {
 
     /// Whether the connected server lacks HTTP/2, and therefore gRPC. HTTP/2 servers send a frame
     /// immediately; a server that is silent for `limit` is assumed to be a slow HTTP/2 server.
-    pub(super) async fn speaks_no_http2(&self, limit: Duration) -> bool {
-        let mut greeting = self.greeting.subscribe();
+    pub(super) async fn lacks_http2(&self, limit: Duration) -> bool {
+        let mut greeting = self.speaks_http2.subscribe();
         let greeting = timeout(limit, greeting.wait_for(Option::is_some)).await;
         matches!(greeting, Ok(Ok(is_http2)) if *is_http2 == Some(false))
     }
@@ -231,13 +231,14 @@ impl Dialer {
 /// A connection that inspects the server's first byte.
 pub(super) struct FirstByteProbe {
     stream: Stream,
-    greeting: Option<Arc<watch::Sender<Option<bool>>>>,
+    speaks_http2: Option<Arc<watch::Sender<Option<bool>>>>,
 }
 
 impl Drop for FirstByteProbe {
-    /// A write can fail before anything is read, if the server closes the connection at once.
+    /// Reports "not HTTP/2" if nothing was read: a write can fail first, if the server closes the
+    /// connection immediately.
     fn drop(&mut self) {
-        if let Some(greeting) = self.greeting.take() {
+        if let Some(greeting) = self.speaks_http2.take() {
             greeting.send_replace(Some(false));
         }
     }
@@ -252,10 +253,11 @@ impl AsyncRead for FirstByteProbe {
         let before = buffer.filled().len();
         let polled = Pin::new(&mut self.stream).poll_read(cx, buffer);
         if polled.is_ready()
-            && let Some(greeting) = self.greeting.take()
+            && let Some(greeting) = self.speaks_http2.take()
         {
-            // An HTTP/2 frame begins with its length, whose first byte is 0 here; `HTTP/1.1 …` does
-            // not. Some servers close a connection that they do not understand.
+            // An HTTP/2 frame begins with its length, whose first byte is 0 here, unlike `HTTP/1.1
+            // …`. EOF also counts as no HTTP/2, because some servers close the connection on an
+            // unknown protocol.
             greeting.send_replace(Some(buffer.filled().get(before) == Some(&0)));
         }
         polled
@@ -304,9 +306,9 @@ impl Service<Uri> for Dialer {
     fn call(&mut self, _: Uri) -> Self::Future {
         let dialer = self.clone();
         Box::pin(async move {
-            let greeting = Some(dialer.greeting.clone());
+            let speaks_http2 = Some(dialer.speaks_http2.clone());
             let stream = dialer.dial().await?.into_inner();
-            Ok(TokioIo::new(FirstByteProbe { stream, greeting }))
+            Ok(TokioIo::new(FirstByteProbe { stream, speaks_http2 }))
         })
     }
 }
@@ -316,7 +318,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ctl_01_endpoints_are_read_with_and_without_schemes_and_spaces() {
+    fn ctl_01_endpoints_parse_with_optional_scheme_and_spaces() {
         for (text, url, follows_flags) in [
             (":2379", "http://localhost:2379", true),
             ("http://:2379", "http://localhost:2379", false),

@@ -13,8 +13,8 @@ use tokio::time::timeout;
 
 use super::dial::{Dialer, Dialers, USER_AGENT_VALUE};
 
-/// A response body is truncated after this many bytes. `check takeover` must still see the
-/// beginning of a longer one.
+/// A longer response body is truncated to this many bytes rather than rejected, because `check
+/// takeover` needs its beginning.
 const BODY_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// The body of `GET path` from the first endpoint of `connection`.
@@ -36,7 +36,7 @@ pub(super) async fn read(dialer: Dialer, path: &str) -> anyhow::Result<String> {
     read_text(response.into_body()).await
 }
 
-/// Sends a request. The response's body arrives only as fast as the caller reads it.
+/// Sends a request. The response body is streamed with backpressure.
 pub(super) async fn send(
     dialer: Dialer,
     request: request::Builder,
@@ -51,7 +51,7 @@ pub(super) async fn send(
     Ok(response.await?)
 }
 
-/// The beginning of a body, up to [`BODY_BYTES_MAX`].
+/// Reads a body as a string, truncated to [`BODY_BYTES_MAX`].
 pub(super) async fn read_text(mut body: Incoming) -> anyhow::Result<String> {
     let mut page = Vec::new();
     while page.len() < BODY_BYTES_MAX
@@ -72,7 +72,8 @@ mod tests {
 
     use super::*;
 
-    /// Reads a page from a server that sends `response`, and closes only after the client.
+    /// Sends a `GET` to a mock server that replies with `response`, and keeps the connection open
+    /// until the client closes it.
     async fn read_from_server(response: &str) -> Result<String, String> {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let endpoint = format!("http://{}", listener.local_addr().unwrap());
@@ -104,7 +105,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_the_status_code_decides_success() {
+    async fn success_depends_only_on_the_status_code() {
         let response = "HTTP/1.1 404 Not Found\r\nVia: 200 a\r\nContent-Length: 9\r\n\r\npart";
         assert_eq!(read_from_server(response).await.unwrap_err(), "answered 404 Not Found");
     }

@@ -1,9 +1,10 @@
 //! [`Client`] over gRPC.
 //!
-//! The first endpoint that responds is used until it fails, then the next one. A unary call that
-//! was never sent (no connection) is tried on all endpoints until one accepts it; the caller sets
-//! the deadline. An idempotent call is also retried for a while after `Unavailable`. etcd's client
-//! does the same, because retrying a write could apply it twice (Jepsen on jetcd 0.8.2).
+//! The first endpoint that responds is used until it fails, and then the client fails over to the
+//! next. A unary call that was never sent (no connection) is tried on all endpoints until one
+//! accepts it; the caller sets the deadline. Only idempotent calls are also retried for a while
+//! after `Unavailable`, as in etcd's client, because retrying a write could apply it twice (Jepsen
+//! on jetcd 0.8.2).
 //!
 //! A call with a stale token is retried with a new one. A stream always starts with a new token,
 //! because some streams report a stale one too late for a retry.
@@ -31,15 +32,15 @@ use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::Channel;
 use tonic::{Request, Status};
 
-use super::channels::{Channels, causes, code_of, is_unsent};
+use super::channels::{Channels, causes, is_unsent, normalized_code};
 use super::codec::{BytesCodec, decode, decode_replies, decode_reply, duplex, encode};
 
 /// The largest request that etcd's client sends by default, in bytes.
 const DEFAULT_SEND_BYTES: usize = 2 * 1024 * 1024;
 const DEFAULT_RECEIVE_BYTES: usize = i32::MAX as usize;
 /// Maximum attempts of a call that fails because users or roles change concurrently.
-const MAX_ATTEMPTS: u32 = 10;
-/// Pause after each round in which no endpoint could be reached.
+const MAX_AUTH_ATTEMPTS: u32 = 10;
+/// The backoff after all endpoints have been tried once and none was reachable.
 const UNSENT_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// Maximum attempts of a call that members reject temporarily, and the delay between them (as in
 /// etcd's client).
@@ -72,7 +73,7 @@ impl MessageLimits {
         MessageLimits { send: DEFAULT_SEND_BYTES, receive: DEFAULT_RECEIVE_BYTES };
 
     /// Rejects a message that is too large to send, with the error of Go's client.
-    pub(super) fn check_sent(self, message: &[u8]) -> Result<(), RpcError> {
+    pub(super) fn check_send_size(self, message: &[u8]) -> Result<(), RpcError> {
         let (length, limit) = (message.len(), self.send);
         if length <= limit {
             return Ok(());
@@ -88,7 +89,7 @@ impl GrpcClient {
         let channels = Channels::connect(&connection).await?;
         let or = |bytes, default| if bytes == 0 { default } else { bytes };
         let (user, token) = match connection.credentials {
-            // As in Go's client, an incomplete pair of name and password means no login.
+            // As in Go's client, skip the login if the name or the password is empty.
             Some(Credentials::User(name, password)) => {
                 let is_whole = !name.is_empty() && !password.is_empty();
                 (is_whole.then_some((name, password)), None)
@@ -112,7 +113,7 @@ impl GrpcClient {
         Ok(client)
     }
 
-    /// Gets a token, if there is a user.
+    /// Authenticates and stores a new token. A no-op if the client has no user name and password.
     async fn log_in(&self) -> Result<(), RpcError> {
         let Some((name, password)) = self.user.clone() else { return Ok(()) };
         let request = encode(&AuthenticateRequest { name, password });
@@ -139,12 +140,12 @@ impl GrpcClient {
     /// Makes a unary call, and retries it with a new token if the current one is stale. That is
     /// safe for every call, because the server checks the token first.
     async fn call(&self, effect: Effect, rpc: &str, message: Bytes) -> Result<Bytes, RpcError> {
-        self.limits.check_sent(&message)?;
+        self.limits.check_send_size(&message)?;
         let mut attempts = 1;
         loop {
             let token = self.token().clone();
             match self.call_with_failover(Some(effect), token, rpc, message.clone()).await {
-                Err(status) if attempts < MAX_ATTEMPTS && self.is_retryable(&status) => {
+                Err(status) if attempts < MAX_AUTH_ATTEMPTS && self.is_retryable(&status) => {
                     attempts += 1;
                     self.log_in().await?;
                 }
@@ -153,9 +154,9 @@ impl GrpcClient {
         }
     }
 
-    /// Whether a new token may help: the current one has expired or was lost, or users or roles
-    /// have changed since the call arrived. The latter also happens to clients that authenticate
-    /// with a certificate.
+    /// Whether to retry with a new token: the current token has expired or is unknown to the
+    /// server, or users or roles have changed since the call arrived. The latter also affects
+    /// clients that authenticate with a certificate.
     fn is_retryable(&self, status: &Status) -> bool {
         match store_error(status) {
             Error::AuthOldRevision => true,
@@ -165,8 +166,9 @@ impl GrpcClient {
     }
 
     /// Makes a unary call, failing over to other endpoints if that is safe. A call that was never
-    /// sent is retried indefinitely: the caller sets the deadline. A login has no `effect`, and
-    /// tries every endpoint only once, because some callers have no deadline and the others retry.
+    /// sent is retried indefinitely: the caller sets the deadline. `effect` is `None` for a login,
+    /// which tries each endpoint only once, because its callers either have no deadline or retry it
+    /// themselves.
     async fn call_with_failover(
         &self,
         effect: Option<Effect>,
@@ -174,7 +176,7 @@ impl GrpcClient {
         rpc: &str,
         message: Bytes,
     ) -> Result<Bytes, Status> {
-        // The user's limits apply to the command, and not to its log-in.
+        // The configured message size limits apply to the command's calls, but not to the login.
         let limits = effect.map_or(MessageLimits::DEFAULT, |_| self.limits);
         let (mut tried, mut rejections, mut learners) = (0, 0, 0);
         loop {
@@ -182,10 +184,10 @@ impl GrpcClient {
             let request = with_token(message.clone(), token.as_ref());
             let is_last = tried + 1 >= self.channels.count();
             let status = match unary(channel.clone(), limits, rpc, request).await {
-                // A member that rejects clients lists the members from its own table, which may be
-                // wrong.
+                // A diverged member still serves its member table, which may be wrong, so fail over
+                // to another endpoint.
                 Ok(response) if !is_last && ["MemberList", CLUSTER_RPC].contains(&rpc) => {
-                    if !rejects_clients(channel, token.as_ref()).await {
+                    if !is_diverged(channel, token.as_ref()).await {
                         return Ok(response);
                     }
                     Status::unavailable(DIVERGENCE_MESSAGE)
@@ -196,18 +198,19 @@ impl GrpcClient {
             self.channels.record_failure(number, &status);
             // A learner's rejection is not counted as an attempt, so a voter's error decides the
             // retry.
-            learners = if is_from_learner(&status) { learners + 1 } else { 0 };
+            learners = if is_learner_rejection(&status) { learners + 1 } else { 0 };
             if (1..self.channels.count()).contains(&learners) {
                 continue;
             }
             tried += 1;
             let is_round_over = tried % self.channels.count() == 0;
             let is_unsent = causes(&status).any(is_unsent);
-            let is_unavailable = is_unsent || code_of(&status) == tonic::Code::Unavailable;
+            let is_unavailable = is_unsent || normalized_code(&status) == tonic::Code::Unavailable;
             match effect {
                 _ if learners > 0 => return Err(status),
                 None if is_unavailable && !is_round_over => {}
-                // A member that rejects clients has not executed the call.
+                // Safe to retry: the call was never sent, or a diverged member rejected it without
+                // executing it.
                 Some(_)
                     if (is_unsent || status.message() == DIVERGENCE_MESSAGE) && !is_round_over => {}
                 Some(_) if is_unsent => sleep(UNSENT_RETRY_DELAY).await,
@@ -223,8 +226,8 @@ impl GrpcClient {
     }
 }
 
-/// Whether the member on `channel` says that no majority agrees with its data.
-async fn rejects_clients(channel: Channel, token: Option<&Token>) -> bool {
+/// Whether the member on `channel` reports that its data has diverged from the majority.
+async fn is_diverged(channel: Channel, token: Option<&Token>) -> bool {
     let response =
         unary(channel, MessageLimits::DEFAULT, "Status", with_token(Bytes::new(), token)).await;
     let status = decode::<StatusResponse>(response.map_err(status_error)).ok();
@@ -247,7 +250,7 @@ fn store_error(status: &Status) -> Error {
     Error::from_wire(status.code() as u32, status.message().to_owned())
 }
 
-/// The error with its causes, which tonic's own text leaves out.
+/// Converts a status to an error that includes its causes, which tonic's message omits.
 pub(super) fn status_error(status: Status) -> RpcError {
     let mut message = status.message().to_owned();
     for cause in causes(&status) {
@@ -256,11 +259,11 @@ pub(super) fn status_error(status: Status) -> RpcError {
             message = format!("{message}: {text}");
         }
     }
-    RpcError { code: code_of(&status) as u32, message }
+    RpcError { code: normalized_code(&status) as u32, message }
 }
 
 /// The path of the RPC called `rpc`, which may differ in case: `HashKv` for `HashKV`.
-fn path_of(rpc: &str) -> Result<PathAndQuery, Status> {
+fn rpc_path(rpc: &str) -> Result<PathAndQuery, Status> {
     let own = [("Moment", moment::PATH), ("EndBackup", backup::END_PATH)];
     let by_path = [CLUSTER_RPC, CALLERS_RPC, DISCONNECT_RPC, LOCKS_RPC, HEALTH_RPC];
     let mut paths = (rpcs::ALL.iter().map(|it| (it.name, it.path)))
@@ -293,7 +296,7 @@ async fn unary(
 ) -> Result<Bytes, Status> {
     let mut grpc = ready(channel, limits).await?;
     Ok(grpc
-        .client_streaming(request.map(single_request), path_of(rpc)?, BytesCodec)
+        .client_streaming(request.map(single_request), rpc_path(rpc)?, BytesCodec)
         .await?
         .into_inner())
 }
@@ -317,9 +320,9 @@ fn require_leader<Q>(request: &mut Request<Q>) {
     request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
 }
 
-/// Whether a learner has rejected the call without executing it. Only the text identifies this
-/// error, because etcd changed its code in 3.6.
-pub(super) fn is_from_learner(status: &Status) -> bool {
+/// Whether a learner has rejected the call without executing it. The error is matched by its
+/// message, because etcd changed its code in 3.6.
+pub(super) fn is_learner_rejection(status: &Status) -> bool {
     status.message() == Error::NotSupportedForLearner.message()
 }
 
@@ -343,11 +346,11 @@ impl Client for GrpcClient {
     unary! { end_backup EndBackup Writes EndBackupRequest EndBackupResponse; }
 
     fn watch(&self) -> BidiStream<WatchRequest, WatchResponse> {
-        duplex(|requests| self.replies("Watch", requests.boxed(), LeaderRequirement::Required))
+        duplex(|requests| self.open_stream("Watch", requests.boxed(), LeaderRequirement::Required))
     }
 
     fn watch_without_leader(&self) -> BidiStream<WatchRequest, WatchResponse> {
-        duplex(|requests| self.replies("Watch", requests.boxed(), LeaderRequirement::Optional))
+        duplex(|requests| self.open_stream("Watch", requests.boxed(), LeaderRequirement::Optional))
     }
 
     fn ping(&self) -> Reply<'_, ()> {
@@ -371,7 +374,7 @@ impl Client for GrpcClient {
     }
 
     fn range_stream(&self, request: RangeRequest) -> ReplyStream<RangeStreamResponse> {
-        decode_replies(self.replies(
+        decode_replies(self.open_stream(
             "RangeStream",
             single_request(encode(&request)),
             LeaderRequirement::Optional,
@@ -380,12 +383,12 @@ impl Client for GrpcClient {
 
     fn lease_keep_alive(&self) -> BidiStream<LeaseKeepAliveRequest, LeaseKeepAliveResponse> {
         duplex(|requests| {
-            self.replies("LeaseKeepAlive", requests.boxed(), LeaderRequirement::Required)
+            self.open_stream("LeaseKeepAlive", requests.boxed(), LeaderRequirement::Required)
         })
     }
 
     fn snapshot(&self, request: SnapshotRequest) -> ReplyStream<SnapshotResponse> {
-        decode_replies(self.replies(
+        decode_replies(self.open_stream(
             "Snapshot",
             single_request(encode(&request)),
             LeaderRequirement::Optional,
@@ -393,7 +396,7 @@ impl Client for GrpcClient {
     }
 }
 
-/// Whether a member ends a stream when it has no leader (`WithRequireLeader` in Go).
+/// Whether the member should cancel a stream when it has no leader (`WithRequireLeader` in Go).
 #[derive(PartialEq)]
 enum LeaderRequirement {
     Required,
@@ -402,7 +405,7 @@ enum LeaderRequirement {
 
 impl GrpcClient {
     /// Opens a stream. If that fails, the error is the first item.
-    fn replies(
+    fn open_stream(
         &self,
         rpc: &'static str,
         requests: BoxStream<'static, Bytes>,
@@ -421,7 +424,7 @@ impl GrpcClient {
                 status_error(status)
             };
             let mut grpc = ready(channel, client.limits).await.map_err(&failed)?;
-            let path = path_of(rpc).map_err(status_error)?;
+            let path = rpc_path(rpc).map_err(status_error)?;
             let stream = grpc.streaming(request, path, BytesCodec).await.map_err(&failed)?;
             Ok(stream.into_inner().map_err(failed))
         };

@@ -29,7 +29,7 @@ use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest;
 
-use super::channels::cannot_connect;
+use super::channels::connect_error;
 use super::codec::{decode, decode_replies, decode_reply, duplex, encode};
 use super::dial::{COLD_START_TIMEOUT, Dialer, Dialers, USER_AGENT_VALUE};
 use super::fetch;
@@ -56,9 +56,9 @@ fn endpoint_path(endpoint: &str) -> &str {
     address.find('/').map_or("", |start| address[start..].trim_end_matches('/'))
 }
 
-/// The part of an endpoint's path that selects a store or a member at the edge: `/store/NAME`,
-/// `/member/NUMBER`, or both, with all that precedes them. Other paths are ignored.
-fn prefix_of(endpoint: &str) -> &str {
+/// The prefix of an endpoint's path, up to and including the segments that select a store or a
+/// member at the edge: `/store/NAME`, `/member/NUMBER`, or both. A path without them is ignored.
+fn routing_prefix(endpoint: &str) -> &str {
     let path = endpoint_path(endpoint);
     match path.rsplit('/').nth(1) {
         Some("store" | "member") => path,
@@ -66,9 +66,10 @@ fn prefix_of(endpoint: &str) -> &str {
     }
 }
 
-/// Explains why an endpoint's path is ignored, if it is. Requests then reach the default store.
-pub(crate) fn ignored_path(endpoint: &str) -> Option<String> {
-    (prefix_of(endpoint) != endpoint_path(endpoint)).then(|| {
+/// Returns a warning if the endpoint's path selects no store and is ignored. Requests then reach
+/// the default store.
+pub(crate) fn ignored_path_warning(endpoint: &str) -> Option<String> {
+    (routing_prefix(endpoint) != endpoint_path(endpoint)).then(|| {
         format!(
             "the path of {} selects no store: use /store/NAME, or no path for the default store",
             unquoted(endpoint)
@@ -76,7 +77,7 @@ pub(crate) fn ignored_path(endpoint: &str) -> Option<String> {
     })
 }
 
-/// A path of the gateway.
+/// The URL path of an RPC on the JSON gateway.
 #[derive(Clone, Copy)]
 struct GatewayPath(&'static str);
 
@@ -85,16 +86,16 @@ fn path(rpc: &'static str) -> GatewayPath {
     GatewayPath(coracle_gateway::path_of(rpc).unwrap_or(rpc))
 }
 
-fn unknown(error: impl ToString) -> RpcError {
+fn unknown_error(error: impl ToString) -> RpcError {
     rpc_error(Code::Unknown, error.to_string())
 }
 
-fn unavailable(error: impl ToString) -> RpcError {
+fn unavailable_error(error: impl ToString) -> RpcError {
     rpc_error(Code::Unavailable, error.to_string())
 }
 
 /// The error that a response or one of its lines reports.
-fn error_in(value: &Value) -> Option<RpcError> {
+fn parse_error(value: &Value) -> Option<RpcError> {
     let error = value.get("error").filter(|error| error.is_object()).unwrap_or(value);
     let message = error["message"].as_str().unwrap_or_default().to_owned();
     Some(RpcError { code: error["code"].as_u64()? as u32, message })
@@ -111,22 +112,24 @@ async fn error_from_response(response: Response<Incoming>) -> RpcError {
         }
         _ => Code::Unknown,
     };
-    let reported = serde_json::from_str(&text).ok().as_ref().and_then(error_in);
+    let reported = serde_json::from_str(&text).ok().as_ref().and_then(parse_error);
     reported.unwrap_or_else(|| rpc_error(code, format!("the server responded with {status}")))
 }
 
-/// The next line of `body` that is not blank. `buffer` keeps what has arrived after it.
+/// Reads the next non-blank line of `body`. Any bytes received after that line remain in `buffer`.
 async fn next_line(body: &mut Incoming, buffer: &mut BytesMut) -> Result<Option<String>, RpcError> {
     loop {
         if let Some(end) = buffer.iter().position(|byte| *byte == b'\n') {
             let line = buffer.split_to(end + 1);
             if !line.trim_ascii().is_empty() {
-                return String::from_utf8(line.to_vec()).map(Some).map_err(unknown);
+                return String::from_utf8(line.to_vec()).map(Some).map_err(unknown_error);
             }
         } else if buffer.len() > LINE_BYTES_MAX {
-            return Err(unknown("a line of the response is too long"));
+            return Err(unknown_error("a line of the response is too long"));
         } else if let Some(frame) = body.frame().await {
-            buffer.extend_from_slice(&frame.map_err(unavailable)?.into_data().unwrap_or_default());
+            buffer.extend_from_slice(
+                &frame.map_err(unavailable_error)?.into_data().unwrap_or_default(),
+            );
         } else if buffer.is_empty() {
             return Ok(None);
         } else {
@@ -137,23 +140,24 @@ async fn next_line(body: &mut Incoming, buffer: &mut BytesMut) -> Result<Option<
 
 impl GatewayPath {
     fn method(&self) -> Result<&'static Method, RpcError> {
-        coracle_gateway::find(self.0).ok_or_else(|| unknown(format!("no method at {}", self.0)))
+        coracle_gateway::find(self.0)
+            .ok_or_else(|| unknown_error(format!("no method at {}", self.0)))
     }
 
     fn encode_request(&self, request: &[u8]) -> Result<tungstenite::Message, RpcError> {
-        let json = self.method()?.request_json(request).map_err(unknown)?;
+        let json = self.method()?.request_json(request).map_err(unknown_error)?;
         Ok(tungstenite::Message::text(json))
     }
 
     /// Parses one JSON message as a reply or an error.
     fn decode_response(&self, text: &str) -> Result<Bytes, RpcError> {
         let method = self.method()?;
-        let value: Value = serde_json::from_str(text).map_err(unknown)?;
-        if let Some(error) = error_in(&value) {
+        let value: Value = serde_json::from_str(text).map_err(unknown_error)?;
+        if let Some(error) = parse_error(&value) {
             return Err(error);
         }
         let reply = if method.server_streams() { &value["result"] } else { &value };
-        let reply = method.read_reply(reply.to_string().as_bytes()).map_err(unknown)?;
+        let reply = method.read_reply(reply.to_string().as_bytes()).map_err(unknown_error)?;
         Ok(reply.into())
     }
 
@@ -168,7 +172,7 @@ impl GatewayPath {
                     text.to_text().ok().map(|text| self.decode_response(text))
                 }
                 Ok(_) => None,
-                Err(error) => Some(Err(unavailable(error))),
+                Err(error) => Some(Err(unavailable_error(error))),
             })
         })
     }
@@ -179,7 +183,8 @@ impl JsonClient {
     pub async fn connect(connection: &ConnectionConfig) -> Result<JsonClient, RpcError> {
         let endpoint = connection.endpoints.first().map_or("", String::as_str);
         let (_, dialer) = Dialers::for_http1(&connection.tls)?.endpoint(endpoint)?;
-        let mut client = JsonClient { dialer, token: None, prefix: prefix_of(endpoint).to_owned() };
+        let mut client =
+            JsonClient { dialer, token: None, prefix: routing_prefix(endpoint).to_owned() };
         if client.dialer.is_secure() {
             client.check_tls(endpoint).await?;
         }
@@ -200,20 +205,21 @@ impl JsonClient {
             }
             _ => return Ok(client),
         };
-        client.token = Some(token.parse().map_err(unknown)?);
+        client.token = Some(token.parse().map_err(unknown_error)?);
         Ok(client)
     }
 
     /// Checks the TLS handshake up front, because streams would retry a rejected certificate
-    /// forever. TLS 1.3 reports a rejected client certificate only in place of a response.
-    /// `OPTIONS` does not wake a store at the edge.
+    /// forever. This takes a request, because TLS 1.3 reports a rejected client certificate only
+    /// after the handshake. The request uses `OPTIONS`, which does not wake a hibernating store at
+    /// the edge.
     async fn check_tls(&self, endpoint: &str) -> Result<(), RpcError> {
         let request = Request::options(format!("{}/version", self.prefix));
         let response = fetch::send(self.dialer.clone(), request, Bytes::new());
         match timeout(COLD_START_TIMEOUT, response).await {
             Ok(Ok(_)) => Ok(()),
-            Ok(Err(error)) => Err(cannot_connect(endpoint, error.root_cause())),
-            Err(elapsed) => Err(cannot_connect(endpoint, &elapsed)),
+            Ok(Err(error)) => Err(connect_error(endpoint, error.root_cause())),
+            Err(elapsed) => Err(connect_error(endpoint, &elapsed)),
         }
     }
 
@@ -229,7 +235,7 @@ impl JsonClient {
             request = request.header(AUTHORIZATION, token.clone());
         }
         let response = fetch::send(self.dialer.clone(), request, body).await;
-        let response = response.map_err(|error| unavailable(format!("{error:#}")))?;
+        let response = response.map_err(|error| unavailable_error(format!("{error:#}")))?;
         match response.status() {
             StatusCode::OK => Ok(response.into_body()),
             _ => Err(error_from_response(response).await),
@@ -238,28 +244,28 @@ impl JsonClient {
 
     async fn open(&self, path: &str) -> Result<Socket, RpcError> {
         let address = format!("ws://{}{}{path}", self.dialer.authority(), self.prefix);
-        let mut request = address.into_client_request().map_err(unknown)?;
+        let mut request = address.into_client_request().map_err(unknown_error)?;
         request.headers_mut().insert(USER_AGENT, HeaderValue::from_static(USER_AGENT_VALUE));
         if let Some(token) = &self.token {
             request.headers_mut().insert(AUTHORIZATION, token.clone());
         }
-        let stream = self.dialer.clone().dial().await.map_err(unavailable)?.into_inner();
+        let stream = self.dialer.clone().dial().await.map_err(unavailable_error)?.into_inner();
         let opened = tokio_tungstenite::client_async(request, stream).await;
-        Ok(opened.map_err(unavailable)?.0)
+        Ok(opened.map_err(unavailable_error)?.0)
     }
 
     async fn call(&self, path: GatewayPath, request: Bytes) -> Result<Bytes, RpcError> {
         let mut socket = self.open(path.0).await?;
-        socket.send(path.encode_request(&request)?).await.map_err(unknown)?;
+        socket.send(path.encode_request(&request)?).await.map_err(unknown_error)?;
         let reply = pin!(path.decode_responses(socket)).next().await;
         reply.unwrap_or_else(|| Err(rpc_error(Code::Unavailable, "there was no response".into())))
     }
 
     /// A server-streaming call over HTTP, which provides backpressure.
-    fn replies(&self, path: GatewayPath, request: Bytes) -> ReplyStream<Bytes> {
+    fn server_stream(&self, path: GatewayPath, request: Bytes) -> ReplyStream<Bytes> {
         let client = self.clone();
         let opened = async move {
-            let json = path.method()?.request_json(&request).map_err(unknown)?;
+            let json = path.method()?.request_json(&request).map_err(unknown_error)?;
             let body = client.request(http::Method::POST, path.0, json.into()).await?;
             let next = move |(mut body, mut buffer): (Incoming, BytesMut)| async move {
                 match next_line(&mut body, &mut buffer).await? {
@@ -288,7 +294,7 @@ impl JsonClient {
                 }
                 pending().await
             };
-            // The stream ends with the replies, even if requests are still being written.
+            // End the stream when the replies end, even if requests are still being written.
             let read = path.decode_responses(texts).map(Some).chain(stream::once(ready(None)));
             let both = stream::select(read, stream::once(written));
             Ok(both.take_while(|reply| ready(reply.is_some())).filter_map(ready))
@@ -302,7 +308,7 @@ async fn send(
     path: &GatewayPath,
     request: &[u8],
 ) -> Result<(), RpcError> {
-    sink.send(path.encode_request(request)?).await.map_err(unknown)
+    sink.send(path.encode_request(request)?).await.map_err(unknown_error)
 }
 
 macro_rules! unary {
@@ -326,16 +332,16 @@ impl Client for JsonClient {
     }
 
     fn snapshot(&self, request: SnapshotRequest) -> ReplyStream<SnapshotResponse> {
-        decode_replies(self.replies(path("Snapshot"), encode(&request)))
+        decode_replies(self.server_stream(path("Snapshot"), encode(&request)))
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::prefix_of;
+    use super::routing_prefix;
 
     #[test]
-    fn only_a_store_or_a_member_in_an_endpoint_precedes_the_paths() {
+    fn only_store_and_member_paths_become_the_routing_prefix() {
         for (endpoint, prefix) in [
             ("example.com:80", ""),
             ("https://example.com/v3", ""),
@@ -343,7 +349,7 @@ mod tests {
             ("https://example.com/app/store/a%2Fb?x=/", "/app/store/a%2Fb"),
             ("example.com/store/a/member/3", "/store/a/member/3"),
         ] {
-            assert_eq!(prefix_of(endpoint), prefix);
+            assert_eq!(routing_prefix(endpoint), prefix);
         }
     }
 }

@@ -10,11 +10,11 @@ pub(crate) mod plain_port;
 mod upload;
 mod upstream;
 
-pub(crate) use self::channels::no_grpc;
+pub(crate) use self::channels::no_grpc_error;
 pub use self::dial::{Dialers, is_hosted};
 pub use self::fetch::get;
 pub use self::grpc::{GrpcClient, rpc_error};
 pub use self::json::JsonClient;
-pub(crate) use self::json::ignored_path;
+pub(crate) use self::json::ignored_path_warning;
 pub(crate) use self::upload::upload;
 pub use self::upstream::{Metadata, ResponseStream, Upstream};

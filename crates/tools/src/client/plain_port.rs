@@ -13,8 +13,8 @@ use super::fetch;
 const NO_TLS_ERRORS: [&str; 2] = ["received corrupt message", "tls handshake eof"];
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Replaces the message of a connection error if the endpoint responds to plain HTTP. The probe
-/// carries no credentials.
+/// Rewrites a TLS connection error to say that the port is plaintext, if the endpoint responds to a
+/// plain HTTP probe. The probe carries no credentials.
 pub(crate) async fn explain(error: RpcError, connection: &ConnectionConfig) -> RpcError {
     let is_named = |endpoint: &&String| error.message.contains(&format!(" {endpoint}: "));
     if NO_TLS_ERRORS.iter().any(|symptom| error.message.contains(symptom))

@@ -1,4 +1,4 @@
-//! Restores a snapshot in a store at the edge, in parts (`edge/src/restore/upload.rs`).
+//! Restores a store at the edge by multipart snapshot upload (`edge/src/restore/upload.rs`).
 //!
 //! All of the upload's requests are idempotent, so all are retried.
 
@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::fetch;
 use super::grpc::rpc_error;
-use super::json::{JsonClient, ignored_path};
+use super::json::{JsonClient, ignored_path_warning};
 
 /// The size of each part. It is far below Cloudflare's request limit of 100 MB, so that a retry is
 /// cheap.
@@ -29,16 +29,16 @@ struct RequestTimeouts {
     /// The timeout of one attempt.
     attempt: Duration,
     /// How long a request is retried after its first failure.
-    retries: Duration,
+    retry_window: Duration,
 }
 
 /// The default timeouts, chosen because a user's token expires after five minutes without a
 /// request.
 const DEFAULT_TIMEOUTS: RequestTimeouts =
-    RequestTimeouts { attempt: Duration::from_secs(4 * 60), retries: Duration::from_secs(60) };
+    RequestTimeouts { attempt: Duration::from_secs(4 * 60), retry_window: Duration::from_secs(60) };
 /// The timeouts of the first request, so that a wrong endpoint fails fast.
 const BEGIN_TIMEOUTS: RequestTimeouts =
-    RequestTimeouts { retries: Duration::from_secs(5), ..DEFAULT_TIMEOUTS };
+    RequestTimeouts { retry_window: Duration::from_secs(5), ..DEFAULT_TIMEOUTS };
 /// The timeouts of the last request, during which one member sends the snapshot to the others.
 const FINISH_TIMEOUTS: RequestTimeouts =
     RequestTimeouts { attempt: Duration::from_secs(30 * 60), ..DEFAULT_TIMEOUTS };
@@ -56,8 +56,9 @@ pub(crate) async fn upload(
     bump_revision: u64,
 ) -> Result<()> {
     let endpoint = connection.endpoints.first().map_or("", String::as_str);
-    // Other commands only warn, but here a typo would overwrite the default store.
-    if let Some(reason) = ignored_path(endpoint) {
+    // Other commands only warn about an ignored path, but here a typo would overwrite the default
+    // store.
+    if let Some(reason) = ignored_path_warning(endpoint) {
         bail!(reason);
     }
     let file = File::open(path).with_context(|| format!("open {path}"))?;
@@ -119,8 +120,8 @@ async fn send(
             Err(error) => error,
         };
         let (since, first) = first_failure.get_or_insert_with(|| (Instant::now(), error.clone()));
-        if error.code != Code::Unavailable as u32 || since.elapsed() > timeouts.retries {
-            // A retry often fails only as a consequence of the first failure.
+        if error.code != Code::Unavailable as u32 || since.elapsed() > timeouts.retry_window {
+            // Report the first error too, because a retry often fails only as a consequence of it.
             return Err(match error == *first {
                 true => error,
                 false => RpcError { message: format!("{first}; on retry: {error}"), ..error },

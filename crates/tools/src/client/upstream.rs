@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::Channel;
 use tonic::{Request, Status, Streaming};
 
-use super::channels::{causes, code_of, configure_endpoint, is_unsent};
+use super::channels::{causes, configure_endpoint, is_unsent, normalized_code};
 use super::codec::BytesCodec;
 use super::dial::Dialers;
 use super::grpc::{HEALTH_RPC, MessageLimits, ready, rpc_error, single_request, status_error};
@@ -38,7 +38,8 @@ struct Target {
     channel: Channel,
 }
 
-/// Connections to all endpoints. Each runs on the runtime on which its endpoint was set.
+/// The proxy's connections to all upstream endpoints. Each connection runs on the async runtime on
+/// which its endpoint was added.
 pub struct Upstream {
     connection: ConnectionConfig,
     targets: Mutex<Vec<Target>>,
@@ -50,14 +51,14 @@ pub struct Upstream {
 impl Upstream {
     /// Creates lazy connections. Fails only for invalid settings; the members may be down.
     pub fn new(connection: ConnectionConfig) -> Result<Upstream, RpcError> {
-        let targets = targets(&connection, &connection.endpoints)?;
+        let targets = build_targets(&connection, &connection.endpoints)?;
         let current = watch::Sender::new(targets[0].clone());
         Ok(Upstream { connection, targets: Mutex::new(targets), current, probe_now: Notify::new() })
     }
 
     /// Sets the endpoints that are available for failover.
     pub fn set_endpoints(&self, endpoints: &[String]) -> Result<(), RpcError> {
-        *self.targets() = targets(&self.connection, endpoints)?;
+        *self.targets() = build_targets(&self.connection, endpoints)?;
         Ok(())
     }
 
@@ -89,7 +90,8 @@ impl Upstream {
                 )
             };
             let mut found = first(true).await;
-            // A member without a leader still serves serializable reads and snapshots.
+            // If no member has a leader and the current one is down, fall back to a leaderless
+            // member, which still serves serializable reads and snapshots.
             if found.is_err() && self.probe(current.clone(), false).await.is_err() {
                 found = first(false).await;
             }
@@ -167,15 +169,15 @@ impl Upstream {
         let mut current = self.current.subscribe();
         let target = current.borrow_and_update().clone();
         let responses =
-            unless_switched(&mut current, self.start(&target, path, metadata, requests)).await;
+            cancel_on_failover(&mut current, self.start(&target, path, metadata, requests)).await;
         let responses = responses.inspect_err(|status| {
-            if code_of(status) == tonic::Code::Unavailable {
+            if normalized_code(status) == tonic::Code::Unavailable {
                 self.probe_now.notify_one()
             }
         })?;
         let messages =
             stream::try_unfold((responses, current), |(mut responses, mut current)| async move {
-                let message = unless_switched(&mut current, responses.message())
+                let message = cancel_on_failover(&mut current, responses.message())
                     .await
                     .map_err(status_error)?;
                 Ok(message.map(|message| (message, (responses, current))))
@@ -202,7 +204,7 @@ impl Upstream {
         request: Bytes,
         only_reads: bool,
     ) -> Result<ResponseStream, RpcError> {
-        self.limits().check_sent(&request)?;
+        self.limits().check_send_size(&request)?;
         let deadline = Instant::now() + self.connection.dial_timeout;
         loop {
             let status = match self.attempt(path, metadata, single_request(request.clone())).await {
@@ -210,7 +212,7 @@ impl Upstream {
                 Err(status) => status,
             };
             let is_safe = causes(&status).any(is_unsent)
-                || (only_reads && code_of(&status) == tonic::Code::Unavailable);
+                || (only_reads && normalized_code(&status) == tonic::Code::Unavailable);
             if !is_safe || Instant::now() >= deadline {
                 return Err(status_error(status));
             }
@@ -219,7 +221,7 @@ impl Upstream {
     }
 }
 
-async fn unless_switched<T>(
+async fn cancel_on_failover<T>(
     current: &mut watch::Receiver<Target>,
     work: impl Future<Output = Result<T, Status>>,
 ) -> Result<T, Status> {
@@ -239,7 +241,10 @@ async fn unless_switched<T>(
 
 /// Creates a target for each endpoint, and fails if there is none. As in etcd's client, an invalid
 /// endpoint is skipped if there are others.
-fn targets(connection: &ConnectionConfig, endpoints: &[String]) -> Result<Vec<Target>, RpcError> {
+fn build_targets(
+    connection: &ConnectionConfig,
+    endpoints: &[String],
+) -> Result<Vec<Target>, RpcError> {
     let (mut dialers, mut targets) = (Dialers::new(&connection.tls)?, Vec::new());
     let mut failure = rpc_error(Code::InvalidArgument, "no endpoints found".to_owned());
     for text in endpoints {

@@ -1,5 +1,4 @@
-//! Reads standard input through a buffer of our own, because that of the standard library cannot
-//! tell whether a read would block.
+//! Reads standard input with a custom buffer, because std's cannot tell if a read would block.
 
 use std::io::{self, BufRead, BufReader, IsTerminal, Read};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
@@ -76,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ctl_07_pending_input_is_read_without_waiting_for_its_end() {
+    fn ctl_07_pending_input_is_read_without_waiting_for_eof() {
         let (reader, mut writer) = io::pipe().unwrap();
         let mut input = BufReader::new(Unbuffered(reader));
         writer.write_all(b"read\nbuffered\n").unwrap();

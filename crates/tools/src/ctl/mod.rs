@@ -50,7 +50,7 @@ pub fn run(
             return ExitCode::FAILURE;
         }
     };
-    if arguments.first().is_some_and(|first| first == supervisor::ARGUMENT) {
+    if arguments.first().is_some_and(|first| first == supervisor::SUPERVISOR_ARG) {
         let command = arguments[1..].iter().map(|word| word.to_string_lossy().into_owned());
         let supervised = runtime.block_on(supervisor::supervise(command.collect()));
         return supervised.map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS);
@@ -72,19 +72,20 @@ pub fn run(
     exit(code)
 }
 
-/// Terminates the process with a signal that it had caught or ignored, so that its parent sees the
-/// cause. Returns only if that is impossible, as for PID 1 in a container.
+/// Re-raises a signal that was caught or ignored, with its default action, so that the parent
+/// process sees why this one terminated. Returns only if the signal has no effect, as for PID 1 in
+/// a container.
 pub fn die_by_signal(signal: libc::c_int) {
-    // SAFETY: both calls take plain numbers, and what handled the signal is not needed any more.
+    // SAFETY: both calls take only integers, and the previous signal handler is no longer needed.
     unsafe {
         libc::signal(signal, libc::SIG_DFL);
         libc::raise(signal);
     }
 }
 
-/// Handles a failed write to standard output. If the reader is gone, for example `head`, the
-/// process dies of `SIGPIPE`, as programs do by default. After any other error, such as a full
-/// disk, the command continues.
+/// Handles a failed write to standard output. If the reader, such as `head`, has closed the pipe,
+/// the process terminates with `SIGPIPE`, as programs do by default. After any other error, such as
+/// a full disk, the command continues.
 fn exit_on_broken_pipe(written: io::Result<()>) {
     if written.is_err_and(|error| error.kind() == io::ErrorKind::BrokenPipe) {
         die_by_signal(libc::SIGPIPE);
@@ -95,7 +96,7 @@ fn exit_on_broken_pipe(written: io::Result<()>) {
 struct NativeEnvironment {
     invocation: Invocation,
     is_interrupted: Cell<bool>,
-    /// Whether the user was told that the server has no gRPC.
+    /// Whether the notice about falling back from gRPC to the JSON gateway has been printed.
     has_reported_json_fallback: Cell<bool>,
     check_server_flags: FlagCheck,
 }
@@ -151,7 +152,7 @@ impl Environment for NativeEnvironment {
         })
     }
 
-    fn variable(&self, name: &str) -> Option<String> {
+    fn env_var(&self, name: &str) -> Option<String> {
         std::env::var(name).ok()
     }
 
@@ -166,12 +167,13 @@ impl Environment for NativeEnvironment {
     fn create_file(&self, path: &str) -> LocalBoxFuture<'_, Result<Box<dyn FileWriter>, String>> {
         let path = path.to_owned();
         Box::pin(async move {
-            let part = PathBuf::from(format!("{path}.part"));
+            let part_path = PathBuf::from(format!("{path}.part"));
             let mut options = OpenOptions::new();
             options.write(true).create(true).truncate(true).mode(0o600);
-            let file =
-                options.open(&part).map_err(|error| format!("{}: {error}", part.display()))?;
-            let writer = PartFile { file, part, path: PathBuf::from(path), finished: false };
+            let file = options
+                .open(&part_path)
+                .map_err(|error| format!("{}: {error}", part_path.display()))?;
+            let writer = PartFile { file, part_path, path: PathBuf::from(path), finished: false };
             Ok(Box::new(writer) as Box<dyn FileWriter>)
         })
     }
@@ -206,7 +208,7 @@ impl Environment for NativeEnvironment {
             let first = connection.endpoints.first();
             if !first.is_some_and(|endpoint| crate::client::is_hosted(endpoint)) {
                 match GrpcClient::connect(connection.clone()).await {
-                    Err(error) if error == crate::client::no_grpc() => {}
+                    Err(error) if error == crate::client::no_grpc_error() => {}
                     Err(error) if self.invocation == Invocation::Coracle => {
                         return Err(crate::client::plain_port::explain(error, &connection).await);
                     }
@@ -216,7 +218,7 @@ impl Environment for NativeEnvironment {
             if !self.has_reported_json_fallback.replace(true) {
                 self.stderr(b"The server does not support gRPC; using its JSON gateway.\n");
                 if let Some(reason) =
-                    first.and_then(|endpoint| crate::client::ignored_path(endpoint))
+                    first.and_then(|endpoint| crate::client::ignored_path_warning(endpoint))
                 {
                     self.stderr(format!("Warning: using the default store; {reason}\n").as_bytes());
                 }
@@ -301,7 +303,7 @@ impl Environment for NativeEnvironment {
         wait_for_signal(SignalKind::terminate())
     }
 
-    fn ended_by_interrupt(&self) {
+    fn on_unhandled_interrupt(&self) {
         self.is_interrupted.set(true);
     }
 }
@@ -321,7 +323,7 @@ fn wait_for_signal(kind: SignalKind) -> LocalBoxFuture<'static, ()> {
 /// A file that is written as `PATH.part` and renamed when it is complete.
 struct PartFile {
     file: File,
-    part: PathBuf,
+    part_path: PathBuf,
     path: PathBuf,
     finished: bool,
 }
@@ -329,12 +331,14 @@ struct PartFile {
 impl FileWriter for PartFile {
     fn write(&mut self, data: Bytes) -> LocalBoxFuture<'_, Result<(), String>> {
         let written = self.file.write_all(&data);
-        Box::pin(async { written.map_err(|error| format!("{}: {error}", self.part.display())) })
+        Box::pin(async {
+            written.map_err(|error| format!("{}: {error}", self.part_path.display()))
+        })
     }
 
     fn finish(mut self: Box<Self>) -> LocalBoxFuture<'static, Result<(), String>> {
         Box::pin(async move {
-            let named = self.file.sync_all().and_then(|()| fs::rename(&self.part, &self.path));
+            let named = self.file.sync_all().and_then(|()| fs::rename(&self.part_path, &self.path));
             self.finished = named.is_ok();
             named.map_err(|error| format!("{}: {error}", self.path.display()))
         })
@@ -345,7 +349,7 @@ impl Drop for PartFile {
     fn drop(&mut self) {
         if !self.finished {
             // If this fails, the next attempt overwrites the file.
-            _ = fs::remove_file(&self.part);
+            _ = fs::remove_file(&self.part_path);
         }
     }
 }

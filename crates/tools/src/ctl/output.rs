@@ -6,18 +6,18 @@ use std::os::fd::AsFd;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use coracle_ctl::environment::{FileWriter, TERMINAL_OUTPUT};
+use coracle_ctl::environment::{FileWriter, TERMINAL_OUTPUT_ERROR};
 use futures_util::future::LocalBoxFuture;
 use tokio::task::spawn_blocking;
 
-/// Standard output as a file. Unlike printed text, it fails on any write error: a truncated backup
-/// must not look saved.
+/// Standard output as a file. Unlike with printed text, any write error is fatal, so that a
+/// truncated backup is not reported as saved.
 pub(super) struct OutputFile(Arc<File>);
 
 impl OutputFile {
     pub(super) fn open() -> Result<OutputFile, String> {
         if io::stdout().is_terminal() {
-            return Err(TERMINAL_OUTPUT.to_owned());
+            return Err(TERMINAL_OUTPUT_ERROR.to_owned());
         }
         let descriptor = io::stdout().as_fd().try_clone_to_owned().map_err(write_error)?;
         Ok(OutputFile(Arc::new(descriptor.into())))
@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_on_standard_output_is_complete_or_fails() {
+    fn saving_to_stdout_writes_everything_or_fails() {
         let (mut reader, writer) = io::pipe().unwrap();
         assert_eq!(save(writer), Ok(()));
         let mut read = [0; 4];

@@ -4,9 +4,9 @@ use std::io::ErrorKind;
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Child, Command, Stdio};
 
-/// Runs `command` with `variables` added to its environment. It writes to this process's output and
-/// has no input, because an interactive watch reads that itself. Returns the exit code, or the
-/// negative number of the signal that terminated the program; blocks until then.
+/// Runs `command` with `variables` added to its environment, and blocks until it exits. The child
+/// inherits this process's output but not its standard input, which an interactive watch reads.
+/// Returns the exit code, or the negated number of the signal that terminated the child.
 pub(super) fn execute(
     command: Vec<String>,
     variables: Vec<(String, String)>,

@@ -43,8 +43,8 @@ pub(super) fn restore() {
     // SAFETY: the pointer is null, or comes from a box that is never freed.
     let silenced = unsafe { SAVED_TERMINAL.load(Ordering::Acquire).as_ref() };
     if let Some(SavedTerminal { terminal, original }) = silenced {
-        // `original` is a complete termios. If the terminal rejects its own settings, nothing more
-        // can be done.
+        // `original` is a complete termios. Errors are ignored, because there is no other way to
+        // restore the terminal.
         _ = unsafe { libc::tcsetattr(*terminal, libc::TCSANOW, original) };
     }
 }
@@ -52,7 +52,7 @@ pub(super) fn restore() {
 /// Restores the terminal and raises the signal again, which then terminates the process.
 extern "C" fn restore_and_reraise(signal: libc::c_int) {
     restore();
-    // SAFETY: both calls take plain numbers, and signal handlers may make them.
+    // SAFETY: both calls take only integers and are async-signal-safe.
     unsafe {
         libc::signal(signal, libc::SIG_DFL);
         libc::raise(signal);
@@ -63,10 +63,10 @@ extern "C" fn restore_and_reraise(signal: libc::c_int) {
 /// returns the former handler.
 fn install_handler(signal: libc::c_int) -> libc::sighandler_t {
     let handler: extern "C" fn(libc::c_int) = restore_and_reraise;
-    // SAFETY: the handler does only what a signal handler may do.
+    // SAFETY: the handler calls only async-signal-safe functions.
     let before = unsafe { libc::signal(signal, handler as libc::sighandler_t) };
     if before == libc::SIG_IGN {
-        // Keep ignoring a signal that was ignored, as under `nohup`. The call takes plain numbers.
+        // Keep ignoring a signal that was ignored, as under `nohup`. The call takes only integers.
         unsafe { libc::signal(signal, before) };
     }
     before
@@ -82,7 +82,7 @@ impl EchoGuard {
     fn new(terminal: &File) -> io::Result<EchoGuard> {
         let terminal = terminal.as_raw_fd();
         let mut settings = MaybeUninit::uninit();
-        // SAFETY: the descriptor is open, and `settings` has room for what is written to it.
+        // SAFETY: the descriptor is open, and `settings` is large enough for a termios.
         if unsafe { libc::tcgetattr(terminal, settings.as_mut_ptr()) } != 0 {
             return Err(io::Error::last_os_error());
         }
@@ -90,7 +90,8 @@ impl EchoGuard {
         let original = unsafe { settings.assume_init() };
         let mut silent = original;
         silent.c_lflag &= !libc::ECHO;
-        // Never freed, because a signal handler may still read it; passwords are rarely asked for.
+        // Deliberately leaked, because a signal handler may still read it. Password prompts are
+        // rare, so the leak is negligible.
         SAVED_TERMINAL.store(
             Box::into_raw(Box::new(SavedTerminal { terminal, original })),
             Ordering::Release,
@@ -109,7 +110,7 @@ impl Drop for EchoGuard {
         restore();
         SAVED_TERMINAL.store(ptr::null_mut(), Ordering::Release);
         for (signal, handler) in TERMINATING_SIGNALS.into_iter().zip(self.handlers) {
-            // SAFETY: the handler is the one that was there before.
+            // SAFETY: this restores the previously installed handler.
             unsafe { libc::signal(signal, handler) };
         }
     }

@@ -7,18 +7,18 @@ use super::backup;
 use super::{
     Failure, GLOBAL_FLAGS, completion, hashkv, maintain, restore, status, to_etcd, version,
 };
-use super::{diff, forget_cluster, inspect, received, replace_data};
+use super::{diff, forget_cluster, inspect, received_snapshot, replace_data};
 
 /// A command's function; returns its output.
 type RunFn = fn(&ParsedArgs) -> Result<String, Failure>;
 
-/// The function of a command that only describes the program.
+/// The handler of a command that only prints information about the program.
 type DescribeFn = fn(Invocation) -> Result<String, Failure>;
 
 /// A command, or a group of commands.
 pub(super) struct Command {
     pub(super) name: &'static str,
-    /// What follows the name in the usage line.
+    /// The argument synopsis that follows the name in the usage line.
     arguments: &'static str,
     short: &'static str,
     pub(super) flags: &'static [Flag],
@@ -163,10 +163,10 @@ const CLUSTER_TOKEN: Flag = Flag::new(
 );
 const NAME: Flag =
     Flag::new("name", FlagKind::Text, "default", "Human-readable name for this member");
-const HISTORY: Flag =
+const HISTORY_FLAG: Flag =
     Flag::new("history", FlagKind::Text, "", "Backup generation to use, as shown by `backup list`");
 
-const IDENTITY: Flag =
+const IDENTITY_FLAG: Flag =
     Flag::new("identity", FlagKind::Text, "", "Private key file for an encrypted backup");
 
 const BACKUP: Command = Command {
@@ -177,7 +177,7 @@ const BACKUP: Command = Command {
             name: "list",
             arguments: "<directory or s3://bucket/prefix>",
             short: "Lists the points in time that can be restored",
-            flags: &[HISTORY],
+            flags: &[HISTORY_FLAG],
             run: Some(backup::list),
             ..COMMAND_DEFAULTS
         },
@@ -187,8 +187,8 @@ const BACKUP: Command = Command {
             short: "Restores the latest state or a point in time to a data directory or snapshot",
             flags: &[
                 Flag::new("data-dir", FlagKind::Text, "", "Write a data directory to this path"),
-                HISTORY,
-                IDENTITY,
+                HISTORY_FLAG,
+                IDENTITY_FLAG,
                 Flag::new("index", FlagKind::Uint64, "0", "Restore up to this log index"),
                 PEER_URLS,
                 INITIAL_CLUSTER,
@@ -218,7 +218,7 @@ const BACKUP: Command = Command {
             name: "verify",
             arguments: "<directory or s3://bucket/prefix>",
             short: "Test-restores all files in $TMPDIR and compares hashes",
-            flags: &[HISTORY, IDENTITY],
+            flags: &[HISTORY_FLAG, IDENTITY_FLAG],
             run: Some(backup::verify),
             ..COMMAND_DEFAULTS
         },
@@ -285,7 +285,7 @@ const RECEIVE: Command = Command {
     short: "Stores a snapshot from standard input for --start-from-snapshot (not in etcd)",
     flags: &[DATA_DIR],
     required: &["data-dir"],
-    run: Some(received::receive),
+    run: Some(received_snapshot::receive),
     // `re` means `restore`, as in etcd.
     abbreviation_len_min: 3,
     ..COMMAND_DEFAULTS
@@ -343,7 +343,7 @@ const SAVE: Command = Command {
                 "Command \"save\" is deprecated, Use `etcdctl snapshot save` to download snapshot",
             );
         }
-        let save = format!("{} snapshot save", invocation.ctl());
+        let save = format!("{} snapshot save", invocation.ctl_command());
         Err(Failure::arguments(format!("In order to download snapshot use: `{save} ...`")))
     }),
     ..COMMAND_DEFAULTS
@@ -363,7 +363,8 @@ impl Command {
         self.subcommands.iter().filter(|command| !command.short.is_empty())
     }
 
-    /// Whether `word` is a flag of this command, or of one below it, whose value is the next word.
+    /// Whether the argument `word` is a flag, of this command or a subcommand, that takes the next
+    /// argument as its value.
     pub(super) fn takes_value(&self, word: &[u8]) -> bool {
         let is_named = |flag: &Flag| match word {
             [b'-', b'-', name @ ..] => name == flag.name.as_bytes(),
@@ -393,20 +394,20 @@ impl Command {
 
 /// The command tree as an `Outline`, from which completion scripts are generated.
 pub fn outline() -> Outline {
-    let mut root = describe(&ROOT);
+    let mut root = command_outline(&ROOT);
     let global = |flag| FlagOutline { is_global: true, ..describe_flag(flag) };
     root.flags.extend(GLOBAL_FLAGS.iter().map(global));
     root
 }
 
-fn describe(command: &Command) -> Outline {
+fn command_outline(command: &Command) -> Outline {
     Outline {
         name: command.name,
         usage: command.arguments,
         short: command.short,
         long: "",
         flags: command.flags.iter().map(describe_flag).collect(),
-        commands: command.visible_subcommands().map(describe).collect(),
+        commands: command.visible_subcommands().map(command_outline).collect(),
     }
 }
 
@@ -435,19 +436,19 @@ pub(super) fn usage(path: &[&Command], invocation: Invocation) -> String {
     }
     let help =
         ("  -h, --help".to_owned(), format!("help for {}", invocation.rewrite_help(command.name)));
-    let mut rows: Vec<_> = command.flags.iter().map(row).chain([help]).collect();
+    let mut rows: Vec<_> = command.flags.iter().map(flag_help_row).chain([help]).collect();
     let is_root = path.len() == 1;
     if is_root {
-        rows.extend(GLOBAL_FLAGS.iter().map(row));
+        rows.extend(GLOBAL_FLAGS.iter().map(flag_help_row));
     }
     // Sorted by the long name.
     rows.sort_by(|(a, _), (b, _)| {
         a.find("--").map(|at| &a[at..]).cmp(&b.find("--").map(|at| &b[at..]))
     });
-    text += &format!("\nFlags:\n{}", aligned(&rows));
+    text += &format!("\nFlags:\n{}", align_columns(&rows));
     if !is_root {
-        let rows: Vec<_> = GLOBAL_FLAGS.iter().map(row).collect();
-        text += &format!("\nGlobal Flags:\n{}", aligned(&rows));
+        let rows: Vec<_> = GLOBAL_FLAGS.iter().map(flag_help_row).collect();
+        text += &format!("\nGlobal Flags:\n{}", align_columns(&rows));
     }
     if !command.subcommands.is_empty() {
         text +=
@@ -458,10 +459,10 @@ pub(super) fn usage(path: &[&Command], invocation: Invocation) -> String {
 
 /// The lines of a help text for `flags`.
 pub fn describe_flags(flags: &[Flag]) -> String {
-    aligned(&Vec::from_iter(flags.iter().map(row)))
+    align_columns(&Vec::from_iter(flags.iter().map(flag_help_row)))
 }
 
-fn row(flag: &Flag) -> (String, String) {
+fn flag_help_row(flag: &Flag) -> (String, String) {
     let short = flag.short.map_or("      ".to_owned(), |letter| format!("  -{letter}, "));
     let (kind, default) = match flag.kind {
         FlagKind::Bool => ("", String::new()),
@@ -476,7 +477,7 @@ fn row(flag: &Flag) -> (String, String) {
     (format!("{short}--{}{kind}", flag.name), flag.help.to_owned() + &default)
 }
 
-fn aligned(rows: &[(String, String)]) -> String {
+fn align_columns(rows: &[(String, String)]) -> String {
     let widest = rows.iter().map(|(left, _)| left.len()).max().unwrap_or(0);
     rows.iter().map(|(left, right)| format!("{left:widest$}   {right}\n")).collect()
 }

@@ -4,10 +4,10 @@ use coracle_ctl::args::ParsedArgs;
 use coracle_ctl::completion_script;
 
 use super::commands::outline;
-use super::{Failure, only_argument};
+use super::{Failure, single_argument};
 
 pub(super) fn completion(parsed: &ParsedArgs) -> Result<String, Failure> {
-    let shell = only_argument(parsed, "completion requires exactly one argument: the shell")?;
+    let shell = single_argument(parsed, "completion requires exactly one argument: the shell")?;
     completion_script(&outline(), &shell).ok_or_else(|| {
         Failure::arguments(format!(
             "invalid shell {shell:?}: expected bash, zsh, fish or powershell"
@@ -26,7 +26,7 @@ mod tests {
     }
 
     #[test]
-    fn ctl_11_every_shell_gets_every_command() {
+    fn ctl_11_script_of_each_shell_lists_all_commands() {
         for shell in ["bash", "zsh", "fish", "powershell"] {
             let script = script(shell).expect(shell);
             // fish's scripts name flags without the dashes.

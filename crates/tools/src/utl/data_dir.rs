@@ -1,4 +1,4 @@
-//! The files of etcd and of Coracle in one data directory, of which only one set is current.
+//! A data directory, which may hold files of both etcd and Coracle; only one set is current.
 //!
 //! While the data is Coracle's, two placeholder files take the place of etcd's database and WAL.
 //! Without them, etcd would delete the WAL directory and serve an empty store, and start scripts
@@ -15,12 +15,12 @@ use coracle_core::node::{DIVERGENCE_LOG_FILES, MEMBER_FILE, REPLACE_FILE};
 use coracle_core::raft::storage::log::LOG_END_FILE;
 use coracle_native::disk::NativeDisk;
 
-use super::received::WAITING_FILE;
+use super::received_snapshot::WAITING_FILE;
 use super::staging::STAGING_DIR;
 
 /// Every release recognises a placeholder by this first line.
 const PLACEHOLDER: &str = "This file is a placeholder of Coracle and contains no data.\n";
-const EXPLANATION: &str = "It keeps etcd from starting on this directory. Do not remove it.\n\
+const PLACEHOLDER_EXPLANATION: &str = "It keeps etcd from starting on this directory. Do not remove it.\n\
     To make a backup: etcdctl snapshot save FILE\n\
     To go back to etcd: coracle utl to-etcd --data-dir DIRECTORY\n";
 
@@ -59,7 +59,8 @@ impl DataDir {
         }
     }
 
-    /// The data in `path`, if that is a data directory or a renamed directory `member`.
+    /// Locates the data in `path`, which is either a data directory or its renamed `member`
+    /// subdirectory.
     pub(super) fn find_in(path: &Path) -> Option<DataDir> {
         let member = [path.join("member"), path.to_owned()];
         let member = member.into_iter().find(|member| member.join("snap").is_dir())?;
@@ -96,21 +97,21 @@ impl DataDir {
         self.wal.join("coracle.wal")
     }
 
-    pub(super) fn has_etcds_database(&self) -> bool {
+    pub(super) fn has_etcd_database(&self) -> bool {
         self.database().is_file() && !is_placeholder(&self.database())
     }
 
     /// Whether there is a complete Coracle database, which is marked by an empty `*.complete` file.
-    pub(super) fn has_own_database(&self) -> io::Result<bool> {
+    pub(super) fn has_coracle_database(&self) -> io::Result<bool> {
         Ok(!list_files(&self.snap, |name| name.ends_with(".complete"))?.is_empty())
     }
 
     /// Fails if a restore into this directory has started but has not produced a database.
-    pub(super) fn check_restore(&self) -> io::Result<()> {
+    pub(super) fn check_no_unfinished_restore(&self) -> io::Result<()> {
         let mut entries = fs::read_dir(&self.root).into_iter().flatten().flatten();
         let has_begun =
             entries.any(|it| it.file_name().to_string_lossy().starts_with(RESTORE_PREFIX));
-        if has_begun && !self.has_own_database()? && !self.has_etcds_database() {
+        if has_begun && !self.has_coracle_database()? && !self.has_etcd_database() {
             return Err(io::Error::other(format!(
                 "a restore into {} is unfinished; if it no longer runs, remove the directory and \
                  restore again",
@@ -131,8 +132,8 @@ impl DataDir {
         }
     }
 
-    /// Removes what a stopped member without data has created, so that the directory is empty
-    /// again. Anything else stays, and the caller reports it.
+    /// Removes the files and directories created by a stopped member that never stored data, so
+    /// that the directory is empty again. Any other files remain, and the caller reports them.
     pub(super) fn remove_if_unused(&self) {
         let member = self.root.join("member");
         let opened = member.is_dir().then(|| NativeDisk::open(&self.root, true));
@@ -148,7 +149,7 @@ impl DataDir {
     }
 
     /// The files of Coracle's database, including its marker files, and of its WAL.
-    pub(super) fn own_files(&self) -> io::Result<Vec<PathBuf>> {
+    pub(super) fn coracle_files(&self) -> io::Result<Vec<PathBuf>> {
         let is_state = |name: &str| {
             ["db-", "values-", "closed-"].iter().any(|prefix| name.starts_with(prefix))
         };
@@ -156,20 +157,20 @@ impl DataDir {
         Ok([list_files(&self.snap, is_state)?, log].concat())
     }
 
-    /// Quarantines [`DataDir::own_files`], starting with the small metadata files that describe
+    /// Quarantines [`DataDir::coracle_files`], starting with the small metadata files that describe
     /// them.
-    pub(super) fn quarantine_own_files(&self) -> io::Result<()> {
+    pub(super) fn quarantine_coracle_files(&self) -> io::Result<()> {
         let mut paths = vec![self.snap.join(MEMBER_FILE), self.wal.join(LOG_END_FILE)];
         paths.extend(
             DIVERGENCE_LOG_FILES.iter().chain([&REPLACE_FILE]).map(|it| self.snap.join(it)),
         );
         paths.retain(|path| path.is_file());
-        paths.extend(self.own_files()?);
+        paths.extend(self.coracle_files()?);
         self.quarantine(&paths, "former-coracle")
     }
 
     /// etcd's Raft snapshots and its log.
-    pub(super) fn etcds_raft_files(&self) -> io::Result<Vec<PathBuf>> {
+    pub(super) fn etcd_raft_files(&self) -> io::Result<Vec<PathBuf>> {
         let is_snapshot = |name: &str| name.ends_with(".snap") || name.ends_with(".snap.db");
         let mut log = list_files(&self.wal, |name| name.ends_with(".wal"))?;
         log.retain(|path| *path != self.log_placeholder());
@@ -179,20 +180,20 @@ impl DataDir {
     /// Writes the placeholders that make etcd reject this directory, and quarantines any of etcd's
     /// files.
     pub fn lock_out_etcd(&self) -> io::Result<()> {
-        // From here on, etcd no longer deletes the WAL directory.
+        // Once this placeholder exists, etcd no longer deletes the WAL directory.
         write_placeholder(&self.log_placeholder())?;
-        let former = self.etcds_raft_files()?;
+        let former = self.etcd_raft_files()?;
         let name = self.unused_name("former-etcd")?;
         // A single rename locks etcd out, so it can never start with only some of its files.
-        if self.has_etcds_database() {
+        if self.has_etcd_database() {
             self.transfer_to(&name, &self.database(), link_or_copy)?;
         }
         write_placeholder(&self.database())?;
         self.move_into(&name, &former)
     }
 
-    /// Moves `paths` into a new directory `member/<label>-<number>`, under names that no program
-    /// and no pattern for current files matches.
+    /// Moves `paths` into a new directory `member/<label>-<number>`, and renames them so that
+    /// neither a program nor a glob mistakes them for current files.
     pub(super) fn quarantine(&self, paths: &[PathBuf], label: &str) -> io::Result<()> {
         self.move_into(&self.unused_name(label)?, paths)
     }
@@ -215,8 +216,8 @@ impl DataDir {
         Ok(())
     }
 
-    /// Transfers the file into the directory `member/<name>`, or into `<name>` next to the file if
-    /// `member` is on another disk.
+    /// Moves or links the file, using `transfer`, into the directory `member/<name>`, or into
+    /// `<name>` next to the file if `member` is on another disk.
     fn transfer_to(&self, name: &str, path: &Path, transfer: TransferFn) -> io::Result<()> {
         match transfer_into(path, &self.root.join("member").join(name), transfer) {
             Err(error) if error.kind() == io::ErrorKind::CrossesDevices => {
@@ -270,7 +271,7 @@ fn transfer_into(path: &Path, dir: &Path, transfer: TransferFn) -> io::Result<()
 fn write_placeholder(path: &Path) -> io::Result<()> {
     match is_placeholder(path) {
         true => Ok(()),
-        false => write_file(path, |file| write!(file, "{PLACEHOLDER}{EXPLANATION}")),
+        false => write_file(path, |file| write!(file, "{PLACEHOLDER}{PLACEHOLDER_EXPLANATION}")),
     }
 }
 
@@ -315,7 +316,7 @@ pub(super) fn sync_parent(path: &Path) -> io::Result<()> {
 /// as another user.
 pub(super) fn inherit_owner(path: &Path) -> io::Result<()> {
     let dir = fs::metadata(parent(path))?;
-    // Only root may do this, and other users do not need it.
+    // Ignore errors: only root may change the owner, and other users do not need to.
     _ = chown(path, Some(dir.uid()), Some(dir.gid()));
     Ok(())
 }

@@ -14,13 +14,14 @@ use serde_json::{Value, json};
 
 use super::Failure;
 use super::etcd_records::{
-    CHECKSUM, ConfState, ENTRY, HardState, LogEntry, LogRecord, LogSnapshot, METADATA, Metadata,
-    RequestHeader, SNAPSHOT, STATE, SnapFile, Snapshot, SnapshotMetadata,
+    ConfState, HardState, LogEntry, LogRecord, LogSnapshot, Metadata, RECORD_CHECKSUM,
+    RECORD_ENTRY, RECORD_METADATA, RECORD_SNAPSHOT, RECORD_STATE, RequestHeader, SnapFile,
+    Snapshot, SnapshotMetadata,
 };
 
 /// The name of the first file of etcd's WAL.
-pub(super) const LOG_NAME: &str = "0000000000000000-0000000000000000.wal";
-pub(super) const UNFINISHED_CHANGE: &str = "the member stopped during a membership, user or role \
+pub(super) const FIRST_WAL_FILE_NAME: &str = "0000000000000000-0000000000000000.wal";
+pub(super) const UNFINISHED_CHANGE_ERROR: &str = "the member stopped during a membership, user or role \
                                             change. Run it with its cluster until it has caught \
                                             up, and stop it again. If a majority is already \
                                             converted, start etcd there, and replace this member";
@@ -37,25 +38,25 @@ impl EtcdRaftEncoder<'_> {
         // Each record has the checksum of its data and of all data before it.
         let mut push = |kind, data: Vec<u8>| {
             crc = crc32c::crc32c_append(crc, &data);
-            file.extend(LogRecord { kind, crc, data: data.into() }.framed());
+            file.extend(LogRecord { kind, crc, data: data.into() }.encode_frame());
         };
         let MemberIdentity { member_id, cluster_id } = self.identity;
         let SnapshotMetadata { conf_state, index, term } = self.metadata();
-        push(CHECKSUM, Vec::new());
-        push(METADATA, Metadata { member_id, cluster_id }.encode_to_vec());
-        push(SNAPSHOT, LogSnapshot::default().encode_to_vec());
-        push(SNAPSHOT, LogSnapshot { index, term, conf_state }.encode_to_vec());
+        push(RECORD_CHECKSUM, Vec::new());
+        push(RECORD_METADATA, Metadata { member_id, cluster_id }.encode_to_vec());
+        push(RECORD_SNAPSHOT, LogSnapshot::default().encode_to_vec());
+        push(RECORD_SNAPSHOT, LogSnapshot { index, term, conf_state }.encode_to_vec());
         for (index, (term, content)) in (index + 1..).zip(&self.state.uncommitted) {
             let data = match content {
                 UncommittedEntry::Blank => Some(Bytes::new()),
                 UncommittedEntry::Command(command) => encode_request(command),
                 UncommittedEntry::Membership => None,
             };
-            let data = data.ok_or_else(|| Failure::error(UNFINISHED_CHANGE))?;
-            push(ENTRY, LogEntry { kind: 0, term: *term, index, data }.encode_to_vec());
+            let data = data.ok_or_else(|| Failure::error(UNFINISHED_CHANGE_ERROR))?;
+            push(RECORD_ENTRY, LogEntry { kind: 0, term: *term, index, data }.encode_to_vec());
         }
         let (term, vote) = (self.state.term.max(term), self.state.vote);
-        push(STATE, HardState { term, vote, commit: index }.encode_to_vec());
+        push(RECORD_STATE, HardState { term, vote, commit: index }.encode_to_vec());
         Ok(file)
     }
 
@@ -81,7 +82,7 @@ impl EtcdRaftEncoder<'_> {
         }
     }
 
-    /// The tree of keys from which etcd reads its members, up to release 3.5.
+    /// The v2 store as JSON, from which etcd up to release 3.5 reads its membership.
     fn v2_store(&self) -> Value {
         // `/1` is the v2 directory for client keys.
         let mut root =
@@ -134,8 +135,8 @@ fn encode_request(command: &Command) -> Option<Bytes> {
         | Request::MemberPromote(_)
         | Request::Auth(_) => return None,
     }
-    // The caller was already authorized by Coracle's rules, so etcd must not check the request by
-    // its own. etcd rejects requests with a stale auth revision, even those of root.
+    // Coracle has already authorised the caller, so bypass etcd's checks with root and the highest
+    // auth revision. etcd rejects requests with a stale auth revision, even those of root.
     let (username, auth_revision) = ("root".to_owned(), u64::MAX);
     encode(100, &RequestHeader { id: command.id, username, auth_revision }, &mut data);
     Some(data.into())

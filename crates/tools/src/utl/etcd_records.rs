@@ -19,7 +19,7 @@ pub(super) struct LogRecord {
 impl LogRecord {
     /// The record as it is stored in a file: prefixed with its length, and padded to a multiple of
     /// 8 bytes.
-    pub(super) fn framed(&self) -> Vec<u8> {
+    pub(super) fn encode_frame(&self) -> Vec<u8> {
         let bytes = self.encode_to_vec();
         let padding = bytes.len().next_multiple_of(8) - bytes.len();
         let marked = if padding > 0 { (0x80 | padding as u64) << 56 } else { 0 };
@@ -31,11 +31,11 @@ impl LogRecord {
 }
 
 // The values of `LogRecord::kind`.
-pub(super) const METADATA: i64 = 1;
-pub(super) const ENTRY: i64 = 2;
-pub(super) const STATE: i64 = 3;
-pub(super) const CHECKSUM: i64 = 4;
-pub(super) const SNAPSHOT: i64 = 5;
+pub(super) const RECORD_METADATA: i64 = 1;
+pub(super) const RECORD_ENTRY: i64 = 2;
+pub(super) const RECORD_STATE: i64 = 3;
+pub(super) const RECORD_CHECKSUM: i64 = 4;
+pub(super) const RECORD_SNAPSHOT: i64 = 5;
 
 /// The member and cluster that a WAL belongs to.
 #[derive(Clone, PartialEq, Message)]

@@ -1,4 +1,4 @@
-//! `hashkv`: the hash of the key space in an etcd database file or in our data directory.
+//! `hashkv`: hashes the key space in an etcd database file or a Coracle data directory.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use serde::Serialize;
 
 use super::source::StateSource;
 use super::{
-    Failure, Report, check_format, maintain, only_argument, render, restore, snapshot_file,
+    Failure, Report, check_format, maintain, render, restore, single_argument, snapshot_file,
 };
 
 /// The result, with etcd's field names.
@@ -27,7 +27,7 @@ struct HashKv {
 
 pub(super) fn hashkv(parsed: &ParsedArgs) -> Result<String, Failure> {
     let count = parsed.arguments.len();
-    let path = only_argument(parsed, &format!("accepts 1 arg(s), received {count}"));
+    let path = single_argument(parsed, &format!("accepts 1 arg(s), received {count}"));
     let path = path.map_err(|failure| Failure::error(failure.message))?;
     check_format(parsed)?;
     let hash = if Path::new(&path).is_dir() {

@@ -1,9 +1,9 @@
 //! Places a member's directories in `/var/lib/etcd` when the container image has a volume there.
 //!
 //! That is the working directory of etcd's image, so etcd resolves its default and relative data
-//! directories there. Coracle's image starts in `/`, where existing members have their data and
-//! their other relative paths. So only the data and WAL directories move, and only while their
-//! location outside the volume has no member, and is not the safer one.
+//! directories there. Coracle's image starts in `/`, against which existing members resolve their
+//! data directory and other relative paths. So only the data and WAL directories are relocated, and
+//! only if their location outside the volume neither holds a member nor is on more durable storage.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
@@ -58,9 +58,10 @@ impl EtcdVolume {
         self.root.join(VOLUME)
     }
 
-    /// Chooses between `given` and the volume. `etcds_default` is the relative data directory that
-    /// etcd would use, if `given.data` is only the default of `--container`.
-    pub fn place(&self, given: MemberDirs, etcds_default: Option<&Path>) -> Placement {
+    /// Chooses between the `given` directories and their equivalents in the volume. If `given.data`
+    /// is just the default of `--container`, `etcds_default` is the relative data directory that
+    /// etcd would use.
+    pub fn choose_dirs(&self, given: MemberDirs, etcds_default: Option<&Path>) -> Placement {
         let relocated = |path: &Path| self.resolve_in_volume(path).filter(|_| self.is_cwd_root);
         let data = etcds_default
             .map_or_else(|| relocated(&given.data), |path| self.resolve_in_volume(path));
@@ -84,8 +85,9 @@ impl EtcdVolume {
         let unwritable = relocations.iter().find(|it| !is_writable(it.to));
         let storage = |path: &Path| StorageKind::detect(path, &self.root);
         let endangered = relocations.iter().find(|it| storage(&it.from) > storage(it.to));
-        // The container engine mounts an anonymous volume at the default of `--container`, so only
-        // a mount at a relative directory shows where the user wants the data.
+        // The container engine mounts an anonymous volume at the default data directory of
+        // `--container`, so a mount indicates the user's intent only if it is at a relative
+        // directory.
         let has_own_volume = etcds_default.is_none()
             && relocations
                 .iter()
@@ -115,7 +117,7 @@ impl EtcdVolume {
                 from.display(),
                 to.display()
             )),
-            // The volume is there for something else, such as certificates.
+            // An unwritable volume has another purpose, such as certificates, so do not warn.
             (Some(_), Some(_)) => None,
             (None, Some(Relocation { from, to, .. })) if !is_in_volume => Some(format!(
                 "storing data in {}, because {} is not writable; to use the volume, mount it \
@@ -133,7 +135,8 @@ impl EtcdVolume {
         Placement { directories: given, warning }
     }
 
-    /// Where etcd resolves `path`; `None` if it is absolute, leaves the volume or already names it.
+    /// The path in the volume to which etcd would resolve `path`; `None` if `path` is absolute,
+    /// escapes the volume or already names the volume.
     fn resolve_in_volume(&self, path: &Path) -> Option<PathBuf> {
         let parts = PathBuf::from_iter(path.components().filter(|it| *it != Component::CurDir));
         let is_plain = parts.components().all(|it| matches!(it, Component::Normal(_)));
@@ -148,8 +151,8 @@ struct Relocation<'a> {
     is_used: fn(&Path) -> bool,
 }
 
-/// The kind of storage under a directory, ordered from the least to the most deliberate choice for
-/// keeping data.
+/// The kind of storage that backs a directory, ordered from the least to the most preferred for
+/// data.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum StorageKind {
     /// The container's writable layer, which is deleted with the container.
@@ -162,7 +165,7 @@ enum StorageKind {
 impl StorageKind {
     fn detect(directory: &Path, root: &Path) -> StorageKind {
         let existing = directory.ancestors().find(|it| it.exists()).unwrap_or(root);
-        // Before Linux 5.8 there are no mount IDs, but the layer is usually a device of its own.
+        // Linux before 5.8 has no mount IDs, but the container layer is usually a separate device.
         let device = |path: &Path| fs::metadata(path).ok().map(|it| it.dev());
         if mount_id(existing) == mount_id(root) && device(existing) == device(root) {
             StorageKind::ContainerLayer
@@ -232,7 +235,7 @@ mod tests {
 
     /// Creates a fake image root with the volume and these entries. A name that ends with `/` is a
     /// directory.
-    fn container(entries: &[&str]) -> TempDir {
+    fn fake_image_root(entries: &[&str]) -> TempDir {
         let root = TempDir::new().unwrap();
         for entry in entries.iter().chain(&[IMAGE_MARKER, "var/lib/etcd/"]) {
             let (directory, file) = entry.rsplit_once('/').unwrap();
@@ -244,12 +247,13 @@ mod tests {
         root
     }
 
-    /// The directories and the warning in one line, as the container sees them.
-    fn placed(entries: &[&str], data: &str, wal: Option<&str>) -> String {
-        let root = container(entries);
+    /// Returns the chosen directories and any warning as one line, with paths as seen inside the
+    /// container.
+    fn describe_placement(entries: &[&str], data: &str, wal: Option<&str>) -> String {
+        let root = fake_image_root(entries);
         let volume = EtcdVolume::find_in(root.path(), root.path()).unwrap();
         let given = MemberDirs { data: data.into(), wal: wal.map(PathBuf::from) };
-        let Placement { directories, warning } = volume.place(given, None);
+        let Placement { directories, warning } = volume.choose_dirs(given, None);
         let wal = directories.wal.unwrap_or_default();
         let line = format!(
             "{} {} {}",
@@ -261,52 +265,56 @@ mod tests {
     }
 
     #[test]
-    fn only_the_image_with_a_volume_is_affected() {
-        let root = container(&[]);
+    fn volume_is_detected_only_in_the_container_image() {
+        let root = fake_image_root(&[]);
         fs::remove_file(root.path().join(IMAGE_MARKER)).unwrap();
         assert!(EtcdVolume::find_in(root.path(), root.path()).is_none());
-        let root = container(&[]);
+        let root = fake_image_root(&[]);
         fs::remove_dir(root.path().join(VOLUME)).unwrap();
         assert!(EtcdVolume::find_in(root.path(), root.path()).is_none());
     }
 
     #[test]
     fn relative_directories_move_into_the_volume() {
-        assert_eq!(placed(&[], "a.etcd", None), "/var/lib/etcd/a.etcd");
-        assert_eq!(placed(&[], "./a", Some("b")), "/var/lib/etcd/a /var/lib/etcd/b");
-        assert_eq!(placed(&[], "/a", Some("b")), "/a /var/lib/etcd/b");
-        assert_eq!(placed(&[], "a", Some("/b")), "/var/lib/etcd/a /b");
-        assert_eq!(placed(&["a/member/snap/", "a/member/wal/"], "a", None), "/var/lib/etcd/a");
+        assert_eq!(describe_placement(&[], "a.etcd", None), "/var/lib/etcd/a.etcd");
+        assert_eq!(describe_placement(&[], "./a", Some("b")), "/var/lib/etcd/a /var/lib/etcd/b");
+        assert_eq!(describe_placement(&[], "/a", Some("b")), "/a /var/lib/etcd/b");
+        assert_eq!(describe_placement(&[], "a", Some("/b")), "/var/lib/etcd/a /b");
+        assert_eq!(
+            describe_placement(&["a/member/snap/", "a/member/wal/"], "a", None),
+            "/var/lib/etcd/a"
+        );
         for path in ["/a", "../a", "var/lib/etcd/a"] {
-            assert_eq!(placed(&[], path, None), path);
+            assert_eq!(describe_placement(&[], path, None), path);
         }
     }
 
     #[test]
-    fn an_existing_member_stays_with_both_directories() {
+    fn existing_member_keeps_its_data_and_wal_dirs() {
         for file in ["a/member/snap/db", "a/member/handover.db", "a/restoring-1/", "b/wal-1"] {
-            let line = placed(&[file], "a", Some("b"));
+            let line = describe_placement(&[file], "a", Some("b"));
             assert!(line.starts_with("a b ") && line.contains("outside the volume"), "{line}");
         }
-        let line = placed(&["a/member/snap/db", "var/lib/etcd/a/member/snap/db"], "a", None);
+        let line =
+            describe_placement(&["a/member/snap/db", "var/lib/etcd/a/member/snap/db"], "a", None);
         assert!(line.starts_with("a ") && line.contains("/var/lib/etcd/a has one too"), "{line}");
     }
 
     #[test]
     fn an_unusable_volume_without_a_member_is_reported() {
-        let line = placed(&["var/lib/etcd/a"], "a", None);
+        let line = describe_placement(&["var/lib/etcd/a"], "a", None);
         assert!(line.starts_with("a ") && line.contains("is not writable"), "{line}");
-        assert_eq!(placed(&["var/lib/etcd/a", "a/member/snap/db"], "a", None), "a");
+        assert_eq!(describe_placement(&["var/lib/etcd/a", "a/member/snap/db"], "a", None), "a");
     }
 
     #[test]
     fn another_working_directory_affects_only_relative_paths() {
-        let root = container(&[]);
+        let root = fake_image_root(&[]);
         let volume = EtcdVolume::find_in(root.path(), &root.path().join("work")).unwrap();
         let relative = MemberDirs { data: "a".into(), wal: Some("b".into()) };
-        assert_eq!(volume.place(relative.clone(), None).directories, relative);
+        assert_eq!(volume.choose_dirs(relative.clone(), None).directories, relative);
         let default = MemberDirs { data: root.path().join("var/lib/coracle"), wal: None };
-        let moved = volume.place(default, Some(Path::new("a.etcd"))).directories;
+        let moved = volume.choose_dirs(default, Some(Path::new("a.etcd"))).directories;
         assert_eq!(moved.data, volume.path().join("a.etcd"));
     }
 }

@@ -1,4 +1,4 @@
-//! `inspect`: describes a stopped member, so that an operator can choose the one to continue with.
+//! `inspect`: describes a stopped member, to help an operator choose which to recover from.
 
 use std::fmt;
 use std::path::Path;
@@ -11,7 +11,7 @@ use coracle_ctl::args::ParsedArgs;
 use serde::Serialize;
 
 use super::source::{StoppedMember, count_keys};
-use super::{DataDir, Failure, only_argument, wants_json};
+use super::{DataDir, Failure, single_argument, wants_json};
 
 /// The output of `inspect`: the member's state after applying all entries that it knows to be
 /// committed. IDs are hexadecimal, as in logs.
@@ -63,7 +63,7 @@ struct ListedMember {
 }
 
 pub(super) fn inspect(parsed: &ParsedArgs) -> Result<String, Failure> {
-    let root = only_argument(parsed, "inspect requires exactly one argument: a data directory")?;
+    let root = single_argument(parsed, "inspect requires exactly one argument: a data directory")?;
     let is_json = wants_json(parsed)?;
     let wal_dir = Some(parsed.text("wal-dir")).filter(|path| !path.is_empty());
     let dir = DataDir::new(Path::new(&root), wal_dir.map(Path::new));

@@ -3,21 +3,21 @@
 
 use coracle_ctl::{FlagOutline, outline};
 
-/// If etcdctl's `arguments` are for one of these commands, returns the arguments for etcdutl: the
-/// same ones without etcdctl's global flags, which are about servers.
+/// If etcdctl's `arguments` invoke one of the offline commands, returns them as etcdutl arguments,
+/// without etcdctl's global connection flags.
 pub fn from_etcdctl_arguments(arguments: &[String]) -> Option<Vec<String>> {
     let global: Vec<_> = outline().flags.into_iter().filter(|flag| flag.is_global).collect();
     let mut words = Vec::new();
     let mut rest = arguments.iter();
     while let Some(word) = rest.next() {
-        let Some(flag) = global.iter().find(|flag| is_given(flag, word)) else {
+        let Some(flag) = global.iter().find(|flag| matches_flag(flag, word)) else {
             words.push(word.clone());
             if word == "--" {
                 words.extend(rest.by_ref().cloned());
             }
             continue;
         };
-        let is_alone = [format!("--{}", flag.name), short(flag)].contains(word);
+        let is_alone = [format!("--{}", flag.name), short_flag(flag)].contains(word);
         let value = if flag.takes_value && is_alone { rest.next() } else { None };
         if flag.name == "write-out" {
             words.push(word.clone());
@@ -34,14 +34,14 @@ pub fn from_etcdctl_arguments(arguments: &[String]) -> Option<Vec<String>> {
     }
 }
 
-fn is_given(flag: &FlagOutline, word: &str) -> bool {
+fn matches_flag(flag: &FlagOutline, word: &str) -> bool {
     match word.strip_prefix("--") {
         Some(long) => long.split('=').next() == Some(flag.name),
-        None => flag.short.is_some() && word.starts_with(&short(flag)),
+        None => flag.short.is_some() && word.starts_with(&short_flag(flag)),
     }
 }
 
-fn short(flag: &FlagOutline) -> String {
+fn short_flag(flag: &FlagOutline) -> String {
     flag.short.map(|letter| format!("-{letter}")).unwrap_or_default()
 }
 
@@ -49,13 +49,13 @@ fn short(flag: &FlagOutline) -> String {
 mod tests {
     use super::*;
 
-    fn converted(line: &str) -> Option<String> {
+    fn convert_line(line: &str) -> Option<String> {
         let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
         from_etcdctl_arguments(&words).map(|words| words.join(" "))
     }
 
     #[test]
-    fn ctl_01_commands_for_files_belong_to_etcdutl() {
+    fn ctl_01_offline_commands_are_routed_to_etcdutl() {
         for (line, instead) in [
             ("snapshot status x.db", Some("snapshot status x.db")),
             (
@@ -76,7 +76,7 @@ mod tests {
             ("put snapshot status", None),
             ("--user snapshot get status", None),
         ] {
-            assert_eq!(converted(line).as_deref(), instead, "{line}");
+            assert_eq!(convert_line(line).as_deref(), instead, "{line}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! `defrag` and `migrate`: maintenance of our data directory while no member runs on it.
+//! `defrag` and `migrate`: offline maintenance of a Coracle data directory.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ const OLDEST_VERSION: (i64, i64) = (3, 5);
 /// Opens and locks the member's directory in `data_dir`, which must contain one.
 pub(super) fn open(data_dir: &str, parsed: &ParsedArgs) -> Result<Arc<dyn Disk>, Failure> {
     let dir = DataDir::new(Path::new(data_dir), None);
-    if dir.has_etcds_database() && !dir.has_own_database()? {
+    if dir.has_etcd_database() && !dir.has_coracle_database()? {
         return Err(Failure::error(format!(
             "{data_dir} is an etcd data directory: convert it by starting Coracle on it, or with \
              `snapshot restore {} --skip-hash-check`",
@@ -86,7 +86,7 @@ pub(super) fn defrag(parsed: &ParsedArgs) -> Result<String, Failure> {
     Ok(String::new())
 }
 
-/// Checks the target version, and changes nothing: our data directories have the same format for
+/// Only validates the target version, because Coracle's data directories have the same format for
 /// all versions.
 pub(super) fn migrate(parsed: &ParsedArgs) -> Result<String, Failure> {
     let target = parsed.text("target-version");
@@ -126,7 +126,7 @@ mod tests {
     use crate::utl::GLOBAL_FLAGS;
     use crate::utl::commands::ROOT;
 
-    fn parsed(command: &str, words: &[&str]) -> ParsedArgs {
+    fn parse_args(command: &str, words: &[&str]) -> ParsedArgs {
         let words: Vec<_> = words.iter().map(|word| word.as_bytes().to_vec()).collect();
         let command = ROOT.subcommand(command.as_bytes()).unwrap();
         ParsedArgs::parse(&[command.flags, &GLOBAL_FLAGS], &words).unwrap()
@@ -152,18 +152,19 @@ mod tests {
             ("3.4", "target version \"3.4\" not supported. Minimal \"3.5\""),
         ] {
             let words = ["--data-dir", &path, "--target-version", target];
-            let failure = migrate(&parsed("migrate", &words)).unwrap_err();
+            let failure = migrate(&parse_args("migrate", &words)).unwrap_err();
             assert_eq!((failure.exit_code, &failure.message[..]), (128, complaint));
         }
         let words = ["--data-dir", &path, "--target-version", "3.6"];
-        let failure = migrate(&parsed("migrate", &words)).unwrap_err();
+        let failure = migrate(&parse_args("migrate", &words)).unwrap_err();
         assert!(
             failure.message.contains("to migrate to etcd 3.6, run `coracle utl to-etcd`"),
             "{}",
             failure.message
         );
         assert!(
-            migrate(&parsed("migrate", &["--data-dir", &path, "--target-version", "3.7"])).is_ok()
+            migrate(&parse_args("migrate", &["--data-dir", &path, "--target-version", "3.7"]))
+                .is_ok()
         );
     }
 
@@ -171,12 +172,12 @@ mod tests {
     fn fs_01_a_command_waits_for_a_directory_in_use_until_its_timeout() {
         let (_folder, path) = data_dir();
         let disk = NativeDisk::open(Path::new(&path), false).unwrap();
-        let failure = defrag(&parsed("defrag", &["--data-dir", &path, "--timeout", "10ms"]));
+        let failure = defrag(&parse_args("defrag", &["--data-dir", &path, "--timeout", "10ms"]));
         let message = failure.unwrap_err().message;
         assert!(message.contains("is in use by another process"), "{message}");
         let waiting = {
             let path = path.clone();
-            thread::spawn(move || defrag(&parsed("defrag", &["--data-dir", &path])))
+            thread::spawn(move || defrag(&parse_args("defrag", &["--data-dir", &path])))
         };
         thread::sleep(LOCK_RETRY_DELAY * 2);
         drop(disk);

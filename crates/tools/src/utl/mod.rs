@@ -19,9 +19,9 @@ mod inspect;
 mod legacy_etcdctl;
 mod maintain;
 mod member_restore;
-mod nearby;
+mod nearby_etcd_data;
 mod overlay;
-mod received;
+mod received_snapshot;
 mod replace_data;
 mod restore;
 mod salvage;
@@ -52,8 +52,8 @@ pub use legacy_etcdctl::from_etcdctl_arguments;
 pub use member_restore::{
     MemberSettings, Owner, RESTORE_FLAGS, check_source, hand_over, restore_member,
 };
-pub use nearby::{etcd_data_dirs, etcd_snapshots, unreadable_dirs};
-pub use received::{ReceivedSnapshot, StagedSnapshot, WaitingMarker, WaitingMember};
+pub use nearby_etcd_data::{etcd_data_dirs, etcd_snapshots, unreadable_dirs};
+pub use received_snapshot::{ReceivedSnapshot, StagedSnapshot, WaitingMarker, WaitingMember};
 pub use salvage::recovery_advice;
 use serde::Serialize;
 pub use staging::finish_restore;
@@ -171,13 +171,13 @@ pub fn run(invocation: Invocation, arguments: &[String]) -> ExitCode {
         json: false,
         outputs,
     });
-    use_etcds_volume(&path, &mut parsed);
+    redirect_to_etcd_volume(&path, &mut parsed);
     finish(command, run(&parsed))
 }
 
 /// In the container image, redirects `--data-dir` and `--wal-dir` to the directories that a member
 /// with these flags would use.
-fn use_etcds_volume(path: &[&Command], parsed: &mut ParsedArgs) {
+fn redirect_to_etcd_volume(path: &[&Command], parsed: &mut ParsedArgs) {
     let (Some(volume), [.., parent, command]) = (EtcdVolume::find(), path) else { return };
     let data = match (parent.name, command.name, parsed.text("data-dir")) {
         ("snapshot", "restore", "") => format!("{}.etcd", parsed.text("name")),
@@ -186,7 +186,7 @@ fn use_etcds_volume(path: &[&Command], parsed: &mut ParsedArgs) {
     };
     let wal = Some(parsed.text("wal-dir")).filter(|it| !it.is_empty()).map(PathBuf::from);
     let Placement { directories, warning } =
-        volume.place(MemberDirs { data: data.into(), wal }, None);
+        volume.choose_dirs(MemberDirs { data: data.into(), wal }, None);
     if let Some(warning) = warning {
         tracing::warn!("{warning}");
     }
@@ -211,10 +211,11 @@ fn finish(command: &Command, outcome: Result<String, Failure>) -> ExitCode {
     }
 }
 
-/// Descends from the root along the words that name or abbreviate commands, and removes them.
+/// Walks the command tree along the arguments that name or abbreviate subcommands, and removes them
+/// from `words`.
 ///
-/// A command's flags may precede its name. Cobra assumes that each such flag has a value; here the
-/// tables decide, so that a switch may also precede the name.
+/// A command's flags may precede its name. Cobra assumes that each such flag takes a value; here
+/// the flag's definition decides, so a boolean flag may also precede the name.
 fn resolve_command(words: &mut Vec<Vec<u8>>) -> Vec<&'static Command> {
     let mut path = vec![&ROOT];
     let mut at = 0;
@@ -233,7 +234,8 @@ fn resolve_command(words: &mut Vec<Vec<u8>>) -> Vec<&'static Command> {
                 words.remove(at);
                 path.push(next);
             }
-            // Cobra skips this word as the flag's value, and later finds it to be an argument.
+            // Cobra skips this word as if it were the boolean flag's value, and later parses it as
+            // a positional argument.
             None if follows_switch => at += 1,
             None => break,
         }
@@ -256,14 +258,14 @@ fn usage_error(invocation: Invocation, path: &[&Command], message: &str) -> Stri
 }
 
 fn unknown_command(invocation: Invocation, name: &[u8]) -> String {
-    let (name, program) = (String::from_utf8_lossy(name), invocation.utl());
+    let (name, program) = (String::from_utf8_lossy(name), invocation.utl_command());
     let error = format!("Error: unknown command {name:?} for \"{program}\"");
     let again = if invocation == Invocation::Etcd { &format!("\n{error}") } else { "" };
     format!("{error}\nRun '{program} --help' for usage.{again}")
 }
 
-/// `word` as one argument of a shell's command line.
-pub fn shell_word(word: &str) -> String {
+/// Quotes `word`, if necessary, as a single shell argument.
+pub fn shell_quote(word: &str) -> String {
     // `shlex` would also quote `=` and `,`, which occur in most flags.
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_./:=,+@".contains(letter);
     if !word.is_empty() && word.chars().all(is_plain) {
@@ -292,7 +294,7 @@ fn version(invocation: Invocation) -> Result<String, Failure> {
 }
 
 /// The only argument, or an error with `complaint` if there is not exactly one.
-fn only_argument(parsed: &ParsedArgs, complaint: &str) -> Result<String, Failure> {
+fn single_argument(parsed: &ParsedArgs, complaint: &str) -> Result<String, Failure> {
     match parsed.arguments.as_slice() {
         [argument] => Ok(String::from_utf8_lossy(argument).into_owned()),
         _ => Err(Failure::arguments(complaint)),
@@ -343,14 +345,14 @@ mod tests {
     use super::*;
 
     /// The command that `line` selects, and the words that remain for it.
-    fn resolved(line: &str) -> String {
+    fn resolve_line(line: &str) -> String {
         let mut words = line.split(' ').map(|word| word.as_bytes().to_vec()).collect();
         let command = commands::command_line(&resolve_command(&mut words), Invocation::Etcd);
         format!("{command}: {}", String::from_utf8_lossy(&words.join(&b' ')))
     }
 
     #[test]
-    fn ctl_01_every_flag_may_precede_each_name_of_its_command() {
+    fn ctl_01_flags_may_precede_subcommand_names() {
         let mut commands = vec![(Vec::new(), &ROOT)];
         while let Some((names, command)) = commands.pop() {
             commands.extend(
@@ -364,7 +366,7 @@ mod tests {
                     for at in 0..names.len() {
                         let line = [&names[..at], &[&given], &names[at..]].concat().join(" ");
                         let expected = format!("etcdutl {}: {given}", names.join(" "));
-                        assert_eq!(resolved(&line), expected);
+                        assert_eq!(resolve_line(&line), expected);
                     }
                 }
             }
@@ -372,7 +374,7 @@ mod tests {
     }
 
     #[test]
-    fn ctl_01_other_words_end_the_search_for_a_command_as_in_cobra() {
+    fn ctl_01_positional_argument_ends_command_lookup_as_in_cobra() {
         for (line, expected) in [
             ("-w json snap stat x", "etcdutl snapshot status: -w json x"),
             ("-wjson snapshot status x", "etcdutl snapshot status: -wjson x"),
@@ -380,12 +382,12 @@ mod tests {
             ("x snapshot restore", "etcdutl: x snapshot restore"),
             ("-- snapshot", "etcdutl: -- snapshot"),
         ] {
-            assert_eq!(resolved(line), expected);
+            assert_eq!(resolve_line(line), expected);
         }
     }
 
     #[test]
-    fn ctl_01_coracle_names_itself_and_prints_an_error_once() {
+    fn ctl_01_coracle_usage_error_has_own_name_and_prints_once() {
         let path = resolve_command(&mut vec![b"snapshot".to_vec()]);
         let errors = |called| [usage_error(called, &path, "bad"), unknown_command(called, b"x")];
         assert_eq!(

@@ -109,8 +109,8 @@ struct OverlayFile(Mutex<OverlayContent>);
 #[derive(Default)]
 struct OverlayContent {
     original: Option<fs::File>,
-    /// The length of the original file that has not been truncated away. Later bytes read as
-    /// zeroes.
+    /// How many bytes of the original file remain after truncations. Bytes beyond this length read
+    /// as zeroes.
     original_length: u64,
     length: u64,
     /// The changed pages, by their offsets.
@@ -188,7 +188,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_reads_like_a_changed_file_and_leaves_the_original() {
+    fn overlay_reads_its_writes_and_leaves_original_unchanged() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("file");
         let original: Vec<u8> = (0..20_000_u32).map(|at| (at % 251) as u8 + 1).collect();

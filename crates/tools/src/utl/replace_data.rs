@@ -16,8 +16,8 @@ use super::{DataDir, Failure};
 pub(super) fn replace_data(parsed: &ParsedArgs) -> Result<String, Failure> {
     let dir = DataDir::new(Path::new(parsed.text("data-dir")), None);
     let root = dir.root.display();
-    let has_data = dir.has_own_database()? || dir.snap.join(MEMBER_FILE).is_file();
-    if !has_data || dir.has_etcds_database() {
+    let has_data = dir.has_coracle_database()? || dir.snap.join(MEMBER_FILE).is_file();
+    if !has_data || dir.has_etcd_database() {
         return Err(Failure::error(format!(
             "{root} has no Coracle data. A member with an empty directory fetches the cluster's \
              data when it starts with --initial-cluster-state=existing"
@@ -38,8 +38,8 @@ pub(super) fn replace_data(parsed: &ParsedArgs) -> Result<String, Failure> {
              directory of the member that rejects clients; `coracle ctl diagnose` names it"
         )));
     }
-    // A running member without a disputed divergence would notice the file only at its next start,
-    // perhaps months later.
+    // A running member checks for the file only while its divergence is disputed. Otherwise it
+    // would act at its next start, perhaps months later.
     if is_running && !divergence_log.is_disputed() {
         return Err(Failure::error(format!(
             "the member in {root} is running and has not detected any divergence. To replace its \

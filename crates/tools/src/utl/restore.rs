@@ -13,15 +13,15 @@ use coracle_net::urls::parse_initial_cluster;
 
 use super::data_dir::create_restore_dir;
 use super::snapshot_file::{self, RandomAccessFile};
-use super::{DataDir, Failure, only_argument, salvage};
+use super::{DataDir, Failure, salvage, single_argument};
 
 pub(super) fn restore(parsed: &ParsedArgs) -> Result<String, Failure> {
-    let path = only_argument(parsed, "snapshot restore requires exactly one argument")?;
+    let path = single_argument(parsed, "snapshot restore requires exactly one argument")?;
     let bump = parsed.uint64("bump-revision");
     if (bump > 0) != parsed.is_enabled("mark-compacted") {
         return Err(Failure::arguments("--mark-compacted required if --revision-bump > 0"));
     }
-    let cluster = cluster(parsed, (bump > 0).then_some(bump))?;
+    let cluster = cluster_from_flags(parsed, (bump > 0).then_some(bump))?;
     let (data_dir, wal_dir) = output_dirs(parsed)?;
     if !parsed.is_enabled("skip-hash-check") {
         snapshot_file::check_hash(&path)?;
@@ -50,8 +50,8 @@ pub(super) fn restore(parsed: &ParsedArgs) -> Result<String, Failure> {
 /// Writes a member's data to an empty disk.
 type FillFn<'a> = Box<dyn FnOnce(Arc<dyn Disk>) -> Result<(), Failure> + 'a>;
 
-/// Makes `data_dir`, which is empty or missing, the data directory of a member, with its log in
-/// `wal_dir`, which must not exist. After a failure both are as before, so that the command can be
+/// Creates a member's data directory in `data_dir`, which must be empty or missing, with its WAL in
+/// `wal_dir`, which must not exist. On failure both are rolled back, so that the command can be
 /// retried.
 fn restore_into(data_dir: &str, wal_dir: &Path, fill: FillFn<'_>) -> Result<(), Failure> {
     let dir = Path::new(data_dir);
@@ -97,7 +97,7 @@ pub(super) fn import(
 }
 
 /// The cluster that the flags describe, with etcd's checks.
-pub(super) fn cluster(
+pub(super) fn cluster_from_flags(
     parsed: &ParsedArgs,
     bump_revision: Option<u64>,
 ) -> Result<NewCluster, Failure> {
@@ -110,7 +110,8 @@ pub(super) fn cluster(
     Ok(cluster)
 }
 
-/// The cluster of the `initial` members, for the one with this `name` and these peer `urls`.
+/// Builds the cluster from the `initial` members. `name` and the peer `urls` identify the local
+/// member.
 pub(super) fn cluster_from_members(
     initial: &[(String, String)],
     token: &str,
@@ -148,7 +149,7 @@ fn check_output_dirs(data_dir: &str, wal_dir: &str) -> Result<PathBuf, Failure> 
     let dir = Path::new(data_dir);
     let is_empty = || dir.read_dir().is_ok_and(|mut entries| entries.next().is_none());
     if dir.exists() && !is_empty() {
-        DataDir::new(dir, None).check_restore()?;
+        DataDir::new(dir, None).check_no_unfinished_restore()?;
         let message = format!("data-dir {data_dir:?} not empty or could not be read");
         return Err(Failure::error(message));
     }
@@ -165,7 +166,7 @@ mod tests {
     use super::*;
 
     /// Writes a database with an invalid entry in the bucket of keys.
-    fn broken_database(path: &Path) {
+    fn write_corrupt_database(path: &Path) {
         let fill = |writer: &mut Writer| {
             writer.bucket(b"key").unwrap();
             writer.put(b"no revision", b"no value").unwrap();
@@ -182,7 +183,7 @@ mod tests {
     fn mnt_07_a_restore_that_fails_leaves_nothing_behind() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("broken.db");
-        broken_database(&path);
+        write_corrupt_database(&path);
         let database = snapshot_file::open(path.to_str().unwrap()).unwrap();
         let (name, url) = ("default".to_owned(), "http://localhost:2380".to_owned());
         let cluster =

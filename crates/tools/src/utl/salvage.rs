@@ -15,7 +15,7 @@ use coracle_core::snapshot::{Import, NewCluster};
 use super::Failure;
 use super::snapshot_file::open_file;
 
-/// How many losses are logged individually.
+/// The maximum number of unreadable items that are logged individually.
 const MAX_LOGGED_LOSSES: usize = 20;
 
 /// A file wrapper that rejects writes.
@@ -43,7 +43,7 @@ impl platform::File for ReadOnlyFile {
     }
 }
 
-/// Whether the file at `path` is one of our databases, by its first bytes or its name.
+/// Whether the file at `path` is a Coracle database, judging by its magic bytes or its name.
 pub(super) fn is_coracle_database(path: &str) -> Result<bool, Failure> {
     let mut beginning = [0; MAGIC.len()];
     let is_read = open_file(path)?.read_exact_at(&mut beginning, 0).is_ok();
@@ -70,7 +70,7 @@ pub(super) fn values_path(path: &Path) -> Option<PathBuf> {
     database_number(name).map(|_| path.with_file_name(name.replacen("db-", "values-", 1)))
 }
 
-/// What to do about the database at `path` if its file of large values is missing.
+/// The error message, with advice, for a database at `path` whose large-values file is missing.
 pub(super) fn missing_values_message(path: &str) -> String {
     let remedy = match values_path(path.as_ref()) {
         Some(values) => format!("put it back as {}", values.display()),
@@ -160,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_printed_remedy_names_the_database() {
+    fn recovery_advice_names_the_database_file() {
         let dir = tempfile::tempdir().unwrap();
         let disk = NativeDisk::open(dir.path(), false).unwrap();
         Backend::open(Arc::new(disk), BackendOptions::default()).unwrap();

@@ -11,12 +11,12 @@ use coracle_core::snapshot::Sha256;
 use super::Failure;
 use super::data_dir::is_placeholder;
 
-/// A saved snapshot has its SHA-256 after the last sector, so its length shows whether there is
-/// one.
+/// etcd's sector size. A saved snapshot is a whole number of sectors plus its SHA-256, so the
+/// file's length shows whether it has the hash.
 const SECTOR_BYTES: u64 = 512;
 const HASH_BYTES: usize = 32;
 /// The buffer size for hashing, chosen to fit into the CPU's L2 cache.
-const READ_BYTES: usize = 128 << 10;
+const HASH_BUFFER_BYTES: usize = 128 << 10;
 
 /// A file that can be read at any position.
 pub(super) struct RandomAccessFile(File);
@@ -71,9 +71,10 @@ fn read_failure(error: ReadError) -> Failure {
     }
 }
 
-/// Fails if the file is compressed, archived or encrypted. A database begins with zeros.
+/// Fails if the file is compressed, archived or encrypted. A database begins with zeros, so it
+/// never matches these magic numbers.
 pub(super) fn check_unpacked(path: &str, name: &str) -> anyhow::Result<()> {
-    const FORMATS: [(usize, &[u8], &str, &str); 8] = [
+    const PACKED_FORMATS: [(usize, &[u8], &str, &str); 8] = [
         (0, b"\x1f\x8b", "compressed with gzip", "gzip -d"),
         (0, b"\x28\xb5\x2f\xfd", "compressed with zstd", "zstd -d"),
         (0, b"\xfd7zXZ", "compressed with xz", "xz -d"),
@@ -85,7 +86,7 @@ pub(super) fn check_unpacked(path: &str, name: &str) -> anyhow::Result<()> {
     ];
     let mut start = Vec::new();
     open_file(path)?.take(SECTOR_BYTES).read_to_end(&mut start)?;
-    for (offset, magic, format, program) in FORMATS {
+    for (offset, magic, format, program) in PACKED_FORMATS {
         let is_packed = start.get(offset..).is_some_and(|rest| rest.starts_with(magic));
         anyhow::ensure!(!is_packed, "{name} is {format}; unpack it first with `{program}`");
     }
@@ -111,7 +112,7 @@ pub(super) fn check_hash(path: &str) -> Result<(), Failure> {
         file.rewind()?;
         let mut hash = Sha256::default();
         let mut rest = (&file).take(length - HASH_BYTES as u64);
-        let mut buffer = vec![0; READ_BYTES];
+        let mut buffer = vec![0; HASH_BUFFER_BYTES];
         loop {
             match rest.read(&mut buffer)? {
                 0 => break,

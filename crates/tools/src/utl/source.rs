@@ -71,8 +71,8 @@ impl StateSource {
     }
 }
 
-/// The number of keys that clients see. The store's own count includes the empty key with which a
-/// restore raises the revision, as in etcd.
+/// The number of keys visible to clients. The store's count also includes the empty key that a
+/// restore writes to bump the revision, as in etcd.
 pub(super) fn count_keys(store: &Store) -> u64 {
     let (key, range_end) = (Bytes::from_static(&[0]), Bytes::from_static(&[0]));
     let all = RangeRequest { key, range_end, count_only: true, ..RangeRequest::default() };
@@ -88,7 +88,7 @@ pub(super) fn coracle_data_dir(path: &str) -> Option<&Path> {
         true => path.ancestors().nth(3)?,
         false => path,
     };
-    DataDir::new(root, None).has_own_database().ok()?.then_some(root)
+    DataDir::new(root, None).has_coracle_database().ok()?.then_some(root)
 }
 
 pub(super) struct StoppedMember {
@@ -152,11 +152,12 @@ pub(super) fn open_overlay(dir: &DataDir) -> io::Result<OverlayDisk> {
     Ok(disk)
 }
 
-/// The revision in the database of `dir`, which may be etcd's. It needs no log, and so may be lower
-/// than the one that the member has served.
+/// The revision stored in the database of `dir`, which may be etcd's. The WAL is not replayed, so
+/// the result may be lower than the revision that the member has served.
 pub(super) fn stored_revision(dir: &DataDir) -> Option<i64> {
-    if !dir.has_etcds_database() {
-        let disk = open_overlay(dir).ok().filter(|_| dir.has_own_database().unwrap_or(false))?;
+    if !dir.has_etcd_database() {
+        let disk =
+            open_overlay(dir).ok().filter(|_| dir.has_coracle_database().unwrap_or(false))?;
         return Some(open_state(Arc::new(disk)).ok()?.store.current_revision());
     }
     let database = snapshot_file::open(dir.database().to_str()?).ok()?;
@@ -166,26 +167,26 @@ pub(super) fn stored_revision(dir: &DataDir) -> Option<i64> {
     Some(i64::from_be_bytes(*last.key.first_chunk()?)).filter(|it| (1..i64::MAX / 4).contains(it))
 }
 
-/// Fails unless Coracle's files are there, and are the current ones.
+/// Fails unless the directory has Coracle's files, and they rather than etcd's are current.
 fn check_files(dir: &DataDir, disk: &dyn Disk) -> Result<(), Failure> {
     let root = dir.root.display();
-    dir.check_restore()?;
-    if dir.has_etcds_database() {
-        let others = if dir.has_own_database()? { ", alongside Coracle's" } else { "" };
+    dir.check_no_unfinished_restore()?;
+    if dir.has_etcd_database() {
+        let others = if dir.has_coracle_database()? { ", alongside Coracle's" } else { "" };
         return Err(Failure::error(format!(
             "{root} has an etcd database{others}. `snapshot status` and `coracle utl diff` read \
              that file, {}, without etcd's log; or start Coracle on a copy of the directory",
             dir.database().display()
         )));
     }
-    if !dir.has_own_database()? {
+    if !dir.has_coracle_database()? {
         return Err(Failure::error(format!(
             "{} has no complete database. If it has a db-* or {CORRUPT_FILE_PREFIX}db-* file, pass \
              that to `snapshot status` or `coracle utl diff`",
             dir.snap.display()
         )));
     }
-    // A restored member that has not started yet has only the placeholder.
+    // A restored member that has not started yet has no WAL, only the WAL placeholder.
     if !coracle_core::wal::exists_on(disk)? && !dir.log_placeholder().exists() {
         return Err(Failure::error(format!(
             "there is no log in {}. Pass the member's --wal-dir to `coracle utl inspect`, or to \
@@ -208,7 +209,8 @@ fn open_database(path: &str, parsed: &ParsedArgs) -> Result<ReplicatedState, Fai
     let values = format!("values-{number:016x}");
     let disk = retry_while_locked(parsed, || {
         let mut disk = OverlayDisk::new(&directory, &directory);
-        // Lock only for a current database: a running member does not write to quarantined files.
+        // Lock the directory only for a live database: a running member does not write to
+        // quarantined files.
         if name == database {
             disk.lock(&directory)?;
         }

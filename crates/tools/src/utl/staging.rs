@@ -43,7 +43,7 @@ impl StagedState {
 pub fn finish_restore(dir: &DataDir) -> io::Result<()> {
     swap::resume(dir)?;
     // Move the `.complete` marker last. Sorted by name, it would precede the large-values file.
-    let mut paths = DataDir::new(&dir.snap.join(READY_DIR), None).own_files()?;
+    let mut paths = DataDir::new(&dir.snap.join(READY_DIR), None).coracle_files()?;
     paths.sort_by_key(|path| path.extension().is_some());
     for path in paths {
         rename(&path, &dir.snap.join(path.file_name().unwrap_or_default()))?;

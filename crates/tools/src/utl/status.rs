@@ -12,7 +12,7 @@ use prost::Message;
 use serde::Serialize;
 
 use super::source::{self, SourceKind, StateSource};
-use super::{Failure, Report, check_format, only_argument, render, salvage, snapshot_file};
+use super::{Failure, Report, check_format, render, salvage, single_argument, snapshot_file};
 
 /// The result, with etcd's field names.
 #[derive(Debug, Default, Serialize)]
@@ -30,7 +30,7 @@ struct SnapshotStatus {
 }
 
 pub(super) fn status(parsed: &ParsedArgs) -> Result<String, Failure> {
-    let path = only_argument(parsed, "snapshot status requires exactly one argument")?;
+    let path = single_argument(parsed, "snapshot status requires exactly one argument")?;
     // As in etcdutl, the file is checked first.
     let is_own = source::coracle_data_dir(&path).is_some() || salvage::is_coracle_database(&path)?;
     check_format(parsed)?;
@@ -98,7 +98,7 @@ fn status_of_coracle_data(path: &str, parsed: &ParsedArgs) -> Result<SnapshotSta
     })
 }
 
-/// Adds the key of a stored change to `keys`, or removes it; returns the revision of the change.
+/// Applies a stored put or tombstone to the set of live `keys`, and returns its revision.
 fn apply_change(keys: &mut HashSet<Vec<u8>>, key: &[u8], value: &[u8]) -> Result<i64, Failure> {
     let change = Revision::from_stored_key(key);
     let change = change.ok_or_else(|| Failure::error(format!("{key:02x?} is not a revision")))?;

@@ -1,9 +1,9 @@
 //! Replaces a member's data by a staged state, and keeps the old data.
 //!
-//! The directories stay where they are, because each may be a mount point. A single rename to
-//! [`COMMITTED_DIR`] commits the swap. Then the old files are moved aside, and a second rename
-//! turns the swap into the restore of an empty member. After a crash in between, the member's next
-//! start continues, so it never sees an empty or a mixed directory.
+//! The directories themselves are not renamed, because each may be a mount point. A single rename
+//! to [`COMMITTED_DIR`] commits the swap. Then the old files are moved aside, and a second rename
+//! turns the swap into the restore of an empty member. After a crash in between, the member resumes
+//! the swap at its next start, so it never sees an empty or a mixed directory.
 
 use std::fs::{self, DirBuilder};
 use std::io::{self, ErrorKind, Write};
@@ -17,7 +17,7 @@ use super::staging::{READY_DIR, StagedState, finish_restore};
 
 const COMMITTED_DIR: &str = "restore.ready";
 /// A file in the staged state, with the name of the directory that gets the old data.
-const OLD_NAME_FILE: &str = "old-name";
+const OLD_DIR_NAME_FILE: &str = "old-name";
 
 /// Commits the swap, and returns the directories that hold the old data. The caller must hold the
 /// member's locks.
@@ -29,7 +29,7 @@ pub(super) fn commit(StagedState { dir, temp_dir }: StagedState) -> io::Result<V
     let names = (coracle_backup::time::now() / 1_000..u64::MAX).map(|time| format!("old-{time}"));
     let name = { names }.find(|name| !locations(name).iter().any(|location| location.exists()));
     let name = name.ok_or(ErrorKind::AlreadyExists)?;
-    write_file(&temp_dir.path().join(OLD_NAME_FILE), |file| file.write_all(name.as_bytes()))?;
+    write_file(&temp_dir.path().join(OLD_DIR_NAME_FILE), |file| file.write_all(name.as_bytes()))?;
     rename(temp_dir.path(), &dir.snap.join(COMMITTED_DIR))?;
     finish_restore(&dir).and_then(|()| dir.lock_out_etcd()).map_err(|error| {
         let text = format!("{error}; the restore is committed, and the next start completes it");
@@ -44,7 +44,7 @@ pub(super) fn commit(StagedState { dir, temp_dir }: StagedState) -> io::Result<V
 /// Moves the old files aside, if a swap is committed.
 pub(super) fn resume(dir: &DataDir) -> io::Result<()> {
     let committed = dir.snap.join(COMMITTED_DIR);
-    let name = match fs::read_to_string(committed.join(OLD_NAME_FILE)) {
+    let name = match fs::read_to_string(committed.join(OLD_DIR_NAME_FILE)) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
         name => name?,
     };
@@ -74,18 +74,18 @@ fn is_unusable_destination(error: &io::Error) -> bool {
 }
 
 fn move_into(path: &Path, directory: &Path) -> io::Result<()> {
-    create(directory)?;
+    create_private_dir(directory)?;
     let moved = rename(path, &directory.join(path.file_name().unwrap_or_default()));
-    // An empty directory would be reported as holding old data.
+    // On failure, remove the directory if it is empty, or it would be reported as holding old data.
     moved.inspect_err(|_| _ = fs::remove_dir(directory))?;
     sync_parent(path)
 }
 
-fn create(directory: &Path) -> io::Result<()> {
+fn create_private_dir(directory: &Path) -> io::Result<()> {
     if directory.is_dir() {
         return Ok(());
     }
-    directory.parent().map_or(Ok(()), create)?;
+    directory.parent().map_or(Ok(()), create_private_dir)?;
     DirBuilder::new().mode(0o700).create(directory)?;
     inherit_owner(directory)?;
     sync_parent(directory)
@@ -95,14 +95,14 @@ fn create(directory: &Path) -> io::Result<()> {
 mod tests {
     use super::*;
 
-    fn put(path: PathBuf, text: &str) {
+    fn write_test_file(path: PathBuf, text: &str) {
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(path, text).unwrap();
     }
 
-    /// Each case has one more of the old files moved when the process is killed.
+    /// Simulates a crash after each of the old files has been moved.
     #[test]
-    fn a_start_completes_a_swap_that_was_interrupted_at_any_file() {
+    fn startup_completes_swap_interrupted_at_any_file() {
         let old = ["wal/wal-1", "wal/log-end", "snap/db-1", "snap/db-1.complete", "history"];
         for moved in 0..=old.len() {
             let top = tempfile::tempdir().unwrap();
@@ -112,18 +112,21 @@ mod tests {
                 true => top.path().join(name),
                 false => dir.root.join("member").join(name),
             };
-            old[..moved].iter().for_each(|name| put(kept.join(name), "old"));
-            old[moved..].iter().for_each(|name| put(location(name), "old"));
-            put(dir.wal.join("unrelated"), "");
-            put(dir.snap.join(COMMITTED_DIR).join(OLD_NAME_FILE), "old-7");
+            old[..moved].iter().for_each(|name| write_test_file(kept.join(name), "old"));
+            old[moved..].iter().for_each(|name| write_test_file(location(name), "old"));
+            write_test_file(dir.wal.join("unrelated"), "");
+            write_test_file(dir.snap.join(COMMITTED_DIR).join(OLD_DIR_NAME_FILE), "old-7");
             for name in ["db-1", "db-1.complete"] {
-                put(dir.snap.join(COMMITTED_DIR).join("member/snap").join(name), "new");
+                write_test_file(dir.snap.join(COMMITTED_DIR).join("member/snap").join(name), "new");
             }
 
             finish_restore(&dir).unwrap();
             let read = |path: PathBuf| fs::read_to_string(path).unwrap();
             assert!(old.iter().all(|name| read(kept.join(name)) == "old"));
-            assert_eq!(Vec::from_iter(dir.own_files().unwrap().into_iter().map(read)), ["new"; 2]);
+            assert_eq!(
+                Vec::from_iter(dir.coracle_files().unwrap().into_iter().map(read)),
+                ["new"; 2]
+            );
             assert_eq!(list_files(&dir.wal, |_| true).unwrap(), [dir.wal.join("unrelated")]);
         }
     }

@@ -22,10 +22,10 @@ use coracle_core::snapshot::{Export, ExportStep};
 use coracle_ctl::args::ParsedArgs;
 
 use super::data_dir::{DataDir, rename, write_file};
-use super::etcd_raft::{EtcdRaftEncoder, LOG_NAME, UNFINISHED_CHANGE};
+use super::etcd_raft::{EtcdRaftEncoder, FIRST_WAL_FILE_NAME, UNFINISHED_CHANGE_ERROR};
 use super::{Failure, maintain, takeover};
 
-const NOT_STARTED: &str = "the member has no data yet; remove the directory, and start etcd";
+const NO_DATA_ERROR: &str = "the member has no data yet; remove the directory, and start etcd";
 
 pub(super) fn to_etcd(parsed: &ParsedArgs) -> Result<String, Failure> {
     let root = parsed.text("data-dir");
@@ -47,15 +47,15 @@ pub(super) fn to_etcd(parsed: &ParsedArgs) -> Result<String, Failure> {
 /// Converts `dir`. Returns false if it already is an etcd data directory.
 fn convert(dir: &DataDir, disk: &Arc<dyn Disk>, is_dry_run: bool) -> Result<bool, Failure> {
     if !dir.converted_database().exists() {
-        let is_own = dir.has_own_database()?;
-        if dir.has_etcds_database() && !(is_own && takeover::keep_own_data(dir, disk.clone())?) {
+        let is_own = dir.has_coracle_database()?;
+        if dir.has_etcd_database() && !(is_own && takeover::keep_coracle_data(dir, disk.clone())?) {
             return Ok(false);
         }
         if !is_own {
             return Err(Failure::error(format!("{} has no database", dir.snap.display())));
         }
         if !coracle_core::wal::exists_on(&**disk)? {
-            return Err(log_is_missing(dir));
+            return Err(missing_wal_error(dir));
         }
         let files = EtcdFiles::prepare(disk)?;
         if is_dry_run {
@@ -63,13 +63,13 @@ fn convert(dir: &DataDir, disk: &Arc<dyn Disk>, is_dry_run: bool) -> Result<bool
         }
         files.write(dir)?;
     }
-    if !dir.wal.join(LOG_NAME).exists() {
-        return Err(log_is_missing(dir));
+    if !dir.wal.join(FIRST_WAL_FILE_NAME).exists() {
+        return Err(missing_wal_error(dir));
     }
     if is_dry_run {
         return Ok(true);
     }
-    dir.quarantine_own_files()?;
+    dir.quarantine_coracle_files()?;
     if dir.log_placeholder().exists() {
         fs::remove_file(dir.log_placeholder())?;
     }
@@ -77,7 +77,7 @@ fn convert(dir: &DataDir, disk: &Arc<dyn Disk>, is_dry_run: bool) -> Result<bool
     Ok(true)
 }
 
-fn log_is_missing(dir: &DataDir) -> Failure {
+fn missing_wal_error(dir: &DataDir) -> Failure {
     Failure::error(format!(
         "there is no log in {}. Specify the member's --wal-dir; if the member was just restored, \
          start it once",
@@ -98,7 +98,7 @@ impl EtcdFiles {
     fn prepare(disk: &Arc<dyn Disk>) -> Result<EtcdFiles, Failure> {
         let backend = Backend::open(disk.clone(), BackendOptions::default())?;
         let identity =
-            MemberIdentity::load(&backend)?.ok_or_else(|| Failure::error(NOT_STARTED))?;
+            MemberIdentity::load(&backend)?.ok_or_else(|| Failure::error(NO_DATA_ERROR))?;
         let state = recover(disk.clone(), backend, identity)?;
         if state.removed.contains(&identity.member_id) {
             return Err(Failure::error("the member was removed from its cluster"));
@@ -107,7 +107,7 @@ impl EtcdFiles {
         let voters = members().filter(|member| !member.is_learner).map(|member| member.id);
         let is_listed = members().any(|member| member.id == identity.member_id);
         if BTreeSet::from_iter(voters) != state.voters || !is_listed {
-            return Err(Failure::error(UNFINISHED_CHANGE));
+            return Err(Failure::error(UNFINISHED_CHANGE_ERROR));
         }
         let raft = EtcdRaftEncoder { identity, state: &state };
         let (log, (snapshot_name, snapshot)) = (raft.encode_wal()?, raft.encode_snapshot());
@@ -116,7 +116,7 @@ impl EtcdFiles {
 
     fn write(self, dir: &DataDir) -> io::Result<()> {
         dir.lock_out_etcd()?;
-        write_file(&dir.wal.join(LOG_NAME), |file| file.write_all(&self.log))?;
+        write_file(&dir.wal.join(FIRST_WAL_FILE_NAME), |file| file.write_all(&self.log))?;
         write_file(&dir.snap.join(self.snapshot_name), |file| file.write_all(&self.snapshot))?;
         write_file(&dir.converted_database(), |file| write_database(self.database, file))
     }

@@ -59,7 +59,7 @@ pub fn run(arguments: &[String]) -> Result<String> {
             return Ok(format!("Usage: coracle restore SOURCE [flags]\n\n{ABOUT}\n\n{flags}"));
         }
     };
-    let line = Vec::from_iter(arguments.iter().map(|it| utl::shell_word(it))).join(" ");
+    let line = Vec::from_iter(arguments.iter().map(|it| utl::shell_quote(it))).join(" ");
     let unit = parsed.text("unit");
     let mut service = SystemdService::find(unit);
     let is_missing = service.is_none() && parsed.is_set("unit") && !unit.is_empty();
@@ -222,7 +222,7 @@ fn member_settings(
     Ok(MemberSettings {
         dir: DataDir::new(&config.data_dir, config.wal_dir.as_deref()),
         is_from_unit,
-        knows_wal_dir: is_from_unit || config.wal_dir.is_some(),
+        is_wal_dir_known: is_from_unit || config.wal_dir.is_some(),
         initial_cluster: initial_cluster.transpose().context("invalid --initial-cluster")?,
         token: token.to_owned(),
         name: config.node.name,

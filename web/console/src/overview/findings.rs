@@ -149,7 +149,7 @@ fn card(
 /// Renders a finding's advice. A quoted error starts a new paragraph.
 fn advice(finding: &Warning) -> Html {
     match &finding.layout {
-        AdviceLayout::Whole => html! { <p>{ highlight_flags(&finding.advice) }</p> },
+        AdviceLayout::Full => html! { <p>{ highlight_flags(&finding.advice) }</p> },
         AdviceLayout::Brief(remedy) => html! { <p>{ highlight_flags(remedy) }</p> },
         AdviceLayout::Quote { before, label, error, after } => html! {
             <>

@@ -12,7 +12,7 @@ use yew::prelude::*;
 
 use crate::activity::series::{lacks_p99, request_rate};
 use crate::strings::activity::format_number;
-use crate::strings::warnings::{STALLED_MS, has_slow_syncs, is_nearly_full};
+use crate::strings::warnings::{DISK_STALL_MS, has_slow_syncs, is_nearly_full};
 use crate::strings::{self, overview as text};
 use crate::widgets;
 
@@ -100,7 +100,7 @@ fn cells(report: &Report, trend: Trend, problem: Option<String>) -> Html {
         None => placeholder(text::IDLE),
     });
     let (sync, period) = text::sync_latency(disk, trend);
-    let is_slow = has_slow_syncs(trend) || disk.stalled_ms >= STALLED_MS;
+    let is_slow = has_slow_syncs(trend) || disk.stalled_ms >= DISK_STALL_MS;
     let values = [
         Some(log),
         rate,

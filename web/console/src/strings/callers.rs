@@ -2,7 +2,7 @@
 
 use coracle_api::console::{CallerId, Callers, Contender, MemberResponse};
 pub(crate) use coracle_ctl::findings::display::{describe_disconnect, describe_limit};
-use coracle_ctl::findings::display::{describe_missing, format_tenure, responder_name};
+use coracle_ctl::findings::display::{describe_missing, format_lock_duration, responder_name};
 
 use super::{counted, format_caller, format_count};
 
@@ -43,7 +43,7 @@ pub(crate) fn confirm_disconnect(who: &CallerId) -> String {
 
 pub(crate) fn time_and_lease(contender: &Contender) -> String {
     match &contender.lease {
-        Some(lease) => format!("for {}, lease {lease}", format_tenure(contender)),
-        None => format!("for {}, a key without a lease", format_tenure(contender)),
+        Some(lease) => format!("for {}, lease {lease}", format_lock_duration(contender)),
+        None => format!("for {}, a key without a lease", format_lock_duration(contender)),
     }
 }

@@ -108,7 +108,7 @@ pub(crate) fn status(member: &Member, trend: Trend) -> (String, bool) {
         (_, None) => "no response",
         (_, Some(it)) if it.leader.is_none() && it.role == Role::Leader => "no majority",
         (_, Some(it)) if it.leader.is_none() && it.role != Role::Candidate => "no leader",
-        (_, Some(it)) if it.disk.stalled_ms >= warnings::STALLED_MS => "disk stalled",
+        (_, Some(it)) if it.disk.stalled_ms >= warnings::DISK_STALL_MS => "disk stalled",
         (_, Some(_)) if trend.lag.is_some() => "lagging",
         (_, Some(_)) if member.is_learner => return (role(Role::Learner).into(), false),
         (_, Some(it)) => return (role(it.role).into(), false),

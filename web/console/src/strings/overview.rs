@@ -145,7 +145,7 @@ pub(crate) fn behind(entries: u64) -> String {
 /// The disk sync latency, and the period that it covers.
 pub(crate) fn sync_latency(disk: &Disk, trend: Trend) -> (String, &'static str) {
     match disk.syncs {
-        _ if disk.stalled_ms >= super::warnings::STALLED_MS => {
+        _ if disk.stalled_ms >= super::warnings::DISK_STALL_MS => {
             (format_millis(disk.stalled_ms as f64), "still waiting")
         }
         _ if trend.syncs > 0 => (format_millis(trend.sync_ms), "last 10 s"),

@@ -20,7 +20,7 @@ const KEY_BYTES: usize = 256;
 pub(super) struct Load {
     /// Time between two puts; zero for as fast as possible.
     interval: Duration,
-    /// No put starts after this time, or after this many puts.
+    /// The run stops starting puts after this duration, or after `puts` puts.
     duration: Duration,
     puts: u64,
     value_bytes: usize,
@@ -31,7 +31,7 @@ pub(super) struct Load {
 pub(super) struct Report {
     /// How long each put took, in seconds.
     latencies: Vec<f64>,
-    took: Duration,
+    elapsed: Duration,
     /// How often each error occurred.
     pub(super) errors: BTreeMap<String, u64>,
 }
@@ -43,12 +43,13 @@ impl Load {
         Load { interval, duration, puts: u64::MAX, value_bytes }
     }
 
-    /// `puts` puts as fast as possible.
+    /// A load that sends `puts` puts as fast as possible.
     pub(super) fn with_count(puts: u64, value_bytes: usize) -> Load {
         Load { interval: Duration::ZERO, duration: Duration::MAX, puts, value_bytes }
     }
 
-    /// Runs the load. Each client waits for a response before it takes the next put that is due.
+    /// Runs the load in a closed loop: each client waits for its response before it sends the next
+    /// scheduled put.
     pub(super) async fn run(
         &self,
         context: &Context<'_>,
@@ -57,7 +58,7 @@ impl Load {
     ) -> Report {
         let environment = context.environment;
         let start = environment.now();
-        let schedule = PutSchedule { load: self, environment, start, taken: Cell::new(0) };
+        let schedule = PutSchedule { load: self, environment, start, puts_started: Cell::new(0) };
         let keys = RefCell::new(KeyGenerator(start.as_nanos() as u64));
         let report = RefCell::new(Report::default());
         let value = Bytes::from(vec![0; self.value_bytes]);
@@ -67,7 +68,7 @@ impl Load {
                 let value = value.clone();
                 let sent = environment.now();
                 let request = PutRequest { key, value, ..PutRequest::default() };
-                let outcome = context.within_timeout(client.put(request)).await;
+                let outcome = context.with_command_timeout(client.put(request)).await;
                 let took = environment.now() - sent;
                 let mut report = report.borrow_mut();
                 match outcome {
@@ -78,7 +79,7 @@ impl Load {
         });
         join_all(work).await;
         let mut report = report.into_inner();
-        report.took = environment.now() - start;
+        report.elapsed = environment.now() - start;
         report
     }
 }
@@ -88,19 +89,19 @@ struct PutSchedule<'a> {
     load: &'a Load,
     environment: &'a dyn Environment,
     start: Duration,
-    taken: Cell<u64>,
+    puts_started: Cell<u64>,
 }
 
 impl PutSchedule<'_> {
-    /// Waits until the next put is due; false if there is none.
+    /// Sleeps until the next put's scheduled time. Returns false if no puts remain.
     async fn next(&self) -> bool {
-        let index = self.taken.get();
+        let index = self.puts_started.get();
         let due = self.load.interval.as_secs_f64() * index as f64;
         let due = self.start.saturating_add(Duration::from_secs_f64(due));
         if index >= self.load.puts || due >= self.start.saturating_add(self.load.duration) {
             return false;
         }
-        self.taken.set(index + 1);
+        self.puts_started.set(index + 1);
         let wait = due.saturating_sub(self.environment.now());
         if !wait.is_zero() {
             self.environment.sleep(wait).await;
@@ -112,7 +113,7 @@ impl PutSchedule<'_> {
 impl Report {
     /// Puts per second.
     pub(super) fn throughput(&self) -> f64 {
-        self.latencies.len() as f64 / self.took.as_secs_f64()
+        self.latencies.len() as f64 / self.elapsed.as_secs_f64()
     }
 
     /// The highest latency, in seconds.

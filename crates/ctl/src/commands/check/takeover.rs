@@ -52,7 +52,7 @@ async fn run(context: &Context<'_>) -> Result<(), Failure> {
     let connection = context.connection().await?;
     let client = context.client_for(connection.clone()).await?;
     let members = context
-        .within_timeout(client.member_list(MemberListRequest { linearizable: false }))
+        .with_command_timeout(client.member_list(MemberListRequest { linearizable: false }))
         .await?
         .members;
     let (mut findings, mut voters) = (Findings::default(), Vec::new());
@@ -77,13 +77,14 @@ async fn run(context: &Context<'_>) -> Result<(), Failure> {
     findings.check_hashes(context, &voters).await;
     // etcd 3.4 lacks this call, and 3.5 rejects it without credentials if authentication is
     // enabled.
-    let has_auth = match context.within_timeout(client.auth_status(AuthStatusRequest {})).await {
-        Ok(status) => status.enabled,
-        Err(error) => {
-            let auth_errors = [Error::UserEmpty, Error::UserNotFound, Error::PermissionDenied];
-            connection.credentials.is_some() || auth_errors.into_iter().any(|it| error.is(it))
-        }
-    };
+    let has_auth =
+        match context.with_command_timeout(client.auth_status(AuthStatusRequest {})).await {
+            Ok(status) => status.enabled,
+            Err(error) => {
+                let auth_errors = [Error::UserEmpty, Error::UserNotFound, Error::PermissionDenied];
+                connection.credentials.is_some() || auth_errors.into_iter().any(|it| error.is(it))
+            }
+        };
     findings
         .differences
         .extend(has_auth.then_some(AUTH_NOTE).into_iter().chain([GENERAL_NOTE]).map(str::to_owned));
@@ -93,8 +94,8 @@ async fn run(context: &Context<'_>) -> Result<(), Failure> {
     if findings.problems.is_empty() { Ok(()) } else { Err(Failure::silent()) }
 }
 
-/// Connects to `member` through its own URLs, and then through the given endpoints, because it may
-/// advertise `localhost`.
+/// Connects to `member` through its client URLs, falling back to the given endpoints, because it
+/// may advertise `localhost`.
 async fn connect_to_member(
     context: &Context<'_>,
     all: &ConnectionConfig,
@@ -106,7 +107,7 @@ async fn connect_to_member(
         let credentials = all.credentials.clone().filter(|_| !member.is_learner);
         let connection = ConnectionConfig { credentials, ..all.with_endpoint(url) };
         if let Ok(client) = context.client_if_reachable(connection.clone()).await?
-            && let Ok(status) = context.within_timeout(client.status(StatusRequest {})).await
+            && let Ok(status) = context.with_command_timeout(client.status(StatusRequest {})).await
             && status.header.is_some_and(|header| header.member_id == member.id)
         {
             return Ok(Some(ReachableMember { connection, client, status }));
@@ -162,7 +163,10 @@ impl Findings {
         let revisions = voters.iter().filter_map(|voter| Some(voter.status.header?.revision));
         let (revision, mut hashes) = (revisions.min().unwrap_or(0), Vec::new());
         for voter in voters.iter().filter(|_| voters.len() > 1) {
-            match context.within_timeout(voter.client.hash_kv(HashKvRequest { revision })).await {
+            match context
+                .with_command_timeout(voter.client.hash_kv(HashKvRequest { revision }))
+                .await
+            {
                 Ok(hash) => hashes.push((hash.compact_revision, hash.hash)),
                 Err(error) => {
                     return context.print(&format!(

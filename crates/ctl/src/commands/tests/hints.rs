@@ -6,7 +6,7 @@ use super::error;
 use super::host::{RunResult, Script, run};
 use crate::Invocation;
 
-fn called_as(invocation: Invocation, line: &str) -> RunResult {
+fn run_invoked_as(invocation: Invocation, line: &str) -> RunResult {
     let member = |name: &str, id| Member { name: name.into(), id, ..Member::default() };
     let members = vec![member("node1", 0x8e9e), member("db1", 0x91bc)];
     let errors = vec![("MemberRemoveRequest", error(5, "etcdserver: member not found"))];
@@ -14,7 +14,7 @@ fn called_as(invocation: Invocation, line: &str) -> RunResult {
 }
 
 #[test]
-fn coracle_names_the_fix_and_keeps_etcdctls_exit_code() {
+fn errors_suggest_a_fix_and_keep_the_etcdctl_exit_code() {
     for (line, fix) in [
         ("lease grant 10s", "as in `coracle ctl lease grant 10`"),
         ("lease grant 2m", "as in `coracle ctl lease grant 120`"),
@@ -38,7 +38,7 @@ fn coracle_names_the_fix_and_keeps_etcdctls_exit_code() {
         ("lease ls", "Instead of `ls`, use `coracle ctl lease list`."),
     ] {
         let (coracle, etcd) =
-            (called_as(Invocation::Coracle, line), called_as(Invocation::Etcd, line));
+            (run_invoked_as(Invocation::Coracle, line), run_invoked_as(Invocation::Etcd, line));
         assert!(coracle.stderr.contains(fix), "{line}: {}", coracle.stderr);
         assert!(!coracle.stderr.contains("strconv"), "{line}: {}", coracle.stderr);
         assert!(!etcd.stderr.contains(fix), "{line}: {}", etcd.stderr);

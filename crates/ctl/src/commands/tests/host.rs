@@ -20,9 +20,12 @@ use crate::Invocation;
 use crate::client::{
     BidiStream, Client, HANDSHAKE_FAILED, Reply, ReplyStream, RequestSender, RpcError,
 };
-use crate::environment::{ConnectionConfig, Credentials, Environment, FileWriter, TERMINAL_OUTPUT};
+use crate::environment::{
+    ConnectionConfig, Credentials, Environment, FileWriter, TERMINAL_OUTPUT_ERROR,
+};
 
-/// What happened, in order: requests (their `Debug` text), files, programs, failed connections.
+/// An ordered event log: requests (their `Debug` output), file operations, executed programs and
+/// failed connections.
 type Log = Rc<RefCell<Vec<String>>>;
 
 /// The scripted responses for one kind of stream: a list of streams, each a list of responses.
@@ -32,14 +35,14 @@ type Streams<T> = RefCell<VecDeque<Vec<Result<T, RpcError>>>>;
 #[derive(Default)]
 pub(super) struct Script {
     pub(super) invocation: Invocation,
-    pub(super) hedges: bool,
+    pub(super) is_hedging_enabled: bool,
     pub(super) stdin: Stdin,
     pub(super) is_stdout_a_terminal: bool,
-    pub(super) variables: Vec<(&'static str, &'static str)>,
+    pub(super) env_vars: Vec<(&'static str, &'static str)>,
     /// Unary requests that fail, matched by a prefix of their `Debug` output.
     pub(super) errors: Vec<(&'static str, RpcError)>,
     /// Unary requests that are delayed, matched by a prefix of their `Debug` output.
-    pub(super) slow: Vec<(&'static str, Duration)>,
+    pub(super) delays: Vec<(&'static str, Duration)>,
     /// The responses of `range`, `status`, `alarm`, `member_list` and `member_add`; other RPCs
     /// return empty messages.
     pub(super) range: RangeResponse,
@@ -50,7 +53,8 @@ pub(super) struct Script {
     pub(super) watches: Streams<WatchResponse>,
     pub(super) keep_alives: Streams<LeaseKeepAliveResponse>,
     pub(super) snapshot: RefCell<Vec<SnapshotResponse>>,
-    /// Endpoints that always refuse connections. All others do so until `reachable_from`.
+    /// Endpoints that always refuse connections. Other endpoints refuse them until
+    /// `reachable_from`.
     pub(super) unreachable: Vec<&'static str>,
     pub(super) reachable_from: Duration,
     /// The time during which TLS handshakes fail.
@@ -106,10 +110,10 @@ pub(super) struct RunResult {
     pub(super) stdout: String,
     pub(super) stderr: String,
     pub(super) log: Vec<String>,
-    pub(super) took: Duration,
+    pub(super) elapsed: Duration,
 }
 
-/// Runs a command line; its words are split at spaces, and `''` is an empty word.
+/// Runs a command line. Arguments are split at spaces, and `''` is an empty argument.
 pub(super) fn run(line: &str, script: Script) -> RunResult {
     let words = line.split_whitespace().map(|word| word.replace("''", "").into_bytes()).collect();
     let host = Host {
@@ -135,7 +139,7 @@ pub(super) fn run(line: &str, script: Script) -> RunResult {
         stdout: text(host.stdout),
         stderr: text(host.stderr),
         log: host.log.take(),
-        took: host.clock.now.get(),
+        elapsed: host.clock.now.get(),
     }
 }
 
@@ -158,7 +162,7 @@ impl Environment for Host {
     }
 
     fn hedges_requests(&self) -> bool {
-        self.script.hedges
+        self.script.is_hedging_enabled
     }
 
     fn stdout(&self, data: &[u8]) {
@@ -169,7 +173,7 @@ impl Environment for Host {
         self.stderr.borrow_mut().extend_from_slice(data);
     }
 
-    /// A scripted line `...` is a pause of one second.
+    /// The scripted input line `...` simulates a one-second pause.
     fn read_line(&self) -> LocalBoxFuture<'_, Result<Option<Vec<u8>>, String>> {
         let line = self.script.stdin.borrow_mut().pop_front();
         if line.as_deref() == Some(b"...") {
@@ -186,7 +190,7 @@ impl Environment for Host {
 
     fn output_file(&self) -> Result<Box<dyn FileWriter>, String> {
         if self.script.is_stdout_a_terminal {
-            return Err(TERMINAL_OUTPUT.into());
+            return Err(TERMINAL_OUTPUT_ERROR.into());
         }
         Ok(Box::new(File { log: self.log.clone(), size: 0 }))
     }
@@ -195,8 +199,8 @@ impl Environment for Host {
         ready(Ok("secret".to_string())).boxed_local()
     }
 
-    fn variable(&self, name: &str) -> Option<String> {
-        let mut variables = self.script.variables.iter();
+    fn env_var(&self, name: &str) -> Option<String> {
+        let mut variables = self.script.env_vars.iter();
         variables.find(|(key, _)| *key == name).map(|(_, value)| value.to_string())
     }
 
@@ -301,7 +305,7 @@ impl ScriptedClient {
         let shown = format!("{request:?}");
         let mut errors = self.script.errors.iter();
         let error = errors.find(|(start, _)| shown.starts_with(start));
-        let mut slow = self.script.slow.iter();
+        let mut slow = self.script.delays.iter();
         let pause = slow.find(|(start, _)| shown.starts_with(start)).map(|(_, pause)| *pause);
         self.log.borrow_mut().push(shown);
         let response = error.map_or(Ok(response), |(_, error)| Err(error.clone()));

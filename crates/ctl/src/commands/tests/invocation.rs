@@ -1,19 +1,19 @@
-//! Called as `coracle ctl`, the commands use that name.
+//! Tests help, errors and version output when the program is invoked as `coracle ctl`.
 
 use super::host::{RunResult, Script, run};
 use crate::{Invocation, RELEASE};
 
-fn coracle(line: &str) -> RunResult {
+fn run_as_coracle(line: &str) -> RunResult {
     run(line, Script { invocation: Invocation::Coracle, ..Script::default() })
 }
 
 #[test]
-fn ctl_01_coracle_names_itself_and_prints_an_error_once() {
+fn ctl_01_errors_mention_coracle_ctl_and_are_printed_once() {
     assert_eq!(
-        coracle("foo").stderr,
+        run_as_coracle("foo").stderr,
         "Error: unknown command \"foo\" for \"coracle ctl\"\nRun 'coracle ctl --help' for usage.\n"
     );
-    let result = coracle("lease list --bogus");
+    let result = run_as_coracle("lease list --bogus");
     assert_eq!((result.code, result.stdout.as_str()), (1, ""));
     assert_eq!(
         result.stderr,
@@ -22,10 +22,10 @@ fn ctl_01_coracle_names_itself_and_prints_an_error_once() {
 }
 
 #[test]
-fn ctl_01_no_help_of_coracle_tells_the_user_to_run_etcdctl() {
+fn ctl_01_coracle_help_never_suggests_running_etcdctl() {
     let mut commands = vec![(String::new(), crate::outline())];
     while let Some((path, command)) = commands.pop() {
-        let help = coracle(&format!("{path} --help")).stdout;
+        let help = run_as_coracle(&format!("{path} --help")).stdout;
         assert!(help.contains(&format!("USAGE:\n\tcoracle ctl{path} ")), "{help}");
         assert!(!help.replace("the columns of etcdctl", "").contains("etcdctl "), "{help}");
         commands.extend(command.commands.into_iter().map(|it| (format!("{path} {}", it.name), it)));
@@ -35,13 +35,13 @@ fn ctl_01_no_help_of_coracle_tells_the_user_to_run_etcdctl() {
 #[test]
 fn ctl_01_version_prints_the_release_after_etcdctls_lines() {
     let etcds = run("version", Script::default()).stdout;
-    assert_eq!(coracle("version").stdout, format!("{etcds}Coracle version: {RELEASE}\n"));
+    assert_eq!(run_as_coracle("version").stdout, format!("{etcds}Coracle version: {RELEASE}\n"));
 }
 
 #[test]
 fn ctl_01_only_coracle_warns_of_ignored_arguments() {
     for line in ["put k two words", "get a b words"] {
-        let (result, etcds) = (coracle(line), run(line, Script::default()));
+        let (result, etcds) = (run_as_coracle(line), run(line, Script::default()));
         assert!(
             result.stderr.starts_with("Warning: the arguments from \"words\" on"),
             "{result:?}"

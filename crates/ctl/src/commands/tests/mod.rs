@@ -25,7 +25,7 @@ fn error(code: u32, message: &str) -> RpcError {
     RpcError { code, message: message.into() }
 }
 
-/// The requests that a command line makes.
+/// Runs a command line and returns the requests that it sent.
 fn requests(line: &str) -> Vec<String> {
     let result = run(line, Script::default());
     assert_eq!(result.code, 0, "{line}: {result:?}");
@@ -36,7 +36,7 @@ fn assert_sends(line: &str, request: impl Debug) {
     assert_eq!(requests(line), [format!("{request:?}")], "{line}");
 }
 
-/// Checks that the command ends with this exit code and error, and prints nothing else.
+/// Asserts that the command exits with this code and error message, and prints nothing else.
 fn assert_fails(line: &str, code: i32, message: &str) {
     let result = run(line, Script::default());
     let shown = (result.code, result.stderr.as_str(), result.stdout.as_str());
@@ -48,7 +48,7 @@ fn range(key: &'static str, range_end: &'static str) -> RangeRequest {
 }
 
 #[test]
-fn ctl_05_get_s_flags_become_a_range_request() {
+fn ctl_05_get_flags_map_to_a_range_request() {
     assert_sends("get foo", range("foo", ""));
     assert_sends("get a b", range("a", "b"));
     assert_sends("get foo --max-mod-rev=-1", range("foo", ""));
@@ -92,13 +92,13 @@ fn ctl_05_get_s_flags_become_a_range_request() {
 }
 
 #[test]
-fn ctl_05_a_prefix_of_the_highest_bytes_has_no_end() {
+fn ctl_05_an_all_0xff_prefix_gives_an_unbounded_range() {
     assert_eq!(super::prefix_range(b"a\xff"), (b"a\xff".to_vec(), b"b".to_vec()));
     assert_eq!(super::prefix_range(b"\xff\xff"), (b"\xff\xff".to_vec(), b"\0".to_vec()));
 }
 
 #[test]
-fn ctl_05_put_and_del_become_their_requests() {
+fn ctl_05_put_and_del_flags_map_to_requests() {
     let put = PutRequest { key: "foo".into(), value: "bar".into(), ..Default::default() };
     assert_sends("put foo bar", &put);
     assert_sends("put foo bar baz", &put);
@@ -191,7 +191,7 @@ fn run_txn(input: &[u8]) -> RunResult {
 }
 
 #[test]
-fn ctl_02_invalid_transactions_have_their_exit_codes() {
+fn ctl_02_invalid_transactions_exit_with_the_expected_codes() {
     for (input, code, message) in [
         ("", 3, "EOF"),
         ("foo\n", 3, "malformed comparison: foo"),
@@ -325,10 +325,12 @@ fn ctl_02_usage_errors_of_key_commands_and_connection_flags() {
 
 #[test]
 fn ctl_02_usage_errors_of_the_other_commands() {
-    const ID: &str = "(strconv.ParseUint: parsing \"zz\": invalid syntax), expecting ID in Hex";
-    const LEASE: &str = "(strconv.ParseInt: parsing \"zz\": invalid syntax), expecting ID in Hex";
-    let bad_member = format!("bad member ID arg {ID}");
-    let bad_lease = format!("bad lease ID arg {LEASE}");
+    const BAD_MEMBER_ID_ERROR: &str =
+        "(strconv.ParseUint: parsing \"zz\": invalid syntax), expecting ID in Hex";
+    const BAD_LEASE_ID_ERROR: &str =
+        "(strconv.ParseInt: parsing \"zz\": invalid syntax), expecting ID in Hex";
+    let bad_member = format!("bad member ID arg {BAD_MEMBER_ID_ERROR}");
+    let bad_lease = format!("bad lease ID arg {BAD_LEASE_ID_ERROR}");
     for (line, code, message) in [
         ("compaction", 128, "compaction command needs 1 argument"),
         ("compaction abc", 1, "strconv.ParseInt: parsing \"abc\": invalid syntax"),
@@ -374,7 +376,7 @@ fn ctl_02_usage_errors_of_the_other_commands() {
 }
 
 #[test]
-fn ctl_02_errors_of_the_server_are_printed_unchanged() {
+fn ctl_02_server_errors_are_printed_unchanged() {
     let not_found = || error(5, "etcdserver: requested lease not found");
     for (line, code, message) in [
         ("put a b", 1, "etcdserver: requested lease not found"),
@@ -392,7 +394,7 @@ fn ctl_02_errors_of_the_server_are_printed_unchanged() {
 }
 
 #[test]
-fn ctl_02_errors_without_a_code_are_printed_like_those_of_gos_client() {
+fn ctl_02_errors_without_a_code_match_the_go_client() {
     for (line, request, message) in [
         (
             "defrag",
@@ -411,7 +413,7 @@ fn ctl_02_errors_without_a_code_are_printed_like_those_of_gos_client() {
 
 #[cfg(feature = "native")]
 #[test]
-fn cc_01_a_lease_without_a_time_to_live_gets_go_s_default() {
+fn cc_01_a_session_without_a_ttl_uses_the_go_default() {
     for (ttl, granted) in [("0", 60), ("-3", 60), ("5", 5)] {
         let log = run(&format!("lock --ttl={ttl} foo"), Script::default()).log;
         assert_eq!(log[0], format!("{:?}", LeaseGrantRequest { ttl: granted, id: 0 }));
@@ -437,7 +439,7 @@ fn ctl_01_the_error_for_an_unknown_command_suggests_similar_ones() {
 }
 
 #[test]
-fn ctl_01_groups_and_invalid_flags_print_help() {
+fn ctl_01_command_groups_and_invalid_flags_print_help() {
     let result = run("lease", Script::default());
     assert_eq!(result.code, 0);
     let expected = "NAME:\n\tlease - Lease related commands\n\n\
@@ -464,15 +466,15 @@ fn ctl_01_groups_and_invalid_flags_print_help() {
 }
 
 #[test]
-fn ctl_01_endpoints_and_credentials_reach_the_host() {
+fn ctl_01_endpoints_and_credentials_are_passed_to_the_host() {
     let result = run("get a --endpoints=x:1,y:2 --user root:pw", Script::default());
     assert_eq!(result.log[..2], ["connect x:1 y:2", "as (\"root\", \"pw\")"]);
     let result = run("get a --user root --password p:w", Script::default());
     assert_eq!(result.log[0], "as (\"root\", \"p:w\")");
     let result = run("get a --user root", Script::default());
     assert_eq!(result.log[0], "as (\"root\", \"secret\")");
-    let variables = vec![("ETCDCTL_ENDPOINTS", "z:3")];
-    let result = run("get a", Script { variables, ..Default::default() });
+    let env_vars = vec![("ETCDCTL_ENDPOINTS", "z:3")];
+    let result = run("get a", Script { env_vars, ..Default::default() });
     assert_eq!(result.log[0], "connect z:3");
     let result = run("get a --auth-jwt-token t.o.k", Script::default());
     assert_eq!(result.log[0], "with t.o.k");
@@ -482,7 +484,7 @@ fn ctl_01_endpoints_and_credentials_reach_the_host() {
 }
 
 #[test]
-fn ctl_01_endpoints_are_found_by_dns() {
+fn ctl_01_endpoints_are_discovered_through_dns() {
     let result = run("get a -d x.org --discovery-srv-name blue", Script::default());
     let all = ["discover x.org blue", "connect https://m1.x.org:1 http://m2.x.org:2"];
     assert_eq!(result.log[..2], all);
@@ -498,7 +500,7 @@ fn ctl_01_endpoints_are_found_by_dns() {
 fn an_unreachable_cluster_is_retried_until_the_timeout() {
     let script = || Script { unreachable: vec!["a:1"], ..Default::default() };
     let result = run("get x --endpoints a:1 --command-timeout 3s", script());
-    assert_eq!((result.code, result.took), (1, Duration::from_secs(3)));
+    assert_eq!((result.code, result.elapsed), (1, Duration::from_secs(3)));
     assert_eq!(result.stderr, "a:1 refuses\nError: context deadline exceeded\n");
 }
 
@@ -601,15 +603,15 @@ fn move_leader_finds_the_leader_among_the_endpoints() {
 #[test]
 fn ctl_08_deleting_the_written_keys_has_a_separate_timeout() {
     for (seconds, code) in [(29, 0), (31, 1)] {
-        let slow = vec![("DeleteRangeRequest", Duration::from_secs(seconds))];
-        let result = run("check perf --command-timeout=1s", Script { slow, ..Script::default() });
+        let delays = vec![("DeleteRangeRequest", Duration::from_secs(seconds))];
+        let result = run("check perf --command-timeout=1s", Script { delays, ..Script::default() });
         assert_eq!(
             (result.code, result.stdout.ends_with("PASS\n")),
             (code, code == 0),
             "{seconds}"
         );
         // The write phase before the deletion takes a minute.
-        assert!(result.took > Duration::from_secs(59 + seconds.min(30)), "{:?}", result.took);
+        assert!(result.elapsed > Duration::from_secs(59 + seconds.min(30)), "{:?}", result.elapsed);
     }
 }
 

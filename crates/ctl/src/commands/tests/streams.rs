@@ -17,12 +17,16 @@ fn header(revision: i64) -> Option<ResponseHeader> {
     Some(ResponseHeader { revision, ..Default::default() })
 }
 
-fn created(watch_id: i64, revision: i64) -> Result<WatchResponse, RpcError> {
+fn created_response(watch_id: i64, revision: i64) -> Result<WatchResponse, RpcError> {
     let header = header(revision);
     Ok(WatchResponse { header, watch_id, created: true, ..Default::default() })
 }
 
-fn put(watch_id: i64, key: &'static str, revision: i64) -> Result<WatchResponse, RpcError> {
+fn put_event_response(
+    watch_id: i64,
+    key: &'static str,
+    revision: i64,
+) -> Result<WatchResponse, RpcError> {
     let kv = KeyValue {
         key: key.into(),
         value: "v".into(),
@@ -34,11 +38,11 @@ fn put(watch_id: i64, key: &'static str, revision: i64) -> Result<WatchResponse,
     Ok(WatchResponse { header, watch_id, events: vec![event], ..Default::default() })
 }
 
-fn progress(watch_id: i64, revision: i64) -> Result<WatchResponse, RpcError> {
+fn progress_response(watch_id: i64, revision: i64) -> Result<WatchResponse, RpcError> {
     Ok(WatchResponse { header: header(revision), watch_id, ..Default::default() })
 }
 
-fn compacted(watch_id: i64) -> Result<WatchResponse, RpcError> {
+fn compacted_response(watch_id: i64) -> Result<WatchResponse, RpcError> {
     let cancel_reason = "mvcc: required revision has been compacted".into();
     Ok(WatchResponse {
         header: header(0),
@@ -60,12 +64,12 @@ fn run_watch(line: &str, streams: Vec<Stream<WatchResponse>>, stdin: &[&'static 
     run(line, script)
 }
 
-fn create(request: WatchCreateRequest) -> String {
+fn create_log_line(request: WatchCreateRequest) -> String {
     let request_union = Some(RequestUnion::CreateRequest(request));
     format!("{:?}", WatchRequest { request_union })
 }
 
-fn request(watch_id: i64, key: &'static str, range_end: &'static str) -> WatchCreateRequest {
+fn create_request(watch_id: i64, key: &'static str, range_end: &'static str) -> WatchCreateRequest {
     WatchCreateRequest {
         key: key.into(),
         range_end: range_end.into(),
@@ -75,24 +79,24 @@ fn request(watch_id: i64, key: &'static str, range_end: &'static str) -> WatchCr
 }
 
 #[test]
-fn ctl_06_watch_s_flags_become_a_create_request() {
+fn ctl_06_watch_flags_map_to_a_create_request() {
     for (line, expected) in [
-        ("watch foo", request(1, "foo", "")),
-        ("watch a b", request(1, "a", "b")),
-        ("watch foo --prefix", request(1, "foo", "fop")),
-        ("watch '' --prefix", request(1, "\0", "\0")),
+        ("watch foo", create_request(1, "foo", "")),
+        ("watch a b", create_request(1, "a", "b")),
+        ("watch foo --prefix", create_request(1, "foo", "fop")),
+        ("watch '' --prefix", create_request(1, "\0", "\0")),
         (
             "watch foo --rev 3 --prev-kv --progress-notify",
             WatchCreateRequest {
                 start_revision: 3,
                 prev_kv: true,
                 progress_notify: true,
-                ..request(1, "foo", "")
+                ..create_request(1, "foo", "")
             },
         ),
     ] {
         let result = run_watch(line, vec![], &[]);
-        assert_eq!(result.log, [create(expected)], "{line}");
+        assert_eq!(result.log, [create_log_line(expected)], "{line}");
         assert_eq!(result.code, 130, "interrupted");
     }
 }
@@ -101,12 +105,12 @@ fn ctl_06_watch_s_flags_become_a_create_request() {
 fn ctl_06_the_range_may_come_from_the_environment() {
     let with = |line, variables: &[(&'static str, &'static str)]| {
         let interrupt_at = Some(Duration::from_secs(1));
-        run(line, Script { variables: variables.to_vec(), interrupt_at, ..Default::default() })
+        run(line, Script { env_vars: variables.to_vec(), interrupt_at, ..Default::default() })
     };
     let key = ("ETCDCTL_WATCH_KEY", "a");
     let end = ("ETCDCTL_WATCH_RANGE_END", "b");
-    assert_eq!(with("watch", &[key, end]).log, [create(request(1, "a", "b"))]);
-    assert_eq!(with("watch -- echo", &[key]).log, [create(request(1, "a", ""))]);
+    assert_eq!(with("watch", &[key, end]).log, [create_log_line(create_request(1, "a", "b"))]);
+    assert_eq!(with("watch -- echo", &[key]).log, [create_log_line(create_request(1, "a", ""))]);
     for (line, variables, message) in [
         (
             "watch x",
@@ -122,7 +126,11 @@ fn ctl_06_the_range_may_come_from_the_environment() {
 
 #[test]
 fn ctl_06_a_canceled_watch_ends_the_command() {
-    let result = run_watch("watch foo --rev 3", vec![vec![created(1, 9), compacted(1)]], &[]);
+    let result = run_watch(
+        "watch foo --rev 3",
+        vec![vec![created_response(1, 9), compacted_response(1)]],
+        &[],
+    );
     assert_eq!(result.code, 5);
     assert_eq!(result.stdout, "");
     assert_eq!(
@@ -138,17 +146,18 @@ fn ctl_06_a_broken_stream_resumes_after_the_last_received_revision() {
     let result = run_watch(
         "watch foo",
         vec![
-            vec![created(1, 9), broken()],
-            vec![created(1, 9), put(1, "foo", 12), broken()],
-            vec![created(1, 12), progress(1, 20)],
-            vec![created(1, 12), put(1, "foo", 21), compacted(1)],
+            vec![created_response(1, 9), broken()],
+            vec![created_response(1, 9), put_event_response(1, "foo", 12), broken()],
+            vec![created_response(1, 12), progress_response(1, 20)],
+            vec![created_response(1, 12), put_event_response(1, "foo", 21), compacted_response(1)],
         ],
         &[],
     );
     assert_eq!(result.code, 5);
     assert_eq!(result.stdout, "PUT\nfoo\nv\nprogress notify: 20\nPUT\nfoo\nv\n");
-    let from =
-        |start_revision| create(WatchCreateRequest { start_revision, ..request(1, "foo", "") });
+    let from = |start_revision| {
+        create_log_line(WatchCreateRequest { start_revision, ..create_request(1, "foo", "") })
+    };
     assert_eq!(result.log, [from(0), from(10), from(13), from(21)]);
 }
 
@@ -157,44 +166,44 @@ fn ctl_06_a_broken_stream_resumes_after_the_last_received_revision() {
 #[cfg(feature = "native")]
 fn ctl_06_a_watch_waits_until_a_member_is_reachable() {
     let script = || Script {
-        watches: RefCell::new([vec![created(1, 9), compacted(1)]].into()),
+        watches: RefCell::new([vec![created_response(1, 9), compacted_response(1)]].into()),
         reachable_from: Duration::from_secs(60),
         ..Script::default()
     };
     let result = run("watch foo", script());
-    assert_eq!((result.code, result.took), (5, Duration::from_secs(60)));
+    assert_eq!((result.code, result.elapsed), (5, Duration::from_secs(60)));
     assert!(
         result.stderr.starts_with("127.0.0.1:2379 refuses\nwatch was canceled"),
         "{}",
         result.stderr
     );
     // Short-running commands give up after the command timeout.
-    assert_eq!(run("get foo", script()).took, Duration::from_secs(5));
+    assert_eq!(run("get foo", script()).elapsed, Duration::from_secs(5));
 }
 
 #[test]
 #[cfg(feature = "native")]
-fn a_tls_failure_starts_the_timeout_of_a_command_that_waits_for_a_member() {
+fn long_running_commands_time_out_after_a_tls_failure() {
     let seconds = Duration::from_secs;
     let script = |trusted_from| Script {
-        watches: RefCell::new([vec![created(1, 9), compacted(1)]].into()),
+        watches: RefCell::new([vec![created_response(1, 9), compacted_response(1)]].into()),
         reachable_from: seconds(60),
         tls_failure_period: Duration::ZERO..trusted_from,
         ..Script::default()
     };
     for line in ["watch a", "watch -i", "lock a", "elect a b", "elect -l a", "make-mirror a:1"] {
         let result = run(line, script(Duration::MAX));
-        assert_eq!((result.code, result.took), (1, seconds(65)), "{line}");
+        assert_eq!((result.code, result.elapsed), (1, seconds(65)), "{line}");
         let expected = "127.0.0.1:2379 refuses\nauthentication handshake failed\n\
                         Error: context deadline exceeded\n";
         assert_eq!(result.stderr, expected, "{line}");
     }
     let result = run("watch a --command-timeout=20s", script(seconds(70)));
-    assert_eq!((result.code, result.took), (5, seconds(70)), "{result:?}");
+    assert_eq!((result.code, result.elapsed), (5, seconds(70)), "{result:?}");
 }
 
 #[test]
-fn ctl_06_an_error_of_the_stream_cancels_the_watch() {
+fn ctl_06_a_stream_error_cancels_the_watch() {
     let denied = Err(error(7, "etcdserver: permission denied"));
     let result = run_watch("watch foo -w json", vec![vec![denied]], &[]);
     assert_eq!(result.code, 5);
@@ -213,7 +222,7 @@ fn ctl_06_an_error_of_the_stream_cancels_the_watch() {
 #[test]
 fn ctl_06_a_watch_ends_when_its_member_has_no_leader() {
     let lost = Err(error(14, "etcdserver: no leader"));
-    let result = run_watch("watch foo", vec![vec![created(1, 9), lost]], &[]);
+    let result = run_watch("watch foo", vec![vec![created_response(1, 9), lost]], &[]);
     assert_eq!((result.code, result.log.len()), (5, 1));
     assert_eq!(
         result.stderr,
@@ -225,7 +234,7 @@ fn ctl_06_a_watch_ends_when_its_member_has_no_leader() {
 #[cfg(feature = "native")]
 fn ctl_06_a_command_that_fails_ends_the_watch() {
     let with = |program_exit_code| {
-        let watches = RefCell::new([vec![put(1, "foo", 12)]].into());
+        let watches = RefCell::new([vec![put_event_response(1, "foo", 12)]].into());
         run("watch foo -- echo hi", Script { watches, program_exit_code, ..Default::default() })
     };
     for (code, text) in [(7, "exit status 7"), (-9, "signal: killed")] {
@@ -236,9 +245,12 @@ fn ctl_06_a_command_that_fails_ends_the_watch() {
 }
 
 #[test]
-fn ctl_06_events_run_a_command() {
-    let result =
-        run_watch("watch foo -- echo hi", vec![vec![put(1, "f\"oo", 12), compacted(1)]], &[]);
+fn ctl_06_watch_runs_the_command_for_each_event() {
+    let result = run_watch(
+        "watch foo -- echo hi",
+        vec![vec![put_event_response(1, "f\"oo", 12), compacted_response(1)]],
+        &[],
+    );
     assert_eq!(
         result.log[1],
         "execute [\"echo\", \"hi\"] [(\"ETCD_WATCH_REVISION\", \"12\"), \
@@ -250,12 +262,12 @@ fn ctl_06_events_run_a_command() {
 #[test]
 fn ctl_06_interactive_watches_share_a_stream() {
     let stream = vec![
-        created(1, 9),
-        put(1, "foo", 10),
-        put(2, "bar", 11),
-        progress(-1, 12),
-        compacted(1),
-        put(2, "bar", 13),
+        created_response(1, 9),
+        put_event_response(1, "foo", 10),
+        put_event_response(2, "bar", 11),
+        progress_response(-1, 12),
+        compacted_response(1),
+        put_event_response(2, "bar", 13),
     ];
     let result = run_watch(
         "watch -i",
@@ -272,11 +284,14 @@ fn ctl_06_interactive_watches_share_a_stream() {
         ],
     );
     assert_eq!(result.code, 3);
-    let bar = WatchCreateRequest { start_revision: 3, ..request(2, "bar", "") };
-    assert_eq!(result.log[..2], [create(request(1, "foo", "")), create(bar.clone())]);
+    let bar = WatchCreateRequest { start_revision: 3, ..create_request(2, "bar", "") };
+    assert_eq!(
+        result.log[..2],
+        [create_log_line(create_request(1, "foo", "")), create_log_line(bar.clone())]
+    );
     assert!(result.log[2].contains("ProgressRequest"), "{:?}", result.log);
-    // The script's stream has ended, so the remaining watch continues after its last event.
-    assert_eq!(result.log[3], create(WatchCreateRequest { start_revision: 14, ..bar }));
+    // The scripted stream has ended, so the remaining watch resumes after its last event.
+    assert_eq!(result.log[3], create_log_line(WatchCreateRequest { start_revision: 14, ..bar }));
     assert_eq!(
         result.stdout,
         "PUT\nfoo\nv\nPUT\nbar\nv\nprogress notify: 12\nprogress notify: 12\nPUT\nbar\nv\n"
@@ -296,16 +311,19 @@ fn run_keep_alive(line: &str, streams: Vec<Stream<LeaseKeepAliveResponse>>) -> R
     run(line, Script { keep_alives: RefCell::new(streams.into()), ..Default::default() })
 }
 
-fn renewed(ttl: i64) -> Result<LeaseKeepAliveResponse, RpcError> {
+fn keep_alive_response(ttl: i64) -> Result<LeaseKeepAliveResponse, RpcError> {
     Ok(LeaseKeepAliveResponse { header: None, id: 31, ttl })
 }
 
 #[test]
-fn a_lease_is_renewed_at_thirds_of_its_ttl_until_it_expires() {
+fn a_lease_is_renewed_three_times_per_ttl_until_it_expires() {
     let broken = Err(error(14, "transport is closing"));
     let result = run_keep_alive(
         "lease keep-alive 1f",
-        vec![vec![renewed(60), renewed(60), broken], vec![renewed(60), renewed(0)]],
+        vec![
+            vec![keep_alive_response(60), keep_alive_response(60), broken],
+            vec![keep_alive_response(60), keep_alive_response(0)],
+        ],
     );
     assert_eq!(result.code, 0);
     assert_eq!(
@@ -315,33 +333,33 @@ fn a_lease_is_renewed_at_thirds_of_its_ttl_until_it_expires() {
             "lease 000000000000001f keepalived with TTL(60)\n".repeat(3)
         )
     );
-    assert_eq!(result.took, Duration::from_millis(60_500));
+    assert_eq!(result.elapsed, Duration::from_millis(60_500));
     assert_eq!(result.log.len(), 5);
 }
 
 #[test]
 fn only_the_simple_format_prints_that_a_lease_has_expired() {
-    let result = run_keep_alive("lease keep-alive 1f -w json", vec![vec![renewed(0)]]);
+    let result = run_keep_alive("lease keep-alive 1f -w json", vec![vec![keep_alive_response(0)]]);
     assert_eq!((result.code, result.stdout.as_str()), (0, ""));
 }
 
 #[test]
-fn a_lease_is_kept_alive_through_errors_for_as_long_as_it_lives() {
+fn keep_alive_retries_errors_until_the_lease_expires() {
     let failed = |code, text: &str| vec![Err(error(code, text))];
     let streams = vec![
-        vec![renewed(60)],
+        vec![keep_alive_response(60)],
         failed(14, "etcdserver: no leader"),
         failed(16, "etcdserver: invalid auth token"),
-        vec![renewed(60)],
+        vec![keep_alive_response(60)],
         failed(5, "etcdserver: requested lease not found"),
     ];
     let result = run_keep_alive("lease keep-alive 1f", streams);
     assert_eq!(result.stdout.matches("keepalived").count(), 2);
-    assert_eq!(result.took, Duration::from_millis(20_000 + 3 * 500 + 20_000 + 500));
+    assert_eq!(result.elapsed, Duration::from_millis(20_000 + 3 * 500 + 20_000 + 500));
     let denied = (0..1000).map(|_| failed(7, "etcdserver: permission denied"));
     let result = run_keep_alive("lease keep-alive 1f", denied.collect());
     assert_eq!(
-        (result.code, result.took),
+        (result.code, result.elapsed),
         (2, Duration::from_secs(3)),
         "the dial timeout and a second"
     );
@@ -351,12 +369,16 @@ fn a_lease_is_kept_alive_through_errors_for_as_long_as_it_lives() {
 
 fn run_with_hedging(line: &str, streams: Vec<Stream<LeaseKeepAliveResponse>>) -> RunResult {
     let keep_alives = RefCell::new(streams.into());
-    run(line, Script { keep_alives, hedges: true, ..Default::default() })
+    run(line, Script { keep_alives, is_hedging_enabled: true, ..Default::default() })
 }
 
 #[test]
 fn a_lease_is_reported_expired_only_after_a_linearizable_read() {
-    let streams = vec![vec![renewed(0)], vec![renewed(60), renewed(0)], vec![renewed(0)]];
+    let streams = vec![
+        vec![keep_alive_response(0)],
+        vec![keep_alive_response(60), keep_alive_response(0)],
+        vec![keep_alive_response(0)],
+    ];
     let result = run_with_hedging("lease keep-alive 1f", streams);
     let expected = "lease 000000000000001f keepalived with TTL(60)\n\
                     lease 000000000000001f expired or revoked.\n";
@@ -365,7 +387,7 @@ fn a_lease_is_reported_expired_only_after_a_linearizable_read() {
 }
 
 #[test]
-fn a_keep_alive_that_only_learners_receive_fails() {
+fn keep_alive_fails_if_all_endpoints_are_learners() {
     let learner = || vec![Err(error(14, "etcdserver: rpc not supported for learner"))];
     let streams = || Vec::from_iter(std::iter::repeat_with(learner).take(100));
     for line in ["lease keep-alive 1f", "lease keep-alive 1f --once --endpoints=a:1,b:1"] {
@@ -379,47 +401,56 @@ fn a_keep_alive_that_only_learners_receive_fails() {
 fn a_watch_with_several_endpoints_waits_for_a_leader_until_the_timeout() {
     let lost = || vec![Err(error(14, "etcdserver: no leader"))];
     let watches = RefCell::new(std::iter::repeat_with(lost).take(100).collect());
-    let result =
-        run("watch a --endpoints=a:1,b:1", Script { watches, hedges: true, ..Default::default() });
-    assert_eq!((result.code, result.took), (5, Duration::from_secs(5)));
+    let result = run(
+        "watch a --endpoints=a:1,b:1",
+        Script { watches, is_hedging_enabled: true, ..Default::default() },
+    );
+    assert_eq!((result.code, result.elapsed), (5, Duration::from_secs(5)));
     assert!(result.stderr.starts_with("watch was canceled (etcdserver: no leader)"), "{result:?}");
 }
 
 #[test]
-fn a_progress_notification_that_overtakes_events_does_not_skip_them() {
-    let first = vec![created(1, 9), progress(-1, 20), progress(-1, 20), put(1, "a", 12)];
-    let watches = RefCell::new([first, vec![compacted(1)]].into());
-    let result =
-        run("watch a --endpoints=a:1,b:1", Script { watches, hedges: true, ..Default::default() });
+fn an_early_progress_notification_does_not_skip_events() {
+    let first = vec![
+        created_response(1, 9),
+        progress_response(-1, 20),
+        progress_response(-1, 20),
+        put_event_response(1, "a", 12),
+    ];
+    let watches = RefCell::new([first, vec![compacted_response(1)]].into());
+    let result = run(
+        "watch a --endpoints=a:1,b:1",
+        Script { watches, is_hedging_enabled: true, ..Default::default() },
+    );
     assert_eq!(result.stdout, "PUT\na\nv\n");
-    let resumed = WatchCreateRequest { start_revision: 13, ..request(1, "a", "") };
-    assert_eq!(result.log.last(), Some(&create(resumed)));
+    let resumed = WatchCreateRequest { start_revision: 13, ..create_request(1, "a", "") };
+    assert_eq!(result.log.last(), Some(&create_log_line(resumed)));
 }
 
 #[test]
 fn keep_alive_exits_when_a_lease_cannot_be_renewed_in_time() {
-    let result = run_keep_alive("lease keep-alive 1f", vec![vec![renewed(60)]]);
+    let result = run_keep_alive("lease keep-alive 1f", vec![vec![keep_alive_response(60)]]);
     assert_eq!(result.code, 0);
     assert_eq!(result.stdout, "lease 000000000000001f keepalived with TTL(60)\n");
     assert!(
         result.stderr.starts_with("Warning: giving up on lease 000000000000001f"),
         "{result:?}"
     );
-    assert_eq!(result.took, Duration::from_secs(60));
+    assert_eq!(result.elapsed, Duration::from_secs(60));
     let result = run_keep_alive("lease keep-alive 1f", vec![]);
     assert_eq!(
-        (result.code, result.took),
+        (result.code, result.elapsed),
         (2, Duration::from_secs(3)),
         "the dial timeout and a second"
     );
 }
 
 #[test]
-fn a_lease_is_renewed_once() {
-    let result = run_keep_alive("lease keep-alive --once 1f", vec![vec![renewed(60)]]);
+fn keep_alive_once_sends_a_single_request() {
+    let result = run_keep_alive("lease keep-alive --once 1f", vec![vec![keep_alive_response(60)]]);
     assert_eq!((result.code, result.log.len()), (0, 1));
     assert_eq!(result.stdout, "lease 000000000000001f keepalived with TTL(60)\n");
-    let result = run_keep_alive("lease keep-alive --once 1f", vec![vec![renewed(0)]]);
+    let result = run_keep_alive("lease keep-alive --once 1f", vec![vec![keep_alive_response(0)]]);
     assert_eq!(result.code, 2);
     assert_eq!(result.stderr, "Error: etcdserver: requested lease not found\n");
 }

@@ -4,7 +4,7 @@ use super::host::{Script, run, stdin_from};
 use super::run_txn;
 
 #[test]
-fn ctl_07_input_that_would_be_dropped_is_rejected_with_its_line() {
+fn ctl_07_unexpected_input_is_rejected_with_its_line_number() {
     for (input, number, reason) in [
         ("c(\"a\") = \"0\" && c(\"b\") = \"0\"\n\n\n\n", 1, "text follows the comparison"),
         ("c(\"a\") = \"0\"\nc(\"a\") = \"0\"; c(\"b\") = \"0\"\n\n\n", 2, "text follows the comp"),
@@ -87,5 +87,5 @@ fn ctl_07_unicode_spaces_around_a_line_are_trimmed() {
 fn ctl_07_a_transaction_does_not_wait_for_the_end_of_its_input() {
     let result =
         run("txn", Script { stdin: stdin_from("\nput a 1\n\n\n..."), ..Script::default() });
-    assert!(result.code == 0 && result.took.is_zero(), "{result:?}");
+    assert!(result.code == 0 && result.elapsed.is_zero(), "{result:?}");
 }

@@ -3,10 +3,10 @@
 use super::*;
 
 /// A healthy test cluster with members `m1`, `m2` and so on. The first one is the leader.
-struct Members(Vec<Member>);
+struct TestCluster(Vec<Member>);
 
-impl Members {
-    fn new(size: u64) -> Members {
+impl TestCluster {
+    fn new(size: u64) -> TestCluster {
         let contact = |peer| PeerContact {
             peer,
             has_answered: true,
@@ -24,7 +24,7 @@ impl Members {
             };
             Member { id, name: format!("m{id}"), report: Some(report), ..Member::default() }
         };
-        Members((1..=size).map(member).collect())
+        TestCluster((1..=size).map(member).collect())
     }
 
     fn report(&mut self, id: u64) -> &mut Report {
@@ -36,7 +36,7 @@ impl Members {
     }
 
     /// Marks the links between `one` and `others` as broken for the last five minutes.
-    fn cut(mut self, one: u64, others: &[u64]) -> Members {
+    fn partition(mut self, one: u64, others: &[u64]) -> TestCluster {
         for (from, to) in others.iter().flat_map(|&other| [(one, other), (other, one)]) {
             self.report(from).unreachable.push(to);
             self.contact(from, to).quiet_ms = 300_000;
@@ -44,7 +44,7 @@ impl Members {
         self
     }
 
-    fn skew(mut self, id: u64, ahead_ms: i64) -> Members {
+    fn skew_clock(mut self, id: u64, ahead_ms: i64) -> TestCluster {
         for other in (1..=self.0.len() as u64).filter(|other| *other != id) {
             *self.contact(other, id).clock_ahead_ms.as_mut().unwrap() += ahead_ms;
             *self.contact(id, other).clock_ahead_ms.as_mut().unwrap() -= ahead_ms;
@@ -78,7 +78,7 @@ impl Members {
 #[test]
 fn every_member_reports_a_dead_link_between_followers() {
     for viewpoint in 1..=3 {
-        let found = Members::new(3).cut(2, &[3]).only_finding_at(viewpoint);
+        let found = TestCluster::new(3).partition(2, &[3]).only_finding_at(viewpoint);
         assert_eq!(found.title, "m3 has no connection to m2");
         assert!(found.advice.starts_with("If m1 fails,") && found.commands.is_empty(), "{found:?}");
         assert_eq!(found.severity, Severity::Critical);
@@ -86,32 +86,38 @@ fn every_member_reports_a_dead_link_between_followers() {
 }
 
 #[test]
-fn a_dead_link_is_critical_only_if_requests_or_the_next_election_need_it() {
-    assert_eq!(Members::new(5).cut(2, &[3]).only_finding_at(2).severity, Severity::Warning);
-    assert_eq!(Members::new(5).cut(1, &[3]).only_finding_at(2).severity, Severity::Critical);
-    let mut two_pairs = Members::new(5).cut(2, &[4, 5]).cut(3, &[4, 5]);
+fn a_dead_link_is_critical_only_if_it_blocks_requests_or_an_election() {
+    assert_eq!(
+        TestCluster::new(5).partition(2, &[3]).only_finding_at(2).severity,
+        Severity::Warning
+    );
+    assert_eq!(
+        TestCluster::new(5).partition(1, &[3]).only_finding_at(2).severity,
+        Severity::Critical
+    );
+    let mut two_pairs = TestCluster::new(5).partition(2, &[4, 5]).partition(3, &[4, 5]);
     assert_eq!(two_pairs.findings_at(1)[0].severity, Severity::Critical);
-    let mut with_learner = Members::new(4).cut(2, &[4]);
+    let mut with_learner = TestCluster::new(4).partition(2, &[4]);
     with_learner.0[3].is_learner = true;
     for viewpoint in 1..=4 {
         assert_eq!(with_learner.only_finding_at(viewpoint).severity, Severity::Warning);
     }
-    let found = Members::new(3).cut(1, &[3]).findings_at(3);
+    let found = TestCluster::new(3).partition(1, &[3]).findings_at(3);
     assert_eq!(found[0].title, "m3 cannot reach the leader m1");
 }
 
 #[test]
 fn removal_is_suggested_only_if_all_responding_members_agree() {
-    assert!(!Members::new(3).cut(3, &[1]).offers_removal_at(1));
-    assert!(!Members::new(5).cut(5, &[1, 2, 3]).offers_removal_at(1));
-    let mut older = Members::new(3).cut(3, &[2]);
+    assert!(!TestCluster::new(3).partition(3, &[1]).offers_removal_at(1));
+    assert!(!TestCluster::new(5).partition(5, &[1, 2, 3]).offers_removal_at(1));
+    let mut older = TestCluster::new(3).partition(3, &[2]);
     older.report(1).contacts.clear();
     assert!(older.only_finding_at(2).advice.contains("still connected to m1"));
     assert!(!older.offers_removal_at(2));
     older.0[0].report = None;
     assert!(!older.offers_removal_at(2));
 
-    let mut down = Members::new(3).cut(3, &[1, 2]);
+    let mut down = TestCluster::new(3).partition(3, &[1, 2]);
     assert!(down.offers_removal_at(2) && !down.offers_removal_at(3));
     // A member that started later must not shorten the reported downtime.
     *down.contact(2, 3) = PeerContact { peer: 3, quiet_ms: 9_000, ..PeerContact::default() };
@@ -122,7 +128,7 @@ fn removal_is_suggested_only_if_all_responding_members_agree() {
 
 #[test]
 fn a_member_that_has_just_hung_is_not_reported_as_a_dead_link() {
-    let mut members = Members::new(3).cut(3, &[1]);
+    let mut members = TestCluster::new(3).partition(3, &[1]);
     members.contact(1, 3).quiet_ms = 4_000;
     members.contact(2, 3).quiet_ms = 3_000;
     assert_eq!(members.only_finding_at(1).title, "m3 does not respond to m1");
@@ -130,7 +136,7 @@ fn a_member_that_has_just_hung_is_not_reported_as_a_dead_link() {
 
 #[test]
 fn a_link_that_only_one_side_can_open_is_a_warning() {
-    let mut members = Members::new(3);
+    let mut members = TestCluster::new(3);
     members.contact(1, 3).is_one_way = true;
     let Warning { title, severity, .. } = members.only_finding_at(2);
     assert_eq!((&*title, severity), ("m1 cannot open a connection to m3", Severity::Warning));
@@ -139,19 +145,20 @@ fn a_link_that_only_one_side_can_open_is_a_warning() {
 #[test]
 fn every_member_blames_the_clock_that_disagrees_with_the_majority() {
     for viewpoint in 1..=3 {
-        let title =
-            |id, ahead_ms| Members::new(3).skew(id, ahead_ms).only_finding_at(viewpoint).title;
+        let title = |id, ahead_ms| {
+            TestCluster::new(3).skew_clock(id, ahead_ms).only_finding_at(viewpoint).title
+        };
         assert_eq!(title(3, 599_990), "The clock of m3 is 10 min ahead of those of m1 and m2");
         assert_eq!(title(1, -5_000), "The clock of m1 is 5 s behind those of m2 and m3");
     }
-    assert_eq!(Members::new(3).skew(2, 900).findings_at(1), []);
-    let title = Members::new(2).skew(2, 9_000).only_finding_at(1).title;
+    assert_eq!(TestCluster::new(3).skew_clock(2, 900).findings_at(1), []);
+    let title = TestCluster::new(2).skew_clock(2, 9_000).only_finding_at(1).title;
     assert_eq!(title, "The clocks of m1 and m2 differ by 9 s");
 }
 
 #[test]
-fn a_wrong_clock_does_not_make_old_requests_recent() {
-    let mut members = Members::new(3).skew(3, 600_000);
+fn clock_skew_does_not_make_old_slow_requests_look_recent() {
+    let mut members = TestCluster::new(3).skew_clock(3, 600_000);
     members.report(3).slow_requests = vec![SlowRequest { at_ms: NOW_MS, ..<_>::default() }];
     assert_eq!(members.only_finding_at(1).kind, "clock");
 }
@@ -159,7 +166,7 @@ fn a_wrong_clock_does_not_make_old_requests_recent() {
 #[test]
 fn space_advice_depends_on_what_fills_the_database() {
     let found = |[size, size_in_use]: [u64; 2], history| {
-        let mut members = Members::new(1);
+        let mut members = TestCluster::new(1);
         members.report(1).disk = Disk {
             size: size << 20,
             size_in_use: size_in_use << 20,
@@ -178,15 +185,15 @@ fn space_advice_depends_on_what_fills_the_database() {
 
 #[test]
 fn many_leases_without_a_known_holder_are_a_note() {
-    let mut members = Members::new(1);
+    let mut members = TestCluster::new(1);
     members.report(1).leases = 30_000;
     assert_eq!(members.only_finding_at(1).title, "The cluster has 30,000 leases");
 }
 
 #[test]
-fn a_certificate_warns_in_the_last_part_of_its_lifetime() {
+fn a_certificate_close_to_expiry_causes_a_warning() {
     let warns = |[days, left]: [i64; 2]| {
-        let mut members = Members::new(1);
+        let mut members = TestCluster::new(1);
         let expires = (NOW_MS / 1_000) as i64 + left * 86_400;
         let begins = expires - days * 86_400;
         members.report(1).certificates = vec![Certificate { expires, begins, ..<_>::default() }];
@@ -197,11 +204,11 @@ fn a_certificate_warns_in_the_last_part_of_its_lifetime() {
 }
 
 /// The findings for a single-member cluster whose caller `ada` has the state that `change` sets.
-fn with_caller(change: impl FnOnce(&mut CallerState)) -> Vec<Warning> {
+fn findings_with_caller(change: impl FnOnce(&mut CallerState)) -> Vec<Warning> {
     let who = CallerId { user: "ada".into(), address: "::1".into(), ..CallerId::default() };
     let mut state = CallerState { who, recent_ms: 30_000, ..CallerState::default() };
     change(&mut state);
-    let mut members = Members::new(1);
+    let mut members = TestCluster::new(1);
     members.report(1).callers = Some(Callers {
         connections: state.connections + 4,
         connection_places: 874,
@@ -213,20 +220,20 @@ fn with_caller(change: impl FnOnce(&mut CallerState)) -> Vec<Warning> {
 
 #[test]
 fn a_leaking_caller_is_identified() {
-    let busy = with_caller(|it| {
+    let busy = findings_with_caller(|it| {
         it.connections = 300;
         it.watchers = 3_000;
         it.leases = 3_000;
     });
     assert_eq!(busy, []);
-    let full = &with_caller(|it| it.connections = 870)[0];
+    let full = &findings_with_caller(|it| it.connections = 870)[0];
     assert_eq!(
         full.title,
         "m1 has reached its limit of 874 connections, and user ada at ::1 holds 870"
     );
     assert_eq!(full.commands[1], "coracle ctl caller disconnect --name=ada --address=::1");
     let storm = |leases| {
-        with_caller(|it| {
+        findings_with_caller(|it| {
             it.granted_leases = 6_000;
             it.leases = leases;
         })
@@ -240,7 +247,7 @@ fn a_leaking_caller_is_identified() {
 
 #[test]
 fn a_user_name_is_escaped_in_findings_and_omitted_from_commands() {
-    let found = &with_caller(|it| {
+    let found = &findings_with_caller(|it| {
         it.who.user = "a\u{202e}\u{9b}\n$(id)".into();
         it.watchers = 30_000;
     })[0];
@@ -255,15 +262,15 @@ fn a_leak_from_several_addresses_is_reported() {
         watchers: 7_500,
         ..CallerState::default()
     };
-    let mut members = Members::new(1);
+    let mut members = TestCluster::new(1);
     let callers = vec![state("::1"), state("::2")];
     members.report(1).callers = Some(Callers { callers, ..Callers::default() });
     assert_eq!(members.only_finding_at(1).title, "User ada holds at least 15,000 watchers");
 }
 
 /// The findings about 12,000 watchers on 200 connections.
-fn with_fleet(crowded_watchers: Option<u64>, limit: Option<u64>) -> Vec<Warning> {
-    with_caller(|it| {
+fn findings_with_many_watchers(crowded_watchers: Option<u64>, limit: Option<u64>) -> Vec<Warning> {
+    findings_with_caller(|it| {
         it.connections = 200;
         it.watchers = 12_000;
         it.crowded_watchers = crowded_watchers;
@@ -274,7 +281,7 @@ fn with_fleet(crowded_watchers: Option<u64>, limit: Option<u64>) -> Vec<Warning>
 #[test]
 fn watchers_spread_over_connections_are_not_a_leak() {
     for crowded_watchers in [Some(0), Some(1_500), None] {
-        let [found] = with_fleet(crowded_watchers, None).try_into().unwrap();
+        let [found] = findings_with_many_watchers(crowded_watchers, None).try_into().unwrap();
         assert_eq!(found.severity, Severity::Note);
         assert_eq!(found.commands, ["coracle ctl caller list"]);
     }
@@ -282,23 +289,29 @@ fn watchers_spread_over_connections_are_not_a_leak() {
 
 #[test]
 fn a_leak_behind_a_load_balancer_is_reported_without_a_disconnect_command() {
-    let [found] = with_fleet(Some(10_000), None).try_into().unwrap();
+    let [found] = findings_with_many_watchers(Some(10_000), None).try_into().unwrap();
     assert_eq!(found.severity, Severity::Warning);
     assert!(found.advice.starts_with("10,000 of them are on connections with 1,000 or more"));
     assert_eq!(found.commands, ["coracle ctl caller list"]);
-    assert!(with_fleet(Some(12_000), None)[0].commands[1].contains("caller disconnect"));
+    assert!(
+        findings_with_many_watchers(Some(12_000), None)[0].commands[1]
+            .contains("caller disconnect")
+    );
 }
 
 #[test]
 fn usage_within_a_configured_limit_is_not_reported() {
-    assert_eq!(with_fleet(Some(12_000), Some(50_000)), []);
-    assert_eq!(with_fleet(Some(12_000), Some(11_000))[0].severity, Severity::Warning);
+    assert_eq!(findings_with_many_watchers(Some(12_000), Some(50_000)), []);
+    assert_eq!(
+        findings_with_many_watchers(Some(12_000), Some(11_000))[0].severity,
+        Severity::Warning
+    );
     let kinds = |allowed| {
         let who = CallerId { address: "::1".into(), ..CallerId::default() };
         let state = CallerState { who, allowed, recent_ms: 30_000, ..CallerState::default() };
         let busy =
             CallerState { connections: 10_000, leases: 10_000, granted_leases: 3_000, ..state };
-        let mut members = Members::new(1);
+        let mut members = TestCluster::new(1);
         members.report(1).callers = Some(Callers { callers: vec![busy], ..Callers::default() });
         Vec::from_iter(members.findings_at(1).iter().map(|found| found.kind))
     };
@@ -312,8 +325,8 @@ fn usage_within_a_configured_limit_is_not_reported() {
 }
 
 #[test]
-fn an_unused_rule_is_one_finding_for_all_members() {
-    let mut members = Members::new(3);
+fn an_unused_rule_is_reported_once_for_all_members() {
+    let mut members = TestCluster::new(3);
     for id in 1..=3 {
         let file = LimitsFile { unused_rules: vec!["Rule 2 is hidden.".into()], ..<_>::default() };
         members.report(id).callers = Some(Callers { limits: Some(file), ..Callers::default() });
@@ -325,9 +338,9 @@ fn an_unused_rule_is_one_finding_for_all_members() {
 
 #[test]
 fn a_limit_warns_only_if_it_rejects_calls() {
-    assert_eq!(with_caller(|it| it.delayed = 9)[0].severity, Severity::Note);
-    assert_eq!(with_caller(|it| it.refused = 9)[0].severity, Severity::Warning);
-    let mut members = Members::new(1);
+    assert_eq!(findings_with_caller(|it| it.delayed = 9)[0].severity, Severity::Note);
+    assert_eq!(findings_with_caller(|it| it.refused = 9)[0].severity, Severity::Warning);
+    let mut members = TestCluster::new(1);
     let limits = Some(LimitsFile { error: Some("line 3".into()), ..LimitsFile::default() });
     members.report(1).callers = Some(Callers { limits, ..Callers::default() });
     assert!(members.only_finding_at(1).advice.ends_with("line 3"));

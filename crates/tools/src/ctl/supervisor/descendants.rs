@@ -1,8 +1,8 @@
 //! Finds and signals all processes that a command has started.
 //!
 //! A process group is not enough: `timeout` and shells with job control create their own. On Linux,
-//! this process adopts orphans and finds its descendants in `/proc`. Elsewhere it knows only the
-//! command's group.
+//! this process becomes a subreaper, adopting orphans, and finds its descendants in `/proc`. On
+//! other systems it can signal only the command's process group.
 
 use std::collections::HashMap;
 use std::io;
@@ -21,7 +21,7 @@ const KILL_POLL_INTERVAL: Duration = Duration::from_millis(2);
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ProcessScope {
     All,
-    /// Leaves out the processes that have detached into another session.
+    /// Excludes processes that have daemonised by moving to another session.
     ExceptDaemons,
 }
 
@@ -29,7 +29,7 @@ pub(super) enum ProcessScope {
 pub(super) struct ProcessTree {
     pub(super) leader: Pid,
     /// The leader's exit code, or the negative number of the signal that has killed it.
-    code: Option<i32>,
+    exit_code: Option<i32>,
     /// Whether the process group still exists. Once it is empty, the kernel may reuse its ID.
     has_group: bool,
     /// Set when a child was suspended for using the terminal from the background.
@@ -38,7 +38,7 @@ pub(super) struct ProcessTree {
 
 impl ProcessTree {
     pub(super) fn new(leader: Pid) -> ProcessTree {
-        ProcessTree { leader, code: None, has_group: true, wants_terminal: false }
+        ProcessTree { leader, exit_code: None, has_group: true, wants_terminal: false }
     }
 
     /// Reaps all children that have exited. Returns the leader's code if it is among them.
@@ -46,12 +46,12 @@ impl ProcessTree {
         while let Ok(Some((pid, status))) = wait(WaitOptions::NOHANG | WaitOptions::UNTRACED) {
             self.wants_terminal |=
                 matches!(status.stopping_signal(), Some(libc::SIGTTIN | libc::SIGTTOU));
-            if pid == self.leader && self.code.is_none() {
-                self.code = status.exit_status().or(status.terminating_signal().map(|it| -it));
+            if pid == self.leader && self.exit_code.is_none() {
+                self.exit_code = status.exit_status().or(status.terminating_signal().map(|it| -it));
             }
         }
         self.has_group &= test_kill_process_group(self.leader) != Err(rustix::io::Errno::SRCH);
-        self.code
+        self.exit_code
     }
 
     pub(super) fn is_running(&mut self, scope: ProcessScope) -> bool {
@@ -118,7 +118,8 @@ fn descendants(scope: ProcessScope) -> Vec<Process> {
         found.extend(children.remove(&process.pid.as_raw_pid()).unwrap_or_default());
         next += 1;
     }
-    // SAFETY: the call takes a plain number. rustix rejects the 0 of another PID namespace.
+    // SAFETY: the call takes only an integer. libc is used because rustix rejects session ID 0,
+    // which is returned for a session in another PID namespace.
     let session = unsafe { libc::getsid(0) };
     found.retain(|process| scope == ProcessScope::All || process.session == session);
     found

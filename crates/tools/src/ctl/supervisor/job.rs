@@ -1,4 +1,4 @@
-//! The supervisor's process: it starts the command, and stops it at its deadline.
+//! The supervisor process: starts the command, and terminates it when its deadline expires.
 
 use std::io::{self, Write};
 use std::os::fd::AsFd;
@@ -19,15 +19,15 @@ use crate::ctl::process;
 /// How often to check whether signalled processes have exited.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How long the command's children may outlive it, for example to compress its output.
-const LINGER: Duration = Duration::from_secs(10);
+const CHILD_GRACE_PERIOD: Duration = Duration::from_secs(10);
 
 /// Runs `command`, with the socket to `ctl` as standard input.
 pub(in crate::ctl) async fn supervise(command: Vec<String>) -> io::Result<()> {
     let socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
     socket.set_nonblocking(true)?;
     let (reader, mut writer) = tokio::net::UnixStream::from_std(socket)?.into_split();
-    // A service manager signals every process of a unit. Ignore those signals, and act only on the
-    // ones that `ctl` forwards.
+    // A service manager such as systemd signals every process of a unit. Ignore direct signals, and
+    // act only on those that `ctl` forwards.
     drop(forwarded_signals()?);
     let mut control = ControlChannel::new(reader);
     let report = match control.next().await {
@@ -47,9 +47,9 @@ pub(in crate::ctl) async fn supervise(command: Vec<String>) -> io::Result<()> {
 struct ControlChannel {
     /// The incoming messages, or `None` after `ctl` has exited.
     lines: Option<Lines<BufReader<OwnedReadHalf>>>,
-    terminate: Duration,
-    kill: Duration,
-    /// Whether a signal has asked the command to exit.
+    sigterm_at: Duration,
+    sigkill_at: Duration,
+    /// Whether a termination signal has been forwarded to the command.
     is_interrupted: bool,
 }
 
@@ -58,8 +58,8 @@ impl ControlChannel {
         let lines = Some(BufReader::new(reader).lines());
         ControlChannel {
             lines,
-            terminate: Duration::ZERO,
-            kill: Duration::ZERO,
+            sigterm_at: Duration::ZERO,
+            sigkill_at: Duration::ZERO,
             is_interrupted: false,
         }
     }
@@ -72,21 +72,21 @@ impl ControlChannel {
         let message = line.and_then(|line| serde_json::from_str(&line).ok());
         match message {
             Some(ControlMessage::Deadline { terminate, kill }) => {
-                (self.terminate, self.kill) = (terminate, kill);
+                (self.sigterm_at, self.sigkill_at) = (terminate, kill);
             }
             Some(ControlMessage::Signal(number)) => {
                 self.is_interrupted |= ![libc::SIGUSR1, libc::SIGUSR2].contains(&number);
             }
             None => {
                 self.lines = None;
-                self.terminate = self.terminate.min(monotonic_now());
+                self.sigterm_at = self.sigterm_at.min(monotonic_now());
             }
         }
         message
     }
 
     fn is_past_deadline(&self) -> bool {
-        monotonic_now() >= self.terminate
+        monotonic_now() >= self.sigterm_at
     }
 }
 
@@ -109,12 +109,12 @@ async fn run(command: &[String], control: &mut ControlChannel) -> Result<ExitRep
         if control.is_past_deadline() {
             break None;
         }
-        let mut pause = control.terminate.saturating_sub(monotonic_now());
+        let mut pause = control.sigterm_at.saturating_sub(monotonic_now());
         if let Some(code) = tree.reap() {
             if control.is_interrupted || !tree.is_running(ProcessScope::ExceptDaemons) {
                 break Some(code);
             }
-            if monotonic_now() >= *linger_end.get_or_insert(monotonic_now() + LINGER) {
+            if monotonic_now() >= *linger_end.get_or_insert(monotonic_now() + CHILD_GRACE_PERIOD) {
                 warn("stopping the processes that the command has left behind");
                 break Some(code);
             }
@@ -126,11 +126,11 @@ async fn run(command: &[String], control: &mut ControlChannel) -> Result<ExitRep
         tokio::select! {
             _ = exits.recv() => {}
             () = sleep(pause) => {}
-            message = control.next() => forward(message, tree.leader),
+            message = control.next() => forward_signal(message, tree.leader),
         }
     };
-    // What the command leaves behind must not outlive the lock either, apart from daemons that it
-    // has started on purpose.
+    // The command's remaining child processes must not outlive the lock either. Daemons are exempt
+    // if the command exited before the deadline, because it started them on purpose.
     let scope = if code.is_some() { ProcessScope::ExceptDaemons } else { ProcessScope::All };
     Ok(match stop(&mut tree, scope, control).await {
         Ok(()) => code.map_or(ExitReport::Stopped, ExitReport::Exited),
@@ -138,7 +138,7 @@ async fn run(command: &[String], control: &mut ControlChannel) -> Result<ExitRep
     })
 }
 
-fn forward(message: Option<ControlMessage>, group: Pid) {
+fn forward_signal(message: Option<ControlMessage>, group: Pid) {
     if let Some(ControlMessage::Signal(number)) = message
         && let Some(signal) = Signal::from_named_raw(number)
     {
@@ -148,8 +148,8 @@ fn forward(message: Option<ControlMessage>, group: Pid) {
     }
 }
 
-/// Prints a warning from another thread, because standard error may block and must not delay the
-/// deadline. Only process exit waits for it.
+/// Prints a warning from another thread, because a blocked standard error must not delay enforcing
+/// the deadline. Only process exit waits for the warning to be written.
 fn warn(text: &'static str) {
     tokio::task::spawn_blocking(move || writeln!(io::stderr(), "Warning: {text}"));
 }
@@ -160,15 +160,15 @@ async fn stop(
     scope: ProcessScope,
     control: &mut ControlChannel,
 ) -> Result<(), String> {
-    let grace = control.kill.saturating_sub(control.terminate);
+    let grace = control.sigkill_at.saturating_sub(control.sigterm_at);
     // Later keep-alives do not extend this deadline.
-    let limit = control.kill.min(monotonic_now().saturating_add(grace));
+    let limit = control.sigkill_at.min(monotonic_now().saturating_add(grace));
     tree.signal(scope, Signal::TERM);
     tree.signal(scope, Signal::CONT);
-    while monotonic_now() < limit.min(control.kill) && tree.is_running(scope) {
+    while monotonic_now() < limit.min(control.sigkill_at) && tree.is_running(scope) {
         tokio::select! {
             () = sleep(POLL_INTERVAL) => {}
-            message = control.next() => forward(message, tree.leader),
+            message = control.next() => forward_signal(message, tree.leader),
         }
     }
     tree.kill(scope).await

@@ -1,9 +1,9 @@
 //! Runs the command of `lock --stop-on-loss` under a deadline.
 //!
 //! `ctl` starts a second copy of itself, the supervisor, which starts the command. The two exchange
-//! JSON lines over a socket. `ctl` extends the deadline after each keep-alive. The supervisor needs
-//! nothing else from it, so it stops the command in time even if `ctl` is stopped, killed or
-//! blocked on its output.
+//! JSON lines over a socket. `ctl` extends the deadline after each keep-alive. The supervisor
+//! enforces the deadline independently, so it terminates the command in time even if `ctl` is
+//! suspended, killed or blocked on its output.
 
 mod descendants;
 mod job;
@@ -28,11 +28,12 @@ use tokio::sync::watch;
 
 pub(super) use self::job::supervise;
 
-/// The first argument of the supervisor. The command follows it.
-pub(super) const ARGUMENT: &str = "__supervise-lock-command";
+/// The hidden command-line argument that starts the process as the supervisor. The command follows
+/// it.
+pub(super) const SUPERVISOR_ARG: &str = "__supervise-lock-command";
 
-/// The signals that `ctl` forwards. The command has its own process group, so those from a terminal
-/// do not reach it directly.
+/// The signals that `ctl` forwards. The command has its own process group, so signals from the
+/// terminal do not reach it directly.
 const FORWARDED_SIGNALS: [Signal; 6] =
     [Signal::HUP, Signal::INT, Signal::QUIT, Signal::TERM, Signal::USR1, Signal::USR2];
 
@@ -57,7 +58,7 @@ enum ExitReport {
     Failed(String),
 }
 
-/// A clock that all processes of this machine share.
+/// The current time of the system-wide monotonic clock, which is comparable across processes.
 pub(super) fn monotonic_now() -> Duration {
     Duration::try_from(clock_gettime(ClockId::Monotonic)).unwrap_or_default()
 }
@@ -75,8 +76,9 @@ pub(super) fn start(
     // If the supervisor is killed, its orphans become children of this process.
     descendants::adopt_orphans()?;
     let mut supervisor = Command::new(own_executable()?);
-    // `argv[0]` selects `ctl`. In its own process group, the supervisor survives a signal to ours.
-    supervisor.arg0("etcdctl").arg(ARGUMENT).args(command).envs(variables.iter().cloned());
+    // `argv[0]` makes the binary run as `ctl`. The supervisor gets its own process group, so that
+    // it survives signals sent to this process's group.
+    supervisor.arg0("etcdctl").arg(SUPERVISOR_ARG).args(command).envs(variables.iter().cloned());
     let mut supervisor = supervisor.stdin(OwnedFd::from(theirs)).process_group(0).spawn()?;
     let (sender, mut deadlines) = watch::channel(deadline);
     deadlines.mark_changed();
@@ -100,7 +102,7 @@ pub(super) fn start(
         }
     };
     let set_deadline = move |deadline| _ = sender.send_replace(deadline);
-    Ok(Job { set_deadline: Box::new(set_deadline), end: Box::pin(end) })
+    Ok(Job { set_deadline: Box::new(set_deadline), outcome: Box::pin(end) })
 }
 
 /// Sends control messages until the exit report arrives. Returns `None` if the supervisor has died.
@@ -122,13 +124,13 @@ async fn exchange(
             Some(signal) = signals.next() => ControlMessage::Signal(signal.as_raw()),
         };
         let line = serde_json::to_string(&message).ok()? + "\n";
-        // If the supervisor has exited, the next read gets its report.
+        // Ignore write errors: if the supervisor has exited, the next read returns its exit report.
         _ = writer.write_all(line.as_bytes()).await;
     }
 }
 
-/// Catches the signals of [`FORWARDED_SIGNALS`]. One that is ignored, as under `nohup`, stays
-/// ignored, so that the command inherits that.
+/// Installs handlers for [`FORWARDED_SIGNALS`]. A signal that is already ignored, as under `nohup`,
+/// stays ignored, so that the command inherits that disposition.
 fn forwarded_signals() -> io::Result<LocalBoxStream<'static, Signal>> {
     let mut streams = Vec::new();
     for number in FORWARDED_SIGNALS.into_iter().filter(|number| !is_ignored(*number)) {

@@ -19,11 +19,12 @@ use coracle_api::undo::{LEASE_EXPIRED, Outcome, Step};
 use super::UndoSession;
 use super::kubernetes::ObjectMeta;
 use super::order::{PlanEntry, batches};
-use super::plan::{PlanReader, PlanWriter, has_skipped_lines, started_marker};
+use super::plan::{PlanReader, PlanWriter, is_skipped_lines_file, started_marker};
 use crate::utl::backup::Progress;
 
-/// How long other programs get to react before the keys are rechecked. Kubernetes' garbage
-/// collector first queries its API server for each owner.
+/// How long to wait before rechecking the keys, so that programs that watch them can react. The
+/// delay is longer for Kubernetes, whose garbage collector first queries its API server for each
+/// owner.
 const REACTION_DELAY: Duration = Duration::from_secs(1);
 const KUBERNETES_REACTION_DELAY: Duration = Duration::from_secs(3);
 
@@ -33,15 +34,15 @@ struct UndoCounts {
     restored: u64,
     already_restored: u64,
     /// Keys that were written or deleted after the preview.
-    newer: u64,
+    changed_since_preview: u64,
     lease_expired: u64,
     denied: u64,
     too_large: u64,
     /// Keys that another program deleted or created again after the undo.
-    counteracted: u64,
+    reverted_again: u64,
     /// Keys that had a different value at the recheck.
-    written_again: u64,
-    /// Keys that were gone at the recheck, perhaps because their leases expired.
+    overwritten: u64,
+    /// Keys that no longer existed at the recheck, perhaps because their leases expired.
     expired: u64,
     /// The plan offsets of the steps whose keys are not restored at the end.
     remaining_offsets: Vec<u64>,
@@ -51,8 +52,9 @@ impl UndoCounts {
     /// Formats a summary that counts each key of the plan once.
     fn summary(&self) -> String {
         let UndoCounts { restored, already_restored, .. } = self;
-        let skipped = self.newer + self.lease_expired + self.denied + self.too_large;
-        let again = match self.counteracted + self.written_again + self.expired {
+        let skipped =
+            self.changed_since_preview + self.lease_expired + self.denied + self.too_large;
+        let again = match self.reverted_again + self.overwritten + self.expired {
             0 => String::new(),
             count => format!(", changed again: {count}"),
         };
@@ -64,7 +66,13 @@ impl UndoCounts {
 
     /// Fails if the plan must be kept for a retry.
     fn check_finished(&self, may_skip_newer: bool) -> Result<()> {
-        let UndoCounts { newer, denied, too_large, counteracted, .. } = *self;
+        let UndoCounts {
+            changed_since_preview: newer,
+            denied,
+            too_large,
+            reverted_again: counteracted,
+            ..
+        } = *self;
         ensure!(
             denied == 0,
             "the undo is unfinished (keys denied: {denied}); retry as a user with more permissions"
@@ -89,7 +97,7 @@ impl UndoCounts {
     }
 }
 
-/// What a step's transaction has done.
+/// The outcome of the transaction for one step of the plan.
 enum StepResult {
     Written,
     AlreadyRestored,
@@ -99,14 +107,14 @@ enum StepResult {
 /// The state of a key when it is reread after the undo.
 enum RecheckResult {
     Restored,
-    /// The key is gone, perhaps because its lease expired.
+    /// The key no longer exists, perhaps because its lease expired.
     Expired,
     /// The key has a different value, which may be a legitimate write.
     Overwritten,
     Counteracted,
 }
 
-/// The result of reading a whole plan once.
+/// An index of a plan's steps, built in one pass over the file.
 #[derive(Default)]
 struct PlanIndex {
     entries: Vec<PlanEntry>,
@@ -129,7 +137,7 @@ impl PlanIndex {
 pub fn planned_transactions(path: &Path) -> Result<Vec<Vec<Step>>> {
     let mut plan = PlanReader::open(path)?;
     let entries = PlanIndex::build(&mut plan)?.entries;
-    batches(&entries).iter().map(|batch| read(&mut plan, batch)).collect()
+    batches(&entries).iter().map(|batch| read_steps(&mut plan, batch)).collect()
 }
 
 impl UndoSession<'_> {
@@ -147,19 +155,20 @@ impl UndoSession<'_> {
         let origin = plan.origin;
         let is_same = header.cluster_id == origin.cluster_id && header.revision >= origin.revision;
         ensure!(is_same, "the plan was made for another cluster; check --endpoints");
-        // After an earlier attempt, a newer write may be a program's reaction to that attempt.
-        let is_retry = started_marker(self.plan).exists() || has_skipped_lines(self.plan);
+        // On a retry, a newer write may be another program's reaction to the earlier attempt, so
+        // such keys cannot simply be skipped.
+        let is_retry = started_marker(self.plan).exists() || is_skipped_lines_file(self.plan);
         fs::write(started_marker(self.plan), "").context("cannot write to the plan's directory")?;
         let applied = self.apply_all(&mut plan, &entries).await;
         let mut counts = applied.context("the undo is unfinished; rerun this command")?;
         self.print(&counts.summary());
-        counts.check_finished(!is_retry && !self.overwrites())?;
+        counts.check_finished(!is_retry && !self.is_overwrite_enabled())?;
         counts.remaining_offsets.sort_unstable();
         let kept = self.finish(&mut plan, &counts.remaining_offsets);
         if let Some(path) = kept.context("cannot finish the plan; it keeps its values")? {
             let path = path.display();
             self.print(&format!("The values of the keys that were not reverted are in {path}."));
-            if counts.newer + counts.written_again > 0 {
+            if counts.changed_since_preview + counts.overwritten > 0 {
                 self.print(&format!(
                     "To write them, run `undo --apply --overwrite --plan={path}`."
                 ));
@@ -168,7 +177,7 @@ impl UndoSession<'_> {
         self.remove_started_marker()
     }
 
-    fn overwrites(&self) -> bool {
+    fn is_overwrite_enabled(&self) -> bool {
         self.undo.parsed.is_enabled("overwrite")
     }
 
@@ -180,12 +189,13 @@ impl UndoSession<'_> {
         Ok(())
     }
 
-    /// Empties the plan, which would otherwise bring back a key that is deleted again later.
-    /// Returns the file that keeps the steps at the offsets `remaining_offsets`, if there are any.
+    /// Empties the plan, so that reapplying it cannot restore a key that is deleted later. Returns
+    /// the file in which the unapplied steps, at the offsets in `left`, are saved, if there are
+    /// any.
     fn finish(&self, plan: &mut PlanReader, left: &[u64]) -> Result<Option<PathBuf>> {
         let mut rest = PlanWriter::create(self.plan, &plan.origin)?;
         left.iter().try_for_each(|offset| rest.push(&plan.read_at(*offset)?))?;
-        if has_skipped_lines(self.plan) {
+        if is_skipped_lines_file(self.plan) {
             if rest.keep_commented_out_steps()? == 0 && left.is_empty() {
                 fs::remove_file(self.plan)?;
                 return Ok(None);
@@ -206,8 +216,8 @@ impl UndoSession<'_> {
         let mut written = BTreeSet::new();
         for batch in &mut batches {
             count += batch.len();
-            let mut steps = read(plan, batch)?;
-            if self.overwrites() {
+            let mut steps = read_steps(plan, batch)?;
+            if self.is_overwrite_enabled() {
                 self.accept_newer_writes(&mut steps).await?;
             }
             let applied = self.apply_batch(&steps, &mut counts).await?;
@@ -234,7 +244,7 @@ impl UndoSession<'_> {
         }
         progress = Progress::new();
         for batch in batches.iter().filter(|batch| !batch.is_empty()) {
-            let steps = read(plan, batch)?;
+            let steps = read_steps(plan, batch)?;
             let found = self.read_keys(&steps).await?;
             for ((step, now), offset) in steps.iter().zip(found).zip(batch) {
                 match self.recheck(step, now) {
@@ -246,9 +256,9 @@ impl UndoSession<'_> {
                     }
                     RecheckResult::Overwritten => {
                         counts.remaining_offsets.push(*offset);
-                        counts.written_again += 1;
+                        counts.overwritten += 1;
                     }
-                    RecheckResult::Counteracted => counts.counteracted += 1,
+                    RecheckResult::Counteracted => counts.reverted_again += 1,
                 }
             }
             progress.report(|| "reading the keys again".to_owned())?;
@@ -262,7 +272,7 @@ impl UndoSession<'_> {
         let found = self.read_keys(steps).await?;
         for (step, now) in steps.iter_mut().zip(found) {
             let wanted = step.value.as_ref().map(|value| (value, step.lease));
-            // As in a preview, a newer key with a lease is not deleted.
+            // As in the preview, do not delete a key that has since been written with a lease.
             let is_held = step.value.is_none() && now.as_ref().is_some_and(|now| now.lease != 0);
             if !is_held && now.as_ref().map(|now| (&now.value, now.lease)) != wanted {
                 step.seen = now.map_or(0, |now| now.mod_revision);
@@ -271,9 +281,9 @@ impl UndoSession<'_> {
         Ok(())
     }
 
-    /// Sends `txns` nested in one transaction, and returns their responses, or none after any
-    /// error. The caller then retries each one separately: one key may lack its lease, or the
-    /// member's limits may be low.
+    /// Sends `txns` nested in one transaction, and returns their responses, or an empty list on any
+    /// error. The caller then retries each one separately, because one key's lease may have
+    /// expired, or the batch may exceed the member's limits.
     async fn send_batched(&self, txns: impl Iterator<Item = TxnRequest>) -> Vec<TxnResponse> {
         let nested = txns.map(|txn| RequestOp { request: Some(Request::RequestTxn(txn)) });
         let outer = TxnRequest { success: nested.collect(), ..TxnRequest::default() };
@@ -309,7 +319,7 @@ impl UndoSession<'_> {
                 Ok(Outcome::Done) => StepResult::Written,
                 Ok(Outcome::AlreadyDone) => StepResult::AlreadyRestored,
                 Ok(Outcome::Conflict) => {
-                    skip(&mut counts.newer, "it was written after the preview")
+                    skip(&mut counts.changed_since_preview, "it was written after the preview")
                 }
                 Err(error) if error.is(Error::LeaseNotFound) => {
                     skip(&mut counts.lease_expired, LEASE_EXPIRED)
@@ -338,7 +348,7 @@ impl UndoSession<'_> {
         let mut responses = self.send_batched(steps.iter().map(read_txn)).await.into_iter();
         let mut keys = Vec::new();
         for step in steps {
-            keys.push(found(match responses.next() {
+            keys.push(first_key_value(match responses.next() {
                 Some(response) => response,
                 None => self.with_timeout(self.undo.client.txn(read_txn(step))).await?,
             }));
@@ -357,7 +367,7 @@ impl UndoSession<'_> {
             }
             (Some(_), None) => "it was deleted again after the undo",
             (Some(_), Some(now))
-                if is_dying(ObjectMeta::from_value(&now.value)) && !is_dying(object(step)) =>
+                if is_dying(ObjectMeta::from_value(&now.value)) && !is_dying(object_meta(step)) =>
             {
                 "Kubernetes is deleting it again"
             }
@@ -373,15 +383,15 @@ impl UndoSession<'_> {
     }
 }
 
-fn object(step: &Step) -> Option<ObjectMeta> {
+fn object_meta(step: &Step) -> Option<ObjectMeta> {
     step.value.as_ref().and_then(ObjectMeta::from_value)
 }
 
-fn read(plan: &mut PlanReader, offsets: &[u64]) -> Result<Vec<Step>> {
+fn read_steps(plan: &mut PlanReader, offsets: &[u64]) -> Result<Vec<Step>> {
     offsets.iter().map(|offset| Ok(plan.read_at(*offset)?.step)).collect()
 }
 
-fn found(response: TxnResponse) -> Option<KeyValue> {
+fn first_key_value(response: TxnResponse) -> Option<KeyValue> {
     response.responses.into_iter().find_map(|it| match it.response {
         Some(Response::ResponseRange(range)) => range.kvs.into_iter().next(),
         _ => None,
@@ -394,13 +404,18 @@ mod tests {
 
     #[test]
     fn the_summary_counts_every_key_once() {
-        let skipped =
-            UndoCounts { newer: 1, lease_expired: 2, denied: 4, too_large: 8, ..<_>::default() };
+        let skipped = UndoCounts {
+            changed_since_preview: 1,
+            lease_expired: 2,
+            denied: 4,
+            too_large: 8,
+            ..<_>::default()
+        };
         assert_eq!(skipped.summary(), "Keys reverted: 0, already reverted: 0, skipped: 15.");
         let lost = UndoCounts {
             restored: 3,
-            counteracted: 1,
-            written_again: 2,
+            reverted_again: 1,
+            overwritten: 2,
             expired: 4,
             ..<_>::default()
         };

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use prost::Message;
 use serde::Deserialize;
 
-/// The start of an object that is stored as protobuf. Custom resources are JSON.
+/// The magic prefix of a Kubernetes object stored as protobuf. Custom resources are stored as JSON.
 const MAGIC: &[u8] = b"k8s\0";
 
 #[derive(Message)]

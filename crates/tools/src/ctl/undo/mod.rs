@@ -1,8 +1,8 @@
 //! `coracle ctl undo`: saves a plan, and applies it with a second command.
 //!
-//! The plan has each key's `mod_revision` at the time of the preview. After an interruption, a new
-//! plan would mistake the writes made in the meantime for part of the accident, so the saved plan
-//! is applied again.
+//! The plan stores each key's `mod_revision` at the time of the preview. After an interruption, the
+//! saved plan is reapplied, because a new plan would also revert the legitimate writes made in the
+//! meantime.
 
 mod apply;
 mod kubernetes;

@@ -1,10 +1,10 @@
 //! Decides in which order, and in which transactions, the steps of a plan are applied.
 //!
-//! Programs watch the keys while they are restored. Kubernetes deletes an object whose owner is
-//! missing, and an owner's controller replaces missing dependents with new, empty objects. So the
-//! order is:
+//! Other programs watch the keys while they are restored. Kubernetes garbage-collects an object
+//! whose owner is missing, and an owner's controller replaces missing dependents with new, empty
+//! objects. So the order is:
 //!
-//! 1. keys that neither own nor are owned, in their original creation order;
+//! 1. keys without owners or dependents, in their original creation order;
 //! 2. each *family* of owners and dependents, in one transaction if it fits, the owners first;
 //! 3. the deletions.
 
@@ -26,17 +26,20 @@ const OWNER_DEPTH_MAX: usize = 16;
 pub(super) struct PlanEntry {
     offset: u64,
     bytes: usize,
-    created: i64,
+    create_revision: i64,
     is_deletion: bool,
     object: Option<Box<ObjectMeta>>,
 }
 
 impl PlanEntry {
-    pub(super) fn new(offset: u64, PlannedStep { step, created }: &PlannedStep) -> PlanEntry {
+    pub(super) fn new(
+        offset: u64,
+        PlannedStep { step, create_revision }: &PlannedStep,
+    ) -> PlanEntry {
         PlanEntry {
             offset,
             bytes: step.txn().encoded_len(),
-            created: *created,
+            create_revision: *create_revision,
             is_deletion: step.value.is_none(),
             object: step.value.as_ref().and_then(ObjectMeta::from_value).map(Box::new),
         }
@@ -54,7 +57,7 @@ struct OwnerLink {
     dependent: usize,
 }
 
-fn links(entries: &[PlanEntry]) -> Vec<OwnerLink> {
+fn owner_links(entries: &[PlanEntry]) -> Vec<OwnerLink> {
     let objects =
         || entries.iter().enumerate().filter_map(|(at, it)| Some((at, it.object.as_ref()?)));
     let indexes = BTreeMap::from_iter(objects().map(|(at, object)| (&object.uid, at)));
@@ -79,21 +82,21 @@ struct SortKey {
     stage: Stage,
     /// The `create_revision` and the entry index of the family's oldest key.
     family: (i64, usize),
-    /// The number of owners above the key.
+    /// The length of the key's chain of owners.
     depth: usize,
-    created: i64,
+    create_revision: i64,
     index: usize,
 }
 
 fn sort_keys(entries: &[PlanEntry]) -> Vec<SortKey> {
     let mut sort_keys = Vec::from_iter(entries.iter().enumerate().map(|(index, entry)| SortKey {
         stage: if entry.is_deletion { Stage::Deletion } else { Stage::Standalone },
-        family: (entry.created, index),
+        family: (entry.create_revision, index),
         depth: 0,
-        created: entry.created,
+        create_revision: entry.create_revision,
         index,
     }));
-    let links = links(entries);
+    let links = owner_links(entries);
     for _ in 0..OWNER_DEPTH_MAX {
         for &OwnerLink { owner, dependent } in &links {
             let family = sort_keys[owner].family.min(sort_keys[dependent].family);
@@ -146,12 +149,13 @@ mod tests {
         let metadata = json!({ "uid": created.to_string(), "ownerReferences": owners });
         let value = json!({ "metadata": metadata, "data": "x".repeat(padding) }).to_string();
         let step = Step { key: "k".into(), value: Some(value.into()), ..Step::default() };
-        PlanEntry::new(created, &PlannedStep { step, created: created as i64 })
+        PlanEntry::new(created, &PlannedStep { step, create_revision: created as i64 })
     }
 
     #[test]
-    fn owners_come_before_what_they_have_adopted_and_after_unowned_keys() {
-        let deletion = PlanEntry::new(0, &PlannedStep { step: Step::default(), created: 0 });
+    fn order_is_standalone_keys_then_owners_then_dependents() {
+        let deletion =
+            PlanEntry::new(0, &PlannedStep { step: Step::default(), create_revision: 0 });
         let entries = [
             deletion,
             object(2, &[5], 0),
@@ -164,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn a_family_is_split_only_if_no_transaction_can_hold_it() {
+    fn owner_family_is_split_only_if_it_exceeds_txn_limits() {
         let mut entries = Vec::from_iter((1..=98).map(|it| object(it, &[], 0)));
         entries.extend([object(200, &[], 0), object(201, &[200], 400_000), object(202, &[200], 0)]);
         entries.extend((301..=420).map(|it| object(it, &[500], 0)).chain([object(500, &[], 0)]));
@@ -174,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn owners_in_a_cycle_come_back_together() {
+    fn cyclic_owners_are_restored_in_one_transaction() {
         assert_eq!(batches(&[object(1, &[2], 0), object(2, &[1], 0)]), [[1, 2]]);
     }
 }

@@ -7,13 +7,14 @@
 //! end
 //! ```
 //!
-//! The operator may delete lines of keys, add comments after `#`, and save the file as UTF-16.
+//! The operator may delete a key's line, add comments after `#`, and save the file as UTF-16.
 //! Checksums detect any other change, including a line from another plan. In format 1, the first
-//! line was followed by records with their lengths and checksums: the header of a response, the
-//! steps, and an empty one.
+//! line was followed by binary records, each with a length and a checksum: a response header, the
+//! steps, and an empty terminator.
 //!
-//! The lines that an undo has skipped are saved as a further plan, such as `undo.plan.skipped`. It
-//! may have the only copy of their values, so no preview and no other undo replaces it.
+//! The lines that an undo has skipped are saved as a separate plan, such as `undo.plan.skipped`.
+//! That file may hold the only copy of their values, so neither a preview nor another undo
+//! overwrites it.
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, BufWriter, ErrorKind, Read, Seek, SeekFrom, Write};
@@ -33,18 +34,18 @@ use tempfile::NamedTempFile;
 const FIRST_LINE: &str = "coracle undo 2";
 const FIRST_LINE_V1: &str = "coracle undo 1";
 const LAST_LINE: &str = "end";
-const ADVICE: &str = "# To leave a key alone, delete its line or put # before it.";
+const EDITING_HINT: &str = "# To leave a key alone, delete its line or put # before it.";
 const CORRUPT_PLAN: &str = "the plan is corrupt; delete it and make a new one";
 const SKIPPED_EXTENSION: &str = "skipped";
 /// Maximum number of `.skipped` files for one plan.
 const SKIPPED_FILES_MAX: u32 = 10_000;
 /// Limits how much is read of a file that turns out not to be a plan.
-const COMMENTS_BEFORE_FIRST_LINE_BYTES: u64 = 64 << 10;
+const LEADING_COMMENT_BYTES_MAX: u64 = 64 << 10;
 
 /// A step, and the `create_revision` of the key that it restores; 0 if that is unknown.
 pub(super) struct PlannedStep {
     pub(super) step: Step,
-    pub(super) created: i64,
+    pub(super) create_revision: i64,
 }
 
 /// The path of the marker file that exists while the plan at `path` is partly applied.
@@ -53,18 +54,18 @@ pub(super) fn started_marker(path: &Path) -> PathBuf {
 }
 
 /// Whether `path` has a name that [`PlanWriter::save_as_skipped`] would choose.
-pub(super) fn has_skipped_lines(path: &Path) -> bool {
+pub(super) fn is_skipped_lines_file(path: &Path) -> bool {
     let extension = path.extension().unwrap_or_default().to_string_lossy();
     extension.trim_end_matches(|it: char| it.is_ascii_digit() || it == '-') == SKIPPED_EXTENSION
 }
 
-/// Removes an earlier plan, so that it cannot be applied in place of a preview that fails.
+/// Deletes the previous plan, so that a stale plan cannot be applied after a failed preview.
 pub(in crate::ctl) fn discard(path: &Path) -> Result<()> {
     let shown = path.display();
     let begun = started_marker(path);
     if path.exists() {
         ensure!(
-            !has_skipped_lines(path),
+            !is_skipped_lines_file(path),
             "{shown} has the values of skipped keys; add --apply --overwrite to write them, or \
              choose another file with --plan"
         );
@@ -93,13 +94,16 @@ impl PlanWriter {
         let file = tempfile::tempfile_in(path::absolute(path)?.with_file_name(""))
             .with_context(|| format!("cannot write {}; choose another --plan", path.display()))?;
         let mut plan = PlanWriter { file: BufWriter::new(file), path: path.to_owned(), seed: 0 };
-        writeln!(plan.file, "{FIRST_LINE}\n{ADVICE}")?;
+        writeln!(plan.file, "{FIRST_LINE}\n{EDITING_HINT}")?;
         plan.seed = plan
             .write_line(&format!("cluster={:x} revision={}", origin.cluster_id, origin.revision))?;
         Ok(plan)
     }
 
-    pub(super) fn push(&mut self, PlannedStep { step, created }: &PlannedStep) -> Result<()> {
+    pub(super) fn push(
+        &mut self,
+        PlannedStep { step, create_revision: created }: &PlannedStep,
+    ) -> Result<()> {
         let Step { key, value, lease, seen } = step;
         let value = value.as_ref().map_or("-".to_owned(), |value| STANDARD.encode(value));
         let start = format!("{} {}", step.verb(), quote(key));
@@ -179,7 +183,7 @@ enum Format {
 struct OpenedPlan {
     file: BufReader<File>,
     format: Format,
-    /// The number of the first line, which comments may precede.
+    /// The line number of [`FIRST_LINE`], which comments may precede.
     line: u64,
 }
 
@@ -195,7 +199,7 @@ fn open_file(path: &Path) -> Result<OpenedPlan> {
         file = BufReader::new(converted);
     }
     let mut line = 0;
-    let first = next_line(&mut (&mut file).take(COMMENTS_BEFORE_FIRST_LINE_BYTES), &mut line)?;
+    let first = next_line(&mut (&mut file).take(LEADING_COMMENT_BYTES_MAX), &mut line)?;
     match first.as_deref() {
         Some(FIRST_LINE) => Ok(OpenedPlan { file, format: Format::Text, line }),
         Some(FIRST_LINE_V1) => Ok(OpenedPlan { file, format: Format::Records, line }),
@@ -269,7 +273,7 @@ impl PlanReader {
     pub(super) fn next(&mut self) -> Result<Option<PlannedStep>> {
         if let Format::Records = self.format {
             let step: Step = self.read_record()?;
-            return Ok((!step.key.is_empty()).then_some(PlannedStep { step, created: 0 }));
+            return Ok((!step.key.is_empty()).then_some(PlannedStep { step, create_revision: 0 }));
         }
         let cut = || format!("the plan lacks its last line, {LAST_LINE:?}, so it may be truncated");
         let line = self.next_line()?.with_context(cut)?;
@@ -327,7 +331,7 @@ fn parse_step(text: &str) -> Option<PlannedStep> {
     };
     let lease = u64::from_str_radix(field(rest, "lease")?, 16).ok()?.cast_signed();
     let step = Step { key: key.into(), value, lease, seen: field(rest, "seen")?.parse().ok()? };
-    Some(PlannedStep { step, created: field(rest, "created")?.parse().ok()? })
+    Some(PlannedStep { step, create_revision: field(rest, "created")?.parse().ok()? })
 }
 
 #[cfg(test)]
@@ -336,7 +340,7 @@ mod tests {
 
     use super::*;
 
-    fn steps() -> Vec<Step> {
+    fn sample_steps() -> Vec<Step> {
         let all_bytes = Bytes::from_iter(0..=255);
         vec![
             Step { key: all_bytes.clone(), value: Some(all_bytes), lease: -5, seen: 3 },
@@ -350,12 +354,14 @@ mod tests {
         ]
     }
 
-    /// Saves [`steps`], changes the text with `edit`, and reads it.
-    fn edited<T: AsRef<[u8]>>(edit: impl Fn(&str) -> T) -> Result<Vec<Step>> {
+    /// Saves a plan of `sample_steps`, modifies the file with `edit`, and reads the steps back.
+    fn read_after_edit<T: AsRef<[u8]>>(edit: impl Fn(&str) -> T) -> Result<Vec<Step>> {
         let dir = tempfile::tempdir()?;
         let path = dir.path().join("plan");
         let mut writer = PlanWriter::create(&path, &ResponseHeader::default())?;
-        steps().into_iter().try_for_each(|step| writer.push(&PlannedStep { step, created: 2 }))?;
+        sample_steps()
+            .into_iter()
+            .try_for_each(|step| writer.push(&PlannedStep { step, create_revision: 2 }))?;
         writer.save()?;
         fs::write(&path, edit(&fs::read_to_string(&path)?))?;
         let mut reader = PlanReader::open(&path)?;
@@ -363,32 +369,38 @@ mod tests {
     }
 
     #[test]
-    fn every_key_and_value_survives_an_editor() {
-        assert_eq!(edited(str::to_owned).unwrap(), steps());
+    fn plan_round_trips_despite_editor_whitespace_and_bom() {
+        assert_eq!(read_after_edit(str::to_owned).unwrap(), sample_steps());
         let windows =
             |text: &str| format!("\u{feff}{}", text.replace('\n', " \r\n\r\n").trim_end());
-        assert_eq!(edited(windows).unwrap(), steps());
-        assert_eq!(edited(|it| it.replace("\nchange", "\n # change")).unwrap(), steps()[1..]);
+        assert_eq!(read_after_edit(windows).unwrap(), sample_steps());
+        assert_eq!(
+            read_after_edit(|it| it.replace("\nchange", "\n # change")).unwrap(),
+            sample_steps()[1..]
+        );
     }
 
     #[test]
-    fn comments_and_utf_16_change_no_step() {
+    fn plan_accepts_comments_and_utf_16() {
         let commented = |text: &str| {
             let text = text.replace('\n', "\t# \"ask\" Jürgen, sum=1\n#\n");
             format!("\u{feff}# \"read\" by Ann\n\n{text}# done")
         };
-        assert_eq!(edited(commented).unwrap(), steps());
+        assert_eq!(read_after_edit(commented).unwrap(), sample_steps());
         for bytes_of in [u16::to_le_bytes, u16::to_be_bytes] {
             let saved = |it: &str| Vec::from_iter(commented(it).encode_utf16().flat_map(bytes_of));
-            assert_eq!(edited(saved).unwrap(), steps());
+            assert_eq!(read_after_edit(saved).unwrap(), sample_steps());
         }
-        assert_eq!(edited(|it| it.replace("\nchange", "\n#change")).unwrap(), steps()[1..]);
-        let corrupt = edited(|it| format!("# first\n{}", it.replace("seen=9", "seen=8")));
+        assert_eq!(
+            read_after_edit(|it| it.replace("\nchange", "\n#change")).unwrap(),
+            sample_steps()[1..]
+        );
+        let corrupt = read_after_edit(|it| format!("# first\n{}", it.replace("seen=9", "seen=8")));
         assert!(corrupt.unwrap_err().to_string().contains("line 7 of the plan"));
     }
 
     #[test]
-    fn nothing_replaces_a_file_of_skipped_lines() {
+    fn skipped_lines_file_is_never_overwritten() {
         let dir = tempfile::tempdir().unwrap();
         let plan = dir.path().join("undo.plan");
         for name in ["undo.plan.skipped", "undo.plan.skipped-2"] {
@@ -420,7 +432,7 @@ mod tests {
     }
 
     #[test]
-    fn no_other_change_goes_unnoticed() {
+    fn corrupt_plan_is_rejected() {
         for (from, to, error) in [
             ("seen=9", "seen=8", "line 6 of the plan"),
             ("value=AAEC", "value=", "line 4 of the plan"),
@@ -430,7 +442,7 @@ mod tests {
             ("cluster=", "#", "line 4 of the plan"),
             ("coracle undo 2\n", "", "is not a plan"),
         ] {
-            let found = edited(|text| text.replace(from, to)).unwrap_err().to_string();
+            let found = read_after_edit(|text| text.replace(from, to)).unwrap_err().to_string();
             assert!(found.contains(error), "{from}: {found}");
         }
     }

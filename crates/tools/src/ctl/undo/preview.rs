@@ -22,13 +22,13 @@ const PAGE_BYTES: usize = 4 << 20;
 struct KeyPager {
     /// The restored backup to read from, or `None` to read from the cluster.
     backup: Option<RestoredBackup>,
-    next: Option<RangeRequest>,
+    next_request: Option<RangeRequest>,
     page: VecDeque<KeyValue>,
 }
 
 impl KeyPager {
     async fn peek(&mut self, session: &UndoSession<'_>) -> Result<Option<&KeyValue>> {
-        if let Some(request) = self.next.take_if(|_| self.page.is_empty()) {
+        if let Some(request) = self.next_request.take_if(|_| self.page.is_empty()) {
             let response = match &self.backup {
                 Some(backup) => backup.replay.store().range(&request)??,
                 None => session.with_timeout(session.undo.client.range(request.clone())).await?,
@@ -41,7 +41,7 @@ impl KeyPager {
                 limit,
                 ..request
             };
-            self.next = response.kvs.last().filter(|_| response.more).map(after);
+            self.next_request = response.kvs.last().filter(|_| response.more).map(after);
             self.page = response.kvs.into();
         }
         Ok(self.page.front())
@@ -70,7 +70,7 @@ impl UndoSession<'_> {
         let mut plan = PlanWriter::create(self.plan, &header)?;
         let keys = |backup, revision| KeyPager {
             backup,
-            next: Some(RangeRequest { revision, ..range.clone() }),
+            next_request: Some(RangeRequest { revision, ..range.clone() }),
             page: VecDeque::new(),
         };
         let counts =
@@ -112,9 +112,9 @@ impl UndoSession<'_> {
         tokio::task::spawn_blocking(move || {
             let mut backup = Backup::open(&address, &generation, &identity)?;
             if generation.is_empty() {
-                backup.keep_cluster(cluster_id)?;
+                backup.select_cluster(cluster_id)?;
             }
-            backup.read(target).map(Some)
+            backup.restore_for_reading(target).map(Some)
         })
         .await?
     }
@@ -153,8 +153,8 @@ impl UndoSession<'_> {
                     Decision::Skip(reason) => ("skip", format!(": {reason}")),
                     Decision::Change(step) => {
                         let verb = step.verb();
-                        let created = then.as_ref().map_or(0, |kv| kv.create_revision);
-                        plan.push(&PlannedStep { step, created })?;
+                        let create_revision = then.as_ref().map_or(0, |kv| kv.create_revision);
+                        plan.push(&PlannedStep { step, create_revision })?;
                         (verb, if id == 0 { String::new() } else { format!(" with lease {id:x}") })
                     }
                 };

@@ -52,9 +52,9 @@ impl FormerMembers {
         }
     }
 
-    /// The members that may have data. One without a name has never run, and its addition may even
-    /// have been rejected.
-    pub(in crate::utl) fn started(&self) -> Vec<Member> {
+    /// The members that may have data. A member without a name has never started, and its
+    /// `MemberAdd` may even have been rejected.
+    pub(in crate::utl) fn started_members(&self) -> Vec<Member> {
         self.0.values().filter(|member| !member.name.is_empty()).cloned().collect()
     }
 }

@@ -1,12 +1,12 @@
 //! `backup list`, `verify` and `restore`: reads the files of a continuous backup.
 
-mod at_start;
 mod former_members;
 mod list;
 mod prefetch;
 mod progress;
 mod restoration;
 mod restore;
+mod start_from_backup;
 mod target;
 mod verify;
 
@@ -21,7 +21,6 @@ use coracle_backup::format::Generation;
 use coracle_backup::succession::{continues_in_same_cluster, heads, is_successor};
 use coracle_ctl::args::ParsedArgs;
 
-pub use self::at_start::{BackupLookup, LatestBackup, MissingKey, StagedRestore, dry_run_start};
 pub(super) use self::former_members::FormerMembers;
 pub(super) use self::list::list;
 use self::progress::CliRetryContext;
@@ -30,9 +29,12 @@ pub(super) use self::progress::{catch_signals, warn};
 pub(crate) use self::restoration::RestoredBackup;
 pub(super) use self::restoration::Restorer;
 pub(super) use self::restore::{restore, write_snapshot};
+pub use self::start_from_backup::{
+    BackupLookup, LatestBackup, MissingKey, StagedRestore, dry_run_start,
+};
 pub(crate) use self::target::RestoreTarget;
 pub(super) use self::verify::verify;
-use super::{Failure, only_argument};
+use super::{Failure, single_argument};
 use crate::utl::print_error;
 
 pub(crate) struct Backup {
@@ -46,7 +48,8 @@ pub(crate) struct Backup {
 
 impl Backup {
     fn from_args(parsed: &ParsedArgs) -> Result<Backup, Failure> {
-        let address = only_argument(parsed, "specify the backup directory or s3://BUCKET/PREFIX")?;
+        let address =
+            single_argument(parsed, "specify the backup directory or s3://BUCKET/PREFIX")?;
         Ok(Backup::open(&address, parsed.text("history"), parsed.text("identity"))?)
     }
 
@@ -59,7 +62,7 @@ impl Backup {
             Arc::new(CliRetryContext),
         );
         let catalogs = Catalog::read_all_with_data(&destination)?;
-        // Report an outage as such; it would make the generations merely seem unreadable.
+        // Check for an outage first, so that it is not misreported as unreadable generations.
         destination.check()?;
         let mut selected = Vec::from_iter(catalogs.iter().map(|catalog| catalog.generation));
         selected.retain(|it| it.to_string().starts_with(generation));
@@ -76,7 +79,7 @@ impl Backup {
     }
 
     /// Deselects the generations from before a restore, if only one cluster has continued since.
-    pub(super) fn keep_last_cluster(&mut self) {
+    pub(super) fn select_latest_cluster(&mut self) {
         let [head] = Vec::from_iter(heads(&self.catalogs))[..] else { return };
         let mut kept = vec![head];
         while let Some(earlier) = self.catalogs.iter().find(|earlier| {
@@ -88,7 +91,7 @@ impl Backup {
         self.selected = Vec::from_iter(kept.iter().map(|catalog| catalog.generation));
     }
 
-    pub(super) fn unreadable(&self) -> impl Iterator<Item = Generation> {
+    pub(super) fn unreadable_generations(&self) -> impl Iterator<Item = Generation> {
         self.selected().filter(|catalog| catalog.read_error.is_some()).map(|it| it.generation)
     }
 
@@ -101,9 +104,9 @@ impl Backup {
             .unwrap_or(0)
     }
 
-    /// Deselects the generations of other clusters. An unreadable one may be this cluster's, unless
-    /// another cluster has continued it.
-    pub(crate) fn keep_cluster(&mut self, id: u64) -> Result<()> {
+    /// Deselects the generations of other clusters. An unreadable generation stays selected,
+    /// because it may belong to this cluster, unless another cluster has continued it.
+    pub(crate) fn select_cluster(&mut self, id: u64) -> Result<()> {
         let is_own = |it: &Catalog| it.end_marker.as_ref().is_some_and(|end| end.cluster_id == id);
         let is_foreign = |catalog: &Catalog| {
             let mut later = self.catalogs.iter().filter(|later| is_successor(later, catalog));
@@ -127,17 +130,18 @@ impl Backup {
         Ok(())
     }
 
-    /// The newest generation that has `target`, if one cluster has written all the selected ones.
-    /// The target never selects among clusters: the intended one may lack it, and the data of
-    /// another cluster must not be restored in its place.
-    pub(super) fn choose(&self, target: RestoreTarget) -> Result<&Catalog> {
+    /// Returns the newest generation that covers `target`. Fails if the selected generations come
+    /// from several clusters: choosing by `target` could restore another cluster's data when the
+    /// intended cluster's backup does not cover it.
+    pub(super) fn choose_generation(&self, target: RestoreTarget) -> Result<&Catalog> {
         let listed = list::describe_all(&self.catalogs);
         let is_last =
             |earlier: &&Catalog| !self.selected().any(|it| continues_in_same_cluster(it, earlier));
         let [last] = Vec::from_iter(self.selected().filter(is_last))[..] else {
             bail!("there are several generations; choose one with --history:\n{listed}");
         };
-        // A restore point in a forked generation may be the other cluster's.
+        // Skip forked generations: their restore points may have been written by the cluster's
+        // copy.
         let earlier =
             self.selected().rev().filter(|it| target != RestoreTarget::Latest && !it.is_forked);
         let mut readable = once(last).chain(earlier).filter(|it| it.read_error.is_none());
@@ -197,8 +201,8 @@ impl Backup {
     }
 
     /// Restores `target` in a temporary directory, to read its keys.
-    pub(crate) fn read(&self, target: RestoreTarget) -> Result<RestoredBackup> {
+    pub(crate) fn restore_for_reading(&self, target: RestoreTarget) -> Result<RestoredBackup> {
         let (cluster, scratch) = (super::restore::placeholder_cluster()?, std::env::temp_dir());
-        Restorer::new(self, self.choose(target)?, &cluster, &scratch).restore(target)
+        Restorer::new(self, self.choose_generation(target)?, &cluster, &scratch).restore(target)
     }
 }

@@ -52,7 +52,8 @@ impl Prefetcher {
             let mut first = Vec::new();
             match (&mut file).take(PREFETCH_BYTES).read_to_end(&mut first) {
                 Ok(_) => Ok(Some(Box::new(Cursor::new(first).chain(file)) as Reader)),
-                // Reopen the file, so that the caller's own read reports where it fails.
+                // Prefetching failed. Reopen the file, so that the caller's read reports the error
+                // at the right offset.
                 Err(_) => destination.open(&name),
             }
         };

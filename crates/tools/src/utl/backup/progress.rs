@@ -12,20 +12,24 @@ use crate::utl::print_error;
 const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 
 static IS_INTERRUPTED: AtomicBool = AtomicBool::new(false);
-static IS_MEMBER: AtomicBool = AtomicBool::new(false);
+static IS_MEMBER_PROCESS: AtomicBool = AtomicBool::new(false);
 
-/// Sends reports to the log instead, because this process is a member. A member handles its own
-/// signals.
+/// Sends progress reports to the log instead of standard error, because this process is a member. A
+/// member also handles its own signals.
 pub(super) fn report_to_log() {
-    IS_MEMBER.store(true, Ordering::Relaxed);
+    IS_MEMBER_PROCESS.store(true, Ordering::Relaxed);
 }
 
-fn is_member() -> bool {
-    IS_MEMBER.load(Ordering::Relaxed)
+fn is_member_process() -> bool {
+    IS_MEMBER_PROCESS.load(Ordering::Relaxed)
 }
 
 pub(in crate::utl) fn warn(text: &str) {
-    if is_member() { tracing::warn!("{text}") } else { print_error(&format!("Warning: {text}")) }
+    if is_member_process() {
+        tracing::warn!("{text}")
+    } else {
+        print_error(&format!("Warning: {text}"))
+    }
 }
 
 /// Makes the first Ctrl-C or SIGTERM fail the next report, so that the temporary files, which are
@@ -33,10 +37,10 @@ pub(in crate::utl) fn warn(text: &str) {
 pub(in crate::utl) fn catch_signals() {
     extern "C" fn on_signal(signal: libc::c_int) {
         IS_INTERRUPTED.store(true, Ordering::Relaxed);
-        // SAFETY: this call is allowed in a handler, and takes plain numbers.
+        // SAFETY: `signal` is async-signal-safe, and takes only integers.
         unsafe { libc::signal(signal, libc::SIG_DFL) };
     }
-    if is_member() {
+    if is_member_process() {
         return;
     }
     for signal in [libc::SIGINT, libc::SIGTERM] {
@@ -84,7 +88,7 @@ impl Progress {
         ensure!(!is_interrupted(), "interrupted");
         if self.reported_at.elapsed() >= REPORT_INTERVAL {
             self.reported_at = Instant::now();
-            if is_member() { tracing::info!("{}", text()) } else { print_error(&text()) }
+            if is_member_process() { tracing::info!("{}", text()) } else { print_error(&text()) }
         }
         Ok(())
     }

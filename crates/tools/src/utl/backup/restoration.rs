@@ -108,7 +108,7 @@ impl<'a> Restorer<'a> {
             warn(&problem);
         }
         let mut restored = self.import_before(period.from, target.resolve(catalog))?;
-        self.advance(&mut restored, target.resolve(catalog), period.to, &mut |_| Ok(()))?;
+        self.replay_to(&mut restored, target.resolve(catalog), period.to, &mut |_| Ok(()))?;
         ensure!(
             restored.has_timestamp || !matches!(target, RestoreTarget::Time(_)),
             "the writes around {target} have no timestamps, because the clock had just jumped or \
@@ -121,7 +121,7 @@ impl<'a> Restorer<'a> {
     /// `first`.
     fn import_before(&mut self, first: Position, target: RestoreTarget) -> Result<RestoredBackup> {
         let snapshots = self.catalog.snapshots.iter().rev();
-        for &snapshot in snapshots.filter(|it| **it > first && target.follows(**it)) {
+        for &snapshot in snapshots.filter(|it| **it > first && target.can_start_from(**it)) {
             match self.import(snapshot) {
                 Err(error) if error.is::<BadFile>() => {
                     warn(&format!("{error}; trying an older snapshot"))
@@ -204,7 +204,7 @@ impl<'a> Restorer<'a> {
         decoded.map_err(|it| self.read_error(name, it))
     }
 
-    /// Opens `log`, and starts prefetching those that will probably follow.
+    /// Opens `log`, and starts prefetching the logs in `following`.
     fn open_log(&mut self, log: Span, following: &[Span]) -> Result<Decoder> {
         let catalog = self.catalog;
         let name = &catalog.log_name(log);
@@ -213,7 +213,7 @@ impl<'a> Restorer<'a> {
     }
 
     /// Applies commands until `target`, but not beyond `last`, where the logs end.
-    pub(super) fn advance(
+    pub(super) fn replay_to(
         &mut self,
         state: &mut RestoredBackup,
         target: RestoreTarget,

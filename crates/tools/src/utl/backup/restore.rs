@@ -15,31 +15,36 @@ use coracle_native::disk::NativeDisk;
 use super::restoration::{RestoredBackup, Restorer};
 use super::{Backup, Progress, RestoreTarget};
 use crate::utl::data_dir::{rename, write_file};
-use crate::utl::restore::{cluster, output_dirs, placeholder_cluster};
+use crate::utl::restore::{cluster_from_flags, output_dirs, placeholder_cluster};
 use crate::utl::source::count_keys;
 use crate::utl::{DataDir, Failure};
 
 pub(in crate::utl) fn restore(parsed: &ParsedArgs) -> Result<String, Failure> {
-    RestoreTarget::check_quotes(parsed).map_err(Failure::arguments)?;
+    RestoreTarget::check_time_is_quoted(parsed).map_err(Failure::arguments)?;
     let target = RestoreTarget::from_flags(parsed).map_err(Failure::arguments)?;
     if parsed.is_enabled("keep-revisions") && parsed.is_set("new-revision") {
         return Err(Failure::arguments("specify only one of --keep-revisions and --new-revision"));
     }
     match (parsed.text("data-dir"), parsed.text("snapshot")) {
         (dir, "") if !dir.is_empty() => {
-            Ok(to_data_dir(parsed, &Backup::from_args(parsed)?, target)?)
+            Ok(restore_to_data_dir(parsed, &Backup::from_args(parsed)?, target)?)
         }
         ("", file) if !file.is_empty() => {
-            Ok(to_snapshot(parsed, &Backup::from_args(parsed)?, target)?)
+            Ok(restore_to_snapshot(parsed, &Backup::from_args(parsed)?, target)?)
         }
         _ => Err(Failure::arguments("specify either --data-dir=DIRECTORY or --snapshot=FILE")),
     }
 }
 
-fn to_data_dir(parsed: &ParsedArgs, backup: &Backup, target: RestoreTarget) -> Result<String> {
+fn restore_to_data_dir(
+    parsed: &ParsedArgs,
+    backup: &Backup,
+    target: RestoreTarget,
+) -> Result<String> {
     DataDir::new(Path::new(parsed.text("data-dir")), None).remove_if_unused();
-    let (cluster, (data_dir, wal_dir)) = (cluster(parsed, None)?, output_dirs(parsed)?);
-    // Only the token distinguishes two restores of the same restore point.
+    let (cluster, (data_dir, wal_dir)) = (cluster_from_flags(parsed, None)?, output_dirs(parsed)?);
+    // Two restores of the same restore point get the same cluster ID unless their cluster tokens
+    // differ.
     ensure!(
         cluster.members().len() == 1 || parsed.is_set("initial-cluster-token"),
         "give all members the same new token, such as --initial-cluster-token=restored-{}, so that \
@@ -53,10 +58,11 @@ fn to_data_dir(parsed: &ParsedArgs, backup: &Backup, target: RestoreTarget) -> R
         .mode(0o700)
         .create(root)
         .with_context(|| format!("cannot create {data_dir}"))?;
-    let restored = restore_in(parsed, backup, target, (&cluster, root), |backend, dir| {
-        backend.close()?;
-        Ok(rename(&dir.join("member"), &root.join("member"))?)
-    });
+    let restored =
+        restore_via_temp_dir(parsed, backup, target, (&cluster, root), |backend, dir| {
+            backend.close()?;
+            Ok(rename(&dir.join("member"), &root.join("member"))?)
+        });
     // If the directory cannot be removed, it is empty and does not block the next attempt.
     let (mut text, flags) =
         restored.inspect_err(|_| _ = (!existed).then(|| fs::remove_dir(root)))?;
@@ -68,7 +74,11 @@ fn to_data_dir(parsed: &ParsedArgs, backup: &Backup, target: RestoreTarget) -> R
     Ok(text)
 }
 
-fn to_snapshot(parsed: &ParsedArgs, backup: &Backup, target: RestoreTarget) -> Result<String> {
+fn restore_to_snapshot(
+    parsed: &ParsedArgs,
+    backup: &Backup,
+    target: RestoreTarget,
+) -> Result<String> {
     let path = path::absolute(parsed.text("snapshot"))?;
     ensure!(!path.exists(), "{} exists; choose another name", path.display());
     let parent = path
@@ -79,7 +89,7 @@ fn to_snapshot(parsed: &ParsedArgs, backup: &Backup, target: RestoreTarget) -> R
         write_snapshot(backend, &dir.join("db"))?;
         Ok(rename(&dir.join("db"), &path)?)
     };
-    Ok(restore_in(parsed, backup, target, (&placeholder_cluster()?, parent), export)?.0)
+    Ok(restore_via_temp_dir(parsed, backup, target, (&placeholder_cluster()?, parent), export)?.0)
 }
 
 /// Saves the state in etcd's format.
@@ -102,16 +112,16 @@ pub(in crate::utl) fn write_snapshot(backend: &Backend, path: &Path) -> Result<(
     Ok(write_file(path, |file| fill(file).map_err(std::io::Error::other))?)
 }
 
-/// Restores `target` in a temporary data directory within `scratch`, and passes that to `keep`.
-/// Returns a report, and the flags that give the same result again.
-fn restore_in(
+/// Restores `target` into a temporary data directory within `scratch`, and passes the directory to
+/// the callback `keep`. Returns a report, and the flags that reproduce this restore.
+fn restore_via_temp_dir(
     parsed: &ParsedArgs,
     backup: &Backup,
     target: RestoreTarget,
     (cluster, scratch): (&NewCluster, &Path),
     keep: impl FnOnce(&Backend, &Path) -> Result<()>,
 ) -> Result<(String, String)> {
-    let catalog = backup.choose(target)?;
+    let catalog = backup.choose_generation(target)?;
     let RestoredBackup { replay, position, temp_dir, .. } =
         Restorer::new(backup, catalog, cluster, scratch).restore(target)?;
     let revision = match parsed.int64("new-revision") {

@@ -41,7 +41,7 @@ impl RestoreTarget {
 
     /// For a command that takes one argument: fails if extra arguments may be the unquoted rest of
     /// `--time`.
-    pub(in crate::utl) fn check_quotes(parsed: &ParsedArgs) -> Result<()> {
+    pub(in crate::utl) fn check_time_is_quoted(parsed: &ParsedArgs) -> Result<()> {
         ensure!(
             parsed.arguments.len() <= 1 || !parsed.is_set("time"),
             "specify one source, and quote a time that has spaces, as in --time='2027-01-31 14:05'"
@@ -63,9 +63,9 @@ impl RestoreTarget {
         })
     }
 
-    /// Resolves `Latest` to a log index, unless the end marker that records it may be lost. Files
-    /// after the marker count, because the writer may have failed to replace it. After a fork they
-    /// do not: they may be from either cluster.
+    /// Resolves `Latest` to a log index, unless the end marker that records the index may be lost.
+    /// Files newer than the marker are included, because the writer may have failed to update it.
+    /// In a forked generation they are ignored, because either cluster may have written them.
     pub(super) fn resolve(self, catalog: &Catalog) -> RestoreTarget {
         match (self, &catalog.end_marker) {
             (RestoreTarget::Latest, Some(end)) if catalog.corrupt_markers.is_empty() => {
@@ -77,7 +77,7 @@ impl RestoreTarget {
     }
 
     /// Whether a restore can begin with the snapshot at `position`.
-    pub(super) fn follows(self, position: Position) -> bool {
+    pub(super) fn can_start_from(self, position: Position) -> bool {
         match self {
             RestoreTarget::Latest => true,
             // Leases or users may have changed between a revision and its snapshot.

@@ -107,7 +107,7 @@ impl Verification<'_> {
         let mut state = None;
         let is_within = |it: &&Position| (period.from.index..=period.to.index).contains(&it.index);
         for &snapshot in self.catalog.snapshots.iter().filter(is_within) {
-            state = self.advance(state, snapshot)?;
+            state = self.replay_to(state, snapshot)?;
             let last = state.as_ref().map(|state| state.position).or(before);
             let imported =
                 self.restorer.import(snapshot).map_err(|it| with_last_restore_point(it, last));
@@ -127,7 +127,7 @@ impl Verification<'_> {
             }
             state = Some(imported);
         }
-        if let Some(state) = self.advance(state, period.to)? {
+        if let Some(state) = self.replay_to(state, period.to)? {
             let (KvHash { value, compact_revision, .. }, keys) =
                 (hash_at(&state, 0)?, state.replay.store().key_count());
             print(&format!(
@@ -139,7 +139,7 @@ impl Verification<'_> {
     }
 
     /// Applies the logs up to `to`; `None` if one of them cannot be used.
-    fn advance(
+    fn replay_to(
         &mut self,
         state: Option<RestoredBackup>,
         to: Position,
@@ -160,7 +160,7 @@ impl Verification<'_> {
         };
         compare(&state)?;
         let advanced =
-            self.restorer.advance(&mut state, RestoreTarget::Index(to.index), to, &mut compare);
+            self.restorer.replay_to(&mut state, RestoreTarget::Index(to.index), to, &mut compare);
         Ok(self.collect_problem(advanced)?.map(|()| state))
     }
 }

@@ -62,7 +62,7 @@ pub(super) enum FieldValue {
 enum ItemCursor {
     Keys(Box<RangeCursor>),
     Records { pages: Pager, decode: fn(Bytes) -> Result<Vec<Field>, prost::DecodeError> },
-    Ended,
+    Exhausted,
 }
 
 pub(super) struct ItemReader<'a> {
@@ -86,12 +86,12 @@ impl ItemReader<'_> {
                 let cursor = RangeCursor::open(&state.store, all, BATCH_BYTES);
                 ItemCursor::Keys(Box::new(cursor.map_err(Failure::error)?))
             }
-            ItemKind::Lease => records(Bucket::Lease, lease),
-            ItemKind::User => records(Bucket::AuthUsers, user),
-            ItemKind::Role => records(Bucket::AuthRoles, role),
+            ItemKind::Lease => records(Bucket::Lease, lease_fields),
+            ItemKind::User => records(Bucket::AuthUsers, user_fields),
+            ItemKind::Role => records(Bucket::AuthRoles, role_fields),
             ItemKind::Store => {
-                batch.push_back(store(state));
-                ItemCursor::Ended
+                batch.push_back(store_item(state));
+                ItemCursor::Exhausted
             }
         };
         Ok(ItemReader { state, cursor, batch })
@@ -103,9 +103,10 @@ impl ItemReader<'_> {
             match &mut self.cursor {
                 ItemCursor::Keys(cursor) => match cursor.next(&self.state.store) {
                     Some(read) => {
-                        self.batch.extend(read?.map_err(Failure::error)?.kvs.into_iter().map(key));
+                        self.batch
+                            .extend(read?.map_err(Failure::error)?.kvs.into_iter().map(key_item));
                     }
-                    None => self.cursor = ItemCursor::Ended,
+                    None => self.cursor = ItemCursor::Exhausted,
                 },
                 ItemCursor::Records { pages, decode } => {
                     for (name, record) in pages.next(&*self.state.backend)? {
@@ -113,10 +114,10 @@ impl ItemReader<'_> {
                         self.batch.push_back(Item { name, fields });
                     }
                     if self.batch.is_empty() {
-                        self.cursor = ItemCursor::Ended;
+                        self.cursor = ItemCursor::Exhausted;
                     }
                 }
-                ItemCursor::Ended => break,
+                ItemCursor::Exhausted => break,
             }
         }
         Ok(self.batch.front())
@@ -132,7 +133,7 @@ fn field(name: &'static str, content: FieldValue) -> Field {
     Field { name, content }
 }
 
-fn key(kv: KeyValue) -> Item {
+fn key_item(kv: KeyValue) -> Item {
     let fields = vec![
         field("value", FieldValue::Value(kv.value)),
         field("create_revision", FieldValue::Number(kv.create_revision)),
@@ -145,11 +146,11 @@ fn key(kv: KeyValue) -> Item {
 
 /// A lease's fields. The remaining TTL is left out, because it differs between healthy members that
 /// were migrated from etcd.
-fn lease(record: Bytes) -> Result<Vec<Field>, prost::DecodeError> {
+fn lease_fields(record: Bytes) -> Result<Vec<Field>, prost::DecodeError> {
     Ok(vec![field("ttl", FieldValue::Number(LeaseRecord::decode(record)?.ttl))])
 }
 
-fn user(record: Bytes) -> Result<Vec<Field>, prost::DecodeError> {
+fn user_fields(record: Bytes) -> Result<Vec<Field>, prost::DecodeError> {
     let user = User::decode(record)?;
     let roles = User { roles: user.roles, ..User::default() };
     let has_no_password = user.options.is_some_and(|options| options.no_password);
@@ -160,12 +161,12 @@ fn user(record: Bytes) -> Result<Vec<Field>, prost::DecodeError> {
     ])
 }
 
-fn role(record: Bytes) -> Result<Vec<Field>, prost::DecodeError> {
+fn role_fields(record: Bytes) -> Result<Vec<Field>, prost::DecodeError> {
     // Encoded again, so that the result does not depend on which program wrote the record.
     Ok(vec![field("permissions", FieldValue::Hidden(Role::decode(record)?.encode_to_vec().into()))])
 }
 
-fn store(state: &ReplicatedState) -> Item {
+fn store_item(state: &ReplicatedState) -> Item {
     let fields = vec![
         field("revision", FieldValue::Number(state.store.current_revision())),
         field("authentication", FieldValue::Bool(state.auth.is_enabled())),

@@ -44,12 +44,12 @@ pub(super) fn diff(parsed: &ParsedArgs) -> Result<String, Failure> {
     };
     let first = open(&first_path, "first-wal-dir")?;
     let second = open(&second_path, "second-wal-dir")?;
-    report.source("first", &first_path, &first)?;
-    report.source("second", &second_path, &second)?;
+    report.print_source("first", &first_path, &first)?;
+    report.print_source("second", &second_path, &second)?;
     for subject in ItemKind::ALL {
         let first = ItemReader::new(&first.state, subject)?;
         let second = ItemReader::new(&second.state, subject)?;
-        merge(first, second, |pair| report.pair(subject, &pair))?;
+        merge_join(first, second, |pair| report.report_pair(subject, &pair))?;
     }
     match report.finish()? {
         true => Ok(String::new()),
@@ -57,7 +57,7 @@ pub(super) fn diff(parsed: &ParsedArgs) -> Result<String, Failure> {
     }
 }
 
-fn merge(
+fn merge_join(
     mut firsts: ItemReader<'_>,
     mut seconds: ItemReader<'_>,
     mut visit: impl FnMut(ItemPair) -> Result<(), Failure>,

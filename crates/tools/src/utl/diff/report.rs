@@ -34,7 +34,7 @@ impl<W: Write> DiffReport<W> {
         DiffReport { out, is_json, shows_values, keys: KeyCounts::default(), other_differences: 0 }
     }
 
-    pub(super) fn source(
+    pub(super) fn print_source(
         &mut self,
         side: &str,
         path: &str,
@@ -52,7 +52,7 @@ impl<W: Write> DiffReport<W> {
             SourceKind::Database | SourceKind::Snapshot => 0,
         };
         if self.is_json {
-            return self.line(json!({
+            return self.write_line(json!({
                 "source": side, "path": path, "kind": kind, "revision": revision, "keys": keys,
                 "uncommitted_entries": uncommitted,
             }));
@@ -62,10 +62,16 @@ impl<W: Write> DiffReport<W> {
             count => format!("; entries left out as not known to be committed: {count}"),
         };
         let path = quote(path.as_bytes());
-        self.line(format!("{side}: {path} ({kind}), revision {revision}, keys {keys}{left_out}"))
+        self.write_line(format!(
+            "{side}: {path} ({kind}), revision {revision}, keys {keys}{left_out}"
+        ))
     }
 
-    pub(super) fn pair(&mut self, subject: ItemKind, pair: &ItemPair) -> Result<(), Failure> {
+    pub(super) fn report_pair(
+        &mut self,
+        subject: ItemKind,
+        pair: &ItemPair,
+    ) -> Result<(), Failure> {
         let is_equal =
             matches!(pair, ItemPair::InBoth { first, second } if first.fields == second.fields);
         let count = match pair {
@@ -79,8 +85,8 @@ impl<W: Write> DiffReport<W> {
         *count += 1;
         match is_equal {
             true => Ok(()),
-            false if self.is_json => self.line(self.pair_as_json(subject, pair)),
-            false => self.line(self.pair_as_text(subject, pair)),
+            false if self.is_json => self.write_line(self.pair_as_json(subject, pair)),
+            false => self.write_line(self.pair_as_text(subject, pair)),
         }
     }
 
@@ -90,15 +96,15 @@ impl<W: Write> DiffReport<W> {
         let others = self.other_differences;
         let is_equal = only_in_first + only_in_second + different + others == 0;
         if self.is_json {
-            self.line(json!({
+            self.write_line(json!({
                 "is_equal": is_equal, "equal_keys": equal, "keys_only_in_first": only_in_first,
                 "keys_only_in_second": only_in_second, "different_keys": different,
                 "other_differences": others,
             }))?;
         } else if is_equal {
-            self.line("equal: the revision and all keys, leases, users and roles")?;
+            self.write_line("equal: the revision and all keys, leases, users and roles")?;
         } else {
-            self.line(format!(
+            self.write_line(format!(
                 "different: keys only in first {only_in_first}, only in second {only_in_second}, \
                  different {different}, equal {equal}; other differences {others}"
             ))?;
@@ -106,14 +112,15 @@ impl<W: Write> DiffReport<W> {
         self.out.flush().map_err(write_failure).map(|()| is_equal)
     }
 
-    fn line(&mut self, line: impl std::fmt::Display) -> Result<(), Failure> {
+    fn write_line(&mut self, line: impl std::fmt::Display) -> Result<(), Failure> {
         writeln!(self.out, "{line}").map_err(write_failure)
     }
 
     fn pair_as_text(&self, subject: ItemKind, pair: &ItemPair) -> String {
         let alone = |side: &str, item: &Item| {
             let is_wanted = |field: &&Field| matches!(field.name, "value" | "mod_revision" | "ttl");
-            let shown = |field: &Field| Some(format!(", {} {}", field.name, self.text(field)?));
+            let shown =
+                |field: &Field| Some(format!(", {} {}", field.name, self.format_field(field)?));
             let fields: String = item.fields.iter().filter(is_wanted).filter_map(shown).collect();
             format!("{}: only in {side}{fields}", title(subject, item))
         };
@@ -123,7 +130,7 @@ impl<W: Write> DiffReport<W> {
             ItemPair::InBoth { first, second } => {
                 let fields = first.fields.iter().zip(&second.fields);
                 let fields = fields.filter(|(one, other)| one != other).map(|(one, other)| {
-                    match self.text(one).zip(self.text(other)) {
+                    match self.format_field(one).zip(self.format_field(other)) {
                         Some((first, second)) => format!("{} {first} / {second}", one.name),
                         None => format!("other {}", one.name),
                     }
@@ -133,7 +140,7 @@ impl<W: Write> DiffReport<W> {
         }
     }
 
-    fn text(&self, field: &Field) -> Option<String> {
+    fn format_field(&self, field: &Field) -> Option<String> {
         match &field.content {
             FieldValue::Number(number) => Some(number.to_string()),
             FieldValue::Lease(0) => Some("none".to_owned()),

@@ -17,7 +17,7 @@ pub(super) fn export(dir: &DataDir, file: &Path) -> Result<()> {
     let has_log =
         !list_files(&dir.wal, belongs_to_log)?.is_empty() || dir.log_placeholder().exists();
     ensure!(
-        has_log || !dir.has_own_database()?,
+        has_log || !dir.has_coracle_database()?,
         "{} has no WAL; copy the directory of the same name from the member's --wal-dir to {}",
         dir.root.display(),
         dir.wal.display()

@@ -12,7 +12,7 @@ use super::state::RestoreSource;
 use super::{Owner, print_line};
 use crate::utl::backup::write_snapshot;
 use crate::utl::data_dir::rename;
-use crate::utl::received::handover_path;
+use crate::utl::received_snapshot::handover_path;
 use crate::utl::restore::placeholder_cluster;
 use crate::utl::staging::create_staging_dir;
 use crate::utl::{DataDir, WaitingMember};
@@ -24,7 +24,7 @@ pub fn hand_over(parsed: &ParsedArgs, dir: &DataDir, receiver: &WaitingMember) -
         "{name} gets its data from {first_member}; run this command on {first_member} only"
     );
     let owner = Owner::of_path(&dir.snap);
-    owner.map_or(Ok(()), Owner::check_permitted)?;
+    owner.map_or(Ok(()), Owner::check_can_chown)?;
     print_line(&format!("Member:     {name}, which is waiting in {}", dir.root.display()));
     print_line("Replaces:   nothing; the member has no data");
 
@@ -39,7 +39,7 @@ pub fn hand_over(parsed: &ParsedArgs, dir: &DataDir, receiver: &WaitingMember) -
     let evidence = RevisionEvidence {
         served_revision: None,
         old_data_revision,
-        unused_revision: 0,
+        pending_restore_revision: 0,
         backup_to,
         is_complete: true,
     };

@@ -1,7 +1,7 @@
 //! `coracle restore`: restores one member from a backup, a snapshot or a data directory.
 //!
-//! A stopped member gets its data [replaced](replace). A member that waits for a state gets a
-//! [handover](handover). The caller finds the member's settings.
+//! If the member is stopped, its data is [replaced](replace). If it is running and waiting for a
+//! restored state, it receives a [handover](handover). The caller supplies the member's settings.
 
 mod directory;
 mod handover;
@@ -64,10 +64,11 @@ pub struct MemberSettings {
     /// Where the settings are from, such as `coracle.service`.
     pub origin: String,
     pub dir: DataDir,
-    /// Whether the other members will find their settings in a systemd unit too.
+    /// Whether the settings come from a systemd unit, as those of the other members presumably do.
     pub is_from_unit: bool,
-    /// False if a separate `--wal-dir` may have been forgotten.
-    pub knows_wal_dir: bool,
+    /// Whether the WAL directory is known for certain. False if the user may have omitted a
+    /// separate `--wal-dir`.
+    pub is_wal_dir_known: bool,
     pub name: String,
     pub peer_urls: Vec<String>,
     /// Names with peer URLs; `None` if the settings do not list the members.
@@ -97,6 +98,6 @@ pub fn check_source(parsed: &ParsedArgs) -> Result<()> {
 
 /// Prints a line immediately, because a restore may take minutes.
 fn print_line(line: &str) {
-    // The restore must finish even if the terminal has gone.
+    // Ignore write errors: the restore must finish even if the terminal is closed.
     _ = writeln!(std::io::stdout(), "{}", coracle_api::hidden::escape_hidden(line));
 }

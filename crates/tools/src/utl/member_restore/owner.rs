@@ -18,7 +18,7 @@ impl Owner {
     }
 
     /// Fails if this process would create files that the owner cannot read.
-    pub(super) fn check_permitted(self) -> Result<()> {
+    pub(super) fn check_can_chown(self) -> Result<()> {
         let own = rustix::process::geteuid();
         ensure!(
             own.is_root() || own.as_raw() == self.user,
@@ -38,8 +38,8 @@ impl Owner {
             .with_context(|| format!("cannot change the owner of {}", directory.display()))
     }
 
-    /// Changes the owner of `path` recursively. Each directory comes after its content, so the new
-    /// owner cannot replace an entry meanwhile.
+    /// Changes the owner of `path` recursively. Each directory is changed after its entries, so the
+    /// new owner cannot swap an entry during the traversal.
     pub(super) fn chown_recursively(self, path: &Path) -> Result<()> {
         if !rustix::process::geteuid().is_root() {
             return Ok(());

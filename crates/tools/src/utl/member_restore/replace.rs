@@ -18,7 +18,7 @@ use super::{MemberSettings, Owner, print_line};
 use crate::utl::data_dir::{create_restore_dir, list_files};
 use crate::utl::source::{StoppedMember, count_keys, open_overlay, stored_revision};
 use crate::utl::staging::{STAGING_DIR, StagedState, create_staging_dir, finish_restore};
-use crate::utl::{DataDir, ReceivedSnapshot, restore, shell_word, swap};
+use crate::utl::{DataDir, ReceivedSnapshot, restore, shell_quote, swap};
 
 /// What is in the member's directories before the restore.
 #[derive(Default)]
@@ -29,9 +29,9 @@ struct OldData {
     /// The data's revision, if a cluster has run on it.
     served_revision: Option<i64>,
     /// Whether a member has run on the data, but its WAL is not in the WAL directory.
-    lacks_log: bool,
+    is_wal_missing: bool,
     /// The data's revision if it is a restored state that has never had a leader; otherwise 0.
-    unused_revision: i64,
+    pending_restore_revision: i64,
     is_running: bool,
     members: Vec<Member>,
 }
@@ -44,10 +44,10 @@ pub fn restore_member(parsed: &ParsedArgs, settings: &MemberSettings) -> Result<
         &members,
         &settings.token,
         name,
-        settings.own_urls(&members),
+        settings.local_peer_urls(&members),
     )?;
     let source = RestoreSource::open(parsed, &settings.backup_identity, &std::env::temp_dir())?;
-    settings.owner.map_or(Ok(()), Owner::check_permitted)?;
+    settings.owner.map_or(Ok(()), Owner::check_can_chown)?;
     let old = match OldData::read(dir) {
         Err(error) if is_dry_run && error.kind() == ErrorKind::WouldBlock => OldData {
             is_running: true,
@@ -67,15 +67,15 @@ pub fn restore_member(parsed: &ParsedArgs, settings: &MemberSettings) -> Result<
     settings.check_single_member(&state.members)?;
     let peer_urls = Vec::from_iter(members.iter().map(|(_, url)| url.clone()));
     source.check_destination(&state, &peer_urls, settings.backup_to.as_ref())?;
-    // Default to the old cluster ID, on which members that still have their data agree without
-    // coordination.
+    // Default to the old cluster ID, so that all members that still have their data derive the same
+    // restore ID without coordination.
     let restore_id = match parsed.text("restore-id") {
         "" => format!("{:x}", old.cluster_id.unwrap_or_else(|| RandomState::new().hash_one(()))),
         given => given.to_owned(),
     };
     let mut arguments = state.arguments.clone();
-    let finished = source.finish(state, &restore_id, &old.evidence(settings))?;
-    old.check_superseded(&finished)?;
+    let finished = source.finish(state, &restore_id, &old.revision_evidence(settings))?;
+    old.reject_stale_restore_command(&finished)?;
     print_line(&finished.describe_revision());
     let FinalizedState { backend, new_revision, temp_dir } = finished;
     backend.close()?;
@@ -124,7 +124,7 @@ fn print_next_steps(
         false => " with that member's --name, --data-dir and any --wal-dir",
     };
     print_line(&format!("On {},{copy} run this{own}:", others.join(", ")));
-    let words = Vec::from_iter(arguments.iter().map(|word| shell_word(word)));
+    let words = Vec::from_iter(arguments.iter().map(|word| shell_quote(word)));
     print_line(&format!("  coracle restore {}", words.join(" ")));
     print_line("Start the members once all of them have been restored.");
 }
@@ -150,7 +150,7 @@ impl MemberSettings {
 
     /// This member's peer URLs. A member that has data needs no `--initial-advertise-peer-urls`, so
     /// they may come from `members`.
-    fn own_urls(&self, members: &[(String, String)]) -> Vec<String> {
+    fn local_peer_urls(&self, members: &[(String, String)]) -> Vec<String> {
         if self.peer_urls != [DEFAULT_PEER_URL] {
             return self.peer_urls.clone();
         }
@@ -165,13 +165,13 @@ impl MemberSettings {
     ) -> Result<()> {
         let DataDir { root, snap, wal } = &self.dir;
         ensure!(
-            self.knows_wal_dir || !old.lacks_log,
+            self.is_wal_dir_known || !old.is_wal_missing,
             "{} has a database but no log; specify the member's --wal-dir, or --wal-dir={} if the \
              log is lost",
             root.display(),
             wal.display()
         );
-        // The other members need the file at the same path.
+        // The source must survive the restore, because the other members need it at the same path.
         ensure!(
             members == 1 || !source.is_within(snap),
             "the source is in {}, which the restore replaces; copy it elsewhere first",
@@ -184,8 +184,8 @@ impl MemberSettings {
         Ok(())
     }
 
-    /// Without `--initial-cluster`, the result is a cluster of one. Fails unless the `saved`
-    /// members agree with that.
+    /// Without `--initial-cluster`, the restore creates a single-member cluster. Fails if that
+    /// contradicts `saved`, the source's member list.
     fn check_single_member(&self, saved: &[Member]) -> Result<()> {
         let is_same = |only: &Member| {
             (self.name != DEFAULT_NAME || only.name == DEFAULT_NAME)
@@ -215,26 +215,26 @@ impl OldData {
     fn read(dir: &DataDir) -> io::Result<OldData> {
         let disk = open_overlay(dir)?;
         let has_log = !list_files(&dir.wal, belongs_to_log)?.is_empty();
-        if dir.has_etcds_database() {
+        if dir.has_etcd_database() {
             let database = std::fs::File::open(dir.database())?;
             // A running etcd holds this lock.
             database.try_lock_shared()?;
-            let lacks_log = !dir.wal.exists();
+            let is_wal_missing = !dir.wal.exists();
             let served_revision = stored_revision(dir);
             return Ok(OldData {
-                lacks_log,
+                is_wal_missing,
                 served_revision,
                 ..OldData::with_description("etcd data")
             });
         }
-        if !has_log && dir.own_files()?.is_empty() {
+        if !has_log && dir.coracle_files()?.is_empty() {
             return Ok(OldData::with_description("nothing"));
         }
-        // Corrupt data is a common reason for a restore.
+        // Tolerate unreadable data: corruption is a common reason for a restore.
         let Ok(StoppedMember { identity, replayed, .. }) = StoppedMember::read(dir, disk) else {
             let unreadable = OldData::with_description("unreadable data");
             let served_revision = stored_revision(dir);
-            return Ok(OldData { lacks_log: !has_log, served_revision, ..unreadable });
+            return Ok(OldData { is_wal_missing: !has_log, served_revision, ..unreadable });
         };
         let has_had_leader = replayed.last_term() > 0;
         let store = &replayed.state.store;
@@ -247,37 +247,38 @@ impl OldData {
             cluster_id: Some(identity.cluster_id),
             served_revision: has_had_leader.then_some(revision),
             has_started: has_log,
-            lacks_log: false,
-            unused_revision: if has_had_leader { 0 } else { revision },
+            is_wal_missing: false,
+            pending_restore_revision: if has_had_leader { 0 } else { revision },
             is_running: false,
             members: replayed.raft.members.clone(),
         })
     }
 
-    fn evidence<'a>(&self, settings: &'a MemberSettings) -> RevisionEvidence<'a> {
+    fn revision_evidence<'a>(&self, settings: &'a MemberSettings) -> RevisionEvidence<'a> {
         RevisionEvidence {
             served_revision: self.served_revision,
             old_data_revision: highest_old_revision(&settings.dir),
-            unused_revision: self.unused_revision,
+            pending_restore_revision: self.pending_restore_revision,
             backup_to: settings.backup_to.as_ref(),
             is_complete: !self.is_running,
         }
     }
 
-    /// Fails if the command printed by an earlier restore is reused after the cluster has run. With
-    /// the same cluster ID, a member that was left out would undo the restore.
-    fn check_superseded(&self, new: &FinalizedState) -> Result<()> {
-        const FIX: &str = "run the command here without --restore-id and --new-revision, and then \
+    /// Fails if the command printed by an earlier restore is reused after the cluster has run. The
+    /// cluster ID would be the same, so a member that was not restored again would rejoin and undo
+    /// the restore.
+    fn reject_stale_restore_command(&self, new: &FinalizedState) -> Result<()> {
+        const REMEDY: &str = "run the command here without --restore-id and --new-revision, and then \
                            the one that it prints on all other members";
         let cluster_id = MemberIdentity::load(&new.backend)?.map(|own| own.cluster_id);
         ensure!(
             !self.has_started || cluster_id != self.cluster_id,
-            "this member has run since it was restored by this command; to restore again, {FIX}"
+            "this member has run since it was restored by this command; to restore again, {REMEDY}"
         );
         let Some(served) = self.served_revision else { return Ok(()) };
         ensure!(
             new.new_revision.is_none_or(|revision| revision > served),
-            "--new-revision is not above {served}, which this member has served; {FIX}"
+            "--new-revision is not above {served}, which this member has served; {REMEDY}"
         );
         Ok(())
     }
@@ -315,7 +316,8 @@ impl LockedDirs {
         let is_new = |path: &&Path| !path.exists();
         let new = Vec::from_iter(dir.snap.ancestors().chain(dir.wal.ancestors()).filter(is_new));
         let mut dirs_to_chown = vec![member.clone(), dir.snap.clone(), dir.wal.clone()];
-        // A directory with only other files may be shared, as /srv is.
+        // Change the data directory's owner only if it holds a member or is empty. Otherwise it may
+        // be shared, like /srv.
         let mut entries = std::fs::read_dir(&dir.root).into_iter().flatten().flatten();
         if member.exists() || entries.all(|entry| entry.file_name() == "lost+found") {
             dirs_to_chown.push(dir.root.clone());

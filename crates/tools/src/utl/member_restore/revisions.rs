@@ -1,7 +1,7 @@
 //! Chooses a restored cluster's revision, above all that clients are known to have seen.
 //!
-//! The revision is part of the cluster ID, so members that are restored with the same flags must
-//! arrive at the same one. That rules out the clock.
+//! The cluster ID is derived from the revision, so members that are restored with the same flags
+//! must compute the same revision. It therefore cannot depend on the clock.
 
 use std::sync::mpsc;
 use std::time::Duration;
@@ -18,7 +18,8 @@ use crate::utl::backup::warn;
 use crate::utl::data_dir::list_files;
 use crate::utl::source::stored_revision;
 
-/// The timeout for reading the backup destination, so that a lost one does not block the restore.
+/// The timeout for reading the backup destination, so that an unreachable destination does not
+/// block the restore.
 const DESTINATION_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// What a member knows about its cluster's revisions, apart from the source of the restore.
@@ -28,8 +29,9 @@ pub(super) struct RevisionEvidence<'a> {
     pub(super) served_revision: Option<i64>,
     /// The highest revision in the old data that earlier restores have kept.
     pub(super) old_data_revision: Option<i64>,
-    /// The revision of an earlier restore that has not run yet. It can be used again.
-    pub(super) unused_revision: i64,
+    /// The revision of an earlier restore whose cluster has not started yet, and which can
+    /// therefore be reused; 0 if there is none.
+    pub(super) pending_restore_revision: i64,
     pub(super) backup_to: Option<&'a Address>,
     /// False in a dry run that cannot read the member's data.
     pub(super) is_complete: bool,
@@ -48,7 +50,8 @@ impl RevisionEvidence<'_> {
         let (mut seen, mut is_complete) = (self.served_revision, self.is_complete);
         for progress in self.backup_to.map(read_destination).unwrap_or_default() {
             match progress {
-                // The members that were restored first are running, and this one must match them.
+                // This generation belongs to the same restore: other members are already running,
+                // and this member must choose the same revision.
                 Ok(GenerationProgress { cluster_id: id, revision })
                     if id == cluster_id(given.unwrap_or(restored_revision(revision))) =>
                 {
@@ -70,14 +73,14 @@ impl RevisionEvidence<'_> {
                 Err(_) => {}
             }
         }
-        // If an earlier restore's cluster is lost, it had started above the revision of the old
-        // data.
-        let is_lost = seen.is_none() && self.unused_revision == 0 && given.is_none();
+        // If the data of an earlier restore is lost, its cluster started above the old data's
+        // revision, so that revision must be bumped too.
+        let is_lost = seen.is_none() && self.pending_restore_revision == 0 && given.is_none();
         let kept =
             self.old_data_revision.map(|kept| if is_lost { bumped_revision(kept) } else { kept });
         let highest = seen.max(kept).unwrap_or(0).max(in_source);
-        let known = if self.unused_revision > 0 { seen.max(kept) } else { seen };
-        let revision = given.unwrap_or(bumped_revision(highest).max(self.unused_revision));
+        let known = if self.pending_restore_revision > 0 { seen.max(kept) } else { seen };
+        let revision = given.unwrap_or(bumped_revision(highest).max(self.pending_restore_revision));
         if revision <= highest {
             warn(&format!("revisions will repeat: --new-revision is not above {highest}"));
         } else if given.is_none() && known < Some(in_source) && is_complete {

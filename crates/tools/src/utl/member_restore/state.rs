@@ -1,4 +1,4 @@
-//! Reads one point in time of the source into a temporary data directory.
+//! Loads the restore source, at the chosen point in time, into a temporary data directory.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, IsTerminal};
@@ -37,7 +37,7 @@ pub(super) struct RestoreSource<'a> {
     target: RestoreTarget,
     kind: RestoreSourceKind,
     /// The copy of standard input, if that is the source.
-    input: Option<NamedTempFile>,
+    stdin_copy: Option<NamedTempFile>,
 }
 
 enum RestoreSourceKind {
@@ -51,7 +51,7 @@ pub(super) struct SourceState {
     replay: BackupReplay,
     /// The members of the cluster that it was saved from.
     pub(super) members: Vec<Member>,
-    /// The arguments that select this state again, at any later time.
+    /// The command-line arguments that select exactly this state in a later run.
     pub(super) arguments: Vec<String>,
     /// A value that identifies the point in time. The cluster ID is derived from it.
     fingerprint: u64,
@@ -78,7 +78,7 @@ impl<'a> RestoreSource<'a> {
         own_identity: &str,
         scratch: &Path,
     ) -> Result<RestoreSource<'a>> {
-        RestoreTarget::check_quotes(parsed)?;
+        RestoreTarget::check_time_is_quoted(parsed)?;
         let [argument] = &parsed.arguments[..] else {
             bail!(
                 "specify one source: a snapshot file or -, a backup or data directory, or \
@@ -89,8 +89,8 @@ impl<'a> RestoreSource<'a> {
             !(parsed.is_enabled("keep-revisions") && parsed.is_set("new-revision")),
             "specify only one of --keep-revisions and --new-revision"
         );
-        let input = (argument == b"-").then(|| copy_input(scratch)).transpose()?;
-        let address = match &input {
+        let stdin_copy = (argument == b"-").then(|| copy_stdin(scratch)).transpose()?;
+        let address = match &stdin_copy {
             Some(copy) => Address::Directory(copy.path().to_owned()),
             None => Address::parse(&String::from_utf8_lossy(argument))?,
         };
@@ -111,12 +111,12 @@ impl<'a> RestoreSource<'a> {
                 let generation = parsed.text("history");
                 let mut backup = Backup::open(&address.to_string(), generation, identity)?;
                 if generation.is_empty() {
-                    backup.keep_last_cluster();
+                    backup.select_latest_cluster();
                 }
                 RestoreSourceKind::Backup(backup)
             }
         };
-        Ok(RestoreSource { parsed, address, target, kind, input })
+        Ok(RestoreSource { parsed, address, target, kind, stdin_copy })
     }
 
     /// What the operator must copy to the other members ("file" or "directory"), or `None` for a
@@ -156,7 +156,7 @@ impl<'a> RestoreSource<'a> {
             RestoreSourceKind::Backup(backup) => self.read_backup(backup, cluster, scratch)?,
         };
         let source = match &self.address {
-            _ if self.input.is_some() => "-".to_owned(),
+            _ if self.stdin_copy.is_some() => "-".to_owned(),
             Address::Directory(given) => path::absolute(given)?.display().to_string(),
             bucket => bucket.to_string(),
         };
@@ -170,10 +170,11 @@ impl<'a> RestoreSource<'a> {
         cluster: &NewCluster,
         scratch: &Path,
     ) -> Result<SourceState> {
-        let catalog = backup.choose(self.target).or_else(|error| {
-            // Only their owner can read the generations, whatever the mode of their parent.
+        let catalog = backup.choose_generation(self.target).or_else(|error| {
+            // Generation directories are readable only by their owner, whatever their parent's
+            // mode, so check for a permission error.
             if let Address::Directory(parent) = &self.address {
-                let mut unreadable = backup.unreadable();
+                let mut unreadable = backup.unreadable_generations();
                 unreadable.try_for_each(|it| check_permission(&parent.join(it.to_string())))?;
             }
             Err(error)
@@ -189,7 +190,7 @@ impl<'a> RestoreSource<'a> {
             arguments.push(format!("--identity={}", identity.display()));
         }
         Ok(SourceState {
-            members: restored.members.started(),
+            members: restored.members.started_members(),
             replay: restored.replay,
             arguments,
             fingerprint: position.command,
@@ -207,7 +208,7 @@ impl<'a> RestoreSource<'a> {
     ) -> Result<SourceState> {
         let given = self.address.to_string();
         let skips_hash = self.parsed.is_enabled("skip-hash-check");
-        let name = if self.input.is_some() { "standard input" } else { &given };
+        let name = if self.stdin_copy.is_some() { "standard input" } else { &given };
         snapshot_file::check_unpacked(path, name)?;
         let unreadable = || format!("{name} is not an intact snapshot");
         let database =
@@ -228,7 +229,8 @@ impl<'a> RestoreSource<'a> {
         })?;
         let replay = BackupReplay::open(disk)?;
         let (revision, keys) = (replay.store().current_revision(), count_keys(replay.store()));
-        // With `--rev`, the other members notice a different file of the same name.
+        // The command printed for the other members includes `--rev`, so this check detects a
+        // different snapshot with the same file name.
         ensure!(
             self.target == RestoreTarget::Latest
                 || self.target == RestoreTarget::Revision(revision),
@@ -239,7 +241,7 @@ impl<'a> RestoreSource<'a> {
         print_line(&format!("Source:     revision {revision} in {name} (keys: {keys})"));
         let mut arguments = vec![format!("--rev={revision}")];
         arguments.extend(skips_hash.then(|| "--skip-hash-check".to_owned()));
-        let members = FormerMembers::from_snapshot(&database)?.started();
+        let members = FormerMembers::from_snapshot(&database)?.started_members();
         let fingerprint = checksum.into();
         Ok(SourceState {
             replay,
@@ -252,8 +254,9 @@ impl<'a> RestoreSource<'a> {
         })
     }
 
-    /// Fails if the restored cluster would take over the backup of a cluster that still runs, as a
-    /// rehearsal with production's `--backup-to` would. `peer_urls` are the restored cluster's.
+    /// Fails if the restored cluster would take over the backup of a cluster that is still running,
+    /// as in a restore drill that uses production's `--backup-to`. `peer_urls` are the restored
+    /// cluster's.
     pub(super) fn check_destination(
         &self,
         state: &SourceState,
@@ -263,9 +266,10 @@ impl<'a> RestoreSource<'a> {
         let is_outside = |it: &&Member| !it.peer_ur_ls.iter().any(|url| peer_urls.contains(url));
         let outside = Vec::from_iter(state.members.iter().filter(is_outside));
         let Some(backup_to) = backup_to.filter(|_| !outside.is_empty()) else { return Ok(()) };
-        // The source may be a snapshot or a copy, so any backup there may be the running cluster's.
+        // The source may be a snapshot or a copy, so any backup in `backup_to` may belong to the
+        // running cluster.
         let is_empty = || Catalog::read_all(&*backup_to.open(&[])?).map(|all| all.is_empty());
-        if let Some(running) = first_running(&outside)?
+        if let Some(running) = first_running_member(&outside)?
             && !is_empty().unwrap_or(false)
         {
             bail!(
@@ -314,7 +318,8 @@ impl RestoreSourceKind {
             snapshot_file::open_file(&path.to_string_lossy())?;
             return Ok(Some(RestoreSourceKind::Snapshot));
         }
-        // `--backup-to` may be the data directory.
+        // A data directory may also be a `--backup-to` destination; the backup then takes
+        // precedence.
         match DataDir::find_in(path) {
             Some(dir) if Catalog::read_all(&*address.open(&[])?)?.is_empty() => {
                 Ok(Some(RestoreSourceKind::Directory(dir)))
@@ -324,7 +329,7 @@ impl RestoreSourceKind {
     }
 }
 
-/// Fails with the remedy if this user may not read `path`.
+/// Fails, with advice, if the current user lacks permission to read `path`.
 fn check_permission(path: &Path) -> Result<()> {
     if !File::open(path).is_err_and(|error| error.kind() == ErrorKind::PermissionDenied) {
         return Ok(());
@@ -352,7 +357,7 @@ impl FinalizedState {
 
 /// Copies standard input to a temporary file. A container may have no other program that could copy
 /// a file into its volume.
-fn copy_input(scratch: &Path) -> Result<NamedTempFile> {
+fn copy_stdin(scratch: &Path) -> Result<NamedTempFile> {
     const HINT: &str = "pass a snapshot on standard input; kubectl exec needs -i, and no -t";
     ensure!(!io::stdin().is_terminal(), HINT);
     let mut copy = NamedTempFile::new_in(scratch)?;
@@ -363,7 +368,7 @@ fn copy_input(scratch: &Path) -> Result<NamedTempFile> {
 }
 
 /// The first of `members` that accepts a connection at a peer URL.
-fn first_running<'a>(members: &[&'a Member]) -> Result<Option<&'a Member>> {
+fn first_running_member<'a>(members: &[&'a Member]) -> Result<Option<&'a Member>> {
     let accepts = async |url: &String| {
         let address = Url::parse(url).ok()?.address;
         ResolvedAddress::resolve(&address).await.ok()?.connect(None).await.ok()

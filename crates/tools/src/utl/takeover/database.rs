@@ -31,7 +31,7 @@ pub(super) struct DatabaseMeta {
     /// `member_table`; in earlier ones, that table may lack a promotion or a removal.
     pub(super) is_since_3_6: bool,
     /// Whether authentication is enabled, or an alarm is raised.
-    pub(super) restricts_requests: bool,
+    pub(super) has_auth_or_alarm: bool,
 }
 
 impl EtcdDatabase {
@@ -82,8 +82,8 @@ impl DatabaseMeta {
             (b"members_removed", id) => {
                 _ = self.member_table.removed.insert(members::parse_id(id)?)
             }
-            (b"auth", b"authEnabled") => self.restricts_requests |= value[..] != [0],
-            (b"alarm", _) => self.restricts_requests = true,
+            (b"auth", b"authEnabled") => self.has_auth_or_alarm |= value[..] != [0],
+            (b"alarm", _) => self.has_auth_or_alarm = true,
             _ => {}
         }
         Some(())
@@ -96,13 +96,13 @@ impl DatabaseMeta {
         })
     }
 
-    /// Whether etcd 3.5 applied the last applied entry, and recorded `term` for it. A cluster that
-    /// has just started reports version 3.0.
+    /// Whether the last applied entry was applied by etcd 3.5, which recorded `term` for it. The
+    /// cluster version need not be 3.5, because a cluster that has just started reports 3.0.
     pub(super) fn is_last_applied_by_3_5(&self, term: u64) -> bool {
-        self.term == Some(term) && !self.is_since_3_6 && !self.is_of_3_4()
+        self.term == Some(term) && !self.is_since_3_6 && !self.is_etcd_3_4()
     }
 
-    pub(super) fn is_of_3_4(&self) -> bool {
+    pub(super) fn is_etcd_3_4(&self) -> bool {
         self.cluster_version == Some(Version { major: 3, minor: 4 })
     }
 }

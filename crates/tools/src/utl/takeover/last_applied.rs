@@ -4,8 +4,8 @@
 //! etcd 3.5.0 to 3.5.2 record an entry's index before they apply the entry. If they write the
 //! database in between and are then killed, the entry's changes are only in the log.
 //!
-//! An entry that changed keys produced the database's newest revision. Any other entry was either
-//! skipped or changed no key, so it can be applied again to the same keys.
+//! If the entry changed keys, it produced the database's newest revision. Otherwise it was either
+//! skipped or changed no key, so it is safe to reapply.
 
 use bytes::Bytes;
 use coracle_core::api::coraclepb::auth_command::Request as Auth;
@@ -61,11 +61,13 @@ impl NewestRevision {
         let puts: Vec<_> = self.puts.iter().map(decode).collect();
         let possible = possible_operations(branch);
         let has_each_put = branch.iter().all(|op| match &op.request {
-            Some(Op::RequestPut(put)) => puts.iter().any(|stored| writes(put, stored)),
+            Some(Op::RequestPut(put)) => puts.iter().any(|stored| put_matches_record(put, stored)),
             _ => true,
         });
         let is_written = |stored: &KeyValue| {
-            possible.iter().any(|op| matches!(op, Op::RequestPut(put) if writes(put, stored)))
+            possible
+                .iter()
+                .any(|op| matches!(op, Op::RequestPut(put) if put_matches_record(put, stored)))
         };
         let is_deleted = |stored: KeyValue| {
             possible.iter().any(|op| match op {
@@ -81,7 +83,7 @@ impl NewestRevision {
     }
 }
 
-/// The lists of operations on keys, of which `request` runs one.
+/// The alternative lists of key operations (branches) in `request`, one of which is executed.
 fn branches(request: &Request) -> Vec<Vec<RequestOp>> {
     let only = match request {
         Request::Put(put) => Op::RequestPut(put.clone()),
@@ -106,14 +108,14 @@ fn possible_operations(branch: &[RequestOp]) -> Vec<&Op> {
     all
 }
 
-fn writes(put: &PutRequest, stored: &KeyValue) -> bool {
+fn put_matches_record(put: &PutRequest, stored: &KeyValue) -> bool {
     put.key == stored.key
         && (put.ignore_value || put.value == stored.value)
         && (put.ignore_lease || put.lease == stored.lease)
 }
 
-/// The command of the last applied entry, if reapplying it changes the database only in the case
-/// that etcd skipped it.
+/// Returns the last applied entry's command if it is safe to reapply: it is a no-op unless etcd
+/// skipped it.
 pub(super) fn command_to_reapply(
     log: &EtcdWal,
     meta: &DatabaseMeta,
@@ -130,7 +132,8 @@ pub(super) fn command_to_reapply(
         newest.can_result_from(&later)
             || matches!((request, &later), (Request::Auth(_), Request::Auth(_)))
     };
-    // Up to etcd 3.5.5, a defragmentation stores later entries without their index.
+    // Up to etcd 3.5.5, a defragmentation can persist the effects of later entries without
+    // advancing the applied index.
     let may_be_ahead = log
         .entries
         .iter()

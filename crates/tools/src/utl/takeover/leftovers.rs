@@ -17,12 +17,13 @@ use super::requests::translate;
 use super::state::EtcdData;
 use crate::utl::{DataDir, Failure, snapshot_file};
 
-/// Fails if the directory belongs to a member whose data is missing: it would start empty.
+/// Fails if the directory belongs to a member whose data is missing, because that member would
+/// otherwise start empty.
 pub(super) fn reject_incomplete(dir: &DataDir) -> Result<(), Failure> {
-    dir.check_restore()?;
-    if !dir.own_files()?.is_empty() {
+    dir.check_no_unfinished_restore()?;
+    if !dir.coracle_files()?.is_empty() {
         Ok(())
-    } else if !dir.etcds_raft_files()?.is_empty() {
+    } else if !dir.etcd_raft_files()?.is_empty() {
         Err(Failure::error(
             "it has etcd's log or Raft snapshots, but not its database member/snap/db. Put the \
              database back, or remove the data and WAL directories to start without data",
@@ -40,12 +41,15 @@ pub(super) fn reject_incomplete(dir: &DataDir) -> Result<(), Failure> {
 
 /// Resolves a directory that has both etcd's and Coracle's databases, as left by earlier releases
 /// or by a backup copied over it. Returns false if Coracle's database never belonged to a member.
-pub(in crate::utl) fn keep_own_data(dir: &DataDir, disk: Arc<dyn Disk>) -> Result<bool, Failure> {
+pub(in crate::utl) fn keep_coracle_data(
+    dir: &DataDir,
+    disk: Arc<dyn Disk>,
+) -> Result<bool, Failure> {
     if dir.staging_dir().exists() {
         return Ok(false);
     }
-    // This is a corrupt placeholder: no etcd database is that small and has no WAL.
-    if dir.database().metadata()?.len() < 4096 && dir.etcds_raft_files()?.is_empty() {
+    // A file this small, without a WAL, cannot be an etcd database; it is a corrupt placeholder.
+    if dir.database().metadata()?.len() < 4096 && dir.etcd_raft_files()?.is_empty() {
         return Ok(dir.lock_out_etcd().map(|()| true)?);
     }
     let choice = |cause: &str| {
@@ -74,7 +78,7 @@ pub(in crate::utl) fn keep_own_data(dir: &DataDir, disk: Arc<dyn Disk>) -> Resul
 }
 
 impl EtcdData {
-    /// Whether `backend` has etcd's last change of a key, or has compacted that revision.
+    /// Whether `backend` contains etcd's latest key change, or has compacted that revision.
     fn is_contained_in(&self, backend: &Arc<Backend>) -> Result<bool, Failure> {
         let mut last = None;
         snapshot_file::for_each_entry(&self.database.file, |bucket, entry| {
@@ -100,7 +104,7 @@ impl EtcdData {
                 && entry.index > self.database.meta.applied_index
                 && !matches!(request, Ok(None | Some(Request::MemberPublish(_))))
         });
-        // An etcd that has run after the takeover has written in a later term.
+        // If etcd ran after the takeover, its writes have a later term.
         let (term, applied) = (
             load_first_term(backend)?,
             load_state(backend)?.last_applied.unwrap_or_default().index,

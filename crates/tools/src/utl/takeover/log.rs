@@ -8,15 +8,16 @@ use prost::Message;
 use super::requests::parse_v2_publish;
 use super::wal::for_each_record;
 use crate::utl::etcd_records::{
-    CHECKSUM, ENTRY, HardState, LogEntry, LogRecord, LogSnapshot, METADATA, Metadata, SNAPSHOT,
-    STATE,
+    HardState, LogEntry, LogRecord, LogSnapshot, Metadata, RECORD_CHECKSUM, RECORD_ENTRY,
+    RECORD_METADATA, RECORD_SNAPSHOT, RECORD_STATE,
 };
 
 /// The values of [`LogEntry::kind`].
 pub(super) const ENTRY_NORMAL: i32 = 0;
 pub(super) const ENTRY_CONF_CHANGE: i32 = 1;
 
-/// Limits on the applied entries that are kept for lagging members. The entry count is etcd's.
+/// Limits on the applied entries that are kept so that lagging members can catch up. The entry
+/// count matches etcd's.
 const CATCHUP_ENTRIES: u64 = 5_000;
 const CATCHUP_BYTES: usize = 32 << 20;
 
@@ -29,8 +30,8 @@ pub(super) struct EtcdWal {
     pub(super) snapshots: Vec<LogSnapshot>,
     /// The log's entries, with consecutive indexes.
     pub(super) entries: Vec<LogEntry>,
-    /// The number of leading entries whose data was dropped to save memory. Entries about members
-    /// keep their data.
+    /// The number of leading entries whose data was dropped to save memory. Membership entries keep
+    /// their data.
     pub(super) stripped_count: usize,
     /// The total data size of the applied entries that have not been stripped.
     applied_bytes: usize,
@@ -51,23 +52,25 @@ impl EtcdWal {
         let invalid = |_| "an invalid record".to_owned();
         // No checksum covers a record's kind, so its content must also be plausible.
         let is_plausible = match record.kind {
-            ENTRY => self.append_entry(LogEntry::decode(record.data).map_err(invalid)?, applied),
-            STATE => {
+            RECORD_ENTRY => {
+                self.append_entry(LogEntry::decode(record.data).map_err(invalid)?, applied)
+            }
+            RECORD_STATE => {
                 let before = std::mem::replace(
                     &mut self.state,
                     HardState::decode(record.data).map_err(invalid)?,
                 );
                 before.term <= self.state.term
             }
-            SNAPSHOT => {
+            RECORD_SNAPSHOT => {
                 self.snapshots.push(LogSnapshot::decode(record.data).map_err(invalid)?);
                 true
             }
-            METADATA => {
+            RECORD_METADATA => {
                 let owner = Metadata::decode(record.data).map_err(invalid)?;
                 *self.owner.get_or_insert(owner.clone()) == owner
             }
-            kind => kind == CHECKSUM,
+            kind => kind == RECORD_CHECKSUM,
         };
         if is_plausible { Ok(()) } else { Err("a record contradicts those before it".to_owned()) }
     }
@@ -136,25 +139,25 @@ impl EtcdWal {
 mod tests {
     use super::*;
 
-    fn entry(term: u64, index: u64) -> (i64, Vec<u8>) {
+    fn entry_record(term: u64, index: u64) -> (i64, Vec<u8>) {
         (
-            ENTRY,
+            RECORD_ENTRY,
             LogEntry { kind: ENTRY_NORMAL, term, index, data: vec![7; 150].into() }.encode_to_vec(),
         )
     }
 
-    fn state(term: u64, commit: u64) -> (i64, Vec<u8>) {
-        (STATE, HardState { term, vote: 9, commit }.encode_to_vec())
+    fn hard_state_record(term: u64, commit: u64) -> (i64, Vec<u8>) {
+        (RECORD_STATE, HardState { term, vote: 9, commit }.encode_to_vec())
     }
 
-    fn file(crc: &mut u32, records: &[(i64, Vec<u8>)]) -> Vec<u8> {
+    fn encode_wal_file(crc: &mut u32, records: &[(i64, Vec<u8>)]) -> Vec<u8> {
         let first = [
-            (CHECKSUM, Vec::new()),
-            (METADATA, Metadata { member_id: 9, cluster_id: 8 }.encode_to_vec()),
+            (RECORD_CHECKSUM, Vec::new()),
+            (RECORD_METADATA, Metadata { member_id: 9, cluster_id: 8 }.encode_to_vec()),
         ];
         let framed = first.iter().chain(records).flat_map(|(kind, data)| {
             *crc = crc32c::crc32c_append(*crc, data);
-            LogRecord { kind: *kind, crc: *crc, data: data.clone().into() }.framed()
+            LogRecord { kind: *kind, crc: *crc, data: data.clone().into() }.encode_frame()
         });
         framed.collect()
     }
@@ -174,14 +177,20 @@ mod tests {
     #[test]
     fn fs_01_later_entries_and_snapshots_replace_those_of_a_deposed_leader() {
         let snapshot =
-            (SNAPSHOT, LogSnapshot { index: 2, term: 3, conf_state: None }.encode_to_vec());
-        let mut records =
-            vec![entry(1, 1), entry(1, 2), entry(1, 3), entry(2, 2), entry(2, 3), snapshot];
-        let log = read(&[&file(&mut 0, &records)]).unwrap();
+            (RECORD_SNAPSHOT, LogSnapshot { index: 2, term: 3, conf_state: None }.encode_to_vec());
+        let mut records = vec![
+            entry_record(1, 1),
+            entry_record(1, 2),
+            entry_record(1, 3),
+            entry_record(2, 2),
+            entry_record(2, 3),
+            snapshot,
+        ];
+        let log = read(&[&encode_wal_file(&mut 0, &records)]).unwrap();
         assert_eq!((ids(&log.entries), log.snapshots.len()), (vec![(1, 1), (2, 2), (2, 3)], 0));
         assert_eq!(log.entries_after(2, 3), Ok(&[][..]));
-        records.extend([state(3, 2), entry(3, 3)]);
-        let log = read(&[&file(&mut 0, &records)]).unwrap();
+        records.extend([hard_state_record(3, 2), entry_record(3, 3)]);
+        let log = read(&[&encode_wal_file(&mut 0, &records)]).unwrap();
         assert_eq!((ids(log.entries_after(2, 3).unwrap()), log.snapshots.len()), (vec![(3, 3)], 1));
         assert!(log.entries_after(0, 0).is_err());
     }
@@ -189,8 +198,12 @@ mod tests {
     #[test]
     fn fs_01_only_the_last_file_may_be_torn() {
         let mut crc = 0;
-        let [first, second, third] =
-            [1, 4, 7].map(|n| file(&mut crc, &[entry(1, n), entry(1, n + 1), entry(1, n + 2)]));
+        let [first, second, third] = [1, 4, 7].map(|n| {
+            encode_wal_file(
+                &mut crc,
+                &[entry_record(1, n), entry_record(1, n + 1), entry_record(1, n + 2)],
+            )
+        });
         let zeroed = [&second[..512], &[0; 900]].concat();
         for torn in [&second[..second.len() - 9], &zeroed] {
             assert_eq!(read(&[&first, torn]).unwrap().entries.len(), 5);
@@ -201,8 +214,16 @@ mod tests {
     }
 
     #[test]
-    fn fs_01_no_flipped_bit_changes_the_log_unnoticed() {
-        let mut bytes = file(&mut 0, &[state(2, 0), entry(2, 1), state(2, 1), entry(2, 2)]);
+    fn fs_01_every_bit_flip_is_detected_or_harmless() {
+        let mut bytes = encode_wal_file(
+            &mut 0,
+            &[
+                hard_state_record(2, 0),
+                entry_record(2, 1),
+                hard_state_record(2, 1),
+                entry_record(2, 2),
+            ],
+        );
         let bits = 0..bytes.len() * 8;
         bytes.resize(8192, 0);
         let whole = read(&[&bytes]).unwrap();

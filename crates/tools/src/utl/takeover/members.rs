@@ -10,10 +10,10 @@ use serde_json::Value;
 use crate::utl::etcd_records::{ConfChange, ConfState, LogEntry};
 
 // The values of `ConfChange::kind`.
-const ADD: i32 = 0;
-const REMOVE: i32 = 1;
-const UPDATE: i32 = 2;
-const ADD_LEARNER: i32 = 3;
+const ADD_NODE: i32 = 0;
+const REMOVE_NODE: i32 = 1;
+const UPDATE_NODE: i32 = 2;
+const ADD_LEARNER_NODE: i32 = 3;
 
 #[derive(Clone, Default)]
 pub(super) struct MemberTable {
@@ -79,12 +79,12 @@ impl MemberTable {
         });
     }
 
-    pub(super) fn knows(&self, id: u64) -> bool {
+    pub(super) fn is_member_or_removed(&self, id: u64) -> bool {
         self.members.contains_key(&id) || self.removed.contains(&id)
     }
 
-    /// Applies a committed change, unless etcd rejects it. `admits_learner` gets the new ID and the
-    /// number of learners.
+    /// Applies a committed membership change, unless etcd would reject it. `admits_learner` decides
+    /// whether a learner may be added, given its ID and the current number of learners.
     pub(super) fn apply(
         &mut self,
         entry: &LogEntry,
@@ -92,7 +92,7 @@ impl MemberTable {
     ) -> Option<()> {
         let ConfChange { kind, node_id: id, context } =
             ConfChange::decode(entry.data.clone()).ok()?;
-        if kind == REMOVE {
+        if kind == REMOVE_NODE {
             self.removed.extend(self.members.remove(&id).map(|_| id));
             return Some(());
         }
@@ -100,15 +100,15 @@ impl MemberTable {
         let others = || self.members.values().filter(|member| member.id != id);
         let is_free =
             !others().flat_map(|member| &member.peer_ur_ls).any(|url| new.peer_ur_ls.contains(url));
-        let has_room =
-            kind == ADD || admits_learner(id, others().filter(|member| member.is_learner).count());
+        let has_room = kind == ADD_NODE
+            || admits_learner(id, others().filter(|member| member.is_learner).count());
         match (kind, self.members.get_mut(&id)) {
-            (ADD, Some(member)) if is_promote => member.is_learner = false,
-            (UPDATE, Some(member)) if is_free => member.peer_ur_ls = new.peer_ur_ls,
-            (ADD | ADD_LEARNER, None)
+            (ADD_NODE, Some(member)) if is_promote => member.is_learner = false,
+            (UPDATE_NODE, Some(member)) if is_free => member.peer_ur_ls = new.peer_ur_ls,
+            (ADD_NODE | ADD_LEARNER_NODE, None)
                 if !is_promote && is_free && has_room && !self.removed.contains(&id) =>
             {
-                self.members.insert(id, Member { id, is_learner: kind == ADD_LEARNER, ..new });
+                self.members.insert(id, Member { id, is_learner: kind == ADD_LEARNER_NODE, ..new });
             }
             _ => {}
         }
@@ -124,15 +124,15 @@ mod tests {
     fn fs_01_the_voters_are_taken_from_etcds_log() {
         let mut table = MemberTable::default();
         for (kind, node_id, context, expected) in [
-            (ADD, 1, r#"{"peerURLs":["a"]}"#, "1a"),
-            (ADD, 2, r#"{"peerURLs":["a"]}"#, "1a"),
-            (ADD_LEARNER, 3, r#"{"peerURLs":["b"]}"#, "1a 3b?"),
-            (ADD_LEARNER, 4, r#"{"peerURLs":["c"]}"#, "1a 3b?"),
-            (UPDATE, 3, r#"{"peerURLs":["d"]}"#, "1a 3d?"),
-            (ADD, 4, r#"{"peerURLs":null,"isPromote":true}"#, "1a 3d?"),
-            (ADD, 3, r#"{"peerURLs":null,"isPromote":true}"#, "1a 3d"),
-            (REMOVE, 1, "", "3d"),
-            (ADD, 1, r#"{"peerURLs":["a"]}"#, "3d"),
+            (ADD_NODE, 1, r#"{"peerURLs":["a"]}"#, "1a"),
+            (ADD_NODE, 2, r#"{"peerURLs":["a"]}"#, "1a"),
+            (ADD_LEARNER_NODE, 3, r#"{"peerURLs":["b"]}"#, "1a 3b?"),
+            (ADD_LEARNER_NODE, 4, r#"{"peerURLs":["c"]}"#, "1a 3b?"),
+            (UPDATE_NODE, 3, r#"{"peerURLs":["d"]}"#, "1a 3d?"),
+            (ADD_NODE, 4, r#"{"peerURLs":null,"isPromote":true}"#, "1a 3d?"),
+            (ADD_NODE, 3, r#"{"peerURLs":null,"isPromote":true}"#, "1a 3d"),
+            (REMOVE_NODE, 1, "", "3d"),
+            (ADD_NODE, 1, r#"{"peerURLs":["a"]}"#, "3d"),
         ] {
             let data = ConfChange { kind, node_id, context: context.into() }.encode_to_vec().into();
             table

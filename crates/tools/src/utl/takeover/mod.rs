@@ -6,7 +6,8 @@
 //!
 //! 1. [`Takeover::prepare`] checks etcd's files, and imports the database into a staging directory
 //!    next to them.
-//! 2. The server waits until a majority has come this far. etcd can still be started again.
+//! 2. The server waits until a majority of the members has completed step 1. etcd can still be
+//!    restarted.
 //! 3. [`Takeover::commit`] puts Coracle's files in place, and then replaces etcd's database by a
 //!    placeholder. A restart before that repeats step 1, because etcd may have run meanwhile.
 
@@ -17,7 +18,7 @@ mod log;
 pub(super) mod members;
 mod requests;
 mod state;
-mod trial;
+mod trial_apply;
 mod wal;
 
 use std::fs::File;
@@ -38,7 +39,7 @@ use coracle_native::disk::NativeDisk;
 
 use self::database::DatabaseMeta;
 use self::last_applied::NewestRevision;
-pub(super) use self::leftovers::keep_own_data;
+pub(super) use self::leftovers::keep_coracle_data;
 use self::log::{ENTRY_CONF_CHANGE, EtcdWal};
 use self::state::EtcdData;
 use super::data_dir::{DataDir, rename};
@@ -137,25 +138,27 @@ impl Takeover {
                 "`coracle utl to-etcd` was interrupted; run it again".to_owned(),
             ));
         }
-        if !dir.has_etcds_database() {
+        if !dir.has_etcd_database() {
             leftovers::reject_incomplete(dir)?;
             return Ok(dir.remove_staging().map(|()| None)?);
         }
-        if dir.has_own_database()? && keep_own_data(dir, disk)? {
+        if dir.has_coracle_database()? && keep_coracle_data(dir, disk)? {
             return Ok(None);
         }
         let etcd = EtcdData::open(dir)?;
         if etcd.is_empty() {
-            let files = [dir.etcds_raft_files()?, vec![dir.database()]].concat();
+            let files = [dir.etcd_raft_files()?, vec![dir.database()]].concat();
             return Ok(dir.quarantine(&files, "former-etcd").map(|()| None)?);
         }
         let (cluster, log) = match etcd.restored_members() {
             Some(table) => (restored_cluster(table.members.into_values().collect(), node)?, None),
-            None => continued_cluster(&etcd, node).map(|(cluster, log)| (cluster, Some(log)))?,
+            None => {
+                inherit_cluster_and_log(&etcd, node).map(|(cluster, log)| (cluster, Some(log)))?
+            }
         };
         tracing::info!(path = %dir.database().display(), "taking over the state of etcd");
         // Any Coracle files are left over from a start that failed or was interrupted.
-        dir.quarantine_own_files()?;
+        dir.quarantine_coracle_files()?;
         dir.remove_staging()?;
         let mut takeover = Takeover {
             dir: dir.clone(),
@@ -179,15 +182,15 @@ impl Takeover {
             let kept = (log.base.index - etcd.database.meta.applied_index) as usize;
             let reapplied =
                 last_applied::command_to_reapply(&etcd.log, &etcd.database.meta, &newest, node);
-            trial::run(staged, &etcd.database.meta, reapplied, &mut log.entries, kept)?;
+            trial_apply::run(staged, &etcd.database.meta, reapplied, &mut log.entries, kept)?;
             log.entries.drain(..kept);
             prepend_applied(log, &etcd.log, &etcd.database.meta, node);
         }
         Ok(Some(takeover))
     }
 
-    /// This member's identity and all members of the cluster that it continues; `None` if it
-    /// bootstraps a new cluster.
+    /// This member's identity and the members of its existing cluster; `None` if it bootstraps a
+    /// new cluster.
     pub fn cluster(&self) -> Option<(MemberIdentity, &[Member])> {
         let InheritedLog { member_id, base, .. } = self.log.as_ref()?;
         Some((MemberIdentity { member_id: *member_id, cluster_id: base.cluster_id }, &self.members))
@@ -202,7 +205,7 @@ impl Takeover {
         if let Some(log) = self.log.take() {
             log.write(disk, node.wal.clone())?;
         }
-        for path in DataDir::new(&self.dir.staging_dir(), None).own_files()? {
+        for path in DataDir::new(&self.dir.staging_dir(), None).coracle_files()? {
             rename(&path, &self.dir.snap.join(path.file_name().unwrap_or_default()))?;
         }
         self.dir.lock_out_etcd()?;
@@ -217,15 +220,16 @@ impl Drop for Takeover {
     fn drop(&mut self) {
         // After a failed commit, the staging directory must stay: it marks Coracle's files as not
         // current.
-        if self.dir.own_files().is_ok_and(|files| files.is_empty()) {
+        if self.dir.coracle_files().is_ok_and(|files| files.is_empty()) {
             // If this fails, the next start removes it.
             _ = self.dir.remove_staging();
         }
     }
 }
 
-/// The cluster in which our member continues, and its log with all entries after etcd's database.
-fn continued_cluster(
+/// Derives from etcd's data the cluster that this member stays in, and the log entries that etcd's
+/// database has not applied.
+fn inherit_cluster_and_log(
     etcd: &EtcdData,
     node: &NodeConfig,
 ) -> Result<(NewCluster, InheritedLog), Rejection> {
@@ -266,7 +270,7 @@ fn continued_cluster(
     );
     let mut cluster = NewCluster::from_members(table.members.into_values().collect(), member_id);
     (cluster.removed, cluster.predecessor) = (Vec::from_iter(table.removed), Some(base));
-    let entries = translate_entries(tail, etcd.database.meta.is_of_3_4(), node)?;
+    let entries = translate_entries(tail, etcd.database.meta.is_etcd_3_4(), node)?;
     Ok((cluster, InheritedLog { member_id, base, vote, commit, entries }))
 }
 
@@ -292,7 +296,7 @@ fn prepend_applied(
             break;
         }
         let Ok(command) = requests::translate(&entry.data, node) else { break };
-        if trial::is_needed(&command, meta) {
+        if trial_apply::needs_trial(&command, meta) {
             break;
         }
         earlier.push((entry.term, command));

@@ -1,4 +1,4 @@
-//! Translates the request in an entry of etcd (`InternalRaftRequest`) into a command.
+//! Translates the `InternalRaftRequest` in an etcd log entry into a Coracle command.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -45,8 +45,8 @@ pub(super) fn translate(
     }
     let Some(mut request) = found else { return Ok(None) };
     match &mut request {
-        // Coracle enforces the minimum TTL before it proposes the request, but etcd when it applies
-        // it.
+        // Coracle enforces the minimum TTL at proposal time and etcd at apply time, so etcd's entry
+        // may have a shorter TTL.
         Request::LeaseGrant(grant) => grant.ttl = grant.ttl.max(min_lease_ttl(node)),
         Request::Alarm(alarm) if alarm.action() == AlarmAction::Get => return Ok(None),
         _ => {}
@@ -97,7 +97,7 @@ fn decode_request(field: u32, body: Bytes) -> Result<Option<Request>, UnknownReq
             let AttributesSet { id, attributes: Attributes { name, client_urls } } = decode(body)?;
             Request::MemberPublish(MemberPublish { id, name, client_urls })
         }
-        // Reads, logins, and the cluster version, which Coracle recomputes.
+        // Skip reads, logins, and updates of the cluster version, which Coracle recomputes.
         3 | 1012 | 1013 | 1102 | 1106 | 1107 | 1202 | 1300 | 1302 | 9900 => return Ok(None),
         _ => Request::Auth(AuthCommand { request: Some(auth_request(field, body)?) }),
     }))
@@ -123,7 +123,8 @@ fn auth_request(field: u32, body: Bytes) -> Result<Auth, UnknownRequest> {
         Auth::UserChangePassword(user) => (&mut user.password, &mut user.hashed_password),
         _ => return Ok(request),
     };
-    // etcd 3.4 logs the password, and later releases its hash in base64.
+    // etcd 3.4 stores the plaintext password in the log entry; later releases store its hash, in
+    // base64.
     let password = std::mem::take(password);
     *hash = if hash.is_empty() && !password.is_empty() {
         bcrypt::hash(password, BCRYPT_COST).map_err(|_| UnknownRequest)?

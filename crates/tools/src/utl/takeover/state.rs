@@ -1,4 +1,4 @@
-//! Finds the state of a stopped etcd in its files, as etcd does at its start.
+//! Recovers the state of a stopped etcd from its files, as etcd does at startup.
 
 use std::fs::{self, File, TryLockError};
 
@@ -28,7 +28,7 @@ pub(super) struct EtcdData {
 impl EtcdData {
     pub(super) fn open(dir: &DataDir) -> Result<EtcdData, Rejection> {
         let lock = File::open(dir.database())?;
-        // Where locks fail for another reason, etcd cannot run either.
+        // Ignore other locking errors: on such a file system, etcd cannot be running either.
         if let Err(TryLockError::WouldBlock) = lock.try_lock_shared() {
             return Err(Rejection::Other(
                 "etcd is still running on it; stop etcd first".to_owned(),
@@ -42,12 +42,12 @@ impl EtcdData {
             let table = if database.meta.is_since_3_6 {
                 MemberTable::default()
             } else {
-                members_in(dir, snapshot)?
+                read_snapshot_members(dir, snapshot)?
             };
             Some((snapshot.clone(), table))
         });
         let (snapshot, snapshot_table) = usable.unwrap_or_default();
-        // etcd was killed while it installed its leader's database.
+        // If this file exists, etcd was killed while installing a snapshot from its leader.
         let received = dir.snap.join(format!("{:016x}.snap.db", snapshot.index));
         if snapshot.index > database.meta.applied_index && received.exists() {
             database = EtcdDatabase::open(&received).map_err(Rejection::Corrupt)?;
@@ -64,8 +64,8 @@ impl EtcdData {
             && self.log.state.term == 0
     }
 
-    /// The members, if etcd's `snapshot restore` has made these files and no leader has added to
-    /// them.
+    /// Returns the members if these files come from etcd's `snapshot restore` and no leader has
+    /// appended entries since.
     pub(super) fn restored_members(&self) -> Option<MemberTable> {
         let EtcdWal { entries, snapshots, .. } = &self.log;
         let mut table = MemberTable::default();
@@ -117,7 +117,7 @@ impl EtcdData {
         }
     }
 
-    /// The members after the entry `commit`.
+    /// The member table as of the log index `commit`.
     pub(super) fn members(&self, commit: u64, node: &NodeConfig) -> Result<MemberTable, Rejection> {
         let meta = &self.database.meta;
         let (mut table, entries) = match meta.is_since_3_6 {
@@ -133,7 +133,7 @@ impl EtcdData {
             entries.iter().filter(|entry| entry.kind == ENTRY_CONF_CHANGE && entry.index <= commit)
         {
             let admits_learner = |id, learners| {
-                meta.member_table.knows(id)
+                meta.member_table.is_member_or_removed(id)
                     || (entry.index > meta.applied_index && learners < node.max_learners)
             };
             table.apply(entry, admits_learner).ok_or_else(|| {
@@ -180,7 +180,10 @@ impl EtcdData {
 }
 
 /// The members in the file of `snapshot`; `None` if it is missing or corrupt.
-fn members_in(dir: &DataDir, LogSnapshot { index, term, .. }: &LogSnapshot) -> Option<MemberTable> {
+fn read_snapshot_members(
+    dir: &DataDir,
+    LogSnapshot { index, term, .. }: &LogSnapshot,
+) -> Option<MemberTable> {
     let bytes = fs::read(dir.snap.join(format!("{term:016x}-{index:016x}.snap"))).ok()?;
     let file = SnapFile::decode(&bytes[..])
         .ok()

@@ -10,9 +10,9 @@ use bytes::Bytes;
 use prost::Message;
 use prost::encoding::decode_varint;
 
-use crate::utl::etcd_records::{CHECKSUM, LogRecord};
+use crate::utl::etcd_records::{LogRecord, RECORD_CHECKSUM};
 
-const FRAME_BYTES: usize = 8;
+const FRAME_HEADER_BYTES: usize = 8;
 const SECTOR_BYTES: usize = 512;
 
 /// Calls `visit` for each record of the files `paths`. An error names the file and offset.
@@ -59,13 +59,13 @@ fn written_bytes(mut file: &[u8]) -> usize {
     file.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1)
 }
 
-/// The size of the record at `at`, and the offset of the next one. The highest byte of a frame has
-/// the padding.
+/// Returns the size of the record at offset `at`, and the offset of the next record. The most
+/// significant byte of the frame header encodes the padding.
 fn parse_frame(file: &[u8], at: usize) -> (usize, usize) {
     let frame = file[at..].first_chunk().map_or(0, |bytes| u64::from_le_bytes(*bytes));
     let size = (frame & (u64::MAX >> 8)).min(i32::MAX as u64) as usize;
     let padding = if frame >> 63 == 1 { (frame >> 56) & 7 } else { 0 };
-    (size, at + FRAME_BYTES + size + padding as usize)
+    (size, at + FRAME_HEADER_BYTES + size + padding as usize)
 }
 
 /// Parses and verifies the record at `at`. `crc` is the previous record's checksum, or `None` at
@@ -77,30 +77,32 @@ fn parse_record(
     crc: Option<u32>,
 ) -> Result<LogRecord, String> {
     let bytes = file
-        .get(at + FRAME_BYTES..at + FRAME_BYTES + size)
+        .get(at + FRAME_HEADER_BYTES..at + FRAME_HEADER_BYTES + size)
         .filter(|_| size > 0)
         .ok_or("an invalid length")?;
     let record = LogRecord::decode(file.slice_ref(bytes)).map_err(|_| "an invalid record")?;
     let is_right = crc.is_none_or(|crc| record.crc == crc32c::crc32c_append(crc, &record.data));
-    match (at == 0, record.kind == CHECKSUM) {
+    match (at == 0, record.kind == RECORD_CHECKSUM) {
         (true, true) if !is_right => Err("the file before it is missing or incomplete".to_owned()),
         (true, true) | (false, false) if is_right => Ok(record),
         _ => Err("a checksum mismatch".to_owned()),
     }
 }
 
-/// Whether the record at `at` lacks its last sectors, and nothing follows it.
+/// Whether the record at `at` is a torn write: its last sectors are missing, and nothing follows
+/// it.
 fn is_torn(file: &[u8], at: usize, written: usize) -> bool {
     let (size, end) = parse_frame(file, at);
-    // A corrupt frame length could also reach into the zeros, so the record's own length field must
-    // confirm it.
+    // A corrupt frame length could also point into the preallocated zeros, so check it against the
+    // length field inside the record.
     let own_size = || {
-        let whole = file.get(at + FRAME_BYTES..written)?;
+        let whole = file.get(at + FRAME_HEADER_BYTES..written)?;
         let mut rest = whole;
         // The sixth varint is the length of the data, after the kind, the checksum and three tags.
         let data = (0..6).try_fold(0, |_, _| decode_varint(&mut rest).ok())?;
         Some(data.saturating_add((whole.len() - rest.len()) as u64))
     };
-    let is_confirmed = own_size().map_or(written - at <= 3 * FRAME_BYTES, |own| own == size as u64);
+    let is_confirmed =
+        own_size().map_or(written - at <= 3 * FRAME_HEADER_BYTES, |own| own == size as u64);
     is_confirmed && written.next_multiple_of(SECTOR_BYTES).min(file.len()) < end
 }

@@ -20,11 +20,11 @@ use super::{Backup, RestoreTarget, list};
 use crate::utl::DataDir;
 use crate::utl::staging::{StagedState, create_staging_dir};
 
-/// A marker which proves that a destination without a backup is available. In a directory, the
-/// operator creates it.
+/// The name of a marker file that distinguishes an empty destination from an unmounted or
+/// unavailable one. In a directory, the operator creates it.
 const MOUNTED_MARKER: &str = "mounted";
 
-/// A backup, reduced to its only generation that has no successor.
+/// A backup in which only the head generation, the one without a successor, is selected.
 pub struct LatestBackup(Backup);
 
 /// The result of looking for a backup in a reachable destination.
@@ -45,14 +45,15 @@ pub enum BackupLookup {
 #[error("the backup is encrypted to {0}; pass that key with --backup-identity")]
 pub struct MissingKey(String);
 
-fn generations(destination: &dyn Destination) -> Result<Vec<Catalog>> {
+fn list_generations(destination: &dyn Destination) -> Result<Vec<Catalog>> {
     let mut all = Catalog::read_all(destination)?;
     all.retain(|catalog| catalog.has_data() || !catalog.corrupt_markers.is_empty());
     Ok(all)
 }
 
-/// The only generation that has no successor. Errors fit on one line.
-fn sole_head(all: &[Catalog]) -> Result<&Catalog> {
+/// Returns the head generation (the one without a successor), and fails unless there is exactly
+/// one. Error messages fit on one line.
+fn single_head_generation(all: &[Catalog]) -> Result<&Catalog> {
     let heads = Vec::from_iter(heads(all));
     // An unreadable generation may be the successor of the others.
     if let Some(unreadable) = heads.iter().find(|head| head.read_error.is_some()) {
@@ -68,8 +69,8 @@ fn sole_head(all: &[Catalog]) -> Result<&Catalog> {
     }
 }
 
-/// Fails if the names of the files show that the last write cannot be restored.
-fn check_end(catalog: &Catalog) -> Result<()> {
+/// Fails if the file listing shows that the backup's latest write cannot be restored.
+fn check_latest_is_restorable(catalog: &Catalog) -> Result<()> {
     if RestoreTarget::Latest.containing_span(catalog).is_some() {
         return Ok(());
     }
@@ -77,8 +78,8 @@ fn check_end(catalog: &Catalog) -> Result<()> {
     bail!("cannot restore the end of the generation {}{problem}", catalog.generation)
 }
 
-/// The key in the file `identity`, if `catalog` needs one.
-fn key_for(catalog: &Catalog, identity: &str) -> Result<Option<Identity>, MissingKey> {
+/// Loads the private key from the file `identity`, if the generation is encrypted.
+fn load_decryption_key(catalog: &Catalog, identity: &str) -> Result<Option<Identity>, MissingKey> {
     if !catalog.layers.is_encrypted {
         return Ok(None);
     }
@@ -91,17 +92,18 @@ fn key_for(catalog: &Catalog, identity: &str) -> Result<Option<Identity>, Missin
 /// Fails if `--start-from-backup` would not restore the running cluster `cluster_id`. It writes
 /// nothing, and reads only listings and end markers.
 pub fn dry_run_start(address: &Address, cluster_id: u64, identity: &str) -> Result<()> {
-    let all = generations(&*address.open(&[])?)?;
+    let all = list_generations(&*address.open(&[])?)?;
     if all.is_empty() {
-        // The backup's own alerts already report that nothing is uploaded.
+        // An empty destination is not an error here: the backup's alerts already report that
+        // nothing is uploaded.
         return if let Address::Directory(dir) = address { check_mounted(dir) } else { Ok(()) };
     }
-    let head =
-        sole_head(&all).map_err(|cause| anyhow!("{cause}; move the wrong ones elsewhere"))?;
-    check_end(head)?;
+    let head = single_head_generation(&all)
+        .map_err(|cause| anyhow!("{cause}; move the wrong ones elsewhere"))?;
+    check_latest_is_restorable(head)?;
     // Operators may keep the key off the machine until they need it.
     if Path::new(identity).exists() {
-        key_for(head, identity)?;
+        load_decryption_key(head, identity)?;
     }
     ensure!(
         head.end_marker.as_ref().is_none_or(|end| end.cluster_id == cluster_id),
@@ -120,17 +122,17 @@ impl LatestBackup {
             Address::Directory(dir) => check_mounted(dir),
             Address::S3 { .. } => check_listing(&*direct),
         };
-        let mut all = generations(&destination)?;
+        let mut all = list_generations(&destination)?;
         if all.is_empty() {
             // The destination may appear or disappear at any time, so check it before and after the
             // listing.
-            all = check().and_then(|()| generations(&destination))?;
+            all = check().and_then(|()| list_generations(&destination))?;
         }
         if all.is_empty() {
             return check().map(|()| BackupLookup::Missing);
         }
         destination.check()?;
-        Ok(match sole_head(&all).map(|head| vec![head.generation]) {
+        Ok(match single_head_generation(&all).map(|head| vec![head.generation]) {
             Ok(selected) => {
                 let backup = Backup { destination, identity: None, catalogs: all, selected };
                 BackupLookup::Found(LatestBackup(backup))
@@ -168,9 +170,9 @@ impl LatestBackup {
         dir: &DataDir,
         token: u64,
     ) -> Result<StagedRestore> {
-        self.0.identity = key_for(self.catalog(), identity)?;
-        check_end(self.catalog())?;
-        let catalog = self.0.choose(RestoreTarget::Latest)?;
+        self.0.identity = load_decryption_key(self.catalog(), identity)?;
+        check_latest_is_restorable(self.catalog())?;
+        let catalog = self.0.choose_generation(RestoreTarget::Latest)?;
         let history = catalog.generation;
         tracing::info!(%history, "all members are empty; reading the backup");
         let scratch = create_staging_dir(dir)?;
@@ -179,7 +181,7 @@ impl LatestBackup {
         let revision = bumped_revision(self.0.highest_revision());
         let term = catalog.end_marker.as_ref().map_or(0, |end| end.term);
         replay.finish(token, Some(revision), term)?.close()?;
-        let members = members.started();
+        let members = members.started_members();
         let state = StagedState { dir: dir.clone(), temp_dir };
         Ok(StagedRestore { state, generation: history, position, revision, members })
     }
@@ -200,7 +202,7 @@ impl StagedRestore {
         self.members.clone()
     }
 
-    /// Where the backup ended when it was read.
+    /// The generation and the last log index of the backup when it was read.
     pub fn end_position(&self) -> FoundBackup {
         FoundBackup { history: self.generation.0, index: self.position.index }
     }

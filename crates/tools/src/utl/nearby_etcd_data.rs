@@ -19,7 +19,7 @@ fn entries(dir: &Path) -> impl Iterator<Item = PathBuf> + use<> {
 
 /// The etcd data directories among the subdirectories of `dir`.
 pub fn etcd_data_dirs(dir: &Path) -> Vec<PathBuf> {
-    entries(dir).filter(|path| DataDir::new(path, None).has_etcds_database()).collect()
+    entries(dir).filter(|path| DataDir::new(path, None).has_etcd_database()).collect()
 }
 
 /// The subdirectories that this user cannot read, such as the data directory of an etcd run by

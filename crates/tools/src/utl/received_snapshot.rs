@@ -32,7 +32,8 @@ pub(super) const WAITING_FILE: &str = "waiting";
 #[derive(Serialize, Deserialize)]
 pub struct WaitingMember {
     pub name: String,
-    /// The member that restores; the others get the data from it.
+    /// The name of the member that performs the restore; the other members replicate the data from
+    /// it.
     pub first_member: String,
     /// The peer URLs of all members in `--initial-cluster`.
     pub peer_urls: Vec<String>,
@@ -40,11 +41,11 @@ pub struct WaitingMember {
     pub backup_identity: String,
 }
 
-/// A locked file which shows that a member accepts a handover. The lock proves that the process is
-/// alive.
+/// A locked marker file that signals that the member is waiting for a handover. The lock proves
+/// that the process is alive.
 pub struct WaitingMarker {
     directory: Arc<Directory>,
-    _locked: File,
+    _lock_file: File,
 }
 
 impl WaitingMember {
@@ -53,7 +54,7 @@ impl WaitingMember {
         let mut file = directory.create(WAITING_FILE)?;
         file.write_all(&serde_json::to_vec(self)?)?;
         file.lock()?;
-        Ok(WaitingMarker { directory, _locked: file })
+        Ok(WaitingMarker { directory, _lock_file: file })
     }
 
     /// The member that is waiting in `dir` now.
@@ -94,14 +95,14 @@ pub(super) fn receive(parsed: &ParsedArgs) -> Result<String, Failure> {
              and no -t",
         ));
     }
-    Ok(store(&DataDir::new(Path::new(parsed.text("data-dir")), None))?)
+    Ok(store_snapshot(&DataDir::new(Path::new(parsed.text("data-dir")), None))?)
 }
 
-fn store(dir: &DataDir) -> Result<String> {
+fn store_snapshot(dir: &DataDir) -> Result<String> {
     let root = dir.root.display();
     ensure!(dir.root.is_dir(), "{root} is not a directory; specify the member's --data-dir");
     ensure!(
-        !dir.has_own_database()? && !dir.has_etcds_database(),
+        !dir.has_coracle_database()? && !dir.has_etcd_database(),
         "the member in {root} has data, and only a new cluster with --start-from-snapshot \
          bootstraps from a snapshot"
     );

@@ -1,4 +1,4 @@
-//! Trial-applies etcd's last entries, to give each the outcome that it has in etcd.
+//! Trial-applies the tail of etcd's log, so that each entry has the same outcome as in etcd.
 //!
 //! Another member's database may already contain an entry, so etcd and Coracle must agree on its
 //! outcome. They differ only in permissions and alarms. Where etcd's releases disagree with each
@@ -23,8 +23,9 @@ use coracle_core::watch::WatchOptions;
 use super::Rejection;
 use super::database::DatabaseMeta;
 
-/// Stores the effects of `reapplied`, the database's last entry, and of the first `kept` of
-/// `entries` in the imported database on `disk`. Removes the commands that fail from `entries`.
+/// Applies `reapplied` (the database's last entry) and the first `kept` of `entries` durably to the
+/// imported database on `disk`, and the rest as a dry run. Commands that fail become no-ops in
+/// `entries`.
 pub(super) fn run(
     disk: Arc<dyn Disk>,
     meta: &DatabaseMeta,
@@ -34,7 +35,7 @@ pub(super) fn run(
 ) -> Result<(), Rejection> {
     // Skip the trial if possible, because loading all keys prolongs the downtime.
     let stores = reapplied.is_some() || kept > 0;
-    if !stores && !entries.iter().any(|(_, command)| is_needed(command, meta)) {
+    if !stores && !entries.iter().any(|(_, command)| needs_trial(command, meta)) {
         return Ok(());
     }
     let backend = Arc::new(Backend::open(
@@ -49,8 +50,8 @@ pub(super) fn run(
     let batch = backend.batch();
     let revision = state.store.current_revision();
     match apply_as_etcd(&state, meta.applied_index, &mut reapplied) {
-        // A request that etcd releases disagree on has changed nothing here, and etcd would not
-        // reapply it either.
+        // Ignore a request on whose outcome etcd releases disagree: it has changed nothing here,
+        // and etcd would not reapply it either.
         Ok(()) | Err(Rejection::NeedsEtcdRun(_)) => {}
         Err(rejection) => return Err(rejection),
     }
@@ -72,9 +73,9 @@ pub(super) fn run(
 }
 
 /// Whether this entry needs a trial, because permissions or alarms affect it or its neighbours.
-pub(super) fn is_needed(entry: &Option<Command>, meta: &DatabaseMeta) -> bool {
+pub(super) fn needs_trial(entry: &Option<Command>, meta: &DatabaseMeta) -> bool {
     entry.as_ref().is_some_and(|command| {
-        meta.restricts_requests
+        meta.has_auth_or_alarm
             || matches!(command.request, Some(Request::Auth(_) | Request::Alarm(_)))
     })
 }
@@ -98,7 +99,7 @@ fn apply_as_etcd(
                 && state.auth.is_stale(&who)
                 && state.auth.check_admin(&who).is_ok() =>
         {
-            return Err(disputed_entry_error(index));
+            return Err(ambiguous_entry_error(index));
         }
         request => permit.check_command(request),
     };
@@ -113,7 +114,7 @@ fn apply_as_etcd(
     let is_disputed = match (&request, &outcome) {
         // etcd skips some permission checks in transactions (DIFF-U1).
         (Request::Txn(txn), _) if permitted.is_err() => {
-            let checked = always_checked(txn);
+            let checked = permission_checked_subset(txn);
             checked != *txn
                 && (checked == TxnRequest::default() || permit.check_txn(&checked).is_ok())
         }
@@ -131,25 +132,26 @@ fn apply_as_etcd(
         _ => false,
     };
     *entry = outcome.is_ok().then_some(command);
-    if is_disputed { Err(disputed_entry_error(index)) } else { Ok(()) }
+    if is_disputed { Err(ambiguous_entry_error(index)) } else { Ok(()) }
 }
 
 /// The parts of a transaction whose permissions every release of etcd checks.
-fn always_checked(txn: &TxnRequest) -> TxnRequest {
+fn permission_checked_subset(txn: &TxnRequest) -> TxnRequest {
     let mut txn = txn.clone();
     for branch in [&mut txn.success, &mut txn.failure] {
         branch.retain_mut(|op| {
             if let Some(Op::RequestPut(put)) = &mut op.request {
                 (put.lease, put.prev_kv) = (0, false);
             }
-            // Before 3.7, only the member with the waiting client runs the ranges.
+            // Before etcd 3.7, only the member that received the request executes its range
+            // operations.
             !matches!(op.request, Some(Op::RequestTxn(_) | Op::RequestRange(_)))
         });
     }
     txn
 }
 
-fn disputed_entry_error(index: u64) -> Rejection {
+fn ambiguous_entry_error(index: u64) -> Rejection {
     Rejection::NeedsEtcdRun(format!(
         "entry {index} is only in its log, and some etcd releases permit that request while others \
          reject it"
