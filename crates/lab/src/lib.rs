@@ -30,7 +30,8 @@ pub use shell::{ShellCommand, split_commands};
 /// Encodes a message between conductor and node.
 ///
 /// # Errors
-/// If the format cannot represent `message`. It can represent all messages of [`protocol`].
+/// Fails if the format cannot represent `message`, which never happens for the messages of
+/// [`protocol`].
 pub fn encode<T: serde::Serialize>(message: &T) -> Result<Vec<u8>, String> {
     postcard::to_stdvec(message).map_err(|error| error.to_string())
 }
@@ -38,7 +39,7 @@ pub fn encode<T: serde::Serialize>(message: &T) -> Result<Vec<u8>, String> {
 /// Decodes a message that [`encode`] has written.
 ///
 /// # Errors
-/// If the bytes are not an encoded `T`.
+/// Fails if the bytes are not an encoded `T`.
 pub fn decode<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     postcard::from_bytes(bytes).map_err(|error| error.to_string())
 }

@@ -13,8 +13,8 @@ use crate::queries::activity::KeyRange;
 /// The invocation and completion times of a call, and the revision in its response.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Interval {
-    pub started: Nanos,
-    pub ended: Nanos,
+    pub started_at: Nanos,
+    pub ended_at: Nanos,
     pub revision: i64,
 }
 
@@ -23,7 +23,7 @@ pub struct Interval {
 pub fn newest_predecessors(calls: &[Interval]) -> Vec<Option<usize>> {
     let mut endpoints = Vec::new();
     for (index, call) in calls.iter().enumerate() {
-        endpoints.extend([(call.started, false, index), (call.ended, true, index)]);
+        endpoints.extend([(call.started_at, false, index), (call.ended_at, true, index)]);
     }
     endpoints.sort_unstable();
     let (mut predecessors, mut newest) = (vec![None; calls.len()], None::<usize>);
@@ -40,7 +40,8 @@ pub fn newest_predecessors(calls: &[Interval]) -> Vec<Option<usize>> {
 /// A get, put, delete or transaction.
 #[derive(Clone, Debug, Default)]
 pub struct Operation {
-    /// If there was no response, the end is `Nanos::MAX` and the revision is 0.
+    /// The call's times and revision. If there was no response, the end time is `Nanos::MAX` and
+    /// the revision is 0.
     pub interval: Interval,
     /// Whether the operation changed the store or, if there was no response, may have changed it.
     pub writes: bool,
@@ -48,7 +49,7 @@ pub struct Operation {
     pub ranges: Vec<RangeSnapshot>,
 }
 
-/// The complete content of a key range, as an operation saw or left it.
+/// The complete content of a key range, as an operation read it or after the operation wrote it.
 #[derive(Clone, Debug, Default)]
 pub struct RangeSnapshot {
     pub range: KeyRange,
@@ -73,8 +74,9 @@ pub enum Verdict {
     /// A valid linearization. It includes a write without a response only if a read observed its
     /// effect.
     Order(Vec<usize>),
-    /// `later` misses an effect that `earlier` observed. If the two overlap, `link` orders them: it
-    /// has at least the revision of `earlier`, and ended before `later` started.
+    /// A stale read: operation `later` misses an effect that operation `earlier` observed. If the
+    /// two overlap in time, `link` is a third operation that orders them: it has at least the
+    /// revision of `earlier`, and completed before `later` started.
     Missed { earlier: usize, link: Option<usize>, later: usize },
     /// The write `later` got a revision that `earlier` had already observed.
     Reused { earlier: usize, later: usize },
@@ -96,25 +98,27 @@ impl KeyState {
 
 /// Checks operations for linearizability. If `is_complete` is false, older operations that are not
 /// in the list may also have had an effect.
-pub fn check(all: &[&Operation], is_complete: bool) -> Verdict {
-    let calls: Vec<Interval> = all.iter().map(|it| it.interval).collect();
+pub fn check(operations: &[&Operation], is_complete: bool) -> Verdict {
+    let calls: Vec<Interval> = operations.iter().map(|it| it.interval).collect();
     let predecessors = newest_predecessors(&calls);
     let floor = |index: usize| predecessors[index].map_or(0, |other| calls[other].revision);
-    // A read at an old revision is valid if its keys have not changed since.
+    // Order each operation no earlier than its real-time predecessors. A read that reports an older
+    // revision is still valid if its keys have not changed since.
     let sort_key = |index: usize| {
         (
             calls[index].revision.max(floor(index)),
-            !all[index].writes || calls[index].revision <= floor(index),
+            !operations[index].writes || calls[index].revision <= floor(index),
         )
     };
-    let mut sorted: Vec<usize> = (0..all.len()).filter(|it| calls[*it].revision > 0).collect();
-    sorted.sort_unstable_by_key(|index| (sort_key(*index), calls[*index].started, *index));
-    let mut checker = Checker { all, is_complete, order: Vec::new() };
+    let mut sorted: Vec<usize> =
+        (0..operations.len()).filter(|it| calls[*it].revision > 0).collect();
+    sorted.sort_unstable_by_key(|index| (sort_key(*index), calls[*index].started_at, *index));
+    let mut checker = Checker { operations, is_complete, order: Vec::new() };
     for (count, &later) in sorted.iter().enumerate() {
         let before = &sorted[..count];
-        if all[later].writes {
+        if operations[later].writes {
             let is_twin =
-                |it: &usize| all[*it].writes && calls[*it].revision == calls[later].revision;
+                |it: &usize| operations[*it].writes && calls[*it].revision == calls[later].revision;
             let newer = predecessors[later].filter(|_| calls[later].revision <= floor(later));
             if let Some(earlier) = newer.or(before.last().copied().filter(is_twin)) {
                 return Verdict::Reused { earlier, later };
@@ -122,7 +126,7 @@ pub fn check(all: &[&Operation], is_complete: bool) -> Verdict {
         } else if let Some(&earlier) =
             before.iter().find(|it| !checker.is_consistent_with(**it, later))
         {
-            let overlaps = calls[earlier].ended >= calls[later].started;
+            let overlaps = calls[earlier].ended_at >= calls[later].started_at;
             let is_old = calls[later].revision < calls[earlier].revision;
             return Verdict::Missed {
                 earlier,
@@ -138,7 +142,7 @@ pub fn check(all: &[&Operation], is_complete: bool) -> Verdict {
 }
 
 struct Checker<'a> {
-    all: &'a [&'a Operation],
+    operations: &'a [&'a Operation],
     is_complete: bool,
     order: Vec<usize>,
 }
@@ -146,7 +150,7 @@ struct Checker<'a> {
 impl Checker<'_> {
     /// Whether the read `later` sees each key as `earlier` did, or a newer version of it.
     fn is_consistent_with(&mut self, earlier: usize, later: usize) -> bool {
-        let (first, read) = (self.all[earlier], self.all[later]);
+        let (first, read) = (self.operations[earlier], self.operations[later]);
         let since = first.interval.revision;
         first.ranges.iter().all(|old| {
             read.ranges.iter().all(|new| {
@@ -177,7 +181,7 @@ impl Checker<'_> {
     /// Whether every value in the read that is newer than `first_revision` was written by some
     /// operation.
     fn values_were_written(&mut self, read: usize, first_revision: i64) -> bool {
-        let read = self.all[read];
+        let read = self.operations[read];
         read.ranges.iter().flat_map(|view| &view.items).all(|item| {
             let puts = |view: &RangeSnapshot| {
                 view.get(&item.key).is_some_and(|it| it.has_same_value(item))
@@ -197,10 +201,10 @@ impl Checker<'_> {
         predicate: &dyn Fn(&RangeSnapshot) -> bool,
     ) -> bool {
         let find = |from, to| {
-            self.all.iter().position(|it| {
+            self.operations.iter().position(|it| {
                 (from..=to).contains(&it.interval.revision)
                     && it.writes
-                    && it.interval.started <= read.interval.ended
+                    && it.interval.started_at <= read.interval.ended_at
                     && it.ranges.iter().any(predicate)
             })
         };

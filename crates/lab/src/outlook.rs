@@ -1,5 +1,6 @@
-//! Predicts whether the cluster can commit a write, from the actual state of its processes, disks
-//! and links. What the nodes believe, such as who the leader is, can be stale and is not relied on.
+//! Predicts whether the cluster can commit a write, from its processes, disks and links. The
+//! prediction uses their actual state, and does not rely on the nodes' own views, such as who the
+//! leader is, because those can be stale.
 
 use coracle_core::trace::Role;
 
@@ -12,7 +13,7 @@ const TOTAL_LOSS_PPM: u32 = 1_000_000;
 
 /// The predicted result of a write that a client sends now.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum WriteOutlook {
+pub enum WritePrediction {
     /// The leader commits the write. It reaches `reachable` voters, including itself, which form a
     /// quorum. If the write may fail at the terminal's default node, `only_through` lists the
     /// voters at which it succeeds.
@@ -53,8 +54,8 @@ pub fn voters(lab: &Lab) -> Voters<'_> {
         // No node has started yet.
         return Voters { nodes: lab.nodes.iter().collect(), count: lab.nodes.len() };
     };
-    // A node that lost its disk before the site was loaded has an unknown member ID. It was a
-    // voter.
+    // A node that lost its disk before the web UI was loaded has an unknown member ID. Count it as
+    // a voter.
     let votes = |node: &&NodeView| {
         newest.voters.contains(&node.member) || (node.disk_lost && node.member == 0)
     };
@@ -62,7 +63,7 @@ pub fn voters(lab: &Lab) -> Voters<'_> {
 }
 
 /// Predicts the result of a write that a client sends now.
-pub fn write_outlook(lab: &Lab) -> WriteOutlook {
+pub fn predict_write(lab: &Lab) -> WritePrediction {
     let working_voters = || {
         lab.nodes.iter().filter(|node| can_store_writes(node) && node.voters.contains(&node.member))
     };
@@ -70,24 +71,26 @@ pub fn write_outlook(lab: &Lab) -> WriteOutlook {
     // A voter with a later term rejects this leader's messages.
     let leaders = working_voters().filter(|node| node.role == Role::Leader);
     let leader = leaders
-        .map(|node| (node, reachable(lab, node, node.term)))
+        .map(|node| (node, reachable_voters(lab, node, node.term)))
         .filter(|(node, reached)| is_majority(node, reached.len()))
         .max_by_key(|(node, _)| node.term);
     if let Some((leader, reached)) = leader {
-        return outlook_with_leader(lab, leader, &reached);
+        return predict_with_leader(lab, leader, &reached);
     }
-    let counts = working_voters().map(|node| (node, reachable(lab, node, u64::MAX).len()));
+    let counts = working_voters().map(|node| (node, reachable_voters(lab, node, u64::MAX).len()));
     let best = counts.max_by_key(|(node, count)| {
-        // Nodes may have different memberships.
+        // Prefer a node that reaches a quorum over one with a higher count, because nodes may
+        // disagree on the membership, and so on the quorum size.
         (is_majority(node, *count), *count)
     });
     match best {
-        Some((node, count)) if is_majority(node, count) => WriteOutlook::AwaitsElection,
-        best => WriteOutlook::NoQuorum { reachable: best.map_or(0, |(_, count)| count) },
+        Some((node, count)) if is_majority(node, count) => WritePrediction::AwaitsElection,
+        best => WritePrediction::NoQuorum { reachable: best.map_or(0, |(_, count)| count) },
     }
 }
 
-/// The node that serves a command that names no node: the first running node that is not a learner.
+/// The node that serves a command without explicit endpoints: the first running node that is not a
+/// learner.
 pub fn default_node(lab: &Lab) -> Option<&NodeView> {
     lab.nodes.iter().find(|node| node.condition == Condition::Up && node.role != Role::Learner)
 }
@@ -95,21 +98,22 @@ pub fn default_node(lab: &Lab) -> Option<&NodeView> {
 /// The node to use for a write or a linearizable read, if the default node cannot serve it. During
 /// an election, this is a node that reaches a quorum.
 pub fn fallback_node(lab: &Lab) -> Option<NodeNumber> {
-    // Unlike `default_node`, this can be a node that delays or forwards the request.
+    // Unlike `default_node`, this includes starting nodes and learners, which delay or forward the
+    // request.
     let runs = |it: &&NodeView| matches!(it.condition, Condition::Starting | Condition::Up);
     let default = lab.nodes.iter().find(runs)?;
     let is_connected = |node: &NodeView| {
         can_store_writes(node) && node.role != Role::Learner && isolation(lab, node.id).is_none()
     };
-    match write_outlook(lab) {
-        WriteOutlook::Commits { only_through: None, .. } if is_connected(default) => None,
-        WriteOutlook::Commits { leader, .. }
-        | WriteOutlook::Uncertain { leader, .. }
-        | WriteOutlook::Rejected { leader, .. } => Some(leader).filter(|it| *it != default.id),
-        WriteOutlook::AwaitsElection if !is_connected(default) => {
+    match predict_write(lab) {
+        WritePrediction::Commits { only_through: None, .. } if is_connected(default) => None,
+        WritePrediction::Commits { leader, .. }
+        | WritePrediction::Uncertain { leader, .. }
+        | WritePrediction::Rejected { leader, .. } => Some(leader).filter(|it| *it != default.id),
+        WritePrediction::AwaitsElection if !is_connected(default) => {
             lab.nodes.iter().find(|it| is_connected(it)).map(|it| it.id)
         }
-        WriteOutlook::AwaitsElection | WriteOutlook::NoQuorum { .. } => None,
+        WritePrediction::AwaitsElection | WritePrediction::NoQuorum { .. } => None,
     }
 }
 
@@ -126,30 +130,31 @@ pub enum Isolation {
 /// running.
 pub fn isolation(lab: &Lab, node: NodeNumber) -> Option<Isolation> {
     let node = lab.nodes.iter().find(|it| it.id == node).filter(|it| can_store_writes(it))?;
-    let leader = match write_outlook(lab) {
-        WriteOutlook::Commits { leader, .. }
-        | WriteOutlook::Uncertain { leader, .. }
-        | WriteOutlook::Rejected { leader, .. } => Some(leader),
-        WriteOutlook::AwaitsElection | WriteOutlook::NoQuorum { .. } => None,
+    let leader = match predict_write(lab) {
+        WritePrediction::Commits { leader, .. }
+        | WritePrediction::Uncertain { leader, .. }
+        | WritePrediction::Rejected { leader, .. } => Some(leader),
+        WritePrediction::AwaitsElection | WritePrediction::NoQuorum { .. } => None,
     };
     if node.voters.is_empty()
         || leader.is_some_and(|it| it == node.id || are_connected(lab, node.id, it))
     {
         return None;
     }
-    let reached = reachable(lab, node, u64::MAX).len();
+    let reached = reachable_voters(lab, node, u64::MAX).len();
     match is_majority(node, reached) {
         true => leader.map(Isolation::FromLeader),
         false => Some(Isolation::Minority { reachable: reached, voters: node.voters.len() }),
     }
 }
 
-/// The outlook if `leader` reaches these voters, which are a majority.
-fn outlook_with_leader(lab: &Lab, leader: &NodeView, reachable: &[&NodeView]) -> WriteOutlook {
+/// Predicts the result of a write, given that `leader` reaches the voters in `reachable`, which
+/// form a quorum.
+fn predict_with_leader(lab: &Lab, leader: &NodeView, reachable: &[&NodeView]) -> WritePrediction {
     let first = default_node(lab).unwrap_or(leader);
     let first_rejection = first.refusal.filter(|_| reachable.contains(&first));
     if let Some(rejection) = leader.refusal.or(first_rejection) {
-        return WriteOutlook::Rejected { leader: leader.id, rejection };
+        return WritePrediction::Rejected { leader: leader.id, rejection };
     }
     let (mut reliable, mut risks) = (Vec::new(), Vec::new());
     for node in reachable {
@@ -160,9 +165,9 @@ fn outlook_with_leader(lab: &Lab, leader: &NodeView, reachable: &[&NodeView]) ->
     }
     match risks.into_iter().min() {
         Some(risk) if !is_majority(leader, reliable.len()) => {
-            WriteOutlook::Uncertain { leader: leader.id, risk }
+            WritePrediction::Uncertain { leader: leader.id, risk }
         }
-        _ => WriteOutlook::Commits {
+        _ => WritePrediction::Commits {
             leader: leader.id,
             reachable: reachable.len(),
             only_through: (!reliable.contains(&first.id)).then_some(reliable),
@@ -171,7 +176,7 @@ fn outlook_with_leader(lab: &Lab, leader: &NodeView, reachable: &[&NodeView]) ->
 }
 
 /// The working voters that `node` reaches, including itself, whose term is at most `up_to_term`.
-fn reachable<'a>(lab: &'a Lab, node: &NodeView, up_to_term: u64) -> Vec<&'a NodeView> {
+fn reachable_voters<'a>(lab: &'a Lab, node: &NodeView, up_to_term: u64) -> Vec<&'a NodeView> {
     let others = lab.nodes.iter().filter(|other| {
         node.voters.contains(&other.member)
             && other.term <= up_to_term

@@ -1,5 +1,4 @@
-//! Compares the write outlook of random clusters with a brute-force search over all groups of
-//! nodes.
+//! Checks the write predictions for random clusters against a brute-force search for quorums.
 
 use coracle_core::platform::SplitMix64;
 
@@ -84,7 +83,7 @@ fn has_majority(lab: &Lab, center: &NodeView, takes_part: impl Fn(&NodeView) -> 
 }
 
 #[test]
-fn outlook_predicts_a_commit_exactly_if_a_quorum_can_commit() {
+fn a_commit_is_predicted_exactly_when_a_quorum_can_commit() {
     let mut random = SplitMix64(20);
     let mut counts = [0; 3];
     for number in 0..10_000 {
@@ -93,12 +92,12 @@ fn outlook_predicts_a_commit_exactly_if_a_quorum_can_commit() {
             node.role == Role::Leader && has_majority(&lab, node, |other| other.term <= node.term)
         });
         let possible = lab.nodes.iter().any(|node| has_majority(&lab, node, |_| true));
-        let found = write_outlook(&lab);
+        let found = predict_write(&lab);
         let (is_right, kind) = match found {
-            WriteOutlook::Commits { .. } => (commits, 0),
-            WriteOutlook::Uncertain { .. } | WriteOutlook::Rejected { .. } => (false, 0),
-            WriteOutlook::AwaitsElection => (!commits && possible, 1),
-            WriteOutlook::NoQuorum { .. } => (!possible, 2),
+            WritePrediction::Commits { .. } => (commits, 0),
+            WritePrediction::Uncertain { .. } | WritePrediction::Rejected { .. } => (false, 0),
+            WritePrediction::AwaitsElection => (!commits && possible, 1),
+            WritePrediction::NoQuorum { .. } => (!possible, 2),
         };
         assert!(is_right, "number {number}: {found:?} of {lab:#?}");
         counts[kind] += 1;
@@ -115,11 +114,11 @@ fn fallback_node_reaches_the_leader_or_can_elect_one() {
         let runs = |it: &&NodeView| matches!(it.condition, Condition::Starting | Condition::Up);
         let better = lab.nodes.iter().find(|it| Some(it.id) == fallback_node(&lab));
         let Some(target) = better.or(lab.nodes.iter().find(runs)) else { continue };
-        let serves = match write_outlook(&lab) {
-            WriteOutlook::Commits { leader, .. } => {
+        let serves = match predict_write(&lab) {
+            WritePrediction::Commits { leader, .. } => {
                 can_store_writes(target) && has_round_trip(&lab, target.id, leader)
             }
-            WriteOutlook::AwaitsElection => {
+            WritePrediction::AwaitsElection => {
                 can_store_writes(target) && isolation(&lab, target.id).is_none()
             }
             _ => better.is_none(),

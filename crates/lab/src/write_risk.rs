@@ -1,5 +1,5 @@
-//! Why a write may fail although its nodes are connected: packet loss, or links, disks or clocks
-//! that are too slow or skewed for the timeouts.
+//! Estimates why a write may fail although its nodes are connected. The causes are packet loss, and
+//! links, disks or clocks that are too slow or skewed for the timeouts.
 //!
 //! The limits are conservative: within them a write succeeds, and beyond them it may still succeed.
 //! `web/src/strings/situation_tests.rs` compares them with real puts.
@@ -51,7 +51,8 @@ pub(crate) fn write_risk(lab: &Lab, leader: &NodeView, node: &NodeView) -> Optio
     let millis = |micros: u32| f64::from(micros) / 1e3;
     let rate = |node: &NodeView| f64::from(node.clock_permille) / f64::from(NORMAL_RATE);
     let sync = |node: &NodeView| {
-        // A sync that began while the disk was slower keeps its duration.
+        // A sync that is already in progress keeps its original duration, even if the disk has
+        // become faster since.
         let left = node.disk_busy_until.saturating_sub(lab.time) as f64 / MILLISECOND as f64;
         // A node measures its disk's latency on its own clock.
         left.max(millis(node.disk_latency_us) / rate(node))

@@ -1,7 +1,7 @@
 //! The stage, the site's main drawing area: the selected pictures, the cluster's caption, and the
 //! controls below them.
 
-use coracle_lab::outlook::{WriteOutlook, write_outlook};
+use coracle_lab::outlook::{WritePrediction, predict_write};
 use coracle_lab::protocol::{Action, NetworkChange, Request};
 use coracle_lessons::lesson::Picture;
 use coracle_lessons::symbol::Symbol;
@@ -122,14 +122,14 @@ fn caption(state: &State) -> String {
 
 /// The status indicator before the caption, which shows whether writes succeed.
 fn caption_status(state: &State) -> &'static str {
-    match write_outlook(&state.view.lab) {
+    match predict_write(&state.view.lab) {
         _ if state.fatal.is_some() => "bad",
         _ if state.shows_preparation() || situation::is_starting(&state.view.lab) => "waiting",
-        WriteOutlook::Commits { .. } => "good",
-        WriteOutlook::AwaitsElection => "waiting",
-        WriteOutlook::Uncertain { .. }
-        | WriteOutlook::Rejected { .. }
-        | WriteOutlook::NoQuorum { .. } => "bad",
+        WritePrediction::Commits { .. } => "good",
+        WritePrediction::AwaitsElection => "waiting",
+        WritePrediction::Uncertain { .. }
+        | WritePrediction::Rejected { .. }
+        | WritePrediction::NoQuorum { .. } => "bad",
     }
 }
 

@@ -48,7 +48,7 @@ pub(super) fn awaits_value(run: &CommandRun) -> bool {
         *source == OutputSource::Stdin && (data.ends_with(b"^D\n") || data.ends_with(b"^C\n"))
     };
     let may_read = run.is_running() && run.line.contains("put") && !run.output.iter().any(is_end);
-    may_read && PutCommand::parse(&run.line).is_some_and(|put| put.reads_value())
+    may_read && PutCommand::parse(&run.line).is_some_and(|put| put.reads_value_from_stdin())
 }
 
 /// How many of a transaction's input sections have been terminated by an empty line.

@@ -139,7 +139,7 @@ pub(crate) struct Replication {
 /// The replication state of the leader's newest entry. `None` if all followers know that it is
 /// committed, or if it cannot be committed.
 pub(crate) fn replication(lab: &Lab) -> Option<Replication> {
-    let outlook::WriteOutlook::Commits { leader, .. } = outlook::write_outlook(lab) else {
+    let outlook::WritePrediction::Commits { leader, .. } = outlook::predict_write(lab) else {
         return None;
     };
     let view = lab.nodes.iter().find(|node| node.id == leader && node.role == Role::Leader)?;

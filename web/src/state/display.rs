@@ -1,7 +1,7 @@
 //! Which pictures and controls are shown. A lesson and the tour show only those that they need; the
 //! laboratory shows all.
 
-use coracle_lab::outlook::{WriteOutlook, write_outlook};
+use coracle_lab::outlook::{WritePrediction, predict_write};
 use coracle_lab::protocol::{Condition, Lab, SlowMotion, Speed};
 use coracle_lessons::lesson::{Picture, Task};
 use coracle_lessons::script::Instruction;
@@ -162,7 +162,7 @@ fn is_fault_free(lab: &Lab) -> bool {
 
 /// Whether the tour cannot continue until the cluster is repaired.
 pub(crate) fn needs_repair(state: &State) -> bool {
-    let is_blocked = matches!(write_outlook(&state.view.lab), WriteOutlook::NoQuorum { .. });
+    let is_blocked = matches!(predict_write(&state.view.lab), WritePrediction::NoQuorum { .. });
     match state.classroom.tour {
         TourStep::Written { .. } => !is_fault_free(&state.view.lab),
         TourStep::Done { .. } => false,

@@ -2,7 +2,7 @@
 //! a stale view of the cluster.
 
 use coracle_core::trace::Role;
-use coracle_lab::outlook::{Voters, WriteOutlook, WriteRisk, voters, write_outlook};
+use coracle_lab::outlook::{Voters, WritePrediction, WriteRisk, predict_write, voters};
 use coracle_lab::protocol::{Condition, ElectionStall, Lab, NodeNumber, NodeView, PutRejection};
 
 use super::{capitalize, join_list, nodes};
@@ -76,13 +76,13 @@ pub(crate) fn without_terms(lab: &Lab) -> String {
 /// The caption for a picture without roles.
 pub(crate) fn without_roles(lab: &Lab) -> String {
     let running = lab.nodes.iter().filter(|node| node.condition == Condition::Up).count();
-    let result = match write_outlook(lab) {
+    let result = match predict_write(lab) {
         _ if is_starting(lab) => return STARTING.into(),
-        WriteOutlook::Commits { .. } => "Writes work.".into(),
-        WriteOutlook::Uncertain { risk, .. } => uncertain_caption(risk),
-        WriteOutlook::Rejected { rejection, .. } => rejected(rejection).into(),
-        WriteOutlook::AwaitsElection => "Writes are briefly delayed.".into(),
-        WriteOutlook::NoQuorum { .. } => "Writes cannot succeed.".into(),
+        WritePrediction::Commits { .. } => "Writes work.".into(),
+        WritePrediction::Uncertain { risk, .. } => uncertain_caption(risk),
+        WritePrediction::Rejected { rejection, .. } => rejected(rejection).into(),
+        WritePrediction::AwaitsElection => "Writes are briefly delayed.".into(),
+        WritePrediction::NoQuorum { .. } => "Writes cannot succeed.".into(),
     };
     format!("{result} Running nodes: {running} of {}.", lab.nodes.len())
 }
@@ -106,8 +106,8 @@ fn describe(lab: &Lab, style: CaptionStyle, naming: NodeNaming) -> String {
         Some(named) => (Some(leader), format!("{text} {named}.")),
         None => (Some(leader), text),
     };
-    let (leader, truth) = match write_outlook(lab) {
-        WriteOutlook::Commits { leader, reachable, only_through } => {
+    let (leader, truth) = match predict_write(lab) {
+        WritePrediction::Commits { leader, reachable, only_through } => {
             let verdict = match only_through.or_else(|| reachable_voters(lab, reachable)) {
                 Some(usable) => format!("Writes work through {}.", naming.mid_sentence(&usable)),
                 None => "Writes work.".to_owned(),
@@ -118,12 +118,12 @@ fn describe(lab: &Lab, style: CaptionStyle, naming: NodeNaming) -> String {
             let comma = if is_brief { "" } else { "," };
             (Some(leader), format!("{verdict} {named}{comma} and {reach}."))
         }
-        WriteOutlook::Uncertain { leader, risk } => with_leader(leader, uncertain_caption(risk)),
-        WriteOutlook::Rejected { leader, rejection } => {
+        WritePrediction::Uncertain { leader, risk } => with_leader(leader, uncertain_caption(risk)),
+        WritePrediction::Rejected { leader, rejection } => {
             with_leader(leader, rejected(rejection).into())
         }
-        WriteOutlook::AwaitsElection => (None, election_caption(lab, is_brief, naming)),
-        WriteOutlook::NoQuorum { reachable } => {
+        WritePrediction::AwaitsElection => (None, election_caption(lab, is_brief, naming)),
+        WritePrediction::NoQuorum { reachable } => {
             (None, blocked_caption(&voters, reachable, &naming.voters(lab, &voters)))
         }
     };
@@ -163,7 +163,7 @@ pub(crate) fn is_starting(lab: &Lab) -> bool {
             is_awaited = true;
         }
     }
-    let is_blocked = |lab| matches!(write_outlook(lab), WriteOutlook::NoQuorum { .. });
+    let is_blocked = |lab| matches!(predict_write(lab), WritePrediction::NoQuorum { .. });
     // No node has reported the voters yet.
     let is_unknown = lab.nodes.iter().all(|node| node.voters.is_empty());
     is_awaited && is_blocked(lab) && (is_unknown || !is_blocked(&soon))
@@ -182,8 +182,8 @@ fn reachable_voters(lab: &Lab, reached: usize) -> Option<Vec<NodeNumber>> {
         let mut lab = lab.clone();
         let place = lab.nodes.iter().position(|node| node.id == target.id)?;
         lab.nodes[..=place].rotate_right(1);
-        match write_outlook(&lab) {
-            WriteOutlook::Commits { only_through, .. } => only_through,
+        match predict_write(&lab) {
+            WritePrediction::Commits { only_through, .. } => only_through,
             _ => None,
         }
     })

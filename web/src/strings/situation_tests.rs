@@ -76,8 +76,8 @@ fn inject(lab: &mut Laboratory, faults: &FaultFactory, leader: NodeNumber) {
 /// caption before the put, and whether the put succeeded.
 fn put(lab: &mut Laboratory, round: usize) -> (String, bool) {
     let state = lab.conductor.lab();
-    let node = match write_outlook(&state) {
-        WriteOutlook::Commits { only_through, reachable, .. } => {
+    let node = match predict_write(&state) {
+        WritePrediction::Commits { only_through, reachable, .. } => {
             let named = only_through.or_else(|| reachable_voters(&state, reachable));
             named.map(|sound| sound[round % sound.len()])
         }

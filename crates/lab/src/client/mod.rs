@@ -1,8 +1,7 @@
-//! The laboratory's client process, which runs terminal commands and membership changes in virtual
-//! time.
+//! The laboratory's client process, which runs terminal commands and membership changes.
 //!
-//! Like a node, it is a process that receives and sends packets. It has no disk, and faults do not
-//! affect it.
+//! Like a node, the client process runs in virtual time, and receives and sends packets. It has no
+//! disk, and faults do not affect it.
 
 mod files;
 mod operator;
@@ -135,7 +134,7 @@ impl ClientProcess {
 
     /// Completes a command that the conductor executed itself, by reporting its output or error.
     pub(crate) fn finish_with_output(&mut self, id: u64, output: Result<String, String>) {
-        self.spawn_report(id, std::future::ready(output).boxed_local());
+        self.spawn_output_task(id, std::future::ready(output).boxed_local());
     }
 
     /// Starts a command that prints a node's metrics, filtered to the lines that contain `word`.
@@ -150,10 +149,14 @@ impl ClientProcess {
             let text = text.map_err(|error| error.message)?;
             Ok(text.split_inclusive('\n').filter(|line| line.contains(&word)).collect())
         };
-        self.spawn_report(id, output.boxed_local());
+        self.spawn_output_task(id, output.boxed_local());
     }
 
-    fn spawn_report(&mut self, id: u64, printed: LocalBoxFuture<'static, Result<String, String>>) {
+    fn spawn_output_task(
+        &mut self,
+        id: u64,
+        printed: LocalBoxFuture<'static, Result<String, String>>,
+    ) {
         let outbox = self.outbox.clone();
         let command = async move {
             let (stream, text, code) = match printed.await {
@@ -199,13 +202,13 @@ impl ClientProcess {
         self.spawn(program::run(LabClient::new(self.wire.clone(), nodes), setup, state));
     }
 
-    /// Sets where call IDs start, so that they do not collide with those of an earlier process of
-    /// the same client.
+    /// Sets the first call ID, so that IDs do not collide with those of an earlier process of the
+    /// same client.
     pub(crate) fn set_next_call_id(&mut self, first: u64) {
         self.wire.borrow_mut().next_call = first;
     }
 
-    /// The command that made this open call.
+    /// The ID of the terminal command that made the open call `call`.
     pub(crate) fn command_of(&self, call: u64) -> Option<u64> {
         self.wire.borrow().calls.get(&call)?.command
     }
@@ -221,7 +224,7 @@ impl ClientProcess {
     }
 
     /// Passes a line, or the end of the input, to a running command.
-    pub(crate) fn input(&mut self, id: u64, line: Option<String>) {
+    pub(crate) fn write_stdin(&mut self, id: u64, line: Option<String>) {
         if let Some(stdin) = self.stdins.get(&id) {
             stdin.borrow_mut().push_line(line);
         }
@@ -267,8 +270,8 @@ impl ClientProcess {
         finished
     }
 
-    /// The next time at which a task is ready without a new packet, if any.
-    pub(crate) fn next_due(&self, now: Nanos) -> Option<Nanos> {
+    /// The next time at which a task becomes runnable even if no packet arrives.
+    pub(crate) fn next_deadline(&self, now: Nanos) -> Option<Nanos> {
         if self.wake_flag.0.load(Ordering::Acquire) {
             return Some(now);
         }

@@ -61,11 +61,11 @@ impl MembershipChange {
     }
 }
 
-/// Executes `operation` with retries; returns an error message if it fails. Before a member changes
-/// the membership, it queries all its peers, and waits two election timeouts for one that is down.
-/// The messages before and after that take almost as long on a slow network, so the request timeout
-/// is longer still. With `cancel_after`, the first attempts wait only that long for the change
-/// itself.
+/// Executes `operation` with retries, and returns an error message if it fails. A member queries
+/// all its peers before a membership change, and waits two election timeouts for a peer that is
+/// down. On a slow network the other messages add almost as much, so the request timeout must
+/// exceed both together. With `cancel_after`, the first attempts cancel the change request after
+/// that duration.
 pub(super) async fn change_membership(
     mut client: LabClient,
     operation: MembershipChange,
@@ -81,10 +81,10 @@ pub(super) async fn change_membership(
         // An unresponsive node may be disconnected, so each attempt starts with a different node.
         let timed =
             TimeoutClient { client: client.starting_at(number as usize), timeout, change_timeout };
-        match attempt(&timed, operation, &mut removed_id).await {
+        match try_change(&timed, operation, &mut removed_id).await {
             Ok(()) => return Ok(()),
-            // Authentication is enabled. The client uses the operator's identity only from here on,
-            // so that saved experiments without users still replay identically.
+            // `UserEmpty` means that authentication is enabled. Switch to the operator's identity
+            // only now, so that saved experiments without users still replay identically.
             Err(AttemptError::Permanent(Error::UserEmpty)) if !client.is_operator() => {
                 client = client.with_operator_identity();
                 continue;
@@ -124,12 +124,12 @@ struct TimeoutClient {
 }
 
 impl TimeoutClient {
-    async fn list(&self, linearizable: bool) -> Result<Vec<Member>, AttemptError> {
+    async fn list_members(&self, linearizable: bool) -> Result<Vec<Member>, AttemptError> {
         let response = self.client.member_list(MemberListRequest { linearizable });
         Ok(Self::with_timeout(self.timeout, response).await?.members)
     }
 
-    async fn change<T>(
+    async fn with_change_timeout<T>(
         &self,
         response: impl Future<Output = Result<T, RpcError>>,
     ) -> Result<T, AttemptError> {
@@ -150,8 +150,9 @@ impl TimeoutClient {
     }
 }
 
-/// Makes one attempt. `removed_id` is the ID of the member that an earlier attempt tried to remove.
-async fn attempt(
+/// Makes one attempt at the membership change. `removed_id` is the ID of the member that an earlier
+/// attempt tried to remove.
+async fn try_change(
     timed: &TimeoutClient,
     operation: MembershipChange,
     removed_id: &mut Option<u64>,
@@ -160,7 +161,7 @@ async fn attempt(
         MembershipChange::Add { node } => match member_of_node(timed, node).await? {
             // An earlier attempt succeeded, but its response was lost.
             Some(_) => Ok(()),
-            None => add(timed, node).await,
+            None => add_learner(timed, node).await,
         },
         MembershipChange::AddVoter { node } => add_voter(timed, node).await,
         MembershipChange::Promote { node } => {
@@ -168,7 +169,7 @@ async fn attempt(
             match found {
                 Some(found) if found.is_learner => {
                     let request = MemberPromoteRequest { id: found.id };
-                    timed.change(timed.client.member_promote(request)).await?;
+                    timed.with_change_timeout(timed.client.member_promote(request)).await?;
                     Ok(())
                 }
                 Some(_) => Ok(()),
@@ -186,14 +187,14 @@ async fn attempt(
                 Some(_) => remove(timed, node, removed_id).await?,
                 None => {}
             }
-            add(timed, node).await
+            add_learner(timed, node).await
         }
     }
 }
 
-async fn add(timed: &TimeoutClient, node: NodeNumber) -> Result<(), AttemptError> {
+async fn add_learner(timed: &TimeoutClient, node: NodeNumber) -> Result<(), AttemptError> {
     let request = MemberAddRequest { peer_ur_ls: vec![member_url(node)], is_learner: true };
-    timed.change(timed.client.member_add(request)).await?;
+    timed.with_change_timeout(timed.client.member_add(request)).await?;
     Ok(())
 }
 
@@ -202,11 +203,11 @@ async fn add(timed: &TimeoutClient, node: NodeNumber) -> Result<(), AttemptError
 async fn add_voter(timed: &TimeoutClient, node: NodeNumber) -> Result<(), AttemptError> {
     let peer_ur_ls = vec![member_url(node)];
     let is_new = |member: &Member| member.peer_ur_ls == peer_ur_ls && member.name.is_empty();
-    if timed.list(false).await?.iter().any(is_new) {
+    if timed.list_members(false).await?.iter().any(is_new) {
         return Ok(());
     }
     let request = MemberAddRequest { peer_ur_ls, is_learner: false };
-    match timed.change(timed.client.member_add(request)).await {
+    match timed.with_change_timeout(timed.client.member_add(request)).await {
         // The unstarted member may have been added by an earlier attempt.
         Err(AttemptError::Permanent(reason @ Error::MemberNotEnoughStarted)) => {
             Err(AttemptError::Retryable(reason))
@@ -226,7 +227,9 @@ async fn remove(
 ) -> Result<(), AttemptError> {
     let Some(found) = member_of_node(timed, node).await? else { return Ok(()) };
     if *removed_id.get_or_insert(found.id) == found.id {
-        timed.change(timed.client.member_remove(MemberRemoveRequest { id: found.id })).await?;
+        timed
+            .with_change_timeout(timed.client.member_remove(MemberRemoveRequest { id: found.id }))
+            .await?;
     }
     Ok(())
 }
@@ -237,5 +240,5 @@ async fn member_of_node(
     node: NodeNumber,
 ) -> Result<Option<Member>, AttemptError> {
     let url = member_url(node);
-    Ok(timed.list(true).await?.into_iter().find(|member| member.peer_ur_ls.contains(&url)))
+    Ok(timed.list_members(true).await?.into_iter().find(|member| member.peer_ur_ls.contains(&url)))
 }

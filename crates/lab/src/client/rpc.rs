@@ -25,7 +25,8 @@ use crate::protocol::{Body, ClientIdentity, Method, NodeNumber};
 /// gRPC's status code `Unavailable`.
 const UNAVAILABLE: u32 = 14;
 const INTERNAL: u32 = 13;
-/// The error from a node that has no process. The request was certainly not executed.
+/// The error message for a node whose process is not running. The request was definitely not
+/// executed.
 pub const CONNECTION_REFUSED: &str = "connection refused";
 /// The delay before a refused connection is retried.
 const RECONNECT_DELAY: Duration = Duration::from_millis(100);
@@ -40,7 +41,7 @@ pub(super) struct Wire {
 
 pub(super) struct OpenCall {
     pub(super) node: NodeNumber,
-    /// The terminal's command that makes the call.
+    /// The ID of the terminal command that made the call.
     pub(super) command: Option<u64>,
     replies: mpsc::UnboundedSender<Result<Vec<u8>, RpcError>>,
 }
@@ -53,7 +54,8 @@ impl Wire {
         match body {
             Body::RpcReply { call, data } => {
                 if let Some(open) = self.calls.get(&call).filter(|open| open.node == node) {
-                    // Fails if the caller has stopped waiting.
+                    // The send fails only if the caller has dropped the receiver, which is
+                    // harmless.
                     let _ = open.replies.unbounded_send(Ok(data));
                 }
             }
@@ -85,7 +87,7 @@ struct Call {
     node: NodeNumber,
     id: u64,
     replies: mpsc::UnboundedReceiver<Result<Vec<u8>, RpcError>>,
-    ended: bool,
+    is_finished: bool,
 }
 
 impl Call {
@@ -97,7 +99,7 @@ impl Call {
         let id = inner.next_call;
         inner.calls.insert(id, OpenCall { node, command, replies: sender });
         drop(inner);
-        Call { wire: wire.clone(), node, id, replies, ended: false }
+        Call { wire: wire.clone(), node, id, replies, is_finished: false }
     }
 
     fn open(&self, method: Method, request: Vec<u8>, identity: Option<&ClientIdentity>) {
@@ -124,7 +126,7 @@ impl Stream for Call {
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let next = self.replies.poll_next_unpin(context);
-        self.ended |= matches!(next, Poll::Ready(None | Some(Err(_))));
+        self.is_finished |= matches!(next, Poll::Ready(None | Some(Err(_))));
         next
     }
 }
@@ -132,7 +134,7 @@ impl Stream for Call {
 impl Drop for Call {
     fn drop(&mut self) {
         let mut wire = self.wire.borrow_mut();
-        if wire.calls.remove(&self.id).is_some() && !self.ended {
+        if wire.calls.remove(&self.id).is_some() && !self.is_finished {
             wire.outgoing.push_back((self.node, Body::RpcCancel { call: self.id }));
         }
     }
@@ -149,7 +151,7 @@ pub(super) struct LabClient {
     wire: SharedWire,
     nodes: Vec<NodeNumber>,
     identity: Option<ClientIdentity>,
-    /// The command in the terminal that makes the calls.
+    /// The ID of the terminal command that makes the calls.
     command: Option<u64>,
     /// The number of failed streams. After each failure, the next stream uses another node.
     failed_streams: Rc<Cell<usize>>,
@@ -171,9 +173,9 @@ impl LabClient {
         LabClient { command: Some(command), ..self }
     }
 
-    /// Returns a client that sends an auth token, which it first requests if given a name and a
-    /// password. Like etcd's client, it does not log in without a password, or while authentication
-    /// is disabled.
+    /// Returns a client that sends an auth token. Given a user name and a password, it first logs
+    /// in to obtain the token. Like etcd's client, it does not log in without a password, or while
+    /// authentication is disabled.
     pub(super) async fn authenticate(
         mut self,
         identity: Option<Credentials>,
@@ -222,7 +224,7 @@ impl LabClient {
     ) -> Result<Vec<u8>, RpcError> {
         loop {
             for (index, node) in self.nodes.iter().enumerate() {
-                let error = match self.attempt(*node, method, request.clone()).await {
+                let error = match self.call_node(*node, method, request.clone()).await {
                     Ok(data) => return Ok(data),
                     Err(error) => error,
                 };
@@ -241,10 +243,10 @@ impl LabClient {
 
     /// The metrics of the first node, as text.
     pub(super) async fn metrics(&self) -> Result<String, RpcError> {
-        decode(self.attempt(self.nodes[0], Method::Metrics, Vec::new()).await?)
+        decode(self.call_node(self.nodes[0], Method::Metrics, Vec::new()).await?)
     }
 
-    async fn attempt(
+    async fn call_node(
         &self,
         node: NodeNumber,
         method: Method,
@@ -255,7 +257,7 @@ impl LabClient {
         match call.next().await {
             Some(Ok(data)) => {
                 // After the reply of a unary call, only the status follows.
-                call.ended = true;
+                call.is_finished = true;
                 Ok(data)
             }
             Some(Err(error)) => Err(error),
@@ -265,7 +267,7 @@ impl LabClient {
         }
     }
 
-    fn duplex<Q: Message + 'static, A: Message + Default + 'static>(
+    fn open_bidi_stream<Q: Message + 'static, A: Message + Default + 'static>(
         &self,
         method: Method,
     ) -> BidiStream<Q, A> {
@@ -280,7 +282,7 @@ impl LabClient {
             opened: RefCell::new(false),
         };
         let (failed, has_others) = (self.failed_streams.clone(), self.nodes.len() > 1);
-        let replies = replies(call).map(move |reply| {
+        let replies = decode_replies(call).map(move |reply| {
             reply.map_err(|error| {
                 failed.set(failed.get() + 1);
                 match has_others && is_learner_error(&error) {
@@ -294,7 +296,7 @@ impl LabClient {
     }
 }
 
-fn replies<A: Message + Default + 'static>(call: Call) -> ReplyStream<A> {
+fn decode_replies<A: Message + Default + 'static>(call: Call) -> ReplyStream<A> {
     call.map(|reply| reply.and_then(decode)).boxed_local()
 }
 
@@ -347,16 +349,16 @@ impl Client for LabClient {
     coracle_ctl::unary_calls!(unary);
 
     fn watch(&self) -> BidiStream<WatchRequest, WatchResponse> {
-        self.duplex(Method::Watch)
+        self.open_bidi_stream(Method::Watch)
     }
 
     fn lease_keep_alive(&self) -> BidiStream<LeaseKeepAliveRequest, LeaseKeepAliveResponse> {
-        self.duplex(Method::LeaseKeepAlive)
+        self.open_bidi_stream(Method::LeaseKeepAlive)
     }
 
     fn snapshot(&self, request: SnapshotRequest) -> ReplyStream<SnapshotResponse> {
         let call = Call::new(&self.wire, self.nodes[0], self.command);
         call.open(Method::Snapshot, request.encode_to_vec(), self.identity.as_ref());
-        replies(call)
+        decode_replies(call)
     }
 }

@@ -71,7 +71,7 @@ impl Terminal {
         self.outbox.borrow_mut().push(report);
     }
 
-    async fn line(&self) -> Option<Vec<u8>> {
+    async fn next_stdin_line(&self) -> Option<Vec<u8>> {
         std::future::poll_fn(|context| {
             let mut stdin = self.stdin.borrow_mut();
             if let Some(line) = stdin.lines.pop_front() {
@@ -97,7 +97,7 @@ impl Environment for Terminal {
     }
 
     fn read_line(&self) -> LocalBoxFuture<'_, Result<Option<Vec<u8>>, String>> {
-        Box::pin(async { Ok(self.line().await) })
+        Box::pin(async { Ok(self.next_stdin_line().await) })
     }
 
     fn read_pending(&self) -> LocalBoxFuture<'_, Result<Vec<u8>, String>> {
@@ -108,7 +108,7 @@ impl Environment for Terminal {
     fn read_password(&self, prompt: &str) -> LocalBoxFuture<'_, Result<String, String>> {
         self.stderr(prompt.as_bytes());
         Box::pin(async {
-            let line = self.line().await.unwrap_or_default();
+            let line = self.next_stdin_line().await.unwrap_or_default();
             let text = String::from_utf8_lossy(&line);
             Ok(text.trim_end_matches('\n').to_owned())
         })
@@ -142,7 +142,7 @@ impl Environment for Terminal {
         connection: ConnectionConfig,
     ) -> LocalBoxFuture<'_, Result<Box<dyn Client>, RpcError>> {
         let nodes: Result<Vec<NodeNumber>, RpcError> =
-            connection.endpoints.iter().map(|endpoint| node_at(endpoint)).collect();
+            connection.endpoints.iter().map(|endpoint| resolve_endpoint(endpoint)).collect();
         let client =
             nodes.map(|nodes| LabClient::new(self.wire.clone(), nodes).for_command(self.id));
         Box::pin(async move {
@@ -164,8 +164,8 @@ impl Environment for Terminal {
     }
 }
 
-/// The node that an endpoint names.
-fn node_at(endpoint: &str) -> Result<NodeNumber, RpcError> {
+/// Resolves an endpoint to a node number.
+fn resolve_endpoint(endpoint: &str) -> Result<NodeNumber, RpcError> {
     let address = endpoint.split_once("://").map_or(endpoint, |(_, address)| address);
     let host = address.split([':', '/']).next().unwrap_or_default();
     let number = (1..=MAX_NODES).find(|number| node_name(*number) == host);

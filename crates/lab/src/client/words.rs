@@ -4,7 +4,7 @@
 /// `\"` and `\\` are escapes. Outside of quotes, a backslash makes the next character literal.
 ///
 /// # Errors
-/// If a quote is not closed.
+/// Fails if a quote is not closed.
 pub fn split(line: &str) -> Result<Vec<String>, String> {
     let mut words = Vec::new();
     let mut word: Option<String> = None;

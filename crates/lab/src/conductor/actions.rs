@@ -8,7 +8,7 @@ use crate::protocol::{
     Nanos, NodeNumber, Rule, TraceEventKind,
 };
 
-use super::clients::{client_of, is_client};
+use super::clients::{is_client, target_client};
 use super::nodes::NodeState;
 use super::{Conductor, Task};
 
@@ -16,12 +16,12 @@ impl Conductor {
     /// Executes an action at the current time, and records it.
     ///
     /// # Errors
-    /// If the action is impossible, in which case it has no effect.
+    /// Fails if the action is impossible in the current state. It then has no effect.
     pub(super) fn act(&mut self, action: Action) -> Result<(), String> {
         self.check(&action)?;
         self.record(CLIENT, TraceEventKind::Acted(action.clone()));
         self.actions.push((self.now, action.clone()));
-        self.pace.settle_after(self.now);
+        self.pacer.settle_after(self.now);
         let result = self.execute(action);
         self.snapshot_for_diagram(true);
         result
@@ -30,7 +30,7 @@ impl Conductor {
     /// Returns an error if the action is impossible or has invalid arguments.
     pub(super) fn check(&self, action: &Action) -> Result<(), String> {
         self.clients.check(action)?;
-        if client_of(action).is_some() {
+        if target_client(action).is_some() {
             return Ok(());
         }
         for number in nodes_of(action) {
@@ -95,7 +95,7 @@ impl Conductor {
             return Ok(());
         }
         if matches!(action, Action::LoseDisk(_) | Action::TearLog(_) | Action::CorruptLog(_)) {
-            self.checker.expect_losses();
+            self.checker.tolerate_lost_writes();
         }
         match action {
             Action::RuleOff(rule) => self.disable_rule(rule),
@@ -105,18 +105,20 @@ impl Conductor {
             Action::Resume(node) => self.resume(node),
             Action::Isolate(node) => self.isolate(node),
             Action::LoseDisk(node) => self.lose_disk(node),
-            Action::TearLog(node) => self.tamper(node, DiskTampering::TearLog),
-            Action::CorruptLog(node) => self.tamper(node, DiskTampering::CorruptLog),
+            Action::TearLog(node) => self.tamper_with_disk(node, DiskTampering::TearLog),
+            Action::CorruptLog(node) => self.tamper_with_disk(node, DiskTampering::CorruptLog),
             Action::DamageDisk(node) => self.corrupt_and_restart(node),
             Action::SelfHealing(is_on) => self.self_healing = is_on,
-            Action::FillDisk(node, full) => self.change_disk(node, |disk| disk.full = full),
-            Action::HangDisk(node, hung) => self.change_disk(node, |disk| disk.hung = hung),
-            Action::SlowBackend(node, millis) => self.slow_backend(node, millis),
+            Action::FillDisk(node, full) => self.update_disk_faults(node, |disk| disk.full = full),
+            Action::HangDisk(node, hung) => self.update_disk_faults(node, |disk| disk.hung = hung),
+            Action::SlowBackend(node, millis) => self.set_backend_latency(node, millis),
             Action::SlowWatchers(node, millis) => {
                 self.queue_input(node, Input::SlowWatchers { millis })
             }
-            Action::SlowDisk(node, millis) => self.slow_disk(node, millis),
-            Action::SkewClock(node, rate) => self.set_clock(node, (rate * 1000.0).round() as u32),
+            Action::SlowDisk(node, millis) => self.set_disk_latency(node, millis),
+            Action::SkewClock(node, rate) => {
+                self.set_clock_rate(node, (rate * 1000.0).round() as u32)
+            }
             Action::Elect(node) => self.queue_input(node, Input::Elect),
             Action::Transfer(to) => self.transfer_leadership(to),
             Action::Cut(one, other) => {
@@ -158,7 +160,7 @@ impl Conductor {
                     self.execute(action)?;
                 }
             }
-            Action::Input { id, line } => self.client.input(id, line),
+            Action::Input { id, line } => self.client.write_stdin(id, line),
             Action::Interrupt { id } => self.client.interrupt(id),
             Action::Failed { node, reason } => self.crash(node, Condition::Stopped(reason)),
             Action::Fault(node, fault) => self.inject_disk_fault(node, fault),
@@ -191,7 +193,7 @@ impl Conductor {
 
     fn kill(&mut self, node: NodeNumber) {
         match self.rules.is_disabled(Rule::Sync) {
-            true => self.tamper(node, DiskTampering::PutBack),
+            true => self.tamper_with_disk(node, DiskTampering::PutBack),
             false => self.crash(node, Condition::Down),
         }
     }
@@ -210,15 +212,15 @@ impl Conductor {
         let now = self.now;
         let state = self.node(node);
         state.condition = Condition::Up;
-        // The packets that arrived during the pause, and the timers that expired in it, are due
-        // now.
+        // Packets that arrived and timers that expired during the pause are all processed now.
         for (at, _) in &mut state.inputs {
             *at = now;
         }
         state.next_timer = state.next_timer.map(|at| at.max(now));
     }
 
-    /// Runs `line` as a tool if it names one, and otherwise passes it to the client.
+    /// Runs `line` as an offline tool if it names one, and otherwise passes it to the client
+    /// process.
     fn run_command(
         &mut self,
         id: u64,
@@ -258,7 +260,7 @@ impl Conductor {
         self.crash(node, Condition::Down);
         let state = self.node(node);
         state.disk_lost = true;
-        state.tamper = None;
+        state.pending_tampering = None;
         state.image = None;
         state.is_wiped = false;
         state.is_superseded = false;
@@ -283,16 +285,16 @@ impl Conductor {
         self.start_membership_change(MembershipChange::Replace { node }, node);
     }
 
-    fn tamper(&mut self, node: NodeNumber, kind: DiskTampering) {
+    fn tamper_with_disk(&mut self, node: NodeNumber, kind: DiskTampering) {
         self.crash(node, Condition::Down);
-        self.node(node).tamper = Some(kind);
+        self.node(node).pending_tampering = Some(kind);
         self.node(node).self_healing = false;
     }
 
     fn corrupt_and_restart(&mut self, node: NodeNumber) {
         // Flipping the bit again in a log that is still corrupt would repair it.
         if !self.node(node).self_healing || self.node(node).condition == Condition::Up {
-            self.tamper(node, DiskTampering::CorruptLog);
+            self.tamper_with_disk(node, DiskTampering::CorruptLog);
         }
         self.crash(node, Condition::Down);
         self.node(node).self_healing = true;
@@ -301,12 +303,12 @@ impl Conductor {
 
     fn inject_disk_fault(&mut self, node: NodeNumber, fault: Fault) {
         match fault {
-            Fault::PutBack => self.tamper(node, DiskTampering::PutBack),
-            Fault::FlipBit(bit) => self.tamper(node, DiskTampering::FlipBit(bit)),
-            Fault::CutFile(index) => self.tamper(node, DiskTampering::CutFile(index)),
-            Fault::AlterValue => self.tamper(node, DiskTampering::AlterValue),
-            Fault::DropRevision => self.tamper(node, DiskTampering::DropRevision),
-            Fault::ReplaceData => self.tamper(node, DiskTampering::ReplaceData),
+            Fault::PutBack => self.tamper_with_disk(node, DiskTampering::PutBack),
+            Fault::FlipBit(bit) => self.tamper_with_disk(node, DiskTampering::FlipBit(bit)),
+            Fault::CutFile(index) => self.tamper_with_disk(node, DiskTampering::CutFile(index)),
+            Fault::AlterValue => self.tamper_with_disk(node, DiskTampering::AlterValue),
+            Fault::DropRevision => self.tamper_with_disk(node, DiskTampering::DropRevision),
+            Fault::ReplaceData => self.tamper_with_disk(node, DiskTampering::ReplaceData),
             Fault::Wipe(joins) => {
                 self.crash(node, Condition::Down);
                 self.wipe(node);
@@ -316,21 +318,21 @@ impl Conductor {
         }
     }
 
-    fn change_disk(&mut self, node: NodeNumber, change: impl FnOnce(&mut DiskFaults)) {
+    fn update_disk_faults(&mut self, node: NodeNumber, change: impl FnOnce(&mut DiskFaults)) {
         change(&mut self.node(node).disk);
         let faults = self.node(node).disk;
         self.queue_input(node, Input::Disk(faults));
     }
 
-    fn slow_disk(&mut self, node: NodeNumber, millis: f64) {
-        self.change_disk(node, |disk| disk.latency_us = (millis * 1000.0).round() as u32);
+    fn set_disk_latency(&mut self, node: NodeNumber, millis: f64) {
+        self.update_disk_faults(node, |disk| disk.latency_us = (millis * 1000.0).round() as u32);
     }
 
-    fn slow_backend(&mut self, node: NodeNumber, millis: u16) {
-        self.change_disk(node, |disk| disk.backend_latency_ms = millis);
+    fn set_backend_latency(&mut self, node: NodeNumber, millis: u16) {
+        self.update_disk_faults(node, |disk| disk.backend_latency_ms = millis);
     }
 
-    fn set_clock(&mut self, node: NodeNumber, permille: u32) {
+    fn set_clock_rate(&mut self, node: NodeNumber, permille: u32) {
         self.node(node).clock_permille = permille;
         self.queue_input(node, Input::Clock { permille });
     }
@@ -342,10 +344,10 @@ impl Conductor {
             let latency_us = self.boot.settings.disk_latency_us;
             let healthy = DiskFaults { latency_us, ..DiskFaults::default() };
             if self.node(node).disk != healthy {
-                self.change_disk(node, |disk| *disk = healthy);
+                self.update_disk_faults(node, |disk| *disk = healthy);
             }
             if self.node(node).clock_permille != crate::node::NORMAL_RATE {
-                self.set_clock(node, crate::node::NORMAL_RATE);
+                self.set_clock_rate(node, crate::node::NORMAL_RATE);
             }
             match self.node(node).condition {
                 Condition::Paused => self.resume(node),
@@ -372,7 +374,7 @@ impl Conductor {
         state.auto_promote = promote;
         state.incarnation = self.removed_incarnations.get(&number).copied().unwrap_or(0);
         self.nodes.insert(number, state);
-        // The links of a removed node with this number may still be cut.
+        // A removed node may have had this number, and its links may still be down.
         self.links.restore_all(number);
         self.start_membership_change(operation(number), number);
     }
@@ -387,7 +389,7 @@ impl Conductor {
             nodes.retain(|number| *number != excluded);
         }
         if nodes.is_empty() {
-            // Without a running node, the client tries all of them until one responds.
+            // If no node is running, the client tries all nodes until one responds.
             nodes = self.nodes.keys().copied().filter(|number| *number != excluded).collect();
         }
         if nodes.is_empty() {
@@ -449,7 +451,7 @@ impl Conductor {
     }
 }
 
-/// Whether an action changes links. Clients have links too.
+/// Whether an action changes network links, including those of clients.
 fn affects_links(action: &Action) -> bool {
     matches!(
         action,
@@ -462,7 +464,7 @@ fn affects_links(action: &Action) -> bool {
     )
 }
 
-/// The nodes that an action names.
+/// The nodes that an action refers to.
 fn nodes_of(action: &Action) -> Vec<NodeNumber> {
     match action {
         Action::Crash(node)

@@ -1,5 +1,5 @@
-//! Decodes the packets between clients and nodes, and keeps the latest calls, transactions,
-//! watchers and leases for the web UI's pictures. It does not change the run.
+//! Records recent calls, transactions, watchers and leases for the web UI's diagrams. It decodes
+//! the packets between clients and nodes, and does not affect the run.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -23,7 +23,8 @@ use crate::queries::activity::{
     Activity, Call, LeaseActivity, Reply, RequestOrigin, Transaction, WatchEvent, Watcher,
 };
 
-/// The maximum length of each list, and of a watcher's events.
+/// The maximum number of recorded calls, transactions, watchers and leases, and of events per
+/// watcher.
 const HISTORY_MAX: usize = 20;
 /// The maximum number of open calls that are tracked.
 const OPEN_CALLS_MAX: usize = 1_000;
@@ -63,13 +64,13 @@ fn find_by_call<T>(list: &mut VecDeque<(ClientCall, T)>, caller: ClientCall) -> 
 
 impl ActivityRecorder {
     pub(super) fn activity(&self) -> Activity {
-        fn all<T: Clone>(list: &VecDeque<(ClientCall, T)>) -> Vec<T> {
+        fn clone_values<T: Clone>(list: &VecDeque<(ClientCall, T)>) -> Vec<T> {
             list.iter().map(|(_, it)| it.clone()).collect()
         }
         Activity {
-            calls: all(&self.calls),
-            transactions: all(&self.transactions),
-            watchers: all(&self.watchers),
+            calls: clone_values(&self.calls),
+            transactions: clone_values(&self.transactions),
+            watchers: clone_values(&self.watchers),
             leases: self.leases.iter().cloned().collect(),
         }
     }
@@ -100,20 +101,21 @@ impl ActivityRecorder {
             Method::LeaseKeepAlive | Method::Snapshot => return,
             Method::Put => {
                 let put: PutRequest = decode(data);
-                let entry = labels::assignment(&put.key, &put.value);
+                let entry = labels::format_key_value(&put.key, &put.value);
                 (call.label, call.range) = (format!("put {entry}"), Some(key_range(&put.key, &[])));
                 self.entry_labels.on_request(caller, entry);
             }
             Method::Range => {
                 let get: RangeRequest = decode(data);
                 let range = key_range(&get.key, &get.range_end);
-                call.label = labels::command("get", &range);
+                call.label = labels::format_range_command("get", &range);
                 (call.range, call.revision) = (Some(range), get.revision);
             }
             Method::DeleteRange => {
                 let del: DeleteRangeRequest = decode(data);
                 let range = key_range(&del.key, &del.range_end);
-                (call.label, call.range) = (labels::command("del", &range), Some(range));
+                (call.label, call.range) =
+                    (labels::format_range_command("del", &range), Some(range));
                 self.entry_labels.on_request(caller, call.label.clone());
             }
             Method::Txn => {
@@ -131,8 +133,8 @@ impl ActivityRecorder {
         let transaction = Transaction {
             origin,
             comparisons: request.compare.iter().map(labels::comparison).collect(),
-            success: request.success.iter().map(labels::operation).collect(),
-            failure: request.failure.iter().map(labels::operation).collect(),
+            success: request.success.iter().map(labels::format_operation).collect(),
+            failure: request.failure.iter().map(labels::format_operation).collect(),
             ..Transaction::default()
         };
         // Simulated clients write often, and must not evict the terminal's transactions.
@@ -159,7 +161,7 @@ impl ActivityRecorder {
         });
     }
 
-    /// Records a cancellation or a further stream request when a client sends it.
+    /// Records a cancellation, or a subsequent request on an open stream, when a client sends it.
     pub(super) fn on_packet_sent(&mut self, at: Nanos, client: NodeNumber, body: &Body) {
         match body {
             Body::RpcCancel { call } => {
@@ -222,7 +224,7 @@ impl ActivityRecorder {
             }
             _ => {}
         }
-        self.end_call(caller, Reply { at, ..reply(method, data) }, data);
+        self.end_call(caller, Reply { at, ..summarize_reply(method, data) }, data);
     }
 
     fn on_watch_response(&mut self, at: Nanos, caller: ClientCall, response: WatchResponse) {
@@ -238,7 +240,10 @@ impl ActivityRecorder {
         for event in response.events.into_iter().skip(older) {
             let is_put = event.r#type() == EventType::Put;
             let kv = event.kv.unwrap_or_default();
-            let (key, value) = (labels::text(&kv.key), is_put.then(|| labels::text(&kv.value)));
+            let (key, value) = (
+                labels::truncated_string(&kv.key),
+                is_put.then(|| labels::truncated_string(&kv.value)),
+            );
             watcher.events.push(WatchEvent { at, revision: kv.mod_revision, key, value });
         }
         WatchEvent::trim(&mut watcher.events, HISTORY_MAX);
@@ -285,7 +290,9 @@ impl ActivityRecorder {
         body: &Body,
     ) -> String {
         match (body, kind) {
-            (Body::PeerRequest { data, .. }, MessageKind::Append) => self.append_label(from, data),
+            (Body::PeerRequest { data, .. }, MessageKind::Append) => {
+                self.append_entries_label(from, data)
+            }
             (Body::PeerRequest { .. }, MessageKind::Propose) => {
                 self.entry_labels.last_proposed(from)
             }
@@ -295,19 +302,19 @@ impl ActivityRecorder {
             }
             (Body::RpcReply { call, data }, _) => {
                 let call = find_by_call(&mut self.calls, (to, *call));
-                call.map(|call| reply(call.method, data).label).unwrap_or_default()
+                call.map(|call| summarize_reply(call.method, data).label).unwrap_or_default()
             }
             _ => String::new(),
         }
     }
 
-    fn append_label(&self, leader: NodeNumber, data: &[u8]) -> String {
+    fn append_entries_label(&self, leader: NodeNumber, data: &[u8]) -> String {
         let request = decode::<PeerRequest>(data).request;
         let Some(peer_request::Request::AppendEntries(append)) = request else {
             return String::new();
         };
         let last = append.entries.last().and_then(|entry| entry.log_id.as_ref());
-        let label = last.map(|id| self.entry_labels.entry(leader, id.index, id.term));
+        let label = last.map(|id| self.entry_labels.entry_label(leader, id.index, id.term));
         match (append.entries.len(), label.unwrap_or_default()) {
             _ if last.is_some_and(|id| id.index < self.entry_labels.bootstrap_end) => {
                 "set-up".to_owned()
@@ -329,7 +336,7 @@ pub(super) fn has_written(operation: &ResponseOp) -> bool {
 }
 
 /// Describes the response to a unary call.
-fn reply(method: Method, data: &[u8]) -> Reply {
+fn summarize_reply(method: Method, data: &[u8]) -> Reply {
     let (header, label) = match method {
         Method::Range => {
             let response: RangeResponse = decode(data);

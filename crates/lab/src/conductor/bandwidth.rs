@@ -6,8 +6,8 @@
 use crate::protocol::{MILLISECOND, Nanos};
 
 const SECOND: Nanos = 1_000 * MILLISECOND;
-/// A message that fits into one Ethernet frame is small.
-const SMALL_BYTES: usize = 1_500;
+/// The maximum size of a small message: one Ethernet frame.
+const SMALL_MESSAGE_BYTES_MAX: usize = 1_500;
 /// A queue is full if a new message would wait longer than this.
 const QUEUE_DELAY_MAX: Nanos = 2 * SECOND;
 
@@ -28,7 +28,7 @@ impl Bottleneck {
     /// Queues a message. Returns the time until its last byte is sent, or `None` if its queue is
     /// full.
     pub(super) fn send(&mut self, now: Nanos, bytes: usize) -> Option<Nanos> {
-        let (own, other) = match bytes <= SMALL_BYTES {
+        let (own, other) = match bytes <= SMALL_MESSAGE_BYTES_MAX {
             true => (&mut self.small_busy_until, &mut self.large_busy_until),
             false => (&mut self.large_busy_until, &mut self.small_busy_until),
         };

@@ -1,6 +1,7 @@
-//! Checks Raft's safety properties against the nodes' events, and etcd's guarantees against the
-//! responses to clients (`response_checker.rs`). A violation is a bug in Coracle, unless a lesson
-//! has disabled a rule.
+//! Checks Raft's safety properties and etcd's guarantees while a laboratory run is in progress. The
+//! former are checked against the nodes' events, and the latter against the responses to clients
+//! (`response_checker.rs`). A violation is a bug in Coracle, unless a lesson has disabled a Raft
+//! rule.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +10,7 @@ use coracle_core::trace::{Event, Role};
 use super::response_checker::ResponseChecker;
 use crate::protocol::{Body, ClientCall, Method, NodeNumber};
 
-/// The number of applied entries that are stored to compare nodes.
+/// How many applied entries are retained for comparison between nodes.
 const APPLIED_ENTRIES_MAX: usize = 20_000;
 /// The maximum number of reported violations.
 const VIOLATIONS_MAX: usize = 20;
@@ -54,8 +55,8 @@ impl SafetyChecker {
     }
 
     /// Tolerates the loss of acknowledged writes after the user has corrupted or wiped a disk.
-    pub(super) fn expect_losses(&mut self) {
-        self.responses.expect_losses();
+    pub(super) fn tolerate_lost_writes(&mut self) {
+        self.responses.tolerate_lost_writes();
     }
 
     /// Resets the checks after a restore or `--force-new-cluster`, since the new history may

@@ -1,5 +1,4 @@
-//! The simulated clients. Each has a process, which the user can pause, crash and disconnect like a
-//! node.
+//! The simulated clients, whose processes the user can pause, crash and disconnect like nodes.
 //!
 //! Their calls behave like calls over TCP, which delivers packets in order and without gaps. Once a
 //! cut link has dropped a packet of a call, the network delivers no more packets of that call, and
@@ -25,7 +24,7 @@ pub(super) type CallKey = (NodeNumber, NodeNumber, u64);
 
 #[derive(Default)]
 pub(super) struct SimulatedClients {
-    all: BTreeMap<NodeNumber, SimulatedClient>,
+    by_number: BTreeMap<NodeNumber, SimulatedClient>,
     /// Calls that have lost a packet and are not closed yet.
     broken_calls: BTreeSet<CallKey>,
 }
@@ -34,14 +33,14 @@ struct SimulatedClient {
     setup: ClientSetup,
     condition: Condition,
     process: Option<ClientProcess>,
-    /// How many times its process was started.
+    /// How many times the client's process has been started.
     incarnation: u32,
     state: SharedProgramState,
     /// The nodes that the client's process uses, and whether a command has set them. By default,
     /// they are all nodes that exist when the process starts.
     endpoints: Vec<NodeNumber>,
     has_fixed_endpoints: bool,
-    /// Packets that arrived while it was paused.
+    /// Packets that arrived while the client was paused.
     inbox: Vec<(NodeNumber, Body)>,
 }
 
@@ -66,8 +65,8 @@ fn call_of(from: NodeNumber, to: NodeNumber, body: &Body) -> Option<CallKey> {
     (client != CLIENT).then_some((client, node, *call))
 }
 
-/// If an action that can target a node or a client targets a client, returns that client.
-pub(super) fn client_of(action: &Action) -> Option<NodeNumber> {
+/// The client that `action` targets, or `None` if it targets a node or has no target.
+pub(super) fn target_client(action: &Action) -> Option<NodeNumber> {
     let (Action::Crash(number)
     | Action::Restart(number)
     | Action::Pause(number)
@@ -81,43 +80,45 @@ pub(super) fn client_of(action: &Action) -> Option<NodeNumber> {
 
 impl SimulatedClients {
     pub(super) fn contains(&self, number: NodeNumber) -> bool {
-        self.all.contains_key(&number)
+        self.by_number.contains_key(&number)
     }
 
     pub(super) fn numbers(&self) -> Vec<NodeNumber> {
-        self.all.keys().copied().collect()
+        self.by_number.keys().copied().collect()
     }
 
     pub(super) fn endpoints(&self, number: NodeNumber) -> impl Iterator<Item = NodeNumber> {
-        self.all.get(&number).into_iter().flat_map(|client| client.endpoints.iter().copied())
+        self.by_number.get(&number).into_iter().flat_map(|client| client.endpoints.iter().copied())
     }
 
-    /// Sets the nodes that the client uses from its next start on. `endpoints` must not be empty.
+    /// Sets the nodes that the client connects to, taking effect at its next start. `endpoints`
+    /// must not be empty.
     pub(super) fn set_endpoints(&mut self, number: NodeNumber, endpoints: Vec<NodeNumber>) {
-        if let Some(client) = self.all.get_mut(&number) {
+        if let Some(client) = self.by_number.get_mut(&number) {
             (client.endpoints, client.has_fixed_endpoints) = (endpoints, true);
         }
     }
 
-    /// Makes all applications verify the store again before their status returns to `Served`.
+    /// Clears the healthy status of all applications, so that each must pass its checks again
+    /// before its status returns to `Served`.
     pub(super) fn reset_health(&self) {
-        self.all.values().for_each(|client| client.state.borrow_mut().reset_health());
+        self.by_number.values().for_each(|client| client.state.borrow_mut().reset_health());
     }
 
-    fn free_number(&self) -> Option<NodeNumber> {
+    fn free_client_number(&self) -> Option<NodeNumber> {
         (FIRST_CLIENT..FIRST_CLIENT + MAX_CLIENTS).find(|number| !self.contains(*number))
     }
 
     /// Returns an error if an action on a client is not possible.
     pub(super) fn check(&self, action: &Action) -> Result<(), String> {
-        if matches!(action, Action::AddClient(_)) && self.free_number().is_none() {
+        if matches!(action, Action::AddClient(_)) && self.free_client_number().is_none() {
             return Err(format!("the laboratory already has the maximum of {MAX_CLIENTS} clients"));
         }
         if let Action::AddClient(setup) = action {
             return check_setup(setup);
         }
-        let Some(number) = client_of(action) else { return Ok(()) };
-        let client = self.all.get(&number);
+        let Some(number) = target_client(action) else { return Ok(()) };
+        let client = self.by_number.get(&number);
         let client = client.ok_or_else(|| format!("there is no client {number}"))?;
         let needed = match action {
             Action::Restart(_) => Condition::Down,
@@ -135,15 +136,15 @@ impl SimulatedClients {
         }
     }
 
-    /// The next time at which a client must run without a new packet.
-    pub(super) fn next_due(&self, now: Nanos) -> Option<Nanos> {
-        let running = self.all.values().filter(|client| client.condition == Condition::Up);
-        running.filter_map(|client| client.process.as_ref()?.next_due(now)).min()
+    /// The next time at which any client becomes runnable even if no packet arrives.
+    pub(super) fn next_deadline(&self, now: Nanos) -> Option<Nanos> {
+        let running = self.by_number.values().filter(|client| client.condition == Condition::Up);
+        running.filter_map(|client| client.process.as_ref()?.next_deadline(now)).min()
     }
 
     /// Returns how many times the client was started, if it has a process.
     pub(super) fn incarnation(&self, number: NodeNumber) -> Option<u32> {
-        let client = self.all.get(&number)?;
+        let client = self.by_number.get(&number)?;
         client.process.as_ref().map(|_| client.incarnation)
     }
 
@@ -159,7 +160,7 @@ impl SimulatedClients {
                 lines: state.lines.iter().cloned().collect(),
             }
         };
-        self.all.iter().map(view).collect()
+        self.by_number.iter().map(view).collect()
     }
 
     /// Whether the packet belongs to a call that has lost an earlier packet.
@@ -167,9 +168,9 @@ impl SimulatedClients {
         call_of(from, to, body).is_some_and(|call| self.broken_calls.contains(&call))
     }
 
-    /// Closes the calls to a node whose process has ended.
+    /// Closes the calls to a node whose process has exited.
     pub(super) fn disconnect(&mut self, node: NodeNumber) {
-        for client in self.all.values_mut() {
+        for client in self.by_number.values_mut() {
             if let Some(process) = &mut client.process {
                 process.disconnect(node);
             }
@@ -213,7 +214,7 @@ fn check_setup(setup: &ClientSetup) -> Result<(), String> {
 
 impl Conductor {
     pub(super) fn add_client(&mut self, mut setup: ClientSetup) {
-        let Some(number) = self.clients.free_number() else { return };
+        let Some(number) = self.clients.free_client_number() else { return };
         if setup.name.is_empty() {
             setup.name = format!("client {number}");
         }
@@ -227,20 +228,20 @@ impl Conductor {
             has_fixed_endpoints: false,
             inbox: Vec::new(),
         };
-        self.clients.all.insert(number, client);
+        self.clients.by_number.insert(number, client);
         self.start_client(number);
     }
 
     /// Executes an action if it targets a client. Returns whether it did.
     pub(super) fn act_on_client(&mut self, action: &Action) -> bool {
-        let Some(number) = client_of(action) else { return false };
+        let Some(number) = target_client(action) else { return false };
         match action {
             Action::Restart(_) => self.start_client(number),
             Action::Pause(_) => self.set_client_condition(number, Condition::Paused),
             Action::Resume(_) => self.resume_client(number),
             Action::RemoveClient(_) => {
                 self.kill_client(number);
-                self.clients.all.remove(&number);
+                self.clients.by_number.remove(&number);
             }
             _ => self.kill_client(number),
         }
@@ -250,7 +251,7 @@ impl Conductor {
     /// Resumes paused clients and restarts crashed ones.
     pub(super) fn heal_clients(&mut self) {
         for number in self.clients.numbers() {
-            match self.clients.all.get(&number).map(|client| &client.condition) {
+            match self.clients.by_number.get(&number).map(|client| &client.condition) {
                 Some(Condition::Paused) => self.resume_client(number),
                 Some(Condition::Down) => self.start_client(number),
                 _ => {}
@@ -259,7 +260,7 @@ impl Conductor {
     }
 
     fn set_client_condition(&mut self, number: NodeNumber, condition: Condition) {
-        if let Some(client) = self.clients.all.get_mut(&number) {
+        if let Some(client) = self.clients.by_number.get_mut(&number) {
             client.condition = condition;
         }
     }
@@ -270,13 +271,13 @@ impl Conductor {
         if nodes.is_empty() {
             nodes.push(1);
         }
-        let Some(client) = self.clients.all.get_mut(&number) else { return };
+        let Some(client) = self.clients.by_number.get_mut(&number) else { return };
         client.incarnation += 1;
         match client.has_fixed_endpoints {
             true => nodes.clone_from(&client.endpoints),
             false => client.endpoints.clone_from(&nodes),
         }
-        // By default, each client begins with a different node.
+        // By default, spread the clients across the nodes: each tries a different node first.
         let spread = usize::from(number - FIRST_CLIENT) % nodes.len();
         let first = client.setup.node.and_then(|node| nodes.iter().position(|it| *it == node));
         nodes.rotate_left(first.unwrap_or(spread));
@@ -290,7 +291,7 @@ impl Conductor {
     }
 
     fn resume_client(&mut self, number: NodeNumber) {
-        let Some(client) = self.clients.all.get_mut(&number) else { return };
+        let Some(client) = self.clients.by_number.get_mut(&number) else { return };
         client.condition = Condition::Up;
         let Some(process) = &mut client.process else { return };
         for (node, body) in client.inbox.drain(..) {
@@ -300,7 +301,7 @@ impl Conductor {
 
     /// Kills the client's process, and closes its connections as an operating system would.
     fn kill_client(&mut self, number: NodeNumber) {
-        let Some(client) = self.clients.all.get_mut(&number) else { return };
+        let Some(client) = self.clients.by_number.get_mut(&number) else { return };
         client.condition = Condition::Down;
         client.inbox.clear();
         let calls = client.process.take().map(|process| process.open_calls()).unwrap_or_default();
@@ -337,7 +338,7 @@ impl Conductor {
     }
 
     fn deliver_to_client(&mut self, number: NodeNumber, from: NodeNumber, body: Body) {
-        let Some(client) = self.clients.all.get_mut(&number) else { return };
+        let Some(client) = self.clients.by_number.get_mut(&number) else { return };
         match (&client.condition, &mut client.process) {
             (Condition::Paused, _) => client.inbox.push((from, body)),
             (_, Some(process)) => process.receive(from, body),
@@ -358,7 +359,7 @@ impl Conductor {
         }
         let own = inboxes.remove(&CLIENT).unwrap_or_default();
         round.run_client(CLIENT, &mut self.client, self.now, own);
-        for (number, client) in &mut self.clients.all {
+        for (number, client) in &mut self.clients.by_number {
             let packets = inboxes.remove(number).unwrap_or_default();
             match (&client.condition, &mut client.process) {
                 (Condition::Up, Some(process)) => {

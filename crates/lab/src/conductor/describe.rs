@@ -18,14 +18,14 @@ impl Fields {
         self
     }
 
-    fn vote(self, name: &str, vote: Option<&pb::Vote>) -> Fields {
+    fn add_vote(self, name: &str, vote: Option<&pb::Vote>) -> Fields {
         match vote {
             Some(vote) => self.add(name, vote.term),
             None => self,
         }
     }
 
-    fn log_id(self, name: &str, id: Option<&pb::LogId>) -> Fields {
+    fn add_log_id(self, name: &str, id: Option<&pb::LogId>) -> Fields {
         match id {
             Some(id) => self.add(name, format!("{} (term {})", id.index, id.term)),
             None => self.add(name, "none"),
@@ -33,9 +33,9 @@ impl Fields {
     }
 }
 
-/// Copies the data into `Bytes`, which the nodes decode too. Decoding from another buffer type
-/// would duplicate the generated code.
-fn bytes(data: &[u8]) -> Bytes {
+/// Copies the data into `Bytes`, the buffer type from which the nodes decode. Another buffer type
+/// would monomorphise the decoders a second time.
+fn copy_to_bytes(data: &[u8]) -> Bytes {
     Bytes::copy_from_slice(data)
 }
 
@@ -48,13 +48,13 @@ pub(super) struct Description {
 /// Describes `body`. For a response, `request_kind` is the kind of its request.
 pub(super) fn describe(body: &Body, request_kind: Option<MessageKind>) -> Description {
     let (message, raft) = match body {
-        Body::PeerRequest { data, .. } => match pb::PeerRequest::decode(bytes(data)) {
+        Body::PeerRequest { data, .. } => match pb::PeerRequest::decode(copy_to_bytes(data)) {
             Ok(pb::PeerRequest { request: Some(request), .. }) => {
                 (describe_request(&request), raft_request(&request))
             }
             _ => (message(MessageKind::Other, false, Fields(Vec::new())), None),
         },
-        Body::PeerAnswer { data, .. } => match pb::PeerResponse::decode(bytes(data)) {
+        Body::PeerAnswer { data, .. } => match pb::PeerResponse::decode(copy_to_bytes(data)) {
             Ok(pb::PeerResponse { response: Some(response), .. }) => {
                 (describe_response(&response, request_kind), raft_response(&response))
             }
@@ -111,35 +111,37 @@ fn describe_request(request: &Request) -> Message {
                 false => MessageKind::Append,
             };
             let fields = fields
-                .vote("term", append.vote.as_ref())
-                .log_id("previous entry", append.prev_log_id.as_ref())
+                .add_vote("term", append.vote.as_ref())
+                .add_log_id("previous entry", append.prev_log_id.as_ref())
                 .add("entries", append.entries.len())
-                .log_id("leader commit", append.leader_commit.as_ref())
+                .add_log_id("leader commit", append.leader_commit.as_ref())
                 .add("quorum silent for (ms)", append.quorum_silence_millis);
             (kind, fields)
         }
         Request::Vote(vote) => (
             MessageKind::Vote,
             fields
-                .vote("term", vote.vote.as_ref())
-                .log_id("last entry", vote.last_log_id.as_ref())
+                .add_vote("term", vote.vote.as_ref())
+                .add_log_id("last entry", vote.last_log_id.as_ref())
                 .add("leadership transfer", vote.leadership_transfer),
         ),
         Request::PreVote(vote) => (
             MessageKind::PreVote,
-            fields.vote("term", vote.vote.as_ref()).log_id("last entry", vote.last_log_id.as_ref()),
+            fields
+                .add_vote("term", vote.vote.as_ref())
+                .add_log_id("last entry", vote.last_log_id.as_ref()),
         ),
         Request::Snapshot(chunk) => (
             MessageKind::Snapshot,
             fields
-                .vote("term", chunk.vote.as_ref())
-                .log_id("up to entry", chunk.last_log_id.as_ref())
+                .add_vote("term", chunk.vote.as_ref())
+                .add_log_id("up to entry", chunk.last_log_id.as_ref())
                 .add("offset", chunk.offset)
                 .add("bytes", chunk.data.len())
                 .add("last chunk", chunk.done),
         ),
         Request::TransferLeader(transfer) => {
-            (MessageKind::TransferLeader, fields.vote("term", transfer.from.as_ref()))
+            (MessageKind::TransferLeader, fields.add_vote("term", transfer.from.as_ref()))
         }
         Request::Propose(propose) => {
             (MessageKind::Propose, fields.add("commands", propose.commands.len()))
@@ -172,25 +174,28 @@ fn describe_response(response: &Response, request_kind: Option<MessageKind>) -> 
         Response::AppendEntries(answer) => {
             let fields = fields.add("result", answer.kind().as_str_name().to_ascii_lowercase());
             let fields = match &answer.matching {
-                Some(id) => fields.log_id("matching", Some(id)),
+                Some(id) => fields.add_log_id("matching", Some(id)),
                 None => fields,
             };
-            (request_kind.unwrap_or(MessageKind::Append), fields.vote("term", answer.vote.as_ref()))
+            (
+                request_kind.unwrap_or(MessageKind::Append),
+                fields.add_vote("term", answer.vote.as_ref()),
+            )
         }
         Response::Vote(answer) => (
             MessageKind::Vote,
-            fields.add("granted", answer.granted).vote("term", answer.vote.as_ref()),
+            fields.add("granted", answer.granted).add_vote("term", answer.vote.as_ref()),
         ),
         Response::PreVote(answer) => (
             MessageKind::PreVote,
-            fields.add("granted", answer.granted).vote("term", answer.vote.as_ref()),
+            fields.add("granted", answer.granted).add_vote("term", answer.vote.as_ref()),
         ),
         Response::Snapshot(answer) => {
-            (MessageKind::Snapshot, fields.vote("term", answer.vote.as_ref()))
+            (MessageKind::Snapshot, fields.add_vote("term", answer.vote.as_ref()))
         }
         Response::FetchState(chunk) => (
             MessageKind::Snapshot,
-            fields.log_id("up to entry", chunk.applied.as_ref()).add("bytes", chunk.data.len()),
+            fields.add_log_id("up to entry", chunk.applied.as_ref()).add("bytes", chunk.data.len()),
         ),
         Response::TransferLeader(_) => (MessageKind::TransferLeader, fields),
         Response::Propose(answer) => {
@@ -222,7 +227,7 @@ fn describe_rpc(body: &Body) -> Message {
 }
 
 /// Describes a log entry like the command that a client would type.
-pub(super) fn command(change: &Change) -> String {
+pub(super) fn format_command(change: &Change) -> String {
     const CHARS_MAX: usize = 60;
     let text = |bytes: &[u8]| {
         let text = String::from_utf8_lossy(bytes);
@@ -264,6 +269,6 @@ pub(super) fn command(change: &Change) -> String {
 pub(super) fn grants_vote(body: &Body) -> bool {
     let Body::PeerAnswer { data, .. } = body else { return false };
     let response =
-        pb::PeerResponse::decode(bytes(data)).ok().and_then(|response| response.response);
+        pb::PeerResponse::decode(copy_to_bytes(data)).ok().and_then(|response| response.response);
     matches!(response, Some(Response::Vote(response)) if response.granted)
 }

@@ -1,6 +1,6 @@
-//! Records the recent part of the run for the space-time diagram: messages and their responses, the
-//! states of nodes and clients, faults, and a snapshot of the cluster after each change. It does
-//! not affect the run.
+//! Records the recent part of the run for the space-time diagram, without affecting the run. It
+//! keeps messages and their responses, the states of nodes and clients, faults, and a snapshot of
+//! the cluster after each change.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -14,11 +14,11 @@ use crate::protocol::{
 };
 use crate::queries::diagram::{Diagram, Exchange, TimeRange};
 
-/// The maximum length of each list.
+/// The maximum number of entries in each of the recorder's queues.
 const HISTORY_MAX: usize = 4_000;
 /// How many routine exchanges (heartbeats and probes) are kept, and how many exchanges are searched
 /// to match a response to its request.
-const RECENT_EXCHANGES: usize = 300;
+const RECENT_EXCHANGES_MAX: usize = 300;
 /// The maximum number of exchanges in a diagram.
 const SHOWN_EXCHANGES_MAX: usize = 600;
 
@@ -40,7 +40,7 @@ pub(super) struct DiagramRecorder {
     states: VecDeque<(Nanos, NodeNumber, String, u64)>,
     latest_states: BTreeMap<NodeNumber, (String, u64)>,
     faults: VecDeque<Record>,
-    cuts: VecDeque<CutLinks>,
+    cut_link_history: VecDeque<CutLinks>,
     /// The vote rejections of this round whose responses have not been sent yet.
     vote_rejections: Vec<Record>,
     /// Replication progress, by leader and follower, with the leader's term.
@@ -55,7 +55,7 @@ pub(super) fn millis(time: Nanos) -> f64 {
     time as f64 / MILLISECOND as f64
 }
 
-/// Whether this is a heartbeat or a probe, for which the diagram draws no arrow.
+/// Whether the message is a heartbeat or a probe, for which the diagram draws no arrow.
 fn is_routine(flight: &Flight) -> bool {
     flight.message.kind == MessageKind::Heartbeat || flight.message.is_probe()
 }
@@ -64,9 +64,10 @@ fn is_success(flight: &Flight) -> bool {
     flight.raft == Some(RaftMessage::AppendResponse(AppendResult::Success))
 }
 
-/// Makes room in a full diagram, so that the retries during a long partition do not displace the
-/// election before them. Drops the oldest pre-votes, lost requests and failed campaigns, except for
-/// the first and the last of each series. `has_won` tells whether a node has led a term.
+/// Removes retries from a diagram with too many exchanges, so that the retries during a long
+/// partition do not displace the preceding election. Drops the oldest pre-votes, lost requests and
+/// failed campaigns, except for the first and the last of each series. `has_won` returns whether a
+/// node was the leader in a term.
 fn drop_retries(exchanges: &mut Vec<&Exchange>, has_won: impl Fn(NodeNumber, u64) -> bool) {
     let excess = exchanges.len().saturating_sub(SHOWN_EXCHANGES_MAX);
     if excess == 0 {
@@ -76,7 +77,8 @@ fn drop_retries(exchanges: &mut Vec<&Exchange>, has_won: impl Fn(NodeNumber, u64
     for Exchange { request, .. } in exchanges.iter() {
         let Flight { from, to, lost, message, .. } = request;
         let content = match request.raft {
-            // Each campaign has a different term, so group failed campaigns without it.
+            // Each campaign has a different term, so ignore the term when grouping failed
+            // campaigns.
             Some(RaftMessage::RequestVote { term, .. })
                 if message.kind == MessageKind::Vote && !has_won(*from, term) =>
             {
@@ -90,7 +92,7 @@ fn drop_retries(exchanges: &mut Vec<&Exchange>, has_won: impl Fn(NodeNumber, u64
     let inner = series.values().filter_map(|all| all.get(1..all.len() - 1));
     let mut repeats: Vec<&Flight> = inner.flatten().copied().collect();
     repeats.sort_by_key(|it| it.sent);
-    // The requests of a round are sent at the same time, and are dropped together.
+    // The requests of one broadcast have the same send time, so this cutoff drops them together.
     let until = repeats.get(excess - 1).map_or(Nanos::MAX, |it| it.sent);
     let dropped: BTreeSet<PacketId> =
         repeats.iter().filter(|it| it.sent <= until).map(|it| it.id).collect();
@@ -147,7 +149,7 @@ impl DiagramRecorder {
             self.mark_changed(flight.sent);
             return push_bounded(&mut self.exchanges, HISTORY_MAX, exchange);
         }
-        push_bounded(&mut self.routine_exchanges, RECENT_EXCHANGES, exchange);
+        push_bounded(&mut self.routine_exchanges, RECENT_EXCHANGES_MAX, exchange);
         if flight.message.kind == MessageKind::Heartbeat
             && self.heartbeats.back() != Some(&(flight.sent, flight.from))
         {
@@ -162,7 +164,9 @@ impl DiagramRecorder {
         let is_it = |it: &Exchange| {
             (it.call, it.request.from) == (call, response.to) && it.answer.is_none()
         };
-        let Some(back) = list.iter().rev().take(RECENT_EXCHANGES).position(is_it) else { return };
+        let Some(back) = list.iter().rev().take(RECENT_EXCHANGES_MAX).position(is_it) else {
+            return;
+        };
         let index = list.len() - 1 - back;
         list[index].answer = Some(response.clone());
         if response.raft == Some(RaftMessage::VoteResponse { is_granted: false }) {
@@ -225,8 +229,8 @@ impl DiagramRecorder {
         }
     }
 
-    /// Records when a message actually arrived or was lost, which faults may have changed since it
-    /// was sent.
+    /// Records the actual time at which a message arrived or was lost. A fault injected after the
+    /// send may have changed the predicted outcome.
     fn on_delivered_or_lost(&mut self, id: PacketId, at: Nanos, is_lost: bool) {
         let mut recent =
             self.routine_exchanges.iter_mut().rev().chain(self.exchanges.iter_mut().rev());
@@ -260,7 +264,7 @@ impl DiagramRecorder {
         Some((lab, flights.filter(|it| (it.sent..it.arrives).contains(&time)).cloned().collect()))
     }
 
-    /// The time since which nothing has been evicted from the recording.
+    /// The earliest time from which the recording is complete. Older data may have been evicted.
     fn retained_from(&self) -> Nanos {
         let exchange = self.exchanges.front().filter(|_| self.exchanges.len() == HISTORY_MAX);
         let moment = self.snapshots.front().filter(|_| self.snapshots.len() == HISTORY_MAX);
@@ -281,9 +285,9 @@ impl Conductor {
         diagram.vote_rejections.clear();
         let links: Vec<_> =
             lab.links.iter().filter(|it| it.cut).map(|it| [it.from, it.to]).collect();
-        if diagram.cuts.back().is_none_or(|latest| latest.links != links) {
+        if diagram.cut_link_history.back().is_none_or(|latest| latest.links != links) {
             push_bounded(
-                &mut diagram.cuts,
+                &mut diagram.cut_link_history,
                 HISTORY_MAX,
                 CutLinks { time_ms: millis(self.now), links },
             );
@@ -337,7 +341,7 @@ impl Conductor {
         json["kept_from_ms"] = millis(diagram.retained_from()).into();
         json["messages_from_ms"] = millis(begin).into();
         json["states"] = diagram.states.iter().map(state).collect();
-        json["cuts"] = json!(diagram.cuts);
+        json["cuts"] = json!(diagram.cut_link_history);
         json["heartbeats"] =
             heartbeats.map(|(at, node)| json!([millis(*at), node])).collect::<Value>();
         let exchanges = inside[omitted..].iter().copied().cloned().collect();

@@ -1,5 +1,5 @@
-//! Labels for log entries. A node's events contain no values, so a put gets its label from the
-//! client's request: the call maps to a command ID, which maps to an index and a term.
+//! Display labels for log entries. A node's events contain no values, so a put gets its label from
+//! the client's request: the call maps to a command ID, which maps to an index and a term.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,8 @@ const LATEST_LEADER: NodeNumber = 0;
 
 #[derive(Default)]
 pub(super) struct EntryLabels {
-    /// See [`Lab::set_up`](crate::protocol::Lab::set_up).
+    /// The index after the last entry that bootstraps the cluster; see
+    /// [`Lab::set_up`](crate::protocol::Lab::set_up).
     pub(super) bootstrap_end: u64,
     /// Whether one of the bootstrap entries publishes a member's name.
     has_published_member: bool,
@@ -50,8 +51,11 @@ impl EntryLabels {
             }
             Event::Note(Note::Entry { index, term, command, change }) => {
                 self.extend_bootstrap(*index, change);
-                let label =
-                    self.commands.get(command).cloned().unwrap_or_else(|| labels::entry(change));
+                let label = self
+                    .commands
+                    .get(command)
+                    .cloned()
+                    .unwrap_or_else(|| labels::default_entry_label(change));
                 insert_bounded(&mut self.entries, (*index, *term, node), label.clone());
                 insert_bounded(&mut self.entries, (*index, *term, LATEST_LEADER), label);
             }
@@ -72,13 +76,13 @@ impl EntryLabels {
         }
     }
 
-    /// Forgets a call that has ended.
+    /// Removes the label of a call that has finished.
     pub(super) fn on_call_end(&mut self, caller: ClientCall) {
         self.calls.remove(&caller);
     }
 
     /// The label of an entry in the log of `node`, or an empty string if it is unknown.
-    pub(super) fn entry(&self, node: NodeNumber, index: u64, term: u64) -> String {
+    pub(super) fn entry_label(&self, node: NodeNumber, index: u64, term: u64) -> String {
         let of = |leader| self.entries.get(&(index, term, leader));
         of(node).or_else(|| of(LATEST_LEADER)).cloned().unwrap_or_default()
     }
@@ -88,10 +92,10 @@ impl EntryLabels {
     }
 
     /// The labels of the last entries of a node's log.
-    pub(super) fn tail(&self, node: NodeNumber, log: &LogView) -> Vec<String> {
+    pub(super) fn tail_labels(&self, node: NodeNumber, log: &LogView) -> Vec<String> {
         let indexes =
             log.next_index().saturating_sub(LOG_TAIL_ENTRIES).max(log.first)..log.next_index();
-        indexes.map(|index| self.entry(node, index, log.term(index).unwrap_or(0))).collect()
+        indexes.map(|index| self.entry_label(node, index, log.term(index).unwrap_or(0))).collect()
     }
 }
 
@@ -122,7 +126,7 @@ mod tests {
             let entry = Note::Entry { index: 9, term: 3, command, change: Change::Other };
             labels.on_event(leader, &Event::Note(entry), None);
         }
-        let all = [1, 2, 3].map(|node| labels.entry(node, 9, 3));
+        let all = [1, 2, 3].map(|node| labels.entry_label(node, 9, 3));
         assert_eq!(all, ["seat=bob", "seat=ada", "seat=bob"]);
     }
 }

@@ -1,5 +1,5 @@
-//! Serializes an experiment: its settings and initial disks, and the user's actions with their
-//! times. Everything else follows from the seed, so a replay is deterministic.
+//! Serializes an experiment: its settings, initial disks, and the user's timestamped actions.
+//! Everything else follows from the seed, so a replay is deterministic.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ const VERSION: u32 = 1;
 /// The version of links that contain `packed_disks`. A release that reads only version 1 would
 /// ignore the disks.
 const PACKED_VERSION: u32 = 2;
-const TOO_MUCH_DATA: &str = "this cluster started with too much data for a link: save the \
+const LINK_TOO_LARGE_ERROR: &str = "this cluster started with too much data for a link: save the \
                              experiment as a file instead, or start over with empty disks";
 /// How many digits of the trace hash a link contains; enough to detect that a replay has diverged.
 const LINK_HASH_DIGITS: usize = 16;
@@ -32,19 +32,20 @@ pub(super) struct Experiment {
     settings: Settings,
     #[serde(default)]
     memory: Option<String>,
-    /// The files, in base64.
+    /// The files on each node's initial disk, by name, in base64.
     #[serde(default)]
     disks: BTreeMap<NodeNumber, BTreeMap<String, String>>,
-    /// The files as [`packed::pack`] writes them, in place of `disks`.
+    /// The initial disks as encoded by [`packed::pack`]. Links use this field instead of `disks`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     packed_disks: Option<String>,
     pub(super) actions: Vec<(Nanos, Action)>,
     /// The virtual time at which the experiment was saved.
     pub(super) until: Nanos,
-    /// The hash of the trace. Empty in a link to a time earlier than the link's creation.
+    /// The hash of the trace. Empty if a link ends earlier than the virtual time at which it was
+    /// created, because the hash is known only for the current time.
     pub(super) trace_hash: String,
-    /// The digest of the [outcome](super::outcome). It is absent where `trace_hash` is empty, and
-    /// in experiments of releases up to 0.4.0, which also ignore it.
+    /// The digest of the [outcome](super::outcome). Absent if `trace_hash` is empty, and in
+    /// experiments saved by releases up to 0.4.0, which also ignore this field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) outcome: Option<String>,
 }
@@ -78,12 +79,12 @@ impl Experiment {
     }
 
     /// # Errors
-    /// If the text is not a saved experiment.
+    /// Fails if `text` is not a saved experiment.
     pub(super) fn parse(text: &str) -> Result<Experiment, String> {
         let experiment: Experiment = serde_json::from_str(text)
             .map_err(|error| format!("this is not a saved experiment: {error}"))?;
         match experiment.version {
-            VERSION | PACKED_VERSION => match experiment.invalid_part() {
+            VERSION | PACKED_VERSION => match experiment.find_invalid_part() {
                 None => Ok(experiment),
                 Some(part) => Err(format!(
                     "this experiment is corrupt: the laboratory never saves such {part}; ask for \
@@ -97,9 +98,9 @@ impl Experiment {
         }
     }
 
-    /// Names a part with values that the conductor never writes and does not validate later, if
-    /// there is one.
-    fn invalid_part(&self) -> Option<&'static str> {
+    /// Validates the parts that the conductor does not check later: the node list, the order of
+    /// actions, and the commands. Returns a description of the first invalid part, if any.
+    fn find_invalid_part(&self) -> Option<&'static str> {
         let memory = self.memory.as_deref().and_then(|text| serde_json::from_str(text).ok());
         if memory.is_some_and(|memory: ClusterMetadata| !memory.is_valid()) {
             return Some("a list of nodes");
@@ -110,22 +111,22 @@ impl Experiment {
         self.actions.iter().any(|(_, action)| !is_recordable(action)).then_some("a command")
     }
 
-    pub(super) fn to_text(&self) -> Result<String, String> {
+    pub(super) fn to_json_string(&self) -> Result<String, String> {
         serde_json::to_string(self).map_err(|error| error.to_string())
     }
 
     /// An experiment for [`Experiment::to_link`], with packed disks and a short hash.
     ///
     /// # Errors
-    /// If the cluster started with too much data on its disks.
+    /// Fails if the cluster's initial disks contain too much data.
     pub(super) fn for_link(
         boot: &BootConfig,
         actions: &[(Nanos, Action)],
         until: Nanos,
         trace_hash: &str,
     ) -> Result<Experiment, String> {
-        let defaults = json(&Settings::saved_run_defaults())?;
-        // The conductor also ignores metadata that it cannot parse.
+        let defaults = to_json_value(&Settings::saved_run_defaults())?;
+        // Drop metadata that cannot be parsed, since the conductor would ignore it too.
         let memory = boot.memory.as_deref().and_then(|text| serde_json::from_str(text).ok());
         let memory = memory.map(|mut memory: Value| {
             memory
@@ -139,7 +140,7 @@ impl Experiment {
         let mut experiment = Experiment::new(&bare, actions, until, hash);
         if boot.disks.values().any(|files| !files.is_empty()) {
             experiment.version = PACKED_VERSION;
-            experiment.packed_disks = Some(packed::pack(&boot.disks).ok_or(TOO_MUCH_DATA)?);
+            experiment.packed_disks = Some(packed::pack(&boot.disks).ok_or(LINK_TOO_LARGE_ERROR)?);
         }
         Ok(experiment)
     }
@@ -147,14 +148,14 @@ impl Experiment {
     /// Serializes the experiment compactly, without default values. [`Experiment::parse`] reads the
     /// result.
     pub(super) fn to_link(&self) -> Result<String, String> {
-        let mut link = json(self)?;
-        strip_defaults(&mut link["settings"], &json(&Settings::saved_run_defaults())?);
+        let mut link = to_json_value(self)?;
+        strip_defaults(&mut link["settings"], &to_json_value(&Settings::saved_run_defaults())?);
         strip_defaults(&mut link, &serde_json::json!({ "disks": {} }));
         Ok(link.to_string())
     }
 
     /// The settings and disks with which the experiment started.
-    pub(super) fn boot(&self) -> Result<BootConfig, String> {
+    pub(super) fn boot_config(&self) -> Result<BootConfig, String> {
         let decode = |files: &BTreeMap<String, String>| -> Result<DiskImage, String> {
             let decoded = files.iter().map(|(name, text)| {
                 let bytes = STANDARD.decode(text).map_err(|error| format!("{name}: {error}"))?;
@@ -183,7 +184,7 @@ fn is_recordable(action: &Action) -> bool {
     }
 }
 
-fn json(value: &impl Serialize) -> Result<Value, String> {
+fn to_json_value(value: &impl Serialize) -> Result<Value, String> {
     serde_json::to_value(value).map_err(|error| error.to_string())
 }
 

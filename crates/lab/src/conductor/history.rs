@@ -1,4 +1,4 @@
-//! Stores the latest events and actions, but no messages.
+//! A bounded history of the latest events and actions, excluding network messages.
 
 use std::collections::VecDeque;
 
@@ -35,7 +35,7 @@ impl EventHistory {
 
     /// Returns the selected events. `members` maps member IDs to nodes.
     pub(super) fn events(&self, options: &EventsQuery, members: Vec<(u64, NodeNumber)>) -> Events {
-        // The first event has the number 1.
+        // Events are numbered from 1.
         let evicted = self.count - self.events.len() as u64;
         let limit = (options.limit as usize).clamp(1, EVENTS_MAX);
         let after = options.after.unwrap_or(self.count.saturating_sub(limit as u64));
@@ -64,7 +64,7 @@ mod tests {
     use super::*;
     use crate::protocol::{Action, LossReason};
 
-    fn numbers(history: &EventHistory, after: u64, limit: u32) -> (u64, u64, Vec<u64>) {
+    fn query_event_numbers(history: &EventHistory, after: u64, limit: u32) -> (u64, u64, Vec<u64>) {
         let options = EventsQuery { after: Some(after), limit, node: None };
         let events = history.events(&options, Vec::new());
         let numbers = events.events.iter().map(|numbered| numbered.number).collect();
@@ -76,15 +76,15 @@ mod tests {
         let mut history = EventHistory::default();
         let lost = TraceEventKind::Lost { id: 1, to: 2, why: LossReason::Cut };
         history.push(&Record { at: 0, node: 1, what: lost });
-        assert_eq!(numbers(&history, 0, 10), (0, 0, vec![]), "messages are left out");
+        assert_eq!(query_event_numbers(&history, 0, 10), (0, 0, vec![]), "messages are left out");
         let total = EVENTS_MAX as u64 + 2;
         for at in 1..=total {
             history.push(&Record { at, node: 0, what: TraceEventKind::Acted(Action::Crash(1)) });
         }
-        assert_eq!(numbers(&history, 0, 2), (4, 2, vec![3, 4]));
-        assert_eq!(numbers(&history, 4, 2), (6, 0, vec![5, 6]));
-        assert_eq!(numbers(&history, total - 1, 9), (total, 0, vec![total]));
-        assert_eq!(numbers(&history, total + 5, 9), (total, 0, vec![]));
+        assert_eq!(query_event_numbers(&history, 0, 2), (4, 2, vec![3, 4]));
+        assert_eq!(query_event_numbers(&history, 4, 2), (6, 0, vec![5, 6]));
+        assert_eq!(query_event_numbers(&history, total - 1, 9), (total, 0, vec![total]));
+        assert_eq!(query_event_numbers(&history, total + 5, 9), (total, 0, vec![]));
         let latest =
             history.events(&EventsQuery { limit: 1, ..EventsQuery::default() }, Vec::new());
         assert_eq!((latest.events[0].number, latest.missed), (total, 0));

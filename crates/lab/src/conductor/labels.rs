@@ -1,4 +1,4 @@
-//! Short labels for requests and responses, as the web UI's pictures show them.
+//! Short labels for requests and responses in the web UI's diagrams.
 
 use coracle_core::api::etcdserverpb::compare::{CompareResult, TargetUnion};
 use coracle_core::api::etcdserverpb::request_op::Request as Operation;
@@ -8,18 +8,18 @@ use coracle_core::trace::Change;
 use crate::queries::activity::{Comparison, KeyRange, Operand, Operator};
 
 /// The maximum number of bytes of a key or value in a label.
-const LABEL_BYTES: usize = 80;
+const LABEL_BYTES_MAX: usize = 80;
 
 /// A key or value as a string, truncated if it is long.
-pub(crate) fn text(bytes: &[u8]) -> String {
-    match bytes.get(..LABEL_BYTES).filter(|_| bytes.len() > LABEL_BYTES) {
+pub(crate) fn truncated_string(bytes: &[u8]) -> String {
+    match bytes.get(..LABEL_BYTES_MAX).filter(|_| bytes.len() > LABEL_BYTES_MAX) {
         Some(start) => format!("{}…", String::from_utf8_lossy(start)),
         None => String::from_utf8_lossy(bytes).into_owned(),
     }
 }
 
-pub(super) fn assignment(key: &[u8], value: &[u8]) -> String {
-    format!("{}={}", text(key), text(value))
+pub(super) fn format_key_value(key: &[u8], value: &[u8]) -> String {
+    format!("{}={}", truncated_string(key), truncated_string(value))
 }
 
 pub(super) fn key_range(key: &[u8], end: &[u8]) -> KeyRange {
@@ -27,23 +27,27 @@ pub(super) fn key_range(key: &[u8], end: &[u8]) -> KeyRange {
 }
 
 /// Formats an etcdctl command with a key range as its arguments.
-pub(super) fn command(name: &str, range: &KeyRange) -> String {
-    let key = text(&range.key);
+pub(super) fn format_range_command(name: &str, range: &KeyRange) -> String {
+    let key = truncated_string(&range.key);
     match range.end.as_slice() {
         [] => format!("{name} {key}"),
         [0] if range.key == [0] => format!("{name} \"\" --prefix"),
         [0] => format!("{name} {key} --from-key"),
         _ if range.is_prefix() => format!("{name} {key} --prefix"),
-        end => format!("{name} {key} {}", text(end)),
+        end => format!("{name} {key} {}", truncated_string(end)),
     }
 }
 
-pub(super) fn operation(operation: &RequestOp) -> String {
+pub(super) fn format_operation(operation: &RequestOp) -> String {
     match &operation.request {
-        Some(Operation::RequestPut(put)) => format!("put {} {}", text(&put.key), text(&put.value)),
-        Some(Operation::RequestRange(get)) => command("get", &key_range(&get.key, &get.range_end)),
+        Some(Operation::RequestPut(put)) => {
+            format!("put {} {}", truncated_string(&put.key), truncated_string(&put.value))
+        }
+        Some(Operation::RequestRange(get)) => {
+            format_range_command("get", &key_range(&get.key, &get.range_end))
+        }
         Some(Operation::RequestDeleteRange(del)) => {
-            command("del", &key_range(&del.key, &del.range_end))
+            format_range_command("del", &key_range(&del.key, &del.range_end))
         }
         Some(Operation::RequestTxn(_)) | None => "txn".to_owned(),
     }
@@ -71,7 +75,7 @@ pub(super) fn comparison(compare: &Compare) -> Comparison {
 pub(super) fn range_result(response: &RangeResponse) -> String {
     match (response.count, response.kvs.as_slice()) {
         (0, _) => "no such key".to_owned(),
-        (1, [only]) if !only.value.is_empty() => assignment(&only.key, &only.value),
+        (1, [only]) if !only.value.is_empty() => format_key_value(&only.key, &only.value),
         (1, _) => "1 key".to_owned(),
         (count, some) if response.more => format!("{} of {count} keys", some.len()),
         (count, _) => format!("{count} keys"),
@@ -79,7 +83,7 @@ pub(super) fn range_result(response: &RangeResponse) -> String {
 }
 
 /// The label for a log entry whose request is unknown or has no label of its own.
-pub fn entry(change: &Change) -> String {
+pub fn default_entry_label(change: &Change) -> String {
     match change {
         Change::MemberPublish { .. } | Change::ClusterVersionSet { .. } => "start-up".to_owned(),
         Change::Membership { voters, .. } => format!("{} voters", voters.len()),
@@ -89,6 +93,6 @@ pub fn entry(change: &Change) -> String {
         Change::LeaseGrant { ttl, .. } => format!("lease of {ttl} s"),
         Change::LeaseRevoke { .. } => "lease ends".to_owned(),
         Change::Txn { .. } => "txn".to_owned(),
-        other => super::describe::command(other),
+        other => super::describe::format_command(other),
     }
 }

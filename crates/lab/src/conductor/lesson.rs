@@ -1,5 +1,5 @@
-//! Support for lessons: reports the packets of the student's commands, and pauses time while the
-//! student types. Neither affects the run.
+//! Lesson support: reports the packets of the student's commands, and pauses time for input.
+//! Neither affects the run.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ pub(super) struct LessonCalls(BTreeMap<u64, (u64, Method)>);
 impl Conductor {
     /// Reports a packet that the terminal sends to `node`, or has received from it.
     pub(super) fn report_packet(&mut self, at: Nanos, node: NodeNumber, body: &Body) {
-        if self.pace.lesson == LessonMode::Off {
+        if self.pacer.lesson == LessonMode::Off {
             return;
         }
         let open = &mut self.lesson_calls.0;
@@ -50,7 +50,7 @@ impl Conductor {
             open.remove(call);
         }
         self.reports.push(Report::Packet { id, node, at, body });
-        self.pace.settle_after(at);
+        self.pacer.settle_after(at);
     }
 
     /// Whether a command is waiting for a response, in which case a lesson must not pause time.
@@ -64,6 +64,9 @@ impl Conductor {
 
     /// The virtual time at which a lesson pauses to wait for the student, if it does.
     pub(super) fn lesson_pause_time(&self) -> Option<Nanos> {
-        self.pace.lesson_pause_time().filter(|_| !self.awaits_response()).map(|at| at.max(self.now))
+        self.pacer
+            .lesson_pause_time()
+            .filter(|_| !self.awaits_response())
+            .map(|at| at.max(self.now))
     }
 }

@@ -1,5 +1,4 @@
-//! Reconstructs the nodes' Raft logs from their events, so that a log can be displayed while its
-//! node is down.
+//! Reconstructs each node's Raft log from its events, for display even while the node is down.
 
 use std::collections::BTreeMap;
 
@@ -55,7 +54,7 @@ impl RaftLogs {
         }
     }
 
-    /// Removes entries that were not durable when the node's process ended.
+    /// Removes the entries that were not yet durable when the node's process exited.
     pub(super) fn on_crash(&mut self, node: NodeNumber) {
         if let Some(log) = self.by_node.get_mut(&node) {
             truncate(log, log.durable);
@@ -67,8 +66,8 @@ impl RaftLogs {
         self.by_node.remove(&node);
     }
 
-    /// Forgets the contents of entries, because a new cluster reuses their indexes.
-    pub(super) fn forget_entries(&mut self) {
+    /// Discards the stored contents of all entries, because a new cluster reuses their indexes.
+    pub(super) fn clear_entries(&mut self) {
         self.entries.clear();
     }
 
@@ -87,7 +86,7 @@ impl RaftLogs {
         let entry = |index: u64| {
             let term = log.term(index)?;
             let change = self.entries.get(&(index, term));
-            let command = change.map_or_else(String::new, super::describe::command);
+            let command = change.map_or_else(String::new, super::describe::format_command);
             Some(LogEntry { index, term, command })
         };
         let range = from.max(log.first)..log.next_index().min(from.saturating_add(limit));
@@ -97,8 +96,8 @@ impl RaftLogs {
     }
 }
 
-/// Whether an event belongs in the trace. The remaining notes are used only for [`RaftLogs`],
-/// request tracing and the simulator.
+/// Whether an event belongs in the trace. Most `Note` events do not: they are used only by
+/// [`RaftLogs`], request tracing and the simulator.
 pub(super) fn is_traced(event: &Event) -> bool {
     match event {
         Event::Note(note) => {
@@ -114,7 +113,7 @@ pub(super) fn is_traced(event: &Event) -> bool {
     }
 }
 
-/// Removes the entries from `next_index` on.
+/// Removes the entries from index `next` on.
 fn truncate(log: &mut LogView, next: u64) {
     let mut begin = log.first;
     log.terms.retain_mut(|(_, end)| {
@@ -134,17 +133,20 @@ mod tests {
         logs.view(1)
     }
 
-    fn logged(first: u64, last: u64, term: u64) -> Event {
+    fn logged_event(first: u64, last: u64, term: u64) -> Event {
         Event::Note(Note::Logged { first, last, term })
     }
 
     #[test]
     fn a_log_grows_and_is_truncated_at_both_ends() {
         let mut logs = RaftLogs::default();
-        let log = apply_events(&mut logs, [logged(1, 3, 1), logged(4, 4, 1), logged(5, 9, 3)]);
+        let log = apply_events(
+            &mut logs,
+            [logged_event(1, 3, 1), logged_event(4, 4, 1), logged_event(5, 9, 3)],
+        );
         assert_eq!(log.terms, [(1, 5), (3, 10)]);
         assert_eq!([4, 5, 9, 10].map(|index| log.term(index)), [Some(1), Some(3), Some(3), None]);
-        let log = apply_events(&mut logs, [Event::Truncated { after: 6 }, logged(7, 8, 4)]);
+        let log = apply_events(&mut logs, [Event::Truncated { after: 6 }, logged_event(7, 8, 4)]);
         assert_eq!(log.terms, [(1, 5), (3, 7), (4, 9)]);
         let log = apply_events(&mut logs, [Event::Truncated { after: 3 }]);
         assert_eq!(log.terms, [(1, 4)]);
@@ -158,17 +160,17 @@ mod tests {
     fn a_crash_removes_entries_that_are_not_durable() {
         let mut logs = RaftLogs::default();
         let durable = Event::Note(Note::LogDurable { last: 2 });
-        apply_events(&mut logs, [logged(1, 2, 1), durable, logged(3, 5, 2)]);
+        apply_events(&mut logs, [logged_event(1, 2, 1), durable, logged_event(3, 5, 2)]);
         logs.on_crash(1);
         assert_eq!(logs.view(1).terms, [(1, 3)]);
     }
 
     #[test]
-    fn the_last_entries_are_the_default() {
+    fn a_log_query_returns_the_last_entries_by_default() {
         let mut logs = RaftLogs::default();
         let put = Change::Put { key: b"/a".into(), lease: 0 };
         let entry = Event::Note(Note::Entry { index: 9, term: 1, command: 7, change: put });
-        apply_events(&mut logs, [logged(1, 9, 1), entry]);
+        apply_events(&mut logs, [logged_event(1, 9, 1), entry]);
         let options = |from, limit| LogQuery { from, limit, ..LogQuery::default() };
         let indexes = |log: Log| log.entries.iter().map(|entry| entry.index).collect::<Vec<_>>();
         assert_eq!(logs.entries(1, &options(0, 2)).entries[1].command, "put /a");

@@ -9,7 +9,7 @@
 //! depends only on the seed and the actions, and not on the length of the rounds or on which node
 //! finished first.
 //!
-//! Actions take place between rounds, after all events that are due at the same time.
+//! Actions are executed between rounds, after all events scheduled for the same virtual time.
 
 mod actions;
 mod activity;
@@ -53,7 +53,7 @@ use self::clients::SimulatedClients;
 pub(crate) use self::clients::is_client;
 use self::experiment::{ClusterMetadata, Experiment, NodeMetadata};
 use self::history::EventHistory;
-pub use self::labels::entry as entry_label;
+pub use self::labels::default_entry_label as entry_label;
 use self::lesson::LessonCalls;
 use self::logs::RaftLogs;
 use self::network::Links;
@@ -66,7 +66,7 @@ use self::replay::Replay;
 use self::request_tracer::RequestTracer;
 use self::round::InFlightPacket;
 use self::slow_motion::Slowdown;
-pub use self::tools::{TOOLS, TOOLS_HELP, is_tool};
+pub use self::tools::{TOOL_NAMES, TOOLS_HELP, is_tool};
 use self::trace::Trace;
 use crate::client::{ClientProcess, MembershipChange};
 use crate::protocol::{
@@ -129,7 +129,7 @@ pub struct Conductor {
     boots: u64,
     /// All events up to this time have been handled.
     now: Nanos,
-    pace: Pacer,
+    pacer: Pacer,
     nodes: BTreeMap<NodeNumber, NodeState>,
     /// How many times each removed node had been started. A new node with the same number continues
     /// the count, so that its random numbers and messages are different.
@@ -142,9 +142,10 @@ pub struct Conductor {
     clients: SimulatedClients,
     /// The membership changes in progress.
     membership_changes: Vec<MembershipChange>,
-    /// See [`Action::CancelChanges`].
+    /// The timeout after which the first attempts at a membership change are cancelled; see
+    /// [`Action::CancelChanges`].
     cancel_changes: Option<u32>,
-    /// See [`Action::SelfHealing`].
+    /// Whether nodes start with self-healing enabled; see [`Action::SelfHealing`].
     self_healing: bool,
     links: Links,
     rules: rules::DisabledRules,
@@ -170,18 +171,20 @@ pub struct Conductor {
     process_logs: ProcessLogs,
     /// Traces the steps of clients' requests through the cluster.
     request_tracer: RequestTracer,
-    /// Records the data for the pictures, if the web UI displays the experiment.
+    /// Records the data for the diagrams. `None` unless the web UI displays the experiment.
     recorder: Option<ActivityRecorder>,
     lesson_calls: LessonCalls,
     queries: PendingQueries,
     checker: SafetyChecker,
-    /// See [`Lab::highest_commit`](crate::protocol::Lab::highest_commit).
+    /// The highest commit index so far; see
+    /// [`Lab::highest_commit`](crate::protocol::Lab::highest_commit).
     highest_commit: u64,
     reports: Vec<Report>,
-    /// Whether the experiment has started, or the speed was set, since the last frame.
+    /// Whether a new UI frame must be reported, because the experiment has started or the speed was
+    /// set since the last frame.
     is_frame_due: bool,
-    /// The pending [`Request::Frame`]s, each with the virtual time limit at the moment it was
-    /// handled.
+    /// The pending [`Request::Frame`]s, each with the virtual time limit that applied when the
+    /// request was handled.
     frame_requests: Vec<(u64, Nanos)>,
     sent_messages: VecDeque<Flight>,
     lost_messages: Vec<(PacketId, Nanos)>,
@@ -200,18 +203,18 @@ impl Conductor {
         Conductor::with_speed(boot, Speed::Rate(1.0))
     }
 
-    /// Also records the data for the web UI's pictures: labels, and [`Query::Activity`].
+    /// Enables recording of the data for the web UI's diagrams: labels, and [`Query::Activity`].
     #[must_use]
     pub fn with_pictures(mut self) -> Conductor {
         self.recorder = Some(ActivityRecorder::default());
         self
     }
 
-    /// Lets virtual time catch up with the `real_ms` that the user has already waited, at most
-    /// until the first election. This does not change the run.
+    /// Fast-forwards virtual time by the `real_ms` that the user has already waited for startup, at
+    /// most until the first election. This does not change the run.
     #[must_use]
     pub fn with_head_start(mut self, real_ms: f64) -> Conductor {
-        self.pace.set_head_start(real_ms);
+        self.pacer.set_head_start(real_ms);
         self
     }
 
@@ -231,7 +234,7 @@ impl Conductor {
         let seed = derive_seed(boot.settings.seed, memory.boots);
         let mut conductor = Conductor {
             now: 0,
-            pace: Pacer::new(speed),
+            pacer: Pacer::new(speed),
             nodes: BTreeMap::new(),
             removed_incarnations: BTreeMap::new(),
             initial_members: memory.initial,
@@ -293,15 +296,16 @@ impl Conductor {
         conductor
     }
 
-    /// Executes a queued [`Request::Start`] immediately; returns false if there is none. Call this
-    /// only before taking the first tasks, whose nodes are then never started.
+    /// Executes a queued [`Request::Start`] immediately, and returns false if there is none. Call
+    /// this only before taking the first tasks; the previous experiment's nodes are then never
+    /// spawned.
     pub fn skip_to_start(&mut self) -> bool {
         let index = self.requests.iter().position(|it| matches!(it, Request::Start { .. }));
         let Some(Request::Start { settings }) = index.and_then(|at| self.requests.remove(at))
         else {
             return false;
         };
-        self.start_over(BootConfig { settings, ..BootConfig::default() }, self.pace.speed);
+        self.restart_experiment(BootConfig { settings, ..BootConfig::default() }, self.pacer.speed);
         true
     }
 
@@ -312,17 +316,17 @@ impl Conductor {
 
     /// Sets the real time, in milliseconds.
     pub fn tick(&mut self, real_ms: f64) {
-        self.pace.tick(real_ms, self.now);
+        self.pacer.tick(real_ms, self.now);
     }
 
     /// Whether virtual time can advance without waiting for real time.
     pub fn is_busy(&self) -> bool {
-        self.replay.is_some() || self.pace.is_busy() || !self.requests.is_empty()
+        self.replay.is_some() || self.pacer.is_busy() || !self.requests.is_empty()
     }
 
     /// Whether time runs at full speed without a known end.
     pub fn is_free_running(&self) -> bool {
-        self.pace.is_free_running()
+        self.pacer.is_free_running()
     }
 
     /// Whether a run is being replayed.
@@ -340,7 +344,8 @@ impl Conductor {
         self.membership_changes.iter().any(|operation| operation.node() == node)
     }
 
-    /// Whether the node is a learner that waits for its promotion. Its process can be started.
+    /// Whether the node is a learner whose promotion is pending. It is already a member, so its
+    /// process can be started.
     pub fn awaits_promotion(&self, node: NodeNumber) -> bool {
         let of_node = self.membership_changes.iter().filter(|operation| operation.node() == node);
         let mut promotions =
@@ -358,7 +363,7 @@ impl Conductor {
         self.links.can_call(one, other) && self.links.can_call(other, one)
     }
 
-    /// Whether the link between two nodes is as it was at the start.
+    /// Whether the link between two nodes has no faults and still has its initial settings.
     pub fn is_link_healthy(&self, one: NodeNumber, other: NodeNumber) -> bool {
         let usual = self.boot.settings.network;
         self.are_connected(one, other) && self.links.has_settings((one, other), usual)
@@ -369,8 +374,8 @@ impl Conductor {
         let Some(request) = self.next_request() else { return false };
         match request {
             Request::Start { settings } => {
-                let speed = self.pace.speed;
-                self.start_over(BootConfig { settings, ..BootConfig::default() }, speed);
+                let speed = self.pacer.speed;
+                self.restart_experiment(BootConfig { settings, ..BootConfig::default() }, speed);
             }
             Request::Act { id, action } => {
                 let allowed = !matches!(
@@ -390,32 +395,33 @@ impl Conductor {
             }
             first @ Request::Exec { .. } => self.exec_burst(first),
             Request::Input { id, line } => {
-                self.pace.expect_request(self.now);
+                self.pacer.expect_request(self.now);
                 self.act_on_command(id, |id| Action::Input { id, line });
             }
             Request::Interrupt { id } => self.act_on_command(id, |id| Action::Interrupt { id }),
-            Request::Run { id, millis } => self.run(id, millis),
+            Request::Run { id, millis } => self.run_for(id, millis),
             Request::Speed(speed) => {
-                self.pace.set_speed(speed, self.now);
+                self.pacer.set_speed(speed, self.now);
                 self.is_frame_due = true;
             }
-            Request::SlowMotion(mode) => self.pace.slowdown = Slowdown::new(mode),
-            Request::Lesson(mode) => self.pace.lesson = mode,
-            // `next_request` already delayed this request until the messages had arrived.
+            Request::SlowMotion(mode) => self.pacer.slowdown = Slowdown::new(mode),
+            Request::Lesson(mode) => self.pacer.lesson = mode,
+            // Nothing to do: `next_request` has held this request back until the slow-motion
+            // messages arrived.
             Request::CatchUp => {}
             Request::Step(step) => {
-                self.pace.set_speed(Speed::Paused, self.now);
-                self.pace.step = Some(step);
+                self.pacer.set_speed(Speed::Paused, self.now);
+                self.pacer.step = Some(step);
             }
-            Request::Visible(visible) => self.pace.set_visible(visible, self.now),
-            Request::Frame { id } => self.frame_requests.push((id, self.limit())),
+            Request::Visible(visible) => self.pacer.set_visible(visible, self.now),
+            Request::Frame { id } => self.frame_requests.push((id, self.time_limit())),
             Request::State { id } => self.request_hashes(id),
             Request::Look { id, look: query } => self.handle_query(id, query),
-            Request::Holds { id, condition } => self.handle_holds(id, &condition),
+            Request::Holds { id, condition } => self.handle_condition_query(id, &condition),
             Request::Until { id, condition, limit_ms } => self.run_until(id, &condition, limit_ms),
             Request::Show { id, millis, speed } => self.run_paced(id, millis, speed),
-            Request::Hurry => self.pace.fast_forward(self.now),
-            Request::ShowSpeed(speed) => self.pace.set_paced_speed(speed, self.now),
+            Request::Hurry => self.pacer.fast_forward(self.now),
+            Request::ShowSpeed(speed) => self.pacer.set_paced_speed(speed, self.now),
             Request::TraceHash { id } => {
                 let hash = self.trace.hash();
                 self.respond(id, Ok(LabResponse::Text(hash)));
@@ -436,12 +442,12 @@ impl Conductor {
 
     /// Prepares to show the effects of an action in slow motion.
     fn slow_down_for(&mut self, action: &Action) {
-        self.pace.slowdown.renew_budget();
+        self.pacer.slowdown.renew_budget();
         if let Action::Crash(node) | Action::Pause(node) | Action::Isolate(node) = action
             && self.leader() == Some(*node)
         {
             let timeout = u64::from(self.boot.settings.election_ms) * crate::protocol::MILLISECOND;
-            self.pace.slowdown.expect_election(self.now, timeout);
+            self.pacer.slowdown.expect_election(self.now, timeout);
         }
     }
 
@@ -480,11 +486,11 @@ impl Conductor {
             }
             self.next_command += 1;
             self.command_ids.insert(id, ui_id);
-            if advance && self.pace.paused() {
-                self.pace.advancing_commands.insert(id);
+            if advance && self.pacer.is_paused() {
+                self.pacer.advancing_commands.insert(id);
             }
             if !advance {
-                self.pace.expect_request(self.now);
+                self.pacer.expect_request(self.now);
             }
             burst.push(action);
         }
@@ -507,39 +513,39 @@ impl Conductor {
     fn act_on_command(&mut self, ui_id: u64, make: impl FnOnce(u64) -> Action) {
         let own = self.command_ids.iter().find(|(_, page)| **page == ui_id).map(|(own, _)| *own);
         if let Some(own) = own.filter(|own| self.client.is_running(*own)) {
-            // The action does not name a node, so it cannot fail.
+            // The action targets a command and not a node, so it cannot fail.
             let _ = self.act(make(own));
         }
     }
 
-    fn run(&mut self, id: u64, millis: f64) {
+    fn run_for(&mut self, id: u64, millis: f64) {
         if !(0.0..=1e12).contains(&millis) {
             return self
                 .respond(id, Err(format!("{millis} is not a valid number of milliseconds")));
         }
         self.cancel_run();
         let end = self.now + (millis * crate::protocol::MILLISECOND as f64).round() as Nanos;
-        self.pace.run = Some((id, end));
+        self.pacer.run = Some((id, end));
     }
 
     /// Pauses time, and fails the request that was waiting for the current run to end.
     fn cancel_run(&mut self) {
-        self.pace.set_speed(Speed::Paused, self.now);
-        self.queries.until = None;
-        if let Some(former) = self.pace.end_run(self.now) {
+        self.pacer.set_speed(Speed::Paused, self.now);
+        self.queries.stop_condition = None;
+        if let Some(former) = self.pacer.end_run(self.now) {
             self.respond(former, Err("another run has replaced this one".to_owned()));
         }
     }
 
     /// Ends the experiment and begins another one.
-    fn start_over(&mut self, boot: BootConfig, speed: Speed) {
+    fn restart_experiment(&mut self, boot: BootConfig, speed: Speed) {
         let ended: Vec<NodeNumber> =
             self.nodes.values().filter(|n| n.has_process()).map(|n| n.number).collect();
         let gone: Vec<NodeNumber> = self.nodes.keys().copied().collect();
         let mut next = Conductor::with_speed(boot, speed);
         next.recorder = self.recorder.as_ref().map(|_| ActivityRecorder::default());
-        next.pace.slowdown = Slowdown::new(self.pace.slowdown.mode);
-        next.pace.lesson = self.pace.lesson.min(LessonMode::Running);
+        next.pacer.slowdown = Slowdown::new(self.pacer.slowdown.mode);
+        next.pacer.lesson = self.pacer.lesson.min(LessonMode::Running);
         let begin = std::mem::take(&mut next.tasks);
         let unwanted = gone.into_iter().filter(|node| !next.nodes.contains_key(node));
         let kill = ended.into_iter().map(|node| Task::Kill { node });
@@ -551,7 +557,7 @@ impl Conductor {
         // Fail the requests that are still pending in the old experiment.
         let over = || Err("another experiment began".to_owned());
         let waiting =
-            self.pace.run.map(|(id, _)| id).into_iter().chain(self.hash_requests.drain(..));
+            self.pacer.run.map(|(id, _)| id).into_iter().chain(self.hash_requests.drain(..));
         next.reports.extend(waiting.map(|id| Report::Done { id, result: over() }));
         let commands = self.command_ids.values();
         next.reports.extend(commands.map(|id| Report::Exit { id: *id, code: 130 }));
@@ -600,7 +606,7 @@ impl Conductor {
             snapshot_count,
             tuning,
             disk: state.disk,
-            tamper: state.tamper.take(),
+            tamper: state.pending_tampering.take(),
             force_new_cluster: std::mem::take(&mut state.force_new_cluster),
             is_wiped: state.is_wiped,
             self_healing: self_healing || state.self_healing,
@@ -613,7 +619,7 @@ impl Conductor {
         self.save_metadata();
     }
 
-    /// The members that the node gets as its initial cluster.
+    /// The members in the node's `--initial-cluster` setting.
     fn initial_cluster_of(&self, node: NodeNumber) -> Vec<NodeNumber> {
         match self.nodes.get(&node) {
             Some(state) if !state.joins_existing => self.initial_members.clone(),
@@ -679,7 +685,7 @@ impl Conductor {
     }
 }
 
-/// Derives the seed of one part of the experiment.
+/// Derives an independent seed for one component of the experiment, identified by `part`.
 fn derive_seed(seed: u64, part: u64) -> u64 {
     SplitMix64(seed ^ part.wrapping_mul(0x9e37_79b9_7f4a_7c15)).next_u64()
 }

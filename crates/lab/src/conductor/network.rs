@@ -20,8 +20,8 @@ const NANOS_PER_MICRO: Nanos = 1_000;
 pub(super) struct Links {
     seed: u64,
     pub(super) network: Network,
-    cut: BTreeSet<Direction>,
-    /// The directions that drop requests, but not responses.
+    cut_directions: BTreeSet<Direction>,
+    /// The link directions that drop requests, but still deliver responses.
     blocked_calls: BTreeSet<Direction>,
     bottlenecks: BTreeMap<Direction, Bottleneck>,
     /// The directions that drop messages above a size, with that size in bytes.
@@ -41,8 +41,18 @@ pub(super) struct Delivery {
 
 impl Links {
     pub(super) fn new(seed: u64, network: Network) -> Links {
-        let (cut, blocked_calls, bottlenecks, size_limits, overrides, random) = Default::default();
-        Links { seed, network, cut, blocked_calls, bottlenecks, size_limits, overrides, random }
+        let (cut_directions, blocked_calls, bottlenecks, size_limits, overrides, random) =
+            Default::default();
+        Links {
+            seed,
+            network,
+            cut_directions,
+            blocked_calls,
+            bottlenecks,
+            size_limits,
+            overrides,
+            random,
+        }
     }
 
     fn settings(&self, direction: Direction) -> Network {
@@ -101,7 +111,7 @@ impl Links {
     }
 
     pub(super) fn is_cut(&self, from: NodeNumber, to: NodeNumber) -> bool {
-        self.cut.contains(&(from, to))
+        self.cut_directions.contains(&(from, to))
     }
 
     /// Whether the packet is lost because its link is cut or blocks calls.
@@ -144,18 +154,18 @@ impl Links {
 
     pub(super) fn cut(&mut self, from: NodeNumber, to: NodeNumber) {
         if from != to {
-            self.cut.insert((from, to));
+            self.cut_directions.insert((from, to));
         }
     }
 
-    /// Undoes the cut of one direction.
-    pub(super) fn uncut(&mut self, from: NodeNumber, to: NodeNumber) {
-        self.cut.remove(&(from, to));
+    /// Reconnects the link direction from `from` to `to`.
+    pub(super) fn reconnect(&mut self, from: NodeNumber, to: NodeNumber) {
+        self.cut_directions.remove(&(from, to));
     }
 
     pub(super) fn restore(&mut self, one: NodeNumber, other: NodeNumber) {
         for direction in [(one, other), (other, one)] {
-            self.cut.remove(&direction);
+            self.cut_directions.remove(&direction);
             self.blocked_calls.remove(&direction);
             self.bottlenecks.remove(&direction);
             self.size_limits.remove(&direction);
@@ -166,7 +176,7 @@ impl Links {
     /// Restores all links of `node`.
     pub(super) fn restore_all(&mut self, node: NodeNumber) {
         let is_unrelated = |(from, to): &(NodeNumber, NodeNumber)| *from != node && *to != node;
-        self.cut.retain(is_unrelated);
+        self.cut_directions.retain(is_unrelated);
         self.blocked_calls.retain(is_unrelated);
         self.bottlenecks.retain(|direction, _| is_unrelated(direction));
         self.size_limits.retain(|direction, _| is_unrelated(direction));
@@ -174,7 +184,7 @@ impl Links {
     }
 
     pub(super) fn heal(&mut self) {
-        self.cut.clear();
+        self.cut_directions.clear();
         self.blocked_calls.clear();
         self.bottlenecks.clear();
         self.size_limits.clear();
@@ -185,7 +195,7 @@ impl Links {
     pub(super) fn partition(&mut self, groups: &[Vec<NodeNumber>], nodes: &[NodeNumber]) {
         let together =
             |one, other| groups.iter().any(|group| group.contains(&one) && group.contains(&other));
-        self.cut.clear();
+        self.cut_directions.clear();
         for one in nodes {
             for other in nodes {
                 if !together(*one, *other) {
@@ -198,7 +208,7 @@ impl Links {
     /// Overrides the settings of a link, in both directions.
     ///
     /// # Errors
-    /// If a number is out of range.
+    /// Fails if a value in `change` is out of range.
     pub(super) fn change_link(
         &mut self,
         one: NodeNumber,
@@ -206,7 +216,7 @@ impl Links {
         change: &NetworkChange,
     ) -> Result<(), String> {
         for direction in [(one, other), (other, one)] {
-            let changed = changed(self.settings(direction), change)?;
+            let changed = apply_network_change(self.settings(direction), change)?;
             self.overrides.insert(direction, changed);
         }
         Ok(())
@@ -214,12 +224,12 @@ impl Links {
 
     /// Changes the default settings, which apply to all links without overrides.
     pub(super) fn change_defaults(&mut self, change: &NetworkChange) -> Result<(), String> {
-        self.network = changed(self.network, change)?;
+        self.network = apply_network_change(self.network, change)?;
         Ok(())
     }
 
     /// The directions that block calls, or limit the bandwidth or the size of messages.
-    pub(super) fn restricted(&self) -> Vec<Direction> {
+    pub(super) fn restricted_directions(&self) -> Vec<Direction> {
         self.blocked_calls
             .iter()
             .chain(self.bottlenecks.keys())
@@ -231,18 +241,18 @@ impl Links {
     /// The links that are cut or have overrides.
     pub(super) fn views(&self) -> Vec<LinkView> {
         let directions: BTreeSet<Direction> =
-            self.cut.iter().chain(self.overrides.keys()).copied().collect();
+            self.cut_directions.iter().chain(self.overrides.keys()).copied().collect();
         let view = |&(from, to): &Direction| LinkView {
             from,
             to,
-            cut: self.cut.contains(&(from, to)),
+            cut: self.cut_directions.contains(&(from, to)),
             own: self.overrides.get(&(from, to)).copied(),
         };
         directions.iter().map(view).collect()
     }
 }
 
-fn changed(network: Network, change: &NetworkChange) -> Result<Network, String> {
+fn apply_network_change(network: Network, change: &NetworkChange) -> Result<Network, String> {
     let micros = |name: &str, millis: Option<f64>, old: u32| match millis {
         None => Ok(old),
         Some(millis) if (0.0..=60_000.0).contains(&millis) => Ok((millis * 1000.0).round() as u32),
@@ -270,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn a_links_random_numbers_do_not_depend_on_other_links() {
+    fn each_link_has_an_independent_random_sequence() {
         let (mut one, mut other) = (links(), links());
         other.sample_delivery(1, 3);
         other.change_link(2, 3, &NetworkChange { loss: Some(0.1), ..Default::default() }).unwrap();
@@ -280,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn partitions_cut_between_groups_and_heal() {
+    fn a_partition_separates_groups_until_healed() {
         let mut links = links();
         links.partition(&[vec![1, 2], vec![3]], &[1, 2, 3, 4]);
         assert!(!links.is_cut(1, 2) && links.is_cut(1, 3) && links.is_cut(3, 2));
@@ -290,7 +300,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_cannot_call_still_responds() {
+    fn blocking_calls_drops_requests_but_not_responses() {
         let mut links = links();
         let request = Body::PeerRequest { call: 1, member: 1, to: 2, data: Vec::new() };
         let response = Body::PeerAnswer { call: 1, data: Vec::new() };

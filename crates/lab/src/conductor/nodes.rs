@@ -9,7 +9,8 @@ use crate::protocol::{
     NodeStatus, NodeView,
 };
 
-/// A node: its process, if it has one, and the inputs that wait for it.
+/// The conductor's state for one node: its process status, faults, startup options and queued
+/// inputs.
 pub(super) struct NodeState {
     pub(super) number: NodeNumber,
     pub(super) condition: Condition,
@@ -20,12 +21,12 @@ pub(super) struct NodeState {
     pub(super) disk: DiskFaults,
     pub(super) clock_permille: u32,
     /// A fault to apply to the node's disk before its next start.
-    pub(super) tamper: Option<DiskTampering>,
+    pub(super) pending_tampering: Option<DiskTampering>,
     /// The content of the node's disk at its next start, after `wipe` or a restore.
     pub(super) image: Option<DiskImage>,
-    /// Whether its disk was wiped, and no start has succeeded since.
+    /// Whether the node's disk was wiped, and no start has succeeded since.
     pub(super) is_wiped: bool,
-    /// Whether its next start is with `--force-new-cluster`.
+    /// Whether the node's next start uses `--force-new-cluster`.
     pub(super) force_new_cluster: bool,
     /// Overrides the backend quota in the settings.
     pub(super) quota_bytes: Option<i64>,
@@ -40,11 +41,11 @@ pub(super) struct NodeState {
     pub(super) disk_lost: bool,
     /// Whether the learner becomes a voter when it has caught up.
     pub(super) auto_promote: bool,
-    /// The next time at which its process must run without a new input.
+    /// The deadline of the earliest timer in the node's process.
     pub(super) next_timer: Option<Nanos>,
     /// Inputs for the next step. A paused node's inputs are buffered until it resumes.
     pub(super) inputs: Vec<(Nanos, Input)>,
-    /// The status after its last step.
+    /// The node's status after its last step.
     pub(super) status: NodeStatus,
     /// A term, and the nodes that voted for this node in that term.
     votes: (u64, Vec<NodeNumber>),
@@ -61,7 +62,7 @@ impl NodeState {
             joins_existing,
             disk: DiskFaults { latency_us: disk_latency_us, ..DiskFaults::default() },
             clock_permille: NORMAL_RATE,
-            tamper: None,
+            pending_tampering: None,
             image: None,
             is_wiped: false,
             force_new_cluster: false,
@@ -79,7 +80,7 @@ impl NodeState {
         }
     }
 
-    /// Whether it has a process, paused or not.
+    /// Whether the node has a process, paused or not.
     pub(super) fn has_process(&self) -> bool {
         matches!(self.condition, Condition::Starting | Condition::Up | Condition::Paused)
     }
@@ -89,8 +90,8 @@ impl NodeState {
         matches!(self.condition, Condition::Starting | Condition::Up)
     }
 
-    /// The next time at which it must run.
-    pub(super) fn next_due(&self) -> Option<Nanos> {
+    /// The next time at which the node must run, for a timer or a queued input.
+    pub(super) fn next_deadline(&self) -> Option<Nanos> {
         if !self.is_running() {
             return None;
         }

@@ -1,5 +1,4 @@
-//! Records clients' reads and writes for the diagram, in the form that [`crate::linearizability`]
-//! checks.
+//! Records clients' reads and writes for the diagram, as input to [`crate::linearizability`].
 
 use std::collections::VecDeque;
 
@@ -22,12 +21,12 @@ use crate::queries::activity::{Reply, RequestOrigin};
 /// The number of operations that are kept. Checking them takes quadratic time.
 const OPERATIONS_MAX: usize = 300;
 /// The maximum number of keys that are checked in a range response.
-const ITEMS_MAX: usize = 50;
+const RANGE_KEYS_MAX: usize = 50;
 
 #[derive(Default)]
 pub(super) struct OperationHistory {
-    all: VecDeque<RecordedOperation>,
-    omitted: u64,
+    operations: VecDeque<RecordedOperation>,
+    omitted_count: u64,
 }
 
 struct RecordedOperation {
@@ -57,24 +56,24 @@ impl OperationHistory {
         };
         let mut ranges = Vec::new();
         collect_writes(&request, None, 0, &mut ranges);
-        let interval = Interval { started: origin.at, ended: Nanos::MAX, revision: 0 };
+        let interval = Interval { started_at: origin.at, ended_at: Nanos::MAX, revision: 0 };
         let operation = Operation { interval, writes: !ranges.is_empty(), ranges };
         let whole = RequestOp { request: Some(request) };
         let label = match &whole.request {
             Some(Request::RequestTxn(TxnRequest { success, .. })) if !success.is_empty() => {
-                format!("txn: {}", labels::operation(&success[0]))
+                format!("txn: {}", labels::format_operation(&success[0]))
             }
             Some(Request::RequestRange(get)) if get.serializable => {
-                labels::operation(&whole) + " (serializable)"
+                labels::format_operation(&whole) + " (serializable)"
             }
-            _ => labels::operation(&whole),
+            _ => labels::format_operation(&whole),
         };
-        if self.all.len() == OPERATIONS_MAX {
-            self.all.pop_front();
-            self.omitted += 1;
+        if self.operations.len() == OPERATIONS_MAX {
+            self.operations.pop_front();
+            self.omitted_count += 1;
         }
         let (caller, request) = ((origin.client, call), whole.request);
-        self.all.push_back(RecordedOperation {
+        self.operations.push_back(RecordedOperation {
             caller,
             origin,
             label,
@@ -86,7 +85,7 @@ impl OperationHistory {
 
     /// Records the end of a call. `data` is its response, unless the reply is an error.
     pub(super) fn on_call_end(&mut self, caller: ClientCall, reply: &Reply, data: &[u8]) {
-        let Some(it) = self.all.iter_mut().rfind(|it| it.caller == caller) else { return };
+        let Some(it) = self.operations.iter_mut().rfind(|it| it.caller == caller) else { return };
         it.reply = Some(reply.clone());
         let Some(request) = it.request.take().filter(|_| !reply.is_error) else { return };
         let response = ResponseOp {
@@ -103,7 +102,7 @@ impl OperationHistory {
             collect_reads(&request, &response, &mut ranges);
         }
         let interval =
-            Interval { started: it.origin.at, ended: reply.at, revision: reply.revision };
+            Interval { started_at: it.origin.at, ended_at: reply.at, revision: reply.revision };
         it.operation = Operation { interval, writes, ranges };
     }
 
@@ -121,16 +120,16 @@ impl OperationHistory {
                 "revision": it.operation.interval.revision.to_string(),
             })
         };
-        let operations: Vec<&Operation> = self.all.iter().map(|it| &it.operation).collect();
+        let operations: Vec<&Operation> = self.operations.iter().map(|it| &it.operation).collect();
         json!({
-            "operations": self.all.iter().map(one).collect::<Value>(),
-            "omitted_operations": self.omitted,
-            "verdict": check(&operations, self.omitted == 0),
+            "operations": self.operations.iter().map(one).collect::<Value>(),
+            "omitted_operations": self.omitted_count,
+            "verdict": check(&operations, self.omitted_count == 0),
         })
     }
 }
 
-fn branch(txn: &TxnRequest, succeeded: bool) -> impl Iterator<Item = &Request> {
+fn branch_requests(txn: &TxnRequest, succeeded: bool) -> impl Iterator<Item = &Request> {
     let operations = if succeeded { &txn.success } else { &txn.failure };
     operations.iter().filter_map(|it| it.request.as_ref())
 }
@@ -157,12 +156,12 @@ fn collect_writes(
             });
         }
         (Request::RequestTxn(txn), Some(Response::ResponseTxn(done))) => {
-            for (inner, answer) in branch(txn, done.succeeded).zip(&done.responses) {
+            for (inner, answer) in branch_requests(txn, done.succeeded).zip(&done.responses) {
                 collect_writes(inner, answer.response.as_ref(), mod_revision, ranges);
             }
         }
         (Request::RequestTxn(txn), _) => {
-            for inner in branch(txn, true).chain(branch(txn, false)) {
+            for inner in branch_requests(txn, true).chain(branch_requests(txn, false)) {
                 collect_writes(inner, None, mod_revision, ranges);
             }
         }
@@ -176,7 +175,7 @@ fn collect_reads(request: &Request, response: &ResponseOp, ranges: &mut Vec<Rang
             collect_range(get, found, ranges)
         }
         (Request::RequestTxn(txn), Some(Response::ResponseTxn(done))) => {
-            for (inner, answer) in branch(txn, done.succeeded).zip(&done.responses) {
+            for (inner, answer) in branch_requests(txn, done.succeeded).zip(&done.responses) {
                 collect_reads(inner, answer, ranges);
             }
         }
@@ -191,7 +190,7 @@ fn collect_range(get: &RangeRequest, found: &RangeResponse, ranges: &mut Vec<Ran
         mod_revision: kv.mod_revision,
         has_lease: kv.lease != 0 || get.keys_only,
     };
-    let items: Vec<KeyState> = found.kvs.iter().take(ITEMS_MAX).map(item).collect();
+    let items: Vec<KeyState> = found.kvs.iter().take(RANGE_KEYS_MAX).map(item).collect();
     if items.len() as i64 == found.count && items.is_sorted_by_key(|it| &it.key) {
         ranges.push(RangeSnapshot { range: key_range(&get.key, &get.range_end), items });
     } else {

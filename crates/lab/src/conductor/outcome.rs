@@ -1,9 +1,9 @@
 //! The digest of a run's outcome: its leader, keys, running nodes and cut links.
 //!
-//! Another release replays a run with different messages, so the trace hash differs. The digest
-//! tells whether the user still sees the same cluster at the end. It omits everything that depends
-//! on message timing: times, terms, log indexes, revisions and lease IDs. The keys are read from
-//! the leader, so a lagging follower does not change the digest.
+//! A different release replays a run with different messages, so the trace hash differs. The digest
+//! shows whether the replay still ends in the same visible cluster state. It omits everything that
+//! depends on message timing: times, terms, log indexes, revisions and lease IDs. The keys are read
+//! from the leader, so a lagging follower does not change the digest.
 //!
 //! Shared links contain the digest, so its encoding must not change.
 
@@ -32,7 +32,7 @@ pub(super) enum DigestRequest {
 impl Conductor {
     /// Computes the digest of the current state, and then responds to the request `id`.
     pub(super) fn respond_with_outcome(&mut self, id: u64, pending: DigestRequest) {
-        let node = self.most_current_node();
+        let node = self.most_up_to_date_node();
         match self.nodes.get(&node).is_some_and(|state| state.has_process()) {
             true => self.query_node(
                 node,
@@ -58,7 +58,7 @@ impl Conductor {
         let digest = self.outcome_digest(keys);
         let response = match pending {
             DigestRequest::Save(saved) => {
-                saved.with_outcome(digest).to_text().map(LabResponse::Text)
+                saved.with_outcome(digest).to_json_string().map(LabResponse::Text)
             }
             DigestRequest::Link(saved) => {
                 saved.with_outcome(digest).to_link().map(LabResponse::Text)

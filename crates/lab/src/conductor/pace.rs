@@ -7,10 +7,10 @@ use crate::protocol::{LessonMode, MILLISECOND, Nanos, SETTLE_MS, Speed, StepUnit
 
 /// How far virtual time may advance at full speed before the conductor checks the limit again.
 const FULL_SPEED_STRIDE: Nanos = 100 * MILLISECOND;
-/// After a delay, virtual time catches up with at most this much real time, in milliseconds.
+/// The maximum lag, in milliseconds of real time, that virtual time makes up after a stall.
 const LAG_MS_MAX: f64 = 100.0;
-/// The longest head start. A new cluster with the default settings starts its first election at
-/// about this time.
+/// The most virtual time that is fast-forwarded at startup. A new cluster with the default settings
+/// starts its first election at about this time.
 const HEAD_START_MAX: Nanos = 350 * MILLISECOND;
 const RATE_MIN: f64 = 0.001;
 const RATE_MAX: f64 = 4.0;
@@ -18,17 +18,18 @@ const RATE_MAX: f64 = 4.0;
 /// Paces virtual time against real time and the pending requests.
 pub(super) struct Pacer {
     pub(super) speed: Speed,
-    hidden: bool,
+    is_tab_hidden: bool,
     last_tick_ms: Option<f64>,
     /// The limit on virtual time while it is paced by real time.
     real_time_limit: Nanos,
-    /// Up to this virtual time, the run is not paced by real time. Choosing a speed cancels this.
+    /// The virtual time up to which the run is fast-forwarded at startup. Setting a speed cancels
+    /// the fast-forward.
     head_start: Nanos,
     /// The ID of the pending request to advance time, and the time at which that run ends.
     pub(super) run: Option<(u64, Nanos)>,
     /// Whether the requested run is paced at the chosen speed, rather than at full speed.
     is_paced: bool,
-    /// The terminal commands that advance time even though it is paused.
+    /// The IDs of the terminal commands that advance virtual time even while the run is paused.
     pub(super) advancing_commands: BTreeSet<u64>,
     pub(super) step: Option<StepUnit>,
     pub(super) slowdown: Slowdown,
@@ -41,7 +42,7 @@ impl Pacer {
     pub(super) fn new(speed: Speed) -> Pacer {
         Pacer {
             speed,
-            hidden: false,
+            is_tab_hidden: false,
             last_tick_ms: None,
             real_time_limit: 0,
             head_start: 0,
@@ -71,7 +72,7 @@ impl Pacer {
     }
 
     pub(super) fn set_visible(&mut self, visible: bool, now: Nanos) {
-        self.hidden = !visible;
+        self.is_tab_hidden = !visible;
         self.real_time_limit = now;
         self.last_tick_ms = None;
     }
@@ -102,8 +103,8 @@ impl Pacer {
         self.run.take().map(|(id, _)| id)
     }
 
-    /// Advances the limit by the elapsed real time, but only a bounded amount ahead of nodes that
-    /// lag.
+    /// Advances the virtual time limit by the elapsed real time. The limit stays within a bounded
+    /// distance of `now`, in case the nodes cannot keep up.
     pub(super) fn tick(&mut self, real_ms: f64, now: Nanos) {
         let passed = self.last_tick_ms.map_or(0.0, |last| (real_ms - last).max(0.0));
         self.last_tick_ms = Some(real_ms);
@@ -114,13 +115,14 @@ impl Pacer {
             (self.real_time_limit.max(now) + stride(passed)).min(now + stride(LAG_MS_MAX));
     }
 
-    /// The rate of slow motion, if it applies now. A speed above real time overrides it.
+    /// The slow-motion rate, if slow motion is active. A speed above real time overrides slow
+    /// motion.
     pub(super) fn slow_rate(&self, now: Nanos) -> Option<f64> {
         let Speed::Rate(rate) = self.speed else { return None };
-        self.slowdown.rate(now).filter(|slow| rate <= 1.0 && *slow < rate && !self.hidden)
+        self.slowdown.rate(now).filter(|slow| rate <= 1.0 && *slow < rate && !self.is_tab_hidden)
     }
 
-    /// Prepares slow motion for a request that a command may send now.
+    /// Starts slow motion early, because a terminal command may be about to send a request.
     pub(super) fn expect_request(&mut self, now: Nanos) {
         self.change_slow_motion(now, |slow| slow.expect_request(now));
     }
@@ -133,18 +135,18 @@ impl Pacer {
     fn change_slow_motion(&mut self, now: Nanos, change: impl FnOnce(&mut Slowdown)) {
         let before = self.slow_rate(now).unwrap_or(f64::MAX);
         change(&mut self.slowdown);
-        // Revoke the time that the last tick granted at the old rate, or the message would arrive
-        // at once.
+        // Revoke the virtual time that the last tick granted at the faster rate. Otherwise the
+        // message would arrive before slow motion took effect.
         if self.slow_rate(now).is_some_and(|rate| rate < before / 2.0) {
             self.real_time_limit = now;
         }
     }
 
-    /// If `is_requested`, advances the limit to the arrival of the messages shown in slow motion.
-    /// Returns whether they are still in flight.
-    pub(super) fn catch_up(&mut self, is_requested: bool, now: Nanos) -> bool {
+    /// If `is_requested`, skips the current slow motion by advancing the limit to the arrival of
+    /// its messages. Returns whether those messages are still in flight.
+    pub(super) fn skip_slow_motion(&mut self, is_requested: bool, now: Nanos) -> bool {
         let is_slow = is_requested && self.run.is_none() && self.slow_rate(now).is_some();
-        let arrival = self.slowdown.arrival(now).filter(|_| is_slow);
+        let arrival = self.slowdown.arrival_time(now).filter(|_| is_slow);
         self.real_time_limit = self.real_time_limit.max(arrival.unwrap_or(0));
         self.settle_until = self.settle_until.max(arrival.unwrap_or(0));
         self.slowdown.is_skipped |= arrival.is_some();
@@ -163,7 +165,7 @@ impl Pacer {
         (self.lesson == LessonMode::Waiting && !is_asked).then_some(self.settle_until)
     }
 
-    pub(super) fn paused(&self) -> bool {
+    pub(super) fn is_paused(&self) -> bool {
         self.speed == Speed::Paused
     }
 
@@ -175,7 +177,7 @@ impl Pacer {
         }
         let limit = match self.speed {
             _ if self.step.is_some() || !self.advancing_commands.is_empty() => Nanos::MAX,
-            _ if self.hidden => now,
+            _ if self.is_tab_hidden => now,
             Speed::Paused => now,
             Speed::Rate(_) => self.real_time_limit.max(self.head_start).max(now),
             Speed::Full => now + FULL_SPEED_STRIDE,
@@ -185,7 +187,7 @@ impl Pacer {
 
     /// Whether virtual time can advance without waiting for real time.
     pub(super) fn is_busy(&self) -> bool {
-        self.has_advance_request() || (self.is_free_running() && !self.hidden)
+        self.has_advance_request() || (self.is_free_running() && !self.is_tab_hidden)
     }
 
     /// Whether time runs at full speed without a known end.
@@ -217,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn a_head_start_has_a_bound_and_ends_when_a_speed_is_chosen() {
+    fn head_start_is_capped_and_cancelled_by_setting_a_speed() {
         let mut pace = Pacer::new(Speed::Rate(1.0));
         pace.set_head_start(9000.0);
         pace.tick(9000.0, 0);
@@ -245,11 +247,11 @@ mod tests {
         assert_eq!((pace.limit(0), pace.is_busy()), (10 * MILLISECOND, false));
         pace.tick(1020.0, 10 * MILLISECOND);
         assert_eq!(pace.limit(10 * MILLISECOND), 12 * MILLISECOND);
-        assert_eq!((pace.end_run(12 * MILLISECOND), pace.paused()), (Some(1), true));
+        assert_eq!((pace.end_run(12 * MILLISECOND), pace.is_paused()), (Some(1), true));
     }
 
     #[test]
-    fn a_speed_for_a_run_that_has_ended_leaves_time_paused() {
+    fn setting_the_speed_of_a_finished_run_leaves_time_paused() {
         let mut pace = Pacer::new(Speed::Paused);
         pace.run = Some((1, MILLISECOND));
         pace.pace_run(Speed::Rate(1.0), 0);
@@ -257,11 +259,11 @@ mod tests {
         assert_eq!(pace.speed, Speed::Rate(2.0));
         pace.end_run(MILLISECOND);
         pace.set_paced_speed(Speed::Full, MILLISECOND);
-        assert!(pace.paused());
+        assert!(pace.is_paused());
     }
 
     #[test]
-    fn speeds_have_bounds() {
+    fn speed_is_clamped_to_the_maximum_rate() {
         let mut pace = Pacer::new(Speed::Paused);
         pace.set_speed(Speed::Rate(1000.0), 0);
         assert_eq!(pace.speed, Speed::Rate(4.0));

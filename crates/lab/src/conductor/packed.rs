@@ -17,14 +17,15 @@ use flate2::write::DeflateEncoder;
 use super::DiskImage;
 use crate::protocol::NodeNumber;
 
-/// The maximum length of the string. Some browsers and programs truncate longer URLs.
-const TEXT_BYTES_MAX: usize = 64_000;
+/// The maximum length of the packed string. Some browsers and programs truncate longer URLs.
+const PACKED_BYTES_MAX: usize = 64_000;
 /// The maximum total size of the files. A short string could otherwise expand to gigabytes.
 const FILES_BYTES_MAX: usize = 32 * 1024 * 1024;
-/// The maximum number of files. An empty one takes three bytes here, and many more in memory.
+/// The maximum number of files. An empty file takes only three bytes when encoded, but many more in
+/// memory.
 const FILES_MAX: usize = 10_000;
-/// The marker of a run of zeros. It is followed by the number of further zeros.
-const ZEROS: [u8; 8] = [0; 8];
+/// The marker that starts a run of zeros. It is followed by the number of additional zeros.
+const ZERO_RUN_MARKER: [u8; 8] = [0; 8];
 
 type Disks = BTreeMap<NodeNumber, DiskImage>;
 
@@ -41,7 +42,8 @@ pub(super) fn pack(disks: &Disks) -> Option<String> {
     let bytes = postcard::to_stdvec(&files).ok().filter(|bytes| bytes.len() <= FILES_BYTES_MAX)?;
     let mut encoder = DeflateEncoder::new(Vec::new(), Compression::best());
     encoder.write_all(&run_length_encode(&bytes)?).ok()?;
-    Some(STANDARD_NO_PAD.encode(encoder.finish().ok()?)).filter(|text| text.len() <= TEXT_BYTES_MAX)
+    Some(STANDARD_NO_PAD.encode(encoder.finish().ok()?))
+        .filter(|text| text.len() <= PACKED_BYTES_MAX)
 }
 
 /// Unpacks a string from [`pack`], or returns `None` if it is corrupt.
@@ -61,10 +63,11 @@ pub(super) fn unpack(text: &str) -> Option<Disks> {
     Some(disks)
 }
 
-/// Splits the bytes after the first [`ZEROS`].
+/// Splits the bytes after the first [`ZERO_RUN_MARKER`].
 fn split_after_zeros(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
-    let start = bytes.windows(ZEROS.len()).position(|window| window == ZEROS)?;
-    Some(bytes.split_at(start + ZEROS.len()))
+    let start =
+        bytes.windows(ZERO_RUN_MARKER.len()).position(|window| window == ZERO_RUN_MARKER)?;
+    Some(bytes.split_at(start + ZERO_RUN_MARKER.len()))
 }
 
 fn run_length_encode(mut bytes: &[u8]) -> Option<Vec<u8>> {
@@ -96,7 +99,7 @@ fn run_length_decode(mut encoded: &[u8]) -> Option<Vec<u8>> {
 mod tests {
     use super::*;
 
-    fn disks(bytes: Vec<u8>) -> Disks {
+    fn disks_with_content(bytes: Vec<u8>) -> Disks {
         let image = DiskImage::from([("db".to_owned(), bytes), ("empty".to_owned(), Vec::new())]);
         Disks::from([(1, image.clone()), (3, image)])
     }
@@ -105,7 +108,7 @@ mod tests {
     fn zero_runs_of_any_length_and_position_round_trip() {
         for length in (0..20).chain([135, 136, 70_000]) {
             let zeros = vec![0; length];
-            let disks = disks([&zeros[..], &[7], &zeros, &[1, 0, 2], &zeros].concat());
+            let disks = disks_with_content([&zeros[..], &[7], &zeros, &[1, 0, 2], &zeros].concat());
             assert_eq!(unpack(&pack(&disks).unwrap()), Some(disks), "{length} zeros");
         }
     }
@@ -113,16 +116,16 @@ mod tests {
     /// Links that users have already shared contain this format.
     #[test]
     fn the_format_does_not_change() {
-        let expected = disks([&[5][..], &[0; 300], &[6]].concat());
+        let expected = disks_with_content([&[5][..], &[0; 300], &[6]].concat());
         assert_eq!(unpack("Y2FKSWJcx8TKAAVLmNiAIsyoIqypuQUllYwMEJqZAQA"), Some(expected));
     }
 
     #[test]
     fn corrupt_and_oversized_input_is_rejected() {
-        let text = pack(&disks((0..=255).collect())).unwrap();
+        let text = pack(&disks_with_content((0..=255).collect())).unwrap();
         assert_eq!(unpack(&text[..text.len() / 8 * 4]), None);
         assert_eq!(unpack("%"), None);
-        let endless = [&ZEROS[..], &postcard::to_stdvec(&u32::MAX).unwrap()].concat();
+        let endless = [&ZERO_RUN_MARKER[..], &postcard::to_stdvec(&u32::MAX).unwrap()].concat();
         assert_eq!(run_length_decode(&endless), None);
     }
 }

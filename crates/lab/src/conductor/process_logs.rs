@@ -1,5 +1,4 @@
-//! The log output of each node's process, for the `logs` command. It is kept after the process
-//! exits.
+//! The log output of each node's process, kept after it exits, for the `logs` command.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -18,7 +17,7 @@ impl ProcessLogs {
         lines.drain(..lines.len().saturating_sub(LINES_MAX));
     }
 
-    pub(super) fn text(&self, node: NodeNumber) -> String {
+    pub(super) fn contents(&self, node: NodeNumber) -> String {
         self.0.get(&node).into_iter().flatten().map(String::as_str).collect()
     }
 }

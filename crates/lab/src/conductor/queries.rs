@@ -1,4 +1,4 @@
-//! Serves queries, and runs until a condition holds.
+//! Serves the web UI's queries, and advances time until a condition holds.
 //!
 //! The conductor serves a query from its own state where it can. Otherwise the host queries the
 //! node's process ([`Task::Query`]) without stepping it.
@@ -28,7 +28,7 @@ pub(super) struct PendingQueries {
     /// The condition being evaluated: its request ID, the number of outstanding query results, and
     /// whether all results so far have matched.
     evaluation: Option<(u64, usize, bool)>,
-    pub(super) until: Option<StopCondition>,
+    pub(super) stop_condition: Option<StopCondition>,
 }
 
 pub(super) enum QueryPurpose {
@@ -44,7 +44,7 @@ pub(super) enum QueryPurpose {
 pub(super) struct StopCondition {
     id: u64,
     condition: Condition,
-    started: Nanos,
+    started_at: Nanos,
     limit_ms: f64,
     /// The next time at which the condition must be checked.
     next_check: Nanos,
@@ -66,7 +66,7 @@ enum QuerySource {
 impl PendingQueries {
     /// Schedules an immediate recheck of the stop condition, after a node event.
     pub(super) fn request_recheck(&mut self) {
-        if let Some(until) = &mut self.until {
+        if let Some(until) = &mut self.stop_condition {
             until.next_check = 0;
         }
     }
@@ -83,7 +83,7 @@ impl Conductor {
         }
     }
 
-    pub(super) fn handle_holds(&mut self, id: u64, condition: &str) {
+    pub(super) fn handle_condition_query(&mut self, id: u64, condition: &str) {
         match Condition::parse(condition) {
             Ok(condition) => {
                 if let Some(holds) = self.evaluate(id, &condition) {
@@ -99,31 +99,37 @@ impl Conductor {
             Ok(condition) => condition,
             Err(message) => return self.respond(id, Err(message)),
         };
-        self.run(id, limit_ms);
-        // If the limit was invalid, `run` has already responded with an error.
-        if self.pace.run.is_some_and(|(run, _)| run == id) {
-            self.queries.until =
-                Some(StopCondition { id, condition, started: self.now, limit_ms, next_check: 0 });
+        self.run_for(id, limit_ms);
+        // If the limit was invalid, `run_for` has already responded with an error.
+        if self.pacer.run.is_some_and(|(run, _)| run == id) {
+            self.queries.stop_condition = Some(StopCondition {
+                id,
+                condition,
+                started_at: self.now,
+                limit_ms,
+                next_check: 0,
+            });
         }
     }
 
     /// Runs at this speed for `millis` virtual milliseconds.
     pub(super) fn run_paced(&mut self, id: u64, millis: f64, speed: Speed) {
-        self.run(id, millis);
-        if self.pace.run.is_some_and(|(run, _)| run == id) {
-            self.pace.pace_run(speed, self.now);
+        self.run_for(id, millis);
+        if self.pacer.run.is_some_and(|(run, _)| run == id) {
+            self.pacer.pace_run(speed, self.now);
         }
     }
 
     /// Checks the stop condition, if a check is due. Returns whether there are new tasks or
     /// responses.
     pub(super) fn check_stop_condition(&mut self) -> bool {
-        let Some(until) = &mut self.queries.until else { return false };
+        let Some(until) = &mut self.queries.stop_condition else { return false };
         if self.now < until.next_check {
             return false;
         }
-        // The last check is at the time limit.
-        let end = self.pace.run.map_or(Nanos::MAX, |(_, end)| end);
+        // Schedule the next check no later than the time limit, so that a final check happens
+        // there.
+        let end = self.pacer.run.map_or(Nanos::MAX, |(_, end)| end);
         until.next_check =
             if self.now < end { end.min(self.now + CONDITION_POLL_INTERVAL) } else { Nanos::MAX };
         let (id, condition) = (until.id, until.condition.clone());
@@ -137,9 +143,9 @@ impl Conductor {
 
     /// Stops time and responds to the request, because its condition holds.
     fn on_condition_met(&mut self) {
-        if let Some(until) = self.queries.until.take() {
-            self.pace.end_run(self.now);
-            let took = (self.now - until.started) as f64 / MILLISECOND as f64;
+        if let Some(until) = self.queries.stop_condition.take() {
+            self.pacer.end_run(self.now);
+            let took = (self.now - until.started_at) as f64 / MILLISECOND as f64;
             self.respond(until.id, Ok(LabResponse::Took(took)));
         }
     }
@@ -197,7 +203,7 @@ impl Conductor {
         let holds = others && is_match;
         if missing > 1 {
             self.queries.evaluation = Some((id, missing - 1, holds));
-        } else if self.queries.until.as_ref().is_none_or(|until| until.id != id) {
+        } else if self.queries.stop_condition.as_ref().is_none_or(|until| until.id != id) {
             self.respond(id, Ok(LabResponse::Holds(holds)));
         } else if holds {
             self.on_condition_met();
@@ -235,7 +241,7 @@ impl Conductor {
                 ))
             }
             Query::Log(options) => {
-                let node = options.node.unwrap_or_else(|| self.most_current_node());
+                let node = options.node.unwrap_or_else(|| self.most_up_to_date_node());
                 let mut log = self.logs.entries(node, options);
                 if let Some(state) = self.nodes.get(&node) {
                     (log.committed, log.applied) = (state.status.commit, state.status.applied);
@@ -257,7 +263,7 @@ impl Conductor {
             | Query::Watches(_)
             | Query::History(_)
             | Query::KeysDigest => {
-                let node = query.node().unwrap_or_else(|| self.most_current_node());
+                let node = query.node().unwrap_or_else(|| self.most_up_to_date_node());
                 let state = self.nodes.get(&node).filter(|state| state.has_process());
                 state.ok_or_else(|| QueryError::NotRunning.to_wire(node))?;
                 return Ok(QuerySource::Node(node));
@@ -273,7 +279,7 @@ impl Conductor {
     }
 
     /// Returns the leader, or without a leader the node with the highest applied index.
-    pub(super) fn most_current_node(&self) -> NodeNumber {
+    pub(super) fn most_up_to_date_node(&self) -> NodeNumber {
         let applied = |node: &NodeNumber| {
             let state = self.nodes.get(node);
             state.map_or((false, 0), |state| (state.has_process(), state.status.applied))
@@ -286,7 +292,7 @@ impl Conductor {
     fn messages_in_flight(&self) -> impl Iterator<Item = Flight> {
         self.packets_in_flight.iter().map(|(&(arrives, id), packet)| {
             let Description { message, raft } = describe(&packet.body, Some(packet.kind));
-            let (from, to, sent) = (packet.from, packet.to, packet.sent);
+            let (from, to, sent) = (packet.from, packet.to, packet.sent_at);
             let lost = packet.lost || self.links.is_cut(from, to);
             Flight { id, from, to, sent, arrives, message, raft, label: String::new(), lost }
         })

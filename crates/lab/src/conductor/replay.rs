@@ -1,4 +1,4 @@
-//! Replays a run: starts with the same disks and seed, and executes its actions at the same times.
+//! Replays a run from the same disks and seed, executing its actions at the recorded times.
 //!
 //! Requests that change the run wait until the replay has ended. The terminal shows the replayed
 //! commands and their output.
@@ -31,8 +31,8 @@ pub(super) struct Replay {
 }
 
 impl Replay {
-    /// The time of the next action, or the end.
-    pub(super) fn limit(&self) -> Nanos {
+    /// The virtual time of the next recorded action, or the end of the replay if none remains.
+    pub(super) fn time_limit(&self) -> Nanos {
         self.actions.front().map_or(self.until, |(at, _)| *at)
     }
 
@@ -63,7 +63,7 @@ impl Conductor {
         match self.replay {
             None => {
                 let is_catch_up = matches!(self.requests.front(), Some(Request::CatchUp));
-                let must_wait = self.pace.catch_up(is_catch_up, self.now);
+                let must_wait = self.pacer.skip_slow_motion(is_catch_up, self.now);
                 self.requests.pop_front_if(|_| !must_wait)
             }
             Some(_) => {
@@ -74,11 +74,11 @@ impl Conductor {
     }
 
     pub(super) fn load(&mut self, id: u64, text: &str) {
-        let parsed = Experiment::parse(text).and_then(|saved| Ok((saved.boot()?, saved)));
+        let parsed = Experiment::parse(text).and_then(|saved| Ok((saved.boot_config()?, saved)));
         match parsed {
             Err(message) => self.respond(id, Err(message)),
             Ok((boot, saved)) => {
-                self.start_over(boot, Speed::Paused);
+                self.restart_experiment(boot, Speed::Paused);
                 self.replay = Some(Replay {
                     request: id,
                     actions: saved.actions.into(),
@@ -97,7 +97,7 @@ impl Conductor {
             return self.respond(id, Err("that moment is still in the future".to_owned()));
         }
         let actions = self.actions.iter().filter(|(at, _)| *at <= until).cloned().collect();
-        self.start_over(self.boot.clone(), Speed::Paused);
+        self.restart_experiment(self.boot.clone(), Speed::Paused);
         self.replay = Some(Replay {
             request: id,
             actions,
@@ -127,11 +127,13 @@ impl Conductor {
             }
             action => self.echo_in_terminal(action),
         }
-        // The user has yet to see the effects of an action at the very end of the replay.
+        // Use slow motion for an action at the very end of the replay, because the user watches its
+        // effects live.
         if self.replay.as_ref().is_some_and(|replay| replay.until == self.now) {
             self.slow_down_for(&action);
         }
-        // An action that fails after the check failed in the original run too.
+        // Ignore the error: an action that passes the check and then fails also failed in the
+        // original run.
         let _ = self.act(action);
         true
     }

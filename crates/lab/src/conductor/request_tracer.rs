@@ -1,8 +1,8 @@
 //! Traces the steps of clients' requests through the cluster, from events and packets.
 //!
-//! A node reports which of its events belong to a client's call. Such an event gives the command
-//! ID, the leader's log gives the command's entry, and the entry's index and term identify it on
-//! all nodes.
+//! A node reports which of its events belong to a client's call. Those events carry the command ID,
+//! the leader's log maps that ID to an entry, and the entry's index and term identify the request
+//! on all nodes.
 
 use std::collections::VecDeque;
 
@@ -16,7 +16,7 @@ const REQUESTS_MAX: usize = 100;
 
 #[derive(Default)]
 pub(super) struct RequestTracer {
-    all: VecDeque<TracedRequest>,
+    requests: VecDeque<TracedRequest>,
     /// Watch notifications in flight to a client: the call, the time sent, and the revision.
     notifications: VecDeque<(ClientCall, Nanos, i64)>,
 }
@@ -34,7 +34,7 @@ struct TracedRequest {
 impl TracedRequest {
     fn add_step(&mut self, at: Nanos, node: NodeNumber, step: RequestStepKind) -> &mut RequestStep {
         let at_ms = at as f64 / MILLISECOND as f64;
-        // Events of different nodes do not arrive in the order of their times.
+        // Events from different nodes can arrive out of timestamp order.
         let steps = &mut self.request.steps;
         let position = steps.partition_point(|step| step.at_ms <= at_ms);
         steps.insert(position, RequestStep { at_ms, node, step, other: None, number: 0 });
@@ -74,16 +74,16 @@ impl RequestTracer {
         };
         let mut traced = TracedRequest { call, request, command: 0, entry: None, revision: None };
         traced.add_step(at, client, RequestStepKind::Sent);
-        if self.all.len() == REQUESTS_MAX {
-            self.all.pop_front();
+        if self.requests.len() == REQUESTS_MAX {
+            self.requests.pop_front();
         }
-        self.all.push_back(traced);
+        self.requests.push_back(traced);
     }
 
     fn find(&mut self, (client, call): ClientCall) -> Option<&mut TracedRequest> {
         let is =
             |traced: &&mut TracedRequest| (traced.request.client, traced.call) == (client, call);
-        self.all.iter_mut().rev().find(is)
+        self.requests.iter_mut().rev().find(is)
     }
 
     /// Adds a step when a packet between a client and a node is sent or arrives.
@@ -120,7 +120,7 @@ impl RequestTracer {
         let is = |notice: &(ClientCall, Nanos, i64)| (notice.0, notice.1) == (caller, sent);
         while let Some(position) = self.notifications.iter().position(is) {
             let Some((_, _, revision)) = self.notifications.remove(position) else { return };
-            for traced in self.all.iter_mut().filter(|it| it.revision == Some(revision)) {
+            for traced in self.requests.iter_mut().filter(|it| it.revision == Some(revision)) {
                 traced.add_step(at, caller.0, RequestStepKind::Heard).number = revision;
             }
         }
@@ -139,7 +139,7 @@ impl RequestTracer {
         if let Some(caller) = caller {
             self.on_call_event(at, node, event, caller, &number_of);
         }
-        for traced in &mut self.all {
+        for traced in &mut self.requests {
             match event {
                 Event::Note(Note::Entry { index, term, command, .. })
                     if *command != 0 && traced.command == *command =>
@@ -209,7 +209,7 @@ impl RequestTracer {
                 self.notifications.pop_front();
             }
             self.notifications.push_back((caller, at, *revision));
-            for traced in self.all.iter_mut().filter(|it| it.revision == Some(*revision)) {
+            for traced in self.requests.iter_mut().filter(|it| it.revision == Some(*revision)) {
                 let step = traced.add_step(at, node, RequestStepKind::Notified);
                 (step.other, step.number) = (Some(caller.0), *revision);
             }
@@ -240,7 +240,7 @@ impl RequestTracer {
         limit: usize,
         voters: &[NodeNumber],
     ) -> Vec<RequestTrace> {
-        let picked = self.all.iter().rev().filter(|it| filter(&it.request)).take(limit);
+        let picked = self.requests.iter().rev().filter(|it| filter(&it.request)).take(limit);
         let mut views: Vec<RequestTrace> = picked.map(|traced| traced.view(voters)).collect();
         views.reverse();
         views

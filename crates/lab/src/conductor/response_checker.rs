@@ -1,9 +1,11 @@
-//! Checks etcd's guarantees to clients: an acknowledged write is not lost, a linearizable read
-//! reflects all writes that were acknowledged before it started, and all nodes have the same data.
+//! Checks the responses to clients against etcd's guarantees. An acknowledged write must not be
+//! lost, a linearizable read must reflect all writes that were acknowledged before it started, and
+//! all nodes must have the same data.
 //!
 //! Each write has a higher revision than all earlier ones, and each response contains a revision,
-//! so comparing revisions is sufficient for the first two. For the third, the value of each key at
-//! each revision is compared across responses, since every node must return the same.
+//! so comparing revisions detects lost writes and stale reads. To detect divergence, the value of
+//! each key at each revision is compared across responses, since every node must return the same
+//! value.
 
 use std::collections::BTreeMap;
 
@@ -125,7 +127,7 @@ impl ResponseChecker {
 
     /// Resets the checker after the user has corrupted a disk, which may have held the only copy of
     /// an acknowledged write.
-    pub(super) fn expect_losses(&mut self) {
+    pub(super) fn tolerate_lost_writes(&mut self) {
         *self = ResponseChecker::default();
     }
 }
@@ -144,10 +146,10 @@ mod tests {
         revision: i64,
     ) -> Option<String> {
         checker.on_request((0, call), method, &[]);
-        response(checker, call, revision)
+        deliver_response(checker, call, revision)
     }
 
-    fn response(checker: &mut ResponseChecker, call: u64, revision: i64) -> Option<String> {
+    fn deliver_response(checker: &mut ResponseChecker, call: u64, revision: i64) -> Option<String> {
         let header = Some(ResponseHeader { revision, ..ResponseHeader::default() });
         checker.on_response((0, call), &HeaderOnlyResponse { header }.encode_to_vec())
     }
@@ -157,7 +159,11 @@ mod tests {
         let mut checker = ResponseChecker::default();
         checker.on_request((0, 1), Method::Range, &[]);
         assert_eq!(round_trip(&mut checker, 2, Method::Put, 5), None);
-        assert_eq!(response(&mut checker, 1, 4), None, "it began before the write was confirmed");
+        assert_eq!(
+            deliver_response(&mut checker, 1, 4),
+            None,
+            "it began before the write was confirmed"
+        );
         assert!(round_trip(&mut checker, 3, Method::Range, 4).unwrap().contains("revision 5"));
         assert_eq!(
             round_trip(&mut checker, 4, Method::Range, 4),
@@ -172,7 +178,7 @@ mod tests {
         round_trip(&mut checker, 1, Method::Put, 5);
         let request = RangeRequest { serializable: true, ..RangeRequest::default() };
         checker.on_request((0, 2), Method::Range, &request.encode_to_vec());
-        assert_eq!(response(&mut checker, 2, 4), None);
+        assert_eq!(deliver_response(&mut checker, 2, 4), None);
     }
 
     #[test]
@@ -180,7 +186,7 @@ mod tests {
         let mut checker = ResponseChecker::default();
         let put = PutRequest { key: "a".into(), value: "1".into(), ..PutRequest::default() };
         checker.on_request((0, 1), Method::Put, &put.encode_to_vec());
-        assert_eq!(response(&mut checker, 1, 5), None);
+        assert_eq!(deliver_response(&mut checker, 1, 5), None);
         let mut read = |value: &str, mod_revision| {
             let request = RangeRequest { serializable: true, ..RangeRequest::default() };
             checker.on_request((0, 2), Method::Range, &request.encode_to_vec());
@@ -195,11 +201,11 @@ mod tests {
     }
 
     #[test]
-    fn a_reused_revision_means_a_lost_write() {
+    fn a_reused_revision_is_reported_as_a_lost_write() {
         let mut checker = ResponseChecker::default();
         round_trip(&mut checker, 1, Method::Put, 5);
         assert!(round_trip(&mut checker, 2, Method::Put, 5).unwrap().contains("lost"));
-        checker.expect_losses();
+        checker.tolerate_lost_writes();
         assert_eq!(round_trip(&mut checker, 3, Method::Put, 2), None);
     }
 }

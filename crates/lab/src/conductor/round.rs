@@ -1,5 +1,4 @@
-//! Rounds: determines the next period of time, the nodes that run in it, and the order of their
-//! outputs.
+//! Runs rounds: picks each span of virtual time and its nodes, and orders their outputs.
 
 use std::collections::BTreeMap;
 
@@ -22,8 +21,8 @@ use crate::queries::activity::RequestOrigin;
 
 /// gRPC's status code `Unavailable`.
 const UNAVAILABLE: u32 = 14;
-/// The maximum number of messages in a frame; the latest ones are kept.
-const FLIGHTS_PER_FRAME: usize = 300;
+/// The maximum number of messages reported in one UI frame; the latest ones are kept.
+const FRAME_MESSAGES_MAX: usize = 300;
 /// The maximum number of open peer calls whose message kinds are tracked.
 const TRACKED_CALLS_MAX: usize = 10_000;
 
@@ -31,7 +30,7 @@ const TRACKED_CALLS_MAX: usize = 10_000;
 pub(super) struct InFlightPacket {
     pub(super) from: NodeNumber,
     pub(super) to: NodeNumber,
-    pub(super) sent: Nanos,
+    pub(super) sent_at: Nanos,
     pub(super) body: Body,
     pub(super) kind: MessageKind,
     /// Whether random packet loss drops this packet.
@@ -41,8 +40,8 @@ pub(super) struct InFlightPacket {
     incarnation: u32,
 }
 
-/// An effect of a round that is deferred by the minimum message delay, and so past the end of the
-/// round. Its time therefore does not depend on the length of the rounds.
+/// An effect of a round that is deferred by the minimum message delay, and so takes place after the
+/// round has ended. Its virtual time therefore does not depend on the length of the rounds.
 pub(super) enum DeferredEffect {
     /// The process with this incarnation has exited on its own.
     NodeExited {
@@ -55,7 +54,7 @@ pub(super) enum DeferredEffect {
     CallTimedOut(clients::CallKey),
 }
 
-/// A period of time in which nodes run.
+/// A span of virtual time, shorter than the minimum message delay, in which nodes run in parallel.
 pub(super) struct Round {
     from: Nanos,
     until: Nanos,
@@ -66,7 +65,7 @@ pub(super) struct Round {
     /// The packets that clients sent, and "connection refused" errors from nodes that are down.
     packets: Vec<(Nanos, NodeNumber, NodeNumber, Body)>,
     finished_tasks: Vec<(Nanos, FinishedTask)>,
-    delivered: bool,
+    has_delivered_packet: bool,
 }
 
 impl Round {
@@ -81,7 +80,7 @@ impl Round {
         let mut inbox = inbox.into_iter().peekable();
         let mut at = now;
         loop {
-            let next = [inbox.peek().map(|(at, ..)| *at), client.next_due(at)];
+            let next = [inbox.peek().map(|(at, ..)| *at), client.next_deadline(at)];
             let Some(next) = next.into_iter().flatten().min().filter(|at| *at <= self.until) else {
                 return;
             };
@@ -98,9 +97,9 @@ impl Round {
 }
 
 impl Conductor {
-    /// The next tasks for the host, which may run steps of different nodes in parallel. When it has
-    /// reported all results, it must call this function again. An empty list means that it must
-    /// wait for the next tick or request.
+    /// Returns the next tasks for the host, which may run steps of different nodes in parallel.
+    /// After reporting all results, the host must call this function again. If the list is empty,
+    /// the host must wait for the next tick or request.
     pub fn next_tasks(&mut self) -> Vec<Task> {
         loop {
             if self.round.is_some() {
@@ -109,9 +108,9 @@ impl Conductor {
             if !self.tasks.is_empty() {
                 return self.tasks.drain(..).collect();
             }
-            // Events that are due now come before the user's next action, and the immediate effects
-            // of an action come before the next action.
-            let is_idle = self.next_due().is_none_or(|due| due > self.now);
+            // Handle all events at the current time before the user's next action. These include
+            // the immediate effects of the previous action.
+            let is_idle = self.next_deadline().is_none_or(|due| due > self.now);
             if is_idle && self.check_stop_condition() {
                 continue;
             }
@@ -123,7 +122,7 @@ impl Conductor {
             }
             let steps = match self.next_round_end() {
                 Some(until) => self.begin_round(until),
-                None if self.reach_limit() => continue,
+                None if self.advance_to_limit() => continue,
                 None => return Vec::new(),
             };
             if !steps.is_empty() {
@@ -134,11 +133,14 @@ impl Conductor {
     }
 
     /// The time of the next event.
-    fn next_due(&self) -> Option<Nanos> {
+    fn next_deadline(&self) -> Option<Nanos> {
         let packet = self.packets_in_flight.keys().next().map(|(at, _)| *at);
-        let nodes = self.nodes.values().filter_map(|node| node.next_due());
-        let clients =
-            self.client.next_due(self.now).into_iter().chain(self.clients.next_due(self.now));
+        let nodes = self.nodes.values().filter_map(|node| node.next_deadline());
+        let clients = self
+            .client
+            .next_deadline(self.now)
+            .into_iter()
+            .chain(self.clients.next_deadline(self.now));
         let others = packet.into_iter().chain(clients).chain(self.next_deferred_time());
         nodes.chain(others).min()
     }
@@ -149,10 +151,10 @@ impl Conductor {
 
     /// Applies the next deferred effect of an earlier round, unless another event comes first.
     fn apply_next_deferred(&mut self) -> bool {
-        let Some(at) = self.next_deferred_time().filter(|at| *at <= self.limit()) else {
+        let Some(at) = self.next_deferred_time().filter(|at| *at <= self.time_limit()) else {
             return false;
         };
-        if self.next_due().is_some_and(|due| due < at) {
+        if self.next_deadline().is_some_and(|due| due < at) {
             return false;
         }
         self.now = self.now.max(at);
@@ -183,22 +185,23 @@ impl Conductor {
     /// Whether all events up to `time`, or up to the time limit if that is earlier, have been
     /// handled.
     pub(super) fn has_reached(&self, time: Nanos) -> bool {
-        let is_quiet = self.round.is_none() && self.next_due().is_none_or(|due| due > self.now);
-        is_quiet && self.tasks.is_empty() && self.now >= time.min(self.limit())
+        let is_quiet =
+            self.round.is_none() && self.next_deadline().is_none_or(|due| due > self.now);
+        is_quiet && self.tasks.is_empty() && self.now >= time.min(self.time_limit())
     }
 
-    pub(super) fn limit(&self) -> Nanos {
-        let replay = self.replay.as_ref().map(Replay::limit);
+    pub(super) fn time_limit(&self) -> Nanos {
+        let replay = self.replay.as_ref().map(Replay::time_limit);
         let paced =
-            || self.pace.limit(self.now).min(self.lesson_pause_time().unwrap_or(Nanos::MAX));
+            || self.pacer.limit(self.now).min(self.lesson_pause_time().unwrap_or(Nanos::MAX));
         replay.unwrap_or_else(paced)
     }
 
     /// The end of the next round, if an event is due before the limit.
     fn next_round_end(&self) -> Option<Nanos> {
-        let limit = self.limit();
-        let first = self.next_due().filter(|due| *due <= limit)?.max(self.now);
-        if self.pace.step.is_some() {
+        let limit = self.time_limit();
+        let first = self.next_deadline().filter(|due| *due <= limit)?.max(self.now);
+        if self.pacer.step.is_some() {
             return Some(first);
         }
         let lookahead = self.links.lookahead();
@@ -207,10 +210,10 @@ impl Conductor {
         Some(end.min(later).max(first))
     }
 
-    /// Advances time to its limit, because no event is due before then. Returns whether this leaves
-    /// more work to do.
-    fn reach_limit(&mut self) -> bool {
-        let limit = self.limit();
+    /// Advances virtual time to the limit, for use when no event is scheduled before it. Returns
+    /// whether there is more work to do.
+    fn advance_to_limit(&mut self) -> bool {
+        let limit = self.time_limit();
         if limit != Nanos::MAX {
             self.now = self.now.max(limit);
         }
@@ -221,20 +224,20 @@ impl Conductor {
             self.end_replay();
             return true;
         }
-        if self.pace.run.is_some_and(|(_, end)| self.now < end) {
+        if self.pacer.run.is_some_and(|(_, end)| self.now < end) {
             return false;
         }
-        if let Some(id) = self.pace.end_run(self.now) {
-            let response = match self.queries.until.take() {
+        if let Some(id) = self.pacer.end_run(self.now) {
+            let response = match self.queries.stop_condition.take() {
                 Some(until) => Err(until.timeout_message()),
                 None => Ok(LabResponse::Nothing),
             };
             self.respond(id, response);
             return true;
         }
-        // If there are no events at all, a single-step request or a command would otherwise wait
-        // forever.
-        self.pace.step = None;
+        // No event is scheduled, so cancel the single step. Otherwise the step request or a command
+        // would wait forever.
+        self.pacer.step = None;
         false
     }
 
@@ -248,14 +251,14 @@ impl Conductor {
             records: Vec::new(),
             packets: Vec::new(),
             finished_tasks: Vec::new(),
-            delivered: false,
+            has_delivered_packet: false,
         };
         let mut inbox = Vec::new();
         self.deliver(&mut round, &mut inbox);
         self.run_clients(&mut round, inbox);
         let (from, mut steps) = (self.now, Vec::new());
         for node in self.nodes.values_mut() {
-            if node.next_due().is_some_and(|due| due <= until) {
+            if node.next_deadline().is_some_and(|due| due <= until) {
                 let mut inputs = node.take_inputs(until);
                 inputs.sort_by_key(|(at, _)| *at);
                 let input = StepInput { from, inputs, until };
@@ -276,7 +279,7 @@ impl Conductor {
         let later = self.packets_in_flight.split_off(&(round.until.saturating_add(1), 0));
         for ((at, id), packet) in std::mem::replace(&mut self.packets_in_flight, later) {
             self.arrival_times.remove(&id);
-            let InFlightPacket { from, to, body, lost, incarnation, sent, .. } = packet;
+            let InFlightPacket { from, to, body, lost, incarnation, sent_at, .. } = packet;
             let loss = match () {
                 () if lost => Some(LossReason::Chance),
                 () if self.links.blocks(from, to, &body) => Some(LossReason::Cut),
@@ -297,13 +300,13 @@ impl Conductor {
                 }
                 continue;
             }
-            round.delivered = true;
+            round.has_delivered_packet = true;
             round.records.push(Record {
                 at,
                 node: to,
                 what: TraceEventKind::Delivered { id, from },
             });
-            self.trace_packet(at, from, to, &body, Some(sent));
+            self.trace_packet(at, from, to, &body, Some(sent_at));
             if is_client(to) {
                 if let Some(violation) = self.checker.on_response(to, &body) {
                     round.records.push(Record {
@@ -365,7 +368,7 @@ impl Conductor {
             mut records,
             mut packets,
             finished_tasks,
-            delivered,
+            has_delivered_packet,
             ..
         } = round;
         self.now = until;
@@ -411,15 +414,15 @@ impl Conductor {
         }
         for (node, reason) in failed_nodes {
             self.pending_hashes.remove(&node);
-            // The node exists, because it has just run.
+            // This cannot fail: the node exists, because it has just run.
             let _ = self.act(Action::Failed { node, reason });
         }
         self.on_client_tasks_finished(finished_tasks);
         self.snapshot_for_diagram(false);
         self.respond_to_hash_requests();
-        match self.pace.step {
-            Some(StepUnit::Event) => self.pace.step = None,
-            Some(StepUnit::Message) if delivered => self.pace.step = None,
+        match self.pacer.step {
+            Some(StepUnit::Event) => self.pacer.step = None,
+            Some(StepUnit::Message) if has_delivered_packet => self.pacer.step = None,
             _ => {}
         }
     }
@@ -482,7 +485,7 @@ impl Conductor {
     #[allow(clippy::too_many_arguments)] // The arguments are the fields of a packet.
     fn enqueue_packet(
         &mut self,
-        sent: Nanos,
+        sent_at: Nanos,
         arrives: Nanos,
         from: NodeNumber,
         to: NodeNumber,
@@ -497,16 +500,17 @@ impl Conductor {
             Some(node) => node.incarnation,
             None => self.clients.incarnation(to).unwrap_or(0),
         };
-        self.trace_packet(sent, from, to, &body, None);
+        self.trace_packet(sent_at, from, to, &body, None);
         let is_stopped = self.links.blocks(from, to, &body);
-        let packet = InFlightPacket { from, to, sent, body, kind: message.kind, lost, incarnation };
+        let packet =
+            InFlightPacket { from, to, sent_at, body, kind: message.kind, lost, incarnation };
         let label = self.label_and_pace(&packet, arrives, lost || is_stopped);
         self.arrival_times.insert(id, arrives);
-        if self.sent_messages.len() == FLIGHTS_PER_FRAME {
+        if self.sent_messages.len() == FRAME_MESSAGES_MAX {
             self.sent_messages.pop_front();
         }
         let lost = lost || is_stopped;
-        let flight = Flight { id, from, to, sent, arrives, message, raft, label, lost };
+        let flight = Flight { id, from, to, sent: sent_at, arrives, message, raft, label, lost };
         if let Some(recorder) = &mut self.recorder {
             recorder.diagram.on_sent(&flight, &packet.body);
         }
@@ -517,10 +521,10 @@ impl Conductor {
 
     /// Slows time down for a packet that the user should be able to follow. Returns its label.
     fn label_and_pace(&mut self, packet: &InFlightPacket, arrives: Nanos, is_lost: bool) -> String {
-        if self.recorder.is_none() || self.pace.is_free_running() {
+        if self.recorder.is_none() || self.pacer.is_free_running() {
             return String::new();
         }
-        let InFlightPacket { from, to, sent, kind, ref body, .. } = *packet;
+        let InFlightPacket { from, to, sent_at, kind, ref body, .. } = *packet;
         let method = match body {
             Body::Rpc { method, .. } | Body::RpcBy { method, .. } if from == CLIENT => {
                 Some(*method)
@@ -532,8 +536,10 @@ impl Conductor {
         let requester = if matches!(body, Body::PeerAnswer { .. }) { to } else { from };
         let is_probe = kind == MessageKind::PreVote && self.leader() == Some(requester);
         if !is_lost && !is_probe && self.incarnation(to).is_some() {
-            self.pace
-                .slow_down_for(&MessageTransit { sent, arrives, kind, method, is_reply }, self.now);
+            self.pacer.slow_down_for(
+                &MessageTransit { sent: sent_at, arrives, kind, method, is_reply },
+                self.now,
+            );
         }
         self.recorder.as_mut().map(|it| it.label((from, to), kind, body)).unwrap_or_default()
     }
@@ -564,9 +570,9 @@ impl Conductor {
         }
         match (body, sent) {
             (Body::Rpc { call, method, data } | Body::RpcBy { call, method, data, .. }, None) => {
-                // The checker has already received all responses that arrive in this round. That is
-                // correct, because the nodes sent them before this request: a round is shorter than
-                // the fastest packet.
+                // The checker has already seen all responses that arrive in this round, even those
+                // later than this request. Treating them as earlier is safe: a round is shorter
+                // than the minimum message delay, so the nodes sent them before this request.
                 self.checker.on_request((client, *call), *method, data);
                 let own = if client == CLIENT { self.client.command_of(*call) } else { None };
                 let command = own.and_then(|own| self.command_ids.get(&own).copied());
@@ -608,7 +614,7 @@ impl Conductor {
 
     /// Reports a lost message to the web UI, unless the frame already has too many.
     fn report_lost(&mut self, id: PacketId, at: Nanos) {
-        if self.lost_messages.len() < FLIGHTS_PER_FRAME {
+        if self.lost_messages.len() < FRAME_MESSAGES_MAX {
             self.lost_messages.push((id, at));
         }
     }
@@ -665,9 +671,9 @@ impl Conductor {
             match end {
                 FinishedTask::Command { id } => {
                     self.command_ids.remove(&id);
-                    self.pace.advancing_commands.remove(&id);
-                    if self.pace.advancing_commands.is_empty() && self.pace.paused() {
-                        self.pace.set_speed(Speed::Paused, self.now);
+                    self.pacer.advancing_commands.remove(&id);
+                    if self.pacer.advancing_commands.is_empty() && self.pacer.is_paused() {
+                        self.pacer.set_speed(Speed::Paused, self.now);
                     }
                 }
                 FinishedTask::Operation(operation, result) => {

@@ -1,4 +1,4 @@
-//! Disables rules of Raft for challenges, without changing the nodes themselves.
+//! Defeats Raft's safety rules for challenges, without modifying the nodes themselves.
 
 use bytes::Bytes;
 use coracle_core::api::coraclepb::PeerRequest;
@@ -26,7 +26,8 @@ impl DisabledRules {
                 &mut request.request
             && let (Some(vote), Some(last)) = (vote_request.vote, &mut vote_request.last_log_id)
         {
-            // Claim a last entry from the new term, which is newer than any entry that a voter has.
+            // Forge the candidate's last log term as the new term, so that its log looks more up to
+            // date than any voter's.
             last.term = vote.term;
             *data = request.encode_to_vec();
         }

@@ -1,5 +1,5 @@
-//! Slows time down while a terminal command or an election passes through the cluster, so that the
-//! user can follow its messages. Only the ratio to real time changes, not the run.
+//! Slow motion, which lets the user follow the messages of a terminal command or an election. It
+//! changes only the ratio of virtual to real time, not the run.
 
 use crate::protocol::{MILLISECOND, MessageKind, Method, Nanos, SlowMotion};
 
@@ -11,14 +11,15 @@ const READ_HOP_REAL_TIME: Nanos = 240 * MILLISECOND;
 /// The real time that an election timeout takes after the leader has failed.
 const ELECTION_REAL_TIME: Nanos = 1_500 * MILLISECOND;
 /// The maximum real time spent in slow motion after one user action. Nodes without a quorum request
-/// votes forever, and would otherwise keep time slow.
+/// votes forever, and would otherwise keep slow motion active.
 const REAL_TIME_BUDGET: Nanos = 9_000 * MILLISECOND;
-/// Time stays slow for this long after a message has arrived, while its receiver syncs and
+/// Slow motion continues for this long after a message has arrived, while its receiver syncs and
 /// responds.
 const ARRIVAL_MARGIN: Nanos = 2 * MILLISECOND;
-/// A request or a vote causes messages for at most this number of message delays.
+/// How many message delays after a request or vote its follow-up messages are still shown in slow
+/// motion.
 const CHAIN_HOPS_MAX: u64 = 8;
-/// The rate before the first message of a command, whose delay is not known yet.
+/// The slow-motion rate before a command's first message, whose delay is not known yet.
 const INITIAL_RATE: f64 = 0.025;
 
 /// A message in flight that will not be lost.
@@ -28,7 +29,7 @@ pub(super) struct MessageTransit {
     pub(super) kind: MessageKind,
     /// The RPC method, if the message opens a terminal call.
     pub(super) method: Option<Method>,
-    /// Whether it is a response to the terminal.
+    /// Whether the message is a response to the terminal.
     pub(super) is_reply: bool,
 }
 
@@ -36,16 +37,16 @@ pub(super) struct MessageTransit {
 pub(super) struct Slowdown {
     pub(super) mode: SlowMotion,
     budget: Nanos,
-    /// Time passes at `rate` until `until`.
-    until: Nanos,
+    /// The virtual time at which slow motion ends. Before then, time passes at `rate`.
+    ends_at: Nanos,
     rate: f64,
-    /// Whether time is slow because of a message, rather than a timer.
-    follows_message: bool,
+    /// Whether slow motion was triggered by a message, rather than by a timer.
+    is_for_message: bool,
     /// Until this time, replication messages are attributed to the last command or election.
     chain_until: Nanos,
     /// Whether the command is a read, for which the leader confirms its leadership with heartbeats.
     is_read: bool,
-    /// Whether the visitor has entered the next command without waiting for slow motion to end.
+    /// Whether the user skipped slow motion by entering the next command before it ended.
     pub(super) is_skipped: bool,
 }
 
@@ -56,12 +57,12 @@ impl Slowdown {
 
     /// The slow-motion rate, if slow motion is active at `now`.
     pub(super) fn rate(&self, now: Nanos) -> Option<f64> {
-        (now < self.until).then_some(self.rate)
+        (now < self.ends_at).then_some(self.rate)
     }
 
-    /// When the messages that are shown now will have arrived.
-    pub(super) fn arrival(&self, now: Nanos) -> Option<Nanos> {
-        (self.follows_message && now < self.until).then_some(self.until)
+    /// The virtual time by which the messages now shown in slow motion will have arrived.
+    pub(super) fn arrival_time(&self, now: Nanos) -> Option<Nanos> {
+        (self.is_for_message && now < self.ends_at).then_some(self.ends_at)
     }
 
     /// Renews the slow-motion budget after a user action.
@@ -76,17 +77,17 @@ impl Slowdown {
         if std::mem::take(&mut self.is_skipped) {
             self.budget = 0;
         }
-        if self.budget > 0 && self.arrival(now).is_none() {
-            (self.until, self.rate, self.follows_message) =
+        if self.budget > 0 && self.arrival_time(now).is_none() {
+            (self.ends_at, self.rate, self.is_for_message) =
                 (now + ARRIVAL_MARGIN, INITIAL_RATE, false);
         }
     }
 
     /// Slows time down after the leader has failed, while the followers' election timers run out.
     pub(super) fn expect_election(&mut self, now: Nanos, timeout: Nanos) {
-        if self.budget > 0 && timeout < ELECTION_REAL_TIME && self.arrival(now).is_none() {
+        if self.budget > 0 && timeout < ELECTION_REAL_TIME && self.arrival_time(now).is_none() {
             self.rate = timeout as f64 / ELECTION_REAL_TIME as f64;
-            (self.until, self.follows_message) = (now + 2 * timeout, false);
+            (self.ends_at, self.is_for_message) = (now + 2 * timeout, false);
         }
     }
 
@@ -97,19 +98,19 @@ impl Slowdown {
         if self.budget == 0
             || delay == 0
             || delay >= READ_HOP_REAL_TIME
-            || !self.is_notable(message)
+            || !self.should_slow_down(message)
         {
             return;
         }
-        let begin = self.arrival(sent).unwrap_or(sent);
+        let begin = self.arrival_time(sent).unwrap_or(sent);
         let until = begin.max(arrives + ARRIVAL_MARGIN);
         let rate =
             delay as f64 / if self.is_read { READ_HOP_REAL_TIME } else { HOP_REAL_TIME } as f64;
         self.budget = self.budget.saturating_sub(((until - begin) as f64 / rate) as Nanos);
-        (self.until, self.rate, self.follows_message) = (until, rate, true);
+        (self.ends_at, self.rate, self.is_for_message) = (until, rate, true);
     }
 
-    fn is_notable(&mut self, message: &MessageTransit) -> bool {
+    fn should_slow_down(&mut self, message: &MessageTransit) -> bool {
         let is_read = message.method == Some(Method::Range);
         let is_write =
             matches!(message.method, Some(Method::Put | Method::DeleteRange | Method::Txn));
@@ -148,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn a_write_and_its_entries_are_slow_and_other_traffic_is_not() {
+    fn slow_motion_covers_a_write_and_its_replication_only() {
         let mut slow = Slowdown::new(SlowMotion::Writes);
         slow.renew_budget();
         assert!(!is_slow_after(&mut slow, &message(0, MessageKind::Append, None)));

@@ -1,7 +1,7 @@
 //! The trace of a run: a hash of all records, and the latest records for the web UI.
 //!
-//! The hash does not include notes, which explain events, so that a later release can add notes to
-//! the same run.
+//! The hash excludes `Note` events, which only explain other events, so that a later release can
+//! add notes without changing a run's hash.
 
 use std::collections::VecDeque;
 
@@ -10,8 +10,8 @@ use sha2::{Digest, Sha256};
 
 use crate::protocol::{Record, TraceEventKind};
 
-/// How many records are kept for the next frame. Sending more would take longer than a fast run
-/// itself.
+/// How many records are kept for the next UI frame. At high speed, sending more would take longer
+/// than the simulation itself.
 const FRAME_RECORDS_MAX: usize = 500;
 
 /// The hash of all records, and the records since the last frame.
@@ -22,9 +22,9 @@ pub(super) struct Trace {
     /// reported.
     retained: VecDeque<Record>,
     recent: VecDeque<Record>,
-    omitted: u64,
+    omitted_count: u64,
     /// The revision of the last write that was evicted from `recent`.
-    revision: i64,
+    last_evicted_revision: i64,
     /// Whether any record since the last frame is something other than a message.
     pub(super) has_events: bool,
 }
@@ -49,23 +49,24 @@ impl Trace {
             return;
         }
         let Some(oldest) = self.recent.pop_front() else { return };
-        // Keep elections and writes for the timeline, but reserve half of the room for actions.
+        // Retain evicted elections and writes for the timeline, but reserve half of the capacity
+        // for actions, failures and violations.
         let room = match oldest.what {
             TraceEventKind::Acted(_) | TraceEventKind::Failed(_) | TraceEventKind::Violation(_) => {
                 2 * FRAME_RECORDS_MAX
             }
             TraceEventKind::Node(Event::Role { role: Role::Leader, .. }) => FRAME_RECORDS_MAX,
             TraceEventKind::Node(Event::Applied { revision, .. })
-                if revision > self.revision.max(1) =>
+                if revision > self.last_evicted_revision.max(1) =>
             {
-                self.revision = revision;
+                self.last_evicted_revision = revision;
                 FRAME_RECORDS_MAX
             }
             _ => 0,
         };
         match self.retained.len() < room {
             true => self.retained.push_back(oldest),
-            false => self.omitted += 1,
+            false => self.omitted_count += 1,
         }
     }
 
@@ -80,7 +81,7 @@ impl Trace {
     pub(super) fn take(&mut self) -> (Vec<Record>, u64) {
         self.has_events = false;
         let records = self.retained.drain(..).chain(self.recent.drain(..)).collect();
-        (records, std::mem::take(&mut self.omitted))
+        (records, std::mem::take(&mut self.omitted_count))
     }
 }
 

@@ -18,7 +18,7 @@ impl Conductor {
             let (records, omitted) = self.trace.take();
             let frame = Frame {
                 lab: self.labelled_lab(),
-                slow_rate: self.pace.slow_rate(self.now),
+                slow_rate: self.pacer.slow_rate(self.now),
                 is_waiting: self.lesson_pause_time() == Some(self.now),
                 is_hurried: false,
                 sent: std::mem::take(&mut self.sent_messages).into(),
@@ -39,11 +39,11 @@ impl Conductor {
         reports
     }
 
-    /// Whether the next reports must include a frame, however recent the last one is.
+    /// Whether the next reports must include a UI frame, even if one was sent very recently.
     pub fn needs_frame(&self) -> bool {
         // A lesson checks a command against the state that the web UI has when the command exits,
         // so that state must be up to date.
-        let has_lesson_exit = self.pace.lesson != LessonMode::Off
+        let has_lesson_exit = self.pacer.lesson != LessonMode::Off
             && self.reports.iter().any(|report| matches!(report, Report::Exit { .. }));
         let is_requested = self.frame_requests.iter().any(|(_, time)| self.has_reached(*time));
         self.is_frame_due || has_lesson_exit || is_requested
@@ -66,13 +66,13 @@ impl Conductor {
         Lab {
             time: self.now,
             repeated_until: self.replay.as_ref().map(|replay| replay.until),
-            speed: self.pace.speed,
+            speed: self.pacer.speed,
             seed: self.boot.settings.seed,
             nodes: self.nodes.values().map(view).collect(),
             clients: self.clients.views(),
             links: self.links.views(),
             network: self.links.network,
-            hindered: self.links.restricted(),
+            hindered: self.links.restricted_directions(),
             heartbeat_ms: self.boot.settings.heartbeat_ms,
             election_ms: self.boot.settings.election_ms,
             violations: self.checker.violations.clone(),
@@ -89,7 +89,7 @@ impl Conductor {
         let mut lab = self.lab();
         if let Some(recorder) = &self.recorder {
             for node in &mut lab.nodes {
-                node.tail = recorder.entry_labels.tail(node.id, &node.log);
+                node.tail = recorder.entry_labels.tail_labels(node.id, &node.log);
                 node.followers = recorder.diagram.followers(node);
                 node.is_joining =
                     self.membership_changes.contains(&MembershipChange::Add { node: node.id });
@@ -101,7 +101,8 @@ impl Conductor {
         lab
     }
 
-    /// The node that considers itself the leader, in the newest term.
+    /// The node that considers itself the leader, or the one with the highest term if there are
+    /// several.
     pub(super) fn leader(&self) -> Option<NodeNumber> {
         let leaders = self
             .nodes

@@ -9,10 +9,11 @@ pub(crate) const NORMAL_RATE: u32 = 1000;
 
 /// Converts between virtual time and the time that the node measures since its start.
 pub(super) struct Clock {
-    /// When the current rate took effect, in virtual time and in local time.
-    since: Nanos,
-    local_since: Nanos,
-    permille: u64,
+    /// The virtual time at which the current rate took effect. The next field is the same instant
+    /// in local time.
+    rate_set_at: Nanos,
+    rate_set_at_local: Nanos,
+    rate_permille: u64,
 }
 
 impl Default for Clock {
@@ -23,29 +24,30 @@ impl Default for Clock {
 
 impl Clock {
     pub(super) fn starting_at(now: Nanos) -> Clock {
-        Clock { since: now, local_since: 0, permille: NORMAL_RATE.into() }
+        Clock { rate_set_at: now, rate_set_at_local: 0, rate_permille: NORMAL_RATE.into() }
     }
 
     /// Makes the clock run at `permille` thousandths of the correct speed from `now` on.
     pub(super) fn set_rate(&mut self, now: Nanos, permille: u32) {
-        self.local_since = self.local_nanos(now);
-        self.since = now;
-        self.permille = permille.max(1).into();
+        self.rate_set_at_local = self.local_nanos(now);
+        self.rate_set_at = now;
+        self.rate_permille = permille.max(1).into();
     }
 
     fn local_nanos(&self, now: Nanos) -> Nanos {
-        self.local_since + scale(now.saturating_sub(self.since), self.permille, NORMAL_RATE.into())
+        self.rate_set_at_local
+            + mul_div(now.saturating_sub(self.rate_set_at), self.rate_permille, NORMAL_RATE.into())
     }
 
     pub(super) fn to_local(&self, now: Nanos) -> Duration {
         Duration::from_nanos(self.local_nanos(now))
     }
 
-    /// The first virtual time at which the clock shows `to_local`.
+    /// The earliest virtual time at which the clock reads `local`.
     pub(super) fn to_virtual(&self, local: Duration) -> Nanos {
         let local = u64::try_from(local.as_nanos()).unwrap_or(Nanos::MAX);
-        let ahead = local.saturating_sub(self.local_since);
-        let mut at = self.since + scale(ahead, NORMAL_RATE.into(), self.permille);
+        let ahead = local.saturating_sub(self.rate_set_at_local);
+        let mut at = self.rate_set_at + mul_div(ahead, NORMAL_RATE.into(), self.rate_permille);
         if self.local_nanos(at) < local {
             at += 1;
         }
@@ -53,7 +55,7 @@ impl Clock {
     }
 }
 
-fn scale(nanos: Nanos, by: u64, over: u64) -> Nanos {
+fn mul_div(nanos: Nanos, by: u64, over: u64) -> Nanos {
     u64::try_from(u128::from(nanos) * u128::from(by) / u128::from(over)).unwrap_or(Nanos::MAX)
 }
 

@@ -10,7 +10,7 @@ use super::tamper::COPY_PREFIX;
 use super::unsynced::FileChange;
 use crate::protocol::Fault;
 
-/// The free space that a disk reports. A fault fills the disk without warning.
+/// The constant free space that a disk reports, even while the disk-full fault makes writes fail.
 const FREE_BYTES: u64 = 1 << 40;
 
 /// A disk that can be full, fail, and lose power.
@@ -43,7 +43,8 @@ impl SharedState {
         }
     }
 
-    /// Called before each operation that changes a file. Fails if the planned fault is due.
+    /// Called before each write, truncation or sync. Counts down to the planned fault, and fails
+    /// when the count reaches zero.
     fn check_planned_fault(&self) -> io::Result<()> {
         self.check_power()?;
         let mut state = self.lock();
@@ -85,7 +86,7 @@ impl Disk for LabDisk {
 
     fn remove(&self, name: &str) -> io::Result<()> {
         self.shared.check_power()?;
-        self.shared.lock().unsynced.forget(name);
+        self.shared.lock().unsynced.untrack(name);
         self.inner.remove(name)
     }
 
@@ -95,8 +96,9 @@ impl Disk for LabDisk {
 }
 
 impl LabFile {
-    /// Changes the file, and stores what a power loss would restore.
-    fn change(&self, offset: u64, data: Option<&[u8]>) -> io::Result<()> {
+    /// Writes `data` at `offset` or, if `data` is `None`, sets the file's length to `offset`.
+    /// Records the overwritten data, so that a simulated power loss can undo the change.
+    fn write_or_resize(&self, offset: u64, data: Option<&[u8]>) -> io::Result<()> {
         self.shared.check_planned_fault()?;
         self.shared.check_space()?;
         if self.shared.lock().unsynced.is_enabled {
@@ -116,11 +118,11 @@ impl File for LabFile {
     }
 
     fn write_at(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.change(offset, Some(data))
+        self.write_or_resize(offset, Some(data))
     }
 
     fn set_len(&self, length: u64) -> io::Result<()> {
-        self.change(length, None)
+        self.write_or_resize(length, None)
     }
 
     fn len(&self) -> io::Result<u64> {
@@ -131,12 +133,12 @@ impl File for LabFile {
         let started = self.shared.check_planned_fault();
         let mut state = self.shared.lock();
         if started.is_err() && !state.power_is_off {
-            // As if the kernel had dropped the unsynced pages: reads return the earlier content
-            // from now on.
-            state.unsynced.lose(&self.name, &*self.inner)?;
+            // Simulate a failed fsync, after which the kernel drops the dirty pages: later reads
+            // return the old content.
+            state.unsynced.lose_writes(&self.name, &*self.inner)?;
         }
         started?;
-        state.unsynced.forget(&self.name);
+        state.unsynced.untrack(&self.name);
         drop(state);
         self.inner.sync()
     }

@@ -1,4 +1,4 @@
-//! Simulates a hung disk: the jobs of the workers that use it are held until it recovers.
+//! Simulates a hung disk by holding back its workers' jobs until the disk recovers.
 
 use std::sync::Arc;
 
@@ -37,7 +37,7 @@ impl Worker for DiskWorker {
 
 impl SharedState {
     /// Changes the faults of the disk, and starts the jobs whose files no longer hang.
-    pub(super) fn set_disk(&self, faults: DiskFaults) {
+    pub(super) fn set_disk_faults(&self, faults: DiskFaults) {
         self.lock().disk = faults;
         for (worker, job) in self.take_held_jobs() {
             worker.submit(job);

@@ -16,8 +16,8 @@ use crate::queries::history::{HISTORY_REVISIONS, StoreHistory};
 use crate::queries::{Key, Keys, KeysQuery, Lease, Leases, Query, QueryResult, Watches};
 
 /// The maximum number of current keys in a [`StoreHistory`], and of bytes in each of its values.
-const HISTORY_KEYS: i64 = 60;
-const HISTORY_VALUE_BYTES: usize = 120;
+const HISTORY_KEYS_MAX: i64 = 60;
+const HISTORY_VALUE_BYTES_MAX: usize = 120;
 
 impl NodeProcess {
     /// Whether the node's data has diverged from its peers'; `None` if the node is not running.
@@ -34,7 +34,7 @@ impl NodeProcess {
         Some(self.executor.enter(TASK_TAG, list)?.ok()?.members)
     }
 
-    /// The metric `etcd_server_proposals_pending`, if the node runs.
+    /// The metric `etcd_server_proposals_pending`, if the node is running.
     pub fn proposals_pending(&self) -> Option<u64> {
         let node = self.shared.lock().node.clone()?;
         Some(self.executor.enter(TASK_TAG, || node.info().proposals_pending))
@@ -43,8 +43,8 @@ impl NodeProcess {
     /// Updates `last_write` if the revision has changed. It spawns no task, because that could
     /// change the scheduling of a seeded run.
     pub(super) fn read_last_write(&mut self) {
-        // Skip this in the simulator, which displays nothing. It corrupts the files of running
-        // nodes, so a read could change what a node has cached.
+        // Skip the read in the simulator, which has no UI. The simulator corrupts the files of
+        // running nodes, so an extra read could change the node's cache, and thus the run.
         let is_shown = self.setup.as_ref().is_some_and(|it| !it.tuning.loses_unsynced);
         let Some(node) = self.shared.lock().node.clone().filter(|_| is_shown) else { return };
         let revision = node.progress().revision;
@@ -55,14 +55,17 @@ impl NodeProcess {
         self.last_write = change.and_then(|event| {
             let is_put = event.r#type() == EventType::Put;
             let KeyValue { key, value, .. } = event.kv?;
-            Some(LastWrite { key: labels::text(&key), value: is_put.then(|| labels::text(&value)) })
+            Some(LastWrite {
+                key: labels::truncated_string(&key),
+                value: is_put.then(|| labels::truncated_string(&value)),
+            })
         });
     }
 
     /// Serves a query that needs the node's own state.
     ///
     /// # Errors
-    /// If the node is not running or cannot serve the query.
+    /// Fails if the node is not running or cannot serve the query.
     pub fn query(&self, query: &Query) -> Result<QueryResult, String> {
         let setup = self.setup.as_ref().ok_or("the node does not run")?;
         let node = self.shared.lock().node.clone();
@@ -80,12 +83,12 @@ impl NodeProcess {
                     revision: if options.revision > 0 { options.revision } else { newest },
                     compact_revision,
                     count: u32::try_from(found.count).unwrap_or(u32::MAX),
-                    keys: found.kvs.into_iter().map(key).collect(),
+                    keys: found.kvs.into_iter().map(to_query_key).collect(),
                 }))
             }
             Query::Leases(_) => {
                 let leases = self.executor.enter(TASK_TAG, || node.inspector().peek_leases());
-                let leases = leases.into_iter().map(lease).collect();
+                let leases = leases.into_iter().map(to_query_lease).collect();
                 Ok(QueryResult::Leases(Leases { node: number, leases }))
             }
             Query::Watches(_) => {
@@ -110,27 +113,28 @@ fn keys_digest(node: &LabNode) -> Result<[u8; 32], Error> {
     let all = RangeRequest { limit: 0, ..range_request(&KeysQuery::default()) };
     let (found, _) = node.inspector().peek_keys(&all)?;
     let hash_of = |kv: &KeyValue| {
-        // The key of a lock or an election ends with the ID of its lease.
+        // The key of a lock or an election ends with its lease ID. Strip the ID, because it varies
+        // between replays.
         let lease = format!("/{:x}", kv.lease);
         let name = kv.key.strip_suffix(lease.as_bytes()).filter(|_| kv.lease != 0);
         let name = name.unwrap_or(&kv.key);
         let length = (name.len() as u64).to_le_bytes();
         Sha256::new().chain_update(length).chain_update(name).chain_update(&kv.value).finalize()
     };
-    // Sort the hashes, because the order of those keys also depends on the lease IDs.
+    // Sort the hashes, because the order of lock and election keys also depends on their lease IDs.
     let mut hashes = Vec::from_iter(found.kvs.iter().map(hash_of));
     hashes.sort_unstable();
     Ok(hashes.iter().fold(Sha256::new(), Sha256::chain_update).finalize().into())
 }
 
-/// Reads the same section of the store at each of its latest revisions.
+/// Reads the same range of keys at each of the store's latest revisions.
 fn history(node: &LabNode, from: &[u8]) -> Result<StoreHistory, Error> {
     let info = node.info();
-    let is_large = info.keys > HISTORY_KEYS as u64 && !from.is_empty();
+    let is_large = info.keys > HISTORY_KEYS_MAX as u64 && !from.is_empty();
     let mut section = RangeRequest {
         key: if is_large { from.to_vec() } else { vec![0] }.into(),
         range_end: vec![0].into(),
-        limit: HISTORY_KEYS,
+        limit: HISTORY_KEYS_MAX,
         keys_only: true,
         ..RangeRequest::default()
     };
@@ -154,8 +158,8 @@ fn history(node: &LabNode, from: &[u8]) -> Result<StoreHistory, Error> {
         let request = RangeRequest { revision, keys_only: false, ..section.clone() };
         let (found, _) = node.inspector().peek_keys(&request)?;
         let shortened = |mut kv: KeyValue| {
-            kv.value.truncate(HISTORY_VALUE_BYTES);
-            key(kv)
+            kv.value.truncate(HISTORY_VALUE_BYTES_MAX);
+            to_query_key(kv)
         };
         history.add(revision, found.kvs.into_iter().map(shortened));
     }
@@ -166,7 +170,7 @@ fn range_request(options: &KeysQuery) -> RangeRequest {
     let (key, range_end) = match (&options.key, &options.prefix) {
         (Some(key), _) => (key.clone().into_bytes(), Vec::new()),
         (None, Some(prefix)) if !prefix.is_empty() => (prefix.clone().into(), prefix_end(prefix)),
-        // All keys.
+        // In etcd, the range from `\0` to `\0` selects all keys.
         _ => (vec![0], vec![0]),
     };
     RangeRequest {
@@ -187,7 +191,7 @@ fn prefix_end(prefix: &str) -> Vec<u8> {
     end
 }
 
-fn key(kv: KeyValue) -> Key {
+fn to_query_key(kv: KeyValue) -> Key {
     Key {
         key: kv.key.into(),
         value: kv.value.into(),
@@ -198,7 +202,7 @@ fn key(kv: KeyValue) -> Key {
     }
 }
 
-fn lease(view: LeaseView) -> Lease {
+fn to_query_lease(view: LeaseView) -> Lease {
     let text = |key: &[u8]| String::from_utf8_lossy(key).into_owned();
     Lease {
         id: view.id,

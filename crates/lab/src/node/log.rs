@@ -24,9 +24,9 @@ pub(super) fn format(at: Nanos, line: Line) -> String {
 
 /// The last line that a server logs when it exits for this reason.
 pub(super) fn exit_line(stopped: &ExitReason, has_started: bool) -> Option<Line> {
-    const REMOVED: &str = "the member has been permanently removed from the cluster";
+    const REMOVED_MESSAGE: &str = "the member has been permanently removed from the cluster";
     let (level, message, name, value) = match stopped {
-        ExitReason::Removed => ("warn", "server error", "error", REMOVED),
+        ExitReason::Removed => ("warn", "server error", "error", REMOVED_MESSAGE),
         ExitReason::Failed(why) if has_started => {
             ("fatal", "the member must stop", "reason", &**why)
         }

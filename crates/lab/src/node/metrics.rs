@@ -1,4 +1,4 @@
-//! The metrics that an operator looks at first, with etcd's names, in Prometheus' text format.
+//! Renders a node's key operational metrics, with etcd's names, in Prometheus' text format.
 
 use std::time::Duration;
 

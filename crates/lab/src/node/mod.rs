@@ -1,5 +1,4 @@
-//! A node of the laboratory: the store's [`Node`] on the step executor, as a function of its
-//! inputs.
+//! A laboratory node: the store's [`Node`] on the step executor, as a function of its inputs.
 //!
 //! [`NodeProcess::step`] passes inputs to the node at their virtual times, runs its tasks and
 //! timers in between, and returns packets, trace events, and the time at which the node must run
@@ -66,9 +65,11 @@ const TASK_TAG: Tag = 1;
 const PREALLOCATE_BYTES: u64 = 64 * 1024;
 /// Page cache of the state backend, in bytes.
 const CACHE_BYTES: usize = 4 * 1024 * 1024;
-/// Keeps all values in one file, so that saved experiments replay identically in every release.
+/// The default limits, except that separate value files are disabled, so that saved experiments
+/// replay identically in every release.
 pub(crate) const LIMITS: Limits = Limits { large_value_bytes: usize::MAX, ..Limits::DEFAULT };
-/// See [`Tuning::low_limits`](crate::protocol::Tuning::low_limits).
+/// The limits with [`Tuning::low_limits`](crate::protocol::Tuning::low_limits), low enough that the
+/// code that handles them runs often.
 const LOW_LIMITS: Limits = Limits {
     watch_ring_revisions: 8,
     snapshot_chunk_bytes: 512,
@@ -76,14 +77,14 @@ const LOW_LIMITS: Limits = Limits {
     splits_appends_by_term: true,
     ..LIMITS
 };
-/// The low limits of the simulator, whose nodes also lose unsynced writes.
+/// The even lower limits that apply in the simulator, where nodes also lose unsynced writes.
 const LOWEST_LIMITS: Limits = Limits { large_value_bytes: 24, step_keys: 3, ..LOW_LIMITS };
 /// The commit-apply gap with
 /// [`Tuning::low_backlog_limits`](crate::protocol::Tuning::low_backlog_limits). It exceeds the
 /// 1,024 entries that openraft prefetches, so that openraft's commit queue is exercised too.
 pub const LOW_COMMIT_APPLY_GAP: u64 = 1_200;
 
-/// A process: a disk, and at most one node that uses it.
+/// A simulated process: a disk, and at most one node that uses it.
 pub struct NodeProcess {
     disk: Arc<LabDisk>,
     shared: Arc<SharedState>,
@@ -112,7 +113,7 @@ pub(crate) struct ProcessState {
     log: Vec<String>,
     /// When each peer last responded to a call, or was last logged as unresponsive.
     pub(crate) last_response_at: BTreeMap<NodeNumber, Nanos>,
-    /// The client's call that the node currently handles.
+    /// The client call that the node is currently handling.
     pub(crate) caller: Option<ClientCall>,
     pub(crate) disk: DiskFaults,
     held_jobs: HeldJobs,
@@ -125,8 +126,8 @@ pub(crate) struct ProcessState {
     /// Whether the disk reports its free space. Only log retention for lagging members needs that.
     pub(crate) reports_free_space: bool,
     pub(crate) unsynced: UnsyncedWrites,
-    /// When the latest sync of the log ends, on the node's clock.
-    pub(crate) sync_ends: Duration,
+    /// When the latest WAL sync completes, on the node's clock.
+    pub(crate) sync_completes_at: Duration,
     /// The total latency of all syncs. The node cannot measure it, because a disk job's latency
     /// elapses before the job starts.
     pub(crate) sync_time: Duration,
@@ -141,7 +142,8 @@ pub(crate) struct ProcessState {
     exit_reason: Option<ExitReason>,
     store_hash: Option<u32>,
     pub(crate) timer: ElectionTimer,
-    /// Since when entries have been waiting without any commit, and the index of the last entry.
+    /// While entries are waiting to commit: the time since which none has committed, and the index
+    /// of the last entry.
     uncommitted: Option<(Nanos, u64)>,
 }
 
@@ -224,7 +226,7 @@ impl NodeProcess {
         }
     }
 
-    /// Runs the node until `input.until`, including everything that is due then.
+    /// Runs the node up to and including the virtual time `input.until`.
     pub fn step(&mut self, input: StepInput) -> StepOutput {
         {
             let mut state = self.shared.lock();
@@ -270,7 +272,7 @@ impl NodeProcess {
 
     fn next_timer(&self) -> Option<Nanos> {
         let local = self.executor.next_timer()?;
-        // A timer that expired while the process was paused is due now.
+        // A timer that expired while the process was paused fires now.
         Some(self.clock.to_virtual(local).max(self.shared.lock().now))
     }
 
@@ -278,12 +280,12 @@ impl NodeProcess {
         match input {
             Input::Start(setup) => self.start(at, *setup),
             Input::Packet { from, body } => self.receive(from, body),
-            Input::Disk(faults) => self.shared.set_disk(faults),
+            Input::Disk(faults) => self.shared.set_disk_faults(faults),
             Input::Fault(Fault::KeepCopy) => {
                 // If the disk has no space for the copy, carry on without one.
                 let _ = save_copy(&*self.disk.inner);
             }
-            // Tampering fails only if the file is unusable anyway.
+            // Ignore errors: fault injection fails only if the file is already unusable.
             Input::Fault(Fault::FlipBitLive(bit)) => {
                 _ = tamper(&self.disk.inner, DiskTampering::FlipBit(bit))
             }
@@ -294,22 +296,23 @@ impl NodeProcess {
             Input::Clock { permille } => self.clock.set_rate(at, permille),
             Input::Disconnect { node: peer, member } => {
                 self.shared.lock().pending_calls.retain(|_, (to, _)| *to != peer);
-                self.with_node(move |node| async move { node.peer_exited(member) });
+                self.spawn_node_task(move |node| async move { node.peer_exited(member) });
             }
             Input::SlowWatchers { millis } => {
                 self.shared.lock().watch_read_delay = Duration::from_millis(millis.into());
             }
-            Input::Elect => self.with_node(|node| async move { node.campaign().await }),
-            Input::Transfer { to } => self.with_node(move |node| async move {
-                if let Some(target_id) = member_named(&node, to).await {
-                    // The nodes' roles show whether the transfer succeeded.
+            Input::Elect => self.spawn_node_task(|node| async move { node.campaign().await }),
+            Input::Transfer { to } => self.spawn_node_task(move |node| async move {
+                if let Some(target_id) = find_member_id(&node, to).await {
+                    // Ignore the result, because the nodes' roles show whether the transfer
+                    // succeeded.
                     let _ =
                         node.move_leader(&Caller::Internal, MoveLeaderRequest { target_id }).await;
                 }
             }),
             Input::Hash => {
                 let shared = self.shared.clone();
-                self.with_node(move |node| async move {
+                self.spawn_node_task(move |node| async move {
                     let response =
                         node.hash_kv(&Caller::Internal, HashKvRequest { revision: 0 }).await;
                     shared.lock().store_hash = response.ok().map(|response| response.hash);
@@ -318,8 +321,8 @@ impl NodeProcess {
         }
     }
 
-    /// Spawns a task for the node, if it runs.
-    fn with_node<F>(&self, task: impl FnOnce(Arc<LabNode>) -> F)
+    /// Spawns a task for the node, if it is running.
+    fn spawn_node_task<F>(&self, task: impl FnOnce(Arc<LabNode>) -> F)
     where
         F: Future<Output = ()> + Send + 'static,
     {
@@ -407,7 +410,7 @@ impl NodeProcess {
             self.executor = Executor::new(0);
             if power_is_off {
                 // If this fails, the next start fails too, and reports the error.
-                let _ = self.shared.lock().unsynced.lose_all(&*self.disk.inner);
+                let _ = self.shared.lock().unsynced.lose_all_writes(&*self.disk.inner);
             }
             self.shared.event(Event::Stopped { reason });
         }
@@ -439,7 +442,8 @@ impl NodeProcess {
                 if let (Some((_, waiting)), Ok(response)) =
                     (waiting, PeerResponse::decode(Bytes::from(data)))
                 {
-                    // Fails if the caller has stopped waiting.
+                    // The send fails only if the caller has dropped the receiver, which is
+                    // harmless.
                     let _ = waiting.send(response);
                 }
             }
@@ -453,7 +457,8 @@ impl NodeProcess {
                     body,
                 );
             }
-            // The remaining packets are between clients and nodes, so ignore them from a peer.
+            // The remaining packet types are only for calls between clients and nodes, so ignore
+            // them from a peer.
             _ => {}
         }
     }
@@ -513,10 +518,10 @@ impl NodeProcess {
             commit: progress.committed,
             applied: progress.applied,
             revision: progress.revision,
-            election: state.timer.span(&self.clock, state.now),
+            election: state.timer.start_and_deadline(&self.clock, state.now),
             stall: state.timer.stall(),
             last_write: self.last_write.clone().map(Box::new),
-            disk_busy_until: self.clock.to_virtual(state.sync_ends),
+            disk_busy_until: self.clock.to_virtual(state.sync_completes_at),
             uncommitted_since: state.uncommitted.map(|(since, _)| since),
             refusal: node.quota_guard().put_rejection().map(|error| match error {
                 Error::Corrupt => PutRejection::Corrupt,
@@ -531,7 +536,7 @@ impl NodeProcess {
 /// Like [`NodeProcess::step`], for hosts that exchange postcard-encoded bytes.
 ///
 /// # Errors
-/// If `input` is not an encoded [`StepInput`].
+/// Fails if `input` is not an encoded [`StepInput`].
 pub fn step_bytes(process: &mut NodeProcess, input: &[u8]) -> Result<Vec<u8>, String> {
     crate::encode(&process.step(crate::decode(input)?))
 }
@@ -598,13 +603,13 @@ fn config(setup: &NodeSetup) -> NodeConfig {
         self_healing: setup.self_healing,
         // Only the simulator corrupts the files of a running node.
         scrub_interval: Duration::from_secs(if tuning.loses_unsynced { 3 } else { 0 }),
-        // Lessons trust the disks, to show which of Raft's rules break if a disk loses synced
-        // writes.
+        // In lessons, the checks for lost writes are disabled, to show which of Raft's rules break
+        // if a disk loses synced writes.
         trusts_disks: !tuning.loses_unsynced,
         compare_interval: Duration::from_secs(tuning.compare_seconds.unwrap_or(0).into()),
         backend_batch_interval: Duration::from_millis(tuning.batch_interval_ms.into()),
         limits: limits(tuning),
-        // With a low limit, compactions take so long that members crash during them.
+        // A batch limit of 1 makes compactions slow enough for injected crashes to interrupt them.
         compaction_batch_limit: if tuning.low_limits { 1 } else { COMPACTION_BATCH },
         bootstrap_timeout: Duration::from_secs(setup.is_wiped.into()),
         force_new_cluster: setup.force_new_cluster,
@@ -640,7 +645,7 @@ pub fn node_name(number: NodeNumber) -> String {
     format!("node{number}")
 }
 
-async fn member_named(node: &Arc<LabNode>, number: NodeNumber) -> Option<u64> {
+async fn find_member_id(node: &Arc<LabNode>, number: NodeNumber) -> Option<u64> {
     let request = coracle_core::api::etcdserverpb::MemberListRequest { linearizable: false };
     let members = node.member_list(&Caller::Internal, request).await.ok()?.members;
     members.iter().find(|member| member.name == node_name(number)).map(|member| member.id)

@@ -7,8 +7,8 @@ use coracle_core::platform::{PasswordHasher, hash_password, verify_password};
 use coracle_core::sync::Mutex;
 use futures_util::future::{BoxFuture, ready};
 
-/// The minimum cost that bcrypt allows. These passwords protect nothing, and a node has only one
-/// thread.
+/// The minimum cost that bcrypt allows. The laboratory's passwords need no real security, and
+/// hashing blocks the node's only thread.
 const BCRYPT_COST: u32 = 4;
 
 /// How many verified passwords are cached, so that repeated logins are fast.
@@ -41,7 +41,7 @@ impl LabPasswords {
         false
     }
 
-    fn hash_now(&self, password: &str) -> Result<String, Error> {
+    fn hash_blocking(&self, password: &str) -> Result<String, Error> {
         let random = u128::from(self.executor.random()) << 64 | u128::from(self.executor.random());
         hash_password(password, BCRYPT_COST, random.to_le_bytes())
     }
@@ -49,7 +49,7 @@ impl LabPasswords {
 
 impl PasswordHasher for LabPasswords {
     fn hash(&self, password: String) -> BoxFuture<'static, Result<String, Error>> {
-        Box::pin(ready(self.hash_now(&password)))
+        Box::pin(ready(self.hash_blocking(&password)))
     }
 
     fn verify(

@@ -1,4 +1,4 @@
-//! The platform of a node in the laboratory: virtual time, random numbers from a seed, and packets.
+//! A laboratory node's `Platform`: virtual time, seeded randomness and the virtual network.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,12 +28,12 @@ use crate::protocol::{Body, MILLISECOND, Nanos, NodeNumber, NodeSetup};
 /// identifiers.
 const EPOCH_MILLIS: u64 = 1_767_225_600_000;
 
-/// The name of the worker whose jobs take as long as a sync of the disk.
+/// The name of the WAL worker, whose jobs are delayed by the disk's sync latency.
 const LOG_WORKER: &str = "wal";
 
-/// The node logs a call that it abandons after at least this long, if the peer has not responded to
-/// any call for [`PEER_SILENCE_MIN`]. This replaces the server's probes, which would add messages
-/// to all runs.
+/// A peer is logged as unresponsive if a call to it is abandoned after at least this long, and it
+/// has not responded to any call for [`PEER_SILENCE_MIN`]. This replaces the server's health
+/// probes, which would add messages to every run.
 const CALL_WAIT_MIN: Nanos = 50 * MILLISECOND;
 const PEER_SILENCE_MIN: Nanos = 2_000 * MILLISECOND;
 
@@ -97,7 +97,7 @@ impl Platform for LabPlatform {
             true => {
                 let (now, mut state) = (executor.now(), shared.lock());
                 let latency = Duration::from_micros(state.disk.latency_us.into());
-                state.sync_ends = now + latency;
+                state.sync_completes_at = now + latency;
                 state.sync_time += latency;
                 logging::log_slow_sync(latency);
                 latency
@@ -156,20 +156,20 @@ impl Transport for LabTransport {
             let call = {
                 let mut state = shared.lock();
                 if starts_campaign(&request) {
-                    state.timer.await_pre_votes();
+                    state.timer.on_pre_votes_requested();
                 }
                 state.next_call += 1;
                 let call = state.next_call;
                 state.pending_calls.insert(call, (number, sender));
                 call
             };
-            let sent = shared.lock().now;
+            let sent_at = shared.lock().now;
             let _guard = PendingCallGuard {
                 shared: shared.clone(),
                 call,
                 to: number,
                 member: target.id,
-                sent,
+                sent_at,
             };
             let member = shared.lock().member_id();
             let data = request.encode_to_vec();
@@ -194,7 +194,7 @@ struct PendingCallGuard {
     call: u64,
     to: NodeNumber,
     member: u64,
-    sent: Nanos,
+    sent_at: Nanos,
 }
 
 impl Drop for PendingCallGuard {
@@ -203,12 +203,12 @@ impl Drop for PendingCallGuard {
         let has_no_response = state.pending_calls.remove(&self.call).is_some();
         let last_response = state.last_response_at.get(&self.to).copied().unwrap_or(0);
         if has_no_response
-            && state.now >= (self.sent + CALL_WAIT_MIN).max(last_response + PEER_SILENCE_MIN)
+            && state.now >= (self.sent_at + CALL_WAIT_MIN).max(last_response + PEER_SILENCE_MIN)
         {
             let now = state.now;
             state.last_response_at.insert(self.to, now);
             let error =
-                TransportError::Timeout(Duration::from_millis((now - self.sent) / MILLISECOND));
+                TransportError::Timeout(Duration::from_millis((now - self.sent_at) / MILLISECOND));
             logging::log_unresponsive_peer(self.member, &error);
         }
     }

@@ -1,7 +1,7 @@
 //! Serves etcd's RPCs over packets on the virtual network instead of gRPC.
 //!
-//! The first request opens a call, others may follow, and [`Body::RpcEnd`] ends it. This module
-//! decodes requests, passes them to the node, and encodes the responses.
+//! The first request opens a call, further requests may follow, and [`Body::RpcEnd`] closes it.
+//! This module decodes requests, passes them to the node, and encodes the responses.
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
@@ -29,7 +29,7 @@ use crate::protocol::{Body, ClientIdentity, Method, NodeNumber};
 
 /// gRPC's status codes for errors of the transport.
 const INVALID_ARGUMENT: u32 = 3;
-const UNIMPLEMENTED_STREAM: u32 = 13;
+const INTERNAL: u32 = 13;
 pub(crate) const UNAVAILABLE: u32 = 14;
 
 type RpcStatus = (u32, String);
@@ -69,7 +69,7 @@ impl Responder {
 }
 
 impl OpenCalls {
-    /// Receives a client's packet. Without a `node`, it rejects the call like a closed port.
+    /// Handles a client's packet. If `node` is `None`, the call fails with "connection refused".
     pub(super) fn receive(
         &mut self,
         executor: &Executor,
@@ -121,7 +121,7 @@ impl OpenCalls {
             }
             Body::RpcRequest { call, data } => {
                 if let Some(call) = self.open.get(&(client, call)) {
-                    // Fails if the call has already ended.
+                    // The send fails only if the call has already finished, which is harmless.
                     let _ = call.requests.unbounded_send(data);
                 }
             }
@@ -139,7 +139,7 @@ impl OpenCalls {
         }
     }
 
-    /// Tells clients with open calls that the node has stopped.
+    /// Fails all open calls, because the node has stopped.
     pub(super) fn fail_all(&mut self, shared: &Arc<SharedState>) {
         for ((client, call), open) in std::mem::take(&mut self.open) {
             if !open.requests.is_closed() {
@@ -173,7 +173,7 @@ async fn serve(
         _ => {}
     }
     let first = requests.next().await;
-    let data = first.ok_or((UNIMPLEMENTED_STREAM, "a call without a request".to_owned()))?;
+    let data = first.ok_or((INTERNAL, "a call without a request".to_owned()))?;
     match method {
         Method::Range => {
             let request: RangeRequest = decode(data)?;
@@ -237,7 +237,7 @@ async fn watch(
         match event {
             Either::Left(Some(data)) => {
                 let request = decode::<WatchRequest>(data)?;
-                watchers.pending_creates(&request);
+                watchers.on_request(&request);
                 watch.request(request);
             }
             Either::Left(None) => open = false,

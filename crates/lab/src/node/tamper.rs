@@ -1,4 +1,4 @@
-//! Injects faults by modifying a node's files behind its back.
+//! Injects faults by modifying a node's files directly, bypassing the node.
 
 use std::io;
 use std::sync::Arc;
@@ -37,7 +37,7 @@ pub(super) fn tamper(shared: &Arc<dyn Disk>, kind: DiskTampering) -> io::Result<
         }
         DiskTampering::ReplaceData => return disk.open(REPLACE_FILE, true).map(drop),
         DiskTampering::AlterValue | DiskTampering::DropRevision => {
-            // A database that cannot be opened stays as it is.
+            // Ignore errors: a database that cannot be opened is left unchanged.
             let _ = alter_newest_value(shared.clone(), kind);
             return Ok(());
         }
@@ -47,7 +47,7 @@ pub(super) fn tamper(shared: &Arc<dyn Disk>, kind: DiskTampering) -> io::Result<
         return Ok(());
     };
     let log = disk.open(newest, false)?;
-    let end = written_end(&*log)?;
+    let end = end_of_data(&*log)?;
     match kind {
         DiskTampering::TearLog => {
             let lost = TORN_BYTES.min(end);
@@ -84,7 +84,7 @@ fn flip_bits(file: &dyn File, offset: u64, mask: u8) -> io::Result<()> {
 }
 
 /// The offset after the last non-zero byte. The rest of the file is preallocated space.
-fn written_end(file: &dyn File) -> io::Result<u64> {
+fn end_of_data(file: &dyn File) -> io::Result<u64> {
     let mut buffer = vec![0; CHUNK_BYTES];
     let mut end = file.len()?;
     while end > 0 {
@@ -109,7 +109,7 @@ fn corrupt_at(
     let names = node_files(disk)?;
     let Some(name) = names.get(bit as usize % names.len().max(1)) else { return Ok(()) };
     let file = disk.open(name, false)?;
-    let end = written_end(&*file)?;
+    let end = end_of_data(&*file)?;
     // Multiplicative hashing, so that consecutive values select distant offsets.
     let offset = u64::from(bit).wrapping_mul(0x9e37_79b9).checked_rem(end);
     match offset {

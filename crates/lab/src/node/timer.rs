@@ -7,8 +7,8 @@ use coracle_core::trace::{Event, Role};
 use super::clock::Clock;
 use crate::protocol::{ElectionStall, Nanos};
 
-/// A node notices its timeout at its next poll. A timer that is overdue by more than this fraction
-/// of its duration is assumed not to be running.
+/// A node notices an expired timer only at its next poll, so a timer gets a grace period of its
+/// duration divided by this number. A timer that is overdue by more is assumed not to be running.
 const GRACE_DIVISOR: u64 = 10;
 
 #[derive(Default)]
@@ -36,8 +36,8 @@ impl ElectionTimer {
                 if has_led {
                     self.restarted_at = Some(now);
                 }
-                // No timer runs while votes are counted. In term 1, members only start as
-                // candidates.
+                // No timer runs while a candidate waits for votes. Term 1 is exempt, because
+                // members start in the candidate role without campaigning.
                 if role == Role::Candidate && term > 1 {
                     self.restarted_at = None;
                 }
@@ -53,7 +53,7 @@ impl ElectionTimer {
     }
 
     /// Records that the node has requested pre-votes in order to campaign.
-    pub(super) fn await_pre_votes(&mut self) {
+    pub(super) fn on_pre_votes_requested(&mut self) {
         if self.role != Role::Leader {
             self.stall.get_or_insert(ElectionStall::PreVote);
         }
@@ -64,7 +64,7 @@ impl ElectionTimer {
     }
 
     /// When the timer was restarted and when it expires, if it is running.
-    pub(super) fn span(&self, clock: &Clock, now: Nanos) -> Option<(Nanos, Nanos)> {
+    pub(super) fn start_and_deadline(&self, clock: &Clock, now: Nanos) -> Option<(Nanos, Nanos)> {
         if matches!(self.role, Role::Leader | Role::Learner) || self.stall.is_some() {
             return None;
         }

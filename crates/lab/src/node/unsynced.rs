@@ -1,9 +1,9 @@
 //! Writes that a node has not synced, and the effect of a power loss on them.
 //!
-//! Every change is written to the underlying disk immediately. This module stores the replaced data
-//! until the next sync, so that a power loss can undo any part of the change. It knows only the
-//! writes of the current process. If a process crashes without a power loss, the disk keeps all of
-//! them.
+//! Every change is written to the underlying disk immediately. This module stores the overwritten
+//! data until the next sync, so that a power loss can undo any part of the change. It tracks only
+//! the writes of the current process. If a process crashes without a power loss, the disk keeps all
+//! of its writes.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -25,7 +25,7 @@ pub(super) struct FileChange {
     data: Option<Vec<u8>>,
     /// The earlier data at `offset`, up to the end of the file.
     replaced: Vec<u8>,
-    length: u64,
+    old_length: u64,
 }
 
 impl FileChange {
@@ -35,16 +35,16 @@ impl FileChange {
         offset: u64,
         data: Option<&[u8]>,
     ) -> io::Result<FileChange> {
-        let length = file.len()?;
-        let end = data.map_or(length, |data| length.min(offset + data.len() as u64));
+        let old_length = file.len()?;
+        let end = data.map_or(old_length, |data| old_length.min(offset + data.len() as u64));
         let mut replaced = vec![0; end.saturating_sub(offset) as usize];
         file.read_exact_at(offset, &mut replaced)?;
-        Ok(FileChange { offset, data: data.map(<[u8]>::to_vec), replaced, length })
+        Ok(FileChange { offset, data: data.map(<[u8]>::to_vec), replaced, old_length })
     }
 
     fn undo(&self, file: &dyn File) -> io::Result<()> {
-        file.write_at(self.offset.min(self.length), &self.replaced)?;
-        file.set_len(self.length)
+        file.write_at(self.offset.min(self.old_length), &self.replaced)?;
+        file.set_len(self.old_length)
     }
 
     /// Reapplies the part of the change that survives a power loss.
@@ -79,22 +79,22 @@ impl UnsyncedWrites {
         self.changes.entry(name.to_owned()).or_default().push(change);
     }
 
-    /// Forgets the changes of a file that was synced or removed.
-    pub(super) fn forget(&mut self, name: &str) {
+    /// Stops tracking the changes of a file that was synced or removed.
+    pub(super) fn untrack(&mut self, name: &str) {
         self.changes.remove(name);
     }
 
     /// Drops a random part of the file's unsynced changes, as a power loss would.
-    pub(super) fn lose(&mut self, name: &str, file: &dyn File) -> io::Result<()> {
+    pub(super) fn lose_writes(&mut self, name: &str, file: &dyn File) -> io::Result<()> {
         let changes = self.changes.remove(name).unwrap_or_default();
         changes.iter().rev().try_for_each(|change| change.undo(file))?;
         changes.iter().try_for_each(|change| change.reapply_surviving_part(file, &mut self.random))
     }
 
     /// Simulates a power loss for all files on `disk`.
-    pub(super) fn lose_all(&mut self, disk: &dyn Disk) -> io::Result<()> {
+    pub(super) fn lose_all_writes(&mut self, disk: &dyn Disk) -> io::Result<()> {
         let names: Vec<String> = self.changes.keys().cloned().collect();
-        names.iter().try_for_each(|name| self.lose(name, &*disk.open(name, false)?))
+        names.iter().try_for_each(|name| self.lose_writes(name, &*disk.open(name, false)?))
     }
 }
 
@@ -104,7 +104,7 @@ mod tests {
 
     use super::*;
 
-    fn bytes(file: &dyn File) -> Vec<u8> {
+    fn read_all(file: &dyn File) -> Vec<u8> {
         let mut bytes = vec![0; file.len().unwrap() as usize];
         file.read_exact_at(0, &mut bytes).unwrap();
         bytes
@@ -130,15 +130,15 @@ mod tests {
             change(650, None);
             change(3_000, Some(&[3; 10]));
             change(0, Some(&[4; 5]));
-            unsynced.lose_all(&disk).unwrap();
-            let left = bytes(&*file);
+            unsynced.lose_all_writes(&disk).unwrap();
+            let left = read_all(&*file);
             assert_eq!(left[5..600], [1; 595], "what no change has touched");
             assert!(left[..5].iter().all(|byte| [1, 4].contains(byte)));
             assert!(left[650..].iter().all(|byte| *byte < 4));
             lengths[usize::from(left.len() > 2_600)] += 1;
             let before = left.clone();
-            unsynced.lose_all(&disk).unwrap();
-            assert_eq!(bytes(&*file), before, "it is lost once");
+            unsynced.lose_all_writes(&disk).unwrap();
+            assert_eq!(read_all(&*file), before, "it is lost once");
         }
         assert!(lengths.iter().all(|count| *count > 20), "{lengths:?}");
     }

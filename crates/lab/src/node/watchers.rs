@@ -24,7 +24,7 @@ impl Watchers {
         Watchers { shared, client, call, pending_creates: VecDeque::new() }
     }
 
-    pub(super) fn pending_creates(&mut self, request: &WatchRequest) {
+    pub(super) fn on_request(&mut self, request: &WatchRequest) {
         if let Some(RequestUnion::CreateRequest(create)) = &request.request_union {
             self.pending_creates.push_back(Watch {
                 client: self.client,
@@ -48,7 +48,8 @@ impl Watchers {
             }
             watches.insert(key, watch);
         } else if let Some(watch) = watches.get_mut(&key) {
-            // A response without events also reports that all earlier events were sent.
+            // A progress notification, which has no events, also implies that all earlier events
+            // were sent.
             watch.next_revision = watch.next_revision.max(next);
         }
     }

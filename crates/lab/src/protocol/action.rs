@@ -1,4 +1,4 @@
-//! The actions of the user or the simulator, which saved experiments contain.
+//! The actions of the user or the simulator, as recorded in saved experiments.
 
 use serde::{Deserialize, Serialize};
 
@@ -53,14 +53,14 @@ pub enum Action {
     AddLearner(bool),
     Promote(NodeNumber),
     RemoveNode(NodeNumber),
-    /// Adds a simulated client. Those node actions that make sense for clients also accept its
-    /// number.
+    /// Adds a simulated client. Node actions that also apply to clients, such as crash and pause,
+    /// accept the client's number.
     AddClient(ClientSetup),
     RemoveClient(NodeNumber),
     DropMessage(#[serde(with = "decimal")] PacketId),
     /// Delays an in-flight message by this many milliseconds.
     DelayMessage(#[serde(with = "decimal")] PacketId, f64),
-    /// A command in the terminal. The conductor records it; `act` does not accept it.
+    /// A terminal command. Only the conductor creates and records this action; `act` rejects it.
     Exec {
         id: u64,
         line: String,
@@ -85,8 +85,8 @@ pub enum Action {
     },
     /// A fault that only the simulator causes.
     Fault(NodeNumber, Fault),
-    /// Makes writes to these files of the node hang, while writes to its other files continue. Only
-    /// the simulator uses this action and, unless noted, the following ones.
+    /// Makes writes to the selected files of the node hang, while writes to its other files
+    /// continue. Only the simulator uses this action and, unless noted, the following variants.
     HangDisk(NodeNumber, HungFiles),
     /// The first node cannot call the second one, but still responds to its calls, until
     /// [`Action::Mend`].
@@ -95,19 +95,21 @@ pub enum Action {
     Bandwidth(NodeNumber, NodeNumber, u32),
     /// Adds a node directly as a voter, without a learner phase.
     AddVoter(bool),
-    /// In each later membership change, the operator cancels its first requests after this many
-    /// microseconds. With `None`, it waits as usual.
+    /// Makes later membership changes cancel their first attempts after this many microseconds.
+    /// `None` restores the normal timeout.
     CancelChanges(Option<u32>),
-    /// The second node sees the first one close its connections and refuse a new one.
+    /// Makes the second node see the first one close its connections and refuse a new one, as after
+    /// a process exit.
     Disconnect(NodeNumber, NodeNumber),
-    /// The node's election timeout from its next start on, in milliseconds.
+    /// Sets the node's election timeout in milliseconds, taking effect at its next start.
     ElectionTimeout(NodeNumber, u32),
-    /// Whether all nodes have `--self-healing` from their next start on.
+    /// Enables or disables `--self-healing` on all nodes, taking effect at their next start.
     SelfHealing(bool),
     /// Like [`Action::CorruptLog`], but also restarts the node with `--self-healing`. Available to
     /// users too.
     DamageDisk(NodeNumber),
-    /// Makes the network or the disks defeat one of Raft's rules for the rest of the run.
+    /// Disables one of Raft's safety rules for the rest of the run, by making the network or the
+    /// disks circumvent it.
     RuleOff(Rule),
     /// Restores all links and clears their overrides. Unlike [`Action::Heal`], it leaves nodes,
     /// disks and clocks alone. Available to users too.
@@ -123,8 +125,8 @@ pub enum Action {
     LoseLarge(NodeNumber, NodeNumber, u32),
 }
 
-/// A rule of Raft that a challenge can disable. The nodes still follow it, so only its effect is
-/// defeated.
+/// A Raft safety rule that a challenge can disable. The nodes' code is unchanged; the simulated
+/// network or disks circumvent the rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Rule {
@@ -155,7 +157,7 @@ pub struct ClientSetup {
     pub does: Program,
 }
 
-/// What a client does until its process ends.
+/// The program that a simulated client runs until its process exits.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
 pub enum Program {
@@ -165,7 +167,7 @@ pub enum Program {
         key: Option<String>,
         #[serde(default)]
         prefix: Option<String>,
-        /// The first revision, or 0 for all later changes.
+        /// The revision at which the watch starts, or 0 to watch from the current revision.
         #[serde(default, with = "decimal")]
         revision: i64,
     },
@@ -196,9 +198,10 @@ pub enum Program {
         #[serde(default = "default_ttl")]
         ttl: i64,
     },
-    /// Keeps the number of keys that begin with `into` equal to the value of the key `of`.
+    /// A controller that keeps the number of keys with the prefix `into` equal to the value of the
+    /// key `of`.
     Copies { of: String, into: String },
-    /// Keeps the key `into` equal to the key `of`.
+    /// A controller that keeps the value of the key `into` equal to that of the key `of`.
     Mirrors { of: String, into: String },
     /// Watches a key, a prefix, or all keys, with a filter that the node applies.
     WatchOnly {
@@ -220,7 +223,7 @@ pub enum Program {
     Cache { of: String, into: String, progress: String },
 }
 
-/// The events that a watcher wants.
+/// The kinds of events that a filtered watch receives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum EventFilter {
@@ -235,7 +238,7 @@ fn default_ttl() -> i64 {
 }
 
 impl Program {
-    /// The name in `window.coracle`.
+    /// The program's name in the `window.coracle` API.
     pub fn name(&self) -> &'static str {
         match self {
             Program::Watch { .. } => "watch",
@@ -250,12 +253,13 @@ impl Program {
         }
     }
 
-    /// Whether it only watches keys and prints the events.
+    /// Whether the program only watches keys and prints the events.
     pub fn is_watcher(&self) -> bool {
         matches!(self, Program::Watch { .. } | Program::WatchOnly { .. })
     }
 
-    /// Whether the program is an application, whose status reports whether the cluster serves it.
+    /// Whether the program is a simulated application, whose status reports whether its requests
+    /// and data checks succeed.
     pub fn is_application(&self) -> bool {
         matches!(self, Program::Orders { .. } | Program::Cache { .. })
     }
@@ -307,14 +311,15 @@ pub enum Fault {
     /// Like `FlipBit` and `CutFile`, but while the node keeps running.
     FlipBitLive(u32),
     CutFileLive(u32),
-    /// Crashes the node, and empties its disk. It starts with `--initial-cluster-state=existing` if
-    /// this is true.
+    /// Crashes the node, and wipes its disk. If the flag is true, the node restarts with
+    /// `--initial-cluster-state=existing`.
     Wipe(bool),
     /// Crashes the node, and changes a stored value so that its checksums still match.
     AlterValue,
     /// Like `AlterValue`, but removes the last revision, so that later entries have different
     /// effects.
     DropRevision,
-    /// Crashes the node, and tells it to quarantine its files and fetch the cluster's data.
+    /// Crashes the node, and makes it quarantine its files and fetch the cluster's data at its next
+    /// start.
     ReplaceData,
 }

@@ -10,11 +10,12 @@ use super::{ClientCall, Fault, HungFiles, Nanos, NodeNumber, PutRejection, Tunin
 pub struct NodeSetup {
     pub number: NodeNumber,
     pub seed: u64,
-    /// How many times the node was started before. It distinguishes the calls of its processes.
+    /// How many times the node has been started before. It keeps the call IDs of successive
+    /// processes distinct.
     pub incarnation: u32,
-    /// The numbers of the cluster's members, as far as they are known at the start.
+    /// The node numbers of the cluster's members that are known at startup.
     pub initial: Vec<NodeNumber>,
-    /// Whether it joins an existing cluster.
+    /// Whether the node joins an existing cluster, rather than bootstrapping one.
     pub existing: bool,
     pub heartbeat_ms: u32,
     pub election_ms: u32,
@@ -25,8 +26,8 @@ pub struct NodeSetup {
     pub tamper: Option<DiskTampering>,
     /// The same as `--force-new-cluster`.
     pub force_new_cluster: bool,
-    /// Whether a command has wiped the node's data. The node then asks its peers whether it has run
-    /// before.
+    /// Whether a command has wiped the node's data. At startup, the node then asks its peers
+    /// whether it has already run as a member.
     pub is_wiped: bool,
     pub self_healing: bool,
 }
@@ -56,12 +57,12 @@ pub enum DiskTampering {
 /// The inputs of a process for one step, from `from` to `until`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct StepInput {
-    /// The start of the step. Timers that expired earlier, while the process was paused, are due
-    /// now.
+    /// The start time of the step. Timers that expired earlier, while the process was paused, fire
+    /// at this time.
     pub from: Nanos,
     /// The inputs with their times, in time order.
     pub inputs: Vec<(Nanos, Input)>,
-    /// The end of the step. Everything that is due then belongs to this step.
+    /// The end time of the step, inclusive.
     pub until: Nanos,
 }
 
@@ -73,7 +74,7 @@ pub enum Input {
         body: Body,
     },
     Disk(DiskFaults),
-    /// The clock runs at this rate from now on, in thousandths.
+    /// Sets the rate of the node's clock, in thousandths of the correct rate.
     Clock {
         permille: u32,
     },
@@ -104,7 +105,7 @@ pub struct StepOutput {
     pub callers: Vec<(u32, ClientCall)>,
     /// The lines that the node has logged. They are not part of the trace.
     pub log: Vec<String>,
-    /// When the process must run again, unless an input arrives before.
+    /// When the process must run again, unless an input arrives earlier.
     pub next: Option<Nanos>,
     pub status: NodeStatus,
 }
@@ -168,7 +169,7 @@ pub enum Body {
         method: Method,
         data: Vec<u8>,
     },
-    /// Another request of a stream.
+    /// A subsequent request on an open stream.
     RpcRequest {
         call: u64,
         data: Vec<u8>,

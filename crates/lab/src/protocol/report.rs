@@ -10,7 +10,7 @@ use crate::queries::QueryResult;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Report {
     /// The changes since the last frame. The conductor sends one per animation frame while the
-    /// cluster changes, and whenever [`crate::conductor::Conductor::needs_frame`] says so.
+    /// cluster changes, and whenever [`crate::conductor::Conductor::needs_frame`] returns true.
     Frame(Box<Frame>),
     /// A replay has started a command.
     Began {
@@ -53,7 +53,7 @@ pub enum Report {
     },
     /// Where the disks are stored, and why.
     Storage(StorageReason),
-    /// The laboratory's engine has stopped for good.
+    /// The laboratory's engine has stopped with an unrecoverable error.
     Fatal(FatalReason),
 }
 
@@ -66,9 +66,11 @@ pub enum StorageReason {
     Asked,
     /// In memory, because another tab uses the browser's file system.
     OtherTab,
-    /// In memory, because the browser does not permit files. Contains the browser's reason.
+    /// In memory, because the browser denies access to its file system. Contains the browser's
+    /// error message.
     Refused(String),
-    /// In the browser's file system, which held no complete cluster from an earlier visit.
+    /// In the browser's file system, but empty, because no complete cluster from an earlier session
+    /// was found there.
     Empty,
     /// In memory, because the browser has removed or corrupted the files.
     Lost,
@@ -92,7 +94,7 @@ pub enum FatalReason {
     OtherBuild(String),
     /// A bug in the engine.
     Broken(String),
-    /// Another tab took the disks.
+    /// Another browser tab has taken over the nodes' disks.
     DisksTaken,
 }
 
@@ -110,7 +112,7 @@ pub enum LabResponse {
     Seen(Box<QueryResult>),
     /// Whether the condition holds.
     Holds(bool),
-    /// The number of virtual milliseconds until the condition held.
+    /// The virtual milliseconds that elapsed before the condition became true.
     Took(f64),
     /// The experiment was loaded, but its replay diverged from the saved trace.
     OtherCourse(ReplayDivergence),
@@ -131,10 +133,11 @@ pub struct ReplayDivergence {
 pub enum ReplayOutcome {
     Same,
     Changed,
-    /// The original has no outcome digest, but all of its actions were replayed.
+    /// The original run has no outcome digest to compare with, but all of its actions were
+    /// replayed.
     ProbablySame,
-    /// The original has no outcome digest, and an action was impossible or refers to a message by
-    /// its ID.
+    /// The original run has no outcome digest to compare with, and an action was impossible or
+    /// refers to a message by an ID that may have changed.
     Doubtful,
 }
 
@@ -155,7 +158,8 @@ impl fmt::Display for ReplayDivergence {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Frame {
     pub lab: Lab,
-    /// Virtual seconds per real second, while [`SlowMotion`] has replaced the chosen speed.
+    /// The slow-motion rate in virtual seconds per real second, while [`SlowMotion`] overrides the
+    /// chosen speed.
     pub slow_rate: Option<f64>,
     /// Whether time is paused because of [`LessonMode::Waiting`].
     pub is_waiting: bool,

@@ -12,14 +12,16 @@ pub enum Request {
     Start {
         settings: Settings,
     },
-    /// Takes over the disks from the tab that is using them, and restarts the cluster on them.
+    /// Takes over the disks from the browser tab that is using them, and restarts the cluster on
+    /// them.
     TakeOver,
     Act {
         id: u64,
         action: Action,
     },
-    /// Runs a command line of etcdctl. With `advance`, paused time advances until the command ends.
-    /// `input` is the complete standard input, as lines; without it, [`Request::Input`] may follow.
+    /// Runs an etcdctl command line. With `advance`, time advances until the command exits, even
+    /// while paused. `input` is the complete standard input, as lines; without it,
+    /// [`Request::Input`] may follow.
     Exec {
         id: u64,
         line: String,
@@ -32,7 +34,7 @@ pub enum Request {
         id: u64,
         line: Option<String>,
     },
-    /// Ctrl-C.
+    /// Interrupts a running command, like Ctrl-C.
     Interrupt {
         id: u64,
     },
@@ -44,12 +46,12 @@ pub enum Request {
     Speed(Speed),
     SlowMotion(SlowMotion),
     Lesson(LessonMode),
-    /// Lets the messages that are shown in slow motion arrive at once. Later requests wait for
-    /// that, so that a command does not overtake the one before it.
+    /// Skips the current slow motion, so that its messages arrive immediately. Later requests wait
+    /// until they have arrived, so that a command does not overtake the previous one.
     CatchUp,
     /// Handles the next event, or all events until a message arrives, and then pauses time.
     Step(StepUnit),
-    /// The tab was shown or hidden. The time of a hidden tab is paused.
+    /// The browser tab was shown or hidden. Virtual time is paused while the tab is hidden.
     Visible(bool),
     /// Requests a frame that shows the effects of all earlier requests, including the time that
     /// they advance. The response follows that frame. This request does not advance time itself.
@@ -77,14 +79,14 @@ pub enum Request {
         condition: String,
         limit_ms: f64,
     },
-    /// Lets `millis` virtual milliseconds pass at this speed, and then pauses time. The user can
-    /// pause time and change its speed meanwhile; the run ends at the same virtual moment.
+    /// Advances time by `millis` virtual milliseconds at this speed, and then pauses it. The user
+    /// can pause or change the speed meanwhile; the run still ends at the same virtual time.
     Show {
         id: u64,
         millis: f64,
         speed: Speed,
     },
-    /// Lets the rest of a [`Request::Show`] pass at full speed, if there is one.
+    /// Fast-forwards through the rest of the current [`Request::Show`], if there is one.
     Hurry,
     /// Changes the speed of a [`Request::Show`]. Unlike [`Request::Speed`], it has no effect if it
     /// arrives after the end of the run, when time must stay paused.
@@ -127,7 +129,7 @@ pub enum Speed {
 /// Which terminal commands are shown in slow motion, in addition to elections.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum SlowMotion {
-    /// Time does not slow down at all.
+    /// Slow motion is disabled, even for elections.
     #[default]
     Off,
     Writes,
@@ -135,19 +137,21 @@ pub enum SlowMotion {
     All,
 }
 
-/// Whether a lesson is checking the terminal's commands. If so, it receives [`Report::Packet`].
+/// Whether a lesson is checking the terminal's commands. If so, the web UI receives
+/// [`Report::Packet`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum LessonMode {
     #[default]
     Off,
     Running,
-    /// Time passes only while a command waits for its response, and for [`SETTLE_MS`] after an
-    /// action or a packet of the terminal. Requests that advance time by a given amount are not
-    /// affected.
+    /// Time advances only while a command waits for its response, and for [`SETTLE_MS`] after an
+    /// action or a packet to or from the terminal. Requests that advance time by a given amount are
+    /// not affected.
     Waiting,
 }
 
-/// See [`LessonMode::Waiting`].
+/// How long time keeps running after an action or a terminal packet in [`LessonMode::Waiting`], in
+/// virtual milliseconds.
 pub const SETTLE_MS: u32 = 300;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

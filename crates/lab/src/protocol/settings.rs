@@ -10,14 +10,15 @@ use crate::queries::json::decimal;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Settings {
-    /// A decimal string in JSON, because JavaScript's numbers are exact only up to 2^53.
+    /// The random seed. In JSON it is a decimal string, because JavaScript's numbers are exact only
+    /// up to 2^53.
     #[serde(with = "decimal")]
     pub seed: u64,
     pub nodes: NodeNumber,
     pub heartbeat_ms: u32,
     pub election_ms: u32,
-    /// Applied entries between two raft snapshots. After a snapshot, a fifth as many remain in the
-    /// log.
+    /// The number of applied entries between two Raft snapshots. After a snapshot, a fifth as many
+    /// remain in the log.
     pub snapshot_count: u32,
     pub network: Network,
     pub disk_latency_us: u32,
@@ -52,7 +53,7 @@ impl Settings {
     /// Reads the settings of a saved run, which may be from an earlier release.
     ///
     /// # Errors
-    /// If the input does not contain valid settings.
+    /// Fails if the input does not contain valid settings.
     pub fn deserialize_saved<'de, D: Deserializer<'de>>(from: D) -> Result<Settings, D::Error> {
         let json = Value::deserialize(from)?;
         let mut settings = Settings::deserialize(&json).map_err(de::Error::custom)?;
@@ -85,21 +86,22 @@ pub struct Tuning {
     pub low_backlog_limits: bool,
     /// Whether nodes track their unsynced writes, so that [`Fault::PowerLoss`] can drop them.
     pub loses_unsynced: bool,
-    /// The same as `--compare-interval`. Disabled by default, because its log entries would be
-    /// distracting.
+    /// The same as `--compare-interval`. Disabled by default, because the hash checkpoints would
+    /// clutter the displayed log.
     pub compare_seconds: Option<u32>,
     /// Limits the random part of election timeouts.
     pub election_spread_ms: Option<u32>,
     /// Whether election timeouts and commit notices are timed as in the native server.
     pub server_timing: bool,
-    /// Whether slow members and lost large messages are handled as in the native server.
+    /// Whether members distinguish slow disks and lost large messages from a failed leader, as in
+    /// the native server.
     pub tolerates_slowness: bool,
     /// Whether the log is kept for lagging members, as in the native server.
     pub keeps_log_for_lagging: bool,
     /// Whether snapshots and old entries are streamed as in the native server.
     pub streams_catch_up: bool,
-    /// Whether an election timeout waits for a vote that is being synced. A saved run that does not
-    /// mention it has it disabled: see [`Settings::deserialize_saved`].
+    /// Whether an election timeout is postponed while a vote is being synced to disk. Disabled in
+    /// saved runs that omit this field: see [`Settings::deserialize_saved`].
     pub awaits_vote_sync: bool,
 }
 
@@ -108,7 +110,7 @@ impl Default for Tuning {
         Tuning {
             catchup_entries: None,
             quota_bytes: 0,
-            // etcd's 64 MiB are too much for a browser.
+            // etcd's segment size of 64 MiB is too large for a browser.
             segment_bytes: 1024 * 1024,
             pre_vote: true,
             lease_reads: false,
@@ -155,7 +157,8 @@ impl Default for Network {
     }
 }
 
-/// Changes of a [`Network`], with JavaScript's types. Missing values do not change.
+/// A partial update of a [`Network`], in the units of the JavaScript API. Fields that are `None`
+/// stay unchanged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct NetworkChange {

@@ -23,7 +23,7 @@ pub struct Lab {
     pub election_ms: u32,
     /// Descriptions of the Raft and etcd guarantees that were violated. Each is a bug in Coracle.
     pub violations: Vec<String>,
-    /// The entries before this index only bootstrap the cluster.
+    /// The index after the last entry that bootstraps the cluster.
     pub set_up: u64,
     /// The highest commit index that a node has reached since the last restore or forced bootstrap.
     /// A node's own commit index can be lower after a restart.
@@ -44,16 +44,16 @@ pub enum Condition {
     Starting,
     Up,
     Paused,
-    /// Crashed.
+    /// The node has crashed.
     Down,
     /// The process has exited on its own. Contains the reason.
     Stopped(String),
-    /// It was removed from the cluster.
+    /// The node was removed from the cluster.
     Removed,
 }
 
 impl Condition {
-    /// The name in `window.coracle`.
+    /// The condition's name in the `window.coracle` API.
     pub fn name(&self) -> &'static str {
         match self {
             Condition::Starting => "starting",
@@ -74,7 +74,7 @@ pub struct NodeView {
     pub role: Role,
     pub term: u64,
     pub leader: Option<NodeNumber>,
-    /// The members that vote, as this node knows them.
+    /// The member IDs of the voters, according to this node.
     pub voters: Vec<u64>,
     pub last_index: u64,
     pub commit: u64,
@@ -87,21 +87,22 @@ pub struct NodeView {
     /// The latest change to the node's store. `None` if the store is empty, or the change has been
     /// compacted.
     pub last_write: Option<LastWrite>,
-    /// The nodes that granted it a vote in its current term.
+    /// The nodes that voted for this node in its current term.
     pub votes: Vec<NodeNumber>,
-    /// The member for which it voted in its current term.
+    /// The node for which this node voted in its current term.
     pub voted_for: Option<NodeNumber>,
-    /// It lost its disk, and can only start again as a new member.
+    /// Whether the node has lost its disk, and so can only restart as a new member.
     pub disk_lost: bool,
     pub disk_full: bool,
     pub disk_latency_us: u32,
     /// When the latest disk sync completes; `Nanos::MAX` while the disk hangs.
     pub disk_busy_until: Nanos,
-    /// For a leader: since when it has had entries to commit, without committing any.
+    /// For a leader with uncommitted entries, the time since which its commit index has not
+    /// advanced.
     pub uncommitted_since: Option<Nanos>,
     /// Why the node rejects all puts, if it does.
     pub refusal: Option<PutRejection>,
-    /// The speed of its clock in thousandths; 1000 is correct.
+    /// The rate of the node's clock in thousandths; 1000 means no skew.
     pub clock_permille: u32,
     /// The node's HashKV at its current revision. Only the response to [`Request::State`] contains
     /// it.
@@ -119,9 +120,10 @@ pub struct NodeView {
 /// Why a node without a leader does not campaign.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ElectionStall {
-    /// It was the leader of its term, and has no election timer until a majority responds.
+    /// The node stepped down as leader in its current term, and has no election timer until a
+    /// majority responds.
     SteppedDown,
-    /// It waits for a majority to respond to its pre-votes.
+    /// The node is waiting for a majority to respond to its pre-votes.
     PreVote,
 }
 
@@ -133,8 +135,8 @@ pub struct LastWrite {
     pub value: Option<String>,
 }
 
-/// A leader's `nextIndex` and `matchIndex` for a follower, as its messages and their responses
-/// show.
+/// A leader's `nextIndex` and `matchIndex` for a follower, inferred from its AppendEntries and
+/// their responses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FollowerView {
     pub node: NodeNumber,
@@ -145,7 +147,7 @@ pub struct FollowerView {
 /// Why a node rejects all puts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PutRejection {
-    /// Its database has reached the quota, or the alarm NOSPACE is raised.
+    /// The node's database has reached the quota, or the `NOSPACE` alarm is raised.
     NoSpace,
     /// The alarm CORRUPT is raised.
     Corrupt,
@@ -154,7 +156,7 @@ pub enum PutRejection {
 /// The number of entries at the end of a log that have labels.
 pub const LOG_TAIL_ENTRIES: u64 = 7;
 
-/// Which entries a node's log has.
+/// A summary of a node's Raft log: its index range, terms and synced prefix.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogView {
     /// The index of the first entry. A snapshot contains the effect of all earlier ones.
@@ -189,7 +191,7 @@ pub struct ClientView {
     pub condition: Condition,
     pub does: Program,
     pub status: ClientStatus,
-    /// The latest lines of its output.
+    /// The latest lines of the client's output.
     pub lines: Vec<String>,
 }
 
@@ -209,7 +211,7 @@ pub struct Flight {
     pub from: NodeNumber,
     pub to: NodeNumber,
     pub sent: Nanos,
-    /// When it arrives or is lost.
+    /// When the message arrives or is lost.
     pub arrives: Nanos,
     pub message: Message,
     /// The typed fields of a vote or append message. They are kept out of `message`, which the
@@ -248,8 +250,8 @@ pub enum AppendResult {
     },
 }
 
-/// A description of a message: its kind, and its fields in the order in which the web UI shows
-/// them. The values are for display; [`Flight::raft`] has them with their types.
+/// A description of a message: its kind, and its fields in display order. The values are strings
+/// for display; [`Flight::raft`] has the typed values.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Message {
     pub kind: MessageKind,
@@ -273,7 +275,7 @@ impl Message {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MessageKind {
-    /// An append without entries.
+    /// An AppendEntries without entries.
     Heartbeat,
     Append,
     PreVote,

@@ -1,5 +1,4 @@
-//! Clients' recent requests and responses, for the web UI's pictures. This is not part of
-//! `window.coracle`.
+//! Clients' recent requests and responses, for the web UI's diagrams; not in `window.coracle`.
 
 use serde::{Deserialize, Serialize};
 
@@ -58,7 +57,7 @@ impl KeyRange {
 pub struct Call {
     pub origin: RequestOrigin,
     pub method: Method,
-    /// The request in a few words, such as `put a=1`.
+    /// A short description of the request, such as `put a=1`.
     pub label: String,
     /// The keys of a get, put or del.
     pub range: Option<KeyRange>,
@@ -71,7 +70,7 @@ pub struct Call {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reply {
     pub at: Nanos,
-    /// The result in a few words, or the error.
+    /// A short description of the result, or the error message.
     pub label: String,
     pub is_error: bool,
     /// The store's revision in the response.
@@ -87,7 +86,7 @@ pub struct Transaction {
     pub failure: Vec<String>,
     pub reply: Option<Reply>,
     pub succeeded: bool,
-    /// The revision of the store that the comparisons saw.
+    /// The store revision at which the comparisons were evaluated.
     pub compared_at: i64,
 }
 
@@ -116,14 +115,14 @@ pub enum Operand {
     Lease(i64),
 }
 
-/// A watch as its client sees it. It keeps its identity when the client reconnects.
+/// A watch from its client's point of view. The same record continues when the client reconnects.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Watcher {
-    /// Where the watch was opened. The node is that of the latest connection.
+    /// The request that opened the watch. Its `node` is updated when the client reconnects.
     pub origin: RequestOrigin,
     pub range: KeyRange,
-    /// The watch's start revision. For a watch from now on, it is 0 until the node reports its
-    /// current revision.
+    /// The watch's start revision. If the request specified none, it is 0 until the node reports
+    /// its current revision.
     pub start: i64,
     /// The latest events that have reached the client.
     pub events: Vec<WatchEvent>,
@@ -145,9 +144,9 @@ pub struct WatchEvent {
 }
 
 impl WatchEvent {
-    /// Identifies the series of writes that an event belongs to: the key, and the first word of a
-    /// multi-word value, such as the writer in `bob 7`.
-    fn series(&self) -> Option<(&str, &str)> {
+    /// The key and the first word of a multi-word value, such as the writer in `bob 7`. Events for
+    /// which both are equal form a series: one client's repeated writes.
+    fn series_key(&self) -> Option<(&str, &str)> {
         Some((&self.key, self.value.as_ref()?.split_once(' ')?.0))
     }
 
@@ -156,7 +155,8 @@ impl WatchEvent {
     /// write.
     pub fn trim(events: &mut Vec<WatchEvent>, limit: usize) {
         let is_series = |three: &[WatchEvent]| {
-            three[1].series().is_some() && three.iter().all(|it| it.series() == three[1].series())
+            three[1].series_key().is_some()
+                && three.iter().all(|it| it.series_key() == three[1].series_key())
         };
         while events.len() > limit {
             events.remove(events.windows(3).position(is_series).map_or(0, |before| before + 1));

@@ -1,4 +1,4 @@
-//! Conditions on the state of the laboratory, as data that a file can contain.
+//! Declarative conditions on the state of the laboratory, written as JSON patterns.
 
 use serde_json::{Map, Value};
 
@@ -13,7 +13,7 @@ impl Condition {
     /// the pattern for its result.
     ///
     /// # Errors
-    /// If the condition is invalid.
+    /// Fails if the condition is invalid.
     pub fn parse(text: &str) -> Result<Condition, String> {
         const EXAMPLE: &str = "a condition is an object such as \
                                {state: {nodes: [{id: 2, role: \"leader\"}]}}";
@@ -25,7 +25,7 @@ impl Condition {
         let clause = |(name, mut pattern): (String, Value)| {
             let query = match &mut pattern {
                 Value::Object(fields) => Query::from_options(&name, fields)?,
-                // An array is the pattern for a result that is an array, and contains no options.
+                // An array contains no query options; all of it is the pattern for the result.
                 _ => Query::from_options(&name, &mut Map::new())?,
             };
             Ok((query, pattern))
@@ -39,13 +39,13 @@ impl Condition {
 /// `{not: …}`, `{has: …}`, `{min: …}` and `{max: …}` match values of any type.
 pub fn matches_pattern(pattern: &Value, value: &Value) -> bool {
     match (pattern, value) {
-        (Value::Object(expected), value) => match operators(expected) {
+        (Value::Object(expected), value) => match parse_operators(expected) {
             Some(bounds) => bounds.iter().all(|operator| operator.accepts(value)),
             None => expected.iter().all(|(name, pattern)| {
                 value.get(name).is_some_and(|value| matches_pattern(pattern, value))
             }),
         },
-        (Value::Array(expected), Value::Array(found)) => can_assign(expected, found),
+        (Value::Array(expected), Value::Array(found)) => has_complete_matching(expected, found),
         (Value::Number(_), Value::Number(_)) => pattern.as_f64() == value.as_f64(),
         // A pattern may contain a number where the value is a decimal string.
         (Value::Number(number), Value::String(text)) => number.to_string() == *text,
@@ -77,8 +77,8 @@ impl PatternOperator<'_> {
     }
 }
 
-/// Returns the operators in an object, if it contains nothing else.
-fn operators(object: &Map<String, Value>) -> Option<Vec<PatternOperator<'_>>> {
+/// Parses an object as pattern operators. Returns `None` if it has any other property.
+fn parse_operators(object: &Map<String, Value>) -> Option<Vec<PatternOperator<'_>>> {
     let operator = |(name, value): (&String, &'_ Value)| match name.as_str() {
         "min" => value.as_f64().map(PatternOperator::Min),
         "max" => value.as_f64().map(PatternOperator::Max),
@@ -95,17 +95,17 @@ fn operators(object: &Map<String, Value>) -> Option<Vec<PatternOperator<'_>>> {
 }
 
 /// Returns whether each pattern matches a different element.
-fn can_assign(patterns: &[Value], found: &[Value]) -> bool {
+fn has_complete_matching(patterns: &[Value], found: &[Value]) -> bool {
     let mut taken_by: Vec<Option<usize>> = vec![None; found.len()];
     (0..patterns.len()).all(|pattern| {
         let mut tried = vec![false; found.len()];
-        assign(pattern, patterns, found, &mut taken_by, &mut tried)
+        augment_matching(pattern, patterns, found, &mut taken_by, &mut tried)
     })
 }
 
-/// Finds an element for a pattern. Patterns that were assigned earlier may move to another element
+/// Finds an element for a pattern along an augmenting path, which may reassign earlier patterns
 /// (Kuhn's algorithm for bipartite matching).
-fn assign(
+fn augment_matching(
     pattern: usize,
     patterns: &[Value],
     found: &[Value],
@@ -119,7 +119,7 @@ fn assign(
         tried[element] = true;
         let is_free = match taken_by[element] {
             None => true,
-            Some(other) => assign(other, patterns, found, taken_by, tried),
+            Some(other) => augment_matching(other, patterns, found, taken_by, tried),
         };
         if is_free {
             taken_by[element] = Some(pattern);
@@ -137,7 +137,7 @@ mod tests {
     use crate::queries::KeysQuery;
 
     #[test]
-    fn objects_and_lists_may_have_more_elements() {
+    fn patterns_match_subsets_of_objects_and_lists() {
         let state = json!({"paused": true, "nodes": [
             {"id": 1, "role": "follower", "term": "2"},
             {"id": 2, "role": "leader", "term": "2"},
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn elements_are_assigned_again_if_necessary() {
+    fn list_matching_does_not_depend_on_the_order_of_patterns() {
         let found = json!([{"a": 1, "b": 1}, {"a": 1}]);
         assert!(matches_pattern(&json!([{"a": 1}, {"b": 1}]), &found));
         assert!(matches_pattern(&json!([{"b": 1}, {"a": 1}]), &found));

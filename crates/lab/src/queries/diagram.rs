@@ -13,7 +13,8 @@ pub struct TimeRange {
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Diagram {
-    /// The properties of `window.coracle.diagram` that need no strings from the web UI, as JSON.
+    /// The properties of `window.coracle.diagram` as JSON, except those that need the web UI's
+    /// strings.
     pub json: String,
     pub exchanges: Vec<Exchange>,
     pub faults: Vec<Record>,

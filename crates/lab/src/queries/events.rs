@@ -13,7 +13,7 @@ pub struct Events {
     /// The cursor to pass as `after` in the next query.
     #[serde(with = "json::decimal")]
     pub last: u64,
-    /// How many of the requested events are not stored any more.
+    /// How many of the requested events have already been evicted.
     #[serde(with = "json::decimal")]
     pub missed: u64,
     pub events: Vec<NumberedEvent>,
@@ -29,7 +29,8 @@ pub struct NumberedEvent {
 }
 
 impl Events {
-    /// Returns the value of `window.coracle.events`. `text` describes an event in words.
+    /// Returns the value of `window.coracle.events`. `text` returns a human-readable description of
+    /// an event.
     pub fn to_json(&self, text: impl Fn(&Record) -> Option<String>) -> Value {
         let event = |numbered: &NumberedEvent| {
             let mut event = Map::new();
@@ -66,7 +67,7 @@ impl Events {
             }
             TraceEventKind::Failed(message) => alone("failed", message.as_str().into()),
             TraceEventKind::Violation(message) => alone("violation", message.as_str().into()),
-            // The history contains no messages.
+            // Network messages are never stored in the event history.
             TraceEventKind::Sent { .. }
             | TraceEventKind::Delivered { .. }
             | TraceEventKind::Lost { .. } => Map::new(),
@@ -107,7 +108,7 @@ impl Events {
             }
             ("candidate" | "leader" | "member", value) => node(&value),
             ("voters" | "learners", Value::Array(members)) => members.iter().map(node).collect(),
-            // Numbers may be greater than 2^53.
+            // Write numbers as strings, because JavaScript's numbers are exact only up to 2^53.
             (_, Value::Number(number)) => number.to_string().into(),
             (_, value) => value,
         }
@@ -134,7 +135,7 @@ mod tests {
     use crate::protocol::Action;
 
     #[test]
-    fn an_event_is_an_object_with_its_kind() {
+    fn an_event_serializes_to_an_object_with_a_kind_field() {
         let numbered = |number, kind| NumberedEvent {
             number,
             record: Record { at: 1_500_000, node: 2, what: kind },

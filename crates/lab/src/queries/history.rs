@@ -1,5 +1,4 @@
-//! A node's keys over its latest revisions, for the web UI's pictures. This is not part of
-//! `window.coracle`.
+//! A node's keys at its latest revisions, for the web UI's diagrams; not in `window.coracle`.
 
 use serde::{Deserialize, Serialize};
 
@@ -17,8 +16,8 @@ pub struct StoreHistory {
     pub compact_revision: i64,
     /// The total number of keys in the store.
     pub count: u64,
-    /// The history of each key, sorted by key. For a large store, this is only a section of the
-    /// keys.
+    /// The history of each key, sorted by key. For a large store, this covers only a contiguous
+    /// range of the keys.
     pub keys: Vec<KeyHistory>,
     /// The size of the database, the used part of it, and the quota, in bytes.
     pub size: u64,
@@ -51,7 +50,7 @@ impl KeyHistory {
 }
 
 impl StoreHistory {
-    /// Adds the keys that exist at a revision. Revisions must be added in their order.
+    /// Adds the keys that exist at a revision. Revisions must be added in ascending order.
     pub fn add(&mut self, revision: i64, keys: impl IntoIterator<Item = Key>) {
         for key in keys {
             let index = self.keys.binary_search_by(|it| it.key.cmp(&key.key));

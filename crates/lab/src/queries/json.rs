@@ -1,4 +1,4 @@
-//! Formats of numbers, bytes and leases in JSON. Binary formats contain them unchanged.
+//! Serde adapters for numbers, bytes and lease IDs in JSON; binary formats are unaffected.
 
 /// Writes 64-bit integers as decimal strings, because JavaScript's numbers are exact only up to
 /// 2^53. Reads strings and numbers.
@@ -26,7 +26,7 @@ pub mod decimal {
     {
         #[derive(Deserialize)]
         #[serde(untagged)]
-        enum Either {
+        enum StringOrNumber {
             Text(String),
             Number(i64),
             Float(f64),
@@ -34,11 +34,11 @@ pub mod decimal {
         if !from.is_human_readable() {
             return T::deserialize(from);
         }
-        let text = match Either::deserialize(from)? {
-            Either::Text(text) => text,
-            Either::Number(number) => number.to_string(),
-            Either::Float(float) if float.fract() == 0.0 => format!("{float:.0}"),
-            Either::Float(float) => {
+        let text = match StringOrNumber::deserialize(from)? {
+            StringOrNumber::Text(text) => text,
+            StringOrNumber::Number(number) => number.to_string(),
+            StringOrNumber::Float(float) if float.fract() == 0.0 => format!("{float:.0}"),
+            StringOrNumber::Float(float) => {
                 return Err(D::Error::custom(format!("not a whole number: {float}")));
             }
         };
@@ -46,7 +46,7 @@ pub mod decimal {
     }
 }
 
-/// An optional decimal string.
+/// Serializes an optional integer as a decimal string.
 pub mod optional {
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -81,7 +81,7 @@ pub mod text {
     }
 }
 
-/// Writes the identifier of a lease in hexadecimal, and 0 as `null`.
+/// Serializes a lease ID in hexadecimal, and 0 as `null`.
 pub mod lease {
     use serde::de::Error;
     use serde::{Deserialize, Deserializer, Serialize, Serializer};

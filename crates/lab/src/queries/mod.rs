@@ -37,12 +37,12 @@ use crate::protocol::{
 /// The maximum number of keys in a query result.
 const KEYS_MAX: u32 = 1_000;
 /// The default number of log entries in a query result.
-const DEFAULT_ENTRIES: u32 = 100;
+const DEFAULT_ENTRIES_LIMIT: u32 = 100;
 /// The default number of events in a query result.
-const DEFAULT_EVENTS: u32 = 1_000;
+const DEFAULT_EVENTS_LIMIT: u32 = 1_000;
 
 /// The default number of requests in a query result.
-const DEFAULT_REQUESTS: u32 = 10;
+const DEFAULT_REQUESTS_LIMIT: u32 = 10;
 
 /// A query about the state of the laboratory.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,8 +57,8 @@ pub enum Query {
     Clients,
     Requests(RequestsQuery),
     Activity,
-    /// The recent revisions of the keys. In a large store, only the section that starts at this
-    /// key.
+    /// The recent revisions of the keys. In a large store, only a limited range of keys that starts
+    /// at this key.
     History(Vec<u8>),
     Diagram(diagram::TimeRange),
     /// The request and response pair that this message belongs to.
@@ -81,7 +81,7 @@ pub struct RequestsQuery {
 
 impl Default for RequestsQuery {
     fn default() -> RequestsQuery {
-        RequestsQuery { client: None, command: None, limit: DEFAULT_REQUESTS }
+        RequestsQuery { client: None, command: None, limit: DEFAULT_REQUESTS_LIMIT }
     }
 }
 
@@ -131,7 +131,7 @@ pub struct LogQuery {
 
 impl Default for LogQuery {
     fn default() -> LogQuery {
-        LogQuery { node: None, from: 0, limit: DEFAULT_ENTRIES }
+        LogQuery { node: None, from: 0, limit: DEFAULT_ENTRIES_LIMIT }
     }
 }
 
@@ -148,7 +148,7 @@ pub struct EventsQuery {
 
 impl Default for EventsQuery {
     fn default() -> EventsQuery {
-        EventsQuery { after: None, node: None, limit: DEFAULT_EVENTS }
+        EventsQuery { after: None, node: None, limit: DEFAULT_EVENTS_LIMIT }
     }
 }
 
@@ -157,7 +157,7 @@ impl Query {
     /// In a condition, the remaining properties are the pattern that the result must match.
     ///
     /// # Errors
-    /// If there is no such query, or an option is invalid.
+    /// Fails if there is no such query, or an option is invalid.
     pub fn from_options(
         name: &str,
         options: &mut serde_json::Map<String, Value>,
@@ -198,7 +198,7 @@ impl Query {
         })
     }
 
-    /// The node that the query's options name, if any.
+    /// The node that the query's options specify, if any.
     pub fn node(&self) -> Option<NodeNumber> {
         match self {
             Query::Keys(options) => options.node,

@@ -10,16 +10,16 @@ use crate::protocol::NodeNumber;
 pub struct RequestTrace {
     /// The number of the client; 0 is the terminal.
     pub client: NodeNumber,
-    /// The command in the terminal that sent the request.
+    /// The ID of the terminal command that sent the request.
     pub command: Option<u64>,
     /// The node that received the request.
     pub node: NodeNumber,
     /// The name of the RPC, such as `Put`.
     pub method: String,
     pub begun_ms: f64,
-    /// The steps in the order of their times.
+    /// The steps in chronological order.
     pub steps: Vec<RequestStep>,
-    /// While the entry is not committed: the voters that have not acknowledged it.
+    /// The voters that have not acknowledged the request's entry, while it is uncommitted.
     pub missing: Vec<NodeNumber>,
     pub error: Option<String>,
 }
@@ -30,7 +30,8 @@ pub struct RequestStep {
     /// The node or client where the step happened.
     pub node: NodeNumber,
     pub step: RequestStepKind,
-    /// The other node or client of the step; see [`RequestStepKind`].
+    /// The step's counterpart, such as the leader to which a request was forwarded; see
+    /// [`RequestStepKind`].
     pub other: Option<NodeNumber>,
     /// The index or revision of the step; see [`RequestStepKind`].
     #[serde(with = "json::decimal")]
@@ -55,12 +56,12 @@ pub enum RequestStepKind {
     Acknowledged,
     /// The node learned that the entry is committed.
     Committed,
-    /// The node removed the entry from its log, because another leader has a different entry there.
+    /// The node truncated the entry from its log, because it conflicts with a newer leader's entry.
     Dropped,
-    /// A majority confirmed the leader, and the node has applied entry `number`, which was
-    /// committed then. A linearizable read may continue.
+    /// ReadIndex has completed: a quorum confirmed the leader, and the node has applied the read
+    /// index `number`. The linearizable read may proceed.
     Confirmed,
-    /// The node applied the entry. Its revision is `number` now.
+    /// The node applied the entry, and its store is now at revision `number`.
     Applied,
     /// The node read its store at revision `number`.
     Read,

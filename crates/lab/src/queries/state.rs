@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_and_types_are_those_of_the_documentation() {
+    fn state_json_has_the_documented_names_and_types() {
         let node = NodeView {
             id: 1,
             condition: Condition::Up,

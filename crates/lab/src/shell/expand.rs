@@ -1,7 +1,7 @@
 //! Finds variables and command substitutions (`$(…)`) in text. The terminal expands them when their
 //! command starts, because earlier commands determine their values.
 
-use super::variables::name;
+use super::variables::leading_variable_name;
 use super::{begins_command, first_word};
 
 /// A segment of a command line: literal text, or one expansion.
@@ -10,7 +10,7 @@ pub struct Segment<'a> {
     /// The segment's source text, before expansion.
     pub text: &'a str,
     pub expansion: Option<Expansion<'a>>,
-    /// Whether it is in double quotes.
+    /// Whether the segment is in double quotes.
     pub is_quoted: bool,
 }
 
@@ -57,14 +57,16 @@ pub(super) fn parse_expansion(text: &str, is_quoted: bool) -> Option<(Expansion<
     }
     let rest = text.strip_prefix('$')?;
     let (found, signs) = match rest.strip_prefix('{') {
-        Some(rest) => (Some(name(rest)).filter(|it| rest[it.len()..].starts_with('}'))?, 3),
-        None => (name(rest), 1),
+        Some(rest) => {
+            (Some(leading_variable_name(rest)).filter(|it| rest[it.len()..].starts_with('}'))?, 3)
+        }
+        None => (leading_variable_name(rest), 1),
     };
     (!found.is_empty()).then_some((Expansion::Variable(found), found.len() + signs))
 }
 
-/// Splits a command line into literal text and expansions. With `is_input`, it is a line of a
-/// heredoc, where quotes are literal.
+/// Splits a command line into literal text and expansions. If `is_input` is set, `text` is a line
+/// of a heredoc, where quotes are literal.
 pub fn segments(text: &str, is_input: bool) -> Vec<Segment<'_>> {
     let plain = |text| Segment { text, expansion: None, is_quoted: false };
     let (mut segments, mut done, mut open) = (Vec::new(), 0, None);

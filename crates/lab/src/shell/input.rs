@@ -1,22 +1,22 @@
-//! Finds the input of `txn` and `watch -i` in the lines that follow them in a manual.
+//! Extracts the standard input of `txn` and `watch -i` from the pasted lines that follow them.
 
 use super::scan::{self, is_space};
 use super::{is_command_prefix, is_etcdctl, strip_prompt};
 
-/// A transaction has comparisons, requests for success and requests for failure. An empty line ends
-/// each part.
+/// The number of sections in the input of `etcdctl txn`: comparisons, success requests and failure
+/// requests. An empty line ends each section.
 pub const TRANSACTION_PARTS: usize = 3;
 /// The beginnings of the prompts that `txn -i` prints before each part.
 const PART_PROMPTS: [&str; TRANSACTION_PARTS] =
     ["compares:", "success requests", "failure requests"];
 
 /// Removes the lines of a transaction from `text`, and returns them. The first `complete_parts`
-/// parts have already been read. The transaction may need further lines.
+/// parts have already been read. The result may still be an incomplete transaction.
 pub fn take_transaction(text: &mut &str, mut complete_parts: usize) -> Vec<String> {
     let mut lines = Vec::new();
     while complete_parts < TRANSACTION_PARTS && !text.is_empty() {
         let mut rest = *text;
-        let line = scan::line(&mut rest).trim_matches(is_space);
+        let line = scan::take_line(&mut rest).trim_matches(is_space);
         let line = line.strip_prefix('>').unwrap_or(line).trim_start();
         let first = line.split(is_space).next().unwrap_or_default();
         let is_command = is_etcdctl(first) || is_command_prefix(first) || first == "txn";
@@ -41,7 +41,7 @@ pub fn take_transaction(text: &mut &str, mut complete_parts: usize) -> Vec<Strin
     lines
 }
 
-/// Adds the empty lines that a transaction lacks at its end.
+/// Appends the empty lines that are needed to terminate a transaction's remaining parts.
 pub(super) fn pad_transaction(mut lines: Vec<String>) -> Vec<String> {
     let complete_parts = lines.iter().filter(|line| line.is_empty()).count();
     lines.extend((complete_parts..TRANSACTION_PARTS).map(|_| String::new()));
@@ -53,7 +53,7 @@ pub(super) fn take_watches(text: &mut &str) -> Vec<String> {
     let mut lines = Vec::new();
     loop {
         let mut rest = *text;
-        let line = scan::line(&mut rest);
+        let line = scan::take_line(&mut rest);
         let line = strip_prompt(line).unwrap_or(line).trim_matches(is_space);
         if !line.starts_with("watch ") && line != "progress" {
             return lines;

@@ -11,6 +11,7 @@
 //! | `words`, `put`, `purpose` | flags and arguments, and what a command does |
 //! | `errors` | the error messages for unsupported shell features |
 
+mod arguments;
 mod errors;
 mod expand;
 mod input;
@@ -20,7 +21,6 @@ mod scan;
 #[cfg(test)]
 mod tests;
 mod variables;
-mod words;
 
 pub use self::expand::{Expansion, segments};
 pub use self::input::{TRANSACTION_PARTS, take_transaction};
@@ -29,16 +29,16 @@ pub use self::put::PutCommand;
 use self::scan::{ScannedCommand, StdinSource, is_space};
 pub use self::variables::Variables;
 use self::variables::is_assignment;
-use crate::conductor::TOOLS;
+use crate::conductor::TOOL_NAMES;
 use crate::split_words;
 
-/// The maximum number of commands in a text.
+/// The maximum number of commands in one pasted script.
 pub const COMMANDS_MAX: usize = 100;
 /// The maximum size of pasted text, which exceeds the largest request that a node accepts.
 const TEXT_BYTES_MAX: usize = 4 * 1024 * 1024;
 const LINES_MAX: usize = 5_000;
-/// Programs that manuals use alongside etcdctl. Any other unknown word may be a mistyped command,
-/// for which etcdctl suggests the right one.
+/// Other programs that commonly appear in etcd's documentation, and are reported as unsupported.
+/// Any other unknown word may be a mistyped command, for which etcdctl suggests the right one.
 const OTHER_PROGRAMS: &str = "awk base64 bash cat cd coracle curl cut date docker egrep etcd for \
                               grep head jq kubectl printf sed sh sleep sort ssh systemctl tail \
                               wc wget while xargs";
@@ -48,19 +48,19 @@ const FILTERS: [&str; 7] = ["grep", "egrep", "head", "tail", "wc", "cut", "awk"]
 /// The commands that the web UI executes itself.
 const BUILTINS: [&str; 4] = ["clear", "echo", "export", "unset"];
 
-/// A command of the terminal. An assignment is the command `export`.
+/// A parsed terminal command. A variable assignment is represented as the command `export`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ShellCommand {
     /// The command line without the program's name, in the notation of [`split_words`].
     pub line: String,
-    /// The lines of its standard input, if the text contains them.
+    /// The lines of the command's standard input, if the pasted text contains them.
     pub input: Option<Vec<String>>,
     /// Whether variable expansion is disabled in the input.
     pub is_input_literal: bool,
     /// The commands after each `|`.
     pub filters: Vec<String>,
-    /// Whether the command named a single local endpoint, so that a node must be chosen in its
-    /// place.
+    /// Whether the command specified a single localhost endpoint, which must be replaced with a
+    /// laboratory node.
     pub targets_one_node: bool,
 }
 
@@ -69,9 +69,9 @@ pub struct ShellCommand {
 pub enum Sequencing {
     #[default]
     AfterExit,
-    /// `&&`.
+    /// Only if this command succeeds, as with `&&`.
     IfSucceeded,
-    /// `&`, or after a command that runs until it is interrupted.
+    /// Without waiting, as with `&`, or after a command that runs until it is interrupted.
     Immediately,
 }
 
@@ -106,7 +106,7 @@ impl CommandKind {
 /// output are skipped, so the result may be empty.
 ///
 /// # Errors
-/// If the text needs more than etcdctl, for example a file.
+/// Fails if the text needs a feature of a real shell, such as a file.
 pub fn split_commands(text: &str) -> Result<Vec<ShellCommand>, String> {
     let commands = split_script(text, &Variables::default())?.into_iter().map(|(it, _)| it);
     Ok(commands.filter(|command| !command.line.starts_with("export ")).collect())
@@ -116,13 +116,13 @@ pub fn split_commands(text: &str) -> Result<Vec<ShellCommand>, String> {
 /// one starts.
 ///
 /// # Errors
-/// As [`split_commands`].
+/// Fails in the same cases as [`split_commands`].
 pub fn split_script(
     text: &str,
     variables: &Variables,
 ) -> Result<Vec<(ShellCommand, Sequencing)>, String> {
     if text.len() > TEXT_BYTES_MAX || text.lines().count() > LINES_MAX {
-        return Err(errors::TOO_LONG.into());
+        return Err(errors::INPUT_TOO_LONG.into());
     }
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
     let mut parser = ScriptParser { variables: variables.clone(), ..ScriptParser::new(&text) };
@@ -135,7 +135,8 @@ pub fn split_script(
 #[derive(Default)]
 struct ScriptParser<'a> {
     rest: &'a str,
-    /// Whether commands follow a prompt. Other lines are then the manual's sample output.
+    /// Whether the text shows a shell prompt before its commands. Lines without a prompt are then
+    /// sample output.
     has_prompts: bool,
     /// Whether `#` is root's shell prompt, rather than the start of a comment.
     has_root_prompt: bool,
@@ -163,10 +164,10 @@ impl<'a> ScriptParser<'a> {
         }
     }
 
-    /// Reads a line, and the lines that belong to its commands.
+    /// Parses the commands on the next line, and consumes their continuation and input lines.
     fn parse_line(&mut self) -> Result<(), String> {
         let mut after = self.rest;
-        let line = scan::line(&mut after);
+        let line = scan::take_line(&mut after);
         let first = first_word(line);
         let command =
             if self.has_root_prompt { strip_root_prompt(line) } else { strip_prompt(line) };
@@ -183,9 +184,9 @@ impl<'a> ScriptParser<'a> {
         }
         self.is_in_output = false;
         self.rest = &self.rest[line.len() - command.unwrap_or(line).len()..];
-        let mut found = vec![scan::command(&mut self.rest)?];
+        let mut found = vec![scan::take_command(&mut self.rest)?];
         while found.last().is_some_and(|last| last.is_mid_line) {
-            found.push(scan::command(&mut self.rest)?);
+            found.push(scan::take_command(&mut self.rest)?);
         }
         found.into_iter().try_for_each(|scanned| self.add_command(scanned))
     }
@@ -196,7 +197,7 @@ impl<'a> ScriptParser<'a> {
         for words in &scanned.filters {
             if scanned.words.is_empty() || !words.first().is_some_and(|it| FILTERS.contains(&&**it))
             {
-                return Err(errors::PIPE.into());
+                return Err(errors::UNSUPPORTED_PIPE.into());
             }
             words.iter().try_for_each(|word| self.variables.check(word))?;
         }
@@ -208,7 +209,7 @@ impl<'a> ScriptParser<'a> {
         }
         let is_long_running =
             matches!(kind, CommandKind::LongRunning | CommandKind::InteractiveWatch);
-        let next = if is_long_running { Sequencing::Immediately } else { scanned.next };
+        let next = if is_long_running { Sequencing::Immediately } else { scanned.sequencing };
         let command = ShellCommand {
             targets_one_node: has_endpoint && !line.contains("--endpoints"),
             line,
@@ -253,7 +254,7 @@ impl<'a> ScriptParser<'a> {
             words.iter().for_each(|name| self.variables.assign(name, None));
         } else if !words
             .first()
-            .is_some_and(|it| TOOLS.contains(&&**it) || BUILTINS.contains(&&**it))
+            .is_some_and(|it| TOOL_NAMES.contains(&&**it) || BUILTINS.contains(&&**it))
         {
             words = variables::rewrite_endpoints([variables.flags(), words].concat(), &variables)?;
         }
@@ -270,7 +271,7 @@ impl<'a> ScriptParser<'a> {
     ) -> Result<Option<Vec<String>>, String> {
         let text = match (named, kind) {
             (Some(StdinSource::HereString(text)), _) => text + "\n",
-            (Some(StdinSource::Heredoc(end)), _) => self.heredoc(&end)?,
+            (Some(StdinSource::Heredoc(end)), _) => self.take_heredoc(&end)?,
             (None, CommandKind::Transaction) => {
                 let lines = take_transaction(&mut self.rest, 0);
                 self.is_in_output = true;
@@ -294,10 +295,10 @@ impl<'a> ScriptParser<'a> {
         }))
     }
 
-    fn heredoc(&mut self, end: &str) -> Result<String, String> {
+    fn take_heredoc(&mut self, end: &str) -> Result<String, String> {
         let mut text = String::new();
         while !self.rest.is_empty() {
-            let line = scan::line(&mut self.rest);
+            let line = scan::take_line(&mut self.rest);
             if line.trim_start_matches('>').trim_matches(is_space) == end {
                 return Ok(text);
             }
@@ -315,7 +316,8 @@ fn strip_prompt(line: &str) -> Option<&str> {
     let first = first_word(rest);
     let is_prompt = match (before, symbol) {
         ("", "#") => false,
-        // A shell also shows `>` before each line of a heredoc.
+        // A shell also shows `>` before each line of a heredoc, so treat it as a prompt only before
+        // an etcdctl command.
         ("", ">") => is_etcdctl(first) || is_command_prefix(first),
         ("", "$") => rest.is_empty() || rest.starts_with(is_space) || is_etcdctl(first),
         ("", _) => rest.starts_with(is_space),
@@ -365,6 +367,6 @@ fn begins_command(word: &str) -> bool {
         || is_command_prefix(word)
         || word.starts_with('-') && is_flag
         || BUILTINS.contains(&word)
-        || TOOLS.contains(&word)
+        || TOOL_NAMES.contains(&word)
         || coracle_ctl::command_names(&[word.to_owned()]) == [word]
 }

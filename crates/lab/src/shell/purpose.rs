@@ -1,6 +1,6 @@
-//! Classifies a command line, so that the web UI can draw what it does.
+//! Classifies a command line, so that the web UI can choose a diagram for it.
 
-use super::words::ParsedArguments;
+use super::arguments::ParsedArguments;
 use crate::split_words;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -9,7 +9,7 @@ use crate::split_words;
 
 /// Standard input that is supplied on the command line.
 pub(super) enum StdinSource {
-    /// `<<END`: the following lines, up to this word.
+    /// `<<END`: the following lines, up to this delimiter.
     Heredoc(String),
     /// `<<<text`.
     HereString(String),
@@ -24,13 +24,13 @@ pub(super) struct ScannedCommand {
     pub(super) is_input_literal: bool,
     /// The words of each command after a `|`.
     pub(super) filters: Vec<Vec<String>>,
-    pub(super) next: Sequencing,
+    pub(super) sequencing: Sequencing,
     /// Whether another command may follow in the same line.
     pub(super) is_mid_line: bool,
 }
 
 /// Reads a command, and removes it from `text`.
-pub(super) fn command(text: &mut &str) -> Result<ScannedCommand, String> {
+pub(super) fn take_command(text: &mut &str) -> Result<ScannedCommand, String> {
     let mut scanned = ScannedCommand::default();
     loop {
         skip_blanks(text);
@@ -39,7 +39,7 @@ pub(super) fn command(text: &mut &str) -> Result<ScannedCommand, String> {
         let is_comment = rest.starts_with('#')
             && (scanned.words.is_empty() || first == "#" && rest[1..].starts_with(is_space));
         if rest.is_empty() || rest.starts_with('\n') || is_comment {
-            line(text);
+            take_line(text);
             return Ok(scanned);
         }
         let operators = [
@@ -48,7 +48,7 @@ pub(super) fn command(text: &mut &str) -> Result<ScannedCommand, String> {
             (";", Sequencing::AfterExit),
         ];
         if rest.starts_with("||") {
-            return Err(errors::OR_OPERATOR.into());
+            return Err(errors::UNSUPPORTED_OR_OPERATOR.into());
         } else if eat(text, "|") {
             *text = text.trim_start();
             scanned.filters.push(Vec::new());
@@ -57,31 +57,31 @@ pub(super) fn command(text: &mut &str) -> Result<ScannedCommand, String> {
         } else if eat(text, "<<<") {
             skip_blanks(text);
             scanned.is_input_literal = text.starts_with('\'');
-            scanned.input = Some(StdinSource::HereString(unquote(&word(text)?)?));
+            scanned.input = Some(StdinSource::HereString(unquote(&take_word(text)?)?));
         } else if eat(text, "<<-") || eat(text, "<<") {
             skip_blanks(text);
             scanned.is_input_literal = text.starts_with(['\'', '"']);
-            scanned.input = Some(StdinSource::Heredoc(unquote(&word(text)?)?));
+            scanned.input = Some(StdinSource::Heredoc(unquote(&take_word(text)?)?));
         } else if [">", "1>", "2>", "&>"].iter().any(|symbol| rest.starts_with(symbol))
             || rest.starts_with('<') && !first.contains('>')
         {
-            return Err(errors::REDIRECTION.into());
+            return Err(errors::UNSUPPORTED_REDIRECTION.into());
         } else if let Some((_, next)) = operators.iter().find(|(symbol, _)| eat(text, symbol)) {
-            return Ok(ScannedCommand { next: *next, is_mid_line: true, ..scanned });
+            return Ok(ScannedCommand { sequencing: *next, is_mid_line: true, ..scanned });
         } else {
-            scanned.filters.last_mut().unwrap_or(&mut scanned.words).push(word(text)?);
+            scanned.filters.last_mut().unwrap_or(&mut scanned.words).push(take_word(text)?);
         }
     }
 }
 
 /// Removes a line from `text`, and returns it without its line break.
-pub(super) fn line<'a>(text: &mut &'a str) -> &'a str {
+pub(super) fn take_line<'a>(text: &mut &'a str) -> &'a str {
     let (line, rest) = text.split_once('\n').unwrap_or((text, ""));
     *text = rest;
     line
 }
 
-/// A word without its quotes.
+/// Removes the quotes from a word.
 pub(super) fn unquote(word: &str) -> Result<String, String> {
     Ok(split_words(word)?.concat())
 }
@@ -103,7 +103,8 @@ fn skip_blanks(text: &mut &str) {
     }
 }
 
-/// Removes a backslash at the end of a line, with the prompt that a shell shows in the next one.
+/// Consumes a line-continuation backslash, and the secondary prompt that a shell shows on the next
+/// line.
 fn eat_line_continuation(text: &mut &str) -> bool {
     let after = text.strip_prefix('\\').map(|rest| rest.trim_start_matches(is_space));
     let Some(next) = after.and_then(|rest| rest.strip_prefix('\n')) else { return false };
@@ -111,7 +112,7 @@ fn eat_line_continuation(text: &mut &str) -> bool {
     true
 }
 
-fn word(text: &mut &str) -> Result<String, String> {
+fn take_word(text: &mut &str) -> Result<String, String> {
     let mut word = normalize_dashes(text).to_owned();
     loop {
         while eat_line_continuation(text) {}
@@ -126,7 +127,7 @@ fn word(text: &mut &str) -> Result<String, String> {
             continue;
         }
         if text.starts_with("$(") || character == '`' && may_open {
-            return Err(errors::SUBSTITUTION.into());
+            return Err(errors::INVALID_SUBSTITUTION.into());
         }
         *text = after;
         match character {
@@ -145,16 +146,18 @@ fn word(text: &mut &str) -> Result<String, String> {
     }
 }
 
-/// Whether an operator begins here, in the middle of a word.
+/// Whether `text`, which starts in the middle of a word, begins with a shell operator rather than
+/// with a literal character.
 fn is_operator(text: &str) -> bool {
     let Some(after) =
         ["&&", "&", ";", "|", "<<"].iter().find_map(|symbol| text.strip_prefix(symbol))
     else {
         return false;
     };
-    // No known program name is longer than this.
+    // Limit the lookahead to 32 characters, since no known program name is longer.
     let next: String = after.chars().take(32).take_while(|it| !it.is_whitespace()).collect();
-    // In `?a=1&b=2`, no command follows.
+    // An `=` after the operator indicates a value, as in the query string `?a=1&b=2`, and not a
+    // command.
     let is_command = begins_command(&next) && !next.contains('=') || is_other_program(&next);
     next.is_empty() || text.starts_with('<') || is_command
 }

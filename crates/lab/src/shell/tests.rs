@@ -1,18 +1,18 @@
-//! Tests parsing commands from text as manuals and blogs print it.
+//! Tests of parsing commands that were pasted from manuals and blogs.
 
 use super::*;
 
-fn lines(text: &str) -> Vec<String> {
+fn command_lines(text: &str) -> Vec<String> {
     split_commands(text).expect(text).into_iter().map(|command| command.line).collect()
 }
 
 /// The input of the first command, with `/` between its lines.
-fn input(text: &str) -> Option<String> {
+fn first_command_input(text: &str) -> Option<String> {
     split_commands(text).expect(text).remove(0).input.map(|lines| lines.join("/"))
 }
 
 #[test]
-fn two_commands_are_found_in_every_notation() {
+fn commands_are_split_with_any_separator_or_prompt() {
     for text in [
         "put a 1\nget a",
         "\r\n  put a 1\r\n\r\nget a\r\n",
@@ -35,13 +35,13 @@ fn two_commands_are_found_in_every_notation() {
          etcdctl --endpoints \"${ENDPOINTS}\" get a",
         "--endpoints=localhost:2379 put a 1\nget a --endpoints https://127.0.0.1:2379",
     ] {
-        assert_eq!(lines(text), ["put a 1", "get a"], "{text}");
+        assert_eq!(command_lines(text), ["put a 1", "get a"], "{text}");
     }
-    assert_eq!(lines("export ETCDCTL_API=3\n# Nothing else."), [""; 0]);
+    assert_eq!(command_lines("export ETCDCTL_API=3\n# Nothing else."), [""; 0]);
 }
 
 #[test]
-fn values_stay_as_they_were_typed() {
+fn values_are_preserved_verbatim() {
     for line in [
         r#"put a "x # y; $HOME $(z) | “q” – > &""#,
         r#"put a '{"b": [1, 2], "c": "$d"}'"#,
@@ -62,13 +62,13 @@ fn values_stay_as_they_were_typed() {
         "--endpoints node2:2379 get a",
         "ptu a 1",
     ] {
-        assert_eq!(lines(line), [line]);
+        assert_eq!(command_lines(line), [line]);
     }
 }
 
 #[test]
 fn typographic_quotes_and_dashes_are_normalized() {
-    let words = |text| split_words(&lines(text)[0]).unwrap();
+    let words = |text| split_words(&command_lines(text)[0]).unwrap();
     assert_eq!(words("put “a b” ‘it’s’"), ["put", "a b", "it’s"]);
     assert_eq!(words("put a ‘{“b”: 1}’"), ["put", "a", r#"{"b": 1}"#]);
     assert_eq!(
@@ -78,17 +78,20 @@ fn typographic_quotes_and_dashes_are_normalized() {
 }
 
 #[test]
-fn variables_and_ports_select_flags_and_nodes() {
-    assert_eq!(lines("ETCDCTL_USER=a:b etcdctl get a\nget b"), ["--user=a:b get a", "get b"]);
-    assert_eq!(lines("export ETCDCTL_WRITE_OUT=json\nget a"), ["--write-out=json get a"]);
+fn variables_map_to_flags_and_local_ports_to_nodes() {
     assert_eq!(
-        lines("get a --endpoints=localhost:2379,127.0.0.1:32379"),
+        command_lines("ETCDCTL_USER=a:b etcdctl get a\nget b"),
+        ["--user=a:b get a", "get b"]
+    );
+    assert_eq!(command_lines("export ETCDCTL_WRITE_OUT=json\nget a"), ["--write-out=json get a"]);
+    assert_eq!(
+        command_lines("get a --endpoints=localhost:2379,127.0.0.1:32379"),
         ["get a --endpoints=node1:2379,node3:2379"]
     );
 }
 
 #[test]
-fn a_transaction_gets_its_lines() {
+fn txn_takes_the_following_lines_as_input() {
     for text in [
         "$ etcdctl txn <<'END'\nmod(\"a\") > \"0\"\n\nput a 1\n\nget a\n\nEND\nSUCCESS\n\nOK",
         "$ etcdctl txn <<EOF\n> mod(\"a\") > \"0\"\n>\n> put a 1\n>\n> get a\n> EOF",
@@ -100,19 +103,26 @@ fn a_transaction_gets_its_lines() {
         "etcdctl txn --interactive\n\ncompares:\nmod(\"a\") > \"0\"\n\nsuccess requests (get, put, \
          del):\nput a 1\nfailure requests (get, put, del):\nget a\n\nFAILURE\n\na\n1",
     ] {
-        assert_eq!(input(text).unwrap(), "mod(\"a\") > \"0\"//put a 1//get a/", "{text}");
-        assert_eq!(lines(text).len(), 1, "{text}");
+        assert_eq!(
+            first_command_input(text).unwrap(),
+            "mod(\"a\") > \"0\"//put a 1//get a/",
+            "{text}"
+        );
+        assert_eq!(command_lines(text).len(), 1, "{text}");
     }
-    assert_eq!(input("txn\n\nput a \"“b”\"\n").unwrap(), "/put a \"“b”\"//");
-    assert_eq!(lines("txn\n\nput a 1\n\n\nget a"), ["txn", "get a"]);
-    assert_eq!(lines("txn\n\nput a 1\netcdctl get a"), ["txn", "get a"]);
-    assert_eq!(input("txn\n"), None);
+    assert_eq!(first_command_input("txn\n\nput a \"“b”\"\n").unwrap(), "/put a \"“b”\"//");
+    assert_eq!(command_lines("txn\n\nput a 1\n\n\nget a"), ["txn", "get a"]);
+    assert_eq!(command_lines("txn\n\nput a 1\netcdctl get a"), ["txn", "get a"]);
+    assert_eq!(first_command_input("txn\n"), None);
 }
 
 #[test]
-fn other_commands_get_input_too() {
-    assert_eq!(input("put a <<END\n# b\n\n c\nEND").unwrap(), "# b// c");
-    assert_eq!(input("$ etcdctl watch -i\n$ watch a\nprogress\nPUT").unwrap(), "watch a/progress");
+fn put_and_interactive_watch_take_pasted_input() {
+    assert_eq!(first_command_input("put a <<END\n# b\n\n c\nEND").unwrap(), "# b// c");
+    assert_eq!(
+        first_command_input("$ etcdctl watch -i\n$ watch a\nprogress\nPUT").unwrap(),
+        "watch a/progress"
+    );
 }
 
 #[test]

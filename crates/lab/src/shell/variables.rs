@@ -1,4 +1,4 @@
-//! Adapts the variables and endpoints of a manual's commands to the laboratory.
+//! Shell variables, and the mapping of pasted commands' endpoints to laboratory nodes.
 
 use super::errors;
 use super::expand::{Expansion, quote, segments};
@@ -6,7 +6,7 @@ use super::scan::unquote;
 use crate::node::node_name;
 
 const ENDPOINTS_FLAG: &str = "--endpoints";
-/// The maximum number of `$(…)` inside of another one.
+/// The maximum number of command substitutions nested inside another `$(…)`.
 const NESTED_SUBSTITUTIONS_MAX: usize = 8;
 
 /// The terminal's variables, each as the word `NAME=value`.
@@ -15,12 +15,15 @@ pub struct Variables(Vec<String>);
 
 impl Variables {
     pub fn get(&self, variable: &str) -> Option<String> {
-        unquote(&self.0.iter().find(|it| name(it) == variable)?[variable.len() + 1..]).ok()
+        unquote(
+            &self.0.iter().find(|it| leading_variable_name(it) == variable)?[variable.len() + 1..],
+        )
+        .ok()
     }
 
-    /// Sets a variable, or unsets it if `unquote` is `None`.
+    /// Sets a variable, or unsets it if `value` is `None`.
     pub fn assign(&mut self, variable: &str, value: Option<&str>) {
-        self.0.retain(|it| name(it) != variable);
+        self.0.retain(|it| leading_variable_name(it) != variable);
         self.0.extend(value.map(|value| format!("{variable}={}", quote(value))));
     }
 
@@ -36,9 +39,9 @@ impl Variables {
 
     pub(super) fn set(&mut self, assignment: &str) -> Result<(), String> {
         if unquote(assignment)? == "ETCDCTL_API=2" {
-            return Err(errors::OLD_API.into());
+            return Err(errors::UNSUPPORTED_V2_API.into());
         }
-        self.assign(name(assignment), None);
+        self.assign(leading_variable_name(assignment), None);
         self.0.push(assignment.into());
         Ok(())
     }
@@ -65,7 +68,7 @@ impl Variables {
                 Some(Expansion::CommandOutput(text))
                     if text.matches("$(").count() > NESTED_SUBSTITUTIONS_MAX =>
                 {
-                    return Err(errors::NESTED.into());
+                    return Err(errors::NESTING_TOO_DEEP.into());
                 }
                 Some(Expansion::CommandOutput(text)) => _ = super::split_script(text, self)?,
                 _ => {}
@@ -76,19 +79,20 @@ impl Variables {
 }
 
 /// The name of a variable at the beginning of `text`. It is empty if there is none.
-pub(super) fn name(text: &str) -> &str {
+pub(super) fn leading_variable_name(text: &str) -> &str {
     let rest = text.trim_start_matches(|it: char| it.is_ascii_alphanumeric() || it == '_');
     let is_number = text.starts_with(|it: char| it.is_ascii_digit());
     if is_number { "" } else { &text[..text.len() - rest.len()] }
 }
 
 pub(super) fn is_assignment(word: &str) -> bool {
-    let name = name(word);
+    let name = leading_variable_name(word);
     !name.is_empty() && word[name.len()..].starts_with('=')
 }
 
-/// Rewrites endpoints on localhost to laboratory nodes. `localhost:2379`, or a variable with other
-/// hosts, means the node that the terminal has selected, so the flag is removed.
+/// Rewrites localhost endpoints to laboratory nodes. `--endpoints` is removed if its value is just
+/// `localhost:2379`, or a variable that holds other hosts, so that the command uses the terminal's
+/// selected node.
 pub(super) fn rewrite_endpoints(
     words: Vec<String>,
     variables: &Variables,

@@ -360,8 +360,8 @@ fn for_each_with_predecessor<'a>(
 ) {
     by_start.sort_by_key(|observation| observation.started);
     let interval = |it: &&Observation<'_>| {
-        let [started, ended] = [it.started, it.ended].map(|time| time.as_nanos() as u64);
-        Interval { started, ended, revision: it.revision }
+        let [started_at, ended_at] = [it.started, it.ended].map(|time| time.as_nanos() as u64);
+        Interval { started_at, ended_at, revision: it.revision }
     };
     let known = newest_predecessors(&by_start.iter().map(interval).collect::<Vec<_>>());
     for (observation, known) in by_start.iter().zip(known) {

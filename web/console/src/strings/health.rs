@@ -7,7 +7,7 @@ use coracle_ctl::findings::leadership::{
     LeaderStatus, leader_status, no_response_title, requester_name, voters,
 };
 use coracle_ctl::findings::observation::Observation;
-use coracle_lab::outlook::{WriteOutlook, write_outlook};
+use coracle_lab::outlook::{WritePrediction, predict_write};
 use coracle_lab::protocol::{Condition, Lab, NodeView};
 use coracle_web::strings::situation::{for_members, split_verdict};
 
@@ -88,7 +88,7 @@ fn describe_lagging(observation: &Observation) -> String {
 
 /// Describes the running nodes whose links are all cut, provided that the others have a quorum.
 fn describe_isolated(lab: &Lab, names: &[String]) -> String {
-    if matches!(write_outlook(lab), WriteOutlook::NoQuorum { .. }) {
+    if matches!(predict_write(lab), WritePrediction::NoQuorum { .. }) {
         return String::new();
     }
     let is_isolated = |node: &NodeView| {

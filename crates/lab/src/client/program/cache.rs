@@ -1,6 +1,6 @@
-//! An application that mirrors keys with a watch, and stores the revision up to which it has
-//! copied. It deliberately has a common bug: if that revision is compacted, it retries the watch
-//! from it forever. It reads all keys only if no revision is stored.
+//! A simulated application that mirrors keys with a watch, and stores the last copied revision. It
+//! deliberately has a common bug: if that revision is compacted, it retries the watch from it
+//! forever. It reads all keys only if no revision is stored.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use futures_util::future::{Either, select};
 use openraft_rt::AsyncRuntime;
 
 use super::watch::{self, WatchRange, stream_error};
-use super::{ProgramEnv, abbreviate, put};
+use super::{ProgramEnv, abbreviate, put_request};
 use crate::protocol::ClientStatus;
 
 /// The interval between retries, and between comparisons of the copy with the original.
@@ -32,7 +32,7 @@ pub(super) struct Cache<'a> {
 impl Cache<'_> {
     pub(super) async fn run<T>(&self) -> T {
         loop {
-            if let Err(error) = self.follow().await {
+            if let Err(error) = self.mirror_changes().await {
                 self.host.report_failure(ClientStatus::Failing, error.message);
                 self.host.fail_over();
                 StepRuntime::sleep(INTERVAL).await;
@@ -41,7 +41,7 @@ impl Cache<'_> {
     }
 
     /// Copies changes until another client changes the stored revision.
-    async fn follow(&self) -> Result<(), RpcError> {
+    async fn mirror_changes(&self) -> Result<(), RpcError> {
         let Some(mut copied_revision) = self.load_progress().await? else {
             return self.copy_all().await;
         };
@@ -90,7 +90,7 @@ impl Cache<'_> {
     }
 
     async fn store_progress(&self, revision: i64) -> Result<(), RpcError> {
-        let request = put(self.progress_key, &revision.to_string(), 0);
+        let request = put_request(self.progress_key, &revision.to_string(), 0);
         self.host.with_timeout(self.host.client().put(request)).await.map(drop)
     }
 

@@ -4,12 +4,12 @@
 //! |---|---|
 //! | [`watch`] | watches keys |
 //! | [`session`] | registers a service, holds a lock, or campaigns in an election |
-//! | [`copies`] | controllers |
+//! | [`controllers`] | controllers |
 //! | [`orders`], [`cache`] | applications that report whether the cluster serves them |
 //! | this file | what all programs use |
 
 mod cache;
-mod copies;
+mod controllers;
 mod orders;
 mod session;
 mod watch;
@@ -26,7 +26,7 @@ use coracle_ctl::client::{Reply, RpcError};
 use futures_util::future::{Either, LocalBoxFuture, select};
 use openraft_rt::AsyncRuntime;
 
-pub use self::copies::parse_replicas;
+pub use self::controllers::parse_replicas;
 use super::FinishedTask;
 use super::rpc::LabClient;
 use crate::protocol::{ClientSetup, ClientStatus, Program};
@@ -37,7 +37,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// How many lines of a client's output are stored.
 const OUTPUT_LINES_MAX: usize = 20;
-/// How many characters of a key or value a line contains.
+/// The maximum number of characters of a key or value in a line of output.
 const PRINTED_CHARS_MAX: usize = 40;
 /// After this many consecutive successful rounds, an application's status is `Served`.
 const HEALTHY_ROUNDS_MIN: u32 = 2;
@@ -48,7 +48,7 @@ pub(crate) struct ProgramState {
     pub(crate) status: ClientStatus,
     pub(crate) lines: VecDeque<String>,
     /// The number of orders that the cluster has acknowledged. It survives a restart of the client,
-    /// like receipts held by customers.
+    /// so that lost orders can still be detected.
     pub(crate) acknowledged_orders: u32,
     /// The number of consecutive successful rounds of an application.
     healthy_rounds: u32,
@@ -63,7 +63,8 @@ impl ProgramState {
         };
     }
 
-    /// Makes an application verify the store again before its status returns to `Served`.
+    /// Clears the application's healthy status, so that it must pass its checks again before the
+    /// status returns to `Served`.
     pub(crate) fn reset_health(&mut self) {
         self.healthy_rounds = 0;
         if self.status == ClientStatus::Served {
@@ -74,7 +75,7 @@ impl ProgramState {
 
 pub(crate) type SharedProgramState = Rc<RefCell<ProgramState>>;
 
-/// The environment of a program.
+/// What a simulated client's program runs with: its etcd client, name, status and output.
 pub(super) struct ProgramEnv {
     client: LabClient,
     /// The index of the node to try first. It advances when a node does not respond.
@@ -148,7 +149,7 @@ impl ProgramEnv {
 
 const DEADLINE_EXCEEDED: u32 = 4;
 
-async fn retry_delay() {
+async fn sleep_before_retry() {
     StepRuntime::sleep(RETRY_DELAY).await;
 }
 
@@ -173,10 +174,10 @@ pub(super) fn run(
             Box::pin(async move { session::elect(&host, &name, &value, ttl).await })
         }
         Program::Copies { of: source, into: target } => {
-            Box::pin(async move { copies::run(&host, &source, &target).await })
+            Box::pin(async move { controllers::run(&host, &source, &target).await })
         }
         Program::Mirrors { of: source, into: target } => {
-            Box::pin(async move { copies::mirror(&host, &source, &target).await })
+            Box::pin(async move { controllers::mirror(&host, &source, &target).await })
         }
         Program::WatchOnly { events, key, prefix } => {
             let range = watch::WatchRange::new(key, prefix).with_filter(events);
@@ -193,12 +194,12 @@ pub(super) fn run(
     }
 }
 
-fn put(key: &str, value: &str, lease: i64) -> PutRequest {
+fn put_request(key: &str, value: &str, lease: i64) -> PutRequest {
     let (key, value) = (key.to_owned().into(), value.to_owned().into());
     PutRequest { key, value, lease, ..PutRequest::default() }
 }
 
-fn op(request: OpRequest) -> RequestOp {
+fn to_request_op(request: OpRequest) -> RequestOp {
     RequestOp { request: Some(request) }
 }
 

@@ -11,7 +11,7 @@ use futures_util::future::select;
 use openraft_rt::AsyncRuntime;
 
 use super::watch::WatchRange;
-use super::{ProgramEnv, op, put, session};
+use super::{ProgramEnv, put_request, session, to_request_op};
 use crate::protocol::ClientStatus;
 
 /// The time between two orders.
@@ -23,7 +23,7 @@ const SLOW_THRESHOLD: Duration = Duration::from_millis(300);
 const ORDERS_MAX: u32 = 2_000;
 /// The TTL of the lease for the application's lock, in seconds.
 const LOCK_TTL: i64 = 10;
-const GOODS: [&str; 5] = ["lamps", "chairs", "cups", "books", "plants"];
+const PRODUCT_NAMES: [&str; 5] = ["lamps", "chairs", "cups", "books", "plants"];
 
 /// Writes orders under `prefix`. With `lock`, it writes only while it holds this lock.
 pub(super) async fn run<T>(host: &ProgramEnv, prefix: &str, lock: Option<&str>) -> T {
@@ -41,7 +41,7 @@ pub(super) async fn run<T>(host: &ProgramEnv, prefix: &str, lock: Option<&str>) 
             select(Box::pin(write_orders(host, prefix, Some(queue_key.exists()))), expiry).await;
             host.report_failure(ClientStatus::Failing, format!("lost the lock {name}"));
         }
-        super::retry_delay().await;
+        super::sleep_before_retry().await;
     }
 }
 
@@ -52,7 +52,7 @@ async fn write_orders(host: &ProgramEnv, prefix: &str, fence: Option<Compare>) {
         let (key, value) = order(prefix, number);
         let request = TxnRequest {
             compare: fence.iter().cloned().collect(),
-            success: vec![op(OpRequest::RequestPut(put(&key, &value, 0)))],
+            success: vec![to_request_op(OpRequest::RequestPut(put_request(&key, &value, 0)))],
             failure: vec![],
         };
         let (client, started) = (host.client(), host.now());
@@ -60,7 +60,7 @@ async fn write_orders(host: &ProgramEnv, prefix: &str, fence: Option<Compare>) {
             Some(_) => {
                 host.with_timeout(client.txn(request)).await.map(|response| response.succeeded)
             }
-            None => host.with_timeout(client.put(put(&key, &value, 0))).await.map(|_| true),
+            None => host.with_timeout(client.put(put_request(&key, &value, 0))).await.map(|_| true),
         };
         let took = host.now() - started;
         let millis = took.as_millis();
@@ -103,7 +103,7 @@ async fn write_orders(host: &ProgramEnv, prefix: &str, fence: Option<Compare>) {
 
 /// The key and the value of an order.
 fn order(prefix: &str, number: u32) -> (String, String) {
-    let goods = GOODS[number as usize % GOODS.len()];
+    let goods = PRODUCT_NAMES[number as usize % PRODUCT_NAMES.len()];
     (format!("{prefix}{number:04}"), format!("{} {goods}", number % 7 + 2))
 }
 

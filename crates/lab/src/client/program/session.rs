@@ -5,8 +5,8 @@
 //! of that key is greater than those of all earlier holders, so it serves as the fencing token.
 //!
 //! A program assumes that it holds the lock until the cluster reports that the lease has expired.
-//! It does not check the time before each write, so that a paused client demonstrates the
-//! consequences.
+//! It deliberately does not check the lease's deadline before each write, so that a paused client
+//! can demonstrate writes by a stale lock holder.
 
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ use futures_util::future::{Either, LocalBoxFuture, select};
 use openraft_rt::AsyncRuntime;
 
 use super::watch::{self, WatchRange, stream_error};
-use super::{ProgramEnv, op, put, retry_delay};
+use super::{ProgramEnv, put_request, sleep_before_retry, to_request_op};
 use crate::protocol::ClientStatus;
 
 /// The interval between the writes of a lock holder.
@@ -34,7 +34,7 @@ const WRITE_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) async fn register<T>(host: &ProgramEnv, key: &str, value: &str, ttl: i64) -> T {
     loop {
         let lease = grant(host, ttl).await;
-        match host.with_timeout(host.client().put(put(key, value, lease))).await {
+        match host.with_timeout(host.client().put(put_request(key, value, lease))).await {
             Ok(_) => {
                 host.set_status(ClientStatus::Registered);
                 host.print(format!("registered {key} with lease {lease:016x}"));
@@ -44,11 +44,12 @@ pub(super) async fn register<T>(host: &ProgramEnv, key: &str, value: &str, ttl: 
             Err(error) => host.print(format!("could not register: {}", error.message)),
         }
         host.set_status(ClientStatus::Connecting);
-        retry_delay().await;
+        sleep_before_retry().await;
     }
 }
 
-/// Waits for a lock and holds it. Writes to the key `writes` while it holds the lock.
+/// Acquires a lock and holds it. While holding it, writes periodically to the key named by
+/// `writes`.
 pub(super) async fn lock<T>(
     host: &ProgramEnv,
     name: &str,
@@ -71,7 +72,7 @@ pub(super) async fn lock<T>(
             host.print("the lock is not its own any more: its lease has expired");
         }
         host.set_status(ClientStatus::Connecting);
-        retry_delay().await;
+        sleep_before_retry().await;
     }
 }
 
@@ -87,7 +88,7 @@ pub(super) async fn elect<T>(host: &ProgramEnv, name: &str, value: &str, ttl: i6
             host.print("no longer the leader: its lease has expired");
         }
         host.set_status(ClientStatus::Connecting);
-        retry_delay().await;
+        sleep_before_retry().await;
     }
 }
 
@@ -118,7 +119,7 @@ pub(super) async fn grant(host: &ProgramEnv, ttl: i64) -> i64 {
             Ok(granted) => return granted.id,
             Err(error) => host.print(format!("could not get a lease: {}", error.message)),
         }
-        retry_delay().await;
+        sleep_before_retry().await;
     }
 }
 
@@ -131,12 +132,12 @@ pub(super) async fn keep_alive(host: &ProgramEnv, id: i64, ttl: i64) {
             match select(stream.replies.next(), StepRuntime::sleep(interval)).await {
                 Either::Left((Some(Ok(reply)), _)) if reply.ttl <= 0 => return,
                 Either::Left((Some(Ok(_)), _)) => StepRuntime::sleep(interval).await,
-                // Another node may respond.
+                // An error or a timeout: retry, because another node may respond.
                 Either::Left((Some(Err(_)) | None, _)) | Either::Right(_) => break,
             }
         }
         host.fail_over();
-        retry_delay().await;
+        sleep_before_retry().await;
     }
 }
 
@@ -149,11 +150,11 @@ pub(super) struct QueueKey {
 impl QueueKey {
     /// A transaction comparison that holds while this key still exists.
     pub(super) fn exists(&self) -> Compare {
-        created_at(&self.key, self.revision)
+        compare_create_revision(&self.key, self.revision)
     }
 }
 
-fn created_at(key: &str, revision: i64) -> Compare {
+fn compare_create_revision(key: &str, revision: i64) -> Compare {
     Compare {
         result: CompareResult::Equal.into(),
         target: CompareTarget::Create.into(),
@@ -173,8 +174,8 @@ async fn enqueue_and_wait(
     let key = format!("{name}/{lease:x}");
     let get = RangeRequest { key: key.clone().into(), ..RangeRequest::default() };
     let request = TxnRequest {
-        compare: vec![created_at(&key, 0)],
-        success: vec![op(OpRequest::RequestPut(put(&key, value, lease)))],
+        compare: vec![compare_create_revision(&key, 0)],
+        success: vec![to_request_op(OpRequest::RequestPut(put_request(&key, value, lease)))],
         failure: vec![],
     };
     host.with_timeout(host.client().txn(request)).await?;
@@ -197,7 +198,7 @@ async fn enqueue_and_wait(
         if let Err(error) = wait_deleted(host, WatchRange::new(Some(key), None), revision).await {
             host.print(format!("retrying on another node: {}", error.message));
             host.fail_over();
-            retry_delay().await;
+            sleep_before_retry().await;
         }
     }
 }
@@ -226,7 +227,7 @@ async fn write_while_holding(
         let value = format!("{} {line}", host.name);
         let request = TxnRequest {
             compare: fence.iter().map(|queue_key| queue_key.exists()).collect(),
-            success: vec![op(OpRequest::RequestPut(put(key, &value, 0)))],
+            success: vec![to_request_op(OpRequest::RequestPut(put_request(key, &value, 0)))],
             failure: vec![],
         };
         let client = host.client();

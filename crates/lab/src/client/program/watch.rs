@@ -1,5 +1,5 @@
-//! Watches a range of keys. If the connection to a node is lost, the watch resumes on another node
-//! from the first revision that it has not received.
+//! A program that watches a range of keys, and resumes on another node after a disconnect. It
+//! resumes from the first revision that it has not received.
 
 use std::convert::Infallible;
 
@@ -12,7 +12,7 @@ use coracle_core::api::mvccpb::event::EventType;
 use coracle_ctl::client::{BidiStream, Client, RpcError};
 use futures_util::StreamExt;
 
-use super::{ProgramEnv, abbreviate, retry_delay};
+use super::{ProgramEnv, abbreviate, sleep_before_retry};
 use crate::protocol::{ClientStatus, EventFilter};
 
 /// One key, all keys with a prefix, or all keys.
@@ -36,7 +36,7 @@ impl WatchRange {
     /// All keys that begin with `prefix`, which must not be empty.
     pub(super) fn with_prefix(prefix: &str) -> WatchRange {
         let mut end = prefix.as_bytes().to_vec();
-        // UTF-8 contains no byte 255, so this cannot overflow.
+        // Valid UTF-8 never contains the byte 255, so incrementing the last byte cannot overflow.
         end.last_mut().into_iter().for_each(|last| *last += 1);
         WatchRange { key: prefix.into(), end, filter: None }
     }
@@ -71,7 +71,7 @@ pub(super) fn open(
         ..WatchCreateRequest::default()
     };
     let request_union = Some(RequestUnion::CreateRequest(create));
-    // If this fails, the first response is an error.
+    // A send error can be ignored, because the stream's first response then reports it.
     let _ = stream.requests.send(WatchRequest { request_union });
     stream
 }
@@ -79,16 +79,16 @@ pub(super) fn open(
 pub(super) async fn run<T>(host: &ProgramEnv, range: WatchRange, revision: i64) -> T {
     let mut next = revision;
     loop {
-        let Err(error) = follow(host, &range, &mut next).await;
+        let Err(error) = print_events(host, &range, &mut next).await;
         host.set_status(ClientStatus::Connecting);
         host.print(format!("resuming on another node: {}", error.message));
         host.fail_over();
-        retry_delay().await;
+        sleep_before_retry().await;
     }
 }
 
 /// Prints all changes until the stream ends. `next` is the first revision that is not printed yet.
-async fn follow(
+async fn print_events(
     host: &ProgramEnv,
     range: &WatchRange,
     next: &mut i64,

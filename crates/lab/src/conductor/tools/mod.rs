@@ -1,21 +1,22 @@
-//! The operator tools: terminal commands other than etcdctl, which an operator would run on the
-//! machines themselves.
+//! The operator tools: terminal commands other than etcdctl, such as `ps`, `logs` and `restart`. A
+//! real operator would run them on the members' machines.
 //!
-//! They run as part of the action that executes the command line, so a replay runs them again.
+//! A tool runs as part of the recorded action that executes its command line, so a replay runs it
+//! again.
 //!
 //! | module | holds |
 //! |---|---|
 //! | this file | the read-only commands, and the firewall |
-//! | [`line`] | command-line parsing, and the help text |
+//! | [`command_line`] | command-line parsing, and the help text |
 //! | [`processes`] | starts and stops nodes and clients, and deletes data |
 //! | [`restore`] | restores a snapshot |
 
-mod line;
+mod command_line;
 mod processes;
 mod restore;
 
-pub use self::line::{TOOLS, TOOLS_HELP};
-use self::line::{Tool, ToolCommand, node_named};
+pub use self::command_line::{TOOL_NAMES, TOOLS_HELP};
+use self::command_line::{Tool, ToolCommand, parse_node};
 use super::Conductor;
 use crate::node::node_name;
 use crate::protocol::{Condition, NodeNumber};
@@ -36,7 +37,7 @@ impl Conductor {
             Tool::Help => Ok(Some(TOOLS_HELP.to_owned())),
             Tool::Ps => Ok(Some(self.list_processes())),
             Tool::Ls => Ok(Some(self.client.files().list())),
-            Tool::Logs => self.logs_of(&line).map(Some),
+            Tool::Logs => self.show_logs(&line).map(Some),
             Tool::Metrics => {
                 let node = self.existing_node(line.first_argument()?)?;
                 self.client.start_metrics(
@@ -60,7 +61,7 @@ impl Conductor {
 
     /// The existing node with this name.
     fn existing_node(&self, name: &str) -> Result<NodeNumber, String> {
-        let node = node_named(name).filter(|node| self.nodes.contains_key(node));
+        let node = parse_node(name).filter(|node| self.nodes.contains_key(node));
         node.ok_or_else(|| format!("there is no node {name}: `ps` lists the names"))
     }
 
@@ -81,13 +82,14 @@ impl Conductor {
         nodes.chain(clients).collect()
     }
 
-    fn logs_of(&self, line: &ToolCommand) -> ToolOutput {
+    fn show_logs(&self, line: &ToolCommand) -> ToolOutput {
         let name = line.first_argument()?;
         if let Some(client) = self.clients.views().iter().find(|client| client.name == name) {
             return Ok(client.lines.iter().map(|line| format!("{line}\n")).collect());
         }
         // A removed node's log is still available.
-        let text = node_named(name).map(|node| self.process_logs.text(node)).unwrap_or_default();
+        let text =
+            parse_node(name).map(|node| self.process_logs.contents(node)).unwrap_or_default();
         if text.is_empty() {
             self.existing_node(name)?;
         }
@@ -105,7 +107,7 @@ impl Conductor {
             let client = self.clients.views().into_iter().find(|client| client.id == link.from);
             let from = client.map_or_else(|| node_name(link.from), |client| client.name);
             if is_flush {
-                self.links.uncut(link.from, node);
+                self.links.reconnect(link.from, node);
                 text += "removed: ";
             }
             text += &format!("drop all packets from {from}\n");

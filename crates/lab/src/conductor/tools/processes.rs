@@ -1,7 +1,7 @@
 //! Starts and stops the processes of nodes and clients, and deletes the data of nodes.
 
 use super::ToolOutput;
-use super::line::{Tool, ToolCommand, node_named};
+use super::command_line::{Tool, ToolCommand, parse_node};
 use crate::conductor::nodes::NodeState;
 use crate::conductor::{Conductor, DiskImage, Task};
 use crate::node::node_name;
@@ -35,7 +35,7 @@ impl Conductor {
         number: NodeNumber,
         line: &ToolCommand,
     ) -> Result<&'static str, String> {
-        let endpoints = line.nodes("endpoints")?;
+        let endpoints = line.node_list_flag("endpoints")?;
         match line.tool {
             Tool::Wipe => return Err("an application has no data directory".to_owned()),
             Tool::Start if self.clients.incarnation(number).is_some() => {
@@ -55,7 +55,7 @@ impl Conductor {
     }
 
     fn manage_node(&mut self, name: &str, line: &ToolCommand) -> Result<&'static str, String> {
-        let node = match (line.tool, node_named(name)) {
+        let node = match (line.tool, parse_node(name)) {
             (Tool::Start | Tool::Restart | Tool::Wipe, Some(node)) => node,
             _ => self.existing_node(name)?,
         };
@@ -85,11 +85,11 @@ impl Conductor {
         let Some(state) = self.nodes.get_mut(&node) else { return };
         state.image = Some(DiskImage::new());
         state.is_wiped = true;
-        state.tamper = None;
+        state.pending_tampering = None;
         state.is_superseded = false;
         state.status = NodeStatus { member: state.status.member, ..NodeStatus::default() };
         self.logs.on_disk_lost(node);
-        self.checker.expect_losses();
+        self.checker.tolerate_lost_writes();
         self.tasks.push_back(Task::DeleteDisk { node });
     }
 
@@ -99,7 +99,7 @@ impl Conductor {
     }
 
     fn start_node(&mut self, node: NodeNumber, line: &ToolCommand) -> Result<(), String> {
-        let (name, quota) = (node_name(node), line.number("quota-backend-bytes")?);
+        let (name, quota) = (node_name(node), line.number_flag("quota-backend-bytes")?);
         if self.nodes.get(&node).is_some_and(|state| state.disk_lost)
             || self.has_membership_change(node)
         {
@@ -108,7 +108,8 @@ impl Conductor {
             ));
         }
         let others = || self.nodes.values().filter(|other| other.number != node);
-        // As on a real machine, an initial member keeps its bootstrap flags until it is removed.
+        // As on a real machine, an initial member restarts with its original bootstrap flags until
+        // it is removed from the cluster.
         let keeps_flags = self.nodes.get(&node).is_some_and(|own| {
             let lists_it = |other: &NodeState| other.status.voters.contains(&own.status.member);
             !own.joins_existing && others().filter(|other| other.is_running()).any(lists_it)
@@ -162,7 +163,7 @@ impl Conductor {
     /// diverge from the current one.
     pub(super) fn reset_for_new_cluster(&mut self, members: &[NodeNumber]) {
         self.checker.reset();
-        self.logs.forget_entries();
+        self.logs.clear_entries();
         self.clients.reset_health();
         let numbers: Vec<NodeNumber> = self.nodes.keys().copied().collect();
         for node in numbers {

@@ -9,7 +9,7 @@ use coracle_core::platform::{Disk, MemoryDisk};
 use coracle_core::snapshot::{Import, NewCluster};
 
 use super::ToolOutput;
-use super::line::ToolCommand;
+use super::command_line::ToolCommand;
 use crate::conductor::{Conductor, DiskImage};
 use crate::node::{member_url, node_name};
 
@@ -21,13 +21,13 @@ impl Conductor {
         }
         let file = self.client.files().get(name);
         let file = file.ok_or_else(|| format!("there is no file {name}: `ls` lists them"))?;
-        let bump = line.number("bump-revision")?.map(i64::unsigned_abs);
+        let bump = line.number_flag("bump-revision")?.map(i64::unsigned_abs);
         if bump.is_some() != line.flag("mark-compacted").is_some() {
             return Err("--bump-revision and --mark-compacted must be used together".to_owned());
         }
         let members =
-            line.nodes("initial-cluster")?.unwrap_or_else(|| self.initial_members.clone());
-        let restored = line.nodes("name")?.unwrap_or_else(|| members.clone());
+            line.node_list_flag("initial-cluster")?.unwrap_or_else(|| self.initial_members.clone());
+        let restored = line.node_list_flag("name")?.unwrap_or_else(|| members.clone());
         if let Some(node) = restored.iter().find(|node| !self.has_empty_disk(**node)) {
             let node = node_name(*node);
             return Err(format!("the data-dir of {node} is not empty: stop and wipe it first"));

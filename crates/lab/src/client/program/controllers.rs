@@ -1,5 +1,4 @@
-//! Kubernetes-style controllers. They reconcile the existing keys with the desired keys after each
-//! change.
+//! Kubernetes-style controllers that reconcile actual keys with desired keys after each change.
 
 use bytes::Bytes;
 use coracle_core::api::etcdserverpb::DeleteRangeRequest;
@@ -8,11 +7,11 @@ use futures_util::StreamExt;
 use futures_util::future::select;
 
 use super::watch::{self, WatchRange};
-use super::{ProgramEnv, put, retry_delay};
+use super::{ProgramEnv, put_request, sleep_before_retry};
 use crate::protocol::ClientStatus;
 
 /// The maximum number of keys that a controller creates.
-const COPIES_MAX: usize = 20;
+const REPLICAS_MAX: usize = 20;
 
 /// Creates and deletes keys with the prefix `target` and the suffixes 1, 2, … so that their number
 /// equals the value of the key `source`.
@@ -35,7 +34,7 @@ async fn reconcile_loop<T>(
             host.set_status(ClientStatus::Connecting);
             host.print(format!("retrying on another node: {}", error.message));
             host.fail_over();
-            retry_delay().await;
+            sleep_before_retry().await;
         }
     }
 }
@@ -55,7 +54,7 @@ async fn reconcile_count(host: &ProgramEnv, source: &str, target: &str) -> Resul
     // The watches begin at this revision, so they miss no change after the read.
     let next = found.header.map_or(0, |header| header.revision) + 1;
     let value = found.kvs.first().map_or(&b"0"[..], |kv| &kv.value);
-    let Some(count) = parse_replicas(value).map(|count| count.min(COPIES_MAX)) else {
+    let Some(count) = parse_replicas(value).map(|count| count.min(REPLICAS_MAX)) else {
         host.print(format!(
             "nothing to do: \"{}\" is not a replica count",
             super::abbreviate(value)
@@ -66,7 +65,7 @@ async fn reconcile_count(host: &ProgramEnv, source: &str, target: &str) -> Resul
     let names: Vec<String> = (1..=count).map(|number| format!("{target}{number}")).collect();
     for name in &names {
         if !existing.kvs.iter().any(|kv| kv.key == name.as_bytes()) {
-            host.with_timeout(host.client().put(put(name, &host.name, 0))).await?;
+            host.with_timeout(host.client().put(put_request(name, &host.name, 0))).await?;
             host.print(format!("created {name}"));
         }
     }
@@ -89,7 +88,7 @@ async fn reconcile_value(host: &ProgramEnv, source: &str, target: &str) -> Resul
             if existing.is_none_or(|existing| existing.value != desired.value) =>
         {
             let value = String::from_utf8_lossy(&desired.value);
-            host.with_timeout(host.client().put(put(target, &value, 0))).await?;
+            host.with_timeout(host.client().put(put_request(target, &value, 0))).await?;
             host.print(format!("wrote {}: {}", target, super::abbreviate(&desired.value)));
         }
         (None, Some(existing)) => delete(host, &existing.key).await?,

@@ -4,7 +4,7 @@ use crate::protocol::{MAX_NODES, NodeNumber};
 use crate::split_words;
 
 /// The program names of the operator tools.
-pub const TOOLS: [&str; 10] =
+pub const TOOL_NAMES: [&str; 10] =
     ["etcdutl", "firewall", "logs", "ls", "metrics", "ps", "restart", "start", "stop", "wipe"];
 
 pub const TOOLS_HELP: &str = "\
@@ -85,7 +85,7 @@ impl ToolCommand {
         move_restore_before_flags(&mut words);
         let (tool, rest) = match words.strip_prefix(&["etcdctl"]).unwrap_or(&words) {
             ["help", "tools"] => (Tool::Help, &[][..]),
-            ["help", name, ..] if TOOLS.contains(name) => (Tool::Help, &[][..]),
+            ["help", name, ..] if TOOL_NAMES.contains(name) => (Tool::Help, &[][..]),
             ["etcdutl", "snapshot", "restore", rest @ ..] | ["snapshot", "restore", rest @ ..] => {
                 (Tool::Restore, rest)
             }
@@ -147,7 +147,7 @@ impl ToolCommand {
         self.flags.iter().rfind(|(flag, _)| flag == name).map(|(_, value)| value.as_str())
     }
 
-    pub(super) fn number(&self, name: &str) -> Result<Option<i64>, String> {
+    pub(super) fn number_flag(&self, name: &str) -> Result<Option<i64>, String> {
         let parse = |value: &str| {
             let number = value.parse().ok().filter(|number| *number > 0);
             number.ok_or_else(|| format!("--{name} needs a positive number, not {value}"))
@@ -156,12 +156,12 @@ impl ToolCommand {
     }
 
     /// The nodes in a flag's comma-separated list, sorted and deduplicated.
-    pub(super) fn nodes(&self, name: &str) -> Result<Option<Vec<NodeNumber>>, String> {
+    pub(super) fn node_list_flag(&self, name: &str) -> Result<Option<Vec<NodeNumber>>, String> {
         let Some(list) = self.flag(name) else { return Ok(None) };
         let mut nodes = Vec::new();
         for word in list.split(',') {
             let unknown = || format!("--{name} needs names from node1 to node9, not {word}");
-            nodes.push(node_named(word).ok_or_else(unknown)?);
+            nodes.push(parse_node(word).ok_or_else(unknown)?);
         }
         nodes.sort_unstable();
         nodes.dedup();
@@ -184,7 +184,7 @@ fn move_restore_before_flags(words: &mut [&str]) {
 }
 
 /// Parses a node from `node2`, `2`, `node2:2379`, `http://node2:2379` or `node2=http://node2:2380`.
-pub(super) fn node_named(word: &str) -> Option<NodeNumber> {
+pub(super) fn parse_node(word: &str) -> Option<NodeNumber> {
     let host = word.strip_prefix("http://").unwrap_or(word).split([':', '=']).next()?;
     let number = host.strip_prefix("node").unwrap_or(host).parse().ok()?;
     (1..=MAX_NODES).contains(&number).then_some(number)
