@@ -4,7 +4,7 @@
 
 use std::{fmt, io};
 
-pub use coracle_api::error::{Code, Error, denial};
+pub use coracle_api::error::{Code, Error, from_auth_message};
 
 /// A failure that stops the member: its storage failed, or contains data that cannot be trusted.
 ///

@@ -58,7 +58,7 @@ pub(crate) struct Call<'a> {
 impl Call<'_> {
     /// Encodes a request from JSON, and counts it.
     pub(crate) fn read(&self, json: &[u8]) -> Result<Bytes, Error> {
-        let request = self.method.request(json);
+        let request = self.method.request_from_json(json);
         let request =
             request.map_err(|error| Error::Other(Code::InvalidArgument, error.to_string()))?;
         self.counters.count_received(request.len());

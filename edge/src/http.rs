@@ -10,7 +10,7 @@ use coracle_core::error::{Code, Error};
 use coracle_core::node::ETCD_VERSION;
 use coracle_core::platform::step::StepRuntime;
 use coracle_gateway::metrics::{self, ClockMode, MetricsPage};
-use coracle_gateway::pages::{JSON, Query, content, not_found, only_get, version_body};
+use coracle_gateway::responses::{JSON, Query, not_found, ok_response, only_get, version_body};
 use coracle_gateway::{ErrorFormat, error_reply, health, http_status, openapi, parse_timeout};
 use http::header::WWW_AUTHENTICATE;
 use http::{HeaderValue, Method, Response, StatusCode};
@@ -139,7 +139,7 @@ async fn serve_public_endpoint(
     // An invalid method is rejected like any other unsupported method.
     let method = Method::from_bytes(head.method.as_bytes()).unwrap_or(Method::TRACE);
     if path == "/openapi.json" {
-        return Ok(Some(only_get(&method, || content(JSON, openapi::document(ETCD_VERSION)))));
+        return Ok(Some(only_get(&method, || ok_response(JSON, openapi::document(ETCD_VERSION)))));
     }
     if path != "/version" && !health::is_health_path(path) {
         return Ok(None);
@@ -153,7 +153,7 @@ async fn serve_public_endpoint(
                 return Ok(Some(health::passed_response("")));
             }
             ("/version", Some(version)) => {
-                return Ok(Some(only_get(&method, || content(JSON, version))));
+                return Ok(Some(only_get(&method, || ok_response(JSON, version))));
             }
             // Starting the node would create the store, which requires the secret.
             (_, None) => access::check_secret(&context.settings.secret, head)?,
@@ -162,7 +162,7 @@ async fn serve_public_endpoint(
     }
     let (node, query) = (context.node().await?, Query(&head.query));
     if path == "/version" {
-        return Ok(Some(only_get(&method, || content(JSON, version_body(&node)))));
+        return Ok(Some(only_get(&method, || ok_response(JSON, version_body(&node)))));
     }
     let page = health::serve(&node, &context.health, &method, path, &query).await;
     let counts_space = path == "/health" && query.all("exclude").all(|name| name != "NOSPACE");
@@ -176,7 +176,7 @@ fn metrics_page(context: &Context, node: &EdgeNode) -> Response<Bytes> {
     let mut page = MetricsPage::new(ClockMode::Frozen);
     let sources = metrics::MetricSources {
         node,
-        write_health: &context.health,
+        health: &context.health,
         rpcs: context.calls.rpcs(),
         client_versions: &context.calls.client_versions,
         peer_counts: &|id| context.peers.counts(id),
@@ -262,7 +262,7 @@ pub(crate) async fn with_timeout<T: Send>(
 fn error_response(error_response: &Error) -> Response<Bytes> {
     let code = error_response.code() as u32;
     let mut response =
-        content(JSON, error_reply(code, error_response.message(), ErrorFormat::Current));
+        ok_response(JSON, error_reply(code, error_response.message(), ErrorFormat::Current));
     *response.status_mut() =
         StatusCode::from_u16(http_status(code)).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     if error_response.code() == Code::Unauthenticated

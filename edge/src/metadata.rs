@@ -22,7 +22,7 @@ use std::time::Duration;
 use coracle_core::auth::SavedToken;
 use coracle_core::lease::RenewalRecord;
 use coracle_core::platform::Disk;
-use coracle_gateway::pages::version_body;
+use coracle_gateway::responses::version_body;
 use prost::Message;
 
 use crate::disk::RowStore;

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use coracle_core::error::{Code, Error};
 use coracle_core::platform::step::StepRuntime;
 use coracle_core::sync::Mutex;
-use coracle_gateway::pages::{JSON, content};
+use coracle_gateway::responses::{JSON, ok_response};
 use http::{HeaderValue, Response};
 use openraft_rt::AsyncRuntime;
 
@@ -204,7 +204,7 @@ impl Responder {
     pub(crate) async fn send_json(&mut self, json: String, is_last: bool) -> Result<(), Error> {
         if is_last && !self.has_started && json.len() <= CHUNK_BYTES {
             self.outbox.wait_for_capacity(None, 0).await;
-            self.send_whole(content(JSON, json));
+            self.send_whole(ok_response(JSON, json));
             return Ok(());
         }
         self.send_chunked(json).await?;

@@ -35,7 +35,7 @@ use coracle_core::mvcc::Revision;
 use coracle_core::node::NodeConfig;
 use coracle_core::platform::{Disk, File};
 use coracle_core::snapshot::{Import, NewCluster};
-use coracle_gateway::pages::{JSON, Query, content, not_found};
+use coracle_gateway::responses::{JSON, Query, not_found, ok_response};
 use futures_util::future::try_join_all;
 use sha2::{Digest, Sha256};
 
@@ -249,7 +249,7 @@ pub(crate) async fn serve(
 ) -> Result<(), Error> {
     let AdmittedRequest { context, node, head, .. } = *request;
     let query = Query(&head.query);
-    let mut response = content(JSON, "{}");
+    let mut response = ok_response(JSON, "{}");
     match head.path.as_str() {
         "/restore" => {
             let length = head.length.as_deref().and_then(|text| text.parse().ok());
@@ -259,7 +259,7 @@ pub(crate) async fn serve(
         }
         "/restore/begin" => {
             let id = upload::begin(context, &query)?.to_string();
-            response = content(JSON, serde_json::json!({ "upload": id }).to_string());
+            response = ok_response(JSON, serde_json::json!({ "upload": id }).to_string());
         }
         "/restore/part" => upload::add_part(context, &query, body).await?,
         "/restore/finish" => match upload::finish(context, node, &query).await? {

@@ -13,7 +13,7 @@ use coracle_core::error::{Code, Error};
 use coracle_core::node::{KeepAliveStep, NodeWatch, SavedWatch};
 use coracle_core::platform::step::StepRuntime;
 use coracle_core::sync::Mutex;
-use coracle_gateway::pages::{JSON, content};
+use coracle_gateway::responses::{JSON, ok_response};
 use coracle_gateway::{ErrorFormat, error_line, http_status};
 use futures_util::future::{Either, pending, select};
 use http::StatusCode;
@@ -72,7 +72,7 @@ impl LineWriter<'_> {
         let line = error
             .map(|error| error_line(error.code() as u32, error.message(), ErrorFormat::Current));
         let line = line.unwrap_or_default();
-        let mut response = content(JSON, line.clone());
+        let mut response = ok_response(JSON, line.clone());
         let status = http_status(error.map_or(0, |error| error.code() as u32));
         *response.status_mut() = StatusCode::from_u16(status).unwrap_or_default();
         if !self.reply.has_started()

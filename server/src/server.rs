@@ -563,7 +563,7 @@ fn check_directories_unmoved(config: &Config, disk: &NativeDisk) -> Result<(), S
 /// Returns whether the member is new. If so, it first discovers the other members of its cluster.
 async fn find_cluster_if_new(config: &mut Config, disk: &NativeDisk) -> Result<bool, ServeError> {
     let is_new = !disk
-        .is_used()
+        .has_member_files()
         .map_err(|cause| ServeError::DataDir { path: config.data_dir.clone(), cause })?;
     if is_new {
         if let Some(fault) = config.initial_cluster_error.take() {

@@ -1,7 +1,7 @@
 //! A client for the console API of a member or of the demo.
 
 use anyhow::{Result, anyhow};
-use coracle_api::console::{Cluster, Data, ErrorResponse, GetCluster, PATH, Route};
+use coracle_api::console::{Cluster, Data, ErrorResponse, GetCluster, PATH_PREFIX, Route};
 use http::Method;
 
 use crate::http::{HttpClient, Reply};
@@ -62,7 +62,7 @@ impl Console {
         &self,
         request: &R,
     ) -> Result<Result<R::Response, ErrorResponse>> {
-        let (path, body) = (format!("{PATH}{}", R::NAME), serde_json::to_vec(request)?);
+        let (path, body) = (format!("{PATH_PREFIX}{}", R::NAME), serde_json::to_vec(request)?);
         let reply = self.send(Method::POST, &path, body).await?;
         Ok(match reply.status.is_success() {
             true => Ok(serde_json::from_slice(&reply.body)?),

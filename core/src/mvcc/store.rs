@@ -291,7 +291,7 @@ impl Store {
         revision: i64,
     ) -> ApplyResult<Vec<(StoredValue, bool)>> {
         let stored = match self.backend.locate_all(view, &stored_keys(visible), RANGE_STEP_BYTES) {
-            Err(_) if view.is_revoked() => return Ok(Err(Error::read_too_slowly())),
+            Err(_) if view.is_revoked() => return Ok(Err(Error::client_too_slow())),
             stored => stored?,
         };
         match stored.iter().position(Option::is_none) {

@@ -125,7 +125,7 @@ impl Export {
     fn write_next_entries(&mut self) -> Result<usize, Fatal> {
         let ExportBucket { name, content } = &self.tables[self.table];
         if self.resume_key.is_empty() {
-            self.writer.bucket(name.as_bytes()).map_err(encoding_error)?;
+            self.writer.begin_bucket(name.as_bytes()).map_err(encoding_error)?;
         }
         let mut fed = 0;
         match content {

@@ -1,6 +1,6 @@
 //! Messages of the Coracle-specific RPC that ends a continuous backup.
 
-pub const END_PATH: &str = "/coraclepb.History/EndBackup";
+pub const END_BACKUP_PATH: &str = "/coraclepb.History/EndBackup";
 
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
 pub struct EndBackupRequest {}

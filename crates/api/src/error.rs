@@ -1,6 +1,6 @@
 //! Errors returned to clients. One table lists each with its gRPC code and etcd's exact message.
 //!
-//! Clients recognise errors *by their text* (Go's `rpctypes`), so the texts are part of the
+//! Clients recognise errors *by their message* (Go's `rpctypes`), so the messages are part of the
 //! contract (etcd: `api/v3rpc/rpctypes/error.go`). An [`Error`] is a *response*, not a fatal error:
 //! if `apply` returns one, it does so on every member.
 
@@ -180,7 +180,7 @@ impl Error {
 
     /// The error for a response that was aborted because its client reads too slowly, to free
     /// memory or disk space.
-    pub fn read_too_slowly() -> Error {
+    pub fn client_too_slow() -> Error {
         let text = "etcdserver: the response was ended because the client read it too slowly, and \
                     the server needs its memory or disk space; try again";
         Error::Other(Code::ResourceExhausted, text.to_owned())
@@ -197,7 +197,7 @@ impl std::error::Error for Error {}
 
 /// The authentication or authorization error with this `message`, if there is one. Matches by
 /// message, because the lock and election services change an error's code.
-pub fn denial(message: &str) -> Option<Error> {
+pub fn from_auth_message(message: &str) -> Option<Error> {
     use Error::{AuthFailed, AuthOldRevision, InvalidAuthToken, PermissionDenied, UserEmpty};
     let all = [AuthFailed, AuthOldRevision, InvalidAuthToken, PermissionDenied, UserEmpty];
     all.into_iter().find(|error| error.message() == message)

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// A size as text: `0 B`, `25 kB`, `2.1 GB` (powers of 1000).
+/// Formats a size in powers of 1000: `0 B`, `25 kB`, `2.1 GB`.
 pub fn humanize_bytes(size: u64) -> String {
     const UNITS: [&str; 7] = ["B", "kB", "MB", "GB", "TB", "PB", "EB"];
     if size < 10 {

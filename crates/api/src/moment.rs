@@ -29,7 +29,8 @@ pub struct Moment {
 }
 
 /// Fails if `next`, the timestamp of the first write after the past time `requested`, is in the
-/// future. A clock was then ahead, and that write may really have preceded `requested`.
+/// future. Such a timestamp came from a clock that was ahead, so the write may really have preceded
+/// `requested`.
 pub fn check_next_write(requested: u64, next: u64, now: u64) -> Result<(), Error> {
     if (requested..next).contains(&now.saturating_add(MAX_CLIENT_SKEW_MS)) {
         let text = "the writes around that time have times in the future, because a clock was \

@@ -79,7 +79,7 @@ pub enum Change {
     ClusterVersionSet {
         version: String,
     },
-    /// A downgrade to this version was enabled, or has ended (`None`).
+    /// A downgrade to the version `target` was enabled, or has ended (`None`).
     Downgrade {
         target: Option<String>,
     },

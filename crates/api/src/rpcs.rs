@@ -192,8 +192,8 @@ pub struct Properties {
     pub learners: bool,
     /// Whether the gRPC proxy may retry the RPC on another member.
     pub retry: bool,
-    /// Whether this unary call blocks on other clients, so that a graceful shutdown cannot wait for
-    /// it.
+    /// Whether the unary call can block until another client acts, as `Lock` does. A graceful
+    /// shutdown cannot wait for such a call.
     pub blocks: bool,
 }
 
@@ -209,8 +209,8 @@ pub enum Effect {
     Read,
     /// Changes the replicated state.
     Write,
-    /// A write that an edge store rejects when its memory is full. For the KV service, the edge
-    /// decides per request instead.
+    /// A write that can grow the data, so an edge store rejects it when its memory is full. For the
+    /// KV service, the edge decides per request instead.
     Grow,
     /// Changes the cluster's membership, which is fixed in an edge store.
     Membership,
@@ -251,7 +251,7 @@ pub enum Cost {
     Other,
 }
 
-/// A row of the table, for code that needs no dispatch.
+/// A row of the RPC table, for code that looks up an RPC's properties without dispatching it.
 #[derive(Debug)]
 pub struct Rpc {
     /// The service name with its package, such as `etcdserverpb.KV`.

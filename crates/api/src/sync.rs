@@ -1,4 +1,4 @@
-//! Infallible locks. `clippy.toml` forbids those of the standard library.
+//! Locks that return a guard, not a `Result`. `clippy.toml` forbids the standard library's.
 //!
 //! They ignore poisoning: a panic terminates the member, and destructors must still be able to
 //! acquire the lock.

@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_is_read_in_every_unicode_encoding() {
+    fn decode_accepts_utf8_and_utf16() {
         let units = "a: ä".encode_utf16();
         let little: Vec<u8> = units.clone().flat_map(u16::to_le_bytes).collect();
         let big: Vec<u8> = units.flat_map(u16::to_be_bytes).collect();
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn lists_are_read_with_any_separators_and_quotes() {
+    fn list_parsing_accepts_all_separators_and_quotes() {
         for list in ["a,b", " a , b ", "\"a,b\"", "'a', 'b'", "\"a\",\"b\",", ",a,,b\n"] {
             assert_eq!(split_list(list).collect::<Vec<_>>(), ["a", "b"], "{list:?}");
         }

@@ -36,9 +36,9 @@ pub enum Decision {
 
 pub const LEASE_EXPIRED: &str = "its lease has ended";
 
-/// Decides how to revert one key from its state `now` to its state `then`. `lease_exists` says
-/// whether its earlier lease still exists: without that lease, a restored lock would never be
-/// released.
+/// Decides how to revert one key from its current state `now` to its earlier state `then`.
+/// `lease_exists` says whether its earlier lease still exists: without that lease, a restored lock
+/// would never be released.
 pub fn decide(then: Option<&KeyValue>, now: Option<&KeyValue>, lease_exists: bool) -> Decision {
     let seen = now.map_or(0, |now| now.mod_revision);
     match (then, now) {

@@ -63,19 +63,19 @@ impl<T> Histogram<T> {
     pub fn percentile_stats(&self) -> PercentileStats {
         PercentileStats {
             samples: self.buckets.iter().sum(),
-            p0_1: self.at(1),
-            p1: self.at(10),
-            p5: self.at(50),
-            p10: self.at(100),
-            p50: self.at(500),
-            p90: self.at(900),
-            p99: self.at(990),
-            p99_9: self.at(999),
+            p0_1: self.quantile(1),
+            p1: self.quantile(10),
+            p5: self.quantile(50),
+            p10: self.quantile(100),
+            p50: self.quantile(500),
+            p90: self.quantile(900),
+            p99: self.quantile(990),
+            p99_9: self.quantile(999),
         }
     }
 
     /// The lower limit of the bucket that contains this quantile.
-    fn at(&self, per_mille: u64) -> u64 {
+    fn quantile(&self, per_mille: u64) -> u64 {
         let samples: u64 = self.buckets.iter().sum();
         let rank = samples.saturating_mul(per_mille).div_ceil(1000);
         let mut seen = 0;

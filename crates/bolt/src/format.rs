@@ -1,7 +1,7 @@
 //! The constants of the format, and the meta page.
 
-/// The size of the pages that this crate writes. It is also etcd's on machines whose memory pages
-/// have 4 KiB.
+/// The size of the pages that this crate writes. etcd uses the same size on machines with 4 KiB
+/// memory pages.
 pub(crate) const PAGE_BYTES: usize = 4096;
 /// The size of a page header: id, flags, count, overflow.
 pub(crate) const PAGE_HEADER_BYTES: usize = 16;
@@ -14,11 +14,11 @@ pub(crate) const BUCKET_HEADER_BYTES: usize = 16;
 pub(crate) const INLINE_BYTES_MAX: usize = PAGE_BYTES / 4;
 
 /// Flags of pages.
-pub(crate) const BRANCH: u16 = 0x01;
-pub(crate) const LEAF: u16 = 0x02;
-pub(crate) const META: u16 = 0x04;
+pub(crate) const BRANCH_PAGE_FLAG: u16 = 0x01;
+pub(crate) const LEAF_PAGE_FLAG: u16 = 0x02;
+pub(crate) const META_PAGE_FLAG: u16 = 0x04;
 /// The flag of a leaf element whose value is a bucket.
-pub(crate) const BUCKET: u32 = 0x01;
+pub(crate) const BUCKET_LEAF_FLAG: u32 = 0x01;
 
 const MAGIC: u32 = 0xED0C_DAED;
 const VERSION: u32 = 2;
@@ -46,7 +46,7 @@ impl Meta {
     /// Builds a meta page, with its page header, for the page number `id`.
     pub(crate) fn page(&self, id: u64) -> [u8; Meta::BYTES] {
         let mut page = [0; Meta::BYTES];
-        page[..PAGE_HEADER_BYTES].copy_from_slice(&page_header(id, META, 0, 0));
+        page[..PAGE_HEADER_BYTES].copy_from_slice(&page_header(id, META_PAGE_FLAG, 0, 0));
         let meta = &mut page[PAGE_HEADER_BYTES..];
         meta[..4].copy_from_slice(&MAGIC.to_le_bytes());
         meta[4..8].copy_from_slice(&VERSION.to_le_bytes());

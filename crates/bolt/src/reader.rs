@@ -10,8 +10,8 @@ use std::io;
 use bytes::Bytes;
 
 use crate::format::{
-    BRANCH, BUCKET, BUCKET_HEADER_BYTES, ELEMENT_BYTES, LEAF, Meta, PAGE_HEADER_BYTES, u16_at,
-    u32_at, u64_at,
+    BRANCH_PAGE_FLAG, BUCKET_HEADER_BYTES, BUCKET_LEAF_FLAG, ELEMENT_BYTES, LEAF_PAGE_FLAG, Meta,
+    PAGE_HEADER_BYTES, u16_at, u32_at, u64_at,
 };
 
 /// Maximum depth of a tree. A branch has at least two children, so a valid tree of forty levels
@@ -140,14 +140,16 @@ impl<R: ReadAt> Database<R> {
         let mut names = Cursor::new(
             &database,
             &BucketContent::Page(meta.root),
-            BUCKET,
+            BUCKET_LEAF_FLAG,
             VisitedPages::default(),
         )?;
         while let Some((page, entry)) = names.next_entry()? {
             if buckets.len() == BUCKETS_MAX {
-                return Err(database.corrupt(page, format!("more than {BUCKETS_MAX} buckets")));
+                return Err(
+                    database.corruption_error(page, format!("more than {BUCKETS_MAX} buckets"))
+                );
             }
-            buckets.push(database.bucket_of(page, entry)?);
+            buckets.push(database.parse_bucket(page, entry)?);
         }
         database.visited = names.into_visited();
         database.buckets = buckets;
@@ -155,11 +157,11 @@ impl<R: ReadAt> Database<R> {
     }
 
     /// The bucket that an entry of the root describes.
-    fn bucket_of(&self, page: u64, entry: Entry) -> Result<Bucket, ReadError> {
+    fn parse_bucket(&self, page: u64, entry: Entry) -> Result<Bucket, ReadError> {
         let Entry { key: name, value } = entry;
         if value.len() < BUCKET_HEADER_BYTES {
             let detail = format!("the bucket {} has no header", name.escape_ascii());
-            return Err(self.corrupt(page, detail));
+            return Err(self.corruption_error(page, detail));
         }
         let content = match u64_at(&value, 0) {
             0 => BucketContent::Inline(value.slice(BUCKET_HEADER_BYTES..), page),
@@ -200,11 +202,11 @@ impl<R: ReadAt> Database<R> {
     }
 
     /// Reads the node that begins at `page`, with its overflow pages.
-    fn node(&self, page: u64) -> Result<Node, ReadError> {
+    fn read_node(&self, page: u64) -> Result<Node, ReadError> {
         let page_size = u64::from(self.meta.page_size);
         if !(2..self.meta.high_water).contains(&page) {
             let detail = format!("there is no such page among {}", self.meta.high_water);
-            return Err(self.corrupt(page, detail));
+            return Err(self.corruption_error(page, detail));
         }
         let offset = page * page_size;
         let failed = |source| ReadError::Io { page, offset, source };
@@ -212,23 +214,23 @@ impl<R: ReadAt> Database<R> {
         self.file.read_exact_at(offset, &mut bytes).map_err(failed)?;
         let (id, overflow) = (u64_at(&bytes, 0), u64::from(u32_at(&bytes, 12)));
         if id != page {
-            return Err(self.corrupt(page, format!("it identifies itself as page {id}")));
+            return Err(self.corruption_error(page, format!("it identifies itself as page {id}")));
         }
         let flags = u16_at(&bytes, 8);
-        let largest = if flags == BRANCH { BRANCH_BYTES_MAX } else { LEAF_BYTES_MAX };
+        let largest = if flags == BRANCH_PAGE_FLAG { BRANCH_BYTES_MAX } else { LEAF_BYTES_MAX };
         let length = (overflow + 1) * page_size;
         if overflow >= self.meta.high_water - page || length > largest {
-            return Err(self.corrupt(page, format!("it overflows by {overflow} pages")));
+            return Err(self.corruption_error(page, format!("it overflows by {overflow} pages")));
         }
         if overflow > 0 {
             bytes.resize(length as usize, 0);
             let rest = &mut bytes[page_size as usize..];
             self.file.read_exact_at(offset + page_size, rest).map_err(failed)?;
         }
-        Node::new(bytes.into(), page).map_err(|detail| self.corrupt(page, detail))
+        Node::new(bytes.into(), page).map_err(|detail| self.corruption_error(page, detail))
     }
 
-    fn corrupt(&self, page: u64, detail: String) -> ReadError {
+    fn corruption_error(&self, page: u64, detail: String) -> ReadError {
         let offset = page.saturating_mul(u64::from(self.meta.page_size));
         ReadError::Corrupt { page, offset, detail }
     }
@@ -273,7 +275,7 @@ struct Node {
     page: u64,
     is_branch: bool,
     count: usize,
-    next: usize,
+    next_index: usize,
 }
 
 impl Node {
@@ -282,20 +284,20 @@ impl Node {
             return Err("it has no header".to_owned());
         }
         let (flags, count) = (u16_at(&bytes, 8), usize::from(u16_at(&bytes, 10)));
-        if flags != BRANCH && flags != LEAF {
+        if flags != BRANCH_PAGE_FLAG && flags != LEAF_PAGE_FLAG {
             return Err(format!("its flags are {flags:#x}, neither branch nor leaf"));
         }
         if PAGE_HEADER_BYTES + count * ELEMENT_BYTES > bytes.len() {
             return Err(format!("it has no room for {count} elements"));
         }
-        Ok(Node { bytes, page, is_branch: flags == BRANCH, count, next: 0 })
+        Ok(Node { bytes, page, is_branch: flags == BRANCH_PAGE_FLAG, count, next_index: 0 })
     }
 
     /// The offset of the next element; `None` after the last.
     fn next_element(&mut self) -> Option<usize> {
-        let at = PAGE_HEADER_BYTES + self.next * ELEMENT_BYTES;
-        self.next += 1;
-        (self.next <= self.count).then_some(at)
+        let at = PAGE_HEADER_BYTES + self.next_index * ELEMENT_BYTES;
+        self.next_index += 1;
+        (self.next_index <= self.count).then_some(at)
     }
 
     /// The child page of the branch element at `at`.
@@ -310,7 +312,7 @@ impl Node {
         let value = key + number(2);
         let end = value + number(3);
         if end > self.bytes.len() as u64 {
-            return Err(format!("element {} extends past its end", self.next - 1));
+            return Err(format!("element {} extends past its end", self.next_index - 1));
         }
         let part = |from: u64, to: u64| self.bytes.slice(from as usize..to as usize);
         let entry = Entry { key: part(key, value), value: part(value, end) };
@@ -340,10 +342,10 @@ impl<'a, R: ReadAt> Cursor<'a, R> {
             BucketContent::Page(page) => cursor.descend(*page)?,
             BucketContent::Inline(bytes, page) => {
                 let node = Node::new(bytes.clone(), *page);
-                let node = node.map_err(|detail| database.corrupt(*page, detail))?;
+                let node = node.map_err(|detail| database.corruption_error(*page, detail))?;
                 if node.is_branch {
                     let detail = "an inline bucket contains a branch".to_owned();
-                    return Err(database.corrupt(*page, detail));
+                    return Err(database.corruption_error(*page, detail));
                 }
                 cursor.path.push(node);
             }
@@ -353,12 +355,16 @@ impl<'a, R: ReadAt> Cursor<'a, R> {
 
     fn descend(&mut self, page: u64) -> Result<(), ReadError> {
         if self.path.len() == DEPTH_MAX {
-            return Err(self.database.corrupt(page, format!("it is {DEPTH_MAX} levels deep")));
+            return Err(self
+                .database
+                .corruption_error(page, format!("it is {DEPTH_MAX} levels deep")));
         }
-        let node = self.database.node(page)?;
+        let node = self.database.read_node(page)?;
         let pages = node.bytes.len() as u64 / u64::from(self.database.meta.page_size);
         if !(page..page + pages).all(|page| self.visited.add(page)) {
-            return Err(self.database.corrupt(page, "two other pages point to it".to_owned()));
+            return Err(self
+                .database
+                .corruption_error(page, "two other pages point to it".to_owned()));
         }
         self.path.push(node);
         Ok(())
@@ -384,7 +390,7 @@ impl<'a, R: ReadAt> Cursor<'a, R> {
             }
             let page = node.page;
             let database = self.database;
-            let corrupt = |detail| database.corrupt(page, detail);
+            let corrupt = |detail| database.corruption_error(page, detail);
             let (flags, entry) = node.entry(at).map_err(corrupt)?;
             if flags != self.flags {
                 return Err(corrupt(format!("an entry has the flags {flags:#x}")));

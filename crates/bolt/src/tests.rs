@@ -13,7 +13,7 @@ type Content = BTreeMap<Vec<u8>, BTreeMap<Vec<u8>, Vec<u8>>>;
 
 fn fill(writer: &mut Writer, content: &Content) {
     for (name, entries) in content {
-        writer.bucket(name).unwrap();
+        writer.begin_bucket(name).unwrap();
         for (key, value) in entries {
             writer.put(key, value).unwrap();
         }
@@ -24,7 +24,7 @@ fn fill(writer: &mut Writer, content: &Content) {
 fn write_file(content: &Content) -> Vec<u8> {
     let mut measuring = Writer::measuring();
     for (name, entries) in content {
-        measuring.bucket(name).unwrap();
+        measuring.begin_bucket(name).unwrap();
         for (key, value) in entries {
             measuring.measure(key, value.len()).unwrap();
         }
@@ -99,7 +99,7 @@ fn mnt_07_written_files_are_read_back() {
 }
 
 #[test]
-fn mnt_07_large_values_empty_buckets_and_many_keys() {
+fn mnt_07_large_values_empty_buckets_and_many_keys_round_trip() {
     let mut content = Content::new();
     content.insert(b"empty".to_vec(), BTreeMap::new());
     let large = [(b"large".to_vec(), vec![7; 1_572_864]), (b"small".to_vec(), vec![])];
@@ -144,7 +144,7 @@ fn mnt_07_a_trailer_is_ignored_and_one_corrupt_meta_page_tolerated() {
 fn entries_must_be_sorted_and_equal_in_both_passes() {
     let mut writer = Writer::measuring();
     assert_eq!(writer.put(b"a", b""), Err(WriteError::NoBucket));
-    writer.bucket(b"m").unwrap();
+    writer.begin_bucket(b"m").unwrap();
     writer.put(b"b", b"").unwrap();
     for (key, error) in [
         (&b"a"[..], WriteError::Order("keys")),
@@ -154,18 +154,19 @@ fn entries_must_be_sorted_and_equal_in_both_passes() {
     ] {
         assert_eq!(writer.put(key, b""), Err(error));
     }
-    assert_eq!(writer.bucket(b"m"), Err(WriteError::Order("buckets")));
-    writer.bucket(b"n").unwrap();
+    assert_eq!(writer.begin_bucket(b"m"), Err(WriteError::Order("buckets")));
+    writer.begin_bucket(b"n").unwrap();
     let layout = writer.finish().unwrap();
     let mut writer = Writer::writing(layout);
-    writer.bucket(b"m").unwrap();
+    writer.begin_bucket(b"m").unwrap();
     for n in 0..200_u8 {
         writer.put(&[b'b', n], &[n; 100]).unwrap();
     }
     assert_eq!(writer.finish(), Err(WriteError::Changed));
 }
 
-/// A file with branches and overflow pages, in which corruption can do the most harm.
+/// Builds the fuzzer's seed file, with branch and overflow pages, where corruption has the most
+/// effect.
 fn fuzz_seed_file() -> Vec<u8> {
     let mut content = Content::new();
     let many = (0..2_000_u32).map(|n| (n.to_be_bytes().to_vec(), vec![n as u8; 20]));
@@ -210,7 +211,8 @@ fn mutate(file: &mut Vec<u8>, random: &mut StdRng) {
     let page = random.random_range(0..pages) * 4096;
     match random.random_range(0..6) {
         0 => file[page + random.random_range(0..4096)] ^= 1 << random.random_range(0..8),
-        // A number in a header or an element: id, flags, count, position, length or child.
+        // Mutate a field of a page header or an element: id, flags, count, position, length or
+        // child.
         1 => {
             let at = page + 4 * random.random_range(0..40);
             let number: u32 = match random.random_range(0..4) {
@@ -243,7 +245,7 @@ fn mnt_07_errors_name_the_page_that_closes_a_cycle() {
     let branch = (2..original.len() / 4096).find(|at| page(*at)[8] == 1).unwrap();
     for target in [branch as u64, 2, 3, u64::MAX, 1] {
         let mut file = original.clone();
-        // The last element's child.
+        // Locate the child pointer of the branch's last element.
         let count = u16::from_le_bytes([page(branch)[10], page(branch)[11]]) as usize;
         let at = branch * 4096 + 16 * count + 8;
         file[at..at + 8].copy_from_slice(&target.to_le_bytes());

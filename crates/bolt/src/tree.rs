@@ -5,8 +5,8 @@
 //! and the whole tree never has to be in memory.
 
 use crate::format::{
-    BRANCH, BUCKET_HEADER_BYTES, ELEMENT_BYTES, INLINE_BYTES_MAX, LEAF, PAGE_BYTES,
-    PAGE_HEADER_BYTES, page_header,
+    BRANCH_PAGE_FLAG, BUCKET_HEADER_BYTES, ELEMENT_BYTES, INLINE_BYTES_MAX, LEAF_PAGE_FLAG,
+    PAGE_BYTES, PAGE_HEADER_BYTES, page_header,
 };
 
 /// Minimum number of children of a branch. With one child per branch (for keys of half a page),
@@ -22,17 +22,17 @@ const BYTES_PER_PADDING: usize = 32;
 /// measured.
 pub(crate) struct PageSink {
     /// The number of the next page.
-    pub(crate) next: u64,
+    pub(crate) next_page: u64,
     pub(crate) out: Option<Vec<u8>>,
 }
 
 impl PageSink {
     /// Adds a node; returns its page number.
     fn add(&mut self, flags: u16, node: &Node) -> u64 {
-        let id = self.next;
+        let id = self.next_page;
         let bytes = node.bytes();
         let pages = bytes.div_ceil(PAGE_BYTES);
-        self.next += pages as u64;
+        self.next_page += pages as u64;
         if let Some(out) = &mut self.out {
             let end = out.len() + pages * PAGE_BYTES;
             node.write(id, flags, pages as u32 - 1, out);
@@ -74,8 +74,8 @@ impl Node {
             && self.bytes() + ELEMENT_BYTES + bytes > PAGE_BYTES
     }
 
-    /// Whether this leaf is too full for another entry of `bytes`. A leaf with more than
-    /// [`BYTES_PER_PADDING`] pages never gets another page.
+    /// Whether this leaf is too full for another entry of `bytes`. A leaf that spans more than
+    /// [`BYTES_PER_PADDING`] pages never grows by another overflow page.
     fn is_full_leaf_for(&self, bytes: usize) -> bool {
         let used = self.bytes();
         let padding = used.next_multiple_of(PAGE_BYTES) - used;
@@ -106,7 +106,7 @@ impl Node {
         for (index, element) in self.elements.iter().enumerate() {
             // The distance from the element to its key, which follows the remaining elements.
             let position = ((count - index) * ELEMENT_BYTES + data) as u32;
-            if flags == LEAF {
+            if flags == LEAF_PAGE_FLAG {
                 out.extend_from_slice(&(element.flags_or_child as u32).to_le_bytes());
                 out.extend_from_slice(&position.to_le_bytes());
                 out.extend_from_slice(&element.key_length.to_le_bytes());
@@ -156,7 +156,7 @@ impl TreeBuilder {
     }
 
     fn close_leaf(&mut self, pages: &mut PageSink) {
-        let child = pages.add(LEAF, &self.leaf);
+        let child = pages.add(LEAF_PAGE_FLAG, &self.leaf);
         let first = self.leaf.first_key().to_vec();
         self.leaf.clear();
         self.add_child(0, first, child, pages);
@@ -175,7 +175,7 @@ impl TreeBuilder {
                 branch.push(child, &first, &[]);
                 return;
             }
-            let full = pages.add(BRANCH, branch);
+            let full = pages.add(BRANCH_PAGE_FLAG, branch);
             let first_of_full = branch.first_key().to_vec();
             branch.clear();
             branch.push(child, &first, &[]);
@@ -189,12 +189,12 @@ impl TreeBuilder {
 
     /// If the content is small, returns it as a bucket's value (header and leaf page) and empties
     /// the tree.
-    pub(crate) fn inline(&mut self) -> Option<Vec<u8>> {
+    pub(crate) fn take_inline_value(&mut self) -> Option<Vec<u8>> {
         if !self.branches.is_empty() || self.leaf.bytes() > INLINE_BYTES_MAX {
             return None;
         }
         let mut value = vec![0; BUCKET_HEADER_BYTES];
-        self.leaf.write(0, LEAF, 0, &mut value);
+        self.leaf.write(0, LEAF_PAGE_FLAG, 0, &mut value);
         self.leaf.clear();
         Some(value)
     }
@@ -202,7 +202,7 @@ impl TreeBuilder {
     /// Writes the open pages, empties the tree and returns the page number of the root.
     pub(crate) fn finish(&mut self, pages: &mut PageSink) -> u64 {
         if self.branches.is_empty() {
-            let root = pages.add(LEAF, &self.leaf);
+            let root = pages.add(LEAF_PAGE_FLAG, &self.leaf);
             self.leaf.clear();
             return root;
         }
@@ -210,7 +210,7 @@ impl TreeBuilder {
         let mut level = 0;
         loop {
             let branch = std::mem::take(&mut self.branches[level]);
-            let child = pages.add(BRANCH, &branch);
+            let child = pages.add(BRANCH_PAGE_FLAG, &branch);
             level += 1;
             if level == self.branches.len() {
                 self.branches.clear();

@@ -6,13 +6,13 @@
 //! entries in the same order, and returns the bytes. Both hold one page per level of the tree,
 //! whatever the size of the file.
 
-use crate::format::{BUCKET, BUCKET_HEADER_BYTES, Meta, PAGE_BYTES};
+use crate::format::{BUCKET_HEADER_BYTES, BUCKET_LEAF_FLAG, Meta, PAGE_BYTES};
 use crate::tree::{PageSink, TreeBuilder};
 
 /// The transaction numbers of the two meta pages. Their values do not matter, only that one is
 /// higher by one.
 const META_TRANSACTION_IDS: [u64; 2] = [2, 1];
-/// bbolt's longest key and longest value, in bytes.
+/// bbolt's maximum key and value lengths, in bytes.
 const KEY_BYTES_MAX: usize = 32_768;
 const VALUE_BYTES_MAX: usize = (1 << 31) - 2;
 
@@ -63,7 +63,7 @@ pub struct Writer {
 impl Writer {
     /// A writer that only determines the layout.
     pub fn measuring() -> Writer {
-        Writer::new(None, PageSink { next: 2, out: None })
+        Writer::new(None, PageSink { next_page: 2, out: None })
     }
 
     /// A writer of the file with this layout.
@@ -77,7 +77,7 @@ impl Writer {
             out.extend_from_slice(&meta.page(id));
             out.resize(end, 0);
         }
-        Writer::new(Some(layout), PageSink { next: 2, out: Some(out) })
+        Writer::new(Some(layout), PageSink { next_page: 2, out: Some(out) })
     }
 
     fn new(layout: Option<Layout>, pages: PageSink) -> Writer {
@@ -93,7 +93,7 @@ impl Writer {
     }
 
     /// Begins the bucket `name` and ends the previous one.
-    pub fn bucket(&mut self, name: &[u8]) -> Result<(), WriteError> {
+    pub fn begin_bucket(&mut self, name: &[u8]) -> Result<(), WriteError> {
         self.end_bucket();
         if name <= self.last_bucket.as_slice() {
             return Err(WriteError::Order("buckets"));
@@ -142,13 +142,13 @@ impl Writer {
 
     fn end_bucket(&mut self) {
         let Some(name) = self.bucket.take() else { return };
-        let value = self.tree.inline().unwrap_or_else(|| {
+        let value = self.tree.take_inline_value().unwrap_or_else(|| {
             let root = self.tree.finish(&mut self.pages);
             let mut value = vec![0; BUCKET_HEADER_BYTES];
             value[..8].copy_from_slice(&root.to_le_bytes());
             value
         });
-        self.root.put(BUCKET, &name, &value, &mut self.pages);
+        self.root.put(BUCKET_LEAF_FLAG, &name, &value, &mut self.pages);
     }
 
     /// Returns the finished bytes of the file that were not taken before.
@@ -174,7 +174,7 @@ impl Writer {
     pub fn finish(&mut self) -> Result<Layout, WriteError> {
         self.end_bucket();
         let root = self.root.finish(&mut self.pages);
-        let layout = Layout { root, pages: self.pages.next };
+        let layout = Layout { root, pages: self.pages.next_page };
         match self.layout {
             Some(measured) if measured != layout => Err(WriteError::Changed),
             _ => Ok(layout),

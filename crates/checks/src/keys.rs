@@ -81,7 +81,7 @@ impl fmt::Display for KeyRange {
     }
 }
 
-/// A key up to and including its last slash, or else the whole key.
+/// The prefix of `key` up to and including its last slash, or the whole key if it has none.
 pub(crate) fn directory(key: &[u8]) -> &[u8] {
     key.iter().rposition(|byte| *byte == b'/').map_or(key, |slash| &key[..=slash])
 }

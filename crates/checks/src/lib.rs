@@ -5,9 +5,9 @@
 //! Event ──► History ──► rules ──► Report ──► terminal, JSON, HTML
 //! ```
 //!
-//! Requests prove effects, not intent. Only a missed change and a lost update are therefore errors;
-//! anything that depends on a deadline is a warning. This crate never reads a clock or waits, so
-//! the rules can be tested on recorded runs.
+//! Recorded requests show what a program did, not what it intended. Only a missed change and a lost
+//! update are therefore errors; any finding that depends on a deadline is a warning. This crate
+//! never reads a clock or waits, so the rules can be tested on recorded runs.
 
 #![forbid(unsafe_code)]
 

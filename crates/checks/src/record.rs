@@ -6,7 +6,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// Microseconds, since the start of the run unless it is a duration.
+/// A time in microseconds since the start of the run, or a duration in microseconds.
 pub type Micros = u64;
 pub const SECOND: Micros = 1_000_000;
 
@@ -56,7 +56,8 @@ pub enum EventKind {
         call: CallId,
         ending: CallOutcome,
     },
-    /// A copy sent bytes to the frozen member, which cannot report them as a call.
+    /// A program copy sent bytes to the frozen member. The member cannot decode them while frozen,
+    /// so no call is recorded yet.
     Sent {
         copy: usize,
     },
@@ -75,7 +76,7 @@ pub enum EventKind {
     Released {
         call: CallId,
     },
-    /// The supervisor lets these leases expire.
+    /// The supervisor began forcing these leases to expire.
     Expiring {
         leases: Vec<i64>,
     },
@@ -92,7 +93,7 @@ pub enum EventKind {
         target: Target,
         impairment: Impairment,
     },
-    /// The members that are not impaired have a leader.
+    /// The unimpaired members have a leader, so a majority is available.
     MajorityServes,
     /// All faults have been healed.
     Healed,

@@ -72,7 +72,7 @@ async fn observe(client: &Client) -> Result<()> {
 }
 
 /// Increments a counter. After an error, the write may or may not have been applied.
-async fn count(client: &Client) -> Result<()> {
+async fn increment_counter(client: &Client) -> Result<()> {
     transact(client, Isolation::Serializable, async |stm: &mut Stm| {
         let value = stm.get("count").await?.unwrap_or_default();
         let count = String::from_utf8_lossy(&value).parse().unwrap_or(0_u64);

@@ -1,7 +1,7 @@
-//! Waits for changes without depending on one member.
+//! Waits for changes to keys, tolerating a frozen or isolated member.
 //!
-//! A watch on a frozen or isolated member is silent, and `etcd-client` does not tell which member
-//! serves it. A silent watch is therefore checked with a read, and reopened.
+//! A watch on a frozen or isolated member delivers no events, and `etcd-client` does not expose
+//! which member serves it. An idle watch is therefore verified with a read, and reopened.
 
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ pub(crate) async fn wait_for_key(
     mut retries: u32,
 ) -> Result<Vec<Event>> {
     loop {
-        let events = watch_briefly(client, key, WatchOptions::new(), seen).await?;
+        let events = watch_with_timeout(client, key, WatchOptions::new(), seen).await?;
         if !events.is_empty() {
             return Ok(events);
         }
@@ -43,7 +43,7 @@ pub(crate) async fn wait_for_key(
 
 /// Waits for the first events after revision `seen`. Returns no events after
 /// [`WATCH_IDLE_TIMEOUT`], a compaction or a broken connection.
-pub(crate) async fn watch_briefly(
+pub(crate) async fn watch_with_timeout(
     client: &Client,
     key: &[u8],
     options: WatchOptions,

@@ -43,13 +43,20 @@ pub(crate) struct KeyCleaner {
     lease: i64,
     ended: watch::Receiver<bool>,
     entries: Mutex<HashMap<Vec<u8>, Entry>>,
-    /// Held until a deletion is confirmed, so that a join cannot adopt a key that is being deleted.
-    deleting: tokio::sync::Mutex<()>,
+    /// Held until a deletion is confirmed, so that joining the queue cannot reuse a key that is
+    /// being deleted.
+    delete_lock: tokio::sync::Mutex<()>,
 }
 
 impl KeyCleaner {
     pub(crate) fn new(client: Client, lease: i64, ended: watch::Receiver<bool>) -> Arc<Self> {
-        Arc::new(Self { client, lease, ended, entries: Mutex::default(), deleting: <_>::default() })
+        Arc::new(Self {
+            client,
+            lease,
+            ended,
+            entries: Mutex::default(),
+            delete_lock: <_>::default(),
+        })
     }
 
     fn entries(&self) -> MutexGuard<'_, HashMap<Vec<u8>, Entry>> {
@@ -58,8 +65,9 @@ impl KeyCleaner {
 
     /// Registers a request to create `key`. A key that is already held remains held.
     pub(crate) async fn claim(self: &Arc<Self>, key: &[u8]) -> Result<KeyGuard> {
-        let _deleting = self.deleting.lock().await;
-        // Joining would adopt the key, and the delayed deletion would then take the lock away.
+        let _deleting = self.delete_lock.lock().await;
+        // Finish an in-flight deletion first. Otherwise the join would reuse the key, and the
+        // delayed deletion would then release the lock.
         if self.entries().get(key).is_some_and(|entry| entry.delete_in_flight) {
             self.delete(key).await?;
         }
@@ -72,8 +80,8 @@ impl KeyCleaner {
         Ok(KeyGuard { cleaner: self.clone(), key: key.to_vec() })
     }
 
-    /// Claims a key that is currently held, in order to release it.
-    pub(crate) fn reclaim(self: &Arc<Self>, key: &[u8]) -> KeyGuard {
+    /// Returns a guard for a key that is currently held, so that the key can be released.
+    pub(crate) fn guard_for_release(self: &Arc<Self>, key: &[u8]) -> KeyGuard {
         let claim = KeyGuard { cleaner: self.clone(), key: key.to_vec() };
         claim.update(|entry| entry.usage = KeyUsage::Waiting);
         claim
@@ -98,11 +106,11 @@ impl KeyCleaner {
     }
 
     async fn delete_if_abandoned(&self, key: &[u8]) {
-        let _deleting = self.deleting.lock().await;
+        let _deleting = self.delete_lock.lock().await;
         while self.entries().get(key).is_some_and(|entry| entry.usage == KeyUsage::Abandoned) {
             let is_over = || *self.ended.borrow() || self.ended.has_changed().is_err();
             match self.delete(key).await {
-                Ok(()) => return self.forget_if_settled(key),
+                Ok(()) => return self.untrack_if_confirmed(key),
                 Err(error) if is_transient(&error) && !is_over() => sleep(RETRY_PAUSE).await,
                 Err(_) => return,
             }
@@ -126,7 +134,7 @@ impl KeyCleaner {
         Ok(())
     }
 
-    fn forget_if_settled(&self, key: &[u8]) {
+    fn untrack_if_confirmed(&self, key: &[u8]) {
         let mut entries = self.entries();
         let is_full = entries.len() > MAX_UNCONFIRMED_KEYS;
         if entries.get(key).is_some_and(|entry| entry.unconfirmed_creates == 0 || is_full) {
@@ -154,7 +162,7 @@ impl KeyGuard {
         });
     }
 
-    pub(crate) fn hold(self) {
+    pub(crate) fn mark_held(self) {
         self.update(|entry| entry.usage = KeyUsage::Held);
     }
 
@@ -163,7 +171,7 @@ impl KeyGuard {
         self.update(|entry| entry.delete_in_flight = true);
         let existed = queue::delete(&self.cleaner.client, position).await?;
         self.update(|entry| (entry.usage, entry.delete_in_flight) = (KeyUsage::Abandoned, false));
-        self.cleaner.forget_if_settled(&self.key);
+        self.cleaner.untrack_if_confirmed(&self.key);
         Ok(existed)
     }
 }

@@ -9,11 +9,11 @@ use etcd_client::{
 use super::queue::{self, QueuePosition};
 use super::{Error, Result, Session, changes, hedge};
 
-/// How many watches an observer opens to receive changes that it knows were made, before it skips
-/// to the current value.
+/// How many times an observer reopens its watch to receive changes that a read has revealed, before
+/// it skips to the current value.
 const WATCH_RETRIES: u32 = 5;
 
-/// One candidate of an election; it takes part as long as its session lives.
+/// A candidate in an election. It takes part until its session ends.
 pub struct Election<'a> {
     session: &'a Session,
     prefix: Vec<u8>,
@@ -58,13 +58,13 @@ impl<'a> Election<'a> {
     pub async fn campaign(&mut self, value: impl AsRef<[u8]>) -> Result<()> {
         let value = value.as_ref();
         let joined = queue::join(self.session, &self.prefix, value).await?;
-        if joined.present.as_deref().is_some_and(|present| present != value) {
-            self.replace(&joined.position, value).await?;
+        if joined.existing_value.as_deref().is_some_and(|present| present != value) {
+            self.replace_value(&joined.position, value).await?;
         }
         if !joined.is_head() {
             queue::wait_until_head(self.session, &self.prefix, &joined.position).await?;
         }
-        joined.claim.hold();
+        joined.claim.mark_held();
         self.position = Some(joined.position);
         Ok(())
     }
@@ -75,14 +75,14 @@ impl<'a> Election<'a> {
     /// [`Error::NotLeader`] if this candidate is not the leader, or a server error.
     pub async fn proclaim(&mut self, value: impl AsRef<[u8]>) -> Result<()> {
         let position = self.position.clone().ok_or(Error::NotLeader)?;
-        let replaced = self.replace(&position, value.as_ref()).await;
+        let replaced = self.replace_value(&position, value.as_ref()).await;
         if matches!(replaced, Err(Error::NotLeader)) {
             self.position = None;
         }
         replaced
     }
 
-    async fn replace(&self, position: &QueuePosition, value: &[u8]) -> Result<()> {
+    async fn replace_value(&self, position: &QueuePosition, value: &[u8]) -> Result<()> {
         let client = self.session.client();
         let mut is_sent = false;
         loop {
@@ -130,7 +130,8 @@ impl<'a> Election<'a> {
     /// # Errors
     /// [`Error::NoLeader`] if there is none, or a server error.
     pub async fn leader(&self) -> Result<Leader> {
-        let answer = hedge::get(&self.session.client(), &self.prefix, &queue::oldest()).await?;
+        let answer =
+            hedge::get(&self.session.client(), &self.prefix, &queue::oldest_key_options()).await?;
         answer.kvs().first().map(Leader::from).ok_or(Error::NoLeader)
     }
 
@@ -153,7 +154,7 @@ impl<'a> Election<'a> {
     }
 }
 
-/// Reports the leaders of an election one after the other.
+/// Yields the successive leaders of an election, and the values that they proclaim.
 pub struct Observer {
     client: Client,
     prefix: Vec<u8>,
@@ -168,7 +169,7 @@ pub struct Observer {
 /// The leader's key, and the revision up to which its changes are known.
 struct WatchedLeader {
     key: Vec<u8>,
-    seen: i64,
+    seen_revision: i64,
 }
 
 impl Observer {
@@ -179,32 +180,33 @@ impl Observer {
     pub async fn next(&mut self) -> Result<Leader> {
         loop {
             match self.pending.pop_front() {
-                // The same leader is found again after a compaction.
+                // Skip a duplicate: after a compaction, the observer reads the same leader again.
                 Some(leader) if leader.mod_revision == self.reported => {}
                 Some(leader) => {
                     self.reported = leader.mod_revision;
                     return Ok(leader);
                 }
                 None if self.watched.is_some() => self.watch_leader().await?,
-                None => self.find().await?,
+                None => self.find_leader().await?,
             }
         }
     }
 
-    /// Finds the current leader, or waits a while for the first one.
-    async fn find(&mut self) -> Result<()> {
-        let answer = hedge::get(&self.client, &self.prefix, &queue::oldest()).await?;
+    /// Reads the current leader. If there is none, watches for one until the watch times out.
+    async fn find_leader(&mut self) -> Result<()> {
+        let answer = hedge::get(&self.client, &self.prefix, &queue::oldest_key_options()).await?;
         let read = changes::revision(answer.header())?;
         let mut leader = answer.kvs().first().map(Leader::from);
         if leader.is_none() {
             let options = WatchOptions::new().with_prefix();
-            let events = changes::watch_briefly(&self.client, &self.prefix, options, read).await?;
+            let events =
+                changes::watch_with_timeout(&self.client, &self.prefix, options, read).await?;
             let put = events.iter().find(|event| event.event_type() == EventType::Put);
             leader = put.and_then(Event::kv).map(Leader::from);
         }
         if let Some(leader) = leader {
-            let seen = read.max(leader.mod_revision);
-            self.watched = Some(WatchedLeader { key: leader.key.clone(), seen });
+            let seen_revision = read.max(leader.mod_revision);
+            self.watched = Some(WatchedLeader { key: leader.key.clone(), seen_revision });
             self.pending.push_back(leader);
         }
         Ok(())
@@ -212,13 +214,14 @@ impl Observer {
 
     /// Waits for the leader's next values, or for the deletion of its key.
     async fn watch_leader(&mut self) -> Result<()> {
-        let Some(WatchedLeader { key, seen }) = &mut self.watched else { return Ok(()) };
-        let events = changes::wait_for_key(&self.client, key, *seen, WATCH_RETRIES).await?;
+        let Some(WatchedLeader { key, seen_revision }) = &mut self.watched else { return Ok(()) };
+        let events =
+            changes::wait_for_key(&self.client, key, *seen_revision, WATCH_RETRIES).await?;
         let is_put = |event: &&Event| event.event_type() == EventType::Put;
         let values = events.iter().take_while(is_put).filter_map(Event::kv);
         self.pending.extend(values.map(Leader::from));
         match self.pending.back() {
-            Some(last) if self.pending.len() == events.len() => *seen = last.mod_revision,
+            Some(last) if self.pending.len() == events.len() => *seen_revision = last.mod_revision,
             _ => self.watched = None,
         }
         Ok(())

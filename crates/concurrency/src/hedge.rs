@@ -17,7 +17,7 @@ pub(crate) const HEDGE_DELAY: Duration = Duration::from_millis(500);
 /// Pause between a failure and the next attempt.
 pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// Retry deadline: once this time has passed, the next failure is returned.
-const RETRY_LIMIT: Duration = Duration::from_secs(5);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of attempts in flight besides the first, which is kept in case the cluster is
 /// just slow.
 const MAX_EXTRA_ATTEMPTS: usize = 16;
@@ -29,7 +29,7 @@ const LEASE_NOT_FOUND: &str = "lease not found";
 pub(crate) struct HedgedResponse<T> {
     pub(crate) response: T,
     /// When the attempt that got this response was sent.
-    pub(crate) sent: Instant,
+    pub(crate) sent_at: Instant,
     /// Whether other attempts were sent. They may have been applied, or may be applied later.
     pub(crate) was_resent: bool,
 }
@@ -47,8 +47,8 @@ where
     let (started, mut attempts, mut later) = (Instant::now(), JoinSet::new(), VecDeque::new());
     let mut was_resent = false;
     loop {
-        let (sent, request) = (Instant::now(), attempt(client.clone()));
-        let handle = attempts.spawn(async move { (sent, request.await) });
+        let (sent_at, request) = (Instant::now(), attempt(client.clone()));
+        let handle = attempts.spawn(async move { (sent_at, request.await) });
         if was_resent {
             later.push_back(handle);
         }
@@ -57,12 +57,12 @@ where
         {
             oldest.abort();
         }
-        let mut next = sent + delay;
+        let mut next = sent_at + delay;
         while let Ok(Some(finished)) = timeout_at(next, attempts.join_next()).await {
-            let Ok((sent, outcome)) = finished else { continue };
+            let Ok((sent_at, outcome)) = finished else { continue };
             match outcome.map_err(Error::Client) {
-                Ok(response) => return Ok(HedgedResponse { response, sent, was_resent }),
-                Err(error) if !is_transient(&error) || started.elapsed() > RETRY_LIMIT => {
+                Ok(response) => return Ok(HedgedResponse { response, sent_at, was_resent }),
+                Err(error) if !is_transient(&error) || started.elapsed() > RETRY_TIMEOUT => {
                     return Err(error);
                 }
                 Err(_) => next = next.min(Instant::now() + RETRY_PAUSE),
@@ -97,10 +97,10 @@ pub(crate) fn is_transient(error: &Error) -> bool {
     };
     // Cancelled, Unknown, DeadlineExceeded, Internal and Unavailable. tonic reports a broken
     // connection or its own timeout with any of these gRPC codes.
-    const CODES: [i32; 5] = [1, 2, 4, 13, 14];
+    const TRANSIENT_CODES: [i32; 5] = [1, 2, 4, 13, 14];
     match error {
         Error::Client(GRpcStatus(status)) => {
-            CODES.contains(&status.code().into())
+            TRANSIENT_CODES.contains(&status.code().into())
                 || status.message() == "etcdserver: rpc not supported for learner"
         }
         Error::Client(IoError(_) | TransportError(_) | WatchError(_) | LeaseKeepAliveError(_)) => {

@@ -33,7 +33,7 @@ impl<'a> Mutex<'a> {
         if !joined.is_head() {
             queue::wait_until_head(self.session, &self.prefix, &joined.position).await?;
         }
-        joined.claim.hold();
+        joined.claim.mark_held();
         self.position = Some(joined.position);
         Ok(())
     }
@@ -48,7 +48,7 @@ impl<'a> Mutex<'a> {
             joined.claim.leave(&joined.position).await?;
             return Err(Error::Locked);
         }
-        joined.claim.hold();
+        joined.claim.mark_held();
         self.position = Some(joined.position);
         Ok(())
     }

@@ -28,7 +28,7 @@ pub(crate) struct JoinResult {
     /// Removes the key from the queue if dropped before [`KeyGuard::hold`].
     pub(crate) claim: KeyGuard,
     /// The value of our key if it existed before; `None` if it is new.
-    pub(crate) present: Option<Vec<u8>>,
+    pub(crate) existing_value: Option<Vec<u8>>,
     /// The key at the head of the queue.
     pub(crate) head: Option<KeyValue>,
 }
@@ -50,7 +50,7 @@ pub(crate) fn is_held(position: &QueuePosition) -> Compare {
     Compare::create_revision(position.key.clone(), CompareOp::Equal, position.revision)
 }
 
-pub(crate) fn oldest() -> GetOptions {
+pub(crate) fn oldest_key_options() -> GetOptions {
     GetOptions::new().with_prefix().with_sort(SortTarget::Create, SortOrder::Ascend).with_limit(1)
 }
 
@@ -59,7 +59,7 @@ pub(crate) async fn join(session: &Session, prefix: &[u8], value: &[u8]) -> Resu
     let key = session_key(prefix, session.lease());
     let absent = Compare::create_revision(key.clone(), CompareOp::Equal, 0);
     let put = PutOptions::new().with_lease(session.lease());
-    let first = TxnOp::get(prefix, Some(oldest()));
+    let first = TxnOp::get(prefix, Some(oldest_key_options()));
     let txn = Txn::new()
         .when([absent])
         .and_then([TxnOp::put(key.clone(), value, Some(put)), first.clone()])
@@ -81,12 +81,12 @@ pub(crate) async fn join(session: &Session, prefix: &[u8], value: &[u8]) -> Resu
             let mine = found.take_kvs().into_iter().next();
             let mine = mine.ok_or(Error::Incomplete("a key that exists was not found"))?;
             let position = QueuePosition { key, revision: mine.create_revision() };
-            JoinResult { position, claim, present: Some(mine.value().to_vec()), head }
+            JoinResult { position, claim, existing_value: Some(mine.value().to_vec()), head }
         }
         _ => JoinResult {
             position: QueuePosition { key, revision: made },
             claim,
-            present: None,
+            existing_value: None,
             head,
         },
     })
@@ -129,10 +129,10 @@ pub(crate) async fn read(client: &Client, position: &QueuePosition) -> Result<Op
     Ok(found.take_kvs().pop().filter(|found| found.create_revision() == position.revision))
 }
 
-/// Releases the position at the head of the queue. If that fails or is cancelled, it continues in
-/// the background. Returns false if the key is known to have been deleted already.
+/// Releases the position at the head of the queue. If that fails or is cancelled, the release
+/// continues in the background. Returns false if the key is known to have been deleted already.
 pub(crate) async fn leave(session: &Session, position: &QueuePosition) -> Result<bool> {
-    session.cleaner.reclaim(&position.key).leave(position).await
+    session.cleaner.guard_for_release(&position.key).leave(position).await
 }
 
 /// Deletes our key unless it has been recreated. Returns the same as [`dequeue`].

@@ -39,7 +39,7 @@ impl Session {
         let seconds = i64::try_from(ttl.as_secs()).unwrap_or(i64::MAX).max(1);
         let grant = |mut client: Client| async move { client.lease_grant(seconds, None).await };
         let granted = hedge(client, HEDGE_DELAY, grant).await?;
-        Ok(Self::start(client, granted.response.id(), granted.response.ttl(), granted.sent))
+        Ok(Self::start(client, granted.response.id(), granted.response.ttl(), granted.sent_at))
     }
 
     /// Takes over an existing lease.
@@ -110,7 +110,8 @@ impl Session {
             async move { client.lease_revoke(lease).await }
         };
         match hedge(&self.client, HEDGE_DELAY, revoke).await {
-            // An earlier attempt may have revoked it.
+            // Treat a missing lease as success after a retry, because an earlier attempt may have
+            // revoked it.
             Err(error) if is_lease_not_found(&error) && attempts.into_inner() > 1 => Ok(()),
             outcome => outcome.map(drop),
         }
@@ -123,11 +124,12 @@ impl Drop for Session {
     }
 }
 
-/// Sends a keep-alive and returns the send time of the successful attempt. The lease's TTL restarts
-/// at some later time. Each attempt has its own stream, so that it can reach another member.
+/// Sends a keep-alive and returns the send time of the successful attempt, which is a lower bound
+/// on when the lease's TTL restarted. Each attempt has its own stream, so that it can reach another
+/// member.
 async fn keep_alive(client: &Client, lease: i64, delay: Duration) -> Result<Instant> {
     let send = |mut client: Client| async move { client.lease_keep_alive(lease).await.map(drop) };
-    Ok(hedge(client, delay, send).await?.sent)
+    Ok(hedge(client, delay, send).await?.sent_at)
 }
 
 /// Renews the lease after each third of its TTL, until it no longer exists or may have expired.

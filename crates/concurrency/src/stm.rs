@@ -17,7 +17,8 @@ use tokio::time::timeout;
 
 use super::{Error, Result, hedge};
 
-/// Commit timeout. A working member times out first, after 7 seconds by default.
+/// The client-side timeout of a commit. It exceeds a responsive member's own request timeout, which
+/// is 7 seconds by default.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// The isolation level of a transaction.
@@ -83,7 +84,7 @@ pub struct Stm {
 /// The result of reading a key.
 #[derive(Clone, Debug)]
 struct CachedRead {
-    found: Option<KeyValue>,
+    kv: Option<KeyValue>,
     /// The store's revision at the time of the read.
     revision: i64,
 }
@@ -118,8 +119,8 @@ impl Stm {
             Some(BufferedWrite::Delete) => return Ok(None),
             None => {}
         }
-        let found = self.read(&[key]).await?.found.as_ref();
-        Ok(found.map(|found| found.value().to_vec()))
+        let kv = self.read(&[key]).await?.kv.as_ref();
+        Ok(kv.map(|kv| kv.value().to_vec()))
     }
 
     /// The value of the first of `keys` that exists. All are read in one request.
@@ -196,12 +197,12 @@ impl Stm {
 
     fn pin_revision(&mut self) {
         if self.base.is_none() && self.isolation.reads_one_revision() {
-            self.base = self.oldest();
+            self.base = self.min_read_revision();
         }
     }
 
     /// The lowest revision at which a key was read.
-    fn oldest(&self) -> Option<i64> {
+    fn min_read_revision(&self) -> Option<i64> {
         self.reads.values().map(|read| read.revision).min()
     }
 
@@ -225,8 +226,8 @@ impl Stm {
                 return Err(Error::Incomplete("a read in a transaction has an answer"));
             };
             let revision = revision(&answer)?;
-            let found = answer.take_kvs().into_iter().next();
-            self.reads.insert(key, CachedRead { found, revision });
+            let kv = answer.take_kvs().into_iter().next();
+            self.reads.insert(key, CachedRead { kv, revision });
         }
         Ok(())
     }
@@ -244,13 +245,11 @@ impl Stm {
             })
             .collect();
         if self.isolation == Isolation::SerializableSnapshot
-            && let Some(oldest) = self.oldest()
+            && let Some(min_read_revision) = self.min_read_revision()
         {
-            conditions.extend(
-                self.writes
-                    .keys()
-                    .map(|key| Compare::mod_revision(key.clone(), CompareOp::Less, oldest + 1)),
-            );
+            conditions.extend(self.writes.keys().map(|key| {
+                Compare::mod_revision(key.clone(), CompareOp::Less, min_read_revision + 1)
+            }));
         }
         conditions
     }
@@ -288,7 +287,7 @@ impl Stm {
 }
 
 fn mod_revision(read: &CachedRead) -> i64 {
-    read.found.as_ref().map_or(0, KeyValue::mod_revision)
+    read.kv.as_ref().map_or(0, KeyValue::mod_revision)
 }
 
 fn revision(answer: &GetResponse) -> Result<i64> {

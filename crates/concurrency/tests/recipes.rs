@@ -71,7 +71,7 @@ fn etcdctl(args: &[&str]) -> (Child, Lines<BufReader<ChildStdout>>) {
     (child, lines)
 }
 
-async fn line(lines: &mut Lines<BufReader<ChildStdout>>) -> String {
+async fn read_line(lines: &mut Lines<BufReader<ChildStdout>>) -> String {
     with_timeout(lines.next_line()).await.expect("readable").expect("a line")
 }
 
@@ -199,7 +199,7 @@ async fn cc_02_etcdctl_lock_waits_in_the_same_queue() -> Result<()> {
 
     // etcdctl holds the lock, and this crate waits.
     let (holder, mut lines) = etcdctl(&["lock", "cc02/go"]);
-    assert!(line(&mut lines).await.starts_with("cc02/go/"));
+    assert!(read_line(&mut lines).await.starts_with("cc02/go/"));
     assert!(matches!(mutex.try_lock().await, Err(Error::Locked)));
     let ((), locked) = tokio::join!(
         async {
@@ -214,7 +214,7 @@ async fn cc_02_etcdctl_lock_waits_in_the_same_queue() -> Result<()> {
     let (mut follower, mut lines) = etcdctl(&["lock", "cc02/go", "echo", "mine"]);
     wait_for_queue_length(&client, "cc02/go", 2).await;
     mutex.unlock().await?;
-    assert_eq!(line(&mut lines).await, "mine");
+    assert_eq!(read_line(&mut lines).await, "mine");
     assert!(with_timeout(follower.wait()).await.expect("it ends").success());
     Ok(())
 }
@@ -262,12 +262,12 @@ async fn cc_03_etcdctl_elect_waits_in_the_same_queue() -> Result<()> {
     let session = session(&client).await;
     let mut election = Election::new(&session, "cc03/go");
     let (holder, mut lines) = etcdctl(&["elect", "cc03/go", "gopher"]);
-    assert!(line(&mut lines).await.starts_with("cc03/go/"));
-    assert_eq!(line(&mut lines).await, "gopher");
+    assert!(read_line(&mut lines).await.starts_with("cc03/go/"));
+    assert_eq!(read_line(&mut lines).await, "gopher");
     assert_eq!(election.leader().await?.value, b"gopher");
     let (_listener, mut heard) = etcdctl(&["elect", "--listen", "cc03/go"]);
-    assert!(line(&mut heard).await.starts_with("cc03/go/"));
-    assert_eq!(line(&mut heard).await, "gopher");
+    assert!(read_line(&mut heard).await.starts_with("cc03/go/"));
+    assert_eq!(read_line(&mut heard).await, "gopher");
     let ((), campaigned) = tokio::join!(
         async {
             wait_for_queue_length(&client, "cc03/go", 2).await;
@@ -276,12 +276,15 @@ async fn cc_03_etcdctl_elect_waits_in_the_same_queue() -> Result<()> {
         with_timeout(election.campaign("crab"))
     );
     campaigned?;
-    assert_eq!(line(&mut heard).await, String::from_utf8_lossy(election.key().expect("a key")));
-    assert_eq!(line(&mut heard).await, "crab");
+    assert_eq!(
+        read_line(&mut heard).await,
+        String::from_utf8_lossy(election.key().expect("a key"))
+    );
+    assert_eq!(read_line(&mut heard).await, "crab");
     election.resign().await
 }
 
-const ALL: [Isolation; 4] = [
+const ISOLATION_LEVELS: [Isolation; 4] = [
     Isolation::SerializableSnapshot,
     Isolation::Serializable,
     Isolation::RepeatableReads,
@@ -291,7 +294,7 @@ const ALL: [Isolation; 4] = [
 #[tokio::test]
 async fn cc_04_a_transaction_sees_its_writes_and_writes_nothing_if_it_fails() -> Result<()> {
     let client = client().await;
-    for isolation in ALL {
+    for isolation in ISOLATION_LEVELS {
         let name = |key: &str| format!("cc04/{isolation:?}/{key}");
         let (a, b) = (name("a"), name("b"));
         let seen = transact(&client, isolation, async |stm: &mut Stm| {
@@ -359,9 +362,9 @@ async fn cc_04_isolation_levels_see_concurrent_writes_as_documented() -> Result<
 /// Another client writes a key that the transaction only writes. Only the highest isolation level
 /// runs the transaction again.
 #[tokio::test]
-async fn cc_04_only_serializable_snapshots_check_keys_that_are_only_written() -> Result<()> {
+async fn cc_04_only_serializable_snapshot_detects_write_conflicts() -> Result<()> {
     let client = client().await;
-    for isolation in ALL {
+    for isolation in ISOLATION_LEVELS {
         let (read, written) = (format!("cc04/{isolation:?}/r"), format!("cc04/{isolation:?}/w"));
         let mut tries = 0;
         transact(&client, isolation, async |stm: &mut Stm| {
@@ -402,16 +405,16 @@ async fn transfer(client: &Client, isolation: Isolation, from: &str, to: &str) -
 #[tokio::test]
 async fn cc_04_concurrent_transfers_keep_the_total() -> Result<()> {
     const ACCOUNTS: usize = 4;
-    const TELLERS: usize = 3;
+    const CONCURRENT_CLIENTS: usize = 3;
     const TRANSFERS: usize = 15;
     let client = client().await;
-    for isolation in &ALL[..3] {
+    for isolation in &ISOLATION_LEVELS[..3] {
         let account = |number: usize| format!("cc04/bank/{isolation:?}/{number}");
         for number in 0..ACCOUNTS {
             client.clone().put(account(number), "100", None).await?;
         }
         let mut tellers = Vec::new();
-        for teller in 0..TELLERS {
+        for teller in 0..CONCURRENT_CLIENTS {
             let names: Vec<String> = (0..ACCOUNTS).map(account).collect();
             let (client, isolation) = (self::client().await, *isolation);
             tellers.push(tokio::spawn(async move {

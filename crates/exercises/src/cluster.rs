@@ -1,7 +1,7 @@
 //! Three laboratory nodes that run in this thread, and the network between them.
 //!
-//! The laboratory's conductor is not used: it can step only its own kinds of clients, and records
-//! much that a search for a failing schedule does not need.
+//! The laboratory's conductor is not used: it supports only its built-in client types, and records
+//! a detailed trace that the search for a failing schedule does not need.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,7 +29,8 @@ const OBSERVER: NodeNumber = CLIENT;
 /// The internal client that makes the exercise's own writes, such as its initial keys.
 const OPERATOR: NodeNumber = 99;
 const PEER_DELAY: Millis = 2;
-/// Longer than etcd's heartbeat interval, because heartbeats take most of a run's wall-clock time.
+/// Longer than etcd's default heartbeat interval, because simulating heartbeats takes most of a
+/// run's wall-clock time.
 const HEARTBEAT_INTERVAL: Millis = 200;
 /// etcd's default election timeout, which makes the minimum lease TTL 2 s.
 const ELECTION_TIMEOUT: Millis = 1_000;
@@ -61,7 +62,7 @@ struct Node {
 }
 
 impl Node {
-    fn next_due(&self) -> Option<Millis> {
+    fn next_deadline(&self) -> Option<Millis> {
         self.inputs.keys().next().copied().into_iter().chain(self.timer).min()
     }
 }
@@ -117,7 +118,7 @@ impl Cluster {
         *node = Node { disk: node.disk.clone(), start_count: node.start_count, ..Node::default() };
     }
 
-    /// Cuts or restores a node's links to its peers. Clients can still reach the node.
+    /// Isolates a node from its peers, or reconnects it. Clients can still reach the node.
     pub(crate) fn isolate(&mut self, number: NodeNumber, is_isolated: bool) {
         self.node(number).is_isolated = is_isolated;
     }
@@ -173,7 +174,7 @@ impl Cluster {
         self.send_as_operator(now, Method::Compact, request.encode_to_vec());
     }
 
-    /// Sends one of the exercise's own requests to the leader. A fault may lose the request, so
+    /// Sends a request from the exercise itself to the leader. A fault may drop the request, so
     /// checkers compare against the store's actual content.
     fn send_as_operator(&mut self, now: Millis, method: Method, data: Vec<u8>) {
         self.operator_calls += 1;
@@ -183,20 +184,20 @@ impl Cluster {
     }
 
     /// When [`Cluster::advance`] must be called next.
-    pub(crate) fn next_due(&self) -> Millis {
-        self.nodes.iter().filter_map(Node::next_due).min().unwrap_or(Millis::MAX)
+    pub(crate) fn next_deadline(&self) -> Millis {
+        self.nodes.iter().filter_map(Node::next_deadline).min().unwrap_or(Millis::MAX)
     }
 
     pub(crate) fn advance(&mut self, now: Millis) -> Vec<ClusterEvent> {
         let mut events = Vec::new();
         for number in NODES {
-            if self.node(number).next_due().is_none_or(|due| due > now) {
+            if self.node(number).next_deadline().is_none_or(|due| due > now) {
                 continue;
             }
             self.step(number, now, &mut events);
             while self.revision < self.node(number).status.revision {
                 self.revision += 1;
-                self.send(now, OBSERVER, number, read_all(self.revision));
+                self.send(now, OBSERVER, number, read_all_request(self.revision));
                 self.step(number, now, &mut events);
             }
         }
@@ -238,7 +239,7 @@ impl Cluster {
 }
 
 /// A request for all keys at `revision`. The revision doubles as the call ID.
-fn read_all(revision: i64) -> Body {
+fn read_all_request(revision: i64) -> Body {
     let request = RangeRequest {
         key: vec![0].into(),
         range_end: vec![0].into(),

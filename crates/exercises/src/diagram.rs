@@ -1,4 +1,4 @@
-//! Converts a journal to the events of the run's diagram, with each cause before its effects.
+//! Converts a run's journal to diagram events, in causal order.
 //!
 //! The journal records a request when it is sent, but a node may execute it after later revisions.
 //! So a request is ordered by the revision in its response, and the response directly follows it.
@@ -8,7 +8,7 @@ use serde_json::json;
 use crate::Millis;
 use crate::checkers::Plan;
 use crate::event::{Blame, Delivery, Event, EventKind, EventText, Lane};
-use crate::journal::{Exchange, Execution, Journal, Row, StoreAccess};
+use crate::journal::{Execution, Journal, RequestRecord, Row, StoreAccess};
 use crate::sandbox::Client;
 use crate::schedule::ConnectionLoss;
 
@@ -42,7 +42,7 @@ struct SortedEvent {
 /// Returns the `ExerciseRun` of `xtask/types` as JSON, or an empty string if no client has acted.
 /// `start` is the time at which the clients started.
 pub(crate) fn diagram(journal: &Journal, plan: &Plan, clients: usize, start: Millis) -> String {
-    let mut events = events(&journal.rows);
+    let mut events = ordered_events(&journal.rows);
     if !events.iter().any(|it| it.client.is_some() && !matches!(it.kind, EventKind::Failure)) {
         return String::new();
     }
@@ -51,7 +51,7 @@ pub(crate) fn diagram(journal: &Journal, plan: &Plan, clients: usize, start: Mil
     }
     let run = json!({
         "clients": Vec::from_iter((0..clients).map(|index| Client(index).to_string())),
-        "subject": plan.subject,
+        "subject": plan.main_key,
         "shown": plan.shown_keys,
         "resource": plan.resource,
         "selected": initial_selection(&events),
@@ -60,12 +60,12 @@ pub(crate) fn diagram(journal: &Journal, plan: &Plan, clients: usize, start: Mil
     run.to_string()
 }
 
-fn events(rows: &[Row]) -> Vec<Event> {
+fn ordered_events(rows: &[Row]) -> Vec<Event> {
     let mut sorted = Vec::new();
     for row in rows {
         let mut add =
             |sort_key, event| sorted.push(SortedEvent { sort_key, source_row: row.number, event });
-        match &row.exchange {
+        match &row.request_record {
             Some(exchange) => add_request_events(rows, row, exchange, &mut add),
             None => {
                 add(SortKey { row: row.number, phase: Phase::Row }, event_with_repeat_count(row))
@@ -92,8 +92,8 @@ fn events(rows: &[Row]) -> Vec<Event> {
 /// The row's event, with its repeat count appended to the text.
 fn event_with_repeat_count(row: &Row) -> Event {
     let mut event = row.event.clone();
-    if row.repeats > 0 {
-        let times = format!(" ({} times)", row.repeats + 1);
+    if row.repeat_count > 0 {
+        let times = format!(" ({} times)", row.repeat_count + 1);
         event.words.text += &times;
         event.words.label += &times;
     }
@@ -125,11 +125,11 @@ fn effect_sort_key(rows: &[Row], request: &Row, execution: Execution) -> SortKey
     next.unwrap_or(SortKey { row: execution.next_row, phase: Phase::Read })
 }
 
-/// Adds the events of one request to a node: its sending, arrival, response and error.
+/// Adds the diagram events for one request to a node: send, arrival, response and error.
 fn add_request_events(
     rows: &[Row],
     row: &Row,
-    exchange: &Exchange,
+    exchange: &RequestRecord,
     add: &mut impl FnMut(SortKey, Event),
 ) {
     let Some(client) = row.event.client else { return };
@@ -140,10 +140,11 @@ fn add_request_events(
         let next = rows.iter().find(|it| it.number > row.number && it.event.time_ms >= error.time);
         let sort_key =
             SortKey { row: next.map_or(usize::MAX, |it| it.number), phase: Phase::Error };
-        let text = format!("{client}'s response to {}: {}", exchange.request, error.words.text);
+        let text =
+            format!("{client}'s response to {}: {}", exchange.request, error.description.text);
         add(
             sort_key,
-            event(error.time, EventKind::Error, EventText::new(&text, &error.words.label)),
+            event(error.time, EventKind::Error, EventText::new(&text, &error.description.label)),
         );
         sort_key
     });
@@ -180,7 +181,7 @@ fn add_request_events(
     }
     if let Some(response) = &exchange.response {
         let is_lost = exchange.loss == Some(ConnectionLoss::Response);
-        let mut words = response.words.as_response_to(client, &exchange.request);
+        let mut words = response.description.as_response_to(client, &exchange.request);
         if is_lost {
             words.text += ". The response is lost";
         }
@@ -190,7 +191,8 @@ fn add_request_events(
     }
 }
 
-/// The index of the event that best explains a failure, preferably the request that caused it.
+/// The index of the event to select initially: the one that best explains the failure, preferably
+/// the request that caused it.
 fn initial_selection(events: &[Event]) -> usize {
     let blamed = |blame| events.iter().position(|event| event.blame == Some(blame));
     let Some(failure) = blamed(Blame::Fails) else { return 0 };
@@ -200,8 +202,8 @@ fn initial_selection(events: &[Event]) -> usize {
     match events[index].kind {
         EventKind::Revision { is_requested: true, .. } | EventKind::Resource { .. } => index - 1,
         _ if line.is_some() => index,
-        // Pick the client's first request after the revision that it missed, or else its last
-        // request before it.
+        // Select the client's first request after the revision that it missed, or else its last
+        // request before that revision.
         _ => (index..failure)
             .find(|at| is_own(&events[*at]))
             .or(events[..index].iter().rposition(is_own))

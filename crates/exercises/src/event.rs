@@ -54,7 +54,7 @@ pub(crate) enum EventKind {
     Error,
     /// The output of `console.log`.
     Log,
-    /// The code changes its cache.
+    /// The student's code changes its cache.
     Cache,
     Revision {
         revision: i64,
@@ -96,7 +96,7 @@ pub(crate) enum Delivery {
     /// The request takes effect at its [`EventKind::Arrival`].
     Delayed,
     Lost,
-    /// No node has responded to the request.
+    /// The request is still pending: no node has responded to it.
     Open,
 }
 
@@ -105,7 +105,7 @@ pub(crate) enum Delivery {
 pub(crate) enum Blame {
     /// The check fails at this event.
     Fails,
-    /// The check fails later, on a key that this revision was the last to change.
+    /// This revision was the last to change the key on which the check later fails.
     Suspect,
 }
 
@@ -117,7 +117,7 @@ impl EventText {
         }
     }
 
-    pub(crate) fn unabridged(text: &str) -> EventText {
+    pub(crate) fn with_same_label(text: &str) -> EventText {
         EventText::new(text, text)
     }
 
@@ -127,12 +127,13 @@ impl EventText {
         EventText::new(&format!("{client} {phrase}"), phrase)
     }
 
-    /// This request's text, attributed to the client that sends it.
+    /// Prefixes a request's description with the name of the client that sends it.
     pub(crate) fn sent_by(&self, client: Client) -> EventText {
         EventText::new(&format!("{client}: {}", self.text), &self.label)
     }
 
-    /// This response's text, as `client` receives it for `request`.
+    /// Prefixes a response's description with the receiving `client` and the `request` that it
+    /// responds to.
     pub(crate) fn as_response_to(&self, client: Client, request: &str) -> EventText {
         EventText::new(&format!("Response to {client}: {request} → {}", self.text), &self.label)
     }

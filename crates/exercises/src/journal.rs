@@ -1,4 +1,4 @@
-//! Records a run, and shortens it to what a student can read.
+//! Records the events of a run, and condenses them for display to the student.
 
 use crate::Millis;
 use crate::event::{Blame, Event, EventKind, EventText};
@@ -7,11 +7,11 @@ use crate::sandbox::Client;
 use crate::schedule::ConnectionLoss;
 
 /// A long journal is truncated to this many rows from its start and as many from its end.
-const EDGE_ROWS_MAX: usize = 100;
+const HEAD_AND_TAIL_ROWS: usize = 100;
 /// How many preceding rows are searched for a duplicate of a new row.
-const LOOP_ROWS_MAX: usize = 12;
+const DEDUP_WINDOW_ROWS: usize = 12;
 
-/// The events of a run. The run's limits bound their number.
+/// The events of a run. Their number is bounded by the run's limits on requests and outputs.
 #[derive(Default)]
 pub(crate) struct Journal {
     pub(crate) rows: Vec<Row>,
@@ -22,15 +22,16 @@ pub(crate) struct Row {
     pub(crate) number: usize,
     pub(crate) event: Event,
     /// If the event is a request to a node, the outcome of that request.
-    pub(crate) exchange: Option<Exchange>,
-    pub(crate) repeats: usize,
+    pub(crate) request_record: Option<RequestRecord>,
+    pub(crate) repeat_count: usize,
 }
 
 #[derive(Default)]
-pub(crate) struct Exchange {
+pub(crate) struct RequestRecord {
     /// The request's description, without the client's name.
     pub(crate) request: String,
-    /// Whether the request is internal to `etcd.lock`. It is then shown only if a fault hits it.
+    /// Whether the request is internal to `etcd.lock`. Such a request is shown only if a fault
+    /// affects it.
     pub(crate) is_lock_internal: bool,
     pub(crate) loss: Option<ConnectionLoss>,
     pub(crate) is_slow: bool,
@@ -50,7 +51,8 @@ pub(crate) struct Execution {
     pub(crate) access: StoreAccess,
 }
 
-/// How a request accessed the store, which orders it relative to the revisions.
+/// How a request accessed the store. This determines its position among the revisions in the
+/// diagram.
 #[derive(Clone, Copy)]
 pub(crate) enum StoreAccess {
     Read { revision: i64 },
@@ -62,11 +64,11 @@ pub(crate) enum StoreAccess {
 pub(crate) struct ClientResult {
     /// When the response or error reaches the client.
     pub(crate) time: Millis,
-    pub(crate) words: EventText,
+    pub(crate) description: EventText,
 }
 
 impl Row {
-    fn can_repeat(&self) -> bool {
+    fn is_collapsible(&self) -> bool {
         use EventKind::{Answer, Cache, Error, Log, Request};
         matches!(self.event.kind, Request { .. } | Answer { .. } | Cache | Error | Log)
     }
@@ -85,15 +87,15 @@ impl Row {
         belongs
     }
 
-    /// Whether `later` duplicates this row. A request that wrote or hit a connection fault is never
-    /// a duplicate.
-    fn is_repeated_by(&self, later: &Row) -> bool {
+    /// Whether `later` duplicates this row. A request that wrote to the store or lost its
+    /// connection is never a duplicate.
+    fn is_duplicated_by(&self, later: &Row) -> bool {
         let outcome = |row: &Row| {
-            let exchange = row.exchange.as_ref()?;
-            Some(exchange.response.as_ref().or(exchange.error.as_ref())?.words.text.clone())
+            let exchange = row.request_record.as_ref()?;
+            Some(exchange.response.as_ref().or(exchange.error.as_ref())?.description.text.clone())
         };
         let is_special = |row: &Row| {
-            row.exchange.as_ref().is_some_and(|exchange| {
+            row.request_record.as_ref().is_some_and(|exchange| {
                 let access = exchange.execution.map(|execution| execution.access);
                 exchange.loss.is_some() || matches!(access, Some(StoreAccess::Write { .. }))
             })
@@ -109,27 +111,31 @@ impl Row {
 impl Journal {
     pub(crate) fn add(&mut self, event: Event) -> &mut Row {
         let number = self.rows.len();
-        self.rows.push(Row { number, event, exchange: None, repeats: 0 });
+        self.rows.push(Row { number, event, request_record: None, repeat_count: 0 });
         &mut self.rows[number]
     }
 
-    pub(crate) fn exchange(&mut self, row: Option<usize>) -> Option<&mut Exchange> {
-        self.rows[row?].exchange.as_mut()
+    pub(crate) fn request_record(&mut self, row: Option<usize>) -> Option<&mut RequestRecord> {
+        self.rows[row?].request_record.as_mut()
     }
 
     /// Records the error that ends a request, unless the client receives a response.
     pub(crate) fn record_error(&mut self, row: Option<usize>, time: Millis, text: &str) {
-        let is_open =
-            |it: &&mut Exchange| it.response.is_none() || it.loss == Some(ConnectionLoss::Response);
-        if let Some(exchange) = self.exchange(row).filter(is_open) {
-            exchange.error.get_or_insert(ClientResult { time, words: EventText::unabridged(text) });
+        let is_open = |it: &&mut RequestRecord| {
+            it.response.is_none() || it.loss == Some(ConnectionLoss::Response)
+        };
+        if let Some(exchange) = self.request_record(row).filter(is_open) {
+            exchange.error.get_or_insert(ClientResult {
+                time,
+                description: EventText::with_same_label(text),
+            });
         }
     }
 
     /// Marks the responses and errors that are in flight to a crashed client as undelivered.
     pub(crate) fn drop_in_flight_responses(&mut self, client: Client, time: Millis) {
         let own = self.rows.iter_mut().filter(|row| row.event.client == Some(client));
-        for exchange in own.filter_map(|row| row.exchange.as_mut()) {
+        for exchange in own.filter_map(|row| row.request_record.as_mut()) {
             exchange.error.take_if(|error| error.time >= time);
             if exchange.response.as_ref().is_some_and(|response| response.time >= time) {
                 exchange.loss = Some(ConnectionLoss::Response);
@@ -138,14 +144,14 @@ impl Journal {
     }
 
     /// The source line of the client's latest request.
-    pub(crate) fn last_line(&self, client: Client) -> Option<u32> {
+    pub(crate) fn last_source_line(&self, client: Client) -> Option<u32> {
         let is_own =
             |it: &&Event| it.client == Some(client) && matches!(it.kind, EventKind::Request { .. });
         self.rows.iter().rev().map(|row| &row.event).filter(is_own).find_map(|event| event.line)
     }
 
     /// Marks the latest event as the one at which the check fails.
-    pub(crate) fn blame_last(&mut self) {
+    pub(crate) fn mark_last_as_failing(&mut self) {
         if let Some(Row { event, .. }) = self.rows.last_mut() {
             event.blame = Some(Blame::Fails);
             event.words.text += ". The check fails";
@@ -163,31 +169,38 @@ impl Journal {
         }
     }
 
-    /// Hides the internal requests of locks, merges cache changes, collapses the rows that a loop
-    /// repeats while nothing else happens, and omits the middle of a long run.
+    /// Condenses the journal: hides the internal requests of locks, merges cache changes, collapses
+    /// the duplicate rows of a polling loop, and omits the middle of a long run.
     pub(crate) fn shorten(&mut self) {
         for row in std::mem::take(&mut self.rows) {
-            let is_hidden =
-                row.exchange.as_ref().is_some_and(|it| it.is_lock_internal && it.loss.is_none());
+            let is_hidden = row
+                .request_record
+                .as_ref()
+                .is_some_and(|it| it.is_lock_internal && it.loss.is_none());
             if is_hidden
                 || self.rows.last_mut().is_some_and(|last| last.merge_cache_change(&row.event))
             {
                 continue;
             }
-            let recent = self.rows.iter_mut().rev().take(LOOP_ROWS_MAX);
-            match recent.take_while(|it| it.can_repeat()).find(|it| it.is_repeated_by(&row)) {
-                Some(first) => first.repeats += 1,
+            let recent = self.rows.iter_mut().rev().take(DEDUP_WINDOW_ROWS);
+            match recent.take_while(|it| it.is_collapsible()).find(|it| it.is_duplicated_by(&row)) {
+                Some(first) => first.repeat_count += 1,
                 None => self.rows.push(row),
             }
         }
-        if self.rows.len() <= 2 * EDGE_ROWS_MAX + 1 {
+        if self.rows.len() <= 2 * HEAD_AND_TAIL_ROWS + 1 {
             return;
         }
-        let end = self.rows.split_off(self.rows.len() - EDGE_ROWS_MAX);
-        let mut middle = self.rows.split_off(EDGE_ROWS_MAX);
-        let words = EventText::unabridged("Events are omitted here");
+        let end = self.rows.split_off(self.rows.len() - HEAD_AND_TAIL_ROWS);
+        let mut middle = self.rows.split_off(HEAD_AND_TAIL_ROWS);
+        let words = EventText::with_same_label("Events are omitted here");
         let event = Event::new(middle[0].event.time_ms, EventKind::Note, words);
-        self.rows.push(Row { number: middle[0].number, event, exchange: None, repeats: 0 });
+        self.rows.push(Row {
+            number: middle[0].number,
+            event,
+            request_record: None,
+            repeat_count: 0,
+        });
         // Keep the last omitted revision, which is the store's state at the start of the remaining
         // rows.
         let is_revision = |row: &&Row| matches!(row.event.kind, EventKind::Revision { .. });

@@ -1,5 +1,4 @@
-//! Request labels that are short enough for an arrow in the diagram. The event's full sentence has
-//! the details.
+//! Short request labels for the diagram's arrows. The details are in the event's full text.
 //!
 //! `subject` is the key or prefix in the heading of the store's lane, so labels can omit it.
 
@@ -8,7 +7,7 @@ use coracle_core::api::etcdserverpb::request_op::Request;
 use coracle_core::api::etcdserverpb::{Compare, PutRequest, RequestOp, TxnRequest};
 use coracle_lab::protocol::Method;
 
-use crate::describe::{self, decoded, joined, quoted, text, truncated};
+use crate::describe::{self, decode_or_default, join_with, lossy_string, quoted, truncated};
 use crate::sandbox::Tool;
 
 /// The prefix of the label for a cache change.
@@ -17,8 +16,8 @@ const KEY_CHARS_MAX: usize = 24;
 /// A longer key segment is usually a lease ID, which is abbreviated to four digits.
 const SEGMENT_CHARS_MAX: usize = 14;
 
-pub(crate) fn key(key: &[u8], subject: &str) -> String {
-    let key = text(key);
+pub(crate) fn abbreviate_key(key: &[u8], subject: &str) -> String {
+    let key = lossy_string(key);
     let is_prefix = subject.ends_with('/');
     let rest = key.strip_prefix(subject).filter(|rest| is_prefix != rest.is_empty());
     let short = |part: &str| {
@@ -30,8 +29,8 @@ pub(crate) fn key(key: &[u8], subject: &str) -> String {
 }
 
 /// Formats a value, in quotes unless it is a number.
-pub(crate) fn value(value: &[u8]) -> String {
-    let value = text(value);
+pub(crate) fn format_value(value: &[u8]) -> String {
+    let value = lossy_string(value);
     if value.parse::<i32>().is_ok() { value } else { quoted(&value) }
 }
 
@@ -42,8 +41,8 @@ fn join_words(words: &[&str]) -> String {
 
 pub(crate) fn request(method: Method, data: &[u8], subject: &str) -> String {
     match method {
-        Method::Put => put(&decoded(data), subject),
-        Method::Txn => txn(&decoded(data), subject),
+        Method::Put => put(&decode_or_default(data), subject),
+        Method::Txn => txn(&decode_or_default(data), subject),
         _ => describe::request(method, data),
     }
 }
@@ -59,8 +58,9 @@ pub(crate) fn tool(tool: &Tool) -> String {
 
 /// The label of a put. It omits a long value, which the revision in the store's lane shows.
 fn put(request: &PutRequest, subject: &str) -> String {
-    let key = key(&request.key, subject);
-    let value = Some(value(&request.value)).filter(|it| key.is_empty() || !it.starts_with('"'));
+    let key = abbreviate_key(&request.key, subject);
+    let value =
+        Some(format_value(&request.value)).filter(|it| key.is_empty() || !it.starts_with('"'));
     let lease = if request.lease == 0 { "" } else { "with lease" };
     join_words(&["put", &key, &value.unwrap_or_default(), lease])
 }
@@ -69,7 +69,9 @@ fn txn(request: &TxnRequest, subject: &str) -> String {
     let operation = |operation: &&RequestOp| match &operation.request {
         Some(Request::RequestRange(it)) => describe::range(it),
         Some(Request::RequestPut(it)) => put(it, subject),
-        Some(Request::RequestDeleteRange(it)) => join_words(&["delete", &key(&it.key, subject)]),
+        Some(Request::RequestDeleteRange(it)) => {
+            join_words(&["delete", &abbreviate_key(&it.key, subject)])
+        }
         _ => "txn".to_owned(),
     };
     let writes_subject = |operation: &&RequestOp| match &operation.request {
@@ -80,13 +82,13 @@ fn txn(request: &TxnRequest, subject: &str) -> String {
     if !subject.is_empty() && shown.iter().any(writes_subject) {
         shown.retain(writes_subject);
     }
-    let conditions = joined(&request.compare, " and ", |it| comparison(it, subject));
+    let conditions = join_with(&request.compare, " and ", |it| comparison(it, subject));
     let joint = if conditions.is_empty() { "" } else { "if" };
-    join_words(&["txn:", &joined(&shown, ", ", operation), joint, &conditions])
+    join_words(&["txn:", &join_with(&shown, ", ", operation), joint, &conditions])
 }
 
 fn comparison(compare: &Compare, subject: &str) -> String {
-    let key = key(&compare.key, subject);
+    let key = abbreviate_key(&compare.key, subject);
     let is_equal = compare.result() == CompareResult::Equal;
     let sign = if is_equal { "" } else { describe::operator_symbol(compare) };
     let numbered = |name, number: &i64| match number {
@@ -94,7 +96,7 @@ fn comparison(compare: &Compare, subject: &str) -> String {
         _ => join_words(&[&key, name, sign, &number.to_string()]),
     };
     match &compare.target_union {
-        Some(TargetUnion::Value(it)) => join_words(&[&key, "value", sign, &value(it)]),
+        Some(TargetUnion::Value(it)) => join_words(&[&key, "value", sign, &format_value(it)]),
         Some(TargetUnion::Version(it)) => numbered("version", it),
         Some(TargetUnion::CreateRevision(it)) => numbered("created at", it),
         Some(TargetUnion::ModRevision(it)) => numbered("revision", it),

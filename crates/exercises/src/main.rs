@@ -29,7 +29,7 @@ mod schedule;
 mod scripts;
 mod store;
 
-use coracle_lessons::exercise::{Exercise, RUNS};
+use coracle_lessons::exercise::{Exercise, TEST_RUNS};
 use wasm_bindgen::prelude::*;
 
 use crate::run::Run;
@@ -43,14 +43,14 @@ fn main() {}
 /// The number of schedules that a solution must pass.
 #[wasm_bindgen]
 pub fn runs() -> u32 {
-    RUNS
+    TEST_RUNS
 }
 
 /// Runs one schedule, and returns the verdict as JSON. Schedules numbered [`runs`] or higher are
 /// random.
 ///
 /// # Errors
-/// If `exercise` is not an exercise in JSON, or the nodes do not start.
+/// Fails if `exercise` is not a valid JSON exercise, or if the nodes do not start.
 #[wasm_bindgen]
 pub fn try_schedule(
     exercise: &str,
@@ -60,5 +60,5 @@ pub fn try_schedule(
 ) -> Result<String, JsError> {
     let exercise: Exercise = serde_json::from_str(exercise)?;
     let run = Run::new(&exercise, code, number, sandboxes).map_err(JsError::new)?;
-    Ok(serde_json::to_string(&run.judge())?)
+    Ok(serde_json::to_string(&run.evaluate())?)
 }

@@ -1,4 +1,4 @@
-//! The messages to and from a client's interpreter. `www/exercises/guest` is their other end.
+//! Messages exchanged with a client's sandbox, whose side is in `www/exercises/guest`.
 
 use coracle_lab::protocol::{FIRST_CLIENT, NodeNumber};
 use serde::{Deserialize, Serialize};
@@ -30,13 +30,13 @@ impl Sandboxes {
     }
 }
 
-/// The zero-based index of a copy of the student's code.
+/// A client (one running copy of the student's code), identified by its zero-based index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub(crate) struct Client(pub(crate) usize);
 
 impl Client {
     /// The client's address in the simulated network.
-    pub(crate) fn number(self) -> NodeNumber {
+    pub(crate) fn node_number(self) -> NodeNumber {
         FIRST_CLIENT + self.0 as NodeNumber
     }
 }
@@ -119,7 +119,7 @@ pub(crate) enum Output {
         text: String,
         line: Option<u32>,
     },
-    /// `etcd.lock` returns.
+    /// A call of `etcd.lock` has acquired the lock.
     Locked {
         token: f64,
         line: Option<u32>,

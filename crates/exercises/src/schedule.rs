@@ -1,17 +1,17 @@
-//! The clients and the faults of each run, with the fewest faults first.
+//! Fault schedules: the clients and faults of each run, ordered from fewest faults to most.
 //!
 //! Faults at random times would miss the few milliseconds between two requests, so each fault is
 //! triggered by a specific request. The list is fixed, so that a verdict does not depend on the
 //! machine's speed.
 
 use coracle_core::platform::SplitMix64;
-use coracle_lessons::exercise::{Exercise, Fault, RUNS};
+use coracle_lessons::exercise::{Exercise, Fault, TEST_RUNS};
 
 use crate::Millis;
 use crate::sandbox::Client;
 use crate::scripts::{Script, scripts};
 
-/// The numbers of the first schedule with one fault, with two faults, and with a script.
+/// The first schedule numbers of each group: single faults, double faults, and scripted runs.
 const FIRST_SINGLE_FAULT: u32 = 4;
 const FIRST_DOUBLE_FAULT: u32 = 24;
 const FIRST_SCRIPT: u32 = 30;
@@ -21,20 +21,21 @@ pub(crate) struct Schedule {
     pub(crate) clients: usize,
     /// How many times each client calls the function, in exercises that call it repeatedly.
     pub(crate) rounds: usize,
-    /// Whether the first `work()` or job outlasts a lease.
+    /// Whether the first `work()` call or job takes longer than a lease's TTL.
     pub(crate) has_long_work: bool,
     /// Whether the clients start one after the other, so that a script can rely on their order.
     pub(crate) is_staggered: bool,
-    pub(crate) rival: Option<RivalTiming>,
+    pub(crate) contention: Option<ContentionTiming>,
     /// The faults that have not been injected yet.
     pub(crate) injections: Vec<Injection>,
 }
 
-/// When the second client is made to call the function, in runs where it otherwise stays idle.
+/// When the otherwise idle second client calls the student's function, to conflict with the first
+/// client.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum RivalTiming {
+pub(crate) enum ContentionTiming {
     BeforeWrites,
-    InPauses,
+    DuringPauses,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -73,9 +74,9 @@ pub(crate) enum Trigger {
 pub(crate) enum FaultEffect {
     Connection(ConnectionLoss),
     Outage(Outage),
-    /// A pause that ends before the tool call returns, so the code has noticed that its lease
-    /// expired.
-    NoticedPause,
+    /// A pause that ends before the tool call returns, so that the code can detect that its lease
+    /// has expired.
+    DetectablePause,
     /// The request is slow to reach its node. This does not count as a fault.
     SlowRequest,
     /// The `work()` or job takes this long. This does not count as a fault.
@@ -96,7 +97,8 @@ pub(crate) enum ConnectionLoss {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Outage {
     ClientCrash,
-    /// A crash after which even a service restarts, before its lease expires.
+    /// A crash followed by a restart before the client's lease expires. Unlike `ClientCrash`, it
+    /// also restarts services.
     Restart,
     Pause,
     ClientIsolation,
@@ -105,7 +107,7 @@ pub(crate) enum Outage {
     LeaderIsolation,
 }
 
-fn effects(fault: &Fault) -> Vec<FaultEffect> {
+fn fault_effects(fault: &Fault) -> Vec<FaultEffect> {
     match fault {
         Fault::LostAnswers => {
             [ConnectionLoss::Response, ConnectionLoss::Request, ConnectionLoss::Delay]
@@ -132,10 +134,10 @@ impl Schedule {
             |script: &Script| script.required_faults.iter().all(|it| exercise.faults.contains(it));
         let mut scripts = scripts(exercise.checker).into_iter().filter(is_named);
         let script = number.checked_sub(FIRST_SCRIPT).and_then(|nth| scripts.nth(nth as usize));
-        let Some(Script { clients, rival, injections, .. }) = script else {
-            return Schedule::generated(number, &exercise.faults, triggers);
+        let Some(Script { clients, contention, injections, .. }) = script else {
+            return Schedule::generate(number, &exercise.faults, triggers);
         };
-        assert!(number < RUNS, "a test has room for all scripts");
+        assert!(number < TEST_RUNS, "a test has room for all scripts");
         let has_long_work = false;
         Schedule {
             number,
@@ -143,13 +145,13 @@ impl Schedule {
             rounds: 1,
             has_long_work,
             is_staggered: true,
-            rival,
+            contention,
             injections,
         }
     }
 
-    fn generated(number: u32, faults: &[Fault], triggers: &[Trigger]) -> Schedule {
-        let effects: Vec<FaultEffect> = faults.iter().flat_map(effects).collect();
+    fn generate(number: u32, faults: &[Fault], triggers: &[Trigger]) -> Schedule {
+        let effects: Vec<FaultEffect> = faults.iter().flat_map(fault_effects).collect();
         let kinds = effects.len();
         // Try every effect at one trigger before moving to the next trigger.
         let injection = |index: usize| {
@@ -184,7 +186,7 @@ impl Schedule {
             rounds: if is_large { 2 } else { 1 },
             has_long_work: number == 1 || number >= FIRST_SCRIPT && random.chance(10),
             is_staggered: false,
-            rival: None,
+            contention: None,
             injections: indexes.into_iter().map(injection).collect(),
         }
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use coracle_core::api::etcdserverpb::RangeResponse;
 use serde::Serialize;
 
-use crate::describe::{VALUE_CHARS_MAX, quoted, text, truncated};
+use crate::describe::{VALUE_CHARS_MAX, lossy_string, quoted, truncated};
 
 #[derive(Default)]
 pub(crate) struct StoreState {
@@ -20,7 +20,7 @@ pub(crate) struct Entry {
     pub(crate) lease: i64,
 }
 
-/// What a revision does to one key.
+/// The change that a revision makes to one key.
 #[derive(Clone, Serialize)]
 pub(crate) struct KeyChange {
     pub(crate) key: String,
@@ -69,9 +69,9 @@ impl StoreState {
     pub(crate) fn new(revision: i64, all: &RangeResponse) -> StoreState {
         let mut entries = BTreeMap::new();
         for kv in &all.kvs {
-            let value = text(&kv.value);
+            let value = lossy_string(&kv.value);
             let entry = Entry { value, mod_revision: kv.mod_revision, lease: kv.lease };
-            entries.insert(text(&kv.key), entry);
+            entries.insert(lossy_string(&kv.key), entry);
         }
         StoreState { revision, entries }
     }
@@ -87,7 +87,7 @@ impl StoreState {
         number.map_err(|_| format!("{key} is {}, which is not an integer.", quoted(value)))
     }
 
-    pub(crate) fn bytes(&self) -> usize {
+    pub(crate) fn size_in_bytes(&self) -> usize {
         self.entries.iter().map(|(key, entry)| key.len() + entry.value.len()).sum()
     }
 

@@ -9,8 +9,8 @@ pub enum ErrorFormat {
     /// `{"code":…,"message":…}`, as in etcd 3.6 and later.
     #[default]
     Current,
-    /// Also has the message as `error`, which clients of etcd 3.5 and earlier read. The error of
-    /// a stream has `grpc_code`, `http_code` and `http_status` instead.
+    /// The format of etcd 3.5 and earlier, whose clients read the message from an additional
+    /// `error` field. A stream's error has `grpc_code`, `http_code` and `http_status` instead.
     WithErrorKey,
 }
 
@@ -32,7 +32,7 @@ pub fn http_status(code: u32) -> u16 {
     }
 }
 
-/// Returns the body of a response that consists of an error.
+/// Returns the JSON body of an error response.
 pub fn error_reply(code: u32, message: &str, form: ErrorFormat) -> String {
     error_object(code, message, form).to_string()
 }

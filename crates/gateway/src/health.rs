@@ -1,7 +1,7 @@
 //! `/health`, `/livez` and `/readyz`, with responses that are byte-identical to etcd's (H-01,
 //! H-02).
 //!
-//! The log lines are etcd's as well, because alerts match them.
+//! The log messages also match etcd's, because alerting rules depend on them.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -12,16 +12,16 @@ use coracle_core::node::{Node, NodeInfo};
 use http::{Method, Response, StatusCode};
 use tracing::{debug, warn};
 
-use crate::pages::{
-    CONTENT_TYPE_OPTIONS, NO_SNIFF, Query, TEXT, content, error, method_not_allowed,
+use crate::responses::{
+    CONTENT_TYPE_OPTIONS, NO_SNIFF, Query, TEXT_PLAIN, error, method_not_allowed, ok_response,
 };
 
-const CANNOT_COMMIT: &str = "reads work, but writes have not been committed for three election \
+const CANNOT_COMMIT_REASON: &str = "reads work, but writes have not been committed for three election \
                              timeouts; check the members' disks and the links between them";
 
 /// Whether `path` is a health check.
 pub fn is_health_path(path: &str) -> bool {
-    path == "/health" || checks(path).is_some()
+    path == "/health" || checks_for_path(path).is_some()
 }
 
 /// Logs the rejection of a non-GET request for the health check `path`.
@@ -46,8 +46,8 @@ pub async fn serve(
         log_method_not_allowed(path);
         return method_not_allowed();
     }
-    let Some((probe, checks)) = checks(path) else {
-        let response = health(node, query).await;
+    let Some((probe, checks)) = checks_for_path(path) else {
+        let response = serve_health(node, query).await;
         let healthy = response.status() == StatusCode::OK;
         let counter = if healthy { &counters.successes } else { &counters.failures };
         counter.fetch_add(1, Ordering::Relaxed);
@@ -138,18 +138,18 @@ impl HealthCounters {
 }
 
 /// Serves `/health`: checks for alarms, then for a leader, then tries a read.
-async fn health(node: &Node, query: &Query<'_>) -> Response<Bytes> {
+async fn serve_health(node: &Node, query: &Query<'_>) -> Response<Bytes> {
     let serializable = query.all("serializable").next().as_deref() == Some("true");
     let excluded: Vec<_> = query.all("exclude").collect();
     let excluded: Vec<_> = excluded.iter().map(AsRef::as_ref).collect();
-    // Ignore divergence for `serializable`: older manifests probe with it, and a restart would not
-    // help this member.
+    // Ignore divergence for `serializable` checks: older manifests use them as liveness probes, and
+    // a restart does not fix a diverged member.
     let divergence =
         node.client_rejection().filter(|_| !serializable).map(|_| "DATA DIFFERS".to_owned());
     let reason =
         match divergence.or_else(|| unhealthy_reason(&node.info(), serializable, &excluded)) {
             Some(reason) => Some(reason),
-            None => range_failure_reason(read(node, serializable).await),
+            None => range_failure_reason(check_read(node, serializable).await),
         };
     health_response(reason.as_deref())
 }
@@ -167,7 +167,7 @@ fn range_failure_reason(read: Result<(), String>) -> Option<String> {
 pub fn health_response(reason: Option<&str>) -> Response<Bytes> {
     let Some(reason) = reason else {
         debug!(status_code = StatusCode::OK.as_u16(), "/health OK");
-        return content(TEXT, r#"{"health":"true","reason":""}"#);
+        return ok_response(TEXT_PLAIN, r#"{"health":"true","reason":""}"#);
     };
     let body = serde_json::json!({ "health": "false", "reason": reason }).to_string();
     let status = StatusCode::SERVICE_UNAVAILABLE;
@@ -203,15 +203,15 @@ fn alarm_name(alarm: &AlarmMember) -> &'static str {
     }
 }
 
-/// The cheapest possible read, which still goes through the whole cluster unless it is
-/// serializable.
-async fn read(node: &Node, serializable: bool) -> Result<(), String> {
+/// Performs a minimal range read. Unless it is serializable, it needs a quorum, so it tests the
+/// whole cluster.
+async fn check_read(node: &Node, serializable: bool) -> Result<(), String> {
     let key = Bytes::from_static(b"a");
     let request = RangeRequest { key, limit: 1, serializable, ..RangeRequest::default() };
     let result = node.range(&Caller::Internal, request).await;
     result.map_err(|error| error.message().to_owned())?;
     match !serializable && node.reporter().cannot_commit() {
-        true => Err(CANNOT_COMMIT.to_owned()),
+        true => Err(CANNOT_COMMIT_REASON.to_owned()),
         false => Ok(()),
     }
 }
@@ -273,8 +273,8 @@ impl Check {
                 node.client_rejection()
                     .map_or(Ok(()), |rejection| Err(rejection.message().to_owned()))
             }
-            SerializableRead => read(node, true).await,
-            LinearizableRead => read(node, false).await,
+            SerializableRead => check_read(node, true).await,
+            LinearizableRead => check_read(node, false).await,
             NonLearner if node.info().is_learner => Err("not supported for learner".to_owned()),
             NonLearner => Ok(()),
         }
@@ -282,7 +282,7 @@ impl Check {
 }
 
 /// The checks of `/livez` or `/readyz`, or the single check that the path names.
-fn checks(path: &str) -> Option<(Probe, Vec<Check>)> {
+fn checks_for_path(path: &str) -> Option<(Probe, Vec<Check>)> {
     let mut parts = path.strip_prefix('/')?.split('/');
     let name = parts.next()?;
     let probe = [Probe::Livez, Probe::Readyz].into_iter().find(|probe| probe.name() == name)?;
@@ -325,7 +325,7 @@ fn probe_response(
 
 /// The response of `/livez` or `/readyz` when all checks pass: `lines`, followed by `ok`.
 pub fn passed_response(lines: &str) -> Response<Bytes> {
-    let mut response = content(TEXT, format!("{lines}ok\n"));
+    let mut response = ok_response(TEXT_PLAIN, format!("{lines}ok\n"));
     response.headers_mut().insert(CONTENT_TYPE_OPTIONS, NO_SNIFF);
     response
 }
@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn h_01_bodies() {
+    fn h_01_health_responses_match_etcd() {
         let healthy = health_response(None);
         assert_eq!(
             (healthy.status().as_u16(), &healthy.body()[..]),
@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn h_01_order_of_checks() {
+    fn h_01_alarms_are_checked_before_the_leader() {
         let reason = |info: &NodeInfo, serializable, excluded: &[&str]| {
             unhealthy_reason(info, serializable, excluded).unwrap_or_default()
         };
@@ -370,25 +370,25 @@ mod tests {
         use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 
         #[derive(Default)]
-        struct Line(String);
-        impl tracing::field::Visit for Line {
+        struct LineVisitor(String);
+        impl tracing::field::Visit for LineVisitor {
             fn record_debug(&mut self, field: &tracing::field::Field, value: &dyn std::fmt::Debug) {
                 self.0 += &format!(" {}={value:?}", field.name());
             }
         }
         #[derive(Clone, Default)]
-        struct Lines(std::sync::Arc<coracle_core::sync::Mutex<Vec<String>>>);
-        impl<S: tracing::Subscriber> Layer<S> for Lines {
+        struct CaptureLayer(std::sync::Arc<coracle_core::sync::Mutex<Vec<String>>>);
+        impl<S: tracing::Subscriber> Layer<S> for CaptureLayer {
             fn on_event(&self, event: &tracing::Event<'_>, _: Context<'_, S>) {
-                let mut line = Line(event.metadata().level().to_string());
+                let mut line = LineVisitor(event.metadata().level().to_string());
                 event.record(&mut line);
                 self.0.lock().push(line.0);
             }
         }
-        let lines = Lines::default();
-        // A second subscriber, because with a single one tracing decides once per log statement, in
-        // the first thread that reaches it, whether the statement is enabled: another test's thread
-        // would disable it for all.
+        let lines = CaptureLayer::default();
+        // Register a second subscriber. With only one, `tracing` caches whether a callsite is
+        // enabled based on the first thread that reaches it, so another test's thread could disable
+        // the callsite for this test.
         let _another = tracing::Dispatch::new(tracing_subscriber::registry());
         let subscriber = tracing_subscriber::registry().with(lines.clone());
         tracing::subscriber::with_default(subscriber, work);
@@ -441,8 +441,8 @@ mod tests {
     }
 
     #[test]
-    fn h_02_probes() {
-        let found = |path| checks(path).map(|(_, checks)| checks);
+    fn h_02_livez_and_readyz_select_and_report_their_checks() {
+        let found = |path| checks_for_path(path).map(|(_, checks)| checks);
         assert_eq!(found("/livez"), Some(vec![SerializableRead]));
         assert_eq!(found("/readyz"), Some(CHECKS.to_vec()));
         assert_eq!(found("/readyz/non_learner"), Some(vec![NonLearner]));

@@ -7,7 +7,7 @@ const MAX_REUSED_BUFFER_BYTES: usize = 4 * 1024;
 
 /// Finds the ends of JSON values in a growing buffer, and reads every byte only once.
 ///
-/// It does not check whether the values are valid JSON. The parser does that.
+/// The splitter does not validate the values; the JSON parser does that later.
 #[derive(Debug, Default)]
 pub struct JsonSplitter {
     buffer: BytesMut,
@@ -40,7 +40,7 @@ impl JsonSplitter {
         Ok(())
     }
 
-    /// The number of bytes that [`JsonSplitter::push_block`] has neither returned nor skipped.
+    /// The number of bytes that [`JsonSplitter::take`] has neither returned nor skipped.
     pub fn buffered(&self) -> usize {
         self.buffer.len()
     }
@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_large_value_leaves_no_large_buffer_behind() {
+    fn the_buffer_shrinks_after_a_large_value() {
         let mut reader = JsonSplitter::default();
         let text = format!("\"{}\"\n{{\"a\":", "x".repeat(100_000));
         reader.push(text.as_bytes(), usize::MAX).unwrap();

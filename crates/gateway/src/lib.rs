@@ -21,8 +21,8 @@ pub mod health;
 mod json_splitter;
 pub mod metrics;
 pub mod openapi;
-pub mod pages;
 mod reply_writer;
+pub mod responses;
 mod routes;
 mod timeout;
 
@@ -143,8 +143,8 @@ impl Method {
     /// Encodes a request from its JSON. Empty input is an empty request.
     ///
     /// # Errors
-    /// If `json` is not JSON, or does not match the message.
-    pub fn request(&self, json: &[u8]) -> Result<Vec<u8>, MalformedMessage> {
+    /// Fails if `json` is not valid JSON, or does not match the request type.
+    pub fn request_from_json(&self, json: &[u8]) -> Result<Vec<u8>, MalformedMessage> {
         if json.trim_ascii().is_empty() {
             return Ok(Vec::new());
         }
@@ -154,24 +154,25 @@ impl Method {
     /// Converts an encoded request to JSON, for clients.
     ///
     /// # Errors
-    /// If `request` is not a message of this method.
-    pub fn request_json(&self, request: &[u8]) -> Result<String, MalformedMessage> {
+    /// Fails if `request` is not an encoded request of this method.
+    pub fn request_to_json(&self, request: &[u8]) -> Result<String, MalformedMessage> {
         to_json(&self.input, request)
     }
 
     /// Encodes a reply from its JSON, for clients.
     ///
     /// # Errors
-    /// If `json` is not JSON, or does not match the message.
-    pub fn read_reply(&self, json: &[u8]) -> Result<Vec<u8>, MalformedMessage> {
+    /// Fails if `json` is not valid JSON, or does not match the response type.
+    pub fn reply_from_json(&self, json: &[u8]) -> Result<Vec<u8>, MalformedMessage> {
         from_json(&self.output, json)
     }
 
     /// Converts an encoded reply to JSON.
     ///
     /// # Errors
-    /// If `reply` is not a message of this method, which is a bug of the host.
-    pub fn reply(&self, reply: &[u8]) -> Result<String, MalformedMessage> {
+    /// Fails if `reply` is not an encoded response of this method, which indicates a bug in the
+    /// host.
+    pub fn reply_to_json(&self, reply: &[u8]) -> Result<String, MalformedMessage> {
         to_json(&self.output, reply)
     }
 

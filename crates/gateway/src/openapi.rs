@@ -1,5 +1,4 @@
-//! Describes the gateway's paths and messages as an OpenAPI document (GW-10), from the descriptors
-//! and routes that the gateway uses.
+//! Generates the gateway's OpenAPI document (GW-10) from its descriptors and routes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +20,7 @@ pub fn document(version: &str) -> String {
         let Some(method) = find(route.path) else { continue };
         let service = route.service.rsplit('.').next().unwrap_or_default();
         let mut id = format!("{service}_{}", route.rpc);
-        // Some RPCs have two paths.
+        // Some RPCs have two paths, but operation IDs must be unique, so add a suffix.
         while !operations.insert(id.clone()) {
             id.push('2');
         }
@@ -53,12 +52,12 @@ pub fn document(version: &str) -> String {
 fn operation(id: String, tag: &str, method: &Method) -> Value {
     let content = |schema: Value| json!({ "application/json": { "schema": schema } });
     let result = match method.server_streams() {
-        false => reference(method.output.full_name()),
+        false => schema_ref(method.output.full_name()),
         true => json!({
             "type": "object",
             "properties": {
-                "result": reference(method.output.full_name()),
-                "error": reference(ERROR_SCHEMA),
+                "result": schema_ref(method.output.full_name()),
+                "error": schema_ref(ERROR_SCHEMA),
             },
         }),
     };
@@ -73,16 +72,16 @@ fn operation(id: String, tag: &str, method: &Method) -> Value {
         "requestBody": {
             "description": request,
             "required": true,
-            "content": content(reference(method.input.full_name())),
+            "content": content(schema_ref(method.input.full_name())),
         },
         "responses": {
             "200": { "description": response, "content": content(result) },
-            "default": { "description": "An error.", "content": content(reference(ERROR_SCHEMA)) },
+            "default": { "description": "An error.", "content": content(schema_ref(ERROR_SCHEMA)) },
         },
     })
 }
 
-fn reference(schema: &str) -> Value {
+fn schema_ref(schema: &str) -> Value {
     json!({ "$ref": format!("#/components/schemas/{schema}") })
 }
 
@@ -98,7 +97,8 @@ impl Schemas {
         if self.by_name.contains_key(message.full_name()) {
             return;
         }
-        // Added before its fields, because messages may contain each other.
+        // Insert a placeholder before visiting the fields, so that recursive messages do not cause
+        // infinite recursion.
         self.by_name.insert(message.full_name().to_owned(), Value::Null);
         let mut properties = Map::new();
         for field in message.fields() {
@@ -120,11 +120,11 @@ impl Schemas {
         match kind {
             Kind::Message(message) => {
                 self.add(message);
-                reference(message.full_name())
+                schema_ref(message.full_name())
             }
             Kind::Enum(descriptor) => {
                 self.add_enum(descriptor);
-                reference(descriptor.full_name())
+                schema_ref(descriptor.full_name())
             }
             Kind::Bool => json!({ "type": "boolean" }),
             Kind::String => json!({ "type": "string" }),

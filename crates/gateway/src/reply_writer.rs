@@ -1,7 +1,7 @@
 //! Converts a long reply to JSON chunk by chunk.
 //!
-//! Fields that are complete within a chunk are converted as a message of their own, and spliced
-//! into the JSON. A nested message that continues in the next chunk becomes an open object.
+//! Fields that are complete within a chunk are converted as a separate message, and spliced into
+//! the JSON. For a nested message that continues in the next chunk, the JSON object is left open.
 
 use bytes::{Buf, Bytes};
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
@@ -14,7 +14,7 @@ use crate::{MalformedMessage, to_json};
 pub struct ReplyWriter {
     descriptor: MessageDescriptor,
     /// Stack of the messages that are still open, outermost first.
-    open: Vec<OpenObject>,
+    open_objects: Vec<OpenObject>,
 }
 
 struct OpenObject {
@@ -48,18 +48,19 @@ fn field_prefix(field: &FieldDescriptor) -> String {
 
 impl ReplyWriter {
     pub(crate) fn new(descriptor: MessageDescriptor) -> ReplyWriter {
-        ReplyWriter { descriptor, open: Vec::new() }
+        ReplyWriter { descriptor, open_objects: Vec::new() }
     }
 
     /// Whether a reply is partially written.
     pub fn is_mid_reply(&self) -> bool {
-        !self.open.is_empty()
+        !self.open_objects.is_empty()
     }
 
     /// Converts the next chunk of a reply, and returns the JSON to append.
     ///
     /// # Errors
-    /// If `chunk` does not continue a reply of the method, which is a bug in the host.
+    /// Fails if `chunk` is not a valid continuation of the reply, which indicates a bug in the
+    /// host.
     pub fn write(&mut self, mut chunk: Bytes, is_last: bool) -> Result<String, MalformedMessage> {
         if is_last && !self.is_mid_reply() {
             return to_json(&self.descriptor, chunk);
@@ -67,7 +68,7 @@ impl ReplyWriter {
         let mut json = String::new();
         if !self.is_mid_reply() {
             json.push('{');
-            self.open.push(OpenObject {
+            self.open_objects.push(OpenObject {
                 descriptor: self.descriptor.clone(),
                 remaining: usize::MAX,
                 last_field: None,
@@ -77,11 +78,11 @@ impl ReplyWriter {
             self.write_fields(&mut chunk, &mut json).ok_or_else(|| {
                 MalformedMessage(format!("a piece does not continue a {}", self.descriptor.name()))
             })?;
-            while let Some(object) = self.open.pop_if(|object| object.remaining == 0) {
+            while let Some(object) = self.open_objects.pop_if(|object| object.remaining == 0) {
                 object.end(&mut json);
             }
         }
-        if is_last && let Some(object) = self.open.pop() {
+        if is_last && let Some(object) = self.open_objects.pop() {
             object.end(&mut json);
         }
         Ok(json)
@@ -91,7 +92,7 @@ impl ReplyWriter {
     /// `result`.
     ///
     /// # Errors
-    /// The same as for `write`.
+    /// Fails in the same cases as `write`.
     pub fn write_line(&mut self, chunk: Bytes, is_last: bool) -> Result<String, MalformedMessage> {
         let start = if self.is_mid_reply() { "" } else { "{\"result\":" };
         let mut line = self.write(chunk, is_last)?;
@@ -100,10 +101,10 @@ impl ReplyWriter {
         Ok(line)
     }
 
-    /// Consumes and converts the leading fields of `chunk` that have the same number, or the start
-    /// of a nested message.
+    /// Consumes and converts the leading fields of `chunk` that share one field number, or the
+    /// start of a nested message.
     fn write_fields(&mut self, chunk: &mut Bytes, json: &mut String) -> Option<()> {
-        let object = self.open.last_mut()?;
+        let object = self.open_objects.last_mut()?;
         let own = &chunk[..chunk.len().min(object.remaining)];
         let mut after_key = own;
         let (number, _) = decode_key(&mut after_key).ok()?;
@@ -116,7 +117,7 @@ impl ReplyWriter {
             object.remaining = object.remaining.checked_sub(head + remaining)?;
             chunk.advance(head);
             json.push('{');
-            self.open.push(OpenObject {
+            self.open_objects.push(OpenObject {
                 descriptor: field.kind().as_message()?.clone(),
                 remaining,
                 last_field: None,

@@ -7,18 +7,18 @@ use serde_json::json;
 
 use super::*;
 
-fn request<M: Message + Default>(path: &str, json: &str) -> Result<M, String> {
+fn parse_request<M: Message + Default>(path: &str, json: &str) -> Result<M, String> {
     let method = find(path).unwrap_or_else(|| panic!("no method at {path}"));
-    let bytes = method.request(json.as_bytes()).map_err(|error| error.to_string())?;
+    let bytes = method.request_from_json(json.as_bytes()).map_err(|error| error.to_string())?;
     Ok(M::decode(&bytes[..]).unwrap())
 }
 
-fn reply(path: &str, message: &impl Message) -> String {
-    find(path).unwrap().reply(&message.encode_to_vec()).unwrap()
+fn reply_json(path: &str, message: &impl Message) -> String {
+    find(path).unwrap().reply_to_json(&message.encode_to_vec()).unwrap()
 }
 
 #[test]
-fn every_rpc_has_its_path_and_every_path_its_rpc() {
+fn routes_and_rpcs_cover_each_other() {
     for route in ROUTES {
         assert!(find(route.path).is_some(), "{} leads nowhere", route.path);
     }
@@ -38,7 +38,7 @@ fn every_rpc_has_its_path_and_every_path_its_rpc() {
 }
 
 #[test]
-fn gw_02_replies() {
+fn gw_02_replies_use_etcds_json_encoding() {
     let header = pb::ResponseHeader { cluster_id: u64::MAX, revision: 3, ..Default::default() };
     let kv = mvccpb::KeyValue {
         key: "k".into(),
@@ -50,23 +50,23 @@ fn gw_02_replies() {
     };
     let range = pb::RangeResponse { header: Some(header), kvs: vec![kv], more: false, count: 1 };
     assert_eq!(
-        reply("/v3/kv/range", &range),
+        reply_json("/v3/kv/range", &range),
         "{\"header\":{\"cluster_id\":\"18446744073709551615\",\"revision\":\"3\"},\
          \"kvs\":[{\"key\":\"aw==\",\"create_revision\":\"2\",\"mod_revision\":\"3\",\
          \"version\":\"2\",\"value\":\"+//+\"}],\"count\":\"1\"}"
     );
     let hash = pb::HashKvResponse { hash: 7, hash_revision: 1, ..Default::default() };
-    assert_eq!(reply("/v3/maintenance/hashkv", &hash), r#"{"hash":7,"hash_revision":"1"}"#);
+    assert_eq!(reply_json("/v3/maintenance/hashkv", &hash), r#"{"hash":7,"hash_revision":"1"}"#);
     let alarm = pb::AlarmMember { member_id: 5, alarm: pb::AlarmType::Nospace as i32 };
     let alarms = pb::AlarmResponse { header: None, alarms: vec![alarm] };
     assert_eq!(
-        reply("/v3/maintenance/alarm", &alarms),
+        reply_json("/v3/maintenance/alarm", &alarms),
         r#"{"alarms":[{"memberID":"5","alarm":"NOSPACE"}]}"#
     );
 }
 
 #[test]
-fn gw_03_requests_in_every_spelling() {
+fn gw_03_requests_accept_all_proto3_json_variants() {
     let expected = pb::RangeRequest {
         key: "k".into(),
         range_end: vec![0xfb, 0xff].into(),
@@ -80,19 +80,19 @@ fn gw_03_requests_in_every_spelling() {
         r#"{"key":"aw==","rangeEnd":"-_8=","limit":"5","sortOrder":2,"serializable":true}"#,
         r#"{"key":"aw","rangeEnd":"-_8","limit":"5","sortOrder":2,"serializable":true,"x":[{}]}"#,
     ] {
-        assert_eq!(request("/v3/kv/range", json), Ok(expected.clone()), "{json}");
+        assert_eq!(parse_request("/v3/kv/range", json), Ok(expected.clone()), "{json}");
     }
-    assert_eq!(request("/v3/kv/range", " \n"), Ok(pb::RangeRequest::default()));
+    assert_eq!(parse_request("/v3/kv/range", " \n"), Ok(pb::RangeRequest::default()));
     // As in etcd since 3.6, an unknown enum name is treated like an unknown enum number.
     let sideways = r#"{"sort_order":"SIDEWAYS"}"#;
-    assert_eq!(request("/v3/kv/range", sideways), Ok(pb::RangeRequest::default()));
-    assert_eq!(request("/v3/kv/range", r#"{"key":null}"#), Ok(pb::RangeRequest::default()));
+    assert_eq!(parse_request("/v3/kv/range", sideways), Ok(pb::RangeRequest::default()));
+    assert_eq!(parse_request("/v3/kv/range", r#"{"key":null}"#), Ok(pb::RangeRequest::default()));
     let put = pb::PutRequest { key: "a".into(), ..Default::default() };
     let op = pb::RequestOp { request: Some(pb::request_op::Request::RequestPut(put)) };
     let txn = pb::TxnRequest { success: vec![op], ..Default::default() };
     for name in ["request_put", "requestPut"] {
         let json = format!("{{\"success\":[{{\"{name}\":{{\"key\":\"YQ==\"}}}}]}}");
-        assert_eq!(request("/v3/kv/txn", &json), Ok(txn.clone()));
+        assert_eq!(parse_request("/v3/kv/txn", &json), Ok(txn.clone()));
     }
 }
 
@@ -111,14 +111,14 @@ fn gw_03_invalid_requests_are_rejected() {
         r#"{"serializable":"true"}"#,
         r#"{"key":"aw=="} {}"#,
     ] {
-        assert!(request::<pb::RangeRequest>("/v3/kv/range", json).is_err(), "{json}");
+        assert!(parse_request::<pb::RangeRequest>("/v3/kv/range", json).is_err(), "{json}");
     }
     let deep = "[".repeat(100_000);
-    assert!(request::<pb::TxnRequest>("/v3/kv/txn", &format!("{{\"x\":{deep}")).is_err());
+    assert!(parse_request::<pb::TxnRequest>("/v3/kv/txn", &format!("{{\"x\":{deep}")).is_err());
 }
 
 #[test]
-fn gw_05_status_mapping() {
+fn gw_05_grpc_codes_map_to_http_statuses() {
     let statuses: Vec<u16> = (0..=16).map(http_status).collect();
     assert_eq!(
         statuses,
@@ -127,7 +127,7 @@ fn gw_05_status_mapping() {
 }
 
 #[test]
-fn gw_04_error_bodies() {
+fn gw_04_error_bodies_match_etcd() {
     let form = ErrorFormat::Current;
     assert_eq!(error_reply(5, "Not Found", form), r#"{"code":5,"message":"Not Found"}"#);
     let old = error_reply(5, "Not Found", ErrorFormat::WithErrorKey);
@@ -175,7 +175,7 @@ fn gw_06_values_are_split_from_chunks_of_any_length() {
 }
 
 #[test]
-fn gw_10_the_document_has_every_path_and_its_messages() {
+fn gw_10_openapi_lists_every_path_and_its_messages() {
     let document: serde_json::Value = serde_json::from_str(&openapi::document("3.7.0")).unwrap();
     let mut documented: Vec<_> = document["paths"].as_object().unwrap().keys().cloned().collect();
     documented.sort_unstable();
@@ -215,9 +215,10 @@ fn a_chunked_reply_has_the_same_json_as_an_unchunked_one() {
     let nested = pb::TxnResponse { header: None, succeeded: false, responses: responses.clone() };
     let responses = [responses, vec![op(Response::ResponseTxn(nested))]].concat();
     let txn = pb::TxnResponse { header, succeeded: true, responses };
-    let (encoded, expected) = (bytes::Bytes::from(txn.encode_to_vec()), reply("/v3/kv/txn", &txn));
-    // Every field here has a two-byte tag and length, and only a key's content is not itself a
-    // field.
+    let (encoded, expected) =
+        (bytes::Bytes::from(txn.encode_to_vec()), reply_json("/v3/kv/txn", &txn));
+    // Find the valid chunk boundaries. In this message, each field's tag and length (or value) take
+    // two bytes, and only a key has further content that is not a nested field.
     let (mut ends, mut at) = (Vec::new(), 0);
     while at < encoded.len() {
         at += if encoded[at..].starts_with(b"\x0a\x01k") { 3 } else { 2 };

@@ -72,15 +72,15 @@ pub struct Connection {
     pub(crate) outgoing: Outgoing,
     pub(crate) scheduler: Scheduler,
     pub(crate) backlog: Backlog,
-    /// The connection's receive window, and the credit that a WINDOW_UPDATE has yet to return to
-    /// it.
+    /// The connection's receive window, and the consumed bytes not yet returned to the client in a
+    /// WINDOW_UPDATE.
     pub(crate) receive_window: i64,
     pub(crate) credit: i64,
     pub(crate) flood_limiter: FloodLimiter,
     pub(crate) reset_limiter: ResetLimiter,
-    /// The sum of the open streams' `head_excess`.
-    pub(crate) head_excess: usize,
-    pub(crate) pings: u32,
+    /// The total bytes by which the header lists of all open streams exceed `LARGE_HEAD_THRESHOLD`.
+    pub(crate) excess_header_bytes: usize,
+    pub(crate) pings_received: u32,
     pub(crate) has_pong: bool,
     pub(crate) has_client_goaway: bool,
     pub(crate) shutdown: ShutdownPhase,
@@ -106,8 +106,8 @@ impl Connection {
             credit: 0,
             flood_limiter: FloodLimiter::new(now),
             reset_limiter: ResetLimiter::new(now),
-            head_excess: 0,
-            pings: 0,
+            excess_header_bytes: 0,
+            pings_received: 0,
             has_pong: false,
             has_client_goaway: false,
             shutdown: ShutdownPhase::NotStarted,
@@ -136,19 +136,19 @@ impl Connection {
         }
     }
 
-    /// The next request. Requests are held back while many responses wait for the client, so a
-    /// request can also become available through [`Connection::output`].
+    /// Returns the next request. Requests are deferred while the response backlog is large, so
+    /// draining [`Connection::output`] can also make a request available.
     pub fn accept(&mut self) -> Option<Request> {
         if self.has_request() { self.requests.pop_front() } else { None }
     }
 
     /// Whether [`Connection::accept`] would return a request.
     pub fn has_request(&self) -> bool {
-        !self.requests.is_empty() && !self.backlog.holds_requests()
+        !self.requests.is_empty() && !self.backlog.should_defer_requests()
     }
 
-    /// The next bytes to write to the client; empty if nothing can be sent now. If few bytes are
-    /// left, it first adds data from the queues of the streams.
+    /// The next bytes to write to the client; empty if nothing can be sent now. If the output
+    /// buffer is nearly empty, it is first refilled from the streams' send queues.
     pub fn output(&mut self) -> &[u8] {
         if self.scheduler.len() > 0 && self.failure.is_none() && self.outgoing.begin_refill() {
             self.send_queued();
@@ -164,10 +164,11 @@ impl Connection {
         }
     }
 
-    /// Whether the output is short enough to read further frames. Large responses do not make it
-    /// false, only many heads and control frames that the client does not read.
-    pub fn has_room(&self) -> bool {
-        self.outgoing.has_room()
+    /// Whether the host may read more input, which is false while the output buffer is above its
+    /// high-water mark. Response data never fills it that far; only HEADERS and control frames that
+    /// the client does not read can.
+    pub fn wants_read(&self) -> bool {
+        self.outgoing.is_below_high_water_mark()
     }
 
     /// The number of streams that have not ended.
@@ -175,9 +176,10 @@ impl Connection {
         self.streams.len()
     }
 
-    /// How many pings the client has sent since the last call. They are already acknowledged.
+    /// Returns and resets the number of pings received from the client. They have already been
+    /// acknowledged.
     pub fn take_pings(&mut self) -> u32 {
-        std::mem::take(&mut self.pings)
+        std::mem::take(&mut self.pings_received)
     }
 
     /// Whether headers or data were sent since the last call.
@@ -245,8 +247,8 @@ impl Connection {
         }
     }
 
-    /// Ignores further frames of a stream, which the client sent before it learned that the stream
-    /// had ended.
+    /// Ignores further frames on a stream, which the client may have sent before it learned that
+    /// the stream was closed.
     pub(crate) fn ignore_stream(&mut self, id: u32) {
         if self.recently_reset.len() == MAX_REMEMBERED_RESETS {
             self.recently_reset.pop_front();
@@ -258,7 +260,7 @@ impl Connection {
     pub(crate) fn remove_stream(&mut self, key: StreamKey) {
         if let Some(mut stream) = self.streams.remove(key) {
             stream.wake();
-            self.head_excess -= stream.head_excess;
+            self.excess_header_bytes -= stream.excess_header_bytes;
             self.backlog.update(stream.queue.len(), 0);
             self.release_capacity(stream.unread.take().1);
             if let Ok(index) = self.requests.binary_search_by_key(&key.id, |held| held.stream.id) {

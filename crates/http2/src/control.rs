@@ -77,7 +77,8 @@ impl Connection {
     /// 6.9.2).
     fn resize_windows(&mut self, change: i64) -> Result<(), Reason> {
         let keys = self.streams.keys();
-        // Charge in proportion to the number of streams, which determines the work.
+        // Charge the flood limiter in proportion to the number of streams, because each stream's
+        // window must be updated.
         self.flood_limiter.charge(1 + keys.len() as u32 / 16)?;
         for key in keys {
             if let Some(stream) = self.streams.get(key) {
@@ -101,7 +102,7 @@ impl Connection {
         if head.has_flag(frame::ACK) {
             self.on_ping_ack(payload);
         } else {
-            self.pings += 1;
+            self.pings_received += 1;
             put(&mut self.outgoing.bytes, frame::PING, frame::ACK, 0, payload);
         }
         self.flood_limiter.charge(1)

@@ -20,6 +20,6 @@ pub enum Reason {
     Http11Required = 0xd,
 }
 
-/// The stream has ended: the client has reset it, or its response is complete.
+/// The stream is closed: the client has reset it, or its response is complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct StreamGone;
+pub struct StreamClosedError;

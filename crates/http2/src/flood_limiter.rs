@@ -17,7 +17,7 @@ const PERIOD: Duration = Duration::from_secs(1);
 pub(crate) const STREAM_ERROR_COST: u32 = 8;
 
 pub(crate) struct FloodLimiter {
-    count: u32,
+    cost_in_period: u32,
     /// The start of the current period, and the time of the current input.
     period_start: Instant,
     now: Instant,
@@ -25,7 +25,7 @@ pub(crate) struct FloodLimiter {
 
 impl FloodLimiter {
     pub(crate) fn new(now: Instant) -> FloodLimiter {
-        FloodLimiter { count: 0, period_start: now, now }
+        FloodLimiter { cost_in_period: 0, period_start: now, now }
     }
 
     pub(crate) fn set_time(&mut self, now: Instant) {
@@ -35,14 +35,18 @@ impl FloodLimiter {
     pub(crate) fn charge(&mut self, count: u32) -> Result<(), Reason> {
         if self.now.saturating_duration_since(self.period_start) >= PERIOD {
             self.period_start = self.now;
-            self.count = 0;
+            self.cost_in_period = 0;
         }
-        self.count = self.count.saturating_add(count);
-        if self.count > MAX_COST_PER_PERIOD { Err(Reason::EnhanceYourCalm) } else { Ok(()) }
+        self.cost_in_period = self.cost_in_period.saturating_add(count);
+        if self.cost_in_period > MAX_COST_PER_PERIOD {
+            Err(Reason::EnhanceYourCalm)
+        } else {
+            Ok(())
+        }
     }
 
-    /// Records progress, which offsets the cost of two frames.
+    /// Records useful work, such as a request, which refunds the cost of two frames.
     pub(crate) fn record_progress(&mut self) {
-        self.count = self.count.saturating_sub(2);
+        self.cost_in_period = self.cost_in_period.saturating_sub(2);
     }
 }

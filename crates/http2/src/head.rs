@@ -1,4 +1,4 @@
-//! The head of a request: its fields, checked against the rules of RFC 9113, 8.2 and 8.3.
+//! A request's header fields, validated according to RFC 9113, 8.2 and 8.3.
 
 use crate::hpack::HeaderFields;
 

@@ -17,10 +17,9 @@
 //! Other data waits in its stream's queue, and moves to the output as the host drains it. The
 //! output therefore stays short, and streams are interleaved round-robin, frame by frame.
 //!
-//! All state that a client can make the server keep is bounded ([`Config`]), and so are frames that
-//! make no progress. For this backpressure to work, the host must read the socket only while
-//! [`Connection::has_room`], and wait for [`Connection::poll_ready`] between the chunks of a
-//! response.
+//! All per-client state is bounded ([`Config`]), and frames that make no progress are rate-limited.
+//! For backpressure to work, the host must read the socket only while [`Connection::wants_read`] is
+//! true, and wait for [`Connection::poll_ready`] between the chunks of a response.
 
 mod backlog;
 mod connection;
@@ -40,7 +39,7 @@ mod scheduler;
 mod streams;
 
 pub use self::connection::{Config, Connection, Request};
-pub use self::error::{Reason, StreamGone};
+pub use self::error::{Reason, StreamClosedError};
 pub use self::head::RequestHead;
 pub use self::hpack::{HeaderBlock, HeaderFields};
 pub use self::streams::StreamKey;

@@ -3,21 +3,22 @@
 use crate::frame::{self, put, put_head};
 use crate::hpack::HeaderBlock;
 
-/// Data is added to the output up to this number of unwritten bytes. More would delay the messages
-/// of other streams, and less would need more system calls. It is one frame less than 256 kB, so
-/// that a write usually fits into four of the kernel's segments of nearly 64 kB.
+/// DATA frames are added to the output until it has this many unwritten bytes. A larger limit would
+/// delay other streams' messages, and a smaller one would need more system calls. It is one frame
+/// less than 256 kB, so that a write usually fits into four of the kernel's segments of nearly 64
+/// kB.
 const MAX_BUFFERED_DATA: usize = 240 * 1024;
 /// Maximum size of a DATA frame, even if the client accepts more. A stream sends one frame each
 /// time it is scheduled.
-pub(crate) const MAX_DATA_FRAME: usize = DEFAULT_FRAME as usize;
+pub(crate) const MAX_DATA_FRAME: usize = DEFAULT_MAX_FRAME_SIZE as usize;
 /// Backpressure threshold: with this many unwritten bytes, the host stops reading. Response data
 /// alone never reaches it.
-const HIGH_WATER: usize = 2 * MAX_BUFFERED_DATA;
+const HIGH_WATER_MARK: usize = 2 * MAX_BUFFERED_DATA;
 /// An empty buffer larger than this is freed, unless data is queued.
 const MAX_IDLE_CAPACITY: usize = 64 * 1024;
 /// The initial flow-control window, and the lowest allowed maximum frame size (RFC 9113, 6.5.2).
 pub(crate) const DEFAULT_WINDOW: u32 = 65_535;
-pub(crate) const DEFAULT_FRAME: u32 = 16_384;
+pub(crate) const DEFAULT_MAX_FRAME_SIZE: u32 = 16_384;
 
 /// Output and settings that all streams share.
 pub(crate) struct Outgoing {
@@ -44,7 +45,7 @@ impl Outgoing {
             written: 0,
             window: i64::from(DEFAULT_WINDOW),
             stream_window: i64::from(DEFAULT_WINDOW),
-            max_frame: DEFAULT_FRAME as usize,
+            max_frame: DEFAULT_MAX_FRAME_SIZE as usize,
             needs_table_size_update: false,
             has_responded: false,
         }
@@ -54,16 +55,16 @@ impl Outgoing {
         &self.bytes[self.written..]
     }
 
-    pub(crate) fn has_room(&self) -> bool {
-        self.bytes.len() - self.written < HIGH_WATER
+    pub(crate) fn is_below_high_water_mark(&self) -> bool {
+        self.bytes.len() - self.written < HIGH_WATER_MARK
     }
 
-    pub(crate) fn has_room_for_data(&self) -> bool {
+    pub(crate) fn can_buffer_data(&self) -> bool {
         self.bytes.len() - self.written < MAX_BUFFERED_DATA
     }
 
-    /// Returns whether most of the output has been written. If so, moves the rest to the start of
-    /// the buffer.
+    /// Returns whether the output buffer is low enough to refill. If so, first moves the unwritten
+    /// bytes to the start of the buffer.
     pub(crate) fn begin_refill(&mut self) -> bool {
         let is_low = self.bytes.len() - self.written < MAX_BUFFERED_DATA / 4;
         if is_low {
@@ -75,8 +76,9 @@ impl Outgoing {
     /// Records that the host has written `count` more bytes.
     pub(crate) fn mark_written(&mut self, count: usize) {
         self.written = (self.written + count).min(self.bytes.len());
-        // Without the second case, a client that reads slowly would make the buffer grow.
-        if self.written == self.bytes.len() || self.written > HIGH_WATER {
+        // Also discard a large written prefix; otherwise the buffer would grow without bound for a
+        // slow client that never drains it.
+        if self.written == self.bytes.len() || self.written > HIGH_WATER_MARK {
             self.discard_written();
         }
     }
@@ -98,7 +100,8 @@ impl Outgoing {
         self.has_responded = true;
         let end = if end_stream { frame::END_STREAM } else { 0 };
         if std::mem::take(&mut self.needs_table_size_update) {
-            // A table size of 0, which stays valid whatever the client sets later.
+            // Prepend a dynamic table size update to 0, which stays valid whatever limit the client
+            // sets later.
             let block = [&[0x20], block].concat();
             return self.put_fragments(stream, &block, end);
         }
@@ -123,7 +126,7 @@ impl Outgoing {
     pub(crate) fn put_data_head(&mut self, stream: u32, length: usize, end_stream: bool) {
         self.has_responded = true;
         self.window -= length as i64;
-        // Grows to the full size in one step, because each step copies the buffer.
+        // Grow the buffer to its full size at once, because each reallocation copies it.
         if self.bytes.len() + length > self.bytes.capacity().max(MAX_IDLE_CAPACITY / 2) {
             self.bytes
                 .reserve((MAX_BUFFERED_DATA + 2 * MAX_DATA_FRAME).saturating_sub(self.bytes.len()));

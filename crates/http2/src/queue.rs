@@ -28,7 +28,7 @@ impl SendQueue {
 
     pub(crate) fn push(&mut self, chunk: Bytes) {
         if !chunk.is_empty() {
-            self.close_tail();
+            self.flush_tail();
             self.len += chunk.len();
             self.chunks.push_back(chunk);
         }
@@ -36,9 +36,9 @@ impl SendQueue {
 
     /// Queues the bytes that `write` appends; `length` is an estimate of their size.
     pub(crate) fn append(&mut self, length: usize, write: impl FnOnce(&mut Vec<u8>)) {
-        // Growing a long buffer would copy it.
+        // Start a new tail buffer instead of growing a large one, which would copy it.
         if self.tail.len() + length > self.tail.capacity().max(TAIL_BYTES) {
-            self.close_tail();
+            self.flush_tail();
         }
         let before = self.tail.len();
         self.tail.reserve(length);
@@ -46,15 +46,16 @@ impl SendQueue {
         self.len += self.tail.len() - before;
     }
 
-    fn close_tail(&mut self) {
+    fn flush_tail(&mut self) {
         if !self.tail.is_empty() {
             self.chunks.push_back(std::mem::take(&mut self.tail).into());
         }
     }
 
-    /// Moves the first `count` bytes to the end of `output`. A chunk is dropped with its last byte.
+    /// Moves the first `count` bytes to the end of `output`. Each chunk is freed once it is fully
+    /// consumed.
     pub(crate) fn move_to(&mut self, output: &mut Vec<u8>, mut count: usize) {
-        self.close_tail();
+        self.flush_tail();
         while count > 0
             && let Some(chunk) = self.chunks.front_mut()
         {

@@ -19,10 +19,12 @@ use crate::{PREFACE, flood_limiter, outgoing};
 /// it may exceed the maximum header list size.
 const MAX_CONTINUATIONS: u32 = 100;
 const MAX_BLOCK_EXCESS: usize = 16 * 1024;
-/// Heads above this size have further limits, because a short block can decode to a large head.
+/// Request header lists above this size are subject to extra limits, because a short HPACK block
+/// can expand to a large list.
 const LARGE_HEAD_THRESHOLD: usize = 16 * 1024;
-/// By how much the heads of all open streams together may exceed [`LARGE_HEAD_THRESHOLD`].
-const MAX_HEAD_EXCESS: usize = 64 * 1024 * 1024;
+/// The maximum total bytes by which the header lists of all open streams may exceed
+/// [`LARGE_HEAD_THRESHOLD`].
+const MAX_EXCESS_HEADER_BYTES: usize = 64 * 1024 * 1024;
 /// Capacity of the cache of decoded request heads.
 const HEAD_CACHE_CAPACITY: usize = 4;
 /// The buffer for partial frames is freed after use if it has grown beyond this size.
@@ -46,8 +48,8 @@ pub(crate) struct Incoming {
     partial: Vec<u8>,
     /// A header block that continues in the next frame.
     block: Option<HeaderFragments>,
-    /// A DATA frame whose data has not arrived completely. The data goes directly to its stream,
-    /// because buffering the frame first would copy large requests once more.
+    /// A partially received DATA frame. Its payload is passed directly to its stream, because
+    /// buffering the whole frame first would add a copy for large requests.
     data: Option<PartialDataFrame>,
 }
 
@@ -67,14 +69,14 @@ struct HeaderFragments {
     count: u32,
 }
 
-/// A cache of recent request heads, keyed by their encoded blocks. Most clients keep repeating only
-/// a few.
+/// A cache of recently decoded request headers, keyed by their encoded blocks. Most clients repeat
+/// only a few distinct blocks.
 #[derive(Default)]
 pub(crate) struct HeadCache {
     heads: Vec<(Box<[u8]>, Arc<RequestHead>)>,
     /// The version of the HPACK dynamic table for which the blocks are valid.
     version: u64,
-    next: usize,
+    eviction_cursor: usize,
 }
 
 /// Why a request cannot be passed to the host.
@@ -98,7 +100,8 @@ impl Connection {
     fn read(&mut self, mut input: &[u8]) -> Result<(), Reason> {
         if !self.incoming.partial.is_empty() {
             let mut partial = mem::take(&mut self.incoming.partial);
-            // First completes the frame's header, which contains its length, and then the frame.
+            // Buffer the frame header first, because it contains the length, and then the rest of
+            // the frame.
             loop {
                 let length = self.frame_length(&partial)?;
                 if partial.len() == length {
@@ -188,7 +191,7 @@ impl Connection {
         if head.stream.is_multiple_of(2) {
             return Err(Reason::ProtocolError);
         }
-        let mut block = unpadded(head, payload)?;
+        let mut block = strip_padding(head, payload)?;
         if head.has_flag(frame::HAS_PRIORITY) {
             block = block.get(5..).ok_or(Reason::FrameSizeError)?;
         }
@@ -245,15 +248,15 @@ impl Connection {
         }
     }
 
-    /// Decodes a header block. Fields that are far larger than their block count toward the flood
-    /// limit.
+    /// Decodes a header block. A block that expands far beyond its encoded size is charged to the
+    /// flood limiter.
     fn decode(&mut self, block: &[u8]) -> Result<DecodedBlock, Reason> {
         let decoded = self.decoder.decode(block).ok_or(Reason::CompressionError)?;
         let size = match &decoded {
             DecodedBlock::HeaderFields(fields) => fields.size(),
             DecodedBlock::TooLarge => self.config.max_header_list as usize,
         };
-        // Huffman coding alone never halves a string.
+        // Allow an expansion factor of two, which Huffman coding alone never exceeds.
         let growth = size.saturating_sub(2 * block.len());
         if growth > LARGE_HEAD_THRESHOLD {
             self.flood_limiter.charge((growth / LARGE_HEAD_THRESHOLD) as u32)?;
@@ -296,14 +299,15 @@ impl Connection {
         head: Result<Arc<RequestHead>, InvalidHead>,
     ) -> Result<(), Reason> {
         if self.shutdown == ShutdownPhase::Closed {
-            // The final GOAWAY has told the client that this request is not served.
+            // Ignore the request: the final GOAWAY has already told the client that it will not be
+            // processed.
             self.ignore_stream(id);
             return Ok(());
         }
-        let head_excess =
+        let excess_header_bytes =
             head.as_ref().map_or(0, |head| head.size().saturating_sub(LARGE_HEAD_THRESHOLD));
         if self.streams.len() >= self.config.max_concurrent_streams as usize
-            || self.head_excess + head_excess > MAX_HEAD_EXCESS
+            || self.excess_header_bytes + excess_header_bytes > MAX_EXCESS_HEADER_BYTES
         {
             self.put_reset(id, Reason::RefusedStream);
             return self.flood_limiter.charge(1);
@@ -323,11 +327,11 @@ impl Connection {
                 return self.stream_error(id, Reason::NoError);
             }
         };
-        self.head_excess += head_excess;
+        self.excess_header_bytes += excess_header_bytes;
         let stream = Stream {
-            head_excess,
+            excess_header_bytes,
             has_request_ended: end_stream,
-            content_left: head.content_length(),
+            content_remaining: head.content_length(),
             receive_window: i64::from(self.config.stream_window),
             send_window: self.outgoing.stream_window,
             ..Stream::default()
@@ -340,12 +344,13 @@ impl Connection {
     /// Handles a padded DATA frame, or the header of an unpadded one.
     fn on_data(&mut self, head: FrameHead, payload: &[u8]) -> Result<(), Reason> {
         self.check_not_idle(head.stream)?;
-        // Padding counts as well, and so does data for streams that have ended (RFC 9113, 6.9.1).
+        // Padding and data on closed streams also count against the connection's window (RFC 9113,
+        // 6.9.1).
         self.receive_window -= head.length as i64;
         if self.receive_window < 0 {
             return Err(Reason::FlowControlError);
         }
-        let data = unpadded(head, payload)?;
+        let data = strip_padding(head, payload)?;
         let length = head.length - (payload.len() - data.len());
         let stream = self.admit_data(head, length)?;
         match stream {
@@ -373,7 +378,7 @@ impl Connection {
         };
         let end_stream = head.has_flag(frame::END_STREAM);
         stream.receive_window -= head.length as i64;
-        let remaining = match stream.content_left {
+        let remaining = match stream.content_remaining {
             Some(remaining) => remaining.checked_sub(length as u64),
             None => Some(0),
         };
@@ -389,7 +394,7 @@ impl Connection {
         if let Some(error) = error {
             return self.stream_error(head.stream, error).map(|()| None);
         }
-        stream.content_left = stream.content_left.and(remaining);
+        stream.content_remaining = stream.content_remaining.and(remaining);
         if length == 0 && !end_stream {
             self.flood_limiter.charge(1)?;
         }
@@ -417,7 +422,7 @@ impl Connection {
 
     fn end_request(&mut self, key: StreamKey) -> Result<(), Reason> {
         let Some(stream) = self.streams.get(key) else { return Ok(()) };
-        if stream.content_left.is_some_and(|remaining| remaining > 0) {
+        if stream.content_remaining.is_some_and(|remaining| remaining > 0) {
             return self.stream_error(key.id, Reason::ProtocolError);
         }
         stream.has_request_ended = true;
@@ -436,7 +441,7 @@ impl Connection {
     /// Whether the server recently reset the stream, in which case the client's frames may still
     /// have been in flight.
     fn was_reset(&self, id: u32) -> bool {
-        // Late frames are most likely for the newest streams.
+        // Search from the back, because late frames most likely belong to the newest streams.
         self.recently_reset.iter().rev().any(|reset| *reset == id)
     }
 
@@ -462,10 +467,11 @@ impl Connection {
         self.check_not_idle(head.stream)?;
         if let Some(key) = self.streams.find(head.stream) {
             self.remove_stream(key);
-            // Some clients send a window update with each request, or a ping with each reset.
+            // Count the reset as progress, so that the flood limiter tolerates clients that send a
+            // window update with each request, or a ping with each reset.
             self.flood_limiter.record_progress();
         }
-        self.reset_limiter.add()
+        self.reset_limiter.charge_reset()
     }
 }
 
@@ -479,14 +485,14 @@ impl HeadCache {
         if self.heads.len() < HEAD_CACHE_CAPACITY {
             self.heads.push(entry);
         } else {
-            self.next = (self.next + 1) % HEAD_CACHE_CAPACITY;
-            self.heads[self.next] = entry;
+            self.eviction_cursor = (self.eviction_cursor + 1) % HEAD_CACHE_CAPACITY;
+            self.heads[self.eviction_cursor] = entry;
         }
     }
 }
 
 /// The payload without its padding (RFC 9113, 6.1).
-fn unpadded(head: FrameHead, payload: &[u8]) -> Result<&[u8], Reason> {
+fn strip_padding(head: FrameHead, payload: &[u8]) -> Result<&[u8], Reason> {
     if !head.has_flag(frame::PADDED) {
         return Ok(payload);
     }

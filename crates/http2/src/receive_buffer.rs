@@ -42,7 +42,8 @@ impl ReceiveBuffer {
         self.bytes.extend_from_slice(data);
     }
 
-    /// Puts bytes that the host had taken back at the front of the buffer.
+    /// Returns unconsumed bytes to the front of the buffer. The host needs `needed` bytes to
+    /// continue.
     pub(crate) fn put_back(&mut self, bytes: Vec<u8>, needed: usize) {
         self.released += bytes.len();
         self.needed = needed;
@@ -58,7 +59,8 @@ impl ReceiveBuffer {
         count
     }
 
-    /// Takes all bytes; also returns how many of them were not released.
+    /// Takes all buffered bytes, and also returns how many of them were not yet released to the
+    /// flow-control window.
     pub(crate) fn take(&mut self) -> (Vec<u8>, usize) {
         let ReceiveBuffer { bytes, released, .. } = mem::take(self);
         let unreleased = bytes.len() - released;
@@ -71,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_large_message_is_hardly_copied_and_reserves_memory_as_it_arrives() {
+    fn the_buffer_grows_incrementally_with_little_copying() {
         for (needed, chunk) in [(100_000, 16_384), (1_500_000, 16_384), (1_500_000, 10)] {
             let mut unread = ReceiveBuffer::default();
             unread.put_back(vec![0; 5], needed);

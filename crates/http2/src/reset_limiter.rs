@@ -1,7 +1,7 @@
 //! Limits the rate at which a client resets its streams ("rapid reset").
 //!
-//! After a stall, the server reads all calls that have timed out in the meantime at once. The
-//! allowance therefore accumulates over time, in a token bucket.
+//! After a stall, the server reads the resets of all calls that timed out in the meantime in one
+//! burst. A token bucket allows such bursts, because the allowance accumulates over time.
 
 use std::time::{Duration, Instant};
 
@@ -15,22 +15,22 @@ const MAX_ALLOWANCE: Duration = RESET_COST.saturating_mul(1_000_000);
 
 pub(crate) struct ResetLimiter {
     allowance: Duration,
-    updated: Instant,
+    last_refill: Instant,
 }
 
 impl ResetLimiter {
     pub(crate) fn new(now: Instant) -> ResetLimiter {
-        ResetLimiter { allowance: INITIAL_ALLOWANCE, updated: now }
+        ResetLimiter { allowance: INITIAL_ALLOWANCE, last_refill: now }
     }
 
     pub(crate) fn refill(&mut self, now: Instant) {
         self.allowance =
-            MAX_ALLOWANCE.min(self.allowance + now.saturating_duration_since(self.updated));
-        self.updated = now;
+            MAX_ALLOWANCE.min(self.allowance + now.saturating_duration_since(self.last_refill));
+        self.last_refill = now;
     }
 
     /// Counts a reset; fails if the allowance is used up.
-    pub(crate) fn add(&mut self) -> Result<(), Reason> {
+    pub(crate) fn charge_reset(&mut self) -> Result<(), Reason> {
         self.allowance = self.allowance.checked_sub(RESET_COST).ok_or(Reason::EnhanceYourCalm)?;
         Ok(())
     }

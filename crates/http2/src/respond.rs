@@ -6,16 +6,17 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 
 use crate::connection::Connection;
-use crate::error::{Reason, StreamGone};
+use crate::error::{Reason, StreamClosedError};
 use crate::hpack::HeaderBlock;
 use crate::outgoing::MAX_DATA_FRAME;
 use crate::streams::{ResponseEnd, StreamKey, register_waker, wake};
 
-/// A frame of at least this size counts as progress, even if the client's window has truncated it.
+/// A DATA frame of at least this size counts as progress for the flood limiter, even if the
+/// client's window limited its size.
 const MIN_PROGRESS_BYTES: usize = 256;
 /// How many ended streams may linger in the scheduler, in addition to one for each stream with
 /// data.
-const MAX_ENDED_IN_SCHEDULER: usize = 64;
+const MAX_STALE_SCHEDULER_ENTRIES: usize = 64;
 /// A stream batches further messages for the next write while its queue is smaller than this.
 const MAX_STREAM_BATCH_BYTES: i64 = 128 * 1024;
 
@@ -26,8 +27,10 @@ impl Connection {
         &mut self,
         key: StreamKey,
         cx: &Context<'_>,
-    ) -> Poll<Option<Result<Bytes, StreamGone>>> {
-        let Some(stream) = self.streams.get(key) else { return Poll::Ready(Some(Err(StreamGone))) };
+    ) -> Poll<Option<Result<Bytes, StreamClosedError>>> {
+        let Some(stream) = self.streams.get(key) else {
+            return Poll::Ready(Some(Err(StreamClosedError)));
+        };
         if stream.unread.has_enough() || (stream.has_request_ended && !stream.unread.is_empty()) {
             let (data, unreleased) = stream.unread.take();
             self.consume_body(key, unreleased);
@@ -80,7 +83,7 @@ impl Connection {
     }
 
     /// Ready when the stream has ended, usually because the client has reset it.
-    pub fn poll_gone(&mut self, key: StreamKey, cx: &Context<'_>) -> Poll<()> {
+    pub fn poll_closed(&mut self, key: StreamKey, cx: &Context<'_>) -> Poll<()> {
         let Some(stream) = self.streams.get(key) else { return Poll::Ready(()) };
         register_waker(&mut stream.writer, cx);
         Poll::Pending
@@ -88,16 +91,26 @@ impl Connection {
 
     /// Ready when all earlier data of the stream is in the output. The task is also woken if the
     /// stream ends later.
-    pub fn poll_ready(&mut self, key: StreamKey, cx: &Context<'_>) -> Poll<Result<(), StreamGone>> {
-        let Some(stream) = self.streams.get(key) else { return Poll::Ready(Err(StreamGone)) };
+    pub fn poll_ready(
+        &mut self,
+        key: StreamKey,
+        cx: &Context<'_>,
+    ) -> Poll<Result<(), StreamClosedError>> {
+        let Some(stream) = self.streams.get(key) else {
+            return Poll::Ready(Err(StreamClosedError));
+        };
         register_waker(&mut stream.writer, cx);
         if stream.queue.is_empty() { Poll::Ready(Ok(())) } else { Poll::Pending }
     }
 
     /// Like [`Connection::poll_ready`], but also ready while little data is queued and the client's
-    /// windows have room. Messages that are available at the same time are thus batched into shared
-    /// frames and one write.
-    pub fn poll_room(&mut self, key: StreamKey, cx: &Context<'_>) -> Poll<Result<(), StreamGone>> {
+    /// flow-control windows have capacity. Messages that are available at the same time are thus
+    /// batched into shared frames and one write.
+    pub fn poll_capacity(
+        &mut self,
+        key: StreamKey,
+        cx: &Context<'_>,
+    ) -> Poll<Result<(), StreamClosedError>> {
         let ready = self.poll_ready(key, cx);
         let Some(stream) = self.streams.get(key) else { return ready };
         let room = MAX_STREAM_BATCH_BYTES.min(stream.send_window).min(self.outgoing.window);
@@ -121,7 +134,7 @@ impl Connection {
         write: impl FnOnce(&mut Vec<u8>),
         trailers: &HeaderBlock,
     ) {
-        if self.backlog.drops_responses() {
+        if self.backlog.should_drop_responses() {
             return self.reset(key, Reason::EnhanceYourCalm);
         }
         let Some(stream) = self.streams.get(key) else { return };
@@ -173,13 +186,13 @@ impl Connection {
         }
     }
 
-    /// Adds `data` to the stream's queue without copying it. It is dropped when its last byte is in
-    /// the output, or when the stream ends. Small chunks share frames. See
+    /// Adds `data` to the stream's queue without copying it. The buffer is released once it is
+    /// fully moved to the output, or when the stream ends. Small chunks share frames. See
     /// [`Connection::poll_ready`].
     pub fn send_bytes(&mut self, key: StreamKey, data: Bytes) {
         let Some(stream) = self.streams.get(key) else { return };
         self.backlog.update(stream.queue.len(), stream.queue.len() + data.len());
-        stream.message_left = stream.message_left.saturating_sub(data.len());
+        stream.message_remaining = stream.message_remaining.saturating_sub(data.len());
         stream.queue.push(data);
         self.schedule(key);
     }
@@ -189,22 +202,22 @@ impl Connection {
     pub fn begin_message(&mut self, key: StreamKey, header: &[u8], length: usize) {
         self.send_data(key, header, false);
         if let Some(stream) = self.streams.get(key) {
-            stream.message_left = length;
+            stream.message_remaining = length;
         }
     }
 
     /// Whether the host has started a message but not queued all of it.
-    pub fn is_inside_message(&mut self, key: StreamKey) -> bool {
-        self.streams.get(key).is_some_and(|stream| stream.message_left > 0)
+    pub fn has_partial_message(&mut self, key: StreamKey) -> bool {
+        self.streams.get(key).is_some_and(|stream| stream.message_remaining > 0)
     }
 
     /// Whether data is queued for the client, or a message is incomplete.
     pub fn has_unsent_data(&mut self, key: StreamKey) -> bool {
-        self.queued_bytes(key) > 0 || self.is_inside_message(key)
+        self.queued_bytes(key) > 0 || self.has_partial_message(key)
     }
 
     /// Adds a small message of `length` bytes, which `write` appends, to the stream's queue. See
-    /// [`Connection::poll_room`].
+    /// [`Connection::poll_capacity`].
     pub fn send_with(&mut self, key: StreamKey, length: usize, write: impl FnOnce(&mut Vec<u8>)) {
         let Some(stream) = self.streams.get(key) else { return };
         let before = stream.queue.len();
@@ -245,7 +258,7 @@ impl Connection {
             && length <= MAX_DATA_FRAME
             && length as i64 <= stream.send_window.min(self.outgoing.window)
             && self.scheduler.len() == 0
-            && self.outgoing.has_room_for_data()
+            && self.outgoing.can_buffer_data()
     }
 
     /// Ends the response after the data in its queue.
@@ -271,16 +284,16 @@ impl Connection {
         }
         stream.is_scheduled = true;
         self.scheduler.push(key, stream.queue.len());
-        // While the connection's window is closed, nothing is popped, so ended streams would pile
-        // up.
-        if self.scheduler.len() > 2 * self.backlog.streams() + MAX_ENDED_IN_SCHEDULER {
+        // Purge closed streams from the scheduler. They would otherwise accumulate while the
+        // connection's window is exhausted, because nothing is popped then.
+        if self.scheduler.len() > 2 * self.backlog.streams() + MAX_STALE_SCHEDULER_ENTRIES {
             self.scheduler.retain(|key| self.streams.get(*key).is_some());
         }
     }
 
     /// Moves data to the output until it is full, or the connection's window is used up.
     pub(crate) fn send_queued(&mut self) {
-        while self.outgoing.has_room_for_data()
+        while self.outgoing.can_buffer_data()
             && self.outgoing.window > 0
             && let Some(key) =
                 self.scheduler.pop(|key| self.streams.get(key).map_or(0, |it| it.queue.len()))
@@ -293,7 +306,8 @@ impl Connection {
     fn send_frame(&mut self, key: StreamKey) {
         let Some(stream) = self.streams.get(key) else { return };
         stream.is_scheduled = false;
-        // New settings may have closed the stream's window while it waited.
+        // A SETTINGS frame may have shrunk the stream's window to zero or less since the stream was
+        // scheduled.
         let window = stream.send_window.min(self.outgoing.window).max(0) as usize;
         let queued = stream.queue.len();
         let length = queued.min(window).min(MAX_DATA_FRAME);

@@ -20,18 +20,18 @@ pub(crate) enum ResponseEnd {
     /// The host has not ended the response yet.
     #[default]
     Open,
-    /// With END_STREAM on the last DATA frame.
+    /// The response ends with END_STREAM on the last DATA frame.
     Data,
-    /// With trailers, an encoded header block.
+    /// The response ends with trailers. Contains their encoded header block.
     Trailers(Vec<u8>),
 }
 
 /// One request and its response.
 #[derive(Debug, Default)]
 pub(crate) struct Stream {
-    /// By how many bytes the request's head exceeds `LARGE_HEAD_THRESHOLD`.
-    pub(crate) head_excess: usize,
-    /// Whether the head of the response was sent.
+    /// The number of bytes by which the request's header list exceeds `LARGE_HEAD_THRESHOLD`.
+    pub(crate) excess_header_bytes: usize,
+    /// Whether the response headers were sent.
     pub(crate) has_response_started: bool,
     /// Whether the client has sent the whole request.
     pub(crate) has_request_ended: bool,
@@ -39,7 +39,7 @@ pub(crate) struct Stream {
     pub(crate) discards_body: bool,
     pub(crate) unread: ReceiveBuffer,
     /// Remaining bytes of the request's body, if it has a `content-length`.
-    pub(crate) content_left: Option<u64>,
+    pub(crate) content_remaining: Option<u64>,
     /// The receive window: how many bytes the client may still send.
     pub(crate) receive_window: i64,
     /// Bytes that the host has consumed, but that no WINDOW_UPDATE has returned to the client yet.
@@ -48,7 +48,7 @@ pub(crate) struct Stream {
     pub(crate) send_window: i64,
     pub(crate) queue: SendQueue,
     /// The bytes of the current message that the host has not queued yet.
-    pub(crate) message_left: usize,
+    pub(crate) message_remaining: usize,
     pub(crate) end: ResponseEnd,
     /// Whether the stream is in the scheduler.
     pub(crate) is_scheduled: bool,
@@ -82,7 +82,7 @@ pub(crate) fn register_waker(slot: &mut Option<Waker>, cx: &Context<'_>) {
 pub(crate) struct Streams {
     /// Each stream with its ID, which is 0 in a free slot.
     slots: Vec<(u32, Stream)>,
-    free: Vec<u32>,
+    free_slots: Vec<u32>,
     /// The ID and slot of each stream.
     ids: VecDeque<(u32, u32)>,
 }
@@ -97,7 +97,7 @@ impl Streams {
 
     /// Adds a stream whose ID is higher than all others.
     pub(crate) fn insert(&mut self, id: u32, stream: Stream) -> StreamKey {
-        let slot = match self.free.pop() {
+        let slot = match self.free_slots.pop() {
             Some(slot) => {
                 self.slots[slot as usize] = (id, stream);
                 slot
@@ -125,7 +125,7 @@ impl Streams {
         self.get(key)?;
         self.ids.remove(self.index_of(key.id)?);
         let (_, stream) = mem::take(&mut self.slots[key.slot as usize]);
-        self.free.push(key.slot);
+        self.free_slots.push(key.slot);
         if self.ids.is_empty() && self.slots.len() > MAX_IDLE_SLOTS {
             *self = Streams::default();
         }
@@ -150,7 +150,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_finds_only_its_own_stream() {
+    fn a_stale_key_does_not_match_a_reused_slot() {
         let mut streams = Streams::default();
         let first = streams.insert(1, Stream::default());
         let second = streams.insert(5, Stream::default());
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn many_streams_leave_no_memory_behind() {
+    fn slots_are_freed_after_the_last_stream_is_removed() {
         let mut streams = Streams::default();
         let keys: Vec<_> = (0..1000).map(|id| streams.insert(id + 1, Stream::default())).collect();
         for key in keys {

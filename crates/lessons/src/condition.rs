@@ -1,4 +1,4 @@
-//! Goal conditions, on the learner's requests and on the state of the cluster.
+//! The conditions of a lesson's goals, on the student's requests and on the cluster's state.
 //!
 //! Keys and values of writes and events are patterns: `*` matches any string, `#` any number.
 
@@ -6,12 +6,12 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// Placeholder in the keys of a [`Read`]. Expands to the keys that the learner wrote to reach the
+/// Placeholder in the keys of a [`Read`]. Expands to the keys that the student wrote to reach the
 /// earlier goals.
-pub const WRITTEN: &str = "{written}";
+pub const WRITTEN_KEYS_PLACEHOLDER: &str = "{written}";
 
-/// A condition. All fields that are set must hold, and those that concern a command must hold for
-/// the same command.
+/// The condition of a lesson's goal. All fields that are set must hold, and those that concern a
+/// command must hold for the same command.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Condition {
@@ -20,7 +20,7 @@ pub struct Condition {
     /// All of these conditions hold; each may match a different command.
     pub all: Vec<Condition>,
     pub not: Option<Box<Condition>>,
-    /// The learner is working on one of these goals, numbered from 1.
+    /// The student is working on one of these goals, numbered from 1.
     pub during: Vec<usize>,
 
     pub read: Option<Read>,
@@ -44,10 +44,10 @@ pub struct Condition {
     pub runs: bool,
     /// The command has exited, normally or after Ctrl-C.
     pub ended: bool,
-    /// The learner has a lease with keys attached, and keep-alives have extended it past its TTL.
+    /// The student has a lease with keys attached, and keep-alives have extended it past its TTL.
     pub kept_alive: bool,
 
-    /// The learner ran a command line that contains these words, starting with the command name.
+    /// The student ran a command line that contains these words, starting with the command name.
     /// Other words may come between and after them, and flags may appear anywhere.
     pub exec: Option<String>,
     /// The command's exact standard output.
@@ -88,7 +88,7 @@ pub struct Condition {
     pub revision: Option<Bounds>,
     /// All running nodes have the same revision.
     pub agree: bool,
-    /// The argument of `window.coracle.holds`, in JSON.
+    /// A condition on the laboratory's state, as the JSON argument of `window.coracle.holds`.
     pub holds: Option<String>,
     /// A guarantee of Raft or etcd was violated.
     pub violation: bool,
@@ -98,8 +98,8 @@ pub struct Condition {
     pub healthy: Option<u8>,
 }
 
-/// The status of the simulated applications, which are clients that monitor whether the cluster
-/// serves them.
+/// The status of the simulated applications: clients that continuously check their requests and
+/// data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ApplicationStatus {
@@ -141,7 +141,7 @@ pub struct Read {
     pub create_revision: Option<Bounds>,
     pub mod_revision: Option<Bounds>,
     pub version: Option<Bounds>,
-    /// The output shows revisions.
+    /// The command's output format shows the keys' revisions.
     pub fields: bool,
     pub serializable: Option<bool>,
     /// The request may read at an earlier revision.
@@ -196,7 +196,7 @@ pub struct Watch {
     pub prefix: Option<String>,
     /// The watch's start revision.
     pub from: Option<Bounds>,
-    /// The watch starts right after the revision at which the learner listed `prefix`.
+    /// The watch starts right after the revision at which the student listed `prefix`.
     pub resumes: bool,
     /// The watch received these events in order, such as `put /a 1`, `put /a` or `del /a`.
     pub events: Vec<String>,

@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-/// The number of runs that a solution must pass.
-pub const RUNS: u32 = 35;
+/// The number of test runs that a solution must pass.
+pub const TEST_RUNS: u32 = 35;
 /// The maximum size of the code that is run or stored.
 pub const CODE_BYTES_MAX: usize = 20_000;
 
@@ -43,7 +43,7 @@ pub enum Fault {
     NodeCrashes,
     /// The history is compacted while a client is isolated.
     Compactions,
-    /// Another client writes first, ten times in a row.
+    /// Another client wins the race to write, ten times in a row.
     Conflicts,
     /// A service crashes and restarts before its lease expires.
     Restarts,

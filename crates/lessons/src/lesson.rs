@@ -1,4 +1,4 @@
-//! A lesson as the web UI loads it: JSON, written by the build or by `read`.
+//! The JSON form of a lesson that the web UI loads, generated at build time or by `read`.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +23,8 @@ pub struct Lesson {
     /// The summary at the end of the lesson. It may be empty.
     #[serde(default)]
     pub takeaways: Vec<Vec<Text>>,
-    /// The drawings of the takeaways, in the same order. Takeaways without one are numbered.
+    /// The illustrations for the takeaways, in the same order. A takeaway without one shows its
+    /// number instead.
     #[serde(default)]
     pub sketches: Vec<Sketch>,
     /// The text before the first step.
@@ -32,8 +33,8 @@ pub struct Lesson {
 }
 
 impl Lesson {
-    /// The symbols that a step draws: its own, or else those of the closest earlier step that sets
-    /// any. `None` if no such step exists.
+    /// The diagram symbols enabled in a step, inherited from the closest earlier step if it sets
+    /// none. `None` if no earlier step sets any either.
     pub fn symbols(&self, step: usize) -> Option<&[Symbol]> {
         self.steps[..=step].iter().rev().find_map(|step| step.task.symbols.as_deref())
     }
@@ -55,13 +56,14 @@ pub struct Step {
 pub struct Task {
     /// The cluster settings: the argument of `window.coracle.start`, in JSON.
     pub setup: String,
-    /// Set if the step is an incident, whose cause is hidden. Maps each placeholder to the strings
-    /// from which the seed chooses its value.
+    /// Set if the step is an incident: a troubleshooting task with a hidden cause. Maps each
+    /// placeholder to its candidate values, from which the seed picks one.
     #[serde(default)]
     pub incident: Option<BTreeMap<String, Vec<String>>>,
     /// The script that prepares the cluster for the learner.
     pub scene: Vec<Instruction>,
-    /// The pictures that the author chose. If empty, the web UI picks the defaults.
+    /// The visualisations that the author chose to display. If empty, the web UI picks the
+    /// defaults.
     #[serde(default)]
     pub show: Vec<Picture>,
     /// The symbols to draw. If `None`, the step inherits those of the previous step.
@@ -118,22 +120,22 @@ impl Task {
     }
 }
 
-/// A step of a story: the web UI plays a script while the learner reads.
+/// A step of a story, in which the web UI plays a script in slow motion and then pauses.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stop {
-    /// Whether the stop starts a new cluster instead of continuing from the previous stop.
+    /// Whether this story step starts a new cluster instead of continuing from the previous step.
     pub is_first: bool,
     pub script: Vec<Instruction>,
-    /// The condition that must hold when the script ends, according to the text. The lesson check
-    /// tests it.
+    /// The condition that must hold when the script ends. The lesson check asserts it, to verify
+    /// what the step's text claims.
     pub expected: Condition,
-    /// In a scenario, how many of the latest commands have their output shown below the text. In a
-    /// question, also how many lines are shown from each client.
+    /// In a scenario, the number of recent commands whose output is shown below the text. On a
+    /// question page, also the number of output lines shown per client.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outputs: Option<usize>,
 }
 
-/// The default of [`Stop::outputs`] in the story of a question.
+/// The default for [`Stop::outputs`] on a question page.
 pub const DEFAULT_QUESTION_OUTPUTS: usize = 2;
 
 /// The rules of a step that limits the learner to a fixed set of moves. The step's `solution` and
@@ -159,7 +161,7 @@ pub struct Move {
     pub script: Vec<Instruction>,
 }
 
-/// A picture of the cluster's state.
+/// A visualisation of the cluster's state that a step can display.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Picture {
@@ -171,7 +173,7 @@ pub enum Picture {
     Leases,
     Watchers,
     Transaction,
-    /// Locks and elections of clients.
+    /// The clients queued for locks and elections.
     Queue,
     Kubernetes,
     /// The size of the store, its quota, and saved snapshots.
@@ -223,10 +225,10 @@ pub enum Text {
 }
 
 /// Returns the text without its formatting.
-pub fn plain(texts: &[Text]) -> String {
+pub fn plain_text(texts: &[Text]) -> String {
     let plain = |text: &Text| match text {
         Text::Plain(text) | Text::Image(_, text) => text.clone(),
-        Text::Element(_, children) | Text::Link(_, children) => plain(children),
+        Text::Element(_, children) | Text::Link(_, children) => plain_text(children),
         Text::Buttons(_) => String::new(),
     };
     texts.iter().map(plain).collect()
@@ -256,7 +258,7 @@ pub const ALLOWED_ELEMENTS: [&str; 19] = [
 ];
 
 /// A lesson's ID in links: its file name without the numeric prefix that orders the lessons.
-pub fn id(file: &str) -> &str {
+pub fn lesson_id(file: &str) -> &str {
     file.trim_start_matches(|letter: char| letter.is_ascii_digit() || letter == '-')
 }
 

@@ -12,8 +12,8 @@ mod build {
     use std::path::{Path, PathBuf};
     use std::{env, fs};
 
-    use coracle_lessons::lesson::id;
-    use coracle_lessons::read::{index, json, read};
+    use coracle_lessons::lesson::lesson_id;
+    use coracle_lessons::read::{index_to_json, json, read};
 
     use crate::manifest::manifest;
 
@@ -63,7 +63,7 @@ mod build {
             match read(&markdown) {
                 Ok(lesson) => {
                     let name = file.file_stem().unwrap_or_default().to_string_lossy();
-                    lessons.push((id(&name).to_owned(), lesson));
+                    lessons.push((lesson_id(&name).to_owned(), lesson));
                 }
                 Err(found) => problems.extend(found.iter().map(|it| format!("{shown}:{it}"))),
             }
@@ -75,7 +75,7 @@ mod build {
         if to.ends_with("en") {
             fs::write(to.join("imsmanifest.xml"), manifest(&lessons)).map_err(failed)?;
         }
-        fs::write(to.join("index.json"), index(&lessons)).map_err(failed)
+        fs::write(to.join("index.json"), index_to_json(&lessons)).map_err(failed)
     }
 }
 

@@ -1,4 +1,4 @@
-//! Scripts that change a cluster.
+//! Lesson scripts: sequences of commands, actions and waits that run against a cluster.
 //!
 //! Scripts refer to nodes by names such as `leader`, because the seed determines which node leads;
 //! see [`NODE_NAMES`].

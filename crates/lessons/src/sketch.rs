@@ -9,11 +9,11 @@ pub enum Sketch {
     Timer,
     /// Three of five nodes.
     Majority,
-    /// One term giving way to the next.
+    /// Two consecutive Raft terms.
     Terms,
     /// Three identical logs.
     Logs,
-    /// Logs with a commit line.
+    /// Logs with the commit index marked.
     Commit,
     /// Logs that diverge.
     Conflict,

@@ -1,5 +1,4 @@
-//! The elements of the cluster picture. A step draws only those that the learner already knows and
-//! needs.
+//! Optional elements of the cluster diagram, which each step enables as they are introduced.
 
 use serde::{Deserialize, Serialize};
 
@@ -46,8 +45,8 @@ impl Symbol {
     ];
 }
 
-/// The nodes and the part of them that a step is about. The picture highlights these and dims the
-/// rest.
+/// The nodes, and the part of each node, that the cluster diagram highlights in a step. Everything
+/// else is dimmed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Focus {

@@ -23,7 +23,8 @@ impl Directory {
         Ok(Directory { handle: File::open(&path)?, path })
     }
 
-    /// Opens the directory again. Unlike a duplicated descriptor, the result shares no lock.
+    /// Opens the directory again. Unlike a duplicated descriptor, the new one does not share this
+    /// descriptor's file lock.
     pub fn reopen(&self) -> io::Result<Directory> {
         Ok(Directory { path: self.path.clone(), handle: self.open_file(".", OFlags::RDONLY)? })
     }
@@ -56,7 +57,8 @@ impl Directory {
 
     /// Creates a file that is deleted when it is closed.
     pub fn create_unnamed(&self) -> io::Result<File> {
-        // After a crash between the two calls, the next call reuses the name.
+        // A fixed name: if a crash between the create and the unlink leaves the file behind, the
+        // next call reuses it.
         const NAME: &str = "unnamed.part";
         let file = self.create(NAME)?;
         self.remove(NAME).map(|()| file)

@@ -31,7 +31,7 @@ pub const LOCK_FILE: &str = "lock";
 const LOCK_TEXT: &[u8] = b"Coracle locks this file while it uses this folder.\n";
 
 /// Whether the file `name` belongs in the WAL directory.
-pub fn belongs_to_log(name: &str) -> bool {
+pub fn is_wal_file(name: &str) -> bool {
     name.trim_start_matches(CORRUPT_FILE_PREFIX).starts_with(WAL_PREFIX) || name == LOG_END_FILE
 }
 
@@ -63,8 +63,8 @@ impl LockedDir {
         self.directory.path()
     }
 
-    /// Locks the directory for this process, unless it is one of `locked` under another path.
-    /// `description` names the directory in the error if another process holds the lock.
+    /// Locks the directory for this process, unless it has the same inode as a directory in
+    /// `locked`. `description` names the directory in the error if another process holds the lock.
     fn lock(&mut self, locked: &[&LockedDir], description: &str) -> io::Result<()> {
         let inode = |dir: &LockedDir| {
             dir.directory.handle().metadata().map(|metadata| (metadata.dev(), metadata.ino()))
@@ -85,7 +85,8 @@ impl LockedDir {
                 let text = format!("{description} is in use by another process");
                 Err(io::Error::new(io::ErrorKind::WouldBlock, text))
             }
-            // Some file systems have no locks, and a full one has no room for the file.
+            // Only warn: some file systems do not support locks, and a full disk has no space for
+            // the lock file.
             Err(TryLockError::Error(error)) if !locked.is_empty() => {
                 tracing::warn!(%error, "cannot lock {description}: no other member may use it");
                 Ok(())
@@ -102,8 +103,8 @@ impl LockedDir {
             // The previous holder of the lock has just removed the file.
             return Err(TryLockError::WouldBlock);
         }
-        // Give a new file the directory's owner: operators run tools as root, and servers as a
-        // user. The lock holds even if these calls fail.
+        // Give a new lock file the directory's owner, because operators run tools as root but the
+        // server as an unprivileged user. The lock holds even if these calls fail.
         let dir = self.directory.handle().metadata();
         if let (Ok(0), Ok(dir)) = (file.metadata().map(|it| it.len()), dir) {
             _ = fchown(&file, Some(dir.uid()), Some(dir.gid()));
@@ -121,10 +122,10 @@ impl LockedDir {
 }
 
 impl Drop for LockedDir {
-    /// Removes the lock file from an unused directory, which may be etcd's, or the mount point of a
-    /// missing disk.
+    /// Removes the lock file if the directory has no Coracle data, because it may be etcd's
+    /// directory, or the mount point of a missing disk.
     fn drop(&mut self) {
-        let is_own = |name: &String| name.starts_with("db-") || belongs_to_log(name);
+        let is_own = |name: &String| name.starts_with("db-") || is_wal_file(name);
         if self.lock_file.is_some() && self.files().is_ok_and(|files| !files.iter().any(is_own)) {
             // Best effort: a leftover lock file is harmless.
             _ = self.directory.remove(LOCK_FILE);
@@ -176,12 +177,12 @@ impl NativeDisk {
     }
 
     /// Whether the directories contain a member's files.
-    pub fn is_used(&self) -> io::Result<bool> {
+    pub fn has_member_files(&self) -> io::Result<bool> {
         Ok(!self.list()?.is_empty())
     }
 
     fn dir_for(&self, name: &str) -> &LockedDir {
-        if belongs_to_log(name) { &self.wal } else { &self.snap }
+        if is_wal_file(name) { &self.wal } else { &self.snap }
     }
 
     fn sync_dir(&self, dir: &LockedDir) -> io::Result<()> {
@@ -223,7 +224,7 @@ impl Disk for NativeDisk {
 
     fn list(&self) -> io::Result<Vec<String>> {
         let mut names = self.snap.files()?;
-        names.extend(self.wal.files()?.into_iter().filter(|name| belongs_to_log(name)));
+        names.extend(self.wal.files()?.into_iter().filter(|name| is_wal_file(name)));
         names.sort();
         // The log and the state may be in the same directory.
         names.dedup();
@@ -267,7 +268,8 @@ impl File for NativeFile {
                 Ok(0) => break,
                 Ok(count) => filled += count,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                // A bad sector, or a failed checksum of the file system.
+                // `EIO` or `EBADMSG` means a bad sector or a file system checksum failure, so
+                // report corruption.
                 Err(error)
                     if matches!(Errno::from_io_error(&error), Some(Errno::IO | Errno::BADMSG)) =>
                 {
@@ -293,7 +295,8 @@ impl File for NativeFile {
 
     #[cfg(target_os = "linux")]
     fn drop_cache(&self, offset: u64, length: u64) {
-        // Best effort: if this fails, the caller verifies the copy in the page cache instead.
+        // Best effort: if eviction fails, the caller's checksum verification reads from the page
+        // cache instead of the disk.
         _ = rustix::fs::fadvise(
             &self.file,
             offset,
@@ -303,7 +306,8 @@ impl File for NativeFile {
     }
 
     fn allocated_bytes(&self) -> Option<u64> {
-        // Some file systems reserve blocks past the end of a growing file, and free them later.
+        // Cap at the file length: some file systems preallocate blocks past the end of a growing
+        // file, and free them later.
         let metadata = self.file.metadata().ok()?;
         Some(metadata.len().min(metadata.blocks() * 512))
     }
@@ -333,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn files_fulfil_the_contract_of_the_disk() {
+    fn native_disk_satisfies_the_disk_trait_contract() {
         let path = temp_path("disk");
         let disk = NativeDisk::open(&path.join("deep/er"), true).unwrap();
         let missing = disk.open("a", false).err().unwrap();
@@ -400,9 +404,9 @@ mod tests {
         let path = temp_path("wal-dir");
         let wal_dir = path.join("elsewhere");
         let disk = NativeDisk::open_with_wal(&path.join("data"), &wal_dir, true).unwrap();
-        assert!(!disk.is_used().unwrap());
+        assert!(!disk.has_member_files().unwrap());
         disk.open("wal-1", true).unwrap();
-        assert!(disk.is_used().unwrap() && wal_dir.join("wal-1").is_file());
+        assert!(disk.has_member_files().unwrap() && wal_dir.join("wal-1").is_file());
         disk.remove("wal-1").unwrap();
         assert!(!wal_dir.join("wal-1").exists());
         fs::remove_dir_all(&path).unwrap();
@@ -464,7 +468,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_lock_from_another_machine_excludes_a_member() {
+    fn open_fails_if_another_machine_holds_the_lock_file() {
         for name in ["member/snap", "member/wal"] {
             let path = temp_path("file-lock");
             fs::create_dir_all(path.join(name)).unwrap();

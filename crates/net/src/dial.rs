@@ -42,7 +42,9 @@ impl ResolvedAddress {
     /// apply a timeout.
     pub async fn connect(&self, local: Option<IpAddr>) -> io::Result<PlainStream> {
         match self {
-            ResolvedAddress::Tcp(addresses) => race(addresses, local).await.map(PlainStream::Tcp),
+            ResolvedAddress::Tcp(addresses) => {
+                race_addresses(addresses, local).await.map(PlainStream::Tcp)
+            }
             ResolvedAddress::Unix(path) => UnixStream::connect(path).await.map(PlainStream::Unix),
         }
     }
@@ -59,7 +61,7 @@ fn interleave_families(mut addresses: Vec<SocketAddr>) -> Vec<SocketAddr> {
     addresses
 }
 
-async fn race(addresses: &[SocketAddr], local: Option<IpAddr>) -> io::Result<TcpStream> {
+async fn race_addresses(addresses: &[SocketAddr], local: Option<IpAddr>) -> io::Result<TcpStream> {
     let mut waiting = addresses.iter();
     let mut attempts = FuturesUnordered::new();
     let mut failure = io::Error::from(io::ErrorKind::AddrNotAvailable);
@@ -111,7 +113,8 @@ async fn is_same_url(this: String, that: String) -> bool {
     let (Ok(this), Ok(that)) = (Url::parse(&this), Url::parse(&that)) else { return false };
     match (&this.address, &that.address) {
         _ if this == that => true,
-        // `localhost` is the default, so it more likely means a forgotten flag than an alias.
+        // Never treat `localhost` as an alias: it is the default host, so it more likely means that
+        // a flag was forgotten.
         _ if this.secure != that.secure || [this.host(), that.host()].contains(&"localhost") => {
             false
         }

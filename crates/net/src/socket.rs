@@ -1,8 +1,8 @@
 //! Sockets: TCP or unix, plain or with TLS, behind one type.
 //!
 //! Listening sockets are bound before any runtime starts, and an accepted connection may move to
-//! another thread's runtime. So there are two types of each: one registered with a runtime, and one
-//! not.
+//! another thread's runtime. So listeners and connections each have two types: one that is
+//! registered with a runtime, and one that is not.
 
 use std::io::{self, IoSlice};
 use std::mem::MaybeUninit;
@@ -77,7 +77,9 @@ impl Listener {
 /// machine without IPv6.
 fn bind_wildcard(address: SocketAddr, options: SocketOptions) -> io::Result<net::TcpListener> {
     bind_tcp((Ipv6Addr::UNSPECIFIED, address.port()).into(), options).or_else(|error| {
-        // The flags may list one IPv6 address with the same port in addition to `0.0.0.0`.
+        // Fall back to IPv4 unless `::` was requested and is in use: besides `0.0.0.0`, the flags
+        // may list a specific IPv6 address with the same port, which makes the dual-stack bind
+        // fail.
         if address.is_ipv6() && error.kind() == io::ErrorKind::AddrInUse {
             return Err(error);
         }
@@ -88,8 +90,8 @@ fn bind_wildcard(address: SocketAddr, options: SocketOptions) -> io::Result<net:
 fn bind_tcp(address: SocketAddr, options: SocketOptions) -> io::Result<net::TcpListener> {
     let domain = Domain::for_address(address);
     let socket = Socket::new(domain, Type::STREAM, Some(Protocol::TCP))?;
-    // Otherwise a restarted server could not bind until the kernel has released the old connections
-    // (TIME_WAIT).
+    // Without `SO_REUSEADDR`, a restarted server could not bind while its old connections are in
+    // TIME_WAIT.
     socket.set_reuse_address(true)?;
     if options.reuse_port {
         socket.set_reuse_port(true)?;
@@ -117,7 +119,7 @@ fn bind_unix(path: PathBuf) -> io::Result<Listener> {
 /// A listening socket on a runtime.
 pub enum AsyncListener {
     Tcp(TcpListener),
-    /// The file exists as long as the listener.
+    /// A unix listener, with a guard that removes its socket file on drop.
     Unix(UnixListener, #[allow(dead_code)] SocketFile),
 }
 
@@ -172,7 +174,7 @@ impl PlainStream {
         }
     }
 
-    /// Peeks at the first byte that the other side sends.
+    /// Peeks at the first byte that the remote end sends, without consuming it.
     pub async fn first_byte(&self) -> io::Result<u8> {
         fn peek(socket: SockRef<'_>) -> io::Result<u8> {
             let mut byte = [MaybeUninit::new(0)];
@@ -192,7 +194,7 @@ impl PlainStream {
         }
     }
 
-    /// The other side's address; `None` for a unix socket.
+    /// The remote address; `None` for a unix socket.
     pub fn remote_address(&self) -> Option<SocketAddr> {
         let mut address = self.tcp()?.peer_addr().ok()?;
         // A dual-stack listener sees IPv4 addresses as ::ffff:a.b.c.d.
@@ -268,7 +270,7 @@ macro_rules! delegate {
 delegate!(PlainStream { Tcp Unix });
 delegate!(Stream { Plain Secure });
 
-/// What is known about the client of a connection. Plain HTTP requests carry it in their
+/// The address and TLS identity of a connection's client. Plain HTTP requests carry this in their
 /// extensions.
 #[derive(Clone, Debug, Default)]
 pub struct RemoteInfo {

@@ -129,7 +129,8 @@ impl Url {
         };
         match (address(self), address(other)) {
             (Some(own), Some(other)) => own == other || own.is_unspecified() || other.is_loopback(),
-            // Each socket file has its own permissions.
+            // At least one URL has no IP address. A unix socket is never known to be as exposed,
+            // because each socket file has its own permissions.
             (own, _) => own.is_some(),
         }
     }
@@ -204,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_urls_cause_etcds_errors() {
+    fn invalid_urls_fail_with_etcd_error_messages() {
         for (text, error) in [
             ("", "URL scheme must be http, https, unix, or unixs: "),
             ("localhost:1", "URL scheme must be http, https, unix, or unixs: localhost:1"),

@@ -1,10 +1,10 @@
 //! The node on the step executor, compiled once for the laboratory, the edge and tests.
 //!
-//! Rust compiles a generic or `async` function in each crate that uses it. The three methods of
-//! [`Node`] below reach nearly all of the node and of openraft. Here they return boxed futures, so
-//! their code is in this crate alone. It is not a part of the core, because the server does not
-//! need it. `#[inline(never)]` keeps the compiler from copying these short functions, and with them
-//! all that they reach, into their callers.
+//! Rust compiles a generic or `async` function in each crate that uses it. The three [`Node`]
+//! methods wrapped below transitively call nearly all of the node and of openraft. The wrappers
+//! return boxed futures, so that code is compiled only in this crate. This crate is separate from
+//! the core, because the server does not need it. `#[inline(never)]` stops the compiler from
+//! inlining the wrappers, and with them all their callees, into other crates.
 
 #![forbid(unsafe_code)]
 

@@ -16,7 +16,7 @@ use std::time::Duration;
 use coracle_core::cluster::cluster_id;
 use coracle_core::error::{Code, Error};
 use coracle_core::platform::Disk;
-use coracle_gateway::pages::Query;
+use coracle_gateway::responses::Query;
 use prost::Message;
 
 use super::{

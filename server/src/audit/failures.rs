@@ -10,7 +10,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant};
 
 use coracle_api::console::FailingClient;
-use coracle_core::error::{Error, denial};
+use coracle_core::error::{Error, from_auth_message};
 use coracle_net::socket::RemoteInfo;
 
 use super::Operations;
@@ -136,7 +136,7 @@ impl FailureAggregator {
     /// Counts a failure, and returns it if it should be logged immediately.
     pub(super) fn add(&mut self, failure: Failure, now: Instant) -> Option<Failure> {
         let dedup_key = failure.dedup_key();
-        if denial(&failure.error).is_some() && !failure.is_health_check() {
+        if from_auth_message(&failure.error).is_some() && !failure.is_health_check() {
             self.extend_streak(&dedup_key.client, now);
         }
         if let Some(repeated) = self.repeats.get_mut(&dedup_key) {
@@ -162,8 +162,8 @@ impl FailureAggregator {
             if self.coarse_keys > MAX_COARSE_KEYS {
                 (coarse.user, coarse.remote) = (None, RemoteInfo::default());
                 // Errors other than denials may quote the request, so their variety is unbounded.
-                coarse.error =
-                    denial(&coarse.error).map_or("various".into(), |it| it.message().into());
+                coarse.error = from_auth_message(&coarse.error)
+                    .map_or("various".into(), |it| it.message().into());
             }
         }
         let (dedup_key, failure) = (coarse.dedup_key(), coarse.without_port());
@@ -213,7 +213,8 @@ impl FailureAggregator {
     /// The clients that are denied persistently, with the most denials first.
     pub(super) fn failing_clients(&self, now: Instant) -> Vec<FailingClient> {
         let keeps_failing =
-            |(client, streak): &(&ClientKey, &DenialStreak)| match denial(&client.error) {
+            |(client, streak): &(&ClientKey, &DenialStreak)| match from_auth_message(&client.error)
+            {
                 Some(Error::InvalidAuthToken | Error::AuthOldRevision | Error::UserEmpty) => {
                     streak.count >= STREAK_DENIALS && streak.seconds >= STREAK_SECONDS
                 }

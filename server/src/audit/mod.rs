@@ -21,7 +21,7 @@ use coracle_core::api::coraclepb::Command;
 use coracle_core::api::coraclepb::command::Request;
 use coracle_core::audit::{AuditVerdict, Auditor};
 use coracle_core::auth::{Caller, Identity};
-use coracle_core::error::{Error, denial};
+use coracle_core::error::{Error, from_auth_message};
 use coracle_core::node::Node;
 use coracle_core::rpcs::AuditRule;
 use coracle_core::sync::Mutex;
@@ -165,7 +165,7 @@ impl Audit {
                 line.caller(call.method, user.as_deref(), call.remote).outcome(Outcome::Ok, None);
             });
         };
-        let is_denial = denial(error).is_some();
+        let is_denial = from_auth_message(error).is_some();
         if is_denial || (call.rule != AuditRule::Read && self.log.is_some()) {
             let operations = (call.operations)();
             // A read-only transaction is not audited as a write.
@@ -193,7 +193,7 @@ impl Audit {
 
     fn report(&self, failure: &Failure, count: u64) {
         let Failure { method, user, remote, error, operations } = failure;
-        let denial = denial(error);
+        let denial = from_auth_message(error);
         self.write(|line| {
             let outcome = match denial {
                 Some(_) => Outcome::Denied,
@@ -250,7 +250,7 @@ impl Audit {
     }
 
     pub(crate) fn status(&self) -> Option<AuditLog> {
-        let losses = self.log.as_ref()?.losses();
+        let losses = self.log.as_ref()?.dropped_lines();
         let dropped_ago_ms = losses.last_at.map_or(0, |at| at.elapsed().as_millis() as u64);
         Some(AuditLog { dropped_lines: losses.lines, dropped_ago_ms, cause: losses.cause })
     }

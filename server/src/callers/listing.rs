@@ -4,9 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering::Relaxed;
 
-use coracle_api::console::{
-    self, CROWDED_CONNECTION_WATCHERS, CallerId, CallerState, DisconnectResult,
-};
+use coracle_api::console::{self, CallerId, CallerState, DisconnectResult, WATCHER_LEAK_THRESHOLD};
 use coracle_gateway::metrics::MetricsPage;
 
 use super::budget::Limit;
@@ -39,7 +37,7 @@ impl Callers {
             chosen.extend(indices.into_iter().take(limit));
         }
         // Counting them scans every connection, so do it only if some caller has that many.
-        let has_many = states.iter().any(|it| it.watchers >= CROWDED_CONNECTION_WATCHERS);
+        let has_many = states.iter().any(|it| it.watchers >= WATCHER_LEAK_THRESHOLD);
         let crowded = if has_many { self.crowded_watchers() } else { BTreeMap::new() };
         let describe = |index: usize| {
             let budget = accounts[index].budget();
@@ -72,7 +70,7 @@ impl Callers {
             self.all_connections().iter().flat_map(|client_connection| client_connection.sessions())
         {
             let watchers = session.watchers.load(Relaxed);
-            if watchers >= CROWDED_CONNECTION_WATCHERS {
+            if watchers >= WATCHER_LEAK_THRESHOLD {
                 *sums.entry(session.account.id).or_default() += watchers;
             }
         }

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::{env, fs, io};
 
 use bytes::Bytes;
-use coracle_gateway::pages::{content, error, method_not_allowed, not_found};
+use coracle_gateway::responses::{error, method_not_allowed, not_found, ok_response};
 use http::header::{CACHE_CONTROL, ETAG, IF_NONE_MATCH};
 use http::{HeaderValue, Method, Response, StatusCode, request};
 
@@ -83,7 +83,7 @@ impl WebAssets {
         let path = Some(head.uri.path()).filter(|path| *path != "/").unwrap_or(INDEX);
         let Some((file, checksum)) = self.0.get(path) else { return not_found() };
         let tag = HeaderValue::try_from(format!("\"{checksum:x}-{:x}\"", file.len())).ok();
-        let mut response = content(HeaderValue::from_static(media_type(path)), file.clone());
+        let mut response = ok_response(HeaderValue::from_static(media_type(path)), file.clone());
         if tag.is_some() && head.headers.get(IF_NONE_MATCH) == tag.as_ref() {
             *response.status_mut() = StatusCode::NOT_MODIFIED;
             response.body_mut().clear();

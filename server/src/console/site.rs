@@ -9,10 +9,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use coracle_api::console::{ErrorResponse, LogIn, PATH, Route};
+use coracle_api::console::{ErrorResponse, LogIn, PATH_PREFIX, Route};
 use coracle_core::error::{Code, Error};
 use coracle_gateway::http_status;
-use coracle_gateway::pages::{JSON, content, error};
+use coracle_gateway::responses::{JSON, error, ok_response};
 use coracle_net::socket::RemoteInfo;
 use futures_util::stream::{self, StreamExt};
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, HOST, ORIGIN};
@@ -124,7 +124,8 @@ impl Site {
         route: impl FnOnce(RouteCall) -> F,
     ) -> HttpReply {
         let (head, body) = request.into_parts();
-        let mut response = match (self.check_host(&head), head.uri.path().strip_prefix(PATH)) {
+        let mut response = match (self.check_host(&head), head.uri.path().strip_prefix(PATH_PREFIX))
+        {
             (Err(text), _) => error(StatusCode::MISDIRECTED_REQUEST, &text).map(full),
             (Ok(()), None) => self.assets.respond(&head).map(|file| {
                 let is_head = head.method == Method::HEAD;
@@ -186,7 +187,7 @@ impl Site {
             Ok(body) => (200, body),
             Err(RouteError(failure)) => (http_status(failure.code), full(json(&failure))),
         };
-        let mut response = content(JSON, "").map(|_| body);
+        let mut response = ok_response(JSON, "").map(|_| body);
         *response.status_mut() = StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY);
         response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
         response

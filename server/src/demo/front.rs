@@ -10,8 +10,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use coracle_api::console::{
-    Cluster, DEMO_MEMBER, DEMO_TOKEN, Fault, GetCluster, GetSession, Link, MAX_DELAY_MS, Member,
-    PATH, ProcessState, ROUTES, Route, Session,
+    Cluster, DEMO_MEMBER_HEADER, DEMO_TOKEN_HEADER, Fault, GetCluster, GetSession, Link,
+    MAX_DELAY_MS, Member, PATH_PREFIX, ProcessState, ROUTES, Route, Session,
 };
 use coracle_core::error::Code;
 use coracle_core::limits::MAX_REQUEST_BYTES;
@@ -67,7 +67,7 @@ impl Demo {
     }
 
     async fn route(&self, call: RouteCall) -> Result<Bytes, RouteError> {
-        if !self.cluster.is_valid_token(call.header(DEMO_TOKEN).unwrap_or_default()) {
+        if !self.cluster.is_valid_token(call.header(DEMO_TOKEN_HEADER).unwrap_or_default()) {
             let text = "the token is missing or belongs to an earlier demo; open the address that \
                         `coracle demo` printed";
             return Err(RouteError::new(Code::PermissionDenied, text));
@@ -145,7 +145,7 @@ impl Demo {
 
     /// The index of the member that the request names, or else of a running member.
     fn target_member(&self, call: &RouteCall) -> Result<usize, RouteError> {
-        if let Some(number) = call.header(DEMO_MEMBER) {
+        if let Some(number) = call.header(DEMO_MEMBER_HEADER) {
             return index(number.parse().unwrap_or(0));
         }
         let runs = |index: &usize| matches!(self.process(*index), ProcessState::Running(_));
@@ -230,7 +230,7 @@ impl Demo {
         let token = call.header("authorization").map(|it| format!("Authorization: {it}\r\n"));
         let (route, token, length) = (&call.name, token.unwrap_or_default(), body.len());
         let head = format!(
-            "POST {PATH}{route} HTTP/1.0\r\nHost: localhost\r\n{token}\
+            "POST {PATH_PREFIX}{route} HTTP/1.0\r\nHost: localhost\r\n{token}\
              Content-Type: application/json\r\nContent-Length: {length}\r\n\r\n"
         );
         let pending = async {

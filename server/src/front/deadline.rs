@@ -48,7 +48,7 @@ pub(super) async fn enforce(
     });
     if is_late.await {
         if connection.lock().has_unsent_data(stream) {
-            let gone = poll_fn(|cx| connection.lock().poll_gone(stream, cx));
+            let gone = poll_fn(|cx| connection.lock().poll_closed(stream, cx));
             // Boxed, so that the future of a call that ends in time stays small.
             _ = Box::pin(timeout(CLIENT_TIMER_GRACE, gone)).await;
         }

@@ -212,7 +212,7 @@ impl<H: Handler> ConnectionDriver<H> {
             }
             let written = self.poll_write(cx);
             let connection = self.connection.lock();
-            let can_read = read.is_ready() && connection.has_room();
+            let can_read = read.is_ready() && connection.wants_read();
             match written {
                 Poll::Ready(Err(_)) => return Poll::Ready(CloseReason::Closed),
                 Poll::Ready(Ok(false)) => {}
@@ -252,7 +252,7 @@ impl<H: Handler> ConnectionDriver<H> {
         READ_BUFFER.with_borrow_mut(|space| {
             let mut count = 0;
             // Backpressure: a client that does not read its responses cannot send more requests.
-            while count < limits::READ_BYTES && self.connection.lock().has_room() {
+            while count < limits::READ_BYTES && self.connection.lock().wants_read() {
                 let mut input = ReadBuf::new(space);
                 let result = ready!(Pin::new(&mut self.stream).poll_read(cx, &mut input));
                 if result.is_err() || input.filled().is_empty() {

@@ -8,7 +8,7 @@ use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use coracle_core::sync::Mutex;
-use coracle_http2::{Connection, HeaderBlock, Reason, StreamGone, StreamKey};
+use coracle_http2::{Connection, HeaderBlock, Reason, StreamClosedError, StreamKey};
 
 /// A connection, shared by its driver and its calls.
 #[derive(Clone)]
@@ -41,7 +41,7 @@ impl RequestStream {
     pub(super) fn poll_chunk(
         &mut self,
         cx: &Context<'_>,
-    ) -> Poll<Option<Result<Bytes, StreamGone>>> {
+    ) -> Poll<Option<Result<Bytes, StreamClosedError>>> {
         if self.has_ended {
             return Poll::Ready(None);
         }
@@ -80,12 +80,12 @@ impl ResponseStream {
 
     /// Ready when the client has reset the stream.
     pub(super) fn poll_gone(&self, cx: &Context<'_>) -> Poll<()> {
-        self.connection.lock().poll_gone(self.key, cx)
+        self.connection.lock().poll_closed(self.key, cx)
     }
 
     /// Waits until the queue has room for more data. Returns false if the client is gone.
     pub(super) fn poll_ready(&self, cx: &Context<'_>) -> Poll<bool> {
-        self.connection.lock().poll_room(self.key, cx).map(|ready| ready.is_ok())
+        self.connection.lock().poll_capacity(self.key, cx).map(|ready| ready.is_ok())
     }
 
     /// Number of response bytes buffered for the client.
@@ -121,7 +121,7 @@ impl ResponseStream {
     }
 
     pub(super) fn is_inside_message(&self) -> bool {
-        self.connection.lock().is_inside_message(self.key)
+        self.connection.lock().has_partial_message(self.key)
     }
 
     pub(super) fn reset(self, reason: Reason) {

@@ -25,7 +25,7 @@ use http_body_util::BodyExt;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
-use super::{JSON, content};
+use super::{JSON, ok_response};
 use crate::callers::ClientConnection;
 use crate::front::body::{
     BodyInterrupted, RequestBody, ResponseBody, full, streaming, try_streaming,
@@ -136,8 +136,8 @@ impl Gateway {
             }
         };
         if first.is_last {
-            return match method.reply(&first.bytes) {
-                Ok(json) => content(JSON, json).map(full),
+            return match method.reply_to_json(&first.bytes) {
+                Ok(json) => ok_response(JSON, json).map(full),
                 Err(error) => self.error(&Status::new(Code::Internal, error.to_string())),
             };
         }
@@ -147,7 +147,7 @@ impl Gateway {
             let json = writer.write(chunk.bytes, chunk.is_last);
             json.map(Bytes::from).map_err(|error| BodyInterrupted(error.to_string()))
         });
-        content(JSON, "").map(|_| try_streaming(json))
+        ok_response(JSON, "").map(|_| try_streaming(json))
     }
 
     /// Serves a server-streaming call. The response starts with the first reply. An earlier error
@@ -162,11 +162,11 @@ impl Gateway {
             Some(Err(status)) => {
                 let line =
                     Bytes::from(error_line(status.code as u32, &status.message, self.error_form));
-                let mut response = content(JSON, "").map(|_| streaming(stream::iter([line])));
+                let mut response = ok_response(JSON, "").map(|_| streaming(stream::iter([line])));
                 *response.status_mut() = status_of(&status);
                 return response;
             }
-            None => return content(JSON, "").map(|_| streaming(stream::empty())),
+            None => return ok_response(JSON, "").map(|_| streaming(stream::empty())),
         };
         let (form, mut writer) = (self.error_form, method.reply_writer());
         let lines = stream::iter([Ok(first)]).chain(call).map(move |chunk| {
@@ -180,12 +180,12 @@ impl Gateway {
                 Err(status) => Ok(error_line(status.code as u32, &status.message, form).into()),
             }
         });
-        content(JSON, "").map(|_| try_streaming(lines))
+        ok_response(JSON, "").map(|_| try_streaming(lines))
     }
 
     fn error(&self, status: &Status) -> Response<ResponseBody> {
         let body = error_reply(status.code as u32, &status.message, self.error_form);
-        let mut response = content(JSON, body).map(full);
+        let mut response = ok_response(JSON, body).map(full);
         *response.status_mut() = status_of(status);
         if status.code == Code::Unauthenticated
             && let Ok(message) = HeaderValue::from_str(&status.message)
@@ -266,7 +266,9 @@ async fn read_single_request(
 ) -> Result<Vec<u8>, Status> {
     let mut values = JsonValueReader::new(body, limit);
     let json = values.next().await?.unwrap_or_default();
-    method.request(&json).map_err(|error| Status::new(Code::InvalidArgument, error.to_string()))
+    method
+        .request_from_json(&json)
+        .map_err(|error| Status::new(Code::InvalidArgument, error.to_string()))
 }
 
 /// Streams the JSON requests of a body as they arrive, encoded as protobuf and framed.
@@ -275,7 +277,7 @@ fn request_stream(method: &'static Method, body: RequestBody, limit: usize) -> L
     let next = move |values: Option<JsonValueReader>| async move {
         let mut values = values?;
         let request = values.next().await.transpose()?.and_then(|json| {
-            let request = method.request(&json);
+            let request = method.request_from_json(&json);
             request.map_err(|error| Status::new(Code::InvalidArgument, error.to_string()))
         });
         match request {

@@ -55,7 +55,7 @@ pub(super) fn metrics(sources: &MetricsSources<'_>) -> Response<Bytes> {
     let traffic = NativePlatform::of(member).traffic();
     let shared = metrics::MetricSources {
         node: member,
-        write_health,
+        health: write_health,
         rpcs: router.rpcs(),
         client_versions: router.client_versions(),
         peer_counts: &|id| traffic.counts(id),
@@ -115,7 +115,7 @@ fn write_watch_sends(page: &mut MetricsPage, sends: &WatchSendMetrics) {
         ),
     ] {
         let name = format!("etcd_debugging_server_watch_send_loop_{name}");
-        page.durations(&name, &distribution.histogram(), help);
+        page.duration_histogram(&name, &distribution.histogram(), help);
     }
 }
 

@@ -21,8 +21,10 @@ use coracle_api::console::RecoveryDryRuns;
 use coracle_core::node::{ETCD_VERSION, Node};
 use coracle_core::sync::Mutex;
 use coracle_gateway::health::{self, HealthCounters};
-pub(crate) use coracle_gateway::pages::version_body;
-use coracle_gateway::pages::{JSON, Query, TEXT, content, error, not_found, only_get};
+pub(crate) use coracle_gateway::responses::version_body;
+use coracle_gateway::responses::{
+    JSON, Query, TEXT_PLAIN, error, not_found, ok_response, only_get,
+};
 use coracle_gateway::{ErrorFormat, openapi};
 use coracle_net::socket::RemoteInfo;
 use futures_util::FutureExt;
@@ -180,9 +182,9 @@ impl HttpService {
             return gateway.respond(&head, body).await.into();
         }
         let page = match path {
-            "/version" => only_get(&head.method, || content(JSON, version_body(&self.member))),
+            "/version" => only_get(&head.method, || ok_response(JSON, version_body(&self.member))),
             "/openapi.json" if self.gateway.is_some() => {
-                only_get(&head.method, || content(JSON, openapi::document(ETCD_VERSION)))
+                only_get(&head.method, || ok_response(JSON, openapi::document(ETCD_VERSION)))
             }
             "/debug/vars" => only_get(&head.method, || vars::vars(&self.member.info())),
             "/debug/pprof" if self.pprof => redirect("/debug/pprof/"),
@@ -221,7 +223,7 @@ fn full_response(page: Response<Bytes>) -> Response<ResponseBody> {
 }
 
 fn redirect(path: &'static str) -> Response<Bytes> {
-    let mut response = content(TEXT, "");
+    let mut response = ok_response(TEXT_PLAIN, "");
     *response.status_mut() = StatusCode::MOVED_PERMANENTLY;
     response.headers_mut().insert(LOCATION, HeaderValue::from_static(path));
     response

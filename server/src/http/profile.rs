@@ -14,7 +14,7 @@ use http::header::CONTENT_DISPOSITION;
 use http::{HeaderValue, Response, StatusCode};
 use prost::Message;
 
-use super::{Query, content, error};
+use super::{Query, error, ok_response};
 use crate::system::process::NANOS_PER_TICK;
 
 const INDEX: &str = "\
@@ -31,8 +31,8 @@ const MAX_SECONDS: u64 = 600;
 /// Serves `path`, which starts with `/debug/pprof/`.
 pub(super) async fn page(path: &str, query: &Query<'_>) -> Response<Bytes> {
     match path.strip_prefix("/debug/pprof/") {
-        Some("") => content(super::TEXT, INDEX),
-        Some("cmdline") => content(super::TEXT, command_line()),
+        Some("") => ok_response(super::TEXT_PLAIN, INDEX),
+        Some("cmdline") => ok_response(super::TEXT_PLAIN, command_line()),
         Some("profile") => profile(query).await,
         _ => error(StatusCode::NOT_FOUND, "Unknown profile"),
     }
@@ -50,7 +50,7 @@ async fn profile(query: &Query<'_>) -> Response<Bytes> {
     tokio::time::sleep(Duration::from_secs(seconds)).await;
     let profile =
         Profile::from_readings(&before, &thread_times(), begun, Duration::from_secs(seconds));
-    let mut response = content(BINARY, profile.encode_to_vec());
+    let mut response = ok_response(BINARY, profile.encode_to_vec());
     let attached = HeaderValue::from_static("attachment; filename=\"profile\"");
     response.headers_mut().insert(CONTENT_DISPOSITION, attached);
     response

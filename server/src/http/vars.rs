@@ -6,7 +6,7 @@ use coracle_core::node::NodeInfo;
 use http::Response;
 use serde_json::json;
 
-use super::{content, error};
+use super::{error, ok_response};
 use crate::system::process::ProcessStats;
 
 /// Serves `/debug/vars` with etcd's variable names. `memstats` has only the values that do not come
@@ -33,7 +33,7 @@ pub(super) fn vars(info: &NodeInfo) -> Response<Bytes> {
         },
     });
     let json = "application/json; charset=utf-8";
-    let page = |text: String| content(http::HeaderValue::from_static(json), text);
+    let page = |text: String| ok_response(http::HeaderValue::from_static(json), text);
     serde_json::to_string_pretty(&vars).map_or_else(
         |failure| error(http::StatusCode::INTERNAL_SERVER_ERROR, &failure.to_string()),
         page,

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow};
 use bytes::Bytes;
-use coracle_gateway::pages::{JSON, content};
+use coracle_gateway::responses::{JSON, ok_response};
 use futures_util::FutureExt;
 use http::header::AUTHORIZATION;
 use http::{Method, Request, StatusCode};
@@ -109,7 +109,7 @@ impl LocalCluster {
             Ok(outcome) => (StatusCode::OK, json(&outcome)),
             Err(HttpError { status, text }) => (status, json(&ErrorBody { error: text })),
         };
-        let mut response = content(JSON, body).map(full);
+        let mut response = ok_response(JSON, body).map(full);
         *response.status_mut() = status;
         response.into()
     }

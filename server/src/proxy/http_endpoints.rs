@@ -7,7 +7,9 @@ use bytes::Bytes;
 use coracle_api::error::Error;
 use coracle_api::etcdserverpb::RangeRequest;
 use coracle_gateway::metrics::{self, ClientVersions, ClockMode, MetricsPage, RpcMetrics};
-use coracle_gateway::pages::{JSON, TEXT, content, error, method_not_allowed, not_found};
+use coracle_gateway::responses::{
+    JSON, TEXT_PLAIN, error, method_not_allowed, not_found, ok_response,
+};
 use http::{Method, Response, StatusCode, request};
 use serde_json::json;
 use tokio::time::timeout;
@@ -24,7 +26,7 @@ impl Proxy {
             "/health" | "/proxy/health" => self.health().await,
             "/metrics" => {
                 match coracle_tools::client::get(self.upstream.connection(), "/metrics").await {
-                    Ok(text) => content(TEXT, text),
+                    Ok(text) => ok_response(TEXT_PLAIN, text),
                     Err(cause) => error(StatusCode::INTERNAL_SERVER_ERROR, &cause),
                 }
             }
@@ -49,7 +51,7 @@ impl Proxy {
                 {
                     status.message
                 }
-                Ok(_) => return content(JSON, r#"{"health":"true","reason":""}"#),
+                Ok(_) => return ok_response(JSON, r#"{"health":"true","reason":""}"#),
             };
         error(
             StatusCode::SERVICE_UNAVAILABLE,

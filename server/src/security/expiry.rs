@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use coracle_api::console::Certificate;
 use coracle_core::sync::Mutex;
 use coracle_gateway::metrics::MetricsPage;
-use coracle_net::tls::{TlsFlags, first_to_expire};
+use coracle_net::tls::{TlsFlags, earliest_expiring_validity};
 
 /// The files are read again after this time, because a rotation replaces them.
 const MAX_AGE: Duration = Duration::from_secs(5);
@@ -72,7 +72,7 @@ impl ExpiryCache {
     fn refresh(&self) {
         let read = |(path, flag): &(String, String)| {
             // Skip an unusable file, which the next handshake logs.
-            let (begins, expires) = first_to_expire(path)?.into_inner();
+            let (begins, expires) = earliest_expiring_validity(path)?.into_inner();
             Some(Certificate { flag: flag.clone(), expires, begins })
         };
         let found = self.files.iter().filter_map(read).collect();

@@ -66,7 +66,7 @@ impl TlsSetup {
         Ok(TlsSetup {
             clients: acceptor(&client_urls, &clients, ListenerKind::Clients)?,
             peers: acceptor(&config.listen_peer_urls, &peers, ListenerKind::Peers)?,
-            peer_connector: Connector::to_peers(&peers, &policy)?,
+            peer_connector: Connector::for_peers(&peers, &policy)?,
             expiries: CertificateExpiries::new(&clients, &peers),
         })
     }

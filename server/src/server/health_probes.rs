@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use coracle_core::error::Error;
-use coracle_gateway::pages::{TEXT, content, error, only_get};
+use coracle_gateway::responses::{TEXT_PLAIN, error, ok_response, only_get};
 use futures_util::future::BoxFuture;
 use http::StatusCode;
 
@@ -63,7 +63,7 @@ impl Handler for ProbeHandler {
         request: http::Request<RequestBody>,
     ) -> HttpReply {
         let page = match request.uri().path() {
-            "/livez" => only_get(request.method(), || content(TEXT, "ok\n")),
+            "/livez" => only_get(request.method(), || ok_response(TEXT_PLAIN, "ok\n")),
             _ => {
                 let text =
                     format!("the member is waiting for its cluster or its data\n{}", self.0.get());

@@ -51,7 +51,7 @@ pub(super) async fn run(
     let traffic = &*cluster.clients.as_ref().context("the cluster has no clients")?.traffic;
     let setup = Setup {
         arguments: options.arguments.clone(),
-        selection: options.selection.clone(),
+        selected_faults: options.selection.clone(),
         copies: options.copies,
         members: options.members,
         is_strict: options.is_strict,

@@ -72,7 +72,7 @@ impl Demo {
         let url = output.lines().find_map(|line| line.strip_prefix("console: http://"));
         let (address, token) =
             url.and_then(|url| url.split_once("/?console#token=")).context("URL")?;
-        Ok(Demo { running, console: Console::new(address).with_header(DEMO_TOKEN, token) })
+        Ok(Demo { running, console: Console::new(address).with_header(DEMO_TOKEN_HEADER, token) })
     }
 
     async fn process_ids(&self) -> Result<Vec<u32>> {
@@ -97,7 +97,7 @@ impl Demo {
     }
 
     fn console_via(&self, member: u8) -> Console {
-        self.console.with_header(DEMO_MEMBER, &member.to_string())
+        self.console.with_header(DEMO_MEMBER_HEADER, &member.to_string())
     }
 
     fn stop_with(mut self, signal: Signal) -> Result<bool> {
@@ -123,7 +123,9 @@ async fn faults_need_the_token_and_reach_real_processes_and_links() -> Result<()
     let (console, processes) = (&demo.console, demo.process_ids().await?);
     assert!(!console.address.ends_with(":8080"));
     assert_eq!(http_get(&console.address, "/")?, "index.html");
-    for unauthorized in [Console::new(&console.address), console.with_header(DEMO_TOKEN, "0")] {
+    for unauthorized in
+        [Console::new(&console.address), console.with_header(DEMO_TOKEN_HEADER, "0")]
+    {
         assert!(unauthorized.expect_error(&Fault::Crash(1)).await?.contains("token"));
         assert!(unauthorized.expect_error(&ListKeys::default()).await?.contains("token"));
     }

@@ -2,7 +2,7 @@
 
 use coracle_lessons::homework::file::StudentAnswer;
 use coracle_lessons::homework::split_step_key;
-use coracle_lessons::homework::table::{Cell, Column, Mark, Outcomes, Row, Table};
+use coracle_lessons::homework::table::{Cell, Column, Grade, Outcomes, Row, Table};
 use coracle_web::class;
 use coracle_web::icon::{Icon, icon};
 use coracle_web::strings::grading as strings;
@@ -22,7 +22,7 @@ type OnSelect = Callback<Option<SelectedCell>>;
 pub(crate) fn table(table: &Table, outcomes: &Outcomes, select: &OnSelect) -> Html {
     let graded = || table.rows.iter().filter(|row| row.is_graded());
     let head = |(index, column): (usize, &Column)| {
-        let solved = graded().filter(|row| row.cells[index].mark(outcomes) == Mark::Checked);
+        let solved = graded().filter(|row| row.cells[index].grade(outcomes) == Grade::Checked);
         html! {
             <th scope="col">
                 { task_link(column) }
@@ -31,7 +31,7 @@ pub(crate) fn table(table: &Table, outcomes: &Outcomes, select: &OnSelect) -> Ht
         }
     };
     let cell = |cell: &Cell, selected: SelectedCell| {
-        let mark = cell.mark(outcomes);
+        let mark = cell.grade(outcomes);
         let (summary, flaw) =
             strings::describe_submission(cell, &table.columns[selected.column], outcomes);
         html! {
@@ -100,13 +100,13 @@ fn name_cell(student: &Row, outcomes: &Outcomes) -> Html {
     }
 }
 
-fn mark_icon(mark: Mark) -> Html {
+fn mark_icon(mark: Grade) -> Html {
     let (class, content) = match mark {
-        Mark::Checked => ("is-reached", icon(Icon::Check)),
-        Mark::Failed => ("is-failed", icon(Icon::Close)),
-        Mark::Claimed => ("is-claimed", "?".into()),
-        Mark::NotCheckable => ("is-unknown", icon(Icon::Minus)),
-        Mark::NotDone => ("is-absent", html! {}),
+        Grade::Checked => ("is-reached", icon(Icon::Check)),
+        Grade::Failed => ("is-failed", icon(Icon::Close)),
+        Grade::Claimed => ("is-claimed", "?".into()),
+        Grade::NotCheckable => ("is-unknown", icon(Icon::Minus)),
+        Grade::NotDone => ("is-absent", html! {}),
     };
     html! { <span class={classes!("mark", class)} aria-hidden="true">{ content }</span> }
 }

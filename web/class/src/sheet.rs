@@ -3,7 +3,7 @@
 
 use coracle_lessons::homework::file::{BadFile, StudentAnswer, Submission, TaskWork};
 use coracle_lessons::homework::link::Homework;
-use coracle_lessons::homework::table::{Cell, Column, Mark, Outcomes, SubmittedFile, Table};
+use coracle_lessons::homework::table::{Cell, Column, Grade, Outcomes, SubmittedFile, Table};
 use coracle_lessons::homework::{sanitize_name, split_step_key};
 use coracle_web::class;
 use coracle_web::dom::{self, Listener};
@@ -81,7 +81,7 @@ fn resume(homework: &Homework, file: SubmittedFile) -> Result<String, &'static s
     if !link.is_ok_and(|link| link.seed == homework.seed) {
         return Err(strings::OTHER_FILE);
     }
-    let student = homework.student(&saved.name);
+    let student = homework.student_id(&saved.name);
     for (step_key, work) in
         saved.tasks.iter().filter(|(step_key, _)| homework.tasks.contains(step_key))
     {
@@ -108,9 +108,9 @@ fn confirm(question: &str) -> bool {
 /// latest code.
 fn build_submission(homework: &Homework, name: &str) -> Submission {
     let task = |step_key: &String| {
-        let stored = class::stored_work(homework.student(name), step_key);
+        let stored = class::stored_work(homework.student_id(name), step_key);
         let is_solved = stored.as_ref().is_some_and(|work| work.solved);
-        let draft = class::code_key(homework.student(name), step_key);
+        let draft = class::code_key(homework.student_id(name), step_key);
         let work = match class::stored_code(&draft).filter(|_| !is_solved).map(StudentAnswer::Code)
         {
             None => stored?,
@@ -131,7 +131,7 @@ struct TasksProps {
 
 #[component]
 fn Tasks(TasksProps { homework, name, on_problem }: &TasksProps) -> Html {
-    let student = homework.student(name);
+    let student = homework.student_id(name);
     let can_store = *use_memo(student, |student| class::enrol(*student, homework));
     // Re-render when the student solves a task in another tab, or returns with the browser's Back
     // button.
@@ -153,7 +153,8 @@ fn Tasks(TasksProps { homework, name, on_problem }: &TasksProps) -> Html {
     }
     let outcomes = checks.outcomes.borrow();
     let cells = &table.rows[0].cells;
-    let solved = cells.iter().filter(|cell| student_mark(cell, &outcomes) == Mark::Checked).count();
+    let solved =
+        cells.iter().filter(|cell| student_mark(cell, &outcomes) == Grade::Checked).count();
     let laboratory = class::laboratory_url(homework, student);
     let tasks =
         columns.iter().zip(cells).map(|(column, it)| task(&laboratory, column, it, &outcomes));
@@ -181,12 +182,12 @@ fn needs_retest(cell: &Cell) -> bool {
 
 /// The mark shown to the student. Code is not run again here, because it already passed in its
 /// exercise.
-fn student_mark(cell: &Cell, outcomes: &Outcomes) -> Mark {
-    match cell.mark(outcomes) {
-        Mark::Claimed if needs_retest(cell) => Mark::Failed,
-        Mark::Claimed if cell.work.code().is_some() => Mark::Checked,
-        Mark::Claimed if cell.check.is_none() || cell.outcome(outcomes).is_some() => Mark::Failed,
-        Mark::NotCheckable => Mark::Failed,
+fn student_mark(cell: &Cell, outcomes: &Outcomes) -> Grade {
+    match cell.grade(outcomes) {
+        Grade::Claimed if needs_retest(cell) => Grade::Failed,
+        Grade::Claimed if cell.work.code().is_some() => Grade::Checked,
+        Grade::Claimed if cell.check.is_none() || cell.outcome(outcomes).is_some() => Grade::Failed,
+        Grade::NotCheckable => Grade::Failed,
         mark => mark,
     }
 }
@@ -199,11 +200,11 @@ fn task(laboratory: &str, column: &Column, cell: &Cell, outcomes: &Outcomes) -> 
     let mark = student_mark(cell, outcomes);
     let label = match mark {
         _ if needs_retest(cell) => strings::TEST_AGAIN,
-        Mark::Checked => strings::SOLVED,
-        Mark::Claimed => strings::CHECKING,
-        Mark::NotDone => strings::OPEN,
-        Mark::Failed if cell.work.is_failed_attempt() => strings::UNFINISHED,
-        Mark::Failed | Mark::NotCheckable => strings::AGAIN,
+        Grade::Checked => strings::SOLVED,
+        Grade::Claimed => strings::CHECKING,
+        Grade::NotDone => strings::OPEN,
+        Grade::Failed if cell.work.is_failed_attempt() => strings::UNFINISHED,
+        Grade::Failed | Grade::NotCheckable => strings::AGAIN,
     };
     html! {
         <li>
@@ -212,7 +213,7 @@ fn task(laboratory: &str, column: &Column, cell: &Cell, outcomes: &Outcomes) -> 
             <p class="faint">{ strings::kind(task) }</p>
             if needs_retest(cell) {
                 <p>{ strings::OTHER_RELEASE }</p>
-            } else if mark == Mark::Failed {
+            } else if mark == Grade::Failed {
                 <p>{ grading::reason(cell, outcomes) }</p>
             }
         </li>

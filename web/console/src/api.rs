@@ -5,7 +5,9 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use coracle_api::console::{DEMO_MEMBER, DEMO_TOKEN, ErrorResponse, GetCluster, GetSession, Route};
+use coracle_api::console::{
+    DEMO_MEMBER_HEADER, DEMO_TOKEN_HEADER, ErrorResponse, GetCluster, GetSession, Route,
+};
 use coracle_api::error::Error as StoreError;
 use coracle_lab::protocol::NodeNumber;
 use coracle_web::dom::{self, url};
@@ -90,7 +92,7 @@ impl Api {
     /// Creates the client. `on_token` is called whenever a token changes.
     pub(crate) fn new(on_token: Callback<()>) -> Api {
         let api = Api(Rc::new(Inner {
-            demo_token: RefCell::new(dom::stored_in_tab(DEMO_TOKEN)),
+            demo_token: RefCell::new(dom::stored_in_tab(DEMO_TOKEN_HEADER)),
             user_token: RefCell::new(dom::stored_in_tab(USER_TOKEN_KEY)),
             polling: RefCell::default(),
             on_token,
@@ -103,7 +105,7 @@ impl Api {
     pub(crate) fn take_demo_token(&self) -> bool {
         let fragment = url::fragment();
         let Some(token) = fragment.strip_prefix("#token=") else { return false };
-        dom::store_in_tab(DEMO_TOKEN, Some(token));
+        dom::store_in_tab(DEMO_TOKEN_HEADER, Some(token));
         self.0.demo_token.replace(Some(token.to_owned()));
         url::replace("");
         true
@@ -139,8 +141,8 @@ impl Api {
         let token = self.0.user_token.borrow().clone();
         let headers = [
             ("Authorization", token.clone()),
-            (DEMO_TOKEN, self.0.demo_token.borrow().clone()),
-            (DEMO_MEMBER, member.map(|member| member.to_string())),
+            (DEMO_TOKEN_HEADER, self.0.demo_token.borrow().clone()),
+            (DEMO_MEMBER_HEADER, member.map(|member| member.to_string())),
         ];
         let headers: Vec<_> = headers.into_iter().filter_map(|it| Some((it.0, it.1?))).collect();
         let is_state = [GetCluster::NAME, GetSession::NAME].contains(&route);

@@ -223,7 +223,7 @@ fn next_lesson(entry: &Entry) -> Html {
 
 #[cfg(test)]
 mod tests {
-    use coracle_lessons::lesson::plain;
+    use coracle_lessons::lesson::plain_text;
 
     use super::*;
 
@@ -232,7 +232,7 @@ mod tests {
         let words = |text: &str| Text::Plain(text.into());
         let code = Text::Element("code".into(), vec![words("a. b")]);
         let (claim, reason) = split_sentence(&[code.clone(), words(" is a key. So is "), code]);
-        assert_eq!([plain(&claim), plain(&reason)], ["a. b is a key.", " So is a. b"]);
+        assert_eq!([plain_text(&claim), plain_text(&reason)], ["a. b is a key.", " So is a. b"]);
         assert_eq!(split_sentence(&[words("One.")]), (vec![words("One.")], Vec::new()));
     }
 }

@@ -63,16 +63,16 @@ fn advice(open: &OpenLesson, goal: usize) -> Html {
     let (task, progress) = (open.task(), &open.progress);
     let advice = progress.advice.and_then(|index| task.advice.get(index));
     let goal = goal.checked_sub(1).and_then(|index| task.goals.get(index));
-    let missing = match (advice, &progress.shortfall, goal) {
+    let missing = match (advice, &progress.mismatch_reason, goal) {
         (Some(advice), ..) => texts(&advice.say, open),
-        _ if progress.last_attempt.is_none() || task.challenge.is_some() => return html! {},
+        _ if progress.attempt_description.is_none() || task.challenge.is_some() => return html! {},
         (_, Some(sentence), _) => sentence.clone().into(),
         (.., Some(goal)) => html! { <>{ strings::STILL_OPEN }{ texts(&goal.say, open) }</> },
         _ => return html! {},
     };
     html! {
         <p class="advice" data-testid="advice">
-            if let Some(did) = &progress.last_attempt { { did }{ " " } }
+            if let Some(did) = &progress.attempt_description { { did }{ " " } }
             { missing }
         </p>
     }

@@ -91,7 +91,7 @@ fn started_homework(step_key: &str) -> Option<Homework> {
     let links = names.filter(|name| name.starts_with(KEY_PREFIX) && name.ends_with(' '));
     let mut started = links.filter_map(|name| Homework::from_link(&dom::stored(&name)?).ok());
     started.find(|homework| {
-        let is_open = |name: String| !has_solved(homework.student(&name), step_key);
+        let is_open = |name: String| !has_solved(homework.student_id(&name), step_key);
         homework.tasks.iter().any(|it| it == step_key) && stored_name(homework).is_some_and(is_open)
     })
 }
@@ -129,7 +129,7 @@ pub(super) fn has_solved(student: StudentId, step_key: &str) -> bool {
 /// The student whose work is being recorded, if any.
 pub(super) fn student() -> Option<StudentId> {
     match HomeworkOrigin::get() {
-        HomeworkOrigin::WithStudent { homework, name } => Some(homework.student(&name)),
+        HomeworkOrigin::WithStudent { homework, name } => Some(homework.student_id(&name)),
         HomeworkOrigin::None | HomeworkOrigin::Unknown | HomeworkOrigin::NoStudent(_) => None,
     }
 }

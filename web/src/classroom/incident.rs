@@ -4,7 +4,7 @@
 use std::rc::Rc;
 
 use coracle_lab::protocol::{ClientStatus, ClientView, Condition, Lab};
-use coracle_lessons::play::VARIANTS;
+use coracle_lessons::play::VARIANT_COUNT;
 use yew::prelude::*;
 
 use super::actions::use_classroom;
@@ -30,7 +30,7 @@ pub(super) fn seed(open: &OpenLesson, run: Option<&str>) -> u64 {
     let fragment = dom::url::fragment();
     let given = fragment.split('&').find_map(|part| part.strip_prefix("seed=")?.parse().ok());
     let given = super::homework::student().map(|it| it.variant(&open.step_key())).or(given);
-    given.unwrap_or_else(|| 1 + (js_sys::Math::random() * VARIANTS as f64) as u64)
+    given.unwrap_or_else(|| 1 + (js_sys::Math::random() * VARIANT_COUNT as f64) as u64)
 }
 
 /// What an operator sees first: whether the applications work, and their latest output.

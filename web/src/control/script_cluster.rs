@@ -171,7 +171,9 @@ impl Laboratory for ScriptCluster {
         match self.pace.get() {
             Pace::Full => self.play(millis, None).await,
             Pace::FixedDuration(real) => self.play(millis, Some(f64::from(millis) / real)).await,
-            Pace::Scenario => self.play_scenario(millis, story::scenario_rate(millis)).await,
+            Pace::Scenario => {
+                self.play_scenario(millis, story::scenario_playback_speed(millis)).await
+            }
         }
     }
 
@@ -206,7 +208,7 @@ impl Terminal for ScriptCluster {
         }
     }
 
-    fn runs(&self) -> Vec<TypedCommand> {
+    fn executed_commands(&self) -> Vec<TypedCommand> {
         commands_after(&self.director.store.read().runs, 0)
     }
 }

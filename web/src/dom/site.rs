@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 
-use coracle_api::console::DEMO_TOKEN;
+use coracle_api::console::DEMO_TOKEN_HEADER;
 use js_sys::{Function, Promise, Reflect};
 use serde::Deserialize;
 use serde_json::json;
@@ -27,7 +27,7 @@ pub(crate) fn is_embedded() -> bool {
 
 /// Whether this tab has opened the console of `coracle demo`.
 pub fn is_in_demo() -> bool {
-    stored_in_tab(DEMO_TOKEN).is_some()
+    stored_in_tab(DEMO_TOKEN_HEADER).is_some()
 }
 
 /// The hash of the site's files (`xtask/src/offline.rs`).

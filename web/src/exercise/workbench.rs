@@ -1,6 +1,6 @@
 //! The editor of an exercise, the button that tests its code, and the verdict.
 
-use coracle_lessons::exercise::{Exercise, RUNS, Verdict};
+use coracle_lessons::exercise::{Exercise, TEST_RUNS, Verdict};
 use futures_util::future::{AbortHandle, abortable};
 use wasm_bindgen::closure::Closure;
 use yew::prelude::*;
@@ -252,7 +252,7 @@ impl Workbench {
                 </p>
                 if let TestState::Running(RunningTest { passed, .. }) = self.test {
                     <p class="exercise-progress faint">
-                        <progress max={RUNS.to_string()} value={passed.to_string()}
+                        <progress max={TEST_RUNS.to_string()} value={passed.to_string()}
                             aria-label={strings::TESTING} />
                         { strings::run(passed + 1) }
                     </p>

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::slice;
 
-use coracle_lessons::lesson::{Text, plain};
+use coracle_lessons::lesson::{Text, plain_text};
 use yew::prelude::*;
 
 use super::scenarios::play;
@@ -74,11 +74,13 @@ pub(crate) fn GuidePanel() -> Html {
 fn paragraph(text: &Text) -> Html {
     match text {
         Text::Plain(text) => with_tooltips(text),
-        Text::Element(tag, parts) if tag == "code" => html! { <code>{ plain(parts) }</code> },
+        Text::Element(tag, parts) if tag == "code" => html! { <code>{ plain_text(parts) }</code> },
         Text::Element(tag, parts) => html! {
             <@{tag.clone()}>{ for parts.iter().map(paragraph) }</@>
         },
-        Text::Link(..) | Text::Image(..) | Text::Buttons(_) => plain(slice::from_ref(text)).into(),
+        Text::Link(..) | Text::Image(..) | Text::Buttons(_) => {
+            plain_text(slice::from_ref(text)).into()
+        }
     }
 }
 

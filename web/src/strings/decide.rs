@@ -147,13 +147,13 @@ pub fn paper_reference(rule: Rule) -> String {
     let place = match rule {
         StaleCandidate => "RequestVote, receiver's rule 1 (§5.1)",
         HasVoted => "RequestVote, receiver's rule 2 (§5.2)",
-        OlderLastTerm | ShorterLog | NewerLastTerm | LongEnough => {
+        OlderLastTerm | ShorterLog | NewerLastTerm | LogAtLeastAsLong => {
             "RequestVote, receiver's rule 2 (§5.4.1)"
         }
         StaleLeader => "AppendEntries, receiver's rule 1 (§5.1)",
-        NoPrevious | OtherPrevious => "AppendEntries, receiver's rule 2 (§5.3)",
-        Replaces => "AppendEntries, receiver's rule 3 (§5.3)",
-        Appends | NothingNew => "AppendEntries, receiver's rule 4",
+        PrevEntryMissing | PrevTermMismatch => "AppendEntries, receiver's rule 2 (§5.3)",
+        ReplacesConflicting => "AppendEntries, receiver's rule 3 (§5.3)",
+        AppendsNewEntries | NoNewEntries => "AppendEntries, receiver's rule 4",
         Majority | NoMajority => "the last rule for leaders (§5.3)",
         EarlierTerm => "the last rule for leaders (§5.4.2)",
     };
@@ -205,20 +205,22 @@ fn vote_reason(situation: &Situation, theirs: Entry) -> String {
 fn append_reason(situation: &Situation, Entry { index, term }: Entry) -> String {
     let matches = format!("Your entry {index} has term {term}, as the leader expects.");
     match situation.rule() {
-        Rule::NoPrevious => {
+        Rule::PrevEntryMissing => {
             format!("You have no entry {index}. The leader has to try an earlier index.")
         }
-        Rule::OtherPrevious => format!(
+        Rule::PrevTermMismatch => format!(
             "Your entry {index} has term {}, and the leader's has term {term}. The leader has to \
              try an earlier index. Coracle truncates its log at that entry immediately; in the \
              paper, a node does so when the leader's entries arrive.",
             situation.node.log.term(index).unwrap_or(0)
         ),
-        Rule::Replaces => format!(
+        Rule::ReplacesConflicting => format!(
             "{matches} A later one conflicts with the leader's, so you truncate your log there \
              and append the leader's entries."
         ),
-        Rule::Appends => format!("{matches} You append the entries that you are missing."),
+        Rule::AppendsNewEntries => {
+            format!("{matches} You append the entries that you are missing.")
+        }
         _ => format!("{matches} The message has no new entries, so your log stays the same."),
     }
 }

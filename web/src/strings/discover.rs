@@ -1,7 +1,7 @@
 //! The strings for discovery steps.
 
 use coracle_lessons::discover::election::SPLIT_VOTES_GOAL;
-use coracle_lessons::discover::majorities::CLUSTERS;
+use coracle_lessons::discover::majorities::CLUSTER_SIZES;
 use coracle_lessons::lesson::Discovery;
 
 pub(crate) fn goals(discovery: Discovery) -> [String; 2] {
@@ -15,9 +15,9 @@ pub(crate) fn goals(discovery: Discovery) -> [String; 2] {
         Discovery::Majorities => [
             format!(
                 "With {} nodes, find the smallest size at which the groups must overlap.",
-                CLUSTERS[0]
+                CLUSTER_SIZES[0]
             ),
-            format!("Do the same with {} nodes.", CLUSTERS[1]),
+            format!("Do the same with {} nodes.", CLUSTER_SIZES[1]),
         ],
     }
 }
@@ -158,7 +158,7 @@ pub(crate) mod timeouts {
 
 pub(crate) mod majorities {
     use coracle_lab::protocol::NodeNumber;
-    use coracle_lessons::discover::majorities::{Puzzle, Side, Verdict};
+    use coracle_lessons::discover::majorities::{GroupId, Puzzle, Verdict};
 
     use crate::strings::{capitalize, nodes, plural};
 
@@ -173,29 +173,31 @@ pub(crate) mod majorities {
     }
 
     pub(crate) fn heading(puzzle: &Puzzle) -> String {
-        format!("Two groups of {}, out of {} nodes", puzzle.size, puzzle.nodes)
+        format!("Two groups of {}, out of {} nodes", puzzle.group_size, puzzle.cluster_size)
     }
 
-    pub(crate) fn letter(side: Side) -> &'static str {
-        if side == Side::A { "A" } else { "B" }
+    pub(crate) fn letter(side: GroupId) -> &'static str {
+        if side == GroupId::A { "A" } else { "B" }
     }
 
-    pub(crate) fn group(side: Side) -> String {
+    pub(crate) fn group(side: GroupId) -> String {
         format!("Group {}", letter(side))
     }
 
-    pub(crate) fn picked(puzzle: &Puzzle, side: Side) -> String {
-        format!(" {} of {}", puzzle.group(side).len(), puzzle.size)
+    pub(crate) fn picked(puzzle: &Puzzle, side: GroupId) -> String {
+        format!(" {} of {}", puzzle.group(side).len(), puzzle.group_size)
     }
 
-    pub(crate) fn toggle_label(side: Side, node: NodeNumber) -> String {
+    pub(crate) fn toggle_label(side: GroupId, node: NodeNumber) -> String {
         format!("Node {node} in group {}", letter(side))
     }
 
     pub(crate) fn overlap(puzzle: &Puzzle) -> String {
-        let shared = Vec::from_iter(puzzle.shared());
+        let shared = Vec::from_iter(puzzle.overlap());
         match shared.len() {
-            _ if !puzzle.is_full() => format!("Pick {} for each group.", cluster(puzzle.size)),
+            _ if !puzzle.is_full() => {
+                format!("Pick {} for each group.", cluster(puzzle.group_size))
+            }
             0 => "No overlap: each group could elect its own leader in the same term.".to_owned(),
             1 => format!("Node {} is in both groups, but can vote for only one leader.", shared[0]),
             _ => {
@@ -225,7 +227,7 @@ pub(crate) mod majorities {
     }
 
     pub(crate) fn verdict(puzzle: &Puzzle, verdict: Verdict) -> String {
-        let Puzzle { nodes, size, .. } = *puzzle;
+        let Puzzle { cluster_size: nodes, group_size: size, .. } = *puzzle;
         match verdict {
             Verdict::TooSmall => format!("Too small: these two groups of {size} share no node."),
             Verdict::TooLarge => {

@@ -1,6 +1,6 @@
 //! The labels and sentences of programming exercises.
 
-use coracle_lessons::exercise::{Failure, Fault, RUNS, Verdict};
+use coracle_lessons::exercise::{Failure, Fault, TEST_RUNS, Verdict};
 
 pub(crate) const REFERENCE: &str = "Reference";
 pub(crate) const SOLVED: &str = "✓ Solved";
@@ -48,13 +48,13 @@ pub(crate) fn test_plan(faults: &[Fault]) -> String {
         _ => faults.iter().map(name).collect::<Vec<_>>().join(", "),
     };
     format!(
-        "A test has {RUNS} runs. In each, two or three copies of your code use three real nodes at \
+        "A test has {TEST_RUNS} runs. In each, two or three copies of your code use three real nodes at \
          the same time. Faults: {faults}."
     )
 }
 
 pub(crate) fn run(number: u32) -> String {
-    format!("Run {number} of {RUNS}")
+    format!("Run {number} of {TEST_RUNS}")
 }
 
 /// The label of the run that a verdict's diagram shows.

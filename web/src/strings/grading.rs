@@ -2,8 +2,8 @@
 
 use coracle_lessons::homework::file::{BadArchive, BadFile, SkipReason, StudentAnswer};
 use coracle_lessons::homework::replay::ReplayVerdict;
-use coracle_lessons::homework::table::{Cell, Column, Mark, Outcomes, Remark, Row, Table};
-use coracle_lessons::lesson::plain;
+use coracle_lessons::homework::table::{Cell, Column, Grade, Outcomes, Remark, Row, Table};
+use coracle_lessons::lesson::plain_text;
 
 use super::{plural, submission};
 
@@ -98,36 +98,36 @@ pub fn solved(solved: usize, all: usize) -> String {
     format!("{solved} of {all} solved")
 }
 
-pub const LEGEND: [Mark; 5] =
-    [Mark::Checked, Mark::Failed, Mark::Claimed, Mark::NotCheckable, Mark::NotDone];
+pub const LEGEND: [Grade; 5] =
+    [Grade::Checked, Grade::Failed, Grade::Claimed, Grade::NotCheckable, Grade::NotDone];
 
 /// The name of a mark in the UI.
-pub fn verdict(mark: Mark) -> &'static str {
+pub fn verdict(mark: Grade) -> &'static str {
     match mark {
-        Mark::Checked => "solved",
-        Mark::Claimed => "unverified",
-        Mark::NotDone => "not attempted",
-        Mark::Failed | Mark::NotCheckable => self::mark(mark),
+        Grade::Checked => "solved",
+        Grade::Claimed => "unverified",
+        Grade::NotDone => "not attempted",
+        Grade::Failed | Grade::NotCheckable => self::mark(mark),
     }
 }
 
 /// The name of a cell's mark. Code that never passed counts as an attempt, even before it is run
 /// here.
 pub fn verdict_of(cell: &Cell, outcomes: &Outcomes) -> &'static str {
-    match cell.mark(outcomes) {
-        Mark::NotDone if cell.check.is_some() || cell.work.prediction.is_some() => "unfinished",
+    match cell.grade(outcomes) {
+        Grade::NotDone if cell.check.is_some() || cell.work.prediction.is_some() => "unfinished",
         mark => verdict(mark),
     }
 }
 
 /// The name of a mark in the CSV file, which teachers' spreadsheets depend on.
-pub fn mark(mark: Mark) -> &'static str {
+pub fn mark(mark: Grade) -> &'static str {
     match mark {
-        Mark::Checked => "checked",
-        Mark::Failed => "failed",
-        Mark::Claimed => "claimed",
-        Mark::NotCheckable => "not checkable",
-        Mark::NotDone => "not done",
+        Grade::Checked => "checked",
+        Grade::Failed => "failed",
+        Grade::Claimed => "claimed",
+        Grade::NotCheckable => "not checkable",
+        Grade::NotDone => "not done",
     }
 }
 
@@ -210,7 +210,7 @@ pub fn describe_submission(
         (Some(StudentAnswer::Run(_)), Some(outcome)) if outcome.run.is_some() => {
             submission::describe_run(outcome)
         }
-        _ if cell.mark(outcomes) == Mark::NotDone && cell.check.is_none() => {
+        _ if cell.grade(outcomes) == Grade::NotDone && cell.check.is_none() => {
             let did = cell.work.prediction.map_or("Not attempted.", |_| "Made only a prediction.");
             return (did.to_owned(), None);
         }
@@ -244,8 +244,12 @@ pub fn summary(cell: &Cell, outcomes: &Outcomes) -> String {
 /// Describes the student's prediction.
 pub fn predicted(cell: &Cell, column: &Column) -> Option<String> {
     let question = column.task.as_ref()?.predict.as_ref()?;
-    let choice = plain(question.choices.get(cell.work.prediction?)?);
-    Some(format!("{} Predicted: “{choice}” ({}).", plain(&question.question), prediction(cell)?))
+    let choice = plain_text(question.choices.get(cell.work.prediction?)?);
+    Some(format!(
+        "{} Predicted: “{choice}” ({}).",
+        plain_text(&question.question),
+        prediction(cell)?
+    ))
 }
 
 pub fn equal_code(names: &[&str]) -> String {
@@ -277,7 +281,7 @@ pub fn spreadsheet(table: &Table, outcomes: &Outcomes) -> Vec<Vec<String>> {
     let number = |number: Option<usize>| number.map(|it| it.to_string()).unwrap_or_default();
     let cell = |cell: &Cell| {
         [
-            mark(cell.mark(outcomes)).to_owned(),
+            mark(cell.grade(outcomes)).to_owned(),
             prediction(cell).unwrap_or_default().to_owned(),
             number(cell.move_count(outcomes)),
             number(cell.code_group),

@@ -241,7 +241,7 @@ impl LongResponse {
             length,
             key_count,
             reservation,
-            eviction_error: Error::read_too_slowly,
+            eviction_error: Error::client_too_slow,
         }
     }
 
@@ -262,7 +262,7 @@ impl LongResponse {
         let encoder = unsent.as_mut().ok_or_else(self.eviction_error)?;
         let piece = match encoder.next_piece() {
             Err(_) if encoder.view.as_ref().is_some_and(BackendView::is_revoked) => {
-                return Err(Error::read_too_slowly());
+                return Err(Error::client_too_slow());
             }
             piece => self.failure_policy.or_stop(piece)?,
         };

@@ -389,7 +389,7 @@ async fn send_export(
             }
             Err(fatal) => {
                 let error = match view.is_revoked() {
-                    true => Error::read_too_slowly(),
+                    true => Error::client_too_slow(),
                     false if fatal.corruption().is_some() => failure_policy.report(fatal),
                     false => Error::Other(Code::Internal, fatal.to_string()),
                 };

@@ -205,7 +205,7 @@ fn long_response_waits_for_memory_budget_and_evicts_a_stalled_one() {
     assert!(cluster.executor.now() - begin < Duration::from_secs(1), "these do not wait");
     let waiting = start_long_range(&cluster, sorted());
     assert!(cluster.executor.now() - begin >= crate::limits::RESPONSE_STALL_TIMEOUT);
-    assert_eq!(decode_chunks::<pb::RangeResponse>(stalled).err(), Some(Error::read_too_slowly()));
+    assert_eq!(decode_chunks::<pb::RangeResponse>(stalled).err(), Some(Error::client_too_slow()));
     let [mut waiting, page, plain] =
         [waiting, page, plain].map(|long| decode_chunks::<pb::RangeResponse>(long).unwrap().kvs);
     assert!(waiting.len() == 3_000 && page == waiting[..300]);

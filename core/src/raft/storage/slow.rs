@@ -42,7 +42,7 @@ impl SlowApplyLogger {
         // it.
         if let Err(error) = outcome
             && !succeeded(outcome)
-            && crate::error::denial(error.message()).is_none()
+            && crate::error::from_auth_message(error.message()).is_none()
         {
             let took = format!("{took:?}");
             crate::log!(warn, took, request, %error, "failed to apply request");

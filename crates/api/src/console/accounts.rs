@@ -4,8 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use super::Data;
 
-/// Lists the users and roles whose names contain `text`. A caller without the role `root` gets only
-/// its own.
+/// Lists the users and roles whose names contain `text`. A caller without the `root` role gets only
+/// its own user and roles.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ListAccounts {
@@ -31,12 +31,13 @@ pub struct Grant {
     pub range_end: Data,
 }
 
-/// One RPC that changes a user, a role or a lease. The response has the ID of a new lease. IDs are
-/// hexadecimal text, as etcdctl prints them.
+/// One RPC that changes a user, a role or a lease. The response has the ID of a new lease. Lease
+/// IDs are hexadecimal strings, as etcdctl prints them.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AdminRequest {
-    /// With an empty password, the user needs a client certificate.
+    /// Adds a user. With an empty password, the user can authenticate only with a client
+    /// certificate.
     AddUser {
         user: String,
         password: String,

@@ -17,7 +17,7 @@ pub const CLUSTER_RPC: &str = "/coraclepb.Console/Cluster";
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct MemberResponses<T> {
     pub now_ms: u64,
-    /// Whether other callers are left out, because the user lacks the role root.
+    /// Whether data about other callers is omitted, because the user lacks the `root` role.
     pub is_restricted: bool,
     pub members: Vec<MemberResponse<T>>,
 }
@@ -81,7 +81,8 @@ pub struct Sample {
     pub node_wait_us: u64,
     /// Round-trip times, by peer ID in hexadecimal.
     pub round_trips: Vec<(String, Timing)>,
-    /// This and the remaining fields are maximums over the interval.
+    /// The highest latency, in microseconds. Like the remaining fields, it is a maximum over the
+    /// interval.
     pub longest_us: u64,
     pub lag: u64,
     pub size: u64,
@@ -165,8 +166,8 @@ impl Sample {
 pub struct TimelineEvent {
     pub at_ms: u64,
     pub kind: TimelineEventKind,
-    /// A complete sentence that names no keys or users. All members use the same text for a
-    /// cluster-wide event.
+    /// The event's description: a complete sentence that names no keys or users. All members use
+    /// the same text for a cluster-wide event.
     pub text: EventMessage,
     pub deletion: Option<Deletion>,
     /// For a start event, whether it follows a crash or a kill.
@@ -186,8 +187,8 @@ pub enum TimelineEventKind {
     Compaction,
     Deletion,
     Backup,
-    /// Another action in the member's journal, or a kind that only a later release knows. Its name
-    /// is stored and passed on unchanged.
+    /// Any other action in the member's journal, or a kind added in a later release. Its name is
+    /// stored and forwarded unchanged.
     Other(String),
 }
 
@@ -280,7 +281,8 @@ pub enum Grouping {
     User,
     Certificate,
     Address,
-    /// Callers are not grouped. Also the fallback for a grouping that only a later release knows.
+    /// No grouping: each caller is listed separately. Also the fallback for a grouping added in a
+    /// later release.
     #[default]
     #[serde(rename = "", other)]
     Each,
@@ -289,7 +291,7 @@ pub enum Grouping {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Clients {
-    /// The period covered by the counts, which consists of whole intervals.
+    /// The start of the period covered by the counts, which is aligned to whole intervals.
     pub from_ms: u64,
     pub until_ms: u64,
     /// The busiest callers.
@@ -348,8 +350,8 @@ pub struct WatchInfo {
     /// The watched key, or the common prefix of the watched range.
     pub key: Data,
     pub is_range: bool,
-    /// Bytes sent on the whole watch stream. `behind_seconds` is also per stream, and is 0 unless
-    /// the client reads too slowly.
+    /// Bytes sent on the whole watch stream. Like this field, `behind_seconds` is per stream; it is
+    /// 0 unless the client reads too slowly.
     pub sent_bytes: u64,
     pub behind_seconds: u64,
 }
@@ -378,7 +380,7 @@ pub struct RecentActivity {
     pub growth: u64,
     pub cores: u64,
     pub round_trips: Vec<RoundTrip>,
-    /// The period of the next three fields, which is about half a minute.
+    /// The window that `writes`, `writers` and `listers` cover, about half a minute.
     pub load_ms: u64,
     pub writes: u64,
     pub writers: Vec<CallerLoad>,
@@ -395,7 +397,8 @@ pub struct RecentActivity {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct LastMinuteStats {
-    /// WAL fsyncs above 512 ms, and backend commits above 256 ms.
+    /// The share of WAL fsyncs above 512 ms. `long_commits` is the share of backend commits above
+    /// 256 ms.
     pub long_syncs: Fraction,
     pub long_commits: Fraction,
     /// Writes that were not applied within the request timeout.
@@ -431,7 +434,7 @@ pub struct FailedCalls {
 pub struct GrowthRate {
     /// The length of the period, up to an hour.
     pub seconds: u64,
-    /// The growth rate in the slower half of the period.
+    /// The lower of the growth rates in the two halves of the period.
     pub bytes_per_second: u64,
 }
 

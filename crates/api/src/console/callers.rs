@@ -12,9 +12,9 @@ use super::CallerId;
 pub const CALLERS_RPC: &str = "/coraclepb.Console/Callers";
 pub const DISCONNECT_RPC: &str = "/coraclepb.Console/Disconnect";
 
-/// A connection with this many watchers may be leaking them. Healthy clients have up to a few
-/// hundred.
-pub const CROWDED_CONNECTION_WATCHERS: u64 = 1_000;
+/// The number of watchers on one connection that suggests a watcher leak. Healthy clients have up
+/// to a few hundred.
+pub const WATCHER_LEAK_THRESHOLD: u64 = 1_000;
 
 /// Requests the callers of all members. A user without the root role sees only itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,8 +32,9 @@ pub struct Callers {
     pub callers: Vec<CallerState>,
     /// How many callers are left out.
     pub omitted: u64,
-    /// The number of open client connections, and the number of slots that the open-file limit
-    /// allows. A few more are accepted from callers that have almost none.
+    /// The number of open client connections; `connection_places` is the number of slots that the
+    /// open-file limit allows. A few more connections are accepted from callers that hold almost
+    /// none.
     pub connections: u64,
     pub connection_places: u64,
     /// The state of the limits file; `None` without `--limits-file`.
@@ -44,16 +45,16 @@ pub struct Callers {
 #[serde(default)]
 pub struct CallerState {
     pub who: CallerId,
-    /// Open connections. A connection counts for each user that has made a call on it, or else for
-    /// its address.
+    /// Open connections. A connection is attributed to each user that has made a call on it or,
+    /// without a user, to its address.
     pub connections: u64,
     pub watchers: u64,
-    /// Watchers on connections that have [`CROWDED_CONNECTION_WATCHERS`] or more. `None` from
-    /// release 0.4.0.
+    /// Watchers on connections that have [`WATCHER_LEAK_THRESHOLD`] or more. `None` if the member
+    /// runs release 0.4.0.
     pub crowded_watchers: Option<u64>,
     /// Live leases that the caller has granted through this member since the member started.
     pub leases: u64,
-    /// Calls that are waiting in the fair queue or for a limit.
+    /// Calls that are waiting in the fair queue or are delayed by a limit.
     pub waiting: u64,
     /// The window, 30 to 60 seconds, that the following counts cover.
     pub recent_ms: u64,

@@ -30,7 +30,7 @@ pub struct Cluster {
     pub members: Vec<Member>,
     /// The demo's links that have a fault.
     pub links: Vec<Link>,
-    /// Whether other callers are left out, because the user lacks the role root.
+    /// Whether data about other callers is omitted, because the user lacks the `root` role.
     #[serde(default)]
     pub is_restricted: bool,
 }
@@ -126,7 +126,8 @@ pub struct Report {
     pub tail: Vec<Entry>,
     /// The peers to which the member has no connection, or whose connection delivers no responses.
     pub unreachable: Vec<u64>,
-    /// The member's contact with each peer. Empty from releases before 0.4.0.
+    /// The state of the member's communication with each peer. Empty if the member runs a release
+    /// before 0.4.0.
     pub contacts: Vec<PeerContact>,
     /// The cluster's alarms: the member that has raised one, and `NOSPACE` or `CORRUPT`.
     pub alarms: Vec<(u64, String)>,
@@ -136,8 +137,8 @@ pub struct Report {
     /// The member's `--join` URLs that point to another cluster.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub foreign_join_urls: Vec<String>,
-    /// What the operator should do next, while the member has ignored `--force-new-cluster` and has
-    /// no leader.
+    /// Advice for the operator, set while the member has no leader after it has ignored
+    /// `--force-new-cluster`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ignored_force: Option<String>,
     pub dry_runs: RecoveryDryRuns,
@@ -157,7 +158,7 @@ pub struct Report {
     pub leader_changes: u64,
     /// `None` if the member keeps no activity history.
     pub recent: Option<RecentActivity>,
-    /// The member's top callers. `None` from releases before 0.4.0.
+    /// The member's top callers. `None` if the member runs a release before 0.4.0.
     pub callers: Option<Callers>,
     pub disk: Disk,
     /// The latest requests that took longer than `--warning-unary-request-duration`, the newest
@@ -197,7 +198,8 @@ pub struct Divergence {
     pub since_ms: u64,
     /// The evidence for the divergence, such as "their clusters began separately".
     pub evidence: String,
-    /// The other members that agree with the reporting one, and whether they were a majority.
+    /// The other members that agree with the reporting one. `is_outvoted` is set if they form a
+    /// majority with it.
     pub agreeing: Vec<u64>,
     pub is_outvoted: bool,
 }
@@ -206,7 +208,8 @@ pub struct Divergence {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Backup {
-    /// The age of the oldest write that is not backed up, and `--backup-max-lag`.
+    /// The backup lag: the age of the oldest write that is not backed up. `max_lag_ms` is
+    /// `--backup-max-lag`.
     pub lag_ms: u64,
     pub max_lag_ms: u64,
     /// The last revision that is backed up; 0 before the first snapshot.
@@ -227,8 +230,8 @@ pub struct Backup {
     pub sharers: Vec<String>,
     /// The generation that this cluster abandoned because a clone of the cluster also wrote to it.
     pub forked: Option<String>,
-    /// How many files of the generation are lost although retention requires them, and a
-    /// description of the first loss.
+    /// The number of lost backup files that the retention period still requires. `loss` describes
+    /// the first loss.
     pub lost_files: u64,
     pub loss: Option<String>,
     /// This member's `--backup-retention`. `None` without `--backup-to`, and before 0.5.0.
@@ -244,7 +247,7 @@ pub struct SelfHealingEvent {
     /// Milliseconds since the Unix epoch.
     pub at_ms: u64,
     pub follows_damage: bool,
-    /// What the member did, as a sentence without its subject.
+    /// What the member did, phrased as a sentence without a subject.
     pub text: EventMessage,
 }
 
@@ -271,7 +274,7 @@ pub struct Disk {
     /// The percentage of the stored bytes that a compaction would discard. Only the member that
     /// received the request estimates it, and only near the quota.
     pub history_percent: Option<u64>,
-    /// Whether auto-compaction is enabled; `None` from releases before 0.4.0.
+    /// Whether auto-compaction is enabled; `None` if the member runs a release before 0.4.0.
     pub auto_compaction: Option<bool>,
     pub quota: Option<u64>,
     pub free: Option<u64>,
@@ -308,7 +311,7 @@ pub struct Certificate {
     pub flag: String,
     /// The expiry time, in seconds since 1970.
     pub expires: i64,
-    /// The start of the validity period; 0 from releases before 0.4.0.
+    /// The start of the validity period; 0 if the member runs a release before 0.4.0.
     pub begins: i64,
 }
 
@@ -349,7 +352,7 @@ pub enum Fault {
     /// Pauses the member with `SIGSTOP`.
     Pause(u8),
     Resume(u8),
-    /// Cuts all links of the member.
+    /// Partitions the member from all other members.
     Isolate(u8),
     Cut(u8, u8),
     /// Delays each direction by this number of milliseconds.

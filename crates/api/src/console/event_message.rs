@@ -1,12 +1,12 @@
-//! What a member did and why, with the cause kept apart because only administrators may see it.
+//! A member's action and its cause, stored separately because only administrators see the cause.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// Part of the wire format, so it must not be reworded: releases up to 0.5.0 redact what follows
-/// it, also in the reports of newer members, and it is the only marker of a cause in their reports
-/// and stored activity histories.
+/// Separates the action from the cause. It is part of the wire format and must not be reworded:
+/// releases up to 0.5.0 redact the text after it, even in reports from newer members, and it is the
+/// only marker of a cause in their own reports and stored activity histories.
 const SEPARATOR: &str = " because ";
 
 /// A description of a member's action and its cause. Serialized as one JSON string, in the same
@@ -26,7 +26,7 @@ impl EventMessage {
         EventMessage { action, cause: None }
     }
 
-    /// Removes what a user without the role root may not see.
+    /// Removes the cause, which a user without the `root` role may not see.
     pub fn redact(&mut self) {
         self.cause = None;
     }

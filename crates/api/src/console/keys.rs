@@ -11,8 +11,8 @@ use super::Data;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct GetUsage {
-    /// Whether to measure every value, which takes about a second per million. Otherwise a large
-    /// store is sampled.
+    /// Whether to measure every value, which takes about a second per million values. Otherwise a
+    /// large store is sampled.
     pub is_exact: bool,
 }
 
@@ -111,8 +111,8 @@ pub struct KeyHistory {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Version {
-    /// The revision of the change. It can precede the compact revision if the change was the key's
-    /// latest at that revision. [`GetKey`] reads such a value at [`KeyHistory::compact_revision`].
+    /// The revision of the change. It can be below the compact revision, because compaction keeps
+    /// each key's latest value. [`GetKey`] reads such a value at [`KeyHistory::compact_revision`].
     pub revision: i64,
     pub is_deletion: bool,
     /// The time of the change in seconds since 1970, if known.
@@ -171,8 +171,8 @@ pub struct Lease {
     pub key_count: u64,
 }
 
-/// Creates, changes or deletes a key, unless it has changed since the caller has read it. A changed
-/// key keeps its lease.
+/// Creates, changes or deletes a key with compare-and-swap: nothing is written if the key has
+/// changed since the caller read it. A changed key keeps its lease.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Edit {
     pub key: Data,

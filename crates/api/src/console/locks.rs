@@ -54,7 +54,7 @@ pub struct Contender {
     /// How long the contender has held or waited for the lock; `None` if its revision has no
     /// timestamp.
     pub seconds: Option<u64>,
-    /// Whether `seconds` is only a lower bound: the contender predates the last compaction, from
-    /// which `seconds` then counts.
+    /// Whether `seconds` is only a lower bound, because the contender's key predates the last
+    /// compaction and `seconds` is counted from that compaction.
     pub is_longer: bool,
 }

@@ -5,8 +5,8 @@
 //! user's token, as in the JSON gateway. The web UI polls for updates, so the server keeps no state
 //! for it.
 //!
-//! The demo also requires the header [`DEMO_TOKEN`]. It forwards a request to the member named in
-//! the header [`DEMO_MEMBER`], or else to a working one.
+//! The demo also requires the header [`DEMO_TOKEN_HEADER`]. It forwards a request to the member
+//! named in the header [`DEMO_MEMBER_HEADER`], or else to a working one.
 //!
 //! The web UI is served by the same binary that handles its requests, so these messages are not a
 //! stable API. Only [`Cluster`], [`Timeline`], [`Clients`] and [`Callers`] are also exchanged
@@ -21,7 +21,7 @@ mod durations;
 mod event_message;
 mod keys;
 mod locks;
-mod past;
+mod past_changes;
 
 use std::ops::Deref;
 
@@ -39,14 +39,14 @@ pub use self::durations::*;
 pub use self::event_message::*;
 pub use self::keys::*;
 pub use self::locks::*;
-pub use self::past::*;
+pub use self::past_changes::*;
 
 /// The path prefix of all routes.
-pub const PATH: &str = "/console/";
+pub const PATH_PREFIX: &str = "/console/";
 /// The header that carries the token from the URL that the demo prints.
-pub const DEMO_TOKEN: &str = "coracle-demo-token";
+pub const DEMO_TOKEN_HEADER: &str = "coracle-demo-token";
 /// The header that selects one of the demo's members by its 1-based number.
-pub const DEMO_MEMBER: &str = "coracle-demo-member";
+pub const DEMO_MEMBER_HEADER: &str = "coracle-demo-member";
 
 /// A console API request, with its path and response type.
 pub trait Route: Serialize + DeserializeOwned {

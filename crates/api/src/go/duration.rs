@@ -8,7 +8,7 @@ const NANOS_PER_SECOND: u128 = 1_000_000_000;
 
 /// Parses `5s`, `1h2m3.5s`, `100ms`; a bare number is an error unless it is `0`.
 ///
-/// The error is Go's text. Negative durations are rejected, because no flag here accepts one.
+/// The error message matches Go's. Negative durations are rejected, because no flag accepts one.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
     let invalid = || format!("time: invalid duration {}", quote(text.as_bytes()));
     let mut rest = text.strip_prefix('+').unwrap_or(text);

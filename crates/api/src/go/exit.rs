@@ -1,7 +1,7 @@
 //! Formats a process's exit status as Go's `exec.ExitError` does.
 
 /// The message for this exit code, or for a signal if `code` is its negated number.
-pub fn exit_text(code: i32) -> String {
+pub fn format_exit_status(code: i32) -> String {
     if code >= 0 {
         return format!("exit status {code}");
     }
@@ -21,12 +21,12 @@ pub fn exit_text(code: i32) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::exit_text;
+    use super::format_exit_status;
 
     #[test]
     fn ctl_02_exit_codes_and_signals_are_printed_as_in_go() {
-        assert_eq!(exit_text(7), "exit status 7");
-        assert_eq!(exit_text(-9), "signal: killed");
-        assert_eq!(exit_text(-40), "signal: signal 40");
+        assert_eq!(format_exit_status(7), "exit status 7");
+        assert_eq!(format_exit_status(-9), "signal: killed");
+        assert_eq!(format_exit_status(-40), "signal: signal 40");
     }
 }

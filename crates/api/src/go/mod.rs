@@ -10,7 +10,7 @@ mod number;
 mod quote;
 
 pub use duration::{format_duration, parse_duration};
-pub use exit::exit_text;
+pub use exit::format_exit_status;
 pub use number::{NumberError, NumberErrorKind, parse_bool, parse_i64, parse_u64};
 pub use quote::quote;
 pub use quote::scan_quoted;

@@ -1,4 +1,4 @@
-//! Numbers: `strconv.ParseInt` and its relatives.
+//! Number and boolean parsing that matches Go's `strconv.ParseInt` and related functions.
 
 use std::fmt;
 

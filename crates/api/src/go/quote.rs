@@ -1,4 +1,4 @@
-//! Quoted strings: `%q` in both directions (`strconv.Quote`, `strconv.Unquote`, `Sscanf`).
+//! Go's quoted strings: formats and parses `%q` (`strconv.Quote`, `strconv.Unquote`, `Sscanf`).
 
 use std::fmt::Write;
 
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn quoted_strings_are_scanned_with_go_s_escapes() {
+    fn scan_quoted_resolves_go_escapes() {
         let scan = |text: &'static str| scan_quoted(text.as_bytes());
         assert_eq!(scan(r#"  "k\"q") = x"#), Some((b"k\"q".to_vec(), &b") = x"[..])));
         assert_eq!(scan("`a\\b` rest"), Some((b"a\\b".to_vec(), &b" rest"[..])));

@@ -16,10 +16,11 @@ use crate::operations::{RequestedOps, decode};
 
 #[derive(Default)]
 pub(crate) struct Locks {
-    /// Ranges in which the oldest leased key holds a lock.
+    /// Key ranges used as lock queues, in which the oldest leased key holds the lock.
     queues: BTreeSet<KeyRange>,
-    /// The copies that have tried to create each leased key under a comparison.
-    claims: BTreeMap<Bytes, BTreeSet<usize>>,
+    /// Candidate single-key locks: for each leased key, the program copies that tried to create it
+    /// in a transaction that compares it.
+    contenders: BTreeMap<Bytes, BTreeSet<usize>>,
 }
 
 /// The period during which one key held a lock.
@@ -27,14 +28,15 @@ pub(crate) struct LockTenure<'a> {
     pub(crate) lock: KeyRange,
     pub(crate) run: RunId,
     /// The put of the holder's lock key.
-    pub(crate) key: &'a Change,
-    /// The changes that began and ended the tenure.
+    pub(crate) key_put: &'a Change,
+    /// The change with which the key acquired the lock. `until` is the change with which it lost
+    /// the lock.
     pub(crate) from: &'a Change,
     pub(crate) until: Option<&'a Change>,
 }
 
 impl LockTenure<'_> {
-    pub(crate) fn includes(&self, revision: i64) -> bool {
+    pub(crate) fn includes_revision(&self, revision: i64) -> bool {
         self.from.revision <= revision && self.until.is_none_or(|end| revision < end.revision)
     }
 }
@@ -64,9 +66,10 @@ impl Locks {
         for comparison in &requested.comparisons {
             let key = &comparison.key;
             if requested.puts.iter().any(|put| put.key == key && put.lease != 0) {
-                self.claims.entry(key.clone()).or_default().insert(copy);
+                self.contenders.entry(key.clone()).or_default().insert(copy);
             }
-            // A guard compares the create revision of a key that is named after its lease.
+            // An ownership check compares the create revision of a key named after its lease, which
+            // reveals a lock queue.
             let name = str::from_utf8(&key[directory(key).len()..]).unwrap_or_default();
             if matches!(comparison.target_union, Some(TargetUnion::CreateRevision(1..)))
                 && i64::from_str_radix(name, 16).is_ok_and(&is_lease)
@@ -76,10 +79,10 @@ impl Locks {
         }
     }
 
-    /// The key ranges of all locks. A single key counts if at least `claimants` copies have tried
-    /// to create it.
-    pub(super) fn all(&self, claimants: usize) -> impl Iterator<Item = KeyRange> {
-        let keys = self.claims.iter().filter(move |(key, copies)| {
+    /// The key ranges of all detected locks. A single key counts as a lock if at least `claimants`
+    /// program copies have tried to create it.
+    pub(super) fn lock_ranges(&self, claimants: usize) -> impl Iterator<Item = KeyRange> {
+        let keys = self.contenders.iter().filter(move |(key, copies)| {
             copies.len() >= claimants && !self.queues.iter().any(|queue| queue.contains(key))
         });
         self.queues.iter().cloned().chain(keys.map(|(key, _)| KeyRange::single(key)))
@@ -87,7 +90,8 @@ impl Locks {
 
     /// Whether all of `range` belongs to a lock.
     pub(crate) fn covers(&self, range: &KeyRange) -> bool {
-        let is_contested = || self.claims.get(&range.start).is_some_and(|copies| copies.len() > 1);
+        let is_contested =
+            || self.contenders.get(&range.start).is_some_and(|copies| copies.len() > 1);
         self.queues.iter().any(|queue| queue.covers(range)) || (range.is_single() && is_contested())
     }
 }
@@ -96,11 +100,11 @@ impl History {
     /// All lock tenures, sorted by lock and then by time.
     pub(crate) fn tenures(&self) -> Vec<LockTenure<'_>> {
         let mut tenures = Vec::new();
-        for lock in self.locks.all(2) {
+        for lock in self.locks.lock_ranges(2) {
             let mut queue: BTreeMap<(i64, &Bytes), &Change> = BTreeMap::new();
             let mut current: Option<LockTenure<'_>> = None;
-            for change in self.store.within(&lock) {
-                if let Some(before) = self.store.at(&change.key, change.revision - 1) {
+            for change in self.store.changes_in_range(&lock) {
+                if let Some(before) = self.store.last_change_at(&change.key, change.revision - 1) {
                     queue.remove(&(before.create_revision, &before.key));
                 }
                 if change.value.is_some() && change.lease != 0 {
@@ -108,13 +112,13 @@ impl History {
                 }
                 let first = queue.values().next().copied();
                 let identity = |key: &Change| (key.create_revision, key.lease);
-                if first.map(identity) == current.as_ref().map(|it| identity(it.key)) {
+                if first.map(identity) == current.as_ref().map(|it| identity(it.key_put)) {
                     continue;
                 }
                 tenures.extend(current.take().map(|it| LockTenure { until: Some(change), ..it }));
-                current = first.and_then(|key| {
-                    let run = self.leases.get(&key.lease)?.run;
-                    Some(LockTenure { lock: lock.clone(), run, key, from: change, until: None })
+                current = first.and_then(|key_put| {
+                    let run = self.leases.get(&key_put.lease)?.run;
+                    Some(LockTenure { lock: lock.clone(), run, key_put, from: change, until: None })
                 });
             }
             tenures.extend(current);
@@ -122,8 +126,9 @@ impl History {
         tenures
     }
 
-    /// Whether `key` is a heartbeat: a copy writes it repeatedly without holding `lock`, and
-    /// without having lost it to an expiry. A single such write may be an initialisation.
+    /// Whether `key` is a heartbeat key, which `lock` does not protect: a program copy writes it
+    /// repeatedly while it neither holds the lock nor has lost it to a lease expiry. One such write
+    /// is not enough, as it may be an initialisation.
     pub(crate) fn is_heartbeat(
         &self,
         tenures: &[LockTenure<'_>],
@@ -136,7 +141,7 @@ impl History {
             let mut own = tenures.iter().filter(|it| it.run == run && it.lock == *lock);
             let latest = own.rfind(|tenure| tenure.from.revision <= change.revision);
             let is_outside = latest.is_none_or(|tenure| {
-                !tenure.includes(change.revision)
+                !tenure.includes_revision(change.revision)
                     && tenure.until.and_then(|end| self.expired_put(end)).is_none()
             });
             let is_repeated = writers.contains(&run);
@@ -145,10 +150,10 @@ impl History {
         })
     }
 
-    /// The keys that currently hold locks, with their runs. A single claimant is enough here,
-    /// because other copies may try to create the key only once it is free.
+    /// The keys that currently hold locks, with their runs. One contender is enough to identify a
+    /// lock here, because other program copies may try to create the key only once it is free.
     pub(crate) fn holders(&self) -> impl Iterator<Item = (RunId, &Change)> {
-        self.locks.all(1).filter_map(|lock| {
+        self.locks.lock_ranges(1).filter_map(|lock| {
             let leased = self.store.live(&lock).filter(|key| key.lease != 0);
             let key = leased.min_by_key(|key| key.create_revision)?;
             Some((self.leases.get(&key.lease)?.run, key))

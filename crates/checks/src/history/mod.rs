@@ -1,4 +1,4 @@
-//! The decoded record of a run, which grows with each event.
+//! The decoded history of a fault test, built incrementally from the recorded events.
 
 mod locks;
 mod observations;
@@ -29,8 +29,8 @@ use crate::record::{CallId, CallOutcome, Event, EventKind, Impairment, Micros, T
 pub const MAX_BYTES: usize = 512 << 20;
 const EVENT_BYTES: usize = 200;
 
-/// An index into [`History::runs`]. Each run of a copy, from its start to its exit, is checked
-/// separately.
+/// An index into [`History::runs`]. A run is one process of a program copy, from its start to its
+/// exit, and is checked separately.
 pub(crate) type RunId = usize;
 
 pub(crate) struct Run {
@@ -51,11 +51,12 @@ pub(crate) struct Call {
     pub(crate) run: RunId,
     pub(crate) member: usize,
     pub(crate) method: String,
-    pub(crate) began: Micros,
+    pub(crate) began_at: Micros,
     pub(crate) timeout: Option<Micros>,
-    /// See [`EventKind::Begin`].
-    pub(crate) sent: Option<Micros>,
-    /// The first request, and the first response.
+    /// When the call's connection first sent data since its member was last frozen; see
+    /// [`EventKind::Begin`].
+    pub(crate) first_sent_at: Option<Micros>,
+    /// The call's first request message. `response` describes its first response.
     pub(crate) request: Bytes,
     pub(crate) response: Option<CallResponse>,
     pub(crate) end: Option<(Micros, CallOutcome)>,
@@ -71,11 +72,11 @@ pub(crate) struct Lease {
     /// The run that last granted or renewed the lease.
     pub(crate) run: RunId,
     pub(crate) ttl: i64,
-    pub(crate) renewed: Option<Micros>,
+    pub(crate) renewed_at: Option<Micros>,
     /// The longest time between two renewals.
-    pub(crate) interval: Option<Micros>,
+    pub(crate) max_renewal_interval: Option<Micros>,
     /// When the client requested the lease's revocation.
-    revoked: Option<Micros>,
+    revoked_at: Option<Micros>,
     /// Whether the supervisor has deliberately let the lease expire.
     is_expiry_forced: bool,
 }
@@ -88,26 +89,26 @@ pub(crate) struct Renewal {
 /// A write that the supervisor delayed.
 pub(crate) struct WriteDelay {
     pub(crate) call: CallId,
-    pub(crate) released: Option<Micros>,
+    pub(crate) released_at: Option<Micros>,
 }
 
 pub(crate) struct FaultStep {
     pub(crate) name: String,
     pub(crate) verb: String,
     pub(crate) object: String,
-    pub(crate) began: Micros,
-    pub(crate) skipped: Option<String>,
+    pub(crate) began_at: Micros,
+    pub(crate) skip_reason: Option<String>,
 }
 
-/// The period during which a fault impaired a copy or a member.
+/// The period during which a fault impaired a program copy or a member.
 pub(crate) struct Outage {
     pub(crate) target: Target,
     pub(crate) impairment: Impairment,
     pub(crate) from: Micros,
-    pub(crate) majority_serves: Option<Micros>,
+    pub(crate) majority_available_at: Option<Micros>,
     pub(crate) until: Option<Micros>,
-    /// For each copy, the times at which it sent data to the frozen member.
-    pub(crate) attempts: BTreeMap<usize, Vec<Micros>>,
+    /// For each program copy, the times at which it sent data to the frozen member.
+    pub(crate) send_times: BTreeMap<usize, Vec<Micros>>,
 }
 
 pub(crate) struct Leadership {
@@ -206,10 +207,10 @@ impl History {
                 }
             }
             EventKind::Rewritten { revision } => _ = self.rewrites.insert(revision),
-            EventKind::Held { call } => self.delays.push(WriteDelay { call, released: None }),
+            EventKind::Held { call } => self.delays.push(WriteDelay { call, released_at: None }),
             EventKind::Released { call } => {
                 let delay = self.delays.iter_mut().find(|delay| delay.call == call);
-                delay.into_iter().for_each(|delay| delay.released = Some(at));
+                delay.into_iter().for_each(|delay| delay.released_at = Some(at));
             }
             EventKind::Expiring { leases } => {
                 for id in leases {
@@ -217,26 +218,31 @@ impl History {
                 }
             }
             EventKind::StepBegan { name, verb, object } => {
-                self.steps.push(FaultStep { name, verb, object, began: at, skipped: None });
+                self.steps.push(FaultStep { name, verb, object, began_at: at, skip_reason: None });
             }
             EventKind::StepEnded { skipped } => {
-                self.steps.last_mut().into_iter().for_each(|step| step.skipped = skipped.clone());
+                self.steps
+                    .last_mut()
+                    .into_iter()
+                    .for_each(|step| step.skip_reason = skipped.clone());
             }
             EventKind::Impaired { target, impairment } => {
-                let (majority_serves, until, attempts) = Default::default();
+                let (majority_available_at, until, send_times) = Default::default();
                 self.outages.push(Outage {
                     target,
                     impairment,
                     from: at,
-                    majority_serves,
+                    majority_available_at,
                     until,
-                    attempts,
+                    send_times,
                 });
             }
             EventKind::Sent { copy } => {
-                open.for_each(|it| it.attempts.entry(copy).or_default().push(at))
+                open.for_each(|it| it.send_times.entry(copy).or_default().push(at))
             }
-            EventKind::MajorityServes => open.for_each(|outage| outage.majority_serves = Some(at)),
+            EventKind::MajorityServes => {
+                open.for_each(|outage| outage.majority_available_at = Some(at))
+            }
             EventKind::Healed => open.for_each(|outage| outage.until = Some(at)),
             EventKind::Leader { member } => self.leaderships.push(Leadership { from: at, member }),
             EventKind::Stopped { revision } => {
@@ -249,12 +255,21 @@ impl History {
 
     fn apply_call_event(&mut self, at: Micros, kind: EventKind) {
         match kind {
-            EventKind::Begin { copy, member, method, timeout, sent } => {
+            EventKind::Begin { copy, member, method, timeout, sent: first_sent_at } => {
                 let run = self.runs.iter().rposition(|run| run.copy == copy).unwrap_or_default();
                 let (request, response, end) = Default::default();
-                let began = at;
-                let call =
-                    Call { run, member, method, began, timeout, sent, request, response, end };
+                let began_at = at;
+                let call = Call {
+                    run,
+                    member,
+                    method,
+                    began_at,
+                    timeout,
+                    first_sent_at,
+                    request,
+                    response,
+                    end,
+                };
                 self.calls.push(call);
             }
             EventKind::Request { call, message } => self.record_request(at, call, message.0),
@@ -291,19 +306,20 @@ impl History {
         let single = requested.deletions.into_iter().filter(KeyRange::is_single);
         let mut deleted = Vec::from_iter(single.map(|range| range.start));
         match call.method.as_str() {
-            "Watch" => self.watch_request(at, id, &message),
+            "Watch" => self.record_watch_request(at, id, &message),
             "LeaseKeepAlive" => {
                 self.renewals.push(Renewal { at, call: id });
                 let LeaseKeepAliveRequest { id } = decode(&message).unwrap_or_default();
                 self.leases.entry(id).and_modify(|lease| {
                     lease.run = run;
-                    lease.interval =
-                        lease.interval.max(lease.renewed.replace(at).map(|it| at - it));
+                    lease.max_renewal_interval = lease
+                        .max_renewal_interval
+                        .max(lease.renewed_at.replace(at).map(|it| at - it));
                 });
             }
             "LeaseRevoke" => {
                 let pb::LeaseRevokeRequest { id } = decode(&message).unwrap_or_default();
-                self.leases.entry(id).and_modify(|lease| _ = lease.revoked.get_or_insert(at));
+                self.leases.entry(id).and_modify(|lease| _ = lease.revoked_at.get_or_insert(at));
             }
             "Unlock" => deleted.extend(decode(&message).map(|it: UnlockRequest| it.key)),
             "Resign" => {
@@ -320,16 +336,16 @@ impl History {
         let call = &mut self.calls[id];
         call.response.get_or_insert(CallResponse { at, revision, is_lost });
         match call.method.as_str() {
-            "Watch" => self.watch_response(at, id, message),
+            "Watch" => self.record_watch_response(at, id, message),
             "LeaseGrant" => {
                 let pb::LeaseGrantResponse { id, ttl, .. } = decode(message).unwrap_or_default();
                 let run = call.run;
                 let lease = Lease {
                     run,
                     ttl,
-                    renewed: None,
-                    interval: None,
-                    revoked: None,
+                    renewed_at: None,
+                    max_renewal_interval: None,
+                    revoked_at: None,
                     is_expiry_forced: false,
                 };
                 self.leases.insert(id, lease);
@@ -381,33 +397,33 @@ impl History {
         self.writers.get(&change.revision).map(|call| &self.calls[*call])
     }
 
-    /// The key's last put, if `deletion` was caused by a lease expiry rather than by a client
-    /// request.
+    /// If a lease expiry rather than a client request caused `deletion`, returns the key's last
+    /// put.
     pub(crate) fn expired_put(&self, deletion: &Change) -> Option<&Change> {
-        let put = self.store.at(&deletion.key, deletion.revision - 1)?;
+        let put = self.store.last_change_at(&deletion.key, deletion.revision - 1)?;
         let lease = self.leases.get(&put.lease).filter(|_| deletion.value.is_none())?;
         let mut requests = self.deletions.get(&deletion.key).into_iter().flatten();
-        let is_requested = lease.revoked.is_some_and(|at| at <= deletion.at)
+        let is_requested = lease.revoked_at.is_some_and(|at| at <= deletion.at)
             || requests.any(|at| (put.at..=deletion.at).contains(at))
             || self.writer_of(deletion).is_some();
-        // A client that has given up on its keep-alives may revoke the lease just before it
-        // expires.
+        // A forced expiry counts even if the client revoked the lease, which it may do just before
+        // the expiry once its keep-alives fail.
         (lease.is_expiry_forced || !is_requested).then_some(put)
     }
 
-    /// The step that was running at `time`; `None` before the first one.
+    /// The fault injection step that was running at `time`; `None` before the first one.
     pub(crate) fn step_at(&self, time: Micros) -> Option<&FaultStep> {
-        self.steps.iter().rfind(|step| step.began <= time)
+        self.steps.iter().rfind(|step| step.began_at <= time)
     }
 
     /// When all faults that had begun by `time` were healed; `None` while any is still active.
-    pub(crate) fn healed_after(&self, time: Micros) -> Option<Micros> {
+    pub(crate) fn heal_time(&self, time: Micros) -> Option<Micros> {
         let during = self.outages.iter().filter(|outage| outage.from <= time);
         during.map(|outage| outage.until).try_fold(time, |latest, until| Some(latest.max(until?)))
     }
 
     /// When a run exited, or the current time if it is still running.
-    pub(crate) fn end_of(&self, run: RunId) -> Micros {
+    pub(crate) fn run_end_time(&self, run: RunId) -> Micros {
         self.runs[run].exit.as_ref().map_or(self.now, |exit| exit.at)
     }
 }

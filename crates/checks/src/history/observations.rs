@@ -1,4 +1,4 @@
-//! Tracks what one run of a copy has observed through reads and watch events.
+//! Tracks what one run of the tested program has observed through reads and watch events.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -89,7 +89,8 @@ impl Observations {
             let own = self.keys.get(&next).map(|reads| (&single, reads));
             let around = self.ranges.iter().filter(|(range, _)| range.contains(&next)).chain(own);
             let latest = around.filter_map(|(range, reads)| Some((range, *reads.last()?)));
-            // A single-key read must not break the chain of reads that covers a larger range.
+            // Ignore single-key reads when covering a multi-key range, so that they do not hide the
+            // list pages that cover it.
             let latest = latest.filter(|(observed, _)| range.is_single() || !observed.is_single());
             let (observed, read) = latest.max_by_key(|(_, read)| (read.revision, read.at))?;
             oldest = Some(oldest.filter(|it| it.revision <= read.revision).unwrap_or(read));

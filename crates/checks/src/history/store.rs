@@ -61,13 +61,13 @@ impl Store {
         }
     }
 
-    /// The changes after `revision`.
-    pub(crate) fn after(&self, revision: i64) -> &[Change] {
+    /// The changes after `revision`, in revision order.
+    pub(crate) fn changes_after(&self, revision: i64) -> &[Change] {
         &self.changes[self.changes.partition_point(|change| change.revision <= revision)..]
     }
 
     /// The last change of `key` up to `revision`.
-    pub(crate) fn at(&self, key: &[u8], revision: i64) -> Option<&Change> {
+    pub(crate) fn last_change_at(&self, key: &[u8], revision: i64) -> Option<&Change> {
         let indexes = self.by_key.get(key)?;
         let count = indexes.partition_point(|index| self.changes[*index].revision <= revision);
         Some(&self.changes[*indexes[..count].last()?])
@@ -81,7 +81,7 @@ impl Store {
     }
 
     /// All changes in `range`, by revision.
-    pub(crate) fn within(&self, range: &KeyRange) -> Vec<&Change> {
+    pub(crate) fn changes_in_range(&self, range: &KeyRange) -> Vec<&Change> {
         let all = self.by_key.range::<Bytes, _>(range.bounds()).flat_map(|(_, indexes)| indexes);
         let mut indexes = Vec::from_iter(all);
         indexes.sort_unstable();

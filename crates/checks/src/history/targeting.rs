@@ -14,7 +14,7 @@ use crate::record::{CallId, Micros};
 pub struct ProtectedWrite {
     pub call: CallId,
     pub copy: usize,
-    /// Whether the copy has read the key since it requested the lock.
+    /// Whether the program copy has read the key since it requested the lock.
     follows_read: bool,
     has_comparison: bool,
     pub(crate) key: Bytes,
@@ -42,14 +42,14 @@ impl WriteFilter {
 }
 
 impl History {
-    /// A key that several lock holders have written without a comparison, and for which no write
-    /// has been delayed yet. Prefers a key that is also read.
+    /// Picks the key for the next provoked race: one that several lock holders have written without
+    /// a comparison, and for which no write has been delayed yet. Prefers a key that is also read.
     pub fn next_race_key(&self) -> Option<Bytes> {
         let tenures = self.tenures();
         let mut writers = BTreeMap::<(&Bytes, &KeyRange), BTreeSet<RunId>>::new();
         for tenure in &tenures {
-            let changes = self.store.after(tenure.from.revision).iter();
-            for change in changes.take_while(|change| tenure.includes(change.revision)) {
+            let changes = self.store.changes_after(tenure.from.revision).iter();
+            for change in changes.take_while(|change| tenure.includes_revision(change.revision)) {
                 let Some(call) = self.writer_of(change).filter(|it| it.run == tenure.run) else {
                     continue;
                 };
@@ -76,7 +76,7 @@ impl History {
         writers.into_keys().map(|(key, _)| key).min_by_key(|key| !is_read(key)).cloned()
     }
 
-    /// The copy that holds a lock, or else the one with the oldest leased key.
+    /// The program copy that holds a lock, or else the one with the oldest leased key.
     pub fn lock_holder_copy(&self) -> Option<usize> {
         let oldest = || {
             let everything = KeyRange { start: Bytes::new(), end: None };
@@ -123,8 +123,8 @@ impl History {
         self.intervening_change(write, self.now).is_some_and(|change| change.value != write.value)
     }
 
-    /// The last change to the key of `write` between its sending and `time`, if another run made
-    /// that change.
+    /// The last change to the key of `write` between when the write was sent and `time`, if another
+    /// run made that change.
     pub(crate) fn intervening_change(
         &self,
         write: &ProtectedWrite,
@@ -132,7 +132,7 @@ impl History {
     ) -> Option<&Change> {
         let held = self.calls.get(write.call)?;
         let changes = self.store.key_changes(&write.key, 0).filter(|change| {
-            (held.began..=time).contains(&change.at) && !self.rewrites.contains(&change.revision)
+            (held.began_at..=time).contains(&change.at) && !self.rewrites.contains(&change.revision)
         });
         changes.last().filter(|it| self.writer_of(it).is_some_and(|call| call.run != held.run))
     }
@@ -141,7 +141,7 @@ impl History {
         self.calls.get(call).is_some_and(|call| call.end.is_none())
     }
 
-    /// Whether a copy has exited, and its next run has not made a call yet.
+    /// Whether a program copy has exited, and its restarted process has not made a call yet.
     pub fn is_any_copy_starting(&self) -> bool {
         self.runs.iter().enumerate().any(|(index, run)| {
             let is_latest = self.runs[index + 1..].iter().all(|later| later.copy != run.copy);
@@ -149,29 +149,33 @@ impl History {
         })
     }
 
-    /// The time since any copy last wrote.
+    /// The time since the last write by any program copy.
     pub fn since_last_write(&self) -> Option<Micros> {
-        let latest = self.store.after(0).iter().rfind(|change| self.writer_of(change).is_some());
+        let latest =
+            self.store.changes_after(0).iter().rfind(|change| self.writer_of(change).is_some());
         latest.map(|change| self.now - change.at)
     }
 
     pub fn has_locks(&self) -> bool {
-        self.locks.all(1).next().is_some()
+        self.locks.lock_ranges(1).next().is_some()
     }
 
     /// Whether a lock holder has ever written a key other than a lock key.
     pub fn has_writes_under_locks(&self) -> bool {
         let tenures = self.tenures();
-        self.store.after(0).iter().any(|change| {
+        self.store.changes_after(0).iter().any(|change| {
             let writer = self.writer_of(change).map(|call| call.run);
             change.lease == 0
                 && !self.locks.covers(&KeyRange::single(&change.key))
-                && tenures.iter().any(|it| Some(it.run) == writer && it.includes(change.revision))
+                && tenures
+                    .iter()
+                    .any(|it| Some(it.run) == writer && it.includes_revision(change.revision))
         })
     }
 
-    /// The key in `range` whose rewrite is least likely to be masked by a later write. Lock keys
-    /// are excluded, because a holder may use the mod revision as a fencing token.
+    /// Picks the key in `range` that the supervisor should rewrite: the one that a later client
+    /// write is least likely to overwrite. Lock keys are excluded, because a holder may use the mod
+    /// revision as a fencing token.
     pub fn least_active_key(&self, range: &KeyRange) -> Option<Bytes> {
         let keys =
             self.store.live(range).filter(|it| !self.locks.covers(&KeyRange::single(&it.key)));
@@ -185,7 +189,8 @@ impl History {
 
     /// The ranges of the open watches.
     pub fn watched_ranges(&self) -> Vec<KeyRange> {
-        let open = self.watches.iter().filter(|watch| watch.end.is_none() && watch.reports(true));
+        let open =
+            self.watches.iter().filter(|watch| watch.end.is_none() && watch.passes_filters(true));
         let mut ranges = Vec::from_iter(open.map(|watch| watch.range.clone()));
         ranges.sort();
         ranges.dedup();

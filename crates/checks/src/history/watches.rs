@@ -18,15 +18,15 @@ pub(crate) struct Watch {
     pub(crate) member: usize,
     pub(crate) range: KeyRange,
     pub(crate) request: WatchCreateRequest,
-    pub(crate) requested: Micros,
-    pub(crate) created: Micros,
+    pub(crate) requested_at: Micros,
+    pub(crate) created_at: Micros,
     /// The first revision that the watch reports.
-    pub(crate) start: i64,
+    pub(crate) start_revision: i64,
     /// The read of the whole range that preceded the watch request.
     pub(crate) baseline: Option<Observation>,
     /// The index of the run's previous watch of the same range.
     pub(crate) previous: Option<usize>,
-    pub(crate) last_events: Option<Micros>,
+    pub(crate) last_event_at: Option<Micros>,
     pub(crate) end: Option<WatchEnd>,
 }
 
@@ -45,7 +45,7 @@ pub(crate) enum EndCause {
 }
 
 impl Watch {
-    pub(crate) fn reports(&self, is_put: bool) -> bool {
+    pub(crate) fn passes_filters(&self, is_put: bool) -> bool {
         let filter = if is_put { FilterType::Noput } else { FilterType::Nodelete };
         !self.request.filters.contains(&filter.into())
     }
@@ -56,7 +56,7 @@ impl Watch {
     }
 
     pub(crate) fn is_open_at(&self, time: Micros) -> bool {
-        self.created <= time && self.end.as_ref().is_none_or(|end| end.at > time)
+        self.created_at <= time && self.end.as_ref().is_none_or(|end| end.at > time)
     }
 }
 
@@ -75,7 +75,7 @@ pub(super) struct WatchStream {
 }
 
 impl History {
-    pub(super) fn watch_request(&mut self, at: Micros, call: CallId, message: &Bytes) {
+    pub(super) fn record_watch_request(&mut self, at: Micros, call: CallId, message: &Bytes) {
         let stream = self.streams.entry(call).or_default();
         match decode::<WatchRequest>(message).and_then(|request| request.request_union) {
             Some(RequestUnion::CreateRequest(request)) => {
@@ -92,17 +92,17 @@ impl History {
         }
     }
 
-    pub(super) fn watch_response(&mut self, at: Micros, call: CallId, message: &Bytes) {
+    pub(super) fn record_watch_response(&mut self, at: Micros, call: CallId, message: &Bytes) {
         let Some(response) = decode::<WatchResponse>(message) else { return };
         let stream = self.streams.entry(call).or_default();
         let (run_id, member) = (self.calls[call].run, self.calls[call].member);
         let run = &mut self.runs[run_id];
-        // A watch that was rejected, for example for its permissions, never existed.
+        // Do not record a watch that the member rejected, for example for lack of permissions.
         if let Some(creation) =
             response.created.then(|| stream.pending_creates.pop_front()).flatten()
             && !response.canceled
         {
-            let PendingCreate { at: requested, request, baseline } = creation;
+            let PendingCreate { at: requested_at, request, baseline } = creation;
             let range = KeyRange::new(&request.key, &request.range_end);
             let now = response.header.unwrap_or_default().revision + 1;
             stream.open.insert(response.watch_id, self.watches.len());
@@ -112,19 +112,23 @@ impl History {
                 run: run_id,
                 member,
                 range,
-                start: if request.start_revision > 0 { request.start_revision } else { now },
+                start_revision: if request.start_revision > 0 {
+                    request.start_revision
+                } else {
+                    now
+                },
                 request,
-                requested,
-                created: at,
+                requested_at,
+                created_at: at,
                 baseline,
                 previous,
-                last_events: None,
+                last_event_at: None,
                 end: None,
             });
         }
         let Some(&index) = stream.open.get(&response.watch_id) else { return };
         for kv in response.events.into_iter().filter_map(|event| event.kv) {
-            self.watches[index].last_events = Some(at);
+            self.watches[index].last_event_at = Some(at);
             run.observations
                 .record_event(kv.key, Observation { at, revision: kv.mod_revision, call });
         }

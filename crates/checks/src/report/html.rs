@@ -19,7 +19,7 @@ const LOGO: &str = "<svg viewBox=\"0 0 32 32\" aria-hidden=\"true\"><path fill=\
     stroke-width=\"1.6\" d=\"M11 11q1 7 5 11.5M21 11q-1 7-5 11.5\"/><path fill=\"none\" \
     stroke=\"#4aa8b8\" stroke-width=\"2\" stroke-linecap=\"round\" \
     d=\"M2 28q3.5-3 7 0t7 0 7 0 7 0\"/></svg>";
-const TICK: &str = "<span class=\"mark done\"><svg viewBox=\"0 0 16 16\" aria-hidden=\"true\">\
+const CHECKMARK_ICON: &str = "<span class=\"mark done\"><svg viewBox=\"0 0 16 16\" aria-hidden=\"true\">\
     <path d=\"M3 8.5l3.2 3L13 4.5\"/></svg></span>";
 
 /// A font to embed, in WOFF2 format.
@@ -52,16 +52,16 @@ fn capitalize(text: &str) -> String {
     ))
 }
 
-fn lines(lines: impl IntoIterator<Item = impl AsRef<str>>) -> String {
+fn render_pre_block(lines: impl IntoIterator<Item = impl AsRef<str>>) -> String {
     let lines = lines.into_iter().map(|line| escape(&line.as_ref().replace('\t', "    ")) + "\n");
     format!("<pre tabindex=\"0\">{}</pre>", String::from_iter(lines))
 }
 
-fn item(mark: &str, title: &str, detail: &str) -> String {
+fn render_list_item(mark: &str, title: &str, detail: &str) -> String {
     format!("<li>{mark}<p><b>{title}</b><span>{}</span></p></li>", capitalize(detail))
 }
 
-fn column(class: &str, heading: &str, items: String) -> String {
+fn render_column(class: &str, heading: &str, items: String) -> String {
     format!("<div class=\"{class}\"><h2 class=\"label\">{heading}</h2><ul>{items}</ul></div>")
 }
 
@@ -69,8 +69,11 @@ impl Report {
     /// Renders the report as HTML. With empty `fonts`, it uses the system's fonts.
     pub fn html(&self, fonts: &[Font]) -> String {
         let (verdict, class) = if self.passed { ("Passed", "good") } else { ("Failed", "bad") };
-        let tally =
-            if self.problem.is_some() { "nothing was checked".into() } else { self.tally() };
+        let tally = if self.problem.is_some() {
+            "nothing was checked".into()
+        } else {
+            self.format_counts()
+        };
         let injected = self.faults.iter().filter(|fault| fault.skipped.is_none()).count();
         let extent = format!(
             "{}, {}, {} and {} in {} s",
@@ -113,7 +116,7 @@ impl Report {
         let found = self.findings.iter().enumerate().map(|(index, finding)| {
             let number = index + 1;
             let title = format!("<a href=\"#finding-{number}\">{}</a>", capitalize(&finding.title));
-            item(
+            render_list_item(
                 &finding.badge(number),
                 &title,
                 match finding.severity {
@@ -123,12 +126,12 @@ impl Report {
             )
         });
         let idle = |it: &CheckResult| {
-            item("<span class=\"mark\"></span>", &capitalize(it.subject), &it.detail)
+            render_list_item("<span class=\"mark\"></span>", &capitalize(it.subject), &it.detail)
         };
         let found = found.chain(self.checks_with(Status::Ignored).map(idle));
         let passed = self
             .checks_with(Status::Passed)
-            .map(|it| item(TICK, &capitalize(it.claim), &it.detail));
+            .map(|it| render_list_item(CHECKMARK_ICON, &capitalize(it.claim), &it.detail));
         let number = |status| self.checks_with(status).count();
         let problems = match self.findings.len() {
             0 => "No findings".to_owned(),
@@ -138,9 +141,13 @@ impl Report {
         let unchecked = format!("{} had nothing to check", number(Status::NotChecked));
         format!(
             "<section class=\"card tested\">{}{}{}</section>",
-            column("", &problems, found.collect()),
-            column("", &passes, passed.collect()),
-            column("idle", &unchecked, self.checks_with(Status::NotChecked).map(idle).collect()),
+            render_column("", &problems, found.collect()),
+            render_column("", &passes, passed.collect()),
+            render_column(
+                "idle",
+                &unchecked,
+                self.checks_with(Status::NotChecked).map(idle).collect()
+            ),
         )
     }
 
@@ -166,7 +173,10 @@ impl Report {
     fn details(&self) -> String {
         let fold = |summary: String, content: Vec<String>| {
             (!content.is_empty()).then(|| {
-                format!("<details><summary>{summary}</summary>{}</details>", lines(content))
+                format!(
+                    "<details><summary>{summary}</summary>{}</details>",
+                    render_pre_block(content)
+                )
             })
         };
         let skipped = self
@@ -194,17 +204,17 @@ impl Report {
 }
 
 impl ReportedFinding {
-    fn class(&self) -> &'static str {
+    fn css_class(&self) -> &'static str {
         if self.severity == Severity::Error { "error" } else { "warning" }
     }
 
     fn badge(&self, number: usize) -> String {
-        format!("<span class=\"num {}\">{number}</span>", self.class())
+        format!("<span class=\"num {}\">{number}</span>", self.css_class())
     }
 
     fn html(&self, number: usize) -> String {
         let examples = self.recipe.examples().into_iter().map(|example| {
-            let code = lines(example.code.lines());
+            let code = render_pre_block(example.code.lines());
             format!(
                 "<details name=\"recipe-{number}\"><summary>{}</summary>{code}</details>",
                 example.language
@@ -212,7 +222,7 @@ impl ReportedFinding {
         });
         let output = match self.output.is_empty() {
             true => String::new(),
-            false => format!("<dt>Output</dt><dd>{}</dd>", lines(&self.output)),
+            false => format!("<dt>Output</dt><dd>{}</dd>", render_pre_block(&self.output)),
         };
         format!(
             "<section class=\"card case {class}\" id=\"finding-{number}\"><header>{badge}\
@@ -225,13 +235,13 @@ impl ReportedFinding {
              <dt>Repeat</dt><dd class=\"recipe\"><span class=\"command mono\">{repeat}</span>\
              <span class=\"end\">Recipe “{recipe}”:</span>{examples}</dd>\
              </dl></section>\n",
-            class = self.class(),
+            class = self.css_class(),
             badge = self.badge(number),
             title = capitalize(&self.title),
             kind = self.kind.name(),
-            severity = capitalize(self.class()),
+            severity = capitalize(self.css_class()),
             summary = Vec::from_iter(self.summary.iter().map(|it| capitalize(it) + ".")).join(" "),
-            rows = String::from_iter(self.evidence.iter().map(row)),
+            rows = String::from_iter(self.evidence.iter().map(render_evidence_row)),
             fix = capitalize(self.fix),
             repeat = escape(&self.repeat),
             recipe = self.recipe.title(),
@@ -240,7 +250,7 @@ impl ReportedFinding {
     }
 }
 
-fn row(row: &Row) -> String {
+fn render_evidence_row(row: &Row) -> String {
     let result = if row.result == "ok" { "OK".to_owned() } else { capitalize(&row.result) };
     let (class, result) = match row {
         Row { is_proof: true, .. } => (" class=\"proof\"", format!("<b>{result}</b>")),

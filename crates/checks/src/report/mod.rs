@@ -18,19 +18,19 @@ use crate::rules::{Coverage, Finding, FindingKind, IgnoreRule, Recipe, Row, Seve
 
 /// The version of the JSON format.
 const FORMAT_VERSION: u32 = 1;
-/// Findings and rewrites beyond these limits are counted but not listed.
+/// Findings, and key rewrites by the supervisor, beyond these limits are counted but not listed.
 const MAX_FINDINGS: usize = 50;
 const MAX_REWRITES: usize = 1_000;
 /// The `--faults` value that reproduces a finding from before the first fault.
 pub const NO_FAULT: &str = "none";
 
-/// How the run was started.
+/// The settings with which `coracle test --faults` was started.
 #[derive(Clone, Default)]
 pub struct Setup {
     /// The command line after `coracle test --faults=…`, quoted for a shell.
     pub arguments: String,
     /// The value of `--faults`, if it had one.
-    pub selection: Option<String>,
+    pub selected_faults: Option<String>,
     pub copies: usize,
     pub members: usize,
     pub is_strict: bool,
@@ -80,19 +80,19 @@ pub struct ReportedFinding {
     pub kind: FindingKind,
     pub severity: Severity,
     pub title: String,
-    /// The affected copies, numbered from 1. The evidence is from the first one.
+    /// The affected program copies, numbered from 1. The evidence is from the first one.
     pub copies: Vec<usize>,
     key: Option<String>,
     /// The fault that triggered the finding, or [`NO_FAULT`].
     pub fault: String,
     #[serde(rename = "time_s", serialize_with = "as_seconds")]
     at: Micros,
-    /// The explanation, as sentences without initial capitals and full stops.
+    /// The explanation, as sentences without initial capitals or full stops.
     summary: Vec<String>,
     pub evidence: Vec<Row>,
     output: Vec<String>,
     pub fix: &'static str,
-    #[serde(serialize_with = "recipes::as_link")]
+    #[serde(serialize_with = "recipes::serialize_as_link")]
     recipe: Recipe,
     repeat: String,
 }
@@ -159,8 +159,8 @@ impl Report {
             };
             let (kind, subject, claim) = (check.kind, check.subject, check.claim);
             checks.push(CheckResult { kind, subject, status, claim, detail });
-            ignored += merge(history, hidden).len();
-            findings.extend(merge(history, found));
+            ignored += merge_findings(history, hidden).len();
+            findings.extend(merge_findings(history, found));
         }
         findings.sort_by_key(|finding| (finding.severity, finding.at));
         let errors = findings.iter().filter(|it| it.severity == Severity::Error).count();
@@ -170,19 +170,19 @@ impl Report {
             .or_else(|| history.incomplete_reason().map(|gap| format!("not checked: {gap}")));
         let started = jiff::Timestamp::from_second(setup.unix_seconds).unwrap_or_default();
         let rewritten =
-            history.rewrites.iter().filter_map(|it| history.store.after(it - 1).first());
+            history.rewrites.iter().filter_map(|it| history.store.changes_after(it - 1).first());
         let rewrite =
             |it: &Change| Rewrite { at: it.at, key: format_key(&it.key), revision: it.revision };
         let injected = |step: &FaultStep| InjectedFault {
             name: step.name.clone(),
-            at: step.began,
-            skipped: step.skipped.clone(),
+            at: step.began_at,
+            skipped: step.skip_reason.clone(),
         };
         Report {
             format: FORMAT_VERSION,
             passed: problem.is_none() && errors == 0 && !(setup.is_strict && warnings > 0),
             problem,
-            command: setup.command(setup.selection.as_deref()),
+            command: setup.command(setup.selected_faults.as_deref()),
             started: started.to_string(),
             date: started.strftime("%-d %B %Y, %H:%M UTC").to_string(),
             duration: history.now,
@@ -213,7 +213,7 @@ impl Report {
     }
 
     /// Summarises the counts, such as "1 error, 2 warnings".
-    fn tally(&self) -> String {
+    fn format_counts(&self) -> String {
         let parts = [
             (self.errors > 0).then(|| pluralize(self.errors, "error", "errors")),
             (self.warnings > 0).then(|| pluralize(self.warnings, "warning", "warnings")),
@@ -225,10 +225,10 @@ impl Report {
 }
 
 /// Merges the findings that have the same cause and the same fault.
-fn merge(history: &History, mut findings: Vec<Finding>) -> Vec<Finding> {
+fn merge_findings(history: &History, mut findings: Vec<Finding>) -> Vec<Finding> {
     let cause = |it: &Finding| {
         let (step, key_prefix) = (history.step_at(it.at), it.key.as_deref().map(directory));
-        (it.severity, it.fix, step.map(|step| step.began), key_prefix.map(<[u8]>::to_vec))
+        (it.severity, it.fix, step.map(|step| step.began_at), key_prefix.map(<[u8]>::to_vec))
     };
     findings.sort_by_cached_key(|finding| (cause(finding), finding.at));
     findings.dedup_by(|later, first| {

@@ -39,7 +39,10 @@ impl Recipe {
     }
 }
 
-pub(super) fn as_link<S: Serializer>(recipe: &Recipe, serializer: S) -> Result<S::Ok, S::Error> {
+pub(super) fn serialize_as_link<S: Serializer>(
+    recipe: &Recipe,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
     serializer.serialize_str(&recipe.link())
 }
 

@@ -35,7 +35,7 @@ impl Report {
             Some(problem) => format!("{verdict}: {problem}"),
             None => format!(
                 "{verdict}: {}, {} passed, {} had nothing to check, in {} s",
-                self.tally(),
+                self.format_counts(),
                 self.checks_with(Status::Passed).count(),
                 self.checks_with(Status::NotChecked).count(),
                 (self.duration + SECOND / 2) / SECOND

@@ -1,5 +1,4 @@
-//! Draws a run's timeline as SVG: one lane for each copy and member, below the labels of the
-//! faults.
+//! Draws a run's timeline as SVG: fault labels above one lane per program copy and member.
 
 use std::fmt::Write;
 
@@ -11,11 +10,11 @@ use crate::record::{Micros, SECOND, Target};
 use crate::rules::{Finding, FindingKind, Severity};
 
 const WIDTH: f64 = 1168.0;
-const LEFT: f64 = 96.0;
+const MARGIN_LEFT: f64 = 96.0;
 /// The y coordinate at which the lanes begin, below the fault labels.
-const TOP: f64 = 46.0;
-const COPY_PITCH: f64 = 42.0;
-const MEMBER_PITCH: f64 = 32.0;
+const MARGIN_TOP: f64 = 46.0;
+const COPY_LANE_HEIGHT: f64 = 42.0;
+const MEMBER_LANE_HEIGHT: f64 = 32.0;
 /// The width of an average character of a label.
 const CHAR_WIDTH: f64 = 6.6;
 /// A fault narrower than this is labelled below the axis, so that the other labels fit right above
@@ -36,7 +35,7 @@ struct FaultBand<'a> {
     right: f64,
 }
 
-/// The horizontal extent of one or more lock tenures on a copy's lane.
+/// The horizontal extent of one or more periods in which a program copy held a lock.
 struct TenureSpan {
     copy: usize,
     from: f64,
@@ -63,11 +62,13 @@ impl Timeline {
     pub(super) fn new(history: &History, setup: &Setup, findings: &[Finding]) -> Timeline {
         let (copies, members) = (setup.copies, setup.members);
         let faults_with_findings =
-            findings.iter().filter_map(|it| Some(history.step_at(it.at)?.began)).collect();
+            findings.iter().filter_map(|it| Some(history.step_at(it.at)?.began_at)).collect();
         let mut canvas =
             Canvas { history, copies, members, faults_with_findings, svg: String::new() };
-        let (narrow, long): (Vec<_>, Vec<_>) =
-            canvas.bands().into_iter().partition(|band| band.right - band.left < NARROW_BAND_WIDTH);
+        let (narrow, long): (Vec<_>, Vec<_>) = canvas
+            .fault_bands()
+            .into_iter()
+            .partition(|band| band.right - band.left < NARROW_BAND_WIDTH);
         let bottom = canvas.bottom();
         let height = bottom + if narrow.is_empty() { 30.0 } else { 70.0 };
         draw!(
@@ -75,12 +76,12 @@ impl Timeline {
             "<svg class=\"lanes\" viewBox=\"0 0 {WIDTH} {height}\" role=\"img\" aria-label=\"The \
              faults, locks and leaders over time. The findings below give their times.\">"
         );
-        canvas.draw_faults(&long, 12.0, TOP);
+        canvas.draw_faults(&long, 12.0, MARGIN_TOP);
         canvas.draw_faults(&narrow, bottom + 44.0, bottom);
         canvas.draw_lanes();
         canvas.draw_outages();
         canvas.draw_waits(findings);
-        let spans = canvas.spans();
+        let spans = canvas.tenure_spans();
         let lock = canvas.draw_tenures(&spans, findings);
         canvas.draw_leaders();
         canvas.draw_rewrites();
@@ -93,14 +94,14 @@ impl Timeline {
 impl<'a> Canvas<'a> {
     fn x(&self, time: Micros) -> f64 {
         let share = time.min(self.history.now) as f64 / self.history.now.max(1) as f64;
-        ((LEFT + share * (WIDTH - LEFT)) * 10.0).round() / 10.0
+        ((MARGIN_LEFT + share * (WIDTH - MARGIN_LEFT)) * 10.0).round() / 10.0
     }
 
     fn y(&self, target: Target) -> f64 {
         match target {
-            Target::Copy(copy) => TOP + 34.0 + COPY_PITCH * copy as f64,
+            Target::Copy(copy) => MARGIN_TOP + 34.0 + COPY_LANE_HEIGHT * copy as f64,
             Target::Member(member) => {
-                self.y(Target::Copy(self.copies)) + 16.0 + MEMBER_PITCH * member as f64
+                self.y(Target::Copy(self.copies)) + 16.0 + MEMBER_LANE_HEIGHT * member as f64
             }
         }
     }
@@ -114,7 +115,7 @@ impl<'a> Canvas<'a> {
         let is_blamed = self
             .history
             .step_at(time)
-            .is_some_and(|it| self.faults_with_findings.contains(&it.began));
+            .is_some_and(|it| self.faults_with_findings.contains(&it.began_at));
         if is_blamed { "blamed" } else { "survived" }
     }
 
@@ -134,13 +135,13 @@ impl<'a> Canvas<'a> {
         );
     }
 
-    fn bands(&self) -> Vec<FaultBand<'a>> {
+    fn fault_bands(&self) -> Vec<FaultBand<'a>> {
         let history = self.history;
-        let steps = history.steps.iter().enumerate().filter(|(_, step)| step.skipped.is_none());
+        let steps = history.steps.iter().enumerate().filter(|(_, step)| step.skip_reason.is_none());
         let bands = steps.map(|(index, step)| {
-            let next = history.steps.get(index + 1).map_or(Micros::MAX, |next| next.began);
-            let own = history.outages.iter().filter(|it| (step.began..next).contains(&it.from));
-            let from = own.clone().map(|outage| outage.from).min().unwrap_or(step.began);
+            let next = history.steps.get(index + 1).map_or(Micros::MAX, |next| next.began_at);
+            let own = history.outages.iter().filter(|it| (step.began_at..next).contains(&it.from));
+            let from = own.clone().map(|outage| outage.from).min().unwrap_or(step.began_at);
             let until = own.map(|outage| outage.until.unwrap_or(history.now)).max().unwrap_or(from);
             FaultBand { step, left: self.x(from), right: self.x(until).max(self.x(from) + 3.0) }
         });
@@ -149,16 +150,16 @@ impl<'a> Canvas<'a> {
 
     /// Draws the fault `bands`, with a cap line at the y coordinate `edge` and their labels at `y`.
     fn draw_faults(&mut self, bands: &[FaultBand<'_>], y: f64, edge: f64) {
-        let (height, mut free) = (self.bottom() - TOP, 0.0);
+        let (height, mut free) = (self.bottom() - MARGIN_TOP, 0.0);
         let half = |FaultBand { step, .. }: &FaultBand<'_>| {
             (step.verb.len() as f64 * 1.15).max(step.object.len() as f64) * CHAR_WIDTH / 2.0 + 7.0
         };
         for (index, band @ &FaultBand { step, left, right }) in bands.iter().enumerate() {
             let (width, middle) = (right - left, (left + right) / 2.0);
-            let tone = self.fault_class(step.began);
+            let tone = self.fault_class(step.began_at);
             draw!(
                 self,
-                "<rect class=\"band {tone}\" x=\"{left}\" y=\"{TOP}\" width=\"{width:.1}\" \
+                "<rect class=\"band {tone}\" x=\"{left}\" y=\"{MARGIN_TOP}\" width=\"{width:.1}\" \
                  height=\"{height}\"/><path class=\"cap {tone}\" d=\"M{left} {edge}H{right:.1}\"/>"
             );
             // Shift each label to the right of the previous one, leaving room for those that
@@ -190,7 +191,7 @@ impl<'a> Canvas<'a> {
         for (target, name) in copies.chain(members) {
             let y = self.y(target);
             self.text("strong big", 0.0, y, &name);
-            draw!(self, "<path class=\"life\" d=\"M{LEFT} {y}H{WIDTH}\"/>");
+            draw!(self, "<path class=\"life\" d=\"M{MARGIN_LEFT} {y}H{WIDTH}\"/>");
         }
     }
 
@@ -216,7 +217,7 @@ impl<'a> Canvas<'a> {
         }
     }
 
-    fn spans(&self) -> Vec<TenureSpan> {
+    fn tenure_spans(&self) -> Vec<TenureSpan> {
         let mut spans = Vec::from_iter(self.history.tenures().iter().map(|tenure| TenureSpan {
             copy: self.history.runs[tenure.run].copy,
             from: self.x(tenure.from.at),
@@ -300,7 +301,8 @@ impl<'a> Canvas<'a> {
 
     fn draw_rewrites(&mut self) {
         let history = self.history;
-        let changes = history.rewrites.iter().filter_map(|it| history.store.after(it - 1).first());
+        let changes =
+            history.rewrites.iter().filter_map(|it| history.store.changes_after(it - 1).first());
         let mut positions = Vec::from_iter(changes.map(|change| self.x(change.at).round()));
         positions.dedup();
         let y = self.y(Target::Member(0)) - 31.0;
@@ -311,7 +313,7 @@ impl<'a> Canvas<'a> {
 
     fn draw_axis(&mut self, narrow: &[FaultBand<'_>]) {
         let (y, seconds) = (self.bottom() + 0.5, self.history.now / SECOND);
-        draw!(self, "<path class=\"rule\" d=\"M{LEFT} {y}H{WIDTH}\"/>");
+        draw!(self, "<path class=\"rule\" d=\"M{MARGIN_LEFT} {y}H{WIDTH}\"/>");
         let steps = [1, 2, 5, 10, 20, 30, 60, 120, 300].into_iter();
         let step = steps.into_iter().find(|step| seconds / step <= 13).unwrap_or(seconds / 10);
         for second in (0..=seconds).step_by(step as usize) {

@@ -1,7 +1,7 @@
-//! Detects a copy that waited for a frozen or isolated member while a majority was serving.
+//! Detects a client that waited for a frozen or isolated member while a majority was serving.
 //!
 //! A frozen member reports its calls only when it resumes. Whether a client had already abandoned a
-//! call is therefore inferred from what happens right after that.
+//! call is therefore inferred from the events just after the member resumes.
 
 use super::{
     Check, Coverage, Finding, FindingKind, Recipe, Row, Severity, copy_name, format_seconds,
@@ -10,7 +10,8 @@ use crate::history::{Call, History, Outage, RunId, Watch};
 use crate::pluralize;
 use crate::record::{CallOutcome, Impairment, Micros, SECOND, Target};
 
-/// How long a copy may wait. gRPC's shortest keepalive takes 10 s, plus its timeout.
+/// How long a client may wait for a frozen or isolated member. This allows for gRPC's minimum
+/// keepalive interval of 10 s, plus the keepalive timeout.
 pub const MAX_MEMBER_WAIT: Micros = 15 * SECOND;
 /// The time within which a resumed member reports the calls that it received while frozen.
 const RESUME_WINDOW: Micros = SECOND;
@@ -24,11 +25,11 @@ struct OutageEpisode<'a> {
     until: Micros,
 }
 
-struct Wait {
+struct ClientWait {
     run: RunId,
     since: Micros,
     until: Micros,
-    row: Row,
+    evidence_row: Row,
     key: Option<bytes::Bytes>,
     kind: WaitKind,
 }
@@ -37,7 +38,7 @@ struct Wait {
 enum WaitKind {
     Stream,
     Call,
-    /// The copy retried, but only on the bad member.
+    /// The client retried, but only on the frozen or isolated member.
     Retries,
 }
 
@@ -45,13 +46,13 @@ fn outage_episodes(history: &History) -> impl Iterator<Item = OutageEpisode<'_>>
     history.outages.iter().filter_map(|outage| {
         let Target::Member(member) = outage.target else { return None };
         matches!(outage.impairment, Impairment::Frozen | Impairment::Isolated).then_some(())?;
-        let (from, until) = (outage.majority_serves?, outage.until.unwrap_or(history.now));
+        let (from, until) = (outage.majority_available_at?, outage.until.unwrap_or(history.now));
         Some(OutageEpisode { history, outage, member, from, until })
     })
 }
 
-/// Whether a copy is currently waiting for an isolated member, so that the fault should be kept
-/// active.
+/// Whether a program copy is currently waiting for an isolated member, in which case the supervisor
+/// keeps the fault active.
 pub fn is_any_copy_waiting(history: &History) -> bool {
     let mut current = outage_episodes(history).filter(|episode| episode.outage.until.is_none());
     current.any(|episode| episode.waits().iter().any(|wait| wait.until == history.now))
@@ -62,7 +63,7 @@ pub(super) fn check(history: &History) -> Check {
     for episode in outage_episodes(history).filter(|episode| episode.outage.until.is_some()) {
         let mut waits = episode.waits();
         let has_call = episode.calls().any(|call| call.member == episode.member);
-        used += usize::from(has_call || !episode.outage.attempts.is_empty());
+        used += usize::from(has_call || !episode.outage.send_times.is_empty());
         waits.retain(|wait| wait.until >= wait.since + MAX_MEMBER_WAIT);
         waits.sort_by_key(|wait| {
             (wait.run, episode.is_frozen() == (wait.kind == WaitKind::Retries), wait.since)
@@ -110,13 +111,13 @@ impl OutageEpisode<'_> {
     /// The calls that were open during the fault, or were reported right after it.
     fn calls(&self) -> impl Iterator<Item = &Call> {
         self.history.calls.iter().filter(|call| {
-            (call.began < self.until
-                || (self.is_in_resume_window(call.began) && call.sent.is_some()))
+            (call.began_at < self.until
+                || (self.is_in_resume_window(call.began_at) && call.first_sent_at.is_some()))
                 && end_time(call).is_none_or(|end| end > self.outage.from)
         })
     }
 
-    fn waits(&self) -> Vec<Wait> {
+    fn waits(&self) -> Vec<ClientWait> {
         let (here, elsewhere): (Vec<_>, Vec<_>) =
             self.calls().partition(|call| call.member == self.member);
         let watches = self.history.watches.iter().filter(|watch| watch.member == self.member);
@@ -125,19 +126,19 @@ impl OutageEpisode<'_> {
         let runs = 0..self.history.runs.len();
         waits.extend(runs.filter_map(|run| self.retry_wait(run, &here, &elsewhere)));
         for wait in &mut waits {
-            wait.until = wait.until.min(self.history.end_of(wait.run));
+            wait.until = wait.until.min(self.history.run_end_time(wait.run));
         }
         waits.retain(|wait| wait.since < wait.until);
         waits
     }
 
-    fn watch_wait(&self, watch: &Watch) -> Option<Wait> {
+    fn watch_wait(&self, watch: &Watch) -> Option<ClientWait> {
         let (history, start) = (self.history, self.outage.from);
         let end = watch.end.as_ref().map_or(Micros::MAX, |end| end.at);
-        let is_served = watch.last_events.is_some_and(|at| at >= self.until);
+        let is_served = watch.last_event_at.is_some_and(|at| at >= self.until);
         let was_abandoned =
             self.is_in_resume_window(end) && watch.failure().is_none() && !is_served;
-        (watch.created < self.until && end > start && !was_abandoned).then_some(())?;
+        (watch.created_at < self.until && end > start && !was_abandoned).then_some(())?;
         let others = history.watches.iter().filter(|other| {
             other.run == watch.run
                 && other.member != self.member
@@ -145,20 +146,20 @@ impl OutageEpisode<'_> {
         });
         let others = others.filter(|other| other.end.as_ref().is_none_or(|end| end.at > start));
         let reads =
-            history.runs[watch.run].observations.reads_since(start.max(watch.created)).iter();
+            history.runs[watch.run].observations.reads_since(start.max(watch.created_at)).iter();
         let reads = reads.filter(|it| it.member != self.member && it.range.covers(&watch.range));
-        let moved = others.map(|it| it.requested).chain(reads.map(|it| it.observation.at)).min();
-        Some(Wait {
+        let moved = others.map(|it| it.requested_at).chain(reads.map(|it| it.observation.at)).min();
+        Some(ClientWait {
             run: watch.run,
-            since: self.from.max(watch.created),
+            since: self.from.max(watch.created_at),
             until: self.until.min(end).min(moved.unwrap_or(Micros::MAX)),
-            row: Row::for_watch(history, watch),
+            evidence_row: Row::for_watch(history, watch),
             key: Some(watch.range.start.clone()),
             kind: WaitKind::Stream,
         })
     }
 
-    fn call_wait(&self, call: &Call, elsewhere: &[&Call]) -> Option<Wait> {
+    fn call_wait(&self, call: &Call, elsewhere: &[&Call]) -> Option<ClientWait> {
         let history = self.history;
         let responded = call.response.as_ref().filter(|_| !is_stream(call)).map(|it| it.at);
         let was_abandoned = responded.is_none()
@@ -167,7 +168,7 @@ impl OutageEpisode<'_> {
             });
         let has_short_deadline = call.timeout.is_some_and(|timeout| timeout < MAX_MEMBER_WAIT);
         (call.method != "Watch" && !was_abandoned && !has_short_deadline).then_some(())?;
-        let sent = if call.began < self.until { call.began } else { call.sent? };
+        let sent = if call.began_at < self.until { call.began_at } else { call.first_sent_at? };
         let renewals = history.renewals.iter().filter(|it| it.at > self.outage.from);
         let renewals = renewals.map(|it| (it.at, &history.calls[it.call]));
         let mut renewals = renewals.filter(|(_, other)| other.run == call.run);
@@ -181,62 +182,65 @@ impl OutageEpisode<'_> {
         } else {
             let alike =
                 elsewhere.iter().filter(|it| it.run == call.run && it.method == call.method);
-            alike.map(|other| other.began).find(|began| *began > sent)
+            alike.map(|other| other.began_at).find(|began| *began > sent)
         };
         let limits = [responded, end_time(call), moved].into_iter().flatten();
-        Some(Wait {
+        Some(ClientWait {
             run: call.run,
             since: self.from.max(sent),
             until: limits.fold(self.until, Micros::min),
-            row: Row { revision: None, ..Row::for_call(history, call) },
+            evidence_row: Row { revision: None, ..Row::for_call(history, call) },
             key: None,
             kind: if is_stream(call) { WaitKind::Stream } else { WaitKind::Call },
         })
     }
 
-    /// The wait of a run that retried on the bad member and tried no other member.
-    fn retry_wait(&self, run: RunId, here: &[&Call], elsewhere: &[&Call]) -> Option<Wait> {
+    /// Detects a run that retried on the frozen or isolated member and tried no other, and returns
+    /// how long it waited.
+    fn retry_wait(&self, run: RunId, here: &[&Call], elsewhere: &[&Call]) -> Option<ClientWait> {
         let own = here.iter().filter(|call| call.run == run);
         let others = elsewhere.iter().filter(|call| call.run == run);
         let (example, attempts) = if self.is_frozen() {
-            // The bytes may be just keepalive pings from a client that is using the other members.
+            // Skip a client with an open call on another member: the bytes that it sent to the
+            // frozen one may be just keepalive pings.
             let is_open_elsewhere = |call: &&&Call| {
-                call.began < self.from && end_time(call).is_none_or(|end| end > self.until)
+                call.began_at < self.from && end_time(call).is_none_or(|end| end > self.until)
             };
             others.clone().find(is_open_elsewhere).is_none().then_some(())?;
-            let waiting = own.filter(|call| call.began > self.outage.from || is_stream(call));
+            let waiting = own.filter(|call| call.began_at > self.outage.from || is_stream(call));
             (
-                waiting.min_by_key(|call| call.sent.unwrap_or(call.began))?,
-                self.outage.attempts.get(&self.history.runs[run].copy)?.clone(),
+                waiting.min_by_key(|call| call.first_sent_at.unwrap_or(call.began_at))?,
+                self.outage.send_times.get(&self.history.runs[run].copy)?.clone(),
             )
         } else {
             let failed =
-                own.filter(|call| call.began > self.outage.from && call.response.is_none());
+                own.filter(|call| call.began_at > self.outage.from && call.response.is_none());
             let failed = Vec::from_iter(failed);
             let last_end = end_time(failed.last()?).unwrap_or(self.until).min(self.until);
-            let began = failed.iter().map(|call| call.began);
+            let began = failed.iter().map(|call| call.began_at);
             (failed[0], began.chain((failed.len() > 1).then_some(last_end)).collect())
         };
         let since = self.from.max(*attempts.first()?);
-        // While the fault is active, the next attempt may still come.
+        // Assume that the client keeps retrying if the fault is still active, or if its last
+        // attempt was in the second half of the wait.
         let persists = self.outage.until.is_none() || *attempts.last()? > (since + self.until) / 2;
-        let moved = others.map(|call| call.began).filter(|began| *began > since).min();
-        persists.then(|| Wait {
+        let moved = others.map(|call| call.began_at).filter(|began| *began > since).min();
+        persists.then(|| ClientWait {
             run,
             since,
             until: self.until.min(moved.unwrap_or(Micros::MAX)),
-            row: Row { revision: None, ..Row::for_call(self.history, example) },
+            evidence_row: Row { revision: None, ..Row::for_call(self.history, example) },
             key: None,
             kind: WaitKind::Retries,
         })
     }
 
-    fn finding(&self, wait: Wait) -> Finding {
+    fn finding(&self, wait: ClientWait) -> Finding {
         let (history, member) = (self.history, self.member + 1);
         let (copy, state) = (copy_name(history, wait.run), self.outage.impairment.name());
         let (from, until) = (format_seconds(self.outage.from), format_seconds(self.until));
         let waited = format!("{:.1} s", (wait.until - wait.since) as f64 / SECOND as f64);
-        let proof = Row { at: wait.since, ..wait.row }.into_proof(match wait.kind {
+        let proof = Row { at: wait.since, ..wait.evidence_row }.into_proof(match wait.kind {
             WaitKind::Retries => format!("not served for {waited}; no other member was tried"),
             _ => format!("no response for {waited}, but not sent to another member"),
         });

@@ -10,9 +10,10 @@ use crate::keys::{KeyRange, format_key, format_value};
 use crate::operations::{RequestedOps, decode};
 use crate::record::{CallOutcome, Micros};
 
-/// The names shown as the sender of writes that provoke races, and of lease expiries.
-const FROM_TEST: &str = "the test";
-const FROM_STORE: &str = "the store";
+/// The sender names shown in the evidence table for the supervisor's own writes and for lease
+/// expiries.
+const SENDER_TEST: &str = "the test";
+const SENDER_STORE: &str = "the store";
 
 #[derive(Clone, Debug, Serialize)]
 pub struct Row {
@@ -26,7 +27,7 @@ pub struct Row {
     pub result: String,
     /// Whether this is the offending request.
     pub is_proof: bool,
-    /// Whether the test made this write to provoke the race.
+    /// Whether the supervisor made this write to provoke the race.
     pub is_injected: bool,
 }
 
@@ -41,10 +42,10 @@ impl Row {
             (None, _) => "no response",
         };
         Row {
-            at: call.response.as_ref().map_or(call.began, |response| response.at),
+            at: call.response.as_ref().map_or(call.began_at, |response| response.at),
             from: copy_name(history, call.run),
             member: Some(call.member + 1),
-            request: describe(call),
+            request: format_as_etcdctl(call),
             revision: call.response.as_ref().map(|response| response.revision).filter(|it| *it > 0),
             result: result.to_owned(),
             is_proof: false,
@@ -56,8 +57,8 @@ impl Row {
         let key = format_key(&change.key);
         let is_injected = history.rewrites.contains(&change.revision);
         let (from, result) = match (is_injected, history.expired_put(change)) {
-            (true, _) => (FROM_TEST, "rewritten with its own value, to provoke the race"),
-            (false, Some(_)) => (FROM_STORE, "its lease expired"),
+            (true, _) => (SENDER_TEST, "rewritten with its own value, to provoke the race"),
+            (false, Some(_)) => (SENDER_STORE, "its lease expired"),
             (false, None) => ("a client", "ok"),
         };
         let writer = history.writer_of(change).map(|call| Row::for_call(history, call));
@@ -82,9 +83,9 @@ impl Row {
             revision => format!(" --rev={revision}"),
         };
         Row {
-            at: watch.created,
+            at: watch.created_at,
             request: format!("watch {}{from}", watch.range),
-            revision: Some(watch.start),
+            revision: Some(watch.start_revision),
             result: "started".to_owned(),
             ..Row::for_call(history, &history.calls[watch.call])
         }
@@ -111,14 +112,14 @@ impl Row {
 }
 
 /// Formats a call as an `etcdctl` command.
-fn describe(call: &Call) -> String {
+fn format_as_etcdctl(call: &Call) -> String {
     let lock = || decode::<LockRequest>(&call.request).map(|request| format_key(&request.name));
     let get = |it: &RangeRequest| format!("get {}", KeyRange::new(&it.key, &it.range_end));
     let RequestedOps { comparisons, reads, puts, deletions } =
         RequestedOps::from_request(&call.method, &call.request);
     let written = puts.first().map(|put| &put.key);
     let puts = puts.iter().map(|it| match it.lease != 0 && !comparisons.is_empty() {
-        // The value of a lock's key only identifies its holder.
+        // Omit the value of a lock key, which only identifies the holder.
         true => format!("put {}", format_key(&it.key)),
         false => format!("put {} {}", format_key(&it.key), format_value(&it.value)),
     });

@@ -1,5 +1,4 @@
-//! Detects a copy that exited. This is only a warning, because exiting after losing a lease is
-//! correct.
+//! Warns of a program copy that exited; not an error, as exiting after lease loss is correct.
 
 use super::{
     Check, Coverage, Finding, FindingKind, Recipe, Row, Severity, copy_name, format_seconds,
@@ -7,15 +6,16 @@ use super::{
 use crate::history::History;
 use crate::pluralize;
 
-/// How many of the copy's last calls the evidence includes.
-const LAST_CALLS: usize = 3;
+/// How many of the exited process's last calls the evidence includes.
+const EVIDENCE_CALL_COUNT: usize = 3;
 
 pub(super) fn check(history: &History) -> Check {
     let findings = history.runs.iter().enumerate().filter_map(|(index, run)| {
         let exit = run.exit.as_ref()?;
-        let calls = history.calls.iter().rev().filter(|it| it.run == index && it.began <= exit.at);
+        let calls =
+            history.calls.iter().rev().filter(|it| it.run == index && it.began_at <= exit.at);
         let mut evidence =
-            Vec::from_iter(calls.take(LAST_CALLS).map(|it| Row::for_call(history, it)));
+            Vec::from_iter(calls.take(EVIDENCE_CALL_COUNT).map(|it| Row::for_call(history, it)));
         let watches = history.watches.iter().rev().filter(|watch| watch.run == index).take(1);
         evidence.extend(watches.filter_map(|watch| Row::for_failure(history, watch)));
         evidence.sort_by_key(|row| row.at);

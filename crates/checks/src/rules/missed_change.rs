@@ -1,8 +1,7 @@
-//! Detects a copy that read a range and then watched it from too late a revision, skipping a
-//! change.
+//! Detects a client that missed a change between reading a range and starting to watch it.
 //!
-//! Without the read, only a resumed watch is reported, and only as a warning, because the program
-//! may want nothing but notifications.
+//! A watch without a preceding read is reported only if it resumed an earlier watch, and only as a
+//! warning, because the program may want nothing but notifications.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +13,7 @@ use crate::keys::{KeyRange, format_key};
 use crate::pluralize;
 use crate::record::{Micros, SECOND};
 
-/// How long a copy has to learn of a change that its open watch skipped.
+/// How long a client has to observe, by other means, a change that its watch skipped.
 const GRACE_PERIOD: Micros = 10 * SECOND;
 /// A read at least this long after the start of a watch counts as polling.
 const POLL_THRESHOLD: Micros = SECOND;
@@ -46,49 +45,59 @@ pub(super) fn check(history: &History) -> Check {
 }
 
 fn deadline(watch: &Watch, change: &Change) -> Micros {
-    watch.created.max(change.at) + GRACE_PERIOD
+    watch.created_at.max(change.at) + GRACE_PERIOD
 }
 
-/// The revision up to which the copy believes that it knows the range.
+/// The revision up to which the client assumes its view of the range to be complete when it opens
+/// `watch`.
 fn known_revision(history: &History, watch: &Watch) -> Option<i64> {
     if let Some(read) = watch.baseline {
         return Some(read.revision);
     }
     let previous = &history.watches[watch.previous?];
     let reads = history.runs[watch.run].observations.reads_since(previous.failure()?.at);
-    (!reads.iter().any(|read| read.range.overlaps(&watch.range))).then_some(previous.start - 1)
+    (!reads.iter().any(|read| read.range.overlaps(&watch.range)))
+        .then_some(previous.start_revision - 1)
 }
 
-/// A change that `watch` skipped, and that its copy did not learn of in another way.
+/// Finds a change that `watch` skipped, and that the client did not observe by other means.
 fn find_missed_change<'a>(history: &'a History, watch: &Watch) -> Option<&'a Change> {
     let (store, known) = (&history.store, known_revision(history, watch)?);
-    // A watch that ended quickly cannot have left the copy stale for long.
-    watch.end.as_ref().is_none_or(|end| end.at >= watch.created + GRACE_PERIOD).then_some(())?;
-    let exists = |key, revision| store.at(key, revision).is_some_and(|it| it.value.is_some());
-    let skipped = store.after(known).iter().take_while(|change| change.revision < watch.start);
+    // Ignore a watch that ended within the grace period, because it cannot have left the client
+    // stale for long.
+    watch.end.as_ref().is_none_or(|end| end.at >= watch.created_at + GRACE_PERIOD).then_some(())?;
+    let exists =
+        |key, revision| store.last_change_at(key, revision).is_some_and(|it| it.value.is_some());
+    let skipped = store
+        .changes_after(known)
+        .iter()
+        .take_while(|change| change.revision < watch.start_revision);
     let mut skipped = skipped.filter(|change| {
         watch.range.contains(&change.key)
-            && watch.reports(change.value.is_some())
+            && watch.passes_filters(change.value.is_some())
             && store
-                .at(&change.key, watch.start - 1)
+                .last_change_at(&change.key, watch.start_revision - 1)
                 .is_some_and(|it| it.revision == change.revision)
             && (change.value.is_some() || exists(&change.key, known))
     });
-    skipped.find(|change| !has_learned(history, watch, change)).filter(|_| !polls(history, watch))
+    skipped
+        .find(|change| !has_observed_change(history, watch, change))
+        .filter(|_| !is_polling(history, watch))
 }
 
-fn has_learned(history: &History, watch: &Watch, change: &Change) -> bool {
+fn has_observed_change(history: &History, watch: &Watch, change: &Change) -> bool {
     let (observations, deadline) = (&history.runs[watch.run].observations, deadline(watch, change));
-    // A read that a later fault forced does not excuse the missed change, and neither does a later
-    // rewrite.
+    // Only reads that the client made on its own count: a read forced by a later fault does not,
+    // and neither does the event of a later rewrite by the supervisor.
     let own_reads_end = match &watch.end {
         None => Micros::MAX,
         Some(end) if end.cause == EndCause::Client => end.at + GRACE_PERIOD,
         Some(end) => end.at,
     };
     let is_read = observations.reads_of(&change.key).any(|read| {
-        // The program need not have waited for a watch whose creation the test was delaying.
-        let is_concurrent = (watch.requested..=watch.created).contains(&read.at);
+        // Accept a read made while the watch was being created: the supervisor may have delayed the
+        // creation, and the client need not wait for it.
+        let is_concurrent = (watch.requested_at..=watch.created_at).contains(&read.at);
         is_concurrent
             || (read.revision >= change.revision && read.at <= own_reads_end.max(deadline))
     });
@@ -104,25 +113,26 @@ fn has_learned(history: &History, watch: &Watch, change: &Change) -> bool {
         })
 }
 
-/// Whether the copy polls: it also reads the range while its watch is healthy, or after timing out
-/// on an event, and so eventually corrects itself.
-fn polls(history: &History, watch: &Watch) -> bool {
+/// Whether the client polls: it also reads the range while its watch is healthy, or after timing
+/// out on an event, and so eventually catches up.
+fn is_polling(history: &History, watch: &Watch) -> bool {
     let same_range =
         history.watches.iter().filter(|it| it.run == watch.run && it.range == watch.range);
     let observations = &history.runs[watch.run].observations;
     same_range.into_iter().any(|watch| {
-        let reads = observations.reads_since(watch.created + POLL_THRESHOLD).iter();
+        let reads = observations.reads_since(watch.created_at + POLL_THRESHOLD).iter();
         let timeout = watch.end.as_ref().filter(|end| {
             end.cause == EndCause::Client
-                && watch.last_events.is_none()
-                && end.at > watch.created + POLL_THRESHOLD
+                && watch.last_event_at.is_none()
+                && end.at > watch.created_at + POLL_THRESHOLD
         });
         let mut reads = reads.take_while(|read| match timeout {
             Some(end) => read.observation.at < end.at + POLL_THRESHOLD,
             None => watch.is_open_at(read.observation.at + POLL_THRESHOLD),
         });
-        // A frozen member reports the end of a watch late.
-        let is_fault_free = |at: Micros| history.healed_after(at) == Some(at);
+        // Ignore reads during a fault: a frozen member reports the end of a watch late, so the
+        // watch may only appear to be open.
+        let is_fault_free = |at: Micros| history.heal_time(at) == Some(at);
         reads.any(|read| read.range.covers(&watch.range) && is_fault_free(read.observation.at))
     })
 }
@@ -154,18 +164,18 @@ fn finding(history: &History, watch: &Watch, change: &Change) -> Finding {
         None => format!("watched {range} until that watch failed"),
     };
     let stale =
-        format_seconds(watch.end.as_ref().map_or(history.now, |end| end.at) - watch.created);
+        format_seconds(watch.end.as_ref().map_or(history.now, |end| end.at) - watch.created_at);
     Finding {
         kind: FindingKind::MissedChange,
         severity: if watch.baseline.is_some() { Severity::Error } else { Severity::Warning },
         copies: vec![history.runs[watch.run].copy],
         key: Some(change.key.clone()),
-        at: watch.created,
+        at: watch.created_at,
         until: None,
         action: format!("missed a change of {key}"),
         label: "misses a change".to_owned(),
         explanation: vec![
-            format!("{copy} {before}, but then watched from revision {}", watch.start),
+            format!("{copy} {before}, but then watched from revision {}", watch.start_revision),
             format!("for {stale}, nothing told it of revision {}", change.revision),
         ],
         evidence,
@@ -188,12 +198,13 @@ fn finding(history: &History, watch: &Watch, change: &Change) -> Finding {
 
 fn coverage(history: &History) -> Coverage {
     let watches = Vec::from_iter(history.watches.iter().filter(|watch| {
-        let mut reads = history.runs[watch.run].observations.reads_since(watch.requested).iter();
+        let mut reads = history.runs[watch.run].observations.reads_since(watch.requested_at).iter();
         let is_read = known_revision(history, watch).is_some()
             || reads.any(|it| it.range.covers(&watch.range));
         is_read && !history.locks.covers(&watch.range)
     }));
-    let rewritten = history.rewrites.iter().filter_map(|it| history.store.after(it - 1).first());
+    let rewritten =
+        history.rewrites.iter().filter_map(|it| history.store.changes_after(it - 1).first());
     let races = rewritten.filter(|change| {
         watches.iter().filter(|watch| watch.range.contains(&change.key)).any(|watch| {
             let observations = &history.runs[watch.run].observations;

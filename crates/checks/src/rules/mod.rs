@@ -55,7 +55,7 @@ pub enum Severity {
     Warning,
 }
 
-/// A section of the manual's page on clients.
+/// A recipe in `docs/clients.md` that shows how to fix a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Recipe {
     Connect,
@@ -67,14 +67,14 @@ pub enum Recipe {
 pub struct Finding {
     pub kind: FindingKind,
     pub severity: Severity,
-    /// The copies with this finding. The evidence is from the first one.
+    /// The program copies with this finding. The evidence is from the first one.
     pub copies: Vec<usize>,
     /// The key, or the start of the range, that the finding concerns, if any.
     pub key: Option<Bytes>,
     pub at: Micros,
-    /// The end of the wait, if the finding concerns one.
+    /// When the client stopped waiting, if the finding is about a wait.
     pub until: Option<Micros>,
-    /// What the copy did, such as "missed a change of a".
+    /// What the program did, such as "missed a change of a".
     pub action: String,
     /// A short label for the timeline.
     pub label: String,
@@ -101,11 +101,12 @@ pub struct Check {
     pub kind: FindingKind,
     /// What the check looks for, such as "missed changes".
     pub subject: &'static str,
-    /// What a pass means, such as "no change was missed".
+    /// The statement shown if the check passes, such as "no change was missed".
     pub claim: &'static str,
     pub coverage: Coverage,
     pub findings: Vec<Finding>,
-    /// Whether a copy still has time to avoid a finding.
+    /// Whether the result is still undecided, because a program copy has time left to avoid a
+    /// finding.
     pub is_pending: bool,
 }
 

@@ -1,5 +1,4 @@
-//! Detects a watch or service registration that a fault ended and that the copy did not restore
-//! afterwards.
+//! Detects a client that did not restore a watch or service registration lost to a fault.
 
 use super::{
     Check, Coverage, Finding, FindingKind, Recipe, Row, Severity, copy_name, format_seconds,
@@ -9,7 +8,7 @@ use crate::keys::{KeyRange, directory, format_key};
 use crate::pluralize;
 use crate::record::{Micros, SECOND};
 
-/// How long a copy has to recover after the fault is healed.
+/// How long a client has to recover after the fault is healed.
 const RECOVERY_TIMEOUT: Micros = 15 * SECOND;
 /// How long a resumed watch must stay open to count as recovered.
 const MIN_RESUMED_TIME: Micros = SECOND / 2;
@@ -22,8 +21,9 @@ struct RecoveryTally {
 }
 
 impl RecoveryTally {
-    /// Records whether `run` recovered what it lost at `time`. A run that exits restarts from
-    /// scratch, which is a different finding.
+    /// Records whether `run` restored the watch or registration that it lost at `time`. A run that
+    /// exits first is not reported here, because it restarts from scratch and the exit is a
+    /// separate finding.
     fn add(
         &mut self,
         history: &History,
@@ -32,9 +32,9 @@ impl RecoveryTally {
         is_recovered: bool,
         finding: impl FnOnce() -> Finding,
     ) {
-        match history.healed_after(time) {
+        match history.heal_time(time) {
             _ if is_recovered => self.recovered += 1,
-            Some(healed) if history.end_of(run) >= healed + RECOVERY_TIMEOUT => {
+            Some(healed) if history.run_end_time(run) >= healed + RECOVERY_TIMEOUT => {
                 self.findings.push(finding())
             }
             _ => self.is_pending |= history.runs[run].exit.is_none(),
@@ -48,7 +48,7 @@ pub(super) fn check_watches(history: &History) -> Check {
         let Some(end) = watch.failure().filter(|end| history.step_at(end.at).is_some()) else {
             continue;
         };
-        // A waiter that has given up on a lock needs no watch.
+        // Skip watches on lock keys: a waiter may give up on the lock, and then needs no watch.
         if history.locks.covers(&watch.range) {
             continue;
         }
@@ -60,12 +60,15 @@ pub(super) fn check_watches(history: &History) -> Check {
         let mut reads = history.runs[watch.run].observations.reads_since(end.at).iter();
         let is_recovered = history.watches[index + 1..].iter().any(continues)
             || reads.any(|read| read.range.overlaps(&watch.range));
-        tally.add(history, watch.run, end.at, is_recovered, || lost_watch(history, watch, end.at));
+        tally.add(history, watch.run, end.at, is_recovered, || {
+            lost_watch_finding(history, watch, end.at)
+        });
     }
-    // A member reports a compaction only after it has created the watch.
+    // Keep the result pending just after a watch is resumed, because a member reports a compaction
+    // error only after it has created the watch.
     tally.is_pending |= history.watches.iter().any(|watch| {
         let has_resumed = watch.previous.is_some_and(|it| history.watches[it].failure().is_some());
-        has_resumed && watch.end.is_none() && history.now < watch.created + MIN_RESUMED_TIME
+        has_resumed && watch.end.is_none() && history.now < watch.created_at + MIN_RESUMED_TIME
     });
     let coverage = match tally.recovered {
         0 if history.watches.is_empty() => {
@@ -86,14 +89,14 @@ pub(super) fn check_watches(history: &History) -> Check {
     }
 }
 
-fn lost_watch(history: &History, watch: &Watch, ended: Micros) -> Finding {
+fn lost_watch_finding(history: &History, watch: &Watch, ended: Micros) -> Finding {
     let (copy, range) = (copy_name(history, watch.run), watch.range.name());
     let mut evidence = vec![Row::for_watch(history, watch)];
     evidence.extend(Row::for_failure(history, watch).map(|row| {
         let result = format!("{}; no watch or read followed", row.result);
         row.into_proof(result)
     }));
-    let later = format_seconds(history.end_of(watch.run) - ended);
+    let later = format_seconds(history.run_end_time(watch.run) - ended);
     let is_compacted = watch.failure().is_some_and(|end| end.cause == EndCause::Compacted);
     Finding {
         kind: FindingKind::NotRecovered,
@@ -101,7 +104,7 @@ fn lost_watch(history: &History, watch: &Watch, ended: Micros) -> Finding {
         copies: vec![history.runs[watch.run].copy],
         key: Some(watch.range.start.clone()),
         at: ended,
-        until: Some(history.end_of(watch.run)),
+        until: Some(history.run_end_time(watch.run)),
         action: format!("stopped watching {range}"),
         label: "stops watching".to_owned(),
         explanation: vec![
@@ -127,31 +130,33 @@ fn lost_watch(history: &History, watch: &Watch, ended: Micros) -> Finding {
 
 pub(super) fn check_registrations(history: &History) -> Check {
     let mut tally = RecoveryTally::default();
-    for deletion in history.store.after(0).iter().filter(|change| change.value.is_none()) {
+    for deletion in history.store.changes_after(0).iter().filter(|change| change.value.is_none()) {
         let Some(put) = history.expired_put(deletion) else { continue };
         let lease = &history.leases[&put.lease];
         // A lock is expected to pass to another holder, so its key need not be restored.
         if was_meant_to_expire(history, lease)
             || history.locks.covers(&KeyRange::single(&put.key))
             || history.step_at(deletion.at).is_none()
-            || history.end_of(lease.run) < deletion.at
+            || history.run_end_time(lease.run) < deletion.at
         {
             continue;
         }
         // A client may notice the loss, and register again, before the old lease has expired.
-        let is_recovered = history.store.after(put.revision).iter().any(|later| {
+        let is_recovered = history.store.changes_after(put.revision).iter().any(|later| {
             let owner = history.leases.get(&later.lease).map(|lease| lease.run);
             let is_alike = later.value.is_some()
                 && service_prefix(later) == service_prefix(put)
                 && later.lease != put.lease;
             let outlives = || {
-                let then = history.store.at(&later.key, deletion.revision);
+                let then = history.store.last_change_at(&later.key, deletion.revision);
                 later.revision > deletion.revision
-                    || then.is_some_and(|it| it.lease == later.lease && is_newer(history, it, put))
+                    || then.is_some_and(|it| {
+                        it.lease == later.lease && is_from_later_fault(history, it, put)
+                    })
             };
             is_alike && (owner == Some(lease.run) || later.key == put.key) && outlives()
         });
-        let finding = || lost_registration(history, lease.run, put, deletion);
+        let finding = || lost_registration_finding(history, lease.run, put, deletion);
         tally.add(history, lease.run, deletion.at, is_recovered, finding);
     }
     let coverage = match tally.recovered {
@@ -170,14 +175,14 @@ pub(super) fn check_registrations(history: &History) -> Check {
 
 /// Whether a lease was never renewed, or its renewals had stopped before the first fault.
 fn was_meant_to_expire(history: &History, lease: &Lease) -> bool {
-    let Some(renewed) = lease.renewed else { return true };
-    let first_fault = history.steps.first().map_or(Micros::MAX, |step| step.began);
-    lease.interval.is_some_and(|interval| renewed + 2 * interval < first_fault)
+    let Some(renewed) = lease.renewed_at else { return true };
+    let first_fault = history.steps.first().map_or(Micros::MAX, |step| step.began_at);
+    lease.max_renewal_interval.is_some_and(|interval| renewed + 2 * interval < first_fault)
 }
 
 /// Whether `other` was put during a later fault than `put`, and so may be its replacement.
-fn is_newer(history: &History, other: &Change, put: &Change) -> bool {
-    history.step_at(other.at).is_some_and(|step| step.began > put.at)
+fn is_from_later_fault(history: &History, other: &Change, put: &Change) -> bool {
+    history.step_at(other.at).is_some_and(|step| step.began_at > put.at)
 }
 
 /// The key prefix that the registrations of one service share. Their keys may contain a lease ID or
@@ -190,10 +195,15 @@ fn service_prefix(put: &Change) -> Vec<u8> {
     directory(key.as_bytes()).to_vec()
 }
 
-fn lost_registration(history: &History, run: RunId, put: &Change, deletion: &Change) -> Finding {
+fn lost_registration_finding(
+    history: &History,
+    run: RunId,
+    put: &Change,
+    deletion: &Change,
+) -> Finding {
     let (copy, key) = (copy_name(history, run), format_key(&put.key));
-    let first = history.store.at(&put.key, put.create_revision).unwrap_or(put);
-    let later = format_seconds(history.end_of(run) - deletion.at);
+    let first = history.store.last_change_at(&put.key, put.create_revision).unwrap_or(put);
+    let later = format_seconds(history.run_end_time(run) - deletion.at);
     let ttl = history.leases[&put.lease].ttl;
     Finding {
         kind: FindingKind::NotRecovered,
@@ -201,7 +211,7 @@ fn lost_registration(history: &History, run: RunId, put: &Change, deletion: &Cha
         copies: vec![history.runs[run].copy],
         key: Some(put.key.clone()),
         at: deletion.at,
-        until: Some(history.end_of(run)),
+        until: Some(history.run_end_time(run)),
         action: format!("did not register {key} again"),
         label: "stays unregistered".to_owned(),
         explanation: vec![

@@ -1,8 +1,8 @@
-//! Detects a copy that lost its lock and then overwrote the next holder's write.
+//! Detects a client that lost its lock and then overwrote the next holder's write.
 //!
-//! The rule checks the outcome, not the comparisons: a guard on the data is as good as one on the
-//! lock. The finding is an error only if the copy had read the key under the lock, so that an
-//! update was lost.
+//! The rule checks the outcome, not the transaction's comparisons, because comparing the data
+//! protects a write as well as comparing the lock key does. The finding is an error only if the
+//! client had read the key under the lock, which proves a lost update.
 
 use coracle_api::etcdserverpb::compare::{CompareResult, TargetUnion};
 
@@ -16,10 +16,10 @@ use crate::record::{Impairment, Target};
 
 /// A former holder's late write, and the successor's write that it replaced.
 struct Overwrite<'a> {
-    former: &'a LockTenure<'a>,
+    former_holder: &'a LockTenure<'a>,
     successor: &'a LockTenure<'a>,
-    replaced: &'a Change,
-    late: &'a Change,
+    overwritten_write: &'a Change,
+    late_write: &'a Change,
     call: &'a Call,
     /// The former holder's last read of the key under the lock.
     read: Option<Observation>,
@@ -29,7 +29,7 @@ pub(super) fn check(history: &History) -> Check {
     let tenures = history.tenures();
     let expired =
         tenures.iter().filter(|it| it.until.and_then(|it| history.expired_put(it)).is_some());
-    let overwrites = expired.flat_map(|former| overwrites(history, &tenures, former));
+    let overwrites = expired.flat_map(|former| find_overwrites(history, &tenures, former));
     Check {
         kind: FindingKind::UnguardedWrite,
         subject: "lost updates",
@@ -42,55 +42,76 @@ pub(super) fn check(history: &History) -> Check {
 
 /// Finds overwrites among the first writes to each key that `former`'s run made after losing the
 /// lock and before reacquiring it.
-fn overwrites<'a>(
+fn find_overwrites<'a>(
     history: &'a History,
     tenures: &'a [LockTenure<'a>],
-    former: &'a LockTenure<'a>,
+    former_holder: &'a LockTenure<'a>,
 ) -> Vec<Overwrite<'a>> {
-    let lost = former.until.map_or(i64::MAX, |end| end.revision);
-    let of_lock = || tenures.iter().filter(|it| it.lock == former.lock);
-    let again = of_lock().find(|it| it.run == former.run && it.from.revision >= lost);
+    let lost = former_holder.until.map_or(i64::MAX, |end| end.revision);
+    let of_lock = || tenures.iter().filter(|it| it.lock == former_holder.lock);
+    let again = of_lock().find(|it| it.run == former_holder.run && it.from.revision >= lost);
     let again = again.map_or(i64::MAX, |tenure| tenure.from.revision);
     let (mut written, mut found) = (Vec::new(), Vec::new());
-    for late in history.store.after(lost).iter().take_while(|change| change.revision < again) {
-        let Some(call) = history.writer_of(late).filter(|call| call.run == former.run) else {
+    for late_write in
+        history.store.changes_after(lost).iter().take_while(|change| change.revision < again)
+    {
+        let Some(call) = history.writer_of(late_write).filter(|call| call.run == former_holder.run)
+        else {
             continue;
         };
-        if written.contains(&&late.key) || history.locks.covers(&KeyRange::single(&late.key)) {
+        if written.contains(&&late_write.key)
+            || history.locks.covers(&KeyRange::single(&late_write.key))
+        {
             continue;
         }
-        written.push(&late.key);
-        let earlier = history.store.key_changes(&late.key, lost + 1);
-        let earlier = earlier.take_while(|change| change.revision < late.revision);
+        written.push(&late_write.key);
+        let earlier = history.store.key_changes(&late_write.key, lost + 1);
+        let earlier = earlier.take_while(|change| change.revision < late_write.revision);
         let replaced = earlier.filter(|change| !history.rewrites.contains(&change.revision)).last();
-        let Some(replaced) = replaced.filter(|replaced| replaced.value != late.value) else {
+        let Some(overwritten_write) =
+            replaced.filter(|replaced| replaced.value != late_write.value)
+        else {
             continue;
         };
-        let writer =
-            history.writer_of(replaced).map(|call| call.run).filter(|run| *run != former.run);
-        let successor =
-            of_lock().find(|it| Some(it.run) == writer && it.includes(replaced.revision));
-        let observations = &history.runs[former.run].observations;
-        let mut seen = observations.reads_of(&late.key).chain(observations.events_of(&late.key));
-        let has_seen = seen.any(|it| it.revision >= replaced.revision && it.at <= call.began);
-        let under_lock = observations.reads_of(&late.key).filter(|it| former.includes(it.revision));
-        let under_lock = under_lock.filter(|read| !fills_cache(history, former, late, read));
+        let writer = history
+            .writer_of(overwritten_write)
+            .map(|call| call.run)
+            .filter(|run| *run != former_holder.run);
+        let successor = of_lock()
+            .find(|it| Some(it.run) == writer && it.includes_revision(overwritten_write.revision));
+        let observations = &history.runs[former_holder.run].observations;
+        let mut seen =
+            observations.reads_of(&late_write.key).chain(observations.events_of(&late_write.key));
+        let has_seen =
+            seen.any(|it| it.revision >= overwritten_write.revision && it.at <= call.began_at);
+        let under_lock = observations
+            .reads_of(&late_write.key)
+            .filter(|it| former_holder.includes_revision(it.revision));
+        let under_lock =
+            under_lock.filter(|read| !fills_cache(history, former_holder, late_write, read));
         let read = under_lock.max_by_key(|read| read.at).copied();
-        // A write sent after the expiry may be meant to need no lock, unless it continues work that
-        // the copy began under the lock.
-        let was_sent_under_lock = former.until.is_some_and(|end| call.began <= end.at);
+        // A write sent after the lease expired may be one that needs no lock. It is suspect only if
+        // the client had read the key under the lock.
+        let was_sent_under_lock = former_holder.until.is_some_and(|end| call.began_at <= end.at);
         let is_suspect = (read.is_some() || was_sent_under_lock)
-            && !history.is_heartbeat(tenures, &former.lock, &late.key)
-            && !was_expected(history, call, read, replaced);
+            && !history.is_heartbeat(tenures, &former_holder.lock, &late_write.key)
+            && !is_expected_value(history, call, read, overwritten_write);
         if let Some(successor) = successor.filter(|_| is_suspect && !has_seen) {
-            found.push(Overwrite { former, successor, replaced, late, call, read });
+            found.push(Overwrite {
+                former_holder,
+                successor,
+                overwritten_write,
+                late_write,
+                call,
+                read,
+            });
         }
     }
     found
 }
 
-/// Whether a read only fills a cache, and so shows no interest in the key: it precedes a watch, or
-/// lists a watched range that includes the lock.
+/// Whether a read only populates a cache, and so is not part of a read-modify-write: it precedes a
+/// watch, or lists a watched range that includes the lock.
 fn fills_cache(
     history: &History,
     former: &LockTenure<'_>,
@@ -106,15 +127,15 @@ fn fills_cache(
         || history.watches.iter().any(|it| it.baseline.is_some_and(|it| it.call == read.call))
 }
 
-/// Whether a guard on the data would have accepted the successor's value, as with a state that has
-/// returned to "idle".
-fn was_expected(
+/// Whether a compare-and-swap on the value would have accepted the successor's write, as when a
+/// state has returned to "idle".
+fn is_expected_value(
     history: &History,
     call: &Call,
     read: Option<Observation>,
     replaced: &Change,
 ) -> bool {
-    let known = read.and_then(|read| history.store.at(&replaced.key, read.revision));
+    let known = read.and_then(|read| history.store.last_change_at(&replaced.key, read.revision));
     let mut comparisons =
         RequestedOps::from_request(&call.method, &call.request).comparisons.into_iter();
     known.is_some_and(|known| known.value == replaced.value)
@@ -124,9 +145,9 @@ fn was_expected(
         })
 }
 
-fn acquisition(history: &History, tenure: &LockTenure<'_>) -> Row {
+fn acquisition_row(history: &History, tenure: &LockTenure<'_>) -> Row {
     let name = tenure.lock.start.strip_suffix(b"/").unwrap_or(&tenure.lock.start);
-    let row = Row::for_change(history, tenure.key);
+    let row = Row::for_change(history, tenure.key_put);
     Row {
         at: tenure.from.at,
         from: copy_name(history, tenure.run),
@@ -137,24 +158,25 @@ fn acquisition(history: &History, tenure: &LockTenure<'_>) -> Row {
 }
 
 fn finding(history: &History, tenures: &[LockTenure<'_>], overwrite: &Overwrite<'_>) -> Finding {
-    let &Overwrite { former, successor, replaced, late, call, read } = overwrite;
-    let (copy, other) = (copy_name(history, former.run), copy_name(history, successor.run));
-    let index = history.runs[former.run].copy;
-    let mut evidence = vec![acquisition(history, former)];
+    let &Overwrite { former_holder, successor, overwritten_write, late_write, call, read } =
+        overwrite;
+    let (copy, other) = (copy_name(history, former_holder.run), copy_name(history, successor.run));
+    let index = history.runs[former_holder.run].copy;
+    let mut evidence = vec![acquisition_row(history, former_holder)];
     evidence.extend(read.map(|read| Row::for_call(history, &history.calls[read.call])));
     evidence.push(
-        acquisition(history, successor)
+        acquisition_row(history, successor)
             .with_result(format!("acquired, after {copy}'s lease had expired")),
     );
-    evidence.push(Row::for_change(history, replaced));
+    evidence.push(Row::for_change(history, overwritten_write));
     let proof = format!("applied without the lock, and overwrote {other}'s value");
     evidence.push(Row::for_call(history, call).into_proof(proof));
-    let lost = former.until.map_or(0, |end| end.at);
+    let lost = former_holder.until.map_or(0, |end| end.at);
     let pause = history.outages.iter().find(|outage| {
         (outage.target, outage.impairment) == (Target::Copy(index), Impairment::Paused)
             && (outage.from..=outage.until.unwrap_or(lost)).contains(&lost)
     });
-    let ttl = history.leases.get(&former.key.lease).map_or(0, |lease| lease.ttl);
+    let ttl = history.leases.get(&former_holder.key_put.lease).map_or(0, |lease| lease.ttl);
     let mut explanation = Vec::from_iter(pause.map(|pause| {
         let (from, until) =
             (format_seconds(pause.from), format_seconds(pause.until.unwrap_or(history.now)));
@@ -162,18 +184,21 @@ fn finding(history: &History, tenures: &[LockTenure<'_>], overwrite: &Overwrite<
     }));
     explanation.push(format!("its {ttl} s lease expired, and the lock passed to {other}"));
     // A lock that was first taken with a plain put is recognised only after it has expired once.
-    let first =
-        tenures.iter().find(|it| it.lock == former.lock).and_then(|it| history.writer_of(it.key));
-    let is_unrecognised = former.lock.is_single() && first.is_some_and(|call| call.method == "Put");
+    let first = tenures
+        .iter()
+        .find(|it| it.lock == former_holder.lock)
+        .and_then(|it| history.writer_of(it.key_put));
+    let is_unrecognised =
+        former_holder.lock.is_single() && first.is_some_and(|call| call.method == "Put");
     Finding {
         earlier_fault: is_unrecognised.then_some("expire-lease"),
         kind: FindingKind::UnguardedWrite,
         severity: if read.is_some() { Severity::Error } else { Severity::Warning },
         copies: vec![index],
-        key: Some(late.key.clone()),
-        at: late.at,
+        key: Some(late_write.key.clone()),
+        at: late_write.at,
         until: None,
-        action: format!("wrote {} after it had lost the lock", format_key(&late.key)),
+        action: format!("wrote {} after it had lost the lock", format_key(&late_write.key)),
         label: "writes anyway".to_owned(),
         explanation,
         evidence,
@@ -186,7 +211,7 @@ fn finding(history: &History, tenures: &[LockTenure<'_>], overwrite: &Overwrite<
 
 fn coverage(history: &History, tenures: &[LockTenure<'_>]) -> Coverage {
     let raced = history.delays.iter().filter_map(|hold| {
-        let (write, released) = (history.protected_write(hold.call)?, hold.released?);
+        let (write, released) = (history.protected_write(hold.call)?, hold.released_at?);
         let is_heartbeat =
             |it: &LockTenure<'_>| history.is_heartbeat(tenures, &it.lock, &write.key);
         tenures.iter().find(|tenure| !is_heartbeat(tenure))?;

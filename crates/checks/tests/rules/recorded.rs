@@ -10,9 +10,9 @@ use coracle_checks::report::{Report, Setup, Status};
 use coracle_checks::rules::{FindingKind, Severity};
 use flate2::read::GzDecoder;
 
-const DIRECTORY: &str = "tests/recorded";
+const RECORDINGS_DIR: &str = "tests/recorded";
 
-fn history(path: &Path) -> History {
+fn load_history(path: &Path) -> History {
     let mut history = History::default();
     for line in BufReader::new(GzDecoder::new(File::open(path).unwrap())).lines() {
         history.apply(serde_json::from_str(&line.unwrap()).unwrap());
@@ -27,11 +27,11 @@ struct Program {
 }
 
 /// Loads the recordings whose file names end in `suffix`. A name begins with the kind of finding.
-fn programs(suffix: &str) -> Vec<Program> {
-    let programs = fs::read_dir(DIRECTORY).unwrap().flatten().filter_map(|entry| {
+fn load_programs(suffix: &str) -> Vec<Program> {
+    let programs = fs::read_dir(RECORDINGS_DIR).unwrap().flatten().filter_map(|entry| {
         let name = entry.file_name().to_str()?.strip_suffix(suffix)?.to_owned();
         let kind = FindingKind::ALL.into_iter().find(|kind| name.starts_with(kind.name())).unwrap();
-        Some(Program { name, kind, history: history(&entry.path()) })
+        Some(Program { name, kind, history: load_history(&entry.path()) })
     });
     let programs = Vec::from_iter(programs);
     for kind in FindingKind::ALL {
@@ -47,8 +47,8 @@ fn report(history: &History, is_strict: bool, ignores: &[&str]) -> Report {
 }
 
 #[test]
-fn each_wrong_program_has_its_finding_and_only_errors_fail_without_strict() {
-    for Program { name, kind, history } in programs("-wrong.jsonl.gz") {
+fn buggy_programs_are_flagged_and_warnings_fail_only_if_strict() {
+    for Program { name, kind, history } in load_programs("-wrong.jsonl.gz") {
         let lenient = report(&history, false, &[]);
         let printed = format!("{name}\n{}", lenient.terminal(None));
         let is_error = matches!(kind, FindingKind::MissedChange | FindingKind::UnguardedWrite);
@@ -65,8 +65,8 @@ fn each_wrong_program_has_its_finding_and_only_errors_fail_without_strict() {
 }
 
 #[test]
-fn each_corrected_program_passes_its_check_and_has_no_finding() {
-    for Program { name, kind, history } in programs("-right.jsonl.gz") {
+fn fixed_programs_pass_without_findings() {
+    for Program { name, kind, history } in load_programs("-right.jsonl.gz") {
         let report = report(&history, true, &[]);
         let is_checked =
             report.checks.iter().any(|it| (it.kind, it.status) == (kind, Status::Passed));
@@ -77,12 +77,13 @@ fn each_corrected_program_passes_its_check_and_has_no_finding() {
 /// Patroni's leader writes `status` without a guard, and lists all keys after it reconnects.
 /// vip-manager watches again after a compaction without reading its key.
 #[test]
-fn real_applications_get_the_findings_that_their_source_explains() {
+fn real_applications_produce_the_expected_findings() {
     for (name, expected) in [
         ("patroni-4.1.5", (FindingKind::UnguardedWrite, Severity::Warning)),
         ("vip-manager-3.0.0", (FindingKind::MissedChange, Severity::Error)),
     ] {
-        let report = report(&history(format!("{DIRECTORY}/{name}.jsonl.gz").as_ref()), false, &[]);
+        let report =
+            report(&load_history(format!("{RECORDINGS_DIR}/{name}.jsonl.gz").as_ref()), false, &[]);
         let found = Vec::from_iter(report.findings.iter().map(|it| (it.kind, it.severity)));
         assert_eq!(found, [expected], "{}", report.terminal(None));
     }

@@ -30,13 +30,13 @@ pub(crate) fn bytes(text: &str) -> Bytes {
     Bytes::copy_from_slice(text.as_bytes())
 }
 
-pub(crate) fn prefix(text: &str) -> RangeRequest {
+pub(crate) fn prefix_request(text: &str) -> RangeRequest {
     let range_end = KeyRange::prefix(text.as_bytes()).end.unwrap();
     RangeRequest { key: bytes(text), range_end, ..RangeRequest::default() }
 }
 
 impl Script {
-    /// Creates a run in which two copies have started and the first fault has begun.
+    /// Creates a run in which two program copies have started and the first fault has begun.
     pub(crate) fn new() -> Script {
         let mut script = Script::before_faults();
         script.begin_fault();
@@ -142,11 +142,14 @@ impl Script {
     }
 
     pub(crate) fn watch(&mut self, copy: usize, text: &str, start_revision: i64) -> CallId {
-        let RangeRequest { key, range_end, .. } = prefix(text);
-        self.create(copy, WatchCreateRequest { key, range_end, start_revision, ..<_>::default() })
+        let RangeRequest { key, range_end, .. } = prefix_request(text);
+        self.create_watch(
+            copy,
+            WatchCreateRequest { key, range_end, start_revision, ..<_>::default() },
+        )
     }
 
-    pub(crate) fn create(&mut self, copy: usize, create: WatchCreateRequest) -> CallId {
+    pub(crate) fn create_watch(&mut self, copy: usize, create: WatchCreateRequest) -> CallId {
         let request = pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
         let call = self.send(copy, "Watch", &request);
         let header = self.header();

@@ -1,4 +1,4 @@
-//! Correct programs that a naive rule would flag, each paired with the most similar buggy one.
+//! Tests correct programs that a naive rule would flag, each against a similar buggy one.
 
 use coracle_api::etcdserverpb::range_request::SortTarget;
 use coracle_api::etcdserverpb::watch_create_request::FilterType;
@@ -9,12 +9,12 @@ use coracle_checks::record::{Blob, CallOutcome, EventKind, Impairment, Target};
 use coracle_checks::report::Status;
 use coracle_checks::rules::run_checks;
 
-use crate::script::{Script, bytes, prefix};
+use crate::script::{Script, bytes, prefix_request};
 
-const NONE: [&str; 0] = [];
-const MISSED: [&str; 1] = ["error[missed-change]"];
+const NO_FINDINGS: [&str; 0] = [];
+const MISSED_CHANGE_ERROR: [&str; 1] = ["error[missed-change]"];
 
-/// A run in which `c/a` and `c/b` exist.
+/// Runs `program` on a script whose store contains `c/a` and `c/b`.
 fn run(program: impl FnOnce(&mut Script)) -> Script {
     let mut script = Script::new();
     script.change("c/a", Some("1"), 0);
@@ -23,25 +23,27 @@ fn run(program: impl FnOnce(&mut Script)) -> Script {
     script
 }
 
-/// The test rewrites a key, and the copy then watches from now.
+/// Rewrites a key as the supervisor does, and then opens a watch without a start revision, which
+/// misses that change.
 fn watch_late(script: &mut Script) -> usize {
     script.rewrite("c/b");
     script.watch(0, "c/", 0)
 }
 
 #[test]
-fn only_a_read_of_the_whole_range_makes_a_skipped_change_an_error() {
-    let page = |from| RangeRequest { key: bytes(from), limit: 1, ..prefix("c/") };
-    let oldest = RangeRequest { sort_target: SortTarget::Create.into(), limit: 5, ..prefix("c/") };
+fn missed_change_error_requires_a_full_range_read() {
+    let page = |from| RangeRequest { key: bytes(from), limit: 1, ..prefix_request("c/") };
+    let oldest =
+        RangeRequest { sort_target: SortTarget::Create.into(), limit: 5, ..prefix_request("c/") };
     for (reads, expected) in [
-        (vec![prefix("c/")], &MISSED[..]),
-        (vec![prefix("c")], &MISSED),
-        (vec![page("c/"), page("c/a\0")], &MISSED),
-        (vec![page("c/")], &NONE),
-        (vec![oldest], &NONE),
-        (vec![RangeRequest { count_only: true, ..prefix("c/") }], &NONE),
-        (vec![RangeRequest { keys_only: true, ..prefix("c/") }], &NONE),
-        (vec![], &NONE),
+        (vec![prefix_request("c/")], &MISSED_CHANGE_ERROR[..]),
+        (vec![prefix_request("c")], &MISSED_CHANGE_ERROR),
+        (vec![page("c/"), page("c/a\0")], &MISSED_CHANGE_ERROR),
+        (vec![page("c/")], &NO_FINDINGS),
+        (vec![oldest], &NO_FINDINGS),
+        (vec![RangeRequest { count_only: true, ..prefix_request("c/") }], &NO_FINDINGS),
+        (vec![RangeRequest { keys_only: true, ..prefix_request("c/") }], &NO_FINDINGS),
+        (vec![], &NO_FINDINGS),
     ] {
         let script = run(|script| {
             reads.iter().for_each(|read| script.get(0, read.clone()));
@@ -52,19 +54,19 @@ fn only_a_read_of_the_whole_range_makes_a_skipped_change_an_error() {
 }
 
 #[test]
-fn a_copy_that_learns_of_the_change_in_another_way_is_not_flagged() {
+fn change_observed_by_other_means_is_not_flagged() {
     type FollowUp = fn(&mut Script, usize);
     let cases: [(&str, FollowUp, &[&str]); 7] = [
-        ("a read follows", |it, _| it.get(0, prefix("c/")), &NONE),
-        ("its own write", |it, _| it.put(0, "c/b", "2", 0), &NONE),
-        ("another copy's read", |it, _| it.get(1, prefix("c/")), &MISSED),
+        ("a read follows", |it, _| it.get(0, prefix_request("c/")), &NO_FINDINGS),
+        ("its own write", |it, _| it.put(0, "c/b", "2", 0), &NO_FINDINGS),
+        ("another copy's read", |it, _| it.get(1, prefix_request("c/")), &MISSED_CHANGE_ERROR),
         (
             "a later event",
             |it, watch| {
                 let event = it.change("c/b", Some("2"), 0);
                 it.deliver(watch, event);
             },
-            &NONE,
+            &NO_FINDINGS,
         ),
         (
             "only the test's next rewrite",
@@ -72,29 +74,29 @@ fn a_copy_that_learns_of_the_change_in_another_way_is_not_flagged() {
                 let event = it.rewrite("c/b");
                 it.deliver(watch, event);
             },
-            &MISSED,
+            &MISSED_CHANGE_ERROR,
         ),
         (
             "it polls slowly",
             |it, _| {
                 it.wait(30);
-                it.get(0, prefix("c/"));
+                it.get(0, prefix_request("c/"));
             },
-            &NONE,
+            &NO_FINDINGS,
         ),
         (
             "a later fault forces a read",
             |it, watch| {
                 it.wait(30);
                 it.end(watch, CallOutcome::Severed);
-                it.get(0, prefix("c/"));
+                it.get(0, prefix_request("c/"));
             },
-            &MISSED,
+            &MISSED_CHANGE_ERROR,
         ),
     ];
     for (case, follow_up, expected) in cases {
         let script = run(|script| {
-            script.get(0, prefix("c/"));
+            script.get(0, prefix_request("c/"));
             let watch = watch_late(script);
             follow_up(script, watch);
         });
@@ -103,9 +105,9 @@ fn a_copy_that_learns_of_the_change_in_another_way_is_not_flagged() {
 }
 
 #[test]
-fn an_unobserved_rewrite_leaves_missed_changes_unchecked() {
+fn missed_change_check_is_skipped_if_watch_is_cancelled_early() {
     let script = run(|script| {
-        script.get(0, prefix("c/"));
+        script.get(0, prefix_request("c/"));
         let watch = watch_late(script);
         script.end(watch, CallOutcome::Cancelled);
     });
@@ -115,23 +117,23 @@ fn an_unobserved_rewrite_leaves_missed_changes_unchecked() {
 #[test]
 fn filtered_and_transient_changes_are_not_missed() {
     let script = run(|script| {
-        script.get(0, prefix("c/"));
+        script.get(0, prefix_request("c/"));
         script.change("c/new", Some("1"), 0);
         script.change("c/new", None, 0);
         script.rewrite("c/a");
         let (RangeRequest { key, range_end, .. }, filters) =
-            (prefix("c/"), vec![FilterType::Noput.into()]);
-        script.create(0, WatchCreateRequest { key, range_end, filters, ..<_>::default() });
+            (prefix_request("c/"), vec![FilterType::Noput.into()]);
+        script.create_watch(0, WatchCreateRequest { key, range_end, filters, ..<_>::default() });
     });
-    assert_eq!(script.findings(), NONE);
+    assert_eq!(script.findings(), NO_FINDINGS);
 }
 
 #[test]
-fn a_watch_without_a_read_is_warned_of_only_if_it_resumes_beyond_a_change() {
+fn watch_without_read_warns_only_if_resuming_skips_a_change() {
     for (outcome, resumes_in_place, expected) in [
         (CallOutcome::Severed, false, &["warning[missed-change]"][..]),
-        (CallOutcome::Severed, true, &NONE),
-        (CallOutcome::Cancelled, false, &NONE),
+        (CallOutcome::Severed, true, &NO_FINDINGS),
+        (CallOutcome::Cancelled, false, &NO_FINDINGS),
     ] {
         let script = run(|script| {
             let watch = script.watch(0, "c/", 0);
@@ -143,7 +145,7 @@ fn a_watch_without_a_read_is_warned_of_only_if_it_resumes_beyond_a_change() {
     }
 }
 
-/// Copy 1 holds the lock `l`, and copy 2 waits for it.
+/// Builds a run in which the first program copy holds the lock `l`, and the second waits for it.
 fn run_with_lock() -> Script {
     run(|script| {
         for (copy, key) in ["l/1", "l/2"].into_iter().enumerate() {
@@ -151,25 +153,29 @@ fn run_with_lock() -> Script {
             script.put(copy, key, "", copy as i64 + 1);
             script.get(
                 copy,
-                RangeRequest { sort_target: SortTarget::Create.into(), limit: 1, ..prefix("l/") },
+                RangeRequest {
+                    sort_target: SortTarget::Create.into(),
+                    limit: 1,
+                    ..prefix_request("l/")
+                },
             );
         }
     })
 }
 
 #[test]
-fn a_late_write_is_judged_by_what_it_replaces_and_what_its_copy_knew() {
+fn unguarded_write_severity_depends_on_reads_and_values() {
     let key = || RangeRequest { key: bytes("c/a"), ..RangeRequest::default() };
     for (case, expected) in [
         ("lost update", &["error[unguarded-write]"][..]),
         ("no read", &["warning[unguarded-write]"]),
         ("a list of everything", &["error[unguarded-write]"]),
         ("a list for its cache", &["warning[unguarded-write]"]),
-        ("the value that it read", &NONE),
-        ("a heartbeat that it reads", &NONE),
-        ("same value", &NONE),
-        ("no successor's write", &NONE),
-        ("heartbeat", &NONE),
+        ("the value that it read", &NO_FINDINGS),
+        ("a heartbeat that it reads", &NO_FINDINGS),
+        ("same value", &NO_FINDINGS),
+        ("no successor's write", &NO_FINDINGS),
+        ("heartbeat", &NO_FINDINGS),
     ] {
         let mut script = run_with_lock();
         match case {
@@ -202,14 +208,14 @@ fn a_late_write_is_judged_by_what_it_replaces_and_what_its_copy_knew() {
 }
 
 #[test]
-fn a_former_holder_that_has_seen_its_successors_write_loses_no_update() {
+fn overwrite_after_reading_successors_write_is_not_flagged() {
     let mut script = run_with_lock();
-    script.get(0, prefix("c/"));
+    script.get(0, prefix_request("c/"));
     script.change("l/1", None, 0);
     script.put(1, "c/a", "3", 0);
-    script.get(0, prefix("c/"));
+    script.get(0, prefix_request("c/"));
     script.put(0, "c/a", "4", 0);
-    assert_eq!(script.findings(), NONE);
+    assert_eq!(script.findings(), NO_FINDINGS);
 }
 
 #[test]
@@ -231,14 +237,14 @@ fn the_key_of_a_lock_is_never_rewritten() {
 #[test]
 fn a_long_poll_is_not_flagged_for_its_last_watch() {
     for (outcome, expected) in
-        [(CallOutcome::Cancelled, &NONE[..]), (CallOutcome::Severed, &MISSED)]
+        [(CallOutcome::Cancelled, &NO_FINDINGS[..]), (CallOutcome::Severed, &MISSED_CHANGE_ERROR)]
     {
         let script = run(|script| {
-            script.get(0, prefix("c/"));
+            script.get(0, prefix_request("c/"));
             let watch = watch_late(script);
             script.wait(15);
             script.end(watch, outcome);
-            script.get(0, prefix("c/"));
+            script.get(0, prefix_request("c/"));
             watch_late(script);
         });
         assert_eq!(script.findings(), expected);
@@ -246,7 +252,7 @@ fn a_long_poll_is_not_flagged_for_its_last_watch() {
 }
 
 #[test]
-fn the_verdict_waits_for_the_compaction_error_of_a_resumed_watch() {
+fn check_stays_pending_just_after_a_watch_is_resumed() {
     let is_pending = |script: &Script| run_checks(&script.history).iter().any(|it| it.is_pending);
     let mut script = run(|script| {
         let watch = script.watch(0, "c/", 1);
@@ -260,7 +266,7 @@ fn the_verdict_waits_for_the_compaction_error_of_a_resumed_watch() {
 
 #[test]
 fn a_lease_abandoned_before_the_first_fault_may_expire() {
-    for (silence, expected) in [(1, &["warning[not-recovered]"][..]), (3, &NONE)] {
+    for (silence, expected) in [(1, &["warning[not-recovered]"][..]), (3, &NO_FINDINGS)] {
         let mut script = Script::before_faults();
         script.grant(0, 7, true);
         script.put(0, "busy", "", 7);
@@ -278,8 +284,8 @@ fn only_a_renewed_non_lock_key_must_be_registered_again() {
     for (is_renewed, returns_as, expected) in [
         (true, None, &["warning[not-recovered]"][..]),
         (true, Some("other/8"), &["warning[not-recovered]"]),
-        (true, Some("s/8/address"), &NONE),
-        (false, None, &NONE),
+        (true, Some("s/8/address"), &NO_FINDINGS),
+        (false, None, &NO_FINDINGS),
     ] {
         let mut script = run_with_lock();
         script.grant(0, 7, is_renewed);
@@ -296,8 +302,8 @@ fn only_a_renewed_non_lock_key_must_be_registered_again() {
 fn only_a_watch_ended_by_a_fault_must_be_restored() {
     for (range, outcome, expected) in [
         ("c/", CallOutcome::Severed, &["warning[not-recovered]"][..]),
-        ("c/", CallOutcome::Cancelled, &NONE),
-        ("l/", CallOutcome::Severed, &NONE),
+        ("c/", CallOutcome::Cancelled, &NO_FINDINGS),
+        ("l/", CallOutcome::Severed, &NO_FINDINGS),
     ] {
         let mut script = run_with_lock();
         let watch = script.watch(1, range, 0);
@@ -307,8 +313,8 @@ fn only_a_watch_ended_by_a_fault_must_be_restored() {
 }
 
 #[test]
-fn a_copy_has_fifteen_seconds_to_leave_a_bad_member() {
-    for (leaves_after, expected) in [(14, &NONE[..]), (16, &["warning[bad-member]"])] {
+fn client_must_fail_over_within_fifteen_seconds() {
+    for (leaves_after, expected) in [(14, &NO_FINDINGS[..]), (16, &["warning[bad-member]"])] {
         let script = run(|script| {
             script.watch(0, "c/", 1);
             script.record(EventKind::Impaired {
@@ -327,8 +333,9 @@ fn a_copy_has_fifteen_seconds_to_leave_a_bad_member() {
 }
 
 #[test]
-fn retries_on_a_frozen_member_count_but_pings_of_a_client_that_works_elsewhere_do_not() {
-    for (works_elsewhere, expected) in [(false, &["warning[bad-member]"][..]), (true, &NONE)] {
+fn retries_on_frozen_member_are_flagged_but_pings_are_not() {
+    for (works_elsewhere, expected) in [(false, &["warning[bad-member]"][..]), (true, &NO_FINDINGS)]
+    {
         let script = run(|script| {
             let abandoned = script.watch(0, "c/", 1);
             script.member = usize::from(works_elsewhere);
@@ -351,9 +358,9 @@ fn retries_on_a_frozen_member_count_but_pings_of_a_client_that_works_elsewhere_d
     }
 }
 
-fn missing_a_change() -> Script {
+fn run_with_missed_change() -> Script {
     run(|script| {
-        script.get(0, prefix("c/"));
+        script.get(0, prefix_request("c/"));
         watch_late(script);
     })
 }
@@ -363,13 +370,13 @@ fn findings_are_ignored_by_kind_and_prefix() {
     for (ignore, passes) in
         [("missed-change:c/", true), ("missed-change:d/", false), ("exit", false)]
     {
-        assert_eq!(missing_a_change().report(&[ignore]).passed, passes, "{ignore}");
+        assert_eq!(run_with_missed_change().report(&[ignore]).passed, passes, "{ignore}");
     }
 }
 
 #[test]
 fn an_incomplete_or_oversized_record_is_not_checked_and_fails() {
-    let (mut gap, mut large) = (missing_a_change(), missing_a_change());
+    let (mut gap, mut large) = (run_with_missed_change(), run_with_missed_change());
     gap.revision += 1;
     gap.change("x", Some("1"), 0);
     // A protobuf field with a number that no message uses, and a length of 2^20.
@@ -385,7 +392,7 @@ fn an_incomplete_or_oversized_record_is_not_checked_and_fails() {
 }
 
 #[test]
-fn a_run_without_watches_and_locks_says_what_it_has_not_checked() {
+fn report_lists_skipped_checks_without_watches_or_locks() {
     let report = run(|script| script.put(0, "c/a", "2", 0)).report(&[]);
     let passed = report.checks.iter().filter(|check| check.status == Status::Passed);
     assert_eq!(Vec::from_iter(passed.map(|check| check.subject)), ["exits"]);
@@ -397,7 +404,7 @@ fn keys_and_output_are_escaped_in_every_report_format() {
     const KEY: &str = "k/</td><script>\u{202e}\x1b]0;\n";
     let mut script = run(|script| {
         script.change(KEY, Some("\"><img src=x>"), 0);
-        script.get(0, prefix("k/"));
+        script.get(0, prefix_request("k/"));
         script.rewrite(KEY);
         script.watch(0, "k/", 0);
     });

@@ -13,7 +13,7 @@ use super::{Context, ExitStatus, Failure};
 use crate::args::{Command, Flag, FlagKind};
 use crate::environment::{JobDeadline, JobOutcome};
 use crate::format::Output;
-use crate::go::{exit_text, format_duration, quote};
+use crate::go::{format_duration, format_exit_status, quote};
 
 pub(super) const COMMAND: Command = Command {
     name: "lock",
@@ -165,7 +165,9 @@ impl LockHolder<'_> {
         match exited {
             Ok(0) => Ok(released?),
             // Go reports -1 as the exit code of a program that was killed by a signal.
-            Ok(code) => Err(Failure::new(ExitStatus::Program(code.max(-1)), exit_text(code))),
+            Ok(code) => {
+                Err(Failure::new(ExitStatus::Program(code.max(-1)), format_exit_status(code)))
+            }
             Err(error) => Err(Failure::new(ExitStatus::Error, error)),
         }
     }

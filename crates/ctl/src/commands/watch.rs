@@ -19,7 +19,7 @@ use super::{Context, ExitStatus, Failure, prefix_range};
 use crate::args::{Command, Flag, FlagError, FlagKind, ParsedArgs};
 use crate::client::RpcError;
 use crate::format::Output;
-use crate::go::{exit_text, quote};
+use crate::go::{format_exit_status, quote};
 
 pub(super) const COMMAND: Command = Command {
     name: "watch",
@@ -292,7 +292,7 @@ impl<'a> Printer<'a> {
         ];
         let error = match self.context.environment.execute(command, &variables).await {
             Ok(0) => return Ok(()),
-            Ok(code) => exit_text(code),
+            Ok(code) => format_exit_status(code),
             Err(error) => error,
         };
         let words: Vec<_> = command.iter().map(|word| quote(word.as_bytes())).collect();

@@ -1,7 +1,7 @@
 //! Findings about the audit log, and about clients whose calls are repeatedly denied.
 
 use coracle_api::console::{FailingClient, Member, Report};
-use coracle_api::error::{Error, denial};
+use coracle_api::error::{Error, from_auth_message};
 
 use super::display::{format_seconds, member_name};
 use super::kind::FindingKind;
@@ -41,7 +41,7 @@ pub(super) fn check_denied_clients(observation: &Observation) -> Vec<Warning> {
         let user =
             client.user.as_ref().map_or("A client".to_owned(), |it| format!("The user {it}"));
         let address = client.address.as_deref().unwrap_or("a unix socket");
-        let (fault, remedy) = match denial(&client.error) {
+        let (fault, remedy) = match from_auth_message(&client.error) {
             Some(Error::AuthFailed) => {
                 ("keeps failing to log in", "Correct its user name or password.")
             }

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use coracle_api::console::{
-    CROWDED_CONNECTION_WATCHERS, CallerId, CallerState, Callers, Member, Report,
+    CallerId, CallerState, Callers, Member, Report, WATCHER_LEAK_THRESHOLD,
 };
 use coracle_api::hidden::escape_hidden;
 
@@ -178,7 +178,7 @@ impl WatcherTotals {
         // A member that runs 0.4.0 reports only totals, so estimate from the average number of
         // watchers per connection.
         let average = state.watchers / state.connections.max(1);
-        let estimate = if average >= CROWDED_CONNECTION_WATCHERS { state.watchers } else { 0 };
+        let estimate = if average >= WATCHER_LEAK_THRESHOLD { state.watchers } else { 0 };
         self.connections += state.connections;
         self.watchers += state.watchers;
         self.suspected_leaked += state.crowded_watchers.unwrap_or(estimate);
@@ -218,7 +218,7 @@ fn watchers_warning(
     let is_shared =
         (held - totals.suspected_leaked.min(held)) * 100 > held * MAX_HEALTHY_WATCHERS_PERCENT;
     let share = if is_shared {
-        let least = format_count(CROWDED_CONNECTION_WATCHERS);
+        let least = format_count(WATCHER_LEAK_THRESHOLD);
         format!(
             "{} of them are on connections with {least} or more",
             format_count(totals.suspected_leaked)

@@ -1,7 +1,8 @@
-//! `follow(etcd, cache)`: keeps a map in sync with the keys under a prefix.
+//! Checker for `follow(etcd, cache)`, which keeps a map in sync with the keys under a prefix.
 //!
-//! Any cache lags, so it is compared only at the end. Each group of writes creates or deletes a key
-//! that is never written again, so a later event cannot hide a missed one.
+//! A cache always lags, so it is compared with the store only at the end of the run. Each group of
+//! writes creates or deletes a key that is never written again, so a later event cannot hide a
+//! missed one.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,15 +14,15 @@ use crate::schedule::Trigger::Request;
 use crate::store::{ExerciseWrite, StoreState};
 
 const PREFIX: &str = "/config/";
-/// How many reads the exercise follows with a write. Without this limit, code that reads after each
-/// event would never catch up.
+/// The checker writes a key after each client read, up to this many times. Without the limit, code
+/// that rereads after each event would never catch up.
 const WRITES_AFTER_READ_MAX: usize = 5;
 
 #[derive(Default)]
 pub(super) struct CacheChecker {
     /// The caches of the live clients.
     caches: BTreeMap<Client, BTreeMap<String, String>>,
-    watching: BTreeSet<Client>,
+    watching_clients: BTreeSet<Client>,
     reads: usize,
     version: usize,
     /// Whether this run has a key just outside the prefix, an empty value, and a revision that
@@ -32,7 +33,7 @@ pub(super) struct CacheChecker {
 impl Checker for CacheChecker {
     fn plan(&self) -> Plan {
         let triggers = &[Request(4), Request(6), Request(3), Request(1), Request(2)];
-        Plan { subject: PREFIX, ..Plan::new("follow", CallMode::Service, triggers) }
+        Plan { main_key: PREFIX, ..Plan::new("follow", CallMode::Service, triggers) }
     }
 
     fn prepare(&mut self, schedule: &Schedule) {
@@ -78,7 +79,7 @@ impl Checker for CacheChecker {
     }
 
     fn on_watch(&mut self, client: Client) {
-        self.watching.insert(client);
+        self.watching_clients.insert(client);
     }
 
     fn on_crash(&mut self, client: Client) {
@@ -86,7 +87,8 @@ impl Checker for CacheChecker {
     }
 
     fn check_final_state(&self, store: &StoreState) -> Result<(), Violation> {
-        // Otherwise, code could pass by deleting all keys.
+        // Check that the initial key still exists. Otherwise the student's code could pass by
+        // deleting all keys.
         let name = format!("{PREFIX}name");
         if store.get(&name).is_none() {
             return Violation::at_key(
@@ -122,7 +124,7 @@ impl Checker for CacheChecker {
                     return Violation::at_key(Some(*client), key, message);
                 }
             }
-            if !self.watching.contains(client) {
+            if !self.watching_clients.contains(client) {
                 let message = format!("{client} keeps polling all keys: use a watch.");
                 return Err(Violation { message, client: Some(*client), key: None });
             }

@@ -1,4 +1,4 @@
-//! `increment(etcd, id)`: each call adds exactly 1 to a key.
+//! Checker for `increment(etcd, id)`, each call of which must add exactly 1 to a key.
 
 use std::collections::BTreeSet;
 
@@ -20,7 +20,7 @@ impl Checker for CounterChecker {
         let triggers =
             &[Trigger::Write(1), Trigger::Write(2), Trigger::Write(3), Request(1), Request(2)];
         Plan {
-            subject: KEY,
+            main_key: KEY,
             shown_keys: &[KEY],
             ..Plan::new("increment", CallMode::RetriedAfterCrash, triggers)
         }
@@ -46,17 +46,17 @@ impl Checker for CounterChecker {
         let value = store.parse_number(KEY)?;
         let started_calls = self.started_calls.len() as i64;
         if value < self.returned_calls {
-            let calls = count_phrase(self.returned_calls);
+            let calls = format_call_count(self.returned_calls);
             return Err(format!("An increment is lost: {calls} returned, but {KEY} is {value}."));
         }
         if value > started_calls {
-            let calls = count_phrase(started_calls);
+            let calls = format_call_count(started_calls);
             return Err(format!("The count is too high: {calls} started, but {KEY} is {value}."));
         }
         Ok(())
     }
 }
 
-fn count_phrase(count: i64) -> String {
+fn format_call_count(count: i64) -> String {
     if count == 1 { "1 call has".to_owned() } else { format!("{count} calls have") }
 }

@@ -1,11 +1,11 @@
-//! `append(etcd, disk, word)`: appends a word to a string stored outside etcd.
+//! Checker for `append(etcd, disk, word)`, which appends a word to a string outside etcd.
 //!
-//! No lock can exclude a holder that is paused beyond its lease's TTL. So two holders are allowed,
-//! and only the writes that the disk accepts are checked.
+//! No lock can guarantee mutual exclusion if its holder is paused beyond its lease's TTL. So two
+//! concurrent holders are allowed, and only the writes that the disk accepts are checked.
 
 use std::collections::BTreeSet;
 
-use super::{Call, CallMode, Check, Checker, NO_SUCH_TOOL, Plan, ToolResult};
+use super::{Call, CallMode, Check, Checker, NO_SUCH_TOOL_ERROR, Plan, ToolResult};
 use crate::describe::quoted;
 use crate::sandbox::{Argument, Tool};
 use crate::schedule::Trigger::{self, Request, Write};
@@ -18,7 +18,7 @@ pub(super) struct FencedDisk {
     completed_writes: BTreeSet<Call>,
 }
 
-fn word(call: Call) -> String {
+fn word_for_call(call: Call) -> String {
     format!("[{}]", call.id())
 }
 
@@ -30,7 +30,9 @@ impl FencedDisk {
         match self.text.strip_prefix(&before) {
             None => Err(format!("A word is lost: {change}, and the disk accepts it.")),
             Some("") => Ok(()),
-            Some(added) if added != word(call) => Err(format!("A wrong word is added: {change}.")),
+            Some(added) if added != word_for_call(call) => {
+                Err(format!("A wrong word is added: {change}."))
+            }
             Some(_) if !self.completed_writes.insert(call) => {
                 Err(format!("A word is added twice: {change}."))
             }
@@ -54,19 +56,19 @@ impl Checker for FencedDisk {
             Request(8),
         ];
         Plan {
-            withheld_methods: &[],
+            disabled_methods: &[],
             resource: Some("disk"),
             ..Plan::new("append", CallMode::SkippedAfterCrash, triggers)
         }
     }
 
     fn begin_call(&mut self, call: Call) -> Vec<Argument> {
-        vec![Argument::Disk, Argument::Value(word(call).into())]
+        vec![Argument::Disk, Argument::Value(word_for_call(call).into())]
     }
 
     fn call_tool(&mut self, call: Call, tool: Tool) -> Check<ToolResult> {
         let (Tool::Read { token } | Tool::Write { token, .. }) = tool else {
-            return Err(NO_SUCH_TOOL.to_owned());
+            return Err(NO_SUCH_TOOL_ERROR.to_owned());
         };
         if let Some(token) = token {
             if token < self.highest_token {
@@ -91,7 +93,7 @@ impl Checker for FencedDisk {
             false => Err(format!(
                 "A word is missing: {}'s call returns, but the disk lacks {}.",
                 call.client,
-                word(call)
+                word_for_call(call)
             )),
         }
     }

@@ -1,5 +1,4 @@
-//! `withLock(etcd, work, id)`: each call does its work once, and no two live clients work at the
-//! same time.
+//! Checker for `withLock(etcd, work, id)`: `work` runs once per call, under mutual exclusion.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +10,7 @@ use crate::store::StoreState;
 #[derive(Default)]
 pub(super) struct LockChecker {
     working_clients: Vec<Client>,
-    calls_with_work: BTreeSet<Call>,
+    calls_that_ran_work: BTreeSet<Call>,
 }
 
 impl Checker for LockChecker {
@@ -41,7 +40,7 @@ impl Checker for LockChecker {
     fn call_tool(&mut self, call: Call, _: Tool) -> Check<ToolResult> {
         let client = call.client;
         self.working_clients.push(client);
-        if !self.calls_with_work.insert(call) {
+        if !self.calls_that_ran_work.insert(call) {
             return Err(format!("{client} calls work() twice in one call of withLock."));
         }
         match self.working_clients[..] {
@@ -70,7 +69,9 @@ impl Checker for LockChecker {
     }
 
     fn on_return(&mut self, call: Call, _: Option<bool>, _: &StoreState) -> Check {
-        match self.calls_with_work.contains(&call) && !self.working_clients.contains(&call.client) {
+        match self.calls_that_ran_work.contains(&call)
+            && !self.working_clients.contains(&call.client)
+        {
             true => Ok(()),
             false => Err(format!("{}'s call returns before its work is done.", call.client)),
         }

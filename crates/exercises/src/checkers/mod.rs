@@ -19,23 +19,24 @@ use crate::store::{ExerciseWrite, StoreState};
 
 /// The result of a check. The error describes the violated invariant.
 pub(crate) type Check<T = ()> = Result<T, String>;
-/// What a tool call returns to the student's code, or the message of the error that it throws.
+/// The result of calling a helper that the exercise provides, such as `work`: the value returned to
+/// the student's code, or the message of the error thrown.
 pub(crate) type ToolResult = Result<String, String>;
 
-/// The client library's recipes, which would solve most exercises outright.
+/// The client library's high-level concurrency helpers, which would make most exercises trivial.
 const RECIPES: &[&str] = &["lock", "elect", "transact", "mirror"];
-const NO_SUCH_TOOL: &str = "The code uses a function that this exercise does not provide.";
+const NO_SUCH_TOOL_ERROR: &str = "The code uses a function that this exercise does not provide.";
 
 pub(crate) struct Plan {
     /// The name under which the code exports its function.
     pub(crate) function: &'static str,
-    pub(crate) calls: CallMode,
+    pub(crate) call_mode: CallMode,
     /// The client methods that are disabled, and throw an error if called.
-    pub(crate) withheld_methods: &'static [&'static str],
-    /// The points at which outages are injected, those most likely to expose a bug first.
+    pub(crate) disabled_methods: &'static [&'static str],
+    /// The points at which faults are injected, ordered by how likely they are to expose a bug.
     pub(crate) triggers: &'static [Trigger],
-    /// The key or prefix that the exercise is about, or an empty string.
-    pub(crate) subject: &'static str,
+    /// The key or prefix that the exercise operates on, or an empty string.
+    pub(crate) main_key: &'static str,
     /// The keys whose values the diagram shows at every revision.
     pub(crate) shown_keys: &'static [&'static str],
     /// The name of the diagram's lane for tool calls.
@@ -43,13 +44,13 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    fn new(function: &'static str, calls: CallMode, triggers: &'static [Trigger]) -> Plan {
+    fn new(function: &'static str, call_mode: CallMode, triggers: &'static [Trigger]) -> Plan {
         Plan {
             function,
-            calls,
-            withheld_methods: RECIPES,
+            call_mode,
+            disabled_methods: RECIPES,
             triggers,
-            subject: "",
+            main_key: "",
             shown_keys: &[],
             resource: None,
         }
@@ -70,16 +71,19 @@ impl Violation {
     }
 }
 
-/// How each client calls the function.
+/// How each client calls the student's function.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum CallMode {
-    /// Once per round. After a crash, the client retries the interrupted call.
+    /// The function is called once per round. After a crash, the client retries the interrupted
+    /// call.
     RetriedAfterCrash,
-    /// Once per round. After a crash, the client continues with the next call.
+    /// The function is called once per round. After a crash, the client continues with the next
+    /// call.
     SkippedAfterCrash,
-    /// Once, and again after a crash.
+    /// The function is called once, and called again after a crash.
     Worker,
-    /// Once. The call need not return, and a crashed client stays down unless it is restarted.
+    /// The function is called once and need not return. A crashed client stays down unless it is
+    /// restarted.
     Service,
 }
 
@@ -131,12 +135,12 @@ pub(crate) trait Checker {
     }
 
     fn call_tool(&mut self, _call: Call, _tool: Tool) -> Check<ToolResult> {
-        Err(NO_SUCH_TOOL.to_owned())
+        Err(NO_SUCH_TOOL_ERROR.to_owned())
     }
 
     fn on_tool_end(&mut self, _client: Client) {}
 
-    /// The state of [`Plan::resource`] in a few short lines.
+    /// Describes the state of [`Plan::resource`] in a few short lines, for the diagram.
     fn resource_state(&self) -> Vec<String> {
         Vec::new()
     }
@@ -150,14 +154,15 @@ pub(crate) trait Checker {
         false
     }
 
-    /// Called when a fault other than its own crash hits this client or the cluster.
+    /// Called when a fault affects this client or the whole cluster. The client's own crash calls
+    /// `on_crash` instead.
     fn on_fault(&mut self, _client: Client) {}
 
     fn on_crash(&mut self, _client: Client) {}
 
-    /// Called when a restarted service has had time for a few requests, or a client requests a
-    /// deletion.
-    fn on_settled(&mut self, _client: Client) {}
+    /// Ends a restarted service's grace period. Called once the service has had time for a few
+    /// requests, or when a client requests a deletion.
+    fn on_grace_period_end(&mut self, _client: Client) {}
 
     /// Called when all faults have ended, and the clients have had time to recover.
     fn check_final_state(&self, _store: &StoreState) -> Result<(), Violation> {

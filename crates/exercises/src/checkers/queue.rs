@@ -1,4 +1,4 @@
-//! `drain(etcd, run, id)`: runs all jobs, and stores the result of each one once.
+//! Checker for `drain(etcd, run, id)`, which runs all jobs and stores each result exactly once.
 //!
 //! A worker can crash between running a job and storing its result, so after a fault a job may run
 //! again.
@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::{
-    Call, CallMode, Check, Checker, NO_SUCH_TOOL, Plan, ToolResult, Violation, WritePoint,
+    Call, CallMode, Check, Checker, NO_SUCH_TOOL_ERROR, Plan, ToolResult, Violation, WritePoint,
 };
 use crate::describe::quoted;
 use crate::sandbox::{Argument, Client, Tool};
@@ -19,7 +19,7 @@ const JOBS: [&str; 2] = ["mail", "scan"];
 struct Job {
     /// The result of each run of the job.
     results: Vec<String>,
-    stored_at: Option<i64>,
+    stored_revision: Option<i64>,
 }
 
 struct RunningJob {
@@ -110,7 +110,7 @@ impl Checker for QueueChecker {
     }
 
     fn call_tool(&mut self, Call { client, .. }: Call, tool: Tool) -> Check<ToolResult> {
-        let Tool::Run { job } = tool else { return Err(NO_SUCH_TOOL.to_owned()) };
+        let Tool::Run { job } = tool else { return Err(NO_SUCH_TOOL_ERROR.to_owned()) };
         let Some(name) = JOBS.into_iter().find(|name| *name == job) else {
             return Err(format!("There is no job {}: pass the value of its key.", quoted(&job)));
         };
@@ -137,7 +137,7 @@ impl Checker for QueueChecker {
                     "A result will be lost: {key} is deleted when its lease expires."
                 ));
             }
-            let first = *job.stored_at.get_or_insert(entry.mod_revision);
+            let first = *job.stored_revision.get_or_insert(entry.mod_revision);
             if first != entry.mod_revision {
                 return Err(format!(
                     "A result is stored twice: {key} is written at revisions {first} and {}.",

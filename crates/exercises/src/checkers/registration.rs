@@ -1,4 +1,4 @@
-//! `register(etcd, key, address)`: the key exists while its service lives, and not long after.
+//! Checker for `register(etcd, key, address)`, which keeps a key only while its service is alive.
 //!
 //! An isolated service loses its key, and a crashed service's key remains until its lease expires.
 //! Both cases are therefore checked only at the end.
@@ -13,13 +13,13 @@ use crate::store::StoreState;
 
 #[derive(Default)]
 struct Service {
-    was_listed: bool,
+    was_registered: bool,
     had_fault: bool,
     is_dead: bool,
     has_crashed: bool,
     /// True from a crash until shortly after the restart, while the old lease may expire and delete
-    /// the key. This does not excuse a service that deletes the key itself.
-    is_starting: bool,
+    /// the key. The grace period ends early if the service requests a deletion itself.
+    is_in_grace_period: bool,
 }
 
 #[derive(Default)]
@@ -27,24 +27,28 @@ pub(super) struct RegistrationChecker {
     services: BTreeMap<Client, Service>,
 }
 
-fn key(client: Client) -> String {
+fn service_key(client: Client) -> String {
     format!("/services/{client}")
 }
 
-fn address(client: Client) -> String {
+fn service_address(client: Client) -> String {
     format!("{client}.example:80")
 }
 
 impl Checker for RegistrationChecker {
     fn plan(&self) -> Plan {
-        // The third write is the first one after a key is lost, so two faults hit the same service.
+        // A service's third write is its first after it loses its key, so `Write(3)` injects a
+        // second fault into the same service.
         let triggers = &[Write(2), Write(3), Write(1), Request(1), Request(2)];
         Plan::new("register", CallMode::Service, triggers)
     }
 
     fn begin_call(&mut self, Call { client, .. }: Call) -> Vec<Argument> {
         self.services.entry(client).or_default().is_dead = false;
-        vec![Argument::Value(key(client).into()), Argument::Value(address(client).into())]
+        vec![
+            Argument::Value(service_key(client).into()),
+            Argument::Value(service_address(client).into()),
+        ]
     }
 
     fn on_fault(&mut self, client: Client) {
@@ -54,22 +58,26 @@ impl Checker for RegistrationChecker {
     fn on_crash(&mut self, client: Client) {
         let service = self.services.entry(client).or_default();
         service.is_dead = true;
-        service.is_starting = true;
+        service.is_in_grace_period = true;
         service.has_crashed = true;
     }
 
-    fn on_settled(&mut self, client: Client) {
-        self.services.entry(client).or_default().is_starting = false;
+    fn on_grace_period_end(&mut self, client: Client) {
+        self.services.entry(client).or_default().is_in_grace_period = false;
     }
 
     fn on_revision(&mut self, store: &StoreState) -> Check {
         for (&client, service) in &mut self.services {
-            let key = key(client);
+            let key = service_key(client);
             let is_listed = store.get(&key).is_some();
-            if let Some(value) = store.get(&key).filter(|value| *value != address(client)) {
+            if let Some(value) = store.get(&key).filter(|value| *value != service_address(client)) {
                 return Err(format!("{key} is {}, not the service's address.", quoted(value)));
             }
-            if service.was_listed && !is_listed && !service.had_fault && !service.is_starting {
+            if service.was_registered
+                && !is_listed
+                && !service.had_fault
+                && !service.is_in_grace_period
+            {
                 let state = match service.has_crashed {
                     true => format!("{client} runs again after its restart"),
                     false => format!("no fault hit {client}"),
@@ -78,14 +86,14 @@ impl Checker for RegistrationChecker {
                     "A healthy service has lost its key: {state}, but {key} is gone."
                 ));
             }
-            service.was_listed = is_listed;
+            service.was_registered = is_listed;
         }
         Ok(())
     }
 
     fn check_final_state(&self, store: &StoreState) -> Result<(), Violation> {
         for (&client, service) in &self.services {
-            let key = key(client);
+            let key = service_key(client);
             let sentence = match store.get(&key) {
                 Some(_) if service.is_dead => {
                     format!("A dead service stays listed: {client} has crashed, but {key} remains.")

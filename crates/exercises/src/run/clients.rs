@@ -1,4 +1,4 @@
-//! Starts the clients, calls the student's function, and handles what the code does.
+//! Starts the clients, calls the student's function, and handles the sandboxes' outputs.
 
 use std::collections::BTreeMap;
 
@@ -17,9 +17,10 @@ use crate::{Millis, describe, label};
 const NETWORK_DELAY: Millis = 10;
 /// The interval between client starts in a scripted run, long enough for two requests.
 const START_STAGGER: Millis = 100;
-const DISK_TIME: Millis = 40;
-const WORK_TIME: Millis = 200;
-/// The maximum number of outputs from all clients in a run. Each timer causes one.
+const DISK_LATENCY: Millis = 40;
+const WORK_DURATION: Millis = 200;
+/// The maximum number of sandbox outputs from all clients in a run. Each timer counts as one
+/// output.
 const OUTPUTS_MAX: usize = 30_000;
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -37,7 +38,7 @@ pub(super) struct ClientProcess {
     /// How many times the client calls the function in this run.
     pub(super) rounds: usize,
     pub(super) writes: usize,
-    pub(super) delay: Millis,
+    pub(super) network_delay: Millis,
     pub(super) is_up: bool,
     pub(super) has_crashed: bool,
     pub(super) is_isolated: bool,
@@ -65,7 +66,7 @@ impl ClientProcess {
         self.is_up && self.buffered_inputs.is_none()
     }
 
-    pub(super) fn next_due(&self) -> Option<Millis> {
+    pub(super) fn next_deadline(&self) -> Option<Millis> {
         self.timer.filter(|_| self.is_running())
     }
 }
@@ -73,14 +74,18 @@ impl ClientProcess {
 impl Run {
     pub(super) fn add_clients(&mut self) {
         for client in (0..self.schedule.clients).map(Client) {
-            let delay = NETWORK_DELAY + self.random_below(NETWORK_DELAY);
-            let rounds = match self.plan.calls {
+            let network_delay = NETWORK_DELAY + self.random_below(NETWORK_DELAY);
+            let rounds = match self.plan.call_mode {
                 CallMode::RetriedAfterCrash | CallMode::SkippedAfterCrash => {
-                    self.unprompted_rounds(client)
+                    self.initial_rounds(client)
                 }
                 CallMode::Worker | CallMode::Service => 1,
             };
-            self.processes.push(ClientProcess { delay, rounds, ..ClientProcess::default() });
+            self.processes.push(ClientProcess {
+                network_delay,
+                rounds,
+                ..ClientProcess::default()
+            });
             let gap = if self.schedule.is_staggered {
                 START_STAGGER
             } else {
@@ -99,10 +104,10 @@ impl Run {
             code: self.code.clone(),
             seed: self.random_below(u32::MAX),
             first_node: NODES[(client.0 + self.schedule.number as usize) % NODES.len()],
-            withheld: self.plan.withheld_methods,
+            withheld: self.plan.disabled_methods,
         };
         self.deliver(client, start)?;
-        self.call_next(client);
+        self.start_next_call(client);
         Ok(())
     }
 
@@ -110,7 +115,7 @@ impl Run {
         Call { client, round: self.processes[client.0].round }
     }
 
-    pub(super) fn call_next(&mut self, client: Client) {
+    pub(super) fn start_next_call(&mut self, client: Client) {
         let call = self.current_call(client);
         if call.round >= self.processes[client.0].rounds {
             self.processes[client.0].stage = ClientStage::Finished;
@@ -119,7 +124,7 @@ impl Run {
         self.processes[client.0].stage = ClientStage::Calling;
         let name = self.plan.function;
         let arguments = self.checker.begin_call(call);
-        let words = describe::call(client, name, &arguments, self.plan.subject);
+        let words = describe::call(client, name, &arguments, self.plan.main_key);
         self.record_for_client(client, EventKind::Call, words, None);
         self.schedule_in(0, ScheduledEvent::Input(client, Input::Call { name, given: arguments }));
     }
@@ -147,7 +152,10 @@ impl Run {
             self.handle_output(client, output)?;
         }
         if self.counts.outputs > OUTPUTS_MAX {
-            return Err(limit_failure(SandboxLimit::Outputs, self.journal.last_line(client)));
+            return Err(limit_failure(
+                SandboxLimit::Outputs,
+                self.journal.last_source_line(client),
+            ));
         }
         self.active_client = None;
         Ok(())
@@ -171,7 +179,7 @@ impl Run {
                 }
             }
             Output::Cache { change, line } => {
-                let words = describe::cache_change(&change, self.plan.subject).sent_by(client);
+                let words = describe::cache_change(&change, self.plan.main_key).sent_by(client);
                 self.record_for_client(client, EventKind::Cache, words, line);
                 self.checker.on_cache_change(client, change);
             }
@@ -217,8 +225,8 @@ impl Run {
             return Err(failure(sentence));
         }
         self.processes[client.0].round += 1;
-        self.release_after_rival(client);
-        self.call_next(client);
+        self.release_after_competing_call(client);
+        self.start_next_call(client);
         Ok(())
     }
 
@@ -228,7 +236,7 @@ impl Run {
         self.counts.tools += 1;
         let effect = self.schedule.take_triggered(&[Trigger::Tool(self.counts.tools)]);
         let is_disk = matches!(tool, Tool::Read { .. } | Tool::Write { .. });
-        let duration = if is_disk { DISK_TIME } else { self.work_time(client, effect) };
+        let duration = if is_disk { DISK_LATENCY } else { self.work_duration(client, effect) };
         let is_write = matches!(tool, Tool::Write { .. });
         let text = describe::tool(&tool);
         let kind = EventKind::Request { to: Lane::Resource, course: Delivery::Direct };
@@ -240,9 +248,9 @@ impl Run {
         );
         let result = self.checker.call_tool(self.current_call(client), tool);
         self.record_resource();
-        let result = result.inspect_err(|_| self.journal.blame_last());
+        let result = result.inspect_err(|_| self.journal.mark_last_as_failing());
         let result = result.map_err(|sentence| Failure { sentence, line })?;
-        let response = EventText::unabridged(&match &result {
+        let response = EventText::with_same_label(&match &result {
             Ok(_) if is_write => "OK".to_owned(),
             Ok(value) => describe::quoted(value),
             Err(rejection) => format!("refused: {rejection}"),
@@ -255,7 +263,7 @@ impl Run {
         }
         let (duration, outage) = match effect {
             Some(FaultEffect::Outage(outage)) => (duration, Some(outage)),
-            Some(FaultEffect::NoticedPause) => {
+            Some(FaultEffect::DetectablePause) => {
                 (duration + self.lease_expiry_time(), Some(Outage::Pause))
             }
             _ => (duration, None),
@@ -267,15 +275,16 @@ impl Run {
         Ok(())
     }
 
-    fn work_time(&mut self, client: Client, effect: Option<FaultEffect>) -> Millis {
+    fn work_duration(&mut self, client: Client, effect: Option<FaultEffect>) -> Millis {
         let long = match effect {
             Some(FaultEffect::WorkDuration(time)) => time,
-            _ if !self.schedule.has_long_work || self.counts.tools > 1 => return WORK_TIME,
-            // Code that uses no leases may rely on a timeout of its own instead.
-            _ if self.longest_lease == 0 => PROGRESS_TIMEOUT,
+            _ if !self.schedule.has_long_work || self.counts.tools > 1 => return WORK_DURATION,
+            // Code without leases may rely on its own timeout instead, so make the work long enough
+            // to exceed that timeout.
+            _ if self.longest_lease_ttl == 0 => PROGRESS_TIMEOUT,
             _ => self.lease_expiry_time(),
         };
-        self.faults_end = self.faults_end.max(self.now + long);
+        self.faults_end_time = self.faults_end_time.max(self.now + long);
         self.record_client_action(
             client,
             EventKind::Note,
@@ -296,7 +305,8 @@ impl Run {
 
 fn limit_failure(limit: SandboxLimit, line: Option<u32>) -> Failure {
     let reason = match limit {
-        // QuickJS knows only the line of the last call before the interruption.
+        // QuickJS reports only the line of the last function call before the interrupt, so the loop
+        // may be on a later line.
         SandboxLimit::Steps if line.is_some() => {
             "it is stuck in an infinite loop, on this line or a later one"
         }

@@ -1,14 +1,13 @@
-//! One run: advances virtual time from event to event, until an invariant is violated or the run
-//! ends.
+//! One run: advances virtual time event by event, until it ends or violates an invariant.
 //!
-//! Every fault ends, and the clients then have a fixed time to finish. This liveness check fails
-//! code that does nothing, and so violates no other invariant.
+//! All faults are temporary, and the clients then have a fixed time to finish. This liveness check
+//! rejects code that does nothing, which would satisfy every safety invariant.
 
 mod clients;
+mod contention;
 mod outages;
 mod record;
 mod requests;
-mod rival;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -16,9 +15,9 @@ use coracle_core::platform::SplitMix64;
 use coracle_lessons::exercise::{CODE_BYTES_MAX, Exercise, Failure, Verdict};
 
 use self::clients::{ClientProcess, ClientStage, ToolCall};
-use self::outages::Transition;
+use self::contention::ContentionState;
+use self::outages::FaultTransition;
 use self::requests::Connection;
-use self::rival::RivalState;
 use crate::Millis;
 use crate::checkers::{self, CallMode, Checker, Plan, Violation, WritePoint};
 use crate::cluster::{Cluster, ClusterEvent};
@@ -38,7 +37,7 @@ const RECOVERY_TIME: Millis = 4_000;
 const DRAIN_TIME: Millis = 600;
 /// The time within which healthy nodes respond to a request.
 const RESPONSE_TIME: Millis = 50;
-const FIRST_ELECTION_MAX: Millis = 30_000;
+const FIRST_ELECTION_TIMEOUT: Millis = 30_000;
 /// All keys are read at every revision, so the store must stay small.
 const KEYS_MAX: usize = 100;
 const STORE_BYTES_MAX: usize = 32 * 1024;
@@ -53,9 +52,9 @@ fn failure(sentence: String) -> Failure {
 enum ScheduledEvent {
     Start(Client),
     Input(Client, Input),
-    /// A write that was held back is sent.
+    /// Sends a write that was held back.
     Write(Client, HeldWrite),
-    Transition(Transition),
+    Transition(FaultTransition),
 }
 
 enum HeldWrite {
@@ -65,7 +64,7 @@ enum HeldWrite {
 
 /// Counts of the clients' actions so far, for fault triggers and limits.
 #[derive(Default)]
-struct Counts {
+struct ActionCounts {
     connections: u64,
     requests: usize,
     writes: usize,
@@ -89,17 +88,17 @@ pub(crate) struct Run {
     connections: BTreeMap<u64, Connection>,
     /// Requests whose connections have closed, but which a node may still execute.
     closed_connections: BTreeMap<u64, Connection>,
-    rival_state: RivalState,
-    counts: Counts,
-    longest_lease: Millis,
+    contention: ContentionState,
+    counts: ActionCounts,
+    longest_lease_ttl: Millis,
     /// When the last of the faults injected so far ends.
-    faults_end: Millis,
+    faults_end_time: Millis,
     /// When the clients start. Times shown to the student are relative to this.
-    start: Millis,
+    start_time: Millis,
     /// The client whose code is running, or has violated an invariant.
     active_client: Option<Client>,
-    /// The resource state that the journal recorded last.
-    resource: Vec<String>,
+    /// The state of the external resource, as last recorded in the journal.
+    last_resource_state: Vec<String>,
     journal: Journal,
 }
 
@@ -129,17 +128,17 @@ impl Run {
             processes: Vec::new(),
             connections: BTreeMap::new(),
             closed_connections: BTreeMap::new(),
-            rival_state: RivalState::default(),
-            counts: Counts::default(),
-            longest_lease: 0,
-            faults_end: 0,
-            start: 0,
+            contention: ContentionState::default(),
+            counts: ActionCounts::default(),
+            longest_lease_ttl: 0,
+            faults_end_time: 0,
+            start_time: 0,
             active_client: None,
-            resource: Vec::new(),
+            last_resource_state: Vec::new(),
             journal: Journal::default(),
         };
         while run.cluster.leader().is_none() {
-            if run.now > FIRST_ELECTION_MAX {
+            if run.now > FIRST_ELECTION_TIMEOUT {
                 return Err("the nodes did not elect a leader");
             }
             run.drain_cluster();
@@ -152,12 +151,12 @@ impl Run {
         let first = std::mem::take(&mut run.store);
         run.record_revision(first);
         run.record_resource();
-        run.start = run.now;
-        run.faults_end = run.now;
+        run.start_time = run.now;
+        run.faults_end_time = run.now;
         Ok(run)
     }
 
-    pub(crate) fn judge(mut self) -> Verdict {
+    pub(crate) fn evaluate(mut self) -> Verdict {
         let mut failure = self.execute().err();
         if let Some(Failure { sentence, line }) = &mut failure {
             *sentence = truncated(sentence, TEXT_CHARS_MAX);
@@ -168,15 +167,15 @@ impl Run {
         Verdict {
             runs: self.schedule.number + 1,
             failure,
-            diagram: diagram(&self.journal, &self.plan, self.schedule.clients, self.start),
+            diagram: diagram(&self.journal, &self.plan, self.schedule.clients, self.start_time),
         }
     }
 
     /// Runs the nodes without clients or checks, and records the effects of in-flight requests.
     fn drain_cluster(&mut self) {
         let end = self.now + RESPONSE_TIME;
-        while self.cluster.next_due() <= end {
-            self.now = self.cluster.next_due();
+        while self.cluster.next_deadline() <= end {
+            self.now = self.cluster.next_deadline();
             for cluster_event in self.cluster.advance(self.now) {
                 self.record_cluster_event(cluster_event);
             }
@@ -193,7 +192,7 @@ impl Run {
             self.step(self.deadline())?;
         }
         if let Some(client) =
-            self.unfinished_client().filter(|_| self.plan.calls != CallMode::Service)
+            self.unfinished_client().filter(|_| self.plan.call_mode != CallMode::Service)
         {
             let message = format!(
                 "No progress: {client}'s call of {} has not returned after {} s without a fault.",
@@ -201,7 +200,7 @@ impl Run {
                 PROGRESS_TIMEOUT / 1000
             );
             self.active_client = Some(client);
-            return Err(Failure { sentence: message, line: self.journal.last_line(client) });
+            return Err(Failure { sentence: message, line: self.journal.last_source_line(client) });
         }
         self.schedule.injections.clear();
         for connection in self.connections.values_mut() {
@@ -223,20 +222,20 @@ impl Run {
         self.processes.iter().position(|process| process.stage != ClientStage::Finished).map(Client)
     }
 
-    /// The clients' deadline. Another fault extends it.
+    /// The time by which the clients must finish or recover. Each new fault extends it.
     fn deadline(&self) -> Millis {
-        match self.plan.calls {
-            CallMode::Service => self.faults_end + self.longest_lease + RECOVERY_TIME,
-            _ if self.unfinished_client().is_some() => self.faults_end + PROGRESS_TIMEOUT,
-            _ => self.faults_end,
+        match self.plan.call_mode {
+            CallMode::Service => self.faults_end_time + self.longest_lease_ttl + RECOVERY_TIME,
+            _ if self.unfinished_client().is_some() => self.faults_end_time + PROGRESS_TIMEOUT,
+            _ => self.faults_end_time,
         }
     }
 
     /// Handles the next events that are due, or advances time to `limit`.
     fn step(&mut self, limit: Millis) -> RunResult {
-        let timers = self.processes.iter().filter_map(ClientProcess::next_due);
+        let timers = self.processes.iter().filter_map(ClientProcess::next_deadline);
         let times = timers.chain(self.event_queue.keys().next().copied());
-        self.now = times.fold(limit.min(self.cluster.next_due()), Millis::min).max(self.now);
+        self.now = times.fold(limit.min(self.cluster.next_deadline()), Millis::min).max(self.now);
         let mut all = self.cluster.advance(self.now).into_iter();
         while let Some(cluster_event) = all.next() {
             match cluster_event {
@@ -262,7 +261,7 @@ impl Run {
         }
         self.event_queue.remove(&self.now);
         for client in (0..self.processes.len()).map(Client) {
-            if self.processes[client.0].next_due().is_some_and(|due| due <= self.now) {
+            if self.processes[client.0].next_deadline().is_some_and(|due| due <= self.now) {
                 self.deliver(client, Input::Timer)?;
             }
         }
@@ -271,14 +270,15 @@ impl Run {
 
     fn handle_revision(&mut self, store: StoreState) -> Result<(), String> {
         self.record_revision(store);
-        let checked =
-            match self.store.entries.len() > KEYS_MAX || self.store.bytes() > STORE_BYTES_MAX {
-                true => Err(format!(
-                    "An exercise may store at most {KEYS_MAX} keys and {STORE_BYTES_MAX} bytes."
-                )),
-                false => self.checker.on_revision(&self.store),
-            };
-        checked.inspect_err(|_| self.journal.blame_last())
+        let checked = match self.store.entries.len() > KEYS_MAX
+            || self.store.size_in_bytes() > STORE_BYTES_MAX
+        {
+            true => Err(format!(
+                "An exercise may store at most {KEYS_MAX} keys and {STORE_BYTES_MAX} bytes."
+            )),
+            false => self.checker.on_revision(&self.store),
+        };
+        checked.inspect_err(|_| self.journal.mark_last_as_failing())
     }
 
     fn release_write(&mut self, client: Client, write: HeldWrite) -> RunResult {

@@ -8,28 +8,29 @@ use crate::Millis;
 use crate::checkers::{CallMode, WritePoint};
 use crate::event::EventKind;
 use crate::sandbox::Client;
-use crate::schedule::{FaultEffect, Injection, Outage, RivalTiming, Trigger};
+use crate::schedule::{ContentionTiming, FaultEffect, Injection, Outage, Trigger};
 
 const CLIENT_RESTART_DELAY: Millis = 1_000;
 /// How long a restarting service is down. This is much shorter than the minimum lease TTL.
 const SERVICE_RESTART_DELAY: Millis = 300;
-/// The time that a restarted service gets to make its first requests.
-const SETTLE_TIME: Millis = 500;
+/// How long a restarted service has to make its first requests.
+const RESTART_GRACE_PERIOD: Millis = 500;
 /// How long a node is down or isolated. This is long enough for the others to elect a leader.
-const NODE_OUTAGE: Millis = 3_000;
-/// The time in which the leader notices an expired lease, and other clients act on that.
+const NODE_OUTAGE_DURATION: Millis = 3_000;
+/// Extra time after a lease's TTL, for the leader to revoke the lease and for other clients to
+/// react.
 const EXPIRY_MARGIN: Millis = 2_000;
 /// The time from isolating a client to the compaction. The writes that the client misses happen in
 /// between.
 const COMPACTION_DELAY: Millis = 1_000;
 
-pub(super) enum Transition {
+pub(super) enum FaultTransition {
     BeginOutage(Client, Outage),
     Resume(Client),
     Reconnect(Client),
-    Settle(Client),
+    EndGracePeriod(Client),
     /// Releases the held-back write with this sequence number.
-    EndHold(usize),
+    ReleaseHeldWrite(usize),
     Compact,
     RestartNode(NodeNumber),
     ReconnectNode(NodeNumber),
@@ -38,12 +39,12 @@ pub(super) enum Transition {
 impl Run {
     /// The time after which every lease has expired, unless it is renewed.
     pub(super) fn lease_expiry_time(&self) -> Millis {
-        self.longest_lease + EXPIRY_MARGIN
+        self.longest_lease_ttl + EXPIRY_MARGIN
     }
 
     /// Records a fault that lasts for `duration`. If `client` is `None`, it affects all clients.
     pub(super) fn record_fault(&mut self, client: Option<Client>, duration: Millis) {
-        self.faults_end = self.faults_end.max(self.now + duration);
+        self.faults_end_time = self.faults_end_time.max(self.now + duration);
         for each in (0..self.processes.len()).map(Client) {
             if client.is_none_or(|client| client == each) {
                 self.checker.on_fault(each);
@@ -52,18 +53,18 @@ impl Run {
     }
 
     /// Schedules an outage while a response is in flight to the client. A crash or a pause starts
-    /// before the client can act on the response. Other outages hit its next request.
+    /// before the client can act on the response. Other outages affect the client's next request.
     pub(super) fn schedule_outage(&mut self, client: Client, outage: Outage) {
         let delay = match outage {
             Outage::ClientCrash | Outage::Restart | Outage::Pause => {
-                self.processes[client.0].delay - 1
+                self.processes[client.0].network_delay - 1
             }
-            _ => 2 * self.processes[client.0].delay + 5,
+            _ => 2 * self.processes[client.0].network_delay + 5,
         };
-        self.faults_end = self.faults_end.max(self.now + delay);
+        self.faults_end_time = self.faults_end_time.max(self.now + delay);
         self.schedule_in(
             delay,
-            ScheduledEvent::Transition(Transition::BeginOutage(client, outage)),
+            ScheduledEvent::Transition(FaultTransition::BeginOutage(client, outage)),
         );
     }
 
@@ -84,33 +85,33 @@ impl Run {
         is_planned
     }
 
-    pub(super) fn apply_transition(&mut self, transition: Transition) {
+    pub(super) fn apply_transition(&mut self, transition: FaultTransition) {
         match transition {
-            Transition::BeginOutage(client, outage) => self.begin_outage(client, outage),
-            Transition::Resume(client) => {
+            FaultTransition::BeginOutage(client, outage) => self.begin_outage(client, outage),
+            FaultTransition::Resume(client) => {
                 self.record_client_action(client, EventKind::Recovery, "continues");
                 for input in self.processes[client.0].buffered_inputs.take().unwrap_or_default() {
                     self.schedule_in(0, ScheduledEvent::Input(client, input));
                 }
             }
-            Transition::Reconnect(client) => {
+            FaultTransition::Reconnect(client) => {
                 self.record_client_action(client, EventKind::Recovery, "reconnects");
                 self.processes[client.0].is_isolated = false;
             }
-            Transition::Settle(client) => self.checker.on_settled(client),
-            Transition::EndHold(nth) => self.end_hold(nth),
-            Transition::Compact => {
+            FaultTransition::EndGracePeriod(client) => self.checker.on_grace_period_end(client),
+            FaultTransition::ReleaseHeldWrite(nth) => self.release_nth_write(nth),
+            FaultTransition::Compact => {
                 self.record(
                     EventKind::Fault,
                     &format!("Compaction up to revision {}", self.store.revision),
                 );
                 self.cluster.compact(self.now);
             }
-            Transition::RestartNode(node) => {
+            FaultTransition::RestartNode(node) => {
                 self.record(EventKind::Note, &format!("Node {node} restarts"));
                 self.cluster.start(node, self.now);
             }
-            Transition::ReconnectNode(node) => {
+            FaultTransition::ReconnectNode(node) => {
                 self.record(EventKind::Note, &format!("Node {node} reconnects"));
                 self.cluster.isolate(node, false);
             }
@@ -128,18 +129,18 @@ impl Run {
                     EventKind::Fault,
                     &format!("Leader {leader} is isolated from its followers"),
                 );
-                self.record_fault(None, NODE_OUTAGE);
+                self.record_fault(None, NODE_OUTAGE_DURATION);
                 self.cluster.isolate(leader, true);
                 self.schedule_in(
-                    NODE_OUTAGE,
-                    ScheduledEvent::Transition(Transition::ReconnectNode(leader)),
+                    NODE_OUTAGE_DURATION,
+                    ScheduledEvent::Transition(FaultTransition::ReconnectNode(leader)),
                 );
             }
             (Outage::LeaderCrash | Outage::LeaderIsolation, None) => {}
             _ if !process.is_running() || process.is_isolated => {}
             (Outage::ClientCrash, _) => {
                 self.crash_client(client, CLIENT_RESTART_DELAY);
-                if self.plan.calls != CallMode::Service {
+                if self.plan.call_mode != CallMode::Service {
                     self.schedule_in(CLIENT_RESTART_DELAY, ScheduledEvent::Start(client));
                 }
             }
@@ -148,32 +149,32 @@ impl Run {
                 self.processes[client.0].round = 0;
                 self.schedule_in(SERVICE_RESTART_DELAY, ScheduledEvent::Start(client));
                 self.schedule_in(
-                    SERVICE_RESTART_DELAY + SETTLE_TIME,
-                    ScheduledEvent::Transition(Transition::Settle(client)),
+                    SERVICE_RESTART_DELAY + RESTART_GRACE_PERIOD,
+                    ScheduledEvent::Transition(FaultTransition::EndGracePeriod(client)),
                 );
             }
             (Outage::Pause, _) => {
                 self.processes[client.0].buffered_inputs = Some(Vec::new());
-                self.make_unavailable(client, "paused", Transition::Resume(client));
-                if self.schedule.rival == Some(RivalTiming::InPauses) {
-                    self.call_rival();
+                self.make_unavailable(client, "paused", FaultTransition::Resume(client));
+                if self.schedule.contention == Some(ContentionTiming::DuringPauses) {
+                    self.start_competing_call();
                 }
             }
             (Outage::ClientIsolation | Outage::Compaction, _) => {
                 self.processes[client.0].is_isolated = true;
                 self.disconnect(client);
-                self.make_unavailable(client, "isolated", Transition::Reconnect(client));
+                self.make_unavailable(client, "isolated", FaultTransition::Reconnect(client));
                 if outage == Outage::Compaction {
                     self.schedule_in(
                         COMPACTION_DELAY,
-                        ScheduledEvent::Transition(Transition::Compact),
+                        ScheduledEvent::Transition(FaultTransition::Compact),
                     );
                 }
             }
         }
     }
 
-    fn make_unavailable(&mut self, client: Client, state: &'static str, end: Transition) {
+    fn make_unavailable(&mut self, client: Client, state: &'static str, end: FaultTransition) {
         let duration = self.lease_expiry_time();
         self.record_client_action(
             client,
@@ -193,7 +194,7 @@ impl Run {
 
     fn crash_client(&mut self, client: Client, duration: Millis) {
         self.record_client_action(client, EventKind::Crash, "crashes");
-        self.faults_end = self.faults_end.max(self.now + duration);
+        self.faults_end_time = self.faults_end_time.max(self.now + duration);
         self.checker.on_crash(client);
         self.record_resource();
         self.disconnect(client);
@@ -202,7 +203,7 @@ impl Run {
         for dues in self.event_queue.values_mut() {
             dues.retain(|due| match due {
                 ScheduledEvent::Input(to, _)
-                | ScheduledEvent::Transition(Transition::Settle(to)) => *to != client,
+                | ScheduledEvent::Transition(FaultTransition::EndGracePeriod(to)) => *to != client,
                 _ => true,
             });
         }
@@ -211,16 +212,19 @@ impl Run {
         process.has_crashed = true;
         process.pending_tools.clear();
         process.stage = ClientStage::Starting;
-        process.round += usize::from(self.plan.calls == CallMode::SkippedAfterCrash);
+        process.round += usize::from(self.plan.call_mode == CallMode::SkippedAfterCrash);
     }
 
     fn crash_node(&mut self, node: NodeNumber) {
         self.record(EventKind::Fault, &format!("Leader {node} crashes"));
-        self.record_fault(None, NODE_OUTAGE);
+        self.record_fault(None, NODE_OUTAGE_DURATION);
         self.cluster.crash(node);
         for call in self.calls_where(|it| it.node == node) {
             self.break_connection(call);
         }
-        self.schedule_in(NODE_OUTAGE, ScheduledEvent::Transition(Transition::RestartNode(node)));
+        self.schedule_in(
+            NODE_OUTAGE_DURATION,
+            ScheduledEvent::Transition(FaultTransition::RestartNode(node)),
+        );
     }
 }

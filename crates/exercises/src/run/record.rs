@@ -9,7 +9,7 @@ use coracle_lab::protocol::Method;
 use super::Run;
 use super::requests::Connection;
 use crate::cluster::ClusterEvent;
-use crate::describe::{self, VALUE_CHARS_MAX, decoded, joined, truncated};
+use crate::describe::{self, VALUE_CHARS_MAX, decode_or_default, join_with, truncated};
 use crate::event::{Blame, Event, EventKind, EventText, Lane};
 use crate::journal::{ClientResult, Execution, Row, StoreAccess};
 use crate::sandbox::Client;
@@ -26,17 +26,19 @@ fn has_written(response: &TxnResponse) -> bool {
 }
 
 fn store_access(connection: &Connection, reply: &[u8]) -> StoreAccess {
-    // Every response starts with its header, so any of them decodes as this header-only type.
-    let revision = decoded::<LeaseRevokeResponse>(reply).header.unwrap_or_default().revision;
+    // The header is the first field of every response, so any response can be decoded as this
+    // header-only type.
+    let revision =
+        decode_or_default::<LeaseRevokeResponse>(reply).header.unwrap_or_default().revision;
     let is_write = match connection.method {
         Method::LeaseRevoke => {
             return StoreAccess::Revoke {
-                lease: decoded::<LeaseRevokeRequest>(&connection.data).id,
+                lease: decode_or_default::<LeaseRevokeRequest>(&connection.data).id,
             };
         }
         Method::Put => true,
-        Method::DeleteRange => decoded::<DeleteRangeResponse>(reply).deleted > 0,
-        Method::Txn => has_written(&decoded(reply)),
+        Method::DeleteRange => decode_or_default::<DeleteRangeResponse>(reply).deleted > 0,
+        Method::Txn => has_written(&decode_or_default(reply)),
         _ => false,
     };
     if is_write { StoreAccess::Write { revision } } else { StoreAccess::Read { revision } }
@@ -45,7 +47,7 @@ fn store_access(connection: &Connection, reply: &[u8]) -> StoreAccess {
 impl Run {
     /// Records an event that belongs to no client.
     pub(super) fn record(&mut self, kind: EventKind, text: &str) -> &mut Row {
-        self.journal.add(Event::new(self.now, kind, EventText::unabridged(text)))
+        self.journal.add(Event::new(self.now, kind, EventText::with_same_label(text)))
     }
 
     pub(super) fn record_for_client(
@@ -58,7 +60,7 @@ impl Run {
         self.journal.add(Event { client: Some(client), line, ..Event::new(self.now, kind, words) })
     }
 
-    /// Records an event of `client`, described by the verb phrase `description`.
+    /// Records an event of `client`, described by the verb phrase `phrase`.
     pub(super) fn record_client_action(&mut self, client: Client, kind: EventKind, phrase: &str) {
         self.record_for_client(client, kind, EventText::with_subject(client, phrase), None);
     }
@@ -78,7 +80,10 @@ impl Run {
         let changes = store.changes(&self.store);
         let text = match &changes[..] {
             [] => format!("Revision {revision}: the store has no keys"),
-            _ => format!("Revision {revision}: {}", joined(&changes, ", ", KeyChange::description)),
+            _ => format!(
+                "Revision {revision}: {}",
+                join_with(&changes, ", ", KeyChange::description)
+            ),
         };
         let value = |key: &&str| store.get(key).map(|value| truncated(value, VALUE_CHARS_MAX));
         let values = self.plan.shown_keys.iter().map(value).collect();
@@ -89,9 +94,11 @@ impl Run {
     /// Records the state of the resource, if that has changed.
     pub(super) fn record_resource(&mut self) {
         let lines = self.checker.resource_state();
-        let Some(name) = self.plan.resource.filter(|_| lines != self.resource) else { return };
+        let Some(name) = self.plan.resource.filter(|_| lines != self.last_resource_state) else {
+            return;
+        };
         let state = if lines.is_empty() { "idle".to_owned() } else { lines.join(", ") };
-        self.resource.clone_from(&lines);
+        self.last_resource_state.clone_from(&lines);
         self.record(EventKind::Resource { lines }, &format!("State of {name}: {state}"));
     }
 
@@ -120,7 +127,8 @@ impl Run {
             return;
         };
         let mut words = describe::reply(connection.method, &connection.data, data);
-        // The transaction in `etcd.lock` succeeds even while another client holds the lock.
+        // The transaction in `etcd.lock` only joins the wait queue, and succeeds even while another
+        // client holds the lock, so label it "queued".
         if connection.is_lock_request && connection.method == Method::Txn {
             words.label = "queued".to_owned();
         }
@@ -132,12 +140,12 @@ impl Run {
         self.record_response(
             call,
             StoreAccess::Rejected,
-            EventText::unabridged(&format!("error: {reason}")),
+            EventText::with_same_label(&format!("error: {reason}")),
         );
     }
 
     /// Records the response to a call. For a watch, only the first response is recorded.
-    fn record_response(&mut self, call: u64, store_access: StoreAccess, words: EventText) {
+    fn record_response(&mut self, call: u64, store_access: StoreAccess, description: EventText) {
         let is_open = self.connections.contains_key(&call);
         let Some(connection) = self.connections.get(&call).or(self.closed_connections.get(&call))
         else {
@@ -146,12 +154,13 @@ impl Run {
         let Connection { client, row, effect, .. } = *connection;
         let handling =
             Execution { time: self.now, next_row: self.journal.rows.len(), access: store_access };
-        let arrives = self.now + self.processes[client.0].delay;
-        let Some(exchange) = self.journal.exchange(row).filter(|it| it.execution.is_none()) else {
+        let arrives = self.now + self.processes[client.0].network_delay;
+        let Some(exchange) = self.journal.request_record(row).filter(|it| it.execution.is_none())
+        else {
             return;
         };
         exchange.execution = Some(handling);
-        exchange.response = is_open.then_some(ClientResult { time: arrives, words });
+        exchange.response = is_open.then_some(ClientResult { time: arrives, description });
         if effect == Some(FaultEffect::Connection(ConnectionLoss::Response)) {
             exchange.loss = Some(ConnectionLoss::Response);
         }
@@ -159,7 +168,7 @@ impl Run {
 
     /// Records the events that the watch in `row` has received.
     pub(super) fn record_watch_events(&mut self, client: Client, row: usize, data: &[u8]) {
-        let Some(events) = describe::watch_events(data, self.plan.subject) else { return };
+        let Some(events) = describe::watch_events(data, self.plan.main_key) else { return };
         let words =
             EventText::new(&format!("{client}'s watch reports {}", events.text), &events.label);
         let line = self.journal.rows[row].event.line;

@@ -13,14 +13,14 @@ use super::{HeldWrite, Run, RunResult, ScheduledEvent};
 use crate::Millis;
 use crate::checkers::WritePoint;
 use crate::cluster::NODES;
-use crate::describe::{self, decoded};
+use crate::describe::{self, decode_or_default};
 use crate::event::{Delivery, EventKind, EventText, Lane};
-use crate::journal::Exchange;
+use crate::journal::RequestRecord;
 use crate::label;
 use crate::sandbox::{Client, Input, Request};
 use crate::schedule::{ConnectionLoss, FaultEffect, Trigger};
 
-const METHODS: [Method; 8] = [
+const SUPPORTED_METHODS: [Method; 8] = [
     Method::Range,
     Method::Put,
     Method::DeleteRange,
@@ -31,8 +31,8 @@ const METHODS: [Method; 8] = [
     Method::LeaseKeepAlive,
 ];
 const CONNECTIONS_MAX: u64 = 3_000;
-/// The maximum lease TTL in seconds. Outages outlast all leases, so longer TTLs would slow down the
-/// runs.
+/// The maximum lease TTL in seconds. Each outage lasts until all leases have expired, so longer
+/// TTLs would slow down the runs.
 const TTL_MAX: i64 = 5;
 /// The minimum lease TTL that the nodes grant, in seconds.
 const TTL_MIN: i64 = 2;
@@ -47,7 +47,7 @@ const BREAK_DETECTION_TIME: Millis = 150;
 pub(super) struct Connection {
     pub(super) client: Client,
     pub(super) node: NodeNumber,
-    /// The fault to inject into this request, until it has been injected.
+    /// The fault to inject into this request; `None` once it has been injected.
     pub(super) effect: Option<FaultEffect>,
     id: u32,
     line: Option<u32>,
@@ -66,9 +66,9 @@ impl Connection {
         let rejection = || format!("Exercises support keys, leases and watches, but not {path}.");
         let gateway = coracle_gateway::find(path).filter(|_| NODES.contains(&node));
         let gateway = gateway.ok_or_else(rejection)?;
-        let method = METHODS.into_iter().find(|method| method.name() == gateway.name());
+        let method = SUPPORTED_METHODS.into_iter().find(|method| method.name() == gateway.name());
         let method = method.ok_or_else(rejection)?;
-        let data = gateway.request(request.body.as_bytes());
+        let data = gateway.request_from_json(request.body.as_bytes());
         let data = data.map_err(|error| format!("etcd cannot parse this request: {error}."))?;
         Ok(Connection {
             client,
@@ -88,7 +88,7 @@ impl Connection {
         if self.method != Method::Txn {
             return matches!(self.method, Method::Put | Method::DeleteRange);
         }
-        let TxnRequest { success, failure, .. } = decoded(&self.data);
+        let TxnRequest { success, failure, .. } = decode_or_default(&self.data);
         success.iter().chain(&failure).any(|it| !matches!(it.request, Some(RequestRange(_))))
     }
 
@@ -96,12 +96,13 @@ impl Connection {
         if self.method != Method::Txn {
             return matches!(self.method, Method::DeleteRange | Method::LeaseRevoke);
         }
-        let TxnRequest { success, failure, .. } = decoded(&self.data);
+        let TxnRequest { success, failure, .. } = decode_or_default(&self.data);
         success.iter().chain(&failure).any(|it| matches!(it.request, Some(RequestDeleteRange(_))))
     }
 
     fn watched_key(&self) -> Option<Vec<u8>> {
-        let request: WatchRequest = (self.method == Method::Watch).then(|| decoded(&self.data))?;
+        let request: WatchRequest =
+            (self.method == Method::Watch).then(|| decode_or_default(&self.data))?;
         match request.request_union? {
             RequestUnion::CreateRequest(watch) => Some(watch.key.into()),
             _ => None,
@@ -119,8 +120,8 @@ impl Run {
                 self.lease_expiry_time(),
                 ScheduledEvent::Write(client, HeldWrite::Request(connection)),
             );
-        } else if connection.is_write() && self.waits_for_rival(client) {
-            self.hold_for_rival(HeldWrite::Request(connection));
+        } else if connection.is_write() && self.should_hold_write(client) {
+            self.hold_write(HeldWrite::Request(connection));
         } else {
             self.submit(connection)?;
         }
@@ -134,7 +135,7 @@ impl Run {
             let request = describe::request(method, &connection.data);
             let label = match connection.is_lock_request && connection.is_write() {
                 true => "ask for the lock".to_owned(),
-                false => label::request(method, &connection.data, self.plan.subject),
+                false => label::request(method, &connection.data, self.plan.main_key),
             };
             let is_lock_internal = connection.is_lock_request && !connection.is_write();
             let kind = EventKind::Request { to: Lane::Store, course: Delivery::Open };
@@ -144,11 +145,12 @@ impl Run {
                 EventText::new(&request, &label).sent_by(client),
                 line,
             );
-            row.exchange = Some(Exchange { request, is_lock_internal, ..Exchange::default() });
+            row.request_record =
+                Some(RequestRecord { request, is_lock_internal, ..RequestRecord::default() });
             connection.row = Some(row.number);
         }
         if self.processes[client.0].is_isolated || !self.cluster.is_up(connection.node) {
-            let delay = 2 * self.processes[client.0].delay;
+            let delay = 2 * self.processes[client.0].network_delay;
             self.journal.record_error(connection.row, self.now + delay, "no connection");
             self.schedule_in(
                 delay,
@@ -158,7 +160,7 @@ impl Run {
         }
         if connection.row.is_some() {
             if connection.may_delete() {
-                self.checker.on_settled(client);
+                self.checker.on_grace_period_end(client);
             }
             let triggers = self.count_request(&connection);
             connection.effect = self.schedule.take_triggered(&triggers);
@@ -192,24 +194,24 @@ impl Run {
             ));
         }
         if connection.method == Method::LeaseGrant {
-            let LeaseGrantRequest { ttl, .. } = decoded(&connection.data);
+            let LeaseGrantRequest { ttl, .. } = decode_or_default(&connection.data);
             if ttl > TTL_MAX {
                 return Err(format!(
                     "This lease lasts {ttl} s, but exercises allow {TTL_MAX} s: pass {{ ttl: 2 }}."
                 ));
             }
-            self.longest_lease = self.longest_lease.max(ttl.max(TTL_MIN) as Millis * 1000);
+            self.longest_lease_ttl = self.longest_lease_ttl.max(ttl.max(TTL_MIN) as Millis * 1000);
         }
         Ok(())
     }
 
-    /// Whether the client library made this request in the background: to renew a lease, revoke a
-    /// lost one, probe a node, or test an open watch.
+    /// Whether the client library made this request in the background: a keep-alive, the revocation
+    /// of a lost lease, a probe of a node, or a liveness check of an open watch.
     fn is_background(&self, new: &Connection) -> bool {
         match new.method {
             Method::LeaseKeepAlive => true,
             Method::LeaseRevoke => new.line.is_none(),
-            Method::Range => decoded::<RangeRequest>(&new.data).count_only,
+            Method::Range => decode_or_default::<RangeRequest>(&new.data).count_only,
             Method::Watch => {
                 let mut own = self.connections.values().filter(|it| it.client == new.client);
                 own.any(|open| open.watched_key() == new.watched_key())
@@ -223,7 +225,7 @@ impl Run {
         let call = self.counts.connections;
         let is_lost = effect == Some(FaultEffect::Connection(ConnectionLoss::Request));
         let is_late = effect == Some(FaultEffect::Connection(ConnectionLoss::Delay));
-        let delay = self.processes[client.0].delay;
+        let delay = self.processes[client.0].network_delay;
         let mut arrives = self.now + delay + self.random_below(JITTER);
         let is_slow = match self.schedule.has_long_work {
             true => connection.is_write() && self.counts.writes == 2,
@@ -239,7 +241,7 @@ impl Run {
             // that.
             arrives += BREAK_DETECTION_TIME + delay + JITTER;
         }
-        if let Some(exchange) = self.journal.exchange(row) {
+        if let Some(exchange) = self.journal.request_record(row) {
             exchange.is_slow = is_slow;
             exchange.loss = is_lost
                 .then_some(ConnectionLoss::Request)
@@ -247,8 +249,8 @@ impl Run {
         }
         if !is_lost {
             let body = Body::Rpc { call, method, data: connection.data.clone() };
-            self.cluster.send(arrives, client.number(), node, body);
-            self.cluster.send(arrives, client.number(), node, Body::RpcHalfClose { call });
+            self.cluster.send(arrives, client.node_number(), node, body);
+            self.cluster.send(arrives, client.node_number(), node, Body::RpcHalfClose { call });
         }
         self.connections.insert(call, connection);
         if is_lost || is_late {
@@ -273,8 +275,8 @@ impl Run {
         let Some(connection) = self.connections.remove(&call) else { return };
         let Connection { client, node, method, .. } = connection;
         if method == Method::Watch {
-            let arrives = self.now + self.processes[client.0].delay + JITTER;
-            self.cluster.send(arrives, client.number(), node, Body::RpcCancel { call });
+            let arrives = self.now + self.processes[client.0].network_delay + JITTER;
+            self.cluster.send(arrives, client.node_number(), node, Body::RpcCancel { call });
         }
         self.closed_connections.insert(call, connection);
     }
@@ -303,12 +305,12 @@ impl Run {
                     self.record_watch_events(client, row, data);
                 }
             }
-            (Method::Txn, _) if !decoded::<TxnResponse>(data).succeeded => {
+            (Method::Txn, _) if !decode_or_default::<TxnResponse>(data).succeeded => {
                 self.record_conflict(client)
             }
             _ => {}
         }
-        let mut body = gateway.reply(data).unwrap_or_default();
+        let mut body = gateway.reply_to_json(data).unwrap_or_default();
         if gateway.server_streams() {
             body = format!("{{\"result\":{body}}}\n");
         }
@@ -333,13 +335,18 @@ impl Run {
             }
             Some(FaultEffect::Outage(outage)) => self.schedule_outage(client, outage),
             Some(
-                FaultEffect::SlowRequest | FaultEffect::WorkDuration(_) | FaultEffect::NoticedPause,
+                FaultEffect::SlowRequest
+                | FaultEffect::WorkDuration(_)
+                | FaultEffect::DetectablePause,
             )
             | None => {}
         }
         if matches!(response, Input::Answer { is_last: true, .. }) {
             self.connections.remove(&call);
         }
-        self.schedule_in(self.processes[client.0].delay, ScheduledEvent::Input(client, response));
+        self.schedule_in(
+            self.processes[client.0].network_delay,
+            ScheduledEvent::Input(client, response),
+        );
     }
 }

@@ -49,8 +49,8 @@ pub struct RpcCounters {
     pub started: AtomicU64,
     /// Finished calls by gRPC code; 0 is OK.
     pub handled: [AtomicU64; CODES.len()],
-    pub received: AtomicU64,
-    pub sent: AtomicU64,
+    pub received_messages: AtomicU64,
+    pub sent_messages: AtomicU64,
     /// Total bytes of the messages received and sent.
     pub received_bytes: AtomicU64,
     pub sent_bytes: AtomicU64,
@@ -63,12 +63,12 @@ pub struct RpcCounters {
 
 impl RpcCounters {
     pub fn count_received(&self, bytes: usize) {
-        self.received.fetch_add(1, Ordering::Relaxed);
+        self.received_messages.fetch_add(1, Ordering::Relaxed);
         self.received_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
     pub fn count_sent(&self, bytes: usize) {
-        self.sent.fetch_add(1, Ordering::Relaxed);
+        self.sent_messages.fetch_add(1, Ordering::Relaxed);
         self.sent_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
@@ -110,7 +110,7 @@ pub fn write(
     extensive: bool,
 ) {
     let total = |counter: fn(&RpcCounters) -> &AtomicU64| -> u64 {
-        rpcs.iter().map(|rpc| read(counter(rpc.counters))).sum()
+        rpcs.iter().map(|rpc| load_counter(counter(rpc.counters))).sum()
     };
     page.counter(
         "etcd_network_client_grpc_received_bytes_total",
@@ -129,20 +129,20 @@ pub fn write(
             "RPCs started.",
             (|counters| &counters.started) as fn(&RpcCounters) -> &AtomicU64,
         ),
-        ("msg_received", "Messages received.", |counters| &counters.received),
-        ("msg_sent", "Messages sent.", |counters| &counters.sent),
+        ("msg_received", "Messages received.", |counters| &counters.received_messages),
+        ("msg_sent", "Messages sent.", |counters| &counters.sent_messages),
     ] {
         let name = format!("grpc_server_{name}_total");
         page.family(&name, "counter", help);
         for rpc in rpcs {
-            page.sample(&name, &labels(rpc), read(counter(rpc.counters)));
+            page.sample(&name, &labels(rpc), load_counter(counter(rpc.counters)));
         }
     }
-    handled(page, rpcs);
-    if page.measures_time() {
+    write_handled_total(page, rpcs);
+    if page.can_measure_durations() {
         write_request_durations(page, rpcs);
         if extensive {
-            handling(page, rpcs);
+            write_handling_seconds(page, rpcs);
         }
     }
     write_stream_failures(page, rpcs);
@@ -156,25 +156,29 @@ fn write_client_versions(page: &mut MetricsPage, versions: &ClientVersions) {
     }
 }
 
-fn handled(page: &mut MetricsPage, rpcs: &[RpcMetrics<'_>]) {
+fn write_handled_total(page: &mut MetricsPage, rpcs: &[RpcMetrics<'_>]) {
     let name = "grpc_server_handled_total";
     page.family(name, "counter", "RPCs completed, successfully or not.");
     for rpc in rpcs {
         for (code, handled) in CODES.iter().zip(&rpc.counters.handled) {
-            // Includes codes that have not occurred: otherwise `rate()` would miss the first
-            // failure.
+            // Also write zero samples for codes that have not occurred; otherwise Prometheus'
+            // `rate()` would miss the first failure.
             let [method, service, kind] = labels(rpc);
-            page.sample(name, &[("grpc_code", *code), method, service, kind], read(handled));
+            page.sample(
+                name,
+                &[("grpc_code", *code), method, service, kind],
+                load_counter(handled),
+            );
         }
     }
 }
 
-fn handling(page: &mut MetricsPage, rpcs: &[RpcMetrics<'_>]) {
+fn write_handling_seconds(page: &mut MetricsPage, rpcs: &[RpcMetrics<'_>]) {
     let name = "grpc_server_handling_seconds";
     page.family(name, "histogram", "RPC latency.");
     for rpc in rpcs {
         let both: Vec<_> = rpc.counters.latency.iter().collect();
-        page.distribution(name, &labels(rpc), &cumulative(&both));
+        page.histogram_samples(name, &labels(rpc), &merge_cumulative(&both));
     }
 }
 
@@ -186,7 +190,7 @@ fn write_request_durations(page: &mut MetricsPage, rpcs: &[RpcMetrics<'_>]) {
         let Some(request) = request_type(rpc) else { continue };
         for (success, handling) in ["false", "true"].into_iter().zip(&rpc.counters.latency) {
             let labels = [("success", success), ("type", &request[..])];
-            page.distribution(name, &labels, &cumulative(&[handling]));
+            page.histogram_samples(name, &labels, &merge_cumulative(&[handling]));
         }
     }
 }
@@ -217,30 +221,34 @@ fn write_stream_failures(page: &mut MetricsPage, rpcs: &[RpcMetrics<'_>]) {
         for (kind, count) in
             [("receive", &counters.receive_failures), ("send", &counters.send_failures)]
         {
-            page.sample(name, &[("API", api), ("Type", kind)], read(count));
+            page.sample(name, &[("API", api), ("Type", kind)], load_counter(count));
         }
     }
 }
 
 /// Merges several histograms into one with cumulative buckets.
-fn cumulative(histograms: &[&LatencyHistogram]) -> Histogram {
+fn merge_cumulative(histograms: &[&LatencyHistogram]) -> Histogram {
     let total = |counter: &dyn Fn(&LatencyHistogram) -> u64| -> u64 {
         histograms.iter().map(|handling| counter(handling)).sum()
     };
     let mut below = 0;
     let buckets = LATENCY_BOUNDS.iter().enumerate().map(|(index, bound)| {
-        below += total(&|handling| read(&handling.buckets[index]));
+        below += total(&|handling| load_counter(&handling.buckets[index]));
         (*bound, below)
     });
     let buckets = buckets.collect();
-    let nanos = total(&|handling| read(&handling.sum_nanos));
-    Histogram { buckets, count: total(&|handling| read(&handling.count)), sum: nanos as f64 / 1e9 }
+    let nanos = total(&|handling| load_counter(&handling.sum_nanos));
+    Histogram {
+        buckets,
+        count: total(&|handling| load_counter(&handling.count)),
+        sum: nanos as f64 / 1e9,
+    }
 }
 
 fn labels(rpc: &RpcMetrics<'_>) -> [(&'static str, &'static str); 3] {
     [("grpc_method", rpc.name), ("grpc_service", rpc.service), ("grpc_type", rpc.kind)]
 }
 
-fn read(counter: &AtomicU64) -> u64 {
+fn load_counter(counter: &AtomicU64) -> u64 {
     counter.load(Ordering::Relaxed)
 }

@@ -1,4 +1,4 @@
-//! Counts calls by the API version that the client sends (`client-api-version`). W-06.
+//! Counts calls by the API version that the client sends in `client-api-version` (W-06).
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -8,7 +8,7 @@ use coracle_core::sync::RwLock;
 /// versions are counted as unknown.
 const MAX_VERSIONS: usize = 64;
 /// The version label for clients that send no version.
-const UNKNOWN: &str = "unknown";
+const UNKNOWN_VERSION: &str = "unknown";
 
 /// The longest version that is counted separately, in bytes.
 const MAX_VERSION_BYTES: usize = 64;
@@ -41,7 +41,7 @@ impl VersionCounts {
 impl ClientVersions {
     /// Counts a call from a client that sent `version`.
     pub fn count(&self, version: Option<&str>, unary: bool) {
-        let version = version.filter(|version| is_valid_label(version)).unwrap_or(UNKNOWN);
+        let version = version.filter(|version| is_valid_label(version)).unwrap_or(UNKNOWN_VERSION);
         // There are few versions, so a linear search costs less than a hash.
         let find = |versions_seen: &[VersionCounts]| {
             let found = versions_seen.iter().find(|requests| requests.version == version);
@@ -54,7 +54,7 @@ impl ClientVersions {
         if find(&versions_seen) {
             return;
         }
-        let version = if versions_seen.len() < MAX_VERSIONS { version } else { UNKNOWN };
+        let version = if versions_seen.len() < MAX_VERSIONS { version } else { UNKNOWN_VERSION };
         if let Some(requests) = versions_seen.iter().find(|requests| requests.version == version) {
             return requests.count(unary);
         }

@@ -24,12 +24,12 @@ pub use self::client_versions::ClientVersions;
 pub use self::network::PeerCounts;
 pub use self::page::{ClockMode, MetricsPage};
 use crate::health::HealthCounters;
-use crate::pages::content;
+use crate::responses::ok_response;
 
 /// The data from which `/metrics` is rendered.
 pub struct MetricSources<'a> {
     pub node: &'a Node,
-    pub write_health: &'a HealthCounters,
+    pub health: &'a HealthCounters,
     /// All RPCs that the host serves.
     pub rpcs: Vec<RpcMetrics<'a>>,
     pub client_versions: &'a ClientVersions,
@@ -46,20 +46,20 @@ pub fn write(page: &mut MetricsPage, sources: &MetricSources<'_>) {
     let node = sources.node;
     let (info, meters) = (node.info(), node.metrics());
     server::write(page, &info, meters);
-    server::cluster_version(page, node.reporter().cluster_version());
+    server::write_cluster_version(page, node.reporter().cluster_version());
     storage::write(page, &info, meters);
     storage::write_self_healing(page, &node.platform().journal());
     storage::write_divergence(page, &node.reporter().divergence_status());
     network::write(page, node, sources.peer_counts);
-    write_health(page, sources.write_health);
+    write_health(page, sources.health);
     calls::write(page, &sources.rpcs, sources.client_versions, sources.extensive);
-    scrapes(page, sources.scrapes);
+    write_scrape_counters(page, sources.scrapes);
 }
 
 /// Converts the rendered page to an HTTP response.
 pub fn into_response(page: MetricsPage) -> Response<Bytes> {
     let content_type = HeaderValue::from_static("text/plain; version=0.0.4; charset=utf-8");
-    content(content_type, page.into_text())
+    ok_response(content_type, page.into_text())
 }
 
 fn write_health(page: &mut MetricsPage, counters: &HealthCounters) {
@@ -87,7 +87,7 @@ fn write_health(page: &mut MetricsPage, counters: &HealthCounters) {
 }
 
 /// Writes the scrape counters that Prometheus' Go library adds. Scrapes cannot fail here.
-fn scrapes(page: &mut MetricsPage, scrapes: &AtomicU64) {
+fn write_scrape_counters(page: &mut MetricsPage, scrapes: &AtomicU64) {
     let name = "promhttp_metric_handler_requests_in_flight";
     page.gauge(name, 1, "Scrapes currently being served.");
     let name = "promhttp_metric_handler_requests_total";

@@ -25,7 +25,7 @@ pub struct PeerCounts {
 struct Peer {
     id: String,
     counts: PeerCounts,
-    meters: Arc<PeerMetrics>,
+    metrics: Arc<PeerMetrics>,
 }
 
 type PeerMetricFn = fn(&Peer) -> u64;
@@ -34,7 +34,7 @@ pub(super) fn write(page: &mut MetricsPage, node: &Node, counts: &dyn Fn(u64) ->
     let peers = node.peer_ids().into_iter().map(|id| Peer {
         id: format!("{id:x}"),
         counts: counts(id),
-        meters: node.metrics().peer(id),
+        metrics: node.metrics().peer(id),
     });
     let peers: Vec<_> = peers.collect();
     let local = format!("{:x}", node.member_id());
@@ -88,7 +88,7 @@ fn write_peer_traffic(page: &mut MetricsPage, peers: &[Peer]) {
             peer.counts.received
         }),
         ("sent_failures_total", "To", "Raft requests that got no response from a peer.", |peer| {
-            peer.meters.send_failures.get()
+            peer.metrics.send_failures.get()
         }),
         ("received_failures_total", "From", "Messages that could not be read.", |peer| {
             peer.counts.receive_failures
@@ -103,7 +103,7 @@ fn write_peer_traffic(page: &mut MetricsPage, peers: &[Peer]) {
     let name = "etcd_network_peer_round_trip_time_seconds";
     page.family(name, "histogram", "Round-trip time to peers.");
     for peer in peers {
-        page.distribution(name, &[("To", &peer.id)], &peer.meters.round_trip.histogram());
+        page.histogram_samples(name, &[("To", &peer.id)], &peer.metrics.round_trip.histogram());
     }
 }
 
@@ -114,22 +114,22 @@ fn write_snapshots(page: &mut MetricsPage, peers: &[Peer]) {
             "counter",
             "To",
             "Snapshots sent.",
-            (|peer| peer.meters.snapshots_sent.get()) as PeerMetricFn,
+            (|peer| peer.metrics.snapshots_sent.get()) as PeerMetricFn,
         ),
         ("send_failures", "counter", "To", "Snapshots that could not be sent.", |peer| {
-            peer.meters.snapshots_failed.get()
+            peer.metrics.snapshots_failed.get()
         }),
         ("send_inflights_total", "gauge", "To", "Snapshots being sent.", |peer| {
-            peer.meters.snapshots_sending.get()
+            peer.metrics.snapshots_sending.get()
         }),
         ("receive_success", "counter", "From", "Snapshots received.", |peer| {
-            peer.meters.snapshots_received.get()
+            peer.metrics.snapshots_received.get()
         }),
         ("receive_failures", "counter", "From", "Snapshots that could not be received.", |peer| {
-            peer.meters.snapshots_receive_failed.get()
+            peer.metrics.snapshots_receive_failed.get()
         }),
         ("receive_inflights_total", "gauge", "From", "Snapshots being received.", |peer| {
-            peer.meters.snapshots_receiving.get()
+            peer.metrics.snapshots_receiving.get()
         }),
     ] {
         let name = format!("etcd_network_snapshot_{name}");
@@ -142,9 +142,9 @@ fn write_snapshots(page: &mut MetricsPage, peers: &[Peer]) {
         let name = format!("etcd_network_snapshot_{name}_total_duration_seconds");
         page.family(&name, "histogram", "Snapshot transfer duration.");
         for peer in peers {
-            let meters = &peer.meters;
+            let meters = &peer.metrics;
             let took = if sent { &meters.snapshot_send } else { &meters.snapshot_receive };
-            page.distribution(&name, &[(label, &peer.id)], &took.histogram());
+            page.histogram_samples(&name, &[(label, &peer.id)], &took.histogram());
         }
     }
 }

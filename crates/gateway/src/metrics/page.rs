@@ -1,4 +1,4 @@
-//! Writes a page in Prometheus' text format.
+//! Renders the body of `/metrics` in the Prometheus text exposition format.
 
 use std::fmt::{Display, Write};
 
@@ -32,13 +32,13 @@ impl MetricsPage {
     }
 
     /// Whether the host can measure the duration of computations.
-    pub(super) fn measures_time(&self) -> bool {
+    pub(super) fn can_measure_durations(&self) -> bool {
         self.clock == ClockMode::Running
     }
 
     /// Writes a histogram of computation durations, unless the host cannot measure them.
-    pub fn durations(&mut self, name: &str, histogram: &Histogram, help: &str) {
-        if self.measures_time() {
+    pub fn duration_histogram(&mut self, name: &str, histogram: &Histogram, help: &str) {
+        if self.can_measure_durations() {
             self.histogram(name, histogram, help);
         }
     }
@@ -71,11 +71,16 @@ impl MetricsPage {
 
     pub(super) fn histogram(&mut self, name: &str, histogram: &Histogram, help: &str) {
         self.family(name, "histogram", help);
-        self.distribution(name, &[], histogram);
+        self.histogram_samples(name, &[], histogram);
     }
 
     /// Writes the samples of one histogram in a family.
-    pub(super) fn distribution(&mut self, name: &str, labels: Labels<'_>, histogram: &Histogram) {
+    pub(super) fn histogram_samples(
+        &mut self,
+        name: &str,
+        labels: Labels<'_>,
+        histogram: &Histogram,
+    ) {
         let bucket = format!("{name}_bucket");
         let with_bound = |bound: &str| {
             let mut all: Vec<(String, String)> =

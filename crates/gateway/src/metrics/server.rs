@@ -13,13 +13,14 @@ pub(super) fn write(page: &mut MetricsPage, info: &NodeInfo, meters: &NodeMetric
     write_counters(page, info, meters);
     write_leases(page, meters);
     write_alarms(page, info);
-    if page.measures_time() {
+    if page.can_measure_durations() {
         write_durations(page, info, meters);
     }
 }
 
-/// The cluster's version. There is no sample until the first leader has recorded one.
-pub(super) fn cluster_version(page: &mut MetricsPage, version: Option<Version>) {
+/// Writes the cluster version metric. It has no sample until the first leader has recorded a
+/// version.
+pub(super) fn write_cluster_version(page: &mut MetricsPage, version: Option<Version>) {
     let name = "etcd_cluster_version";
     page.family(name, "gauge", "Always 1; the label holds the cluster version.");
     if let Some(version) = version {
@@ -126,11 +127,11 @@ fn write_durations(page: &mut MetricsPage, info: &NodeInfo, meters: &NodeMetrics
     for (operation, success, took) in meters.apply_histograms() {
         let success = if success { "true" } else { "false" };
         let labels = [("op", operation), ("success", success), ("version", "v3")];
-        page.distribution(name, &labels, &took);
+        page.histogram_samples(name, &labels, &took);
     }
     let name = "etcd_server_range_duration_seconds";
     page.family(name, "histogram", "Range latency.");
     for (success, label) in [(true, "true"), (false, "false")] {
-        page.distribution(name, &[("success", label)], &meters.range_histogram(success));
+        page.histogram_samples(name, &[("success", label)], &meters.range_histogram(success));
     }
 }

@@ -35,7 +35,7 @@ fn write_disk(page: &mut MetricsPage, info: &NodeInfo, meters: &NodeMetrics) {
         ("wal_fsync_duration_seconds", &info.wal_fsync, "WAL fsync latency."),
         ("wal_write_duration_seconds", &info.wal_write, "WAL write latency."),
     ] {
-        page.durations(&format!("etcd_disk_{name}"), histogram, help);
+        page.duration_histogram(&format!("etcd_disk_{name}"), histogram, help);
     }
     let help = "Bytes written to the WAL.";
     page.gauge("etcd_disk_wal_write_bytes_total", info.wal_bytes_written, help);
@@ -45,7 +45,11 @@ fn write_disk(page: &mut MetricsPage, info: &NodeInfo, meters: &NodeMetrics) {
         ("snapshot", &meters.backend_snapshot.histogram(), "Duration of client snapshots."),
         ("defrag", &meters.backend_defrag.histogram(), "Defragmentation duration."),
     ] {
-        page.durations(&format!("etcd_disk_backend_{name}_duration_seconds"), histogram, help);
+        page.duration_histogram(
+            &format!("etcd_disk_backend_{name}_duration_seconds"),
+            histogram,
+            help,
+        );
     }
     let inflight = meters.defrag_inflight.get();
     page.gauge("etcd_disk_defrag_inflight", inflight, "Whether defragmentation is in progress.");
@@ -54,15 +58,16 @@ fn write_disk(page: &mut MetricsPage, info: &NodeInfo, meters: &NodeMetrics) {
     if let Some(free) = info.disk_free_bytes {
         page.gauge("coracle_disk_free_bytes", free, "Free bytes on the database's disk.");
     }
-    // A redb commit has no phases before the write, so this metric covers the whole commit.
+    // Unlike bbolt, redb has no separate commit phases before the write, so this metric covers the
+    // whole commit.
     let name = "etcd_debugging_disk_backend_commit_write_duration_seconds";
-    page.durations(name, &commit, "Write latency of backend commits.");
+    page.duration_histogram(name, &commit, "Write latency of backend commits.");
 }
 
 fn write_snapshots(page: &mut MetricsPage, meters: &NodeMetrics) {
     let name = "etcd_snap_db_save_total_duration_seconds";
     let saved = meters.snapshot_db_save.histogram();
-    page.durations(name, &saved, "Time taken to install received snapshots.");
+    page.duration_histogram(name, &saved, "Time taken to install received snapshots.");
 }
 
 fn write_store(page: &mut MetricsPage, info: &NodeInfo) {
@@ -102,7 +107,7 @@ fn write_watchers(page: &mut MetricsPage, info: &NodeInfo) {
         ("watcher_total", info.watchers, "Total number of watchers."),
         ("watch_stream_total", info.watch_streams, "Total number of watch streams."),
         ("slow_watcher_total", info.slow_watchers, "Watchers that are catching up."),
-        // A watcher reads events with a cursor, so none are pending in queues.
+        // Always zero: watchers read events through a cursor, and have no queues.
         ("pending_events_total", 0, "Events pending in watcher queues."),
     ] {
         page.gauge(&format!("etcd_debugging_mvcc_{name}"), value, help);
@@ -128,13 +133,13 @@ fn write_compaction(page: &mut MetricsPage, info: &NodeInfo, meters: &NodeMetric
         ("index_compaction_pause", &fine, "Duration of compaction batches."),
     ] {
         let name = format!("etcd_debugging_mvcc_{name}_duration_milliseconds");
-        page.durations(&name, histogram, help);
+        page.duration_histogram(&name, histogram, help);
     }
     for (name, histogram, help) in [
         ("hash", meters.hash.histogram(), "Time taken to hash the backend."),
         ("hash_rev", meters.hash_kv.histogram(), "Time taken to hash the key space."),
     ] {
-        page.durations(&format!("etcd_mvcc_{name}_duration_seconds"), &histogram, help);
+        page.duration_histogram(&format!("etcd_mvcc_{name}_duration_seconds"), &histogram, help);
     }
 }
 

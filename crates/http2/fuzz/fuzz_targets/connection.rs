@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::task::{Context, Poll, Waker};
 use std::time::Instant;
 
-use coracle_http2::{Block, Config, Connection, PREFACE, Reason, StreamKey};
+use coracle_http2::{HeaderBlock, Config, Connection, PREFACE, Reason, StreamKey};
 use libfuzzer_sys::arbitrary::{Result, Unstructured};
 use libfuzzer_sys::fuzz_target;
 
@@ -51,8 +51,8 @@ struct Run {
     last_stream: u32,
     /// Output that does not yet form a complete frame.
     written: Vec<u8>,
-    /// Totals of the client's window increments and of the server's data, by stream (0 is the
-    /// connection).
+    /// Per stream (0 is the connection): the sum of the client's window increments, and the bytes
+    /// of data received from the server.
     granted: BTreeMap<u32, i64>,
     received: BTreeMap<u32, usize>,
     /// The largest initial window that the client has set.
@@ -100,7 +100,7 @@ impl Run {
             2 => {
                 let frame =
                     self.frame(DATA, input.arbitrary()?, stream, &text(0, amount as usize / 3));
-                // The host acts while the frame is incomplete.
+                // Split the frame, and run a host action between the two parts.
                 let (first, rest) = frame.split_at(input.choose_index(frame.len())?);
                 self.receive(first);
                 let acted = self.host(input);
@@ -134,7 +134,7 @@ impl Run {
         let place = input.choose_index(self.calls.len())?;
         let Call { key, sent } = self.calls[place];
         let length = usize::from(input.arbitrary::<u16>()?) * 4 >> input.int_in_range(0..=15)?;
-        let (head, trailers) = (Block::with_status(200), Block::new().with("a", b"b"));
+        let (head, trailers) = (HeaderBlock::with_status(200), HeaderBlock::new().with("a", b"b"));
         let action = input.int_in_range(0..=9)?;
         match action {
             0 => {
@@ -161,7 +161,7 @@ impl Run {
         Ok(())
     }
 
-    /// Writes at most `max_bytes` of output and checks the frames. Returns the number of bytes
+    /// Writes at most `most` bytes of output and checks the frames. Returns the number of bytes
     /// written.
     fn write(&mut self, most: usize) -> usize {
         let output = self.server.output();

@@ -15,7 +15,7 @@ impl HeaderBlock {
         HeaderBlock::default()
     }
 
-    /// The head of a response with this status.
+    /// A block of response headers with this `:status`.
     pub fn with_status(status: u16) -> HeaderBlock {
         HeaderBlock::new().with(":status", status.to_string().as_bytes())
     }

@@ -6,7 +6,7 @@
 
 /// The length of each symbol's code, in bits.
 #[rustfmt::skip]
-const LENGTHS: [u8; SYMBOLS] = [
+const CODE_LENGTHS: [u8; SYMBOLS] = [
     13, 23, 28, 28, 28, 28, 28, 28, 28, 24, 30, 28, 28, 30, 28, 28, 28, 28, 28, 28, 28, 28, 30,
     28, 28, 28, 28, 28, 28, 28, 28, 28, 6, 10, 10, 12, 13, 6, 8, 11, 10, 10, 8, 11, 8, 6, 6, 6,
     5, 5, 5, 6, 6, 6, 6, 6, 6, 6, 7, 8, 15, 6, 12, 10, 13, 6, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7, 7,
@@ -31,28 +31,29 @@ const LOOKUP_BITS: usize = 9;
 /// Decoding parameters for the codes of one length.
 #[derive(Clone, Copy)]
 struct CodeRange {
-    /// The first code, shifted to the upper end of 32 bits.
+    /// The first code of this length, left-aligned in 32 bits.
     first: u64,
-    /// The first number above the codes of this length and all shorter ones, shifted likewise.
+    /// The exclusive upper bound of the codes of this length and all shorter ones, left-aligned in
+    /// 32 bits.
     limit: u64,
-    /// The position of the first code's symbol in `SORTED`.
+    /// The position of the first code's symbol in `SYMBOLS_BY_CODE`.
     position: usize,
 }
 
 /// The symbols, ordered by their codes.
-const SORTED: [u16; SYMBOLS] = sorted();
-const BY_LENGTH: [CodeRange; MAX_CODE_BITS + 1] = by_length();
+const SYMBOLS_BY_CODE: [u16; SYMBOLS] = build_symbols_by_code();
+const RANGES_BY_LENGTH: [CodeRange; MAX_CODE_BITS + 1] = build_ranges_by_length();
 /// Lookup table indexed by the next `LOOKUP_BITS` bits: the symbol times 16, plus the length of its
 /// code; 0 for longer codes.
-static BY_PREFIX: [u16; 1 << LOOKUP_BITS] = by_prefix();
+static LOOKUP_TABLE: [u16; 1 << LOOKUP_BITS] = build_lookup_table();
 
-const fn sorted() -> [u16; SYMBOLS] {
+const fn build_symbols_by_code() -> [u16; SYMBOLS] {
     let mut sorted = [0; SYMBOLS];
     let (mut next, mut length) = (0, 1);
     while length <= MAX_CODE_BITS {
         let mut symbol = 0;
         while symbol < SYMBOLS {
-            if LENGTHS[symbol] as usize == length {
+            if CODE_LENGTHS[symbol] as usize == length {
                 sorted[next] = symbol as u16;
                 next += 1;
             }
@@ -63,13 +64,15 @@ const fn sorted() -> [u16; SYMBOLS] {
     sorted
 }
 
-const fn by_length() -> [CodeRange; MAX_CODE_BITS + 1] {
+const fn build_ranges_by_length() -> [CodeRange; MAX_CODE_BITS + 1] {
     let mut table = [CodeRange { first: 0, limit: 0, position: 0 }; MAX_CODE_BITS + 1];
     let (mut code, mut position, mut length) = (0, 0, 1);
     while length <= MAX_CODE_BITS {
         code <<= 1;
         let (first, start) = (code, position);
-        while position < SYMBOLS && LENGTHS[SORTED[position] as usize] as usize == length {
+        while position < SYMBOLS
+            && CODE_LENGTHS[SYMBOLS_BY_CODE[position] as usize] as usize == length
+        {
             code += 1;
             position += 1;
         }
@@ -80,11 +83,11 @@ const fn by_length() -> [CodeRange; MAX_CODE_BITS + 1] {
     table
 }
 
-const fn by_prefix() -> [u16; 1 << LOOKUP_BITS] {
+const fn build_lookup_table() -> [u16; 1 << LOOKUP_BITS] {
     let mut table = [0; 1 << LOOKUP_BITS];
     let mut prefix = 0;
     while prefix < table.len() {
-        let (symbol, length) = search((prefix as u64) << (32 - LOOKUP_BITS), 1);
+        let (symbol, length) = find_symbol((prefix as u64) << (32 - LOOKUP_BITS), 1);
         if length <= LOOKUP_BITS {
             table[prefix] = symbol << 4 | length as u16;
         }
@@ -95,12 +98,12 @@ const fn by_prefix() -> [u16; 1 << LOOKUP_BITS] {
 
 /// Finds the symbol and length of the code at the start of 32 `bits`, given that the code has at
 /// least `length` bits.
-const fn search(bits: u64, mut length: usize) -> (u16, usize) {
-    while length < MAX_CODE_BITS && bits >= BY_LENGTH[length].limit {
+const fn find_symbol(bits: u64, mut length: usize) -> (u16, usize) {
+    while length < MAX_CODE_BITS && bits >= RANGES_BY_LENGTH[length].limit {
         length += 1;
     }
-    let CodeRange { first, position, .. } = BY_LENGTH[length];
-    (SORTED[position + ((bits - first) >> (32 - length)) as usize], length)
+    let CodeRange { first, position, .. } = RANGES_BY_LENGTH[length];
+    (SYMBOLS_BY_CODE[position + ((bits - first) >> (32 - length)) as usize], length)
 }
 
 /// Appends the decoded string to `output`; returns `None` if the code is invalid.
@@ -115,12 +118,13 @@ pub(super) fn decode(input: &[u8], output: &mut Vec<u8>) -> Option<()> {
             bits |= u64::from(*byte) << (56 - count);
             count += 8;
         }
-        let (symbol, length) = match BY_PREFIX[(bits >> (64 - LOOKUP_BITS)) as usize] {
-            0 => search(bits >> 32, LOOKUP_BITS + 1),
+        let (symbol, length) = match LOOKUP_TABLE[(bits >> (64 - LOOKUP_BITS)) as usize] {
+            0 => find_symbol(bits >> 32, LOOKUP_BITS + 1),
             found => (found >> 4, usize::from(found & 0xf)),
         };
         if length > count {
-            // Only padding may be left: the first bits of `EOS`, which are ones, in the last byte.
+            // The remaining bits must be padding: fewer than eight, and all ones (a prefix of
+            // `EOS`).
             return (count < 8 && bits.leading_ones() as usize == count).then_some(());
         }
         if symbol == EOS {
@@ -136,7 +140,7 @@ pub(super) fn decode(input: &[u8], output: &mut Vec<u8>) -> Option<()> {
 mod tests {
     use super::*;
 
-    fn decoded(input: &[u8]) -> Option<String> {
+    fn decode_to_string(input: &[u8]) -> Option<String> {
         let mut output = Vec::new();
         decode(input, &mut output)?;
         Some(String::from_utf8(output).unwrap())
@@ -145,32 +149,32 @@ mod tests {
     #[test]
     fn the_examples_of_the_rfc_are_decoded() {
         let host = [0xf1, 0xe3, 0xc2, 0xe5, 0xf2, 0x3a, 0x6b, 0xa0, 0xab, 0x90, 0xf4, 0xff];
-        assert_eq!(decoded(&host).unwrap(), "www.example.com");
-        assert_eq!(decoded(&[0xa8, 0xeb, 0x10, 0x64, 0x9c, 0xbf]).unwrap(), "no-cache");
-        assert_eq!(decoded(&[0x64, 0x02]).unwrap(), "302");
-        assert_eq!(decoded(&[]).unwrap(), "");
+        assert_eq!(decode_to_string(&host).unwrap(), "www.example.com");
+        assert_eq!(decode_to_string(&[0xa8, 0xeb, 0x10, 0x64, 0x9c, 0xbf]).unwrap(), "no-cache");
+        assert_eq!(decode_to_string(&[0x64, 0x02]).unwrap(), "302");
+        assert_eq!(decode_to_string(&[]).unwrap(), "");
     }
 
     #[test]
-    fn every_symbol_has_the_code_that_its_length_gives_it() {
+    fn every_symbol_decodes_from_its_canonical_code() {
         let mut codes = std::collections::HashSet::new();
-        for (position, symbol) in SORTED.iter().enumerate() {
-            let length = usize::from(LENGTHS[usize::from(*symbol)]);
-            let CodeRange { first, position: start, .. } = BY_LENGTH[length];
+        for (position, symbol) in SYMBOLS_BY_CODE.iter().enumerate() {
+            let length = usize::from(CODE_LENGTHS[usize::from(*symbol)]);
+            let CodeRange { first, position: start, .. } = RANGES_BY_LENGTH[length];
             let bits = first + (((position - start) as u64) << (32 - length));
-            assert_eq!(search(bits, 1), (*symbol, length));
+            assert_eq!(find_symbol(bits, 1), (*symbol, length));
             assert!(codes.insert(bits));
         }
-        // The last code consists of ones only, so the code is complete.
-        assert_eq!(BY_LENGTH[MAX_CODE_BITS].limit, 1 << 32);
+        // The last code is all ones, so the prefix code is complete: no bit pattern is unassigned.
+        assert_eq!(RANGES_BY_LENGTH[MAX_CODE_BITS].limit, 1 << 32);
     }
 
     #[test]
-    fn a_string_ends_with_less_than_a_byte_of_ones() {
-        // `0` is encoded as five zeros.
-        assert_eq!(decoded(&[0x07]).unwrap(), "0");
-        assert_eq!(decoded(&[0x06]), None, "padding with a zero");
-        assert_eq!(decoded(&[0x07, 0xff]), None, "a whole byte of padding");
-        assert_eq!(decoded(&[0xff, 0xff, 0xff, 0xff]), None, "the end as a symbol");
+    fn padding_must_be_fewer_than_eight_one_bits() {
+        // The character `0` is encoded as five zero bits.
+        assert_eq!(decode_to_string(&[0x07]).unwrap(), "0");
+        assert_eq!(decode_to_string(&[0x06]), None, "padding with a zero");
+        assert_eq!(decode_to_string(&[0x07, 0xff]), None, "a whole byte of padding");
+        assert_eq!(decode_to_string(&[0xff, 0xff, 0xff, 0xff]), None, "the end as a symbol");
     }
 }

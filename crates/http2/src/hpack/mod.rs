@@ -13,7 +13,7 @@ const MAX_IDLE_CAPACITY: usize = 16 * 1024;
 /// A list of header fields, whose names and values share one allocation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HeaderFields {
-    text: Vec<u8>,
+    bytes: Vec<u8>,
     /// Where each field's name and value end in `text`.
     ends: Vec<(u32, u32)>,
     /// The header list size, as RFC 9113 counts it (6.5.2).
@@ -47,7 +47,10 @@ impl HeaderFields {
         let (name, value) = *self.ends.get(index)?;
         let start = index.checked_sub(1).and_then(|index| self.ends.get(index));
         let start = start.map_or(0, |(_, end)| *end as usize);
-        Some((self.text.get(start..name as usize)?, self.text.get(name as usize..value as usize)?))
+        Some((
+            self.bytes.get(start..name as usize)?,
+            self.bytes.get(name as usize..value as usize)?,
+        ))
     }
 
     /// Adds a field, unless the list would exceed `max`. Its size is counted either way.
@@ -56,10 +59,10 @@ impl HeaderFields {
         if self.size > max {
             return;
         }
-        self.text.extend_from_slice(name);
-        let name = self.text.len() as u32;
-        self.text.extend_from_slice(value);
-        self.ends.push((name, self.text.len() as u32));
+        self.bytes.extend_from_slice(name);
+        let name = self.bytes.len() as u32;
+        self.bytes.extend_from_slice(value);
+        self.ends.push((name, self.bytes.len() as u32));
     }
 }
 
@@ -69,7 +72,7 @@ pub(crate) struct Decoder {
     /// Scratch buffer for the name and value of a literal field.
     literal: Vec<u8>,
     /// Maximum header list size.
-    max_list: usize,
+    max_list_size: usize,
 }
 
 /// The result of decoding a header block: its fields, unless the list is too large.
@@ -80,8 +83,8 @@ pub(crate) enum DecodedBlock {
 }
 
 impl Decoder {
-    pub(crate) fn new(max_list: usize) -> Decoder {
-        Decoder { table: DynamicTable::new(), literal: Vec::new(), max_list }
+    pub(crate) fn new(max_list_size: usize) -> Decoder {
+        Decoder { table: DynamicTable::new(), literal: Vec::new(), max_list_size }
     }
 
     /// The dynamic table's version. While it is unchanged, equal blocks decode to equal fields.
@@ -92,20 +95,20 @@ impl Decoder {
     /// Decodes a whole block; returns `None` if it is invalid, after which nothing further can be
     /// decoded.
     ///
-    /// A list that is too large is decoded to its end as well, because later blocks refer to its
-    /// fields, but its fields are not stored.
+    /// An oversized header list is still decoded to its end, to keep the dynamic table in sync for
+    /// later blocks, but its fields are not returned.
     pub(crate) fn decode(&mut self, mut block: &[u8]) -> Option<DecodedBlock> {
         let mut fields =
-            HeaderFields { text: Vec::with_capacity(256), ends: Vec::with_capacity(12), size: 0 };
+            HeaderFields { bytes: Vec::with_capacity(256), ends: Vec::with_capacity(12), size: 0 };
         while let Some(first) = block.first().copied() {
             if first & 0x80 != 0 {
                 let index = read_integer(&mut block, 7)?;
                 let (name, value) = self.table.get(index)?;
-                fields.push(name, value, self.max_list);
+                fields.push(name, value, self.max_list_size);
             } else if first & 0xc0 == 0x40 {
-                let name = self.literal(&mut block, 6)?;
+                let name = self.read_literal(&mut block, 6)?;
                 let (name, value) = self.literal.split_at(name);
-                fields.push(name, value, self.max_list);
+                fields.push(name, value, self.max_list_size);
                 self.table.insert(name, value);
             } else if first & 0xe0 == 0x20 {
                 // A table size update is allowed only at the start of a block (RFC 7541, 4.2).
@@ -114,20 +117,20 @@ impl Decoder {
                 }
                 self.table.resize(read_integer(&mut block, 5)?)?;
             } else {
-                let name = self.literal(&mut block, 4)?;
+                let name = self.read_literal(&mut block, 4)?;
                 let (name, value) = self.literal.split_at(name);
-                fields.push(name, value, self.max_list);
+                fields.push(name, value, self.max_list_size);
             }
         }
         self.literal.clear();
         self.literal.shrink_to(MAX_IDLE_CAPACITY);
-        let is_too_large = fields.size > self.max_list;
+        let is_too_large = fields.size > self.max_list_size;
         Some(if is_too_large { DecodedBlock::TooLarge } else { DecodedBlock::HeaderFields(fields) })
     }
 
-    /// Reads a literal field into `self.literal`; returns the length of its name. The name may be
-    /// that of an entry, whose index is in the lower `bits` of the first byte.
-    fn literal(&mut self, block: &mut &[u8], bits: u32) -> Option<usize> {
+    /// Reads a literal field into `self.literal`, and returns the length of its name. The name is
+    /// either a literal or a table index, which is an integer with a prefix of `bits` bits.
+    fn read_literal(&mut self, block: &mut &[u8], bits: u32) -> Option<usize> {
         self.literal.clear();
         match read_integer(block, bits)? {
             0 => read_string(block, &mut self.literal)?,

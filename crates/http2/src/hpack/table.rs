@@ -68,14 +68,14 @@ pub(super) const STATIC_TABLE: [(&str, &str); 61] = [
     ("www-authenticate", ""),
 ];
 
-/// The size that an entry counts in addition to its name and value (RFC 7541, 4.1).
+/// The per-entry overhead in bytes, added to the lengths of the name and value (RFC 7541, 4.1).
 pub(super) const ENTRY_OVERHEAD: usize = 32;
 /// The largest size of a client's table: the protocol's default, which this server keeps.
 pub(super) const MAX_BYTES: usize = 4096;
 
 struct Entry {
     /// The name and value, concatenated.
-    text: Box<[u8]>,
+    name_and_value: Box<[u8]>,
     /// The length of the name.
     name_len: usize,
 }
@@ -104,19 +104,19 @@ impl DynamicTable {
             return Some((name.as_bytes(), value.as_bytes()));
         }
         let entry = self.entries.get(index - 1 - STATIC_TABLE.len())?;
-        Some(entry.text.split_at(entry.name_len))
+        Some(entry.name_and_value.split_at(entry.name_len))
     }
 
     /// Adds a field and evicts older ones to make room. A field larger than the table only empties
     /// it (RFC 7541, 4.4).
     pub(super) fn insert(&mut self, name: &[u8], value: &[u8]) {
         self.version += 1;
-        let text = [name, value].concat().into_boxed_slice();
-        let size = text.len() + ENTRY_OVERHEAD;
+        let name_and_value = [name, value].concat().into_boxed_slice();
+        let size = name_and_value.len() + ENTRY_OVERHEAD;
         self.evict(self.max_bytes.saturating_sub(size));
         if size <= self.max_bytes {
             self.bytes += size;
-            self.entries.push_front(Entry { text, name_len: name.len() });
+            self.entries.push_front(Entry { name_and_value, name_len: name.len() });
         }
     }
 
@@ -136,7 +136,7 @@ impl DynamicTable {
         while self.bytes > limit
             && let Some(entry) = self.entries.pop_back()
         {
-            self.bytes -= entry.text.len() + ENTRY_OVERHEAD;
+            self.bytes -= entry.name_and_value.len() + ENTRY_OVERHEAD;
         }
     }
 }

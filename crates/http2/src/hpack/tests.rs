@@ -2,14 +2,14 @@
 
 use super::*;
 
-fn text(fields: &HeaderFields) -> Vec<(String, String)> {
+fn to_string_pairs(fields: &HeaderFields) -> Vec<(String, String)> {
     let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
     fields.iter().map(|(name, value)| (text(name), text(value))).collect()
 }
 
-fn decoded(decoder: &mut Decoder, block: &[u8]) -> Vec<(String, String)> {
+fn decode_to_pairs(decoder: &mut Decoder, block: &[u8]) -> Vec<(String, String)> {
     match decoder.decode(block) {
-        Some(DecodedBlock::HeaderFields(fields)) => text(&fields),
+        Some(DecodedBlock::HeaderFields(fields)) => to_string_pairs(&fields),
         other => panic!("{other:?}"),
     }
 }
@@ -28,10 +28,10 @@ fn the_requests_of_the_rfc_are_decoded() {
         \xe9\x5b\xb8\xe8\xb4\xbf";
     let host = (":authority", "www.example.com");
     let start = [(":method", "GET"), (":scheme", "http"), (":path", "/"), host];
-    assert_eq!(decoded(&mut decoder, first), pairs(&start));
+    assert_eq!(decode_to_pairs(&mut decoder, first), pairs(&start));
     let mut expected = start.to_vec();
     expected.push(("cache-control", "no-cache"));
-    assert_eq!(decoded(&mut decoder, second), pairs(&expected));
+    assert_eq!(decode_to_pairs(&mut decoder, second), pairs(&expected));
     let expected = [
         (":method", "GET"),
         (":scheme", "https"),
@@ -39,7 +39,7 @@ fn the_requests_of_the_rfc_are_decoded() {
         host,
         ("custom-key", "custom-value"),
     ];
-    assert_eq!(decoded(&mut decoder, third), pairs(&expected));
+    assert_eq!(decode_to_pairs(&mut decoder, third), pairs(&expected));
 }
 
 #[test]
@@ -52,7 +52,7 @@ fn server_header_blocks_round_trip() {
     }
     let mut expected = vec![(":status", "200")];
     expected.extend(fields);
-    assert_eq!(decoded(&mut Decoder::new(16 * 1024), block.bytes()), pairs(&expected));
+    assert_eq!(decode_to_pairs(&mut Decoder::new(16 * 1024), block.bytes()), pairs(&expected));
     assert_eq!(block.bytes()[0], 0x88, "the status is one byte");
 }
 
@@ -74,16 +74,17 @@ fn invalid_blocks_are_rejected() {
 }
 
 #[test]
-fn a_list_that_is_too_large_costs_no_memory_and_keeps_the_table() {
+fn an_oversized_list_is_dropped_but_updates_the_dynamic_table() {
     let mut decoder = Decoder::new(1024);
     // A 600-byte field, which later blocks reference with one byte.
     let mut block = b"\x40\x01a\x7f\xd9\x03".to_vec();
     block.extend([b'x'; 600]);
     assert!(matches!(decoder.decode(&block), Some(DecodedBlock::HeaderFields(_))));
     assert_eq!(decoder.decode(&[0xbe; 10_000]), Some(DecodedBlock::TooLarge));
-    // The fields of a list that is too large can be referred to later.
+    // An oversized list still adds its fields to the dynamic table, so later blocks can reference
+    // them.
     let mut block = vec![0xbe; 2];
     block.extend(b"\x40\x01b\x01c");
     assert_eq!(decoder.decode(&block), Some(DecodedBlock::TooLarge));
-    assert_eq!(decoded(&mut decoder, &[0xbe]), pairs(&[("b", "c")]));
+    assert_eq!(decode_to_pairs(&mut decoder, &[0xbe]), pairs(&[("b", "c")]));
 }

@@ -10,7 +10,7 @@ use h2::client::SendRequest;
 use http::Request;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 
-use crate::frames::context;
+use crate::frames::noop_context;
 
 const CONFIG: Config = Config {
     max_concurrent_streams: 1000,
@@ -21,18 +21,18 @@ const CONFIG: Config = Config {
 };
 
 /// An echo request whose body is still arriving.
-struct Echo {
+struct EchoRequest {
     stream: StreamKey,
     head: Arc<RequestHead>,
     body: Vec<u8>,
 }
 
-impl Echo {
-    /// Reads what has arrived, and returns true while more is expected. At the end of the body,
-    /// echoes it and the header `own`, and returns false.
+impl EchoRequest {
+    /// Reads the available body data, and returns true while more is expected. At the end of the
+    /// body, echoes the body and the test's custom header (named `own`), and returns false.
     fn advance(&mut self, server: &mut Connection) -> bool {
         loop {
-            match server.poll_data(self.stream, &context()) {
+            match server.poll_data(self.stream, &noop_context()) {
                 Poll::Pending => return true,
                 Poll::Ready(Some(chunk)) => self.body.extend(chunk.expect("no stream is reset")),
                 Poll::Ready(None) => break,
@@ -50,7 +50,7 @@ impl Echo {
 /// Serves a connection until the client closes it.
 async fn serve(mut io: DuplexStream) {
     let mut server = Connection::new(CONFIG, Instant::now());
-    let mut requests: Vec<Echo> = Vec::new();
+    let mut requests: Vec<EchoRequest> = Vec::new();
     let mut buffer = vec![0; 10_000];
     loop {
         let output = server.output().to_vec();
@@ -67,7 +67,11 @@ async fn serve(mut io: DuplexStream) {
         }
         server.receive(&buffer[..count], Instant::now()).expect("the client keeps the rules");
         while let Some(request) = server.accept() {
-            requests.push(Echo { stream: request.stream, head: request.head, body: Vec::new() });
+            requests.push(EchoRequest {
+                stream: request.stream,
+                head: request.head,
+                body: Vec::new(),
+            });
         }
         requests.retain_mut(|request| request.advance(&mut server));
     }
@@ -75,8 +79,8 @@ async fn serve(mut io: DuplexStream) {
 
 /// Sends `length` bytes with a unique header, and checks the response.
 async fn exchange(mut client: SendRequest<Bytes>, number: usize, length: usize) {
-    // Covers Huffman codes of all lengths, with enough distinct values to evict the whole dynamic
-    // table.
+    // These header values cover Huffman codes of all lengths, and are varied enough to evict the
+    // whole dynamic table.
     let own = format!("{number} {}", "<{}|~^!#>".repeat(number % 40));
     let request = Request::post("http://localhost/echo").header("own", &own).body(()).unwrap();
     let (response, mut stream) = client.send_request(request, false).unwrap();

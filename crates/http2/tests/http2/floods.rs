@@ -1,4 +1,4 @@
-//! Known HTTP/2 flood attacks: each hits a limit, and the error code gives the reason.
+//! Tests that known HTTP/2 flood attacks hit a limit and get the right error code.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use coracle_http2::{Config, HeaderBlock, Reason};
 
 use crate::frames::*;
 
-/// More frames than a client may send in a second without any progress.
+/// A frame count above the flood limit for one second without progress.
 const FLOOD_FRAMES: usize = 20_000;
 
 /// Sends the next frames of a flood, given the iteration number.
@@ -21,7 +21,7 @@ fn flood(
         if let Err(reason) = step(pair, number) {
             return Some(reason);
         }
-        pair.frames();
+        pair.drain_frames();
     }
     None
 }
@@ -37,11 +37,11 @@ fn w_04_frames_without_progress_are_limited() {
         ("window updates", &|pair, _| window(pair)),
         ("empty data", &|pair, _| pair.send(DATA, 0, 1, &[])),
         ("requests that are reset at once", &|pair, number| {
-            pair.send(HEADERS, END_HEADERS, 2 * number + 3, HEAD)?;
+            pair.send(HEADERS, END_HEADERS, 2 * number + 3, REQUEST_HEADER_BLOCK)?;
             pair.send(RST_STREAM, 0, 2 * number + 3, &[0, 0, 0, 8])
         }),
         ("requests that the server must reset", &|pair, number| {
-            pair.send(HEADERS, END_HEADERS, 2 * number + 3, HEAD)?;
+            pair.send(HEADERS, END_HEADERS, 2 * number + 3, REQUEST_HEADER_BLOCK)?;
             pair.send(WINDOW_UPDATE, 0, 2 * number + 3, &[0; 4])
         }),
     ];
@@ -53,7 +53,7 @@ fn w_04_frames_without_progress_are_limited() {
 }
 
 #[test]
-fn w_04_the_same_frames_are_accepted_over_a_longer_time() {
+fn w_04_frames_without_progress_are_accepted_at_a_low_rate() {
     let mut pair = TestConnection::new();
     let ended = flood(&mut pair, |pair, _| {
         pair.advance_clock(Duration::from_millis(1));
@@ -66,7 +66,7 @@ fn w_04_the_same_frames_are_accepted_over_a_longer_time() {
 fn w_04_a_client_may_cancel_many_calls_at_once() {
     let mut pair = TestConnection::new();
     for number in 0..1_000 {
-        pair.send(HEADERS, END_HEADERS, 2 * number + 1, HEAD).unwrap();
+        pair.send(HEADERS, END_HEADERS, 2 * number + 1, REQUEST_HEADER_BLOCK).unwrap();
         pair.send(RST_STREAM, 0, 2 * number + 1, &[0, 0, 0, 8]).unwrap();
     }
     assert!(pair.server.accept().is_none(), "the host never sees them");
@@ -78,7 +78,7 @@ fn w_04_calls_that_timed_out_during_a_stall_are_not_a_flood() {
     let mut pair = TestConnection::new();
     pair.advance_clock(Duration::from_secs(2));
     let ended = flood(&mut pair, |pair, number| {
-        pair.send(HEADERS, NO_BODY_FLAGS, 2 * number + 1, HEAD)?;
+        pair.send(HEADERS, NO_BODY_FLAGS, 2 * number + 1, REQUEST_HEADER_BLOCK)?;
         pair.send(WINDOW_UPDATE, 0, 2 * number + 1, &[0, 0, 0, 5])?;
         pair.send(RST_STREAM, 0, 2 * number + 1, &[0, 0, 0, 8])
     });
@@ -97,9 +97,9 @@ fn w_04_resets_are_limited_after_any_idle_period() {
 #[test]
 fn w_04_total_size_of_large_heads_is_limited() {
     let config = Config { max_header_list: 1 << 20, max_concurrent_streams: 1000, ..CONFIG };
-    let mut pair = TestConnection::with(config);
-    // Decodes to about 1 MB.
-    let large = [HEAD, b"\x40\x01a\x7f\x01", &[b'x'; 128], &[0xbe; 6400]].concat();
+    let mut pair = TestConnection::with_config(config);
+    // This header block decodes to about 1 MB.
+    let large = [REQUEST_HEADER_BLOCK, b"\x40\x01a\x7f\x01", &[b'x'; 128], &[0xbe; 6400]].concat();
     let is_accepted = |pair: &mut TestConnection, number: u32| {
         pair.send(HEADERS, NO_BODY_FLAGS, 2 * number + 1, &large).unwrap();
         pair.server.accept().is_some()
@@ -115,16 +115,16 @@ fn w_11_aborting_does_not_wait_for_a_client_that_does_not_read() {
     let mut pair = TestConnection::new();
     let stream = pair.request(1, NO_BODY_FLAGS);
     pair.respond(stream, &[0; 100_000]);
-    pair.frames();
+    pair.drain_frames();
     pair.server.abort(stream, &HeaderBlock::with_status(200), &HeaderBlock::new());
-    assert_eq!(pair.frames(), [Frame::new(RST_STREAM, 0, 1, &[0, 0, 0, 8])]);
+    assert_eq!(pair.drain_frames(), [Frame::new(RST_STREAM, 0, 1, &[0, 0, 0, 8])]);
 }
 
 #[test]
 fn w_04_header_blocks_are_limited() {
     for part in [&b""[..], &[0x84; 1000]] {
         let mut pair = TestConnection::new();
-        pair.send(HEADERS, 0, 1, HEAD).unwrap();
+        pair.send(HEADERS, 0, 1, REQUEST_HEADER_BLOCK).unwrap();
         let ended = flood(&mut pair, |pair, _| pair.send(CONTINUATION, 0, 1, part));
         assert_eq!(ended, Some(Reason::EnhanceYourCalm), "parts of {} bytes", part.len());
     }
@@ -134,10 +134,11 @@ fn w_04_header_blocks_are_limited() {
 fn w_04_a_request_with_too_many_headers_gets_431() {
     let mut pair = TestConnection::new();
     // One long field, which is then referenced repeatedly with one byte each time.
-    let long = [HEAD, b"\x40\x01a\x7f\xd9\x03", &[b'x'; 600], &[0xbe; 1000]].concat();
+    let long =
+        [REQUEST_HEADER_BLOCK, b"\x40\x01a\x7f\xd9\x03", &[b'x'; 600], &[0xbe; 1000]].concat();
     pair.send(HEADERS, NO_BODY_FLAGS, 1, &long).unwrap();
     assert!(pair.server.accept().is_none());
-    let frames = pair.frames();
+    let frames = pair.drain_frames();
     assert_eq!((frames[0].kind, frames[0].flags), (HEADERS, NO_BODY_FLAGS));
     assert!(frames[0].payload.ends_with(b"431"), "{frames:?}");
     pair.request(3, NO_BODY_FLAGS);
@@ -159,13 +160,13 @@ fn w_04_a_client_that_does_not_read_gets_backpressure() {
     let mut pair = TestConnection::new();
     for number in 0..9_000 {
         pair.send(PING, 0, 0, &[0; 8]).unwrap();
-        assert!(pair.server.has_room(), "after {number} pings");
+        assert!(pair.server.wants_read(), "after {number} pings");
     }
     for number in 0..9_000 {
         let stream = pair.request(2 * number + 1, NO_BODY_FLAGS);
         pair.server.send_head(stream, &HeaderBlock::with_status(200).with("a", &[b'x'; 40]), true);
     }
-    assert!(!pair.server.has_room());
-    pair.frames();
-    assert!(pair.server.has_room());
+    assert!(!pair.server.wants_read());
+    pair.drain_frames();
+    assert!(pair.server.wants_read());
 }

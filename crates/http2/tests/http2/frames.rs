@@ -31,7 +31,7 @@ pub(crate) const CONFIG: Config = Config {
 };
 
 /// `:method: POST`, `:scheme: http` and `:path: /` from the static table.
-pub(crate) const HEAD: &[u8] = &[0x83, 0x86, 0x84];
+pub(crate) const REQUEST_HEADER_BLOCK: &[u8] = &[0x83, 0x86, 0x84];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Frame {
@@ -70,7 +70,7 @@ impl Frame {
 }
 
 /// A header block of literal fields.
-pub(crate) fn literals(fields: &[(&str, &str)]) -> Vec<u8> {
+pub(crate) fn literal_header_block(fields: &[(&str, &str)]) -> Vec<u8> {
     let mut block = Vec::new();
     for (name, value) in fields {
         block.push(0);
@@ -82,7 +82,7 @@ pub(crate) fn literals(fields: &[(&str, &str)]) -> Vec<u8> {
     block
 }
 
-pub(crate) fn context() -> Context<'static> {
+pub(crate) fn noop_context() -> Context<'static> {
     Context::from_waker(Waker::noop())
 }
 
@@ -95,15 +95,15 @@ pub(crate) struct TestConnection {
 impl TestConnection {
     /// A connection after the first SETTINGS frames.
     pub(crate) fn new() -> TestConnection {
-        TestConnection::with(CONFIG)
+        TestConnection::with_config(CONFIG)
     }
 
-    pub(crate) fn with(config: Config) -> TestConnection {
+    pub(crate) fn with_config(config: Config) -> TestConnection {
         let now = Instant::now();
         let mut pair = TestConnection { server: Connection::new(config, now), now };
         pair.server.receive(PREFACE, now).unwrap();
         pair.send(SETTINGS, 0, 0, &[]).unwrap();
-        pair.frames();
+        pair.drain_frames();
         pair
     }
 
@@ -123,7 +123,7 @@ impl TestConnection {
 
     /// Starts a request and accepts it as the host.
     pub(crate) fn request(&mut self, stream: u32, flags: u8) -> StreamKey {
-        self.send(HEADERS, flags, stream, HEAD).unwrap();
+        self.send(HEADERS, flags, stream, REQUEST_HEADER_BLOCK).unwrap();
         let Request { stream, head } = self.server.accept().expect("a request");
         assert_eq!(
             (head.method(), head.path(), head.scheme()),
@@ -133,22 +133,25 @@ impl TestConnection {
     }
 
     /// Drains the server's output and returns all its frames.
-    pub(crate) fn frames(&mut self) -> Vec<Frame> {
-        let writes = std::iter::repeat_with(|| self.write());
+    pub(crate) fn drain_frames(&mut self) -> Vec<Frame> {
+        let writes = std::iter::repeat_with(|| self.next_write());
         writes.take_while(|frames| !frames.is_empty()).flatten().collect()
     }
 
     /// The frames that the server sends in one write.
-    pub(crate) fn write(&mut self) -> Vec<Frame> {
+    pub(crate) fn next_write(&mut self) -> Vec<Frame> {
         let output = self.server.output().to_vec();
         self.server.mark_written(output.len());
         Frame::parse(&output)
     }
 
-    /// The data that the host can read now; `Err` if the stream is gone.
-    pub(crate) fn read(&mut self, stream: StreamKey) -> Result<Vec<u8>, coracle_http2::StreamGone> {
+    /// The request data that the host can read now; `Err` if the stream is closed.
+    pub(crate) fn read(
+        &mut self,
+        stream: StreamKey,
+    ) -> Result<Vec<u8>, coracle_http2::StreamClosedError> {
         let mut read = Vec::new();
-        while let Poll::Ready(Some(chunk)) = self.server.poll_data(stream, &context()) {
+        while let Poll::Ready(Some(chunk)) = self.server.poll_data(stream, &noop_context()) {
             read.extend(chunk?);
         }
         Ok(read)

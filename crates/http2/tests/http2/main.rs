@@ -1,5 +1,4 @@
-//! Tests of the connection as a whole: the rules of RFC 9113, floods, another implementation as the
-//! client and as the server to compare with, and random input.
+//! Connection tests: RFC 9113, floods, comparison with another implementation, and random input.
 
 // `cfg(test)` tells clippy that the helpers are tests too, which may unwrap.
 #[cfg(test)]

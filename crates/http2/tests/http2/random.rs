@@ -1,5 +1,4 @@
-//! Random frames: the server never panics, its output consists of whole frames, and the result does
-//! not depend on how the input is split.
+//! Randomised tests: no panics, only whole output frames, and no dependence on input chunking.
 
 use std::task::Poll;
 use std::time::Instant;
@@ -10,11 +9,11 @@ use rand::{RngExt, SeedableRng};
 
 use crate::frames::*;
 
-const RUNS: u64 = 3_000;
-const FRAMES: usize = 60;
+const SEED_COUNT: u64 = 3_000;
+const FRAMES_MAX: usize = 60;
 
 /// Generates a frame that is usually valid. `last` is the ID of the newest stream.
-fn frame(random: &mut StdRng, last: &mut u32) -> Vec<u8> {
+fn random_frame(random: &mut StdRng, last: &mut u32) -> Vec<u8> {
     let kind = [DATA, DATA, HEADERS, HEADERS, HEADERS, WINDOW_UPDATE, SETTINGS, RST_STREAM];
     let kind = match random.random_range(0..20) {
         number if number < 17 => kind[number % kind.len()],
@@ -35,7 +34,7 @@ fn frame(random: &mut StdRng, last: &mut u32) -> Vec<u8> {
         _ => random.random_range(0..2),
     };
     let mut payload = match kind {
-        HEADERS => [HEAD, &literals(&[("name", "value")])].concat(),
+        HEADERS => [REQUEST_HEADER_BLOCK, &literal_header_block(&[("name", "value")])].concat(),
         DATA => vec![1; random.random_range(0..3_000)],
         SETTINGS => vec![0, random.random_range(3..7), 0, 0, 0x40, random.random_range(0..3)],
         PING | GOAWAY => vec![1; 8],
@@ -51,17 +50,17 @@ fn frame(random: &mut StdRng, last: &mut u32) -> Vec<u8> {
     Frame::new(kind, flags, stream, &payload).bytes()
 }
 
-fn input(random: &mut StdRng) -> Vec<u8> {
+fn random_input(random: &mut StdRng) -> Vec<u8> {
     let mut input = [&PREFACE[..], &Frame::new(SETTINGS, 0, 0, &[]).bytes()].concat();
     let mut last = 1;
-    for _ in 0..random.random_range(0..FRAMES) {
-        input.extend(frame(random, &mut last));
+    for _ in 0..random.random_range(0..FRAMES_MAX) {
+        input.extend(random_frame(random, &mut last));
     }
     input
 }
 
 /// Feeds the input in chunks of at most `max_bytes`. Returns all output and the result.
-fn output(input: &[u8], max_bytes: usize) -> (Vec<u8>, Result<(), Reason>) {
+fn feed_in_chunks(input: &[u8], max_bytes: usize) -> (Vec<u8>, Result<(), Reason>) {
     let now = Instant::now();
     let mut server = Connection::new(CONFIG, now);
     let result = input.chunks(max_bytes).try_for_each(|chunk| server.receive(chunk, now));
@@ -70,11 +69,14 @@ fn output(input: &[u8], max_bytes: usize) -> (Vec<u8>, Result<(), Reason>) {
 
 #[test]
 fn output_does_not_depend_on_how_the_input_is_split() {
-    for seed in 0..RUNS {
-        let input = input(&mut StdRng::seed_from_u64(seed));
-        let whole = output(&input, input.len());
+    for seed in 0..SEED_COUNT {
+        let input = random_input(&mut StdRng::seed_from_u64(seed));
+        let whole = feed_in_chunks(&input, input.len());
         for max_bytes in [1, 10, 1_000] {
-            assert!(output(&input, max_bytes) == whole, "seed {seed}, pieces of {max_bytes} bytes");
+            assert!(
+                feed_in_chunks(&input, max_bytes) == whole,
+                "seed {seed}, pieces of {max_bytes} bytes"
+            );
         }
     }
 }
@@ -87,11 +89,11 @@ fn random_host_action(server: &mut Connection, streams: &mut Vec<StreamKey>, ran
     let index = random.random_range(0..streams.len());
     let stream = streams[index];
     match random.random_range(0..6) {
-        0 => while let Poll::Ready(Some(Ok(_))) = server.poll_data(stream, &context()) {},
+        0 => while let Poll::Ready(Some(Ok(_))) = server.poll_data(stream, &noop_context()) {},
         1 => server.discard_body(stream),
         2 => server.send_head(stream, &HeaderBlock::with_status(200), false),
         3 => server.send_data(stream, &vec![2; random.random_range(0..40_000)], false),
-        4 => _ = server.poll_ready(stream, &context()),
+        4 => _ = server.poll_ready(stream, &noop_context()),
         _ => {
             streams.swap_remove(index);
             match random.random_range(0..3) {
@@ -106,9 +108,9 @@ fn random_host_action(server: &mut Connection, streams: &mut Vec<StreamKey>, ran
 #[test]
 fn responses_to_random_requests_consist_of_whole_frames() {
     let mut served = 0;
-    for seed in 0..RUNS {
+    for seed in 0..SEED_COUNT {
         let mut random = StdRng::seed_from_u64(seed);
-        let input = input(&mut random);
+        let input = random_input(&mut random);
         let now = Instant::now();
         let mut server = Connection::new(CONFIG, now);
         let mut streams = Vec::new();
@@ -128,5 +130,5 @@ fn responses_to_random_requests_consist_of_whole_frames() {
             server.mark_written(output.len());
         }
     }
-    assert!(served > RUNS / 2, "much input contains requests: {served}");
+    assert!(served > SEED_COUNT / 2, "much input contains requests: {served}");
 }

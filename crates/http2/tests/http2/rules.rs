@@ -6,11 +6,11 @@ use crate::frames::*;
 
 type RawFrame = (u8, u8, u32, Vec<u8>);
 
-fn field(name: &str, value: &str) -> Vec<u8> {
-    [HEAD.to_vec(), literals(&[(name, value)])].concat()
+fn head_with_field(name: &str, value: &str) -> Vec<u8> {
+    [REQUEST_HEADER_BLOCK.to_vec(), literal_header_block(&[(name, value)])].concat()
 }
 
-fn setting(name: u16, value: u32) -> Vec<u8> {
+fn encode_setting(name: u16, value: u32) -> Vec<u8> {
     [&name.to_be_bytes()[..], &value.to_be_bytes()].concat()
 }
 
@@ -38,9 +38,9 @@ fn connections_begin_with_the_preface_and_settings() {
 }
 
 #[test]
-fn errors_that_end_the_connection() {
+fn connection_errors_close_the_connection() {
     use Reason::*;
-    let open = || (HEADERS, END_HEADERS, 1, HEAD.to_vec());
+    let open = || (HEADERS, END_HEADERS, 1, REQUEST_HEADER_BLOCK.to_vec());
     let data = |length| (DATA, 0, 1, vec![0; length]);
     for (rule, frames, reason) in [
         ("4.2 a frame is too large", vec![open(), data(20_001)], FrameSizeError),
@@ -51,16 +51,20 @@ fn errors_that_end_the_connection() {
         ),
         (
             "4.3 another frame within a block",
-            vec![(HEADERS, 0, 1, HEAD.to_vec()), (PING, 0, 0, vec![0; 8])],
+            vec![(HEADERS, 0, 1, REQUEST_HEADER_BLOCK.to_vec()), (PING, 0, 0, vec![0; 8])],
             ProtocolError,
         ),
         ("5.1 data for an idle stream", vec![data(1)], ProtocolError),
         ("5.1 a reset of an idle stream", vec![(RST_STREAM, 0, 1, vec![0; 4])], ProtocolError),
         ("5.1 a window of an idle stream", vec![(WINDOW_UPDATE, 0, 1, vec![1; 4])], ProtocolError),
-        ("5.1.1 an even number", vec![(HEADERS, NO_BODY_FLAGS, 2, HEAD.to_vec())], ProtocolError),
+        (
+            "5.1.1 an even number",
+            vec![(HEADERS, NO_BODY_FLAGS, 2, REQUEST_HEADER_BLOCK.to_vec())],
+            ProtocolError,
+        ),
         (
             "5.1.1 a lower number",
-            vec![(HEADERS, NO_BODY_FLAGS, 3, HEAD.to_vec()), open()],
+            vec![(HEADERS, NO_BODY_FLAGS, 3, REQUEST_HEADER_BLOCK.to_vec()), open()],
             ProtocolError,
         ),
         ("6.1 data for the connection", vec![(DATA, 0, 0, vec![1])], ProtocolError),
@@ -72,7 +76,7 @@ fn errors_that_end_the_connection() {
         ),
         (
             "6.2 headers for the connection",
-            vec![(HEADERS, NO_BODY_FLAGS, 0, HEAD.to_vec())],
+            vec![(HEADERS, NO_BODY_FLAGS, 0, REQUEST_HEADER_BLOCK.to_vec())],
             ProtocolError,
         ),
         ("6.3 a priority of the connection", vec![(PRIORITY, 0, 0, vec![0; 5])], ProtocolError),
@@ -82,10 +86,18 @@ fn errors_that_end_the_connection() {
         ("6.5 settings of a stream", vec![(SETTINGS, 0, 1, vec![])], ProtocolError),
         ("6.5 an answer with content", vec![(SETTINGS, ACK, 0, vec![0; 6])], FrameSizeError),
         ("6.5 part of a setting", vec![(SETTINGS, 0, 0, vec![0; 7])], FrameSizeError),
-        ("6.5.2 a push that is no yes or no", vec![(SETTINGS, 0, 0, setting(2, 2))], ProtocolError),
-        ("6.5.2 a large window", vec![(SETTINGS, 0, 0, setting(4, 1 << 31))], FlowControlError),
-        ("6.5.2 a small frame", vec![(SETTINGS, 0, 0, setting(5, 16_383))], ProtocolError),
-        ("6.5.2 a large frame", vec![(SETTINGS, 0, 0, setting(5, 1 << 24))], ProtocolError),
+        (
+            "6.5.2 a push that is no yes or no",
+            vec![(SETTINGS, 0, 0, encode_setting(2, 2))],
+            ProtocolError,
+        ),
+        (
+            "6.5.2 a large window",
+            vec![(SETTINGS, 0, 0, encode_setting(4, 1 << 31))],
+            FlowControlError,
+        ),
+        ("6.5.2 a small frame", vec![(SETTINGS, 0, 0, encode_setting(5, 16_383))], ProtocolError),
+        ("6.5.2 a large frame", vec![(SETTINGS, 0, 0, encode_setting(5, 1 << 24))], ProtocolError),
         ("6.6 a push", vec![(PUSH_PROMISE, END_HEADERS, 1, vec![0; 9])], ProtocolError),
         ("6.7 a ping of a stream", vec![(PING, 0, 1, vec![0; 8])], ProtocolError),
         ("6.7 a ping of another size", vec![(PING, 0, 0, vec![0; 7])], FrameSizeError),
@@ -102,39 +114,44 @@ fn errors_that_end_the_connection() {
             vec![
                 open(),
                 (WINDOW_UPDATE, 0, 1, vec![127; 4]),
-                (SETTINGS, 0, 0, setting(4, 1 << 30)),
+                (SETTINGS, 0, 0, encode_setting(4, 1 << 30)),
             ],
             FlowControlError,
         ),
         ("6.10 no block to continue", vec![(CONTINUATION, 0, 1, vec![])], ProtocolError),
         (
             "6.10 another stream's block",
-            vec![(HEADERS, 0, 1, HEAD.to_vec()), (CONTINUATION, END_HEADERS, 3, vec![])],
+            vec![
+                (HEADERS, 0, 1, REQUEST_HEADER_BLOCK.to_vec()),
+                (CONTINUATION, END_HEADERS, 3, vec![]),
+            ],
             ProtocolError,
         ),
     ] {
-        assert_connection_ends(rule, &frames, reason);
+        assert_connection_error(rule, &frames, reason);
     }
 }
 
-/// Asserts that `frames`, which break `rule`, end the connection for `reason`.
-fn assert_connection_ends(rule: &str, frames: &[RawFrame], reason: Reason) {
+/// Asserts that `frames`, which violate `rule`, cause a connection error with code `reason`.
+fn assert_connection_error(rule: &str, frames: &[RawFrame], reason: Reason) {
     let (mut pair, result) = send_frames(frames);
     assert_eq!(result, Err(reason), "{rule}");
-    let last = pair.frames().pop().unwrap();
+    let last = pair.drain_frames().pop().unwrap();
     assert_eq!((last.kind, &last.payload[4..]), (GOAWAY, &(reason as u32).to_be_bytes()[..]));
     assert_eq!(pair.send(PING, 0, 0, &[0; 8]), Err(reason), "{rule}: it stays so");
-    assert!(pair.frames().is_empty(), "{rule}: the reason is the last frame");
+    assert!(pair.drain_frames().is_empty(), "{rule}: the reason is the last frame");
 }
 
 #[test]
-fn errors_that_end_one_stream() {
+fn stream_errors_reset_only_that_stream() {
     use Reason::*;
-    let open = || (HEADERS, END_HEADERS, 1, HEAD.to_vec());
-    let whole = || (HEADERS, NO_BODY_FLAGS, 1, HEAD.to_vec());
-    let with = |name: &str, value: &str| vec![(HEADERS, NO_BODY_FLAGS, 1, field(name, value))];
-    let sized = || (HEADERS, END_HEADERS, 1, field("content-length", "3"));
-    let only = |fields: &[(&str, &str)]| vec![(HEADERS, NO_BODY_FLAGS, 1, literals(fields))];
+    let open = || (HEADERS, END_HEADERS, 1, REQUEST_HEADER_BLOCK.to_vec());
+    let whole = || (HEADERS, NO_BODY_FLAGS, 1, REQUEST_HEADER_BLOCK.to_vec());
+    let with =
+        |name: &str, value: &str| vec![(HEADERS, NO_BODY_FLAGS, 1, head_with_field(name, value))];
+    let sized = || (HEADERS, END_HEADERS, 1, head_with_field("content-length", "3"));
+    let only =
+        |fields: &[(&str, &str)]| vec![(HEADERS, NO_BODY_FLAGS, 1, literal_header_block(fields))];
     for (rule, frames, reason) in [
         ("5.1 data after the end", vec![whole(), (DATA, 0, 1, vec![0])], StreamClosed),
         ("5.1 headers after the end", vec![whole(), whole()], StreamClosed),
@@ -156,7 +173,7 @@ fn errors_that_end_one_stream() {
         ("8.1.1 no content", with("content-length", "3"), ProtocolError),
         (
             "8.1.1 trailers instead of content",
-            vec![sized(), (HEADERS, NO_BODY_FLAGS, 1, literals(&[("a", "b")]))],
+            vec![sized(), (HEADERS, NO_BODY_FLAGS, 1, literal_header_block(&[("a", "b")]))],
             ProtocolError,
         ),
         ("8.1.1 no number", with("content-length", "+3"), ProtocolError),
@@ -170,7 +187,7 @@ fn errors_that_end_one_stream() {
         ("8.2.2 te", with("te", "gzip"), ProtocolError),
         (
             "8.3 a pseudo-header after others",
-            vec![(HEADERS, NO_BODY_FLAGS, 1, [field("a", "b"), vec![0x84]].concat())],
+            vec![(HEADERS, NO_BODY_FLAGS, 1, [head_with_field("a", "b"), vec![0x84]].concat())],
             ProtocolError,
         ),
         ("8.3 an unknown pseudo-header", only(&[(":status", "200")]), ProtocolError),
@@ -192,54 +209,54 @@ fn errors_that_end_one_stream() {
                 HEADERS,
                 NO_BODY_FLAGS,
                 1,
-                [literals(&[(":method", "CONNECT")]), vec![0x84]].concat(),
+                [literal_header_block(&[(":method", "CONNECT")]), vec![0x84]].concat(),
             )],
             ProtocolError,
         ),
     ] {
-        assert_stream_ends(rule, &frames, reason);
+        assert_stream_error(rule, &frames, reason);
     }
 }
 
-/// Asserts that `frames`, which break `rule`, end only stream 1, for `reason`.
-fn assert_stream_ends(rule: &str, frames: &[RawFrame], reason: Reason) {
+/// Asserts that `frames`, which violate `rule`, reset only stream 1, with code `reason`.
+fn assert_stream_error(rule: &str, frames: &[RawFrame], reason: Reason) {
     let (mut pair, result) = send_frames(frames);
     assert_eq!(result, Ok(()), "{rule}");
     let reset = Frame::new(RST_STREAM, 0, 1, &(reason as u32).to_be_bytes());
-    assert!(pair.frames().contains(&reset), "{rule}");
+    assert!(pair.drain_frames().contains(&reset), "{rule}");
     assert_eq!(pair.server.open_streams(), 0, "{rule}");
     while pair.server.accept().is_some() {}
     // The connection is still usable.
     let next = pair.request(3, NO_BODY_FLAGS);
     pair.respond(next, b"data");
-    assert_eq!(pair.frames().len(), 3, "{rule}");
+    assert_eq!(pair.drain_frames().len(), 3, "{rule}");
 }
 
 #[test]
 fn unusual_but_valid_frames_are_accepted() {
     let mut pair = TestConnection::new();
     for (kind, flags, stream, payload) in [
-        (0xee, 0xff, 7, vec![1; 100]),      // 4.1: an unknown frame
-        (SETTINGS, 0, 0, setting(0xee, 1)), // 6.5.2: an unknown setting
-        (PRIORITY, 0, 9, vec![0; 5]),       // 6.3: priority of an idle stream
+        (0xee, 0xff, 7, vec![1; 100]),             // 4.1: an unknown frame
+        (SETTINGS, 0, 0, encode_setting(0xee, 1)), // 6.5.2: an unknown setting
+        (PRIORITY, 0, 9, vec![0; 5]),              // 6.3: priority of an idle stream
         (PING, 0xf0, 0x8000_0000, b"12345678".to_vec()), // 4.1: reserved bits
     ] {
         pair.send(kind, flags, stream, &payload).unwrap();
     }
-    let frames = pair.frames();
+    let frames = pair.drain_frames();
     assert_eq!(frames, [Frame::new(SETTINGS, ACK, 0, &[]), Frame::new(PING, ACK, 0, b"12345678"),]);
-    // 6.1 and 6.2: padding, and a priority that has no effect.
-    let padded = [&[2, 0, 0, 0, 0, 0][..], HEAD, &[0, 0]].concat();
+    // RFC 9113, 6.1 and 6.2: padding, and priority fields, which are ignored.
+    let padded = [&[2, 0, 0, 0, 0, 0][..], REQUEST_HEADER_BLOCK, &[0, 0]].concat();
     pair.send(HEADERS, END_HEADERS | PADDED | 0x20, 1, &padded).unwrap();
     let stream = pair.server.accept().unwrap().stream;
     pair.send(DATA, PADDED, 1, &[3, b'a', b'b', 0, 0, 0]).unwrap();
-    // 8.1: trailers.
-    pair.send(HEADERS, NO_BODY_FLAGS, 1, &literals(&[("checksum", "1")])).unwrap();
+    // RFC 9113, 8.1: trailers.
+    pair.send(HEADERS, NO_BODY_FLAGS, 1, &literal_header_block(&[("checksum", "1")])).unwrap();
     assert_eq!(pair.read(stream).unwrap(), b"ab");
-    // 4.3: a block in several frames.
-    pair.send(HEADERS, END_STREAM, 3, &HEAD[..1]).unwrap();
-    pair.send(CONTINUATION, 0, 3, &HEAD[1..2]).unwrap();
-    pair.send(CONTINUATION, END_HEADERS, 3, &HEAD[2..]).unwrap();
+    // RFC 9113, 4.3: a header block split across several frames.
+    pair.send(HEADERS, END_STREAM, 3, &REQUEST_HEADER_BLOCK[..1]).unwrap();
+    pair.send(CONTINUATION, 0, 3, &REQUEST_HEADER_BLOCK[1..2]).unwrap();
+    pair.send(CONTINUATION, END_HEADERS, 3, &REQUEST_HEADER_BLOCK[2..]).unwrap();
     assert_eq!(pair.server.accept().unwrap().head.path(), b"/");
 }
 
@@ -248,7 +265,13 @@ fn unusual_but_valid_frames_are_accepted() {
 fn w_01_an_authority_may_be_any_string() {
     let mut pair = TestConnection::new();
     let fields = [(":authority", "endpoint://client-1/127.0.0.1:2379"), ("te", "trailers")];
-    pair.send(HEADERS, NO_BODY_FLAGS, 1, &[HEAD, &literals(&fields)].concat()).unwrap();
+    pair.send(
+        HEADERS,
+        NO_BODY_FLAGS,
+        1,
+        &[REQUEST_HEADER_BLOCK, &literal_header_block(&fields)].concat(),
+    )
+    .unwrap();
     let head = pair.server.accept().unwrap().head;
     assert_eq!(head.authority(), fields[0].1.as_bytes());
     assert_eq!(head.get("te"), Some(&b"trailers"[..]));
@@ -256,14 +279,14 @@ fn w_01_an_authority_may_be_any_string() {
 }
 
 #[test]
-fn streams_are_limited() {
+fn streams_beyond_the_concurrency_limit_are_refused() {
     let mut pair = TestConnection::new();
     let first = pair.request(1, NO_BODY_FLAGS);
     for stream in (3..21).step_by(2) {
         pair.request(stream, NO_BODY_FLAGS);
     }
-    pair.send(HEADERS, NO_BODY_FLAGS, 21, HEAD).unwrap();
-    assert_eq!(pair.frames(), [Frame::new(RST_STREAM, 0, 21, &[0, 0, 0, 7])], "5.1.2");
+    pair.send(HEADERS, NO_BODY_FLAGS, 21, REQUEST_HEADER_BLOCK).unwrap();
+    assert_eq!(pair.drain_frames(), [Frame::new(RST_STREAM, 0, 21, &[0, 0, 0, 7])], "5.1.2");
     assert!(pair.server.accept().is_none());
     pair.respond(first, b"");
     pair.request(23, NO_BODY_FLAGS);
@@ -275,20 +298,20 @@ fn late_frames_of_a_stream_that_the_server_has_reset_are_ignored() {
     let mut pair = TestConnection::new();
     let stream = pair.request(1, END_HEADERS);
     pair.respond(stream, b"no");
-    let frames = pair.frames();
-    // 8.1: the response is complete, and the client is told to stop sending.
+    let frames = pair.drain_frames();
+    // RFC 9113, 8.1: after a complete response, RST_STREAM tells the client to stop sending.
     assert_eq!(frames.last(), Some(&Frame::new(RST_STREAM, 0, 1, &[0; 4])));
     pair.send(DATA, 0, 1, &[1; 1000]).unwrap();
     pair.send(WINDOW_UPDATE, 0, 1, &[0, 0, 0, 1]).unwrap();
-    pair.send(HEADERS, NO_BODY_FLAGS, 1, &literals(&[("a", "b")])).unwrap();
+    pair.send(HEADERS, NO_BODY_FLAGS, 1, &literal_header_block(&[("a", "b")])).unwrap();
     pair.send(RST_STREAM, 0, 1, &[0; 4]).unwrap();
-    assert!(pair.frames().is_empty());
+    assert!(pair.drain_frames().is_empty());
     // Once both sides have ended the stream, no data may follow.
     let stream = pair.request(3, NO_BODY_FLAGS);
     pair.respond(stream, b"yes");
-    pair.frames();
+    pair.drain_frames();
     pair.send(DATA, 0, 3, &[1]).unwrap();
-    assert_eq!(pair.frames(), [Frame::new(RST_STREAM, 0, 3, &[0, 0, 0, 5])]);
+    assert_eq!(pair.drain_frames(), [Frame::new(RST_STREAM, 0, 3, &[0, 0, 0, 5])]);
 }
 
 #[test]
@@ -296,13 +319,13 @@ fn graceful_shutdown_serves_requests_in_flight() {
     let mut pair = TestConnection::new();
     let first = pair.request(1, NO_BODY_FLAGS);
     pair.server.graceful_shutdown();
-    let frames = pair.frames();
+    let frames = pair.drain_frames();
     let [announcement, ping] = &frames[..] else { panic!("{frames:?}") };
     assert_eq!(announcement.payload, [0x7f, 0xff, 0xff, 0xff, 0, 0, 0, 0], "6.8");
     let second = pair.request(3, NO_BODY_FLAGS);
     pair.send(PING, ACK, 0, &ping.payload).unwrap();
-    assert_eq!(pair.frames(), [Frame::new(GOAWAY, 0, 0, &[0, 0, 0, 3, 0, 0, 0, 0])]);
-    pair.send(HEADERS, NO_BODY_FLAGS, 5, HEAD).unwrap();
+    assert_eq!(pair.drain_frames(), [Frame::new(GOAWAY, 0, 0, &[0, 0, 0, 3, 0, 0, 0, 0])]);
+    pair.send(HEADERS, NO_BODY_FLAGS, 5, REQUEST_HEADER_BLOCK).unwrap();
     assert!(pair.server.accept().is_none(), "the client knows that this is not served");
     pair.respond(first, b"1");
     assert!(!pair.server.is_finished());

@@ -1,5 +1,4 @@
-//! Large requests and responses: how they share a connection, and how much the server buffers for
-//! them.
+//! Tests of multiplexing and buffering with large requests and responses.
 
 use std::task::Poll;
 
@@ -15,12 +14,12 @@ const MAX_WRITE_BYTES: usize = 260 * 1024;
 /// Creates a connection whose client has a window of `stream` bytes per stream, and `connection`
 /// bytes more than the default for the connection.
 fn with_windows(stream: u32, connection: u32) -> TestConnection {
-    let mut pair = TestConnection::with(Config { max_concurrent_streams: 1000, ..CONFIG });
+    let mut pair = TestConnection::with_config(Config { max_concurrent_streams: 1000, ..CONFIG });
     pair.send(SETTINGS, 0, 0, &[&[0, 4][..], &stream.to_be_bytes()].concat()).unwrap();
     if connection > 0 {
         pair.send(WINDOW_UPDATE, 0, 0, &connection.to_be_bytes()).unwrap();
     }
-    pair.frames();
+    pair.drain_frames();
     pair
 }
 
@@ -47,13 +46,13 @@ fn a_large_response_is_not_copied_before_the_host_writes_it() {
     let data: Bytes = (0..2 * MIB).map(|index| (index % 251) as u8).collect();
     let stream = start_response(&mut pair, 1, &data);
     let mut written = Vec::new();
-    while pair.server.poll_ready(stream, &context()).is_pending() {
+    while pair.server.poll_ready(stream, &noop_context()).is_pending() {
         assert!(!data.is_unique(), "the queue refers to the host's bytes");
         let output = pair.server.output();
         assert!(output.len() <= MAX_WRITE_BYTES);
         let count = output.len().min(50_000);
         written.extend_from_slice(&output[..count]);
-        assert!(pair.server.has_room(), "the host goes on reading");
+        assert!(pair.server.wants_read(), "the host goes on reading");
         pair.server.mark_written(count);
     }
     assert!(data.is_unique());
@@ -85,7 +84,7 @@ fn small_chunks_share_frames() {
         pair.server.send_bytes(stream, Bytes::from_static(b"ten bytes."));
     }
     pair.server.send_data(stream, &[], true);
-    let frames = pair.frames();
+    let frames = pair.drain_frames();
     let sent: Vec<_> = frames[1..].iter().map(|frame| (frame.payload.len(), frame.flags)).collect();
     assert_eq!(sent, [(16_384, 0), (3_616, END_STREAM)]);
 }
@@ -96,17 +95,17 @@ fn streams_share_the_output_and_the_connection_window_round_robin() {
     for number in [1, 3, 5] {
         start_response(&mut pair, number, &zeroes(MIB));
     }
-    assert_eq!(data_stream_ids(&pair.frames()), [1, 3, 5, 1]);
+    assert_eq!(data_stream_ids(&pair.drain_frames()), [1, 3, 5, 1]);
     for next in [3, 5, 1, 3, 5] {
         pair.send(WINDOW_UPDATE, 0, 0, &10_000_u32.to_be_bytes()).unwrap();
-        assert_eq!(data_stream_ids(&pair.frames()), [next]);
+        assert_eq!(data_stream_ids(&pair.drain_frames()), [next]);
     }
     pair.send(WINDOW_UPDATE, 0, 0, &(30 * 16_384_u32).to_be_bytes()).unwrap();
-    assert_eq!(data_stream_ids(&pair.frames()), [1, 3, 5].repeat(10));
+    assert_eq!(data_stream_ids(&pair.drain_frames()), [1, 3, 5].repeat(10));
 }
 
 #[test]
-fn a_small_response_waits_only_for_the_output() {
+fn a_small_response_overtakes_queued_large_responses() {
     let mut pair = with_windows(1 << 30, 1 << 30);
     let data = zeroes(MIB);
     for number in 0..50 {
@@ -115,8 +114,8 @@ fn a_small_response_waits_only_for_the_output() {
     assert!(pair.server.output().len() <= MAX_WRITE_BYTES);
     let small = pair.request(101, NO_BODY_FLAGS);
     pair.respond(small, b"renewed");
-    pair.write();
-    assert_eq!(data_stream_ids(&pair.write())[0], 101);
+    pair.next_write();
+    assert_eq!(data_stream_ids(&pair.next_write())[0], 101);
 }
 
 #[test]
@@ -126,11 +125,11 @@ fn small_responses_do_not_starve_a_large_one() {
     for number in 1..500 {
         start_response(&mut pair, 2 * number + 1, &zeroes(1_000));
     }
-    assert!(data_stream_ids(&pair.write()).contains(&1));
+    assert!(data_stream_ids(&pair.next_write()).contains(&1));
 }
 
 #[test]
-fn a_few_responses_of_any_size_do_not_hold_back_requests() {
+fn a_few_stalled_responses_do_not_block_new_requests() {
     let mut pair = with_windows(0, 0);
     let data = zeroes(100 * MIB);
     for number in 0..10 {
@@ -139,11 +138,11 @@ fn a_few_responses_of_any_size_do_not_hold_back_requests() {
     let small = pair.request(21, NO_BODY_FLAGS);
     pair.respond(small, b"small");
     pair.send(WINDOW_UPDATE, 0, 21, &[0, 0, 0, 5]).unwrap();
-    assert_eq!(data_stream_ids(&pair.frames()), [21]);
+    assert_eq!(data_stream_ids(&pair.drain_frames()), [21]);
 }
 
 #[test]
-fn requests_wait_while_the_client_accepts_none_of_many_responses() {
+fn many_stalled_responses_apply_backpressure_to_new_requests() {
     let mut pair = with_windows(0, 1 << 30);
     let renewals = pair.request(1, END_HEADERS);
     let data = zeroes(MIB);
@@ -151,24 +150,24 @@ fn requests_wait_while_the_client_accepts_none_of_many_responses() {
         start_response(&mut pair, 2 * number + 1, &data);
     }
     for number in [201, 203] {
-        pair.send(HEADERS, NO_BODY_FLAGS, number, HEAD).unwrap();
+        pair.send(HEADERS, NO_BODY_FLAGS, number, REQUEST_HEADER_BLOCK).unwrap();
     }
     assert!(pair.server.accept().is_none());
     // The frames of other streams are still handled.
-    assert!(pair.server.has_room());
+    assert!(pair.server.wants_read());
     pair.send(DATA, 0, 1, b"renew").unwrap();
     assert_eq!(pair.read(renewals).unwrap(), b"renew");
     pair.send(RST_STREAM, 0, 201, &[0, 0, 0, 8]).unwrap();
     pair.send(WINDOW_UPDATE, 0, 3, &[0, 0, 1, 0]).unwrap();
-    pair.frames();
+    pair.drain_frames();
     let held = pair.server.accept().unwrap().stream;
     pair.server.send_head(held, &HeaderBlock::with_status(200), true);
-    assert_eq!(pair.frames()[0].stream, 203);
+    assert_eq!(pair.drain_frames()[0].stream, 203);
     assert!(pair.server.accept().is_none());
 }
 
 #[test]
-fn responses_of_requests_that_began_together_are_limited_too() {
+fn a_response_beyond_the_buffer_limit_resets_its_stream() {
     let mut pair = with_windows(0, 0);
     let streams: Vec<_> =
         (0..513).map(|number| pair.request(2 * number + 1, NO_BODY_FLAGS)).collect();
@@ -178,7 +177,7 @@ fn responses_of_requests_that_began_together_are_limited_too() {
     }
     pair.respond(streams[0], b"too much");
     let reason = (Reason::EnhanceYourCalm as u32).to_be_bytes();
-    assert_eq!(pair.frames(), [Frame::new(RST_STREAM, 0, 1, &reason)]);
+    assert_eq!(pair.drain_frames(), [Frame::new(RST_STREAM, 0, 1, &reason)]);
 }
 
 #[test]
@@ -186,11 +185,12 @@ fn no_data_follows_an_error_goaway() {
     let mut pair = with_windows(1 << 30, 1 << 30);
     start_response(&mut pair, 1, &zeroes(MIB));
     pair.send(DATA, 0, 0, &[]).unwrap_err();
-    assert_eq!(pair.frames().last().unwrap().kind, GOAWAY);
+    assert_eq!(pair.drain_frames().last().unwrap().kind, GOAWAY);
 }
 
-/// Opens a request whose first bytes the host reads and puts back, to wait for `wanted` bytes.
-fn request_waiting_for(pair: &mut TestConnection, wanted: usize) -> StreamKey {
+/// Opens a request. The host reads its first bytes, and puts them back until `wanted` bytes have
+/// arrived.
+fn open_partial_request(pair: &mut TestConnection, wanted: usize) -> StreamKey {
     let stream = pair.request(1, END_HEADERS);
     pair.send(DATA, 0, 1, b"first").unwrap();
     let mut first = Bytes::from(pair.read(stream).unwrap());
@@ -202,36 +202,36 @@ fn request_waiting_for(pair: &mut TestConnection, wanted: usize) -> StreamKey {
 #[test]
 fn a_message_larger_than_the_windows_arrives_in_one_piece() {
     let mut pair = TestConnection::new();
-    let stream = request_waiting_for(&mut pair, 5 + 1_000_000);
+    let stream = open_partial_request(&mut pair, 5 + 1_000_000);
     for _ in 0..50 {
-        assert!(pair.server.poll_data(stream, &context()).is_pending());
+        assert!(pair.server.poll_data(stream, &noop_context()).is_pending());
         pair.send(DATA, 0, 1, &[7; 20_000]).unwrap();
     }
-    let Poll::Ready(Some(Ok(message))) = pair.server.poll_data(stream, &context()) else {
+    let Poll::Ready(Some(Ok(message))) = pair.server.poll_data(stream, &noop_context()) else {
         panic!("the message is complete")
     };
     assert!(message == [&b"first"[..], &vec![7; 1_000_000]].concat());
     // Flow control applies again to data that the host is not waiting for.
-    pair.frames();
+    pair.drain_frames();
     for _ in 0..6 {
         pair.send(DATA, 0, 1, &[7; 20_000]).unwrap();
     }
-    assert_eq!(pair.read(stream), Err(coracle_http2::StreamGone));
+    assert_eq!(pair.read(stream), Err(coracle_http2::StreamClosedError));
 }
 
 #[test]
-fn a_request_that_ends_early_returns_what_was_put_back() {
+fn a_truncated_request_returns_the_buffered_bytes() {
     let mut pair = TestConnection::new();
-    let stream = request_waiting_for(&mut pair, 1_000);
+    let stream = open_partial_request(&mut pair, 1_000);
     pair.send(DATA, END_STREAM, 1, b" and last").unwrap();
     let mut all = Bytes::from(pair.read(stream).unwrap());
     pair.server.put_back(stream, &mut all, 1_000);
     assert_eq!(all, "first and last");
-    assert_eq!(pair.server.poll_data(stream, &context()), Poll::Ready(None));
+    assert_eq!(pair.server.poll_data(stream, &noop_context()), Poll::Ready(None));
 }
 
 #[test]
-fn a_stream_that_ends_within_a_frame_does_not_use_up_the_connections_window() {
+fn a_stream_closed_mid_frame_does_not_leak_the_connection_window() {
     let mut pair = TestConnection::new();
     for number in 0..100 {
         let stream = pair.request(2 * number + 1, END_HEADERS);
@@ -242,10 +242,10 @@ fn a_stream_that_ends_within_a_frame_does_not_use_up_the_connections_window() {
     }
 }
 
-/// Sends messages of 100 bytes while the stream has room; returns their number.
+/// Sends 100-byte messages until the stream's send buffer is full, and returns their number.
 fn fill_batch(pair: &mut TestConnection, stream: StreamKey) -> usize {
     let mut count = 0;
-    while pair.server.poll_room(stream, &context()).is_ready() {
+    while pair.server.poll_capacity(stream, &noop_context()).is_ready() {
         pair.server.send_with(stream, 100, |bytes| bytes.extend([count as u8; 100]));
         count += 1;
     }
@@ -266,14 +266,14 @@ fn messages_that_are_ready_together_are_batched_in_order() {
 }
 
 #[test]
-fn batching_streams_are_interleaved_after_a_small_message() {
+fn a_small_message_precedes_interleaved_batches() {
     let mut pair = with_windows(1 << 30, 1 << 30);
     for number in [1, 3] {
         let stream = start_response(&mut pair, number, &Bytes::new());
         fill_batch(&mut pair, stream);
     }
     start_response(&mut pair, 5, &zeroes(10));
-    assert_eq!(data_stream_ids(&pair.frames())[..5], [5, 1, 3, 1, 3]);
+    assert_eq!(data_stream_ids(&pair.drain_frames())[..5], [5, 1, 3, 1, 3]);
 }
 
 #[test]

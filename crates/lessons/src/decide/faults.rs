@@ -14,9 +14,9 @@ pub(super) const BOOTSTRAP_TIME: Nanos = 2_500 * MILLISECOND;
 pub(super) struct FaultInjector {
     question: Question,
     random: SplitMix64,
-    next_write: Nanos,
-    next_partition: Nanos,
-    writes: u32,
+    next_write_at: Nanos,
+    next_partition_at: Nanos,
+    write_count: u32,
 }
 
 impl FaultInjector {
@@ -24,9 +24,9 @@ impl FaultInjector {
         FaultInjector {
             question,
             random: SplitMix64(seed),
-            next_write: BOOTSTRAP_TIME,
-            next_partition: BOOTSTRAP_TIME,
-            writes: 0,
+            next_write_at: BOOTSTRAP_TIME,
+            next_partition_at: BOOTSTRAP_TIME,
+            write_count: 0,
         }
     }
 
@@ -34,11 +34,15 @@ impl FaultInjector {
         self.random.next_u64() % end
     }
 
-    /// Injects the partition and the writes that are due.
-    pub(super) async fn inject_due(&mut self, local: &LocalLab, lab: &Lab) -> Result<(), String> {
+    /// Injects a new partition and new writes if their scheduled times have been reached.
+    pub(super) async fn inject_scheduled(
+        &mut self,
+        local: &LocalLab,
+        lab: &Lab,
+    ) -> Result<(), String> {
         let leaders = || lab.nodes.iter().filter(|node| node.role == Role::Leader);
-        if lab.time >= self.next_partition {
-            self.next_partition = lab.time + (400 + self.random_below(1_400)) * MILLISECOND;
+        if lab.time >= self.next_partition_at {
+            self.next_partition_at = lab.time + (400 + self.random_below(1_400)) * MILLISECOND;
             local.act(Action::Heal(true)).await?;
             // Put the leader in the minority, so that its next entries are not committed.
             if let Some(leader) = leaders().max_by_key(|node| node.term) {
@@ -47,11 +51,11 @@ impl FaultInjector {
                 local.act(Action::Partition(vec![few, many])).await?;
             }
         }
-        if lab.time >= self.next_write {
-            self.next_write = lab.time + self.random_below(700) * MILLISECOND;
+        if lab.time >= self.next_write_at {
+            self.next_write_at = lab.time + self.random_below(700) * MILLISECOND;
             for leader in leaders() {
-                self.writes += 1;
-                let line = format!("put x {} --command-timeout=200ms", self.writes);
+                self.write_count += 1;
+                let line = format!("put x {} --command-timeout=200ms", self.write_count);
                 local.queue_command(&line, Some(leader.id), None);
             }
         }
@@ -63,7 +67,8 @@ impl FaultInjector {
         let is_subject = match self.question {
             Question::Vote => flight.message.kind == MessageKind::Vote,
             Question::Append => flight.message.kind == MessageKind::Append,
-            // Unlike the leader in the Raft paper, Coracle's ignores a late response.
+            // Delay nothing for commit questions: Coracle's leader ignores a late response, whereas
+            // the Raft paper's leader would count it.
             Question::Commit => false,
         };
         if !is_subject || self.random_below(5) > 0 {

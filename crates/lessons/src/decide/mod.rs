@@ -1,4 +1,4 @@
-//! "You are the node": a message arrives at a node, and the learner decides what the node does.
+//! The "You are the node" quiz: the student decides how a node handles an incoming message.
 //!
 //! | module | holds |
 //! |---|---|
@@ -67,7 +67,7 @@ pub enum Message {
     },
 }
 
-/// What the learner sees before deciding.
+/// A quiz question's input: the node's state and the incoming message, as shown to the student.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Situation {
     /// The receiver, just before the message arrives.
@@ -94,7 +94,7 @@ pub struct QuizCase {
     /// The reason that the node gave, if it rejected the vote request.
     pub refusal: Option<VoteRejection>,
     pub after: NodeView,
-    /// The run up to the message's arrival, as a URL fragment.
+    /// The run up to the message's arrival, encoded as the URL fragment of a share link.
     pub run: String,
 }
 

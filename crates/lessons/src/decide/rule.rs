@@ -1,4 +1,4 @@
-//! The rules in Figure 2 of the Raft paper. They are used to select and explain situations; the
+//! The rules in Figure 2 of the Raft paper, used to select and explain quiz situations. The
 //! decision itself comes from the real node.
 
 use coracle_core::platform::SplitMix64;
@@ -12,21 +12,21 @@ pub enum Rule {
     OlderLastTerm,
     ShorterLog,
     NewerLastTerm,
-    LongEnough,
+    LogAtLeastAsLong,
     StaleLeader,
-    NoPrevious,
-    OtherPrevious,
-    Replaces,
-    Appends,
-    NothingNew,
+    PrevEntryMissing,
+    PrevTermMismatch,
+    ReplacesConflicting,
+    AppendsNewEntries,
+    NoNewEntries,
     Majority,
     NoMajority,
     EarlierTerm,
 }
 
 impl Question {
-    /// The rules that a series covers. Some appear twice, so that the right answer is yes half of
-    /// the time.
+    /// The rules that a quiz series covers. Some appear twice, so that "yes" is the correct answer
+    /// half of the time.
     pub fn rules(self) -> &'static [Rule] {
         use Rule::*;
         match self {
@@ -37,12 +37,17 @@ impl Question {
                 ShorterLog,
                 NewerLastTerm,
                 NewerLastTerm,
-                LongEnough,
-                LongEnough,
+                LogAtLeastAsLong,
+                LogAtLeastAsLong,
             ],
-            Question::Append => {
-                &[StaleLeader, NoPrevious, OtherPrevious, Replaces, Appends, NothingNew]
-            }
+            Question::Append => &[
+                StaleLeader,
+                PrevEntryMissing,
+                PrevTermMismatch,
+                ReplacesConflicting,
+                AppendsNewEntries,
+                NoNewEntries,
+            ],
             Question::Commit => &[Majority, Majority, NoMajority, EarlierTerm],
         }
     }
@@ -78,9 +83,10 @@ impl Situation {
     pub fn paper_decision(&self) -> Decision {
         use Rule::*;
         match self.rule() {
-            NewerLastTerm | LongEnough | Replaces | Appends | NothingNew => Decision::Yes,
+            NewerLastTerm | LogAtLeastAsLong | ReplacesConflicting | AppendsNewEntries
+            | NoNewEntries => Decision::Yes,
             StaleCandidate | HasVoted | OlderLastTerm | ShorterLog => Decision::No,
-            StaleLeader | NoPrevious | OtherPrevious => Decision::No,
+            StaleLeader | PrevEntryMissing | PrevTermMismatch => Decision::No,
             Majority => Decision::Commit(self.quorum_index()),
             NoMajority | EarlierTerm => Decision::Commit(self.node.commit),
         }
@@ -112,7 +118,7 @@ impl Situation {
             () if theirs.term < own.term => Rule::OlderLastTerm,
             () if theirs.term > own.term => Rule::NewerLastTerm,
             () if theirs.index < own.index => Rule::ShorterLog,
-            () => Rule::LongEnough,
+            () => Rule::LogAtLeastAsLong,
         }
     }
 
@@ -122,11 +128,11 @@ impl Situation {
         let conflicts = |entry: &Entry| log.term(entry.index).is_some_and(|it| it != entry.term);
         match () {
             () if self.term < self.node.term => Rule::StaleLeader,
-            () if is_missing(&previous) => Rule::NoPrevious,
-            () if conflicts(&previous) => Rule::OtherPrevious,
-            () if entries.iter().any(conflicts) => Rule::Replaces,
-            () if entries.iter().any(is_missing) => Rule::Appends,
-            () => Rule::NothingNew,
+            () if is_missing(&previous) => Rule::PrevEntryMissing,
+            () if conflicts(&previous) => Rule::PrevTermMismatch,
+            () if entries.iter().any(conflicts) => Rule::ReplacesConflicting,
+            () if entries.iter().any(is_missing) => Rule::AppendsNewEntries,
+            () => Rule::NoNewEntries,
         }
     }
 }

@@ -1,8 +1,8 @@
-//! Runs a real cluster under faults, pauses it when a suitable message arrives, and records what
-//! the receiver does.
+//! Searches for quiz cases by running a real cluster under faults. It pauses the cluster when a
+//! suitable message arrives, and records what the receiver does.
 //!
 //! The search skips situations in which Coracle has rules beyond the Raft paper's. It never
-//! compares the node's decision with the paper's, which leaves that comparison to the tests.
+//! compares the node's decision with the paper's; the tests do that.
 
 use coracle_core::platform::SplitMix64;
 use coracle_core::trace::{Event, Note, Role, VoteRejection};
@@ -21,8 +21,9 @@ use crate::play::local::LocalLab;
 /// Every message takes at least `delay_us`, so polling at that interval misses no arrival.
 const NETWORK: Network =
     Network { delay_us: 20_000, jitter_us: 40_000, loss_ppm: 0, duplicate_ppm: 0 };
-/// Keeps every round trip shorter than the heartbeat interval. After that interval, a leader may
-/// resend its entries and ignore the first response, which the paper's leader would count.
+/// The network settings for commit questions, which keep every round trip shorter than the
+/// heartbeat interval. After that interval, a leader may resend its entries and ignore the first
+/// response, which the paper's leader would count.
 const NETWORK_FOR_COMMITS: Network = Network { jitter_us: 20_000, ..NETWORK };
 const POLL_INTERVAL: Nanos = NETWORK.delay_us as Nanos * 1_000 - 1;
 /// The time that a node takes to respond. No other message may arrive within this time before or
@@ -34,8 +35,8 @@ const RUN_TIME: Nanos = 20_000 * MILLISECOND;
 /// All runs start with similar situations, so the search skips a random initial period of up to
 /// this length.
 const WARM_UP_MAX: Nanos = 5_000 * MILLISECOND;
-/// The maximum number of runs, which only stops a search that cannot succeed. Most rules occur in
-/// the first run.
+/// The maximum number of runs, as a safeguard against a search that cannot succeed. Most rules
+/// occur in the first run.
 const RUNS_MAX: usize = 100;
 
 /// Finds a case for the round, deterministically. The future never yields, and can block for
@@ -95,7 +96,7 @@ impl CaseSearch {
     async fn run(mut self, target_rule: Rule, earliest: Nanos) -> Result<Option<QuizCase>, String> {
         self.advance(BOOTSTRAP_TIME).await?;
         while self.lab.time < RUN_TIME {
-            self.faults.inject_due(&self.local, &self.lab).await?;
+            self.faults.inject_scheduled(&self.local, &self.lab).await?;
             let end = self.lab.time + POLL_INTERVAL;
             let Some(pending) = self.in_flight.pop_if(|it| it.flight.arrives <= end) else {
                 self.advance(end - 1).await?;
@@ -193,7 +194,7 @@ impl CaseSearch {
             _ => None,
         });
         let decision = match answer.raft {
-            _ if refusal.as_ref().is_some_and(is_beyond_the_paper) => return Ok(None),
+            _ if refusal.as_ref().is_some_and(is_coracle_specific) => return Ok(None),
             _ if flight.id != request.id => Decision::Commit(after.commit),
             Some(RaftMessage::AppendResponse(AppendResult::PartialSuccess)) => return Ok(None),
             Some(
@@ -208,7 +209,7 @@ impl CaseSearch {
     }
 }
 
-fn is_beyond_the_paper(refusal: &VoteRejection) -> bool {
+fn is_coracle_specific(refusal: &VoteRejection) -> bool {
     use VoteRejection::{HasVoted, OlderLog, OlderTerm};
     !matches!(refusal, HasVoted { .. } | OlderLog { .. } | OlderTerm { .. })
 }
@@ -220,11 +221,13 @@ fn is_suitable(situation: &Situation) -> bool {
     let fits = situation.visible_indexes().contains(situation.relevant_indexes().start());
     let is_synced = node.log.durable == node.log.next_index();
     let is_plain = match message {
-        // Coracle and the paper check in different orders, so allow only one reason for rejection.
+        // Coracle and the paper check the term and the log in different orders, so skip requests
+        // that could be rejected for either reason.
         Message::RequestVote { last } if *term <= node.term && *last < situation.last_entry() => {
             false
         }
-        // A node that learns of a term other than by voting grants no vote in that term.
+        // A Coracle node that learns of a term other than by voting grants no vote in that term,
+        // unlike in the paper, so skip that case.
         Message::RequestVote { .. } if *term == node.term => {
             node.leader.is_none() && node.voted_for.is_some()
         }

@@ -1,5 +1,4 @@
-//! Crashes the leader of a new cluster and records the election that follows, as in Figure 16 of
-//! the Raft paper.
+//! Crashes the leader and records the next election, as in Figure 16 of the Raft paper.
 //!
 //! Each trial gets its own cluster, because nodes that have restarted fall back to pre-votes, which
 //! break ties by member ID and so hide the effect of randomness.
@@ -28,7 +27,7 @@ pub const SHORTEST_TIMEOUT_MS: u32 = ELECTION_MS * 11 / 10;
 pub const SPREAD_MAX_MS: u32 = 2 * ELECTION_MS - SHORTEST_TIMEOUT_MS;
 /// A trial times out this long after the crash.
 pub const TRIAL_TIMEOUT_MS: u32 = 800;
-/// The learner's goal is a spread with fewer split votes than this.
+/// The student's goal is to find a timeout spread that causes fewer split votes than this.
 pub const SPLIT_VOTES_GOAL: usize = 15;
 
 const HEARTBEAT_MS: u32 = 70;
@@ -151,7 +150,8 @@ impl Trial {
     pub async fn run(self) -> Result<Election, String> {
         let local = LocalLab::new(self.settings());
         local.run(START_MS).await?;
-        // Force the first election, which would also fail without randomized timeouts.
+        // Force the first election, because without randomized timeouts it would end in split votes
+        // too.
         local.act(Action::Elect(FIRST_LEADER)).await?;
         local.run(WARM_UP_MS).await?;
         let before = local.state().await?;
@@ -198,7 +198,8 @@ impl Election {
         match *event {
             Event::Role { role: Role::Leader, term, .. } => {
                 self.winner = Some(Winner { node, at_ms });
-                // A voter can time out while the deciding votes are still in flight.
+                // Discard later terms: a voter can time out and campaign while the deciding votes
+                // are still in flight.
                 self.rounds.retain(|round| round.term <= term);
             }
             Event::Voted { term, candidate, committed: false } => {

@@ -1,4 +1,4 @@
-//! The experiments of discovery steps.
+//! Interactive experiments in which the learner varies a parameter to discover a rule of Raft.
 //!
 //! | module | holds |
 //! |---|---|

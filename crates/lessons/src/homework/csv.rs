@@ -3,7 +3,7 @@
 /// The characters that start a formula, including their full-width forms.
 const FORMULA_PREFIXES: &str = "=+-@＝＋－＠";
 
-/// The rows in the format of RFC 4180. Excel needs the byte order mark to read UTF-8.
+/// Formats the rows as RFC 4180 CSV, with the byte order mark that Excel needs to detect UTF-8.
 pub fn write(rows: &[Vec<String>]) -> String {
     let line =
         |row: &Vec<String>| row.iter().map(|it| escape_field(it)).collect::<Vec<_>>().join(",");

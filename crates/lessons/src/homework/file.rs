@@ -29,11 +29,11 @@ pub struct TaskWork {
     pub solved: bool,
     /// The hash of the site build on which the work was done.
     pub release: String,
-    /// The student's prediction: the index of the last choice made before the step first ended and
-    /// revealed the right one.
+    /// The index of the choice that the student predicted, as of when the step first ended and
+    /// revealed the correct answer.
     pub prediction: Option<usize>,
-    /// Whether the prediction can still change, because the step has never ended. Releases up to
-    /// 0.6.0 stored work only after the step had ended.
+    /// Whether the prediction can still change, because the step has not yet ended and revealed the
+    /// answer. Releases up to 0.6.0 stored work only after the step had ended.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_prediction_open: bool,
     /// The solution, or else the latest attempt.
@@ -58,7 +58,7 @@ pub enum BadFile {
     TooLarge,
 }
 
-/// Why a file in a ZIP archive is left out of the table.
+/// Why a file in a ZIP archive is omitted from the grading table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SkipReason {
     NotHomework,

@@ -4,7 +4,7 @@ use coracle_core::platform::SplitMix64;
 use crc32c::crc32c;
 
 use super::sanitize_name;
-use crate::play::VARIANTS;
+use crate::play::VARIANT_COUNT;
 
 /// The field that holds the format version. It comes last, so that a truncated link is detected.
 const FORMAT_FIELD: &str = "homework";
@@ -64,7 +64,7 @@ impl Homework {
 
     /// Derives a student's ID from the seed and the name, ignoring case and spacing. The tasks are
     /// not included, so that a teacher can add one to a link that students already use.
-    pub fn student(&self, name: &str) -> StudentId {
+    pub fn student_id(&self, name: &str) -> StudentId {
         StudentId(crc32c(
             format!("{} {}", self.seed, sanitize_name(name).to_lowercase()).as_bytes(),
         ))
@@ -79,6 +79,6 @@ impl StudentId {
     /// The student's variant of an incident.
     pub fn variant(self, step_key: &str) -> u64 {
         let seed = u64::from(self.0) << 32 | u64::from(crc32c(step_key.as_bytes()));
-        1 + SplitMix64(seed).next_u64() % VARIANTS
+        1 + SplitMix64(seed).next_u64() % VARIANT_COUNT
     }
 }

@@ -9,15 +9,15 @@ use coracle_lab::protocol::{Action, MILLISECOND, Nanos, NodeNumber, Request, Set
 use serde::{Deserialize, Serialize};
 
 use super::file::StudentAnswer;
-use crate::lesson::{Task, plain};
+use crate::lesson::{Task, plain_text};
 use crate::play::goals::Progress;
 use crate::play::local::LocalLab;
 use crate::play::{self, Laboratory, challenge, run_link};
 
 const ACTIONS_MAX: usize = 2_000;
 const TIME_MAX: Nanos = 3_600_000 * MILLISECOND;
-/// The web UI checks the goals on every frame. The replay checks about as often within
-/// [`ACTION_WINDOW`] of an action, and less often while the student was idle.
+/// The web UI checks the goals on every frame. The replay polls at this similar interval within
+/// [`ACTION_WINDOW`] of an action, and at `POLL_INTERVAL` while the student was idle.
 const SHORT_POLL_INTERVAL: Nanos = 10 * MILLISECOND;
 const POLL_INTERVAL: Nanos = 100 * MILLISECOND;
 const ACTION_WINDOW: Nanos = 2_000 * MILLISECOND;
@@ -28,7 +28,7 @@ pub enum ReplayVerdict {
     /// The run reaches the goals of a challenge, but may have used actions other than the allowed
     /// moves.
     WithoutMoves,
-    /// A goal was not reached. Contains the text of the first such goal.
+    /// A goal was not reached. Contains the text of the first missed goal.
     Missed(String),
     /// The code failed its tests. Contains the checker's message.
     WrongCode(String),
@@ -104,9 +104,9 @@ pub async fn replay(task: &Task, variant: Option<u64>, answer: &StudentAnswer) -
     outcome.unwrap_or_else(ReplayOutcome::from)
 }
 
-fn finding(task: &Task, progress: &Progress) -> ReplayVerdict {
+fn verdict_from_progress(task: &Task, progress: &Progress) -> ReplayVerdict {
     match progress.open_goals(task).first() {
-        Some(number) => ReplayVerdict::Missed(plain(&task.goals[number - 1].say)),
+        Some(number) => ReplayVerdict::Missed(plain_text(&task.goals[number - 1].say)),
         None => ReplayVerdict::Solved,
     }
 }
@@ -122,7 +122,7 @@ async fn replay_moves(task: &Task, moves: &[String]) -> Result<ReplayVerdict, Re
     for name in moves {
         challenge::play_move(&local, task, &mut game, name).await?;
     }
-    Ok(finding(task, &game.1))
+    Ok(verdict_from_progress(task, &game.1))
 }
 
 async fn replay_run(
@@ -138,24 +138,25 @@ async fn replay_run(
         Some(_) => play::with_seed(task, variant.unwrap_or(saved.settings.seed)),
         None => task.clone(),
     };
-    // Runs from earlier releases keep their vote sync timing, which cannot make a task easier.
+    // Keep the saved run's `awaits_vote_sync` setting, so that runs from earlier releases replay
+    // with their original timing. The setting cannot make a task easier.
     let mut setup: Settings = serde_json::from_str(&task.setup).map_err(|it| it.to_string())?;
     setup.tuning.awaits_vote_sync = saved.settings.tuning.awaits_vote_sync;
     task.setup = serde_json::to_string(&setup).map_err(|it| it.to_string())?;
     let task = &task;
-    let local = LocalLab::new(Settings::default());
-    let player = play::prepare(&local, task).await?;
-    let prepared = SavedRun::decode(&local.link(None)?)?;
+    let local_lab = LocalLab::new(Settings::default());
+    let player = play::prepare(&local_lab, task).await?;
+    let prepared = SavedRun::decode(&local_lab.link(None)?)?;
     let own = saved.actions.get(prepared.actions.len()..).ok_or(ReplayVerdict::OtherTask)?;
     if saved.settings != prepared.settings || !own.iter().all(|(_, it)| is_allowed(task, it)) {
         return Err(ReplayVerdict::OtherTask);
     }
     let progress = Progress::new(task, player.step_start);
-    let mut replay = Replay { local, task, progress, commands: BTreeMap::new() };
+    let mut replay = Replay { local_lab, task, progress, command_ids: BTreeMap::new() };
     let mut actions = Vec::new();
     for (time, action) in own {
         replay.advance_to(saved.until.min(*time)).await?;
-        let leader = play::leader(&replay.local.state().await?);
+        let leader = play::leader(&replay.local_lab.state().await?);
         let taken = |action: &Action| StudentAction { action: action.clone(), leader };
         replay.replay_action(action).await?;
         match action {
@@ -166,19 +167,19 @@ async fn replay_run(
     }
     // The replay may detect each goal slightly later than the web UI did.
     replay.advance_to(saved.until + ACTION_WINDOW).await?;
-    let finding = match finding(task, &replay.progress) {
+    let finding = match verdict_from_progress(task, &replay.progress) {
         ReplayVerdict::Solved if task.challenge.is_some() => ReplayVerdict::WithoutMoves,
         finding => finding,
     };
-    let lab = replay.local.state().await?;
+    let lab = replay.local_lab.state().await?;
     let leader = play::leader(&lab).filter(|leader| Some(*leader) != player.step_start.leader);
     let new_leader = lab.nodes.iter().find(|node| Some(node.id) == leader);
     let new_leader = new_leader.map(|node| NewLeader { node: node.id, term: node.term });
-    Ok(ReplayOutcome { finding, actions, new_leader, run: replay.local.link(None).ok() })
+    Ok(ReplayOutcome { finding, actions, new_leader, run: replay.local_lab.link(None).ok() })
 }
 
-/// Whether the student could have taken this action. An incident hides the cluster and offers only
-/// the terminal.
+/// Whether the student could have taken this action. In an incident step, the cluster is hidden and
+/// only the terminal is available.
 fn is_allowed(task: &Task, action: &Action) -> bool {
     match action {
         Action::Burst(commands) => commands.iter().all(|it| matches!(it, Action::Exec { .. })),
@@ -189,25 +190,25 @@ fn is_allowed(task: &Task, action: &Action) -> bool {
 }
 
 struct Replay<'a> {
-    local: LocalLab,
+    local_lab: LocalLab,
     task: &'a Task,
     progress: Progress,
     /// Maps command IDs in the saved run to command IDs in this replay.
-    commands: BTreeMap<u64, u64>,
+    command_ids: BTreeMap<u64, u64>,
 }
 
 impl Replay<'_> {
     /// Advances time to `end`, or until the goals are reached.
     async fn advance_to(&mut self, end: Nanos) -> Result<(), String> {
-        let start = self.local.now();
+        let start = self.local_lab.now();
         loop {
-            challenge::check_goals(&self.local, self.task, &mut self.progress).await?;
-            let now = self.local.now();
+            challenge::check_goals(&self.local_lab, self.task, &mut self.progress).await?;
+            let now = self.local_lab.now();
             if now >= end || self.progress.is_done(self.task) {
                 return Ok(());
             }
             let is_near = now - start < ACTION_WINDOW || end - now < 2 * ACTION_WINDOW;
-            self.local
+            self.local_lab
                 .run_to(end.min(now + if is_near { SHORT_POLL_INTERVAL } else { POLL_INTERVAL }))?;
         }
     }
@@ -225,21 +226,23 @@ impl Replay<'_> {
                 ));
             }
             // An invalid action has no effect, as in the web UI.
-            action => drop(self.local.act(action.clone()).await),
+            action => drop(self.local_lab.act(action.clone()).await),
         }
-        self.local.run_until_idle();
+        self.local_lab.run_until_idle();
         Ok(())
     }
 
     fn send_to_terminal(&mut self, action: &Action) {
-        // No command has ID 0, so the conductor ignores input sent to it.
-        let own = |id| self.commands.get(&id).copied().unwrap_or(0);
+        // Map unknown IDs to 0: no command has that ID, so the conductor ignores the input.
+        let own = |id| self.command_ids.get(&id).copied().unwrap_or(0);
         match action.clone() {
             Action::Exec { id, line, node, input } => {
-                self.commands.insert(id, self.local.queue_command(&line, node, input));
+                self.command_ids.insert(id, self.local_lab.queue_command(&line, node, input));
             }
-            Action::Input { id, line } => self.local.queue(Request::Input { id: own(id), line }),
-            Action::Interrupt { id } => self.local.queue(Request::Interrupt { id: own(id) }),
+            Action::Input { id, line } => {
+                self.local_lab.queue(Request::Input { id: own(id), line })
+            }
+            Action::Interrupt { id } => self.local_lab.queue(Request::Interrupt { id: own(id) }),
             _ => {}
         }
     }

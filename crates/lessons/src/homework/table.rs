@@ -34,7 +34,7 @@ pub struct AnswerCheck {
 pub type Outcomes = BTreeMap<AnswerCheck, ReplayOutcome>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mark {
+pub enum Grade {
     Checked,
     Failed,
     Claimed,
@@ -101,24 +101,25 @@ impl Cell {
         outcomes.get(self.check.as_ref()?)
     }
 
-    pub fn mark(&self, outcomes: &Outcomes) -> Mark {
+    pub fn grade(&self, outcomes: &Outcomes) -> Grade {
         match self.outcome(outcomes).map(|outcome| &outcome.finding) {
-            None if self.is_unknown => Mark::NotCheckable,
-            // A replay runs a little longer than the attempt did, and may then reach the goals.
-            _ if self.work.is_failed_attempt() => Mark::Failed,
-            None if self.work.solved => Mark::Claimed,
-            None => Mark::NotDone,
-            Some(ReplayVerdict::Solved) => Mark::Checked,
-            Some(ReplayVerdict::WithoutMoves) => Mark::Claimed,
+            None if self.is_unknown => Grade::NotCheckable,
+            // A failed attempt stays failed, although its replay runs slightly longer and might
+            // reach the goals.
+            _ if self.work.is_failed_attempt() => Grade::Failed,
+            None if self.work.solved => Grade::Claimed,
+            None => Grade::NotDone,
+            Some(ReplayVerdict::Solved) => Grade::Checked,
+            Some(ReplayVerdict::WithoutMoves) => Grade::Claimed,
             Some(ReplayVerdict::Damaged | ReplayVerdict::TooLong | ReplayVerdict::Trouble(_)) => {
-                Mark::NotCheckable
+                Grade::NotCheckable
             }
             // Another release may elect a different leader, which can make a correct answer fail
             // here.
-            Some(_) if self.is_other_release => Mark::NotCheckable,
+            Some(_) if self.is_other_release => Grade::NotCheckable,
             Some(
                 ReplayVerdict::Missed(_) | ReplayVerdict::WrongCode(_) | ReplayVerdict::OtherTask,
-            ) => Mark::Failed,
+            ) => Grade::Failed,
         }
     }
 
@@ -151,7 +152,7 @@ impl Row {
         let cell = |column: &Column| match content {
             Ok(content) if remark != Some(Remark::NeedsLink) => {
                 let work = content.tasks.get(&column.step_key).cloned().unwrap_or_default();
-                let variant = homework.map(|it| it.student(&name).variant(&column.step_key));
+                let variant = homework.map(|it| it.student_id(&name).variant(&column.step_key));
                 Cell::new(column, work, variant, release)
             }
             _ => Cell { is_unknown: true, ..Cell::default() },
@@ -166,7 +167,7 @@ impl Row {
     }
 
     pub fn solved_count(&self, outcomes: &Outcomes) -> usize {
-        self.cells.iter().filter(|cell| cell.mark(outcomes) == Mark::Checked).count()
+        self.cells.iter().filter(|cell| cell.grade(outcomes) == Grade::Checked).count()
     }
 }
 
@@ -187,7 +188,10 @@ impl Table {
         }
         for (index, column) in columns.iter().enumerate() {
             if let Some(exercise) = column.task.as_ref().and_then(|task| task.exercise.as_ref()) {
-                group_code(rows.iter_mut().map(|row| &mut row.cells[index]), &exercise.code);
+                group_identical_code(
+                    rows.iter_mut().map(|row| &mut row.cells[index]),
+                    &exercise.code,
+                );
             }
         }
         Table { columns, rows }
@@ -211,7 +215,7 @@ impl AnswerCheck {
 }
 
 /// Numbers the groups of identical code. Unchanged starter code does not form a group.
-fn group_code<'a>(cells: impl Iterator<Item = &'a mut Cell>, start: &str) {
+fn group_identical_code<'a>(cells: impl Iterator<Item = &'a mut Cell>, start: &str) {
     let mut groups: BTreeMap<String, Vec<&mut Cell>> = BTreeMap::new();
     for cell in cells {
         groups.entry(normalize_code(cell.work.code().unwrap_or(start))).or_default().push(cell);

@@ -1,6 +1,6 @@
-//! Escaping, templates, and formatted text as HTML.
+//! HTML helpers: escaping, template substitution and rendering of formatted text.
 
-use coracle_lessons::lesson::{Text, plain};
+use coracle_lessons::lesson::{Text, plain_text};
 use coracle_lessons::question::still::Entry;
 
 pub(super) const CHEVRON: &str =
@@ -34,7 +34,7 @@ pub(super) fn render_text(texts: &[Text], entries: &[&Entry]) -> String {
     let one = |text: &Text| match text {
         Text::Plain(text) => colour_terms(&escape(text)),
         Text::Element(tag, parts) if tag == "code" => {
-            let code = plain(parts);
+            let code = plain_text(parts);
             let entry = entries.iter().find(|entry| entry.label == code);
             let class = entry.map(|it| format!(r#" class="{}""#, term_class(it.term)));
             format!("<code{}>{}</code>", class.unwrap_or_default(), escape(&code))

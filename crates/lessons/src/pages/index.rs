@@ -3,9 +3,9 @@
 use coracle_lessons::question::Topic;
 
 use super::html::{CHEVRON, escape, fill_template, render_text};
-use super::{INDEX, Page, PageMetadata, Site};
+use super::{INDEX_PAGE, Page, PageMetadata, Site};
 
-pub(super) fn page(site: &Site) -> String {
+pub(super) fn render_page(site: &Site) -> String {
     let of = |topic: Topic| site.pages.iter().filter(move |page| page.question.topic == topic);
     let jump = |topic: Topic| {
         let (id, name, count) = (topic.id(), topic.name(), of(topic).count());
@@ -13,7 +13,10 @@ pub(super) fn page(site: &Site) -> String {
     };
     let searchable = |page: &Page| {
         let (name, keywords) = (&page.name, escape(&page.question.keywords));
-        format!("<li data-name=\"{name}\" data-keywords=\"{keywords}\">{}</li>\n", link(page))
+        format!(
+            "<li data-name=\"{name}\" data-keywords=\"{keywords}\">{}</li>\n",
+            render_link(page)
+        )
     };
     let section = |topic: Topic| {
         let rows: String = of(topic).map(searchable).collect();
@@ -30,7 +33,7 @@ pub(super) fn page(site: &Site) -> String {
         ("topics", &Topic::ALL.map(section).concat()),
     ];
     let head = PageMetadata {
-        name: INDEX,
+        name: INDEX_PAGE,
         title: "Questions about Raft and etcd",
         description: "Short answers about elections, logs, partitions, reads, leases and locks, \
                       each shown on a live cluster.",
@@ -39,8 +42,8 @@ pub(super) fn page(site: &Site) -> String {
     site.render_document(&head, &fill_template(include_str!("index.html"), &values))
 }
 
-/// A question with its short answer, as a link.
-pub(super) fn link(page: &Page) -> String {
+/// Renders a link to a question, including its short answer.
+pub(super) fn render_link(page: &Page) -> String {
     let (title, answer) = (escape(&page.question.title), render_text(&page.question.answer, &[]));
     format!(r#"<a href="{}.html"><h3>{title}</h3><p>{answer}</p>{CHEVRON}</a>"#, page.name)
 }

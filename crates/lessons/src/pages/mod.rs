@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-use coracle_lessons::lesson::{Entry, id, plain};
+use coracle_lessons::lesson::{Entry, lesson_id, plain_text};
 use coracle_lessons::question::Question;
 use coracle_lessons::question::still::Still;
 use coracle_lessons::read;
@@ -25,7 +25,7 @@ use self::html::{escape, fill_template};
 
 /// The directory of the pages in the site.
 const DIRECTORY: &str = "questions";
-const INDEX: &str = "index";
+const INDEX_PAGE: &str = "index";
 
 struct Page {
     /// The base name of the page's files in the site.
@@ -51,17 +51,17 @@ pub(crate) fn write(
 ) -> Result<(), String> {
     let course = serde_json::from_str(&load(course)?).map_err(|error| error.to_string())?;
     let files = crate::build::sorted_entries(&from.join("en"))?;
-    let pages = files.iter().map(|file| page(file, from)).collect::<Result<_, _>>()?;
+    let pages = files.iter().map(|file| load_page(file, from)).collect::<Result<_, _>>()?;
     let site = Site { pages, course, url: url.map(|url| url.trim_end_matches('/').to_owned()) };
     let directory = to.join(DIRECTORY);
     let failed = |error: std::io::Error| format!("{}: {error}", directory.display());
     let save = |name: String, text: String| fs::write(directory.join(name), text).map_err(failed);
     fs::create_dir_all(&directory).map_err(failed)?;
     for page in &site.pages {
-        save(format!("{}.html", page.name), question::page(&site, page)?)?;
+        save(format!("{}.html", page.name), question::render_page(&site, page)?)?;
         save(format!("{}.json", page.name), read::json(&page.question.story))?;
     }
-    save(format!("{INDEX}.html"), index::page(&site))?;
+    save(format!("{INDEX_PAGE}.html"), index::render_page(&site))?;
     let texts = site.pages.iter().map(|page| (&page.name, full_text(&page.question)));
     save("texts.json".to_owned(), read::json(&texts.collect::<BTreeMap<_, _>>()))?;
     site.sitemap().map_or(Ok(()), |map| fs::write(to.join("sitemap.xml"), map).map_err(failed))
@@ -71,8 +71,8 @@ fn load(file: &Path) -> Result<String, String> {
     fs::read_to_string(file).map_err(|error| format!("{}: {error}", file.display()))
 }
 
-fn page(file: &Path, from: &Path) -> Result<Page, String> {
-    let name = id(&file.file_stem().unwrap_or_default().to_string_lossy()).to_owned();
+fn load_page(file: &Path, from: &Path) -> Result<Page, String> {
+    let name = lesson_id(&file.file_stem().unwrap_or_default().to_string_lossy()).to_owned();
     let question = read::question(&load(file)?).map_err(|problems| {
         problems.iter().map(|it| format!("{}:{it}\n", file.display())).collect::<String>()
     })?;
@@ -87,8 +87,8 @@ fn page(file: &Path, from: &Path) -> Result<Page, String> {
 /// The body text that the index's filter searches, in addition to titles, answers and keywords.
 fn full_text(question: &Question) -> String {
     let sections = question.sections.iter().flat_map(|section| &section.text);
-    let blocks = question.lead.iter().chain(sections);
-    blocks.map(|block| plain(std::slice::from_ref(block)) + " ").collect()
+    let blocks = question.lead_paragraph.iter().chain(sections);
+    blocks.map(|block| plain_text(std::slice::from_ref(block)) + " ").collect()
 }
 
 /// The per-page values of the HTML document template.
@@ -116,7 +116,7 @@ impl Site {
             ("description", &escape(head.description)),
             ("canonical", &canonical.unwrap_or_default()),
             ("kind", head.asset_name),
-            ("current", if head.name == INDEX { "page" } else { "true" }),
+            ("current", if head.name == INDEX_PAGE { "page" } else { "true" }),
             ("main", main),
         ];
         fill_template(include_str!("document.html"), &values)
@@ -126,7 +126,7 @@ impl Site {
     /// absolute URLs.
     fn sitemap(&self) -> Option<String> {
         let front = format!("{}/", escape(self.url.as_ref()?));
-        let names = [INDEX].into_iter().chain(self.pages.iter().map(|page| &*page.name));
+        let names = [INDEX_PAGE].into_iter().chain(self.pages.iter().map(|page| &*page.name));
         let addresses = [front].into_iter().chain(names.filter_map(|name| self.page_url(name)));
         let urls: String = addresses.map(|it| format!("<url><loc>{it}</loc></url>\n")).collect();
         Some(format!(
@@ -142,7 +142,7 @@ mod tests {
 
     fn site(url: Option<&str>) -> Site {
         let from = Path::new("../../www/questions");
-        let pages = vec![page(&from.join("en/13-split-brain.md"), from).unwrap()];
+        let pages = vec![load_page(&from.join("en/13-split-brain.md"), from).unwrap()];
         Site { pages, course: Vec::new(), url: url.map(str::to_owned) }
     }
 
@@ -157,15 +157,15 @@ mod tests {
         assert!(sitemap.contains(r#"xmlns="http://www.sitemaps.org/schemas/sitemap/0.9""#));
         for attribute in [r#"rel="canonical" href"#, r#"property="og:url" content"#] {
             let url = "https://example.org/a&amp;b/questions/index.html";
-            assert!(index::page(&public).contains(&format!(r#"{attribute}="{url}""#)));
+            assert!(index::render_page(&public).contains(&format!(r#"{attribute}="{url}""#)));
         }
         assert_eq!(private.sitemap(), None);
-        assert!(!index::page(&private).contains("og:url"));
-        assert!(!index::page(&private).contains("canonical"));
+        assert!(!index::render_page(&private).contains("og:url"));
+        assert!(!index::render_page(&private).contains("canonical"));
     }
 
     #[test]
-    fn the_still_of_a_partition_shows_both_sides_and_the_lost_write() {
+    fn partition_image_shows_both_sides_and_the_lost_write() {
         let site = site(None);
         let html = still::draw(&site.pages[0].still, &site.pages[0].question);
         for (part, count) in [
@@ -184,7 +184,7 @@ mod tests {
     #[test]
     fn a_link_to_an_unknown_lesson_fails_the_build() {
         let site = site(None);
-        let error = question::page(&site, &site.pages[0]).unwrap_err();
+        let error = question::render_page(&site, &site.pages[0]).unwrap_err();
         assert_eq!(error, "split-brain: there is no lesson raft");
     }
 }

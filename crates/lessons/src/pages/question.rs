@@ -3,26 +3,26 @@
 
 use std::slice;
 
-use coracle_lessons::lesson::{Step, Text, plain};
+use coracle_lessons::lesson::{Step, Text, plain_text};
 use coracle_lessons::question::Section;
 use coracle_lessons::question::still::Entry;
 
 use super::html::{CHEVRON, escape, fill_template, render_text};
 use super::{Page, PageMetadata, Site, index, still};
 
-pub(super) fn page(site: &Site, page: &Page) -> Result<String, String> {
+pub(super) fn render_page(site: &Site, page: &Page) -> Result<String, String> {
     let Page { name, question, .. } = page;
     let lesson = site.course.iter().find(|lesson| lesson.id == question.lesson);
     let lesson = lesson.ok_or_else(|| format!("{name}: there is no lesson {}", question.lesson))?;
     let related = |other: &String| match site.pages.iter().find(|page| page.name == *other) {
-        Some(page) => Ok(format!("<li>{}</li>\n", index::link(page))),
+        Some(page) => Ok(format!("<li>{}</li>\n", index::render_link(page))),
         None => Err(format!("{name}: there is no question {other}")),
     };
     let entries: Vec<&Entry> =
         page.still.nodes.iter().flat_map(|node| node.entries.iter().flatten()).collect();
     let steps = || question.story.steps.iter().enumerate();
     let current =
-        |at: usize| if at == question.decisive_index { r#" aria-current="step""# } else { "" };
+        |at: usize| if at == question.still_step_index { r#" aria-current="step""# } else { "" };
     let button = |(at, step): (usize, &Step)| {
         let (current, number, title) = (current(at), at + 1, escape(&step.title));
         format!(r#"<button type="button"{current}>{number} <span>{title}</span></button>"#)
@@ -31,16 +31,16 @@ pub(super) fn page(site: &Site, page: &Page) -> Result<String, String> {
         let (title, text) = (escape(&step.title), render_text(&step.text, &entries));
         format!("<li{}><b>{title}</b>{text}</li>\n", current(at))
     };
-    let sections = question.sections.iter().map(|it| section(it, &entries));
+    let sections = question.sections.iter().map(|it| render_section(it, &entries));
     let values = [
         ("name", &**name),
         ("chevron", CHEVRON),
         ("topic_id", question.topic.id()),
         ("topic", question.topic.name()),
         ("title", &escape(&question.title)),
-        ("lead", &render_text(&question.lead, &[])),
+        ("lead", &render_text(&question.lead_paragraph, &[])),
         ("moment", &render_text(&question.caption, &entries)),
-        ("decisive", &(question.decisive_index + 1).to_string()),
+        ("decisive", &(question.still_step_index + 1).to_string()),
         ("still", &still::draw(&page.still, question)),
         ("buttons", &steps().map(button).collect::<String>()),
         ("captions", &steps().map(caption).collect::<String>()),
@@ -52,7 +52,7 @@ pub(super) fn page(site: &Site, page: &Page) -> Result<String, String> {
         ("count", &site.pages.len().to_string()),
         ("related", &question.related.iter().map(related).collect::<Result<String, _>>()?),
     ];
-    let description = plain(&question.answer);
+    let description = plain_text(&question.answer);
     let head = PageMetadata {
         name,
         title: &question.title,
@@ -64,7 +64,7 @@ pub(super) fn page(site: &Site, page: &Page) -> Result<String, String> {
 
 /// Renders a section of the explanation. A section that consists only of a list becomes a box of
 /// notes.
-fn section(section: &Section, entries: &[&Entry]) -> String {
+fn render_section(section: &Section, entries: &[&Entry]) -> String {
     let is = |text: &Text, name: &str| matches!(text, Text::Element(tag, _) if tag == name);
     let title = escape(&section.title);
     let block = |text: &Text| match text {

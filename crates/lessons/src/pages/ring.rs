@@ -1,4 +1,4 @@
-//! Draws the nodes, links and messages of a still as SVG.
+//! Draws the nodes, links and messages of a question's still image as SVG.
 
 use std::f64::consts::TAU;
 use std::fmt;
@@ -12,10 +12,10 @@ const CENTRE: Point = Point { x: WIDTH / 2.0, y: 228.0 };
 const RADIUS: f64 = 146.0;
 /// The length of the longest value that fits inside a node.
 const VALUE_CHARS_MAX: usize = 7;
-const TALLY_WIDTH: f64 = 116.0;
-/// The length of the longest entry label that leaves room for a tally's dots.
-const TALLY_CHARS_MAX: usize = 4;
-const CROWN: &str = r#"<path class="crown" d="M-15-5l-1-7 4 3 3-5 3 5 4-3-1 7z"/>"#;
+const REPLICA_BADGE_WIDTH: f64 = 116.0;
+/// The maximum length of an entry label that fits in the replica count badge, next to its dots.
+const REPLICA_BADGE_CHARS_MAX: usize = 4;
+const LEADER_CROWN_SVG: &str = r#"<path class="crown" d="M-15-5l-1-7 4 3 3-5 3 5 4-3-1 7z"/>"#;
 
 #[derive(Clone, Copy)]
 struct Point {
@@ -52,8 +52,9 @@ struct Ring<'a>(&'a Still);
 pub(super) fn draw(still: &Still, description: &str) -> String {
     let ring = Ring(still);
     let nodes = still.nodes.iter().enumerate();
-    let nodes: String =
-        nodes.map(|(at, it)| node(it, ring.node_position(at)) + &ring.draw_tally(at)).collect();
+    let nodes: String = nodes
+        .map(|(at, it)| draw_node(it, ring.node_position(at)) + &ring.draw_replica_badge(at))
+        .collect();
     let messages: String = still.messages.iter().filter_map(|it| ring.draw_message(it)).collect();
     let (label, parts) =
         (escape(description), ring.draw_groups() + &ring.draw_links() + &messages + &nodes);
@@ -61,9 +62,9 @@ pub(super) fn draw(still: &Still, description: &str) -> String {
 }
 
 /// Whether a partition separates the nodes at these positions.
-pub(super) fn separates(still: &Still, pair: [usize; 2]) -> bool {
+pub(super) fn are_partitioned(still: &Still, pair: [usize; 2]) -> bool {
     let ring = Ring(still);
-    ring.is_cut(pair) && ring.partition_line().is_some()
+    ring.is_link_down(pair) && ring.partition_line().is_some()
 }
 
 impl Ring<'_> {
@@ -77,22 +78,24 @@ impl Ring<'_> {
         (0..count).flat_map(move |a| (a + 1..count).map(move |b| [a, b]))
     }
 
-    fn is_cut(&self, pair: [usize; 2]) -> bool {
+    fn is_link_down(&self, pair: [usize; 2]) -> bool {
         let [a, b] = pair.map(|at| self.0.nodes[at].id);
         self.0.cuts.contains(&[a.min(b), a.max(b)])
     }
 
-    /// Two points of the straight line that crosses exactly the cut links, if there is one.
+    /// Two points on the straight line that crosses all disconnected links and no others, if such a
+    /// line exists.
     fn partition_line(&self) -> Option<[Point; 2]> {
         let count = self.0.nodes.len();
-        let edges = (0..count).map(|at| [at, (at + 1) % count]).filter(|edge| self.is_cut(*edge));
+        let edges =
+            (0..count).map(|at| [at, (at + 1) % count]).filter(|edge| self.is_link_down(*edge));
         let middles = edges.map(|[a, b]| self.node_position(a).lerp(self.node_position(b), 0.5));
         let line: [Point; 2] = middles.collect::<Vec<_>>().try_into().ok()?;
         let crosses = |[a, b]: [usize; 2]| {
             self.node_position(a).side_of_line(line) * self.node_position(b).side_of_line(line)
                 < 0.0
         };
-        self.pairs().all(|pair| crosses(pair) == self.is_cut(pair)).then_some(line)
+        self.pairs().all(|pair| crosses(pair) == self.is_link_down(pair)).then_some(line)
     }
 
     /// Shades each side of a partition.
@@ -119,10 +122,10 @@ impl Ring<'_> {
         let path = |a: Point, b: Point| format!(r#"<path class="{class}" d="M{a}L{b}"/>"#);
         let cross = |at: Point| format!(r#"<path class="lost" d="M{at}m-4-4l8 8m0-8l-8 8"/>"#);
         match partition {
-            _ if !self.is_cut(pair) => path(a, b),
+            _ if !self.is_link_down(pair) => path(a, b),
             None => path(a, b) + &cross(a.lerp(b, 0.5)),
             Some(_) if !leads.contains(&true) => String::new(),
-            // Only leaders keep sending, and their messages stop at the partition line.
+            // Draw links only from leaders, which keep sending, and end them at the partition line.
             Some(line) => {
                 let end =
                     a.lerp(b, a.side_of_line(line) / (a.side_of_line(line) - b.side_of_line(line)));
@@ -156,7 +159,7 @@ impl Ring<'_> {
         let pair = [position(message.from)?, position(message.to)?];
         let [from, to] = pair.map(|at| self.node_position(at));
         let shape = match &message.label {
-            None if self.is_cut(pair) => return None,
+            None if self.is_link_down(pair) => return None,
             None => r#"<circle r="5"/>"#.to_owned(),
             Some(label) => {
                 let half = 4.5 * label.len() as f64 + 10.0;
@@ -177,7 +180,7 @@ impl Ring<'_> {
 
     /// Draws the replica count for a leader whose last entry is a write: how many nodes have stored
     /// that entry.
-    fn draw_tally(&self, at: usize) -> String {
+    fn draw_replica_badge(&self, at: usize) -> String {
         let Still { nodes, store, .. } = self.0;
         let (node, point) = (&nodes[at], self.node_position(at));
         let Some(column) = node.entries.iter().rposition(Option::is_some) else {
@@ -185,24 +188,24 @@ impl Ring<'_> {
         };
         let is_shown = node.status == Status::Leader && store.is_none();
         let last = &node.entries[column];
-        let fits = |label: &str| label.contains('=') && label.len() <= TALLY_CHARS_MAX;
+        let fits = |label: &str| label.contains('=') && label.len() <= REPLICA_BADGE_CHARS_MAX;
         let Some(entry) = last.as_ref().filter(|it| is_shown && fits(&it.label)) else {
             return String::new();
         };
         let copies = nodes.iter().filter(|other| other.entries[column] == *last).count();
         let dot = |at: usize| {
-            let x = TALLY_WIDTH - 4.0 - 11.0 * (nodes.len() - at) as f64;
+            let x = REPLICA_BADGE_WIDTH - 4.0 - 11.0 * (nodes.len() - at) as f64;
             let class = if at < copies { r#" class="has""# } else { "" };
             format!(r#"<circle{class} cx="{x}" cy="15" r="3.5"/>"#)
         };
         let open = if self.0.first + column as u64 > node.commit { " open" } else { "" };
         format!(
             "<g class=\"tally {}{open}\" transform=\"translate({})\">\
-             <rect width=\"{TALLY_WIDTH}\" height=\"48\" rx=\"8\"/>\
+             <rect width=\"{REPLICA_BADGE_WIDTH}\" height=\"48\" rx=\"8\"/>\
              <text class=\"value\" x=\"12\" y=\"15\">{}</text>{}\
              <text x=\"12\" y=\"34\">{copies} of {} stored</text></g>",
             term_class(entry.term),
-            tally_corner(point),
+            replica_badge_corner(point),
             escape(&entry.label),
             (0..nodes.len()).map(dot).collect::<String>(),
             nodes.len(),
@@ -210,8 +213,9 @@ impl Ring<'_> {
     }
 }
 
-/// The top left corner of a tally: next to its node, outside the ring, and clear of the role label.
-fn tally_corner(node: Point) -> Point {
+/// The top left corner of a replica count badge: next to its node, outside the ring, and clear of
+/// the role label.
+fn replica_badge_corner(node: Point) -> Point {
     let outwards = if node.x < CENTRE.x - 1.0 { -1.0 } else { 1.0 };
     let (right, down) = ((node.x - CENTRE.x).abs() / RADIUS, (node.y - CENTRE.y) / RADIUS);
     let (x, y) = match () {
@@ -220,10 +224,10 @@ fn tally_corner(node: Point) -> Point {
         () if down > 0.4 => (0.0, 96.0),
         () => (40.0, -72.0),
     };
-    Point { x: node.x + outwards * x - TALLY_WIDTH / 2.0, y: node.y + y - 24.0 }
+    Point { x: node.x + outwards * x - REPLICA_BADGE_WIDTH / 2.0, y: node.y + y - 24.0 }
 }
 
-fn node(node: &Node, point: Point) -> String {
+fn draw_node(node: &Node, point: Point) -> String {
     let Node { id, term, status, .. } = *node;
     let (name, is_leader) = (status.name(), status == Status::Leader);
     let mut values = node.write.iter().flat_map(|[key, it]| [format!("{key} = {it}"), it.clone()]);
@@ -232,7 +236,7 @@ fn node(node: &Node, point: Point) -> String {
     let (number_x, number_y) =
         (if is_leader { 8 } else { 0 }, if value.is_some() { -9 } else { 0 });
     let crown = match is_leader {
-        true => format!(r#"<g transform="translate(0 {})">{CROWN}</g>"#, number_y + 9),
+        true => format!(r#"<g transform="translate(0 {})">{LEADER_CROWN_SVG}</g>"#, number_y + 9),
         false => String::new(),
     };
     // The role and term labels go outside the ring: in a row above or below the node, or stacked

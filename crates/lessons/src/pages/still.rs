@@ -1,6 +1,6 @@
 //! Renders a question's still image: the ring of nodes, the logs or keys, and the commands.
 
-use coracle_lessons::lesson::{Picture, plain};
+use coracle_lessons::lesson::{Picture, plain_text};
 use coracle_lessons::question::Question;
 use coracle_lessons::question::still::{Call, Entry, Key, Node, Still, Store};
 
@@ -10,17 +10,17 @@ use super::ring;
 const LOST_ENTRY_REMARK: &str = r#"<span class="remark">can no longer <br>be committed</span>"#;
 
 pub(super) fn draw(still: &Still, question: &Question) -> String {
-    let has_variables = question.decisive_step().task.show.contains(&Picture::Logs);
+    let has_variables = question.still_step().task.show.contains(&Picture::Logs);
     let view = still.store.as_ref().map_or_else(|| logs_table(still, has_variables), keys_table);
-    let calls = match still.calls.iter().map(call).collect::<String>() {
+    let calls = match still.calls.iter().map(render_call).collect::<String>() {
         calls if calls.is_empty() => calls,
         calls => format!(r#"<ul class="card calls">{calls}</ul>"#),
     };
-    let ring = ring::draw(still, &plain(&question.caption));
+    let ring = ring::draw(still, &plain_text(&question.caption));
     format!("{ring}\n<div class=\"stack\">{view}\n{calls}</div>")
 }
 
-fn card(title: &str, note: &str, table: &str) -> String {
+fn render_card(title: &str, note: &str, table: &str) -> String {
     format!(
         "<div class=\"card\"><p class=\"card-head\"><b>{title}</b>{note}</p>\
          <div role=\"group\" aria-label=\"{title}\" tabindex=\"0\">{table}</div></div>"
@@ -33,11 +33,11 @@ fn logs_table(still: &Still, has_variables: bool) -> String {
     let line = |index: u64| if index == still.committed { " class=\"commit\"" } else { "" };
     let variable = |cell: String| if has_variables { cell } else { String::new() };
     let row = |(at, node): (usize, &Node)| {
-        let has_lost = |index: u64| is_lost(still, node, index);
+        let has_lost = |index: u64| is_entry_lost(still, node, index);
         let cell = |(index, slot): (u64, &Option<Entry>)| {
             let content = match slot {
-                Some(slot) if has_lost(index) => entry(slot, " open is-lost"),
-                Some(slot) => entry(slot, if index <= node.commit { "" } else { " open" }),
+                Some(slot) if has_lost(index) => render_entry(slot, " open is-lost"),
+                Some(slot) => render_entry(slot, if index <= node.commit { "" } else { " open" }),
                 None if index < node.start => r#"<span class="entry">snapshot</span>"#.to_owned(),
                 None if has_lost(index - 1) => LOST_ENTRY_REMARK.to_owned(),
                 None => String::new(),
@@ -48,7 +48,7 @@ fn logs_table(still: &Still, has_variables: bool) -> String {
             true => format!("<td colspan=\"{count}\">log ends at index {}", node.end - 1),
             false => indexes().zip(&node.entries).map(cell).collect(),
         };
-        let is_across = at > 0 && ring::separates(still, [at - 1, at]);
+        let is_across = at > 0 && ring::are_partitioned(still, [at - 1, at]);
         let across = if is_across { r#" class="across""# } else { "" };
         let earlier = match () {
             () if node.end < still.first => "",
@@ -65,8 +65,8 @@ fn logs_table(still: &Still, has_variables: bool) -> String {
             variable(format!(r#"<td class="variable">{commit}<td class="variable">{next}"#)),
         )
     };
-    // The "committed" label ends at the commit line. Its span includes the columns for the node and
-    // for earlier entries.
+    // The "committed" label's cell ends at the commit index. Its `colspan` includes the node column
+    // and the column for earlier entries.
     let flag = (still.committed + 3).checked_sub(still.first).filter(|span| *span >= 2);
     let flag = flag.map(|span| {
         format!(r#"<tfoot><tr><td colspan="{span}"><span class="flag">committed</span>"#)
@@ -80,11 +80,11 @@ fn logs_table(still: &Still, has_variables: bool) -> String {
         flag.unwrap_or_default(),
     );
     let legend = r#"<span class="key">committed</span><span class="key open">pending</span>"#;
-    card("Logs", legend, &table)
+    render_card("Logs", legend, &table)
 }
 
 /// Whether a different entry has been committed at the index of this node's entry.
-fn is_lost(still: &Still, node: &Node, index: u64) -> bool {
+fn is_entry_lost(still: &Still, node: &Node, index: u64) -> bool {
     let term = |node: &Node| {
         let column = index.checked_sub(still.first)? as usize;
         Some(node.entries.get(column)?.as_ref()?.term)
@@ -93,7 +93,7 @@ fn is_lost(still: &Still, node: &Node, index: u64) -> bool {
     term(node).zip(committed).is_some_and(|(own, committed)| own != committed)
 }
 
-fn entry(entry: &Entry, classes: &str) -> String {
+fn render_entry(entry: &Entry, classes: &str) -> String {
     let (term, label) = (entry.term, escape(&entry.label));
     let label = if label.contains('=') { format!("<samp>{label}</samp>") } else { label };
     format!(r#"<span class="entry {}{classes}"><b>t{term}</b> {label}</span>"#, term_class(term))
@@ -121,10 +121,10 @@ fn keys_table(store: &Store) -> String {
         ..=0 => String::new(),
         revision => format!(", compacted at {revision}"),
     };
-    card("Keys", &format!("<span>revision {}{compacted}</span>", store.revision), &table)
+    render_card("Keys", &format!("<span>revision {}{compacted}</span>", store.revision), &table)
 }
 
-fn call(call: &Call) -> String {
+fn render_call(call: &Call) -> String {
     let output = match &*call.output {
         "" => "<span>waiting</span>".to_owned(),
         output if call.has_failed => format!(r#"<samp class="failed">{}</samp>"#, escape(output)),

@@ -7,11 +7,11 @@ use super::{NodeFacts, ScriptPlayer};
 use crate::lesson::Task;
 use crate::script::Instruction;
 
-/// The maximum number of moves in a solution, which is as many commands as the terminal keeps.
+/// The maximum number of moves in a solution. Equals the size of the terminal's command history.
 pub const MOVES_MAX: usize = 100;
 
-/// Starts the cluster of a challenge. If `is_rule_enabled` is set, the `rule_off` script is
-/// skipped.
+/// Starts the cluster of a challenge. If `has_rule` is set, the `rule_off` script is skipped, so
+/// all of Raft's safety rules apply.
 ///
 /// # Errors
 /// Returns an error message if a script fails.
@@ -31,8 +31,8 @@ pub async fn prepare(
     Ok((player, progress))
 }
 
-/// Plays a move and advances time by one turn. Returns the reason if the move was impossible, in
-/// which case it still counts.
+/// Plays a move and advances time by one turn. If the move cannot be executed, it still counts as a
+/// move, and the reason is returned.
 ///
 /// # Errors
 /// Returns an error message if there is no such move.
@@ -53,18 +53,18 @@ pub async fn play_move(
     Ok(rejection)
 }
 
-/// Checks the open goals against the current state.
+/// Checks the active goals against the current state.
 pub(crate) async fn check_goals(
     terminal: &impl Terminal,
     task: &Task,
     progress: &mut Progress,
 ) -> Result<(), String> {
     let lab = terminal.state().await?;
-    // Reaching a goal opens later goals, which need their own queries.
+    // Reaching a goal activates later goals, whose conditions need new queries to the nodes.
     loop {
         let open = progress.open_goals(task);
         let facts = NodeFacts::query(terminal, lab.time, progress.queries(task)).await?;
-        progress.update(task, &lab, &terminal.runs(), &facts);
+        progress.update(task, &lab, &terminal.executed_commands(), &facts);
         if progress.open_goals(task) == open {
             return Ok(());
         }
@@ -94,11 +94,11 @@ pub async fn play(
         (prepare(terminal, task, has_rule).await?, ScriptVerdict::default());
     for (number, name) in move_names(script).iter().enumerate() {
         if game.1.is_done(task) {
-            verdict.done_after = Some(number);
+            verdict.done_after_lines = Some(number);
             break;
         }
         play_move(terminal, task, &mut game, name).await?;
-        verdict.was_advised |= game.1.advice.is_some() || game.1.stuck.is_some();
+        verdict.was_advice_shown |= game.1.advice.is_some() || game.1.stuck.is_some();
     }
     if has_rule || task.challenge.as_ref().is_some_and(|it| it.rule_off.is_empty()) {
         verdict.violations = terminal.state().await?.violations;

@@ -29,8 +29,8 @@ pub trait Terminal: Laboratory {
     /// Starts a command of the learner without advancing time.
     fn start_command(&self, command: &Command, node: Option<NodeNumber>);
     fn interrupt(&self, id: u64);
-    /// The commands since [`Laboratory::start`] that [`Terminal::start_command`] has started.
-    fn runs(&self) -> Vec<Self::Run>;
+    /// The commands started with [`Terminal::start_command`] since the last [`Laboratory::start`].
+    fn executed_commands(&self) -> Vec<Self::Run>;
 }
 
 /// The result of playing a script against a step's goals.
@@ -39,11 +39,12 @@ pub struct ScriptVerdict {
     pub progress: Progress,
     pub is_done: bool,
     /// If the goals were reached before the script ended, the number of lines played until then.
-    pub done_after: Option<usize>,
+    pub done_after_lines: Option<usize>,
     /// The progress after each line.
     pub progress_by_line: Vec<Progress>,
-    /// Whether the author's advice, or a notice that the step is stuck, was shown.
-    pub was_advised: bool,
+    /// Whether the author's custom feedback, or a notice that the goals are no longer reachable,
+    /// was shown.
+    pub was_advice_shown: bool,
     pub violations: Vec<String>,
 }
 
@@ -62,7 +63,7 @@ pub async fn play<T: Terminal>(
     }
     let mut player = prepare(terminal, task).await?;
     let progress = RefCell::new(Progress::new(task, player.step_start));
-    let learner = SimulatedLearner { terminal, task, progress, was_advised: Cell::new(false) };
+    let learner = SimulatedLearner { terminal, task, progress, was_advice_shown: Cell::new(false) };
     let mut verdict = ScriptVerdict::default();
     learner.advance(SHORT_POLL_MS).await?;
     for (number, instruction) in script.iter().enumerate() {
@@ -71,7 +72,7 @@ pub async fn play<T: Terminal>(
             learner.idle(pause_ms).await?;
         }
         if learner.is_done() {
-            verdict.done_after = Some(number);
+            verdict.done_after_lines = Some(number);
             break;
         }
         let played = player.play(&learner, instruction).await;
@@ -80,7 +81,8 @@ pub async fn play<T: Terminal>(
     }
     learner.idle(FINAL_WAIT_MS).await?;
     verdict.violations = terminal.state().await?.violations;
-    (verdict.is_done, verdict.was_advised) = (learner.is_done(), learner.was_advised.get());
+    (verdict.is_done, verdict.was_advice_shown) =
+        (learner.is_done(), learner.was_advice_shown.get());
     Ok(ScriptVerdict { progress: learner.progress.into_inner(), ..verdict })
 }
 
@@ -89,7 +91,7 @@ pub async fn check(terminal: &impl Terminal, task: &Task, pause_ms: u32) -> Vec<
     let mut problems = Vec::new();
     match play(terminal, task, &task.solution, pause_ms).await {
         Err(reason) => problems.push(format!("The solution cannot be played: {reason}.")),
-        Ok(ScriptVerdict { done_after: Some(lines), .. }) => {
+        Ok(ScriptVerdict { done_after_lines: Some(lines), .. }) => {
             problems
                 .push(format!("The goals are reached before line {} of the solution.", lines + 1));
         }
@@ -111,7 +113,7 @@ pub async fn check(terminal: &impl Terminal, task: &Task, pause_ms: u32) -> Vec<
         Ok(verdict) if verdict.is_done => {
             problems.push("The mistake reaches the goals.".to_owned())
         }
-        Ok(verdict) if !verdict.was_advised && !task.advice.is_empty() => {
+        Ok(verdict) if !verdict.was_advice_shown && !task.advice.is_empty() => {
             problems.push("No advice applies to the mistake.".to_owned());
         }
         Ok(_) => {}
@@ -123,9 +125,10 @@ pub async fn check(terminal: &impl Terminal, task: &Task, pause_ms: u32) -> Vec<
 fn describe_missed_goal(task: &Task, verdict: &ScriptVerdict) -> String {
     let progress = &verdict.progress;
     let number = progress.open_goals(task).first().copied().unwrap_or(1);
-    let words = crate::lesson::plain(&task.goals[number - 1].say);
+    let words = crate::lesson::plain_text(&task.goals[number - 1].say);
     let stuck = progress.stuck.map(|_| "A condition of `stuck` holds.");
-    let parts = [progress.last_attempt.as_deref(), progress.shortfall.as_deref(), stuck];
+    let parts =
+        [progress.attempt_description.as_deref(), progress.mismatch_reason.as_deref(), stuck];
     let reason: Vec<&str> = parts.into_iter().flatten().collect();
     format!("Goal {number} never matches in the solution: \"{words}\" {}", reason.join(" "))
 }
@@ -135,7 +138,7 @@ struct SimulatedLearner<'a, T> {
     terminal: &'a T,
     task: &'a Task,
     progress: RefCell<Progress>,
-    was_advised: Cell<bool>,
+    was_advice_shown: Cell<bool>,
 }
 
 impl<T: Terminal> SimulatedLearner<'_, T> {
@@ -146,7 +149,7 @@ impl<T: Terminal> SimulatedLearner<'_, T> {
     async fn advance(&self, millis: u32) -> Result<(), String> {
         self.terminal.run(millis).await?;
         let lab = self.terminal.state().await?;
-        // Reaching a goal opens later goals, which need their own queries.
+        // Reaching a goal activates later goals, whose conditions need new queries to the nodes.
         loop {
             let (queries, open) = {
                 let progress = self.progress.borrow();
@@ -154,9 +157,9 @@ impl<T: Terminal> SimulatedLearner<'_, T> {
             };
             let facts = NodeFacts::query(self.terminal, lab.time, queries).await?;
             let mut progress = self.progress.borrow_mut();
-            progress.update(self.task, &lab, &self.terminal.runs(), &facts);
+            progress.update(self.task, &lab, &self.terminal.executed_commands(), &facts);
             if progress.advice.is_some() || progress.stuck.is_some() {
-                self.was_advised.set(true);
+                self.was_advice_shown.set(true);
             }
             if progress.open_goals(self.task) == open {
                 return Ok(());
@@ -216,7 +219,7 @@ impl<T: Terminal> Laboratory for SimulatedLearner<'_, T> {
 
     async fn exec(&self, command: &Command, node: Option<NodeNumber>) -> Result<String, String> {
         self.terminal.start_command(command, node);
-        let newest = || self.terminal.runs().pop().ok_or("the command did not start");
+        let newest = || self.terminal.executed_commands().pop().ok_or("the command did not start");
         for _ in 0..COMMAND_TIMEOUT_MS / SHORT_POLL_MS {
             self.advance(SHORT_POLL_MS).await?;
             let run = newest()?;
@@ -230,7 +233,7 @@ impl<T: Terminal> Laboratory for SimulatedLearner<'_, T> {
     }
 
     async fn stop(&self, line: &str) -> Result<(), String> {
-        let runs = self.terminal.runs();
+        let runs = self.terminal.executed_commands();
         let run =
             super::command_to_stop(&runs, line).ok_or_else(|| format!("no {line} is running"))?;
         self.terminal.interrupt(run);

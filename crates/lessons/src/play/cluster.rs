@@ -1,4 +1,4 @@
-//! Conditions about the nodes and the network.
+//! Evaluates goal conditions on the state of the nodes and the network.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use coracle_core::trace::Role;
 use coracle_lab::protocol::{Condition as State, Lab, NodeNumber, NodeView};
 
 use super::mismatch::{CheckResult, Mismatch, pluralize};
-use super::nodes::{StepStart, highest_term, leader, matches_name, node, running_nodes};
+use super::nodes::{StepStart, highest_term, leader, matches_name, resolve_name, running_nodes};
 use crate::condition::Condition;
 
 fn require(holds: bool, message: impl FnOnce() -> String) -> CheckResult {
@@ -17,13 +17,13 @@ pub(super) fn members(lab: &Lab) -> impl Iterator<Item = &NodeView> {
     lab.nodes.iter().filter(|node| node.condition != State::Removed)
 }
 
-fn is_cut(lab: &Lab, from: NodeNumber, to: NodeNumber) -> bool {
+fn is_link_down(lab: &Lab, from: NodeNumber, to: NodeNumber) -> bool {
     lab.links.iter().any(|link| link.cut && (link.from, link.to) == (from, to))
 }
 
 /// Checks the parts of a condition that depend only on the state of the nodes and links.
-pub(super) fn holds(expected: &Condition, lab: &Lab, step_start: StepStart) -> CheckResult {
-    super::service::holds(expected, lab)?;
+pub(super) fn check_state(expected: &Condition, lab: &Lab, step_start: StepStart) -> CheckResult {
+    super::service::check_service_health(expected, lab)?;
     check_nodes(expected, lab, step_start)?;
     check_counts(expected, lab)?;
     check_network(expected, lab)?;
@@ -47,14 +47,14 @@ fn check_nodes(expected: &Condition, lab: &Lab, step_start: StepStart) -> CheckR
         let Some(name) = name else { return Ok(()) };
         let holds =
             lab.nodes.iter().any(|it| matches_name(it.id, name, lab, step_start) && test(it));
-        require(holds, || match node(name, lab, step_start) {
+        require(holds, || match resolve_name(name, lab, step_start) {
             Some(number) => format!("This goal needs node {number} {expected}."),
             None => format!("There is no {name} now."),
         })
     };
     let is_isolated = |node: &NodeView| {
         let mut others = members(lab).map(|other| other.id).filter(|other| *other != node.id);
-        others.all(|other| is_cut(lab, node.id, other) && is_cut(lab, other, node.id))
+        others.all(|other| is_link_down(lab, node.id, other) && is_link_down(lab, other, node.id))
     };
     is(&expected.down, "to be down", &|node| node.condition != State::Up)?;
     is(&expected.stopped, "to shut itself down", &|node| {
@@ -115,7 +115,8 @@ fn partition_sizes(lab: &Lab) -> Vec<usize> {
         let (mut open, mut size) = (vec![first], 0);
         while let Some(one) = open.pop() {
             size += 1;
-            let is_linked = |other: &mut _| !is_cut(lab, one, *other) && !is_cut(lab, *other, one);
+            let is_linked =
+                |other: &mut _| !is_link_down(lab, one, *other) && !is_link_down(lab, *other, one);
             open.extend(left.extract_if(.., is_linked));
         }
         sizes.push(size);

@@ -1,14 +1,14 @@
-//! Decides whether one condition holds, and says what is missing if it does not.
+//! Evaluates a goal condition, and explains the mismatch if it does not hold.
 
 use coracle_lab::protocol::{Lab, MILLISECOND, Nanos, NodeNumber};
 
 use super::facts::NodeFacts;
 use super::goals::ExecutedCommand;
 use super::mismatch::{CheckResult, Mismatch, first_match, require};
-use super::nodes::{StepStart, matches_name, node};
+use super::nodes::{StepStart, matches_name, resolve_name};
 use super::transcript::{Call, Transcript};
 use super::{cluster, output, reads, writes};
-use crate::condition::{Condition, WRITTEN};
+use crate::condition::{Condition, WRITTEN_KEYS_PLACEHOLDER};
 
 /// A command, with the state of the cluster when it started and when it ended.
 pub(super) struct Attempt<'a> {
@@ -21,23 +21,23 @@ pub(super) struct Attempt<'a> {
 pub(super) struct Evaluator<'a> {
     pub(super) lab: &'a Lab,
     pub(super) step_start: StepStart,
-    /// The commands that may count, oldest first.
+    /// The commands that are eligible to satisfy the condition, oldest first.
     pub(super) attempts: &'a [Attempt<'a>],
     /// The ID of a command that has already satisfied a goal, and cannot match `exec` again.
     pub(super) consumed_id: u64,
     /// The transcripts of all commands of the step.
     pub(super) transcripts: &'a [&'a Transcript],
     pub(super) facts: Option<&'a NodeFacts>,
-    /// The numbers of the goals that are being worked on.
+    /// The numbers of the currently active goals, for `during` conditions.
     pub(super) open_goals: &'a [usize],
-    /// The keys that [`WRITTEN`] expands to.
+    /// The keys that [`WRITTEN_KEYS_PLACEHOLDER`] expands to.
     pub(super) written_keys: &'a [String],
 }
 
 /// Collects the `holds` conditions in `expected`, which must be evaluated on the nodes.
-pub(super) fn queries(expected: &Condition, found: &mut Vec<String>) {
+pub(super) fn collect_queries(expected: &Condition, found: &mut Vec<String>) {
     found.extend(expected.holds.clone().filter(|query| !found.contains(query)));
-    expected.subconditions().for_each(|part| queries(part, found));
+    expected.subconditions().for_each(|part| collect_queries(part, found));
 }
 
 impl<'a> Evaluator<'a> {
@@ -70,7 +70,7 @@ impl<'a> Evaluator<'a> {
         }
         let mut command = match expected.has_request() || expected.exec.is_some() {
             true => Some(self.find_commands(expected)?),
-            false => cluster::holds(expected, self.lab, self.step_start).map(|()| None)?,
+            false => cluster::check_state(expected, self.lab, self.step_start).map(|()| None)?,
         };
         for part in &expected.all {
             command = command.max(self.check(part)?);
@@ -83,7 +83,7 @@ impl<'a> Evaluator<'a> {
             Some(Err(Mismatch::Unknown)) => return Err(Mismatch::Unknown),
             _ => {}
         }
-        if expected.kept_alive && !self.is_kept_alive() {
+        if expected.kept_alive && !self.is_lease_kept_alive() {
             return Err(Mismatch::Goal);
         }
         match expected.holds.as_ref().map(|query| self.facts?.get(query)) {
@@ -93,10 +93,10 @@ impl<'a> Evaluator<'a> {
         }
     }
 
-    /// Finds the commands that satisfy a condition: a single command, or one for each key to be
-    /// read. Returns the latest ID.
+    /// Finds the commands that satisfy a condition: a single command, or one per key that must be
+    /// read. Returns the ID of the latest of them.
     fn find_commands(&self, expected: &Condition) -> CheckResult<u64> {
-        let expand = |key: &'_ String| match key == WRITTEN {
+        let expand = |key: &'_ String| match key == WRITTEN_KEYS_PLACEHOLDER {
             true => self.written_keys.to_vec(),
             false => vec![key.clone()],
         };
@@ -114,14 +114,15 @@ impl<'a> Evaluator<'a> {
         for attempt in self.attempts {
             match self.check_attempt(expected, keys, attempt) {
                 Ok(()) => return Ok(attempt.run.id()),
-                // Keep the feedback about a running watch while other commands generate its events.
+                // Do not let an unrelated later command, such as one that generates events,
+                // overwrite the feedback about a running watch.
                 Err(Mismatch::Goal) if expected.watch.is_some() => {}
                 Err(miss) => newest = miss,
             }
         }
         match newest {
             Mismatch::Goal => {
-                cluster::holds(expected, self.lab, self.step_start).and(Err(Mismatch::Goal))
+                cluster::check_state(expected, self.lab, self.step_start).and(Err(Mismatch::Goal))
             }
             miss => Err(miss),
         }
@@ -152,30 +153,34 @@ impl<'a> Evaluator<'a> {
             require(output::has_expected_result(expected, run), || {
                 "This goal needs a different result.".into()
             })?;
-            return cluster::holds(expected, self.lab, self.step_start);
+            return cluster::check_state(expected, self.lab, self.step_start);
         }
         let mut node = None;
         if let Some(watch) = &expected.watch {
             let watchers = run.transcript().watchers.iter().rev();
             let check = |it| reads::check_watch(watch, it, self.transcripts).map(|()| it.node);
-            // The learner does not see the watch of a command such as `lock`.
+            // Give no watch-specific feedback for a command such as `lock`, whose internal watch is
+            // invisible to the learner.
             let visible = |miss| if expected.exec.is_some() { Mismatch::Goal } else { miss };
             node = Some(first_match(watchers.map(check)).map_err(visible)?);
         }
         if (Condition { watch: None, ..expected.clone() }).has_request() {
             let calls = run.transcript().calls.iter().rev();
-            node =
-                Some(first_match(calls.map(|it| call(expected, keys, run, it).map(|()| it.node)))?);
+            node = Some(first_match(
+                calls.map(|it| check_call(expected, keys, run, it).map(|()| it.node)),
+            )?);
         }
         self.check_target_node(expected, node, &states)?;
         require(!expected.runs || run.exit_code().is_none(), || "It has to keep running.".into())?;
         require(!expected.ended || run.exit_code().is_some(), || "It has to be stopped.".into())?;
-        let [begun, ended] = states.map(|lab| cluster::holds(expected, lab, self.step_start));
-        begun.or(ended).map_err(|miss| match cluster::holds(expected, self.lab, self.step_start) {
-            Ok(()) => Mismatch::Request(
-                "The cluster was not yet in the state that this goal needs. Try again.".into(),
-            ),
-            Err(_) => miss,
+        let [begun, ended] = states.map(|lab| cluster::check_state(expected, lab, self.step_start));
+        begun.or(ended).map_err(|miss| {
+            match cluster::check_state(expected, self.lab, self.step_start) {
+                Ok(()) => Mismatch::Request(
+                    "The cluster was not yet in the state that this goal needs. Try again.".into(),
+                ),
+                Err(_) => miss,
+            }
         })
     }
 
@@ -190,7 +195,7 @@ impl<'a> Evaluator<'a> {
         let is_it =
             |lab: &&Lab| target.is_some_and(|it| matches_name(it, name, lab, self.step_start));
         require(labs.iter().any(is_it), || {
-            let expected = match (name.as_str(), node(name, self.lab, self.step_start)) {
+            let expected = match (name.as_str(), resolve_name(name, self.lab, self.step_start)) {
                 ("follower" | "other-follower", _) => "a node that follows the leader".to_owned(),
                 (_, Some(number)) => format!("node {number}"),
                 (name, None) => format!("the {name}"),
@@ -199,7 +204,7 @@ impl<'a> Evaluator<'a> {
         })
     }
 
-    fn is_kept_alive(&self) -> bool {
+    fn is_lease_kept_alive(&self) -> bool {
         let leases = || self.transcripts.iter().filter_map(|it| it.lease);
         let calls = || self.transcripts.iter().flat_map(|it| &it.calls).filter(|it| it.is_ok());
         leases().filter(|lease| lease.is_grant).any(|granted| {
@@ -216,7 +221,7 @@ impl<'a> Evaluator<'a> {
 }
 
 /// Checks one RPC of a command.
-fn call(
+fn check_call(
     expected: &Condition,
     keys: &[String],
     run: &dyn ExecutedCommand,
@@ -242,7 +247,8 @@ fn check_result(expected: &Condition, run: &dyn ExecutedCommand, call: &Call) ->
     require(!call.is_connection_refused() || expected.error.is_some(), || {
         "Choose a running node.".into()
     })?;
-    let has_failed = run.exit_code().is_some_and(|code| code != 0 && code != output::INTERRUPTED);
+    let has_failed =
+        run.exit_code().is_some_and(|code| code != 0 && code != output::INTERRUPTED_EXIT_CODE);
     let is_right = match (&expected.error, &call.error) {
         (Some(expected), Some((_, error))) => error.contains(expected),
         (Some(_), None) => false,

@@ -9,7 +9,7 @@ use super::Laboratory;
 /// The results of evaluating `window.coracle.holds` conditions on the nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeFacts {
-    /// The results are at least as recent as this time.
+    /// The virtual time of the query. The results reflect the state at this time or later.
     pub time: Nanos,
     pub results: Vec<(String, bool)>,
 }
@@ -27,7 +27,7 @@ impl NodeFacts {
     ) -> Result<NodeFacts, String> {
         let mut results = Vec::new();
         for condition in queries {
-            if let Some(result) = holds(laboratory, &condition).await? {
+            if let Some(result) = evaluate_condition(laboratory, &condition).await? {
                 results.push((condition, result));
             }
         }
@@ -40,7 +40,10 @@ impl NodeFacts {
     }
 }
 
-async fn holds(laboratory: &impl Laboratory, condition: &str) -> Result<Option<bool>, String> {
+async fn evaluate_condition(
+    laboratory: &impl Laboratory,
+    condition: &str,
+) -> Result<Option<bool>, String> {
     for (query, pattern) in Condition::parse(condition)?.0 {
         match laboratory.query(query).await {
             Ok(result) if matches_pattern(&pattern, &result.to_json()) => {}

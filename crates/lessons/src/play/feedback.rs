@@ -1,5 +1,4 @@
-//! Describes the learner's latest attempt in words: either a command, or a change to the nodes or
-//! the network.
+//! Generates feedback on the learner's latest attempt: a command, or a node or network change.
 
 use coracle_core::api::etcdserverpb::request_op::Request as Operation;
 use coracle_core::api::etcdserverpb::response_op::Response as Outcome;
@@ -10,7 +9,7 @@ use coracle_lab::protocol::{Condition, Lab, Method, NodeView};
 use super::goals::ExecutedCommand;
 use super::mismatch::{abbreviate, pluralize};
 use super::nodes::leader;
-use super::output::{INTERRUPTED, is_lock_or_elect};
+use super::output::{INTERRUPTED_EXIT_CODE, is_lock_or_elect};
 use super::transcript::{Call, Watcher};
 
 /// The maximum number of keys that feedback lists by name. More keys are only counted.
@@ -19,7 +18,7 @@ const LISTED_KEYS_MAX: usize = 2;
 pub(super) fn describe_command(run: &dyn ExecutedCommand) -> String {
     let transcript = run.transcript();
     let command = abbreviate(run.line().as_bytes());
-    if run.exit_code() == Some(INTERRUPTED) {
+    if run.exit_code() == Some(INTERRUPTED_EXIT_CODE) {
         return format!("You stopped {command}.");
     }
     match (is_lock_or_elect(run), transcript.watchers.last(), transcript.calls.last()) {
@@ -185,7 +184,8 @@ fn describe_network(before: &Lab, now: &Lab) -> Option<String> {
         _ if before.nodes.len() != now.nodes.len() || voters(before) != voters(now) => {
             "The cluster's membership has changed.".to_owned()
         }
-        // An election caused by a fault does not count as a separate attempt.
+        // Report a new leader only if no fault affected the old one. An election caused by a fault
+        // is not a separate attempt by the learner.
         Some(node) if former.is_some_and(|it| it.id != node && is_undisturbed(it)) => {
             format!("Node {node} has become the leader.")
         }

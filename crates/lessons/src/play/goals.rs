@@ -1,9 +1,9 @@
 //! Tracks a learner's progress through the goals of a step.
 //!
-//! The goals form stages: a goal with `any_order` joins the stage of the goal before it. A command
-//! counts for a stage unless it had ended before the previous stage was complete. For example,
-//! "write, then crash the leader, then read" cannot be reached by reading first. The checks only
-//! observe, so they do not change the run.
+//! The goals form stages: a goal with `any_order` joins the stage of the previous goal. A command
+//! can satisfy a stage's goals unless it exited before the previous stage was complete. For
+//! example, "write, then crash the leader, then read" cannot be reached by reading first. The
+//! checks are read-only, so they do not affect the run.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -18,9 +18,9 @@ use super::transcript::Transcript;
 use super::{cluster, feedback};
 use crate::lesson::{Goal, Task};
 
-/// Queries to the nodes lag behind events, so a command that exited this shortly before a stage
-/// began still counts for it.
-const FACTS_LAG: Nanos = 150 * MILLISECOND;
+/// The grace period for query lag: a command that exited at most this long before a stage began can
+/// still satisfy that stage's goals.
+const QUERY_LAG: Nanos = 150 * MILLISECOND;
 
 /// A command that the learner has run.
 pub trait ExecutedCommand {
@@ -42,25 +42,25 @@ pub struct Progress {
     /// For each goal, whether it is reached.
     pub reached: Vec<bool>,
     /// A description of the latest attempt, if it did not reach a goal.
-    pub last_attempt: Option<String>,
-    /// Why the latest attempt fell short, if that adds anything to the text of the goal.
-    pub shortfall: Option<String>,
-    /// The index of the author's advice that applies.
+    pub attempt_description: Option<String>,
+    /// Why the latest attempt failed, if there is more to say than the goal's text.
+    pub mismatch_reason: Option<String>,
+    /// The index in `Task::advice` of the custom feedback whose condition holds.
     pub advice: Option<usize>,
     pub stuck: Option<StuckReason>,
     /// Whether a `wait` condition currently pauses time.
     pub pauses_time: bool,
     /// The number of attempts so far.
-    pub attempts: usize,
+    pub attempt_count: usize,
     step_start: StepStart,
     /// When the current stage began, and the ID of the command that completed the previous stage.
-    stage: (Nanos, u64),
+    stage_start: (Nanos, u64),
     commands: BTreeMap<u64, ObservedCommand>,
-    /// The latest attempt that has reached no goal.
-    latest: Option<LatestAttempt>,
+    /// The latest attempt, unless it reached a goal.
+    latest_attempt: Option<LatestAttempt>,
     /// The state of the cluster after the latest change.
     cluster: Option<ClusterState>,
-    /// The keys of the writes that have reached goals.
+    /// The keys written by commands that have satisfied a goal.
     written_keys: Vec<String>,
 }
 
@@ -69,7 +69,7 @@ pub struct Progress {
 pub enum StuckReason {
     /// One of the author's conditions holds. Contains its index in [`Task::stuck`].
     Condition(usize),
-    /// A majority of the nodes has lost its disks during the step.
+    /// A majority of the nodes lost their disks during the step.
     DisksLost,
 }
 
@@ -109,7 +109,8 @@ impl Progress {
         self.open_goals(task).is_empty()
     }
 
-    /// The numbers of the goals that the learner can reach now. The first goal is 1.
+    /// The numbers of the active goals: those of the current stage that are not yet reached. The
+    /// first goal is 1.
     pub fn open_goals(&self, task: &Task) -> Vec<usize> {
         let is_open = |index: &usize| self.reached.get(*index) != Some(&true);
         let Some(next) = (0..task.goals.len()).find(is_open) else { return Vec::new() };
@@ -125,13 +126,13 @@ impl Progress {
         let mut found = Vec::new();
         for condition in all.chain(&task.wait) {
             if condition.during.is_empty() || condition.during.iter().any(|it| open.contains(it)) {
-                evaluator::queries(condition, &mut found);
+                evaluator::collect_queries(condition, &mut found);
             }
         }
         found
     }
 
-    /// Records the state of the cluster and the learner's commands, and checks the open goals.
+    /// Records the state of the cluster and the learner's commands, and checks the active goals.
     pub fn update(
         &mut self,
         task: &Task,
@@ -172,8 +173,8 @@ impl Progress {
             }
         }
         if latest.is_some() {
-            self.attempts += 1;
-            self.latest = latest;
+            self.attempt_count += 1;
+            self.latest_attempt = latest;
         }
     }
 
@@ -187,24 +188,25 @@ impl Progress {
     ) -> bool {
         let open = self.open_goals(task);
         if open.is_empty() {
-            (self.last_attempt, self.shortfall, self.advice) = (None, None, None);
+            (self.attempt_description, self.mismatch_reason, self.advice) = (None, None, None);
             (self.stuck, self.pauses_time) = (None, false);
             return false;
         }
         let commands = self.commands.clone();
         let transcripts: Vec<&Transcript> = runs.iter().map(|run| run.transcript()).collect();
-        let attempts = self.attempts_of_stage(lab, runs, &commands);
+        let attempts = self.current_stage_attempts(lab, runs, &commands);
         let written = self.written_keys.clone();
-        // Facts queried before a command exited may not reflect its effect.
+        // Query results are stale if they predate a command's exit, because they may not reflect
+        // its effect.
         let ends = commands.values().filter_map(|it| Some(it.at_exit.as_ref()?.0.time));
         let is_pending =
             runs.iter().any(|it| it.exit_code().is_none() && it.transcript().is_pending());
-        let is_fresh = facts.time >= ends.fold(self.stage.0, Nanos::max) && !is_pending;
+        let is_fresh = facts.time >= ends.fold(self.stage_start.0, Nanos::max) && !is_pending;
         let evaluator = Evaluator {
             lab,
             step_start: self.step_start,
             attempts: &attempts,
-            consumed_id: self.stage.1,
+            consumed_id: self.stage_start.1,
             transcripts: &transcripts,
             facts: Some(facts).filter(|_| is_fresh),
             open_goals: &open,
@@ -218,8 +220,8 @@ impl Progress {
         let mut misses = Vec::new();
         for (index, check) in checks {
             match check {
-                // A request that reaches a goal counts even if it leaves a state that matches
-                // `stuck`.
+                // A request that satisfies a goal is accepted even if it also makes a `stuck`
+                // condition true.
                 Ok(command) if !is_stuck || !was_stuck && command.is_some() => {
                     self.mark_reached(
                         task,
@@ -242,18 +244,18 @@ impl Progress {
         false
     }
 
-    fn attempts_of_stage<'a>(
+    fn current_stage_attempts<'a>(
         &self,
         lab: &'a Lab,
         runs: &[&'a dyn ExecutedCommand],
         commands: &'a BTreeMap<u64, ObservedCommand>,
     ) -> Vec<Attempt<'a>> {
-        let (since, used) = self.stage;
+        let (since, used) = self.stage_start;
         let attempt = |run: &&'a dyn ExecutedCommand| {
             let ObservedCommand { at_start, at_exit, .. } = commands.get(&run.id())?;
             let at_exit = at_exit.as_ref().map(|state| &*state.0);
             let is_late =
-                |end: &Lab| end.time > since || end.time + FACTS_LAG >= since && run.id() >= used;
+                |end: &Lab| end.time > since || end.time + QUERY_LAG >= since && run.id() >= used;
             let states = [&*at_start.0, at_exit.unwrap_or(lab)];
             at_exit.is_none_or(is_late).then_some(Attempt { run: *run, states })
         };
@@ -280,7 +282,7 @@ impl Progress {
         let is_last_of_stage = self.open_goals(task).len() == 1;
         self.reached.resize(task.goals.len(), false);
         self.reached[index] = true;
-        (self.latest, self.stuck) = (None, None);
+        (self.latest_attempt, self.stuck) = (None, None);
         let calls = run.iter().flat_map(|run| &run.transcript().calls);
         let puts = calls.flat_map(|call| call.puts(call.succeeded));
         self.written_keys.extend(puts.map(|put| String::from_utf8_lossy(&put.key).into_owned()));
@@ -289,14 +291,14 @@ impl Progress {
         }
         let ended =
             run.and_then(|run| Some((self.commands.get(&run.id())?.at_exit.as_ref()?, run.id())));
-        self.stage = match ended {
-            Some((state, id)) => (state.0.time.max(self.stage.0), id),
-            None => (lab.time, self.stage.1),
+        self.stage_start = match ended {
+            Some((state, id)) => (state.0.time.max(self.stage_start.0), id),
+            None => (lab.time, self.stage_start.1),
         };
         self.step_start.leader_at_goal = self.step_start.latest_leader;
     }
 
-    /// Updates the feedback shown while no goal is reached.
+    /// Updates the feedback for the learner after a check that reached no goal.
     fn update_feedback(
         &mut self,
         task: &Task,
@@ -308,7 +310,7 @@ impl Progress {
         if waits != Err(Mismatch::Unknown) {
             self.pauses_time = waits.is_ok() && self.stuck.is_none();
         }
-        let (description, command) = match &self.latest {
+        let (description, command) = match &self.latest_attempt {
             Some(LatestAttempt::Command(id)) => {
                 let run = runs.iter().find(|run| run.id() == *id);
                 (run.map(|run| feedback::describe_command(*run)), Some(*id))
@@ -325,12 +327,12 @@ impl Progress {
             check => check.is_ok(),
         };
         self.advice = task.advice.iter().enumerate().position(applies);
-        self.shortfall = match miss {
+        self.mismatch_reason = match miss {
             Mismatch::State(message) if description.is_some() => Some(message),
             Mismatch::Request(message) if command.is_some() => Some(message),
             _ => None,
         };
-        self.last_attempt = description;
+        self.attempt_description = description;
     }
 }
 

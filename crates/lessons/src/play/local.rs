@@ -20,14 +20,14 @@ use super::{Laboratory, Transcript};
 use crate::script::Command;
 
 /// The maximum number of commands kept, the same as in the web UI's terminal.
-const RUNS_MAX: usize = 100;
+const COMMANDS_MAX: usize = 100;
 /// The maximum output kept per command. Anything beyond it is dropped.
 const OUTPUT_BYTES_MAX: usize = 1024 * 1024;
 const NO_RESPONSE: &str = "the laboratory is not responding";
 
 /// A command with its output so far.
 #[derive(Clone, Default)]
-pub struct LocalRun {
+pub struct LocalCommand {
     id: u64,
     line: String,
     node: Option<NodeNumber>,
@@ -37,13 +37,14 @@ pub struct LocalRun {
     transcript: Transcript,
 }
 
-impl LocalRun {
-    pub fn new(id: u64, line: &str, node: Option<NodeNumber>) -> Rc<LocalRun> {
-        Rc::new(LocalRun { id, line: line.to_owned(), node, ..LocalRun::default() })
+impl LocalCommand {
+    pub fn new(id: u64, line: &str, node: Option<NodeNumber>) -> Rc<LocalCommand> {
+        Rc::new(LocalCommand { id, line: line.to_owned(), node, ..LocalCommand::default() })
     }
 
-    /// Applies a report to the command that it concerns, if that command is in `runs`.
-    pub fn update(runs: &mut [Rc<LocalRun>], report: &Report) {
+    /// Applies a conductor report, such as output or an exit, to the matching command in `runs`, if
+    /// any.
+    pub fn update(runs: &mut [Rc<LocalCommand>], report: &Report) {
         let (Report::Output { id, .. } | Report::Exit { id, .. } | Report::Packet { id, .. }) =
             report
         else {
@@ -68,7 +69,7 @@ impl LocalRun {
     }
 }
 
-impl ExecutedCommand for Rc<LocalRun> {
+impl ExecutedCommand for Rc<LocalCommand> {
     fn id(&self) -> u64 {
         self.id
     }
@@ -155,16 +156,16 @@ fn disk_from_image(image: &DiskImage) -> MemoryDisk {
 /// A laboratory that runs synchronously on the calling thread: its futures never yield.
 pub struct LocalLab {
     host: RefCell<Host>,
-    runs: RefCell<Vec<Rc<LocalRun>>>,
+    commands: RefCell<Vec<Rc<LocalCommand>>>,
     last_id: Cell<u64>,
 }
 
 impl LocalLab {
-    /// The nodes start with the first request.
+    /// Creates the laboratory. Its nodes start lazily, on the first request.
     pub fn new(settings: Settings) -> LocalLab {
         LocalLab {
             host: Host::new(settings).into(),
-            runs: RefCell::default(),
+            commands: RefCell::default(),
             last_id: Cell::new(0),
         }
     }
@@ -187,12 +188,12 @@ impl LocalLab {
         input: Option<Vec<String>>,
     ) -> u64 {
         let id = self.next_id();
-        let mut runs = self.runs.borrow_mut();
-        if runs.len() == RUNS_MAX {
+        let mut runs = self.commands.borrow_mut();
+        if runs.len() == COMMANDS_MAX {
             let oldest_ended = runs.iter().position(|run| run.exit_code.is_some());
             runs.remove(oldest_ended.unwrap_or(0));
         }
-        runs.push(LocalRun::new(id, line, node));
+        runs.push(LocalCommand::new(id, line, node));
         self.queue(Request::Exec { id, line: line.to_owned(), node, input, advance: false });
         id
     }
@@ -200,7 +201,9 @@ impl LocalLab {
     /// Executes the queued requests.
     pub(crate) fn run_until_idle(&self) -> Vec<Report> {
         let reports = self.host.borrow_mut().run_until_idle();
-        reports.iter().for_each(|report| LocalRun::update(&mut self.runs.borrow_mut(), report));
+        reports
+            .iter()
+            .for_each(|report| LocalCommand::update(&mut self.commands.borrow_mut(), report));
         reports
     }
 
@@ -248,7 +251,7 @@ impl LocalLab {
 impl Laboratory for LocalLab {
     async fn start(&self, settings: Settings) -> Result<(), String> {
         self.host.replace(Host::new(settings));
-        self.runs.take();
+        self.commands.take();
         self.run_until_idle();
         Ok(())
     }
@@ -275,15 +278,15 @@ impl Laboratory for LocalLab {
     async fn exec(&self, command: &Command, node: Option<NodeNumber>) -> Result<String, String> {
         let id = self.next_id();
         let Command { line, input, .. } = command.clone();
-        let mut runs = [LocalRun::new(id, &line, node)];
+        let mut runs = [LocalCommand::new(id, &line, node)];
         self.queue(Request::Exec { id, line, node, input: Some(input), advance: true });
-        self.run_until_idle().iter().for_each(|report| LocalRun::update(&mut runs, report));
+        self.run_until_idle().iter().for_each(|report| LocalCommand::update(&mut runs, report));
         Ok(runs[0].output(false))
     }
 }
 
 impl Terminal for LocalLab {
-    type Run = Rc<LocalRun>;
+    type Run = Rc<LocalCommand>;
 
     fn start_command(&self, command: &Command, node: Option<NodeNumber>) {
         // Standard input stays open, as in the web UI's terminal.
@@ -299,7 +302,7 @@ impl Terminal for LocalLab {
         self.run_until_idle();
     }
 
-    fn runs(&self) -> Vec<Rc<LocalRun>> {
-        self.runs.borrow().clone()
+    fn executed_commands(&self) -> Vec<Rc<LocalCommand>> {
+        self.commands.borrow().clone()
     }
 }

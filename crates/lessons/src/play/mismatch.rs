@@ -1,4 +1,4 @@
-//! Why a condition does not hold.
+//! The result of checking a goal condition, with feedback on why it failed.
 
 /// The maximum number of characters of a key, value or error that a feedback message quotes.
 const QUOTED_CHARS_MAX: usize = 48;
@@ -7,7 +7,7 @@ const QUOTED_CHARS_MAX: usize = 48;
 /// learner.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Mismatch {
-    /// There is nothing to add to the text of the goal.
+    /// A generic mismatch, with no feedback beyond the goal's own text.
     Goal,
     /// A message about the state of the cluster.
     State(String),

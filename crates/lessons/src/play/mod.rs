@@ -49,9 +49,9 @@ use coracle_lab::queries::{Query, QueryResult};
 use self::evaluator::Evaluator;
 pub use self::facts::NodeFacts;
 use self::goals::ExecutedCommand;
-pub use self::nodes::{StepStart, leader, node};
+pub use self::nodes::{StepStart, leader, resolve_name};
 pub use self::transcript::Transcript;
-pub use self::variant::{Placeholders, VARIANTS, with_seed};
+pub use self::variant::{Placeholders, VARIANT_COUNT, with_seed};
 use crate::condition::Condition;
 use crate::lesson::Task;
 use crate::script::{Command, Instruction, NODE_NAMES};
@@ -60,7 +60,8 @@ use crate::script::{Command, Instruction, NODE_NAMES};
 /// milliseconds.
 const WAIT_TIMEOUT_MS: u32 = 120_000;
 const POLL_INTERVAL_MS: u32 = 100;
-/// The time after the first election by which all members have published their names and URLs.
+/// The time to wait after the first election, so that all members have published their names and
+/// URLs.
 const PUBLISH_DELAY_MS: u32 = 1_000;
 
 /// A host of the laboratory. Time is paused unless a method advances it.
@@ -85,8 +86,8 @@ pub trait Laboratory {
     /// Runs a command and returns its output. Waits for it to exit, unless it runs until
     /// interrupted.
     async fn exec(&self, command: &Command, node: Option<NodeNumber>) -> Result<String, String>;
-    /// Sends Ctrl-C to the command that [`command_to_stop`] selects. Only a learner's terminal has
-    /// running commands.
+    /// Sends Ctrl-C to the command that [`command_to_stop`] selects. Only implementations with a
+    /// learner's terminal have running commands to interrupt.
     async fn stop(&self, line: &str) -> Result<(), String> {
         Err(format!("no {line} is running"))
     }
@@ -121,7 +122,7 @@ pub async fn prepare(laboratory: &impl Laboratory, task: &Task) -> Result<Script
     Ok(player)
 }
 
-/// Plays scripts.
+/// Executes a script's instructions, and tracks the values of its placeholders.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ScriptPlayer {
     pub step_start: StepStart,
@@ -133,13 +134,13 @@ pub struct ScriptPlayer {
     /// Overrides the default interval at which `until` polls its condition.
     poll_interval_ms: Option<u32>,
     /// The ID of the last member added, for `{member}`.
-    member: String,
+    last_member_id: String,
     /// The lease of the first key in the last lock queue that was listed, for `{holder}`.
-    holder: String,
+    lock_holder_lease: String,
     /// The ID of the last lease granted, for `{lease}`.
-    lease: String,
+    last_lease_id: String,
     /// The last revision printed, for `{revision}`.
-    revision: String,
+    last_revision: String,
 }
 
 impl ScriptPlayer {
@@ -185,8 +186,10 @@ impl ScriptPlayer {
     /// Expands the placeholders in a command line.
     pub fn expand_line(&self, line: &str) -> String {
         let line = self.placeholders.expand(line);
-        let line = line.replace("{member}", &self.member).replace("{holder}", &self.holder);
-        line.replace("{lease}", &self.lease).replace("{revision}", &self.revision)
+        let line = line
+            .replace("{member}", &self.last_member_id)
+            .replace("{holder}", &self.lock_holder_lease);
+        line.replace("{lease}", &self.last_lease_id).replace("{revision}", &self.last_revision)
     }
 
     /// Extracts any lease ID, member ID or revision from a command's output, for later
@@ -197,20 +200,20 @@ impl ScriptPlayer {
             rest.split_once(end).map(|(found, _)| found.to_owned())
         };
         if let Some(lease) = between("lease ", " granted") {
-            self.lease = lease;
+            self.last_lease_id = lease;
         }
         if let Some(member) = between("Member ", " added") {
-            self.member = member.trim().to_owned();
+            self.last_member_id = member.trim().to_owned();
         }
         if let Some(Ok(id)) = between(r#""member":{"ID":"#, ",").map(|id| id.parse::<u64>()) {
-            self.member = format!("{id:x}");
+            self.last_member_id = format!("{id:x}");
         }
         let key = printed.lines().next().and_then(|key| key.rsplit_once('/'));
         if let Some((_, lease)) = key.filter(|(_, id)| u64::from_str_radix(id, 16).is_ok()) {
-            self.holder = lease.to_owned();
+            self.lock_holder_lease = lease.to_owned();
         }
         if let Some(revision) = between("\"Revision\" : ", "\n") {
-            self.revision = revision;
+            self.last_revision = revision;
         }
     }
 
@@ -219,7 +222,7 @@ impl ScriptPlayer {
     /// # Errors
     /// Returns an error message if there is no such node.
     pub fn resolve_node(&self, lab: &Lab, name: &str) -> Result<NodeNumber, String> {
-        node(&self.placeholders.expand(name), lab, self.step_start)
+        resolve_name(&self.placeholders.expand(name), lab, self.step_start)
             .ok_or_else(|| format!("there is no {name} now"))
     }
 
@@ -276,7 +279,7 @@ impl ScriptPlayer {
     ) -> Result<bool, String> {
         let lab = laboratory.state().await?;
         let mut queries = Vec::new();
-        evaluator::queries(expected, &mut queries);
+        evaluator::collect_queries(expected, &mut queries);
         let facts = NodeFacts::query(laboratory, lab.time, queries).await?;
         let attempts: Vec<_> =
             runs.iter().map(|run| evaluator::Attempt { run: *run, states: [&lab; 2] }).collect();

@@ -8,7 +8,7 @@ use coracle_lab::protocol::{Condition, Lab, NodeNumber, NodeView};
 pub struct StepStart {
     pub leader: Option<NodeNumber>,
     pub highest_term: u64,
-    /// The latest leader when the previous goal was reached.
+    /// The value of `latest_leader` when the previous goal was reached.
     pub(super) leader_at_goal: Option<NodeNumber>,
     /// The most recent leader. In goals, `leader` refers to it while the cluster has no leader.
     pub(super) latest_leader: Option<NodeNumber>,
@@ -22,7 +22,7 @@ impl StepStart {
     }
 }
 
-/// The newest term that any node knows.
+/// The highest term on any node.
 pub(super) fn highest_term(lab: &Lab) -> u64 {
     lab.nodes.iter().map(|node| node.term).max().unwrap_or(0)
 }
@@ -35,8 +35,8 @@ pub(super) fn running_nodes(lab: &Lab) -> impl Iterator<Item = &NodeView> {
     lab.nodes.iter().filter(|node| node.condition == Condition::Up)
 }
 
-/// The nodes that follow `leader`. A node whose link from the leader is cut does not count, even if
-/// it has not noticed yet.
+/// The followers of `leader`. Excludes a node that is partitioned from the leader, even if it has
+/// not timed out yet.
 fn followers(lab: &Lab, leader: NodeNumber) -> impl Iterator<Item = &NodeView> {
     let is_cut = move |other| {
         lab.links.iter().any(|link| link.cut && (link.from, link.to) == (leader, other))
@@ -44,7 +44,7 @@ fn followers(lab: &Lab, leader: NodeNumber) -> impl Iterator<Item = &NodeView> {
     running_nodes(lab).filter(move |node| node.leader == Some(leader) && !is_cut(node.id))
 }
 
-/// The node that a majority follows.
+/// The leader that a majority of the nodes recognises, if any.
 pub fn leader(lab: &Lab) -> Option<NodeNumber> {
     let voters = lab.nodes.iter().filter(is_voter).count();
     let leads = |node: &&NodeView| {
@@ -55,7 +55,7 @@ pub fn leader(lab: &Lab) -> Option<NodeNumber> {
 }
 
 /// The node to which a name in a script refers.
-pub fn node(name: &str, lab: &Lab, step_start: StepStart) -> Option<NodeNumber> {
+pub fn resolve_name(name: &str, lab: &Lab, step_start: StepStart) -> Option<NodeNumber> {
     let leader = leader(lab);
     let follower = |which: usize| {
         let followers = followers(lab, leader?).map(|node| node.id);
@@ -82,6 +82,6 @@ pub(super) fn matches_name(
             number != leader && followers(lab, leader).any(|node| node.id == number)
         }
         ("leader", None) => step_start.latest_leader == Some(number),
-        (name, _) => node(name, lab, step_start) == Some(number),
+        (name, _) => resolve_name(name, lab, step_start) == Some(number),
     }
 }

@@ -7,7 +7,7 @@ use super::goals::ExecutedCommand;
 use crate::condition::Condition;
 
 /// The exit code of a command that was interrupted.
-pub(super) const INTERRUPTED: i32 = 130;
+pub(super) const INTERRUPTED_EXIT_CODE: i32 = 130;
 
 /// Whether the command is `lock` or `elect`, which read and watch keys without showing them.
 pub(super) fn is_lock_or_elect(run: &dyn ExecutedCommand) -> bool {
@@ -20,11 +20,11 @@ pub(super) fn has_expected_result(expected: &Condition, run: &dyn ExecutedComman
     // A running command may still print something, so an empty output does not match yet.
     let expects_output = expected.stdout.as_ref().is_some_and(|text| !text.is_empty());
     let is_right = match (expected.fails, code) {
-        (true, code) => code.is_some_and(|code| code != 0 && code != INTERRUPTED),
+        (true, code) => code.is_some_and(|code| code != 0 && code != INTERRUPTED_EXIT_CODE),
         (false, None) => {
             !expected.ended && (expected.runs || expects_output || !expected.prints.is_empty())
         }
-        (false, Some(code)) => !expected.runs && (code == 0 || code == INTERRUPTED),
+        (false, Some(code)) => !expected.runs && (code == 0 || code == INTERRUPTED_EXIT_CODE),
     };
     is_right
         && expected.stdout.as_ref().is_none_or(|text| run.output(false) == *text)
@@ -41,8 +41,8 @@ pub(super) fn target_node(run: &dyn ExecutedCommand) -> Option<NodeNumber> {
     endpoint.or(run.node())
 }
 
-/// Whether a command line contains these words: the command first, and the others in the same
-/// order. Other words may be between them, and flags anywhere.
+/// Whether a command line contains the words of `expected` in order, starting with the command
+/// name. Extra words may appear between them, and flags may appear anywhere.
 pub(super) fn matches_command(expected: &str, line: &str) -> bool {
     let words = |line: &str| split_words(line).unwrap_or_default();
     let (expected, line) = (words(expected), words(line));

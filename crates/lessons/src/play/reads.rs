@@ -7,7 +7,7 @@ use coracle_core::api::mvccpb::KeyValue;
 use coracle_lab::queries::activity::KeyRange;
 
 use super::mismatch::{CheckResult, Mismatch, abbreviate, first_match, pluralize, require};
-use super::transcript::{Call, Transcript, Watcher, range};
+use super::transcript::{Call, Transcript, Watcher, key_range};
 use crate::condition::{Read, Watch, matches, matches_any};
 
 /// Whether a range contains all keys with a prefix.
@@ -43,7 +43,7 @@ pub(super) fn check_read(
 }
 
 fn check_request(expected: &Read, keys: &[String], get: &RangeRequest) -> CheckResult {
-    let range = range(&get.key, &get.range_end);
+    let range = key_range(&get.key, &get.range_end);
     for key in keys.iter().chain(&expected.absent) {
         require(range.contains(key.as_bytes()), || format!("The request does not cover {key}."))?;
     }
@@ -159,7 +159,7 @@ pub(super) fn check_watch(expected: &Watch, watcher: &Watcher, all: &[&Transcrip
         let lists = |call: &Call| {
             call.gets().any(|(get, found)| {
                 let read_at = if get.revision > 0 { get.revision } else { call.revision };
-                let is_list = covers_prefix(&range(&get.key, &get.range_end), prefix);
+                let is_list = covers_prefix(&key_range(&get.key, &get.range_end), prefix);
                 is_list && found.is_some() && read_at + 1 == watcher.requested_revision
             })
         };

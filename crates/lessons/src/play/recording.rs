@@ -24,21 +24,22 @@ use crate::lesson::{Lesson, Picture, Task};
 pub struct Recording {
     /// The result of [`scripts`] in JSON.
     pub scripts: String,
-    /// One clip for each stop of the story.
+    /// One clip for each step of the story.
     pub clips: Vec<Clip>,
 }
 
-/// The recorded animation of one stop.
+/// The recorded animation of one story step.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Clip {
     pub start: Nanos,
     pub end: Nanos,
-    /// The state at the start, and after each millisecond in which it has changed.
+    /// The keyframes: the state at the start, and after each millisecond in which the state
+    /// changed.
     pub stills: Vec<Keyframe>,
     pub flights: Vec<Flight>,
 }
 
-/// What the picture shows at one point in time, excluding messages in flight.
+/// The displayed cluster state at one point in time, excluding messages in flight.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Keyframe {
     pub lab: Lab,
@@ -53,7 +54,7 @@ pub struct LatestCall {
     pub is_running: bool,
 }
 
-/// The parts of a lesson that determine its run.
+/// The setup and scripts of each step, which fully determine the lesson's run.
 pub fn scripts(lesson: &Lesson) -> Vec<Task> {
     let scripts = |task: &Task| Task {
         setup: task.setup.clone(),
@@ -64,7 +65,8 @@ pub fn scripts(lesson: &Lesson) -> Vec<Task> {
     lesson.steps.iter().map(|step| scripts(&step.task)).collect()
 }
 
-/// Whether a lesson is a story whose pictures need only what a recording has.
+/// Whether a lesson is a story that shows only the cluster and its logs, which are all that a
+/// recording can display.
 pub fn can_be_recorded(lesson: &Lesson) -> bool {
     let is_recorded = |picture: &Picture| matches!(picture, Picture::Cluster | Picture::Logs);
     lesson.steps.iter().all(|it| it.task.stop.is_some() && it.task.show.iter().all(is_recorded))
@@ -106,7 +108,7 @@ impl LatestCall {
         let Ok(QueryResult::Activity(activity)) = terminal.query(Query::Activity).await else {
             return None;
         };
-        let runs = terminal.runs();
+        let runs = terminal.executed_commands();
         activity.calls.into_iter().rev().find_map(|call| {
             let run = runs.iter().find(|run| Some(run.id()) == call.origin.command)?;
             Some(LatestCall { call, is_running: run.exit_code().is_none() })

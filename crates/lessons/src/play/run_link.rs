@@ -10,7 +10,7 @@ use flate2::write::DeflateEncoder;
 
 const PREFIX: &str = "#run=";
 /// The maximum decompressed size of a run, which guards against decompression bombs.
-const TEXT_BYTES_MAX: u64 = 4 * 1024 * 1024;
+const DECOMPRESSED_BYTES_MAX: u64 = 4 * 1024 * 1024;
 
 /// Encodes a run, as returned by [`Request::Link`](coracle_lab::protocol::Request).
 pub fn to_fragment(run: &str) -> String {
@@ -26,9 +26,9 @@ pub fn from_fragment(fragment: &str) -> Option<String> {
     let encoded = fragment.strip_prefix(PREFIX)?.split('&').next()?;
     let bytes = URL_SAFE_NO_PAD.decode(encoded).ok()?;
     let mut run = String::new();
-    let mut decoder = DeflateDecoder::new(bytes.as_slice()).take(TEXT_BYTES_MAX);
+    let mut decoder = DeflateDecoder::new(bytes.as_slice()).take(DECOMPRESSED_BYTES_MAX);
     decoder.read_to_string(&mut run).ok()?;
-    Some(run).filter(|run| !run.is_empty() && (run.len() as u64) < TEXT_BYTES_MAX)
+    Some(run).filter(|run| !run.is_empty() && (run.len() as u64) < DECOMPRESSED_BYTES_MAX)
 }
 
 /// Whether a URL fragment contains a run, without checking that the run is valid.
@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_run_round_trips_through_a_url_fragment_and_corrupt_ones_are_rejected() {
+    fn run_round_trips_and_corrupt_fragment_is_rejected() {
         let run = r#"{"version":1,"actions":[[5,{"crash":2}]]}"#;
         let fragment = to_fragment(run);
         assert_eq!(from_fragment(&fragment).as_deref(), Some(run));

@@ -1,5 +1,5 @@
-//! Conditions on the outcome of an incident: the status of the applications and the health of the
-//! cluster. Their messages describe symptoms without revealing causes.
+//! Evaluates conditions on application status and cluster health, for incident steps. The messages
+//! describe symptoms without revealing causes.
 
 use coracle_core::trace::Role;
 use coracle_lab::protocol::{ClientStatus, ClientView, Condition as State, Lab, NodeView};
@@ -11,7 +11,7 @@ use crate::condition::{ApplicationStatus, Condition};
 /// A member whose applied index lags the leader's by more than this is still catching up.
 const LAG_MAX: u64 = 5;
 
-pub(super) fn holds(expected: &Condition, lab: &Lab) -> CheckResult {
+pub(super) fn check_service_health(expected: &Condition, lab: &Lab) -> CheckResult {
     expected.applications.map_or(Ok(()), |expected| check_applications(expected, lab))?;
     expected
         .healthy

@@ -1,5 +1,6 @@
-//! Plays the stops of a story. The scripts alone determine the cluster's state at a stop, so the
-//! web UI replays them to go back or to undo faults that the reader injected.
+//! Plays the steps of a story, which are called stops. The scripts fully determine the cluster's
+//! state at a stop, so the web UI replays them to rewind or to undo faults that the reader
+//! injected.
 
 use super::ScriptPlayer;
 use super::check::Terminal;
@@ -11,13 +12,14 @@ const POLL_INTERVAL_MS: u32 = 20;
 /// The minimum wall-clock duration of a `run` instruction in a scenario.
 const SCENARIO_RUN_MS: f64 = 1_500.0;
 
-/// The playback speed of a `run` of this length in a scenario, in virtual seconds per real second.
-/// `until` plays in real time, so a script follows it with a short `run` to show a brief state.
-pub fn scenario_rate(millis: u32) -> f64 {
+/// The playback speed, in virtual seconds per real second, of a scenario's `run` instruction that
+/// lasts `millis`. Short runs are slowed down, whereas `until` plays in real time, so a script adds
+/// a short `run` after `until` to show a transient state.
+pub fn scenario_playback_speed(millis: u32) -> f64 {
     (f64::from(millis) / SCENARIO_RUN_MS).min(1.0)
 }
 
-/// Starts a new cluster and advances it to the start of the last stop in `steps`.
+/// Starts a new cluster and advances it to the start of the last story step in `steps`.
 ///
 /// # Errors
 /// Returns an error message if a script fails.
@@ -37,7 +39,7 @@ pub async fn prepare(terminal: &impl Terminal, steps: &[Step]) -> Result<ScriptP
     Ok(player)
 }
 
-/// Plays the script of a stop.
+/// Plays the script of one story step.
 ///
 /// # Errors
 /// Returns an error message if the script fails.
@@ -49,19 +51,19 @@ pub async fn play(
     player.play_without_waiting(terminal, task.stop.as_ref().map_or(&[], |stop| &stop.script)).await
 }
 
-/// Plays the last stop in `steps`, and checks its `expect` condition.
+/// Plays the last story step in `steps`, and checks its `expect` condition.
 ///
 /// # Errors
-/// Returns an error message if the stop does not end as its author expects.
+/// Returns an error message if the `expect` condition does not hold at the end of the step.
 pub async fn check(terminal: &impl Terminal, steps: &[Step]) -> Result<(), String> {
     let Some(step) = steps.last().filter(|step| step.task.stop.is_some()) else { return Ok(()) };
     play_and_check(terminal, &mut prepare(terminal, steps).await?, &step.task).await
 }
 
-/// Plays the script of a stop, and checks its `expect` condition.
+/// Plays the script of one story step, and checks its `expect` condition.
 ///
 /// # Errors
-/// Returns an error message if the stop does not end as its author expects.
+/// Returns an error message if the `expect` condition does not hold at the end of the step.
 pub async fn play_and_check(
     terminal: &impl Terminal,
     player: &mut ScriptPlayer,
@@ -69,7 +71,7 @@ pub async fn play_and_check(
 ) -> Result<(), String> {
     let Some(stop) = &task.stop else { return Ok(()) };
     play(terminal, player, task).await?;
-    let latest = terminal.runs().pop();
+    let latest = terminal.executed_commands().pop();
     let latest = latest.as_ref().map(|run| run as &dyn ExecutedCommand);
     match player.holds(terminal, &stop.expected, latest.as_slice()).await? {
         true => Ok(()),

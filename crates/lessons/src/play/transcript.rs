@@ -13,7 +13,7 @@ use coracle_lab::CONNECTION_REFUSED;
 use coracle_lab::protocol::{Body, Method, Nanos, NodeNumber};
 use coracle_lab::queries::activity::KeyRange;
 
-/// The maximum number of calls and of watchers. Earlier ones are dropped.
+/// The maximum number of calls, and of watchers, in a transcript. The oldest are evicted first.
 const CALLS_MAX: usize = 100;
 /// The maximum number of events stored per watcher. Later events are only counted.
 const EVENTS_MAX: usize = 200;
@@ -50,7 +50,7 @@ pub(super) struct Call {
     pub(super) revision: i64,
 }
 
-/// A watch. It keeps its identity when its command reconnects.
+/// A watch opened by the command. The same `Watcher` is reused when the command reconnects.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Watcher {
     /// The number of the watch's call, and its watch ID on that stream once the node has created
@@ -86,7 +86,7 @@ fn revision(header: Option<&ResponseHeader>) -> i64 {
     header.map_or(0, |header| header.revision)
 }
 
-pub(super) fn range(key: &[u8], end: &[u8]) -> KeyRange {
+pub(super) fn key_range(key: &[u8], end: &[u8]) -> KeyRange {
     KeyRange { key: key.to_vec(), end: end.to_vec() }
 }
 
@@ -94,7 +94,7 @@ fn no_response_error() -> (u32, String) {
     (UNKNOWN_OUTCOME_CODES[0], "no answer".to_owned())
 }
 
-fn push<T>(list: &mut Vec<T>, element: T) {
+fn push_bounded<T>(list: &mut Vec<T>, element: T) {
     if list.len() == CALLS_MAX {
         list.remove(0);
     }
@@ -106,19 +106,19 @@ impl Transcript {
     pub fn push(&mut self, node: NodeNumber, at: Nanos, body: &Body) {
         match body {
             Body::Rpc { call, method, data } | Body::RpcBy { call, method, data, .. } => {
-                push(&mut self.calls, Call::new(*call, node, *method, at, data));
+                push_bounded(&mut self.calls, Call::new(*call, node, *method, at, data));
                 self.on_request(*call, data);
             }
             Body::RpcRequest { call, data } => self.on_request(*call, data),
             Body::RpcReply { call, data } => self.on_response(*call, at, data),
-            Body::RpcEnd { call, error: Some(error) } => self.fail(*call, error.clone()),
-            Body::RpcCancel { call } => self.fail(*call, no_response_error()),
+            Body::RpcEnd { call, error: Some(error) } => self.fail_call(*call, error.clone()),
+            Body::RpcCancel { call } => self.fail_call(*call, no_response_error()),
             _ => {}
         }
     }
 
-    /// Records the command's exit. If it failed, its calls without a response are marked as failed
-    /// too, because the calls to a crashed node end without a packet.
+    /// Records the command's exit. If it failed, its pending calls are marked as failed too,
+    /// because a crashed node sends no error packet for them.
     pub fn record_exit(&mut self, code: i32) {
         for call in self.calls.iter_mut().filter(|call| code != 0 && call.responded_at.is_none()) {
             call.error.get_or_insert_with(no_response_error);
@@ -132,29 +132,29 @@ impl Transcript {
             .any(|call| !call.is_stream() && call.responded_at.is_none() && call.is_ok())
     }
 
-    fn call(&mut self, number: u64) -> Option<&mut Call> {
+    fn call_mut(&mut self, number: u64) -> Option<&mut Call> {
         self.calls.iter_mut().rfind(|call| call.number == number)
     }
 
-    fn fail(&mut self, number: u64, error: (u32, String)) {
-        if let Some(call) = self.call(number).filter(|call| call.responded_at.is_none()) {
+    fn fail_call(&mut self, number: u64, error: (u32, String)) {
+        if let Some(call) = self.call_mut(number).filter(|call| call.responded_at.is_none()) {
             call.error.get_or_insert(error);
         }
     }
 
     fn on_request(&mut self, number: u64, data: &[u8]) {
-        let Some(call) = self.call(number).filter(|call| call.method == Method::Watch) else {
+        let Some(call) = self.call_mut(number).filter(|call| call.method == Method::Watch) else {
             return;
         };
         let (node, request) = (call.node, decode::<WatchRequest>(data).request_union);
         let Some(RequestUnion::CreateRequest(create)) = request else { return };
-        let (range, ids) = (range(&create.key, &create.range_end), (number, None));
+        let (range, ids) = (key_range(&create.key, &create.range_end), (number, None));
         let is_former = |it: &&mut Watcher| it.range == range && it.ids.0 != number;
         match self.watchers.iter_mut().filter(|it| !it.is_compacted).find(is_former) {
             Some(former) => former.ids = ids,
             None => {
                 let requested_revision = create.start_revision;
-                push(
+                push_bounded(
                     &mut self.watchers,
                     Watcher { ids, node, range, requested_revision, ..Watcher::default() },
                 );
@@ -163,7 +163,7 @@ impl Transcript {
     }
 
     fn on_response(&mut self, number: u64, at: Nanos, data: &[u8]) {
-        let Some(call) = self.call(number) else { return };
+        let Some(call) = self.call_mut(number) else { return };
         let (id, ttl) = match call.method {
             Method::LeaseGrant => {
                 let LeaseGrantResponse { id, ttl, .. } = decode(data);
@@ -178,7 +178,7 @@ impl Transcript {
         };
         // etcd reports a missing lease with a normal response rather than an error.
         if ttl < 0 {
-            return self.fail(number, (NOT_FOUND, "there is no such lease".to_owned()));
+            return self.fail_call(number, (NOT_FOUND, "there is no such lease".to_owned()));
         }
         call.record_response(at, data);
         let method = call.method;

@@ -9,7 +9,7 @@ use crate::script::NODE_PLACEHOLDERS;
 
 /// The number of variants of an incident. Seeds run from 1 to this number, so that an author can
 /// check them all.
-pub const VARIANTS: u64 = 50;
+pub const VARIANT_COUNT: u64 = 50;
 /// The size of `{filler}`.
 const FILLER_BYTES: usize = 4_000;
 

@@ -13,11 +13,11 @@ use coracle_core::api::etcdserverpb::response_op::Response as Outcome;
 use coracle_lab::protocol::Method;
 
 use super::mismatch::{CheckResult, Mismatch, abbreviate, first_match, pluralize, require};
-use super::transcript::{Call, range};
+use super::transcript::{Call, key_range};
 use crate::condition::{Guard, Txn, Write, matches, matches_any};
 
 /// A version higher than that of any key in a lesson.
-const LATER_VERSION: i64 = 1_000;
+const HIGH_VERSION: i64 = 1_000;
 
 pub(super) fn check_write(expected: &Write, call: &Call) -> CheckResult {
     first_match(call.puts(call.succeeded).map(|put| {
@@ -35,7 +35,7 @@ pub(super) fn check_write(expected: &Write, call: &Call) -> CheckResult {
 pub(super) fn check_delete(patterns: &[String], call: &Call) -> CheckResult {
     first_match(call.operations().filter_map(|operation| {
         let (Operation::RequestDeleteRange(del), outcome) = operation else { return None };
-        let range = range(&del.key, &del.range_end);
+        let range = key_range(&del.key, &del.range_end);
         let is_covered = |pattern: &String| {
             matches(pattern, &del.key) || range.contains(pattern.replace('*', "0").as_bytes())
         };
@@ -99,7 +99,8 @@ fn check_guard(call: &Call, success: bool, key: &str, guard: Guard) -> CheckResu
     let is_on_key = |compare: &&Compare| compare.key == key.as_bytes();
     let compares = &call.request.compare;
     require(compares.iter().any(|it| is_on_key(&it)), || format!("It has no condition on {key}."))?;
-    // Whether the branch can be taken, if the other keys are as the transaction expects them.
+    // Whether the branch can be taken with the key in `state`, assuming that the comparisons on
+    // other keys allow it.
     let may_write = |state: Option<KeyState>| match success {
         true => compares.iter().filter(is_on_key).all(|it| eval_compare(it, state) != Some(false)),
         false => compares.iter().any(|it| !is_on_key(&it) || eval_compare(it, state) != Some(true)),
@@ -110,7 +111,7 @@ fn check_guard(call: &Call, success: bool, key: &str, guard: Guard) -> CheckResu
         Some(KeyState { create_revision: Some(at), mod_revision: at, version: 1, value: None })
     };
     let with = |value| {
-        Some(KeyState { create_revision: None, mod_revision: next, version: LATER_VERSION, value })
+        Some(KeyState { create_revision: None, mod_revision: next, version: HIGH_VERSION, value })
     };
     match guard {
         Guard::Absent => {

@@ -12,17 +12,17 @@ pub struct Question {
     /// One line for the index and for link previews.
     pub answer: Vec<Text>,
     pub topic: Topic,
-    /// Other words for the same question, which the index's filter also searches.
+    /// Search keywords and synonyms, which the index page's filter also matches.
     pub keywords: String,
     /// The ID of the lesson that covers the question. `related` has the IDs of related questions.
     pub lesson: String,
     pub related: Vec<String>,
     /// The first paragraph, which answers the question.
-    pub lead: Vec<Text>,
-    /// A lesson whose steps are all stops.
+    pub lead_paragraph: Vec<Text>,
+    /// The animated demonstration: a lesson that consists only of story steps.
     pub story: Lesson,
     /// The index of the step that the still image shows.
-    pub decisive_index: usize,
+    pub still_step_index: usize,
     /// The one-line caption of the still image.
     pub caption: Vec<Text>,
     pub sections: Vec<Section>,
@@ -36,8 +36,8 @@ pub struct Section {
 }
 
 impl Question {
-    pub fn decisive_step(&self) -> &Step {
-        &self.story.steps[self.decisive_index]
+    pub fn still_step(&self) -> &Step {
+        &self.story.steps[self.still_step_index]
     }
 }
 

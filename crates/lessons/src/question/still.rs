@@ -1,15 +1,15 @@
-//! The state of the cluster at a question's decisive step, from which the build draws the page's
-//! still image.
+//! The cluster state at one story step, from which the build draws a question's still image.
 //!
 //! A test captures the state from real nodes into `www/questions/stills`, so that the build need
-//! not run a cluster. Only the same commit reads these files, so their format is unversioned.
+//! not run a cluster. The files are only read by code from the same commit, so their format is
+//! unversioned.
 
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Still {
     pub nodes: Vec<Node>,
-    /// The pairs of nodes whose link is cut in at least one direction, lower number first.
+    /// The pairs of nodes that are partitioned in at least one direction, lower number first.
     pub cuts: Vec<[u8; 2]>,
     pub messages: Vec<Message>,
     /// The log index of the first element of each [`Node::entries`].
@@ -18,7 +18,7 @@ pub struct Still {
     pub set_up: u64,
     /// The highest index that any node has committed.
     pub committed: u64,
-    /// The key-value store, shown instead of the logs if the step has a picture of the store.
+    /// The key-value store, shown instead of the logs if the step visualises the store.
     pub store: Option<Store>,
     pub calls: Vec<Call>,
 }

@@ -2,9 +2,9 @@
 
 use yaml_serde::Value;
 
-use super::options::{list, text};
-use super::task::{inline_text, step_name};
-use super::{json, script};
+use super::options::{into_list, parse_string};
+use super::task::{parse_inline_text, parse_step_id};
+use super::{json, parse_script};
 use crate::lesson::{Challenge, Move};
 use crate::script::Instruction;
 
@@ -13,7 +13,7 @@ const EXAMPLE: &str = "{turn_ms: 3000, moves: {crash: {say: Crash node, for: [1,
 const MOVES_MAX: usize = 60;
 /// Size limits for a move's `do` script, and for each `for` value substituted into it.
 const SCRIPT_BYTES_MAX: usize = 4_096;
-const WORD_BYTES_MAX: usize = 100;
+const FOR_VALUE_BYTES_MAX: usize = 100;
 const TURN_MS_MAX: u64 = 60_000;
 
 pub(super) fn read(value: Value) -> Result<Challenge, String> {
@@ -24,16 +24,17 @@ pub(super) fn read(value: Value) -> Result<Challenge, String> {
     };
     let mut moves = Vec::new();
     for (name, group) in groups {
-        let name = step_name(name)?;
+        let name = parse_step_id(name)?;
         moves.extend(
-            expand(&name, group).map_err(|expected| format!("for the move {name}: {expected}"))?,
+            expand_move_group(&name, group)
+                .map_err(|expected| format!("for the move {name}: {expected}"))?,
         );
         if moves.len() > MOVES_MAX {
             break;
         }
     }
-    let rule_off = parts.remove("rule_off").map(script).transpose()?.unwrap_or_default();
-    let rule_on = parts.remove("rule_on").map(inline_text).transpose()?.unwrap_or_default();
+    let rule_off = parts.remove("rule_off").map(parse_script).transpose()?.unwrap_or_default();
+    let rule_on = parts.remove("rule_on").map(parse_inline_text).transpose()?.unwrap_or_default();
     match () {
         () if !(1..=MOVES_MAX).contains(&moves.len()) => Err(format!("1 to {MOVES_MAX} moves")),
         () if !parts.is_empty() || rule_off.is_empty() != rule_on.is_empty() => Err(EXAMPLE.into()),
@@ -43,11 +44,11 @@ pub(super) fn read(value: Value) -> Result<Challenge, String> {
 
 /// Creates one move for each choice in `for`, substituting its values for `$1` and `$2` in the
 /// script.
-fn expand(name: &str, group: Value) -> Result<Vec<Move>, String> {
+fn expand_move_group(name: &str, group: Value) -> Result<Vec<Move>, String> {
     let Value::Mapping(mut parts) = group else { return Err(EXAMPLE.into()) };
-    let say = text(parts.remove("say").ok_or(EXAMPLE)?)?;
-    let choices = parts.remove("for").map_or(vec![Value::Sequence(Vec::new())], list);
-    let lines = parts.remove("do").map(list).unwrap_or_default();
+    let say = parse_string(parts.remove("say").ok_or(EXAMPLE)?)?;
+    let choices = parts.remove("for").map_or(vec![Value::Sequence(Vec::new())], into_list);
+    let lines = parts.remove("do").map(into_list).unwrap_or_default();
     let template = serde_json::to_string(&lines).map_err(|_| EXAMPLE)?;
     if !parts.is_empty() || choices.len() > MOVES_MAX {
         return Err(EXAMPLE.into());
@@ -57,28 +58,34 @@ fn expand(name: &str, group: Value) -> Result<Vec<Move>, String> {
     }
     let one = |choice: Value| {
         let (mut filled, mut words) = (template.clone(), vec![name.to_owned()]);
-        for value in list(choice).into_iter().take(2) {
-            let (placeholder, word) = (format!("${}", words.len()), step_name(value.clone())?);
-            if word.len() > WORD_BYTES_MAX {
+        for value in into_list(choice).into_iter().take(2) {
+            let (placeholder, word) = (format!("${}", words.len()), parse_step_id(value.clone())?);
+            if word.len() > FOR_VALUE_BYTES_MAX {
                 return Err(format!(
-                    "a shorter word in `for`, of at most {WORD_BYTES_MAX} characters"
+                    "a shorter word in `for`, of at most {FOR_VALUE_BYTES_MAX} characters"
                 ));
             }
             filled =
                 filled.replace(&json(&placeholder), &json(&value)).replace(&placeholder, &word);
             words.push(word);
         }
-        let script = script(yaml_serde::from_str(&filled).map_err(|it| it.to_string())?)?;
+        let script = parse_script(yaml_serde::from_str(&filled).map_err(|it| it.to_string())?)?;
         Ok(Move { name: words.join("-"), say: say.clone(), choice: words[1..].join("–"), script })
     };
     choices.into_iter().map(one).collect()
 }
 
 /// Parses a script whose lines are names of moves.
-pub(super) fn move_script(challenge: &Challenge, value: Value) -> Result<Vec<Instruction>, String> {
+pub(super) fn parse_move_script(
+    challenge: &Challenge,
+    value: Value,
+) -> Result<Vec<Instruction>, String> {
     let known: Vec<&str> = challenge.moves.iter().map(|it| it.name.as_str()).collect();
-    match list(value.clone()).iter().all(|it| it.as_str().is_some_and(|it| known.contains(&it))) {
-        true => script(value),
+    match into_list(value.clone())
+        .iter()
+        .all(|it| it.as_str().is_some_and(|it| known.contains(&it)))
+    {
+        true => parse_script(value),
         false => Err(format!("a list of these moves: {}", known.join(", "))),
     }
 }

@@ -3,7 +3,7 @@
 use yaml_serde::value::{Tag, TaggedValue};
 use yaml_serde::{Mapping, Value};
 
-use super::options::{as_json, deserialize, list, text};
+use super::options::{as_json, deserialize, into_list, parse_string};
 use super::text::{is_node, valid_node_names};
 use crate::condition::Condition;
 
@@ -12,14 +12,14 @@ const NODE_FIELDS: [&str; 7] =
     ["node", "leader", "down", "stopped", "cut", "follows", "uncommitted"];
 const LEADER_KEYWORDS: [&str; 4] = ["any", "none", "new", "changed"];
 
-pub(super) fn condition(value: Value) -> Result<Condition, String> {
-    let condition = deserialize(expand(value)?)?;
-    check(&condition)?;
+pub(super) fn parse_condition(value: Value) -> Result<Condition, String> {
+    let condition = deserialize(expand_shorthands(value)?)?;
+    validate_modifiers(&condition)?;
     Ok(condition)
 }
 
 /// Rejects modifiers such as `fails` or `stdout` in a condition that does not select a command.
-fn check(condition: &Condition) -> Result<(), String> {
+fn validate_modifiers(condition: &Condition) -> Result<(), String> {
     let Condition { node, stdout, lines, prints, error, took_ms, .. } = condition;
     let is_about_text = stdout.is_some() || lines.is_some() || !prints.is_empty();
     let is_about_call = error.is_some() || took_ms.is_some();
@@ -33,10 +33,10 @@ fn check(condition: &Condition) -> Result<(), String> {
             "`read`, `write` or another request together with node, fails, error and runs".into()
         );
     }
-    condition.subconditions().try_for_each(check)
+    condition.subconditions().try_for_each(validate_modifiers)
 }
 
-fn expand(value: Value) -> Result<Value, String> {
+fn expand_shorthands(value: Value) -> Result<Value, String> {
     let Value::Mapping(mut parts) = value else { return Err(EXAMPLE.to_owned()) };
     if parts.is_empty() {
         return Err("a condition as well as `say`, for example {say: …, leader: new}".to_owned());
@@ -44,14 +44,16 @@ fn expand(value: Value) -> Result<Value, String> {
     for (name, part) in &mut parts {
         let value = std::mem::take(part);
         *part = match name.as_str().unwrap_or_default() {
-            "any" | "all" => list(value).into_iter().map(expand).collect::<Result<_, _>>()?,
-            "not" => expand(value)?,
-            "during" => Value::Sequence(list(value)),
+            "any" | "all" => {
+                into_list(value).into_iter().map(expand_shorthands).collect::<Result<_, _>>()?
+            }
+            "not" => expand_shorthands(value)?,
+            "during" => Value::Sequence(into_list(value)),
             "prints" | "delete" => string_list(value)?,
             "took_ms" | "delay_ms" | "revision" => expand_bounds(value),
             "holds" => Value::String(holds_to_json(&value)?),
             "read" | "write" | "txn" | "watch" => expand_request(value)?,
-            name if NODE_FIELDS.contains(&name) => node(name, value)?,
+            name if NODE_FIELDS.contains(&name) => parse_node_name(name, value)?,
             _ => value,
         };
     }
@@ -91,7 +93,7 @@ fn expand_per_key(
     keys.collect::<Result<_, _>>().map(Value::Mapping)
 }
 
-/// A number in place of a guard is a fencing token.
+/// Expands the shorthand for a transaction guard: a bare number means a fencing token.
 fn expand_token(value: Value) -> Value {
     match value {
         Value::Number(_) => Value::Tagged(TaggedValue { tag: Tag::new("token"), value }.into()),
@@ -100,7 +102,7 @@ fn expand_token(value: Value) -> Value {
 }
 
 fn string_list(value: Value) -> Result<Value, String> {
-    list(value).into_iter().map(text).collect()
+    into_list(value).into_iter().map(parse_string).collect()
 }
 
 fn expand_bounds(value: Value) -> Value {
@@ -112,8 +114,8 @@ fn expand_bounds(value: Value) -> Value {
     }
 }
 
-fn node(part: &str, value: Value) -> Result<Value, String> {
-    let name = text(value)?;
+fn parse_node_name(part: &str, value: Value) -> Result<Value, String> {
+    let name = parse_string(value)?;
     match is_node(&name) || part == "leader" && LEADER_KEYWORDS.contains(&name.as_str()) {
         true => Ok(Value::String(name)),
         false => Err(format!("for {part} one of {}", valid_node_names())),

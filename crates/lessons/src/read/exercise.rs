@@ -40,7 +40,10 @@ pub(super) fn read(value: Value) -> Result<Exercise, String> {
 }
 
 /// Sets the exercise's starter code from the step's `js start` blocks.
-pub(super) fn add_code(exercise: Option<&mut Exercise>, blocks: &[String]) -> Result<(), String> {
+pub(super) fn set_starter_code(
+    exercise: Option<&mut Exercise>,
+    blocks: &[String],
+) -> Result<(), String> {
     match (exercise, blocks) {
         (None, []) => Ok(()),
         (None, _) => Err(format!("a block `js start` needs the option `exercise: {EXAMPLE}`")),

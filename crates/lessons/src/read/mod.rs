@@ -30,7 +30,7 @@ use yaml_serde::Value;
 
 use self::options::Options;
 pub use self::question::question;
-pub use self::script::script;
+pub use self::script::parse_script;
 use self::text::{Block, LocatedBlock};
 use crate::lesson::{Entry, Lesson, Step, Text};
 use crate::sketch::Sketch;
@@ -48,18 +48,18 @@ const MISSING_STEP_ID: &str =
 pub struct Problem {
     /// The line number, counted from 1.
     pub line: usize,
-    pub text: String,
+    pub message: String,
 }
 
 impl fmt::Display for Problem {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "{}: {}", self.line, self.text)
+        write!(out, "{}: {}", self.line, self.message)
     }
 }
 
 impl Problem {
     fn new(line: usize, text: impl Into<String>) -> Problem {
-        Problem { line, text: text.into() }
+        Problem { line, message: text.into() }
     }
 }
 
@@ -73,7 +73,7 @@ pub fn read(markdown: &str) -> Result<Lesson, Vec<Problem>> {
         return Err(vec![Problem::new(1, text)]);
     }
     let mut parser = LessonParser::default();
-    for LocatedBlock { line, block } in text::blocks(markdown, &mut parser.problems) {
+    for LocatedBlock { line, block } in text::parse_blocks(markdown, &mut parser.problems) {
         parser.push_block(line, block);
     }
     parser.finish()
@@ -122,7 +122,7 @@ impl LessonParser {
             Ok(options) => options,
             Err(problem) => return self.problems.push(problem),
         };
-        let mut text = |name| options.take(name, options::text, &mut self.problems);
+        let mut text = |name| options.take(name, options::parse_string, &mut self.problems);
         self.lesson.title = text("title").unwrap_or_default();
         self.lesson.about = text("about").unwrap_or_default();
         let minutes = |value: Value| match value.as_u64() {
@@ -131,11 +131,12 @@ impl LessonParser {
         };
         let minutes = options.take("minutes", minutes, &mut self.problems);
         self.lesson.minutes = minutes.unwrap_or_default();
-        let part = options.take_optional("part", options::text, &mut self.problems);
+        let part = options.take_optional("part", options::parse_string, &mut self.problems);
         self.lesson.part = part.unwrap_or_default();
-        let takeaways = options.take_optional("takeaways", task::inline_texts, &mut self.problems);
+        let takeaways =
+            options.take_optional("takeaways", task::parse_inline_texts, &mut self.problems);
         self.lesson.takeaways = takeaways.unwrap_or_default();
-        let sketches = options.take_optional("sketches", sketches, &mut self.problems);
+        let sketches = options.take_optional("sketches", parse_sketches, &mut self.problems);
         self.lesson.sketches = sketches.unwrap_or_default();
         options
             .reject_unknown("title, minutes, about, part, takeaways, sketches", &mut self.problems);
@@ -172,7 +173,7 @@ impl LessonParser {
             stop.is_first |= earlier.last().is_none_or(|before| before.task.stop.is_none());
         }
         let codes = std::mem::take(&mut self.starter_code);
-        if let Err(text) = exercise::add_code(step.task.exercise.as_mut(), &codes) {
+        if let Err(text) = exercise::set_starter_code(step.task.exercise.as_mut(), &codes) {
             self.problems.push(Problem::new(line, text));
         }
         let is_reading_step = !step.task.is_solvable();
@@ -207,8 +208,8 @@ impl LessonParser {
     }
 }
 
-fn sketches(value: Value) -> Result<Vec<Sketch>, String> {
-    options::deserialize(Value::Sequence(options::list(value)))
+fn parse_sketches(value: Value) -> Result<Vec<Sketch>, String> {
+    options::deserialize(Value::Sequence(options::into_list(value)))
         .map_err(|error| format!("a list such as [timer, majority, terms]; {error}"))
 }
 
@@ -219,7 +220,7 @@ fn slugify(title: &str) -> String {
 }
 
 /// Serializes the lesson index as JSON, in the given order. Each lesson is given with its ID.
-pub fn index(lessons: &[(String, Lesson)]) -> String {
+pub fn index_to_json(lessons: &[(String, Lesson)]) -> String {
     let entries: Vec<Entry> = lessons.iter().map(|(id, it)| Entry::new(id, it)).collect();
     json(&entries)
 }

@@ -9,7 +9,7 @@ use super::Problem;
 const QUOTING_HINT: &str = "quote a string if it contains `: ` or ` #`, or starts with one of `` ` \
                       `` `{` `[` `*` `&` `%` `@` `-`";
 
-/// The options that were not read yet.
+/// The options of a YAML block that have not been consumed yet.
 pub(super) struct Options {
     /// The line of each option.
     lines: Vec<(String, usize)>,
@@ -62,7 +62,7 @@ impl Options {
         self.take_optional(name, read, problems)
     }
 
-    /// Removes and returns an optional option.
+    /// Removes and returns an option that may be absent.
     pub(super) fn take_optional<T>(
         &mut self,
         name: &str,
@@ -85,7 +85,7 @@ impl Options {
 }
 
 /// Converts a YAML string or number to a string.
-pub(super) fn text(value: Value) -> Result<String, String> {
+pub(super) fn parse_string(value: Value) -> Result<String, String> {
     match value {
         Value::String(text) if !text.trim().is_empty() => Ok(text),
         Value::Number(number) => Ok(number.to_string()),
@@ -99,8 +99,8 @@ pub(super) fn as_json(value: &Value) -> Result<String, String> {
     serde_json::to_string(value).map_err(|_| "a word before each `:`".to_owned())
 }
 
-/// The elements of a list; any other value is a list of one.
-pub(super) fn list(value: Value) -> Vec<Value> {
+/// Returns the elements of a YAML list. Any other value is wrapped in a single-element list.
+pub(super) fn into_list(value: Value) -> Vec<Value> {
     match value {
         Value::Sequence(values) => values,
         one => vec![one],

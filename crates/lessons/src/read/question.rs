@@ -1,5 +1,5 @@
-//! Converts Markdown to a [`Question`]. Its body has the format of a lesson: the steps with `play`
-//! form the story, and the others the explanation.
+//! Parses Markdown into a [`Question`]. The body has the format of a lesson: steps with `play` form
+//! the story, and the remaining steps form the explanation.
 
 use yaml_serde::Value;
 
@@ -18,7 +18,7 @@ const KNOWN_OPTIONS: &str = "title, answer, topic, keywords, lesson, related, st
 pub fn question(markdown: &str) -> Result<Question, Vec<Problem>> {
     let mut reader = LessonParser { has_front_matter: true, ..LessonParser::default() };
     let mut front_matter = String::new();
-    for LocatedBlock { line, block } in text::blocks(markdown, &mut reader.problems) {
+    for LocatedBlock { line, block } in text::parse_blocks(markdown, &mut reader.problems) {
         match block {
             Block::FrontMatter(yaml) => front_matter = yaml,
             block => reader.push_block(line, block),
@@ -30,23 +30,27 @@ pub fn question(markdown: &str) -> Result<Question, Vec<Problem>> {
     if body.intro.is_empty() {
         problems.push(Problem::new(1, "answer the question in a paragraph before the first step"));
     }
-    assemble(options, body, &mut problems).filter(|_| problems.is_empty()).ok_or(problems)
+    build_question(options, body, &mut problems).filter(|_| problems.is_empty()).ok_or(problems)
 }
 
-fn assemble(mut options: Options, body: Lesson, problems: &mut Vec<Problem>) -> Option<Question> {
+fn build_question(
+    mut options: Options,
+    body: Lesson,
+    problems: &mut Vec<Problem>,
+) -> Option<Question> {
     let (steps, sections): (Vec<Step>, Vec<Step>) =
         body.steps.into_iter().partition(|step| step.task.stop.is_some());
-    let line = |value: Value| text::inline(&options::text(value)?);
+    let line = |value: Value| text::parse_inline(&options::parse_string(value)?);
     let position = |value: Value| {
-        let name = options::text(value)?;
+        let name = options::parse_string(value)?;
         let found = steps.iter().position(|step| step.id == name);
         found.ok_or_else(|| "the name of a step with `play`".to_owned())
     };
-    let title = options.take("title", options::text, problems);
+    let title = options.take("title", options::parse_string, problems);
     let answer = options.take("answer", line, problems);
     let topic = options.take("topic", options::deserialize, problems);
-    let keywords = options.take("keywords", options::text, problems);
-    let lesson = options.take("lesson", options::text, problems);
+    let keywords = options.take("keywords", options::parse_string, problems);
+    let lesson = options.take("lesson", options::parse_string, problems);
     let related = options.take("related", options::deserialize, problems);
     let decisive = options.take("still", position, problems);
     let moment = options.take("moment", line, problems);
@@ -60,8 +64,8 @@ fn assemble(mut options: Options, body: Lesson, problems: &mut Vec<Problem>) -> 
         keywords: keywords?,
         lesson: lesson?,
         related: related?,
-        lead: body.intro,
-        decisive_index: decisive?,
+        lead_paragraph: body.intro,
+        still_step_index: decisive?,
         caption: moment?,
         sections: sections.into_iter().map(section).collect(),
     })

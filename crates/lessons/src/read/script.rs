@@ -1,16 +1,16 @@
-//! Parses scripts.
+//! Parses a lesson's YAML scripts into instructions.
 
 use yaml_serde::{Mapping, Value};
 
-use super::condition::condition;
-use super::options::{as_json, list, text};
+use super::condition::parse_condition;
+use super::options::{as_json, into_list, parse_string};
 use super::text::{is_client, is_node, terminate_txn_input, valid_node_names};
 use crate::script::{Command, Instruction, NODE_PLACEHOLDERS};
 
-/// The maximum time that one instruction can advance.
+/// The maximum virtual time by which one `run` instruction can advance the cluster.
 const RUN_MS_MAX: u64 = 600_000;
 /// How many times one instruction can repeat a command.
-const TIMES_MAX: usize = 200;
+const REPEAT_COUNT_MAX: usize = 200;
 const EXAMPLE: &str = "a list of commands, such as `put /a 1`, and of actions, such as \
                        {crash: leader}, {exec: get /a, node: follower}, {stop: watch}, {run: 1000} \
                        or {until: {leader: new}}";
@@ -59,20 +59,20 @@ const CLIENT_PROGRAMS: [&str; 9] =
 ///
 /// # Errors
 /// Returns a description of what was expected at the point of the error.
-pub fn script(value: Value) -> Result<Vec<Instruction>, String> {
+pub fn parse_script(value: Value) -> Result<Vec<Instruction>, String> {
     let mut script = Vec::new();
-    for mut line in list(value) {
+    for mut line in into_list(value) {
         let times = line.as_mapping_mut().and_then(|parts| parts.remove("times"));
         let times = times.map_or(Some(1), |times| times.as_u64()).unwrap_or(0) as usize;
-        if !(1..=TIMES_MAX).contains(&times) {
-            return Err(format!("`times: 10`, up to {TIMES_MAX}, together with `exec`"));
+        if !(1..=REPEAT_COUNT_MAX).contains(&times) {
+            return Err(format!("`times: 10`, up to {REPEAT_COUNT_MAX}, together with `exec`"));
         }
-        script.extend(std::iter::repeat_n(instruction(line)?, times));
+        script.extend(std::iter::repeat_n(parse_instruction(line)?, times));
     }
     Ok(script)
 }
 
-fn instruction(value: Value) -> Result<Instruction, String> {
+fn parse_instruction(value: Value) -> Result<Instruction, String> {
     let mut parts = match value {
         Value::String(line) => {
             return Ok(Instruction::Exec(Command { line, ..Command::default() }));
@@ -82,7 +82,7 @@ fn instruction(value: Value) -> Result<Instruction, String> {
         _ => return Err(EXAMPLE.to_owned()),
     };
     if let Some(line) = parts.remove("exec") {
-        return Ok(Instruction::Exec(command(&text(line)?, parts)?));
+        return Ok(Instruction::Exec(parse_command(&parse_string(line)?, parts)?));
     }
     let mut parts = parts.into_iter();
     let (Some((name, value)), None) = (parts.next(), parts.next()) else {
@@ -93,15 +93,15 @@ fn instruction(value: Value) -> Result<Instruction, String> {
             Some(millis @ 1..=RUN_MS_MAX) => Ok(Instruction::Run(millis as u32)),
             _ => Err(format!("{{run: 1000}}, in milliseconds, up to {RUN_MS_MAX}")),
         },
-        "until" => Ok(Instruction::Until(condition(value)?.into())),
-        "stop" => Ok(Instruction::Stop(text(value)?)),
-        name => Ok(Instruction::Act(action(name, value)?)),
+        "until" => Ok(Instruction::Until(parse_condition(value)?.into())),
+        "stop" => Ok(Instruction::Stop(parse_string(value)?)),
+        name => Ok(Instruction::Act(parse_action(name, value)?)),
     }
 }
 
 /// Parses a list of simultaneous actions.
 fn simultaneous_actions(parts: Vec<Value>) -> Result<Instruction, String> {
-    let action = |part: Value| match instruction(part)? {
+    let action = |part: Value| match parse_instruction(part)? {
         Instruction::Act(action) => Ok(action),
         _ => Err("a list in a script has actions only: [{crash: 1}, {crash: 2}]".to_owned()),
     };
@@ -109,9 +109,9 @@ fn simultaneous_actions(parts: Vec<Value>) -> Result<Instruction, String> {
 }
 
 /// Parses the options of a command.
-fn command(line: &str, mut parts: Mapping) -> Result<Command, String> {
-    let node = parts.remove("node").map(node).transpose()?;
-    let input = parts.remove("input").map(text).transpose()?;
+fn parse_command(line: &str, mut parts: Mapping) -> Result<Command, String> {
+    let node = parts.remove("node").map(parse_node_name).transpose()?;
+    let input = parts.remove("input").map(parse_string).transpose()?;
     let mut input: Vec<String> =
         input.iter().flat_map(|it| it.lines()).map(str::to_owned).collect();
     if line.starts_with("txn") {
@@ -123,8 +123,8 @@ fn command(line: &str, mut parts: Mapping) -> Result<Command, String> {
     }
 }
 
-fn node(value: Value) -> Result<String, String> {
-    text(value)
+fn parse_node_name(value: Value) -> Result<String, String> {
+    parse_string(value)
         .ok()
         .filter(|name| is_script_node(name))
         .ok_or_else(|| format!("a node: {}", valid_node_names()))
@@ -135,15 +135,15 @@ fn is_script_node(name: &str) -> bool {
     is_node(name) || NODE_PLACEHOLDERS.contains(&name)
 }
 
-/// Converts an action to JSON that contains the names of nodes.
-fn action(name: &str, value: Value) -> Result<String, String> {
+/// Validates an action and converts it to JSON, leaving node names such as `leader` unresolved.
+fn parse_action(name: &str, value: Value) -> Result<String, String> {
     let Some((_, signature, example)) = ACTIONS.iter().find(|(known, ..)| *known == name) else {
         let names: Vec<&str> = ACTIONS.iter().map(|(name, ..)| *name).collect();
         return Err(format!("{EXAMPLE}; there is no action {name}, only {}", names.join(", ")));
     };
     let wrong =
         || format!("for this action {{{name}: {example}}}; nodes are {}", valid_node_names());
-    let parts = if signature.len() > 1 { list(value) } else { vec![value] };
+    let parts = if signature.len() > 1 { into_list(value) } else { vec![value] };
     if parts.len() != signature.len() {
         return Err(wrong());
     }
@@ -164,7 +164,10 @@ fn action_argument(value: Value, signature: char) -> Option<Value> {
         names.into_iter().map(|name| action_argument(name, 'N')).collect::<Option<Vec<_>>>()
     };
     match signature {
-        'N' => text(value).ok().filter(|it| is_script_node(it) || is_client(it)).map(Value::String),
+        'N' => parse_string(value)
+            .ok()
+            .filter(|it| is_script_node(it) || is_client(it))
+            .map(Value::String),
         'R' => matches!(value.as_str(), Some("log_check" | "sync")).then_some(value),
         'F' => value.as_f64().is_some().then_some(value),
         'B' => value.is_bool().then_some(value),
@@ -209,10 +212,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_example_is_an_action_of_the_laboratory() {
+    fn every_action_example_is_valid_in_the_laboratory() {
         for (name, _, example) in ACTIONS {
             let value: Value = yaml_serde::from_str(example).unwrap();
-            let text = action(name, value).unwrap();
+            let text = parse_action(name, value).unwrap();
             let text = ["leader", "old-leader", "follower", "other-follower", "4", "11"]
                 .iter()
                 .fold(text, |text, node| text.replace(&format!("\"{node}\""), "2"));

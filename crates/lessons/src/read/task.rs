@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use yaml_serde::Value;
 
-use super::condition::condition;
-use super::options::{Options, deserialize, list, text};
-use super::script::script;
-use super::text::inline;
+use super::condition::parse_condition;
+use super::options::{Options, deserialize, into_list, parse_string};
+use super::script::parse_script;
+use super::text::parse_inline;
 use super::{Problem, challenge, exercise, json};
 use crate::condition::Condition;
 use crate::lesson::{Discovery, Goal, PICTURES_MAX, Picture, Prediction, Stop, Task, Text};
@@ -43,48 +43,50 @@ pub(super) fn read(line: usize, code: &str, problems: &mut Vec<Problem>) -> Opti
         yaml.push('\n');
     }
     let mut options = Options::read(line, &yaml).map_err(|error| problems.push(error)).ok()?;
-    let id = options.take("step", step_name, problems);
+    let id = options.take("step", parse_step_id, problems);
     if options.has("exercise") {
         let exercise = options.take("exercise", exercise::read, problems);
-        let hints = options.take_optional("hint", inline_texts, problems).unwrap_or_default();
+        let hints = options.take_optional("hint", parse_inline_texts, problems).unwrap_or_default();
         options.reject_unknown("step, exercise and hint in an exercise", problems);
         return Some((id.unwrap_or_default(), Task { exercise, hints, ..default_task() }));
     }
     if options.has("discover") {
         let task = Task {
-            discovery: options.take("discover", discovery, problems),
-            predict: options.take_optional("predict", prediction, problems),
-            hints: options.take_optional("hint", inline_texts, problems).unwrap_or_default(),
-            // A discovery step hides the web UI's own cluster, so use the cheapest one.
+            discovery: options.take("discover", parse_discovery, problems),
+            predict: options.take_optional("predict", parse_prediction, problems),
+            hints: options.take_optional("hint", parse_inline_texts, problems).unwrap_or_default(),
+            // A discovery step does not display the web UI's cluster, so use a single node, which
+            // is cheapest.
             setup: json(&Setup { nodes: Some(1), ..Setup::default() }),
             ..Task::default()
         };
         options.reject_unknown("step, discover, predict and hint in a discovery step", problems);
         return Some((id.unwrap_or_default(), task));
     }
-    let setup = options.take_optional("setup", setup, problems);
+    let setup = options.take_optional("setup", parse_setup, problems);
     let is_first = setup.is_some() || options.has("do");
     let mut task = Task {
         setup: setup.unwrap_or_else(|| json(&Setup::default())),
-        incident: options.take_optional("incident", incident, problems),
-        scene: options.take_optional("do", setup_script, problems).unwrap_or_default(),
-        show: options.take_optional("show", pictures, problems).unwrap_or_default(),
-        symbols: options.take_optional("symbols", symbols, problems),
-        focus: options.take_optional("focus", focus, problems).unwrap_or_default(),
+        incident: options.take_optional("incident", parse_incident, problems),
+        scene: options.take_optional("do", parse_setup_script, problems).unwrap_or_default(),
+        show: options.take_optional("show", parse_pictures, problems).unwrap_or_default(),
+        symbols: options.take_optional("symbols", parse_symbols, problems),
+        focus: options.take_optional("focus", parse_focus, problems).unwrap_or_default(),
         ..Task::default()
     };
-    // Without any of these options, this is a reading step or a stop of a story.
+    // Without any of these options, the step has no goals: it is a reading step or a story step.
     if GOAL_OPTIONS.iter().any(|name| options.has(name)) {
-        task.predict = options.take_optional("predict", prediction, problems);
-        task.goals = options.take("goal", goals, problems).unwrap_or_default();
-        task.advice = options.take_optional("advice", goals, problems).unwrap_or_default();
-        task.stuck = options.take_optional("stuck", goals, problems).unwrap_or_default();
-        task.wait = options.take_optional("wait", conditions, problems).unwrap_or_default();
-        task.hints = options.take_optional("hint", inline_texts, problems).unwrap_or_default();
+        task.predict = options.take_optional("predict", parse_prediction, problems);
+        task.goals = options.take("goal", parse_goals, problems).unwrap_or_default();
+        task.advice = options.take_optional("advice", parse_goals, problems).unwrap_or_default();
+        task.stuck = options.take_optional("stuck", parse_goals, problems).unwrap_or_default();
+        task.wait = options.take_optional("wait", parse_conditions, problems).unwrap_or_default();
+        task.hints =
+            options.take_optional("hint", parse_inline_texts, problems).unwrap_or_default();
         task.challenge = options.take_optional("challenge", challenge::read, problems);
         let script = |value| match &task.challenge {
-            Some(rules) => challenge::move_script(rules, value),
-            None => script(value),
+            Some(rules) => challenge::parse_move_script(rules, value),
+            None => parse_script(value),
         };
         task.solution = options.take("solution", script, problems).unwrap_or_default();
         task.mistake = options.take("mistake", script, problems).unwrap_or_default();
@@ -94,8 +96,9 @@ pub(super) fn read(line: usize, code: &str, problems: &mut Vec<Problem>) -> Opti
                 "a step with `play` has no goal: split it into two steps",
             ));
         }
-    } else if let Some(script) = options.take_optional("play", script, problems) {
-        let expected = options.take_optional("expect", condition, problems).unwrap_or_default();
+    } else if let Some(script) = options.take_optional("play", parse_script, problems) {
+        let expected =
+            options.take_optional("expect", parse_condition, problems).unwrap_or_default();
         let outputs = options.take_optional("outputs", deserialize, problems);
         task.stop = Some(Stop { is_first, script, expected, outputs });
     }
@@ -108,33 +111,34 @@ pub(super) fn default_task() -> Task {
     Task { setup: json(&Setup::default()), ..Task::default() }
 }
 
-pub(super) fn step_name(value: Value) -> Result<String, String> {
+pub(super) fn parse_step_id(value: Value) -> Result<String, String> {
     let is_name_char =
         |letter: char| letter.is_ascii_lowercase() || letter.is_ascii_digit() || letter == '-';
-    text(value)
+    parse_string(value)
         .ok()
         .filter(|name| name.chars().all(is_name_char))
         .ok_or_else(|| STEP_ID_USAGE.to_owned())
 }
 
-fn discovery(value: Value) -> Result<Discovery, String> {
+fn parse_discovery(value: Value) -> Result<Discovery, String> {
     deserialize(value).map_err(|_| "`timeouts` or `majorities`".to_owned())
 }
 
-fn incident(value: Value) -> Result<BTreeMap<String, Vec<String>>, String> {
+fn parse_incident(value: Value) -> Result<BTreeMap<String, Vec<String>>, String> {
     let usage = || "{}, or details with their choices: {key: [/a, /b]}".to_owned();
     let Value::Mapping(details) = value else { return Err(usage()) };
     let detail = |(name, choices)| {
-        let choices: Vec<String> = list(choices).into_iter().map(text).collect::<Result<_, _>>()?;
-        if choices.is_empty() { Err(usage()) } else { Ok((text(name)?, choices)) }
+        let choices: Vec<String> =
+            into_list(choices).into_iter().map(parse_string).collect::<Result<_, _>>()?;
+        if choices.is_empty() { Err(usage()) } else { Ok((parse_string(name)?, choices)) }
     };
     details.into_iter().map(detail).collect()
 }
 
-fn pictures(value: Value) -> Result<Vec<Picture>, String> {
+fn parse_pictures(value: Value) -> Result<Vec<Picture>, String> {
     let usage = format!("1 to {PICTURES_MAX} different pictures, for example [leases, watchers]");
-    let pictures: Vec<Picture> =
-        deserialize(Value::Sequence(list(value))).map_err(|error| format!("{usage}; {error}"))?;
+    let pictures: Vec<Picture> = deserialize(Value::Sequence(into_list(value)))
+        .map_err(|error| format!("{usage}; {error}"))?;
     let is_repeated = |at: usize| pictures[..at].contains(&pictures[at]);
     match (1..=PICTURES_MAX).contains(&pictures.len()) && !(0..pictures.len()).any(is_repeated) {
         true => Ok(pictures),
@@ -142,19 +146,19 @@ fn pictures(value: Value) -> Result<Vec<Picture>, String> {
     }
 }
 
-fn symbols(value: Value) -> Result<Vec<Symbol>, String> {
+fn parse_symbols(value: Value) -> Result<Vec<Symbol>, String> {
     let usage = "a list such as [you, roles, logs]";
-    deserialize(Value::Sequence(list(value))).map_err(|error| format!("{usage}; {error}"))
+    deserialize(Value::Sequence(into_list(value))).map_err(|error| format!("{usage}; {error}"))
 }
 
-fn focus(value: Value) -> Result<Focus, String> {
+fn parse_focus(value: Value) -> Result<Focus, String> {
     deserialize(value)
         .map_err(|error| format!("{{nodes: [1, 2], part: logs}}, or just one of the two; {error}"))
 }
 
 /// Parses the setup script in `do`, which must not contain commands that run until interrupted.
-fn setup_script(value: Value) -> Result<Vec<Instruction>, String> {
-    let script = script(value)?;
+fn parse_setup_script(value: Value) -> Result<Vec<Instruction>, String> {
+    let script = parse_script(value)?;
     let is_endless = |instruction: &Instruction| match instruction {
         Instruction::Exec(command) => runs_until_interrupted(&command.line),
         instruction => matches!(instruction, Instruction::Stop(_)),
@@ -166,8 +170,8 @@ fn setup_script(value: Value) -> Result<Vec<Instruction>, String> {
 }
 
 /// The settings of a step's cluster, with the names and defaults of `window.coracle.start`. The one
-/// exception is that disks are in memory, so that a lesson does not modify the visitor's own
-/// cluster.
+/// exception is that disks are in memory, so that a lesson does not modify the cluster saved in the
+/// user's browser.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct Setup {
@@ -225,10 +229,10 @@ struct Tuning {
     low_limits: Option<bool>,
 }
 
-fn setup(mut value: Value) -> Result<String, String> {
+fn parse_setup(mut value: Value) -> Result<String, String> {
     // Seeds are passed as strings, because JavaScript numbers are exact only up to 2^53.
     if let Some(seed) = value.get_mut("seed")
-        && let Ok(text) = text(seed.clone())
+        && let Ok(text) = parse_string(seed.clone())
     {
         *seed = Value::String(text);
     }
@@ -242,34 +246,38 @@ fn setup(mut value: Value) -> Result<String, String> {
     }
 }
 
-pub(super) fn inline_text(value: Value) -> Result<Vec<Text>, String> {
-    inline(&text(value)?)
+pub(super) fn parse_inline_text(value: Value) -> Result<Vec<Text>, String> {
+    parse_inline(&parse_string(value)?)
 }
 
-pub(super) fn inline_texts(value: Value) -> Result<Vec<Vec<Text>>, String> {
-    list(value).into_iter().map(inline_text).collect()
+pub(super) fn parse_inline_texts(value: Value) -> Result<Vec<Vec<Text>>, String> {
+    into_list(value).into_iter().map(parse_inline_text).collect()
 }
 
-fn goals(value: Value) -> Result<Vec<Goal>, String> {
+fn parse_goals(value: Value) -> Result<Vec<Goal>, String> {
     let goal = |value: Value| {
         let Value::Mapping(mut parts) = value else { return Err(GOAL_USAGE.to_owned()) };
         let say = parts.remove("say").ok_or_else(|| GOAL_USAGE.to_owned())?;
         let any_order = parts.remove("any_order").map_or(Ok(false), deserialize)?;
-        Ok(Goal { say: inline_text(say)?, when: condition(Value::Mapping(parts))?, any_order })
+        Ok(Goal {
+            say: parse_inline_text(say)?,
+            when: parse_condition(Value::Mapping(parts))?,
+            any_order,
+        })
     };
-    list(value).into_iter().map(goal).collect()
+    into_list(value).into_iter().map(goal).collect()
 }
 
-fn conditions(value: Value) -> Result<Vec<Condition>, String> {
-    list(value).into_iter().map(condition).collect()
+fn parse_conditions(value: Value) -> Result<Vec<Condition>, String> {
+    into_list(value).into_iter().map(parse_condition).collect()
 }
 
-fn prediction(value: Value) -> Result<Prediction, String> {
+fn parse_prediction(value: Value) -> Result<Prediction, String> {
     let Value::Mapping(mut parts) = value else { return Err(PREDICT_USAGE.to_owned()) };
-    let why = parts.remove("why").map(inline_text).transpose()?.unwrap_or_default();
+    let why = parts.remove("why").map(parse_inline_text).transpose()?.unwrap_or_default();
     let mut part = |name| parts.remove(name).ok_or_else(|| PREDICT_USAGE.to_owned());
-    let question = inline_text(part("question")?)?;
-    let choices: Vec<Vec<Text>> = inline_texts(part("choices")?)?;
+    let question = parse_inline_text(part("question")?)?;
+    let choices: Vec<Vec<Text>> = parse_inline_texts(part("choices")?)?;
     let expected = part("right")?.as_u64().unwrap_or(0) as usize;
     if choices.len() < 2 || !(1..=choices.len()).contains(&expected) || !parts.is_empty() {
         return Err(format!("{PREDICT_USAGE}; `right` is the number of a choice, from 1"));

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::condition::Condition;
-use crate::lesson::plain;
+use crate::lesson::plain_text;
 use crate::script::{Command, Instruction};
 
 const LESSON: &str = r#"---
@@ -35,13 +35,13 @@ put /a/b 2
 There are no folders.
 "#;
 
-fn problems(change: impl FnOnce(String) -> String) -> Vec<String> {
+fn errors_after_edit(change: impl FnOnce(String) -> String) -> Vec<String> {
     let problems = read(&change(LESSON.to_owned())).unwrap_err();
     problems.iter().map(ToString::to_string).collect()
 }
 
 #[test]
-fn show_takes_one_to_three_distinct_known_pictures() {
+fn show_option_requires_one_to_three_distinct_known_pictures() {
     let with = |show: &str| {
         let block = format!("#| step: s\n#| show: {show}\n#| goal: {{say: A., up: 3}}\n");
         let block = format!("```coracle\n{block}#| solution: get a\n#| mistake: get b\n```");
@@ -49,14 +49,14 @@ fn show_takes_one_to_three_distinct_known_pictures() {
     };
     assert_eq!(with("[leases, cluster]").unwrap().steps[0].task.show.len(), 2);
     assert_eq!(with("keys").unwrap().steps[0].task.show, [crate::lesson::Picture::Keys]);
-    assert!(with("lease").unwrap_err()[0].text.contains("`leases`, `watchers`"));
+    assert!(with("lease").unwrap_err()[0].message.contains("`leases`, `watchers`"));
     for errors in ["[]", "[keys, keys]", "[keys, leases, queue, storage]"] {
-        assert!(with(errors).unwrap_err()[0].text.contains("1 to 3 different"), "{errors}");
+        assert!(with(errors).unwrap_err()[0].message.contains("1 to 3 different"), "{errors}");
     }
 }
 
 #[test]
-fn a_lesson_becomes_steps_with_tasks() {
+fn lesson_parses_into_steps_with_tasks() {
     let lesson = read(LESSON).unwrap();
     assert_eq!((lesson.title.as_str(), lesson.minutes), ("Flat keys", 5));
     let [step] = &lesson.steps[..] else { panic!("{lesson:?}") };
@@ -98,23 +98,23 @@ fn html_is_shown_as_text() {
 
 #[test]
 fn every_error_has_a_line_number_and_a_suggested_fix() {
-    let errors = problems(|it| it.replace("#| goal:", "#| gaol:"));
+    let errors = errors_after_edit(|it| it.replace("#| goal:", "#| gaol:"));
     assert_eq!(errors.len(), 2, "{errors:?}");
     assert_eq!(errors[0], "17: `goal` is missing");
     assert!(errors[1].starts_with("21: there is no option `gaol`; the options are step,"));
 
-    let errors = problems(|it| it.replace("{crash: follower}", "{crash: mayor}"));
+    let errors = errors_after_edit(|it| it.replace("{crash: follower}", "{crash: mayor}"));
     assert!(errors[0].starts_with("19: `do` takes for this action {crash: leader}"), "{errors:?}");
 
-    let errors = problems(|it| it.replace("stdout:", "prints_out:"));
+    let errors = errors_after_edit(|it| it.replace("stdout:", "prints_out:"));
     assert!(errors[0].contains("unknown field `prints_out`"), "{errors:?}");
     assert!(errors[0].starts_with("21: `goal` takes"), "{errors:?}");
 
-    let errors = problems(|it| it.replace("hint: Look", "hint: `get`: look"));
+    let errors = errors_after_edit(|it| it.replace("hint: Look", "hint: `get`: look"));
     assert!(errors[0].starts_with("23: this is not valid YAML"), "{errors:?}");
     assert!(errors[0].contains("quote a string"), "{errors:?}");
 
-    let errors = problems(|it| it.replace("https://etcd.io", "javascript:alert(1)"));
+    let errors = errors_after_edit(|it| it.replace("https://etcd.io", "javascript:alert(1)"));
     assert_eq!(
         errors,
         [format!(
@@ -128,16 +128,16 @@ fn every_error_has_a_line_number_and_a_suggested_fix() {
 #[test]
 fn missing_parts_of_a_lesson_are_reported() {
     let errors = read("Hello.").unwrap_err();
-    assert!(errors[0].text.starts_with("a lesson begins with `---`"), "{errors:?}");
-    let errors = problems(|it| it.replace("There are no folders.", ""));
+    assert!(errors[0].message.starts_with("a lesson begins with `---`"), "{errors:?}");
+    let errors = errors_after_edit(|it| it.replace("There are no folders.", ""));
     assert_eq!(errors, ["8: after the block, explain what the learner has seen"]);
-    let errors = problems(|it| it.replace("minutes: 5", "minutes: five"));
+    let errors = errors_after_edit(|it| it.replace("minutes: 5", "minutes: five"));
     assert_eq!(errors, ["3: `minutes` takes a number from 1 to 240, for example 10"]);
-    let errors = problems(|it| it + "\n## Flat keys\nText.\n## ?\nText.\n## Empty\n");
+    let errors = errors_after_edit(|it| it + "\n## Flat keys\nText.\n## ?\nText.\n## Empty\n");
     assert!(errors[0].starts_with("30: there is another step flat-keys"), "{errors:?}");
     assert!(errors[1].starts_with("32: this heading gives no name"), "{errors:?}");
     assert!(errors[2].starts_with("34: write the text"), "{errors:?}");
-    let nested = problems(|it| it.replace("An intro", &(">".repeat(5_000) + " An intro")));
+    let nested = errors_after_edit(|it| it.replace("An intro", &(">".repeat(5_000) + " An intro")));
     assert!(nested[0].contains("nested too deeply"), "{nested:?}");
 }
 
@@ -160,19 +160,19 @@ fn an_image_needs_alt_text_and_a_safe_url() {
     }
     for address in ["", "http://a.example/b", "javascript:f", "data:text/html,a", "//a", "/\\a"] {
         let errors = with(&format!("![A log]({address})")).unwrap_err();
-        assert!(errors[0].text.starts_with("the address of an image"), "{address}");
+        assert!(errors[0].message.starts_with("the address of an image"), "{address}");
     }
-    assert!(with("![](a.png)").unwrap_err()[0].text.contains("cannot see"));
+    assert!(with("![](a.png)").unwrap_err()[0].message.contains("cannot see"));
 }
 
 #[test]
-fn an_exercise_needs_its_code_and_faults_that_fit_its_checker() {
+fn exercise_requires_starter_code_and_supported_faults() {
     let step = "## Lock\nWrite it.\n```js start\nlet a;\n```\n```coracle\n#| step: lock\n\
                 #| exercise: {checker: lock, faults: [client_crashes]}\n```\nDone.\n";
     let lesson = read(&format!("{LESSON}{step}")).unwrap();
     assert_eq!(lesson.steps[1].task.exercise.as_ref().unwrap().code, "let a;\n");
     assert_eq!(Entry::new("own", &lesson).steps.len(), 2);
-    let with = |old, new| problems(|lesson| lesson + &step.replace(old, new)).join("\n");
+    let with = |old, new| errors_after_edit(|lesson| lesson + &step.replace(old, new)).join("\n");
     assert!(with("js start", "js").contains("an exercise has one block"));
     assert!(with("client_crashes", "pauses").contains("use `fencing`"));
     let cache_with = |fault| with("lock, faults: [client_crashes]", fault);
@@ -188,14 +188,14 @@ fn takeaways_and_their_sketches_are_optional() {
     assert!(read(LESSON).unwrap().takeaways.is_empty());
     let with = |lines: &str| read(&LESSON.replacen("minutes:", &format!("{lines}\nminutes:"), 1));
     let lesson = with("takeaways: [Keys are *flat*., Ranges.]\nsketches: [keys]").unwrap();
-    let texts: Vec<_> = lesson.takeaways.iter().map(|it| plain(it)).collect();
+    let texts: Vec<_> = lesson.takeaways.iter().map(|it| plain_text(it)).collect();
     assert_eq!(texts, ["Keys are flat.", "Ranges."]);
     assert_eq!(lesson.sketches, [Sketch::Keys]);
-    assert!(with("sketches: [cat]").unwrap_err()[0].text.contains("`timer`, `majority`"));
+    assert!(with("sketches: [cat]").unwrap_err()[0].message.contains("`timer`, `majority`"));
 }
 
 #[test]
-fn a_discovery_step_has_no_goals_of_its_own() {
+fn discovery_step_has_no_explicit_goals() {
     let with = |options: &str| {
         let block = format!("```coracle\n#| step: s\n{options}\n```");
         read(&format!("---\ntitle: T\nminutes: 1\nabout: A.\n---\n## Q?\nDo.\n{block}\nDone.\n"))
@@ -205,7 +205,9 @@ fn a_discovery_step_has_no_goals_of_its_own() {
         (task.discovery, task.is_solvable()),
         (Some(crate::lesson::Discovery::Timeouts), false)
     );
-    assert!(with("#| discover: luck").unwrap_err()[0].text.contains("`timeouts` or `majorities`"));
+    assert!(
+        with("#| discover: luck").unwrap_err()[0].message.contains("`timeouts` or `majorities`")
+    );
     let with_goal = with("#| discover: timeouts\n#| goal: {say: A., up: 3}").unwrap_err();
-    assert!(with_goal[0].text.contains("there is no option `goal`"));
+    assert!(with_goal[0].message.contains("there is no option `goal`"));
 }

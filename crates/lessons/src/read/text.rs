@@ -5,8 +5,8 @@
 use pulldown_cmark::{CodeBlockKind, CowStr, Event, HeadingLevel, Options, Parser, Tag};
 
 use super::Problem;
-use super::script::script;
-use crate::lesson::{Text, plain};
+use super::script::parse_script;
+use crate::lesson::{Text, plain_text};
 use crate::script::{Command, Instruction, NODE_NAMES};
 
 /// The maximum depth of nested lists and quotes.
@@ -54,9 +54,9 @@ enum ElementKind {
 }
 
 /// Splits a lesson into its blocks, in order.
-pub(super) fn blocks(markdown: &str, problems: &mut Vec<Problem>) -> Vec<LocatedBlock> {
+pub(super) fn parse_blocks(markdown: &str, problems: &mut Vec<Problem>) -> Vec<LocatedBlock> {
     let options = Options::ENABLE_TABLES | Options::ENABLE_YAML_STYLE_METADATA_BLOCKS;
-    let mut builder = TreeBuilder { blocks: Vec::new(), open: Vec::new(), problems };
+    let mut builder = TreeBuilder { blocks: Vec::new(), open_elements: Vec::new(), problems };
     let (mut line, mut offset) = (1, 0);
     for (event, range) in Parser::new_ext(markdown, options).into_offset_iter() {
         if range.start > offset {
@@ -69,11 +69,11 @@ pub(super) fn blocks(markdown: &str, problems: &mut Vec<Problem>) -> Vec<Located
 }
 
 /// Parses one line of formatted text, such as a hint.
-pub(super) fn inline(markdown: &str) -> Result<Vec<Text>, String> {
+pub(super) fn parse_inline(markdown: &str) -> Result<Vec<Text>, String> {
     let mut problems = Vec::new();
-    let blocks = blocks(markdown, &mut problems);
+    let blocks = parse_blocks(markdown, &mut problems);
     if let Some(problem) = problems.pop() {
-        return Err(problem.text);
+        return Err(problem.message);
     }
     let texts = blocks.into_iter().map(|located| match located.block {
         Block::Text(Text::Element(tag, children)) if tag == "p" => Ok(children),
@@ -85,7 +85,7 @@ pub(super) fn inline(markdown: &str) -> Result<Vec<Text>, String> {
 
 struct TreeBuilder<'a> {
     blocks: Vec<LocatedBlock>,
-    open: Vec<OpenElement>,
+    open_elements: Vec<OpenElement>,
     problems: &'a mut Vec<Problem>,
 }
 
@@ -112,8 +112,8 @@ impl TreeBuilder<'_> {
     }
 
     fn start(&mut self, tag: Tag<'_>, line: usize) {
-        if self.open.len() == DEPTH_MAX {
-            self.report(line, "lists and quotes are nested too deeply");
+        if self.open_elements.len() == DEPTH_MAX {
+            self.report_error(line, "lists and quotes are nested too deeply");
         }
         let kind = match tag {
             Tag::MetadataBlock(_) => ElementKind::FrontMatter,
@@ -125,7 +125,7 @@ impl TreeBuilder<'_> {
             Tag::Link { dest_url, .. } => ElementKind::Link(self.validate_link(dest_url, line)),
             Tag::Image { dest_url, .. } => {
                 if !is_allowed_image_url(&dest_url) {
-                    self.report(line, INVALID_IMAGE_URL);
+                    self.report_error(line, INVALID_IMAGE_URL);
                 }
                 ElementKind::Image(dest_url.into_string())
             }
@@ -136,47 +136,47 @@ impl TreeBuilder<'_> {
             Tag::Table(_) => ElementKind::Element("table"),
             Tag::TableHead => ElementKind::Element("thead"),
             Tag::TableRow => ElementKind::Element("tr"),
-            Tag::TableCell if self.is_in("thead") => ElementKind::Element("th"),
+            Tag::TableCell if self.is_inside("thead") => ElementKind::Element("th"),
             Tag::TableCell => ElementKind::Element("td"),
             Tag::Emphasis => ElementKind::Element("em"),
             Tag::Strong => ElementKind::Element("strong"),
             _ => ElementKind::Element("p"),
         };
-        self.open.push(OpenElement { kind, line, children: Vec::new() });
+        self.open_elements.push(OpenElement { kind, line, children: Vec::new() });
     }
 
     fn heading(&mut self, level: HeadingLevel, line: usize) -> ElementKind {
         match level {
-            HeadingLevel::H2 if self.open.is_empty() => ElementKind::StepHeading,
+            HeadingLevel::H2 if self.open_elements.is_empty() => ElementKind::StepHeading,
             HeadingLevel::H3 => ElementKind::Element("h4"),
             HeadingLevel::H4 => ElementKind::Element("h5"),
             _ => {
                 let text = "headings are `## …` for a step, `### …` and `#### …` in its text; the \
                             lesson's own title goes in the front matter";
-                self.report(line, text);
+                self.report_error(line, text);
                 ElementKind::Element("h5")
             }
         }
     }
 
-    fn is_in(&self, element: &'static str) -> bool {
-        self.open.last().is_some_and(|open| open.kind == ElementKind::Element(element))
+    fn is_inside(&self, element: &'static str) -> bool {
+        self.open_elements.last().is_some_and(|open| open.kind == ElementKind::Element(element))
     }
 
     /// Validates a link's URL, which must do nothing but navigate to a page.
     fn validate_link(&mut self, url: CowStr<'_>, line: usize) -> String {
         if !["https://", "http://", "#"].iter().any(|start| url.starts_with(start)) {
-            self.report(line, INVALID_LINK);
+            self.report_error(line, INVALID_LINK);
         }
         url.into_string()
     }
 
-    fn report(&mut self, line: usize, text: &str) {
+    fn report_error(&mut self, line: usize, text: &str) {
         self.problems.push(Problem::new(line, text));
     }
 
     fn push_plain(&mut self, text: &str) {
-        let Some(open) = self.open.last_mut() else { return };
+        let Some(open) = self.open_elements.last_mut() else { return };
         match open.children.last_mut() {
             Some(Text::Plain(before)) => before.push_str(text),
             _ => open.children.push(Text::Plain(text.to_owned())),
@@ -188,25 +188,25 @@ impl TreeBuilder<'_> {
     }
 
     fn push_node(&mut self, text: Text, line: usize) {
-        match self.open.last_mut() {
+        match self.open_elements.last_mut() {
             Some(open) => open.children.push(text),
             None => self.blocks.push(LocatedBlock { line, block: Block::Text(text) }),
         }
     }
 
     fn end(&mut self) {
-        let Some(OpenElement { kind, line, children }) = self.open.pop() else { return };
+        let Some(OpenElement { kind, line, children }) = self.open_elements.pop() else { return };
         // `start` reports excessive nesting as an error. Drop the element so that the tree cannot
         // grow deeper.
-        if self.open.len() >= DEPTH_MAX {
+        if self.open_elements.len() >= DEPTH_MAX {
             return;
         }
         let block = match kind {
             ElementKind::Link(url) => return self.push_node(Text::Link(url, children), line),
             ElementKind::Image(url) => {
-                let description = plain(&children);
+                let description = plain_text(&children);
                 if description.trim().is_empty() {
-                    self.report(line, MISSING_ALT_TEXT);
+                    self.report_error(line, MISSING_ALT_TEXT);
                 }
                 return self.push_node(Text::Image(url, description), line);
             }
@@ -215,14 +215,16 @@ impl TreeBuilder<'_> {
                 return self.push_element("thead", vec![row], line);
             }
             ElementKind::Element(name) => return self.push_element(name, children, line),
-            ElementKind::StepHeading => Block::StepHeading(plain(&children)),
-            ElementKind::FrontMatter => Block::FrontMatter(plain(&children)),
+            ElementKind::StepHeading => Block::StepHeading(plain_text(&children)),
+            ElementKind::FrontMatter => Block::FrontMatter(plain_text(&children)),
             ElementKind::Code(language) => {
-                let code = plain(&children);
+                let code = plain_text(&children);
                 let mut words = language.split_whitespace();
                 match (words.next(), words.next(), words.next()) {
-                    (Some("coracle"), None, None) if self.open.is_empty() => Block::Coracle(code),
-                    (Some("js"), Some("start"), None) if self.open.is_empty() => {
+                    (Some("coracle"), None, None) if self.open_elements.is_empty() => {
+                        Block::Coracle(code)
+                    }
+                    (Some("js"), Some("start"), None) if self.open_elements.is_empty() => {
                         Block::StarterCode(code)
                     }
                     (Some("etcdctl"), node, None) => {
@@ -246,12 +248,12 @@ impl TreeBuilder<'_> {
                 super::yaml_cost::check(action)?;
 
                 let action = yaml_serde::from_str(action).map_err(|error| error.to_string())?;
-                Ok::<_, String>((label.to_owned(), script(action)?))
+                Ok::<_, String>((label.to_owned(), parse_script(action)?))
             };
             match read() {
                 Ok(button) => buttons.push(button),
                 Err(expected) => {
-                    self.report(line + 1 + number, &format!("this line takes {expected}"))
+                    self.report_error(line + 1 + number, &format!("this line takes {expected}"))
                 }
             }
         }
@@ -262,8 +264,10 @@ impl TreeBuilder<'_> {
     /// input.
     fn push_command_buttons(&mut self, code: &str, node: Option<&str>, line: usize) {
         if let Some(name) = node.filter(|name| !is_node(name)) {
-            return self
-                .report(line, &format!("{name} is not a node; nodes are {}", valid_node_names()));
+            return self.report_error(
+                line,
+                &format!("{name} is not a node; nodes are {}", valid_node_names()),
+            );
         }
         let mut commands: Vec<Command> = Vec::new();
         for text in code.lines() {
@@ -303,7 +307,7 @@ fn is_allowed_image_url(url: &str) -> bool {
     is_path || url.starts_with("https://") || url.starts_with("data:image/")
 }
 
-/// Whether a name can refer to a node.
+/// Whether `name` is a valid node name in a lesson.
 pub(super) fn is_node(name: &str) -> bool {
     NODE_NAMES.contains(&name) || matches!(name.as_bytes(), [b'1'..=b'9'])
 }

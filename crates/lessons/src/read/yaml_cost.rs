@@ -23,25 +23,25 @@ pub(super) fn check(yaml: &str) -> Result<(), String> {
     if !yaml.contains('&') {
         return Ok(());
     }
-    let mut budget = Budget { remaining: Some(yaml.len().max(1_000) * EXPANSION_MAX) };
+    let mut budget = BudgetVisitor { remaining: Some(yaml.len().max(1_000) * EXPANSION_MAX) };
     let _ = budget.deserialize(yaml_serde::Deserializer::from_str(yaml));
     budget.remaining.map(drop).ok_or_else(|| "YAML with fewer aliases (`*name`)".to_owned())
 }
 
 /// A visitor that walks all values without storing them, and fails once their total size exceeds
 /// the budget.
-struct Budget {
+struct BudgetVisitor {
     remaining: Option<usize>,
 }
 
-impl Budget {
+impl BudgetVisitor {
     fn spend<E: Error>(&mut self, bytes: usize) -> Result<(), E> {
         self.remaining = self.remaining.and_then(|left| left.checked_sub(bytes));
         self.remaining.map(drop).ok_or_else(|| E::custom("too large"))
     }
 }
 
-impl<'de> DeserializeSeed<'de> for &mut Budget {
+impl<'de> DeserializeSeed<'de> for &mut BudgetVisitor {
     type Value = ();
 
     fn deserialize<D: Deserializer<'de>>(self, value: D) -> Result<(), D::Error> {
@@ -59,7 +59,7 @@ macro_rules! accept {
     };
 }
 
-impl<'de> Visitor<'de> for &mut Budget {
+impl<'de> Visitor<'de> for &mut BudgetVisitor {
     type Value = ();
 
     fn expecting(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -87,7 +87,7 @@ impl<'de> Visitor<'de> for &mut Budget {
         Ok(())
     }
 
-    /// A value with a tag.
+    /// Visits a tagged YAML value, which serde presents as an enum.
     fn visit_enum<A: EnumAccess<'de>>(self, tagged: A) -> Result<(), A::Error> {
         let ((), value) = tagged.variant_seed(&mut *self)?;
         value.newtype_variant_seed(self)

@@ -16,10 +16,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::{env, fs};
 
 use coracle_lab::split_commands;
-use coracle_lessons::lesson::{Step, Text, plain};
+use coracle_lessons::lesson::{Step, Text, plain_text};
 use coracle_lessons::play::challenge;
 use coracle_lessons::play::check::{ScriptVerdict, play};
-use coracle_lessons::read::script;
+use coracle_lessons::read::parse_script;
 use coracle_lessons::script::{Command, Instruction};
 use futures_util::FutureExt;
 use serde::Deserialize;
@@ -29,11 +29,12 @@ use crate::bench::TestBench;
 use crate::{SLOW_PAUSE_MS, for_each_step, is_verbose, sample};
 
 const ANSWERS_DIR: &str = "tests/answers";
-/// Wrong answers that try to reach a goal without doing the task. They are always played.
+/// Wrong answers that try to reach a goal without doing the task. They are always played,
+/// regardless of sampling.
 const SHORTCUTS_DIR: &str = "tests/answers/shortcuts";
 /// The minimum number of right answers, and of wrong answers, for each step.
 const ANSWERS_MIN: usize = 3;
-/// The pause of a quick learner before each action.
+/// The simulated think time of a fast learner before each action.
 pub(crate) const QUICK_PAUSE_MS: u32 = 400;
 
 #[derive(Default, Deserialize)]
@@ -54,7 +55,7 @@ fn answer_directories() -> Vec<PathBuf> {
     all
 }
 
-fn answers(directories: &[PathBuf], file: &str, step: &str) -> Answers {
+fn load_answers(directories: &[PathBuf], file: &str, step: &str) -> Answers {
     let mut all = Answers::default();
     for path in directories.iter().map(|directory| directory.join(format!("{file}.yaml"))) {
         let Ok(text) = fs::read_to_string(&path) else { continue };
@@ -67,7 +68,7 @@ fn answers(directories: &[PathBuf], file: &str, step: &str) -> Answers {
     all
 }
 
-fn instructions(step: &Step, lines: &[Value]) -> Result<Vec<Instruction>, String> {
+fn parse_instructions(step: &Step, lines: &[Value]) -> Result<Vec<Instruction>, String> {
     let buttons = step.text.iter().flat_map(|text| match text {
         Text::Buttons(buttons) => &buttons[..],
         _ => &[],
@@ -88,7 +89,7 @@ fn instructions(step: &Step, lines: &[Value]) -> Result<Vec<Instruction>, String
             }
             continue;
         }
-        for instruction in script(Value::Sequence(vec![line.clone()]))? {
+        for instruction in parse_script(Value::Sequence(vec![line.clone()]))? {
             match instruction {
                 Instruction::Exec(command) if command.input.is_empty() => {
                     all.extend(split_pasted(command))
@@ -102,11 +103,11 @@ fn instructions(step: &Step, lines: &[Value]) -> Result<Vec<Instruction>, String
 
 /// The right answers that work for every variant of an incident.
 pub(crate) fn right_scripts(file: &str, step: &Step) -> Vec<Vec<Instruction>> {
-    let right = answers(&[PathBuf::from(ANSWERS_DIR).join("incidents")], file, &step.id).right;
-    right.iter().map(|lines| instructions(step, lines).expect("a script")).collect()
+    let right = load_answers(&[PathBuf::from(ANSWERS_DIR).join("incidents")], file, &step.id).right;
+    right.iter().map(|lines| parse_instructions(step, lines).expect("a script")).collect()
 }
 
-/// Splits pasted text into commands. If the terminal would reject the text, there are none.
+/// Splits pasted text into commands. Returns no commands if the terminal would reject the text.
 fn split_pasted(command: Command) -> Vec<Instruction> {
     let parts = split_commands(&command.line).unwrap_or_default().into_iter();
     let parts = parts.map(|it| (it.line, it.input.unwrap_or_default()));
@@ -118,14 +119,15 @@ fn split_pasted(command: Command) -> Vec<Instruction> {
 /// The feedback that the web UI shows below the goals when the script has ended.
 fn feedback(step: &Step, verdict: &ScriptVerdict) -> String {
     let progress = &verdict.progress;
-    let advice = progress.advice.map(|index| plain(&step.task.advice[index].say));
-    let messages = [progress.last_attempt.clone(), advice.or(progress.shortfall.clone())];
+    let advice = progress.advice.map(|index| plain_text(&step.task.advice[index].say));
+    let messages =
+        [progress.attempt_description.clone(), advice.or(progress.mismatch_reason.clone())];
     let messages: Vec<String> = messages.into_iter().flatten().collect();
     format!("goals {:?}, {:?}: {}", progress.reached, progress.stuck, messages.join(" "))
 }
 
-fn judge(step: &Step, lines: &[Value], is_right: bool, pause_ms: u32) -> Result<(), String> {
-    let (script, mut task) = (instructions(step, lines)?, step.task.clone());
+fn check_answer(step: &Step, lines: &[Value], is_right: bool, pause_ms: u32) -> Result<(), String> {
+    let (script, mut task) = (parse_instructions(step, lines)?, step.task.clone());
     let is_unjudged = env::var_os("UNJUDGED").is_some();
     if is_unjudged {
         // Add an unreachable goal, so that every line of the script runs.
@@ -159,7 +161,7 @@ fn judge(step: &Step, lines: &[Value], is_right: bool, pause_ms: u32) -> Result<
     }
     let mut reached = vec![false; task.goals.len()];
     for (line, progress) in script.iter().zip(&verdict.progress_by_line) {
-        let has_feedback = progress.reached != reached || progress.last_attempt.is_some();
+        let has_feedback = progress.reached != reached || progress.attempt_description.is_some();
         if matches!(line, Instruction::Exec(_)) && !has_feedback {
             return Err(format!("gets no sentence for {line:?}"));
         }
@@ -168,12 +170,13 @@ fn judge(step: &Step, lines: &[Value], is_right: bool, pause_ms: u32) -> Result<
     Ok(())
 }
 
-/// Plays the right answers and, unless the learner is slow, the wrong ones too.
+/// Plays the right answers with `pause_ms` before each action. Also plays the wrong answers, unless
+/// the pause is that of a slow learner.
 fn play_all(pause_ms: u32) {
     let played = AtomicUsize::new(0);
     let is_complete = env::var_os("ANSWERS").is_none();
     for_each_step(|file, step| {
-        let Answers { right, mut wrong } = answers(&answer_directories(), file, &step.id);
+        let Answers { right, mut wrong } = load_answers(&answer_directories(), file, &step.id);
         let mut failures = Vec::new();
         if is_complete && right.len().min(wrong.len()) < ANSWERS_MIN {
             failures.push(format!("has fewer than {ANSWERS_MIN} right and wrong answers"));
@@ -181,14 +184,14 @@ fn play_all(pause_ms: u32) {
         if pause_ms == SLOW_PAUSE_MS {
             wrong.clear();
         }
-        let shortcuts = answers(&[SHORTCUTS_DIR.into()], file, &step.id).wrong;
+        let shortcuts = load_answers(&[SHORTCUTS_DIR.into()], file, &step.id).wrong;
         for (label, answers) in [("right", right), ("wrong", wrong)] {
             let case = format!("{label} answers of {file}/{}", step.id);
             for (index, lines) in answers.iter().enumerate() {
                 if !sample::includes_variant(&case, index, answers.len())
                     && !shortcuts.contains(lines)
                 {
-                    let failure = instructions(step, lines).err();
+                    let failure = parse_instructions(step, lines).err();
                     failures.extend(failure.map(|it| format!("{label} answer {} {it}", index + 1)));
                     continue;
                 }
@@ -196,7 +199,7 @@ fn play_all(pause_ms: u32) {
                     println!("  {label} answer {}", index + 1);
                 }
                 played.fetch_add(1, Ordering::Relaxed);
-                let failure = judge(step, lines, label == "right", pause_ms).err();
+                let failure = check_answer(step, lines, label == "right", pause_ms).err();
                 failures.extend(failure.map(|it| format!("{label} answer {} {it}", index + 1)));
             }
         }
@@ -206,7 +209,7 @@ fn play_all(pause_ms: u32) {
 }
 
 #[test]
-fn answers_are_judged_as_labelled() {
+fn right_answers_pass_and_wrong_answers_fail() {
     play_all(QUICK_PAUSE_MS);
     if env::var_os("CORACLE_LONG").is_some() {
         play_all(SLOW_PAUSE_MS);

@@ -8,7 +8,7 @@ use coracle_lab::protocol::{
 };
 use coracle_lab::queries::{Query, QueryResult};
 use coracle_lessons::play::check::Terminal;
-use coracle_lessons::play::local::LocalRun;
+use coracle_lessons::play::local::LocalCommand;
 use coracle_lessons::play::recording::LatestCall;
 use coracle_lessons::play::{Laboratory, run_link};
 use coracle_lessons::script::{Command, runs_until_interrupted};
@@ -22,7 +22,7 @@ const FIRST_COMMAND_ID: u64 = 1_000_000_000;
 
 pub(crate) struct TestBench {
     laboratory: RefCell<Option<laboratory::Laboratory>>,
-    commands: RefCell<Vec<Rc<LocalRun>>>,
+    commands: RefCell<Vec<Rc<LocalCommand>>>,
     next_id: Cell<u64>,
     boot: fn(Settings) -> laboratory::Laboratory,
     /// If set, receives a frame for each virtual millisecond.
@@ -41,7 +41,7 @@ impl TestBench {
     }
 
     /// Creates a bench whose log entries and messages have the labels that the web UI shows.
-    pub(crate) fn with_pictures() -> TestBench {
+    pub(crate) fn with_labels() -> TestBench {
         TestBench { boot: laboratory::Laboratory::with_pictures, ..TestBench::new() }
     }
 
@@ -74,7 +74,7 @@ impl TestBench {
         if let (Report::Output { data, .. }, true) = (&report, is_verbose()) {
             String::from_utf8_lossy(data).lines().for_each(|line| println!("{:16}{line}", ""));
         }
-        LocalRun::update(&mut self.commands.borrow_mut(), &report);
+        LocalCommand::update(&mut self.commands.borrow_mut(), &report);
     }
 
     /// In verbose mode, prints a message with the time and each node's role, term, commit index and
@@ -91,7 +91,7 @@ impl TestBench {
         }
     }
 
-    fn request(&self, command: &Command, node: Option<NodeNumber>, advance: bool) -> Request {
+    fn exec_request(&self, command: &Command, node: Option<NodeNumber>, advance: bool) -> Request {
         let at = node.map_or("any".into(), |it| it.to_string());
         self.log(&format!("{at} $ {} {}", command.line, command.input.join("⏎")));
         let (id, input) =
@@ -138,7 +138,7 @@ impl Laboratory for TestBench {
     }
 
     async fn exec(&self, command: &Command, node: Option<NodeNumber>) -> Result<String, String> {
-        let (id, request) = (self.next_id.get(), self.request(command, node, true));
+        let (id, request) = (self.next_id.get(), self.exec_request(command, node, true));
         self.with_lab(|it| {
             it.conductor.request(request);
             it.work();
@@ -148,10 +148,10 @@ impl Laboratory for TestBench {
 }
 
 impl Terminal for TestBench {
-    type Run = Rc<LocalRun>;
+    type Run = Rc<LocalCommand>;
 
     fn start_command(&self, command: &Command, node: Option<NodeNumber>) {
-        let (id, mut request) = (self.next_id.get(), self.request(command, node, false));
+        let (id, mut request) = (self.next_id.get(), self.exec_request(command, node, false));
         // Keep the standard input of an interactive watch open, as it is when a learner types.
         let mut lines = Vec::new();
         if let (Request::Exec { input, .. }, true) =
@@ -159,7 +159,7 @@ impl Terminal for TestBench {
         {
             lines = input.take().unwrap_or_default();
         }
-        self.commands.borrow_mut().push(LocalRun::new(id, &command.line, node));
+        self.commands.borrow_mut().push(LocalCommand::new(id, &command.line, node));
         let typed = lines.into_iter().map(|line| Request::Input { id, line: Some(line) });
         self.with_lab(|it| {
             [request].into_iter().chain(typed).for_each(|next| it.conductor.request(next))
@@ -171,7 +171,7 @@ impl Terminal for TestBench {
         self.with_lab(|it| it.interrupt(id));
     }
 
-    fn runs(&self) -> Vec<Rc<LocalRun>> {
+    fn executed_commands(&self) -> Vec<Rc<LocalCommand>> {
         self.commands.borrow().clone()
     }
 }

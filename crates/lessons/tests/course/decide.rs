@@ -1,4 +1,4 @@
-//! "You are the node": checks that the rule that the quiz cites agrees with what the real node did.
+//! Checks that the rules cited by the "You are the node" quiz match the real node's behaviour.
 
 use std::collections::BTreeSet;
 use std::env;
@@ -7,7 +7,7 @@ use coracle_core::trace::VoteRejection;
 use coracle_lessons::decide::{Decision, Message, Question, QuizCase, QuizRound, Rule, find};
 use futures_util::FutureExt;
 
-fn case(round: QuizRound) -> QuizCase {
+fn find_quiz_case(round: QuizRound) -> QuizCase {
     find(round).now_or_never().expect("nothing waits").expect("a situation occurs")
 }
 
@@ -23,21 +23,24 @@ fn effect_matches_rule(case: &QuizCase) -> bool {
         _ => false,
     };
     match (case.situation.rule(), &case.refusal) {
-        // The response matches the Raft paper. The quiz adds that the node also deletes the
-        // conflicting entry.
-        (Rule::OtherPrevious, _) => matches!(case.situation.message,
+        // The node rejects the request, as in the Raft paper. The quiz also states that the node
+        // truncates its log at the conflicting entry, so check that.
+        (Rule::PrevTermMismatch, _) => matches!(case.situation.message,
             Message::AppendEntries { previous, .. } if after.next_index() == previous.index),
-        (Rule::Replaces, _) => has_entries && !keeps_all,
-        (Rule::Appends, _) => has_entries && keeps_all && after.next_index() > before.next_index(),
+        (Rule::ReplacesConflicting, _) => has_entries && !keeps_all,
+        (Rule::AppendsNewEntries, _) => {
+            has_entries && keeps_all && after.next_index() > before.next_index()
+        }
         (Rule::OlderLastTerm, Some(VoteRejection::OlderLog { theirs, ours })) => theirs.0 < ours.0,
         (Rule::ShorterLog, Some(VoteRejection::OlderLog { theirs, ours })) => theirs.0 == ours.0,
         (Rule::StaleCandidate, why) => matches!(why, Some(VoteRejection::OlderTerm { .. })),
         (Rule::HasVoted, why) => matches!(why, Some(VoteRejection::HasVoted { .. })),
-        (Rule::NewerLastTerm | Rule::LongEnough, _) => {
+        (Rule::NewerLastTerm | Rule::LogAtLeastAsLong, _) => {
             case.after.voted_for == Some(case.situation.from)
         }
         (Rule::OlderLastTerm | Rule::ShorterLog, _) => false,
-        // A leader may append a pending write at the same time.
+        // Only check that existing entries are kept, because a leader may also append a pending
+        // write.
         (Rule::Majority | Rule::NoMajority | Rule::EarlierTerm, _) => keeps_all,
         _ => before.terms == after.terms,
     }
@@ -51,7 +54,7 @@ fn assert_rules_match_node(question: Question) {
     let mut failures = Vec::new();
     for number in 0..rounds {
         let round = QuizRound { question, seed: 1, number };
-        let case = QuizCase { run: String::new(), ..case(round) };
+        let case = QuizCase { run: String::new(), ..find_quiz_case(round) };
         let situation = &case.situation;
         let rule = situation.rule();
         assert_eq!(rule, round.rule(), "{round:?}");
@@ -67,29 +70,29 @@ fn assert_rules_match_node(question: Question) {
 }
 
 #[test]
-fn the_rules_for_votes_agree_with_the_node() {
+fn quiz_vote_rules_match_node_behaviour() {
     assert_rules_match_node(Question::Vote);
 }
 
 #[test]
-fn the_rules_for_entries_agree_with_the_node() {
+fn quiz_append_rules_match_node_behaviour() {
     assert_rules_match_node(Question::Append);
 }
 
 #[test]
-fn the_rule_for_commits_agrees_with_the_node() {
+fn quiz_commit_rule_matches_node_behaviour() {
     assert_rules_match_node(Question::Commit);
 }
 
 #[test]
-fn a_seed_determines_its_situation() {
-    let first = |seed| case(QuizRound { question: Question::Vote, seed, number: 0 });
+fn quiz_case_is_deterministic_for_a_seed() {
+    let first = |seed| find_quiz_case(QuizRound { question: Question::Vote, seed, number: 0 });
     assert_eq!(first(7), first(7));
     assert_ne!(first(7), first(8));
 }
 
 #[test]
-fn a_series_covers_all_rules_before_repeating_them_in_another_order() {
+fn quiz_series_covers_all_rules_before_reshuffling() {
     for question in Question::ALL {
         let mut all = question.rules().to_vec();
         all.sort();

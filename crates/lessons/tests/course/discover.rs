@@ -12,20 +12,20 @@ use coracle_lessons::play::run_link;
 use coracle_sim::laboratory::{Laboratory, settings};
 use futures_util::FutureExt;
 
-fn elect(spread_ms: u32, seed: u64) -> Election {
+fn run_election_trial(spread_ms: u32, seed: u64) -> Election {
     Trial { spread_ms, seed }.run().now_or_never().expect("nothing waits").expect("it runs")
 }
 
 #[test]
 fn without_randomness_the_vote_splits_until_the_trial_times_out() {
-    let election = elect(0, 1);
+    let election = run_election_trial(0, 1);
     assert_eq!((election.winner, election.split_votes()), (None, 4));
 }
 
 #[test]
 fn a_trial_is_repeatable_and_its_link_starts_before_the_election() {
-    let election = elect(30, 1);
-    assert_eq!(election, elect(30, 1));
+    let election = run_election_trial(30, 1);
+    assert_eq!(election, run_election_trial(30, 1));
     let (winner, round) = (election.winner.unwrap(), election.rounds.last().unwrap());
     assert!(election.split_votes() > 0 && round.votes_for(winner.node) >= MAJORITY);
     assert!(winner.node != FIRST_LEADER && winner.at_ms > f64::from(2 * SHORTEST_TIMEOUT_MS));
@@ -41,11 +41,12 @@ fn a_trial_is_repeatable_and_its_link_starts_before_the_election() {
 }
 
 #[test]
-fn a_voter_waits_a_whole_timeout_except_in_runs_that_earlier_releases_saved() {
+fn voting_resets_election_timer_except_in_legacy_runs() {
     let mut races = 0;
-    for election in (1..=20).map(|seed| elect(20, seed)) {
+    for election in (1..=20).map(|seed| run_election_trial(20, seed)) {
         let votes = || election.rounds.iter().flat_map(|round| &round.votes);
-        // A second vote for the same candidate does not restart the timer (rule 7).
+        // A repeated vote for the same candidate does not reset the election timer (rule 7 in
+        // `core/src/raft/mod.rs`).
         let mut supported = BTreeSet::new();
         let is_first = |it: &&Vote| supported.insert((it.voter, it.candidate));
         for vote in votes().filter(|it| it.voter != it.candidate).filter(is_first) {
@@ -81,11 +82,13 @@ mod long {
     use super::*;
 
     #[test]
-    fn split_votes_become_rare_as_the_spread_grows() {
+    fn split_votes_become_rare_as_timeout_jitter_grows() {
         let with_split_votes = |spread_ms| {
-            let all: Vec<_> = (1..=TRIALS as u64).map(|seed| elect(spread_ms, seed)).collect();
+            let all: Vec<_> =
+                (1..=TRIALS as u64).map(|seed| run_election_trial(spread_ms, seed)).collect();
             for it in &all {
-                // The plot has no colour for a failure that is not a split vote.
+                // Every failed election must be a split vote, because the lesson's plot cannot show
+                // other failures.
                 assert!(it.winner.is_some() || it.split_votes() > 0, "{spread_ms} ms: {it:?}");
                 assert!(spread_ms > 0 || it.winner.is_none(), "{it:?}");
             }

@@ -9,12 +9,12 @@ use coracle_lessons::homework::file::{BadFile, StudentAnswer, Submission, TaskWo
 use coracle_lessons::homework::link::{BadLink, Homework};
 use coracle_lessons::homework::replay::{ReplayVerdict, replay};
 use coracle_lessons::homework::table::{
-    AnswerCheck, Cell, Column, Mark, Outcomes, SubmittedFile, Table,
+    AnswerCheck, Cell, Column, Grade, Outcomes, SubmittedFile, Table,
 };
 use coracle_lessons::homework::{csv, sanitize_name, sanitize_path, split_step_key};
-use coracle_lessons::lesson::{Lesson, Task, id};
+use coracle_lessons::lesson::{Lesson, Task, lesson_id};
 use coracle_lessons::play::check::play;
-use coracle_lessons::play::{VARIANTS, challenge, run_link, with_seed};
+use coracle_lessons::play::{VARIANT_COUNT, challenge, run_link, with_seed};
 use coracle_lessons::script::Instruction;
 use futures_util::FutureExt;
 use serde_json::{Value, json};
@@ -23,7 +23,8 @@ use crate::answers::{QUICK_PAUSE_MS, right_scripts};
 use crate::bench::TestBench;
 use crate::{for_each_step, lessons, sample};
 
-/// A version 1 link and file, as written by the web UI. They must not be changed.
+/// Compatibility fixtures: a link and a file in format version 1, as written by the web UI. Do not
+/// change them.
 const LINK_V1: &str = "title=Week+3+%26+4&seed=7&task=keys/first-key&task=elections/failover\
                     &task=challenges/stale-read&task=outages/sixth&task=exercises/counter\
                     &homework=1";
@@ -32,7 +33,7 @@ const FILE_V1: &str = "tests/samples/homework-1.json";
 fn task(step_key: &str) -> Task {
     let (lesson, step) = split_step_key(step_key);
     static COURSE: LazyLock<Vec<(String, Lesson)>> = LazyLock::new(lessons);
-    let (_, lesson) = COURSE.iter().find(|(file, _)| id(file) == lesson).expect("a lesson");
+    let (_, lesson) = COURSE.iter().find(|(file, _)| lesson_id(file) == lesson).expect("a lesson");
     lesson.steps.iter().find(|it| it.id == step).expect("a step").task.clone()
 }
 
@@ -56,10 +57,11 @@ fn edit_run(run: &str, edit: impl FnOnce(&mut Value)) -> StudentAnswer {
     StudentAnswer::Run(run_link::to_fragment(&run.to_string()))
 }
 
-/// `CORACLE_LONG` adds the other right answers and the mistake. For steps outside the sample,
-/// `released::solved_homework_is_still_checked` replays the solutions from the newest release.
+/// `CORACLE_LONG` also replays the other right answers and the mistake script. For steps outside
+/// the sample, `released::released_homework_is_still_graded_as_solved` replays the solutions from
+/// the newest release.
 #[test]
-fn the_replay_of_each_step_agrees_with_the_lesson() {
+fn replay_verdict_matches_lesson_verdict_for_each_step() {
     for_each_step(|file, step| {
         if !sample::includes(&format!("replay of {file}/{}", step.id), 5) {
             return Vec::new();
@@ -139,16 +141,16 @@ fn a_version_1_link_is_parsed_and_a_truncated_one_is_rejected() {
 }
 
 #[test]
-fn the_name_chooses_the_variant() {
+fn student_name_determines_incident_variant() {
     let homework = Homework::from_link(LINK_V1).unwrap();
-    let variant = |name: &str| homework.student(name).variant("outages/sixth");
+    let variant = |name: &str| homework.student_id(name).variant("outages/sixth");
     assert_eq!([variant("Ada Lovelace"), variant(" ada  LOVELACE")], [11; 2]);
     let all: BTreeSet<u64> = (0..1_000).map(|it| variant(&format!("Student {it}"))).collect();
-    assert!(all.into_iter().eq(1..=VARIANTS));
+    assert!(all.into_iter().eq(1..=VARIANT_COUNT));
 }
 
 #[test]
-fn a_file_of_version_1_is_read_and_only_a_replay_gives_credit() {
+fn v1_file_is_parsed_and_credit_requires_a_replay() {
     let text = fs::read_to_string(FILE_V1).unwrap();
     let saved = Submission::from_json(&text).unwrap();
     assert_eq!(Submission::from_json(&saved.to_json()).as_ref(), Ok(&saved));
@@ -168,12 +170,12 @@ fn a_file_of_version_1_is_read_and_only_a_replay_gives_credit() {
             .iter()
             .filter_map(|it| it.check.clone().zip(Some(found.clone()?.into())))
             .collect();
-        cells.iter().map(|cell| cell.mark(&outcomes)).collect::<Vec<_>>()
+        cells.iter().map(|cell| cell.grade(&outcomes)).collect::<Vec<_>>()
     };
-    assert_eq!(marks(&release, None), [Mark::Claimed; 5]);
-    assert_eq!(marks(&release, Some(ReplayVerdict::OtherTask)), [Mark::Failed; 5]);
-    assert_eq!(marks("later", Some(ReplayVerdict::OtherTask)), [Mark::NotCheckable; 5]);
-    assert_eq!(marks("later", Some(ReplayVerdict::Solved)), [Mark::Checked; 5]);
+    assert_eq!(marks(&release, None), [Grade::Claimed; 5]);
+    assert_eq!(marks(&release, Some(ReplayVerdict::OtherTask)), [Grade::Failed; 5]);
+    assert_eq!(marks("later", Some(ReplayVerdict::OtherTask)), [Grade::NotCheckable; 5]);
+    assert_eq!(marks("later", Some(ReplayVerdict::Solved)), [Grade::Checked; 5]);
     // This step does not depend on which node the release elects first.
     let first = table("later").rows[0].cells[0].work.answer.clone().unwrap();
     assert_eq!(replay_verdict(&task("keys/first-key"), None, &first), ReplayVerdict::Solved);
@@ -190,7 +192,7 @@ fn the_shortest_solution_per_release_and_the_first_prediction_are_kept() {
 }
 
 #[test]
-fn a_failed_attempt_earns_no_credit_and_neither_blocks_nor_replaces_a_solution() {
+fn failed_attempt_earns_no_credit_and_never_overrides_solution() {
     let moves = |count| StudentAnswer::Moves(vec!["wait".to_owned(); count]);
     let mut work = TaskWork { is_prediction_open: true, ..TaskWork::default() };
     work.record_prediction(None, false);
@@ -201,7 +203,7 @@ fn a_failed_attempt_earns_no_credit_and_neither_blocks_nor_replaces_a_solution()
     for finding in
         [ReplayVerdict::Solved, ReplayVerdict::WithoutMoves, ReplayVerdict::Missed(String::new())]
     {
-        assert_eq!(cell.mark(&[(check.clone(), finding.into())].into()), Mark::Failed);
+        assert_eq!(cell.grade(&[(check.clone(), finding.into())].into()), Grade::Failed);
     }
     work.record_prediction(None, true);
     work.record_solution(moves(3), "a".into());

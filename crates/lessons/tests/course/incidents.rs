@@ -4,7 +4,7 @@ use std::env;
 
 use coracle_lessons::play::check::play;
 use coracle_lessons::play::goals::StuckReason;
-use coracle_lessons::play::{VARIANTS, with_seed};
+use coracle_lessons::play::{VARIANT_COUNT, with_seed};
 use futures_util::FutureExt;
 
 use crate::answers::{QUICK_PAUSE_MS, right_scripts};
@@ -16,9 +16,9 @@ use crate::{for_each_step, sample};
 const SEEDS: [u64; 2] = [2, 3];
 
 #[test]
-fn each_variant_is_solved_in_several_ways_and_the_mistake_is_explained() {
+fn incident_variants_accept_solutions_and_explain_the_mistake() {
     let is_long = env::var_os("CORACLE_LONG").is_some();
-    let seeds: Vec<u64> = if is_long { (1..=VARIANTS).collect() } else { SEEDS.into() };
+    let seeds: Vec<u64> = if is_long { (1..=VARIANT_COUNT).collect() } else { SEEDS.into() };
     for_each_step(|file, step| {
         let mut failures = Vec::new();
         let case = format!("variants of {file}/{}", step.id);
@@ -37,7 +37,9 @@ fn each_variant_is_solved_in_several_ways_and_the_mistake_is_explained() {
             for (number, script) in [&task.solution].into_iter().chain(&answers).enumerate() {
                 let failure = match verdict(script) {
                     Ok(verdict) if verdict.is_done => verdict.violations.first().cloned(),
-                    Ok(verdict) => Some(format!("is refused: {:?}", verdict.progress.shortfall)),
+                    Ok(verdict) => {
+                        Some(format!("is refused: {:?}", verdict.progress.mismatch_reason))
+                    }
                     Err(reason) => Some(reason),
                 };
                 failures

@@ -32,7 +32,7 @@ use self::answers::QUICK_PAUSE_MS;
 use self::bench::TestBench;
 
 const LESSONS: &str = "../../www/lessons/en";
-/// The pause of a slow learner before each action.
+/// The simulated think time of a slow learner before each action.
 const SLOW_PAUSE_MS: u32 = 60_000;
 
 /// All lessons in the order of the course, each with the name of its file.
@@ -95,7 +95,7 @@ fn for_each_step(check: impl Fn(&str, &Step) -> Vec<String> + Sync) {
 
 /// Plays every step, with a slow learner for the sampled steps and a quick one for the rest.
 #[test]
-fn solutions_reach_the_goals_despite_long_pauses_and_mistakes_do_not() {
+fn solutions_pass_despite_long_pauses_and_mistakes_fail() {
     for_each_step(|file, step| {
         let is_slow = sample::includes(&format!("pauses in {file}/{}", step.id), 8);
         let pause_ms = if is_slow { SLOW_PAUSE_MS } else { QUICK_PAUSE_MS };
@@ -104,7 +104,7 @@ fn solutions_reach_the_goals_despite_long_pauses_and_mistakes_do_not() {
 }
 
 #[test]
-fn each_story_stop_meets_its_expect_condition() {
+fn each_story_step_meets_its_expect_condition() {
     let mut failures = Vec::new();
     for (file, lesson) in lessons().into_iter().chain(scenarios::scenarios()) {
         for (index, step) in lesson.steps.iter().enumerate().filter(|it| it.1.task.stop.is_some()) {

@@ -1,4 +1,4 @@
-//! Plays the story of each question, and compares its decisive step with `www/questions/stills`.
+//! Plays each question's story, and checks its still image data in `www/questions/stills`.
 //! `CORACLE_BLESS=1` writes the files, and `LESSON=NAME` prints the run of one question.
 
 use std::{env, fs, slice};
@@ -7,7 +7,7 @@ use coracle_lab::protocol::{
     AppendResult, ClientView, Condition, Flight, Lab, NodeView, RaftMessage,
 };
 use coracle_lab::queries::{KeysQuery, NodeQuery, Query, QueryResult};
-use coracle_lessons::lesson::{DEFAULT_QUESTION_OUTPUTS, Picture, Task, id, plain};
+use coracle_lessons::lesson::{DEFAULT_QUESTION_OUTPUTS, Picture, Task, lesson_id, plain_text};
 use coracle_lessons::play::check::Terminal;
 use coracle_lessons::play::goals::ExecutedCommand;
 use coracle_lessons::play::{Laboratory, story};
@@ -35,12 +35,12 @@ fn questions() -> Vec<(String, Question)> {
     let read = |path: &std::path::PathBuf| {
         let question = read::question(&fs::read_to_string(path).expect("it is UTF-8"));
         let question = question.unwrap_or_else(|it| panic!("{}: {it:#?}", path.display()));
-        (id(&path.file_stem().unwrap_or_default().to_string_lossy()).to_owned(), question)
+        (lesson_id(&path.file_stem().unwrap_or_default().to_string_lossy()).to_owned(), question)
     };
     files.iter().map(read).collect()
 }
 
-fn node(lab: &Lab, view: &NodeView, indexes: std::ops::Range<u64>) -> Node {
+fn capture_node(lab: &Lab, view: &NodeView, indexes: std::ops::Range<u64>) -> Node {
     let end = view.log.next_index();
     let entry = |index: u64| {
         let term = view.log.term(index)?;
@@ -69,7 +69,7 @@ fn node(lab: &Lab, view: &NodeView, indexes: std::ops::Range<u64>) -> Node {
 }
 
 /// Converts a message in flight, with the same label as in the live picture.
-fn message(flight: &Flight) -> Option<Message> {
+fn capture_message(flight: &Flight) -> Option<Message> {
     let label = match flight.raft? {
         RaftMessage::VoteResponse { is_granted: false } => Some("no"),
         RaftMessage::AppendResponse(AppendResult::Conflict) => Some("rejected"),
@@ -78,7 +78,7 @@ fn message(flight: &Flight) -> Option<Message> {
     Some(Message { from: flight.from, to: flight.to, label: label.map(str::to_owned) })
 }
 
-async fn store(bench: &TestBench) -> Result<Store, String> {
+async fn capture_store(bench: &TestBench) -> Result<Store, String> {
     let keys = bench.query(Query::Keys(KeysQuery::default())).await?;
     let leases = bench.query(Query::Leases(NodeQuery::default())).await?;
     let (QueryResult::Keys(keys), QueryResult::Leases(leases)) = (keys, leases) else {
@@ -99,7 +99,7 @@ async fn store(bench: &TestBench) -> Result<Store, String> {
     Ok(Store { revision, compacted, keys: keys.keys.iter().map(key).collect() })
 }
 
-fn calls(bench: &TestBench, lab: &Lab, task: &Task) -> Vec<Call> {
+fn capture_calls(bench: &TestBench, lab: &Lab, task: &Task) -> Vec<Call> {
     let count =
         task.stop.as_ref().and_then(|stop| stop.outputs).unwrap_or(DEFAULT_QUESTION_OUTPUTS);
     let client = |client: &ClientView| Call {
@@ -111,7 +111,7 @@ fn calls(bench: &TestBench, lab: &Lab, task: &Task) -> Vec<Call> {
         output: client.lines[client.lines.len().saturating_sub(count)..].join("\n"),
         has_failed: false,
     };
-    let runs = bench.runs();
+    let runs = bench.executed_commands();
     let commands = runs[runs.len().saturating_sub(count)..].iter().map(|run| Call {
         name: run.line().to_owned(),
         note: run.node().map(|node| format!("sent to node {node}")).unwrap_or_default(),
@@ -121,7 +121,7 @@ fn calls(bench: &TestBench, lab: &Lab, task: &Task) -> Vec<Call> {
     lab.clients.iter().map(client).chain(commands).collect()
 }
 
-async fn capture(bench: &TestBench, task: &Task) -> Result<Still, String> {
+async fn capture_still(bench: &TestBench, task: &Task) -> Result<Still, String> {
     // Record a frame, because only frames carry the entries' labels.
     bench.recorder.replace(Some(Recorder::default()));
     bench.record().await;
@@ -140,19 +140,19 @@ async fn capture(bench: &TestBench, task: &Task) -> Result<Still, String> {
     cuts.dedup();
     let shows_store = task.show.iter().any(|it| !matches!(it, Picture::Cluster | Picture::Logs));
     Ok(Still {
-        nodes: nodes().map(|view| node(&lab, view, first..end)).collect(),
+        nodes: nodes().map(|view| capture_node(&lab, view, first..end)).collect(),
         cuts,
-        messages: flights.filter_map(message).collect(),
+        messages: flights.filter_map(capture_message).collect(),
         first,
         set_up: lab.set_up,
         committed: lab.highest_commit,
-        store: if shows_store { Some(store(bench).await?) } else { None },
-        calls: calls(bench, &lab, task),
+        store: if shows_store { Some(capture_store(bench).await?) } else { None },
+        calls: capture_calls(bench, &lab, task),
     })
 }
 
 async fn play(name: &str, question: &Question) -> Result<(), String> {
-    let (bench, steps) = (TestBench::with_pictures(), &question.story.steps);
+    let (bench, steps) = (TestBench::with_labels(), &question.story.steps);
     let mut player = story::prepare(&bench, &steps[..1]).await?;
     for (index, step) in steps.iter().enumerate() {
         if index > 0 && step.task.stop.as_ref().is_some_and(|stop| stop.is_first) {
@@ -161,9 +161,9 @@ async fn play(name: &str, question: &Question) -> Result<(), String> {
         let result = story::play_and_check(&bench, &mut player, &step.task).await;
         bench.log(&format!("end of {name}/{}", step.id));
         result.map_err(|error| format!("{}: {error}", step.id))?;
-        if index == question.decisive_index {
+        if index == question.still_step_index {
             let path = format!("{QUESTIONS_DIR}/stills/{name}.json");
-            let still = read::json(&capture(&bench, &step.task).await?) + "\n";
+            let still = read::json(&capture_still(&bench, &step.task).await?) + "\n";
             if env::var_os("CORACLE_BLESS").is_some() {
                 fs::write(&path, &still).map_err(|error| format!("{path}: {error}"))?;
             }
@@ -189,10 +189,11 @@ fn each_step_matches_its_caption_and_the_stills_are_up_to_date() {
 fn each_page_is_short_cites_a_source_and_checks_all_its_steps() {
     for (name, question) in questions() {
         let sections = question.sections.iter().flat_map(|section| &section.text);
-        let texts: Vec<_> = question.lead.iter().chain(sections).collect();
-        let words = texts.iter().map(|it| plain(slice::from_ref(*it)).split_whitespace().count());
+        let texts: Vec<_> = question.lead_paragraph.iter().chain(sections).collect();
+        let words =
+            texts.iter().map(|it| plain_text(slice::from_ref(*it)).split_whitespace().count());
         assert!(words.sum::<usize>() <= EXPLANATION_WORDS_MAX, "{name} is too long");
-        let letters = plain(&question.answer).chars().count();
+        let letters = plain_text(&question.answer).chars().count();
         assert!(letters <= ANSWER_CHARS_MAX, "{name}: the answer has {letters} characters");
         assert!(read::json(&texts).contains("blockquote"), "{name} cites no source");
         for step in &question.story.steps {
@@ -207,6 +208,6 @@ fn errors_in_a_question_are_reported() {
     let markdown = fs::read_to_string(format!("{QUESTIONS_DIR}/en/13-split-brain.md")).unwrap();
     let problems = |text: &str| read::question(text).unwrap_err();
     let unknown = problems(&markdown.replace("still: two-leaders", "still: other"));
-    assert_eq!(unknown[0].text, "`still` takes the name of a step with `play`");
-    assert!(problems("## A\n\nB").iter().any(|it| it.text == "`title` is missing"));
+    assert_eq!(unknown[0].message, "`still` takes the name of a step with `play`");
+    assert!(problems("## A\n\nB").iter().any(|it| it.message == "`title` is missing"));
 }

@@ -6,14 +6,14 @@ use std::{env, fs};
 
 use coracle_lab::protocol::{Condition, Flight, Frame, Lab, MessageKind, NodeNumber};
 use coracle_lessons::Lesson;
-use coracle_lessons::lesson::id;
+use coracle_lessons::lesson::lesson_id;
 use coracle_lessons::play::recording::{self, Clip, Keyframe, LatestCall, Recording};
 use coracle_lessons::play::{Laboratory, story};
 use futures_util::FutureExt;
 
 use crate::bench::TestBench;
 
-/// Collects the frames of one stop.
+/// Collects the frames of one story step.
 #[derive(Default)]
 pub(crate) struct Recorder {
     pub(crate) clip: Clip,
@@ -34,7 +34,7 @@ impl Recorder {
         if clip.stills.is_empty() {
             clip.start = clip.end;
         }
-        // Hide a call that ended during an earlier stop.
+        // Hide a call that ended during an earlier story step.
         let was_running = clip.stills.iter().any(|still| still.call.is_some());
         let call = call.filter(|call| call.is_running || was_running);
         let is_same = |last: &Keyframe| {
@@ -46,20 +46,20 @@ impl Recorder {
     }
 }
 
-/// Whether the story shows this message. Nodes keep resending lost messages, so a story shows only
-/// the first loss of each entry or request per receiver, and no other losses.
+/// Whether the story shows this message. Nodes keep retransmitting dropped messages, so of those a
+/// story shows only the first for each entry or request per receiver.
 fn is_shown(flight: &Flight, losses: &mut BTreeSet<(NodeNumber, String)>) -> bool {
     let is_write = flight.label.contains('=') || flight.message.kind == MessageKind::Client;
     !flight.lost || is_write && losses.insert((flight.to, flight.label.clone()))
 }
 
-/// Records each stop by replaying from the start of its cluster, as the web UI does after the
+/// Records each story step by replaying from the start of its cluster, as the web UI does after the
 /// reader injects a fault.
 async fn record(lesson: &Lesson) -> Result<Recording, String> {
     let mut clips: Vec<Clip> = Vec::new();
     let mut losses = BTreeSet::new();
     for (index, step) in lesson.steps.iter().enumerate() {
-        let bench = TestBench::with_pictures();
+        let bench = TestBench::with_labels();
         let mut player = story::prepare(&bench, &lesson.steps[..=index]).await?;
         if step.task.stop.as_ref().is_some_and(|stop| !stop.is_first) {
             let before = &clips[index - 1];
@@ -89,7 +89,7 @@ fn recordings_match_the_real_nodes() {
     stories.retain(|(_, lesson)| recording::can_be_recorded(lesson));
     assert!(!stories.is_empty());
     for (file, mut lesson) in stories {
-        let path = format!("../../www/recordings/{}.txt", id(&file));
+        let path = format!("../../www/recordings/{}.txt", lesson_id(&file));
         let recorded = record(&lesson).now_or_never().expect("nothing here waits").unwrap();
         if env::var_os("CORACLE_BLESS").is_some() {
             fs::write(&path, recorded.encode().unwrap()).unwrap();

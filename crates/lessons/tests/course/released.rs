@@ -15,8 +15,8 @@ use coracle_lessons::homework::file::{StudentAnswer, Submission, TaskWork};
 use coracle_lessons::homework::link::Homework;
 use coracle_lessons::homework::replay::replay;
 use coracle_lessons::homework::split_step_key;
-use coracle_lessons::homework::table::{Column, Mark, Outcomes, SubmittedFile, Table};
-use coracle_lessons::lesson::{Step, Task, id};
+use coracle_lessons::homework::table::{Column, Grade, Outcomes, SubmittedFile, Table};
+use coracle_lessons::lesson::{Step, Task, lesson_id};
 use coracle_lessons::play::check::{check, play};
 use coracle_lessons::play::{challenge, run_link, story, with_seed};
 use coracle_lessons::{Lesson, read};
@@ -74,8 +74,8 @@ struct FinalState {
     keys: String,
 }
 
-/// Whether a case is played: all links and homework of the newest release are, but only a sample
-/// from older releases.
+/// Whether to play a test case. All links and homework of the newest release are played, but only a
+/// sample from older releases.
 fn is_sampled(release: &str, case: &str) -> bool {
     RELEASES.last() == Some(&release) || sample::includes(case, 4)
 }
@@ -116,7 +116,7 @@ fn unsolved_tasks(course: &[(String, Lesson)], file: &str) -> Vec<String> {
         Homework::from_link(saved.homework.as_deref().expect("its link")).expect("a link");
     let task = |step_key: &str| {
         let (lesson, step) = split_step_key(step_key);
-        let (_, lesson) = course.iter().find(|(file, _)| id(file) == lesson)?;
+        let (_, lesson) = course.iter().find(|(file, _)| lesson_id(file) == lesson)?;
         lesson.steps.iter().find(|it| it.id == step).map(|it| it.task.clone())
     };
     let column = |it: &String| Column { step_key: it.clone(), title: it.clone(), task: task(it) };
@@ -130,7 +130,7 @@ fn unsolved_tasks(course: &[(String, Lesson)], file: &str) -> Vec<String> {
             let outcome = replay(task, check.variant, &check.answer).now_or_never();
             outcomes.insert(check.clone(), outcome.expect("nothing waits"));
         }
-        if cell.mark(&outcomes) != Mark::Checked {
+        if cell.grade(&outcomes) != Grade::Checked {
             let finding = cell.outcome(&outcomes).map(|outcome| &outcome.finding);
             failures.push(format!("{}: {finding:?}", column.step_key));
         }
@@ -138,7 +138,7 @@ fn unsolved_tasks(course: &[(String, Lesson)], file: &str) -> Vec<String> {
     failures
 }
 
-fn expect_homework_solved(releases: &[&str], student: &Student) {
+fn assert_homework_solved(releases: &[&str], student: &Student) {
     let course = lessons();
     for &release in releases {
         let files: Vec<String> = read_json(release, &format!("homework-{}.json", student.name));
@@ -150,11 +150,11 @@ fn expect_homework_solved(releases: &[&str], student: &Student) {
 }
 
 #[test]
-fn seeds_keep_their_first_leaders() {
-    expect_first_leaders(OLDEST_AND_NEWEST);
+fn released_seeds_elect_the_same_first_leader() {
+    assert_first_leaders(OLDEST_AND_NEWEST);
 }
 
-fn expect_first_leaders(releases: &[&str]) {
+fn assert_first_leaders(releases: &[&str]) {
     for &release in releases {
         let stored: Vec<FirstLeader> = read_json(release, "leaders.json");
         assert_eq!(stored.len(), 100);
@@ -166,11 +166,11 @@ fn expect_first_leaders(releases: &[&str]) {
 }
 
 #[test]
-fn links_that_crash_or_isolate_the_leader_keep_their_leaders_and_keys() {
-    expect_link_final_states(OLDEST_AND_NEWEST);
+fn released_leader_fault_links_reach_the_same_final_state() {
+    assert_link_final_states(OLDEST_AND_NEWEST);
 }
 
-fn expect_link_final_states(releases: &[&str]) {
+fn assert_link_final_states(releases: &[&str]) {
     for &release in releases {
         let links: Vec<SavedLink> = read_json(release, "links.json");
         assert!(!links.is_empty());
@@ -191,8 +191,8 @@ fn expect_link_final_states(releases: &[&str]) {
 }
 
 #[test]
-fn solved_homework_is_still_checked() {
-    expect_homework_solved(OLDEST_AND_NEWEST, &QUICK_STUDENT);
+fn released_homework_is_still_graded_as_solved() {
+    assert_homework_solved(OLDEST_AND_NEWEST, &QUICK_STUDENT);
 }
 
 /// Returns the task without its display-only text.
@@ -208,13 +208,13 @@ fn without_display_text(task: &Task) -> Task {
 }
 
 #[test]
-fn lesson_files_are_read_and_solved_without_edits() {
-    expect_lessons_solved(OLDEST_AND_NEWEST);
+fn released_lesson_files_still_parse_and_are_solvable() {
+    assert_lessons_solved(OLDEST_AND_NEWEST);
 }
 
 /// Plays only the tasks that have changed since their release, because other tests cover the
 /// current course.
-fn expect_lessons_solved(releases: &[&str]) {
+fn assert_lessons_solved(releases: &[&str]) {
     let course = lessons();
     let mut failures = Vec::new();
     for &release in releases {
@@ -222,11 +222,12 @@ fn expect_lessons_solved(releases: &[&str]) {
         assert!(files.len() > 20, "the whole course");
         for (file, text) in files {
             let lesson = read::read(&text).unwrap_or_else(|it| panic!("{file}: {it:?}"));
-            let today = course.iter().find(|(name, _)| id(name) == id(&file));
+            let today = course.iter().find(|(name, _)| lesson_id(name) == lesson_id(&file));
             let today = today.map_or(&[][..], |(_, lesson)| &lesson.steps);
             let mut has_story_changed = false;
             for (index, step) in lesson.steps.iter().enumerate() {
-                // A story's stops build on each other, so their positions must match too.
+                // A story step depends on the steps before it, so its position in the lesson must
+                // match too.
                 let same = today.iter().enumerate().find(|(step_key, it)| {
                     it.id == step.id && (step.task.stop.is_none() || *step_key == index)
                 });
@@ -256,12 +257,12 @@ mod intermediate_releases {
     use super::*;
 
     #[test]
-    fn their_seeds_links_homework_and_lessons_keep_their_results() {
+    fn seeds_links_homework_and_lessons_stay_compatible() {
         let releases = &RELEASES[1..RELEASES.len() - 1];
-        expect_first_leaders(releases);
-        expect_link_final_states(releases);
-        expect_homework_solved(releases, &QUICK_STUDENT);
-        expect_lessons_solved(releases);
+        assert_first_leaders(releases);
+        assert_link_final_states(releases);
+        assert_homework_solved(releases, &QUICK_STUDENT);
+        assert_lessons_solved(releases);
     }
 }
 
@@ -269,13 +270,13 @@ mod long {
     use super::*;
 
     #[test]
-    fn homework_that_was_solved_slowly_is_still_checked() {
-        expect_homework_solved(&RELEASES, &SLOW_STUDENT);
+    fn slow_student_homework_is_still_graded_as_solved() {
+        assert_homework_solved(&RELEASES, &SLOW_STUDENT);
     }
 
     /// Tests the code that generates the stored data for the next release.
     #[test]
-    fn the_course_of_this_version_is_stored() {
+    fn generates_compatibility_fixtures_for_this_version() {
         let directory = env::var_os("CORACLE_KEEP_DATA").map(PathBuf::from);
         let store = |name: &str, json: serde_json::Value| {
             let Some(directory) = directory.as_ref().map(|it| it.join("course")) else { return };
@@ -292,7 +293,8 @@ mod long {
             (1..=50).flat_map(|seed| [3, 5].map(|it| first_leader(seed, it))).collect();
         store("leaders.json", serde_json::json!(all));
         let failures = [Fault::Crash, Fault::CrashAndRestart, Fault::CutOff, Fault::CutOffAndHeal];
-        let links: Vec<_> = (1..=10).flat_map(|seed| failures.map(|it| link(seed, it))).collect();
+        let links: Vec<_> =
+            (1..=10).flat_map(|seed| failures.map(|it| record_fault_link(seed, it))).collect();
         store("links.json", serde_json::json!(links));
         for student in [QUICK_STUDENT, SLOW_STUDENT] {
             let files = course.iter().filter_map(|(file, lesson)| solve(&student, file, lesson));
@@ -313,7 +315,7 @@ mod long {
     }
 
     /// Creates a link to a run that writes a key before, during and after a leader fault.
-    fn link(seed: u64, fault: Fault) -> SavedLink {
+    fn record_fault_link(seed: u64, fault: Fault) -> SavedLink {
         let nodes = if seed.is_multiple_of(3) { 5 } else { 3 };
         let mut lab = Laboratory::new(settings(nodes, seed));
         let put = |lab: &mut Laboratory, key: &str| {
@@ -345,13 +347,16 @@ mod long {
     fn solve(student: &Student, file: &str, lesson: &Lesson) -> Option<String> {
         let steps: Vec<&Step> =
             lesson.steps.iter().filter(|it| !it.task.goals.is_empty()).collect();
-        let tasks: Vec<String> = steps.iter().map(|it| format!("{}/{}", id(file), it.id)).collect();
+        let tasks: Vec<String> =
+            steps.iter().map(|it| format!("{}/{}", lesson_id(file), it.id)).collect();
         let homework = Homework { title: lesson.title.clone(), seed: 7, tasks };
         let mut saved = Submission { name: student.name.to_owned(), ..Submission::default() };
         saved.homework = Some(homework.to_fragment());
         for (step, step_key) in steps.iter().zip(&homework.tasks) {
             let task = match step.task.incident {
-                Some(_) => with_seed(&step.task, homework.student(student.name).variant(step_key)),
+                Some(_) => {
+                    with_seed(&step.task, homework.student_id(student.name).variant(step_key))
+                }
                 None => step.task.clone(),
             };
             let answer = if task.challenge.is_some() {

@@ -5,7 +5,7 @@ use std::cell::RefCell;
 use coracle_lab::protocol::{Action, Lab, NodeNumber, Settings};
 use coracle_lab::queries::{Query, QueryResult};
 use coracle_lessons::Lesson;
-use coracle_lessons::lesson::id;
+use coracle_lessons::lesson::lesson_id;
 use coracle_lessons::play::check::Terminal;
 use coracle_lessons::play::{Laboratory, NodeFacts, story};
 use coracle_lessons::script::Command;
@@ -18,7 +18,7 @@ const SCENARIOS: &str = "../../www/scenarios/en";
 const VISIBLE_MS_MIN: f64 = 1_000.0;
 
 /// The states that a reader must see to follow a scenario, as conditions of `coracle.holds`.
-fn decisive_states(scenario: &str) -> Vec<Value> {
+fn key_states(scenario: &str) -> Vec<Value> {
     let nodes = |nodes: Value| json!({"state": {"nodes": nodes}});
     let role =
         |id: u8, role: &str, term: u8| json!({"id": id, "role": role, "term": term.to_string()});
@@ -79,22 +79,22 @@ fn decisive_states(scenario: &str) -> Vec<Value> {
     }
 }
 
-/// Advances a cluster one millisecond at a time at the web UI's playback speeds, and tracks how
-/// long each state is visible.
-struct Viewer {
+/// Simulates playback in the web UI one virtual millisecond at a time, and tracks how long each
+/// state is visible in real time.
+struct PlaybackSimulator {
     bench: TestBench,
     states: RefCell<Vec<TrackedState>>,
 }
 
 struct TrackedState {
     condition: String,
-    /// How long the condition has held without interruption, in real milliseconds: currently, and
-    /// at its longest.
+    /// The length of the current period during which the condition has held, in real milliseconds.
+    /// `longest_ms` is the longest such period.
     shown_ms: f64,
     longest_ms: f64,
 }
 
-impl Viewer {
+impl PlaybackSimulator {
     /// Accounts for the current state being shown for `real_ms`.
     async fn observe(&self, real_ms: f64) -> Result<(), String> {
         let mut states = self.states.take();
@@ -109,7 +109,7 @@ impl Viewer {
         Ok(())
     }
 
-    async fn show(&self, millis: u32, rate: f64) -> Result<(), String> {
+    async fn play_at_speed(&self, millis: u32, rate: f64) -> Result<(), String> {
         for _ in 0..millis {
             self.observe(1.0 / rate).await?;
             self.bench.run(1).await?;
@@ -118,7 +118,7 @@ impl Viewer {
     }
 }
 
-impl Laboratory for Viewer {
+impl Laboratory for PlaybackSimulator {
     async fn start(&self, settings: Settings) -> Result<(), String> {
         self.bench.start(settings).await
     }
@@ -137,11 +137,11 @@ impl Laboratory for Viewer {
 
     async fn run(&self, millis: u32) -> Result<(), String> {
         self.bench.log(&format!("run {millis}"));
-        self.show(millis, story::scenario_rate(millis)).await
+        self.play_at_speed(millis, story::scenario_playback_speed(millis)).await
     }
 
     async fn run_between_polls(&self, millis: u32) -> Result<(), String> {
-        self.show(millis, 1.0).await
+        self.play_at_speed(millis, 1.0).await
     }
 
     async fn exec(&self, command: &Command, node: Option<NodeNumber>) -> Result<String, String> {
@@ -149,7 +149,7 @@ impl Laboratory for Viewer {
     }
 }
 
-impl Terminal for Viewer {
+impl Terminal for PlaybackSimulator {
     type Run = <TestBench as Terminal>::Run;
 
     fn start_command(&self, command: &Command, node: Option<NodeNumber>) {
@@ -160,22 +160,22 @@ impl Terminal for Viewer {
         self.bench.interrupt(id);
     }
 
-    fn runs(&self) -> Vec<Self::Run> {
-        self.bench.runs()
+    fn executed_commands(&self) -> Vec<Self::Run> {
+        self.bench.executed_commands()
     }
 }
 
-/// Returns the decisive states that pass too quickly, with their durations.
+/// Returns the key states that are visible too briefly, with their durations.
 async fn too_brief_states(name: &str, scenario: &Lesson) -> Result<Vec<String>, String> {
-    let bench = TestBench::with_pictures();
+    let bench = TestBench::with_labels();
     let mut player = story::prepare(&bench, &scenario.steps[..1]).await?;
     let tracked =
         |it: Value| TrackedState { condition: it.to_string(), shown_ms: 0.0, longest_ms: 0.0 };
-    let states = RefCell::new(decisive_states(name).into_iter().map(tracked).collect());
-    let viewer = Viewer { bench, states };
+    let states = RefCell::new(key_states(name).into_iter().map(tracked).collect());
+    let viewer = PlaybackSimulator { bench, states };
     for step in &scenario.steps {
         story::play(&viewer, &mut player, &step.task).await?;
-        // The picture is paused while the reader reads the stop's text.
+        // Playback is paused while the reader reads the step's text.
         viewer.observe(VISIBLE_MS_MIN).await?;
     }
     let brief = viewer.states.take().into_iter().filter(|it| it.longest_ms < VISIBLE_MS_MIN);
@@ -187,11 +187,12 @@ pub(crate) fn scenarios() -> Vec<(String, Lesson)> {
 }
 
 #[test]
-fn each_decisive_event_of_a_scenario_is_visible_for_a_second() {
+fn each_key_scenario_event_is_visible_for_a_second() {
     let mut failures = Vec::new();
     for (file, scenario) in scenarios() {
-        let brief =
-            too_brief_states(id(&file), &scenario).now_or_never().expect("nothing here waits");
+        let brief = too_brief_states(lesson_id(&file), &scenario)
+            .now_or_never()
+            .expect("nothing here waits");
         failures.extend(brief.unwrap_or_else(|error| vec![format!("{file}: {error}")]));
     }
     assert!(failures.is_empty(), "\n{}", failures.join("\n"));

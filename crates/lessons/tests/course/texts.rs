@@ -1,6 +1,6 @@
-//! Checks the texts of the lessons.
+//! Checks the prose of the lessons: links, cited sources and predictions.
 
-use coracle_lessons::lesson::{Text, id, plain};
+use coracle_lessons::lesson::{Text, lesson_id, plain_text};
 use coracle_lessons::symbol::Symbol;
 
 use crate::lessons;
@@ -19,11 +19,11 @@ fn links(texts: &[Text]) -> Vec<&str> {
 }
 
 #[test]
-fn links_lead_to_lessons_and_every_step_names_a_source() {
+fn lesson_links_resolve_and_every_step_cites_a_source() {
     let lessons = lessons();
     let mut targets = vec!["#compare".to_owned(), "#server".to_owned()];
     for (name, lesson) in &lessons {
-        let name = id(name);
+        let name = lesson_id(name);
         targets.push(format!("#lesson={name}"));
         targets.extend(lesson.steps.iter().map(|step| format!("#lesson={name}&step={}", step.id)));
     }
@@ -53,11 +53,11 @@ fn links_lead_to_lessons_and_every_step_names_a_source() {
 }
 
 #[test]
-fn every_prediction_has_a_short_reason_for_the_ending() {
+fn every_prediction_has_a_short_explanation() {
     for (name, lesson) in lessons() {
         for step in &lesson.steps {
             let Some(prediction) = &step.task.predict else { continue };
-            let length = plain(&prediction.why).chars().count();
+            let length = plain_text(&prediction.why).chars().count();
             assert!((1..=80).contains(&length), "{name}/{}: {length} characters", step.id);
         }
     }
@@ -94,7 +94,7 @@ fn the_teachers_guide_lists_every_lesson() {
     let page = std::fs::read_to_string("../../docs/teaching.md").unwrap();
     let lessons = lessons();
     for (name, lesson) in &lessons {
-        let link = format!("{} | `#lesson={}`", lesson.title, id(name));
+        let link = format!("{} | `#lesson={}`", lesson.title, lesson_id(name));
         let row = format!("| {link} | {} | {} |", lesson.minutes, lesson.about);
         assert!(page.contains(&row), "docs/teaching.md needs the row\n{row}");
     }
@@ -110,7 +110,7 @@ fn explanations_do_not_mention_hidden_symbols() {
         for (index, step) in lesson.steps.iter().enumerate().filter(|(_, it)| it.task.is_solvable())
         {
             let Some(symbols) = lesson.symbols(index) else { continue };
-            let result = plain(step.after.get(..1).unwrap_or_default());
+            let result = plain_text(step.after.get(..1).unwrap_or_default());
             for (_, words) in hidden.clone().filter(|(symbol, _)| !symbols.contains(symbol)) {
                 assert!(!result.contains(words), "{name}/{}: {words}", step.id);
             }
@@ -119,9 +119,9 @@ fn explanations_do_not_mention_hidden_symbols() {
 }
 
 #[test]
-fn the_story_accounts_for_the_terms_before_its_first_election() {
-    let (_, story) = lessons().into_iter().find(|(file, _)| id(file) == "raft").unwrap();
-    let mut texts = story.steps.iter().map(|step| plain(&step.text));
+fn raft_story_explains_terms_1_and_2_when_it_mentions_term_3() {
+    let (_, story) = lessons().into_iter().find(|(file, _)| lesson_id(file) == "raft").unwrap();
+    let mut texts = story.steps.iter().map(|step| plain_text(&step.text));
     let first = texts.find(|text| text.contains("term 3")).unwrap();
     assert!(first.contains("term 1") && first.contains("term 2"), "{first}");
 }

@@ -22,18 +22,19 @@ use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 use super::LogRotation;
 use super::output::{remove_old_backups, rename_to_backup};
 
-/// Buffer capacity: about 30,000 lines. The writer thread holds at most as much again.
+/// Buffer capacity: about 30,000 lines. The batch being written can take up to the same amount
+/// again.
 const BUFFER_BYTES: usize = 8 << 20;
 /// The pause after a batch, which saves system calls and wake-ups.
 const BATCH_PAUSE: Duration = Duration::from_millis(10);
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Writes to a pipe up to this size are atomic, so they do not interleave with the ordinary log.
-const ATOMIC_BYTES: usize = 4096;
+const PIPE_ATOMIC_BYTES: usize = 4096;
 /// How much of an existing file is searched for its last line.
 const TAIL_BYTES: u64 = 512;
-/// Marks the last line of a run that has ended cleanly.
+/// Marks the last line written before a clean shutdown.
 pub const STOP_EVENT: &str = r#""event":"stop""#;
-const TOO_SLOW: &str = "its destination is too slow";
+const SLOW_DESTINATION_CAUSE: &str = "its destination is too slow";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LogTarget {
@@ -55,7 +56,7 @@ struct State {
     buffer: String,
     /// The lines that were dropped after those in `buffer`.
     gap: Option<Gap>,
-    losses: DroppedLines,
+    dropped: DroppedLines,
     /// Whether the writer thread has drained the buffer and is waiting.
     is_idle: bool,
     is_closed: bool,
@@ -107,7 +108,7 @@ impl LossyLog {
         // After a drop, keep dropping, so that shorter lines cannot overtake the gap line.
         if state.gap.is_some() || state.buffer.len() + line.len() > BUFFER_BYTES {
             state.gap.get_or_insert_with(|| Gap { lines: 0, since: timestamp() }).lines += 1;
-            return state.losses.add(1, TOO_SLOW);
+            return state.dropped.add(1, SLOW_DESTINATION_CAUSE);
         }
         state.buffer.push_str(line);
         if std::mem::take(&mut state.is_idle) {
@@ -116,8 +117,8 @@ impl LossyLog {
         }
     }
 
-    pub fn losses(&self) -> DroppedLines {
-        self.0.state.lock().losses.clone()
+    pub fn dropped_lines(&self) -> DroppedLines {
+        self.0.state.lock().dropped.clone()
     }
 
     /// Blocks until all lines are written, for at most `limit`. Returns whether they were written.
@@ -176,18 +177,21 @@ impl Shared {
                 Ok(())
             };
             let written = report(&mut sink, &mut unreported)
-                .map_err(|error| FailedWrite { rest: &batch, error })
+                .map_err(|error| FailedWrite { unwritten: &batch, error })
                 .and_then(|()| sink.write(&batch));
             let mut add = |gap: Gap| match &mut unreported {
                 Some(earlier) => earlier.lines += gap.lines,
                 None => unreported = Some(gap),
             };
-            if let Err(FailedWrite { rest, error }) = &written {
-                let lines = rest.lines().count() as u64;
+            if let Err(FailedWrite { unwritten, error }) = &written {
+                let lines = unwritten.lines().count() as u64;
                 if lines > 0 {
                     // Each line starts with its timestamp.
-                    add(Gap { lines, since: rest.split('"').nth(3).unwrap_or_default().into() });
-                    self.state.lock().losses.add(lines, &error.to_string());
+                    add(Gap {
+                        lines,
+                        since: unwritten.split('"').nth(3).unwrap_or_default().into(),
+                    });
+                    self.state.lock().dropped.add(lines, &error.to_string());
                 }
                 if !was_failing {
                     tracing::error!(%error, "cannot write the audit log; dropping its lines");
@@ -198,14 +202,14 @@ impl Shared {
                 _ = report(&mut sink, &mut unreported);
                 return;
             }
-            thread::sleep(if written.is_ok() { BATCH_PAUSE } else { RETRY_PAUSE });
+            thread::sleep(if written.is_ok() { BATCH_PAUSE } else { RETRY_DELAY });
         }
     }
 }
 
 /// A failed write: its error, and the complete lines that remain unwritten.
 struct FailedWrite<'a> {
-    rest: &'a str,
+    unwritten: &'a str,
     error: io::Error,
 }
 
@@ -215,7 +219,8 @@ struct Sink {
     rotating_file: Option<(PathBuf, LogRotation)>,
     /// Whether the destination ends with a partial line.
     is_torn: bool,
-    /// The byte range of the previous run's stop line, while that is the file's last line.
+    /// The byte range of the `stop` event logged at the previous shutdown, while that is still the
+    /// file's last line.
     stop_line: Option<Range<u64>>,
 }
 
@@ -228,7 +233,8 @@ impl Sink {
             return Ok(Sink { file, rotating_file: None, is_torn: false, stop_line: None });
         };
         let file = open_file(path)?;
-        // Rotation must rename the file, not a link to it, and never `/dev/stderr` or its target.
+        // Rotation must rename the file itself rather than a symlink to it, and must never rename
+        // `/dev/stderr` or its target.
         let is_descriptor = ["/dev/std", "/dev/fd/", "/proc/"]
             .iter()
             .any(|it| path.to_string_lossy().starts_with(it));
@@ -257,35 +263,37 @@ impl Sink {
 
     fn write<'a>(&mut self, mut lines: &'a str) -> Result<(), FailedWrite<'a>> {
         while !lines.is_empty() {
-            let room = self.prepare_write(lines).map_err(|error| self.fail(lines, error))?;
+            let room =
+                self.prepare_write(lines).map_err(|error| self.on_write_error(lines, error))?;
             let fitting =
                 lines.as_bytes()[..room.min(lines.len())].iter().rposition(|it| *it == b'\n');
             let end = fitting.or_else(|| lines.find('\n')).map_or(lines.len(), |at| at + 1);
             if let Err((written, error)) = self.append(&lines.as_bytes()[..end]) {
                 self.stop_line = self.stop_line.take().filter(|_| written == 0);
-                return Err(self.fail(&lines[written..], error));
+                return Err(self.on_write_error(&lines[written..], error));
             }
             (lines, self.stop_line) = (&lines[end..], None);
         }
         Ok(())
     }
 
-    /// Handles a failed write. If this run can write nothing, the previous run's stop line would
-    /// hide that lines are missing. Removing that line works on a full disk, and makes the next
-    /// start report a gap.
-    fn fail<'a>(&mut self, rest: &'a str, error: io::Error) -> FailedWrite<'a> {
-        // Another process may have appended to the file, or truncated it.
+    /// Handles a failed write. If this process has written nothing yet, the file still ends with
+    /// the previous `stop` event, which would hide the dropped lines. Truncating that line works
+    /// even on a full disk, and makes the next startup report a gap.
+    fn on_write_error<'a>(&mut self, unwritten: &'a str, error: io::Error) -> FailedWrite<'a> {
+        // Truncate only if the length is unchanged: another process may have appended to the file,
+        // or truncated it.
         if let Some(stop) = self.stop_line.take()
             && self.file.metadata().is_ok_and(|it| it.len() == stop.end)
         {
             _ = self.file.set_len(stop.start);
         }
-        FailedWrite { rest, error }
+        FailedWrite { unwritten, error }
     }
 
     /// Reopens or rotates the file if necessary. Returns how many bytes to write next.
     fn prepare_write(&mut self, lines: &str) -> io::Result<usize> {
-        let Some((path, rotation)) = &self.rotating_file else { return Ok(ATOMIC_BYTES) };
+        let Some((path, rotation)) = &self.rotating_file else { return Ok(PIPE_ATOMIC_BYTES) };
         let limit = rotation.max_size_megabytes.saturating_mul(1 << 20);
         let own = self.file.metadata()?;
         let is_there =
@@ -359,7 +367,7 @@ mod tests {
 
     use super::*;
 
-    const FOREVER: Duration = Duration::from_secs(3_600);
+    const LONG_TIMEOUT: Duration = Duration::from_secs(3_600);
 
     fn open(name: &str, prepare: impl FnOnce(&Path)) -> (LossyLog, PathBuf) {
         let directory = std::env::temp_dir().join(format!("coracle-{name}-{}", std::process::id()));
@@ -386,11 +394,11 @@ mod tests {
     fn files_rotate_at_line_ends_and_are_reopened_after_logrotate() {
         let (log, path) = open("rotating", |path| fs::write(path, "torn").unwrap());
         log.push("first\n");
-        log.flush(FOREVER);
+        log.flush(LONG_TIMEOUT);
         let other = path.with_file_name("audit-moved.log");
         fs::rename(&path, &other).unwrap();
         (0..5_000).for_each(|number| log.push(&line(number)));
-        log.flush(FOREVER);
+        log.flush(LONG_TIMEOUT);
 
         assert_eq!(fs::read_to_string(&other).unwrap(), "torn\nfirst\n");
         let all = fs::read_dir(path.parent().unwrap()).unwrap().map(|it| it.unwrap().path());
@@ -405,7 +413,7 @@ mod tests {
     }
 
     #[test]
-    fn a_blocked_reader_gets_each_line_or_its_count() {
+    fn lines_to_a_blocked_pipe_are_delivered_or_counted_as_dropped() {
         let mut reader = None;
         let (log, path) = open("blocked", |path| {
             rustix::fs::mkfifoat(rustix::fs::CWD, path, rustix::fs::Mode::RWXU).unwrap();
@@ -413,7 +421,7 @@ mod tests {
         });
         let total = 3 * BUFFER_BYTES / line(0).len();
         (0..total).for_each(|number| log.push(&line(number)));
-        assert!(log.losses().lines > 0);
+        assert!(log.dropped_lines().lines > 0);
         let (mut lines, mut next) = (BufReader::new(reader.unwrap()).lines(), 0);
         while next < total {
             let read = lines.next().unwrap().unwrap() + "\n";
@@ -426,14 +434,14 @@ mod tests {
     }
 
     #[test]
-    fn a_run_that_can_write_nothing_removes_the_previous_stop() {
+    fn failed_first_write_removes_previous_stop_event() {
         let text = format!("first\n{{{STOP_EVENT}}}\n");
         let (log, path) = open("stopped", |path| fs::write(path, text).unwrap());
         let moved = path.with_file_name("moved");
         fs::rename(&path, &moved).unwrap();
         fs::create_dir(&path).unwrap();
         log.push(&line(0));
-        while log.losses().lines == 0 {
+        while log.dropped_lines().lines == 0 {
             thread::sleep(BATCH_PAUSE);
         }
         assert!(!log.flush(Duration::ZERO));
@@ -447,11 +455,11 @@ mod tests {
         fs::remove_file(&path).unwrap();
         fs::create_dir(&path).unwrap();
         (0..3).for_each(|number| log.push(&line(number)));
-        while log.losses().lines < 3 {
+        while log.dropped_lines().lines < 3 {
             thread::sleep(BATCH_PAUSE);
         }
         fs::remove_dir(&path).unwrap();
-        log.flush(FOREVER);
+        log.flush(LONG_TIMEOUT);
         let gap: serde_json::Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
         assert!(gap["dropped"] == 3 && line(0).contains(gap["since"].as_str().unwrap()), "{gap}");
         fs::remove_dir_all(path.parent().unwrap()).unwrap();

@@ -69,8 +69,8 @@ pub struct LogRotation {
 
 static OUTPUTS: OnceLock<Outputs> = OnceLock::new();
 
-/// Starts logging as `config` says. Does nothing if it was called before. Logging never blocks the
-/// caller, so lines may still be queued at exit: call [`flush`] first.
+/// Initialises logging from `config`. Later calls are no-ops. Logging never blocks the caller, so
+/// lines may still be queued at exit: call [`flush`] first.
 pub fn start(config: &LogConfig) -> io::Result<()> {
     let outputs = Outputs::open(&config.outputs)?;
     let layer = subscriber_fmt::layer()
@@ -80,7 +80,8 @@ pub fn start(config: &LogConfig) -> io::Result<()> {
     // Fails only if a test or an embedding program has installed a subscriber.
     if tracing_subscriber::registry().with(layer).try_init().is_ok() {
         OUTPUTS.get_or_init(|| outputs);
-        // Flush on panic: it aborts the process, and the last lines may explain it.
+        // Flush on panic, because a panic aborts the process and the queued lines may explain its
+        // cause.
         let report_panic = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |panic| {
             flush();
@@ -95,9 +96,8 @@ pub fn flush() {
     OUTPUTS.get().into_iter().for_each(Outputs::drain);
 }
 
-/// Filters by level. openraft's messages are for its developers, and the node itself reports what
-/// matters to operators. So openraft is silent, except for its warnings at debug level: the rest is
-/// gigabytes a day.
+/// Builds the log filter for `level`. openraft's output is suppressed, except for its warnings at
+/// debug level: it amounts to gigabytes a day, and the node itself logs what operators need.
 fn filter(level: Level) -> Targets {
     let raft = if level > Level::INFO { LevelFilter::WARN } else { LevelFilter::OFF };
     Targets::new().with_default(LevelFilter::from_level(level)).with_target("openraft", raft)
@@ -143,13 +143,13 @@ where
                 ("caller".to_owned(), caller.into()),
                 ("msg".to_owned(), fields.message.into()),
             ];
-            line.extend(fields.others);
+            line.extend(fields.extra_fields);
             writeln!(writer, "{}", ordered_object(&line, ",", ":"))
         } else {
             write!(writer, "{time}\t{level}\t{caller}\t{}", escape_hidden(&fields.message))?;
-            if !fields.others.is_empty() {
+            if !fields.extra_fields.is_empty() {
                 // zap's console format has spaces in its JSON.
-                write!(writer, "\t{}", ordered_object(&fields.others, ", ", ": "))?;
+                write!(writer, "\t{}", ordered_object(&fields.extra_fields, ", ", ": "))?;
             }
             writeln!(writer)
         }
@@ -167,7 +167,7 @@ fn ordered_object(fields: &[(String, Value)], comma: &str, colon: &str) -> Strin
 #[derive(Default)]
 struct EventFields {
     message: String,
-    others: Vec<(String, Value)>,
+    extra_fields: Vec<(String, Value)>,
 }
 
 /// Parses `text`, Rust's `Debug` form of a list, as JSON; that works for a list of strings.
@@ -182,8 +182,8 @@ fn short_path(file: &str) -> &str {
 }
 
 impl EventFields {
-    fn put(&mut self, field: &Field, value: Value) {
-        self.others.push((field.name().replace('_', "-"), value));
+    fn add_field(&mut self, field: &Field, value: Value) {
+        self.extra_fields.push((field.name().replace('_', "-"), value));
     }
 }
 
@@ -193,7 +193,7 @@ impl Visit for EventFields {
         if field.name() == "message" {
             self.message = text;
         } else {
-            self.put(field, parse_list(&text).unwrap_or_else(|| text.into()));
+            self.add_field(field, parse_list(&text).unwrap_or_else(|| text.into()));
         }
     }
 
@@ -201,24 +201,24 @@ impl Visit for EventFields {
         if field.name() == "message" {
             self.message = value.to_owned();
         } else {
-            self.put(field, value.into());
+            self.add_field(field, value.into());
         }
     }
 
     fn record_i64(&mut self, field: &Field, value: i64) {
-        self.put(field, value.into());
+        self.add_field(field, value.into());
     }
 
     fn record_u64(&mut self, field: &Field, value: u64) {
-        self.put(field, value.into());
+        self.add_field(field, value.into());
     }
 
     fn record_f64(&mut self, field: &Field, value: f64) {
-        self.put(field, value.into());
+        self.add_field(field, value.into());
     }
 
     fn record_bool(&mut self, field: &Field, value: bool) {
-        self.put(field, value.into());
+        self.add_field(field, value.into());
     }
 }
 
@@ -269,14 +269,14 @@ mod tests {
     }
 
     #[test]
-    fn log_01_lists_of_urls_are_lists_in_json() {
+    fn log_01_url_lists_are_logged_as_json_arrays() {
         let urls = ["http://[::1]:2379".to_owned(), "http://a\"b".to_owned()];
         assert_eq!(parse_list(&format!("{urls:?}")), Some(serde_json::json!(urls)));
         assert_eq!([parse_list("[::1]:2379"), parse_list("7")], [None, None]);
     }
 
     #[test]
-    fn log_01_openraft_logs_little_even_at_the_lowest_level() {
+    fn log_01_openraft_output_is_filtered_even_at_debug_level() {
         let debug = filter(Level::DEBUG);
         assert!(debug.would_enable("coracle_core::node", &Level::DEBUG));
         assert!(debug.would_enable("openraft::core", &Level::WARN));

@@ -28,8 +28,8 @@ const DAY: Duration = Duration::from_secs(24 * 3600);
 /// A writer that sends every line to all destinations.
 #[derive(Clone)]
 pub(super) struct Outputs {
-    all: Arc<[LogQueue]>,
-    /// The syslog priority of the lines that this writer gets.
+    queues: Arc<[LogQueue]>,
+    /// The syslog priority of the lines written through this writer.
     priority: u8,
 }
 
@@ -44,15 +44,15 @@ enum Output {
 impl Outputs {
     /// Opens all destinations. Fails if a file cannot be opened, because lines would be lost.
     pub(super) fn open(outputs: &[LogOutput]) -> io::Result<Outputs> {
-        let all =
+        let queues =
             outputs.iter().map(|it| Output::open(it)?.into_queue()).collect::<io::Result<_>>()?;
-        Ok(Outputs { all, priority: priority(&Level::INFO) })
+        Ok(Outputs { queues, priority: priority(&Level::INFO) })
     }
 
     /// Waits until all lines are written, for at most [`FLUSH_TIMEOUT`].
     pub(super) fn drain(&self) {
         let deadline = Instant::now() + FLUSH_TIMEOUT;
-        self.all.iter().for_each(|queue| queue.flush(deadline));
+        self.queues.iter().for_each(|queue| queue.flush(deadline));
     }
 }
 
@@ -126,10 +126,11 @@ fn priority(level: &Level) -> u8 {
     }
 }
 
-/// tracing's layer writes a whole line at once.
+/// Each `write` call receives one complete line, because tracing's layer formats the whole event
+/// first.
 impl Write for Outputs {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        for queue in self.all.iter() {
+        for queue in self.queues.iter() {
             queue.push(Line { text: line.to_vec(), priority: self.priority });
         }
         Ok(line.len())
@@ -159,7 +160,7 @@ struct LogFile {
     file: File,
     size: u64,
     /// After a failed rotation, the file size at which rotation is retried.
-    retry_at: u64,
+    retry_at_size: u64,
 }
 
 impl LogFile {
@@ -168,16 +169,16 @@ impl LogFile {
         let mode = if rotation.is_some() { 0o600 } else { 0o644 };
         let file = OpenOptions::new().create(true).append(true).mode(mode).open(&path)?;
         let size = file.metadata()?.len();
-        Ok(LogFile { path, rotation, file, size, retry_at: 0 })
+        Ok(LogFile { path, rotation, file, size, retry_at_size: 0 })
     }
 
     fn write(&mut self, line: &[u8]) -> io::Result<()> {
         if let Some(rotation) = self.rotation
             && self.size > 0
             && self.size + line.len() as u64
-                > rotation.max_size_megabytes.saturating_mul(MEGABYTE).max(self.retry_at)
+                > rotation.max_size_megabytes.saturating_mul(MEGABYTE).max(self.retry_at_size)
         {
-            return self.rotate_with(line, rotation);
+            return self.rotate_and_write(line, rotation);
         }
         self.append(line)
     }
@@ -188,12 +189,12 @@ impl LogFile {
         Ok(())
     }
 
-    /// Starts a new file with `line`. If that fails, the line goes to the old file: a file that is
-    /// too large is better than no log.
-    fn rotate_with(&mut self, line: &[u8], rotation: LogRotation) -> io::Result<()> {
+    /// Rotates the file, then writes `line`. If rotation fails, the line is appended to the old
+    /// file, because an oversized file is better than a lost log.
+    fn rotate_and_write(&mut self, line: &[u8], rotation: LogRotation) -> io::Result<()> {
         let rotated = self.rotate();
         if rotated.is_err() {
-            self.retry_at = self.size.saturating_add(MEGABYTE);
+            self.retry_at_size = self.size.saturating_add(MEGABYTE);
         }
         self.append(line)?;
         rotated.and_then(|()| remove_old_backups(&self.path, rotation))
@@ -297,7 +298,7 @@ mod tests {
         let mut outputs = Outputs::open(&outputs).unwrap();
         outputs.write_all(b"one\n").unwrap();
         outputs.write_all(b"two\n").unwrap();
-        outputs.all.iter().for_each(|queue| queue.flush(Instant::now() + DAY));
+        outputs.queues.iter().for_each(|queue| queue.flush(Instant::now() + DAY));
         for file in files {
             assert_eq!(fs::read_to_string(file).unwrap(), "one\ntwo\n");
         }
@@ -305,9 +306,9 @@ mod tests {
     }
 
     #[test]
-    fn log_01_other_users_may_read_a_file_that_does_not_rotate() {
+    fn log_01_file_without_rotation_is_world_readable() {
         let dir = temp_dir("modes");
-        // The permissions that the umask of this process leaves.
+        // Applies this process's umask to `mode`.
         let masked = |mode: u32| {
             let path = dir.join(format!("{mode:o}"));
             OpenOptions::new().create(true).append(true).mode(mode).open(&path).unwrap();

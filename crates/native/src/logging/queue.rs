@@ -2,8 +2,8 @@
 //! block callers.
 //!
 //! A caller normally waits until its line is written, so that a crash right afterwards does not
-//! lose it. This waiting has a time budget. Once it is used up, lines are queued without waiting,
-//! and once the queue is full, they are dropped and counted.
+//! lose the line. The total wait is limited by a time budget. Once the budget is exhausted, lines
+//! are queued without waiting, and once the queue is full, they are dropped and counted.
 
 use std::collections::VecDeque;
 use std::io;
@@ -15,9 +15,9 @@ use coracle_core::sync::Mutex;
 
 /// Queue capacity: about 15,000 lines.
 const QUEUE_BYTES: usize = 4 << 20;
-/// How long all callers together may wait in each [`WINDOW`].
+/// The total time for which callers may block in each [`BUDGET_WINDOW`].
 const WAIT_BUDGET: Duration = Duration::from_millis(25);
-const WINDOW: Duration = Duration::from_secs(1);
+const BUDGET_WINDOW: Duration = Duration::from_secs(1);
 
 pub(super) struct Line {
     pub(super) text: Vec<u8>,
@@ -43,7 +43,7 @@ struct State {
     /// Number of dropped lines that have not been reported yet.
     dropped: u64,
     window_start: Instant,
-    budget: Duration,
+    remaining_budget: Duration,
 }
 
 impl LogQueue {
@@ -60,7 +60,7 @@ impl LogQueue {
             written: 0,
             dropped: 0,
             window_start: Instant::now(),
-            budget: WAIT_BUDGET,
+            remaining_budget: WAIT_BUDGET,
         });
         let shared = Arc::new(Shared { state, queued: Condvar::new(), written: Condvar::new() });
         let thread_shared = shared.clone();
@@ -77,8 +77,8 @@ impl LogQueue {
             return;
         }
         let started = Instant::now();
-        if started - state.window_start >= WINDOW {
-            (state.window_start, state.budget) = (started, WAIT_BUDGET);
+        if started - state.window_start >= BUDGET_WINDOW {
+            (state.window_start, state.remaining_budget) = (started, WAIT_BUDGET);
         }
         // Wait only if no other lines are pending; otherwise the destination is stalled or busy.
         let was_idle = state.written == state.accepted;
@@ -86,10 +86,10 @@ impl LogQueue {
         state.accepted += 1;
         state.lines.push_back(line);
         self.0.queued.notify_one();
-        if was_idle && !state.budget.is_zero() {
-            let budget = state.budget;
+        if was_idle && !state.remaining_budget.is_zero() {
+            let budget = state.remaining_budget;
             let mut state = self.0.wait_until_written(state, budget);
-            state.budget = state.budget.saturating_sub(started.elapsed());
+            state.remaining_budget = state.remaining_budget.saturating_sub(started.elapsed());
         }
     }
 

@@ -1,8 +1,8 @@
 //! Resolves names by the rules of Go's resolver, which `docs/network.md` lists.
 //!
-//! The C library is not enough: it has no SRV records, returns one name for an address, and musl
-//! skips the search list for names with a dot. It is used only on machines with name services other
-//! than the hosts file and DNS.
+//! The libc resolver is insufficient: it cannot look up SRV records, returns only one name from a
+//! reverse lookup, and in musl skips the search list for names with a dot. It is used only on
+//! machines with name services other than the hosts file and DNS.
 //!
 //! Nothing is cached, because a pod's name gets a new address with each restart.
 
@@ -170,7 +170,8 @@ async fn search(
     Err(failure)
 }
 
-/// An IP address, perhaps with a zone: `fe80::1%eth0`, or `fe80::1%25eth0` as in a URL.
+/// Parses an IP address with an optional IPv6 zone: `fe80::1%eth0`, or URL-encoded as
+/// `fe80::1%25eth0`.
 pub(crate) fn parse_address(text: &str, port: u16) -> Option<SocketAddr> {
     let Some((address, zone)) = text.split_once('%') else {
         return Some(SocketAddr::new(text.parse().ok()?, port));
@@ -190,7 +191,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn zones_and_reverse_names() {
+    fn parses_ipv6_zones_and_builds_reverse_lookup_names() {
         for text in ["fe80::1%1", "fe80::1%251", "fe80::1%lo", "fe80::1%25lo"] {
             assert_eq!(parse_address(text, 7), "[fe80::1%1]:7".parse().ok(), "{text}");
         }

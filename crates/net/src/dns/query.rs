@@ -58,14 +58,15 @@ async fn exchange(
     server: SocketAddr,
     only_tcp: bool,
 ) -> io::Result<Vec<Record>> {
-    let question = question(name, kind)?;
+    let question = encode_query(name, kind)?;
     if !only_tcp {
         let response = query_udp(&question, false, server).await?;
         if response[2] & TRUNCATED == 0 {
             return parse_records(&response, kind);
         }
     }
-    // A firewall may allow only UDP, and an old server only short datagrams, so both are tried.
+    // Race TCP against UDP with EDNS, because a firewall may block TCP, and an old server may not
+    // support large datagrams.
     tokio::select! {
         Ok(response) = query_tcp(&question, server) => parse_records(&response, kind),
         Some(found) = async {
@@ -102,7 +103,7 @@ async fn query_udp(question: &[u8], use_edns: bool, server: SocketAddr) -> io::R
     }
 }
 
-fn question(name: &str, kind: TYPE) -> io::Result<Vec<u8>> {
+fn encode_query(name: &str, kind: TYPE) -> io::Result<Vec<u8>> {
     let mut packet = Packet::new_query(rand::random());
     packet.set_flags(PacketFlag::RECURSION_DESIRED);
     packet.questions.push(Question::new(
@@ -169,8 +170,8 @@ mod tests {
     }
 
     #[test]
-    fn records_are_read() {
-        let question = question("_etcd-server._tcp.example.com", TYPE::SRV).unwrap();
+    fn parses_records_from_response() {
+        let question = encode_query("_etcd-server._tcp.example.com", TYPE::SRV).unwrap();
         // "infra0" and a pointer to "example.com" in the question.
         let found = parse_records(&response(&question, b"\x06infra0\xc0\x1e"), TYPE::SRV).unwrap();
         let expected = SrvRecord {
@@ -184,7 +185,7 @@ mod tests {
 
     #[test]
     fn invalid_responses_cause_no_panic() {
-        let question = question("a.b", TYPE::SRV).unwrap();
+        let question = encode_query("a.b", TYPE::SRV).unwrap();
         let mut whole = response(&question, b"\x01c\x00");
         for at in 0..whole.len() {
             assert!(parse_records(&whole[..at], TYPE::SRV).is_err(), "{at}");
@@ -193,7 +194,7 @@ mod tests {
                 assert!(parse_records(&changed, TYPE::SRV).unwrap_or_default().len() <= 1);
             }
         }
-        // A name that points to itself.
+        // A name whose compression pointer refers to itself.
         assert!(
             parse_records(&response(&question, &[0xc0, (question.len() + 18) as u8]), TYPE::SRV)
                 .is_err()

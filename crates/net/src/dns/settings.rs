@@ -23,7 +23,8 @@ impl ResolverSettings {
     }
 
     fn parse(text: &str, host_name: &str) -> ResolverSettings {
-        // The parser skips the rest of a line after an unknown option.
+        // Put each option on its own line, because the parser skips the rest of a line after an
+        // unknown option.
         let lines = text.lines().flat_map(|line| match line.trim_start().strip_prefix("options") {
             Some(options) => {
                 options.split_whitespace().map(|option| format!("options {option}\n")).collect()

@@ -1,4 +1,4 @@
-//! The server's side of a handshake.
+//! Accepts TLS connections: the server side of the handshake.
 
 use std::io;
 use std::sync::Arc;
@@ -109,7 +109,7 @@ pub(super) fn check_allowed_names(files: &TlsFlags) -> Result<(), String> {
     ))
 }
 
-pub(super) fn allowed(files: &TlsFlags) -> AllowedNames {
+pub(super) fn allowed_names(files: &TlsFlags) -> AllowedNames {
     AllowedNames {
         common_names: files.allowed_cns.clone(),
         host_names: files.allowed_hostnames.clone(),
@@ -137,11 +137,11 @@ fn server_config(
         };
         let algorithms = policy.provider.signature_verification_algorithms;
         let trust_store = TrustStore::new(trusted);
-        let (names, allowed) = (trust_store.names(), allowed(files));
-        if names.is_empty() {
+        let (ca_names, allowed) = (trust_store.names(), allowed_names(files));
+        if ca_names.is_empty() {
             return Err("none of the trusted certificates can be read".to_owned());
         }
-        let verifier = ClientVerifier { trust_store, names, allowed, revoked: crl, algorithms };
+        let verifier = ClientVerifier { trust_store, ca_names, allowed, crl, algorithms };
         builder.with_client_cert_verifier(Arc::new(verifier))
     } else {
         builder.with_no_client_auth()

@@ -7,7 +7,7 @@ use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::rustls::{self, AlertDescription, ClientConfig};
 use tokio_rustls::{TlsConnector, TlsStream};
 
-use super::accept::{allowed, check_allowed_names, native_certificates};
+use super::accept::{allowed_names, check_allowed_names, native_certificates};
 use super::files;
 use super::go_error_text;
 use super::policy::TlsPolicy;
@@ -25,7 +25,7 @@ pub struct Identity {
     pub key_file: String,
     /// The CA file. If empty, the system's trust store is used.
     pub trusted_ca_file: String,
-    /// Accepts any certificate of the server.
+    /// Skips verification of the server's certificate.
     pub skip_verify: bool,
     /// The protocol to negotiate with ALPN, if any.
     pub protocol: Option<&'static str>,
@@ -44,7 +44,7 @@ impl Connector {
     }
 
     /// Creates the connector with which a member dials its peers.
-    pub fn to_peers(files: &TlsFlags, policy: &TlsPolicy) -> Result<Connector, SetupError> {
+    pub fn for_peers(files: &TlsFlags, policy: &TlsPolicy) -> Result<Connector, SetupError> {
         if files.client_cert_file.is_empty() != files.client_key_file.is_empty() {
             return Err(SetupError::Flags(format!(
                 "ClientKeyFile and ClientCertFile must both be present or both absent: key: {}, \
@@ -64,7 +64,7 @@ impl Connector {
             skip_verify: files.auto,
             protocol: None,
         };
-        Connector::with_allowed_names(identity, allowed(files), policy)
+        Connector::with_allowed_names(identity, allowed_names(files), policy)
     }
 
     fn with_allowed_names(
@@ -119,17 +119,17 @@ fn client_config(
     let trusted = match contents.get(identity_files) {
         _ if identity.skip_verify => Ok(Vec::new()),
         Some(content) => Ok(files::certificates(content)?),
-        // A failure is deferred, because a member that never dials with TLS must start even on a
-        // machine without CA certificates.
+        // A failure to load the system's trust store is deferred until the first handshake, because
+        // a member that never dials with TLS must start even on a machine without CA certificates.
         None => native_certificates(),
     };
     let algorithms = policy.provider.signature_verification_algorithms;
-    let chains = match trusted {
+    let trust = match trusted {
         _ if identity.skip_verify => ServerTrust::Any,
         Ok(trusted) => ServerTrust::Verified(TrustStore::new(trusted)),
         Err(reason) => ServerTrust::None(reason),
     };
-    let verifier = ServerVerifier { chains, allowed: allowed.clone(), algorithms };
+    let verifier = ServerVerifier { trust, allowed: allowed.clone(), algorithms };
     let builder = ClientConfig::builder_with_provider(policy.provider.clone())
         .with_protocol_versions(&policy.versions)
         .map_err(|error| error.to_string())?

@@ -13,23 +13,26 @@ use super::{aws_lc, pem};
 /// The first bytes of a DER file: a SEQUENCE with a two-byte length.
 const DER_PREFIX: &[u8] = &[0x30, 0x82];
 
-/// All certificates in a file, under any label; fails if there are none.
+/// All certificates in a file, regardless of their PEM label. Fails if there are none.
 pub(super) fn certificates(file: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
-    select(file, |block| block.label == "CERTIFICATE" || Certificate::parse(&block.der).is_ok())
+    parse_certificates(file, |block| {
+        block.label == "CERTIFICATE" || Certificate::parse(&block.der).is_ok()
+    })
 }
 
 /// The certificate chain to present. As in Go, PEM blocks with other labels are skipped.
 pub(super) fn chain(file: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
-    select(file, |block| block.label == "CERTIFICATE")
+    parse_certificates(file, |block| block.label == "CERTIFICATE")
 }
 
-fn select(
+fn parse_certificates(
     file: &[u8],
     is_wanted: fn(&pem::Block) -> bool,
 ) -> Result<Vec<CertificateDer<'static>>, String> {
     if file.starts_with(DER_PREFIX) {
         let certificate = CertificateDer::from(file.to_vec());
-        // Other objects are also encoded in DER.
+        // Check that this is a certificate, because other objects, such as PKCS #12 archives, are
+        // also DER-encoded.
         return match public_key(&certificate) {
             Some(_) => Ok(vec![certificate]),
             None => Err(

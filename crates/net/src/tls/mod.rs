@@ -4,8 +4,8 @@
 //! for a member that dials another one. They share these modules:
 //!
 //! - `policy`: versions and cipher suites, with Go's names.
-//! - `reload`: certificates, keys and CA files are reread for every handshake, so replacing a file
-//!   is all that a rotation takes. Only content that has changed is parsed.
+//! - `reload`: certificates, keys and CA files are reread for every handshake, so rotating them
+//!   only requires replacing the files. A file is parsed again only if its content has changed.
 //! - `files`: certificates and keys, in the usual file formats.
 //! - `x509`: whether a certificate and its chain are valid, by Go's rules.
 //! - `aws_lc`: calls into the C library, mainly for signatures.
@@ -13,8 +13,8 @@
 //!   addresses.
 //! - `self_signed`: `--auto-tls`.
 //!
-//! The library is rustls with aws-lc-rs, because of its two providers only that one supports P-521,
-//! the curve of the keys that etcd's `--auto-tls` leaves in a data directory.
+//! The TLS library is rustls with aws-lc-rs, the only one of its two crypto providers that supports
+//! P-521. etcd's `--auto-tls` generates keys on that curve and stores them in the data directory.
 //!
 //! Invariants: nothing here blocks other connections. A handshake is part of its own connection's
 //! task (handshakes with peers have a thread of their own), and files are read on threads that may
@@ -56,9 +56,9 @@ pub enum SetupError {
     File(String),
 }
 
-/// The validity period, in Unix seconds, of the certificate in a file that expires first; `None` if
+/// The validity period, in Unix seconds, of the earliest-expiring certificate in a file; `None` if
 /// the file cannot be read.
-pub fn first_to_expire(path: &str) -> Option<RangeInclusive<i64>> {
+pub fn earliest_expiring_validity(path: &str) -> Option<RangeInclusive<i64>> {
     let certificates = files::certificates(&reload::read_file(path).ok()?).ok()?;
     certificates.iter().filter_map(|der| x509::validity_period(der)).min_by_key(|it| *it.end())
 }

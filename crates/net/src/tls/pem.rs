@@ -28,10 +28,10 @@ pub fn blocks(file: &[u8]) -> Vec<Block> {
     let begins = markers.filter(|(at, _)| {
         file[..*at].rsplit(['\n', '\r']).next().is_some_and(|line| line.trim().is_empty())
     });
-    begins.filter_map(|(at, marker)| block(&file[at + marker.len()..])).collect()
+    begins.filter_map(|(at, marker)| parse_block(&file[at + marker.len()..])).collect()
 }
 
-fn block(text: &str) -> Option<Block> {
+fn parse_block(text: &str) -> Option<Block> {
     let (label, text) = text.split_once("-----")?;
     let (body, end) = text.split_once("-----")?;
     end.strip_prefix("END ")?.strip_prefix(label)?.strip_prefix("-----")?;

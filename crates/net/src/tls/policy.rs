@@ -95,8 +95,8 @@ impl TlsPolicy {
         max_version: &str,
     ) -> Result<TlsPolicy, SetupError> {
         let (min, max) = (
-            version(min_version).map_err(SetupError::Flags)?,
-            version(max_version).map_err(SetupError::Flags)?,
+            parse_version(min_version).map_err(SetupError::Flags)?,
+            parse_version(max_version).map_err(SetupError::Flags)?,
         );
         let oldest = min.unwrap_or(ProtocolVersion::TLSv1_2);
         let newest = max.unwrap_or(ProtocolVersion::TLSv1_3);
@@ -155,7 +155,7 @@ impl TlsPolicy {
     }
 }
 
-fn version(name: &str) -> Result<Option<ProtocolVersion>, String> {
+fn parse_version(name: &str) -> Result<Option<ProtocolVersion>, String> {
     match name {
         "" => Ok(None),
         "TLS1.2" => Ok(Some(ProtocolVersion::TLSv1_2)),
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn tls_02_suites_have_their_names_in_go() {
+    fn tls_02_cipher_suites_use_go_names() {
         let names: Vec<_> = SUITES.iter().map(|(name, _)| *name).collect();
         let all = policy(&names, "", "").unwrap();
         let default = TlsPolicy::default();
@@ -190,8 +190,8 @@ mod tests {
         assert_eq!(one.versions.len(), 2);
     }
 
-    /// The client's first group decides the key exchange, and only a Cargo feature of rustls puts
-    /// the hybrid group first.
+    /// The client's first group determines the key exchange. rustls lists the hybrid post-quantum
+    /// group first only if a Cargo feature is enabled, so this test guards that feature.
     #[test]
     fn tls_02_the_post_quantum_key_exchange_is_preferred() {
         use rustls::NamedGroup::{X25519, X25519MLKEM768, secp256r1, secp384r1};
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn tls_02_the_lowest_and_the_highest_version_can_be_set() {
+    fn tls_02_min_and_max_version_can_be_set() {
         for (min, max, versions) in [
             ("TLS1.2", "", vec!["TLSv1_3", "TLSv1_2"]),
             ("TLS1.2", "TLS1.2", vec!["TLSv1_2"]),

@@ -15,8 +15,8 @@ type BuildFn<T> = Box<dyn Fn(&FileContents) -> Result<T, String> + Send>;
 
 /// A value that is reloaded when its files change.
 ///
-/// The contents are compared, because a copy may have the same mtime and length as the file that it
-/// replaces, and reading two small files from the page cache costs far less than the handshake.
+/// Changes are detected by comparing contents, because a replacement file may have the same mtime
+/// and length, and reading two small files from the page cache costs far less than the handshake.
 ///
 /// The files are read on a blocking thread, by one handshake at a time, so a hung disk blocks only
 /// handshakes and ties up only one thread.
@@ -27,7 +27,7 @@ pub(super) struct Reloadable<T> {
 
 struct State<T> {
     paths: Vec<String>,
-    make: BuildFn<T>,
+    build: BuildFn<T>,
     contents: FileContents,
     value: T,
     /// The last reload error, if the current contents are not usable.
@@ -43,7 +43,7 @@ impl<T: Clone + Send + 'static> Reloadable<T> {
         let contents = read(&paths)?;
         let names = paths.join(", ");
         let value = make(&contents).map_err(|error| format!("{names}: {error}"))?;
-        let state = State { paths, make: Box::new(make), contents, value, last_error: None };
+        let state = State { paths, build: Box::new(make), contents, value, last_error: None };
         Ok(Reloadable { paths: names, state: Arc::new(Mutex::new(state)) })
     }
 
@@ -61,7 +61,7 @@ impl<T: Clone> State<T> {
     fn refresh(&mut self) -> T {
         let outcome = read(&self.paths).and_then(|contents| {
             if contents != self.contents {
-                self.value = (self.make)(&contents)?;
+                self.value = (self.build)(&contents)?;
                 self.contents = contents;
                 tracing::info!(files = self.paths.join(", "), "loaded changed TLS files");
             }
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn tls_01_a_disk_that_does_not_respond_delays_only_handshakes() {
+    async fn tls_01_a_hung_disk_blocks_only_handshakes() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("file");
         fs::write(&path, "one").unwrap();

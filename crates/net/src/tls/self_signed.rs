@@ -46,7 +46,8 @@ pub fn self_signed(
 
 fn write(dir: &Path, path: &Path, pem: &str, mode: u32) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
-    // Never write to an existing file: a process that had opened it could read the key.
+    // Remove any existing file instead of overwriting it: a process that still has it open could
+    // read the new key.
     _ = fs::remove_file(path);
     let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(path)?;
     file.write_all(pem.as_bytes())?;

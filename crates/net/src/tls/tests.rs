@@ -1,4 +1,4 @@
-//! Handshakes over the loopback interface, and which certificates allow which addresses.
+//! Tests TLS handshakes over loopback, and the matching of peer addresses to certificates.
 
 use std::path::Path;
 
@@ -20,7 +20,7 @@ fn self_signed_pair(dir: &Path) -> (Acceptor, Connector) {
     (acceptor, Connector::new(identity, &TlsPolicy::default()).unwrap())
 }
 
-async fn pair() -> (PlainStream, PlainStream) {
+async fn socket_pair() -> (PlainStream, PlainStream) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
     let (server, _) = listener.accept().await.unwrap();
@@ -31,7 +31,7 @@ async fn pair() -> (PlainStream, PlainStream) {
 async fn client_and_server_connect_and_exchange_data() {
     let dir = TempDir::new().unwrap();
     let (acceptor, connector) = self_signed_pair(dir.path());
-    let (client, server) = pair().await;
+    let (client, server) = socket_pair().await;
     let (client, server) =
         tokio::join!(connector.connect(client, "127.0.0.1"), acceptor.accept(server));
     let (mut client, (mut server, remote)) = (client.unwrap(), server.unwrap());
@@ -42,14 +42,14 @@ async fn client_and_server_connect_and_exchange_data() {
     server.read_exact(&mut received).await.unwrap();
     assert_eq!(&received, b"hello");
     // The certificate does not cover this address.
-    let (client, server) = pair().await;
+    let (client, server) = socket_pair().await;
     let (client, server) =
         tokio::join!(connector.connect(client, "127.0.0.2"), acceptor.accept(server));
     assert!(client.is_err() && server.is_err());
 }
 
 #[test]
-fn tls_01_an_existing_certificate_and_key_are_used() {
+fn tls_01_an_existing_certificate_and_key_are_reused() {
     let dir = TempDir::new().unwrap();
     let pair = || self_signed(dir.path(), &["127.0.0.1".to_owned()], 1).unwrap();
     let (certificate, key) = pair();
@@ -92,7 +92,7 @@ async fn tls_01_peers_must_connect_from_an_address_in_their_certificate() {
 }
 
 #[tokio::test]
-async fn tls_01_a_peers_address_may_be_among_the_dns_names() {
+async fn tls_01_peer_address_may_match_a_dns_san() {
     let mut params = CertificateParams::default();
     let name = SanType::DnsName("127.0.0.1".try_into().unwrap());
     params.subject_alt_names.push(name);
@@ -102,7 +102,7 @@ async fn tls_01_a_peers_address_may_be_among_the_dns_names() {
 }
 
 #[tokio::test]
-async fn tls_01_the_error_for_a_peer_at_another_address_lists_the_valid_ones() {
+async fn tls_01_address_mismatch_error_lists_the_valid_addresses() {
     let certificate = certificate("peer", &["198.51.100.1", "198.51.100.2"]);
     let rejected = verify::check_address(&certificate, "127.0.0.1".parse().unwrap()).await;
     let text = "x509: certificate is valid for 198.51.100.1, 198.51.100.2, not 127.0.0.1";
@@ -110,7 +110,7 @@ async fn tls_01_the_error_for_a_peer_at_another_address_lists_the_valid_ones() {
 }
 
 #[test]
-fn the_common_name_is_the_subjects() {
+fn common_name_is_parsed_from_the_subject() {
     let read = |name| x509::Certificate::parse(&certificate(name, &[])).unwrap().common_name;
     assert_eq!(read("alice").as_deref(), Some("alice"));
     assert_eq!(read(""), None);
@@ -137,7 +137,7 @@ async fn tls_01_server_certificates_are_checked_as_in_go() {
         let identity = Identity { trusted_ca_file: trusted.clone(), ..Identity::default() };
         let acceptor = Acceptor::new(&files, ListenerKind::Clients, &TlsPolicy::default()).unwrap();
         let connector = Connector::new(identity, &TlsPolicy::default()).unwrap();
-        let (client, server) = pair().await;
+        let (client, server) = socket_pair().await;
         let (connected, _) =
             tokio::join!(connector.connect(client, "127.0.0.1"), acceptor.accept(server));
         let message = connected.err().map_or_else(String::new, |error| error.to_string());
@@ -183,7 +183,7 @@ async fn tls_01_certificates_of_simple_cas_are_accepted_as_in_go() {
                 ..Identity::default()
             };
             let connector = Connector::new(identity, &policy).unwrap();
-            let (client, server) = pair().await;
+            let (client, server) = socket_pair().await;
             let (_client, accepted) =
                 tokio::join!(connector.connect(client, "127.0.0.1"), acceptor.accept(server));
             let message = accepted.as_ref().map_or_else(go_error_text, |_| String::new());

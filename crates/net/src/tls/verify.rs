@@ -50,7 +50,7 @@ impl AllowedNames {
 }
 
 impl From<CertRejection> for Error {
-    /// The variant determines the alert that the other side receives.
+    /// The `Error` variant determines which TLS alert is sent to the remote end.
     fn from(rejection: CertRejection) -> Error {
         Error::InvalidCertificate(match rejection {
             CertRejection::UnknownAuthority => CertificateError::UnknownIssuer,
@@ -60,7 +60,8 @@ impl From<CertRejection> for Error {
     }
 }
 
-/// As in Go, every certificate that was sent must be well-formed, even if no chain needs it.
+/// Parses every certificate presented in the handshake. As in Go, each must be well-formed, even if
+/// no chain needs it.
 fn parse_all<'a>(sent: &'a [CertificateDer<'_>]) -> Result<Vec<Certificate<'a>>, CertRejection> {
     sent.iter().map(|der| Certificate::parse(der)).collect()
 }
@@ -74,8 +75,8 @@ fn reject<T>(text: impl AsRef<str>) -> Result<T, Error> {
 #[derive(Debug)]
 pub(super) struct CrlFile {
     path: String,
-    /// Held while the file is read.
-    reading: Arc<tokio::sync::Mutex<()>>,
+    /// Serialises reads of the CRL file.
+    read_lock: Arc<tokio::sync::Mutex<()>>,
     parsed: Mutex<Result<ParsedCrl, String>>,
 }
 
@@ -85,13 +86,13 @@ type ParsedCrl = (Vec<u8>, RevocationList);
 impl CrlFile {
     pub(super) fn new(path: &str) -> CrlFile {
         let parsed = Mutex::new(Err(format!("{path} was not read yet")));
-        CrlFile { path: path.to_owned(), reading: Arc::default(), parsed }
+        CrlFile { path: path.to_owned(), read_lock: Arc::default(), parsed }
     }
 
     /// Reads the file on a blocking thread. Fails only when the runtime shuts down: other errors
     /// are reported by [`CrlFile::check`].
     pub(super) async fn refresh(self: &Arc<Self>) -> io::Result<()> {
-        let reading = self.reading.clone().lock_owned().await;
+        let reading = self.read_lock.clone().lock_owned().await;
         let revoked = self.clone();
         let read = move || {
             let _reading = reading;
@@ -103,7 +104,7 @@ impl CrlFile {
     fn read(&self) {
         let parsed = match read_file(&self.path) {
             Ok(content) if self.parsed().as_ref().is_ok_and(|(had, _)| *had == content) => return,
-            Ok(content) => revocation_list(&content)
+            Ok(content) => parse_crl(&content)
                 .map(|list| (content, list))
                 .map_err(|error| format!("{}: {error}", self.path)),
             Err(error) => Err(error),
@@ -134,7 +135,7 @@ impl CrlFile {
 }
 
 /// Parses a CRL in PEM or DER.
-fn revocation_list(content: &[u8]) -> Result<RevocationList, String> {
+fn parse_crl(content: &[u8]) -> Result<RevocationList, String> {
     let der = pem::blocks(content)
         .into_iter()
         .find(|block| block.label == "X509 CRL")
@@ -166,7 +167,8 @@ fn without_pkcs1(schemes: Vec<SignatureScheme>) -> Vec<SignatureScheme> {
     schemes.into_iter().filter(|scheme| !is_pkcs1(scheme)).collect()
 }
 
-/// The methods that rustls requires of both verifiers.
+/// Generates the signature verification methods that rustls requires of both the client and the
+/// server verifier.
 macro_rules! handshake_signatures {
     () => {
         fn verify_tls12_signature(
@@ -199,15 +201,15 @@ macro_rules! handshake_signatures {
 pub(super) struct ClientVerifier {
     pub(super) trust_store: TrustStore,
     /// The subject names of the trusted CAs, sent to clients as hints.
-    pub(super) names: Vec<DistinguishedName>,
+    pub(super) ca_names: Vec<DistinguishedName>,
     pub(super) allowed: AllowedNames,
-    pub(super) revoked: Option<Arc<CrlFile>>,
+    pub(super) crl: Option<Arc<CrlFile>>,
     pub(super) algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl ClientCertVerifier for ClientVerifier {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        &self.names
+        &self.ca_names
     }
 
     fn verify_client_cert(
@@ -219,7 +221,7 @@ impl ClientCertVerifier for ClientVerifier {
         let (leaf, intermediates) = (Certificate::parse(end_entity)?, parse_all(intermediates)?);
         self.trust_store.verify(&leaf, &intermediates, KeyPurpose::Client, now)?;
         self.allowed.check(&leaf)?;
-        if let Some(revoked) = &self.revoked {
+        if let Some(revoked) = &self.crl {
             revoked.check(std::iter::once(&leaf).chain(&intermediates))?;
         }
         Ok(ClientCertVerified::assertion())
@@ -234,14 +236,14 @@ pub(super) enum ServerTrust {
     /// Every certificate is accepted.
     Any,
     Verified(TrustStore),
-    /// No certificate is accepted, for this reason.
+    /// No certificate is accepted. Contains the error message.
     None(String),
 }
 
 /// Verifies the certificates of servers.
 #[derive(Debug)]
 pub(super) struct ServerVerifier {
-    pub(super) chains: ServerTrust,
+    pub(super) trust: ServerTrust,
     pub(super) allowed: AllowedNames,
     pub(super) algorithms: WebPkiSupportedAlgorithms,
 }
@@ -256,7 +258,7 @@ impl ServerCertVerifier for ServerVerifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let (leaf, intermediates) = (Certificate::parse(end_entity)?, parse_all(intermediates)?);
-        match &self.chains {
+        match &self.trust {
             ServerTrust::Any => {}
             ServerTrust::Verified(trust_store) => {
                 trust_store.verify(&leaf, &intermediates, KeyPurpose::Server, now)?;
@@ -282,8 +284,8 @@ pub(super) fn go_error_text(error: &CertificateError) -> String {
     format!("tls: failed to verify certificate: {message}")
 }
 
-/// Fails unless `certificate` covers `address`: it names the address itself, a host name to which
-/// the address resolves, or one that resolves to the address. A certificate without names passes.
+/// Fails unless a SAN of `certificate` matches `address`: either the IP itself, or a host name that
+/// matches by reverse or forward DNS lookup. A certificate without SANs passes.
 pub(super) async fn check_address(
     certificate: &CertificateDer<'_>,
     address: IpAddr,

@@ -264,7 +264,7 @@ pub(super) fn status_error(status: Status) -> RpcError {
 
 /// The path of the RPC called `rpc`, which may differ in case: `HashKv` for `HashKV`.
 fn rpc_path(rpc: &str) -> Result<PathAndQuery, Status> {
-    let own = [("Moment", moment::PATH), ("EndBackup", backup::END_PATH)];
+    let own = [("Moment", moment::PATH), ("EndBackup", backup::END_BACKUP_PATH)];
     let by_path = [CLUSTER_RPC, CALLERS_RPC, DISCONNECT_RPC, LOCKS_RPC, HEALTH_RPC];
     let mut paths = (rpcs::ALL.iter().map(|it| (it.name, it.path)))
         .chain(own)

@@ -145,7 +145,7 @@ impl GatewayPath {
     }
 
     fn encode_request(&self, request: &[u8]) -> Result<tungstenite::Message, RpcError> {
-        let json = self.method()?.request_json(request).map_err(unknown_error)?;
+        let json = self.method()?.request_to_json(request).map_err(unknown_error)?;
         Ok(tungstenite::Message::text(json))
     }
 
@@ -157,7 +157,7 @@ impl GatewayPath {
             return Err(error);
         }
         let reply = if method.server_streams() { &value["result"] } else { &value };
-        let reply = method.read_reply(reply.to_string().as_bytes()).map_err(unknown_error)?;
+        let reply = method.reply_from_json(reply.to_string().as_bytes()).map_err(unknown_error)?;
         Ok(reply.into())
     }
 
@@ -265,7 +265,7 @@ impl JsonClient {
     fn server_stream(&self, path: GatewayPath, request: Bytes) -> ReplyStream<Bytes> {
         let client = self.clone();
         let opened = async move {
-            let json = path.method()?.request_json(&request).map_err(unknown_error)?;
+            let json = path.method()?.request_to_json(&request).map_err(unknown_error)?;
             let body = client.request(http::Method::POST, path.0, json.into()).await?;
             let next = move |(mut body, mut buffer): (Incoming, BytesMut)| async move {
                 match next_line(&mut body, &mut buffer).await? {

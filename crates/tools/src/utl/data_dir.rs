@@ -140,7 +140,7 @@ impl DataDir {
         let Some(Ok(disk)) = opened else { return };
         let has_no_side_files =
             list_files(&member, |name| name != WAITING_FILE).is_ok_and(|it| it.is_empty());
-        if has_no_side_files && disk.is_used().is_ok_and(|is_used| !is_used) {
+        if has_no_side_files && disk.has_member_files().is_ok_and(|is_used| !is_used) {
             _ = fs::remove_dir_all(self.snap.join(STAGING_DIR));
             _ = fs::remove_file(member.join(WAITING_FILE));
             drop(disk);

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use coracle_core::platform::{Disk, File};
 use coracle_core::sync::Mutex;
-use coracle_native::disk::{LOCK_FILE, belongs_to_log};
+use coracle_native::disk::{LOCK_FILE, is_wal_file};
 
 const PAGE_BYTES: u64 = 4096;
 
@@ -98,7 +98,7 @@ impl Disk for OverlayDisk {
     }
 
     fn directory_of(&self, name: &str) -> String {
-        let dir = if belongs_to_log(name) { &self.log_dir } else { &self.state_dir };
+        let dir = if is_wal_file(name) { &self.log_dir } else { &self.state_dir };
         dir.display().to_string()
     }
 }

@@ -168,7 +168,7 @@ mod tests {
     /// Writes a database with an invalid entry in the bucket of keys.
     fn write_corrupt_database(path: &Path) {
         let fill = |writer: &mut Writer| {
-            writer.bucket(b"key").unwrap();
+            writer.begin_bucket(b"key").unwrap();
             writer.put(b"no revision", b"no value").unwrap();
         };
         let mut measuring = Writer::measuring();

@@ -19,7 +19,7 @@ use coracle_core::quota::Quota;
 use coracle_core::raft::storage::stopped::{ReplayedMember, replay};
 use coracle_core::watch::WatchOptions;
 use coracle_ctl::args::ParsedArgs;
-use coracle_native::disk::{NativeDisk, belongs_to_log};
+use coracle_native::disk::{NativeDisk, is_wal_file};
 use tempfile::TempDir;
 
 use super::data_dir::{DataDir, is_placeholder, list_files};
@@ -145,8 +145,8 @@ pub(super) fn open_overlay(dir: &DataDir) -> io::Result<OverlayDisk> {
     for directory in [&dir.root.join("member"), &dir.snap, &dir.wal] {
         disk.lock(directory)?;
     }
-    let state = list_files(&dir.snap, |name| !belongs_to_log(name))?;
-    for path in [state, list_files(&dir.wal, belongs_to_log)?].concat() {
+    let state = list_files(&dir.snap, |name| !is_wal_file(name))?;
+    for path in [state, list_files(&dir.wal, is_wal_file)?].concat() {
         disk.add(&path.file_name().unwrap_or_default().to_string_lossy(), &path)?;
     }
     Ok(disk)

@@ -10,7 +10,7 @@ use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-use coracle_native::disk::{LOCK_FILE, belongs_to_log};
+use coracle_native::disk::{LOCK_FILE, is_wal_file};
 
 use super::data_dir::{DataDir, inherit_owner, list_files, rename, sync_parent, write_file};
 use super::staging::{READY_DIR, StagedState, finish_restore};
@@ -61,7 +61,7 @@ pub(super) fn resume(dir: &DataDir) -> io::Result<()> {
         Ok::<_, io::Error>(())
     };
     // `--wal-dir` may also contain other programs' files.
-    keep(&dir.wal, "member/wal", |name| belongs_to_log(name) || name.ends_with(".wal"))?;
+    keep(&dir.wal, "member/wal", |name| is_wal_file(name) || name.ends_with(".wal"))?;
     keep(&dir.snap, "member/snap", |name| name != LOCK_FILE)?;
     keep(&member, "member", |name| name != LOCK_FILE)?;
     dir.remove_staging()?;

@@ -77,7 +77,7 @@ async fn a_deadline_inside_a_message_resets_the_stream() {
 async fn an_error_inside_a_message_resets_the_stream() {
     for (sent_bytes, error, expected) in [
         (0, Error::Stopped, Err(Reason::INTERNAL_ERROR)),
-        (1, Error::read_too_slowly(), Err(Reason::ENHANCE_YOUR_CALM)),
+        (1, Error::client_too_slow(), Err(Reason::ENHANCE_YOUR_CALM)),
         (MESSAGE_BYTES - 1, Error::NoLeader, Err(Reason::INTERNAL_ERROR)),
         (MESSAGE_BYTES, Error::NoLeader, Ok(Code::Unavailable)),
     ] {

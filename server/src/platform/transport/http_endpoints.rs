@@ -8,7 +8,7 @@ use std::io;
 
 use bytes::Bytes;
 use coracle_core::api::coraclepb::MembersResponse;
-use coracle_gateway::pages::{JSON, TEXT, content, not_found, only_get};
+use coracle_gateway::responses::{JSON, TEXT_PLAIN, not_found, ok_response, only_get};
 use http::{HeaderValue, Request, Response};
 use http_body_util::Full;
 use hyper::body::Incoming;
@@ -38,7 +38,7 @@ pub(super) async fn serve(
 ) -> io::Result<()> {
     let service = service_fn(move |request: Request<Incoming>| {
         let page = match request.uri().path() {
-            "/version" => only_get(request.method(), || content(JSON, version.clone())),
+            "/version" => only_get(request.method(), || ok_response(JSON, version.clone())),
             "/members" => only_get(request.method(), || members(&cluster)),
             "/raft/probing" => probing(),
             _ => not_found(),
@@ -81,7 +81,7 @@ fn members(cluster: &MembersResponse) -> Response<Bytes> {
         client_urls: &member.client_ur_ls,
     });
     let json = serde_json::to_string(&Vec::from_iter(members)).expect("only texts and numbers");
-    let mut page = content(JSON, json + "\n");
+    let mut page = ok_response(JSON, json + "\n");
     let id = HeaderValue::try_from(format!("{:x}", cluster.cluster_id)).expect("only digits");
     page.headers_mut().insert("x-etcd-cluster-id", id);
     page
@@ -91,5 +91,5 @@ fn probing() -> Response<Bytes> {
     let mut now = String::new();
     // Writing to a string cannot fail.
     _ = SystemTime.format_time(&mut Writer::new(&mut now));
-    content(TEXT, format!("{{\"OK\":true,\"Now\":\"{now}\"}}\n"))
+    ok_response(TEXT_PLAIN, format!("{{\"OK\":true,\"Now\":\"{now}\"}}\n"))
 }

@@ -54,7 +54,7 @@ fn with_block(language: &str, content: &str) -> String {
 #[track_caller]
 fn assert_rejected(lesson: &str, advice: &str) {
     let problems = run_with_limit(LIMIT, || read(lesson)).unwrap_err();
-    assert!(problems.iter().any(|it| it.text.contains(advice)), "{:.300}", problems[0].text);
+    assert!(problems.iter().any(|it| it.message.contains(advice)), "{:.300}", problems[0].message);
 }
 
 #[test]

@@ -4,7 +4,7 @@
 use std::rc::Rc;
 
 use coracle_lab::protocol::NodeNumber;
-use coracle_lessons::discover::majorities::{CLUSTERS, Puzzle, Side, Verdict};
+use coracle_lessons::discover::majorities::{CLUSTER_SIZES, GroupId, Puzzle, Verdict};
 use yew::prelude::*;
 
 use super::{ExperimentProps, prediction};
@@ -13,7 +13,7 @@ use crate::strings::discover::majorities as strings;
 
 #[derive(Clone, PartialEq)]
 struct Puzzles {
-    all: [Puzzle; CLUSTERS.len()],
+    all: [Puzzle; CLUSTER_SIZES.len()],
     /// The index of the cluster that is shown.
     shown: usize,
 }
@@ -22,7 +22,7 @@ struct Puzzles {
 enum PuzzleMsg {
     Show(usize),
     Resize(NodeNumber),
-    Toggle(Side, NodeNumber),
+    Toggle(GroupId, NodeNumber),
     Answer,
 }
 
@@ -46,7 +46,7 @@ type ClickHandler<'a> = &'a dyn Fn(PuzzleMsg) -> Callback<MouseEvent>;
 
 #[component]
 pub(super) fn Majorities(props: &ExperimentProps) -> Html {
-    let puzzles = use_reducer(|| Puzzles { all: CLUSTERS.map(Puzzle::new), shown: 0 });
+    let puzzles = use_reducer(|| Puzzles { all: CLUSTER_SIZES.map(Puzzle::new), shown: 0 });
     let puzzle = &puzzles.all[puzzles.shown];
     let solved = (puzzle.verdict == Some(Verdict::Right)).then_some(puzzles.shown);
     use_effect_with((solved, props.on_goal.clone()), |(solved, on_goal)| {
@@ -62,15 +62,15 @@ pub(super) fn Majorities(props: &ExperimentProps) -> Html {
                 aria-pressed={is_chosen.to_string()} onclick={on(change)}>{ label }</button>
         }
     };
-    let clusters = CLUSTERS.iter().enumerate().map(|(place, nodes)| {
+    let clusters = CLUSTER_SIZES.iter().enumerate().map(|(place, nodes)| {
         let id = format!("cluster-{nodes}");
         segment(strings::cluster(*nodes), id, place == puzzles.shown, PuzzleMsg::Show(place))
     });
-    let sizes = (1..=puzzle.nodes).map(|size| {
+    let sizes = (1..=puzzle.cluster_size).map(|size| {
         segment(
             size.to_string(),
             format!("size-{size}"),
-            size == puzzle.size,
+            size == puzzle.group_size,
             PuzzleMsg::Resize(size),
         )
     });
@@ -107,8 +107,8 @@ pub(super) fn Majorities(props: &ExperimentProps) -> Html {
 
 /// The nodes in a row, with the toggle buttons for group A above them and for group B below.
 fn groups(puzzle: &Puzzle, on: ClickHandler) -> Html {
-    let shared = puzzle.shared();
-    let seats = |side: Side| {
+    let shared = puzzle.overlap();
+    let seats = |side: GroupId| {
         let seat = |node: NodeNumber| {
             let is_in = puzzle.group(side).contains(&node);
             html! {
@@ -121,34 +121,34 @@ fn groups(puzzle: &Puzzle, on: ClickHandler) -> Html {
             }
         };
         html! {
-            <div class={classes!("seats", if side == Side::A { "is-a" } else { "is-b" })}>
+            <div class={classes!("seats", if side == GroupId::A { "is-a" } else { "is-b" })}>
                 <b>{ strings::group(side) }<small>{ strings::picked(puzzle, side) }</small></b>
-                { for (1..=puzzle.nodes).map(seat) }
+                { for (1..=puzzle.cluster_size).map(seat) }
             </div>
         }
     };
     let node = |node: NodeNumber| {
         let class = classes!(
-            puzzle.group(Side::A).contains(&node).then_some("in-a"),
-            puzzle.group(Side::B).contains(&node).then_some("in-b"),
+            puzzle.group(GroupId::A).contains(&node).then_some("in-a"),
+            puzzle.group(GroupId::B).contains(&node).then_some("in-b"),
             shared.contains(&node).then_some("is-shared"),
         );
         html! { <span {class}><i>{ node }</i></span> }
     };
     html! {
-        <div class="two-groups" style={format!("--nodes:{}", puzzle.nodes)}>
-            { seats(Side::A) }
+        <div class="two-groups" style={format!("--nodes:{}", puzzle.cluster_size)}>
+            { seats(GroupId::A) }
             <div class="grouped-nodes" aria-hidden="true">
-                <b />{ for (1..=puzzle.nodes).map(node) }
+                <b />{ for (1..=puzzle.cluster_size).map(node) }
             </div>
-            { seats(Side::B) }
+            { seats(GroupId::B) }
         </div>
     }
 }
 
 fn findings(puzzle: &Puzzle) -> Html {
     let row = |size: NodeNumber| {
-        let fewest = puzzle.fewest_shared.get(&size).copied();
+        let fewest = puzzle.min_overlap_by_size.get(&size).copied();
         html! {
             <li class={classes!(fewest.is_none().then_some("is-absent"))}>
                 <b>{ strings::groups_of(size) }</b>{ " " }
@@ -156,15 +156,16 @@ fn findings(puzzle: &Puzzle) -> Html {
             </li>
         }
     };
-    html! { <ol class="overlaps" data-testid="findings">{ for (1..=puzzle.nodes).map(row) }</ol> }
+    html! { <ol class="overlaps" data-testid="findings">{ for (1..=puzzle.cluster_size).map(row) }</ol> }
 }
 
 fn answer(puzzles: &Puzzles, on: ClickHandler) -> Html {
     let puzzle = &puzzles.all[puzzles.shown];
-    let next = CLUSTERS.get(puzzles.shown + 1).filter(|_| puzzle.verdict == Some(Verdict::Right));
+    let next =
+        CLUSTER_SIZES.get(puzzles.shown + 1).filter(|_| puzzle.verdict == Some(Verdict::Right));
     let (label, change) = match next {
         Some(nodes) => (strings::try_cluster(*nodes), PuzzleMsg::Show(puzzles.shown + 1)),
-        None => (strings::claim(puzzle.size), PuzzleMsg::Answer),
+        None => (strings::claim(puzzle.group_size), PuzzleMsg::Answer),
     };
     html! {
         <div class="claim">

@@ -8,7 +8,7 @@ use std::fs;
 use coracle_core::trace::{Event, Note};
 use coracle_lab::protocol::{Frame, Record, Settings, TraceEventKind};
 use coracle_lab::queries::{EventsQuery, Query, QueryResult};
-use coracle_lessons::lesson::{Text, id, plain};
+use coracle_lessons::lesson::{Text, lesson_id, plain_text};
 use coracle_lessons::play::check::Terminal;
 use coracle_lessons::play::goals::ExecutedCommand;
 use coracle_lessons::play::local::LocalLab;
@@ -78,9 +78,9 @@ fn explains_candidacy(record: &Record) -> bool {
 /// A stop's text, with code between backticks.
 fn source(text: &Text) -> String {
     match text {
-        Text::Element(tag, parts) if tag == "code" => format!("`{}`", plain(parts)),
+        Text::Element(tag, parts) if tag == "code" => format!("`{}`", plain_text(parts)),
         Text::Element(_, parts) => parts.iter().map(source).collect(),
-        text => plain(std::slice::from_ref(text)),
+        text => plain_text(std::slice::from_ref(text)),
     }
 }
 
@@ -100,7 +100,7 @@ async fn transcript(scenario: &Lesson) -> Result<String, String> {
     }
     assert_eq!(local.state().await?.violations, Vec::<String>::new());
     text.push_str("\nTerminal\n");
-    for run in local.runs() {
+    for run in local.executed_commands() {
         let node = run.node().map_or("any".to_owned(), |node| node.to_string());
         let _ = write!(text, "{node} $ {}\n{}", run.line(), run.output(true));
         text.extend(run.exit_code().filter(|code| *code != 0).map(exit_code));
@@ -114,7 +114,7 @@ fn every_scenario_matches_its_golden_transcript() {
     for entry in fs::read_dir("../www/scenarios/en").unwrap() {
         let path = entry.unwrap().path();
         let scenario = read(&fs::read_to_string(&path).unwrap()).unwrap();
-        let name = id(path.file_stem().unwrap().to_str().unwrap());
+        let name = lesson_id(path.file_stem().unwrap().to_str().unwrap());
         let file = format!("../tests/data/scenarios/{name}.txt");
         let told = transcript(&scenario).now_or_never().expect("nothing is waited for").unwrap();
         if std::env::var_os("UPDATE").is_some() {

@@ -1,7 +1,7 @@
-//! The protocol violations that the client commits, each with its section of RFC 9113.
+//! Protocol violations for the test client to send, each labelled with its RFC 9113 section.
 
 use super::servers::LIMITS;
-use super::{head, setting};
+use super::{request_header_block, settings_frame};
 use crate::frames::*;
 
 /// The ID of one stream in each state; 0 if the connection has no stream in that state.
@@ -24,7 +24,8 @@ pub(super) type Fault = (&'static str, Vec<Frame>);
 pub(super) fn faults(streams: &StreamsByState) -> Vec<Fault> {
     let StreamsByState { idle, open, half_closed, closed, cancelled } = *streams;
     let data = |stream| Frame::new(DATA, 0, stream, b"x");
-    let trailers = |stream, flags| Frame::new(HEADERS, flags, stream, &literals(&[("a", "b")]));
+    let trailers =
+        |stream, flags| Frame::new(HEADERS, flags, stream, &literal_header_block(&[("a", "b")]));
     let window = |stream, more: u32| Frame::new(WINDOW_UPDATE, 0, stream, &more.to_be_bytes());
     let of_streams = [
         ("4.2 a frame is too large", Frame::new(DATA, 0, open, &[0; 20_001])),
@@ -43,7 +44,8 @@ pub(super) fn faults(streams: &StreamsByState) -> Vec<Fault> {
         ("8.4 a push", Frame::new(PUSH_PROMISE, END_HEADERS, open, &[0, 0, 0, 2, 0x82])),
     ];
     let of_streams = of_streams.into_iter().filter(|(_, frame)| frame.stream != 0);
-    let request = |stream, flags| Frame::new(HEADERS, flags, stream, &head("/hold", &[]));
+    let request =
+        |stream, flags| Frame::new(HEADERS, flags, stream, &request_header_block("/hold", &[]));
     let others = [
         ("4.3 an invalid block", Frame::new(HEADERS, NO_BODY_FLAGS, idle, &[0x80])),
         ("5.1 data on an idle stream", data(idle)),
@@ -57,9 +59,9 @@ pub(super) fn faults(streams: &StreamsByState) -> Vec<Fault> {
         ("6.5 settings of a stream", Frame::new(SETTINGS, 0, 1, &[])),
         ("6.5 an answer with content", Frame::new(SETTINGS, ACK, 0, &[0; 6])),
         ("6.5 part of a setting", Frame::new(SETTINGS, 0, 0, &[0; 7])),
-        ("6.5.2 a push that is no yes or no", setting(2, 2)),
-        ("6.5.2 a large window", setting(4, 1 << 31)),
-        ("6.5.2 a large frame", setting(5, 1 << 24)),
+        ("6.5.2 a push that is no yes or no", settings_frame(2, 2)),
+        ("6.5.2 a large window", settings_frame(4, 1 << 31)),
+        ("6.5.2 a large frame", settings_frame(5, 1 << 24)),
         ("6.7 a ping of a stream", Frame::new(PING, 0, 1, &[0; 8])),
         ("6.7 a ping of another size", Frame::new(PING, 0, 0, &[0; 7])),
         ("6.8 a short GOAWAY", Frame::new(GOAWAY, 0, 0, &[0; 7])),
@@ -67,13 +69,13 @@ pub(super) fn faults(streams: &StreamsByState) -> Vec<Fault> {
         ("6.9 an increment of another size", Frame::new(WINDOW_UPDATE, 0, 0, &[1])),
         ("6.10 no block to continue", Frame::new(CONTINUATION, END_HEADERS, idle, &[])),
     ];
-    let single = of_streams.chain(others).chain(heads(idle));
-    single.map(|(name, frame)| (name, vec![frame])).chain(sequences(idle)).collect()
+    let single = of_streams.chain(others).chain(malformed_headers(idle));
+    single.map(|(name, frame)| (name, vec![frame])).chain(multi_frame_faults(idle)).collect()
 }
 
-/// Malformed heads of a new request.
-fn heads(stream: u32) -> Vec<(&'static str, Frame)> {
-    let with = |name, value| head("/0", &[(name, value)]);
+/// HEADERS frames that open a new request with malformed headers.
+fn malformed_headers(stream: u32) -> Vec<(&'static str, Frame)> {
+    let with = |name, value| request_header_block("/0", &[(name, value)]);
     let blocks = [
         ("8.1.1 no content", with("content-length", "3")),
         ("8.1.1 no number", with("content-length", "x")),
@@ -81,24 +83,36 @@ fn heads(stream: u32) -> Vec<(&'static str, Frame)> {
         ("8.2.1 a line end", with("name", "x\ny")),
         ("8.2.2 a field of HTTP/1", with("connection", "close")),
         ("8.2.2 te", with("te", "gzip")),
-        ("8.3 a pseudo-header after others", head("/0", &[("a", "b"), (":authority", "c")])),
+        (
+            "8.3 a pseudo-header after others",
+            request_header_block("/0", &[("a", "b"), (":authority", "c")]),
+        ),
         ("8.3 a status", with(":status", "200")),
         ("8.3 an unknown pseudo-header", with(":other", "x")),
         ("8.3.1 two paths", with(":path", "/1")),
         ("8.3.1 no path", vec![0x83, 0x86]),
         ("8.3.1 no method", vec![0x86, 0x84]),
         ("8.3.1 no scheme", vec![0x83, 0x84]),
-        ("8.3.1 an empty path", head("", &[])),
-        ("10.5.1 a large head", head("/0", &[("name", "x".repeat(100).as_str()); 40])),
+        ("8.3.1 an empty path", request_header_block("", &[])),
+        (
+            "10.5.1 a large head",
+            request_header_block("/0", &[("name", "x".repeat(100).as_str()); 40]),
+        ),
     ];
     blocks.map(|(name, block)| (name, Frame::new(HEADERS, NO_BODY_FLAGS, stream, &block))).into()
 }
 
 /// Faults that need several frames.
-fn sequences(idle: u32) -> Vec<Fault> {
-    let request = |stream, flags| Frame::new(HEADERS, flags, stream, &head("/hold", &[]));
+fn multi_frame_faults(idle: u32) -> Vec<Fault> {
+    let request =
+        |stream, flags| Frame::new(HEADERS, flags, stream, &request_header_block("/hold", &[]));
     let open = |stream| request(stream, END_HEADERS);
-    let sized = Frame::new(HEADERS, END_HEADERS, idle, &head("/0", &[("content-length", "3")]));
+    let sized = Frame::new(
+        HEADERS,
+        END_HEADERS,
+        idle,
+        &request_header_block("/0", &[("content-length", "3")]),
+    );
     let max_update = |stream| Frame::new(WINDOW_UPDATE, 0, stream, &[127, 255, 255, 255]);
     let half = |stream| Frame::new(DATA, 0, stream, &[0; LIMITS.stream_window as usize / 2]);
     let fill = |stream| [open(stream), half(stream), half(stream)];
@@ -113,7 +127,7 @@ fn sequences(idle: u32) -> Vec<Fault> {
         ("6.9.1 more than the connection's window", new(4).flat_map(fill).collect()),
         (
             "6.9.2 settings make a window overflow",
-            vec![setting(4, 0), open(idle), max_update(idle), setting(4, 1)],
+            vec![settings_frame(4, 0), open(idle), max_update(idle), settings_frame(4, 1)],
         ),
         (
             "6.10 another stream's block",

@@ -22,51 +22,57 @@ use self::observer::Reaction::{self, Accepts, Closes, Resets};
 use self::servers::{H2Server, LIMITS, OurServer};
 use crate::frames::*;
 
-const STEPS: usize = 50;
+const STEPS_PER_RUN: usize = 50;
 
-const PROTOCOL: u32 = Reason::ProtocolError as u32;
-const FLOW_CONTROL: u32 = Reason::FlowControlError as u32;
+const PROTOCOL_ERROR: u32 = Reason::ProtocolError as u32;
+const FLOW_CONTROL_ERROR: u32 = Reason::FlowControlError as u32;
 const STREAM_CLOSED: u32 = Reason::StreamClosed as u32;
-const FRAME_SIZE: u32 = Reason::FrameSizeError as u32;
-const COMPRESSION: u32 = Reason::CompressionError as u32;
+const FRAME_SIZE_ERROR: u32 = Reason::FrameSizeError as u32;
+const COMPRESSION_ERROR: u32 = Reason::CompressionError as u32;
 
-/// The accepted differences: a fault, our reaction and h2's. Each must occur at least once, and
-/// ends its run.
+/// The accepted differences, each as a fault, our reaction and h2's reaction. Each must occur at
+/// least once, and ends the run in which it occurs.
 const PERMITTED_DIFFERENCES: &[(&str, Reaction, Reaction)] = &[
-    // We use the error code that the section names. h2 uses PROTOCOL_ERROR, which 5.4 allows.
-    ("4.3 an invalid block", Closes(COMPRESSION), Closes(PROTOCOL)),
-    ("6.4 a reset of another size", Closes(FRAME_SIZE), Closes(PROTOCOL)),
-    ("6.5 an answer with content", Closes(FRAME_SIZE), Closes(PROTOCOL)),
-    ("6.5 part of a setting", Closes(FRAME_SIZE), Closes(PROTOCOL)),
-    ("6.5.2 a large window", Closes(FLOW_CONTROL), Closes(PROTOCOL)),
-    ("6.7 a ping of another size", Closes(FRAME_SIZE), Closes(PROTOCOL)),
-    ("6.9 an increment of another size", Closes(FRAME_SIZE), Closes(PROTOCOL)),
-    // We use the code that 4.2 names: the frame is too small for its mandatory fields.
-    ("6.1 no length of the padding", Closes(FRAME_SIZE), Closes(PROTOCOL)),
-    ("6.3 a priority of another size", Closes(FRAME_SIZE), Closes(PROTOCOL)),
-    ("6.8 a short GOAWAY", Closes(FRAME_SIZE), Closes(PROTOCOL)),
-    // These are stream errors. h2 closes the connection, which 5.4.1 allows.
-    ("5.1 data after the request's end", Resets(STREAM_CLOSED), Closes(PROTOCOL)),
-    ("5.1 headers after the request's end", Resets(STREAM_CLOSED), Closes(PROTOCOL)),
-    ("6.9 an empty increment for a stream", Resets(PROTOCOL), Closes(PROTOCOL)),
-    ("8.2.1 a line end", Resets(PROTOCOL), Closes(PROTOCOL)),
-    ("8.2.1 capitals", Resets(PROTOCOL), Closes(PROTOCOL)),
-    ("8.3 an unknown pseudo-header", Resets(PROTOCOL), Closes(PROTOCOL)),
-    // These requests are malformed, so 8.1.1 requires the reset. h2 does not notice.
-    ("8.1 trailers with a method", Resets(PROTOCOL), Accepts),
-    ("8.3.1 no path", Resets(PROTOCOL), Accepts),
+    // We use the error code that the cited section of RFC 9113 specifies. h2 uses PROTOCOL_ERROR,
+    // which section 5.4 allows.
+    ("4.3 an invalid block", Closes(COMPRESSION_ERROR), Closes(PROTOCOL_ERROR)),
+    ("6.4 a reset of another size", Closes(FRAME_SIZE_ERROR), Closes(PROTOCOL_ERROR)),
+    ("6.5 an answer with content", Closes(FRAME_SIZE_ERROR), Closes(PROTOCOL_ERROR)),
+    ("6.5 part of a setting", Closes(FRAME_SIZE_ERROR), Closes(PROTOCOL_ERROR)),
+    ("6.5.2 a large window", Closes(FLOW_CONTROL_ERROR), Closes(PROTOCOL_ERROR)),
+    ("6.7 a ping of another size", Closes(FRAME_SIZE_ERROR), Closes(PROTOCOL_ERROR)),
+    ("6.9 an increment of another size", Closes(FRAME_SIZE_ERROR), Closes(PROTOCOL_ERROR)),
+    // We use the error code that RFC 9113, 4.2 specifies for a frame that is too small for its
+    // mandatory fields.
+    ("6.1 no length of the padding", Closes(FRAME_SIZE_ERROR), Closes(PROTOCOL_ERROR)),
+    ("6.3 a priority of another size", Closes(FRAME_SIZE_ERROR), Closes(PROTOCOL_ERROR)),
+    ("6.8 a short GOAWAY", Closes(FRAME_SIZE_ERROR), Closes(PROTOCOL_ERROR)),
+    // These are stream errors. h2 closes the connection instead, which RFC 9113, 5.4.1 allows.
+    ("5.1 data after the request's end", Resets(STREAM_CLOSED), Closes(PROTOCOL_ERROR)),
+    ("5.1 headers after the request's end", Resets(STREAM_CLOSED), Closes(PROTOCOL_ERROR)),
+    ("6.9 an empty increment for a stream", Resets(PROTOCOL_ERROR), Closes(PROTOCOL_ERROR)),
+    ("8.2.1 a line end", Resets(PROTOCOL_ERROR), Closes(PROTOCOL_ERROR)),
+    ("8.2.1 capitals", Resets(PROTOCOL_ERROR), Closes(PROTOCOL_ERROR)),
+    ("8.3 an unknown pseudo-header", Resets(PROTOCOL_ERROR), Closes(PROTOCOL_ERROR)),
+    // These requests are malformed, so RFC 9113, 8.1.1 requires a stream reset. h2 accepts them.
+    ("8.1 trailers with a method", Resets(PROTOCOL_ERROR), Accepts),
+    ("8.3.1 no path", Resets(PROTOCOL_ERROR), Accepts),
 ];
 
-fn head(path: &str, fields: &[(&str, &str)]) -> Vec<u8> {
-    [vec![0x83, 0x86], literals(&[(":authority", "host"), (":path", path)]), literals(fields)]
-        .concat()
+fn request_header_block(path: &str, fields: &[(&str, &str)]) -> Vec<u8> {
+    [
+        vec![0x83, 0x86],
+        literal_header_block(&[(":authority", "host"), (":path", path)]),
+        literal_header_block(fields),
+    ]
+    .concat()
 }
 
-fn setting(name: u16, value: u32) -> Frame {
+fn settings_frame(name: u16, value: u32) -> Frame {
     Frame::new(SETTINGS, 0, 0, &[&name.to_be_bytes()[..], &value.to_be_bytes()].concat())
 }
 
-fn window(stream: u32, increment: u32) -> Frame {
+fn window_update_frame(stream: u32, increment: u32) -> Frame {
     Frame::new(WINDOW_UPDATE, 0, stream, &increment.to_be_bytes())
 }
 
@@ -85,11 +91,11 @@ struct DifferentialRun {
     seed: u64,
     random: StdRng,
     ours: Observer,
-    theirs: Observer,
+    reference: Observer,
     streams: BTreeMap<u32, ClientStreamState>,
     next_stream_id: u32,
     /// Whether the dynamic header table contains a field.
-    has_indexed: bool,
+    has_dynamic_table_entry: bool,
 }
 
 impl DifferentialRun {
@@ -101,10 +107,10 @@ impl DifferentialRun {
             seed,
             random: StdRng::seed_from_u64(seed),
             ours,
-            theirs: Observer::new(H2Server::new(PREFACE)),
+            reference: Observer::new(H2Server::new(PREFACE)),
             streams: BTreeMap::new(),
             next_stream_id: 1,
-            has_indexed: false,
+            has_dynamic_table_entry: false,
         };
         run.send(&[Frame::new(SETTINGS, 0, 0, &[]), Frame::new(SETTINGS, ACK, 0, &[])]);
         run
@@ -115,18 +121,18 @@ impl DifferentialRun {
         let ours = self.ours.send(frames);
         let heads = frames.iter().map(|frame| (frame.kind, frame.flags, frame.stream));
         let (seed, heads) = (self.seed, heads.collect::<Vec<_>>());
-        assert_eq!(ours, self.theirs.send(frames), "seed {seed}: {heads:?}");
+        assert_eq!(ours, self.reference.send(frames), "seed {seed}: {heads:?}");
         assert!(!matches!(ours, Closes(_)), "seed {seed}: {heads:?}");
         ours
     }
 
     fn is_response_complete(&self, stream: u32) -> bool {
         let has_ended = |side: &Observer| side.responses.get(&stream).is_some_and(|r| r.has_ended);
-        has_ended(&self.ours) && has_ended(&self.theirs)
+        has_ended(&self.ours) && has_ended(&self.reference)
     }
 
     /// Picks a random stream in `state`, or returns 0 if there is none.
-    fn pick(&mut self, state: ClientStreamState, is_answered: bool) -> u32 {
+    fn pick_stream(&mut self, state: ClientStreamState, is_answered: bool) -> u32 {
         let found = self.streams.iter().filter(|(stream, found)| {
             **found == state && self.is_response_complete(**stream) == is_answered
         });
@@ -135,7 +141,7 @@ impl DifferentialRun {
     }
 
     /// The streams that count towards the concurrency limit.
-    fn active(&self) -> Vec<u32> {
+    fn active_streams(&self) -> Vec<u32> {
         let is_active = |stream: &u32| {
             matches!(self.streams[stream], ClientStreamState::Sending | ClientStreamState::Sent)
                 && !self.is_response_complete(*stream)
@@ -145,57 +151,63 @@ impl DifferentialRun {
 
     /// Sends random valid frames.
     fn step(&mut self) {
-        let sending = self.pick(ClientStreamState::Sending, false);
-        // Include streams that have ended: the client may not know that yet (5.1).
+        let sending = self.pick_stream(ClientStreamState::Sending, false);
+        // Include closed streams, because a real client may not yet know that they are closed (RFC
+        // 9113, 5.1).
         let any = self.streams.keys().copied().choose(&mut self.random).unwrap_or(0);
         let any =
             if self.streams.get(&any) == Some(&ClientStreamState::Cancelled) { 0 } else { any };
-        let active = self.active();
+        let active = self.active_streams();
         let amount = *[1, 100, 16_384, 70_000].choose(&mut self.random).unwrap();
         let frame = match self.random.random_range(0..16) {
             0..4 if active.len() < LIMITS.max_concurrent_streams as usize / 2 => {
-                return self.request();
+                return self.send_request();
             }
-            0..8 if sending != 0 => return self.data(sending),
+            0..8 if sending != 0 => return self.send_data(sending),
             8 if sending != 0 => {
                 self.streams.insert(sending, ClientStreamState::Sent);
-                Frame::new(HEADERS, NO_BODY_FLAGS, sending, &literals(&[("checksum", "1")]))
+                Frame::new(
+                    HEADERS,
+                    NO_BODY_FLAGS,
+                    sending,
+                    &literal_header_block(&[("checksum", "1")]),
+                )
             }
             9 if any != 0 => {
                 self.streams.insert(any, ClientStreamState::Cancelled);
                 Frame::new(RST_STREAM, 0, any, &[0, 0, 0, 8])
             }
-            10 => setting(4, amount - 1),
+            10 => settings_frame(4, amount - 1),
             11 => {
                 let others = [(1, amount), (2, 0), (3, amount), (5, 16_384 + amount), (99, 1)];
                 let (name, value) = *others.choose(&mut self.random).unwrap();
-                setting(name, value)
+                settings_frame(name, value)
             }
             12 => match self.random.random_range(0..3) {
                 0 => Frame::new(PING, 0, 0, &self.random.random::<[u8; 8]>()),
                 1 => Frame::new(PRIORITY, 0, any | 1, &[0; 5]),
                 _ => Frame::new(0xee, self.random.random(), any, b"unknown"),
             },
-            13 => window(any, amount),
-            14 => window(0, amount),
-            _ => window(active.choose(&mut self.random).copied().unwrap_or(0), amount),
+            13 => window_update_frame(any, amount),
+            14 => window_update_frame(0, amount),
+            _ => window_update_frame(active.choose(&mut self.random).copied().unwrap_or(0), amount),
         };
         assert_eq!(self.send(&[frame]), Accepts, "seed {}", self.seed);
     }
 
-    fn request(&mut self) {
+    fn send_request(&mut self) {
         let stream = self.next_stream_id + 2 * self.random.random_range(0..2);
         self.next_stream_id = stream + 2;
         let paths = ["/0", "/0", "/300", "/16384", "/40000", "/200000", "/early", "/refuse"];
         let path = paths.choose(&mut self.random).unwrap();
-        let mut block = head(path, &[("te", "trailers")]);
-        // Adds a field to the header table, or refers to its newest one.
+        let mut block = request_header_block(path, &[("te", "trailers")]);
+        // Randomly add a field to the dynamic table, or reference its newest entry.
         match self.random.random_range(0..3) {
             0 => {
                 block.extend([0x40, 1, b'n', 1, self.random.random_range(b'a'..=b'z')]);
-                self.has_indexed = true;
+                self.has_dynamic_table_entry = true;
             }
-            1 if self.has_indexed => block.push(0xbe),
+            1 if self.has_dynamic_table_entry => block.push(0xbe),
             _ => {}
         }
         let end = self.random.random_range(0..2) * END_STREAM;
@@ -218,13 +230,13 @@ impl DifferentialRun {
         };
         self.streams.insert(stream, state);
         if state == ClientStreamState::Reset && end == 0 {
-            // Data that was in flight is ignored (5.1).
+            // Data that was in flight when the server reset the stream is ignored (RFC 9113, 5.1).
             assert_eq!(self.send(&[Frame::new(DATA, 0, stream, b"late")]), Accepts);
         }
     }
 
-    fn data(&mut self, stream: u32) {
-        let window = self.ours.send_window(stream).min(self.theirs.send_window(stream));
+    fn send_data(&mut self, stream: u32) {
+        let window = self.ours.send_window(stream).min(self.reference.send_window(stream));
         assert!(window > 0, "seed {}: the host has read everything", self.seed);
         let length = *[0, 5, 1_000, 20_000].choose(&mut self.random).unwrap();
         let mut payload = vec![self.random.random(); length.min(window as usize)];
@@ -243,13 +255,13 @@ impl DifferentialRun {
     }
 
     /// Sends a random protocol violation; returns the fault's name and both reactions.
-    fn fault(&mut self) -> (&'static str, Reaction, Reaction) {
+    fn inject_fault(&mut self) -> (&'static str, Reaction, Reaction) {
         let streams = StreamsByState {
             idle: self.next_stream_id,
-            open: self.pick(ClientStreamState::Sending, false),
-            half_closed: self.pick(ClientStreamState::Sent, false),
-            closed: self.pick(ClientStreamState::Sent, true),
-            cancelled: self.pick(ClientStreamState::Cancelled, false),
+            open: self.pick_stream(ClientStreamState::Sending, false),
+            half_closed: self.pick_stream(ClientStreamState::Sent, false),
+            closed: self.pick_stream(ClientStreamState::Sent, true),
+            cancelled: self.pick_stream(ClientStreamState::Cancelled, false),
         };
         let (name, frames) = faults(&streams).into_iter().choose(&mut self.random).unwrap();
         // Send one frame at a time, so that both hosts run between frames.
@@ -264,7 +276,7 @@ impl DifferentialRun {
                 reactions.0 = self.ours.send(&frame);
             }
             if reactions.1 == Accepts {
-                reactions.1 = self.theirs.send(&frame);
+                reactions.1 = self.reference.send(&frame);
             }
             if let (Resets(_), Resets(_)) = reactions {
                 self.streams.insert(frame[0].stream, ClientStreamState::Reset);
@@ -276,16 +288,16 @@ impl DifferentialRun {
 
     fn compare_requests(&self) {
         let seed = self.seed;
-        assert!(self.ours.server.delivered() == self.theirs.server.delivered(), "seed {seed}");
-        assert_eq!(self.ours.acknowledged, self.theirs.acknowledged, "seed {seed}");
+        assert!(self.ours.server.delivered() == self.reference.server.delivered(), "seed {seed}");
+        assert_eq!(self.ours.acknowledged, self.reference.acknowledged, "seed {seed}");
     }
 
     fn compare_responses(&self) {
-        assert!(self.ours.responses == self.theirs.responses, "seed {}", self.seed);
+        assert!(self.ours.responses == self.reference.responses, "seed {}", self.seed);
     }
 }
 
-fn runs(ordinary: u64) -> u64 {
+fn run_count(ordinary: u64) -> u64 {
     if std::env::var_os("CORACLE_LONG").is_some() { 20 * ordinary } else { ordinary }
 }
 
@@ -293,16 +305,17 @@ fn runs(ordinary: u64) -> u64 {
 #[test]
 fn reactions_to_valid_and_invalid_frames_match_h2() {
     let mut differences = BTreeMap::new();
-    for seed in 0..runs(1_000) {
+    for seed in 0..run_count(1_000) {
         let mut run = DifferentialRun::new(seed);
-        run.send(&[window(0, 1 << 30)]);
-        for _ in 0..STEPS {
+        run.send(&[window_update_frame(0, 1 << 30)]);
+        for _ in 0..STEPS_PER_RUN {
             if run.random.random_ratio(1, 15) {
-                let (name, ours, theirs) = run.fault();
+                let (name, ours, theirs) = run.inject_fault();
                 if ours != theirs {
                     differences.entry((name, ours, theirs)).or_insert(seed);
                 }
-                // After a 5.1.2 fault (too many streams), no further stream can be opened.
+                // After a violation of RFC 9113, 5.1.2 (too many streams), no further stream can be
+                // opened.
                 if ours != theirs || matches!(ours, Closes(_)) || name.starts_with("5.1.2") {
                     break;
                 }
@@ -323,12 +336,12 @@ fn reactions_to_valid_and_invalid_frames_match_h2() {
 /// run.
 #[test]
 fn h2_sends_the_same_responses_through_a_small_window() {
-    for seed in 0..runs(200) {
+    for seed in 0..run_count(200) {
         let mut run = DifferentialRun::new(seed);
-        for _ in 0..2 * STEPS {
+        for _ in 0..2 * STEPS_PER_RUN {
             run.step();
         }
-        run.send(&[window(0, 1 << 30), setting(4, 1 << 30)]);
+        run.send(&[window_update_frame(0, 1 << 30), settings_frame(4, 1 << 30)]);
         run.compare_requests();
         for (stream, state) in &run.streams {
             assert!(
@@ -337,7 +350,7 @@ fn h2_sends_the_same_responses_through_a_small_window() {
             );
             if *state == ClientStreamState::Cancelled {
                 run.ours.responses.remove(stream);
-                run.theirs.responses.remove(stream);
+                run.reference.responses.remove(stream);
             }
         }
         run.compare_responses();

@@ -1,5 +1,4 @@
-//! The client's view of one server. It checks that the server respects the flow-control windows and
-//! the maximum frame size.
+//! The client's view of one server, which checks flow-control windows and frame size limits.
 
 use std::collections::BTreeMap;
 

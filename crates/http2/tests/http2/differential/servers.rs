@@ -13,7 +13,7 @@ use h2::server::SendResponse;
 use http::{HeaderMap, Response};
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf, duplex};
 
-use crate::frames::context;
+use crate::frames::noop_context;
 
 pub(super) const LIMITS: Config = Config {
     max_concurrent_streams: 8,
@@ -63,7 +63,7 @@ impl DeliveredRequest {
 }
 
 pub(super) trait Server {
-    /// Handles the client's bytes; returns all that the server can send afterwards.
+    /// Feeds the client's bytes to the server, and returns all output that it produces.
     fn exchange(&mut self, input: &[u8]) -> Vec<u8>;
     /// The requests in the order of their arrival.
     fn delivered(&self) -> &[DeliveredRequest];
@@ -99,7 +99,7 @@ impl OurServer {
         reading.retain(|&(index, stream)| {
             let request = &mut delivered[index];
             loop {
-                match connection.poll_data(stream, &context()) {
+                match connection.poll_data(stream, &noop_context()) {
                     Poll::Pending => return true,
                     Poll::Ready(Some(Ok(data))) => request.body.extend_from_slice(&data),
                     Poll::Ready(Some(Err(_))) => return false,
@@ -108,7 +108,8 @@ impl OurServer {
             }
             request.is_complete = true;
             let (mut data, trailers) = (request.response(), HeaderBlock::new().with("done", b"1"));
-            // Alternate between the two ways to respond.
+            // Alternate between a single `reply` call and separate calls for headers, data and
+            // trailers.
             if index % 2 == 0 {
                 let write = |output: &mut Vec<u8>| output.extend_from_slice(&data);
                 connection.reply(stream, &ok, data.len(), write, &trailers);
@@ -151,7 +152,7 @@ pub(super) struct H2Server {
     connection: Option<h2::server::Connection<DuplexStream, Bytes>>,
     delivered: Vec<DeliveredRequest>,
     reading: Vec<(usize, RecvStream, SendResponse<Bytes>)>,
-    held: Vec<(RecvStream, SendResponse<Bytes>)>,
+    held_requests: Vec<(RecvStream, SendResponse<Bytes>)>,
 }
 
 struct WakeFlag(AtomicBool);
@@ -163,7 +164,7 @@ impl Wake for WakeFlag {
 }
 
 fn write(stream: &mut DuplexStream, bytes: &[u8]) {
-    let written = Pin::new(stream).poll_write(&mut context(), bytes);
+    let written = Pin::new(stream).poll_write(&mut noop_context(), bytes);
     assert!(matches!(written, Poll::Ready(Ok(count)) if count == bytes.len()));
 }
 
@@ -182,7 +183,7 @@ impl H2Server {
             .reset_stream_duration(Duration::from_secs(86_400))
             .max_concurrent_reset_streams(1_000)
             .handshake(server);
-        let Poll::Ready(connection) = pin!(handshake).poll(&mut context()) else {
+        let Poll::Ready(connection) = pin!(handshake).poll(&mut noop_context()) else {
             panic!("the preface is complete")
         };
         let connection = Some(connection.unwrap());
@@ -191,7 +192,7 @@ impl H2Server {
             connection,
             delivered: Vec::new(),
             reading: Vec::new(),
-            held: Vec::new(),
+            held_requests: Vec::new(),
         }
     }
 
@@ -203,7 +204,7 @@ impl H2Server {
             let (head, body) = request.into_parts();
             let path = head.uri.path_and_query().map_or("", |path| path.as_str());
             match path {
-                "/hold" => self.held.push((body, respond)),
+                "/hold" => self.held_requests.push((body, respond)),
                 "/refuse" => respond.send_reset(h2::Reason::CANCEL),
                 "/early" => _ = respond.send_response(Response::new(()), true),
                 _ => self.reading.push((self.delivered.len(), body, respond)),
@@ -215,8 +216,9 @@ impl H2Server {
     }
 
     fn run_host(&mut self, cx: &mut Context<'_>) {
-        // A real host also drops a request that was reset, which frees its part of the window.
-        self.held.retain_mut(|(_, respond)| respond.poll_reset(cx).is_pending());
+        // Drop requests that were reset, as a real host would. This releases their share of the
+        // connection's window.
+        self.held_requests.retain_mut(|(_, respond)| respond.poll_reset(cx).is_pending());
         self.reading.retain_mut(|(index, body, respond)| {
             let request = &mut self.delivered[*index];
             loop {
@@ -253,7 +255,7 @@ impl Server for H2Server {
         let (mut output, mut buffer) = (Vec::new(), [0; 16_384]);
         loop {
             let mut chunk = ReadBuf::new(&mut buffer);
-            _ = Pin::new(&mut self.client).poll_read(&mut context(), &mut chunk);
+            _ = Pin::new(&mut self.client).poll_read(&mut noop_context(), &mut chunk);
             if chunk.filled().is_empty() {
                 return output;
             }

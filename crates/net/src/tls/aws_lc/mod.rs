@@ -1,6 +1,6 @@
 //! Calls AWS-LC, the C library that also does the cryptography for rustls.
 //!
-//! Its safe Rust wrappers lack some things that Go supports, such as RSA keys of 1024 bits.
+//! AWS-LC's safe Rust wrappers lack some features that Go supports, such as 1024-bit RSA keys.
 
 mod signature;
 mod time;
@@ -36,7 +36,7 @@ impl<T> Drop for OwnedPtr<T> {
 ///
 /// # Safety
 /// `key` must be null or point to a valid key.
-unsafe fn is_usable(key: *const lc::EVP_PKEY) -> bool {
+unsafe fn is_supported_key(key: *const lc::EVP_PKEY) -> bool {
     if key.is_null() {
         return false;
     }

@@ -9,7 +9,7 @@ use tokio_rustls::rustls::pki_types::PrivateKeyDer;
 use tokio_rustls::rustls::sign::{Signer, SigningKey};
 use tokio_rustls::rustls::{Error, SignatureAlgorithm, SignatureScheme};
 
-use super::{OwnedPtr, is_usable};
+use super::{OwnedPtr, is_supported_key};
 
 type Key = OwnedPtr<lc::EVP_PKEY>;
 type Digest = unsafe extern "C" fn() -> *const lc::EVP_MD;
@@ -41,7 +41,7 @@ fn parse_public_key(der: &[u8]) -> Option<Key> {
 /// Whether `public_key`, a `SubjectPublicKeyInfo`, is valid and can verify signatures.
 pub(in crate::tls) fn is_supported(public_key: &[u8]) -> bool {
     // SAFETY: the key is valid.
-    parse_public_key(public_key).is_some_and(|key| unsafe { is_usable(key.pointer) })
+    parse_public_key(public_key).is_some_and(|key| unsafe { is_supported_key(key.pointer) })
 }
 
 /// Whether `signature` is the signature of `message` by `public_key`, a `SubjectPublicKeyInfo`.
@@ -61,7 +61,7 @@ pub(in crate::tls) fn verify_signature(
     .unwrap_or(false)
 }
 
-type Init = unsafe extern "C" fn(
+type DigestInitFn = unsafe extern "C" fn(
     *mut lc::EVP_MD_CTX,
     *mut *mut lc::EVP_PKEY_CTX,
     *const lc::EVP_MD,
@@ -69,19 +69,19 @@ type Init = unsafe extern "C" fn(
     *mut lc::EVP_PKEY,
 ) -> i32;
 
-/// Calls `work` with a context that `init` has prepared for `key` and `scheme`; `None` if the two
-/// do not match.
+/// Calls `work` with a digest context that `init` has prepared for `key` and `scheme`. Returns
+/// `None` if the key does not support the scheme.
 fn with_context<T>(
     key: &Key,
     scheme: SignatureScheme,
-    init: Init,
+    init: DigestInitFn,
     work: impl FnOnce(*mut lc::EVP_MD_CTX) -> T,
 ) -> Option<T> {
     let (kind, digest, is_pss) = scheme_parameters(scheme)?;
     // SAFETY: the key is valid and outlives the context; the key's context is owned by the digest
     // context.
     unsafe {
-        if lc::EVP_PKEY_id(key.pointer) != kind || !is_usable(key.pointer) {
+        if lc::EVP_PKEY_id(key.pointer) != kind || !is_supported_key(key.pointer) {
             return None;
         }
         let context = OwnedPtr::new(lc::EVP_MD_CTX_new(), lc::EVP_MD_CTX_free)?;
@@ -100,19 +100,20 @@ fn with_context<T>(
 
 /// An RSA key that is too short for rustls.
 #[derive(Clone)]
-struct ShortKey(Arc<PrivateKeyDer<'static>>);
+struct ShortRsaKey(Arc<PrivateKeyDer<'static>>);
 
 /// Loads the key in `der`, if it is an RSA key that Go can sign with.
 pub(in crate::tls) fn private_key(der: PrivateKeyDer<'static>) -> Option<Arc<dyn SigningKey>> {
-    let key = ShortKey(Arc::new(der));
+    let key = ShortRsaKey(Arc::new(der));
     let parsed = key.parse()?;
     // SAFETY: the key is valid.
-    let is_rsa =
-        unsafe { lc::EVP_PKEY_id(parsed.pointer) == lc::EVP_PKEY_RSA && is_usable(parsed.pointer) };
+    let is_rsa = unsafe {
+        lc::EVP_PKEY_id(parsed.pointer) == lc::EVP_PKEY_RSA && is_supported_key(parsed.pointer)
+    };
     is_rsa.then(|| Arc::new(key) as Arc<dyn SigningKey>)
 }
 
-impl ShortKey {
+impl ShortRsaKey {
     fn parse(&self) -> Option<Key> {
         let der = self.0.secret_der();
         let (mut at, length) = (der.as_ptr(), c_long::try_from(der.len()).ok()?);
@@ -122,13 +123,13 @@ impl ShortKey {
     }
 }
 
-impl std::fmt::Debug for ShortKey {
+impl std::fmt::Debug for ShortRsaKey {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("ShortKey")
     }
 }
 
-impl SigningKey for ShortKey {
+impl SigningKey for ShortRsaKey {
     /// SHA-256 only: a key of 1024 bits is too short for PSS with SHA-512, and all TLS peers offer
     /// SHA-256.
     fn choose_scheme(&self, offered: &[SignatureScheme]) -> Option<Box<dyn Signer>> {
@@ -145,7 +146,7 @@ impl SigningKey for ShortKey {
 
 #[derive(Debug)]
 struct ShortRsaSigner {
-    key: ShortKey,
+    key: ShortRsaKey,
     scheme: SignatureScheme,
 }
 

@@ -1,4 +1,4 @@
-//! Times in certificates, including those before 1970, which the crate `der` cannot represent.
+//! Parses certificate timestamps, including pre-1970 ones, which the `der` crate cannot represent.
 
 use std::ffi::c_long;
 use std::ptr;

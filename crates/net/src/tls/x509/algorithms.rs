@@ -48,8 +48,8 @@ fn pss_scheme(parameters: &PssParameters<'_>) -> Option<SignatureScheme> {
     is_supported.then_some(scheme)
 }
 
-/// Fails if the key is of a supported kind but cannot be used. Keys of other kinds verify no
-/// signature, but may be in certificates that are sent without being needed.
+/// Fails if the key has a supported algorithm but is unusable. Keys with other algorithms pass:
+/// they verify no signature, but may appear in presented certificates that no chain needs.
 pub(super) fn check_key(public_key: &PublicKey<'_>) -> Result<()> {
     let key = public_key.key.raw_bytes();
     let parameters = public_key.algorithm.parameters.map(|value| value.tag());
@@ -64,7 +64,7 @@ pub(super) fn check_key(public_key: &PublicKey<'_>) -> Result<()> {
     require(is_well_formed && aws_lc::is_supported(&public_key.to_der()?), CertRejection::Key)
 }
 
-/// Whether the key is of a kind that can verify signatures.
-pub(super) fn is_known(public_key: &PublicKey<'_>) -> bool {
+/// Whether the key's algorithm is supported for signature verification.
+pub(super) fn is_supported_algorithm(public_key: &PublicKey<'_>) -> bool {
     matches!(public_key.algorithm.id.arcs(), RSA | ELLIPTIC_CURVE | ED25519)
 }

@@ -37,8 +37,8 @@ pub(super) struct CertificateBody<'a> {
 
 #[derive(Sequence)]
 pub(super) struct Validity<'a> {
-    pub(super) from: AnyRef<'a>,
-    pub(super) until: AnyRef<'a>,
+    pub(super) not_before: AnyRef<'a>,
+    pub(super) not_after: AnyRef<'a>,
 }
 
 #[derive(Sequence, PartialEq)]
@@ -93,7 +93,8 @@ pub(super) struct BasicConstraints {
     pub(super) path_length: Option<i64>,
 }
 
-/// The subtrees of `nameConstraints`. Each is a name, followed by distances that Go ignores.
+/// The subtrees of `nameConstraints`. Each is a name, followed by `minimum` and `maximum` fields
+/// that Go ignores.
 #[derive(Sequence)]
 pub(super) struct Subtrees<'a> {
     #[asn1(context_specific = "0", tag_mode = "IMPLICIT", optional = "true")]
@@ -111,8 +112,8 @@ pub(super) struct Policy<'a> {
 /// An issuer's policy, and the subject's policy that replaces it.
 #[derive(Sequence)]
 pub(super) struct PolicyMapping<'a> {
-    pub(super) from: Oid<'a>,
-    pub(super) to: Oid<'a>,
+    pub(super) issuer_policy: Oid<'a>,
+    pub(super) subject_policy: Oid<'a>,
 }
 
 #[derive(Sequence, Default)]

@@ -1,4 +1,4 @@
-//! One certificate, and the checks that need no chain.
+//! Parses a single X.509 certificate, and performs the checks that need no chain.
 
 use std::ops::RangeInclusive;
 
@@ -42,12 +42,12 @@ impl<'a> Certificate<'a> {
         common_name(body.issuer)?;
         let common_name = common_name(body.subject)?;
         let time = |time: AnyRef<'_>| aws_lc::unix_time(&time.to_der()?).ok_or(Malformed("time"));
-        let validity = time(body.validity.from)?..=time(body.validity.until)?;
+        let validity = time(body.validity.not_before)?..=time(body.validity.not_after)?;
         let extensions = Extensions::parse(body.extensions.as_deref().unwrap_or_default())?;
         Ok(Certificate { der, signed, body, extensions, validity, common_name })
     }
 
-    /// The subject's alternative names.
+    /// The subject alternative names (SANs).
     pub(in crate::tls) fn names(&self) -> &AltNames<'a> {
         &self.extensions.names
     }
@@ -57,13 +57,13 @@ impl<'a> Certificate<'a> {
         if let Some(id) = &self.extensions.unhandled_critical {
             return Err(CertRejection::CriticalExtension(id.clone()));
         }
-        require(algorithms::is_known(&self.body.public_key), CertRejection::Key)?;
+        require(algorithms::is_supported_algorithm(&self.body.public_key), CertRejection::Key)?;
         require(self.validity.contains(&now), CertRejection::Expired)
     }
 
     /// Fails unless the signature was made with the key of `issuer`.
     pub(super) fn check_signature(&self, issuer: &Certificate<'_>) -> Result<()> {
-        require(algorithms::is_known(&issuer.body.public_key), CertRejection::Key)?;
+        require(algorithms::is_supported_algorithm(&issuer.body.public_key), CertRejection::Key)?;
         let scheme = algorithms::scheme(&self.signed.algorithm).ok_or(CertRejection::Algorithm)?;
         let signature = self.signed.signature.as_bytes().ok_or(Malformed("signature"))?;
         let (key, message) = (issuer.body.public_key.to_der()?, self.signed.body.to_der()?);
@@ -86,22 +86,22 @@ impl<'a> Certificate<'a> {
 
 /// A certificate's `SubjectPublicKeyInfo`. The contents of other fields are not checked.
 pub fn public_key(certificate: &[u8]) -> Option<Vec<u8>> {
-    body(certificate)?.public_key.to_der().ok()
+    parse_body(certificate)?.public_key.to_der().ok()
 }
 
 /// A certificate's validity period, in Unix seconds. The contents of other fields are not checked.
 pub(in crate::tls) fn validity_period(certificate: &[u8]) -> Option<RangeInclusive<i64>> {
-    let validity = body(certificate)?.validity;
+    let validity = parse_body(certificate)?.validity;
     let seconds = |time: AnyRef<'_>| aws_lc::unix_time(&time.to_der().ok()?);
-    Some(seconds(validity.from)?..=seconds(validity.until)?)
+    Some(seconds(validity.not_before)?..=seconds(validity.not_after)?)
 }
 
 /// A certificate's encoded subject. The contents of other fields are not checked.
 pub(super) fn subject(certificate: &[u8]) -> Option<Vec<u8>> {
-    body(certificate)?.subject.to_der().ok()
+    parse_body(certificate)?.subject.to_der().ok()
 }
 
-fn body(certificate: &[u8]) -> Option<CertificateBody<'_>> {
+fn parse_body(certificate: &[u8]) -> Option<CertificateBody<'_>> {
     SignedObject::from_der(certificate).ok()?.body.decode_as().ok()
 }
 
@@ -114,7 +114,8 @@ fn common_name(name: AnyRef<'_>) -> Result<Option<String>> {
         let attributes: Vec<Attribute<'_>> =
             AnyRef::new(Tag::Sequence, set.value())?.decode_as()?;
         for attribute in attributes {
-            let text = text(attribute.value).ok_or(Malformed("text in the subject or issuer"))?;
+            let text =
+                decode_string(attribute.value).ok_or(Malformed("text in the subject or issuer"))?;
             if attribute.id.arcs() == COMMON_NAME {
                 found = Some(text);
             }
@@ -123,7 +124,7 @@ fn common_name(name: AnyRef<'_>) -> Result<Option<String>> {
     Ok(found.filter(|name| !name.is_empty()))
 }
 
-fn text(value: AnyRef<'_>) -> Option<String> {
+fn decode_string(value: AnyRef<'_>) -> Option<String> {
     let latin1 = |is_allowed: fn(&u8) -> bool| {
         value.value().iter().map(|byte| is_allowed(byte).then_some(char::from(*byte))).collect()
     };
@@ -132,7 +133,7 @@ fn text(value: AnyRef<'_>) -> Option<String> {
         Tag::TeletexString => latin1(|_| true),
         Tag::Ia5String => latin1(u8::is_ascii),
         Tag::NumericString => latin1(|byte| matches!(byte, b'0'..=b'9' | b' ')),
-        // Go adds `*` and `&` to the standard's characters.
+        // Go allows `*` and `&` in a `PrintableString`, in addition to the standard's characters.
         Tag::PrintableString => {
             latin1(|byte| byte.is_ascii_alphanumeric() || b" '()+,-./:=?*&".contains(byte))
         }

@@ -8,7 +8,7 @@ use super::certificate::subject;
 use super::{CertRejection, Certificate, Result, policies, require};
 
 /// Go's limit on signature checks in one search. It also bounds the depth of the search.
-const SIGNATURES_MAX: usize = 100;
+const SIGNATURE_CHECKS_MAX: usize = 100;
 
 const ANY_PURPOSE: &[i32] = &[2, 5, 29, 37, 0];
 const SERVER_AUTH: &[i32] = &[1, 3, 6, 1, 5, 5, 7, 3, 1];
@@ -21,12 +21,12 @@ pub(in crate::tls) enum KeyPurpose {
     Server,
 }
 
-/// The trusted CA certificates. Each may end a chain, whether or not it is self-signed.
+/// The trusted CA certificates. Each can be a trust anchor, whether or not it is self-signed.
 #[derive(Debug)]
 pub(in crate::tls) struct TrustStore(Vec<Root>);
 
-/// A trusted certificate. It is parsed when a chain needs it, so that an error in it becomes the
-/// reason for rejecting that chain.
+/// A trust anchor. It is parsed lazily, so that a parse error is reported as the reason for
+/// rejecting a chain that needs it.
 #[derive(Debug)]
 struct Root {
     subject: Vec<u8>,
@@ -58,7 +58,7 @@ impl TrustStore {
         if self.0.iter().any(|root| *root.der == *leaf.der) {
             return check_chain(&[leaf], purpose);
         }
-        ChainSearch { roots: &self.0, intermediates, purpose, now, signatures: 0 }
+        ChainSearch { roots: &self.0, intermediates, purpose, now, signature_checks: 0 }
             .extend_to_root(&[], leaf)
     }
 }
@@ -70,7 +70,7 @@ struct ChainSearch<'a> {
     intermediates: &'a [Certificate<'a>],
     purpose: KeyPurpose,
     now: i64,
-    signatures: usize,
+    signature_checks: usize,
 }
 
 impl ChainSearch<'_> {
@@ -106,8 +106,11 @@ impl ChainSearch<'_> {
         issuer: &Certificate<'_>,
         is_root: bool,
     ) -> Result<()> {
-        self.signatures += 1;
-        require(self.signatures <= SIGNATURES_MAX, CertRejection::Limit("signature checks"))?;
+        self.signature_checks += 1;
+        require(
+            self.signature_checks <= SIGNATURE_CHECKS_MAX,
+            CertRejection::Limit("signature checks"),
+        )?;
         require(
             !chain.iter().any(|one| one.has_same_identity(issuer)),
             CertRejection::UnknownAuthority,
@@ -117,7 +120,7 @@ impl ChainSearch<'_> {
         let extensions = &issuer.extensions;
         let is_ca = extensions.is_ca || is_root && issuer.is_before_version_3();
         require(is_ca && !extensions.forbids_signing, CertRejection::NotAnAuthority)?;
-        // Unlike RFC 5280, Go also counts intermediates that have their issuer's name.
+        // Unlike RFC 5280, Go also counts self-issued intermediates towards the path length.
         let between = chain.len() as u64 - 1;
         require(
             extensions.path_length.is_none_or(|most| between <= most),

@@ -29,7 +29,7 @@ const INHIBIT_ANY_POLICY: &[i32] = &[2, 5, 29, 54];
 const AUTHORITY_ACCESS: &[i32] = &[1, 3, 6, 1, 5, 5, 7, 1, 1];
 
 /// The number of bits that `keyUsage` defines, and the position of `keyCertSign` among them.
-const KEY_USAGES: usize = 9;
+const KEY_USAGE_BITS: usize = 9;
 const KEY_CERT_SIGN: usize = 5;
 
 /// A certificate's parsed extensions. The default value represents a certificate without
@@ -39,7 +39,8 @@ pub(super) struct Extensions<'a> {
     pub(super) is_ca: bool,
     /// The maximum number of intermediate certificates below this one.
     pub(super) path_length: Option<u64>,
-    /// Whether `keyUsage` has usages, but not `keyCertSign`.
+    /// Whether `keyUsage` is non-empty but lacks `keyCertSign`, so that this certificate cannot
+    /// sign other certificates.
     pub(super) forbids_signing: bool,
     /// The extended key usages. All are allowed if this is empty.
     pub(super) purposes: Vec<Oid<'a>>,
@@ -80,7 +81,7 @@ impl<'a> Extensions<'a> {
                 let zeros = usages.raw_bytes().last().map_or(0, |byte| byte.trailing_zeros());
                 require(zeros >= usages.unused_bits().into(), Malformed("padding in keyUsage"))?;
                 let has = |usage| usages.bits().nth(usage) == Some(true);
-                self.forbids_signing = (0..KEY_USAGES).any(has) && !has(KEY_CERT_SIGN);
+                self.forbids_signing = (0..KEY_USAGE_BITS).any(has) && !has(KEY_CERT_SIGN);
             }
             EXTENDED_KEY_USAGE => self.purposes = Decode::from_der(value)?,
             ALTERNATIVE_NAMES => self.names = AltNames::parse(value)?,
@@ -103,14 +104,16 @@ impl<'a> Extensions<'a> {
         Ok(())
     }
 
-    /// Whether an extension that has been read may be critical. The three that constrain or map
-    /// policies may not, because etcd 3.5 does not know them.
+    /// Whether this parsed extension may be marked critical. The three extensions that constrain or
+    /// map policies may not, because etcd 3.5 does not support them.
     fn handles_critical(&self, id: &Oid<'_>) -> Result<bool> {
         match id.arcs() {
             BASIC_CONSTRAINTS | KEY_USAGE | EXTENDED_KEY_USAGE => Ok(true),
             POLICIES | DISTRIBUTION_POINTS => Ok(true),
             ALTERNATIVE_NAMES => Ok(!self.names.all().is_empty()),
-            NAME_CONSTRAINTS => Ok(self.name_constraints.iter().all(|one| !one.has_other_kinds)),
+            NAME_CONSTRAINTS => {
+                Ok(self.name_constraints.iter().all(|one| !one.has_unenforced_kinds))
+            }
             SUBJECT_KEY_ID | AUTHORITY_KEY_ID | AUTHORITY_ACCESS => {
                 Err(Malformed("a key identifier or authorityInfoAccess is critical"))
             }

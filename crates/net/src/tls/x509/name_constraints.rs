@@ -1,6 +1,6 @@
 //! Name constraints: the names for which a CA may sign.
 //!
-//! As in Go, constraints apply to alternative names and not to the subject.
+//! As in Go, constraints apply to subject alternative names (SANs) and not to the subject.
 
 use std::mem::discriminant;
 use std::net::IpAddr;
@@ -22,7 +22,7 @@ pub(super) struct NameConstraints<'a> {
     excluded: Vec<Name<'a>>,
     /// Whether there are constraints of kinds that are not enforced, such as those on directory
     /// names.
-    pub(super) has_other_kinds: bool,
+    pub(super) has_unenforced_kinds: bool,
 }
 
 impl<'a> NameConstraints<'a> {
@@ -31,9 +31,9 @@ impl<'a> NameConstraints<'a> {
         let (permitted, excluded) = (permitted.unwrap_or_default(), excluded.unwrap_or_default());
         let count = permitted.len() + excluded.len();
         require(count > 0, Malformed("empty name constraints"))?;
-        let (permitted, excluded) = (constraints(&permitted)?, constraints(&excluded)?);
-        let has_other_kinds = permitted.len() + excluded.len() < count;
-        Ok(NameConstraints { permitted, excluded, has_other_kinds })
+        let (permitted, excluded) = (parse_constraints(&permitted)?, parse_constraints(&excluded)?);
+        let has_unenforced_kinds = permitted.len() + excluded.len() < count;
+        Ok(NameConstraints { permitted, excluded, has_unenforced_kinds })
     }
 
     /// Fails unless the CA may sign for all `names`.
@@ -49,7 +49,8 @@ impl<'a> NameConstraints<'a> {
         let is_same_kind = |constraint: &&Name<'_>| discriminant(*constraint) == discriminant(name);
         let mut permitted = self.permitted.iter().filter(is_same_kind).peekable();
         let mut excluded = self.excluded.iter().filter(is_same_kind);
-        // `::ffff:a.b.c.d` is valid for `a.b.c.d`, and would bypass the constraints on IPv4.
+        // An IPv4-mapped address `::ffff:a.b.c.d` matches `a.b.c.d` but would bypass IPv4
+        // constraints, so allow it only if there are no IP constraints.
         if name.address().is_some_and(|address| address != address.to_canonical()) {
             return permitted.chain(excluded).next().is_none();
         }
@@ -59,7 +60,7 @@ impl<'a> NameConstraints<'a> {
 }
 
 /// Parses the constraints of known kinds, and skips the others.
-fn constraints<'a>(subtrees: &[Vec<AnyRef<'a>>]) -> Result<Vec<Name<'a>>> {
+fn parse_constraints<'a>(subtrees: &[Vec<AnyRef<'a>>]) -> Result<Vec<Name<'a>>> {
     let mut found = Vec::new();
     for subtree in subtrees {
         found.extend(Name::parse(*subtree.first().ok_or(Malformed("name constraint"))?)?);
@@ -128,7 +129,7 @@ fn contains(constraint: &Name<'_>, name: &Name<'_>, domain: &str) -> bool {
     }
 }
 
-/// Whether `domain` is a wildcard that is valid for the domain of `constraint`.
+/// Whether `domain` is a wildcard name that matches the domain of `constraint`.
 fn is_wildcard_for(domain: &str, constraint: &Name<'_>) -> bool {
     let (Name::Email(text) | Name::Dns(text) | Name::Uri(text)) = constraint else { return false };
     let parents = domain.split_once('.').zip(text.split_once('.'));

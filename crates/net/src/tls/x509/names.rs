@@ -1,4 +1,4 @@
-//! A certificate's alternative names, and the hosts for which they are valid.
+//! Parses a certificate's subject alternative names (SANs), and matches hosts against them.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr};
@@ -9,7 +9,7 @@ use der::{Decode, Tag, Tagged};
 use super::CertRejection::{self, Malformed};
 use super::{Result, require};
 
-/// A name or a constraint of one of the kinds that Go knows.
+/// A SAN or a name constraint, of a `GeneralName` type that Go supports.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Name<'a> {
     Email(&'a str),
@@ -81,12 +81,12 @@ impl<'a> AltNames<'a> {
 
     /// Fails unless the names cover `host`, which is a host name or an address.
     pub(in crate::tls) fn check_host(&self, host: &str) -> Result<()> {
-        let is_covered = match in_brackets(host).unwrap_or(host).parse::<IpAddr>() {
+        let is_covered = match strip_brackets(host).unwrap_or(host).parse::<IpAddr>() {
             Ok(wanted) => {
                 let mut addresses = self.0.iter().filter_map(Name::address);
                 addresses.any(|address| address.to_canonical() == wanted.to_canonical())
             }
-            Err(_) => self.dns_names().iter().any(|pattern| covers(pattern, host)),
+            Err(_) => self.dns_names().iter().any(|pattern| matches_host(pattern, host)),
         };
         if is_covered {
             return Ok(());
@@ -100,7 +100,7 @@ impl<'a> AltNames<'a> {
 
 /// Whether `pattern` matches `host`. Equal names always match. Wildcards and a trailing dot apply
 /// only to regular host names.
-fn covers(pattern: &str, host: &str) -> bool {
+fn matches_host(pattern: &str, host: &str) -> bool {
     if pattern.eq_ignore_ascii_case(host) {
         return !matches!(host, "" | ".");
     }
@@ -125,7 +125,7 @@ pub(super) fn is_domain(text: &str) -> bool {
     text.is_empty() || is_visible && !text.split('.').any(str::is_empty)
 }
 
-fn in_brackets(text: &str) -> Option<&str> {
+fn strip_brackets(text: &str) -> Option<&str> {
     text.strip_prefix('[')?.strip_suffix(']')
 }
 
@@ -152,7 +152,7 @@ pub(super) fn uri_host(uri: &str) -> Option<&str> {
         Some(parts) if !server.ends_with(']') => parts,
         _ => (server, ""),
     };
-    let address = in_brackets(host).filter(|address| address.parse::<Ipv6Addr>().is_ok());
+    let address = strip_brackets(host).filter(|address| address.parse::<Ipv6Addr>().is_ok());
     let is_valid = has_valid_escapes(rest)
         && consists_of(user, "-._~!$&'()*+,;=:%@")
         && (address.is_some() || consists_of(host, "-._~!$&'()*+,;=<>\""))

@@ -18,13 +18,13 @@ type PolicySet<'a> = BTreeSet<&'a [i32]>;
 pub(super) fn check(chain: &[&Certificate<'_>]) -> Result<()> {
     let [leaf, intermediates @ .., _root] = chain else { return Ok(()) };
     let mut policies = PolicySet::from([ANY_POLICY]);
-    // Remaining certificates for which a policy is optional, mappings apply, and `anyPolicy`
-    // counts.
+    // RFC 5280's `explicit_policy`, `policy_mapping` and `inhibit_anyPolicy` counters: for how many
+    // more certificates a policy is optional, mappings apply, and `anyPolicy` is honoured.
     let (mut optional, mut mapping, mut any) = (u32::MAX, u32::MAX, u32::MAX);
     for Certificate { body, extensions, .. } in intermediates.iter().rev() {
         let is_self_issued = body.subject == body.issuer;
         policies = intersect(policies, extensions, any > 0 || is_self_issued);
-        policies = map(&policies, &extensions.policy_mappings, mapping > 0)?;
+        policies = apply_mappings(&policies, &extensions.policy_mappings, mapping > 0)?;
         let next = |left: u32, limit: Option<u32>| {
             left.saturating_sub(u32::from(!is_self_issued)).min(limit.unwrap_or(u32::MAX))
         };
@@ -52,13 +52,15 @@ fn intersect<'a>(
     policies
 }
 
-/// Replaces the mapped policies, or removes them if mappings do not `apply`.
-fn map<'a>(
+/// Applies the policy mappings, or removes the mapped policies if `apply` is false.
+fn apply_mappings<'a>(
     policies: &PolicySet<'a>,
     mappings: &'a [PolicyMapping<'_>],
     apply: bool,
 ) -> Result<PolicySet<'a>> {
-    let pairs = || mappings.iter().map(|mapping| [mapping.from.arcs(), mapping.to.arcs()]);
+    let pairs = || {
+        mappings.iter().map(|mapping| [mapping.issuer_policy.arcs(), mapping.subject_policy.arcs()])
+    };
     require(pairs().flatten().all(|id| id != ANY_POLICY), CertRejection::Policies)?;
     let replaced: PolicySet<'a> = pairs().map(|[from, _]| from).collect();
     let applied = pairs().filter(|[from, _]| apply && policies.contains(from));

@@ -1,7 +1,7 @@
 //! Reads the serial numbers in a certificate revocation list of version 1 or 2.
 //!
-//! As in etcd, the list's issuer, signature, times and extensions are not checked: the operator has
-//! chosen the file.
+//! As in etcd, the list's issuer, signature, times and extensions are not checked: the file is
+//! trusted because the operator configured it.
 
 use std::collections::BTreeSet;
 
@@ -26,18 +26,20 @@ impl RevocationList {
             }
             let entries: Option<Vec<RevokedCertificate<'_>>> = body.decode()?;
             body.context_specific::<Vec<Extension<'_>>>(TagNumber(0), TagMode::Explicit)?;
-            Ok(RevocationList(entries.iter().flatten().map(|one| absolute(one.serial)).collect()))
+            Ok(RevocationList(
+                entries.iter().flatten().map(|one| normalize_serial(one.serial)).collect(),
+            ))
         })
     }
 
     /// The certificate's serial number, if it is in the list.
     pub(in crate::tls) fn find(&self, certificate: &Certificate<'_>) -> Option<&[u8]> {
-        self.0.get(&absolute(certificate.body.serial)).map(Vec::as_slice)
+        self.0.get(&normalize_serial(certificate.body.serial)).map(Vec::as_slice)
     }
 }
 
 /// The serial number's absolute value without leading zeros, which is what etcd compares.
-fn absolute(serial: IntRef<'_>) -> Vec<u8> {
+fn normalize_serial(serial: IntRef<'_>) -> Vec<u8> {
     let mut bytes = serial.as_bytes().to_vec();
     if matches!(bytes[..], [0x80..=0xff, ..]) {
         let mut carry = true;

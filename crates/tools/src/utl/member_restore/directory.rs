@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use anyhow::{Result, ensure};
-use coracle_native::disk::belongs_to_log;
+use coracle_native::disk::is_wal_file;
 
 use crate::utl::DataDir;
 use crate::utl::backup::{warn, write_snapshot};
@@ -14,8 +14,7 @@ use crate::utl::source::{StoppedMember, open_overlay};
 /// Writes the database of `dir` and the committed entries of its log to the snapshot `file`.
 pub(super) fn export(dir: &DataDir, file: &Path) -> Result<()> {
     // The database alone may lack acknowledged writes.
-    let has_log =
-        !list_files(&dir.wal, belongs_to_log)?.is_empty() || dir.log_placeholder().exists();
+    let has_log = !list_files(&dir.wal, is_wal_file)?.is_empty() || dir.log_placeholder().exists();
     ensure!(
         has_log || !dir.has_coracle_database()?,
         "{} has no WAL; copy the directory of the same name from the member's --wal-dir to {}",

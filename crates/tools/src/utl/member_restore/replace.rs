@@ -10,7 +10,7 @@ use coracle_core::api::etcdserverpb::Member;
 use coracle_core::cluster::MemberIdentity;
 use coracle_core::node::{DEFAULT_NAME, DEFAULT_PEER_URL};
 use coracle_ctl::args::ParsedArgs;
-use coracle_native::disk::{NativeDisk, belongs_to_log};
+use coracle_native::disk::{NativeDisk, is_wal_file};
 
 use super::revisions::{RevisionEvidence, highest_old_revision};
 use super::state::{FinalizedState, RestoreSource};
@@ -214,7 +214,7 @@ impl OldData {
     /// Inspects the existing data. Fails with [`ErrorKind::WouldBlock`] while a member is running.
     fn read(dir: &DataDir) -> io::Result<OldData> {
         let disk = open_overlay(dir)?;
-        let has_log = !list_files(&dir.wal, belongs_to_log)?.is_empty();
+        let has_log = !list_files(&dir.wal, is_wal_file)?.is_empty();
         if dir.has_etcd_database() {
             let database = std::fs::File::open(dir.database())?;
             // A running etcd holds this lock.

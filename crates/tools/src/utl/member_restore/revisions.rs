@@ -11,7 +11,7 @@ use anyhow::{Result, anyhow};
 use coracle_backup::catalog::{GenerationProgress, generation_progress};
 use coracle_backup::destination::Address;
 use coracle_backup::succession::{bumped_revision, restored_revision};
-use coracle_native::disk::belongs_to_log;
+use coracle_native::disk::is_wal_file;
 
 use crate::utl::DataDir;
 use crate::utl::backup::warn;
@@ -102,7 +102,7 @@ pub(super) fn highest_old_revision(dir: &DataDir) -> Option<i64> {
     // A restored state that was never started has only the placeholder of a log.
     let is_unused = |dir: &DataDir| {
         dir.log_placeholder().exists()
-            && list_files(&dir.wal, belongs_to_log).is_ok_and(|it| it.is_empty())
+            && list_files(&dir.wal, is_wal_file).is_ok_and(|it| it.is_empty())
     };
     kept.filter(|dir| !is_unused(dir)).filter_map(|dir| stored_revision(&dir)).max()
 }

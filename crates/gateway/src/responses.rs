@@ -8,13 +8,13 @@ use coracle_core::node::{ETCD_VERSION, Node};
 use http::header::{ALLOW, CONTENT_TYPE, HeaderName};
 use http::{HeaderValue, Method, Response, StatusCode};
 
-pub const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
+pub const TEXT_PLAIN: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
 pub const JSON: HeaderValue = HeaderValue::from_static("application/json");
 pub const CONTENT_TYPE_OPTIONS: HeaderName = HeaderName::from_static("x-content-type-options");
 pub const NO_SNIFF: HeaderValue = HeaderValue::from_static("nosniff");
 
 /// A 200 response with this content type and body.
-pub fn content(content_type: HeaderValue, body: impl Into<Bytes>) -> Response<Bytes> {
+pub fn ok_response(content_type: HeaderValue, body: impl Into<Bytes>) -> Response<Bytes> {
     let mut response = Response::new(body.into());
     response.headers_mut().insert(CONTENT_TYPE, content_type);
     response
@@ -22,7 +22,7 @@ pub fn content(content_type: HeaderValue, body: impl Into<Bytes>) -> Response<By
 
 /// An error response in the format of Go's `http.Error`: the text and a newline.
 pub fn error(status: StatusCode, text: &str) -> Response<Bytes> {
-    let mut response = content(TEXT, format!("{text}\n"));
+    let mut response = ok_response(TEXT_PLAIN, format!("{text}\n"));
     *response.status_mut() = status;
     response.headers_mut().insert(CONTENT_TYPE_OPTIONS, NO_SNIFF);
     response
@@ -46,12 +46,12 @@ pub fn method_not_allowed() -> Response<Bytes> {
 
 /// The body of `/version` for `node`.
 pub fn version_body(node: &Node) -> String {
-    version(node.reporter().cluster_version(), &node.reporter().storage_version())
+    format_version_body(node.reporter().cluster_version(), &node.reporter().storage_version())
 }
 
 /// Formats the body of `/version`. The cluster version is "not_decided" until the first leader has
 /// recorded it.
-fn version(cluster: Option<Version>, storage: &str) -> String {
+fn format_version_body(cluster: Option<Version>, storage: &str) -> String {
     let cluster = cluster.map_or_else(|| "not_decided".to_owned(), Version::to_semver);
     format!(
         "{{\"etcdserver\":\"{ETCD_VERSION}\",\"etcdcluster\":\"{cluster}\",\
@@ -98,11 +98,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn h_03_version() {
+    fn h_03_version_body_has_etcds_fields() {
         for (cluster, text) in
             [(Some(Version { major: 3, minor: 7 }), "3.7.0"), (None, "not_decided")]
         {
-            let page = version(cluster, "3.6.0");
+            let page = format_version_body(cluster, "3.6.0");
             let parsed: serde_json::Value = serde_json::from_str(&page).unwrap();
             let expected = serde_json::json!({
                 "etcdserver": ETCD_VERSION, "etcdcluster": text, "storage": "3.6.0"
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn query_parameters() {
+    fn query_returns_all_values_of_a_parameter() {
         let query = Query("verbose&exclude=a&exclude=b");
         assert_eq!(query.all("exclude").collect::<Vec<_>>(), ["a", "b"]);
         assert_eq!(query.all("verbose").next().as_deref(), Some(""));

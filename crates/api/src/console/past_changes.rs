@@ -1,4 +1,4 @@
-//! Past changes of keys, with their times in seconds since 1970.
+//! Console messages that list and undo past changes of keys. Times are in Unix seconds.
 
 use serde::{Deserialize, Serialize};
 
@@ -45,8 +45,8 @@ pub struct Deletions {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PastChange {
     pub revision: i64,
-    /// Equal to `revision`, unless the change is a directory that was emptied over several
-    /// revisions.
+    /// The last revision of the change. Equal to `revision`, unless all keys under a prefix were
+    /// deleted over several revisions.
     pub last_revision: i64,
     pub time: Option<i64>,
     pub puts: u64,
