@@ -1,4 +1,4 @@
-//! Access control: decides who may send requests, because an address at the edge is public.
+//! Access control for client requests, which is needed because an edge address is public.
 
 use coracle_core::auth::Caller;
 use coracle_core::error::{Code, Error};

@@ -22,7 +22,7 @@ const MESSAGE_MAX: usize = MAX_REQUEST_BYTES + GRPC_OVERHEAD_BYTES;
 /// Maximum size of a message in JSON: base64 adds a third, and the field names need space too.
 const JSON_MAX: usize = 2 * MESSAGE_MAX;
 /// How many bytes of a large body may be buffered for the member.
-const LARGE_WINDOW: usize = 512 * 1024;
+const LARGE_WINDOW_BYTES: usize = 512 * 1024;
 /// Timeout for the next chunk of a large request, because other requests may be waiting for its
 /// memory.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(10);
@@ -31,7 +31,7 @@ const CHUNK_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Default)]
 pub(crate) struct BodyFlow {
     /// Bytes that the host has passed on and the member has not read yet.
-    pub(crate) unread: AtomicUsize,
+    pub(crate) unread_bytes: AtomicUsize,
     /// Bytes that were read but do not form a complete request yet.
     buffered: AtomicUsize,
     /// How many bytes may be unread in addition to [`SMALL_BYTES`].
@@ -43,13 +43,13 @@ pub(crate) struct BodyFlow {
 impl BodyFlow {
     /// Whether no partial request is buffered, which would be lost if the object were evicted.
     pub(crate) fn is_empty(&self) -> bool {
-        self.unread.load(Ordering::Relaxed) + self.buffered.load(Ordering::Relaxed) == 0
+        self.unread_bytes.load(Ordering::Relaxed) + self.buffered.load(Ordering::Relaxed) == 0
     }
 
     /// How many more bytes the host may pass on.
-    pub(crate) fn room(&self) -> usize {
+    pub(crate) fn available_window(&self) -> usize {
         let window = SMALL_BYTES + self.window.load(Ordering::Relaxed);
-        window.saturating_sub(self.unread.load(Ordering::Relaxed))
+        window.saturating_sub(self.unread_bytes.load(Ordering::Relaxed))
     }
 }
 
@@ -58,7 +58,7 @@ pub(crate) struct Body {
     chunks: mpsc::UnboundedReceiver<Bytes>,
     flow: Arc<BodyFlow>,
     reader: JsonSplitter,
-    ended: bool,
+    is_eof: bool,
     /// The member's memory accounting; `None` if the caller may send only small requests.
     memory: Option<Arc<MemoryTracker>>,
     /// The memory reserved for a large request.
@@ -69,29 +69,29 @@ pub(crate) struct Body {
 
 impl Body {
     pub(crate) fn new(chunks: mpsc::UnboundedReceiver<Bytes>, flow: Arc<BodyFlow>) -> Body {
-        let (reader, ended, memory, reservation, reserved_length) = Default::default();
-        Body { chunks, flow, reader, ended, memory, reservation, reserved_length }
+        let (reader, is_eof, memory, reservation, reserved_length) = Default::default();
+        Body { chunks, flow, reader, is_eof, memory, reservation, reserved_length }
     }
 
-    /// Allows large requests, which wait until `memory` has room for them.
+    /// Allows large requests, which wait until they can reserve their size in `memory`.
     pub(crate) fn allow_large(&mut self, memory: Arc<MemoryTracker>) {
         self.memory = Some(memory);
     }
 
-    /// Whether everything that the client has sent has been handled, and it may send more.
+    /// Whether the body is idle: all received data has been handled, and the client may send more.
     pub(crate) fn is_between_requests(&self) -> bool {
-        self.reader.buffered() == 0 && !self.ended
+        self.reader.buffered() == 0 && !self.is_eof
     }
 
     /// The next chunk of an uploaded file, or `None` at its end.
     pub(crate) async fn next_upload(&mut self) -> Option<Bytes> {
-        self.flow.window.store(LARGE_WINDOW, Ordering::Relaxed);
+        self.flow.window.store(LARGE_WINDOW_BYTES, Ordering::Relaxed);
         self.next_chunk().await
     }
 
     async fn next_chunk(&mut self) -> Option<Bytes> {
         let chunk = self.chunks.next().await?;
-        self.flow.unread.fetch_sub(chunk.len(), Ordering::Relaxed);
+        self.flow.unread_bytes.fetch_sub(chunk.len(), Ordering::Relaxed);
         Some(chunk)
     }
 
@@ -106,7 +106,7 @@ impl Body {
     }
 
     async fn read(&mut self, call: &Call<'_>) -> Result<Option<Bytes>, Error> {
-        // Keep the reservation while much data of later requests is buffered.
+        // Keep the reservation while at least `SMALL_BYTES` of pipelined requests are buffered.
         if self.reserved_length == 0 && self.reader.buffered() < SMALL_BYTES {
             self.reservation = None;
         }
@@ -117,7 +117,7 @@ impl Body {
             if let Some(value) = value {
                 break value;
             }
-            if self.ended {
+            if self.is_eof {
                 match self.reader.take_remainder() {
                     Some(rest) => break rest,
                     None => return Ok(None),
@@ -131,7 +131,7 @@ impl Body {
             }
             // The window stops at the end of this request, because the next one has no reservation
             // yet.
-            let window = self.reserved_length.saturating_sub(length).min(LARGE_WINDOW);
+            let window = self.reserved_length.saturating_sub(length).min(LARGE_WINDOW_BYTES);
             self.flow.window.store(window, Ordering::Relaxed);
             let limit = self.reservation.as_ref().map(|_| CHUNK_TIMEOUT);
             match with_timeout(limit, async { Ok(self.next_chunk().await) }).await? {
@@ -139,12 +139,12 @@ impl Body {
                     let pushed = self.reader.push(&chunk, JSON_MAX);
                     pushed.map_err(|text| Error::Other(Code::ResourceExhausted, text))?;
                 }
-                None => self.ended = true,
+                None => self.is_eof = true,
             }
         };
         self.reserved_length = 0;
         self.flow.window.store(0, Ordering::Relaxed);
-        let request = call.read(&json)?;
+        let request = call.read_request(&json)?;
         if request.len() > MESSAGE_MAX {
             let length = request.len();
             let text =
@@ -162,7 +162,8 @@ impl Body {
         };
         // Release first: two requests that wait while holding reservations could deadlock.
         (self.reservation, self.reserved_length) = (None, 0);
-        // A request that continues in further WebSocket messages is longer than announced.
+        // Ignore an announced length that is too short: a request may span several WebSocket
+        // messages.
         let announced_length =
             Some(self.flow.announced_length.load(Ordering::Relaxed)).filter(|it| *it >= length);
         let bytes = CONVERSION_FACTOR * announced_length.unwrap_or(MESSAGE_MAX).min(JSON_MAX);

@@ -10,17 +10,17 @@ use coracle_core::platform::step::StepRuntime;
 use coracle_core::sync::Mutex;
 use openraft_rt::AsyncRuntime;
 
-/// A call that needs no more bytes than this does not wait.
+/// Calls that need at most this many bytes never wait for the budget.
 pub(crate) const SMALL_BYTES: usize = 8 * 1024;
 /// Timeout for acquiring a reservation.
 const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A byte budget that admits reservations while their total is below its size, so the last one may
-/// exceed it.
+/// A byte budget with a soft limit: it grants reservations while their total is below its size, so
+/// the last one may exceed it.
 pub(crate) struct MemoryBudget {
     size: usize,
     used: AtomicUsize,
-    waiting: Mutex<Vec<Waker>>,
+    waiters: Mutex<Vec<Waker>>,
 }
 
 /// A share of a budget, which is released on drop.
@@ -31,7 +31,7 @@ pub(crate) struct Reservation {
 
 impl MemoryBudget {
     pub(crate) fn new(size: usize) -> Arc<MemoryBudget> {
-        Arc::new(MemoryBudget { size, used: AtomicUsize::new(0), waiting: Mutex::default() })
+        Arc::new(MemoryBudget { size, used: AtomicUsize::new(0), waiters: Mutex::default() })
     }
 
     pub(crate) fn used(&self) -> usize {
@@ -42,12 +42,12 @@ impl MemoryBudget {
         self.used() >= self.size
     }
 
-    /// Ready while the budget has room for another reservation.
-    pub(crate) fn poll_room(&self, cx: &Context<'_>) -> Poll<()> {
+    /// Returns `Ready` if the budget has capacity for another reservation.
+    pub(crate) fn poll_capacity(&self, cx: &Context<'_>) -> Poll<()> {
         if !self.is_exhausted() {
             return Poll::Ready(());
         }
-        let mut waiting = self.waiting.lock();
+        let mut waiting = self.waiters.lock();
         if !waiting.iter().any(|waker| waker.will_wake(cx.waker())) {
             waiting.push(cx.waker().clone());
         }
@@ -60,9 +60,9 @@ impl MemoryBudget {
         Reservation { budget: self.clone(), bytes }
     }
 
-    /// Waits for room, and reserves `bytes`.
+    /// Waits until the budget has capacity, and reserves `bytes`.
     pub(crate) async fn acquire(self: &Arc<Self>, bytes: usize) -> Result<Reservation, Error> {
-        let room = std::future::poll_fn(|cx| self.poll_room(cx));
+        let room = std::future::poll_fn(|cx| self.poll_capacity(cx));
         let text = "other large requests take the store's memory: try again";
         let busy = |_| Error::Other(Code::Unavailable, text.to_owned());
         StepRuntime::timeout(ACQUIRE_TIMEOUT, room).await.map_err(busy)?;
@@ -74,7 +74,7 @@ impl Drop for Reservation {
     fn drop(&mut self) {
         self.budget.used.fetch_sub(self.bytes, Ordering::Relaxed);
         if !self.budget.is_exhausted() {
-            let mut waiting = self.budget.waiting.lock();
+            let mut waiting = self.budget.waiters.lock();
             waiting.drain(..).for_each(Waker::wake);
         }
     }

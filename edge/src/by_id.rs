@@ -1,9 +1,9 @@
 //! Rejects requests that would open a second, empty store under the ID of an object.
 //!
 //! An object that forwards requests needs its name to find the store's members. If it was woken by
-//! its ID, it forwards to the store that is named after that ID. Earlier releases kept the stores
-//! from `newUniqueId` there. But if that store has no data, the ID may just as well be derived from
-//! a name, whose data is elsewhere (`js/identity.js`).
+//! its ID, it forwards to the store whose name is that ID, which is where earlier releases kept
+//! stores created with `newUniqueId`. But if that store has no data, the ID may instead have been
+//! derived from a name, and the data is then in the store of that name (`js/identity.js`).
 
 use coracle_core::api::etcdserverpb::RangeRequest;
 use coracle_core::auth::Caller;
@@ -12,7 +12,7 @@ use coracle_core::platform::Disk;
 
 use crate::member::{Context, EdgeNode};
 
-fn rejection() -> Error {
+fn opened_by_id_error() -> Error {
     let text = "this object was opened by its ID, but a store with three members or \
                 CORACLE_JURISDICTION is found by its name: open it with \
                 connect(env.MEMBER.getByName(name)), or, if the ID is from newUniqueId(), with \
@@ -23,7 +23,11 @@ fn rejection() -> Error {
 /// Rejects the request if the store has no files. Call this before the member starts, which would
 /// create the store.
 pub(crate) fn require_files(context: &Context) -> Result<(), Error> {
-    if context.disk.list().is_ok_and(|files| files.is_empty()) { Err(rejection()) } else { Ok(()) }
+    if context.disk.list().is_ok_and(|files| files.is_empty()) {
+        Err(opened_by_id_error())
+    } else {
+        Ok(())
+    }
 }
 
 /// Rejects the request if the store has no data. In earlier releases, a read by ID was enough to
@@ -35,11 +39,11 @@ pub(crate) async fn require_data(node: &EdgeNode) -> Result<(), Error> {
     // This member may lag behind the others, so catch up with a linearizable read.
     let barrier = RangeRequest { key: vec![0].into(), count_only: true, ..RangeRequest::default() };
     node.range(&Caller::Internal, barrier).await?;
-    if has_data(node) { Ok(()) } else { Err(rejection()) }
+    if has_data(node) { Ok(()) } else { Err(opened_by_id_error()) }
 }
 
-/// Whether the store has ever had a key, a user or a role, or has a lease. Both revisions start
-/// at 1.
+/// Whether the store has ever had a key, a user or a role, or has a lease. The store revision and
+/// the auth revision both start at 1.
 fn has_data(node: &EdgeNode) -> bool {
     node.progress().revision > 1 || {
         let info = node.info();

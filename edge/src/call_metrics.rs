@@ -31,7 +31,12 @@ impl CallMetrics {
         self.client_versions.count(version, method.rpc_type() == "unary");
         let counters = &self.counters[method.rpc()];
         counters.started.fetch_add(1, Ordering::Relaxed);
-        Call { method, counters, writer: Mutex::new((method.reply_writer(), 0)), has_ended: false }
+        Call {
+            method,
+            counters,
+            writer: Mutex::new((method.reply_writer(), 0)),
+            is_finished: false,
+        }
     }
 
     pub(crate) fn rpcs(&self) -> Vec<RpcMetrics<'_>> {
@@ -52,12 +57,12 @@ pub(crate) struct Call<'a> {
     counters: &'a RpcCounters,
     /// The reply writer, and the encoded length of the current reply so far.
     writer: Mutex<(ReplyWriter, usize)>,
-    has_ended: bool,
+    is_finished: bool,
 }
 
 impl Call<'_> {
     /// Encodes a request from JSON, and counts it.
-    pub(crate) fn read(&self, json: &[u8]) -> Result<Bytes, Error> {
+    pub(crate) fn read_request(&self, json: &[u8]) -> Result<Bytes, Error> {
         let request = self.method.request_from_json(json);
         let request =
             request.map_err(|error| Error::Other(Code::InvalidArgument, error.to_string()))?;
@@ -72,7 +77,11 @@ impl Call<'_> {
 
     /// Converts the next chunk of an encoded reply to JSON, and counts the reply at its end. In a
     /// stream, each reply is a line.
-    pub(crate) fn write(&self, chunk: impl Into<Bytes>, is_last: bool) -> Result<String, Error> {
+    pub(crate) fn write_reply(
+        &self,
+        chunk: impl Into<Bytes>,
+        is_last: bool,
+    ) -> Result<String, Error> {
         let chunk = chunk.into();
         let (writer, length) = &mut *self.writer.lock();
         *length += chunk.len();
@@ -87,7 +96,7 @@ impl Call<'_> {
     }
 
     pub(crate) fn finish(mut self, result: &Result<(), Error>) {
-        self.has_ended = true;
+        self.is_finished = true;
         self.counters
             .count_handled(result.as_ref().map_or_else(|error| error.code() as usize, |()| 0));
     }
@@ -95,7 +104,7 @@ impl Call<'_> {
 
 impl Drop for Call<'_> {
     fn drop(&mut self) {
-        if !self.has_ended {
+        if !self.is_finished {
             self.counters.count_handled(Code::Canceled as usize);
             let broken = u64::from(self.method.server_streams());
             self.counters.send_failures.fetch_add(broken, Ordering::Relaxed);

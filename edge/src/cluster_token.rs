@@ -15,7 +15,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use openraft_rt::AsyncRuntime;
 
-use crate::member::{Context, config};
+use crate::member::{Context, node_config};
 use crate::peers::Content;
 use crate::platform::random;
 
@@ -29,7 +29,7 @@ const BACKOFF_MAX: Duration = Duration::from_secs(2);
 
 /// The fixed token of all stores that earlier releases created.
 fn legacy_token(context: &Context) -> String {
-    config(&context.settings).initial_cluster_token
+    node_config(&context.settings).initial_cluster_token
 }
 
 fn local_token(context: &Context) -> Option<String> {

@@ -12,13 +12,13 @@ use openraft_rt::AsyncRuntime;
 use crate::member::{Context, EdgeNode};
 
 const METADATA_KEY: &str = "compaction";
-const TICK: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// As in etcd: the interval of compaction by revision, and the maximum interval of periodic
 /// compaction, in milliseconds.
-const REVISION_INTERVAL: u64 = 300_000;
-const HOUR: u64 = 3_600_000;
+const REVISION_INTERVAL_MS: u64 = 300_000;
+const PERIODIC_INTERVAL_MAX_MS: u64 = 3_600_000;
 /// How many times the revision is sampled within the retention period.
-const SAMPLES: u64 = 10;
+const SAMPLES_PER_PERIOD: u64 = 10;
 
 /// How much history the store keeps.
 #[derive(Clone, Copy, Debug, serde::Deserialize)]
@@ -38,24 +38,24 @@ struct Schedule {
 
 impl Schedule {
     /// Samples the store's revision, and returns the revision to compact to if a compaction is due.
-    fn due_revision(
+    fn revision_to_compact(
         &mut self,
         retention: Retention,
         now: u64,
         (compacted, current): (i64, i64),
     ) -> Option<i64> {
         let (revision, interval) = match retention {
-            Retention::Revisions(count) => (current - count, REVISION_INTERVAL),
+            Retention::Revisions(count) => (current - count, REVISION_INTERVAL_MS),
             Retention::Millis(millis) => {
                 self.samples.retain(|(_, revision)| *revision > compacted);
                 let is_new = |(at, revision): &(u64, i64)| {
-                    *revision < current && now >= at + millis / SAMPLES
+                    *revision < current && now >= at + millis / SAMPLES_PER_PERIOD
                 };
                 if current > compacted && self.samples.last().is_none_or(is_new) {
                     self.samples.push((now, current));
                 }
                 let old = self.samples.iter().rfind(|(at, _)| at.saturating_add(millis) <= now)?;
-                (old.1, millis.min(HOUR))
+                (old.1, millis.min(PERIODIC_INTERVAL_MAX_MS))
             }
         };
         (revision > compacted.max(1) && now >= self.compacted_at + interval).then_some(revision)
@@ -72,7 +72,8 @@ pub(crate) async fn run(context: Arc<Context>, node: Arc<EdgeNode>, retention: R
     loop {
         let (before, info, now) =
             (schedule.clone(), node.info(), context.unix_millis(context.now()));
-        let due = schedule.due_revision(retention, now, (info.compact_revision, info.revision));
+        let due =
+            schedule.revision_to_compact(retention, now, (info.compact_revision, info.revision));
         if let Some(revision) = due.filter(|_| info.is_leader) {
             let request = CompactionRequest { revision, physical: false };
             // After a failure, the next tick retries.
@@ -83,6 +84,6 @@ pub(crate) async fn run(context: Arc<Context>, node: Arc<EdgeNode>, retention: R
         if schedule != before {
             rows.write_metadata(METADATA_KEY, serde_json::json!(schedule).to_string().as_bytes());
         }
-        StepRuntime::sleep(TICK).await;
+        StepRuntime::sleep(CHECK_INTERVAL).await;
     }
 }

@@ -1,9 +1,9 @@
-//! The member's files as pages in rows of a database.
+//! Stores the member's files in the object's SQLite database, one page per row.
 //!
-//! Writes to a file change pages in memory. [`PageDisk::commit`] writes each changed page once,
-//! unless there are many; the writes and the commit must be in one transaction. A page that
-//! was never written, or contains only zeroes, has no row, and zeroes at the end of a page are not
-//! stored. So the space that the log allocates in advance costs nothing.
+//! Writes to a file change pages in memory. [`PageDisk::commit`] writes each dirty page once,
+//! although pages are flushed earlier if many are dirty; the writes and the commit must be in one
+//! transaction. A page that was never written, or contains only zeroes, has no row, and zeroes at
+//! the end of a page are not stored. So the WAL's preallocated space costs nothing.
 //!
 //! After [`PageDisk::defer`], commits write nothing. The rows then keep the state of the last real
 //! commit, and the next real one writes all changes together.
@@ -88,7 +88,7 @@ struct Shared {
 #[derive(Default)]
 struct State {
     files: BTreeMap<String, Arc<PageFile>>,
-    next_number: u64,
+    next_file_number: u64,
     /// Dirty pages, which are not written yet.
     dirty: BTreeMap<u64, Page>,
     /// Cached clean pages.
@@ -153,7 +153,8 @@ impl State {
     }
 
     fn write_pages(&mut self, rows: &dyn RowStore) {
-        // Once some changes are written, the same transaction must write the others.
+        // Stop deferring: once some changes are written, the same transaction must write all of
+        // them.
         self.is_deferring = false;
         for ids in std::mem::take(&mut self.removed) {
             rows.remove_pages(ids);
@@ -204,7 +205,7 @@ impl PageDisk {
         }
         state.removed.push(unused * PAGES_PER_FILE..MAX_FILES * PAGES_PER_FILE);
         state.removed.retain(|ids| !ids.is_empty());
-        state.next_number = unused;
+        state.next_file_number = unused;
         drop(state);
         PageDisk(shared)
     }
@@ -272,8 +273,8 @@ impl Disk for PageDisk {
         if !create {
             return Err(io::Error::new(io::ErrorKind::NotFound, format!("no file {name}")));
         }
-        let file = Arc::new(PageFile::new(&self.0, name, state.next_number, 0));
-        state.next_number += 1;
+        let file = Arc::new(PageFile::new(&self.0, name, state.next_file_number, 0));
+        state.next_file_number += 1;
         state.files.insert(name.to_owned(), file.clone());
         state.dirty_files.push(name.to_owned());
         state.is_deferring = false;

@@ -89,8 +89,8 @@ async fn route(
         reply.send_whole(page);
         return Ok(());
     }
-    // Check this first, because an isolated member would block while waiting to learn of a new
-    // token.
+    // Check for a leader before the access check, in which an isolated member would block on an
+    // unknown auth token.
     if head.needs_leader && context.lacks_leader() {
         return Err(Error::NoLeader);
     }
@@ -103,7 +103,7 @@ async fn route(
         by_id::require_data(&node).await?;
     }
     match path.as_str() {
-        "/metrics" => reply.send_whole(metrics_page(context, &node)),
+        "/metrics" => reply.send_whole(metrics_response(context, &node)),
         _ if path == "/restore" || path.starts_with("/restore/") => {
             require_post(head)?;
             // With authentication enabled, a restore requires the root role, which this call
@@ -172,7 +172,7 @@ async fn serve_public_endpoint(
     }))
 }
 
-fn metrics_page(context: &Context, node: &EdgeNode) -> Response<Bytes> {
+fn metrics_response(context: &Context, node: &EdgeNode) -> Response<Bytes> {
     let mut page = MetricsPage::new(ClockMode::Frozen);
     let sources = metrics::MetricSources {
         node,
@@ -226,13 +226,14 @@ async fn gateway(
         let message = body.next(&call).await?.unwrap_or_default();
         let reservation =
             context.memory.admit(node, method.name(), &message, context.now()).await?;
-        if ranges::METHODS.contains(&method.name()) {
+        if ranges::LONG_RESPONSE_METHODS.contains(&method.name()) {
             return ranges::respond(&request, &call, message, (body, reservation), reply).await;
         }
-        // A lock call may wait for a long time, so it must not hold memory meanwhile.
+        // Only a `Put` holds on to its memory: other calls, such as `Lock`, may block for a long
+        // time.
         let _held = (method.name() == "Put").then_some((body, reservation));
         let encoded = rpc::unary(node, &request.caller, method.rpc(), message).await?;
-        reply.send_json(call.write(encoded, true)?, true).await
+        reply.send_json(call.write_reply(encoded, true)?, true).await
     };
     let ended = with_timeout(timeout, response).await;
     call.finish(&ended);

@@ -1,4 +1,4 @@
-//! Keeps a member within the memory that the other stores in its isolate leave to it.
+//! Limits a member's memory to what the other stores in its V8 isolate do not claim.
 //!
 //! Each member *claims* the memory that it uses, plus what it may need for work that it cannot
 //! reject, such as a lease expiry. Before each step, `js/isolate.js` tells a member its
@@ -38,8 +38,8 @@ pub(crate) struct IsolateMemory {
     allowance: AtomicUsize,
     /// The claim that the member is waiting for before it can start; otherwise 0.
     awaited_claim: AtomicUsize,
-    /// The number of the member's keys after its last step.
-    keys: AtomicUsize,
+    /// The member's key count after its last step.
+    key_count: AtomicUsize,
     notices: Mutex<PressureNotices>,
 }
 
@@ -53,8 +53,8 @@ struct PressureNotices {
 
 impl IsolateMemory {
     pub(crate) fn new() -> IsolateMemory {
-        let (awaited_claim, keys, notices) = Default::default();
-        IsolateMemory { allowance: AtomicUsize::new(usize::MAX), awaited_claim, keys, notices }
+        let (awaited_claim, key_count, notices) = Default::default();
+        IsolateMemory { allowance: AtomicUsize::new(usize::MAX), awaited_claim, key_count, notices }
     }
 
     /// Sets the member's allowance; `None` if no other store is in the isolate.
@@ -66,19 +66,19 @@ impl IsolateMemory {
         self.allowance.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn set_keys(&self, keys: usize) {
-        self.keys.store(keys, Ordering::Relaxed);
+    pub(crate) fn set_key_count(&self, keys: usize) {
+        self.key_count.store(keys, Ordering::Relaxed);
     }
 
-    pub(crate) fn keys(&self) -> usize {
-        self.keys.load(Ordering::Relaxed)
+    pub(crate) fn key_count(&self) -> usize {
+        self.key_count.load(Ordering::Relaxed)
     }
 
     fn notices(&self) -> MutexGuard<'_, PressureNotices> {
         self.notices.lock()
     }
 
-    /// Whether a notice is due. If so, records it as sent.
+    /// Whether it is time to send a memory pressure notice. If so, records the notice as sent.
     pub(crate) fn take_notice(&self, now: Duration) -> bool {
         let next_at = &mut self.notices().next_at;
         let is_due = now >= *next_at;

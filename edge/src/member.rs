@@ -42,7 +42,7 @@ pub(crate) type EdgeNode = coracle_step_node::StepNode;
 /// The executor tag of the node's tasks. An object has only one node.
 pub(crate) const NODE_TAG: Tag = 1;
 
-/// Small WAL segments, because a start reads all segments that are still needed.
+/// WAL options with small segments, because startup reads every segment that has not been purged.
 const WAL_OPTIONS: WalOptions =
     WalOptions { segment_bytes: 256 * 1024, preallocate_bytes: 64 * 1024 };
 /// Disables separate storage of large values, because each additional file adds a row write to each
@@ -53,8 +53,8 @@ const SNAPSHOT_ENTRIES: u64 = 2_000;
 const CATCHUP_ENTRIES: u64 = 500;
 /// How long a token lives after its last use; etcd's default.
 pub(crate) const TOKEN_TTL: Duration = Duration::from_secs(300);
-/// The interval between two backend flushes. Each flush writes about twelve rows, which cost money.
-/// Meanwhile, the changes are in the log.
+/// The interval between backend flushes. It is long, because each flush writes about twelve billed
+/// rows. Until then, the changes are durable in the WAL.
 const BACKEND_FLUSH_INTERVAL: Duration = Duration::from_secs(2);
 /// The heartbeat interval of a single-member store: the longest that its election timeout permits.
 const SINGLE_MEMBER_HEARTBEAT_INTERVAL: Duration = Duration::from_millis(450);
@@ -67,7 +67,7 @@ const ELECTION_TIMEOUT: Duration = Duration::from_secs(2);
 const RAFT_WRITE_PAUSE: Duration = Duration::from_micros(1);
 /// How often the members measure the round-trip time between them.
 const PROBE_INTERVAL: Duration = Duration::from_secs(30);
-/// How long a request waits for a member that has no memory to start.
+/// How long a request waits for a member whose start is blocked by a lack of memory.
 const MEMORY_WAIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The settings from the host.
@@ -106,8 +106,8 @@ pub(crate) struct Context {
     pub(crate) settings: MemberSettings,
     /// Resolves when the node can serve requests.
     node: Shared<oneshot::Receiver<Arc<EdgeNode>>>,
-    /// Until the node is needed: the sender that starts it, and the summary that is available
-    /// without it.
+    /// Set until the node is first needed: the sender that starts the node, and the stored status
+    /// summary that serves probes meanwhile.
     pending_start: Mutex<Option<(oneshot::Sender<()>, Option<StatusSummary>)>>,
     /// The WebSocket streams that can survive hibernation.
     streams: Mutex<BTreeMap<CallId, SharedStream>>,
@@ -118,7 +118,7 @@ pub(crate) struct Context {
     /// When the member started, in Unix milliseconds.
     pub(crate) start_millis: u64,
     /// In a single-member store: the last log index before the first request was served.
-    pub(crate) log_end_at_start: OnceLock<u64>,
+    pub(crate) log_index_at_start: OnceLock<u64>,
     pub(crate) memory: Arc<MemoryTracker>,
     pub(crate) executor: Executor,
     active_restore: Mutex<Option<ActiveRestore>>,
@@ -245,7 +245,7 @@ impl Member {
             health: HealthCounters::default(),
             calls: CallMetrics::default(),
             start_millis: now_millis,
-            log_end_at_start: OnceLock::new(),
+            log_index_at_start: OnceLock::new(),
             executor: executor.clone(),
             active_restore: Mutex::default(),
             final_output: OnceLock::new(),
@@ -310,7 +310,7 @@ impl Member {
     pub fn push_body(&mut self, call: CallId, chunk: Bytes) {
         if let Some(call) = self.calls.get(&call) {
             self.has_new_request = true;
-            call.flow.unread.fetch_add(chunk.len(), Ordering::Relaxed);
+            call.flow.unread_bytes.fetch_add(chunk.len(), Ordering::Relaxed);
             // Fails if the call has ended without reading its body.
             let _ = call.body.unbounded_send(chunk);
         }
@@ -319,7 +319,7 @@ impl Member {
     /// How many bytes of a request's body the host should pass on before the next step; `None` if
     /// the call has ended.
     pub fn body_window(&self, call: CallId) -> Option<usize> {
-        self.calls.get(&call).map(|call| call.flow.room())
+        self.calls.get(&call).map(|call| call.flow.available_window())
     }
 
     pub fn end_body(&mut self, call: CallId) {
@@ -388,8 +388,8 @@ impl Member {
         self.is_hibernating = match self.node() {
             Some(node) if !self.is_replaced() => {
                 restore::remove_abandoned(&self.context);
-                self.context.memory.isolate.set_keys(node.reporter().key_count());
-                self.hibernation.record_log_end(&self.context, &node);
+                self.context.memory.isolate.set_key_count(node.reporter().key_count());
+                self.hibernation.record_last_log_index(&self.context, &node);
                 let is_hibernating =
                     self.may_hibernate() && self.hibernation.should_hibernate(&self.context, &node);
                 self.metadata.store(&self.context, &node, is_hibernating);
@@ -408,7 +408,7 @@ impl Member {
     /// The next time at which a step may find that the member can hibernate. The platform bills the
     /// time until then.
     fn next_hibernation_check(&self, now_millis: u64) -> Option<u64> {
-        let idle_at = self.hibernation.idle_at();
+        let idle_at = self.hibernation.earliest_hibernation();
         if self.context.settings.members > 1 {
             None
         } else if idle_at > self.context.now() {
@@ -471,7 +471,7 @@ impl Member {
             .min()
     }
 
-    /// The bytes that other stores in the isolate must leave to this member.
+    /// The member's memory claim: the bytes that other stores in the isolate must not use.
     pub fn memory_claim(&self) -> usize {
         self.context.memory.claim(0)
     }
@@ -481,7 +481,8 @@ impl Member {
         self.memory_claim().max(self.context.memory.isolate.awaited_claim())
     }
 
-    /// Sets the bytes that other stores leave to this member; `None` if there are no others.
+    /// Sets the member's allowance: the bytes that other stores in the isolate have not claimed, or
+    /// `None` if there are no others.
     pub fn set_allowance(&mut self, bytes: Option<usize>) {
         self.context.memory.isolate.set_allowance(bytes);
     }
@@ -526,7 +527,7 @@ async fn run(
     context
         .memory
         .isolate
-        .wait_for_allowance(context.memory.claim_for(metadata::memory(&context)))
+        .wait_for_allowance(context.memory.claim_for(metadata::estimate_memory(&context)))
         .await;
     let edge = EdgePlatform {
         executor: context.executor.clone(),
@@ -535,7 +536,7 @@ async fn run(
         start_millis: context.start_millis,
     };
     let initial_cluster_token = cluster_token::agree_on_token(&context).await;
-    let config = NodeConfig { initial_cluster_token, ..config(&context.settings) };
+    let config = NodeConfig { initial_cluster_token, ..node_config(&context.settings) };
     let node =
         coracle_step_node::start(config, Arc::new(edge)).await.map_err(|it| it.to_string())?;
     let identity = MemberIdentity { member_id: node.member_id(), cluster_id: node.cluster_id() };
@@ -545,11 +546,12 @@ async fn run(
         let deadlines = metadata::lease_deadlines(&context);
         let earliest = deadlines.values().min().copied();
         node.hibernation().resume_leases(deadlines).await.map_err(|it| it.to_string())?;
-        // Clients see the revisions of these lease revocations, so they must be made durable.
+        // Leases that have already expired are now revoked. Clients can see the resulting
+        // revisions, so these writes must not be deferred.
         if earliest.is_some_and(|deadline| deadline <= context.now()) {
             context.disk.stop_deferring();
         }
-        context.log_end_at_start.get_or_init(|| hibernation::log_end(&node));
+        context.log_index_at_start.get_or_init(|| hibernation::last_log_index(&node));
     } else {
         node.lessor().start_tracking_renewals(metadata::lease_renewals(context.disk.rows()));
     }
@@ -560,7 +562,8 @@ async fn run(
     }
     let (checked, served) = (context.clone(), node.clone());
     context.executor.spawn(NODE_TAG, async move {
-        // Lets `peek` find the node, and gives the metrics values before the first request.
+        // Resolve the shared future, so that `peek` returns the node, and initialise the metrics
+        // before the first request.
         let _ = checked.node().await;
         checked.health.initialize(&served).await;
     });
@@ -571,8 +574,8 @@ async fn run(
     })
 }
 
-pub(crate) fn config(settings: &MemberSettings) -> NodeConfig {
-    let members = (1..=settings.members).map(|number| (name(number), peer_url(number)));
+pub(crate) fn node_config(settings: &MemberSettings) -> NodeConfig {
+    let members = (1..=settings.members).map(|number| (member_name(number), peer_url(number)));
     let mut alone = NodeConfig {
         initial_cluster: members.collect(),
         advertise_client_urls: vec![settings.url.clone()],
@@ -581,7 +584,7 @@ pub(crate) fn config(settings: &MemberSettings) -> NodeConfig {
         backend_batch_interval: BACKEND_FLUSH_INTERVAL,
         wal: WAL_OPTIONS,
         auth_token_ttl: TOKEN_TTL,
-        // A step does not yield to other work anyway.
+        // Do not pause between compaction batches: a step does not yield to other work anyway.
         compaction_sleep_interval: Some(Duration::ZERO),
         // Trust the disk: the platform checks its own storage.
         limits: Limits {
@@ -591,7 +594,7 @@ pub(crate) fn config(settings: &MemberSettings) -> NodeConfig {
             buffered_read_bytes: None,
             ..Limits::DEFAULT
         },
-        ..NodeConfig::single(&name(settings.number), &peer_url(settings.number))
+        ..NodeConfig::single(&member_name(settings.number), &peer_url(settings.number))
     };
     MemoryPlan::for_members(settings.members).apply_limits(&mut alone);
     match settings.members {
@@ -607,6 +610,6 @@ pub(crate) fn config(settings: &MemberSettings) -> NodeConfig {
     }
 }
 
-fn name(number: u32) -> String {
+fn member_name(number: u32) -> String {
     format!("member-{number}")
 }

@@ -1,4 +1,4 @@
-//! Decides which requests fit into a member's memory.
+//! Memory accounting and admission control for a member's requests.
 //!
 //! The platform terminates an isolate that needs more than 128 MB, and WebAssembly never returns
 //! memory. So peak usage must never exceed the member's share, which is divided as follows:
@@ -74,13 +74,13 @@ pub struct MemoryGauge {
 
 /// How a member's memory is divided, which depends on the number of members. Sizes are in bytes.
 pub(crate) struct MemoryPlan {
-    share: usize,
+    total_bytes: usize,
     /// The size of each cache, and of the writes that wait for a flush.
-    cache: usize,
+    cache_bytes: usize,
     /// Memory kept free for requests and responses.
-    reserve: usize,
+    reserve_bytes: usize,
     /// The size of each of the two budgets, for requests and for responses.
-    budget: usize,
+    budget_bytes: usize,
     /// The largest response that is built in memory rather than streamed from disk.
     max_response: usize,
     /// The maximum number of events in one revision that watchers receive.
@@ -89,38 +89,47 @@ pub(crate) struct MemoryPlan {
 
 impl MemoryPlan {
     pub(crate) fn for_members(members: u32) -> MemoryPlan {
-        let share = ISOLATE_BYTES / members.max(1) as usize;
-        let (cache, reserve, budget, max_response, max_events) = match members {
+        let total_bytes = ISOLATE_BYTES / members.max(1) as usize;
+        let (cache_bytes, reserve_bytes, budget_bytes, max_response, max_events) = match members {
             1 => (2 * MIB, 32 * MIB, 4 * MIB, 10 * MIB, 64 * KIB),
             _ => (MIB / 2, 19 * MIB, MIB, 4 * MIB, 16 * KIB),
         };
-        MemoryPlan { share, cache, reserve, budget, max_response, max_events }
+        MemoryPlan {
+            total_bytes,
+            cache_bytes,
+            reserve_bytes,
+            budget_bytes,
+            max_response,
+            max_events,
+        }
     }
 
     /// Sets the node's memory limits in `config`.
     pub(crate) fn apply_limits(&self, config: &mut NodeConfig) {
-        config.backend_cache_bytes = self.cache;
+        config.backend_cache_bytes = self.cache_bytes;
         let limits = &mut config.limits;
-        (limits.log_cache_bytes, limits.pending_bytes) = (self.cache, self.cache);
+        (limits.log_cache_bytes, limits.pending_bytes) = (self.cache_bytes, self.cache_bytes);
         // The host keeps copies of each message in flight.
         limits.replication_window_bytes = 256 * 1024;
         limits.max_in_flight_renewals = 128;
-        (limits.watch_ring_bytes, limits.watch_batch_bytes) = (self.cache / 2, 64 * KIB);
-        (limits.response_budget_bytes, limits.snapshot_chunk_bytes) = (self.budget, 256 * KIB);
+        (limits.watch_ring_bytes, limits.watch_batch_bytes) = (self.cache_bytes / 2, 64 * KIB);
+        (limits.response_budget_bytes, limits.snapshot_chunk_bytes) =
+            (self.budget_bytes, 256 * KIB);
         limits.max_response_bytes = self.max_response;
         limits.max_revision_events = self.max_events;
-        limits.max_lease_weight = Some(self.largest_lease());
+        limits.max_lease_weight = Some(self.max_lease_weight());
     }
 
-    /// The maximum weight of a lease that can be revoked in one revision. Puts leave a margin below
-    /// it, but a snapshot or an earlier release can bring a larger lease.
-    fn largest_lease(&self) -> usize {
-        self.reserve / 3 * 2
+    /// The maximum weight (the memory needed to delete its keys) of a lease that can be revoked in
+    /// one revision. Puts keep a lease well below it, but a snapshot or an earlier release may
+    /// contain a larger one.
+    fn max_lease_weight(&self) -> usize {
+        self.reserve_bytes / 3 * 2
     }
 
     /// The memory for keys and leases.
     fn key_capacity(&self) -> usize {
-        self.share - self.reserve - 5 * self.cache
+        self.total_bytes - self.reserve_bytes - 5 * self.cache_bytes
     }
 }
 
@@ -135,16 +144,16 @@ pub(crate) struct MemoryTracker {
 /// The estimated memory cost of a request.
 #[derive(Default)]
 struct RequestCost {
-    grows: bool,
-    writes: bool,
+    adds_data: bool,
+    is_write: bool,
     /// Whether the request reads keys that must all be in memory to be sorted.
-    sorts: bool,
+    needs_sort: bool,
     deleted_keys: usize,
     deleted_bytes: usize,
-    response: usize,
+    response_bytes: usize,
 }
 
-fn exhausted(text: impl Into<String>) -> Error {
+fn resource_exhausted(text: impl Into<String>) -> Error {
     Error::Other(Code::ResourceExhausted, text.into())
 }
 
@@ -152,7 +161,7 @@ impl MemoryTracker {
     pub(crate) fn new(gauge: MemoryGauge, members: u32) -> MemoryTracker {
         let plan = MemoryPlan::for_members(members);
         let (requests, responses) =
-            (MemoryBudget::new(plan.budget), MemoryBudget::new(plan.budget));
+            (MemoryBudget::new(plan.budget_bytes), MemoryBudget::new(plan.budget_bytes));
         MemoryTracker { gauge, plan, isolate: IsolateMemory::new(), requests, responses }
     }
 
@@ -164,27 +173,26 @@ impl MemoryTracker {
     /// The memory that the member's data needs: its current usage, a quarter more for
     /// fragmentation, and enough to revoke a lease that holds all keys.
     pub(crate) fn data_bytes(&self) -> usize {
-        self.with_overhead(self.baseline_bytes(), self.isolate.keys())
+        self.with_overhead(self.baseline_bytes(), self.isolate.key_count())
     }
 
     fn with_overhead(&self, bytes: usize, keys: usize) -> usize {
         let each = TOMBSTONE_BYTES + DELETION_BYTES + EVENT_BYTES;
-        bytes / 4 * 5 + keys.saturating_mul(each).min(self.plan.reserve / 2)
+        bytes / 4 * 5 + keys.saturating_mul(each).min(self.plan.reserve_bytes / 2)
     }
 
     /// The claim of a member whose data and requests need `bytes`.
     pub(crate) fn claim_for(&self, bytes: usize) -> usize {
-        MODULE_BYTES.saturating_add(bytes).min(self.plan.share)
+        MODULE_BYTES.saturating_add(bytes).min(self.plan.total_bytes)
     }
 
-    /// The memory that other stores must leave to this member if its requests take `more`
-    /// additional bytes.
+    /// The member's claim on the isolate's memory if its requests allocate `more` additional bytes.
     pub(crate) fn claim(&self, more: usize) -> usize {
         let in_flight = self.requests.used() + self.responses.used() + more;
         self.claim_for(self.data_bytes() + in_flight).max((self.gauge.size)())
     }
 
-    /// Rejects a request that needs `bytes` if other stores do not leave that much.
+    /// Rejects a request that needs `bytes` if the member's claim would then exceed its allowance.
     pub(crate) fn check_isolate(&self, bytes: usize) -> Result<(), Error> {
         let claim = self.claim(bytes);
         match claim <= self.isolate.allowance().max((self.gauge.size)()) {
@@ -193,8 +201,8 @@ impl MemoryTracker {
         }
     }
 
-    /// Rejects a request that has already acquired its reservation, if other stores leave too
-    /// little.
+    /// Rejects a request that has already acquired its reservation, if the member's claim exceeds
+    /// its allowance.
     pub(crate) fn check_requests(&self) -> Result<(), Error> {
         if self.requests.used() <= GUARANTEED_REQUESTS_BYTES {
             Ok(())
@@ -205,8 +213,8 @@ impl MemoryTracker {
 
     /// Whether the store has no memory for further keys.
     pub(crate) fn is_full(&self, node: &EdgeNode) -> bool {
-        // The last revision stays in memory until a later one exists. Without keys, no deletion can
-        // create a later one.
+        // An empty, fully compacted store is never full. Its last revision stays in memory until
+        // there is a later one, which no deletion could create.
         if node.reporter().key_count() == 0 {
             let info = node.info();
             if info.compact_revision == info.revision {
@@ -214,7 +222,7 @@ impl MemoryTracker {
             }
         }
         self.baseline_bytes() + node.reporter().key_count() * TOMBSTONE_BYTES
-            > self.plan.share - self.plan.reserve
+            > self.plan.total_bytes - self.plan.reserve_bytes
     }
 
     /// Admission control: waits for the memory that a request needs and reserves it, or rejects the
@@ -227,18 +235,18 @@ impl MemoryTracker {
         now: Duration,
     ) -> Result<Option<Reservation>, Error> {
         let cost = self.estimate_cost(node, name, request.clone())?;
-        if cost.grows && self.is_full(node) {
-            return Err(exhausted(
+        if cost.adds_data && self.is_full(node) {
+            return Err(resource_exhausted(
                 "the store has no memory left for more keys: delete some, and compact; \
                  CORACLE_AUTO_COMPACTION_RETENTION compacts automatically",
             ));
         }
-        if cost.grows {
+        if cost.adds_data {
             self.check_isolate(0)?;
             self.isolate.check_peers(now)?;
         }
-        if cost.writes && cost.response > self.plan.max_response {
-            return Err(exhausted(format!(
+        if cost.is_write && cost.response_bytes > self.plan.max_response {
+            return Err(resource_exhausted(format!(
                 "the response to this write would have more than {} MiB: read the keys in pages \
                  beforehand, and write without prev_kv and ranges",
                 self.plan.max_response / MIB
@@ -248,28 +256,28 @@ impl MemoryTracker {
             self.check_tombstones(node)?;
         }
         let deletion = self.deletion_bytes(cost.deleted_keys, cost.deleted_bytes);
-        let response = match cost.response {
-            ..=MAX_MEASURED_BYTES => cost.response * CONVERSION_FACTOR,
-            _ if cost.writes => cost.response * 2,
-            _ => self.plan.budget / 2,
+        let response = match cost.response_bytes {
+            ..=MAX_MEASURED_BYTES => cost.response_bytes * CONVERSION_FACTOR,
+            _ if cost.is_write => cost.response_bytes * 2,
+            _ => self.plan.budget_bytes / 2,
         };
         if deletion + response <= SMALL_BYTES {
             return Ok(None);
         }
         let reservation = self.responses.acquire(deletion + response).await?;
         // Some of the memory is always lost to fragmentation.
-        let size = self.isolate.allowance().max((self.gauge.size)()).min(self.plan.share);
+        let size = self.isolate.allowance().max((self.gauge.size)()).min(self.plan.total_bytes);
         let free = (size / 8 * 7).saturating_sub((self.gauge.live)());
         let can_be_split = cost.deleted_keys > 1 && name != "LeaseRevoke";
         if can_be_split && deletion > SMALL_DELETION_BYTES && deletion + response > free {
             let each = DELETION_BYTES + EVENT_BYTES + 2 * cost.deleted_bytes / cost.deleted_keys;
-            return Err(exhausted(format!(
+            return Err(resource_exhausted(format!(
                 "the store has too little memory to delete so many keys in one request: delete up \
                  to {} at a time, and compact",
                 (SMALL_DELETION_BYTES.max(free / 4) / each).max(1)
             )));
         }
-        let sorted = if cost.sorts && cost.response > MAX_MEASURED_BYTES {
+        let sorted = if cost.needs_sort && cost.response_bytes > MAX_MEASURED_BYTES {
             self.plan.max_response
         } else {
             0
@@ -282,18 +290,18 @@ impl MemoryTracker {
     }
 
     /// Rejects a deletion while the tombstones of earlier deletions occupy the memory that it
-    /// needs. A store keeps room for all its tombstones, so this happens only if an earlier release
-    /// has filled it.
+    /// needs. A store reserves memory for all its tombstones, so this happens only if an earlier
+    /// release has filled the store.
     fn check_tombstones(&self, node: &EdgeNode) -> Result<(), Error> {
         // The remaining memory is for the deletion, the compaction and fragmentation.
-        if self.baseline_bytes() <= self.plan.share - self.plan.reserve / 3 * 2 {
+        if self.baseline_bytes() <= self.plan.total_bytes - self.plan.reserve_bytes / 3 * 2 {
             return Ok(());
         }
         let info = node.info();
         if info.compact_revision == info.revision {
             return Ok(());
         }
-        Err(exhausted(format!(
+        Err(resource_exhausted(format!(
             "the store's history leaves no memory for a deletion: compact to revision {}, and try \
              again",
             info.revision
@@ -312,8 +320,8 @@ impl MemoryTracker {
         name: &str,
         request: Bytes,
     ) -> Result<RequestCost, Error> {
-        let grows = rpcs::find(name).is_some_and(|rpc| rpc.properties.effect == Effect::Grow);
-        let mut cost = RequestCost { grows, ..RequestCost::default() };
+        let adds_data = rpcs::find(name).is_some_and(|rpc| rpc.properties.effect == Effect::Grow);
+        let mut cost = RequestCost { adds_data, ..RequestCost::default() };
         let op = match name {
             "Range" => Op::RequestRange(decode(request)?),
             "Put" => Op::RequestPut(decode(request)?),
@@ -321,8 +329,8 @@ impl MemoryTracker {
             "Txn" => Op::RequestTxn(decode(request)?),
             "LeaseRevoke" => {
                 let LeaseRevokeRequest { id } = decode(request)?;
-                if node.lessor().key_weight_exceeds(id, self.plan.largest_lease()) {
-                    return Err(exhausted(
+                if node.lessor().key_weight_exceeds(id, self.plan.max_lease_weight()) {
+                    return Err(resource_exhausted(
                         "this lease has too many keys to delete them in one request: let it \
                          expire, or delete its keys in parts first",
                     ));
@@ -331,7 +339,7 @@ impl MemoryTracker {
             }
             _ => return Ok(cost),
         };
-        cost.writes = match &op {
+        cost.is_write = match &op {
             Op::RequestRange(_) => false,
             Op::RequestTxn(txn) => !coracle_core::apply::is_read_only(txn),
             _ => true,
@@ -342,9 +350,9 @@ impl MemoryTracker {
 
     /// Adds the estimated cost of `op` to `cost`. Both branches of a transaction count.
     fn add_op_cost(&self, node: &EdgeNode, op: &Op, cost: &mut RequestCost) -> Result<(), Error> {
-        let max_bytes = if cost.writes { self.plan.max_response } else { MAX_MEASURED_BYTES };
+        let max_bytes = if cost.is_write { self.plan.max_response } else { MAX_MEASURED_BYTES };
         let mut read = |key: &[u8], end: &[u8], with_values: bool, limit: i64| {
-            if cost.response <= max_bytes {
+            if cost.response_bytes <= max_bytes {
                 let weight = node.inspector().measure_range(
                     key,
                     end,
@@ -354,7 +362,7 @@ impl MemoryTracker {
                 let keys = limit.map_or(weight.keys, |limit| limit.min(weight.keys));
                 let bytes =
                     (weight.key_bytes + weight.value_bytes).min(keys.saturating_mul(2 * MIB));
-                cost.response += keys * RESPONSE_BYTES + bytes;
+                cost.response_bytes += keys * RESPONSE_BYTES + bytes;
             }
             Ok::<_, Error>(())
         };
@@ -362,13 +370,13 @@ impl MemoryTracker {
             Op::RequestRange(RangeRequest { count_only: true, .. }) => {}
             Op::RequestRange(range) => {
                 read(&range.key, &range.range_end, !range.keys_only, range.limit)?;
-                cost.sorts |= range.sort_target != SortTarget::Key as i32;
+                cost.needs_sort |= range.sort_target != SortTarget::Key as i32;
             }
             Op::RequestPut(put) => {
                 if put.prev_kv {
                     read(&put.key, &[], true, 0)?;
                 }
-                cost.grows = true;
+                cost.adds_data = true;
                 self.check_lease(node, put)?;
             }
             Op::RequestDeleteRange(DeleteRangeRequest { key, range_end, prev_kv }) => {
@@ -388,14 +396,16 @@ impl MemoryTracker {
         Ok(())
     }
 
-    /// Limits the keys of a lease, so that it can be revoked in one revision whose events watchers
-    /// can receive.
+    /// Limits the number of keys attached to a lease, so that its revocation fits in one revision
+    /// whose events can be delivered to watchers.
     fn check_lease(&self, node: &EdgeNode, put: &PutRequest) -> Result<(), Error> {
         let keys = node.lessor().key_count(put.lease);
         // Leave a margin for this transaction's other puts, which are not counted yet.
         let has_most_events = keys + MAX_TXN_OPS > self.plan.max_events;
-        match has_most_events || keys.saturating_mul(key_weight(&put.key)) > self.plan.reserve / 2 {
-            true => Err(exhausted(format!(
+        match has_most_events
+            || keys.saturating_mul(key_weight(&put.key)) > self.plan.reserve_bytes / 2
+        {
+            true => Err(resource_exhausted(format!(
                 "this lease has {keys} keys, and the store could not delete more at once when it \
                  ends: use another lease"
             ))),
@@ -405,8 +415,8 @@ impl MemoryTracker {
 
     /// Like [`MemoryTracker::data_bytes`], for a member that has restored a snapshot.
     pub(crate) fn snapshot_data_bytes(&self, estimate: &IndexEstimate) -> usize {
-        let index = estimate.bytes.min(self.plan.share as u64) as usize;
-        let caches = estimate.stored_bytes.min(5 * self.plan.cache as u64) as usize;
+        let index = estimate.bytes.min(self.plan.total_bytes as u64) as usize;
+        let caches = estimate.stored_bytes.min(5 * self.plan.cache_bytes as u64) as usize;
         self.with_overhead(index + caches, estimate.keys)
     }
 
@@ -432,12 +442,12 @@ pub(crate) struct IndexEstimate {
     stored_bytes: u64,
     /// A bitmap of the hashes of the keys seen so far. Colliding keys count once, which makes the
     /// estimate a few percent too low.
-    seen: Vec<u64>,
+    key_bitmap: Vec<u64>,
 }
 
 impl Default for IndexEstimate {
     fn default() -> IndexEstimate {
-        IndexEstimate { bytes: 0, keys: 0, stored_bytes: 0, seen: vec![0; 2 * MIB / 8] }
+        IndexEstimate { bytes: 0, keys: 0, stored_bytes: 0, key_bitmap: vec![0; 2 * MIB / 8] }
     }
 }
 
@@ -453,9 +463,9 @@ impl IndexEstimate {
 
     fn add_change(&mut self, kv: &KeyValue) -> usize {
         let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(&kv.key);
-        let (index, bit) = ((hash / 64) as usize % self.seen.len(), 1 << (hash % 64));
-        let is_new = self.seen[index] & bit == 0;
-        self.seen[index] |= bit;
+        let (index, bit) = ((hash / 64) as usize % self.key_bitmap.len(), 1 << (hash % 64));
+        let is_new = self.key_bitmap[index] & bit == 0;
+        self.key_bitmap[index] |= bit;
         self.keys += usize::from(is_new);
         let attached = if kv.lease == 0 { 0 } else { TOMBSTONE_BYTES + kv.key.len() };
         match is_new {

@@ -1,5 +1,4 @@
-//! Metadata that a member stores in addition to its files, so that clients do not notice when its
-//! object is evicted.
+//! Metadata stored alongside a member's files, which hides evictions from clients.
 //!
 //! | entry | content |
 //! |---|---|
@@ -39,7 +38,7 @@ const RESTORED_MEMORY_KEY: &str = "restored-memory";
 /// The stored memory estimate is rewritten when it is off by this many bytes.
 const MEMORY_TOLERANCE_BYTES: usize = 2 * 1024 * 1024;
 /// The maximum size of one `tokens-N` entry, in bytes.
-const TOKENS_BYTES: usize = 512 * 1024;
+const TOKENS_ENTRY_BYTES_MAX: usize = 512 * 1024;
 /// Using a token extends its TTL. The extensions are stored at this interval, and before the member
 /// hibernates.
 const TOKEN_USE_INTERVAL: Duration = Duration::from_secs(30);
@@ -70,17 +69,17 @@ struct Tokens {
     tokens: Vec<SavedToken>,
 }
 
-pub(crate) fn index_part(part: usize) -> String {
+pub(crate) fn index_part_key(part: usize) -> String {
     format!("{INDEX_PREFIX}{part}")
 }
 
-fn stored_memory(rows: &dyn RowStore) -> Option<usize> {
+fn stored_memory_estimate(rows: &dyn RowStore) -> Option<usize> {
     Some(u32::from_le_bytes(rows.read_metadata(MEMORY_KEY)?.try_into().ok()?) as usize)
 }
 
-/// About how many bytes the member's data needs after its start.
-pub(crate) fn memory(context: &Context) -> usize {
-    stored_memory(context.disk.rows()).unwrap_or_else(|| {
+/// Estimates how many bytes of memory the member's data needs once it has started.
+pub(crate) fn estimate_memory(context: &Context) -> usize {
+    stored_memory_estimate(context.disk.rows()).unwrap_or_else(|| {
         let length = |name: &String| context.disk.open(name, false).ok()?.len().ok();
         let bytes: u64 = context.disk.list().unwrap_or_default().iter().filter_map(length).sum();
         // Without a stored estimate, double the file size: short keys need more memory than disk
@@ -170,7 +169,7 @@ pub(crate) fn store_index(rows: &dyn RowStore, node: &EdgeNode) {
         if parts == 0 {
             rows.remove_metadata(INDEX_PREFIX);
         }
-        rows.write_metadata(&index_part(parts), &part);
+        rows.write_metadata(&index_part_key(parts), &part);
         parts += 1;
     });
 }
@@ -189,61 +188,67 @@ pub(crate) fn store_prepared_entry(rows: &dyn RowStore, applied: u64) {
 /// Keeps the stored metadata up to date.
 pub(crate) struct MetadataWriter {
     summary: Option<StatusSummary>,
-    /// The token store's versions when the tokens were last stored, and when that was.
-    tokens: ((u64, u64), Duration),
+    /// The token store's change counters when the tokens were last stored, and the time of that
+    /// write.
+    last_token_write: ((u64, u64), Duration),
     /// The stored memory estimate, once it has been read.
-    memory: Option<usize>,
+    memory_estimate: Option<usize>,
 }
 
 impl MetadataWriter {
     pub(crate) fn new(summary: Option<StatusSummary>) -> MetadataWriter {
-        MetadataWriter { summary, tokens: Default::default(), memory: None }
+        MetadataWriter { summary, last_token_write: Default::default(), memory_estimate: None }
     }
 
-    /// Stores what a step has changed. With `is_last`, no further step is planned.
+    /// Stores the metadata that a step has changed. `is_last` means that this is the last step
+    /// before hibernation.
     pub(crate) fn store(&mut self, context: &Context, node: &EdgeNode, is_last: bool) {
         let (rows, now) = (context.disk.rows(), context.now());
         store_leases(context, node);
-        self.store_memory(context);
+        self.store_memory_estimate(context);
         let (versions, (stored, at)) =
-            (node.authenticator().tokens().change_counters(), self.tokens);
+            (node.authenticator().tokens().change_counters(), self.last_token_write);
         let is_due = is_last || now >= at + TOKEN_USE_INTERVAL;
         if versions.0 != stored.0 || (versions != stored && is_due) {
             let epoch = Duration::from_millis(context.start_millis);
             let tokens =
                 Tokens { tokens: node.authenticator().tokens().save(epoch, now + TOKEN_TTL) };
             let bytes = tokens.encode_to_vec();
-            // Write the first entry even when there are no tokens, because the log may still have
-            // some.
-            for part in 0..=bytes.len() / TOKENS_BYTES {
-                let rest = &bytes[part * TOKENS_BYTES..];
+            // Write the first metadata entry even if there are no tokens, so that it overrides any
+            // tokens replayed from the log.
+            for part in 0..=bytes.len() / TOKENS_ENTRY_BYTES_MAX {
+                let rest = &bytes[part * TOKENS_ENTRY_BYTES_MAX..];
                 rows.write_metadata(
                     &format!("{TOKENS_PREFIX}{part}"),
-                    &rest[..rest.len().min(TOKENS_BYTES)],
+                    &rest[..rest.len().min(TOKENS_ENTRY_BYTES_MAX)],
                 );
             }
-            rows.remove_metadata(&format!("{TOKENS_PREFIX}{}", bytes.len() / TOKENS_BYTES + 1));
-            self.tokens = (versions, now);
+            rows.remove_metadata(&format!(
+                "{TOKENS_PREFIX}{}",
+                bytes.len() / TOKENS_ENTRY_BYTES_MAX + 1
+            ));
+            self.last_token_write = (versions, now);
         }
         if context.settings.members == 1 {
             self.store_summary(context, node);
         }
     }
 
-    fn store_memory(&mut self, context: &Context) {
+    fn store_memory_estimate(&mut self, context: &Context) {
         let (rows, bytes) = (context.disk.rows(), context.memory.data_bytes());
-        self.memory = self.memory.or_else(|| stored_memory(rows));
-        // Reads only fill caches, which the next start does not need.
-        if self.memory.is_some() && context.disk.is_deferring() {
+        self.memory_estimate = self.memory_estimate.or_else(|| stored_memory_estimate(rows));
+        // Skip the update if there were only reads: they just fill caches, which the next start
+        // does not need.
+        if self.memory_estimate.is_some() && context.disk.is_deferring() {
             return;
         }
-        // Each flush frees some memory, so only a large decrease counts.
+        // Usage drops after every flush, so rewrite the estimate only for a large decrease.
         let is_near = |stored| {
             bytes < stored + MEMORY_TOLERANCE_BYTES && stored < 2 * bytes + MEMORY_TOLERANCE_BYTES
         };
-        if !self.memory.is_some_and(is_near) {
+        if !self.memory_estimate.is_some_and(is_near) {
             rows.write_metadata(MEMORY_KEY, &(bytes as u32).to_le_bytes());
-            self.memory = Some(bytes);
+            self.memory_estimate = Some(bytes);
         }
     }
 

@@ -107,13 +107,13 @@ impl RowStore for ObjectRows {
 #[global_allocator]
 static ALLOCATOR: Cap<System> = Cap::new(System, usize::MAX);
 
-const WASM_PAGE: usize = 64 * 1024;
-const GAUGE: MemoryGauge = MemoryGauge {
+const WASM_PAGE_BYTES: usize = 64 * 1024;
+const MEMORY_GAUGE: MemoryGauge = MemoryGauge {
     live: || ALLOCATOR.allocated(),
     #[cfg(not(target_arch = "wasm32"))] // Only clippy compiles this module for another target.
-    size: || WASM_PAGE,
+    size: || WASM_PAGE_BYTES,
     #[cfg(target_arch = "wasm32")]
-    size: || core::arch::wasm32::memory_size::<0>() * WASM_PAGE,
+    size: || core::arch::wasm32::memory_size::<0>() * WASM_PAGE_BYTES,
 };
 
 /// Wraps [`Member`] for JavaScript, using JSON and numbers that JavaScript can represent.
@@ -127,7 +127,7 @@ impl ObjectMember {
     pub fn new(settings: &str, now: f64) -> Result<ObjectMember, JsError> {
         std::panic::set_hook(Box::new(|panic| report(&panic.to_string())));
         let settings = serde_json::from_str(settings)?;
-        Ok(ObjectMember(Member::new(Box::new(ObjectRows), settings, now as u64, GAUGE)))
+        Ok(ObjectMember(Member::new(Box::new(ObjectRows), settings, now as u64, MEMORY_GAUGE)))
     }
 
     /// `head` is a [`crate::http::RequestHead`] in JSON.
@@ -226,7 +226,7 @@ impl ObjectMember {
 
     /// The size of the module's memory in bytes, which never shrinks.
     pub fn memory(&self) -> f64 {
-        (GAUGE.size)() as f64
+        (MEMORY_GAUGE.size)() as f64
     }
 
     pub fn claim(&self) -> usize {

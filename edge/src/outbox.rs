@@ -20,8 +20,7 @@ use crate::budget::MemoryBudget;
 const CHUNK_BYTES: usize = 64 * 1024;
 /// Maximum response bytes per step; further chunks wait for the next step.
 const MAX_BYTES_PER_STEP: usize = 512 * 1024;
-/// If the client reads nothing of a response for this long, the response is aborted when others
-/// need its memory.
+/// A response whose client reads nothing for this long is aborted if other calls need its memory.
 const STALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The ID that the host assigned to an HTTP request.
@@ -91,7 +90,7 @@ struct State {
     /// The total response bytes in `outputs`, and the tasks that are blocked until the host takes
     /// them.
     bytes: usize,
-    blocked: Vec<Waker>,
+    blocked_tasks: Vec<Waker>,
     /// The flow-control window of each chunked response: how many bytes the host accepts now, and
     /// the task that waits for more.
     windows: BTreeMap<CallId, ResponseWindow>,
@@ -100,7 +99,7 @@ struct State {
 #[derive(Default)]
 struct ResponseWindow {
     bytes: usize,
-    waiting: Option<Waker>,
+    waker: Option<Waker>,
 }
 
 impl Outbox {
@@ -120,7 +119,7 @@ impl Outbox {
 
     /// Whether any responses are blocked until the next step.
     pub(crate) fn has_blocked_responses(&self) -> bool {
-        !self.lock().blocked.is_empty()
+        !self.lock().blocked_tasks.is_empty()
     }
 
     pub(crate) fn has_outputs(&self) -> bool {
@@ -131,17 +130,17 @@ impl Outbox {
     pub(crate) fn take(&self) -> Vec<Output> {
         let mut state = self.lock();
         state.bytes = 0;
-        state.blocked.drain(..).for_each(Waker::wake);
+        state.blocked_tasks.drain(..).for_each(Waker::wake);
         std::mem::take(&mut state.outputs)
     }
 
-    /// Sets how many bytes of the response to `call` the host accepts. One chunk is allowed even if
-    /// it is longer.
+    /// Sets the flow-control window of the response to `call`. A single chunk may exceed the
+    /// window.
     pub(crate) fn set_window(&self, call: CallId, bytes: usize) {
         let mut state = self.lock();
         let window = state.windows.entry(call).or_default();
         window.bytes = bytes;
-        window.waiting.take_if(|_| bytes > 0).into_iter().for_each(Waker::wake);
+        window.waker.take_if(|_| bytes > 0).into_iter().for_each(Waker::wake);
     }
 
     /// Removes the window of a call that has ended.
@@ -149,14 +148,15 @@ impl Outbox {
         self.lock().windows.remove(&call);
     }
 
-    /// Waits until this step has room for `bytes` more, and so does the window of `call`, if given.
+    /// Waits until `bytes` more fit into this step's output limit and, if `call` is given, into its
+    /// flow-control window.
     async fn wait_for_capacity(&self, call: Option<CallId>, bytes: usize) {
         poll_fn(|cx| {
-            let State { bytes: used, blocked, windows, .. } = &mut *self.lock();
+            let State { bytes: used, blocked_tasks, windows, .. } = &mut *self.lock();
             let window = call.map(|call| windows.entry(call).or_default());
             match window {
-                Some(ResponseWindow { bytes: 0, waiting }) => *waiting = Some(cx.waker().clone()),
-                _ if *used >= MAX_BYTES_PER_STEP => blocked.push(cx.waker().clone()),
+                Some(ResponseWindow { bytes: 0, waker }) => *waker = Some(cx.waker().clone()),
+                _ if *used >= MAX_BYTES_PER_STEP => blocked_tasks.push(cx.waker().clone()),
                 window => {
                     window
                         .into_iter()

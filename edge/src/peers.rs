@@ -62,8 +62,8 @@ pub(crate) enum Content {
     Adopt(u64),
     #[prost(fixed64, tag = "7")]
     Forget(u64),
-    /// The sender has reached its memory allowance ([`crate::isolate`]). Earlier releases ignore
-    /// this notice.
+    /// A memory pressure notice: the sender has reached its memory allowance ([`crate::isolate`]).
+    /// Earlier releases ignore it.
     #[prost(message, tag = "8")]
     Crowded(()),
     /// Replaces `Prepare` if the revision is bumped. A member of an earlier release ignores it, and
@@ -134,7 +134,7 @@ impl Peers {
         self.0.counts.lock().get(&id).copied().unwrap_or_default()
     }
 
-    fn count(&self, id: u64, change: impl FnOnce(&mut PeerCounts)) {
+    fn update_counts(&self, id: u64, change: impl FnOnce(&mut PeerCounts)) {
         change(self.0.counts.lock().entry(id).or_default());
     }
 
@@ -147,7 +147,8 @@ impl Peers {
     ) -> Result<Vec<u8>, TransportError> {
         let ended = || TransportError::Broken("the member's object ended".to_owned());
         let response = async {
-            // A member that does not know its cluster yet may only ask for its token or members.
+            // A member that does not know its cluster ID yet may only request the cluster token or
+            // the member list.
             let identity = match &content {
                 Content::ClusterToken(()) => None,
                 Content::Request(request) if is_allowed_from_any_cluster(request) => {
@@ -193,7 +194,7 @@ impl Peers {
         };
         let bytes = request.encoded_len() as u64;
         let response = self.send(to, Content::Request(request), limit).await;
-        self.count(target.id, |counts| {
+        self.update_counts(target.id, |counts| {
             counts.sent += bytes;
             counts.received += response.as_ref().map_or(0, |data| data.len() as u64);
             counts.disconnects += u64::from(counts.active && response.is_err());
@@ -201,7 +202,7 @@ impl Peers {
         });
         let response = PeerResponse::decode(Bytes::from(response?));
         response.map_err(|error| {
-            self.count(target.id, |counts| counts.receive_failures += 1);
+            self.update_counts(target.id, |counts| counts.receive_failures += 1);
             TransportError::Broken(error.to_string())
         })
     }
@@ -234,7 +235,8 @@ pub(crate) async fn handle_message(context: &Context, message: u64, data: Bytes)
             return Vec::new();
         }
         Content::ClusterToken(()) => {
-            // The first member chooses the token only once it has started.
+            // Start this member, because the first member chooses the cluster token only during its
+            // startup.
             context.start();
             return cluster_token::response(context);
         }
@@ -244,14 +246,15 @@ pub(crate) async fn handle_message(context: &Context, message: u64, data: Bytes)
     };
     let Ok(node) = context.node().await else { return Vec::new() };
     if cluster_id != node.cluster_id() && !is_allowed_from_any_cluster(&request) {
-        // The sender may have restored a snapshot that this member has prepared, too.
+        // The sender may already belong to the cluster of a restore that this member has also
+        // prepared; if so, adopt that state.
         restore::adopt_if_ready(context, message, cluster_id);
         let text = format!("this member belongs to cluster {:x}", node.cluster_id());
         let status = Status { code: Code::Unavailable as u32, message: text };
         return PeerResponse::new(Response::Error(status)).encode_to_vec();
     }
     let response = coracle_step_node::handle_peer(&node, member_id, request).await.encode_to_vec();
-    context.peers.count(member_id, |counts| {
+    context.peers.update_counts(member_id, |counts| {
         counts.received += length;
         counts.sent += response.len() as u64;
     });
@@ -267,13 +270,13 @@ pub(crate) fn notify_memory_pressure(context: &Context) {
     for to in context.peer_numbers() {
         let peers = context.peers.clone();
         context.executor.spawn(NODE_TAG, async move {
-            // The next notice replaces a lost one.
+            // Ignore failures: notices are sent periodically.
             let _ = peers.send(to, Content::Crowded(()), NOTICE_TTL).await;
         });
     }
 }
 
-/// Whether this request is allowed from a member of any cluster, or of none.
+/// Whether this request is accepted even if the sender's cluster ID is different or unknown.
 fn is_allowed_from_any_cluster(request: &PeerRequest) -> bool {
     matches!(request.request, Some(Request::Members(_)))
 }

@@ -46,7 +46,7 @@ impl Platform for EdgePlatform {
         self.start_millis + self.executor.now().as_millis() as u64
     }
 
-    /// Tokens are derived from these numbers, so they must not be predictable.
+    /// Must be unpredictable, because auth tokens are derived from these numbers.
     fn random(&self) -> u64 {
         random()
     }
@@ -56,7 +56,7 @@ impl Platform for EdgePlatform {
     }
 
     fn index_checkpoint(&self, part: usize) -> Option<Vec<u8>> {
-        self.disk.rows().read_metadata(&metadata::index_part(part))
+        self.disk.rows().read_metadata(&metadata::index_part_key(part))
     }
 
     fn password_hasher(&self) -> Option<Arc<dyn PasswordHasher>> {

@@ -1,4 +1,4 @@
-//! The unary RPCs whose responses can be long, and are sent as fast as the client reads.
+//! Unary RPCs with potentially long responses, which are streamed with backpressure.
 
 use bytes::Bytes;
 use coracle_core::api::etcdserverpb::range_request::SortTarget;
@@ -15,11 +15,12 @@ use crate::http::AdmittedRequest;
 use crate::outbox::Responder;
 use crate::rpc::decode;
 
-pub(crate) const METHODS: [&str; 3] = ["Range", "DeleteRange", "Txn"];
+pub(crate) const LONG_RESPONSE_METHODS: [&str; 3] = ["Range", "DeleteRange", "Txn"];
 /// The size of the chunks of a streamed range, in bytes. The first ones are much smaller.
 const CHUNK_BYTES: usize = 64 * 1024;
 
-/// Serves one of [`METHODS`]. `memory` holds the reservations of the request and of the response.
+/// Serves one of [`LONG_RESPONSE_METHODS`]. `memory` holds the reservations of the request and of
+/// the response.
 pub(crate) async fn respond(
     request: &AdmittedRequest<'_>,
     call: &Call<'_>,
@@ -59,15 +60,15 @@ async fn send(
     drop(body);
     let mut long = match response {
         Response::Whole(whole) => {
-            let json = call.write(into_encoded(whole), true)?;
+            let json = call.write_reply(into_encoded(whole), true)?;
             return reply.send_json(json, true).await;
         }
         Response::Long(long) => long,
     };
     while let Some(chunk) = long.next_piece()? {
-        reply.send_json(call.write(chunk, false)?, false).await?;
+        reply.send_json(call.write_reply(chunk, false)?, false).await?;
     }
-    reply.send_json(call.write(Bytes::new(), true)?, true).await
+    reply.send_json(call.write_reply(Bytes::new(), true)?, true).await
 }
 
 /// Encodes and drops the message, so that it is freed before its JSON is built.
@@ -99,7 +100,7 @@ async fn stream_range(
         let is_last = header.is_some();
         if is_last || chunk.encoded_len() >= CHUNK_BYTES {
             (chunk.more, chunk.count) = (more, count);
-            let json = call.write(into_encoded(std::mem::take(&mut chunk)), is_last)?;
+            let json = call.write_reply(into_encoded(std::mem::take(&mut chunk)), is_last)?;
             // From here on, the responder accounts for the data that waits for the client.
             drop(memory.take());
             reply.send_json(json, is_last).await?;

@@ -76,7 +76,8 @@ const PREPARE_TIMEOUT: Duration = Duration::from_secs(60);
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// After this time without a message, a restore counts as abandoned, and another may start.
 const ABANDON_TIMEOUT: Duration = Duration::from_secs(90);
-/// More revisions than the old state can gain while the members receive and convert the snapshot.
+/// The margin added to the revision bump. It exceeds the number of revisions that the old state can
+/// gain while the members receive and convert the snapshot.
 const REVISION_MARGIN: i64 = 10_000_000;
 
 /// Whether a file is staged for a restore, rather than part of the current state.
@@ -89,9 +90,9 @@ pub(crate) fn is_complete(files: &[FileRow]) -> bool {
     files.iter().any(|file| file.name.strip_prefix(STAGING_PREFIX) == Some(COMPLETE_FILE))
 }
 
-/// The files that a starting member keeps, with their new names. If a new state is complete, these
-/// are its files. Otherwise they are the current ones, and those of an upload or of a new state
-/// that is ready.
+/// Returns the files that a starting member keeps, under their new names. If a restored state is
+/// marked as complete, these are that state's files. Otherwise they are the current files, plus the
+/// staged files of an upload or of a prepared (ready) restore.
 pub(crate) fn files_to_keep(mut files: Vec<FileRow>) -> Vec<FileRow> {
     let has = |start: &str| {
         let staged = files.iter().filter_map(|file| file.name.strip_prefix(STAGING_PREFIX));
@@ -167,34 +168,35 @@ impl ReadAt for SnapshotPages {
     }
 }
 
-fn reject(error: impl ToString) -> Error {
+fn restore_error(error: impl ToString) -> Error {
     Error::Other(Code::InvalidArgument, format!("nothing was restored: {}", error.to_string()))
 }
 
 /// The restore in progress.
 pub(crate) struct ActiveRestore {
-    number: u64,
+    restore_id: u64,
     /// Whether this member received the request, and so coordinates the restore.
     is_coordinator: bool,
     /// The time of the restore's last step.
     last_step_at: Duration,
 }
 
-/// Starts or continues the restore with the ID `number`. Fails if another restore is running that
-/// may already be ready in all members.
-fn claim_restore(context: &Context, number: u64, is_coordinator: bool) -> Result<(), String> {
+/// Starts or continues the restore with the given ID. Fails if another restore is running that may
+/// already be prepared on all members.
+fn claim_restore(context: &Context, restore_id: u64, is_coordinator: bool) -> Result<(), String> {
     let (mut active, now) = (context.active_restore(), context.now());
-    let is_another = |active: &&ActiveRestore| active.number != number;
+    let is_another = |active: &&ActiveRestore| active.restore_id != restore_id;
     let staging = StagingDisk(context.disk.clone());
     let is_busy = active.as_ref().filter(is_another).is_some_and(|other| {
         now < other.last_step_at + ABANDON_TIMEOUT
             && (other.is_coordinator || staging.ready_cluster_id().is_some())
     });
-    // A complete state is not adopted until after this step, so it also blocks a new restore.
+    // A state that is marked as complete is adopted only after this step, so it also blocks a new
+    // restore.
     if is_busy || staging.open(COMPLETE_FILE, false).is_ok() {
         return Err("another snapshot is being restored: try again in two minutes".to_owned());
     }
-    *active = Some(ActiveRestore { number, is_coordinator, last_step_at: now });
+    *active = Some(ActiveRestore { restore_id, is_coordinator, last_step_at: now });
     Ok(())
 }
 
@@ -202,7 +204,7 @@ fn claim_restore(context: &Context, number: u64, is_coordinator: bool) -> Result
 /// client disconnects.
 struct RestoreGuard<'a> {
     context: &'a Context,
-    number: u64,
+    restore_id: u64,
     /// Whether the other members may have staged files that they should delete if the restore ends
     /// now.
     is_preparing: bool,
@@ -212,32 +214,33 @@ impl Drop for RestoreGuard<'_> {
     fn drop(&mut self) {
         // A member that misses this message keeps its converted state until the next restore.
         for other in self.context.peer_numbers().filter(|_| self.is_preparing) {
-            self.context.peers.notify(other, Content::Forget(self.number));
+            self.context.peers.notify(other, Content::Forget(self.restore_id));
         }
-        self.context.active_restore().take_if(|active| active.number == self.number);
+        self.context.active_restore().take_if(|active| active.restore_id == self.restore_id);
     }
 }
 
 impl<'a> RestoreGuard<'a> {
-    fn acquire(context: &'a Context, number: u64) -> Result<RestoreGuard<'a>, Error> {
-        claim_restore(context, number, true)
+    fn acquire(context: &'a Context, restore_id: u64) -> Result<RestoreGuard<'a>, Error> {
+        claim_restore(context, restore_id, true)
             .map_err(|busy| Error::Other(Code::Unavailable, busy))?;
-        Ok(RestoreGuard { context, number, is_preparing: false })
+        Ok(RestoreGuard { context, restore_id, is_preparing: false })
     }
 
     /// Restores the staged snapshot in all members. This member must then be restarted.
     async fn restore(mut self, least_bump: u64) -> Result<(), Error> {
-        let (context, number) = (self.context, self.number);
+        let (context, number) = (self.context, self.restore_id);
         let staging = StagingDisk(context.disk.clone());
         self.is_preparing = true;
         prepare_all(context, &staging, number, least_bump).await?;
         // From here on the restore cannot be cancelled.
         self.is_preparing = false;
         for other in context.peer_numbers() {
-            // A member that misses this message follows the others later.
+            // Ignore failures: a member that misses `Adopt` switches when it first hears from the
+            // new cluster.
             let _ = send_step(context, other, Content::Adopt(number), CHUNK_TIMEOUT).await;
         }
-        staging.mark_complete().map_err(reject)
+        staging.mark_complete().map_err(restore_error)
     }
 }
 
@@ -253,8 +256,8 @@ pub(crate) async fn serve(
     match head.path.as_str() {
         "/restore" => {
             let length = head.length.as_deref().and_then(|text| text.parse().ok());
-            check_limit(length.unwrap_or(0))?;
-            restore_body(context, body, least_bump(&query)?).await?;
+            check_size_limit(length.unwrap_or(0))?;
+            restore_body(context, body, parse_min_bump(&query)?).await?;
             context.restart_after(FinalOutput::Response(reply.call));
         }
         "/restore/begin" => {
@@ -272,17 +275,18 @@ pub(crate) async fn serve(
     Ok(())
 }
 
-fn least_bump(query: &Query<'_>) -> Result<u64, Error> {
-    let invalid = |_| reject(format!("bump-revision must be a number from 0 to {}", u32::MAX));
+fn parse_min_bump(query: &Query<'_>) -> Result<u64, Error> {
+    let invalid =
+        |_| restore_error(format!("bump-revision must be a number from 0 to {}", u32::MAX));
     let requested = query.all("bump-revision").next().map(|text| text.parse::<u32>());
     Ok(requested.transpose().map_err(invalid)?.unwrap_or(0).into())
 }
 
-fn check_limit(length: u64) -> Result<(), Error> {
+fn check_size_limit(length: u64) -> Result<(), Error> {
     if length <= SNAPSHOT_BYTES_MAX {
         return Ok(());
     }
-    Err(reject(format!(
+    Err(restore_error(format!(
         "a snapshot may have at most {} MiB: delete keys or compact before saving it",
         SNAPSHOT_BYTES_MAX >> 20
     )))
@@ -290,10 +294,10 @@ fn check_limit(length: u64) -> Result<(), Error> {
 
 /// Rejects a snapshot that cannot be restored because of its length.
 fn check_length(length: u64) -> Result<(), Error> {
-    check_limit(length)?;
+    check_size_limit(length)?;
     match length % SECTOR_BYTES == HASH_BYTES as u64 {
         true => Ok(()),
-        false => Err(reject("the snapshot has no hash at its end")),
+        false => Err(restore_error("the snapshot has no hash at its end")),
     }
 }
 
@@ -306,12 +310,12 @@ async fn restore_body(context: &Context, mut body: Body, least_bump: u64) -> Res
     let (guard, staging) =
         (RestoreGuard::acquire(context, random())?, StagingDisk(context.disk.clone()));
     // Files of an upload or of an interrupted restore may be left over.
-    staging.clear().map_err(reject)?;
+    staging.clear().map_err(restore_error)?;
     let mut length = 0;
     while let Some(data) = next_chunk(&mut body).await? {
-        claim_restore(context, guard.number, true).map_err(reject)?;
-        check_limit(length + data.len() as u64)?;
-        staging.append_chunk(length, &data).map_err(reject)?;
+        claim_restore(context, guard.restore_id, true).map_err(restore_error)?;
+        check_size_limit(length + data.len() as u64)?;
+        staging.append_chunk(length, &data).map_err(restore_error)?;
         length += data.len() as u64;
     }
     guard.restore(least_bump).await
@@ -319,7 +323,7 @@ async fn restore_body(context: &Context, mut body: Body, least_bump: u64) -> Res
 
 /// When the stored upload expires, in Unix milliseconds.
 pub(crate) fn upload_expiry(context: &Context) -> Option<u64> {
-    Upload::stored(&StagingDisk(context.disk.clone())).map(|upload| upload.expires_at)
+    Upload::load(&StagingDisk(context.disk.clone())).map(|upload| upload.expires_at)
 }
 
 /// Deletes the files of an expired upload, or of a restore that has failed or was abandoned. A
@@ -351,20 +355,20 @@ async fn prepare_all(
     // Read the revision only now, because the store has kept accepting writes.
     let amount = needed_bump(context.node().await?.progress().revision, restored).max(least_bump);
     for other in context.peer_numbers() {
-        claim_restore(context, number, true).map_err(reject)?;
+        claim_restore(context, number, true).map_err(restore_error)?;
         let prepare = match amount {
             0 => Content::Prepare(number),
             _ => Content::PrepareBumped(RevisionBump { restoration: number, amount }),
         };
         send_step(context, other, prepare, PREPARE_TIMEOUT).await?;
     }
-    claim_restore(context, number, true).map_err(reject)?;
+    claim_restore(context, number, true).map_err(restore_error)?;
     import(context, staging, number, amount)
 }
 
-/// By how much the revision `restored` must grow to exceed every revision of a store that is at
-/// `current`. A store that was never written has issued no fencing token, and keeps the snapshot's
-/// history.
+/// The revision bump that makes `restored` exceed every revision of a store that is at `current`.
+/// It is 0 for a store that was never written: that store has issued no fencing tokens, so it can
+/// keep the snapshot's history.
 fn needed_bump(current: i64, restored: i64) -> u64 {
     match current {
         ..=1 => 0,
@@ -374,12 +378,12 @@ fn needed_bump(current: i64, restored: i64) -> u64 {
 
 /// Sends the snapshot to the other members.
 async fn send_to_peers(context: &Context, staging: &StagingDisk, number: u64) -> Result<(), Error> {
-    let file = staging.open(SNAPSHOT_FILE, false).map_err(reject)?;
-    let (mut offset, length) = (0, file.len().map_err(reject)?);
+    let file = staging.open(SNAPSHOT_FILE, false).map_err(restore_error)?;
+    let (mut offset, length) = (0, file.len().map_err(restore_error)?);
     while offset < length && context.settings.members > 1 {
-        claim_restore(context, number, true).map_err(reject)?;
+        claim_restore(context, number, true).map_err(restore_error)?;
         let mut data = vec![0; CHUNK_BYTES.min(length - offset) as usize];
-        file.read_exact_at(offset, &mut data).map_err(reject)?;
+        file.read_exact_at(offset, &mut data).map_err(restore_error)?;
         let chunk = SnapshotChunk { restoration: number, offset, data: data.into() };
         let send = |other| send_step(context, other, Content::Piece(chunk.clone()), CHUNK_TIMEOUT);
         try_join_all(context.peer_numbers().map(send)).await?;
@@ -401,7 +405,7 @@ async fn send_step(
         Ok(text) => String::from_utf8_lossy(&text).into_owned(),
         Err(error) => error.to_string(),
     };
-    Err(reject(format!("member-{other}: {failure}")))
+    Err(restore_error(format!("member-{other}: {failure}")))
 }
 
 /// Handles one step of a restore that another member coordinates. Returns an error message if it
@@ -410,11 +414,13 @@ pub(crate) fn handle_step(context: &Context, message: u64, part: Content) -> Res
     let staging = StagingDisk(context.disk.clone());
     let failed = |error: io::Error| error.to_string();
     let to_message = |error: Error| error.message().to_owned();
-    let is_active =
-        |number| context.active_restore().as_ref().is_some_and(|active| active.number == number);
+    let is_active = |number| {
+        context.active_restore().as_ref().is_some_and(|active| active.restore_id == number)
+    };
     let replaced = || "another snapshot came between".to_owned();
     let prepare = |number, bump| {
-        // The staged snapshot may be that of an upload to this member.
+        // Check the restore ID, because an upload to this member may have replaced the staged
+        // snapshot.
         if !is_active(number) {
             return Err(replaced());
         }
@@ -440,7 +446,8 @@ pub(crate) fn handle_step(context: &Context, message: u64, part: Content) -> Res
             prepare(restoration, amount)?
         }
         Content::Adopt(number) => {
-            let cluster = cluster(&config(context, number)).map_err(to_message)?;
+            let cluster =
+                restored_cluster(&restored_node_config(context, number)).map_err(to_message)?;
             adopt_if_ready(context, message, cluster_id(cluster.members()));
         }
         Content::Forget(number) if is_active(number) => staging.clear().map_err(failed)?,
@@ -465,29 +472,29 @@ pub(crate) fn adopt_if_ready(context: &Context, message: u64, id: u64) {
 
 /// Checks the hash of the snapshot.
 fn verify_hash(staging: &StagingDisk) -> Result<(), Error> {
-    let file = staging.open(SNAPSHOT_FILE, true).map_err(reject)?;
-    let length = file.len().map_err(reject)?;
+    let file = staging.open(SNAPSHOT_FILE, true).map_err(restore_error)?;
+    let length = file.len().map_err(restore_error)?;
     let pages = length.saturating_sub(HASH_BYTES as u64);
     check_length(length)?;
     let (mut hash, mut buffer, mut done) = (Sha256::new(), vec![0; 64 * 1024], 0);
     while done < pages {
         let part = buffer.len().min((pages - done) as usize);
-        file.read_exact_at(done, &mut buffer[..part]).map_err(reject)?;
+        file.read_exact_at(done, &mut buffer[..part]).map_err(restore_error)?;
         hash.update(&buffer[..part]);
         done += part as u64;
     }
     let mut expected = [0; HASH_BYTES];
-    file.read_exact_at(pages, &mut expected).map_err(reject)?;
+    file.read_exact_at(pages, &mut expected).map_err(restore_error)?;
     match hash.finalize()[..] == expected {
         true => Ok(()),
-        false => Err(reject("the snapshot has another hash than the one at its end")),
+        false => Err(restore_error("the snapshot has another hash than the one at its end")),
     }
 }
 
 /// Rejects a snapshot with so many keys that a member could not open it. Returns its revision.
 fn check_memory(context: &Context, staging: &StagingDisk) -> Result<i64, Error> {
-    let file = staging.open(SNAPSHOT_FILE, false).map_err(reject)?;
-    let database = Database::open(SnapshotPages(file)).map_err(reject)?;
+    let file = staging.open(SNAPSHOT_FILE, false).map_err(restore_error)?;
+    let database = Database::open(SnapshotPages(file)).map_err(restore_error)?;
     let mut estimate = IndexEstimate::default();
     let mut revision = 1;
     for_each_entry(&database, |bucket, key, value| {
@@ -497,7 +504,7 @@ fn check_memory(context: &Context, staging: &StagingDisk) -> Result<i64, Error> 
         estimate.add(bucket, value);
         Ok(())
     })?;
-    context.memory.check_snapshot(&estimate).map_err(reject)?;
+    context.memory.check_snapshot(&estimate).map_err(restore_error)?;
     let claim = context.memory.claim_for(context.memory.snapshot_data_bytes(&estimate));
     if claim > context.memory.isolate.allowance() {
         return Err(isolate_full_error());
@@ -506,40 +513,40 @@ fn check_memory(context: &Context, staging: &StagingDisk) -> Result<i64, Error> 
 }
 
 /// The configuration of this member in the new cluster. The token gives that cluster its own ID.
-fn config(context: &Context, number: u64) -> NodeConfig {
+fn restored_node_config(context: &Context, number: u64) -> NodeConfig {
     let initial_cluster_token = format!("restored-{number:x}");
-    NodeConfig { initial_cluster_token, ..member::config(&context.settings) }
+    NodeConfig { initial_cluster_token, ..member::node_config(&context.settings) }
 }
 
 /// Describes the new cluster that the restore bootstraps.
-fn cluster(config: &NodeConfig) -> Result<NewCluster, Error> {
+fn restored_cluster(config: &NodeConfig) -> Result<NewCluster, Error> {
     let (members, urls) = (&config.initial_cluster, &config.advertise_peer_urls);
     let token = &config.initial_cluster_token;
-    NewCluster::new(members, token, &config.name, urls).map_err(reject)
+    NewCluster::new(members, token, &config.name, urls).map_err(restore_error)
 }
 
 /// Converts the snapshot to the new state, and marks it as ready.
 fn import(context: &Context, staging: &StagingDisk, number: u64, bump: u64) -> Result<(), Error> {
-    let config = &config(context, number);
-    let file = staging.open(SNAPSHOT_FILE, false).map_err(reject)?;
-    let database = Database::open(SnapshotPages(file)).map_err(reject)?;
-    let mut cluster = cluster(config)?;
+    let config = &restored_node_config(context, number);
+    let file = staging.open(SNAPSHOT_FILE, false).map_err(restore_error)?;
+    let database = Database::open(SnapshotPages(file)).map_err(restore_error)?;
+    let mut cluster = restored_cluster(config)?;
     cluster.bump_revision = (bump > 0).then_some(bump);
     let disk = Arc::new(StagingDisk(staging.0.clone()));
-    let mut import = Import::with_options(disk, config.backend_options()).map_err(reject)?;
+    let mut import = Import::with_options(disk, config.backend_options()).map_err(restore_error)?;
     let mut estimate = IndexEstimate::default();
     for_each_entry(&database, |bucket, key, value| {
         estimate.add(bucket, value.clone());
-        import.add_entry(bucket, key, value).map_err(reject)
+        import.add_entry(bucket, key, value).map_err(restore_error)
     })?;
-    import.finish(&cluster).map_err(reject)?;
+    import.finish(&cluster).map_err(restore_error)?;
     metadata::store_restored_memory(
         context.disk.rows(),
         context.memory.snapshot_data_bytes(&estimate),
     );
-    staging.remove(SNAPSHOT_FILE).map_err(reject)?;
+    staging.remove(SNAPSHOT_FILE).map_err(restore_error)?;
     let ready = format!("{READY_PREFIX}{:x}", cluster_id(cluster.members()));
-    staging.open(&ready, true).map_err(reject)?;
+    staging.open(&ready, true).map_err(restore_error)?;
     Ok(())
 }
 
@@ -548,7 +555,7 @@ fn for_each_entry(
     database: &Database<SnapshotPages>,
     mut visit: impl FnMut(&str, Bytes, Bytes) -> Result<(), Error>,
 ) -> Result<(), Error> {
-    let corrupt = |error: ReadError| reject(error);
+    let corrupt = |error: ReadError| restore_error(error);
     let mut seen = database.visited();
     for bucket in database.buckets() {
         let name = String::from_utf8_lossy(bucket.name());

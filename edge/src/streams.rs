@@ -28,8 +28,8 @@ use crate::outbox::Responder;
 use crate::ranges::into_encoded;
 use crate::rpc::decode;
 
-/// The runtime notices that the client of a plain request has disconnected only when it sends data
-/// to it, so a stream is never silent for longer than this.
+/// The longest that a stream stays silent. For a plain HTTP request, the runtime detects a
+/// disconnected client only when it sends data.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The state of a WebSocket stream that the member needs in order to hibernate.
@@ -57,12 +57,12 @@ impl LineWriter<'_> {
 
     async fn send_chunk(&mut self, chunk: Vec<u8>, is_last: bool) -> Result<(), Error> {
         self.is_within_line = true;
-        self.reply.send_chunked(self.call.write(chunk, is_last)?).await?;
+        self.reply.send_chunked(self.call.write_reply(chunk, is_last)?).await?;
         self.is_within_line = !is_last;
         Ok(())
     }
 
-    /// Sends a space, which JSON permits before the next line.
+    /// Sends a space as a keep-alive; JSON permits whitespace before the next line.
     async fn send_space(&mut self) -> Result<(), Error> {
         self.reply.send_chunked(" ".to_owned()).await
     }
@@ -93,7 +93,7 @@ pub(crate) async fn serve(
     mut body: Body,
     reply: &mut Responder,
 ) -> Result<(), Error> {
-    // A stream with a timeout keeps the member awake.
+    // A stream with a timeout is not registered for hibernation, so it keeps the member awake.
     let stream = match request.head.is_socket && timeout.is_none() {
         true => request.context.register_stream(reply.call),
         false => SharedStream::default(),
@@ -179,7 +179,7 @@ async fn watch(
         };
         stream.lock().is_idle = false;
         match next {
-            // A watcher keeps its keys in memory.
+            // A watcher keeps its key range in memory, so reject long keys when the store is full.
             WatchInput::Request(Some(incoming))
                 if incoming.encoded_len() > SMALL_BYTES
                     && request.context.memory.is_full(request.node) =>
@@ -196,7 +196,8 @@ async fn watch(
                 is_silent = false;
                 send_response(stream, response, lines).await?;
             }
-            // Some clients parse each chunk as JSON, so try a progress notification before a space.
+            // Some clients parse each chunk as JSON, so send a space only if the previous
+            // heartbeat's progress request produced no response.
             WatchInput::Heartbeat if std::mem::replace(&mut is_silent, true) => {
                 lines.send_space().await?
             }
@@ -228,13 +229,13 @@ async fn send_response(
 
 /// A waker that records whether a watch has asked to be polled again.
 struct RepollWaker {
-    is_due: AtomicBool,
+    is_woken: AtomicBool,
     task: Waker,
 }
 
 impl Wake for RepollWaker {
     fn wake(self: Arc<Self>) {
-        self.is_due.store(true, Ordering::Relaxed);
+        self.is_woken.store(true, Ordering::Relaxed);
         self.task.wake_by_ref();
     }
 }
@@ -249,11 +250,12 @@ fn poll_response(
 ) -> Poll<Result<WatchResponse, Error>> {
     let StreamState { is_idle, watch } = &mut *stream.lock();
     *is_idle = false;
-    task::ready!(request.context.memory.responses.poll_room(cx));
+    task::ready!(request.context.memory.responses.poll_capacity(cx));
     let watch = watch.as_mut().ok_or(Error::Stopped)?;
-    let repoll = Arc::new(RepollWaker { is_due: AtomicBool::new(true), task: cx.waker().clone() });
+    let repoll =
+        Arc::new(RepollWaker { is_woken: AtomicBool::new(true), task: cx.waker().clone() });
     let waker = Waker::from(repoll.clone());
-    while repoll.is_due.swap(false, Ordering::Relaxed) {
+    while repoll.is_woken.swap(false, Ordering::Relaxed) {
         if let Poll::Ready(response) = watch.poll_next(&mut task::Context::from_waker(&waker)) {
             return Poll::Ready(response.ok_or(Error::Stopped));
         }

@@ -1,4 +1,4 @@
-//! Tests a member without its object: the rows are in a map.
+//! Tests a member outside a Durable Object, with its rows in an in-memory map.
 
 mod hibernation;
 mod leases;
@@ -33,10 +33,10 @@ struct MapRows(Arc<Mutex<Tables>>);
 struct Tables {
     pages: BTreeMap<u64, Vec<u8>>,
     files: BTreeMap<String, FileRow>,
-    notes: BTreeMap<String, Vec<u8>>,
+    metadata: BTreeMap<String, Vec<u8>>,
     pages_read: usize,
     /// Number of page and metadata rows written.
-    written: usize,
+    rows_written: usize,
 }
 
 impl RowStore for MapRows {
@@ -48,7 +48,7 @@ impl RowStore for MapRows {
     }
 
     fn write_page(&self, id: u64, data: &[u8]) {
-        self.0.lock().written += 1;
+        self.0.lock().rows_written += 1;
         self.0.lock().pages.insert(id, data.to_vec());
     }
 
@@ -69,21 +69,21 @@ impl RowStore for MapRows {
     }
 
     fn read_metadata(&self, name: &str) -> Option<Vec<u8>> {
-        self.0.lock().notes.get(name).cloned()
+        self.0.lock().metadata.get(name).cloned()
     }
 
     fn write_metadata(&self, name: &str, data: &[u8]) {
-        self.0.lock().written += 1;
-        self.0.lock().notes.insert(name.to_owned(), data.to_vec());
+        self.0.lock().rows_written += 1;
+        self.0.lock().metadata.insert(name.to_owned(), data.to_vec());
     }
 
     fn metadata_names(&self, prefix: &str) -> Vec<String> {
-        let notes = &self.0.lock().notes;
+        let notes = &self.0.lock().metadata;
         notes.keys().filter(|name| name.starts_with(prefix)).cloned().collect()
     }
 
     fn remove_metadata(&self, prefix: &str) {
-        self.0.lock().notes.retain(|name, _| !name.starts_with(prefix));
+        self.0.lock().metadata.retain(|name, _| !name.starts_with(prefix));
     }
 }
 
@@ -93,14 +93,14 @@ thread_local! {
 }
 const GAUGE: MemoryGauge = MemoryGauge { live: || LIVE_BYTES.get(), size: || 0 };
 
-fn content(file: &dyn File) -> Vec<u8> {
+fn read_all(file: &dyn File) -> Vec<u8> {
     let mut bytes = vec![1; file.len().unwrap() as usize];
     file.read_exact_at(0, &mut bytes).unwrap();
     bytes
 }
 
 #[test]
-fn a_page_disk_has_the_same_content_as_one_in_memory() {
+fn page_disk_matches_in_memory_disk() {
     let mut random = SplitMix64(7);
     let rows = MapRows::default();
     let (mut disk, model) = (PageDisk::open(Box::new(rows.clone())), MemoryDisk::default());
@@ -131,13 +131,13 @@ fn a_page_disk_has_the_same_content_as_one_in_memory() {
         assert_eq!(disk.list().unwrap(), model.list().unwrap());
         for name in model.list().unwrap() {
             let [one, other] = [disk.open(&name, false), model.open(&name, false)];
-            assert!(content(&*one.unwrap()) == content(&*other.unwrap()), "{name} differs");
+            assert!(read_all(&*one.unwrap()) == read_all(&*other.unwrap()), "{name} differs");
         }
     }
 }
 
 #[test]
-fn a_removed_file_can_be_read_while_it_is_open_and_then_leaves_no_row() {
+fn unlinked_file_stays_readable_until_closed_then_is_freed() {
     let rows = MapRows::default();
     let disk = PageDisk::open(Box::new(rows.clone()));
     let file = disk.open("a", true).unwrap();
@@ -145,7 +145,7 @@ fn a_removed_file_can_be_read_while_it_is_open_and_then_leaves_no_row() {
     disk.commit();
     disk.remove("a").unwrap();
     disk.commit();
-    assert_eq!(content(&*file), [7; 10_000]);
+    assert_eq!(read_all(&*file), [7; 10_000]);
     // A new object starts with the same rows.
     let next = PageDisk::open(Box::new(rows.clone()));
     next.commit();
@@ -268,7 +268,7 @@ fn acknowledged_writes_survive_eviction() {
 }
 
 #[test]
-fn requests_of_one_step_share_their_rows() {
+fn requests_in_one_step_batch_their_row_writes() {
     let mut store = TestStore::start("");
     store.call("/v3/kv/put", "", json!({ "key": "YQ==" }));
     let mut responses = 0;
@@ -301,7 +301,7 @@ fn without_authentication_a_store_requires_its_secret() {
 }
 
 #[test]
-fn without_a_secret_only_this_machine_is_served() {
+fn without_a_secret_only_local_clients_are_served() {
     let mut store = TestStore::start("");
     let from = |host: &str, origin: Option<&str>| RequestHead {
         method: "POST".to_owned(),
@@ -323,7 +323,7 @@ fn without_a_secret_only_this_machine_is_served() {
 }
 
 #[test]
-fn users_replace_the_secret() {
+fn enabled_auth_accepts_tokens_instead_of_the_secret() {
     let mut store = TestStore::start("sesame");
     let mut ok = |path: &str, body| {
         let (status, response) = store.call(path, "sesame", body);
@@ -343,11 +343,11 @@ fn users_replace_the_secret() {
 }
 
 #[test]
-fn a_snapshot_replaces_the_data() {
+fn snapshot_restore_replaces_the_data() {
     let mut store = TestStore::start("");
-    store.call("/v3/kv/put", "", put("b25l"));
+    store.call("/v3/kv/put", "", put_request("b25l"));
     let snapshot = store.snapshot();
-    store.call("/v3/kv/put", "", put("dHdv"));
+    store.call("/v3/kv/put", "", put_request("dHdv"));
     let restore = |store: &mut TestStore, snapshot: &[u8]| {
         store.last_call += 1;
         let (method, path) = ("POST".to_owned(), "/restore".to_owned());
@@ -376,7 +376,7 @@ fn a_snapshot_replaces_the_data() {
         store.restart();
         assert_eq!(store.get("YQ=="), "b25l");
     }
-    assert_eq!(store.call("/v3/kv/put", "", put("dHdv")).0, 200);
+    assert_eq!(store.call("/v3/kv/put", "", put_request("dHdv")).0, 200);
 }
 
 /// A three-member test cluster. Messages between the members arrive immediately.
@@ -548,7 +548,7 @@ fn is_adopt(message: &[u8]) -> bool {
     matches!(PeerEnvelope::decode(message).unwrap().content, Some(Content::Adopt(_)))
 }
 
-fn put(value: &str) -> Value {
+fn put_request(value: &str) -> Value {
     json!({ "key": "YQ==", "value": value })
 }
 
@@ -559,7 +559,7 @@ fn failover_takes_only_seconds() {
     for round in 0..20 {
         let leader = cluster.leader();
         let value = format!("{round:04}");
-        cluster.retry_until_ok(leader, "/v3/kv/put", &put(&value));
+        cluster.retry_until_ok(leader, "/v3/kv/put", &put_request(&value));
         cluster.isolated = Some(leader);
         let (found, took) =
             cluster.retry_until_ok((leader + 1) % 3, "/v3/kv/range", &json!({ "key": "YQ==" }));
@@ -575,10 +575,10 @@ fn failover_takes_only_seconds() {
 fn an_isolated_leader_serves_no_stale_read() {
     let mut cluster = TestCluster::start();
     let leader = cluster.leader();
-    cluster.retry_until_ok(leader, "/v3/kv/put", &put("b25l"));
+    cluster.retry_until_ok(leader, "/v3/kv/put", &put_request("b25l"));
     cluster.isolated = Some(leader);
     let before = cluster.send_request(leader, "/v3/kv/range", br#"{"key":"YQ=="}"#);
-    cluster.retry_until_ok((leader + 1) % 3, "/v3/kv/put", &put("dHdv"));
+    cluster.retry_until_ok((leader + 1) % 3, "/v3/kv/put", &put_request("dHdv"));
     let after = cluster.send_request(leader, "/v3/kv/range", br#"{"key":"YQ=="}"#);
     for call in [before, after] {
         let (status, response, _) = cluster.await_response(call);
@@ -592,10 +592,10 @@ fn an_isolated_leader_serves_no_stale_read() {
 #[test]
 fn a_snapshot_is_restored_in_all_members_or_in_none() {
     let mut store = TestStore::start("");
-    store.call("/v3/kv/put", "", put("b25l"));
+    store.call("/v3/kv/put", "", put_request("b25l"));
     let snapshot = store.snapshot();
     let mut cluster = TestCluster::start();
-    cluster.retry_until_ok(0, "/v3/kv/put", &put("dHdv"));
+    cluster.retry_until_ok(0, "/v3/kv/put", &put_request("dHdv"));
     let range = json!({ "key": "YQ==" });
     // One member is isolated, so nothing changes.
     cluster.isolated = Some(2);
@@ -617,16 +617,16 @@ fn a_snapshot_is_restored_in_all_members_or_in_none() {
             "b25l"
         );
     }
-    cluster.retry_until_ok(2, "/v3/kv/put", &put("dHdv"));
+    cluster.retry_until_ok(2, "/v3/kv/put", &put_request("dHdv"));
 }
 
 #[test]
 fn a_member_that_missed_adopt_still_adopts_the_restored_state() {
     let mut store = TestStore::start("");
-    store.call("/v3/kv/put", "", put("b25l"));
+    store.call("/v3/kv/put", "", put_request("b25l"));
     let snapshot = store.snapshot();
     let mut cluster = TestCluster::start();
-    cluster.retry_until_ok(0, "/v3/kv/put", &put("dHdv"));
+    cluster.retry_until_ok(0, "/v3/kv/put", &put_request("dHdv"));
     cluster.misses_adopt = Some(2);
     let restored = cluster.send_request(0, "/restore", &snapshot);
     assert_eq!(cluster.await_response(restored).0, 200);
@@ -641,7 +641,7 @@ fn a_watch_gets_backpressure_from_its_client() {
     let watch = store.send_request("/v3/watch", "", &create);
     assert_eq!(store.outputs(), [Output::Begin { call: watch }]);
     assert!(!store.member.may_hibernate());
-    // Room for the first response, and for the beginning of the second.
+    // The window fits the first response and the start of the second.
     store.member.set_response_window(watch, 200);
     let created = store.outputs();
     assert!(matches!(created[..], [Output::Chunk { .. }]), "{created:?}");
@@ -687,7 +687,7 @@ fn a_disconnected_client_leaves_the_queue_of_a_lock() {
 }
 
 #[test]
-fn the_size_of_the_unread_body_is_reported() {
+fn body_window_accounts_for_unread_bytes() {
     let mut store = TestStore::start("");
     let head =
         RequestHead { method: "POST".into(), path: "/v3/kv/put".into(), ..RequestHead::default() };

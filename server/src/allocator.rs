@@ -1,8 +1,8 @@
 //! The program's allocator: mimalloc, with large buffers at varying offsets within a page.
 //!
 //! A value is copied from buffer to buffer, each time after a header of a different length.
-//! mimalloc page-aligns large buffers, so the copy often starts a few bytes further into its page
-//! than the original. AMD's Zen 3 then copies 25 times more slowly than usual.
+//! mimalloc page-aligns large buffers, so the destination's page offset is often just a few bytes
+//! above the source's. In that case AMD's Zen 3 copies 25 times more slowly than usual.
 
 use std::alloc::{GlobalAlloc, Layout};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -21,9 +21,9 @@ pub(crate) struct StaggeredAllocator;
 
 /// The page offset for the next buffer; `None` if `layout` is too small or too strictly aligned.
 fn next_offset(layout: Layout) -> Option<usize> {
-    static NEXT: AtomicUsize = AtomicUsize::new(0);
+    static OFFSET_COUNTER: AtomicUsize = AtomicUsize::new(0);
     let is_staggered = layout.size() >= MIN_STAGGERED_BYTES && layout.align() <= OFFSET_STEP;
-    is_staggered.then(|| NEXT.fetch_add(OFFSET_STEP, Ordering::Relaxed) % OFFSET_SPAN)
+    is_staggered.then(|| OFFSET_COUNTER.fetch_add(OFFSET_STEP, Ordering::Relaxed) % OFFSET_SPAN)
 }
 
 // SAFETY: all blocks come from mimalloc, which frees and resizes them however they were aligned. An
@@ -36,7 +36,8 @@ unsafe impl GlobalAlloc for StaggeredAllocator {
             Some(offset) => unsafe {
                 mi_malloc_aligned_at(layout.size(), OFFSET_SPAN, offset).cast()
             },
-            // Every block is word-aligned, and the plain call is faster.
+            // Every mimalloc block is word-aligned, so use the call without an alignment, which is
+            // faster.
             None if layout.align() <= size_of::<usize>() => unsafe {
                 mi_malloc(layout.size()).cast()
             },
@@ -69,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn large_buffers_begin_at_all_offsets_and_keep_their_content() {
+    fn large_buffers_are_staggered_and_keep_their_content() {
         for size in [MIN_STAGGERED_BYTES, 100_000, 3_000_000] {
             let mut offsets = BTreeSet::new();
             for _ in 0..4 * OFFSET_SPAN / OFFSET_STEP {

@@ -135,7 +135,7 @@ impl BackupStatus {
     }
 }
 
-async fn retention_of(member: &Node, other: u64) -> PeerRetention {
+async fn query_peer_retention(member: &Node, other: u64) -> PeerRetention {
     let json = member.inspector().fetch_report(other, REPORT_TIMEOUT).await.ok().flatten();
     let report = json.and_then(|json| serde_json::from_slice::<Report>(&json).ok());
     // A member that is still starting does not report on the backup yet.
@@ -234,7 +234,8 @@ impl BackupSource for MemberSource {
 
     fn peer_retentions(&self) -> Vec<PeerRetention> {
         let all = self.call(|member| async move {
-            Ok(join_all(member.peer_ids().into_iter().map(|id| retention_of(&member, id))).await)
+            Ok(join_all(member.peer_ids().into_iter().map(|id| query_peer_retention(&member, id)))
+                .await)
         });
         all.unwrap_or_else(|_| vec![PeerRetention::Unreachable])
     }

@@ -10,9 +10,9 @@
 //! # Ok::<(), coracle_server::embed::Error>(())
 //! ```
 //!
-//! Members have their own threads, so the caller needs no runtime and may have any. They install no
-//! signal handlers and no logger, and ignore `ETCD_…` variables. A start raises the process's soft
-//! limit of open files to the hard limit, as Go's runtime does.
+//! Members run on their own threads, so the caller needs no async runtime and may use any. They
+//! install no signal handlers and no logger, and ignore `ETCD_…` variables. Starting a member
+//! raises the process's soft limit of open files to the hard limit, as Go's runtime does.
 
 use std::path::Path;
 use std::sync::mpsc;
@@ -24,7 +24,7 @@ use futures_util::FutureExt;
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 
-use crate::config::{self, Config, ConfigError, Parsed};
+use crate::config::{self, Config, ConfigError, ParsedCommand};
 use crate::server::{ServeError, Server};
 use crate::system::descriptors;
 use crate::system::ports::ReservedPorts;
@@ -63,7 +63,7 @@ pub enum Error {
     PortZero,
     #[error("the member has been permanently removed from the cluster")]
     Removed,
-    /// The member's storage has failed while it waited for its cluster.
+    /// The member's storage failed while it was waiting for the cluster to become ready.
     #[error("the member has stopped: {0}")]
     Failed(String),
     #[error(transparent)]
@@ -130,7 +130,7 @@ impl Member {
         let data = lacks(&["data-dir"]).then(|| TempDir::with_prefix("coracle-")).transpose()?;
         all.extend(data.iter().map(|data| format!("--data-dir={}", data.path().display())));
         all.extend(flags.iter().map(|flag| (*flag).to_owned()));
-        let Parsed::Serve(config) = config::parse(&all, &[])? else {
+        let ParsedCommand::Serve(config) = config::parse(&all, &[])? else {
             return Err(ConfigError::Usage(
                 "--help and --version do not start a member".to_owned(),
             )
@@ -144,7 +144,8 @@ impl Member {
         Ok(Member { config: *config, running: None, _data: data, _ports: ports })
     }
 
-    /// The first URL for clients, such as `http://127.0.0.1:23456`. A restart keeps it.
+    /// The member's first client URL, such as `http://127.0.0.1:23456`. It does not change on
+    /// restart.
     pub fn endpoint(&self) -> &str {
         self.config.node.advertise_client_urls.first().map_or("", String::as_str)
     }
@@ -166,7 +167,7 @@ impl Member {
 
     /// Stops the member if it runs, and starts it with the same data and ports.
     pub fn restart(&mut self) -> Result<(), Error> {
-        wait(self.spawn()?).inspect_err(|_| self.stop())
+        wait_until_started(self.spawn()?).inspect_err(|_| self.stop())
     }
 
     fn spawn(&mut self) -> Result<StartReceiver, Error> {
@@ -212,7 +213,7 @@ async fn serve(config: Config, stop: CancellationToken, result: mpsc::Sender<Res
     server.stop().await;
 }
 
-fn wait(started: StartReceiver) -> Result<(), Error> {
+fn wait_until_started(started: StartReceiver) -> Result<(), Error> {
     started.recv().map_err(|_| io::Error::other("the member's thread has panicked"))?
 }
 
@@ -222,7 +223,8 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Starts `size` members, each with these further flags, and returns when they serve clients.
+    /// Starts `size` members, each with the additional `flags`, and returns when they serve
+    /// clients.
     pub fn start(size: usize, flags: &[&str]) -> Result<Cluster, Error> {
         if !(1..=MAX_MEMBERS).contains(&size) {
             return Err(Error::Size(size));
@@ -250,9 +252,10 @@ impl Cluster {
             Member::prepare(&[&own.each_ref().map(String::as_str), flags].concat(), ports)
         };
         let mut members = peers.into_iter().map(prepare).collect::<Result<Vec<_>, _>>()?;
-        // A member is ready only after an election, so all must run before the first wait.
+        // Spawn all members before waiting for any, because none is ready until a leader is
+        // elected.
         let started = members.iter_mut().map(Member::spawn).collect::<Result<Vec<_>, _>>()?;
-        started.into_iter().try_for_each(wait).map(|()| Cluster { members })
+        started.into_iter().try_for_each(wait_until_started).map(|()| Cluster { members })
     }
 
     /// Each member's client URL, whether or not the member is running.

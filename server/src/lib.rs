@@ -21,7 +21,7 @@
 //! | `scheduling`, `secrets`, `security`, `discovery` | fair queuing; tokens; TLS; bootstrap |
 //! | [`config`], `system`, `proto`, `join_policy` | flags; the OS; gRPC messages; join rules |
 //!
-//! The semantics of requests are implemented in core.
+//! Request handling logic is implemented in the `core` crate.
 
 pub mod config;
 pub mod demo;

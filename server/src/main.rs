@@ -16,7 +16,7 @@ use anyhow::{Context, Result};
 use coracle_core::node::{ETCD_VERSION, StopReason};
 use coracle_ctl::Invocation;
 use coracle_native::logging::{self as logging, FATAL};
-use coracle_server::config::{self, Config, ConfigError, Parsed};
+use coracle_server::config::{self, Config, ConfigError, ParsedCommand};
 use coracle_server::server::{Server, check_settings};
 use coracle_server::{demo, descriptors, links, outline, proxy};
 use coracle_server::{restore, sd_notify, start_failure, suggestion, supervised, testing};
@@ -59,7 +59,8 @@ fn dispatch() -> ExitCode {
     let mut raw_arguments = env::args_os();
     let program = raw_arguments.next().unwrap_or_default();
     let mut raw_arguments: Vec<OsString> = raw_arguments.collect();
-    // Keys and values of `ctl` may be any bytes; flags of `serve` are UTF-8 strings.
+    // Convert lossily: the flags of `serve` are UTF-8. `ctl` also gets the raw arguments, because
+    // its keys and values may be any bytes.
     let text = |word: &OsString| word.to_string_lossy().into_owned();
     let arguments: Vec<String> = raw_arguments.iter().map(text).collect();
     let name = Path::new(&program).file_name().and_then(|name| name.to_str()).unwrap_or_default();
@@ -73,19 +74,19 @@ fn dispatch() -> ExitCode {
         return print(&script);
     }
     match (name, arguments.first().map(String::as_str)) {
-        ("etcdctl", _) => ctl(invocation, &arguments, raw_arguments),
+        ("etcdctl", _) => run_ctl(invocation, &arguments, raw_arguments),
         ("etcdutl", _) => utl::run(invocation, &arguments),
-        (_, Some("gateway")) => gateway(invocation, &arguments[1..]),
-        (_, Some("grpc-proxy")) => grpc_proxy(invocation, &arguments[1..]),
+        (_, Some("gateway")) => run_gateway(invocation, &arguments[1..]),
+        (_, Some("grpc-proxy")) => run_grpc_proxy(invocation, &arguments[1..]),
         ("etcd", _) => serve(invocation, &arguments),
         (_, Some("demo")) => run_demo(&arguments[1..]),
         (_, Some("test")) => testing::run(&raw_arguments[1..]),
         (_, Some(testing::SUPERVISOR_COMMAND)) => testing::supervise(&raw_arguments[1..]),
-        (_, Some(testing::SENTINEL_COMMAND)) => testing::sentinel(),
+        (_, Some(testing::SENTINEL_COMMAND)) => testing::run_sentinel(),
         (_, Some("fault")) => testing::fault_command::run(&arguments[1..]),
         (_, Some("serve")) => serve(invocation, &arguments[1..]),
-        (_, Some("check-settings")) => with_config(invocation, &arguments[1..], check),
-        (_, Some("ctl")) => ctl(invocation, &arguments[1..], raw_arguments.split_off(1)),
+        (_, Some("check-settings")) => with_config(invocation, &arguments[1..], run_check_settings),
+        (_, Some("ctl")) => run_ctl(invocation, &arguments[1..], raw_arguments.split_off(1)),
         (_, Some("utl")) => utl::run(invocation, &arguments[1..]),
         (_, Some("restore")) => match restore::run(&arguments[1..]) {
             Ok(help) => print(&help),
@@ -101,7 +102,7 @@ fn dispatch() -> ExitCode {
                 ExitCode::FAILURE
             }
         },
-        (_, Some("outline")) => print(&outline::programs()),
+        (_, Some("outline")) => print(&outline::programs_json()),
         (_, Some("version")) => {
             print(&format!("{}etcd version: {ETCD_VERSION}\n", invocation.release_line()))
         }
@@ -110,7 +111,7 @@ fn dispatch() -> ExitCode {
     }
 }
 
-/// Handles `coracle --version`, flags without `serve`, and commands that `coracle` does not have.
+/// Handles `coracle --version`, server flags given without `serve`, and unknown subcommands.
 fn handle_unknown_command(first: &str, arguments: &[String]) -> ExitCode {
     let is_flag = first.starts_with('-');
     let serve_rejects = || matches!(config::parse(arguments, &[]), Err(ConfigError::Usage(_)));
@@ -147,7 +148,7 @@ fn serve(invocation: Invocation, arguments: &[String]) -> ExitCode {
     // without speeding up requests. A kernel that rejects this call has no huge pages.
     #[cfg(target_os = "linux")]
     let _ = rustix::thread::disable_transparent_huge_pages(true);
-    with_config(invocation, arguments, start)
+    with_config(invocation, arguments, start_server)
 }
 
 /// Parses a member's configuration, and runs `command` with it if it is valid.
@@ -161,18 +162,20 @@ fn with_config(
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
         .collect();
     let config = match config::parse(arguments, &environment) {
-        Ok(Parsed::Serve(config)) => *config,
-        Ok(Parsed::Help { usage, flags }) => {
+        Ok(ParsedCommand::Serve(config)) => *config,
+        Ok(ParsedCommand::Help { usage, flags }) => {
             print_error(usage);
             return print(&flags);
         }
-        Ok(Parsed::Version) => return print(&(version() + &invocation.release_line())),
+        Ok(ParsedCommand::Version) => {
+            return print(&(version_output() + &invocation.release_line()));
+        }
         Err(error) => return report_config_error(&error),
     };
     command(config)
 }
 
-fn check(config: Config) -> ExitCode {
+fn run_check_settings(config: Config) -> ExitCode {
     logging::start_default();
     match check_settings(&config) {
         Ok(directories) => print(&directories),
@@ -183,7 +186,7 @@ fn check(config: Config) -> ExitCode {
     }
 }
 
-fn start(config: Config) -> ExitCode {
+fn start_server(config: Config) -> ExitCode {
     if let Err(error) = logging::start(&config.log) {
         print_error(&error.to_string());
         return ExitCode::FAILURE;
@@ -200,7 +203,7 @@ fn start(config: Config) -> ExitCode {
 
 /// Runs an etcdctl command, or an etcdutl command that used to be part of etcdctl. `arguments` is
 /// `raw_arguments` converted to strings.
-fn ctl(invocation: Invocation, arguments: &[String], raw_arguments: Vec<OsString>) -> ExitCode {
+fn run_ctl(invocation: Invocation, arguments: &[String], raw_arguments: Vec<OsString>) -> ExitCode {
     match utl::from_etcdctl_arguments(arguments) {
         None => coracle_tools::ctl::run(invocation, raw_arguments, config::check_etcd_flags),
         Some(words) => {
@@ -213,7 +216,7 @@ fn ctl(invocation: Invocation, arguments: &[String], raw_arguments: Vec<OsString
     }
 }
 
-fn gateway(invocation: Invocation, arguments: &[String]) -> ExitCode {
+fn run_gateway(invocation: Invocation, arguments: &[String]) -> ExitCode {
     let usage = tcp_gateway::usage(invocation);
     let config = match tcp_gateway::parse(invocation, arguments) {
         Ok(Some(config)) => config,
@@ -234,7 +237,7 @@ fn gateway(invocation: Invocation, arguments: &[String]) -> ExitCode {
     ExitCode::FAILURE
 }
 
-fn grpc_proxy(invocation: Invocation, arguments: &[String]) -> ExitCode {
+fn run_grpc_proxy(invocation: Invocation, arguments: &[String]) -> ExitCode {
     match proxy::parse(invocation, arguments).and_then(|flags| flags.map(proxy::run).transpose()) {
         Ok(Some(())) => ExitCode::SUCCESS,
         Ok(None) => print(&proxy::usage(invocation)),
@@ -245,7 +248,7 @@ fn grpc_proxy(invocation: Invocation, arguments: &[String]) -> ExitCode {
     }
 }
 
-const REMOVED_MEMBER_FORCED_ERROR: &str = "--force-new-cluster cannot continue with a removed \
+const FORCE_ON_REMOVED_MEMBER_ERROR: &str = "--force-new-cluster cannot continue with a removed \
                                   member. To create a new cluster from its data, run `coracle utl \
                                   snapshot restore FILE --skip-hash-check \
                                   --data-dir=NEW-DIRECTORY` with the member/snap/db-* file that \
@@ -267,14 +270,14 @@ fn run(config: Config) -> Result<ExitCode> {
             // interrupts the wait.
             let server = tokio::select! {
                 started = starting => started?,
-                signal = first(&mut terminate, &mut interrupt) => {
+                signal = next_shutdown_signal(&mut terminate, &mut interrupt) => {
                     return Ok((None, ExitCause::Signal(signal)));
                 }
             };
             sd_notify::notify_ready();
             let exit_cause = tokio::select! {
                 reason = server.stopped() => ExitCause::Node(reason),
-                signal = first(&mut terminate, &mut interrupt) => ExitCause::Signal(signal),
+                signal = next_shutdown_signal(&mut terminate, &mut interrupt) => ExitCause::Signal(signal),
             };
             match exit_cause {
                 ExitCause::Node(StopReason::Damaged(_)) => {
@@ -305,7 +308,7 @@ fn run(config: Config) -> Result<ExitCode> {
                 let error = "the member has been permanently removed from the cluster";
                 tracing::warn!(error, "server error");
                 if may_be_last_copy {
-                    tracing::error!(target: FATAL, "{REMOVED_MEMBER_FORCED_ERROR}");
+                    tracing::error!(target: FATAL, "{FORCE_ON_REMOVED_MEMBER_ERROR}");
                     return Ok(ExitCode::FAILURE);
                 }
                 tracing::warn!("data-dir used by this member must be removed");
@@ -316,10 +319,11 @@ fn run(config: Config) -> Result<ExitCode> {
     }
 }
 
-/// Ignores signals that Go programs ignore; scripts that rotate logs send some of them.
+/// Ignores the signals that Go programs ignore, because log rotation scripts send some of them.
 fn ignore_unused_signals() {
     for number in [libc::SIGUSR1, libc::SIGUSR2, libc::SIGALRM] {
-        // SAFETY: the call takes plain numbers, and nothing else here handles these signals.
+        // SAFETY: the call takes no pointers, and no other code in this process handles these
+        // signals.
         unsafe { libc::signal(number, libc::SIG_IGN) };
     }
 }
@@ -329,7 +333,7 @@ enum ExitCause {
     Node(StopReason),
 }
 
-async fn first(terminate: &mut Signal, interrupt: &mut Signal) -> SignalKind {
+async fn next_shutdown_signal(terminate: &mut Signal, interrupt: &mut Signal) -> SignalKind {
     tokio::select! {
         _ = terminate.recv() => SignalKind::terminate(),
         _ = interrupt.recv() => SignalKind::interrupt(),
@@ -349,8 +353,8 @@ fn exit_with_signal(signal: SignalKind) -> ExitCode {
     ExitCode::from(128_u8.saturating_add(u8::try_from(number).unwrap_or(0)))
 }
 
-/// Prints the lines of `etcd --version`, which scripts read.
-fn version() -> String {
+/// The output of `etcd --version`, which scripts parse.
+fn version_output() -> String {
     let architecture = match env::consts::ARCH {
         "x86_64" => "amd64",
         "aarch64" => "arm64",

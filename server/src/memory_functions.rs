@@ -3,9 +3,11 @@
 //! musl copies with `rep movs` whatever the length, and compares byte by byte. Most of a server's
 //! calls are short, so these functions took almost a fifth of the CPU time of a put.
 //!
-//! - They are in the binary, so that programs that embed the library keep their own.
-//! - They replace musl's together, because its `memmove` needs a symbol from its `memcpy`.
-//! - They are assembly, because LLVM would compile a copy loop to a call of `memcpy`.
+//! - They are defined in the binary, not the library, so that programs that embed Coracle keep
+//!   their libc's versions.
+//! - They replace all of musl's versions at once, because musl's `memmove` needs a symbol from its
+//!   `memcpy`.
+//! - They are written in assembly, because LLVM would compile a copy loop to a call of `memcpy`.
 //! - They use only SSE2, because they run before `main` and musl has no IFUNC.
 //! - They access no byte outside their arguments.
 
@@ -246,10 +248,10 @@ mod tests {
         fn coracle_memcmp(left: *const u8, right: *const u8, length: usize) -> i32;
     }
 
-    const PAGE: usize = 4096;
+    const PAGE_BYTES: usize = 4096;
 
     /// Test lengths on both sides of each size threshold in the assembly.
-    fn lengths() -> impl Iterator<Item = usize> {
+    fn test_lengths() -> impl Iterator<Item = usize> {
         (0..=260).chain([1023, 1024, 1025, 1088, 4096, 4161])
     }
 
@@ -270,12 +272,13 @@ mod tests {
 
     #[test]
     fn memmove_changes_only_its_destination_at_any_alignment_and_overlap() {
-        // The period is a prime, so that no misplaced block has the right bytes.
-        let original: Vec<u8> = (0..3 * PAGE).map(|at| (at % 251) as u8).collect();
+        // The pattern repeats with a prime period, so that a block copied to the wrong offset is
+        // detected.
+        let original: Vec<u8> = (0..3 * PAGE_BYTES).map(|at| (at % 251) as u8).collect();
         let mut buffer = original.clone();
-        for length in lengths() {
+        for length in test_lengths() {
             let near = (0..=66).chain([length.max(1) - 1, length, length + 1]);
-            for distance in near.chain([PAGE, PAGE + 1, PAGE + 64]) {
+            for distance in near.chain([PAGE_BYTES, PAGE_BYTES + 1, PAGE_BYTES + 64]) {
                 for low in (64..128).step_by(if distance % 16 == 1 { 1 } else { 21 }) {
                     for (from, to) in [(low, low + distance), (low + distance, low)] {
                         move_within(&mut buffer, from, to, length);
@@ -293,7 +296,7 @@ mod tests {
 
     #[test]
     fn memcmp_compares_the_first_mismatched_byte_as_unsigned() {
-        for length in lengths() {
+        for length in test_lengths() {
             let (mut left, mut right) = (vec![7; length + 1], vec![7; length + 4]);
             let (left, right) = (&mut left[1..], &mut right[4..]);
             assert_eq!(compare(left, right), 0, "{length} bytes");
@@ -301,26 +304,27 @@ mod tests {
                 (left[at], right[at]) = (0x7f, 0x80);
                 let signs = [compare(left, right), compare(right, left)];
                 assert_eq!(signs, [-1, 1], "byte {at} of {length}");
-                // Order this byte the other way round, so that in the next iteration only the first
-                // mismatch gives the right sign.
+                // Reverse the ordering at this byte, so that the next iteration gets the right sign
+                // only from the first mismatch.
                 (left[at], right[at]) = (0xff, 0);
             }
         }
     }
 
     #[test]
-    fn no_byte_before_or_after_the_arguments_is_read() {
-        let size = 3 * PAGE;
+    fn memory_functions_do_not_read_out_of_bounds() {
+        let size = 3 * PAGE_BYTES;
         // SAFETY: only this test uses the new mapping, and the slice excludes the guard pages.
         let buffer = unsafe {
             let flags = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS;
-            let start = libc::mmap(ptr::null_mut(), size + 2 * PAGE, libc::PROT_NONE, flags, -1, 0);
+            let start =
+                libc::mmap(ptr::null_mut(), size + 2 * PAGE_BYTES, libc::PROT_NONE, flags, -1, 0);
             assert_ne!(start, libc::MAP_FAILED);
-            let inner = start.byte_add(PAGE);
+            let inner = start.byte_add(PAGE_BYTES);
             assert_eq!(libc::mprotect(inner, size, libc::PROT_READ | libc::PROT_WRITE), 0);
             slice::from_raw_parts_mut(black_box(inner.cast::<u8>()), size)
         };
-        for length in lengths() {
+        for length in test_lengths() {
             let last = size - length;
             for (from, to) in [(0, last), (last, 0), (0, 1), (last, last - 1), (last - 1, last)] {
                 move_within(buffer, from, to, length);

@@ -103,7 +103,7 @@ pub enum ServeError {
     Tls(SetupError),
     #[error("cannot lock the memory (--memory-mlock): {0}; raise the limit (ulimit -l)")]
     Memory(io::Error),
-    /// The message matches etcd's.
+    /// The initial cluster configuration is invalid. The message matches etcd's.
     #[error("error setting up initial cluster: {0}")]
     InitialCluster(String),
     #[error("cannot join the cluster: {0}")]
@@ -184,14 +184,15 @@ impl RestartState {
 /// A member that serves its clients and peers.
 pub struct Server {
     member: Arc<Node>,
-    /// The first front serves metrics and the console; the second serves clients.
+    /// The two client-facing servers: the first serves metrics and the console, the second the
+    /// client API.
     fronts: [Front; 2],
-    short_calls: TaskTracker,
+    nonblocking_calls: TaskTracker,
     node: NodeThread,
-    sampling: Option<SamplerHandle>,
+    sampler: Option<SamplerHandle>,
     _maintenance: MaintenanceThread,
     serving: watch::Sender<bool>,
-    traces: Option<Arc<CallTracer>>,
+    tracer: Option<Arc<CallTracer>>,
     backup: Option<coracle_backup::writer::WriterThreads>,
     restart: RestartState,
 }
@@ -235,7 +236,8 @@ impl Server {
     /// stopped because of corruption.
     pub async fn restart(self) -> Result<Server, ServeError> {
         let mut restart = self.restart.clone();
-        // Do not force or join a cluster again: it may have new members by now.
+        // Do not apply `--force-new-cluster` or `--join` again on restart: the cluster may have new
+        // members by now.
         restart.config.node.force_new_cluster = false;
         restart.config.node.joined_cluster = None;
         if !self.stop_with_timeout().await {
@@ -248,7 +250,8 @@ impl Server {
     async fn start_or_repair(restart: RestartState, is_new: bool) -> Result<Server, ServeError> {
         let server = loop {
             match Server::start_once(restart.clone(), is_new).await {
-                Err(ServeError::Node(error)) if repair::run(&error, &restart).await? => {}
+                Err(ServeError::Node(error))
+                    if repair::repair_if_corrupt(&error, &restart).await? => {}
                 started => break started?,
             }
         };
@@ -272,17 +275,18 @@ impl Server {
         let (clients, monitoring) = listen_for_clients(&config, &security)?;
         let listeners = listen_for_peers(&config, &security)?;
         let reporter = restart.new_reporter(security.expiries);
-        let dial = security.peer_connector;
-        let peers = PeerSetup { listeners, dial, reject_peers: is_new, reporter: reporter.clone() };
+        let connector = security.peer_connector;
+        let peers =
+            PeerSetup { listeners, connector, reject_peers: is_new, reporter: reporter.clone() };
 
         let served = ListenUrls::from_config(&config);
         let traces = config.tracing.as_ref().map(CallTracer::start).transpose();
-        let traces = traces.map_err(ServeError::Tracing)?.map(Arc::new);
+        let tracer = traces.map_err(ServeError::Tracing)?.map(Arc::new);
         let (node, member, cached_status) =
             NodeThread::start(restart.clone(), secrets, peers).await?;
-        let recorder = reporter.slow.recorder.clone();
+        let recorder = reporter.slow_log.recorder.clone();
         let files = || restart.disk.member_directory();
-        let sampling =
+        let sampler =
             SamplerHandle::start(recorder.clone(), &member, &config, files(), &node.handle).await?;
         let peers = move || recorder.as_ref().map(|it| it.peer_summary()).unwrap_or_default();
         let _maintenance = MaintenanceThread::start(reporter.callers.clone(), &member, peers)?;
@@ -295,13 +299,13 @@ impl Server {
             member.clone(),
             cached_status,
             is_serving,
-            reporter.slow.clone(),
+            reporter.slow_log.clone(),
             reporter.audit.clone(),
             config.grpc_reflection,
-            traces.clone(),
+            tracer.clone(),
         ));
-        reporter.slow.recorder.iter().for_each(|recorder| recorder.set_call_counters(&router));
-        let mut pages = HttpService::new(
+        reporter.slow_log.recorder.iter().for_each(|recorder| recorder.set_call_counters(&router));
+        let mut http = HttpService::new(
             member.clone(),
             router.clone(),
             &reporter,
@@ -310,14 +314,14 @@ impl Server {
             config.node.max_request_bytes + GRPC_OVERHEAD_BYTES,
             config.max_concurrent_streams,
         );
-        pages.console =
+        http.console =
             console.map(|settings| Console::new(settings, member.clone(), reporter.clone()));
-        let services = Arc::new(Services { router, pages, member: member.clone(), reporter });
+        let services = Arc::new(Services { router, http, member: member.clone(), reporter });
         let monitoring = Front::start(monitoring, 1, &services)?;
         wait_until_ready(&restart, &services, &node.handle).await?;
         node.handle.spawn(peer_url_check::check_periodically(&config, member.clone()));
         let checked = services.clone();
-        node.handle.spawn(async move { checked.pages.check_health().await }.boxed());
+        node.handle.spawn(async move { checked.http.check_health().await }.boxed());
         let clients = Front::start(clients, config.front_threads, &services)?;
         join::spawn_checks(&config, &member, &services.reporter)?;
         tracing::info!("ready to serve client requests");
@@ -326,12 +330,12 @@ impl Server {
         Ok(Server {
             member,
             fronts,
-            short_calls: services.router.short_calls.clone(),
+            nonblocking_calls: services.router.nonblocking_calls.clone(),
             node,
-            sampling,
+            sampler,
             _maintenance,
             serving,
-            traces,
+            tracer,
             backup,
             restart,
         })
@@ -354,10 +358,11 @@ impl Server {
     async fn stop_with_timeout(self) -> bool {
         let local_member_id = format!("{:x}", self.member.member_id());
         tracing::info!(local_member_id, "closing etcd server");
-        // Clients that watch this server's health learn of the stop before calls fail.
+        // Report NOT_SERVING first, so that clients that watch the health service learn of the
+        // shutdown before calls fail.
         self.serving.send_replace(false);
         let member = self.member.clone();
-        let drained = drain(self.fronts[1].draining(), self.short_calls).boxed();
+        let drained = drain(self.fronts[1].drain_token(), self.nonblocking_calls).boxed();
         let shutdown = async move { member.shutdown_after(drained).await };
         let shutdown = self.node.handle.spawn(shutdown.boxed());
         let has_stopped =
@@ -365,7 +370,7 @@ impl Server {
         if !has_stopped {
             tracing::warn!("the node did not stop in time");
         }
-        if let Some(sampling) = self.sampling {
+        if let Some(sampling) = self.sampler {
             sampling.stop().await;
         }
         for front in self.fronts {
@@ -375,7 +380,7 @@ impl Server {
         if let Some(threads) = self.backup {
             backup::stop(threads).await;
         }
-        if let Some(traces) = self.traces {
+        if let Some(traces) = self.tracer {
             traces.stop().await;
         }
         let audit = self.restart.audit;
@@ -385,8 +390,9 @@ impl Server {
     }
 }
 
-/// Tells clients to disconnect, and waits for their short calls. Streams are closed only
-/// afterwards, so that a client reopens them on another member, or on this one after its restart.
+/// Tells clients to disconnect, and waits for in-flight non-blocking unary calls. Streams are
+/// closed only afterwards, so that a client reopens them on another member, or on this one after
+/// its restart.
 async fn drain(leaving: CancellationToken, short_calls: TaskTracker) {
     leaving.cancel();
     tokio::time::sleep(IN_FLIGHT_GRACE).await;
@@ -430,7 +436,8 @@ async fn wait_until_ready(
 
 fn listen_for_peers(config: &Config, security: &TlsSetup) -> Result<Vec<PeerSocket>, ServeError> {
     let options = SocketOptions { reuse_port: config.socket_reuse_port };
-    let bind = |url| Ok((listen(url, options)?, acceptor(url, security.peers.as_ref())?));
+    let bind =
+        |url| Ok((listen(url, options)?, tls_acceptor_for(url, security.peer_acceptor.as_ref())?));
     in_binding_order(&config.listen_peer_urls).map(bind).collect()
 }
 
@@ -439,7 +446,8 @@ fn listen_for_clients(
     config: &Config,
     security: &TlsSetup,
 ) -> Result<(Vec<BoundListener>, Vec<BoundListener>), ServeError> {
-    let listen = |urls: &[Url], grpc, http| listen_as(config, security, urls, grpc, http);
+    let listen =
+        |urls: &[Url], grpc, http| listen_with_protocols(config, security, urls, grpc, http);
     let http = if config.listen_client_http_urls.is_empty() {
         HttpEndpoints::Client
     } else {
@@ -457,7 +465,7 @@ fn check_client_ports(config: &Config) -> Result<(), ServeError> {
     listen_for_clients(config, &TlsSetup::new(config).map_err(ServeError::Tls)?).map(drop)
 }
 
-fn listen_as(
+fn listen_with_protocols(
     config: &Config,
     security: &TlsSetup,
     urls: &[Url],
@@ -465,7 +473,7 @@ fn listen_as(
     http: HttpEndpoints,
 ) -> Result<Vec<BoundListener>, ServeError> {
     let settings = ListenerSettings {
-        tls: security.clients.clone(),
+        tls: security.client_acceptor.clone(),
         allows_plaintext: false,
         grpc,
         http,
@@ -504,7 +512,7 @@ fn listen_all(
     endpoints
         .into_iter()
         .map(|(url, allows_plaintext)| {
-            let tls = acceptor(url, settings.tls.as_ref())?;
+            let tls = tls_acceptor_for(url, settings.tls.as_ref())?;
             Ok((
                 listen(url, options)?,
                 ListenerSettings { tls, allows_plaintext, ..settings.clone() },
@@ -515,7 +523,10 @@ fn listen_all(
 
 /// The TLS acceptor for `url`; `None` if the URL is plain. A URL with https is never served without
 /// TLS.
-fn acceptor(url: &Url, tls: Option<&Arc<Acceptor>>) -> Result<Option<Arc<Acceptor>>, ServeError> {
+fn tls_acceptor_for(
+    url: &Url,
+    tls: Option<&Arc<Acceptor>>,
+) -> Result<Option<Arc<Acceptor>>, ServeError> {
     match tls {
         _ if !url.secure => Ok(None),
         Some(tls) => Ok(Some(tls.clone())),
@@ -533,7 +544,7 @@ fn listen(url: &Url, options: SocketOptions) -> Result<Listener, ServeError> {
 /// The sockets and TLS settings for peers.
 struct PeerSetup {
     listeners: Vec<PeerSocket>,
-    dial: Connector,
+    connector: Connector,
     /// Whether to close peers' connections until this member has started.
     reject_peers: bool,
     reporter: Arc<MemberReporter>,
@@ -553,8 +564,8 @@ fn open_disk(config: &Config) -> Result<Arc<NativeDisk>, ServeError> {
     disk.map_err(|cause| ServeError::DataDir { path: config.data_dir.clone(), cause })
 }
 
-/// Fails if the locked directories were moved or replaced. Precedes startup steps that access them
-/// by path, possibly after a long wait.
+/// Fails if the locked directories were moved or replaced. Call this before startup steps that
+/// access them by path, because a long wait may have passed since they were locked.
 fn check_directories_unmoved(config: &Config, disk: &NativeDisk) -> Result<(), ServeError> {
     let checked = disk.check_not_moved();
     checked.map_err(|cause| ServeError::DataDir { path: config.data_dir.clone(), cause })
@@ -576,8 +587,8 @@ async fn find_cluster_if_new(config: &mut Config, disk: &NativeDisk) -> Result<b
     Ok(is_new)
 }
 
-/// Marks the member's directories so that etcd will not start on them. The node must have accepted
-/// them first: an empty WAL directory may be a disk that is not mounted.
+/// Marks the member's directories so that etcd will not start on them. Call this only after the
+/// node has validated them, because an empty WAL directory may be an unmounted disk.
 fn protect_from_etcd(
     disk: &NativeDisk,
     data_dir: &Path,
@@ -596,7 +607,7 @@ fn protect_from_etcd(
 
 /// Locks the process's current and future pages in memory (`--memory-mlock`).
 fn lock_memory() -> io::Result<()> {
-    // SAFETY: the call takes plain flags and touches no memory of ours.
+    // SAFETY: the call takes only flags, and does not read or write the process's memory.
     match unsafe { libc::mlockall(libc::MCL_CURRENT | libc::MCL_FUTURE) } {
         0 => Ok(()),
         _ => Err(io::Error::last_os_error()),
@@ -607,7 +618,7 @@ fn lock_memory() -> io::Result<()> {
 /// exits when this value is dropped, so a start that fails or is abandoned leaves no thread behind.
 struct NodeThread {
     handle: Handle,
-    running: DropGuard,
+    stop_guard: DropGuard,
     thread: JoinHandle<()>,
 }
 
@@ -623,11 +634,11 @@ impl NodeThread {
         let handle = runtime.handle().clone();
         let stopping = CancellationToken::new();
         let (result, started) = oneshot::channel();
-        let running = stopping.clone().drop_guard();
+        let stop_guard = stopping.clone().drop_guard();
         let run = move || run_node(&runtime, restart, secrets, peers, stopping, result);
         let thread = thread::Builder::new().name("node".to_owned()).spawn(run)?;
         let ended = || ServeError::Thread(io::Error::other("the node's thread exited"));
-        let node = NodeThread { handle, running, thread };
+        let node = NodeThread { handle, stop_guard, thread };
         match started.await.unwrap_or_else(|_| Err(ended())) {
             Ok((member, cached_status)) => {
                 let cached = cached_status.clone();
@@ -646,7 +657,7 @@ impl NodeThread {
     }
 
     fn stop(self) {
-        drop(self.running);
+        drop(self.stop_guard);
         // If the thread panicked, that was logged already.
         _ = self.thread.join();
     }
@@ -669,7 +680,7 @@ fn run_node(
             let transport = TcpTransport::new(
                 runtime,
                 handshakes.clone(),
-                peers.dial,
+                peers.connector,
                 config.local_address(),
                 election_timeout,
             );
@@ -684,7 +695,7 @@ fn run_node(
                 .collect::<io::Result<Vec<_>>>()?;
             let wait = config.former_peers_wait;
             if let Some(own) = config.node.single_member_identity().filter(|_| peers.reject_peers) {
-                former_peers::ensure_none_connects(&listeners, own, wait).await?;
+                former_peers::fail_if_former_peer_connects(&listeners, own, wait).await?;
             }
             let member = tokio::select! {
                 member = Node::start::<BatchingRuntime>(config.node, Arc::new(native)) => member?,
@@ -705,16 +716,17 @@ fn run_node(
             );
             Ok((member, cached_status))
         };
-        // Both steps fail only if the start was abandoned.
+        // If startup is cancelled, the future yields `None` or the send fails, and the node shuts
+        // down below.
         if let Some(started) = stopping.run_until_cancelled(started).await
             && result.send(started).is_ok()
         {
             stopping.cancelled().await;
         }
-        // The node still runs only if a later step of the start has failed or was abandoned.
+        // The node is still running here only if a later startup step has failed or was cancelled.
         if let Some(member) = node.filter(|member| member.stopped().now_or_never().is_none()) {
-            // A member without a quorum may never finish starting, and its operator was told to
-            // restart it.
+            // Re-arm `--force-new-cluster` here too: a member without a quorum may never finish
+            // starting, and the operator has been advised to restart it.
             if reporter.ignored_force_advice.lock().is_some() {
                 forced::rearm_if_leaderless(&member, disk.member_directory()).await;
             }
@@ -725,13 +737,15 @@ fn run_node(
 
 type PeerListeners = Vec<(AsyncListener, Option<Arc<Acceptor>>)>;
 
-/// Accepts and immediately closes peer connections. Before new members start, they query each other
-/// about earlier bootstraps; without this, each would wait for the others until its timeout.
+/// Accepts and immediately closes peer connections. Starting members ask each other whether they
+/// have already been bootstrapped; if the connections stayed open, each would wait for the others
+/// until its timeout.
 async fn reject_peers(listeners: &PeerListeners) -> Infallible {
     let each = listeners.iter().map(|(listener, _)| async move {
         loop {
             if listener.accept().await.is_err() {
-                // For example, file descriptors are exhausted. The peers then wait.
+                // `accept` has failed, for example because file descriptors are exhausted. Stop
+                // accepting; the peers then wait.
                 return pending::<()>().await;
             }
         }
@@ -760,9 +774,9 @@ fn serve_peers(
         }
         .boxed(),
     );
-    // The member owns the transport, so the transport must not own the member.
+    // Use a weak reference to avoid a cycle: the member owns the transport.
     let (weak, stopped, shared) = (Arc::downgrade(member), stop_peers.clone(), reporter.clone());
-    let reverse = NativePlatform::of(member).reverse().clone();
+    let reverse = NativePlatform::from_node(member).reverse_channels().clone();
     reverse.set_handler(move |from, request| {
         let member = weak.upgrade().filter(|_| !stopped.is_cancelled())?;
         Some(match shared.handle_peer_request(&member, from, &request) {
@@ -771,16 +785,16 @@ fn serve_peers(
         })
     });
     NativePlatform::report_peer_exits(member);
-    NativePlatform::of(member).set_identity(identity);
+    NativePlatform::from_node(member).set_identity(identity);
     for (listener, tls) in listeners {
         let (member, for_version, for_protocol) = (member.clone(), member.clone(), member.clone());
-        let traffic = NativePlatform::of(&member).traffic().clone();
+        let traffic = NativePlatform::from_node(&member).traffic().clone();
         let known = member.clone();
         let is_member = move |id| known.peer_ids().contains(&id);
         let protocol = move || for_protocol.reporter().protocol();
         let version = move || crate::http::version_body(&for_version);
         let reporter = reporter.clone();
-        let handle = move |from, request| {
+        let handler = move |from, request| {
             let (report, member) =
                 (reporter.handle_peer_request(&member, from, &request), member.clone());
             async move {
@@ -793,14 +807,14 @@ fn serve_peers(
         let (handshakes, stopping) = (handshakes.clone(), stop_peers.clone());
         let peers = PeerListener {
             identity,
-            handle,
+            handler,
             is_member,
             protocol,
             version,
             tls,
             handshakes,
             traffic,
-            reverse: reverse.clone(),
+            reverse_channels: reverse.clone(),
             callers: Default::default(),
             stopping,
         };
@@ -811,7 +825,7 @@ fn serve_peers(
 /// The services that the front dispatches client calls to.
 struct Services {
     router: Arc<Router>,
-    pages: HttpService,
+    http: HttpService,
     member: Arc<Node>,
     reporter: Arc<MemberReporter>,
 }
@@ -856,7 +870,7 @@ impl Handler for Services {
         settings: ListenerSettings,
         request: http::Request<RequestBody>,
     ) -> HttpReply {
-        self.pages.respond(settings, request).await
+        self.http.respond(settings, request).await
     }
 }
 
@@ -866,7 +880,8 @@ mod tests {
 
     use super::*;
 
-    /// Otherwise two starting members would each wait for the other's response.
+    /// A starting member closes peer connections at once. Otherwise two starting members would each
+    /// wait for the other's response.
     #[tokio::test]
     async fn cl_03_a_new_member_does_not_wait_for_another_new_member() {
         let bound = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
@@ -886,9 +901,10 @@ mod tests {
     #[test]
     fn tls_01_a_secure_url_is_never_served_without_tls() {
         let url = |text| Url::parse(text).unwrap();
-        assert!(acceptor(&url("http://127.0.0.1:1"), None).unwrap().is_none());
+        assert!(tls_acceptor_for(&url("http://127.0.0.1:1"), None).unwrap().is_none());
         for secure in ["https://127.0.0.1:1", "unixs://x"] {
-            let rejected = acceptor(&url(secure), None).err().map(|error| error.to_string());
+            let rejected =
+                tls_acceptor_for(&url(secure), None).err().map(|error| error.to_string());
             let text =
                 format!("cannot use the TLS configuration: there is no certificate for {secure}");
             assert_eq!(rejected, Some(text));

@@ -1,4 +1,4 @@
-//! Tests members inside this process.
+//! Tests members that are embedded in the test process.
 
 use std::fs::{self, File};
 use std::io::{Read, Write};
@@ -38,24 +38,24 @@ fn has_key(endpoint: &str) -> Result<bool> {
 }
 
 /// The first string in the JSON field `name` of a response.
-fn field<'a>(response: &'a str, name: &str) -> &'a str {
+fn json_string_field<'a>(response: &'a str, name: &str) -> &'a str {
     response.split_once(name).and_then(|(_, rest)| rest.split('"').nth(2)).unwrap_or_default()
 }
 
-/// The threads and open files of this process; both are 0 without `/proc`.
-fn resources() -> [usize; 2] {
+/// The numbers of threads and open files of this process; both are 0 without `/proc`.
+fn resource_counts() -> [usize; 2] {
     ["task", "fd"].map(|kind| fs::read_dir(format!("/proc/self/{kind}")).map_or(0, Iterator::count))
 }
 
 fn wait_for_resources(before: [usize; 2]) -> Result<()> {
     eventually(|| {
-        let after = resources();
+        let after = resource_counts();
         ensure!(after[0] <= before[0] && after[1] <= before[1], "{before:?} have become {after:?}");
         Ok(())
     })
 }
 
-/// Starts a member with 0, 1, 2, … free descriptors, so that each step of a start fails once.
+/// Starts a member with 0, 1, 2, … free file descriptors, so that each startup step fails once.
 fn start_with_too_few_descriptors(before: [usize; 2]) -> Result<()> {
     let limit = libc::rlimit { rlim_cur: 200, rlim_max: 1024 };
     // SAFETY: the struct outlives the call, which only reads it.
@@ -78,10 +78,10 @@ fn start_with_too_few_descriptors(before: [usize; 2]) -> Result<()> {
 /// This is a single test, because it counts the threads of the whole process and lowers its open
 /// file limit. It runs inside a runtime, as most users' tests do.
 #[tokio::test]
-async fn members_start_restart_and_leave_nothing_behind() -> Result<()> {
+async fn members_start_and_restart_without_leaking_resources() -> Result<()> {
     // Warm up first: tokio opens two sockets for signals, once per process.
     drop(Member::start(&[])?);
-    let before = resources();
+    let before = resource_counts();
 
     let mut cluster = Cluster::start(3, &["--wait-cluster-ready-timeout=24h"])?;
     let endpoints = cluster.endpoints();
@@ -90,13 +90,14 @@ async fn members_start_restart_and_leave_nothing_behind() -> Result<()> {
     put(&endpoints[1])?;
     cluster.members[0].restart()?;
     assert!(has_key(&endpoints[0])?);
-    // Only the leader has certainly applied its own removal when the response arrives.
+    // Remove the leader, because only the leader is sure to have applied its own removal when the
+    // response arrives.
     let mut indexes = (0..3).cycle();
     let removed = eventually(|| {
         let index = indexes.next().unwrap();
         let status = post(&endpoints[index], "/v3/maintenance/status", "{}")?;
-        let id = field(&status, "member_id");
-        ensure!(id == field(&status, "leader"), "it does not lead");
+        let id = json_string_field(&status, "member_id");
+        ensure!(id == json_string_field(&status, "leader"), "it does not lead");
         post(&endpoints[index], "/v3/cluster/member/remove", &format!(r#"{{"ID": "{id}"}}"#))?;
         Ok(index)
     })?;
@@ -117,9 +118,10 @@ async fn members_start_restart_and_leave_nothing_behind() -> Result<()> {
     drop(member);
     let member = Member::start(&flags)?;
     assert!(has_key(member.endpoint())?);
-    // A new member could reach this one at the peer URL that the first start stored.
+    // The restarted member must still listen at the peer URL that its first start stored, so that a
+    // new member could reach it.
     let list = post(member.endpoint(), "/v3/cluster/member/list", "{}")?;
-    TcpStream::connect(field(&list, "peerURLs").trim_start_matches("http://"))?;
+    TcpStream::connect(json_string_field(&list, "peerURLs").trim_start_matches("http://"))?;
     drop(member);
     assert!(!has_key(Member::start(&[])?.endpoint())?);
 

@@ -1,5 +1,4 @@
-//! Runs the binary. Because this test exists, `cargo test --workspace` builds the binary, which the
-//! tests in `tests/tests/processes` start.
+//! Tests the version output, and makes `cargo test` build the binary for `tests/tests/processes`.
 
 use std::process::Command;
 
@@ -13,7 +12,7 @@ fn the_binary_reports_etcds_version() {
 }
 
 #[test]
-fn the_binary_reports_its_release_after_etcds_lines() {
+fn coracle_release_is_printed_after_etcd_version_lines() {
     let lines = |argument| {
         let output = Command::new(env!("CARGO_BIN_EXE_coracle")).arg(argument).output().unwrap();
         Vec::from_iter(String::from_utf8_lossy(&output.stdout).lines().map(str::to_owned))

@@ -27,12 +27,13 @@ use coracle_lab::protocol::{
 /// Milliseconds between two frames, at normal and at full speed.
 const FRAME_MS: f64 = 1000.0 / 60.0;
 const FULL_SPEED_FRAME_MS: f64 = 100.0;
-/// A run that takes longer than this many milliseconds is drawn like one at full speed.
+/// If the conductor stays busy for longer than this many milliseconds, the UI draws the run as if
+/// at full speed.
 const LONG_RUN_MS: f64 = 250.0;
 /// How often a busy loop checks for requests, in milliseconds.
 const YIELD_INTERVAL_MS: f64 = 8.0;
-/// At full speed, the loop waits this long after a command has ended, so that a script can react at
-/// almost the same virtual time.
+/// At full speed, how long the loop waits after a command exits, so that a script can send its next
+/// request at almost the same virtual time.
 const SCRIPT_REACTION_MS: f64 = 10.0;
 /// If a lesson has not started its cluster after this many milliseconds, the default cluster
 /// starts.
@@ -46,8 +47,8 @@ struct Inbox {
     requests: RefCell<VecDeque<Request>>,
     /// Dropping this sender wakes the loop if it is waiting.
     wake: RefCell<Option<oneshot::Sender<()>>>,
-    /// Another tab took the disks.
-    disks_taken: Cell<bool>,
+    /// Whether another tab has taken over the disks.
+    lost_disk_lock: Cell<bool>,
 }
 
 impl Inbox {
@@ -57,7 +58,7 @@ impl Inbox {
     }
 
     fn wake(&self) {
-        // The wait ends when the sender is dropped.
+        // Dropping the sender wakes the receiver.
         self.wake.take();
     }
 
@@ -72,7 +73,7 @@ impl Inbox {
     }
 
     async fn wait(&self, millis: f64) {
-        if self.requests.borrow().is_empty() && !self.disks_taken.get() {
+        if self.requests.borrow().is_empty() && !self.lost_disk_lock.get() {
             let (wake, woken) = oneshot::channel();
             self.wake.replace(Some(wake));
             select(TimeoutFuture::new(millis.ceil() as u32), woken).await;
@@ -119,7 +120,7 @@ struct Host {
     visible: bool,
     /// The time of the last frame.
     last_frame_at: f64,
-    /// Since when virtual time has advanced without waiting for real time.
+    /// When virtual time started to advance without waiting for real time, if it is doing so.
     busy_since: Option<f64>,
     /// When the loop last checked for requests.
     last_yield_at: f64,
@@ -129,20 +130,20 @@ struct Host {
     has_command_exited: bool,
     /// When the loop last checked that the browser still has the files.
     last_storage_check_at: f64,
-    /// The nodes with disks from an earlier visit that have not failed to start. Cleared once any
-    /// node has started.
+    /// The nodes whose disks were saved by an earlier visit, except those that have failed to
+    /// start. Cleared once any node starts successfully.
     unverified_nodes: Vec<NodeNumber>,
 }
 
 impl Host {
-    /// Continues with the cluster on the disks, if there is one. With `steal`, takes the disks from
-    /// another tab.
+    /// Resumes the cluster saved on the disks, if there is one. With `steal`, takes over the disks
+    /// from another tab.
     async fn start(inbox: Rc<Inbox>, steal: bool, mut settings: Settings) -> Host {
         let processes = Rc::new(NodeWorkers::default());
-        processes.prepare(settings.nodes);
+        processes.prewarm(settings.nodes);
         let lock_inbox = inbox.clone();
         let lost = move || {
-            lock_inbox.disks_taken.set(true);
+            lock_inbox.lost_disk_lock.set(true);
             lock_inbox.wake();
         };
         let storage = match settings.storage {
@@ -168,8 +169,8 @@ impl Host {
         let unverified_nodes = boot.disks.keys().copied().collect();
         Host {
             inbox,
-            // This worker has existed since the program's download began, so its clock is the time
-            // that the user has waited.
+            // This worker was created when the program's download began, so its uptime is how long
+            // the user has waited.
             conductor: Conductor::new(boot).with_pictures().with_head_start(scope::now()),
             processes,
             storage,
@@ -185,21 +186,21 @@ impl Host {
         }
     }
 
-    /// Waits for the web UI to start its own cluster, which loading the nodes of the default
-    /// cluster would only delay.
+    /// Waits for the web UI to start its own cluster. Loading the default cluster's nodes first
+    /// would only delay that start.
     async fn await_start(&mut self) {
         let end = scope::now() + START_WAIT_MS;
         while scope::now() < end && !self.conductor.skip_to_start() {
             self.inbox.wait(end - scope::now()).await;
             for request in self.inbox.requests.take() {
-                self.request(request).await;
+                self.handle_request(request).await;
             }
         }
     }
 
-    /// Runs the loop once. Returns false if it must end.
+    /// Runs one iteration of the main loop. Returns false if the loop must exit.
     async fn run_once(&mut self) -> bool {
-        if self.inbox.disks_taken.get() {
+        if self.inbox.lost_disk_lock.get() {
             self.release_disks();
             return false;
         }
@@ -210,7 +211,7 @@ impl Host {
         let requests = self.inbox.requests.take();
         for request in requests {
             self.is_quiescent = false;
-            self.request(request).await;
+            self.handle_request(request).await;
         }
         if self.visible {
             self.conductor.tick(scope::now());
@@ -221,11 +222,11 @@ impl Host {
             self.is_quiescent = false;
             for outcome in self.processes.execute(tasks).await {
                 match outcome {
-                    TaskResult::Stepped(node, Ok(output)) => {
+                    TaskResult::StepResult(node, Ok(output)) => {
                         self.check_start(node, &output);
                         self.conductor.on_step_output(node, output);
                     }
-                    TaskResult::Stepped(node, Err(reason)) => {
+                    TaskResult::StepResult(node, Err(reason)) => {
                         self.conductor.on_process_failure(node, reason)
                     }
                     TaskResult::QueryResult(node, result) => {
@@ -243,20 +244,21 @@ impl Host {
     async fn check_storage(&mut self) {
         self.last_storage_check_at = scope::now();
         if let Storage::Browser(disks) = &self.storage
-            && disks.have_vanished().await
+            && disks.were_evicted().await
         {
             disks.close();
             self.storage = Storage::Memory(StorageReason::Lost);
-            self.continue_in_memory();
+            self.fall_back_to_memory();
         }
     }
 
-    /// Replaces the cluster of an earlier visit if none of its nodes can start. Its files remain.
+    /// Falls back to a new in-memory cluster if no node saved by an earlier visit can start. The
+    /// saved files are kept.
     fn check_start(&mut self, node: NodeNumber, output: &StepOutput) {
         if matches!(output.status.stopped, Some(ExitReason::Failed(_))) {
             self.last_storage_check_at = f64::MIN;
             if self.unverified_nodes == [node] {
-                self.continue_in_memory();
+                self.fall_back_to_memory();
             }
             self.unverified_nodes.retain(|other| *other != node);
         } else if output.status.member != 0 {
@@ -264,7 +266,7 @@ impl Host {
         }
     }
 
-    fn continue_in_memory(&mut self) {
+    fn fall_back_to_memory(&mut self) {
         if self.settings.storage == StorageKind::Browser {
             (self.settings.storage, self.is_quiescent) = (StorageKind::Memory, false);
             self.processes.set_storage(None);
@@ -273,7 +275,7 @@ impl Host {
         }
     }
 
-    async fn request(&mut self, request: Request) {
+    async fn handle_request(&mut self, request: Request) {
         match request {
             Request::TakeOver => {
                 self.processes.terminate_all();
@@ -309,8 +311,8 @@ impl Host {
         let is_full_speed = self.conductor.is_free_running() || self.conductor.is_replaying();
         self.busy_since = self.conductor.is_busy().then(|| self.busy_since.unwrap_or(now));
         let is_hurried = self.busy_since.is_some_and(|since| now - since > LONG_RUN_MS);
-        // A frame holds only the latest records, so lower the frame rate only while there are no
-        // events to lose.
+        // A frame holds only the latest trace records, so a lower frame rate could drop events.
+        // Lower it only while there are no new events.
         let is_uneventful = is_hurried && !self.conductor.has_new_events();
         let frame_ms = if is_full_speed || is_uneventful { FULL_SPEED_FRAME_MS } else { FRAME_MS };
         let is_time = !self.is_quiescent && now - self.last_frame_at >= frame_ms;
@@ -327,7 +329,8 @@ impl Host {
             self.last_frame_at = now;
             let still =
                 |report: &Report| matches!(report, Report::Frame(frame) if frame.lab.is_paused());
-            // After its last tasks, a run still advances time to its end, which needs a frame too.
+            // A long run is not quiescent yet: after its last tasks it still advances to its end
+            // time, which needs another frame.
             self.is_quiescent = idle && !is_hurried && reports.iter().any(still);
         }
         send_reports(reports);

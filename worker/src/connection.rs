@@ -14,9 +14,10 @@ use crate::wire::EncodedMessage;
 /// A connection to a node's worker. Dropping it terminates the worker.
 pub(crate) enum Connection {
     Direct(Worker),
-    ThroughPage {
+    ViaMainThread {
         messages: MessagePort,
-        /// Receives the worker's errors. A message to it terminates the worker.
+        /// The port that receives the worker's errors. Posting any message to it terminates the
+        /// worker.
         control: MessagePort,
     },
 }
@@ -41,7 +42,7 @@ impl Connection {
         let (messages, control) = (messages.port1(), control.port1());
         messages.set_onmessage(Some(on_message));
         control.set_onmessage(Some(on_error));
-        Ok(Connection::ThroughPage { messages, control })
+        Ok(Connection::ViaMainThread { messages, control })
     }
 
     pub(crate) fn post(
@@ -53,7 +54,7 @@ impl Connection {
             (Connection::Direct(worker), Some(transfer_list)) => {
                 worker.post_message_with_transfer(&value, transfer_list)
             }
-            (Connection::ThroughPage { messages, .. }, _) => {
+            (Connection::ViaMainThread { messages, .. }, _) => {
                 messages.post_message_with_transferable(&value, &transfer_list.unwrap_or_default())
             }
         }
@@ -76,7 +77,7 @@ impl Drop for Connection {
                 worker.set_onerror(None);
                 worker.terminate();
             }
-            Connection::ThroughPage { messages, control } => {
+            Connection::ViaMainThread { messages, control } => {
                 messages.close();
                 control.set_onmessage(None);
                 // This fails only if the page has closed, which terminates all its workers anyway.

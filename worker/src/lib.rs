@@ -30,7 +30,8 @@ mod wire;
 
 use coracle_lab::protocol::StorageKind;
 
-/// The names of the conductor's worker: with disks in the browser's file system, and without.
+/// The names of the conductor's worker, with disks in the browser's file system (OPFS) and in
+/// memory respectively.
 pub const CONDUCTOR: &str = "conductor";
 pub const CONDUCTOR_IN_MEMORY: &str = "conductor-in-memory";
 /// The name of the conductor's worker when the site opens with a lesson, which starts its own

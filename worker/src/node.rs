@@ -17,8 +17,8 @@ const NO_DISK: &str = "it was asked for something before it had a disk";
 
 thread_local! {
     static PROCESS: RefCell<Option<NodeProcess>> = const { RefCell::new(None) };
-    /// Kept separate from the process, because the conductor requests the content of an in-memory
-    /// disk even after a panic.
+    /// The node's disk. It is stored outside `PROCESS`, because the conductor fetches the content
+    /// of an in-memory disk even after a panic.
     static DISK: RefCell<Option<Storage>> = const { RefCell::new(None) };
 }
 

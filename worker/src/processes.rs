@@ -27,7 +27,7 @@ const EXPERIMENTS_MAX: u32 = 20;
 /// The result of a step or a query. Other tasks have no result.
 pub(crate) enum TaskResult {
     /// The output of a step, or the reason why the node's process failed.
-    Stepped(NodeNumber, Result<StepOutput, String>),
+    StepResult(NodeNumber, Result<StepOutput, String>),
     QueryResult(NodeNumber, Result<QueryResult, String>),
 }
 
@@ -37,21 +37,23 @@ pub(crate) struct NodeWorkers {
     /// The browser's file system, or `None` if disks are in memory.
     disks: RefCell<Option<Disks>>,
     running: RefCell<BTreeMap<NodeNumber, Rc<NodeWorker>>>,
-    /// Workers that were created before their nodes are known.
+    /// Workers created in advance and not yet assigned to a node.
     spare_workers: RefCell<Vec<NodeWorker>>,
     images: RefCell<BTreeMap<NodeNumber, DiskImage>>,
 }
 
 impl NodeWorkers {
-    /// Creates workers for this number of nodes, which load while the conductor reads the disks.
-    pub(crate) fn prepare(&self, count: NodeNumber) {
-        // If this fails, the worker is created when it is needed, which reports the error.
+    /// Creates `count` spare workers in advance, so that they load while the conductor reads the
+    /// disks.
+    pub(crate) fn prewarm(&self, count: NodeNumber) {
+        // Ignore failures: a missing worker is created on demand later, and any error is reported
+        // then.
         self.spare_workers
             .borrow_mut()
             .extend((0..count).filter_map(|_| NodeWorker::create().ok()));
     }
 
-    /// Sets where the disks of later nodes are stored.
+    /// Sets where nodes that start from now on store their disks.
     pub(crate) fn set_storage(&self, disks: Option<Disks>) {
         self.disks.replace(disks);
     }
@@ -97,7 +99,7 @@ impl NodeWorkers {
                 Task::Spawn { image, .. } => self.spawn(node, image).await.map(|()| None),
                 Task::Step { input, .. } => {
                     let output = self.step(node, input).await;
-                    output.map(|output| Some(TaskResult::Stepped(node, Ok(output))))
+                    output.map(|output| Some(TaskResult::StepResult(node, Ok(output))))
                 }
                 Task::Query { query, .. } => {
                     Ok(Some(TaskResult::QueryResult(node, self.query(node, query).await)))
@@ -114,7 +116,7 @@ impl NodeWorkers {
                 Ok(Some(result)) => results.push(result),
                 Err(reason) => {
                     self.kill(node).await;
-                    results.push(TaskResult::Stepped(node, Err(reason)));
+                    results.push(TaskResult::StepResult(node, Err(reason)));
                     break;
                 }
             }
@@ -128,10 +130,10 @@ impl NodeWorkers {
     async fn reuse(&self, node: NodeNumber, image: &DiskImage) -> bool {
         let Some(worker) = self.running.borrow().get(&node).cloned() else { return false };
         let in_memory = worker.in_memory.get() && self.disks.borrow().is_none();
-        if !in_memory || worker.experiments.get() == EXPERIMENTS_MAX {
+        if !in_memory || worker.experiment_count.get() == EXPERIMENTS_MAX {
             return false;
         }
-        worker.experiments.update(|count| count + 1);
+        worker.experiment_count.update(|count| count + 1);
         let boot = WorkerBoot { folder: None, image: Some(image.clone()) };
         matches!(worker.request(&ToNode::Boot(boot)).await, Ok(FromNode::Ready))
     }
@@ -215,8 +217,8 @@ struct NodeWorker {
     connection: Connection,
     /// Whether its disk is in memory.
     in_memory: Cell<bool>,
-    /// How many experiments have used it.
-    experiments: Cell<u32>,
+    /// The number of experiments that have run in this worker.
+    experiment_count: Cell<u32>,
     state: Rc<WorkerState>,
     /// The event listeners, which must live as long as the worker can call them.
     _listeners: (Listener<MessageEvent>, Listener<Event>),
@@ -236,7 +238,7 @@ struct WorkerState {
 impl WorkerState {
     fn on_response(&self, response: Result<FromNode, String>) {
         if let Some(response_sender) = self.response_sender.take() {
-            // Fails if the caller has stopped waiting.
+            // Ignore the error, which only means that the caller has stopped waiting.
             let _ = response_sender.send(response);
         }
     }
@@ -274,11 +276,11 @@ impl NodeWorker {
             on_error.as_ref().unchecked_ref(),
         )?;
         let in_memory = Cell::new(false);
-        let experiments = Cell::new(1);
+        let experiment_count = Cell::new(1);
         Ok(NodeWorker {
             connection,
             in_memory,
-            experiments,
+            experiment_count,
             state,
             _listeners: (on_message, on_error),
         })

@@ -10,8 +10,8 @@ use web_sys::{
 
 use crate::wire::{self, EncodedMessage, FromNode};
 
-// Cached, because every step of a node needs them, and looking them up takes several calls into
-// JavaScript.
+// The host and the clock are cached, because every node step needs them, and each lookup takes
+// several calls into JavaScript.
 thread_local! {
     static HOST: DedicatedWorkerGlobalScope = host();
     static CLOCK: Option<Performance> = worker().performance();
@@ -35,7 +35,7 @@ pub(crate) fn script_url() -> String {
     script.ok().and_then(|script| script.as_string()).unwrap_or_default()
 }
 
-/// The port to the page if the page creates the nodes' workers.
+/// The message port to the main thread, if the main thread creates the nodes' workers.
 pub(crate) fn worker_factory_port() -> Option<MessagePort> {
     js_sys::Reflect::get(&js_sys::global(), &"workerMaker".into()).ok()?.dyn_into().ok()
 }

@@ -40,7 +40,7 @@ const METADATA_BYTES_MAX: usize = 1 << 20;
 /// The disks of all nodes.
 pub(crate) enum Storage {
     Browser(Disks),
-    /// In memory, for this reason.
+    /// The disks are in memory. Holds the reason why the browser's file system is not used.
     Memory(StorageReason),
 }
 
@@ -74,8 +74,8 @@ impl Storage {
     }
 }
 
-/// Gets the lock of the file system, and keeps it until this worker ends. Returns false if another
-/// tab has the lock. Uses reflection, because the bindings for this interface are unstable.
+/// Acquires the file system's Web Lock, and holds it until this worker exits. Returns false if
+/// another tab holds it. Uses reflection, because the Web Locks bindings are unstable.
 async fn lock(steal: bool, on_stolen: impl FnOnce() + 'static) -> Result<bool, JsValue> {
     let locks = Reflect::get(&scope::worker().navigator(), &"locks".into())?;
     if locks.is_undefined() {
@@ -87,7 +87,7 @@ async fn lock(steal: bool, on_stolen: impl FnOnce() + 'static) -> Result<bool, J
         false => Reflect::set(&options, &"signal".into(), &abort.signal())?,
     };
     let channel = BroadcastChannel::new(LOCK_NAME)?;
-    // Receives the result of the request.
+    // This channel delivers the outcome of the lock request.
     let (outcome_sender, mut outcome) = oneshot::channel();
     let outcome_sender = Rc::new(Cell::new(Some(outcome_sender)));
     let (waiting, holder) = (outcome_sender.clone(), channel.clone());
@@ -100,8 +100,8 @@ async fn lock(steal: bool, on_stolen: impl FnOnce() + 'static) -> Result<bool, J
     let request: Function = Reflect::get(&locks, &"request".into())?.dyn_into()?;
     let held: Promise = request.call3(&locks, &LOCK_NAME.into(), &options, &hold)?.dyn_into()?;
     let closing = channel.clone();
-    // This promise fails if the request is aborted, if the browser permits no locks, and if another
-    // tab takes the lock.
+    // The `held` promise rejects if the request is aborted, if the browser disallows locks, or if
+    // another tab steals the lock.
     wasm_bindgen_futures::spawn_local(async move {
         let reason = JsFuture::from(held).await.err().unwrap_or_default();
         closing.close();
@@ -135,7 +135,7 @@ fn respond_to_pings(channel: &BroadcastChannel) {
     let responder = channel.clone();
     let response = Closure::<dyn FnMut(_)>::new(move |event: MessageEvent| {
         if event.data() == HOLDER_PING {
-            // If the channel is closed, this worker no longer has the lock.
+            // Ignore the error: the channel is closed only once this worker has lost the lock.
             let _ = responder.post_message(&HOLDER_PONG.into());
         }
     });
@@ -154,7 +154,7 @@ async fn wait_for_holder(channel: &BroadcastChannel) {
     channel.set_onmessage(Some(on_message.as_ref().unchecked_ref()));
     for _ in 0..PINGS_MAX {
         if channel.post_message(&HOLDER_PING.into()).is_err() {
-            // The channel was closed because the request for the lock has ended.
+            // The channel was closed because the lock request failed or was aborted.
             return;
         }
         TimeoutFuture::new(PING_INTERVAL_MS).await;
@@ -182,7 +182,7 @@ impl Disks {
         self.root_dir.remove(&Disks::dir_name(node)).await
     }
 
-    /// The content of all disks, while no node runs.
+    /// Reads the content of all disks. Call this only while no node is running.
     pub(crate) async fn images(&self) -> Result<BTreeMap<NodeNumber, DiskImage>, JsValue> {
         let images = try_join_all((1..=MAX_NODES).map(|node| async move {
             Ok::<_, JsValue>(self.image(node).await?.map(|image| (node, image)))
@@ -210,9 +210,9 @@ impl Disks {
     /// Whether the browser has removed or emptied the files. The check also counts as an access,
     /// which matters in Chromium's private windows: they drop a file system that has been idle for
     /// ten minutes.
-    pub(crate) async fn have_vanished(&self) -> bool {
+    pub(crate) async fn were_evicted(&self) -> bool {
         self.root_dir.is_missing("memory-0").await
-            || self.metadata.is_written.get() && self.load_metadata().is_none()
+            || self.metadata.has_been_written.get() && self.load_metadata().is_none()
     }
 
     /// The cluster metadata that the conductor saved last.
@@ -238,7 +238,7 @@ impl Disks {
 /// ```
 struct MetadataStore {
     copies: [FileSystemSyncAccessHandle; 2],
-    is_written: Cell<bool>,
+    has_been_written: Cell<bool>,
 }
 
 impl MetadataStore {
@@ -246,7 +246,7 @@ impl MetadataStore {
         let gone = || JsValue::from_str("a file vanished while it was created");
         let first = root_dir.open("memory-0", true).await?.ok_or_else(gone)?;
         let second = root_dir.open("memory-1", true).await?.ok_or_else(gone)?;
-        Ok(MetadataStore { copies: [first, second], is_written: Cell::new(false) })
+        Ok(MetadataStore { copies: [first, second], has_been_written: Cell::new(false) })
     }
 
     fn read(&self) -> Option<String> {
@@ -269,7 +269,7 @@ impl MetadataStore {
         let copy = &self.copies[usize::from(number % 2 == 1)];
         copy.truncate_with_u32(0)?;
         copy.write_with_u8_array_and_options(&bytes, &at_start())?;
-        self.is_written.set(true);
+        self.has_been_written.set(true);
         copy.flush()
     }
 }

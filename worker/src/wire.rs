@@ -10,8 +10,8 @@ use coracle_lab::conductor::DiskImage;
 use coracle_lab::protocol::{Report, StepInput, StepOutput};
 use coracle_lab::queries::{Query, QueryResult};
 
-/// Messages up to this size are sent as strings. Most steps have about 100 bytes, and Chromium
-/// passes such a string to another worker in half the time of a buffer.
+/// Messages up to this size are sent as strings. Most step messages are about 100 bytes, and
+/// Chromium posts a string of that size to another worker twice as fast as a buffer.
 const TEXT_BYTES_MAX: usize = 1024;
 /// The first character of a message that is sent as a string, which distinguishes it from an error
 /// message. The rest is base64.

@@ -20,8 +20,8 @@ use coracle_gateway::responses::Query;
 use prost::Message;
 
 use super::{
-    RestoreGuard, SNAPSHOT_FILE, StagingDisk, check_length, cluster, config, least_bump,
-    next_chunk, reject,
+    RestoreGuard, SNAPSHOT_FILE, StagingDisk, check_length, next_chunk, parse_min_bump,
+    restore_error, restored_cluster, restored_node_config,
 };
 use crate::body::Body;
 use crate::member::{Context, EdgeNode};
@@ -47,7 +47,7 @@ pub(super) struct Upload {
 }
 
 impl Upload {
-    pub(super) fn stored(staging: &StagingDisk) -> Option<Upload> {
+    pub(super) fn load(staging: &StagingDisk) -> Option<Upload> {
         let file = staging.open(UPLOAD_RECORD, false).ok()?;
         let mut bytes = vec![0; file.len().ok()? as usize];
         file.read_exact_at(0, &mut bytes).ok()?;
@@ -57,7 +57,7 @@ impl Upload {
     fn find(staging: &StagingDisk, id: u64) -> Result<Upload, Error> {
         let text = "this upload has expired, was replaced by another one, or was interrupted \
                     while it was finishing: upload the snapshot again";
-        let upload = Upload::stored(staging).filter(|upload| upload.id == id);
+        let upload = Upload::load(staging).filter(|upload| upload.id == id);
         upload.ok_or_else(|| Error::Other(Code::NotFound, text.to_owned()))
     }
 
@@ -70,20 +70,21 @@ impl Upload {
     }
 }
 
-fn parameter(query: &Query<'_>, name: &str) -> Result<u64, Error> {
+fn numeric_parameter(query: &Query<'_>, name: &str) -> Result<u64, Error> {
     let number = query.all(name).next().and_then(|text| text.parse().ok());
-    number.ok_or_else(|| reject(format!("the parameter {name} must be a number")))
+    number.ok_or_else(|| restore_error(format!("the parameter {name} must be a number")))
 }
 
 /// Starts an upload, and returns its ID.
 pub(super) fn begin(context: &Context, query: &Query<'_>) -> Result<u64, Error> {
-    let (size, least_bump) = (parameter(query, "size")?, least_bump(query)?);
+    let (size, least_bump) = (numeric_parameter(query, "size")?, parse_min_bump(query)?);
     check_length(size)?;
     let upload = Upload { id: random(), size, least_bump, expires_at: 0 };
-    // The staged files may belong to a restore that must not be interrupted.
+    // Take the guard first, because the staged files may belong to a restore that must not be
+    // interrupted.
     let _guard = RestoreGuard::acquire(context, upload.id)?;
     let staging = StagingDisk(context.disk.clone());
-    staging.clear().and_then(|()| upload.renew(context, &staging)).map_err(reject)?;
+    staging.clear().and_then(|()| upload.renew(context, &staging)).map_err(restore_error)?;
     Ok(upload.id)
 }
 
@@ -93,23 +94,27 @@ pub(super) async fn add_part(
     query: &Query<'_>,
     mut body: Body,
 ) -> Result<(), Error> {
-    let (id, mut offset) = (parameter(query, "upload")?, parameter(query, "offset")?);
+    let (id, mut offset) =
+        (numeric_parameter(query, "upload")?, numeric_parameter(query, "offset")?);
     let staging = StagingDisk(context.disk.clone());
-    // A member that has just woken would otherwise acknowledge a part that is only in memory.
+    // Stop deferring writes, or a member that has just woken would acknowledge a part that is only
+    // in memory.
     context.disk.stop_deferring();
-    Upload::find(&staging, id)?.renew(context, &staging).map_err(reject)?;
+    Upload::find(&staging, id)?.renew(context, &staging).map_err(restore_error)?;
     while let Some(data) = next_chunk(&mut body).await? {
         // The upload may have expired, finished or been replaced during the wait.
         let Upload { size, .. } = Upload::find(&staging, id)?;
-        let file = staging.open(SNAPSHOT_FILE, true).map_err(reject)?;
-        let received = file.len().map_err(reject)?;
+        let file = staging.open(SNAPSHOT_FILE, true).map_err(restore_error)?;
+        let received = file.len().map_err(restore_error)?;
         if offset > received {
-            return Err(reject(format!("a part is missing: continue at offset {received}")));
+            return Err(restore_error(format!("a part is missing: continue at offset {received}")));
         }
         if offset + data.len() as u64 > size {
-            return Err(reject(format!("this part ends beyond the upload's size of {size}")));
+            return Err(restore_error(format!(
+                "this part ends beyond the upload's size of {size}"
+            )));
         }
-        file.write_at(offset, &data).map_err(reject)?;
+        file.write_at(offset, &data).map_err(restore_error)?;
         offset += data.len() as u64;
     }
     Ok(())
@@ -129,23 +134,27 @@ pub(super) async fn finish(
     node: &EdgeNode,
     query: &Query<'_>,
 ) -> Result<FinishOutcome, Error> {
-    let id = parameter(query, "upload")?;
-    if cluster_id(cluster(&config(context, id))?.members()) == node.cluster_id() {
+    let id = numeric_parameter(query, "upload")?;
+    if cluster_id(restored_cluster(&restored_node_config(context, id))?.members())
+        == node.cluster_id()
+    {
         return Ok(FinishOutcome::AlreadyRestored);
     }
-    if context.active_restore().as_ref().is_some_and(|active| active.number == id) {
+    if context.active_restore().as_ref().is_some_and(|active| active.restore_id == id) {
         let text = "this upload is still being restored: try again";
         return Err(Error::Other(Code::Unavailable, text.to_owned()));
     }
     let staging = StagingDisk(context.disk.clone());
     let Upload { size, least_bump, .. } = Upload::find(&staging, id)?;
-    let received = staging.open(SNAPSHOT_FILE, true).and_then(|file| file.len()).map_err(reject)?;
+    let received =
+        staging.open(SNAPSHOT_FILE, true).and_then(|file| file.len()).map_err(restore_error)?;
     if received < size {
-        return Err(reject(format!("a part is missing: continue at offset {received}")));
+        return Err(restore_error(format!("a part is missing: continue at offset {received}")));
     }
     let guard = RestoreGuard::acquire(context, id)?;
-    // A second attempt could give members different revisions under the same cluster ID.
-    staging.remove(UPLOAD_RECORD).map_err(reject)?;
+    // Delete the upload record, so that the restore cannot be retried: a second attempt could give
+    // members different revisions under the same cluster ID.
+    staging.remove(UPLOAD_RECORD).map_err(restore_error)?;
     guard.restore(least_bump).await?;
     Ok(FinishOutcome::Restored)
 }

@@ -121,7 +121,7 @@ fn a_token_survives_hibernation_until_it_expires_or_the_password_changes() {
 }
 
 #[test]
-fn a_start_after_hibernation_reads_few_pages_and_health_checks_read_none() {
+fn wake_up_reads_few_pages_and_health_check_reads_none() {
     let mut store = TestStore::start("sesame");
     for round in 0..3 {
         for number in 0..400 {
@@ -196,7 +196,7 @@ fn automatic_compaction_keeps_its_schedule_across_hibernation() {
         // One revision in each hour, from 2 to 7.
         for _ in 0..6 {
             store.wake_at(store.now + HOUR);
-            store.call_ok("/v3/kv/put", "", put("MQ=="));
+            store.call_ok("/v3/kv/put", "", put_request("MQ=="));
             store.run_until_hibernation();
         }
         let mut status =

@@ -58,7 +58,7 @@ impl TestCluster {
     }
 
     fn rows_written(&self) -> usize {
-        self.rows.iter().map(|rows| rows.0.lock().written).sum()
+        self.rows.iter().map(|rows| rows.0.lock().rows_written).sum()
     }
 }
 
@@ -89,7 +89,8 @@ fn a_lease_expires_on_time_while_members_restart_every_few_seconds() {
 fn a_lease_that_expired_while_all_members_were_down_is_revoked() {
     let mut cluster = TestCluster::start();
     cluster.grant(600);
-    // After this the renewal mark is only in the log, so the restart applies it again.
+    // The lease's renewal mark is now in the WAL but not yet flushed to the backend, so the restart
+    // replays it.
     cluster.run_for(SECOND);
     cluster.now += 700 * SECOND;
     restart_all(&mut cluster);
@@ -99,7 +100,7 @@ fn a_lease_that_expired_while_all_members_were_down_is_revoked() {
 }
 
 #[test]
-fn a_renewal_that_one_member_has_missed_counts_when_that_member_leads() {
+fn new_leader_honours_a_renewal_it_missed_while_isolated() {
     let mut cluster = TestCluster::start();
     cluster.grant(60);
     cluster.run_for(40 * SECOND);

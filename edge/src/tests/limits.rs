@@ -27,7 +27,8 @@ fn key(number: usize) -> String {
     STANDARD.encode(format!("{number:030}"))
 }
 
-/// The response after the one that confirms the watch, if it is complete.
+/// Parses the second line of a watch stream, which is the first response after `created`; `None` if
+/// it is incomplete.
 fn second_line(text: &[u8]) -> Option<Value> {
     let line = text.split_inclusive(|byte| *byte == b'\n').nth(1)?.strip_suffix(b"\n")?;
     Some(serde_json::from_slice::<Value>(line).unwrap()["result"].take())
@@ -89,7 +90,7 @@ fn start_cluster() -> TestCluster {
     cluster
 }
 
-fn watch_all() -> Value {
+fn watch_all_request() -> Value {
     json!({ "create_request": { "key": "AA==", "range_end": "AA==" } })
 }
 
@@ -101,7 +102,7 @@ fn check_keys_per_lease(mut store: impl StoreClient, documented: usize) {
     assert!(rejection["message"].as_str().unwrap().contains("use another lease"), "{rejection}");
     assert_eq!(store.fill(keys..keys + 1, 0), None);
     // Watchers receive all the deletions when a lease with the maximum number of keys is revoked.
-    let response = store.watch(watch_all(), "/v3/lease/revoke", json!({ "ID": 7 }));
+    let response = store.watch(watch_all_request(), "/v3/lease/revoke", json!({ "ID": 7 }));
     assert_eq!(
         response["events"].as_array().map(Vec::len),
         Some(keys),
@@ -120,7 +121,7 @@ fn check_events_per_revision(mut store: impl StoreClient, documented: usize) {
     let mut delete = |keys: usize| {
         assert_eq!(store.fill(0..keys, 0), None);
         let all = json!({ "key": "AA==", "range_end": "AA==" });
-        store.watch(watch_all(), "/v3/kv/deleterange", all)
+        store.watch(watch_all_request(), "/v3/kv/deleterange", all)
     };
     let response = delete(documented);
     assert_eq!(response["events"].as_array().map(Vec::len), Some(documented));
@@ -135,7 +136,7 @@ fn watchers_get_the_documented_number_of_changes_in_one_revision() {
 }
 
 #[test]
-fn a_store_beyond_its_limit_deletes_only_after_a_compaction() {
+fn overfull_store_rejects_deletes_until_compacted() {
     let mut cluster = start_cluster();
     assert_eq!(cluster.fill(0..3, 0), None);
     LIVE_BYTES.set(30 << 20);
@@ -152,7 +153,7 @@ fn a_store_beyond_its_limit_deletes_only_after_a_compaction() {
 #[test]
 fn all_members_reject_puts_while_one_isolate_is_out_of_memory() {
     let mut cluster = start_cluster();
-    let put = put("MQ==").to_string();
+    let put = put_request("MQ==").to_string();
     let put_at = |cluster: &mut TestCluster, index| {
         let call = cluster.send_request(index, "/v3/kv/put", put.as_bytes());
         cluster.await_response(call).1

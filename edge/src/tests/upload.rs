@@ -3,11 +3,11 @@
 use bytes::Bytes;
 use serde_json::{Value, json};
 
-use super::{TestCluster, TestStore, put};
+use super::{TestCluster, TestStore, put_request};
 use crate::restore::is_staged;
 use crate::{Output, RequestHead};
 
-const LIMIT: usize = 256 * 1024 * 1024;
+const SNAPSHOT_LIMIT_BYTES: usize = 256 * 1024 * 1024;
 
 struct Response {
     status: u16,
@@ -16,7 +16,7 @@ struct Response {
 
 impl Response {
     #[track_caller]
-    fn ok(self) -> Value {
+    fn expect_ok(self) -> Value {
         assert_eq!(self.status, 200, "{}", self.json);
         self.json
     }
@@ -27,7 +27,7 @@ impl Response {
     }
 }
 
-fn head(target: &str) -> RequestHead {
+fn post_request_head(target: &str) -> RequestHead {
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
     let (method, host) = ("POST".to_owned(), "localhost".to_owned());
     RequestHead { method, host, path: path.into(), query: query.into(), ..RequestHead::default() }
@@ -43,14 +43,14 @@ impl TestStore {
 
     fn post(&mut self, target: &str, body: &[u8]) -> Response {
         self.last_call += 1;
-        self.member.start_request(self.last_call, head(target));
+        self.member.start_request(self.last_call, post_request_head(target));
         self.member.push_body(self.last_call, Bytes::copy_from_slice(body));
         self.member.end_body(self.last_call);
         self.response()
     }
 
     fn begin_upload(&mut self, size: usize) -> String {
-        let begun = self.post(&format!("/restore/begin?size={size}"), b"").ok();
+        let begun = self.post(&format!("/restore/begin?size={size}"), b"").expect_ok();
         begun["upload"].as_str().unwrap().to_owned()
     }
 
@@ -77,9 +77,9 @@ impl TestStore {
 /// A store whose key has the value `dHdv`, and a snapshot in which it has `b25l`.
 fn store_and_snapshot() -> (TestStore, Vec<u8>) {
     let mut store = TestStore::start("");
-    store.call("/v3/kv/put", "", put("b25l"));
+    store.call("/v3/kv/put", "", put_request("b25l"));
     let snapshot = store.snapshot();
-    store.call("/v3/kv/put", "", put("dHdv"));
+    store.call("/v3/kv/put", "", put_request("dHdv"));
     (store, snapshot)
 }
 
@@ -89,23 +89,23 @@ fn an_upload_survives_restarts_and_accepts_retries() {
     let id = store.begin_upload(snapshot.len());
     for (number, part) in snapshot.chunks(5_000).enumerate() {
         // The first attempt is interrupted.
-        store.upload_part(&id, number * 5_000, &part[..part.len() / 2]).ok();
+        store.upload_part(&id, number * 5_000, &part[..part.len() / 2]).expect_ok();
         store.restart();
-        store.upload_part(&id, number * 5_000, part).ok();
+        store.upload_part(&id, number * 5_000, part).expect_ok();
         store.restart();
     }
-    store.upload_part(&id, 0, &snapshot[..5_000]).ok();
+    store.upload_part(&id, 0, &snapshot[..5_000]).expect_ok();
     assert_eq!(store.get("YQ=="), "dHdv");
-    let (_, last) = store.call("/v3/kv/put", "", put("dHdv"));
-    store.finish(&id).ok();
+    let (_, last) = store.call("/v3/kv/put", "", put_request("dHdv"));
+    store.finish(&id).expect_ok();
     assert!(store.member.is_replaced());
     store.restart();
     assert_eq!(store.get("YQ=="), "b25l");
-    let (_, next) = store.call("/v3/kv/put", "", put("bmV3"));
+    let (_, next) = store.call("/v3/kv/put", "", put_request("bmV3"));
     let revision = |put: &Value| put["header"]["revision"].as_str().unwrap().parse::<i64>();
     assert!(revision(&next).unwrap() > revision(&last).unwrap() + 10_000_000);
 
-    store.finish(&id).ok();
+    store.finish(&id).expect_ok();
     assert!(!store.member.is_replaced() && !store.has_staged_files());
     assert_eq!(store.get("YQ=="), "bmV3");
 }
@@ -121,12 +121,12 @@ fn an_invalid_upload_changes_nothing() {
     let replaced = store.begin_upload(snapshot.len());
     let id = store.begin_upload(snapshot.len());
     store.upload_part(&replaced, 0, &snapshot).assert_rejected(404, "replaced");
-    store.upload_part(&id, 0, &snapshot[..100]).ok();
+    store.upload_part(&id, 0, &snapshot[..100]).expect_ok();
     store.upload_part(&id, 101, &snapshot[101..]).assert_rejected(400, "continue at offset 100");
     store.upload_part(&id, 100, &snapshot).assert_rejected(400, "beyond the upload's size");
     store.finish(&id).assert_rejected(400, "continue at offset 100");
-    store.upload_part(&id, 100, &snapshot[100..]).ok();
-    store.upload_part(&id, 5_000, &[!snapshot[5_000]]).ok();
+    store.upload_part(&id, 100, &snapshot[100..]).expect_ok();
+    store.upload_part(&id, 5_000, &[!snapshot[5_000]]).expect_ok();
     store.finish(&id).assert_rejected(400, "another hash");
     assert!(!store.has_staged_files());
     store.finish(&id).assert_rejected(404, "upload the snapshot again");
@@ -136,11 +136,16 @@ fn an_invalid_upload_changes_nothing() {
 #[test]
 fn a_snapshot_above_the_limit_is_rejected_before_its_first_byte() {
     let mut store = TestStore::start("");
-    store.begin_upload(LIMIT - 512 + 32);
-    store.post(&format!("/restore/begin?size={}", LIMIT + 32), b"").assert_rejected(400, "256 MiB");
+    store.begin_upload(SNAPSHOT_LIMIT_BYTES - 512 + 32);
+    store
+        .post(&format!("/restore/begin?size={}", SNAPSHOT_LIMIT_BYTES + 32), b"")
+        .assert_rejected(400, "256 MiB");
     store.member.start_request(
         100,
-        RequestHead { length: Some((LIMIT + 32).to_string()), ..head("/restore") },
+        RequestHead {
+            length: Some((SNAPSHOT_LIMIT_BYTES + 32).to_string()),
+            ..post_request_head("/restore")
+        },
     );
     store.response().assert_rejected(400, "256 MiB");
 }
@@ -173,7 +178,7 @@ fn an_alarm_deletes_an_abandoned_upload() {
     let (mut store, _) = store_and_snapshot();
     let id = store.begin_upload(1_000_000 / 512 * 512 + 32);
     store.now += 3_000_000;
-    store.upload_part(&id, 0, &[7; 900_000]).ok();
+    store.upload_part(&id, 0, &[7; 900_000]).expect_ok();
     let sent_at = store.now;
     store.run_until_idle();
     let (alarm, pages) = (store.member.alarm_at().unwrap(), store.rows.0.lock().pages.len());
@@ -192,7 +197,7 @@ fn an_alarm_deletes_an_abandoned_upload() {
 fn a_single_request_that_stalls_or_is_cancelled_leaves_no_files() {
     let (mut store, snapshot) = store_and_snapshot();
     for call in [100, 101] {
-        store.member.start_request(call, head("/restore"));
+        store.member.start_request(call, post_request_head("/restore"));
         store.member.push_body(call, Bytes::copy_from_slice(&snapshot[..5_000]));
         store.member.step(store.now);
         assert!(store.has_staged_files());
@@ -211,13 +216,13 @@ fn a_single_request_that_stalls_or_is_cancelled_leaves_no_files() {
 fn a_snapshot_with_large_values_is_restored_in_a_shared_isolate() {
     let mut source = TestStore::start("");
     for _ in 0..16 {
-        assert_eq!(source.call("/v3/kv/put", "", put(&"AAAB".repeat(300_000))).0, 200);
+        assert_eq!(source.call("/v3/kv/put", "", put_request(&"AAAB".repeat(300_000))).0, 200);
     }
     let (mut store, snapshot) = (TestStore::start(""), source.snapshot());
     store.member.set_allowance(Some(8 << 20));
     store.post("/restore", &snapshot).assert_rejected(503, "other stores");
     store.member.set_allowance(Some(20 << 20));
-    store.post("/restore", &snapshot).ok();
+    store.post("/restore", &snapshot).expect_ok();
     store.restart();
     store.member.set_allowance(Some(20 << 20));
     let (_, found) = store.call("/v3/kv/range", "", json!({ "key": "YQ==", "count_only": true }));
@@ -225,10 +230,10 @@ fn a_snapshot_with_large_values_is_restored_in_a_shared_isolate() {
 }
 
 #[test]
-fn three_members_restore_an_upload_and_delete_the_files_of_an_interrupted_one() {
+fn cluster_restores_upload_and_cleans_up_interrupted_restore() {
     let (_, snapshot) = store_and_snapshot();
     let mut cluster = TestCluster::start();
-    cluster.retry_until_ok(0, "/v3/kv/put", &put("dHdv"));
+    cluster.retry_until_ok(0, "/v3/kv/put", &put_request("dHdv"));
     let upload = |cluster: &mut TestCluster| {
         let begin = format!("/restore/begin?size={}", snapshot.len());
         let id =

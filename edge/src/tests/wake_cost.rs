@@ -6,24 +6,27 @@ const SECOND: u64 = 1_000;
 
 /// The cost of waking a member: the rows written, and how long it stayed awake after responding.
 #[derive(Debug, PartialEq)]
-struct Cost {
+struct WakeCost {
     rows: usize,
     awake_millis: u64,
 }
 
-const FREE: Cost = Cost { rows: 0, awake_millis: 0 };
+const ZERO_COST: WakeCost = WakeCost { rows: 0, awake_millis: 0 };
 
 impl TestStore {
     /// Lets the member hibernate, destroys its Durable Object, and runs `work` in a new one a
     /// minute later.
-    fn cost_of(&mut self, work: impl FnOnce(&mut TestStore)) -> Cost {
+    fn measure_wake_cost(&mut self, work: impl FnOnce(&mut TestStore)) -> WakeCost {
         self.run_until_hibernation();
         self.wake_at(self.now + 60 * SECOND);
-        let written = self.rows.0.lock().written;
+        let written = self.rows.0.lock().rows_written;
         work(self);
         let responded_at = self.now;
         self.run_until_hibernation();
-        Cost { rows: self.rows.0.lock().written - written, awake_millis: self.now - responded_at }
+        WakeCost {
+            rows: self.rows.0.lock().rows_written - written,
+            awake_millis: self.now - responded_at,
+        }
     }
 
     fn status(&mut self) -> Value {
@@ -38,7 +41,7 @@ impl TestStore {
     }
 }
 
-fn number(value: &Value) -> u64 {
+fn parse_u64(value: &Value) -> u64 {
     value.as_str().unwrap().parse().unwrap()
 }
 
@@ -55,13 +58,13 @@ fn reads_write_no_row_and_do_not_keep_the_member_awake() {
     for is_large in [false, true] {
         let mut store = TestStore::start("");
         store.call_ok("/v3/lease/grant", "", json!({ "TTL": 3_600, "ID": 7 }));
-        store.call_ok("/v3/kv/put", "", put("MQ=="));
+        store.call_ok("/v3/kv/put", "", put_request("MQ=="));
         if is_large {
             store.put_large_values();
         }
         for (path, request) in reads.clone() {
-            let cost = store.cost_of(|store| drop(store.call_ok(path, "", request)));
-            assert_eq!(cost, FREE, "{path}, large: {is_large}");
+            let cost = store.measure_wake_cost(|store| drop(store.call_ok(path, "", request)));
+            assert_eq!(cost, ZERO_COST, "{path}, large: {is_large}");
         }
     }
 }
@@ -77,7 +80,7 @@ fn a_read_with_a_token_and_a_keep_alive_write_one_row() {
         while !store.outputs().contains(&Output::End { call }) {}
     };
     for _ in 0..3 {
-        assert_eq!(store.cost_of(renew), Cost { rows: 1, ..FREE });
+        assert_eq!(store.measure_wake_cost(renew), WakeCost { rows: 1, ..ZERO_COST });
     }
     assert_eq!(
         store.call_ok("/v3/lease/revoke", "", json!({ "ID": 7 }))["header"]["revision"],
@@ -92,24 +95,25 @@ fn a_read_with_a_token_and_a_keep_alive_write_one_row() {
     let token = login["token"].as_str().unwrap();
     // These reads span more than the token's TTL.
     for _ in 0..7 {
-        let read = |store: &mut TestStore| drop(store.call_ok("/v3/kv/range", token, put("")));
-        assert_eq!(store.cost_of(read), Cost { rows: 1, ..FREE });
+        let read =
+            |store: &mut TestStore| drop(store.call_ok("/v3/kv/range", token, put_request("")));
+        assert_eq!(store.measure_wake_cost(read), WakeCost { rows: 1, ..ZERO_COST });
     }
 }
 
 #[test]
-fn a_write_after_reads_survives_and_term_index_and_revision_never_decrease() {
+fn write_after_reads_is_durable_and_counters_are_monotonic() {
     let mut store = TestStore::start("");
     let mut highest = [0; 3];
     for round in 0..30 {
         let status = store.status();
         let current = [&status["raftTerm"], &status["raftIndex"], &status["header"]["revision"]];
-        let current = current.map(number);
+        let current = current.map(parse_u64);
         assert!(current.iter().zip(highest).all(|(now, before)| *now >= before), "{status}");
         highest = current;
         if round % 3 == 2 {
             let value = format!("{round:04}");
-            store.call_ok("/v3/kv/put", "", put(&value));
+            store.call_ok("/v3/kv/put", "", put_request(&value));
             store.restart();
             assert_eq!(store.get("YQ=="), value);
         }
@@ -121,7 +125,7 @@ fn a_write_after_reads_survives_and_term_index_and_revision_never_decrease() {
 }
 
 #[test]
-fn a_lease_that_a_read_found_expired_stays_revoked() {
+fn lease_revoked_during_read_only_wake_stays_revoked() {
     let mut store = TestStore::start("");
     store.call_ok("/v3/lease/grant", "", json!({ "TTL": 30, "ID": 7 }));
     store.call_ok("/v3/kv/put", "", json!({ "key": "YQ==", "value": "MQ==", "lease": 7 }));
@@ -134,33 +138,33 @@ fn a_lease_that_a_read_found_expired_stays_revoked() {
 }
 
 #[test]
-fn a_large_store_that_was_evicted_while_awake_prepares_its_quick_start_once() {
+fn large_store_evicted_while_awake_prepares_quick_start_once() {
     let mut store = TestStore::start("");
     store.put_large_values();
     store.restart();
     store.status();
     store.run_until_hibernation();
     assert!(!store.rows.metadata_names("index-").is_empty());
-    assert_eq!(store.cost_of(|store| drop(store.status())), FREE);
+    assert_eq!(store.measure_wake_cost(|store| drop(store.status())), ZERO_COST);
 }
 
 #[test]
 fn steady_reads_keep_the_member_awake_for_a_second() {
     let mut store = TestStore::start("");
     store.status();
-    let cost = store.cost_of(|store| {
+    let cost = store.measure_wake_cost(|store| {
         for _ in 0..30 {
             store.now += 100;
             store.status();
         }
     });
-    assert_eq!(cost, Cost { rows: 0, awake_millis: SECOND });
+    assert_eq!(cost, WakeCost { rows: 0, awake_millis: SECOND });
 }
 
 #[test]
 fn deferred_changes_are_written_together_or_not_at_all() {
     let rows = MapRows::default();
-    let stored = || content(&*PageDisk::open(Box::new(rows.clone())).open("a", false).unwrap());
+    let stored = || read_all(&*PageDisk::open(Box::new(rows.clone())).open("a", false).unwrap());
     let flush_triggers: [fn(&PageDisk); 4] = [
         PageDisk::stop_deferring,
         |disk| drop(disk.open("b", true)),

@@ -11,7 +11,7 @@ use futures_util::FutureExt;
 
 use super::history::DAY_MS;
 use super::{Recorder, now_ms};
-use crate::platform::reaches;
+use crate::platform::can_reach_peer;
 
 pub(super) struct EventDetector<'a> {
     pub(super) recorder: &'a Recorder,
@@ -25,7 +25,7 @@ impl EventDetector<'_> {
         self.recorder.history.lock().add_event(event_now(kind, text));
     }
 
-    fn name_of(&self, id: u64) -> String {
+    fn member_name(&self, id: u64) -> String {
         let list =
             self.member.member_list(&Caller::Internal, MemberListRequest { linearizable: false });
         let members = list.now_or_never().and_then(Result::ok).unwrap_or_default().members;
@@ -65,7 +65,7 @@ impl EventDetector<'_> {
         // The first leader that a process sees may have been elected long before.
         if earlier.is_some() {
             let text =
-                format!("{} became the leader of term {}", self.name_of(leader), progress.term);
+                format!("{} became the leader of term {}", self.member_name(leader), progress.term);
             self.record(TimelineEventKind::Election, text);
         }
     }
@@ -81,7 +81,7 @@ impl EventDetector<'_> {
             for alarm @ AlarmMember { member_id, .. } in
                 to.alarms.iter().filter(|it| !from.alarms.contains(it))
             {
-                let (alarm, name) = (alarm.alarm().as_str_name(), self.name_of(*member_id));
+                let (alarm, name) = (alarm.alarm().as_str_name(), self.member_name(*member_id));
                 self.record(
                     TimelineEventKind::Alarm,
                     format!("The alarm {alarm} of {name} {verb}"),
@@ -111,14 +111,14 @@ impl EventDetector<'_> {
         let others = self.member.peer_ids();
         was_connected.retain(|id, _| others.contains(id));
         for id in others {
-            let is_active = reaches(self.member, id);
+            let is_active = can_reach_peer(self.member, id);
             if (is_active || was_connected.contains_key(&id))
                 && was_connected.insert(id, is_active) == Some(!is_active)
             {
                 let verb = if is_active { "regained" } else { "lost" };
                 self.record(
                     TimelineEventKind::Connection,
-                    format!("{} {verb} its connection to {}", self.name, self.name_of(id)),
+                    format!("{} {verb} its connection to {}", self.name, self.member_name(id)),
                 );
             }
         }

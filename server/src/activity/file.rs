@@ -1,8 +1,8 @@
 //! Persists the activity history across restarts. The file has a header line that identifies the
 //! member, followed by one JSON line per record.
 //!
-//! The member does not depend on it. It is never synced, unreadable lines are skipped, and a failed
-//! write is only logged.
+//! The file is best-effort: it is never synced, unreadable lines are skipped, and a failed write is
+//! only logged.
 //!
 //! Each append costs the file system tens of kilobytes of writes, so an idle member's samples are
 //! buffered in memory.
@@ -30,7 +30,8 @@ const MAX_IDLE_REQUESTS: u64 = 5;
 /// Minimum interval between attempts to rewrite the file.
 const MIN_REPLACE_INTERVAL: Duration = Duration::from_secs(30);
 const MAX_READ_BYTES: u64 = 8 << 20;
-/// Releases up to 0.5.0 mark a start after a crash only by these words.
+/// The event text that marks a start after a crash in releases up to 0.5.0, which have no other
+/// marker for it.
 const OLD_CRASH_TEXT: &str = "restarted after a crash or a kill";
 
 pub(super) struct HistoryFile {
@@ -166,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn an_idle_member_writes_twice_an_hour_and_a_busy_one_at_once() {
+    fn idle_samples_are_batched_and_busy_samples_saved_at_once() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join(FILE_NAME);
         let mut file = HistoryFile::new(Arc::new(Directory::open(dir.path()).unwrap()), 1, 2);

@@ -20,8 +20,8 @@ const MAX_POINTS: u64 = 360;
 /// Maximum number of events kept per kind. Kubernetes compacts 288 times a day.
 pub(super) const MAX_EVENTS_PER_KIND: usize = 300;
 /// Maximum numbers of elections and deletions in a report.
-const NOTABLE_ELECTIONS: usize = 50;
-const NOTABLE_DELETIONS: usize = 3;
+const MAX_REPORTED_ELECTIONS: usize = 50;
+const MAX_REPORTED_DELETIONS: usize = 3;
 /// If more records than this are unsaved, the whole file is rewritten instead of appended to.
 const MAX_UNSAVED_RECORDS: usize = 500;
 /// Minimum length of each half of the period over which database growth is estimated.
@@ -29,7 +29,7 @@ const MIN_GROWTH_SPAN_MS: u64 = 10_000;
 /// The record format version. Format 1 has no version line, and its samples lack durations, memory,
 /// connections and leases. These are read as unknown, and the first save rewrites the file.
 /// Releases that use format 1 skip the version line and unknown fields.
-const FORMAT: u32 = 2;
+const FORMAT_VERSION: u32 = 2;
 
 /// One line of the history file.
 #[derive(Clone, Serialize, Deserialize)]
@@ -43,8 +43,8 @@ pub(super) enum Record {
 /// A member's activity history. All lists are ordered oldest first.
 #[derive(Default)]
 pub(super) struct History {
-    coarse: VecDeque<Sample>,
-    fine: VecDeque<Sample>,
+    coarse_samples: VecDeque<Sample>,
+    fine_samples: VecDeque<Sample>,
     /// The sample that is still accumulating, for the current interval.
     open_sample: Option<Sample>,
     events: BTreeMap<TimelineEventKind, Vec<TimelineEvent>>,
@@ -63,7 +63,8 @@ impl History {
 
     pub(super) fn finish_sample(&mut self) {
         if let Some(sample) = self.open_sample.take() {
-            // Only live samples expire events, since timestamps from the file may be corrupt.
+            // Expire events only by the time of a newly taken sample, because timestamps loaded
+            // from the file may be corrupt.
             let oldest_ms = sample.at_ms.saturating_sub(DAY_MS);
             self.events.values_mut().for_each(|events| events.retain(|it| it.at_ms >= oldest_ms));
             self.insert(Record::Sample(sample));
@@ -80,7 +81,7 @@ impl History {
 
     /// The time of the latest sample.
     pub(super) fn last_sample_ms(&self) -> Option<u64> {
-        self.fine.back().map(|last| last.at_ms)
+        self.fine_samples.back().map(|last| last.at_ms)
     }
 
     pub(super) fn insert(&mut self, record: Record) {
@@ -103,24 +104,26 @@ impl History {
     }
 
     fn push(&mut self, sample: Sample) {
-        self.fine.push_back(sample);
-        if self.fine.len() > MAX_FINE_SAMPLES
-            && let Some(old) = self.fine.pop_front()
+        self.fine_samples.push_back(sample);
+        if self.fine_samples.len() > MAX_FINE_SAMPLES
+            && let Some(old) = self.fine_samples.pop_front()
         {
             let at_ms = old.at_ms / COARSE_INTERVAL_MS * COARSE_INTERVAL_MS;
-            match self.coarse.back_mut().filter(|last| last.at_ms == at_ms) {
+            match self.coarse_samples.back_mut().filter(|last| last.at_ms == at_ms) {
                 Some(last) => last.add(&old),
-                None => self.coarse.push_back(Sample { at_ms, ..old }),
+                None => self.coarse_samples.push_back(Sample { at_ms, ..old }),
             }
-            self.coarse.drain(..self.coarse.len().saturating_sub(MAX_COARSE_SAMPLES));
+            self.coarse_samples
+                .drain(..self.coarse_samples.len().saturating_sub(MAX_COARSE_SAMPLES));
         }
     }
 
     /// The records from which this history can be built again.
     pub(super) fn records(&self) -> Vec<Record> {
-        let samples = self.coarse.iter().chain(&self.fine).cloned().map(Record::Sample);
+        let samples =
+            self.coarse_samples.iter().chain(&self.fine_samples).cloned().map(Record::Sample);
         let events = self.events.values().flatten().cloned().map(Record::Event);
-        [Record::Format(FORMAT)].into_iter().chain(samples).chain(events).collect()
+        [Record::Format(FORMAT_VERSION)].into_iter().chain(samples).chain(events).collect()
     }
 
     pub(super) fn timeline(&self, query: &GetTimeline, now_ms: u64) -> Timeline {
@@ -130,7 +133,8 @@ impl History {
         let unit = if now_ms - from_ms > HOUR_MS { COARSE_INTERVAL_MS } else { FINE_INTERVAL_MS };
         let step_ms = (length / MAX_POINTS).next_multiple_of(unit);
         let mut steps = BTreeMap::new();
-        for sample in self.coarse.iter().chain(&self.fine).chain(&self.open_sample) {
+        for sample in self.coarse_samples.iter().chain(&self.fine_samples).chain(&self.open_sample)
+        {
             let at_ms = sample.at_ms / step_ms * step_ms;
             if at_ms <= until_ms && at_ms + step_ms > from_ms {
                 steps
@@ -151,7 +155,7 @@ impl History {
     /// The database's growth rate in the last hour, since its minimum size. Uses the slower half of
     /// that period, so that a single import does not count as steady growth.
     pub(super) fn steady_growth(&self, now_ms: u64) -> Option<GrowthRate> {
-        let hour = || self.fine.iter().filter(|it| now_ms.abs_diff(it.at_ms) <= HOUR_MS);
+        let hour = || self.fine_samples.iter().filter(|it| now_ms.abs_diff(it.at_ms) <= HOUR_MS);
         let first = hour().rev().min_by_key(|sample| sample.size)?;
         let last = hour().next_back()?;
         let middle = hour().find(|it| it.at_ms >= first.at_ms.midpoint(last.at_ms))?;
@@ -171,10 +175,10 @@ impl History {
         };
         let mut deletions: Vec<_> = recent(TimelineEventKind::Deletion).collect();
         deletions.sort_by_key(|event| Reverse(deleted_keys(event)));
-        deletions.truncate(NOTABLE_DELETIONS);
+        deletions.truncate(MAX_REPORTED_DELETIONS);
         let crash = recent(TimelineEventKind::Start).find(|event| event.follows_crash);
         recent(TimelineEventKind::Election)
-            .take(NOTABLE_ELECTIONS)
+            .take(MAX_REPORTED_ELECTIONS)
             .chain(deletions)
             .chain(crash)
             .cloned()

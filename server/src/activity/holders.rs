@@ -37,12 +37,12 @@ pub(super) struct HolderRegistry {
 }
 
 struct TrackedWatch {
-    who: Arc<CallerId>,
+    caller: Arc<CallerId>,
     port: u16,
     key: Data,
     is_range: bool,
     progress: Arc<StreamProgress>,
-    behind_seconds: u64,
+    lag_seconds: u64,
 }
 
 /// A watch stream's delivery progress, which the stream updates without a lock.
@@ -58,17 +58,17 @@ struct StreamProgress {
 impl TrackedWatch {
     fn to_console(&self) -> WatchInfo {
         WatchInfo {
-            who: CallerId::clone(&self.who),
+            who: CallerId::clone(&self.caller),
             port: self.port,
             key: self.key.clone(),
             is_range: self.is_range,
             sent_bytes: self.progress.sent_bytes.load(Relaxed),
-            behind_seconds: if self.is_slow() { self.behind_seconds } else { 0 },
+            behind_seconds: if self.is_slow() { self.lag_seconds } else { 0 },
         }
     }
 
     fn is_slow(&self) -> bool {
-        self.behind_seconds >= SLOW_SECONDS
+        self.lag_seconds >= SLOW_SECONDS
     }
 }
 
@@ -86,10 +86,10 @@ impl HolderRegistry {
     /// Updates each watch's lag and forgets expired leases. Called every second, with the store's
     /// revision of a second ago.
     pub(super) fn tick(&mut self, member: &Node, revision: i64) {
-        for TrackedWatch { progress, behind_seconds, .. } in self.watches.values_mut() {
+        for TrackedWatch { progress, lag_seconds, .. } in self.watches.values_mut() {
             let is_behind =
                 progress.is_waiting.load(Relaxed) && progress.revision.load(Relaxed) < revision;
-            *behind_seconds = if is_behind { *behind_seconds + 1 } else { 0 };
+            *lag_seconds = if is_behind { *lag_seconds + 1 } else { 0 };
         }
         self.leases.retain(|id, _| member.inspector().has_lease(*id));
     }
@@ -122,7 +122,7 @@ impl HolderRegistry {
         let mut watches: Vec<_> = self
             .watches
             .values()
-            .filter(|it| matches_filter(&query.who, &it.who) && overlaps(it))
+            .filter(|it| matches_filter(&query.who, &it.caller) && overlaps(it))
             .collect();
         watches
             .sort_by_cached_key(|it| Reverse((it.is_slow(), it.progress.sent_bytes.load(Relaxed))));
@@ -154,27 +154,30 @@ impl HolderRegistry {
 /// The client of a stream, to which the stream's activity is attributed.
 pub(crate) struct StreamClient {
     recorder: Arc<Recorder>,
-    by: Caller,
+    credentials: Caller,
     remote: RemoteInfo,
-    /// Resolved lazily after the first success, because a new token may not have reached this
-    /// member before then.
+    /// The caller's identity. It is resolved lazily after the first successful request, because
+    /// until then this member may not know a new token.
     identity: Option<Arc<CallerId>>,
 }
 
 impl StreamClient {
     pub(crate) fn new(recorder: Arc<Recorder>, by: Caller, remote: RemoteInfo) -> StreamClient {
-        StreamClient { recorder, by, remote, identity: None }
+        StreamClient { recorder, credentials: by, remote, identity: None }
     }
 
     fn identity(&mut self) -> Arc<CallerId> {
         self.identity
-            .get_or_insert_with(|| self.recorder.identify_caller(&self.by, &self.remote).into())
+            .get_or_insert_with(|| {
+                self.recorder.identify_caller(&self.credentials, &self.remote).into()
+            })
             .clone()
     }
 
     pub(crate) fn record_renewal(&mut self, lease: i64) {
         let who = self.identity();
-        // Leaked leases are never renewed. The extra room keeps them from crowding out lock leases.
+        // Give renewed leases a higher limit, so that leaked leases, which are never renewed,
+        // cannot crowd out those of locks.
         self.recorder.holders.lock().record_lease(
             MAX_TRACKED + MAX_TRACKED / 2,
             lease,
@@ -184,18 +187,23 @@ impl StreamClient {
     }
 
     /// Counts a `RangeStream` that has sent `size` bytes. `took` excludes the time spent sending.
-    pub(crate) fn record_range_stream(&self, request: &[u8], size: usize, took: Duration) {
-        let Caller::Client(credentials) = &self.by else { return };
+    pub(crate) fn record_range_stream(
+        &self,
+        request: &[u8],
+        response_bytes: usize,
+        duration: Duration,
+    ) {
+        let Caller::Client(credentials) = &self.credentials else { return };
         self.recorder.count_request(&FinishedRequest {
             path: "/etcdserverpb.KV/RangeStream",
             request,
             response: Some(&()),
-            size,
-            took,
+            response_bytes,
+            duration,
             is_slow: false,
             remote: &self.remote,
             token: credentials.token.as_deref(),
-            by: &|| self.by.clone(),
+            credentials: &|| self.credentials.clone(),
         });
     }
 }
@@ -203,7 +211,7 @@ impl StreamClient {
 /// Tracks the watches of one stream by observing its requests and responses.
 pub(crate) struct WatchTracker {
     client: StreamClient,
-    number: u64,
+    stream_number: u64,
     progress: Arc<StreamProgress>,
     /// Create requests that await their response, as key and whether it is a range. The stream
     /// stops reading requests while too many are pending.
@@ -212,8 +220,13 @@ pub(crate) struct WatchTracker {
 
 impl WatchTracker {
     pub(crate) fn new(client: StreamClient) -> WatchTracker {
-        let number = NEXT_STREAM_NUMBER.fetch_add(1, Relaxed);
-        WatchTracker { client, number, progress: Arc::default(), pending_creates: VecDeque::new() }
+        let stream_number = NEXT_STREAM_NUMBER.fetch_add(1, Relaxed);
+        WatchTracker {
+            client,
+            stream_number,
+            progress: Arc::default(),
+            pending_creates: VecDeque::new(),
+        }
     }
 
     pub(crate) fn on_request(&mut self, request: &WatchRequest) {
@@ -228,11 +241,11 @@ impl WatchTracker {
         if let Some(kv) = response.events.last().and_then(|event| event.kv.as_ref()) {
             self.progress.revision.store(kv.mod_revision, Relaxed);
         }
-        let (id, own) = ((self.number, response.watch_id), self.id_range());
+        let (id, own) = ((self.stream_number, response.watch_id), self.id_range());
         match (self.pending_creates.pop_front_if(|_| response.created), response.canceled) {
             (None, true) => _ = self.client.recorder.holders.lock().watches.remove(&id),
             (Some((key, is_range)), false) => {
-                let (who, port, progress) =
+                let (caller, port, progress) =
                     (self.client.identity(), port(&self.client.remote), self.progress.clone());
                 let watches = &mut self.client.recorder.holders.lock().watches;
                 let is_first = watches.range(own).next().is_none();
@@ -241,7 +254,7 @@ impl WatchTracker {
                 {
                     watches.insert(
                         id,
-                        TrackedWatch { who, port, key, is_range, progress, behind_seconds: 0 },
+                        TrackedWatch { caller, port, key, is_range, progress, lag_seconds: 0 },
                     );
                 }
             }
@@ -254,7 +267,7 @@ impl WatchTracker {
     }
 
     fn id_range(&self) -> std::ops::RangeInclusive<(u64, i64)> {
-        (self.number, i64::MIN)..=(self.number, i64::MAX)
+        (self.stream_number, i64::MIN)..=(self.stream_number, i64::MAX)
     }
 }
 

@@ -11,7 +11,7 @@ use coracle_core::rpcs;
 use coracle_gateway::metrics::RpcMetrics;
 
 /// Number of counter readings that span a minute, at one per second.
-const READINGS: usize = 61;
+const READINGS_PER_WINDOW: usize = 61;
 /// The thresholds of etcd's alerts, in seconds. Each is rounded up to a histogram bucket's bound.
 const SLOW_SYNC_SECONDS: f64 = 0.5;
 const SLOW_COMMIT_SECONDS: f64 = 0.25;
@@ -61,13 +61,13 @@ impl CounterReading {
         let rpcs = source.into_iter().flat_map(CallCounters::rpcs);
         let called = rpcs.filter(|rpc| rpc.counters.started.load(Relaxed) > 0);
         CounterReading {
-            long_syncs: share_above(&info.wal_fsync, SLOW_SYNC_SECONDS),
-            long_commits: share_above(
+            long_syncs: fraction_above(&info.wal_fsync, SLOW_SYNC_SECONDS),
+            long_commits: fraction_above(
                 &member.metrics().backend_commit.histogram(),
                 SLOW_COMMIT_SECONDS,
             ),
             failed_proposals: info.proposals_failed,
-            calls: called.map(|rpc| (rpc.name, calls(&rpc))).collect(),
+            calls: called.map(|rpc| (rpc.name, call_counts(&rpc))).collect(),
         }
     }
 }
@@ -77,7 +77,7 @@ impl CounterWindow {
         if self.0.is_empty() {
             self.0.push_back(CounterReading::default());
         }
-        self.0.drain(..self.0.len().saturating_sub(READINGS - 1));
+        self.0.drain(..self.0.len().saturating_sub(READINGS_PER_WINDOW - 1));
         self.0.push_back(reading);
     }
 
@@ -97,15 +97,15 @@ impl CounterWindow {
             })
         };
         LastMinuteStats {
-            long_syncs: share_between(then.long_syncs, now.long_syncs),
-            long_commits: share_between(then.long_commits, now.long_commits),
+            long_syncs: fraction_delta(then.long_syncs, now.long_syncs),
+            long_commits: fraction_delta(then.long_commits, now.long_commits),
             failed_proposals: now.failed_proposals.saturating_sub(then.failed_proposals),
             failed_calls: now.calls.iter().filter_map(failed).collect(),
         }
     }
 }
 
-fn calls(rpc: &RpcMetrics<'_>) -> CallCounts {
+fn call_counts(rpc: &RpcMetrics<'_>) -> CallCounts {
     let handled = &rpc.counters.handled;
     let failed =
         |code| if is_expected_code(rpc, code) { 0 } else { handled[code as usize].load(Relaxed) };
@@ -120,7 +120,8 @@ fn is_expected_code(rpc: &RpcMetrics<'_>, code: Code) -> bool {
     let blocks = || rpcs::find(rpc.name).is_some_and(|it| it.properties.blocks);
     match code {
         Code::DeadlineExceeded => rpc.kind != "unary" || blocks(),
-        // The election has no leader, or a client gave up waiting for a lock or an election.
+        // `Leader` found no leader of the election, or a client stopped waiting for a lock or an
+        // election.
         Code::Unknown => rpc.name == "Leader" || blocks(),
         // Authentication is off, a learner has not caught up yet, or a client probes a learner.
         Code::FailedPrecondition => matches!(rpc.name, "Authenticate" | "MemberPromote" | "Check"),
@@ -130,13 +131,13 @@ fn is_expected_code(rpc: &RpcMetrics<'_>, code: Code) -> bool {
     }
 }
 
-fn share_above(histogram: &Histogram, seconds: f64) -> Fraction {
+fn fraction_above(histogram: &Histogram, seconds: f64) -> Fraction {
     let bucket = histogram.buckets.iter().find(|(bound, _)| *bound >= seconds);
     let count = bucket.map_or(0, |(_, within)| histogram.count.saturating_sub(*within));
     Fraction { count, of: histogram.count }
 }
 
-fn share_between(then: Fraction, now: Fraction) -> Fraction {
+fn fraction_delta(then: Fraction, now: Fraction) -> Fraction {
     Fraction { count: now.count.saturating_sub(then.count), of: now.of.saturating_sub(then.of) }
 }
 

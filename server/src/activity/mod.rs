@@ -47,13 +47,13 @@ pub(crate) use self::sampler::SamplerHandle;
 use crate::callers::{ClientTraffic, PeerSummary, short_name};
 
 /// Maximum length of a request's key as shown in the console, in bytes.
-pub(crate) const SHOWN_KEY_BYTES: usize = 128;
+pub(crate) const MAX_DISPLAYED_KEY_BYTES: usize = 128;
 /// Number of recent round trips over which a report computes the minimum and the median.
 const RECENT_ROUND_TRIPS: usize = 5;
 /// Round-trip time above which etcd's alert considers a peer slow.
 const SLOW_ROUND_TRIP_MS: f64 = 150.0;
 
-/// A query that a member sends to a peer's host, other than the request for its report.
+/// A diagnostic query to a peer's server process, other than the request for its report.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum HostQuery {
@@ -78,7 +78,7 @@ pub(crate) struct PeerProgress {
 }
 
 /// The response to a query for recorded activity. An older release responds with its report
-/// instead, which lacks this field.
+/// instead, which lacks the `recorded` field.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct RecordedResponse<T> {
     pub(crate) recorded: Option<T>,
@@ -91,7 +91,7 @@ pub(crate) struct Recorder {
     syncs: Arc<LongSyncs>,
     requests: RequestCounters,
     holders: Mutex<HolderRegistry>,
-    periods: Mutex<PeriodTallies>,
+    period_tallies: Mutex<PeriodTallies>,
     history: Mutex<History>,
     latest: Mutex<RecentMeasurements>,
 }
@@ -129,7 +129,7 @@ impl Recorder {
         Recorder { syncs, ..Recorder::default() }
     }
 
-    /// Registers `call_counters` as the source of the counts of failed calls.
+    /// Registers the source of the per-method counts of failed calls.
     pub(crate) fn set_call_counters(&self, calls: &Arc<impl CallCounters + 'static>) {
         let calls = Arc::downgrade(calls);
         self.call_counters.get_or_init(|| calls);
@@ -150,7 +150,7 @@ impl Recorder {
     }
 
     pub(crate) fn recent_activity(&self) -> RecentActivity {
-        let mut recent = self.periods.lock().loads();
+        let mut recent = self.period_tallies.lock().caller_loads();
         recent.slow_watches = self.holders.lock().slow_watches();
         recent.events = self.history.lock().notable_events(now_ms());
         recent.steady_growth = self.history.lock().steady_growth(now_ms());
@@ -183,13 +183,13 @@ impl Recorder {
     }
 
     pub(crate) fn clients(&self, member: &Node, query: &GetClients) -> Clients {
-        let mut clients = self.periods.lock().clients(query, now_ms());
+        let mut clients = self.period_tallies.lock().clients(query, now_ms());
         self.holders.lock().list(member, query, &mut clients);
         clients
     }
 }
 
-/// Whether `identify_caller` matches every non-empty name in `filter`.
+/// Whether the caller matches every non-empty field of `filter`.
 fn matches_filter(filter: &CallerId, who: &CallerId) -> bool {
     let fits = |filter: &str, name: &str| filter.is_empty() || filter == name;
     fits(&filter.user, &who.user)

@@ -11,9 +11,10 @@ use coracle_core::api::etcdserverpb::{DeleteRangeResponse, TxnResponse};
 use prost::Message;
 use prost::encoding::{WireType, decode_key, decode_varint};
 
-use super::SHOWN_KEY_BYTES;
+use super::MAX_DISPLAYED_KEY_BYTES;
 
-/// Response sizes from which a range counts as a large list: without a limit, and with one.
+/// The response sizes at which a range counts as a large list: for a request without a limit, and
+/// for a paginated one.
 const LARGE_LIST_BYTES: u64 = 500_000;
 const LARGE_PAGE_BYTES: u64 = 16_000_000;
 
@@ -140,7 +141,7 @@ pub(super) fn shared_prefix<'a>(key: &'a [u8], end: &[u8]) -> &'a [u8] {
         (_, [last]) if key.get(same).is_some_and(|it| it.wrapping_add(1) == *last) => same + 1,
         _ => same,
     };
-    &key[..length.min(SHOWN_KEY_BYTES)]
+    &key[..length.min(MAX_DISPLAYED_KEY_BYTES)]
 }
 
 /// The prefix of `key` up to and including its last slash, ignoring a leading slash.

@@ -1,4 +1,4 @@
-//! Keeps the tallies of the last minute, hour and day, and serves queries from them.
+//! Keeps request counts for the last minute, hour and day, and serves queries from them.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
@@ -15,8 +15,8 @@ const PERIODS: [(u64, usize); 3] = [(10_000, 7), (300_000, 13), (3_600_000, 25)]
 /// Maximum rows per table of a finished interval, and per list in a response.
 const MAX_FINISHED_ROWS: usize = 96;
 const MAX_LISTED: usize = 100;
-/// Loads are computed over this many of the shortest intervals. The next constant is the number of
-/// top callers reported per measure.
+/// The number of most recent 10-second intervals over which each caller's load is computed, and the
+/// number of top callers reported per metric.
 const LOAD_INTERVALS: usize = 4;
 const TOP_CALLERS: usize = 3;
 
@@ -30,13 +30,14 @@ struct Interval {
 pub(super) struct PeriodTallies {
     /// The intervals of each period, oldest first.
     periods: [VecDeque<Interval>; 3],
-    /// Cached until the next tally is added, because every report needs the loads.
-    loads: Option<RecentActivity>,
+    /// The busiest callers' loads, cached until the next tally is added, because every report needs
+    /// them.
+    cached_loads: Option<RecentActivity>,
 }
 
 impl PeriodTallies {
     pub(super) fn add(&mut self, from_ms: u64, until_ms: u64, tally: &Tally) {
-        self.loads = None;
+        self.cached_loads = None;
         for (intervals, (length, count)) in self.periods.iter_mut().zip(PERIODS) {
             if intervals.back().is_none_or(|last| last.from_ms / length != from_ms / length) {
                 intervals
@@ -106,15 +107,15 @@ impl PeriodTallies {
     }
 
     /// The fields of [`RecentActivity`] about the busiest callers.
-    pub(super) fn loads(&mut self) -> RecentActivity {
-        self.loads.get_or_insert_with(|| loads(&self.periods[0])).clone()
+    pub(super) fn caller_loads(&mut self) -> RecentActivity {
+        self.cached_loads.get_or_insert_with(|| compute_caller_loads(&self.periods[0])).clone()
     }
 }
 
 type Rows<'a> = Vec<(&'a [u8], &'a RequestCounts)>;
 type Measure = fn(&RequestCounts) -> u64;
 
-fn loads(intervals: &VecDeque<Interval>) -> RecentActivity {
+fn compute_caller_loads(intervals: &VecDeque<Interval>) -> RecentActivity {
     let (mut recent, mut callers) =
         (RecentActivity::default(), BTreeMap::<&CallerId, Rows<'_>>::new());
     for Interval { from_ms, until_ms, tally } in
@@ -133,7 +134,9 @@ fn loads(intervals: &VecDeque<Interval>) -> RecentActivity {
     let busiest = |measure: Measure| {
         let mut all: Vec<_> = callers.iter().filter(|(_, rows)| sum(rows, measure) > 0).collect();
         all.sort_by_cached_key(|(_, rows)| Reverse(sum(rows, measure)));
-        all.into_iter().take(TOP_CALLERS).map(move |(who, rows)| load(who, rows.clone(), measure))
+        all.into_iter()
+            .take(TOP_CALLERS)
+            .map(move |(who, rows)| dominant_prefix_load(who, rows.clone(), measure))
     };
     recent.listers.extend(busiest(|it| it.list_bytes));
     for load in busiest(|it| it.written_bytes).chain(busiest(|it| it.writes)) {
@@ -149,7 +152,7 @@ fn sum(rows: &Rows<'_>, measure: Measure) -> u64 {
 }
 
 /// Finds the longest prefix that accounts for at least 80% of a caller's `measure`.
-fn load(who: &CallerId, mut rows: Rows<'_>, measure: Measure) -> CallerLoad {
+fn dominant_prefix_load(who: &CallerId, mut rows: Rows<'_>, measure: Measure) -> CallerLoad {
     rows.retain(|(_, counts)| measure(counts) > 0);
     let (whole, mut prefix) = (sum(&rows, measure), &[][..]);
     loop {

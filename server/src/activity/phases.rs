@@ -1,7 +1,7 @@
-//! Estimates where the time of a slow request went.
+//! Estimates a slow request's latency breakdown by phase.
 //!
-//! Only receiving the request and the work on its own thread are timed. The rest is inferred from
-//! what else happened meanwhile, so fast requests pay nothing.
+//! Only receiving the request and the work on the connection's thread are timed. The other phases
+//! are inferred from concurrent events, so fast requests have no overhead.
 
 use std::cmp::Reverse;
 use std::time::{Duration, Instant};
@@ -42,7 +42,7 @@ impl Recorder {
             let (election, network) = self.leader_delays(&member, arrived);
             parts.extend([
                 ("an election", election),
-                ("a free core", self.cpu_wait(finished.took)),
+                ("a free core", self.cpu_wait(finished.duration)),
                 ("the network", network),
             ]);
         }
@@ -60,7 +60,7 @@ impl Recorder {
             false => "other threads",
         };
         parts.push((rest, Duration::MAX));
-        apportion(finished.took, &parts)
+        apportion(finished.duration, &parts)
     }
 
     /// The part of `took` that the node's thread spent waiting for a CPU, or zero unless the thread

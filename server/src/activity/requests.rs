@@ -40,12 +40,12 @@ pub(crate) struct FinishedRequest<'a> {
     pub(crate) request: &'a [u8],
     /// The response, or `None` if the request failed.
     pub(crate) response: Option<&'a dyn Any>,
-    pub(crate) size: usize,
-    pub(crate) took: Duration,
+    pub(crate) response_bytes: usize,
+    pub(crate) duration: Duration,
     pub(crate) is_slow: bool,
     pub(crate) remote: &'a RemoteInfo,
     pub(crate) token: Option<&'a str>,
-    pub(crate) by: &'a dyn Fn() -> Caller,
+    pub(crate) credentials: &'a dyn Fn() -> Caller,
 }
 
 #[derive(Default)]
@@ -63,7 +63,7 @@ struct Shard {
     /// Counts, keyed by the hash of the credentials and the prefix.
     rows: BTreeMap<u64, (PrefixAndCaller, RequestCounts)>,
     /// Caches callers by the hash of their credentials, because verifying a signed token is costly.
-    users: BTreeMap<u64, Arc<CallerId>>,
+    caller_cache: BTreeMap<u64, Arc<CallerId>>,
 }
 
 impl RequestCounters {
@@ -116,7 +116,7 @@ impl Recorder {
                 kind,
                 finished.request,
                 finished.response,
-                finished.size as u64,
+                finished.response_bytes as u64,
                 &mut on_operation,
             );
         } else {
@@ -131,7 +131,7 @@ impl Recorder {
         if let Some(prefix) = deleted.filter(|_| all.deleted_keys > 1) {
             self.record_deletion(&self.caller(shard, finished), prefix, all.deleted_keys, finished);
         }
-        let (sample, micros) = (&mut shard.sample, finished.took.as_micros() as u64);
+        let (sample, micros) = (&mut shard.sample, finished.duration.as_micros() as u64);
         sample.failed += all.failed;
         let timing = match kind {
             None => return sample.others += 1,
@@ -181,17 +181,18 @@ impl Recorder {
 
     fn caller(&self, shard: &mut Shard, finished: &FinishedRequest<'_>) -> Arc<CallerId> {
         let hash = self.hash(finished, &[]);
-        if let Some(known) = shard.users.get(&hash) {
+        if let Some(known) = shard.caller_cache.get(&hash) {
             return known.clone();
         }
-        let who = Arc::new(self.identify_caller(&(finished.by)(), finished.remote));
-        // Cache only credentials whose user cannot change when authentication is enabled.
+        let who = Arc::new(self.identify_caller(&(finished.credentials)(), finished.remote));
+        // Cache only anonymous callers and tokens that resolved to a user. Other credentials may
+        // map to a different user once authentication is enabled.
         let is_anonymous = finished.token.is_none() && finished.remote.common_name.is_none();
         if is_anonymous || finished.token.is_some() && !who.user.is_empty() {
-            if shard.users.len() >= MAX_ROWS {
-                shard.users.clear();
+            if shard.caller_cache.len() >= MAX_ROWS {
+                shard.caller_cache.clear();
             }
-            shard.users.insert(hash, who.clone());
+            shard.caller_cache.insert(hash, who.clone());
         }
         who
     }

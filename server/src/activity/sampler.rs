@@ -62,7 +62,7 @@ impl SamplerHandle {
         let runtime =
             Builder::new_current_thread().enable_all().thread_name("history-file").build()?;
         let ((stop_tx, stopping), (ending, exited)) = (oneshot::channel(), oneshot::channel());
-        let before = NodeReading::take(&member, schedstat.as_ref());
+        let previous_reading = NodeReading::take(&member, schedstat.as_ref());
         thread::Builder::new().name("history".to_owned()).spawn(move || {
             let _ending: oneshot::Sender<()> = ending;
             recorder.latest.lock().cores =
@@ -70,7 +70,8 @@ impl SamplerHandle {
             file.load(&recorder.history);
             let file = Arc::new(Mutex::new(file));
             let events = EventDetector { recorder: &recorder, member: &member, name: &name };
-            let sampler = Sampler { events, schedstat, before, pending: Sample::default() };
+            let sampler =
+                Sampler { events, schedstat, previous_reading, pending: Sample::default() };
             runtime.block_on(sampler.run(&recorder, &file, stopping).boxed_local());
             // Drop the member first: it holds the data directory's lock, and the save may hang.
             drop(member);
@@ -112,7 +113,7 @@ struct Sampler<'a> {
     events: EventDetector<'a>,
     /// The `schedstat` file of the node's thread, on Linux.
     schedstat: Option<File>,
-    before: NodeReading,
+    previous_reading: NodeReading,
     /// Round-trip times and lag collected for the next sample.
     pending: Sample,
 }
@@ -182,9 +183,11 @@ impl Sampler<'_> {
 
     fn sample(&mut self) {
         let EventDetector { recorder, member, .. } = self.events;
-        let before =
-            std::mem::replace(&mut self.before, NodeReading::take(member, self.schedstat.as_ref()));
-        let (NodeReading { at, info, cpu }, until_ms) = (&self.before, now_ms());
+        let before = std::mem::replace(
+            &mut self.previous_reading,
+            NodeReading::take(member, self.schedstat.as_ref()),
+        );
+        let (NodeReading { at, info, cpu }, until_ms) = (&self.previous_reading, now_ms());
         let (counted, tally) = recorder.requests.take();
         let millis = (*at - before.at).as_millis() as u64;
         let [cpu_us, node_cpu_us, node_wait_us] =
@@ -213,7 +216,7 @@ impl Sampler<'_> {
             ..counted
         };
         sample.add(&std::mem::take(&mut self.pending));
-        recorder.periods.lock().add(until_ms.saturating_sub(millis), until_ms, &tally);
+        recorder.period_tallies.lock().add(until_ms.saturating_sub(millis), until_ms, &tally);
         recorder.history.lock().add_sample(&sample);
         recorder.holders.lock().tick(member, before.info.revision);
         self.events.detect_changes(&before.info, info);

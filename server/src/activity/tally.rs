@@ -16,7 +16,7 @@ use super::operations::parent_prefix;
 /// Maximum number of rows per table while the tally is being added to.
 pub(super) const MAX_ROWS: usize = 512;
 /// A caller with at least this many small rows has its prefixes merged into their parents.
-const MANY_PREFIXES: usize = 4;
+const PREFIX_MERGE_THRESHOLD: usize = 4;
 
 pub(super) type Prefix = Arc<[u8]>;
 pub(super) type PrefixAndCaller = (Prefix, Arc<CallerId>);
@@ -55,7 +55,7 @@ impl Tally {
             small.sort_unstable_by(|((_, one), _), ((_, other), _)| one.cmp(other));
             for own in small.chunk_by(|((_, one), _), ((_, other), _)| one == other) {
                 for ((prefix, who), counts) in own {
-                    if own.len() >= MANY_PREFIXES && !parent(prefix).is_empty() {
+                    if own.len() >= PREFIX_MERGE_THRESHOLD && !parent(prefix).is_empty() {
                         add_to(&mut self.pairs, (parent(prefix).into(), who.clone()), counts);
                     } else {
                         add_to(&mut self.callers, who.clone(), counts);

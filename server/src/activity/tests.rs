@@ -44,7 +44,7 @@ fn totals_and_top_caller_stay_exact_with_thousands_of_callers() {
     assert_eq!(found.callers.iter().map(|it| it.1.writes).sum::<u64>(), 11_000);
     let prefixes: Vec<_> = found.prefixes.iter().map(|it| (&it.0[..], it.1.writes)).collect();
     assert_eq!(prefixes, [(&b"/a/"[..], 1_000), (b"/nodes/", 10_000)]);
-    let first = periods.loads().writers.remove(0);
+    let first = periods.caller_loads().writers.remove(0);
     assert_eq!(
         (&*first.who.address, &*first.prefix, first.counts.writes),
         ("busy", &b"/a/b/c/"[..], 1_000)
@@ -66,7 +66,7 @@ fn a_callers_many_prefixes_are_merged_into_their_parent() {
 }
 
 #[test]
-fn a_past_period_has_only_its_own_callers() {
+fn query_for_past_period_lists_only_its_callers() {
     let mut periods = PeriodTallies::default();
     for minute in 0..3_000 {
         let mut tally = Tally::default();
@@ -85,11 +85,11 @@ fn a_past_period_has_only_its_own_callers() {
 }
 
 #[test]
-fn the_history_and_its_file_keep_a_day() {
+fn history_and_its_file_retain_one_day() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("history");
     let (history, mut file) =
-        (Mutex::new(History::default()), HistoryFile::new(directory_of(&path), 1, 2));
+        (Mutex::new(History::default()), HistoryFile::new(open_parent_dir(&path), 1, 2));
     history.lock().add_event(deletion(0, 5));
     for at_ms in (0..2 * DAY_MS).step_by(5_000) {
         history.lock().add_sample(&Sample {
@@ -112,7 +112,7 @@ fn the_history_and_its_file_keep_a_day() {
     std::fs::write(&path, [&written[..], &corrupt[..]].concat()).unwrap();
     let loaded = |member| {
         let history = Mutex::default();
-        HistoryFile::new(directory_of(&path), 1, member).load(&history);
+        HistoryFile::new(open_parent_dir(&path), 1, member).load(&history);
         history.lock().timeline(&FULL_DAY, 2 * DAY_MS)
     };
     assert_eq!(loaded(2), day);
@@ -129,7 +129,7 @@ fn small_deletions_do_not_displace_a_large_one() {
 }
 
 #[test]
-fn a_range_belongs_to_the_prefix_of_all_its_keys() {
+fn range_is_attributed_to_common_prefix_of_its_keys() {
     for (key, end, prefix) in [
         ("/a/b", "", "/a/b"),
         ("/a/", "/a0", "/a/"),
@@ -160,7 +160,7 @@ fn shortened_names_stay_distinct() {
 }
 
 #[test]
-fn records_keep_the_format_of_other_releases() {
+fn record_format_is_compatible_across_releases() {
     assert_eq!(serde_json::to_string(&Timing { count: 2, micros: 9 }).unwrap(), "[2,9]");
     let unknown = TimelineEventKind::Other("eclipse".into());
     for (name, kind) in [("start", TimelineEventKind::Start), ("eclipse", unknown)] {
@@ -181,7 +181,7 @@ fn a_history_of_format_1_is_read_and_saved_as_format_2() {
     let open = || {
         let history = Mutex::<History>::default();
         let mut file =
-            HistoryFile::new(directory_of(&path), 0xcdf818194e3a8c32, 0x8e9e05c52164694d);
+            HistoryFile::new(open_parent_dir(&path), 0xcdf818194e3a8c32, 0x8e9e05c52164694d);
         file.load(&history);
         file.save(&history, true);
         let history = history.lock();
@@ -201,7 +201,7 @@ fn crashes_and_causes_are_read_from_an_older_releases_history() {
     let path = directory.path().join("history");
     std::fs::copy("../tests/data/released/history-repair.txt", &path).unwrap();
     let history = Mutex::<History>::default();
-    HistoryFile::new(directory_of(&path), 0xcdf818194e3a8c32, 0x8e9e05c52164694d).load(&history);
+    HistoryFile::new(open_parent_dir(&path), 0xcdf818194e3a8c32, 0x8e9e05c52164694d).load(&history);
     let history = history.lock();
     let starts = history.events_of_kind(&TimelineEventKind::Start);
     assert_eq!(Vec::from_iter(starts.iter().map(|it| it.follows_crash)), [false, true]);
@@ -226,6 +226,6 @@ fn a_single_import_is_not_steady_growth() {
     assert_eq!(rate(|at_ms| if at_ms < 400_000 { 1 } else { 1 << 30 }), None);
 }
 
-fn directory_of(history: &std::path::Path) -> Arc<coracle_native::directory::Directory> {
+fn open_parent_dir(history: &std::path::Path) -> Arc<coracle_native::directory::Directory> {
     coracle_native::directory::Directory::open(history.parent().unwrap()).unwrap().into()
 }

@@ -1,9 +1,9 @@
-//! Aggregates failed calls, so that a flood can neither fill the log nor rotate its evidence away.
+//! Aggregates failed calls, so that a flood cannot fill the log or rotate out earlier entries.
 //!
-//! The first failure with a given deduplication key in each [`WINDOW`] is logged immediately, and
-//! its repetitions as one count. Each new key draws on a per-address budget and a global one. Once
-//! a budget is exhausted, failures are counted without their method and keys, and finally without
-//! their client.
+//! The first failure with a given deduplication key in each [`DEDUP_WINDOW`] is logged immediately,
+//! and its repetitions as one count. Each new key draws on a per-address budget and a global one.
+//! Once a budget is exhausted, failures are counted without their method and keys, and finally
+//! without their client.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
@@ -16,7 +16,7 @@ use coracle_net::socket::RemoteInfo;
 use super::Operations;
 use super::line::MAX_STRING_BYTES;
 
-pub(super) const WINDOW: Duration = Duration::from_secs(10);
+pub(super) const DEDUP_WINDOW: Duration = Duration::from_secs(10);
 /// Budgets for distinct failures that get their own line: an initial burst, and a refill per
 /// window.
 const PER_ADDRESS_BUDGET: LineBudget = LineBudget { burst: 100, refill: 2 };
@@ -29,8 +29,8 @@ const MAX_COARSE_KEYS: usize = 16;
 /// A client is reported as failing after this many denials, each within [`STREAK_TIMEOUT`] of the
 /// previous one.
 const STREAK_DENIALS: u64 = 10;
-/// Token errors must also occur in this many distinct seconds, minus one per login from the same
-/// address, because an expired token fails all in-flight calls at once.
+/// For token errors, a streak must also span this many distinct seconds, because an expired token
+/// fails all in-flight calls at once. Each login from the same address discounts one second.
 const STREAK_SECONDS: u64 = 5;
 const STREAK_TIMEOUT: Duration = Duration::from_secs(300);
 const MAX_STREAKS: usize = 256;
@@ -83,10 +83,10 @@ struct DenialStreak {
 pub(super) struct FailureAggregator {
     /// Failures logged in this window, each with its count of repetitions not yet logged.
     repeats: HashMap<DedupKey, RepeatedFailure>,
-    coarse_keys: usize,
+    coarse_key_count: usize,
     /// How much of the per-address and global budgets has been spent.
     spent_by_address: HashMap<Option<IpAddr>, usize>,
-    spent: usize,
+    spent_globally: usize,
     streaks: HashMap<ClientKey, DenialStreak>,
 }
 
@@ -145,9 +145,10 @@ impl FailureAggregator {
         }
         let cost = 1 + failure.operations.json.len() / BYTES_PER_UNIT;
         let by_address = self.spent_by_address.get(&dedup_key.client.address).copied().unwrap_or(0);
-        if self.spent + cost <= GLOBAL_BUDGET.burst && by_address + cost <= PER_ADDRESS_BUDGET.burst
+        if self.spent_globally + cost <= GLOBAL_BUDGET.burst
+            && by_address + cost <= PER_ADDRESS_BUDGET.burst
         {
-            self.spent += cost;
+            self.spent_globally += cost;
             self.spent_by_address.insert(dedup_key.client.address, by_address + cost);
             self.repeats.insert(
                 dedup_key,
@@ -158,8 +159,8 @@ impl FailureAggregator {
         let mut coarse =
             Failure { method: String::new(), operations: Operations::default(), ..failure };
         if !self.repeats.contains_key(&coarse.dedup_key()) {
-            self.coarse_keys += 1;
-            if self.coarse_keys > MAX_COARSE_KEYS {
+            self.coarse_key_count += 1;
+            if self.coarse_key_count > MAX_COARSE_KEYS {
                 (coarse.user, coarse.remote) = (None, RemoteInfo::default());
                 // Errors other than denials may quote the request, so their variety is unbounded.
                 coarse.error = from_auth_message(&coarse.error)
@@ -173,12 +174,12 @@ impl FailureAggregator {
 
     /// Refills the budgets, and returns the repetitions that have not been logged yet.
     pub(super) fn end_window(&mut self, now: Instant) -> Vec<RepeatedFailure> {
-        self.spent = self.spent.saturating_sub(GLOBAL_BUDGET.refill);
+        self.spent_globally = self.spent_globally.saturating_sub(GLOBAL_BUDGET.refill);
         self.spent_by_address.retain(|_, spent| {
             *spent = spent.saturating_sub(PER_ADDRESS_BUDGET.refill);
             *spent > 0
         });
-        self.coarse_keys = 0;
+        self.coarse_key_count = 0;
         self.streaks.retain(|_, streak| now - streak.last_at < STREAK_TIMEOUT);
         std::mem::take(&mut self.repeats).into_values().filter(|it| it.count > 0).collect()
     }
@@ -197,7 +198,8 @@ impl FailureAggregator {
         }
     }
 
-    /// Records a successful login, which proves the password right and normally follows a token's
+    /// Records a successful login. It clears the user's streak of wrong passwords, and discounts
+    /// one second from the address's other streaks, because a login normally follows a token's
     /// expiry.
     pub(super) fn record_login(&mut self, remote: &RemoteInfo, user: Option<&str>) {
         let address = address_of(remote);

@@ -35,7 +35,7 @@ pub(super) struct AuditLine {
 
 pub(super) fn member_fields(cluster_id: u64, name: &str) -> String {
     let mut fields = AuditLine::default();
-    fields.id("cluster", cluster_id).text("member", name);
+    fields.id("cluster", cluster_id).string("member", name);
     format!(",{}", fields.json)
 }
 
@@ -123,14 +123,14 @@ impl AuditLine {
         self
     }
 
-    pub(super) fn text(&mut self, name: &str, text: &str) -> &mut AuditLine {
+    pub(super) fn string(&mut self, name: &str, text: &str) -> &mut AuditLine {
         self.is_truncated |= text.len() > MAX_STRING_BYTES;
-        self.untruncated_text(name, &text[..text.floor_char_boundary(MAX_STRING_BYTES)])
+        self.untruncated_string(name, &text[..text.floor_char_boundary(MAX_STRING_BYTES)])
     }
 
-    fn untruncated_text(&mut self, name: &str, text: &str) -> &mut AuditLine {
+    fn untruncated_string(&mut self, name: &str, text: &str) -> &mut AuditLine {
         let is_plain = |byte: u8| matches!(byte, b' '..=b'~') && !matches!(byte, b'"' | b'\\');
-        // Without an early exit, the loop is vectorised.
+        // Use `fold` instead of `all`: without an early exit, the compiler vectorises the loop.
         if text.bytes().fold(true, |all, byte| all & is_plain(byte)) {
             self.start_field(name).extend(["\"", text, "\""]);
             return self;
@@ -142,12 +142,12 @@ impl AuditLine {
     /// Adds a key. A key that is not UTF-8 also gets the field `NAME_base64`.
     pub(super) fn key(&mut self, name: &str, key: &[u8]) -> &mut AuditLine {
         if let Ok(text) = str::from_utf8(key) {
-            return self.text(name, text);
+            return self.string(name, text);
         }
         self.is_truncated |= key.len() > MAX_STRING_BYTES;
         let key = &key[..key.len().min(MAX_STRING_BYTES)];
-        self.untruncated_text(name, &String::from_utf8_lossy(key));
-        self.untruncated_text(&format!("{name}_base64"), &BASE64_STANDARD.encode(key))
+        self.untruncated_string(name, &String::from_utf8_lossy(key));
+        self.untruncated_string(&format!("{name}_base64"), &BASE64_STANDARD.encode(key))
     }
 
     pub(super) fn caller(
@@ -161,7 +161,7 @@ impl AuditLine {
             ("user", user),
             ("certificate", remote.common_name.as_deref()),
         ] {
-            value.into_iter().for_each(|value| _ = self.text(name, value));
+            value.into_iter().for_each(|value| _ = self.string(name, value));
         }
         if let Some(address) = remote.address {
             FORMAT_CACHE.with_borrow_mut(|it| {
@@ -178,8 +178,8 @@ impl AuditLine {
             Outcome::Rejected => "rejected",
             Outcome::Unknown => "unknown",
         };
-        self.text("outcome", name);
-        error.into_iter().for_each(|error| _ = self.text("error", error));
+        self.string("outcome", name);
+        error.into_iter().for_each(|error| _ = self.string("error", error));
         self
     }
 
@@ -187,8 +187,8 @@ impl AuditLine {
         if !operations.json.is_empty() {
             self.start_field("operations").extend(["[", &operations.json, "]"]);
         }
-        if operations.omitted > 0 {
-            self.number("omitted", operations.omitted);
+        if operations.omitted_count > 0 {
+            self.number("omitted", operations.omitted_count);
         }
         self
     }

@@ -1,8 +1,8 @@
 //! The audit log, and the warnings about denied calls in the server's log.
 //!
 //! The node reports a write when it proposes it ([`CallAuditor`]). A call that never reaches the
-//! Raft log is reported when it finishes ([`Audit::call_ended`]), according to the method's
-//! [`AuditRule`]. Any client can cause failures, so these are [aggregated](failures).
+//! Raft log is reported when it finishes ([`Audit::record_finished_call`]), according to the
+//! method's [`AuditRule`]. Any client can cause failures, so these are [aggregated](failures).
 
 mod failures;
 mod line;
@@ -30,14 +30,14 @@ use coracle_native::logging::lossy::{LogTarget, LossyLog, STOP_EVENT};
 use coracle_net::socket::RemoteInfo;
 use prost::Message;
 
-use self::failures::{Failure, FailureAggregator, WINDOW};
+use self::failures::{DEDUP_WINDOW, Failure, FailureAggregator};
 use self::line::{AuditLine, Outcome};
 pub(crate) use self::operations::Operations;
 
 /// How long shutdown waits for the audit log to flush, in case its disk hangs.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The error recorded for a call whose client went away before it finished.
+/// The error recorded for a call whose client disconnected before it finished.
 pub(crate) const CANCELED: &str = "context canceled";
 
 pub(crate) struct Audit {
@@ -45,7 +45,7 @@ pub(crate) struct Audit {
     log: Option<LossyLog>,
     /// Whether the existing audit log lacked a final stop event at startup, which indicates a
     /// crash.
-    follows_crash: AtomicBool,
+    is_start_after_crash: AtomicBool,
     /// Preformatted JSON fields with the cluster ID and the member name.
     member_fields: OnceLock<String>,
     failures: Mutex<FailureAggregator>,
@@ -70,7 +70,7 @@ impl Audit {
         let is_clean = |tail: &str| tail.lines().last().is_none_or(|it| it.contains(STOP_EVENT));
         Ok(Arc::new(Audit {
             log,
-            follows_crash: AtomicBool::new(tail.is_some_and(|tail| !is_clean(&tail))),
+            is_start_after_crash: AtomicBool::new(tail.is_some_and(|tail| !is_clean(&tail))),
             member_fields: OnceLock::new(),
             failures: Mutex::default(),
             member: Mutex::default(),
@@ -85,9 +85,9 @@ impl Audit {
     ) -> impl Future<Output = ()> + use<> {
         *self.member.lock() = Arc::downgrade(member);
         self.member_fields.get_or_init(|| line::member_fields(member.cluster_id(), name));
-        let follows_crash = self.follows_crash.swap(false, Ordering::Relaxed);
+        let follows_crash = self.is_start_after_crash.swap(false, Ordering::Relaxed);
         self.write(|line| {
-            line.text("event", "start").number("current_revision", member.progress().revision);
+            line.string("event", "start").number("current_revision", member.progress().revision);
             if follows_crash {
                 line.raw("gap", "true");
             }
@@ -95,7 +95,7 @@ impl Audit {
         let audit = self.clone();
         async move {
             loop {
-                tokio::time::sleep(WINDOW).await;
+                tokio::time::sleep(DEDUP_WINDOW).await;
                 audit.log_repeated_failures();
             }
         }
@@ -105,7 +105,7 @@ impl Audit {
     /// calls have finished.
     pub(crate) fn stop(&self) {
         self.log_repeated_failures();
-        self.write(|line| _ = line.text("event", "stop"));
+        self.write(|line| _ = line.string("event", "stop"));
         if self.log.as_ref().is_some_and(|log| !log.flush(FLUSH_TIMEOUT)) {
             tracing::error!("cannot write the audit log; its last lines are lost");
         }
@@ -152,7 +152,7 @@ impl Audit {
         member.authenticator().has_user(&name).then_some(name)
     }
 
-    pub(crate) fn call_ended(&self, call: &FinishedCall<'_>) {
+    pub(crate) fn record_finished_call(&self, call: &FinishedCall<'_>) {
         let Some(error) = call.error else {
             if matches!(call.rule, AuditRule::Read | AuditRule::Write) {
                 return;
@@ -280,7 +280,8 @@ pub(crate) struct CallAuditor {
     method: &'static str,
     remote: RemoteInfo,
     has_failed: AtomicBool,
-    /// The user of a lock or a campaign, whose key the cluster deletes if the call is cancelled.
+    /// The user of a `Lock` or `Campaign` call. If the call is cancelled, the cluster deletes its
+    /// key, and the deletion is attributed to this user.
     waiting_user: OnceLock<String>,
 }
 

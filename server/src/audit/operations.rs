@@ -21,7 +21,7 @@ const MAX_LIST_BYTES: usize = 40_000;
 pub(crate) struct Operations {
     /// The operations as comma-separated JSON objects.
     pub(super) json: String,
-    pub(super) omitted: u64,
+    pub(super) omitted_count: u64,
     /// The revision that the request created, if it changed a key. The response header has the
     /// current revision either way.
     pub(super) created_revision: Option<i64>,
@@ -64,29 +64,34 @@ impl Operations {
     /// Lists the operations of a call that failed before it proposed anything. `request` is
     /// encoded.
     pub(crate) fn from_call(method: &str, request: Bytes) -> Operations {
-        fn decoded<M: Message + Default>(request: Bytes) -> M {
+        fn decode_or_default<M: Message + Default>(request: Bytes) -> M {
             M::decode(request).unwrap_or_default()
         }
         let mut all = Operations::default();
         let mut named = |op, name: &[u8]| all.add(op, |it| it.key("key", name));
         let command = match method {
-            "Put" => Request::Put(decoded(request)),
-            "DeleteRange" => Request::DeleteRange(decoded(request)),
-            "Txn" => Request::Txn(decoded(request)),
-            "Compact" => Request::Compaction(decoded(request)),
-            "LeaseRevoke" => Request::LeaseRevoke(decoded(request)),
-            "Alarm" => Request::Alarm(decoded(request)),
+            "Put" => Request::Put(decode_or_default(request)),
+            "DeleteRange" => Request::DeleteRange(decode_or_default(request)),
+            "Txn" => Request::Txn(decode_or_default(request)),
+            "Compact" => Request::Compaction(decode_or_default(request)),
+            "LeaseRevoke" => Request::LeaseRevoke(decode_or_default(request)),
+            "Alarm" => Request::Alarm(decode_or_default(request)),
             "Range" => {
-                let range: pb::RangeRequest = decoded(request);
+                let range: pb::RangeRequest = decode_or_default(request);
                 return Operations::from_read("get", &range.key, &range.range_end);
             }
             _ => {
                 match method {
-                    "Lock" => named("lock", &decoded::<v3lockpb::LockRequest>(request).name),
-                    "Unlock" => named("delete", &decoded::<v3lockpb::UnlockRequest>(request).key),
-                    "Campaign" => {
-                        named("campaign", &decoded::<v3electionpb::CampaignRequest>(request).name)
+                    "Lock" => {
+                        named("lock", &decode_or_default::<v3lockpb::LockRequest>(request).name)
                     }
+                    "Unlock" => {
+                        named("delete", &decode_or_default::<v3lockpb::UnlockRequest>(request).key)
+                    }
+                    "Campaign" => named(
+                        "campaign",
+                        &decode_or_default::<v3electionpb::CampaignRequest>(request).name,
+                    ),
                     _ => {}
                 }
                 return all;
@@ -98,7 +103,7 @@ impl Operations {
 
     pub(crate) fn from_read(op: &str, key: &[u8], range_end: &[u8]) -> Operations {
         let mut all = Operations { only_reads: true, ..Operations::default() };
-        all.add(op, |it| range(it, key, range_end));
+        all.add(op, |it| add_range_fields(it, key, range_end));
         all
     }
 
@@ -112,11 +117,11 @@ impl Operations {
 
     fn add(&mut self, op: &str, fill: impl FnOnce(&mut AuditLine) -> &mut AuditLine) {
         if self.json.len() >= MAX_LIST_BYTES {
-            self.omitted += 1;
+            self.omitted_count += 1;
             return;
         }
         let mut fields = AuditLine::nested();
-        fill(fields.text("op", op));
+        fill(fields.string("op", op));
         let comma = if self.json.is_empty() { "" } else { "," };
         let fields = fields.into_fields();
         self.json.reserve(fields.len() + ",{}".len());
@@ -138,12 +143,14 @@ impl Operations {
         self.has_changed_keys |= deleted.is_some_and(|count| count > 0);
         // Reserve most of the list for operations that changed something.
         if deleted == Some(0) && self.json.len() >= MAX_LIST_BYTES / 20 {
-            self.omitted += 1;
+            self.omitted_count += 1;
             return;
         }
         self.add("delete", |it| match deleted {
-            Some(count) => range(it, &delete.key, &delete.range_end).number("deleted", count),
-            None => range(it, &delete.key, &delete.range_end),
+            Some(count) => {
+                add_range_fields(it, &delete.key, &delete.range_end).number("deleted", count)
+            }
+            None => add_range_fields(it, &delete.key, &delete.range_end),
         });
     }
 
@@ -173,7 +180,7 @@ impl Operations {
                 Operation::RequestDeleteRange(delete) => self.delete(delete, None),
                 Operation::RequestTxn(nested) => self.add_both_branches(nested),
                 Operation::RequestRange(get) => {
-                    self.add("get", |it| range(it, &get.key, &get.range_end))
+                    self.add("get", |it| add_range_fields(it, &get.key, &get.range_end))
                 }
             }
         }
@@ -196,18 +203,18 @@ impl Operations {
             Request::Alarm(it) => {
                 self.only_reads = it.action() == AlarmAction::Get;
                 self.add("alarm", |op| {
-                    op.text("action", it.action().as_str_name())
-                        .text("name", it.alarm().as_str_name())
+                    op.string("action", it.action().as_str_name())
+                        .string("name", it.alarm().as_str_name())
                 });
             }
             Request::MemberAdd(add) => add.member.iter().for_each(|it| {
                 self.add("member_add", |op| {
-                    op.id("id", it.id).text("peer_urls", &urls(&it.peer_ur_ls))
+                    op.id("id", it.id).string("peer_urls", &urls(&it.peer_ur_ls))
                 });
             }),
             Request::MemberUpdate(it) => {
                 self.add("member_update", |op| {
-                    op.id("id", it.id).text("peer_urls", &urls(&it.peer_ur_ls))
+                    op.id("id", it.id).string("peer_urls", &urls(&it.peer_ur_ls))
                 });
             }
             Request::MemberRemove(it) => self.add("member_remove", |op| op.id("id", it.id)),
@@ -228,30 +235,40 @@ impl Operations {
             Auth::Disable(_) => self.add("auth_disable", |op| op),
             // Skipped, because the command contains a token. A login is logged as a call.
             Auth::Authenticate(_) => {}
-            Auth::UserAdd(it) => self.add("user_add", |op| op.text("name", &it.name)),
-            Auth::UserDelete(it) => self.add("user_delete", |op| op.text("name", &it.name)),
-            Auth::UserChangePassword(it) => self.add("user_passwd", |op| op.text("name", &it.name)),
+            Auth::UserAdd(it) => self.add("user_add", |op| op.string("name", &it.name)),
+            Auth::UserDelete(it) => self.add("user_delete", |op| op.string("name", &it.name)),
+            Auth::UserChangePassword(it) => {
+                self.add("user_passwd", |op| op.string("name", &it.name))
+            }
             Auth::UserGrantRole(it) => {
-                self.add("user_grant_role", |op| op.text("name", &it.user).text("role", &it.role));
+                self.add("user_grant_role", |op| {
+                    op.string("name", &it.user).string("role", &it.role)
+                });
             }
             Auth::UserRevokeRole(it) => {
-                self.add("user_revoke_role", |op| op.text("name", &it.name).text("role", &it.role));
+                self.add("user_revoke_role", |op| {
+                    op.string("name", &it.name).string("role", &it.role)
+                });
             }
-            Auth::RoleAdd(it) => self.add("role_add", |op| op.text("role", &it.name)),
-            Auth::RoleDelete(it) => self.add("role_delete", |op| op.text("role", &it.role)),
+            Auth::RoleAdd(it) => self.add("role_add", |op| op.string("role", &it.name)),
+            Auth::RoleDelete(it) => self.add("role_delete", |op| op.string("role", &it.role)),
             Auth::RoleGrantPermission(it) => self.add("role_grant_permission", |op| {
                 let granted = it.perm.clone().unwrap_or_default();
-                op.text("role", &it.name).text("permission", granted.perm_type().as_str_name());
-                range(op, &granted.key, &granted.range_end)
+                op.string("role", &it.name).string("permission", granted.perm_type().as_str_name());
+                add_range_fields(op, &granted.key, &granted.range_end)
             }),
             Auth::RoleRevokePermission(it) => self.add("role_revoke_permission", |op| {
-                range(op.text("role", &it.role), &it.key, &it.range_end)
+                add_range_fields(op.string("role", &it.role), &it.key, &it.range_end)
             }),
         }
     }
 }
 
-fn range<'a>(fields: &'a mut AuditLine, key: &[u8], range_end: &[u8]) -> &'a mut AuditLine {
+fn add_range_fields<'a>(
+    fields: &'a mut AuditLine,
+    key: &[u8],
+    range_end: &[u8],
+) -> &'a mut AuditLine {
     fields.key("key", key);
     if range_end.is_empty() { fields } else { fields.key("range_end", range_end) }
 }

@@ -8,14 +8,14 @@ use serde_json::{Value, json};
 
 use super::*;
 
-fn line_of(operations: &Operations) -> String {
+fn audit_line_for(operations: &Operations) -> String {
     let mut line = AuditLine::new("");
     line.operations(operations);
     line.finish()
 }
 
 fn parsed_operations(operations: &Operations) -> Value {
-    serde_json::from_str::<Value>(&line_of(operations)).unwrap()["operations"].take()
+    serde_json::from_str::<Value>(&audit_line_for(operations)).unwrap()["operations"].take()
 }
 
 fn put(key: &[u8]) -> RequestOp {
@@ -61,7 +61,7 @@ fn keys_cannot_forge_lines_control_a_terminal_or_fill_the_log() {
     let hostile = "\"}]}\n{\u{1b}[2J\u{7f}\u{9b}\u{202e}\u{2028}\\";
     let operations =
         of(vec![put(hostile.as_bytes()), put(b"\xff\0"), put("é".repeat(999).as_bytes())]);
-    let line = line_of(&operations);
+    let line = audit_line_for(&operations);
     assert!(line.trim_end().chars().all(|it| matches!(it, ' '..='~' | 'é' | '\u{fffd}')), "{line}");
     assert_eq!(
         parsed_operations(&operations),
@@ -72,8 +72,11 @@ fn keys_cannot_forge_lines_control_a_terminal_or_fill_the_log() {
         ])
     );
     let many = of(vec![put(&[1; 100_000]); 1_000]);
-    assert!(line_of(&many).len() < 50_000);
-    assert_eq!(parsed_operations(&many).as_array().unwrap().len() as u64 + many.omitted, 1_000);
+    assert!(audit_line_for(&many).len() < 50_000);
+    assert_eq!(
+        parsed_operations(&many).as_array().unwrap().len() as u64 + many.omitted_count,
+        1_000
+    );
 }
 
 #[test]
@@ -91,7 +94,7 @@ fn no_op_deletions_do_not_crowd_out_an_effective_one() {
     assert_eq!(listed.as_array().unwrap().last().unwrap()["deleted"], 1);
 }
 
-fn denied(address: u32, key: u32, error: &Error) -> Failure {
+fn denied_failure(address: u32, key: u32, error: &Error) -> Failure {
     let remote =
         RemoteInfo { address: Some((address.to_be_bytes(), 999).into()), ..RemoteInfo::default() };
     let operations = Operations::from_read("get", key.to_string().as_bytes(), b"");
@@ -99,13 +102,13 @@ fn denied(address: u32, key: u32, error: &Error) -> Failure {
 }
 
 #[test]
-fn a_flood_is_counted_completely_in_few_lines_and_hides_no_other_client() {
+fn flood_is_aggregated_losslessly_and_other_clients_are_logged() {
     for addresses in [1, 50_000] {
         let (mut failures, now) = (FailureAggregator::default(), Instant::now());
         let (mut lines, mut calls) = (0, 0);
         for window in 0..50 {
             for number in window * 1_000..(window + 1) * 1_000 {
-                let failure = denied(number % addresses, number, &Error::PermissionDenied);
+                let failure = denied_failure(number % addresses, number, &Error::PermissionDenied);
                 let is_logged = u64::from(failures.add(failure, now).is_some());
                 (lines, calls) = (lines + is_logged, calls + is_logged);
             }
@@ -115,14 +118,14 @@ fn a_flood_is_counted_completely_in_few_lines_and_hides_no_other_client() {
         }
         assert_eq!(calls, 50_000);
         assert!(lines < if addresses == 1 { 300 } else { 2_500 }, "{lines}");
-        assert!(failures.add(denied(u32::MAX, 0, &Error::UserEmpty), now).is_some());
+        assert!(failures.add(denied_failure(u32::MAX, 0, &Error::UserEmpty), now).is_some());
     }
 }
 
 #[test]
 fn a_persistently_failing_token_is_reported_but_an_expired_one_is_not() {
     let (mut failures, mut now) = (FailureAggregator::default(), Instant::now());
-    let failure = denied(1, 0, &Error::InvalidAuthToken);
+    let failure = denied_failure(1, 0, &Error::InvalidAuthToken);
     for _ in 0..20 {
         now += Duration::from_secs(60);
         (0..100).for_each(|_| _ = failures.add(failure.clone(), now));

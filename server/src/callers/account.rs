@@ -17,9 +17,9 @@ use super::budget::{Budget, Limit, LimitTotals, Resource};
 use super::short_name;
 use crate::scheduling::caller_id;
 
-/// Maximum number of warnings about limits that are logged between two rotations.
+/// Maximum number of rate-limit warnings that are logged per statistics period.
 const MAX_LOGGED_LINES: u64 = 20;
-/// Each tick checks this many of a caller's leases.
+/// Maximum number of a caller's leases that one maintenance tick checks for existence.
 const LEASES_PER_TICK: usize = 5_000;
 /// A grant with an unknown outcome counts as failed if its lease does not exist after this time.
 const PENDING_GRANT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -70,7 +70,7 @@ pub(super) struct Account {
     /// Number of connections over the caller's limit. They do not count as held resources.
     pub(super) excess_connections: AtomicU64,
     pub(super) gateway_streams: OnceLock<Arc<Semaphore>>,
-    /// Lets the calls of a caller without a rule skip the lock.
+    /// Whether a rule applies to the caller. If not, its calls skip the `state` lock.
     has_budget: AtomicBool,
     state: Mutex<AccountState>,
     totals: Arc<LimitTotals>,
@@ -179,8 +179,8 @@ impl Account {
         self.has_budget.load(Relaxed).then(|| self.state.lock().budget.clone())?
     }
 
-    /// Acquires one unit of `resource`, or returns false if that would exceed a limit. The calling
-    /// code records the rejection, if it rejects the request.
+    /// Acquires one unit of `resource`, or returns false if that would exceed a limit. Does not
+    /// record a rejection; that is left to the code that rejects the request.
     pub(super) fn try_acquire(&self, resource: Resource) -> bool {
         let mut state = self.state.lock();
         let exceeded = state.budget.clone().filter(|budget| !budget.try_add(resource));
@@ -224,8 +224,8 @@ impl Account {
         }
     }
 
-    /// Forgets leases that have expired, or that another caller or member has revoked.
-    pub(super) fn check_leases(&self, exists: impl Fn(i64) -> bool) {
+    /// Removes leases that have expired, or that another caller or member has revoked.
+    pub(super) fn prune_leases(&self, exists: impl Fn(i64) -> bool) {
         let pending_grants = std::mem::take(&mut self.state.lock().pending_grants);
         for grant in pending_grants {
             if exists(grant.lease) {
@@ -246,7 +246,8 @@ impl Account {
         leases.into_iter().filter(|id| !exists(*id)).for_each(|id| self.record_revocation(id));
     }
 
-    /// Counts a delay or rejection caused by `limit`, and logs the first of each per period.
+    /// Counts a delay or rejection caused by `limit`. Logs the caller's first delay and first
+    /// rejection in each statistics period.
     pub(super) fn record_effect(&self, effect: LimitEffect, limit: Limit) {
         let mut state = self.state.lock();
         let Some(rule) = state.budget.as_ref().map(|budget| budget.rule.clone()) else { return };
@@ -260,7 +261,7 @@ impl Account {
         };
         total.fetch_add(1, Relaxed);
         *own += 1;
-        if *own > 1 || totals.logged.fetch_add(1, Relaxed) >= MAX_LOGGED_LINES {
+        if *own > 1 || totals.logged_warnings.fetch_add(1, Relaxed) >= MAX_LOGGED_LINES {
             return;
         }
         drop(state);
@@ -275,7 +276,7 @@ impl Account {
         tracing::warn!(user, certificate, address, rule, limit = limit.name(), "{text}");
     }
 
-    /// Starts a new period for the recent counts.
+    /// Starts a new statistics period; the current counts become the previous ones.
     pub(super) fn rotate(&self) {
         let mut state = self.state.lock();
         state.previous = std::mem::replace(&mut state.current, PeriodCounts::new());
@@ -304,12 +305,12 @@ pub(super) struct CounterGuard<'a> {
     counter: &'a AtomicU64,
     amount: u64,
     /// The counter's value before the amount was added.
-    pub(super) before: u64,
+    pub(super) previous_value: u64,
 }
 
 impl CounterGuard<'_> {
     pub(super) fn add(counter: &AtomicU64, amount: u64) -> CounterGuard<'_> {
-        CounterGuard { counter, amount, before: counter.fetch_add(amount, Relaxed) }
+        CounterGuard { counter, amount, previous_value: counter.fetch_add(amount, Relaxed) }
     }
 }
 

@@ -28,7 +28,7 @@ const ABANDON_DELAY: Duration = Duration::from_millis(50);
 /// Maximum time that a login waits in the queue. One thread checks about 10,000 passwords in this
 /// time.
 const MAX_LOGIN_WAIT: Duration = Duration::from_secs(600);
-/// While the queued logins cost more than this in total, each caller may add only a few.
+/// While the total cost of queued logins exceeds this, each caller may queue only a few more.
 const MAX_QUEUED_LOGIN_BYTES: u64 = 64 << 20;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -52,7 +52,7 @@ enum Capacity {
 
 struct QueueState {
     capacity: Capacity,
-    running: u64,
+    in_flight_cost: u64,
     waiting: FairQueue<oneshot::Sender<()>>,
     entry_count: u64,
 }
@@ -72,15 +72,19 @@ impl AdmissionQueue {
         )
     }
 
-    pub(super) fn change_window(&self, change: impl FnOnce(&mut WriteWindow)) {
+    pub(super) fn update_window(&self, change: impl FnOnce(&mut WriteWindow)) {
         if let Capacity::Adaptive(window) = &mut self.state.lock().capacity {
             change(window);
         }
     }
 
     fn new(capacity: Capacity, max_wait: Duration) -> AdmissionQueue {
-        let state =
-            QueueState { capacity, running: 0, waiting: FairQueue::default(), entry_count: 0 };
+        let state = QueueState {
+            capacity,
+            in_flight_cost: 0,
+            waiting: FairQueue::default(),
+            entry_count: 0,
+        };
         AdmissionQueue { max_wait, waiting_bytes: AtomicU64::new(0), state: Mutex::new(state) }
     }
 }
@@ -90,21 +94,22 @@ impl QueueState {
     /// any size is eventually admitted.
     fn has_capacity(&self) -> bool {
         match &self.capacity {
-            Capacity::Adaptive(window) => self.running < window.limit(),
-            Capacity::Fixed(capacity) => self.running < *capacity,
+            Capacity::Adaptive(window) => self.in_flight_cost < window.limit(),
+            Capacity::Fixed(capacity) => self.in_flight_cost < *capacity,
         }
     }
 
     fn admit(&mut self, waiting: QueuedItem<oneshot::Sender<()>>) {
         self.start(waiting.key, waiting.cost);
-        // The receiver lives until its queue entry is dropped, which takes the queue's lock.
+        // The send cannot fail: the receiver lives until its `QueueEntry` is dropped, which needs
+        // the queue's lock.
         _ = waiting.item.send(());
     }
 
     fn start(&mut self, position: QueueKey, cost: u64) {
-        self.running += cost;
+        self.in_flight_cost += cost;
         if let Capacity::Adaptive(window) = &mut self.capacity {
-            window.on_write_start(position.number, self.running);
+            window.on_write_start(position.sequence, self.in_flight_cost);
         }
     }
 }
@@ -150,10 +155,10 @@ impl QueueEntry {
         let key = QueueKey {
             caller: session.account.id,
             connection: session.connection,
-            number: state.entry_count,
+            sequence: state.entry_count,
         };
         let is_light = work == WorkKind::Write && caller_cost <= UNQUEUED_BYTES;
-        // A light write must not overtake its caller's earlier writes.
+        // A small write bypasses the queue only if it would not overtake its caller's queued calls.
         let skips = is_light && session.account.waiting_calls.load(Relaxed) == 0;
         let admitted = if skips || state.has_capacity() && state.waiting.is_empty() {
             state.start(key, cost);
@@ -180,7 +185,7 @@ impl QueueEntry {
         let caller_cost = self.work.caller_cost(&self.session).load(Relaxed);
         let all = CounterGuard::add(&queue.waiting_bytes, self.bytes);
         if self.work == WorkKind::Login
-            && all.before > MAX_QUEUED_LOGIN_BYTES
+            && all.previous_value > MAX_QUEUED_LOGIN_BYTES
             && caller_cost > UNQUEUED_BYTES
         {
             return Err(Error::RequestTooManyRequests);
@@ -191,7 +196,8 @@ impl QueueEntry {
         Ok(deadline)
     }
 
-    /// Releases the capacity after a short delay, because the work may continue without its call.
+    /// Releases the capacity after a short delay, because the write may still be in progress after
+    /// its call has returned.
     pub(super) fn abandon(self) {
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
             runtime.spawn(async move {
@@ -209,9 +215,9 @@ impl Drop for QueueEntry {
         if self.admitted.is_some() && state.waiting.remove(self.position) {
             return;
         }
-        state.running -= self.work.cost(self.bytes);
+        state.in_flight_cost -= self.work.cost(self.bytes);
         if let Capacity::Adaptive(window) = &mut state.capacity {
-            window.on_write_end(self.position.number, self.was_applied);
+            window.on_write_end(self.position.sequence, self.was_applied);
         }
         while state.has_capacity()
             && let Some(first) = state.waiting.pop()

@@ -66,8 +66,8 @@ impl Limit {
 pub(super) struct LimitTotals {
     pub(super) enforced: EffectCounts,
     pub(super) reported: EffectCounts,
-    /// Number of warnings logged since the last rotation of the callers' recent counts.
-    pub(super) logged: AtomicU64,
+    /// Number of warnings logged in the current statistics period.
+    pub(super) logged_warnings: AtomicU64,
 }
 
 #[derive(Default)]
@@ -86,11 +86,11 @@ pub(super) struct Budget {
     pub(super) waiting_bytes: AtomicU64,
     /// Response size of the last range read. The next one is charged this amount up front, because
     /// otherwise all waiting range reads would start before the first is charged.
-    pub(super) list_bytes: AtomicU64,
+    pub(super) list_bytes_estimate: AtomicU64,
     /// Minimum up-front charge for a range read, because a large one may follow small ones.
     pub(super) min_list_bytes: u64,
     /// Up-front charge for other reads.
-    pub(super) read_bytes: AtomicU64,
+    pub(super) read_bytes_estimate: AtomicU64,
 }
 
 impl Budget {
@@ -104,13 +104,13 @@ impl Budget {
             rule,
             held: Default::default(),
             waiting_bytes: AtomicU64::new(0),
-            list_bytes: burst.into(),
+            list_bytes_estimate: burst.into(),
             min_list_bytes: (burst / 4).min(1 << 20),
-            read_bytes: burst.into(),
+            read_bytes_estimate: burst.into(),
         }
     }
 
-    pub(super) fn rate(&self, limit: Limit) -> Option<&TokenBucket> {
+    pub(super) fn bucket_for(&self, limit: Limit) -> Option<&TokenBucket> {
         match limit {
             Limit::RequestRate => self.requests.as_ref(),
             Limit::ByteRate => self.bytes.as_ref(),
@@ -128,7 +128,7 @@ impl Budget {
 
     /// Whether all of the budget's token buckets are full, as in a new budget.
     pub(super) fn is_replenished(&self) -> bool {
-        Limit::ALL.into_iter().filter_map(|limit| self.rate(limit)).all(TokenBucket::is_full)
+        Limit::ALL.into_iter().filter_map(|limit| self.bucket_for(limit)).all(TokenBucket::is_full)
     }
 
     /// Acquires one unit of `resource` if the limit allows it.

@@ -59,8 +59,8 @@ pub(crate) struct CallerSession {
     pub(super) essential_calls: AtomicU64,
     /// Cancels the session's calls, leaving the connection open.
     pub(super) cancellation: CancellationToken,
-    /// Held by the session's first rate-limited call, so that a rule's connections are served
-    /// fairly.
+    /// Held by the session's first rate-limited call, so that connections that share a rule are
+    /// served fairly.
     pub(super) rate_wait_lock: tokio::sync::Mutex<()>,
     /// Whether the connection has been over the limit. If not, its calls skip the `status` lock.
     was_excess: AtomicBool,
@@ -73,7 +73,8 @@ enum LimitStatus {
     Counted,
     /// The connection is over the limit, and serves only calls that are exempt from limits.
     Excess { needed_until: Instant },
-    /// The connection has closed, or counts for its users instead.
+    /// The connection has closed, or is counted toward its authenticated users instead of the
+    /// anonymous caller.
     Uncounted,
 }
 
@@ -138,14 +139,15 @@ impl ClientConnection {
         Some(session)
     }
 
-    /// Resolves the user of `by` and returns its session. The node still checks the credentials of
-    /// each call.
+    /// Resolves the user from the credentials in `by`, and returns that user's session. The node
+    /// still checks the credentials of each call.
     pub(crate) async fn identify(self: Arc<Self>, by: Caller) -> Arc<CallerSession> {
         let (Some(member), Caller::Client(credentials)) = (self.callers.member(), &by) else {
             return self.anonymous.clone();
         };
         let mut user = member.authenticator().user_name(&by);
-        // This waits if the token was just issued by another member.
+        // If another member has just issued the token, this call waits until the token is known
+        // locally.
         if user.is_none() && member.authenticator().require_user_for_status(&by).await.is_ok() {
             user = member.authenticator().user_name(&by);
         }
@@ -198,13 +200,13 @@ impl ClientConnection {
         let matching = Vec::from_iter(sessions.iter().filter(|session| matches(session)));
         let is_shared = matching.len() < sessions.len();
         let watchers: u64 = matching.iter().map(|session| session.watchers.load(Relaxed)).sum();
-        if matching.is_empty() || self.control.closing.is_cancelled() {
+        if matching.is_empty() || self.control.close_token.is_cancelled() {
             return;
         }
         if !is_shared && !is_requester {
             disconnected.connections += 1;
             disconnected.watchers += watchers;
-            return self.control.closing.cancel();
+            return self.control.close_token.cancel();
         }
         disconnected.shared_connections += u64::from(is_shared);
         let mut users = self.users.lock();

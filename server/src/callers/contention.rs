@@ -1,4 +1,4 @@
-//! Detects whether a single client has the cluster to itself.
+//! Detects whether a single client generates all of the cluster's traffic.
 //!
 //! A small write window keeps other clients' latency low, but costs a stream of large writes about
 //! a fifth of its throughput. So the small window applies unless the recent calls on all members
@@ -15,8 +15,9 @@ use serde::{Deserialize, Serialize};
 use super::account::CallerIdentity;
 use super::{CallerSession, Callers};
 
-/// A connection whose cost is below another's divided by this is assumed to be a different client.
-const QUIET_DIVISOR: u64 = 16;
+/// If one connection's traffic exceeds another's by more than this factor, they are assumed to
+/// belong to different clients.
+const MAX_TRAFFIC_RATIO: u64 = 16;
 
 /// Summarises which clients called a member during one tick. Members exchange it every second.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -24,7 +25,7 @@ const QUIET_DIVISOR: u64 = 16;
 pub(crate) enum ClientTraffic {
     #[default]
     Idle,
-    /// A single client, with the costs on its least and its most used connection.
+    /// A single client, with the total request cost of its least busy and its busiest connection.
     OneClient {
         who: CallerId,
         least: u64,
@@ -40,7 +41,9 @@ impl ClientTraffic {
             (
                 ClientTraffic::OneClient { who, least, most },
                 ClientTraffic::OneClient { who: other, least: other_least, most: other_most },
-            ) if who == other && least.min(other_least) >= most.max(other_most) / QUIET_DIVISOR => {
+            ) if who == other
+                && least.min(other_least) >= most.max(other_most) / MAX_TRAFFIC_RATIO =>
+            {
                 ClientTraffic::OneClient {
                     who,
                     least: least.min(other_least),
@@ -75,7 +78,8 @@ impl SessionUsage {
 }
 
 impl CallerSession {
-    /// Counts a call. The first one after an idle tick shrinks the window at once.
+    /// Adds a call's cost to the session's usage. If the session was idle in the previous tick,
+    /// shrinks the write window immediately.
     pub(super) fn count_call(&self, cost: u64) {
         if self.usage.costs.fetch_add(cost, Relaxed) > 0 {
             return;
@@ -83,7 +87,7 @@ impl CallerSession {
         let mut contention = self.callers.contention.lock();
         contention.active.push(self.usage.clone());
         if self.usage.next_tick.swap(contention.ticks + 1, Relaxed) != contention.ticks {
-            self.callers.writes.change_window(|window| window.has_one_client = false);
+            self.callers.writes.update_window(|window| window.has_one_client = false);
         }
     }
 }
@@ -108,6 +112,6 @@ impl Callers {
         let all = peers.into_iter().fold(own.clone(), ClientTraffic::merge);
         self.contention.lock().last_traffic = own;
         let has_one_client = matches!(all, ClientTraffic::OneClient { .. });
-        self.writes.change_window(|window| window.has_one_client = has_one_client);
+        self.writes.update_window(|window| window.has_one_client = has_one_client);
     }
 }

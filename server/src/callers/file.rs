@@ -32,8 +32,9 @@ struct LoadedRules {
 
 struct FileState {
     loaded: LoadedRules,
-    /// The problems that [`LimitsFile::log_rules_without_users`] found last time.
-    without_users: Vec<String>,
+    /// The warnings from the last call of [`LimitsFile::log_unknown_user_warnings`], so that each
+    /// is logged only once.
+    logged_user_warnings: Vec<String>,
     error: Option<String>,
     last_read: FileContent,
     is_parsed: bool,
@@ -47,7 +48,7 @@ impl LimitsFile {
         let loaded = parse(path, &last_read, has_certificates)?;
         let state = FileState {
             loaded,
-            without_users: Vec::new(),
+            logged_user_warnings: Vec::new(),
             error: None,
             last_read,
             is_parsed: true,
@@ -64,7 +65,7 @@ impl LimitsFile {
     }
 
     pub(super) fn status(&self, member: Option<&Node>) -> console::LimitsFile {
-        let without_users = member.map(|it| self.rules_without_users(it)).unwrap_or_default();
+        let without_users = member.map(|it| self.unknown_user_warnings(it)).unwrap_or_default();
         let state = self.state.lock();
         console::LimitsFile {
             rules: state.loaded.rules.len() as u64,
@@ -73,18 +74,18 @@ impl LimitsFile {
         }
     }
 
-    fn rules_without_users(&self, member: &Node) -> Vec<String> {
-        unused_rules::by_users(&self.rules(), member.authenticator().auth_enabled(), |name| {
+    fn unknown_user_warnings(&self, member: &Node) -> Vec<String> {
+        unused_rules::user_warnings(&self.rules(), member.authenticator().auth_enabled(), |name| {
             member.inspector().has_user(name)
         })
     }
 
     /// Logs each rule that cannot match any existing user, once.
-    pub(super) fn log_rules_without_users(&self, member: &Node) {
-        let found = self.rules_without_users(member);
-        let logged = std::mem::replace(&mut self.state.lock().without_users, found.clone());
+    pub(super) fn log_unknown_user_warnings(&self, member: &Node) {
+        let found = self.unknown_user_warnings(member);
+        let logged = std::mem::replace(&mut self.state.lock().logged_user_warnings, found.clone());
         for problem in found.iter().filter(|problem| !logged.contains(problem)) {
-            log_unused(&self.path, problem);
+            log_unused_rule(&self.path, problem);
         }
     }
 
@@ -101,7 +102,8 @@ impl LimitsFile {
         if std::mem::replace(&mut state.is_parsed, true) {
             return false;
         }
-        // Parse without the lock, which the node's thread takes for its report.
+        // Release the lock before parsing, because the node thread takes it to build the member's
+        // status report.
         drop(state);
         let parsed = parse(&self.path, &content, self.has_certificates).inspect_err(|error| {
             tracing::warn!(error, "refused the limits file; the last good limits stay");
@@ -130,11 +132,11 @@ fn parse(
     let rules = content.clone().and_then(|text| rules::parse(&text));
     let rules = rules.map_err(|cause| format!("{}: {cause}", path.display()))?;
     tracing::info!(path = %path.display(), rules = rules.len(), "loaded the limits file");
-    let unused_rules = unused_rules::by_content(&rules, has_certificates);
-    unused_rules.iter().for_each(|problem| log_unused(path, problem));
+    let unused_rules = unused_rules::static_warnings(&rules, has_certificates);
+    unused_rules.iter().for_each(|problem| log_unused_rule(path, problem));
     Ok(LoadedRules { rules, unused_rules })
 }
 
-fn log_unused(path: &Path, problem: &str) {
+fn log_unused_rule(path: &Path, problem: &str) {
     tracing::warn!(path = %path.display(), problem, "a rule of the limits file has no effect");
 }

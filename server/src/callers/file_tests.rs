@@ -1,9 +1,9 @@
 //! Tests how the limits file is read, and which of its rules are reported as unused.
 
 use super::*;
-use crate::config::{self, Parsed};
+use crate::config::{self, ParsedCommand};
 
-fn rules_of(list: &str) -> Vec<Arc<Rule>> {
+fn parse_rules(list: &str) -> Vec<Arc<Rule>> {
     rules::parse(&format!("limits: [{list}]")).unwrap()
 }
 
@@ -24,10 +24,10 @@ fn alternative_spellings_parse_to_the_same_rule() {
         ("mode: enforce", &["mode: null"]),
         ("address: 192.0.2.1", &["address: ' 192.0.2.1/32 '"]),
     ] {
-        let rule = |field| rules_of(&format!("{{user: a, {field}}}"));
+        let rule = |field| parse_rules(&format!("{{user: a, {field}}}"));
         spellings.iter().for_each(|it| assert_eq!(rule(*it), rule(plain), "{it}"));
     }
-    assert_eq!(rules::parse("---\nlimits:\n- user: a\n---\n"), Ok(rules_of("{user: a}")));
+    assert_eq!(rules::parse("---\nlimits:\n- user: a\n---\n"), Ok(parse_rules("{user: a}")));
 }
 
 #[test]
@@ -50,7 +50,9 @@ fn an_ambiguous_or_invalid_value_is_rejected_with_a_hint() {
 
 #[test]
 fn the_file_may_use_common_encodings_and_line_endings() {
-    let Ok(Parsed::Serve(config)) = config::parse(&[], &[]) else { panic!("no configuration") };
+    let Ok(ParsedCommand::Serve(config)) = config::parse(&[], &[]) else {
+        panic!("no configuration")
+    };
     let file = tempfile::NamedTempFile::new().unwrap();
     let read = |bytes: &[u8]| {
         std::fs::write(&file, bytes).unwrap();
@@ -59,9 +61,9 @@ fn the_file_may_use_common_encodings_and_line_endings() {
     let text = "\u{feff}limits:\r\n- user: Jürgen\r\n";
     for bytes_of in [u16::to_le_bytes, u16::to_be_bytes] {
         let saved = Vec::from_iter(text.encode_utf16().flat_map(bytes_of));
-        assert_eq!(read(&saved), Ok(rules_of("{user: Jürgen}")));
+        assert_eq!(read(&saved), Ok(parse_rules("{user: Jürgen}")));
     }
-    assert_eq!(read(b"limits:\n- user: a # J\xfcrgen"), Ok(rules_of("{user: a}")));
+    assert_eq!(read(b"limits:\n- user: a # J\xfcrgen"), Ok(parse_rules("{user: a}")));
     let error = read(b"limits:\n- user: J\xfcrgen").unwrap_err();
     assert!(error.contains("save the file as UTF-8 at line 2"), "{error}");
 }
@@ -84,19 +86,25 @@ fn a_rule_shadowed_by_earlier_rules_is_reported() {
         ("{user: '*'}", "{certificate: c}", false),
         ("{user: a, address: '::1'}", "{user: a}", false),
     ] {
-        let found = unused_rules::by_content(&rules_of(&format!("{earlier}, {last}")), true);
+        let found =
+            unused_rules::static_warnings(&parse_rules(&format!("{earlier}, {last}")), true);
         assert_eq!(found.len(), usize::from(is_reported), "{earlier}, {last}: {found:?}");
     }
-    let found = unused_rules::by_content(&rules_of("{user: a}, {user: '*'}, {user: b}"), true);
+    let found =
+        unused_rules::static_warnings(&parse_rules("{user: a}, {user: '*'}, {user: b}"), true);
     assert!(found[0].starts_with("No caller matches rule 3 (user b): "), "{found:?}");
     assert!(found[0].contains("rule 2 (user *)"), "{found:?}");
-    assert_eq!(unused_rules::by_content(&rules_of(&"{user: a},".repeat(10_000)), true).len(), 10);
+    assert_eq!(
+        unused_rules::static_warnings(&parse_rules(&"{user: a},".repeat(10_000)), true).len(),
+        10
+    );
 }
 
 #[test]
-fn a_rule_is_reported_if_no_caller_can_have_its_names() {
-    let by_content =
-        |rule, has_certificates| unused_rules::by_content(&rules_of(rule), has_certificates);
+fn a_rule_with_an_unmatchable_selector_is_reported() {
+    let by_content = |rule, has_certificates| {
+        unused_rules::static_warnings(&parse_rules(rule), has_certificates)
+    };
     assert!(by_content("{address: 0.0.0.0}", true)[0].contains("for all addresses"));
     assert!(by_content("{certificate: c}", false)[0].contains("--client-cert-auth"));
     for rule in ["{certificate: CN=c}", "{certificate: 'c '}", "{certificate: 'web-*'}"] {
@@ -104,8 +112,9 @@ fn a_rule_is_reported_if_no_caller_can_have_its_names() {
     }
     assert!(by_content("{certificate: '*.example.com'}", true).is_empty());
 
-    let rules = rules_of("{user: root}, {user: 'ann ', leases: 1}, {user: '*', leases: 2}");
-    let by_users = |is_enabled| unused_rules::by_users(&rules, is_enabled, |name| name == "root");
+    let rules = parse_rules("{user: root}, {user: 'ann ', leases: 1}, {user: '*', leases: 2}");
+    let by_users =
+        |is_enabled| unused_rules::user_warnings(&rules, is_enabled, |name| name == "root");
     let [unknown] = by_users(true).try_into().unwrap();
     assert!(unknown.contains("rule 2 (user ann ): no user has exactly this name"), "{unknown}");
     let [second, third] = by_users(false).try_into().unwrap();

@@ -36,7 +36,8 @@ impl Callers {
             }
             chosen.extend(indices.into_iter().take(limit));
         }
-        // Counting them scans every connection, so do it only if some caller has that many.
+        // `crowded_watchers` scans every connection, so call it only if some caller has enough
+        // watchers to reach the threshold.
         let has_many = states.iter().any(|it| it.watchers >= WATCHER_LEAK_THRESHOLD);
         let crowded = if has_many { self.crowded_watchers() } else { BTreeMap::new() };
         let describe = |index: usize| {
@@ -45,7 +46,7 @@ impl Callers {
                 who: accounts[index].identity.to_console(),
                 rule: budget.as_ref().map(|it| it.rule.title()).unwrap_or_default(),
                 crowded_watchers: Some(crowded.get(&accounts[index].id).copied().unwrap_or(0)),
-                allowed: budget.as_ref().map(|it| it.rule.allowed()).unwrap_or_default(),
+                allowed: budget.as_ref().map(|it| it.rule.allowed_limits()).unwrap_or_default(),
                 is_report_only: budget.is_some_and(|it| it.rule.is_report_only()),
                 ..states[index].clone()
             }
@@ -63,7 +64,8 @@ impl Callers {
         }
     }
 
-    /// For each account ID, the number of its watchers on connections that have unusually many.
+    /// For each account ID, the number of its watchers on connections that have at least
+    /// `WATCHER_LEAK_THRESHOLD` of them.
     fn crowded_watchers(&self) -> BTreeMap<u64, u64> {
         let mut sums = BTreeMap::new();
         for session in

@@ -14,12 +14,12 @@ use super::account::{Account, LimitEffect};
 use super::budget::Limit;
 use super::{Callers, ClientTraffic};
 
-const TICK: Duration = Duration::from_millis(500);
+const TICK_INTERVAL: Duration = Duration::from_millis(500);
 const TICKS_PER_PERIOD: u64 = 60;
 /// Maximum number of disconnected callers that are kept for their leases, rate limits and recent
 /// counts.
 pub(super) const MAX_DISCONNECTED_CALLERS: usize = 4_096;
-/// Number of idle connections over a limit that stay open, because a client often reconnects as
+/// Number of idle over-limit connections that are left open, because a client often reconnects as
 /// soon as one is closed.
 const SPARE_CONNECTIONS: usize = 4;
 
@@ -45,12 +45,13 @@ impl MaintenanceThread {
     ) -> io::Result<MaintenanceThread> {
         _ = callers.member.set(Arc::downgrade(member));
         let (running, stopped) = mpsc::channel();
-        let is_due =
-            move |_: &u64| stopped.recv_timeout(TICK) == Err(mpsc::RecvTimeoutError::Timeout);
+        let is_due = move |_: &u64| {
+            stopped.recv_timeout(TICK_INTERVAL) == Err(mpsc::RecvTimeoutError::Timeout)
+        };
         let run = move || {
             (1..=u64::MAX).take_while(is_due).for_each(|tick| {
                 let PeerSummary { max_round_trip, traffic } = peers();
-                callers.writes.change_window(|window| window.max_round_trip = max_round_trip);
+                callers.writes.update_window(|window| window.max_round_trip = max_round_trip);
                 callers.update_contention(traffic);
                 callers.tick(tick);
             })
@@ -67,15 +68,16 @@ impl Callers {
         }
         let ends_period = tick.is_multiple_of(TICKS_PER_PERIOD);
         if ends_period {
-            self.totals.logged.store(0, Relaxed);
-            // Not checked at startup, because authentication is often enabled just afterwards.
+            self.totals.logged_warnings.store(0, Relaxed);
+            // Rules are checked against the users here rather than at startup, because
+            // authentication is often enabled just after startup.
             if let Some((file, member)) = self.file.as_ref().zip(self.member()) {
-                file.log_rules_without_users(&member);
+                file.log_unknown_user_warnings(&member);
             }
         }
         let mut has_excess = false;
         for account in self.all_accounts() {
-            account.check_leases(|id| self.member().is_none_or(|it| it.inspector().has_lease(id)));
+            account.prune_leases(|id| self.member().is_none_or(|it| it.inspector().has_lease(id)));
             has_excess |= account.excess_connections.load(Relaxed) > 0;
             if ends_period {
                 account.rotate();
@@ -101,7 +103,7 @@ impl Callers {
                 *count += 1;
                 if *count > SPARE_CONNECTIONS {
                     account.record_effect(LimitEffect::Rejected, Limit::Connections);
-                    client_connection.control.closing.cancel();
+                    client_connection.control.close_token.cancel();
                 }
             }
         }

@@ -6,9 +6,10 @@
 //! a call ─► RequestClass ─► waits for its Budget ─► waits in an AdmissionQueue ─► the node
 //! ```
 //!
-//! All of this happens on the member that holds the connection, before the node sees the call. So a
+//! Limits are enforced on the member that holds the connection, before the node sees the call. So a
 //! rejected call has no effect, and members with different limits files apply the same entries.
-//! `front::time_slices` shares out thread time, and `front::connection_slots` file descriptors.
+//! `front::time_slices` allocates thread time, and `front::connection_slots` allocates file
+//! descriptors.
 //!
 //! The counts in `report` mode are upper bounds, because a client that is actually throttled sends
 //! fewer calls.

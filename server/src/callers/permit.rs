@@ -42,7 +42,8 @@ pub(crate) struct Permit {
     lease: Option<i64>,
     /// A call that waits for a lock counts as a watcher, because the member watches keys for it.
     watchers: Option<WatcherPermits>,
-    /// Whether the call keeps its connection open even if that is over the limit.
+    /// Whether the call keeps its connection open even if the connection is over its caller's
+    /// limit.
     is_essential: bool,
     /// Whether the call bypassed all limits because the value of [`HEALTH_KEY`] was small.
     expects_small_response: bool,
@@ -125,23 +126,25 @@ impl Permit {
             session.essential_calls.fetch_add(u64::from(self.is_essential), Relaxed);
             return Ok(true);
         }
-        session.check_connection()?;
+        session.check_connection_limit()?;
         let is_report_only = budget.rule.is_report_only();
         let has_queue = budget.waiting_bytes.load(Relaxed) > 0;
         let longest = if is_report_only { MAX_RATE_LIMIT_DELAY.as_secs_f64() } else { 0.0 };
         let expected = self.response_estimate(&budget).map_or(0, |bytes| bytes.load(Relaxed));
         let rates = || {
             let limits = self.rate_limits().iter();
-            limits.filter_map(|limit| Some((*limit, budget.rate(*limit)?)))
+            limits.filter_map(|limit| Some((*limit, budget.bucket_for(*limit)?)))
         };
         if has_queue {
             return Ok(rates().next().is_none());
         }
         let mut delayed_by = None;
         for (paid, (limit, rate)) in rates().enumerate() {
-            let wait = rate.take_within(longest, self.amount(limit, expected));
+            let wait = rate.take_within(longest, self.token_cost(limit, expected));
             if wait > longest {
-                rates().take(paid).for_each(|(it, rate)| rate.charge(-self.amount(it, expected)));
+                rates()
+                    .take(paid)
+                    .for_each(|(it, rate)| rate.charge(-self.token_cost(it, expected)));
                 if is_report_only {
                     session.account.record_effect(LimitEffect::Rejected, limit);
                 }
@@ -168,10 +171,11 @@ impl Permit {
             let mut expected = 0;
             let mut first = None;
             for &limit in self.rate_limits() {
-                let Some(rate) = budget.rate(limit) else { continue };
-                let request = self.amount(limit, 0);
+                let Some(rate) = budget.bucket_for(limit) else { continue };
+                let request = self.token_cost(limit, 0);
                 let mut taken = std::pin::pin!(async {
-                    // Grants waiting on the lease rate must not block other requests.
+                    // Lease grants skip this lock while they wait on the lease rate limit, so that
+                    // they do not block the session's other requests.
                     if limit != Limit::LeaseRate && first.is_none() {
                         first = Some(session.rate_wait_lock.lock().await);
                     }
@@ -182,8 +186,8 @@ impl Permit {
                 });
                 let taken = match taken.as_mut().now_or_never() {
                     Some(taken) => taken,
-                    None if queued.before > MAX_WAITING_BYTES
-                        && own.before >= GUARANTEED_WAITING_CALLS =>
+                    None if queued.previous_value > MAX_WAITING_BYTES
+                        && own.previous_value >= GUARANTEED_WAITING_CALLS =>
                     {
                         return Err(session.reject(limit));
                     }
@@ -212,14 +216,14 @@ impl Permit {
         }
     }
 
-    fn amount(&self, limit: Limit, response_bytes: u64) -> f64 {
+    fn token_cost(&self, limit: Limit, response_bytes: u64) -> f64 {
         if limit == Limit::ByteRate { (self.class.bytes + response_bytes) as f64 } else { 1.0 }
     }
 
     fn response_estimate<'a>(&self, budget: &'a Budget) -> Option<&'a AtomicU64> {
         match self.class.kind {
-            RequestKind::List => Some(&budget.list_bytes),
-            RequestKind::Read => Some(&budget.read_bytes),
+            RequestKind::List => Some(&budget.list_bytes_estimate),
+            RequestKind::Read => Some(&budget.read_bytes_estimate),
             _ => None,
         }
     }
@@ -258,12 +262,13 @@ impl Permit {
     /// Completes a successful call. `size` returns the size of the encoded response.
     pub(crate) fn record_success(mut self, size: &dyn Fn() -> usize) {
         self.entry.take().iter_mut().for_each(|entry| entry.was_applied = true);
-        // The value may have grown while the read waited for earlier writes.
+        // The value of the health key may have grown while the read waited for earlier writes. If
+        // so, charge for the response.
         if self.expects_small_response && size() > MAX_HEALTH_CHECK_BYTES {
             let budget = self.session.as_ref().and_then(|session| session.account.budget());
             self.upfront_charge = budget.map(|budget| UpfrontCharge { budget, bytes: 0 });
         }
-        self.settle(size);
+        self.settle_upfront_charge(size);
         let Some(session) = &self.session else { return };
         if let RequestKind::Revoke { lease } = self.class.kind {
             session.account.record_revocation(lease);
@@ -273,9 +278,9 @@ impl Permit {
         }
     }
 
-    fn settle(&mut self, size: impl FnOnce() -> usize) {
+    fn settle_upfront_charge(&mut self, size: impl FnOnce() -> usize) {
         let Some(UpfrontCharge { budget, bytes }) = self.upfront_charge.take() else { return };
-        let Some(rate) = budget.rate(Limit::ByteRate) else { return };
+        let Some(rate) = budget.bucket_for(Limit::ByteRate) else { return };
         let size = size() as u64;
         rate.charge(size as f64 - bytes as f64);
         if let Some(expected) = self.response_estimate(&budget).filter(|_| size > 0) {
@@ -303,7 +308,7 @@ impl Callers {
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        self.settle(|| 0);
+        self.settle_upfront_charge(|| 0);
         let Some(session) = &self.session else { return };
         match (self.lease, &self.entry) {
             (Some(lease), Some(_)) => session.account.record_pending_grant(lease),
@@ -338,7 +343,7 @@ impl CallerSession {
     /// Throttles a snapshot or a streamed range until it may send `bytes` more. Never rejects.
     pub(crate) async fn throttle(&self, bytes: impl FnOnce() -> usize) {
         let Some(budget) = self.account.budget() else { return };
-        let Some(rate) = budget.rate(Limit::ByteRate) else { return };
+        let Some(rate) = budget.bucket_for(Limit::ByteRate) else { return };
         if !budget.rule.is_report_only() {
             rate.take(bytes() as f64, || self.uses_budget(&budget)).await;
         } else if rate.take_within(0.0, bytes() as f64) > 0.0 {
@@ -356,7 +361,7 @@ impl CallerSession {
             | RequestKind::Login
             | RequestKind::Revoke { .. }
             | RequestKind::Unlock => true,
-            RequestKind::Deletion { key } => self.lease_of(key).is_some_and(|lease| lease != 0),
+            RequestKind::Deletion { key } => self.lease_of_key(key).is_some_and(|lease| lease != 0),
             RequestKind::Read
             | RequestKind::HealthKey { .. }
             | RequestKind::List
@@ -375,13 +380,13 @@ impl CallerSession {
         found.is_some_and(|(response, _)| response.encoded_len() > MAX_HEALTH_CHECK_BYTES)
     }
 
-    fn lease_of(&self, key: &Bytes) -> Option<i64> {
+    fn lease_of_key(&self, key: &Bytes) -> Option<i64> {
         let request = RangeRequest { key: key.clone(), serializable: true, ..Default::default() };
         let found = self.callers.member()?.range(&Caller::Internal, request).now_or_never()?;
         Some(found.ok()?.kvs.first()?.lease)
     }
 
-    fn check_connection(&self) -> Result<(), Error> {
+    fn check_connection_limit(&self) -> Result<(), Error> {
         if self.is_within_limit() { Ok(()) } else { Err(self.reject(Limit::Connections)) }
     }
 
@@ -408,7 +413,7 @@ impl WatcherPermits {
 
     pub(crate) fn add(&mut self) -> Result<(), Error> {
         let Some(session) = &self.session else { return Ok(()) };
-        session.check_connection()?;
+        session.check_connection_limit()?;
         session.acquire(Resource::Watchers)?;
         session.watchers.fetch_add(1, Relaxed);
         self.count += 1;

@@ -9,7 +9,8 @@ use coracle_core::api::{etcdserverpb as pb, v3electionpb as election};
 use coracle_core::apply::is_read_only;
 use coracle_core::rpcs::Cost;
 
-/// The fixed cost of a request: it takes about as long as this many bytes of a large request.
+/// The fixed per-request overhead, expressed as the number of payload bytes that take about as long
+/// to process.
 const REQUEST_COST: u64 = 2_048;
 /// Maximum size in bytes of a deletion or transaction that can be classified as an unlock.
 const MAX_UNLOCK_BYTES: usize = 4_096;
@@ -95,7 +96,8 @@ fn kind_of(cost: Cost, request: &dyn Any) -> RequestKind {
 
 fn kind_of_request(request: &dyn Any) -> RequestKind {
     if let Some(election::ProclaimRequest { leader, .. }) = request.downcast_ref() {
-        // Without a lease it must not hold its queue slot, because its grant needs one too.
+        // A `Proclaim` without a lease triggers a lease grant, which needs its own queue slot.
+        // Classify it as `Lock`, which does not hold a slot.
         if leader.as_ref().is_some_and(|it| it.lease == 0) {
             RequestKind::Lock
         } else {

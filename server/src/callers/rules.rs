@@ -116,10 +116,10 @@ impl Rule {
     pub(super) fn has_limits(&self) -> bool {
         self.requests_per_second.is_some()
             || self.bytes_per_second.is_some()
-            || self.allowed() != AllowedLimits::default()
+            || self.allowed_limits() != AllowedLimits::default()
     }
 
-    pub(super) fn allowed(&self) -> AllowedLimits {
+    pub(super) fn allowed_limits(&self) -> AllowedLimits {
         AllowedLimits {
             connections: self.connections.map(|count| count.0),
             watchers: self.watchers.map(|count| count.0),
@@ -190,13 +190,13 @@ impl<'de> Visitor<'de> for FileVisitor {
 
 /// Deserializes the keys of one mapping, accepting `per_caller` and `perCaller` for `per-caller`.
 struct FieldNames {
-    known: &'static [&'static str],
-    seen: Vec<&'static str>,
+    valid_names: &'static [&'static str],
+    seen_names: Vec<&'static str>,
 }
 
 impl FieldNames {
-    fn new(known: &'static [&'static str]) -> FieldNames {
-        FieldNames { known, seen: Vec::new() }
+    fn new(valid_names: &'static [&'static str]) -> FieldNames {
+        FieldNames { valid_names, seen_names: Vec::new() }
     }
 }
 
@@ -217,14 +217,14 @@ impl Visitor<'_> for &mut FieldNames {
 
     fn visit_str<E: Error>(self, written: &str) -> Result<&'static str, E> {
         let letters = |name: &str| name.replace(['-', '_', ' '], "").to_ascii_lowercase();
-        let name = self.known.iter().copied().find(|name| letters(name) == letters(written));
-        let name = name.ok_or_else(|| E::unknown_field(written, self.known))?;
-        if self.seen.contains(&name) {
+        let name = self.valid_names.iter().copied().find(|name| letters(name) == letters(written));
+        let name = name.ok_or_else(|| E::unknown_field(written, self.valid_names))?;
+        if self.seen_names.contains(&name) {
             return Err(E::custom(format!(
                 "`{name}` is set twice; keep one, or start a rule with -"
             )));
         }
-        self.seen.push(name);
+        self.seen_names.push(name);
         Ok(name)
     }
 }
@@ -408,7 +408,7 @@ impl FromStr for PerSecond {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<PerSecond, &'static str> {
-        let number = value_syntax::number(without_per_second(text));
+        let number = value_syntax::number(strip_per_second_suffix(text));
         let number = number.filter(|number| (0.001..=1e15).contains(number));
         number.map(PerSecond).ok_or("a number from 0.001 to 1e15, such as 0.5 or 2000")
     }
@@ -421,13 +421,13 @@ impl FromStr for BytesPerSecond {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<BytesPerSecond, &'static str> {
-        let bytes = value_syntax::bytes(without_per_second(text));
+        let bytes = value_syntax::bytes(strip_per_second_suffix(text));
         let bytes = bytes.filter(|bytes| (0.001..=1e25).contains(bytes));
         bytes.map(BytesPerSecond).ok_or("a size above 0, such as 500000, 500kB, 2MB or 2MiB")
     }
 }
 
-fn without_per_second(text: &str) -> &str {
+fn strip_per_second_suffix(text: &str) -> &str {
     let text = text.trim();
     text.strip_suffix("/s").unwrap_or(text)
 }

@@ -20,7 +20,7 @@ use crate::scheduling::ConnectionControl;
 
 const GRANT: RequestKind = RequestKind::Grant { lease: 5 };
 
-fn with_rules(rules: &str) -> Arc<Callers> {
+fn callers_with_rules(rules: &str) -> Arc<Callers> {
     let callers = Arc::new(Callers::new(None, Duration::from_secs(600)));
     set_rules(&callers, rules);
     callers
@@ -104,12 +104,12 @@ fn the_example_in_the_manual_is_valid() {
     let example = page.split("```").find_map(|block| block.strip_prefix("yaml")).unwrap();
     let rules = rules::parse(example).unwrap();
     assert_eq!(rules.len(), 3);
-    assert!(unused_rules::by_content(&rules, false).is_empty());
+    assert!(unused_rules::static_warnings(&rules, false).is_empty());
 }
 
 #[tokio::test]
-async fn the_first_rule_applies_and_its_callers_share_it_unless_it_is_per_caller() {
-    let callers = with_rules(
+async fn first_matching_rule_applies_and_is_shared_unless_per_caller() {
+    let callers = callers_with_rules(
         "{address: 127.0.0.1}, {address: 127.0.0.0/30, requests-per-second: 0.001}, \
          {address: '*', per-caller: true, requests-per-second: 0.001}",
     );
@@ -121,8 +121,8 @@ async fn the_first_rule_applies_and_its_callers_share_it_unless_it_is_per_caller
 }
 
 #[tokio::test]
-async fn a_waiting_call_follows_a_new_rule_and_the_queue_has_a_bound() {
-    let callers = with_rules("{address: '*', bytes-per-second: 1}");
+async fn rate_limit_queue_is_bounded_and_picks_up_rule_changes() {
+    let callers = callers_with_rules("{address: '*', bytes-per-second: 1}");
     let client_connection = connect(&callers, 1);
     call(&client_connection, RequestKind::List, 0).await.unwrap().record_success(&|| 1_000_000);
     let mut waiting = try_join_all(
@@ -147,7 +147,7 @@ async fn a_waiting_call_follows_a_new_rule_and_the_queue_has_a_bound() {
 async fn report_mode_delays_and_rejects_nothing() {
     let rule =
         "{address: '*', mode: report, requests-per-second: 0.001, connections: 0, leases: 0}";
-    let callers = with_rules(rule);
+    let callers = callers_with_rules(rule);
     let client_connection = connect(&callers, 1);
     assert_eq!(
         [admission(&client_connection, GRANT), admission(&client_connection, RequestKind::Read)],
@@ -161,7 +161,7 @@ async fn report_mode_delays_and_rejects_nothing() {
 
 #[tokio::test]
 async fn lowering_a_limit_revokes_nothing_but_counts_existing_resources() {
-    let callers = with_rules("");
+    let callers = callers_with_rules("");
     let [first, second] = [1, 1].map(|host| connect(&callers, host));
     call(&first, GRANT, 0).await.unwrap().record_success(&|| 0);
     set_rules(&callers, "{address: '*', connections: 1, leases: 1}");
@@ -178,7 +178,7 @@ async fn lowering_a_limit_revokes_nothing_but_counts_existing_resources() {
 
 #[tokio::test]
 async fn a_lease_grant_counts_even_if_its_client_disconnects() {
-    let callers = with_rules("{address: '*', leases: 1}");
+    let callers = callers_with_rules("{address: '*', leases: 1}");
     let client_connection = connect(&callers, 1);
     call(&client_connection, GRANT, 0).await.unwrap().record_failure(&Error::LeaseTTLTooLarge);
     assert_eq!(
@@ -186,27 +186,28 @@ async fn a_lease_grant_counts_even_if_its_client_disconnects() {
         [Admission::Admitted, Admission::Rejected]
     );
     let account = &callers.all_accounts()[0];
-    account.check_leases(|_| true);
+    account.prune_leases(|_| true);
     assert_eq!(only_caller(&callers).leases, 1);
-    account.check_leases(|_| false);
+    account.prune_leases(|_| false);
     assert_eq!(admission(&client_connection, GRANT), Admission::Admitted);
 }
 
 #[tokio::test]
 async fn excess_connections_are_closed_unless_they_renew_or_log_in() {
-    let callers = with_rules("{address: '*', connections: 1}");
+    let callers = callers_with_rules("{address: '*', connections: 1}");
     let links = [1; 8].map(|host| connect(&callers, host));
     links[1].cached_session(None).unwrap().keep_open_for(Duration::from_secs(600));
     let _login = call(&links[2], RequestKind::Login, 0).await;
     let _probe = call(&links[3], RequestKind::Monitoring, 0).await;
     callers.close_excess_connections(tokio::time::Instant::now() + connection::EXCESS_GRACE);
-    let closed = links.map(|client_connection| client_connection.control.closing.is_cancelled());
+    let closed =
+        links.map(|client_connection| client_connection.control.close_token.is_cancelled());
     assert_eq!(closed, [false, false, false, true, false, false, false, false]);
 }
 
 #[test]
-fn a_callers_watchers_on_crowded_connections_and_its_limit_are_listed() {
-    let callers = with_rules("{address: '*', watchers: 5000}");
+fn listing_reports_watcher_counts_and_the_watcher_limit() {
+    let callers = callers_with_rules("{address: '*', watchers: 5000}");
     let _streams = [999, 1_000, 1_500].map(|count| {
         let client_connection = connect(&callers, 1);
         let mut watchers = WatcherPermits::new(client_connection.cached_session(None));
@@ -221,19 +222,20 @@ fn a_callers_watchers_on_crowded_connections_and_its_limit_are_listed() {
 
 #[test]
 fn a_shared_connection_stays_open_for_its_other_users() {
-    let callers = with_rules("");
+    let callers = callers_with_rules("");
     let [shared, own] = [1, 2].map(|host| connect(&callers, host));
     let [alice, bob] = ["alice", "bob"].map(|name| shared.session_of(name.into(), name.into()));
     own.session_of("alice".into(), "token".into());
     let ended = callers.disconnect(&CallerId { user: "alice".into(), ..CallerId::default() }, None);
     assert_eq!(ended, DisconnectResult { connections: 1, shared_connections: 1, watchers: 0 });
-    assert!(alice.cancellation.is_cancelled() && own.control.closing.is_cancelled());
-    assert!(!bob.cancellation.is_cancelled() && !shared.control.closing.is_cancelled());
+    assert!(alice.cancellation.is_cancelled() && own.control.close_token.is_cancelled());
+    assert!(!bob.cancellation.is_cancelled() && !shared.control.close_token.is_cancelled());
 }
 
 #[tokio::test]
 async fn the_account_table_stays_bounded_with_100_000_callers() {
-    let callers = with_rules("{address: '*', per-caller: true, requests-per-second: 0.001}");
+    let callers =
+        callers_with_rules("{address: '*', per-caller: true, requests-per-second: 0.001}");
     for host in 1..=100_000 {
         assert_eq!(admission(&connect(&callers, host), RequestKind::Read), Admission::Admitted);
         if host % 10_000 == 0 {
@@ -246,7 +248,7 @@ async fn the_account_table_stays_bounded_with_100_000_callers() {
 
 #[tokio::test]
 async fn a_flood_of_writes_waits_and_other_writes_overtake_it() {
-    let callers = with_rules("");
+    let callers = callers_with_rules("");
     let [flood, same_caller, other] = [1, 1, 2].map(|host| connect(&callers, host));
     let take = |client_connection: &ClientConnection, cost| {
         QueueEntry::enqueue(client_connection.cached_session(None).unwrap(), WorkKind::Write, cost)
@@ -266,7 +268,7 @@ async fn a_flood_of_writes_waits_and_other_writes_overtake_it() {
 
 #[tokio::test]
 async fn a_connections_small_writes_are_admitted_as_a_batch() {
-    let callers = with_rules("");
+    let callers = callers_with_rules("");
     let links = [1; 2].map(|host| connect(&callers, host));
     let take = |client_connection: &ClientConnection, cost| {
         QueueEntry::enqueue(client_connection.cached_session(None).unwrap(), WorkKind::Write, cost)
@@ -281,13 +283,13 @@ async fn a_connections_small_writes_are_admitted_as_a_batch() {
 }
 
 #[tokio::test]
-async fn the_window_is_large_only_while_one_client_has_all_members_to_itself() {
-    let callers = with_rules("");
+async fn the_write_window_is_large_only_with_a_single_client() {
+    let callers = callers_with_rules("");
     let links = [1, 1, 2].map(|host| connect(&callers, host));
     let count = |index: usize, cost| links[index].cached_session(None).unwrap().count_call(cost);
     let is_large = || {
         let mut limit = 0;
-        callers.writes.change_window(|window| limit = window.limit());
+        callers.writes.update_window(|window| limit = window.limit());
         limit == MIN_UNCONTENDED_BYTES
     };
     let after = |costs: &[u64], peer: ClientTraffic| {
@@ -324,7 +326,7 @@ fn the_window_grows_with_the_round_trip_time() {
 
 #[tokio::test]
 async fn a_health_check_is_charged_if_its_response_is_large() {
-    let callers = with_rules("{address: '*', bytes-per-second: 1}");
+    let callers = callers_with_rules("{address: '*', bytes-per-second: 1}");
     let client_connection = connect(&callers, 1);
     let check =
         call(&client_connection, RequestKind::HealthKey { revision: 0, has_value: true }, 8);
@@ -334,7 +336,7 @@ async fn a_health_check_is_charged_if_its_response_is_large() {
 
 #[tokio::test]
 async fn a_full_login_queue_rejects_a_flood_but_accepts_a_new_caller() {
-    let callers = with_rules("");
+    let callers = callers_with_rules("");
     let [burst, other] = [1, 2].map(|host| connect(&callers, host));
     let mut waiting = Vec::new();
     let mut running = Vec::new();
@@ -353,8 +355,8 @@ async fn a_full_login_queue_rejects_a_flood_but_accepts_a_new_caller() {
 }
 
 #[tokio::test]
-async fn a_call_for_a_lock_counts_as_a_watcher_until_it_ends() {
-    let callers = with_rules("{address: '*', watchers: 1}");
+async fn a_lock_call_counts_as_a_watcher_until_it_completes() {
+    let callers = callers_with_rules("{address: '*', watchers: 1}");
     let client_connection = connect(&callers, 1);
     let waiter = call(&client_connection, RequestKind::Lock, 0).await.unwrap();
     assert_eq!(admission(&client_connection, RequestKind::Lock), Admission::Rejected);
@@ -363,8 +365,8 @@ async fn a_call_for_a_lock_counts_as_a_watcher_until_it_ends() {
 }
 
 #[tokio::test]
-async fn a_call_that_needs_a_lease_does_not_block_its_own_grant() {
-    let callers = with_rules("");
+async fn proclaim_without_a_lease_does_not_block_the_lease_grant() {
+    let callers = callers_with_rules("");
     let client_connection = connect(&callers, 1);
     let mut request = ProclaimRequest { leader: Some(LeaderKey::default()), ..Default::default() };
     let _proclaiming = call(

@@ -1,7 +1,7 @@
 //! Finds the rules of `--limits-file` that apply to no caller, and says why.
 //!
-//! A file with such rules is still loaded: rejecting it would stop a member that an earlier release
-//! started.
+//! A file with such rules is still loaded: rejecting it would prevent a member from starting with a
+//! file that an earlier release accepted.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,13 +11,13 @@ use ipnet::IpNet;
 use super::rules::{AddressPattern, Rule};
 use super::short_name;
 
-/// Maximum number of warnings. A file can have thousands of rules, and every report of the member
-/// carries the warnings.
+/// Maximum number of warnings. A file can have thousands of rules, and the warnings are included in
+/// each of the member's status reports.
 const MAX_WARNINGS: usize = 10;
 
 /// Warnings about rules that cannot match until the file or the flags change. `has_certificates` is
 /// whether the member reads names from its clients' certificates.
-pub(super) fn by_content(rules: &[Arc<Rule>], has_certificates: bool) -> Vec<String> {
+pub(super) fn static_warnings(rules: &[Arc<Rule>], has_certificates: bool) -> Vec<String> {
     let mut coverage = Coverage::default();
     warnings(rules, |index, rule| {
         let earlier = coverage.shadowing_rule(rule);
@@ -29,12 +29,12 @@ pub(super) fn by_content(rules: &[Arc<Rule>], has_certificates: bool) -> Vec<Str
                 describe(earlier, &rules[earlier])
             ));
         }
-        never_matches(rule, has_certificates).map(str::to_owned)
+        unmatchable_reason(rule, has_certificates).map(str::to_owned)
     })
 }
 
 /// Warnings about rules that cannot match until authentication is enabled or a user is added.
-pub(super) fn by_users(
+pub(super) fn user_warnings(
     rules: &[Arc<Rule>],
     has_authentication: bool,
     exists: impl Fn(&str) -> bool,
@@ -45,7 +45,8 @@ pub(super) fn by_users(
             let text = "no user has exactly this name. Correct it, or add the user";
             (user != "*" && !exists(user)).then_some(text)
         } else {
-            // A rule without limits, such as an exemption for root, is harmless until then.
+            // A rule without limits, such as an exemption for root, is harmless while
+            // authentication is disabled.
             let text = "callers have no users while authentication is disabled. Enable it, or \
                         specify an address";
             rule.has_limits().then_some(text)
@@ -69,7 +70,7 @@ fn describe(index: usize, rule: &Rule) -> String {
     format!("rule {} ({})", index + 1, short_name(&rule.title()))
 }
 
-fn never_matches(rule: &Rule, has_certificates: bool) -> Option<&'static str> {
+fn unmatchable_reason(rule: &Rule, has_certificates: bool) -> Option<&'static str> {
     if let AddressPattern::Range(range) = rule.addresses()
         && range.addr().is_unspecified()
         && range.prefix_len() == range.max_prefix_len()
@@ -98,8 +99,8 @@ struct Selector<'a> {
     addresses: AddressPattern,
 }
 
-/// The selectors covered by the rules so far, each with the index of the rule that completes its
-/// coverage.
+/// The selectors that earlier rules cover, each mapped to the index of the first rule at which it
+/// is fully covered.
 #[derive(Default)]
 struct Coverage<'a>(BTreeMap<Selector<'a>, usize>);
 
@@ -124,8 +125,8 @@ impl<'a> Coverage<'a> {
         }
     }
 
-    /// The index of the first rule by which all callers of `rule` have already been matched, if
-    /// any.
+    /// If earlier rules shadow `rule`, the index of the first rule at which all of its callers have
+    /// been matched.
     fn shadowing_rule(&self, rule: &'a Rule) -> Option<usize> {
         let wider = |name: Option<&'a str>| [name, name.map(|_| "*")].into_iter().flatten();
         let range = match rule.addresses() {

@@ -13,12 +13,13 @@ use tokio::time::Instant;
 pub(super) const MIN_WINDOW_BYTES: u64 = 512 << 10;
 /// The minimum window while no other client is competing.
 pub(super) const MIN_UNCONTENDED_BYTES: u64 = 16 << 20;
-/// The throughput that is assumed at the start of a load.
+/// The throughput that is assumed until one has been measured under load.
 const INITIAL_BYTES_PER_SECOND: f64 = 100e6;
 const MAX_WINDOW_BYTES: u64 = 64 << 20;
 const EXTRA_DELAY: Duration = Duration::from_millis(10);
-/// The window's multiple of the unloaded write latency. Under load a write takes twice as long even
-/// without a queue, because it waits for the fsync in progress before its own.
+/// The multiple of the unloaded write latency that the window is sized for. Under load a write
+/// takes twice as long even without a queue, because it waits for the fsync in progress before its
+/// own.
 const LATENCY_FACTOR: u32 = 3;
 /// A write counts as unloaded if at most this many bytes are in flight.
 const UNLOADED_BYTES: u64 = 64 << 10;
@@ -33,7 +34,7 @@ pub(super) struct WriteWindow {
     has_unloaded_sample: bool,
     /// The round-trip time to the farthest member, if known.
     pub(super) max_round_trip: Option<Duration>,
-    timed: Option<TimedWrite>,
+    timed_write: Option<TimedWrite>,
 }
 
 struct TimedWrite {
@@ -51,7 +52,7 @@ impl WriteWindow {
             unloaded_latency: None,
             has_unloaded_sample: false,
             max_round_trip: None,
-            timed: None,
+            timed_write: None,
         }
     }
 
@@ -60,20 +61,21 @@ impl WriteWindow {
     }
 
     pub(super) fn on_write_start(&mut self, number: u64, in_flight: u64) {
-        // Prefer timing a write in a full window, which a burst's first write would hide.
+        // Prefer to sample a write that starts with a full window. Otherwise only the first write
+        // of each burst would be timed.
         let is_better =
             |timed: &TimedWrite| in_flight >= self.bytes && timed.in_flight < self.bytes / 2;
         if self
-            .timed
+            .timed_write
             .as_ref()
             .is_none_or(|timed| is_better(timed) && self.unloaded_latency.is_some())
         {
-            self.timed = Some(TimedWrite { number, started_at: Instant::now(), in_flight });
+            self.timed_write = Some(TimedWrite { number, started_at: Instant::now(), in_flight });
         }
     }
 
     pub(super) fn on_write_end(&mut self, number: u64, was_applied: bool) {
-        let timed = self.timed.take_if(|timed| timed.number == number);
+        let timed = self.timed_write.take_if(|timed| timed.number == number);
         if let Some(timed) = timed.filter(|_| was_applied) {
             self.adjust(timed.in_flight, timed.started_at.elapsed());
         }

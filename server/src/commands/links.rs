@@ -29,14 +29,14 @@ pub fn create(arguments: &[String]) -> Result<String, String> {
     let mut listing = String::new();
     for name in ETCD_PROGRAMS {
         let link = dir.join(name);
-        link_to(&target, &program, &link)
+        create_symlink(&target, &program, &link)
             .map_err(|error| format!("{}: {error}", link.display()))?;
         listing += &format!("{} -> {}\n", link.display(), target.display());
     }
     Ok(listing)
 }
 
-fn link_to(target: &Path, program: &Path, link: &Path) -> io::Result<()> {
+fn create_symlink(target: &Path, program: &Path, link: &Path) -> io::Result<()> {
     match fs::symlink_metadata(link) {
         Ok(found) => {
             let is_ours = link.canonicalize().is_ok_and(|found| found == program);
@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn links_are_replaced_but_programs_are_not() {
+    fn existing_symlinks_are_replaced_but_executables_are_not() {
         let dir = tempfile::tempdir().unwrap();
         let make_all = || create(&[dir.path().to_str().unwrap().to_owned()]);
         let program = env::current_exe().unwrap();

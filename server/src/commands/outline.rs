@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::{config, proxy, testing};
 
 /// All programs as JSON.
-pub fn programs() -> String {
+pub fn programs_json() -> String {
     let all = outlines();
     let programs = all.iter().map(|program| {
         let scripts = SHELLS.map(|shell| (shell, completion_script(program, shell)));
@@ -40,11 +40,11 @@ fn outlines() -> [Outline; 4] {
         ..config::outline()
     };
     let gateway = Outline {
-        commands: vec![start("Starts the gateway", &tcp_gateway::FLAGS)],
+        commands: vec![start_subcommand("Starts the gateway", &tcp_gateway::FLAGS)],
         ..command("gateway", "Forwards TCP connections to members")
     };
     let proxy = Outline {
-        commands: vec![start("Starts the proxy", proxy::flags::FLAGS)],
+        commands: vec![start_subcommand("Starts the proxy", proxy::flags::FLAGS)],
         ..command("grpc-proxy", "Proxies gRPC calls to members")
     };
     let links = Outline {
@@ -100,7 +100,7 @@ fn command(name: &'static str, short: &'static str) -> Outline {
     Outline { name, short, ..Outline::default() }
 }
 
-fn start(short: &'static str, flags: &[Flag]) -> Outline {
+fn start_subcommand(short: &'static str, flags: &[Flag]) -> Outline {
     Outline { flags: flags.iter().map(describe_flag).collect(), ..command("start", short) }
 }
 
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn ctl_11_coracle_completes_its_own_name_with_each_tools_global_flags() {
+    fn ctl_11_completion_covers_all_subcommands_and_global_flags() {
         let bash = script("ctl completion bash").expect("a script");
         assert!(bash.ends_with("-F _coracle coracle\n"));
         for (typed, completed) in [

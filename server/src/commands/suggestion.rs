@@ -11,7 +11,7 @@ pub fn intended_command(arguments: &[String]) -> Option<String> {
     (!names.is_empty()).then(|| format!("coracle {tool} {}", names.join(" ")))
 }
 
-/// The path of `tool`'s subcommands that `arguments` spell out exactly.
+/// The longest chain of `tool`'s subcommands whose names match `arguments` exactly.
 fn command_names(tool: &Outline, arguments: &[String]) -> Vec<&'static str> {
     let (mut group, mut names) = (tool, Vec::new());
     let mut follows_flag = false;
@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_command_without_its_tool_is_recognised() {
+    fn a_missing_ctl_or_utl_prefix_is_suggested() {
         for (line, intended) in [
             ("put a 1", Some("coracle ctl put")),
             ("--user root:secret -w json member list", Some("coracle ctl member list")),

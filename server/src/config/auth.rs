@@ -1,4 +1,4 @@
-//! `--auth-token`, `--bcrypt-cost` and `--auth-token-ttl`.
+//! Parses the authentication flags: `--auth-token`, `--bcrypt-cost` and `--auth-token-ttl`.
 
 use std::time::Duration;
 
@@ -17,11 +17,11 @@ const DEFAULT_JWT_TTL: Duration = Duration::from_secs(300);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuthConfig {
     pub token: TokenConfig,
-    /// The binary logarithm of bcrypt's rounds.
+    /// The bcrypt cost factor: the base-2 logarithm of the number of rounds.
     pub bcrypt_cost: u32,
 }
 
-/// The kind of token that a client gets for its password.
+/// The type of token that is issued to a client when it authenticates.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TokenConfig {
     /// A random string, which the members store.
@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn auth_03_valid_values_of_auth_token() {
+    fn auth_03_valid_auth_token_values_are_parsed() {
         let text = "jwt,pub-key=/p.pem,priv-key=/k.pem,sign-method=RS512,ttl=10m";
         let jwt = JwtConfig {
             sign_method: "RS512".to_owned(),

@@ -12,12 +12,12 @@ use super::sources::FlagValues;
 /// just the last.
 pub(super) const ENCRYPT_TO_FLAG: &str = "backup-encrypt-to";
 
-pub(super) fn address(values: &FlagValues) -> Result<Option<Address>, String> {
+pub(super) fn destination_address(values: &FlagValues) -> Result<Option<Address>, String> {
     let given = Some(values.get("backup-to")).filter(|text| !text.is_empty());
     given.map(Address::parse).transpose().map_err(|error| format!("invalid --backup-to: {error}"))
 }
 
-pub(super) fn options(values: &FlagValues) -> Result<Options, String> {
+pub(super) fn writer_options(values: &FlagValues) -> Result<Options, String> {
     // In a configuration file, a number without a unit means nanoseconds.
     let seconds = |name: &str, allows_zero: bool| match values.duration(name) {
         time if time >= Duration::from_secs(1) || (allows_zero && time.is_zero()) => Ok(time),

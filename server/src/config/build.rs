@@ -60,7 +60,7 @@ pub(super) fn build(mut values: FlagValues) -> Result<Config, String> {
         }
     }
     let (node, initial_cluster_error) = node_config(&values)?;
-    check_gates(&values)?;
+    check_feature_gates(&values)?;
     if log.outputs.iter().any(LogOutput::has_unsupported_rotation_options) {
         values.warnings.push(Warning::Text(
             "compress and localtime of --log-rotation-config-json have no effect: rotated files \
@@ -84,8 +84,8 @@ pub(super) fn build(mut values: FlagValues) -> Result<Config, String> {
     Ok(Config {
         listen_console_urls: console_urls(&values, &client_urls)?,
         console_write: values.boolean("console-write"),
-        backup_to: super::backup::address(&values)?,
-        backup: super::backup::options(&values)?,
+        backup_to: super::backup::destination_address(&values)?,
+        backup: super::backup::writer_options(&values)?,
         backup_encoding: super::backup::encoding(&values)?,
         audit_log: super::log::audit_log(&values, &log)?,
         activity_history: values.boolean("activity-history"),
@@ -95,7 +95,7 @@ pub(super) fn build(mut values: FlagValues) -> Result<Config, String> {
         root_password,
         former_peers_wait: values.duration("former-peers-wait"),
         data_dir: directories.data,
-        limits_file: Some(values.text("limits-file"))
+        limits_file: Some(values.string("limits-file"))
             .filter(|path| !path.is_empty())
             .map(Into::into),
         wal_dir: directories.wal,
@@ -160,7 +160,8 @@ fn keepalive_config(values: &FlagValues) -> KeepaliveConfig {
     }
 }
 
-/// The console's URLs. Where clients need TLS, the console must not be a way around it.
+/// The console's listen URLs. If clients must use TLS, the console must too, so that it cannot be
+/// used to bypass TLS.
 fn console_urls(values: &FlagValues, client_urls: &[Url]) -> Result<Vec<Url>, String> {
     let urls = values.bindable_urls("listen-console-urls")?;
     let is_plain_for_clients = |console: &Url| {
@@ -191,7 +192,7 @@ fn initial_cluster_state(values: &FlagValues) -> InitialClusterState {
 
 /// The node's configuration, and the error in `--initial-cluster`, if any.
 fn node_config(values: &FlagValues) -> Result<(NodeConfig, Option<String>), String> {
-    let name = values.text("name");
+    let name = values.string("name");
     let advertise_peer_urls = advertised_peer_urls(values)?;
     let mut advertise_client_urls = advertised_client_urls(values)?;
     let (initial_cluster, fault) = match initial_cluster(values, &name, &advertise_peer_urls) {
@@ -204,7 +205,7 @@ fn node_config(values: &FlagValues) -> Result<(NodeConfig, Option<String>), Stri
     let size = |flag| usize::try_from(values.number(flag)).map_err(|error| error.to_string());
     let node = NodeConfig {
         initial_cluster,
-        initial_cluster_token: values.text("initial-cluster-token"),
+        initial_cluster_token: values.string("initial-cluster-token"),
         initial_cluster_state: initial_cluster_state(values),
         bootstrap_timeout: BOOTSTRAP_TIMEOUT,
         health_interval: HEALTH_INTERVAL,
@@ -220,7 +221,7 @@ fn node_config(values: &FlagValues) -> Result<(NodeConfig, Option<String>), Stri
         snapshot_catchup_entries: values.number_or_default("snapshot-catchup-entries"),
         keeps_log_for_lagging: !sets_catchup_entries(values),
         streams_catch_up: true,
-        quota_backend_bytes: values.signed("quota-backend-bytes"),
+        quota_backend_bytes: values.signed_number("quota-backend-bytes"),
         max_txn_ops: size("max-txn-ops")?,
         max_request_bytes: size("max-request-bytes")?.min(LARGEST_REQUEST_BYTES),
         limits: memory::limits(values),
@@ -282,7 +283,7 @@ fn require_advertised_client_urls(values: &FlagValues) -> Result<(), String> {
 }
 
 fn compaction_batch_limit(values: &FlagValues) -> usize {
-    match usize::try_from(values.signed("compaction-batch-limit")) {
+    match usize::try_from(values.signed_number("compaction-batch-limit")) {
         Ok(0) | Err(_) => coracle_core::limits::COMPACTION_BATCH,
         Ok(limit) => limit,
     }
@@ -296,8 +297,8 @@ fn sets_catchup_entries(values: &FlagValues) -> bool {
 /// The fixed pause between compaction batches, as in etcd. `None` unless `--compaction-batch-limit`
 /// or `--compaction-sleep-interval` is set.
 fn compaction_sleep_interval(values: &FlagValues) -> Option<Duration> {
-    let limits_batches =
-        values.is_given("compaction-batch-limit") && values.signed("compaction-batch-limit") > 0;
+    let limits_batches = values.is_given("compaction-batch-limit")
+        && values.signed_number("compaction-batch-limit") > 0;
     let is_fixed = limits_batches || values.is_given("compaction-sleep-interval");
     is_fixed.then(|| values.duration("compaction-sleep-interval"))
 }
@@ -351,7 +352,7 @@ fn raft_timeouts(values: &FlagValues) -> Result<(u64, u64), String> {
     }
 }
 
-fn check_gates(values: &FlagValues) -> Result<(), String> {
+fn check_feature_gates(values: &FlagValues) -> Result<(), String> {
     let on = |name| values.gates.is_enabled(name);
     if on("LeaseCheckpointPersist") && !on("LeaseCheckpoint") {
         return Err("enabling feature gate LeaseCheckpointPersist requires enabling feature gate \
@@ -387,7 +388,7 @@ fn tracing_config(values: &FlagValues) -> Result<Option<TracingConfig>, String> 
     if !values.boolean("enable-distributed-tracing") {
         return Ok(None);
     }
-    let rate = values.signed("distributed-tracing-sampling-rate");
+    let rate = values.signed_number("distributed-tracing-sampling-rate");
     let samples_per_million = u32::try_from(rate).ok().filter(|rate| *rate <= 1_000_000);
     let samples_per_million = samples_per_million.ok_or_else(|| {
         let bound = if rate < 0 { "positive" } else { "less than 1000000" };
@@ -397,35 +398,35 @@ fn tracing_config(values: &FlagValues) -> Result<Option<TracingConfig>, String> 
         )
     })?;
     Ok(Some(TracingConfig {
-        address: values.text("distributed-tracing-address"),
-        service_name: values.text("distributed-tracing-service-name"),
-        instance_id: values.text("distributed-tracing-instance-id"),
+        address: values.string("distributed-tracing-address"),
+        service_name: values.string("distributed-tracing-service-name"),
+        instance_id: values.string("distributed-tracing-instance-id"),
         samples_per_million,
     }))
 }
 
 fn tls_config(values: &FlagValues) -> Result<TlsConfig, String> {
     let client = TlsFlags {
-        cert_file: values.text("cert-file"),
-        key_file: values.text("key-file"),
-        client_cert_file: values.text("client-cert-file"),
-        client_key_file: values.text("client-key-file"),
+        cert_file: values.string("cert-file"),
+        key_file: values.string("key-file"),
+        client_cert_file: values.string("client-cert-file"),
+        client_key_file: values.string("client-key-file"),
         client_cert_auth: values.boolean("client-cert-auth"),
-        trusted_ca_file: values.text("trusted-ca-file"),
-        crl_file: values.text("client-crl-file"),
+        trusted_ca_file: values.string("trusted-ca-file"),
+        crl_file: values.string("client-crl-file"),
         allowed_cns: values.list("client-cert-allowed-cn"),
         allowed_hostnames: values.list("client-cert-allowed-hostname"),
         auto: values.boolean("auto-tls"),
         skip_client_san_verification: false,
     };
     let peer = TlsFlags {
-        cert_file: values.text("peer-cert-file"),
-        key_file: values.text("peer-key-file"),
-        client_cert_file: values.text("peer-client-cert-file"),
-        client_key_file: values.text("peer-client-key-file"),
+        cert_file: values.string("peer-cert-file"),
+        key_file: values.string("peer-key-file"),
+        client_cert_file: values.string("peer-client-cert-file"),
+        client_key_file: values.string("peer-client-key-file"),
         client_cert_auth: values.boolean("peer-client-cert-auth"),
-        trusted_ca_file: values.text("peer-trusted-ca-file"),
-        crl_file: values.text("peer-crl-file"),
+        trusted_ca_file: values.string("peer-trusted-ca-file"),
+        crl_file: values.string("peer-crl-file"),
         allowed_cns: values.list("peer-cert-allowed-cn"),
         allowed_hostnames: values.list("peer-cert-allowed-hostname"),
         auto: values.boolean("peer-auto-tls"),
@@ -435,8 +436,8 @@ fn tls_config(values: &FlagValues) -> Result<TlsConfig, String> {
         client,
         peer,
         cipher_suites: values.list("cipher-suites"),
-        min_version: values.text("tls-min-version"),
-        max_version: values.text("tls-max-version"),
+        min_version: values.string("tls-min-version"),
+        max_version: values.string("tls-max-version"),
         self_signed_validity_years: values.number("self-signed-cert-validity"),
     })
 }

@@ -8,7 +8,7 @@ use super::sources::FlagValues;
 pub(super) fn discovery_config(values: &FlagValues) -> Result<DiscoveryConfig, String> {
     let endpoints = values.list("discovery-endpoints");
     let config = DiscoveryConfig {
-        token: values.text("discovery-token"),
+        token: values.string("discovery-token"),
         endpoints,
         dial_timeout: values.duration("discovery-dial-timeout"),
         request_timeout: values.duration("discovery-request-timeout"),
@@ -16,14 +16,14 @@ pub(super) fn discovery_config(values: &FlagValues) -> Result<DiscoveryConfig, S
         keepalive_timeout: values.duration("discovery-keepalive-timeout"),
         insecure_transport: values.boolean("discovery-insecure-transport"),
         insecure_skip_tls_verify: values.boolean("discovery-insecure-skip-tls-verify"),
-        cert_file: values.text("discovery-cert"),
-        key_file: values.text("discovery-key"),
-        ca_file: values.text("discovery-cacert"),
-        user: values.text("discovery-user"),
-        password: values.text("discovery-password"),
-        srv: values.text("discovery-srv"),
-        srv_name: values.text("discovery-srv-name"),
-        nameserver: Some(values.text("nameserver")).filter(|server| !server.is_empty()),
+        cert_file: values.string("discovery-cert"),
+        key_file: values.string("discovery-key"),
+        ca_file: values.string("discovery-cacert"),
+        user: values.string("discovery-user"),
+        password: values.string("discovery-password"),
+        srv: values.string("discovery-srv"),
+        srv_name: values.string("discovery-srv-name"),
+        nameserver: Some(values.string("nameserver")).filter(|server| !server.is_empty()),
     };
     let bootstrap_sources = [
         !values.is_default("initial-cluster"),

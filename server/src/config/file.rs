@@ -56,7 +56,8 @@ pub(super) fn read(path: &str) -> Result<FlagValues, ConfigError> {
 
 /// Stores the entries of a nested group in `values`; `group` is empty for the top level.
 fn read_group(values: &mut FlagValues, mut entries: Vec<Entry>, group: &str) -> Result<(), String> {
-    // A group's settings override the same flags outside the group, which etcd does not read.
+    // Process nested groups last, so that their settings override the same flags outside the group,
+    // where etcd ignores them.
     entries.sort_by_key(|entry| is_group(group, &entry.key.to_ascii_lowercase()));
     let mut entries = entries.into_iter();
     while let Some(Entry { key: written, value, is_merged }) = entries.next() {
@@ -156,7 +157,7 @@ fn flag_name(group: &str, key: &str) -> String {
 
 /// Formats a YAML number as a flag value. `8e9` is accepted as an integer, since conversion to JSON
 /// may write it that way.
-fn number_text(kind: FlagKind, number: &Number) -> String {
+fn format_number(kind: FlagKind, number: &Number) -> String {
     let is_counted = matches!(
         kind,
         FlagKind::Number | FlagKind::Unsigned32 | FlagKind::Signed | FlagKind::Duration
@@ -173,7 +174,7 @@ fn number_text(kind: FlagKind, number: &Number) -> String {
 fn flag_value(flag: &'static Flag, value: Yaml) -> Option<String> {
     Some(match value {
         Yaml::Text(text) => normalize_yaml_1_1(flag.canonical().kind, flag.trim_value(&text)),
-        Yaml::Number(number) => number_text(flag.canonical().kind, &number),
+        Yaml::Number(number) => format_number(flag.canonical().kind, &number),
         Yaml::List(items) => {
             let mut texts =
                 items.into_iter().map(|item| flag_value(flag, item)).collect::<Option<Vec<_>>>()?;
@@ -185,7 +186,8 @@ fn flag_value(flag: &'static Flag, value: Yaml) -> Option<String> {
     })
 }
 
-/// Translates the booleans and numbers that only YAML 1.1 has, which etcd reads.
+/// Converts YAML 1.1 booleans and numbers (`yes`, `off`, `1_000`), which etcd accepts, to flag
+/// syntax.
 fn normalize_yaml_1_1(kind: FlagKind, text: &str) -> String {
     let digits = text.replace('_', "");
     let number = go::parse_i64(&digits, 0)
@@ -198,7 +200,7 @@ fn normalize_yaml_1_1(kind: FlagKind, text: &str) -> String {
             FlagKind::Number | FlagKind::Unsigned32 | FlagKind::Signed | FlagKind::Duration,
             _,
             Ok(number),
-        ) if digits != text => number_text(kind, &number),
+        ) if digits != text => format_number(kind, &number),
         _ => text.to_owned(),
     }
 }

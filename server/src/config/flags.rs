@@ -162,14 +162,14 @@ mod tests {
     use crate::config::row::HelpSection;
 
     #[test]
-    fn the_table_is_consistent() {
+    fn the_flag_table_is_consistent() {
         let names: BTreeSet<_> = FLAGS.iter().map(|flag| flag.name).collect();
         assert_eq!(names.len(), FLAGS.len(), "a name occurs twice");
         for flag in FLAGS {
             if !flag.default.is_empty() {
                 assert_eq!(flag.check(flag.default), Ok(()), "{}", flag.name);
             }
-            // etcd has `--auto-compaction-mode`, and lacks only its value `space`.
+            // `--auto-compaction-mode` is an etcd flag; only its value `space` is Coracle-specific.
             let says_so =
                 flag.help.contains("(not in etcd)") && flag.name != "auto-compaction-mode";
             assert_eq!(flag.is_coracle_only, says_so, "{}", flag.name);
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn help_names_every_flag_of_etcd() {
+    fn help_lists_every_flag_that_is_not_hidden() {
         let help = help();
         for flag in FLAGS {
             let public = flag.section != HelpSection::Hidden;

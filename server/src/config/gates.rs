@@ -14,13 +14,13 @@ pub(super) fn find(name: &str) -> Option<&'static Gate> {
 /// The feature gates that were set explicitly, with their values.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FeatureGates {
-    given: BTreeMap<&'static str, bool>,
+    explicit_values: BTreeMap<&'static str, bool>,
 }
 
 impl FeatureGates {
     pub fn is_enabled(&self, name: &str) -> bool {
         let default = find(name).is_some_and(|gate| gate.default);
-        self.given.get(name).copied().unwrap_or(default)
+        self.explicit_values.get(name).copied().unwrap_or(default)
     }
 
     /// Every feature with its state, for `/metrics`.
@@ -29,11 +29,11 @@ impl FeatureGates {
     }
 
     pub(super) fn is_given(&self, name: &str) -> bool {
-        self.given.contains_key(name)
+        self.explicit_values.contains_key(name)
     }
 
     pub(super) fn set(&mut self, gate: &'static Gate, on: bool) {
-        self.given.insert(gate.name, on);
+        self.explicit_values.insert(gate.name, on);
     }
 
     /// Warnings about gates that were set but have no effect.

@@ -12,7 +12,7 @@ use super::value_syntax;
 impl FlagValues {
     /// The URLs of the flag `name`. Fails if sockets cannot listen on them.
     pub(super) fn bindable_urls(&self, name: &str) -> Result<Vec<Url>, String> {
-        let urls = url_list(self.get(name))?;
+        let urls = parse_url_list(self.get(name))?;
         urls.iter().try_for_each(Url::check_bindable).map_err(|error| error.to_string())?;
         Ok(urls)
     }
@@ -21,7 +21,7 @@ impl FlagValues {
     /// dial them.
     pub(super) fn advertisable_urls(&self, name: &str) -> Result<Vec<String>, (String, String)> {
         let given = self.get(name).to_owned();
-        let urls = url_list(&given).map_err(|error| (given.clone(), error))?;
+        let urls = parse_url_list(&given).map_err(|error| (given.clone(), error))?;
         match urls.iter().try_for_each(Url::check_advertisable) {
             Ok(()) => Ok(urls.iter().map(Url::to_string).collect()),
             Err(error) => Err((given, error.to_string())),
@@ -31,7 +31,7 @@ impl FlagValues {
     // The getters below cannot fail: values were validated when they were read, where the error
     // could name their source.
 
-    pub(super) fn text(&self, name: &str) -> String {
+    pub(super) fn string(&self, name: &str) -> String {
         self.get(name).to_owned()
     }
 
@@ -62,7 +62,7 @@ impl FlagValues {
         }
     }
 
-    pub(super) fn signed(&self, name: &str) -> i64 {
+    pub(super) fn signed_number(&self, name: &str) -> i64 {
         go::parse_i64(self.get(name), 0).unwrap_or_default()
     }
 
@@ -76,7 +76,7 @@ impl FlagValues {
     }
 }
 
-fn url_list(text: &str) -> Result<Vec<Url>, String> {
+fn parse_url_list(text: &str) -> Result<Vec<Url>, String> {
     if text.is_empty() {
         Ok(Vec::new())
     } else {

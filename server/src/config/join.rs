@@ -25,8 +25,8 @@ pub struct JoinConfig {
     pub backup_identity: String,
 }
 
-/// Whether an empty variable or file key for `flag` counts as set, so that it is rejected instead
-/// of ignored.
+/// Whether an empty environment variable or configuration file value for `flag` counts as set, so
+/// that it is rejected instead of ignored.
 pub(super) fn empty_counts_as_set(flag: &str) -> bool {
     flag == "join"
 }
@@ -37,7 +37,8 @@ pub(super) fn read(values: &FlagValues, node: &NodeConfig) -> Result<Option<Join
     let endpoints = values.advertisable_urls("join").map_err(|(_, error)| {
         format!("--join takes client URLs, such as https://10.0.0.1:2379 ({error})")
     })?;
-    // A script with an unset variable must not bootstrap a separate cluster.
+    // Reject an empty `--join`, typically from an unset shell variable. Ignoring it would bootstrap
+    // a separate cluster.
     if endpoints.is_empty() && values.is_given("join") {
         return Err("--join is empty; specify a client URL or omit the flag".to_owned());
     }
@@ -78,7 +79,7 @@ pub(super) fn read(values: &FlagValues, node: &NodeConfig) -> Result<Option<Join
             && (endpoints.is_empty() || !values.is_default("initial-cluster")),
         starts_from_backup,
         starts_from_snapshot,
-        backup_identity: values.text("backup-identity"),
+        backup_identity: values.string("backup-identity"),
         connection: ConnectionConfig {
             endpoints,
             dial_timeout: DIAL_TIMEOUT,
@@ -96,7 +97,7 @@ fn tls(values: &FlagValues) -> Result<Tls, String> {
     if values.is_default("join-cert") != values.is_default("join-key") {
         return Err("specify both --join-cert and --join-key".to_owned());
     }
-    let first = |names: &[&str]| names.iter().map(|it| values.text(it)).find(|it| !it.is_empty());
+    let first = |names: &[&str]| names.iter().map(|it| values.string(it)).find(|it| !it.is_empty());
     Ok(Tls {
         certificate: first(&["join-cert", "client-cert-file", "cert-file"]),
         key: first(&["join-key", "client-key-file", "key-file"]),

@@ -1,11 +1,10 @@
-//! Makes common mistakes with each Coracle-specific flag, and expects either the intended value or
-//! a warning.
+//! Tests that common mistakes with Coracle-specific flags give the intended value or a warning.
 
 use std::time::Duration;
 
 use super::row::{Flag, FlagKind};
 use super::table::FLAGS;
-use super::tests::{config, error, non_default_value, prerequisites, run, warning_texts};
+use super::tests::{config, error, non_default_value, prerequisites, try_parse, warning_texts};
 use super::*;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -38,18 +37,18 @@ fn parse_with(
     let argument = format!("--{}={value}", flag.name);
     let arguments = [others, &[&argument]].concat();
     let parsed = match source {
-        SettingSource::Argument => run(&arguments, &[]),
-        SettingSource::Variable => run(others, &[(&flags::env_variable(flag.name), value)]),
+        SettingSource::Argument => try_parse(&arguments, &[]),
+        SettingSource::Variable => try_parse(others, &[(&flags::env_variable(flag.name), value)]),
         SettingSource::File => {
             let pairs = arguments.iter().map(|it| it[2..].split_once('=').unwrap());
             let text = String::from_iter(pairs.map(|(name, value)| format!("{name}: {value:?}\n")));
             let file = tempfile::NamedTempFile::new().unwrap();
             std::fs::write(&file, text).unwrap();
-            run(&["--config-file", file.path().to_str().unwrap()], &[])
+            try_parse(&["--config-file", file.path().to_str().unwrap()], &[])
         }
     };
     match parsed {
-        Ok(Parsed::Serve(config)) => Ok(*config),
+        Ok(ParsedCommand::Serve(config)) => Ok(*config),
         Ok(other) => panic!("{other:?}"),
         Err(error) => Err(error.to_string()),
     }
@@ -60,7 +59,7 @@ fn diagnostics(result: Result<Config, String>) -> String {
     result.map_or_else(|error| error, |config| warning_texts(&config).join("\n"))
 }
 
-fn settings(config: Config) -> String {
+fn settings_debug_string(config: Config) -> String {
     format!("{:?}", config.without_warnings())
 }
 
@@ -75,7 +74,8 @@ fn cfg_01_an_empty_setting_is_reported() {
         let is_named = text.lines().any(|line| line.contains(flag.name) && has_cause(line));
         // Except for `--join-password`: a password may consist of spaces.
         assert!(is_named || flag.name == "join-password", "{} {source:?}: {text}", flag.name);
-        // Templates leave variables and keys empty, and earlier releases started with them.
+        // Templates often leave variables and file keys empty, and earlier releases accepted that,
+        // so most must not be rejected.
         let may_be_rejected = source == SettingSource::Argument || flag.name.starts_with("join");
         assert!(!is_rejected || may_be_rejected, "{} {source:?}: {text}", flag.name);
     }
@@ -99,7 +99,12 @@ fn cfg_01_spaces_around_a_value_are_trimmed_or_reported() {
         if flag.name == "join-password" {
             assert!(diagnostics(Ok(spaced)).contains("--join-password has spaces"));
         } else {
-            assert_eq!(settings(spaced), settings(plain), "{} {source:?}", flag.name);
+            assert_eq!(
+                settings_debug_string(spaced),
+                settings_debug_string(plain),
+                "{} {source:?}",
+                flag.name
+            );
         }
     }
 }
@@ -119,7 +124,12 @@ fn cfg_01_a_repeated_flag_uses_the_last_value_and_warns() {
             let both = twice(source, flag.default);
             let is_named = |it: &&str| it.contains(flag.name) && it.contains("last value counts");
             assert!(warning_texts(&both).iter().any(is_named), "{} {source:?}", flag.name);
-            assert_eq!(settings(both), settings(same.clone()), "{} {source:?}", flag.name);
+            assert_eq!(
+                settings_debug_string(both),
+                settings_debug_string(same.clone()),
+                "{} {source:?}",
+                flag.name
+            );
         }
     }
 }
@@ -237,7 +247,7 @@ fn a_suspicious_setting_is_accepted_with_a_warning() {
 }
 
 #[test]
-fn a_password_file_may_use_any_supported_encoding_and_keeps_spaces_and_quotes() {
+fn a_password_file_is_decoded_and_keeps_spaces_and_quotes() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let argument = format!("--root-password-file={}", file.path().display());
     let utf16 = Vec::from_iter("\u{feff}sécret\r\n".encode_utf16().flat_map(u16::to_le_bytes));

@@ -1,7 +1,8 @@
 //! Lints for Coracle-specific settings that have no effect, or probably not the intended one.
 //!
-//! No lint prevents a start or changes a value: an earlier release has started with these settings,
-//! and the cluster may have stored what that release read. No warning shows a password.
+//! Lints never prevent startup or change a value, because an earlier release accepted these
+//! settings, and the cluster may have stored the values as that release parsed them. Warnings never
+//! include a password.
 
 use std::time::Duration;
 
@@ -47,7 +48,7 @@ pub(super) fn missing_value_warning(flag: &Flag, value: &str) -> Option<String> 
 
 /// Warnings about flags and variables that are ignored in favour of the configuration file, whose
 /// content is `values`.
-pub(super) fn overridden_by_file(
+pub(super) fn file_override_warnings(
     values: &FlagValues,
     given: &[(&'static Flag, String)],
     environment: &[(String, String)],

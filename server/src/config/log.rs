@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use super::sources::FlagValues;
 
-const ROTATION_NEEDS_A_FILE: &str =
+const ROTATION_WITHOUT_FILE_ERROR: &str =
     "--log-outputs requires a single file path when --log-rotate-config-json is defined";
 
 pub(super) fn log_config(values: &FlagValues) -> Result<LogConfig, String> {
@@ -37,7 +37,7 @@ pub(super) fn log_config(values: &FlagValues) -> Result<LogConfig, String> {
 }
 
 /// The default number of rotated audit log files. It is never unlimited, which could fill the disk.
-const AUDIT_BACKUPS: u64 = 9;
+const DEFAULT_AUDIT_LOG_BACKUPS: u64 = 9;
 
 pub(super) fn audit_log(values: &FlagValues, log: &LogConfig) -> Result<Option<LogTarget>, String> {
     let path = match values.get("audit-log") {
@@ -54,7 +54,8 @@ pub(super) fn audit_log(values: &FlagValues, log: &LogConfig) -> Result<Option<L
         return Err("--audit-log and --log-outputs need different files".to_owned());
     }
     let given = rotation_config(values)?;
-    let max_backups = if given.max_backups == 0 { AUDIT_BACKUPS } else { given.max_backups };
+    let max_backups =
+        if given.max_backups == 0 { DEFAULT_AUDIT_LOG_BACKUPS } else { given.max_backups };
     Ok(Some(LogTarget::File {
         path,
         rotation: LogRotation { max_backups, max_age_days: 0, ..given },
@@ -82,7 +83,7 @@ fn outputs(values: &FlagValues) -> Result<Vec<LogOutput>, String> {
     let outputs = names.into_iter().map(output).collect::<Result<Vec<_>, String>>()?;
     let files = outputs.iter().filter(|output| matches!(output, LogOutput::File { .. })).count();
     if rotation.is_some() && files != 1 {
-        return Err(ROTATION_NEEDS_A_FILE.to_owned());
+        return Err(ROTATION_WITHOUT_FILE_ERROR.to_owned());
     }
     if outputs.contains(&LogOutput::Journal) && outputs.len() > 1 {
         return Err(format!(

@@ -7,14 +7,14 @@ use rustix::process::{Resource, getrlimit};
 
 use super::sources::FlagValues;
 
-/// The ratio of the memory limit to a budget. Responses can take twice their budget plus one
-/// response, and each is copied when it is encoded.
-const MEMORY_PER_BUDGET: u64 = 8;
+/// Each budget is at most the memory limit divided by this. Responses can use twice their budget
+/// plus one response, and each response is copied when it is encoded.
+const MEMORY_LIMIT_DIVISOR: u64 = 8;
 const MIN_BUDGET_BYTES: usize = 32 << 20;
 
 pub(super) fn limits(values: &FlagValues) -> Limits {
     let size = |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX);
-    let share = memory_limit().map_or(usize::MAX, |bytes| size(bytes / MEMORY_PER_BUDGET));
+    let share = memory_limit().map_or(usize::MAX, |bytes| size(bytes / MEMORY_LIMIT_DIVISOR));
     let fit = |bytes: usize| bytes.min(share.max(MIN_BUDGET_BYTES));
     let flag = "max-buffered-read-bytes";
     let buffered = Some(size(values.number(flag))).filter(|bytes| *bytes > 0);
@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_limit_of_a_parent_group_counts_in_both_versions_of_cgroups() {
+    fn a_parent_cgroup_limit_applies_in_cgroup_v1_and_v2() {
         let root = tempfile::tempdir().unwrap();
         for (file, text) in [
             ("pod/app/memory.max", "max\n"),

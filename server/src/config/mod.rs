@@ -39,7 +39,7 @@ pub use self::settings::{Config, TracingConfig, Warning};
 
 /// The action that the command line requests.
 #[derive(Debug)]
-pub enum Parsed {
+pub enum ParsedCommand {
     Serve(Box<Config>),
     /// Print the usage to standard error and the flags to standard output, as etcd does.
     Help {
@@ -106,10 +106,10 @@ pub(crate) fn takes_value(name: &str) -> Option<bool> {
 pub fn parse(
     arguments: &[String],
     environment: &[(String, String)],
-) -> Result<Parsed, ConfigError> {
-    match sources::gather(arguments, environment)? {
+) -> Result<ParsedCommand, ConfigError> {
+    match sources::collect_values(arguments, environment)? {
         Ok(values) => {
-            Ok(Parsed::Serve(Box::new(build::build(values).map_err(ConfigError::Verify)?)))
+            Ok(ParsedCommand::Serve(Box::new(build::build(values).map_err(ConfigError::Verify)?)))
         }
         Err(parsed) => Ok(parsed),
     }
@@ -130,8 +130,9 @@ pub fn check_etcd_flags(vars: &str) -> Result<Vec<String>, String> {
             "the settings in --config-file were not checked; compare them with flags.md".to_owned(),
         ]);
     }
-    let values =
-        sources::gather(&words, &[]).map_err(|error| error.to_string())?.unwrap_or_default();
+    let values = sources::collect_values(&words, &[])
+        .map_err(|error| error.to_string())?
+        .unwrap_or_default();
     let texts = values
         .warnings
         .into_iter()

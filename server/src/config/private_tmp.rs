@@ -1,7 +1,7 @@
 //! Finds data and backups in the private `/tmp` and `/var/tmp` of a service (`PrivateTmp=yes`).
 //! systemd deletes these directories whenever the service stops.
 //!
-//! Other temporary locations are not reported, because tests and trials choose them on purpose.
+//! Other temporary locations are not reported, because tests and experiments use them on purpose.
 
 use std::fs::{self, File};
 use std::os::fd::AsRawFd;
@@ -26,7 +26,8 @@ pub(crate) fn find(config: &Config) -> Vec<String> {
     ];
     let describe = |(flag, folder): (&str, Option<&PathBuf>)| {
         let folder = folder?;
-        is_private(&mounts, &mount_id(folder)?).then(|| format!("{flag}={}", folder.display()))
+        is_private_tmp_mount(&mounts, &mount_id(folder)?)
+            .then(|| format!("{flag}={}", folder.display()))
     };
     directories.into_iter().filter_map(describe).collect()
 }
@@ -56,7 +57,7 @@ fn mount_id(folder: &Path) -> Option<String> {
 
 /// Whether the mount `id` is a systemd private directory. A line of `mounts` starts with the
 /// mount's ID, and its fourth field is the mounted directory.
-fn is_private(mounts: &str, id: &str) -> bool {
+fn is_private_tmp_mount(mounts: &str, id: &str) -> bool {
     let line = mounts.lines().find(|line| line.split(' ').next() == Some(id));
     let source = line.and_then(|line| line.split(' ').nth(3)).unwrap_or_default();
     source.split('/').any(|name| name.starts_with("systemd-private-"))
@@ -74,7 +75,7 @@ mod tests {
             212 2 8:1 /var/tmp/systemd-private-0f-a.service-b/tmp /var/tmp rw - ext4 /dev/sda1 rw\n\
             213 212 8:1 /srv/kept /var/tmp/kept rw - ext4 /dev/sda1 rw\n";
         for (id, expected) in [("2", false), ("21", false), ("212", true), ("213", false)] {
-            assert_eq!(is_private(mounts, id), expected, "{id}");
+            assert_eq!(is_private_tmp_mount(mounts, id), expected, "{id}");
         }
     }
 }

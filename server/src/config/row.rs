@@ -1,5 +1,5 @@
-//! A row of the table of flags. This file and the table depend on nothing else, so that
-//! `xtask/tests` can generate `docs/flags.md` without compiling the server.
+//! The types for one row of the flag table. This file and the table have no other dependencies, so
+//! that `xtask/tests` can generate `docs/flags.md` without compiling the server.
 
 /// The type of a flag's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,7 +61,7 @@ pub(super) enum HelpSection {
     Hidden,
 }
 
-/// One flag.
+/// The definition of a command-line flag.
 #[derive(Debug)]
 pub(super) struct Flag {
     pub(super) name: &'static str,

@@ -21,7 +21,8 @@ pub struct Config {
     pub initial_cluster_error: Option<String>,
     /// Whether `--initial-cluster` is set. Without it, the initial cluster is this member alone.
     pub has_initial_cluster: bool,
-    /// How long a new single-member cluster listens for former peers (`--former-peers-wait`).
+    /// How long a new single-member cluster waits at startup for peers from an earlier cluster to
+    /// contact it (`--former-peers-wait`).
     pub former_peers_wait: Duration,
     pub join: Option<JoinConfig>,
     /// The content of `--root-password-file`.
@@ -71,8 +72,8 @@ pub struct Config {
 }
 
 impl Config {
-    /// The address from which peers are dialled, if the gate `SetMemberLocalAddr` is enabled: the
-    /// first address among this member's peer URLs at which others can reach it.
+    /// The source address for connections to peers, if the gate `SetMemberLocalAddr` is enabled:
+    /// the first routable IP address among this member's peer URLs.
     pub(crate) fn local_address(&self) -> Option<IpAddr> {
         if !self.gates.is_enabled("SetMemberLocalAddr") {
             return None;
@@ -121,7 +122,7 @@ pub struct HttpConfig {
     pub cors: Vec<String>,
     pub host_whitelist: Vec<String>,
     pub enable_grpc_gateway: bool,
-    /// Whether JSON errors repeat their message as `error`.
+    /// Whether JSON gateway errors also include their message under the key `error`.
     pub gateway_error_key: bool,
     /// Whether to export RPC latency histograms (`--metrics=extensive`).
     pub extensive_metrics: bool,
@@ -165,7 +166,7 @@ pub struct TracingConfig {
     pub samples_per_million: u32,
 }
 
-/// Something about the configuration that the operator should know.
+/// A warning about the configuration, which is logged at startup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Warning {
     Text(String),

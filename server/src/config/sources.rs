@@ -12,12 +12,12 @@ use super::gates::{self, FeatureGates};
 use super::row::{Flag, FlagEffect, FlagKind};
 use super::table::FLAGS;
 use super::value_syntax;
-use super::{ConfigError, Parsed, Warning, backup, file, lints};
+use super::{ConfigError, ParsedCommand, Warning, backup, file, lints};
 
 /// The values by flag name, and the warnings to log later.
 #[derive(Debug, Default)]
 pub(super) struct FlagValues {
-    given: BTreeMap<&'static str, ExplicitValue>,
+    explicit_values: BTreeMap<&'static str, ExplicitValue>,
     pub(super) gates: FeatureGates,
     /// Feature gates that were set by deprecated flags, as (flag, gate, value).
     legacy_gates: Vec<(&'static str, &'static str, String)>,
@@ -41,12 +41,12 @@ impl FlagValues {
     pub(super) fn get(&self, name: &str) -> &str {
         debug_assert!(flags::find(name).is_some(), "there is no flag --{name}");
         let default = flags::find(name).map_or("", |flag| flag.default);
-        self.given.get(name).map_or(default, |given| given.value.as_str())
+        self.explicit_values.get(name).map_or(default, |given| given.value.as_str())
     }
 
     pub(super) fn is_given(&self, name: &str) -> bool {
         debug_assert!(flags::find(name).is_some(), "there is no flag --{name}");
-        self.given.contains_key(name)
+        self.explicit_values.contains_key(name)
     }
 
     pub(super) fn warn(&mut self, texts: impl IntoIterator<Item = String>) {
@@ -76,7 +76,7 @@ impl FlagValues {
         }
         let canonical = flag.canonical();
         if let Some(earlier) =
-            self.given.get(canonical.name).filter(|given| given.flag_name != name)
+            self.explicit_values.get(canonical.name).filter(|given| given.flag_name != name)
         {
             let other = earlier.flag_name;
             return Err(format!(
@@ -92,7 +92,7 @@ impl FlagValues {
                 self.set_gate(flag, gate, value)?;
             }
         }
-        self.given.insert(canonical.name, ExplicitValue { flag_name: name, value });
+        self.explicit_values.insert(canonical.name, ExplicitValue { flag_name: name, value });
         Ok(())
     }
 
@@ -119,11 +119,12 @@ impl FlagValues {
     }
 }
 
-/// Collects the values from all sources. The inner error is a request for the help or the version.
-pub(super) fn gather(
+/// Collects the values from all sources. Returns `Ok(Err(_))` if the command line asks for the help
+/// or the version instead.
+pub(super) fn collect_values(
     arguments: &[String],
     environment: &[(String, String)],
-) -> Result<Result<FlagValues, Parsed>, ConfigError> {
+) -> Result<Result<FlagValues, ParsedCommand>, ConfigError> {
     let flags = match read_flags(arguments)? {
         Ok(flags) => flags,
         Err(parsed) => return Ok(Err(parsed)),
@@ -133,10 +134,10 @@ pub(super) fn gather(
     let mut values = match path.filter(|path| !path.is_empty()) {
         Some(path) => {
             let mut values = file::read(path)?;
-            values.warn(lints::overridden_by_file(&values, &flags.given, environment));
+            values.warn(lints::file_override_warnings(&values, &flags.flags, environment));
             values
         }
-        None => from_flags_and_environment(flags.given, environment)?,
+        None => from_flags_and_environment(flags.flags, environment)?,
     };
     let keys = environment
         .iter()
@@ -156,7 +157,7 @@ const CONFIG_FILE_VARIABLE: &str = "ETCD_CONFIG_FILE";
 #[derive(Default)]
 struct CommandLine {
     /// The flags in command-line order; the last value of a repeated flag wins.
-    given: Vec<(&'static Flag, String)>,
+    flags: Vec<(&'static Flag, String)>,
     backup_keys: Vec<String>,
     config_file: Option<String>,
     version: bool,
@@ -165,17 +166,17 @@ struct CommandLine {
 
 /// Parses Go's flag syntax: `-x=y`, `--x=y`, `-x y`, `--x y`, and `-x` for booleans. Everything
 /// after the first argument that is not a flag is ignored.
-fn read_flags(arguments: &[String]) -> Result<Result<CommandLine, Parsed>, ConfigError> {
+fn read_flags(arguments: &[String]) -> Result<Result<CommandLine, ParsedCommand>, ConfigError> {
     let mut read = CommandLine::default();
     let mut arguments = arguments.iter().peekable();
     while let Some(argument) = arguments.next() {
         let body = argument.strip_prefix("--").or(argument.strip_prefix('-'));
         let body = match body {
             Some("") if argument == "--" => match arguments.next() {
-                Some(junk) => return Err(ConfigError::verify(not_a_flag(junk))),
+                Some(junk) => return Err(ConfigError::verify(invalid_flag_message(junk))),
                 None => break,
             },
-            None | Some("") => return Err(ConfigError::verify(not_a_flag(argument))),
+            None | Some("") => return Err(ConfigError::verify(invalid_flag_message(argument))),
             Some(body) => body,
         };
         if body.starts_with(['-', '=']) {
@@ -186,7 +187,7 @@ fn read_flags(arguments: &[String]) -> Result<Result<CommandLine, Parsed>, Confi
             None => (body, None),
         };
         if matches!(name, "h" | "help") {
-            return Ok(Err(Parsed::Help { usage: flags::USAGE, flags: flags::help() }));
+            return Ok(Err(ParsedCommand::Help { usage: flags::USAGE, flags: flags::help() }));
         }
         let flag = flags::find(name);
         let known = flag.is_some() || matches!(name, "config-file" | "version");
@@ -199,7 +200,7 @@ fn read_flags(arguments: &[String]) -> Result<Result<CommandLine, Parsed>, Confi
             if !is_bool {
                 read.warnings.extend(lints::missing_value_warning(flag, next));
             } else if value_syntax::boolean(next).is_some() {
-                let text = format!("{}; write --{name}={next}", not_a_flag(next));
+                let text = format!("{}; write --{name}={next}", invalid_flag_message(next));
                 return Err(ConfigError::verify(text));
             }
         }
@@ -211,12 +212,13 @@ fn read_flags(arguments: &[String]) -> Result<Result<CommandLine, Parsed>, Confi
                 .cloned()
                 .ok_or_else(|| ConfigError::usage(format!("flag needs an argument: -{name}")))?,
         };
-        // In `--other $UNSET --backup-encrypt-to=KEY`, the first flag has the second as its value.
+        // If `$UNSET` is empty in `--other $UNSET --backup-encrypt-to=KEY`, the first flag consumes
+        // the second as its value.
         let swallowed = value.strip_prefix(&format!("--{}=", backup::ENCRYPT_TO_FLAG));
         read.backup_keys.extend(swallowed.map(str::to_owned));
         record_flag(&mut read, name, flag, value)?;
     }
-    if read.version { Ok(Err(Parsed::Version)) } else { Ok(Ok(read)) }
+    if read.version { Ok(Err(ParsedCommand::Version)) } else { Ok(Ok(read)) }
 }
 
 fn record_flag(
@@ -245,15 +247,15 @@ fn record_flag(
             ConfigError::usage(format!("invalid value {value:?} for flag -{name}: {error}"))
         }
     })?;
-    let earlier = read.given.extract_if(.., |(earlier, _)| earlier.name == flag.name).last();
+    let earlier = read.flags.extract_if(.., |(earlier, _)| earlier.name == flag.name).last();
     if lints::takes_one_value(flag) && earlier.is_some_and(|(_, earlier)| earlier != value) {
         read.warnings.push(lints::repeated_flag_warning(flag));
     }
-    read.given.push((flag, value));
+    read.flags.push((flag, value));
     Ok(())
 }
 
-fn not_a_flag(argument: &str) -> String {
+fn invalid_flag_message(argument: &str) -> String {
     format!("{argument:?} is not a valid flag")
 }
 

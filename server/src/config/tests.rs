@@ -9,7 +9,10 @@ use super::row::{FlagEffect, FlagKind};
 use super::table::FLAGS;
 use super::*;
 
-pub(super) fn run(arguments: &[&str], environment: &[(&str, &str)]) -> Result<Parsed, ConfigError> {
+pub(super) fn try_parse(
+    arguments: &[&str],
+    environment: &[(&str, &str)],
+) -> Result<ParsedCommand, ConfigError> {
     let arguments: Vec<_> = arguments.iter().map(|text| (*text).to_owned()).collect();
     let environment: Vec<_> =
         environment.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
@@ -17,8 +20,8 @@ pub(super) fn run(arguments: &[&str], environment: &[(&str, &str)]) -> Result<Pa
 }
 
 pub(super) fn config(arguments: &[&str], environment: &[(&str, &str)]) -> Config {
-    match run(arguments, environment).unwrap() {
-        Parsed::Serve(config) => *config,
+    match try_parse(arguments, environment).unwrap() {
+        ParsedCommand::Serve(config) => *config,
         other => panic!("{other:?}"),
     }
 }
@@ -33,7 +36,7 @@ pub(super) fn warning_texts(config: &Config) -> Vec<&str> {
 }
 
 pub(super) fn error(arguments: &[&str], environment: &[(&str, &str)]) -> (u8, String) {
-    let error = run(arguments, environment).unwrap_err();
+    let error = try_parse(arguments, environment).unwrap_err();
     (error.exit_status(), error.to_string())
 }
 
@@ -54,7 +57,7 @@ fn defaults_match_etcd() {
 }
 
 #[test]
-fn flags_come_in_four_forms() {
+fn all_four_go_flag_syntaxes_are_accepted() {
     let config = config(
         &[
             "--name=a",
@@ -73,7 +76,7 @@ fn flags_come_in_four_forms() {
 }
 
 #[test]
-fn w_03_a_request_may_not_exceed_what_its_length_field_can_hold() {
+fn w_03_max_request_bytes_is_capped_at_1_gib() {
     for (given, effective) in [("1", 1), ("18446744073709551615", 1 << 30)] {
         let config = config(&["--max-request-bytes", given], &[]);
         assert_eq!(config.node.max_request_bytes, effective);
@@ -81,19 +84,19 @@ fn w_03_a_request_may_not_exceed_what_its_length_field_can_hold() {
 }
 
 #[test]
-fn cfg_04_every_numeric_flag_accepts_its_extremes_or_reports_why_not() {
-    const LONGEST: &str = "2562047h47m16.854775807s";
+fn cfg_04_numeric_flags_accept_or_cleanly_reject_extreme_values() {
+    const MAX_GO_DURATION: &str = "2562047h47m16.854775807s";
     let mut rejected = Vec::new();
     for flag in FLAGS {
         let values = match flag.kind {
             FlagKind::Number => ["0", "1", "18446744073709551615"],
             FlagKind::Unsigned32 => ["0", "1", "4294967295"],
             FlagKind::Signed => ["0", "-9223372036854775808", "9223372036854775807"],
-            FlagKind::Duration => ["0s", "1ns", LONGEST],
+            FlagKind::Duration => ["0s", "1ns", MAX_GO_DURATION],
             _ => continue,
         };
         for value in values {
-            if run(&[&format!("--{}={value}", flag.name)], &[]).is_err() {
+            if try_parse(&[&format!("--{}={value}", flag.name)], &[]).is_err() {
                 rejected.push((flag.name, value));
             }
         }
@@ -230,7 +233,7 @@ fn cfg_02_a_file_replaces_flags_and_environment_variables() {
 }
 
 #[test]
-fn cfg_03_bad_flags() {
+fn cfg_03_invalid_flags_fail_with_etcds_message_and_status() {
     for (arguments, status, text) in [
         (&["--nonsense=1"][..], 2, "flag provided but not defined: -nonsense"),
         (&["--name"], 2, "flag needs an argument: -name"),
@@ -267,8 +270,8 @@ fn cfg_03_bad_flags() {
     ] {
         assert_eq!(error(arguments, &[]), (status, text.to_owned()));
     }
-    assert!(matches!(run(&["--name=a", "-h", "--bad"], &[]), Ok(Parsed::Help { .. })));
-    assert!(matches!(run(&["--version", "--name=a"], &[]), Ok(Parsed::Version)));
+    assert!(matches!(try_parse(&["--name=a", "-h", "--bad"], &[]), Ok(ParsedCommand::Help { .. })));
+    assert!(matches!(try_parse(&["--version", "--name=a"], &[]), Ok(ParsedCommand::Version)));
     assert_eq!(error(&["--version", "--bad"], &[]).0, 2);
 }
 
@@ -370,7 +373,7 @@ fn cfg_04_an_out_of_range_sampling_rate_is_rejected() {
 }
 
 #[test]
-fn cfg_01_the_local_address_of_a_member_is_reachable_for_others() {
+fn cfg_01_the_member_local_address_is_routable() {
     let gate = "--feature-gates=SetMemberLocalAddr=true";
     for (urls, gates, expected) in [
         ("http://192.0.2.1:2380", "", None),
@@ -508,7 +511,7 @@ fn log_01_a_file_may_be_given_as_a_url() {
 }
 
 #[test]
-fn cmp_06_retentions_are_hours_durations_or_revisions() {
+fn cmp_06_retention_is_parsed_as_hours_duration_or_revisions() {
     use coracle_core::node::AutoCompaction::{Periodic, Revision};
     for (mode, retention, expected) in [
         ("periodic", "0", None),
@@ -549,7 +552,7 @@ fn cl_boot_the_initial_cluster_comes_from_one_source() {
 }
 
 #[test]
-fn log_01_rotation_is_read() {
+fn log_01_the_log_rotation_config_is_parsed() {
     let config = config(
         &[
             "--log-outputs=/tmp/a.log,stderr",
@@ -656,14 +659,16 @@ fn cfg_01_every_flag_can_be_set_from_every_source() {
         let argument = format!("--{}={value}", flag.name);
         let mut arguments = prerequisites(flag.name).to_vec();
         // Two flags that need each other are invalid alone; compare with the defaults in that case.
-        let companions = match run(&arguments, &[]) {
-            Ok(Parsed::Serve(config)) => format!("{:?}", config.without_warnings()),
+        let companions = match try_parse(&arguments, &[]) {
+            Ok(ParsedCommand::Serve(config)) => format!("{:?}", config.without_warnings()),
             _ => plain.clone(),
         };
-        let taken = run(&arguments, &[(&flags::env_variable(flag.name), value)]);
+        let taken = try_parse(&arguments, &[(&flags::env_variable(flag.name), value)]);
         arguments.push(&argument);
         let by_flag = config(&arguments, &[]);
-        let Ok(Parsed::Serve(by_variable)) = taken else { panic!("{}: {taken:?}", flag.name) };
+        let Ok(ParsedCommand::Serve(by_variable)) = taken else {
+            panic!("{}: {taken:?}", flag.name)
+        };
         assert_eq!(format!("{by_flag:?}"), format!("{by_variable:?}"), "{}", flag.name);
         let changed = format!("{:?}", by_flag.clone().without_warnings()) != companions;
         let warned =

@@ -21,9 +21,9 @@ pub(crate) fn number(text: &str) -> Option<f64> {
     }
 }
 
-/// A [`number`] without a fraction.
+/// Like [`number`], but accepts only integers.
 pub(crate) fn whole_number(text: &str) -> Option<u64> {
-    // Reject `1.000`, which means a thousand in much of the world.
+    // Reject `1.000`, because many locales use the dot as a thousands separator.
     let is_grouped = text.trim().ends_with(".000");
     let whole = || number(text).filter(|it| it.fract() == 0.0 && *it < 1e19 && !is_grouped);
     text.trim().parse().ok().or_else(|| Some(whole()? as u64))

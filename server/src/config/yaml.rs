@@ -1,4 +1,4 @@
-//! A YAML document as etcd's parser sees it.
+//! A YAML value type with the semantics of etcd's parser.
 //!
 //! The library's own value type rejects duplicate keys, and resolves `<<` merges differently: in
 //! etcd, the later of two entries wins, whether it is explicit or merged.

@@ -48,7 +48,7 @@ impl Console {
         Ok(Accounts { is_admin, users, roles: try_join_all(roles.map(role)).await?, has_more })
     }
 
-    pub(super) async fn manage(
+    pub(super) async fn handle_admin_request(
         &self,
         by: &Caller,
         change: AdminRequest,
@@ -89,11 +89,11 @@ impl Console {
             }
             AdminRequest::GrantPermission { role: name, grant } => {
                 let request =
-                    pb::AuthRoleGrantPermissionRequest { name, perm: Some(permission(grant)) };
+                    pb::AuthRoleGrantPermissionRequest { name, perm: Some(to_permission(grant)) };
                 member.role_grant_permission(by, request).await?;
             }
             AdminRequest::RevokePermission { role, grant } => {
-                let Permission { key, range_end, .. } = permission(grant);
+                let Permission { key, range_end, .. } = to_permission(grant);
                 let request = pb::AuthRoleRevokePermissionRequest { role, key, range_end };
                 member.role_revoke_permission(by, request).await?;
             }
@@ -102,16 +102,18 @@ impl Console {
                 return Ok(Some(format!("{:016x}", lease.id)));
             }
             AdminRequest::RenewLease { lease } => {
-                let request = pb::LeaseKeepAliveRequest { id: lease_id(&lease)? };
+                let request = pb::LeaseKeepAliveRequest { id: parse_lease_id(&lease)? };
                 if member.lease_keep_alive(by, request).await?.ttl <= 0 {
                     return Err(Error::LeaseNotFound.into());
                 }
             }
             AdminRequest::RevokeLease { lease } => {
-                member.lease_revoke(by, pb::LeaseRevokeRequest { id: lease_id(&lease)? }).await?;
+                member
+                    .lease_revoke(by, pb::LeaseRevokeRequest { id: parse_lease_id(&lease)? })
+                    .await?;
             }
             AdminRequest::AttachKey { lease, key } => {
-                let (key, lease) = (key.0.into(), lease_id(&lease)?);
+                let (key, lease) = (key.0.into(), parse_lease_id(&lease)?);
                 let request =
                     pb::PutRequest { key, lease, ignore_value: true, ..Default::default() };
                 member.put(by, request).await?;
@@ -121,11 +123,11 @@ impl Console {
     }
 }
 
-fn permission(Grant { access, key, range_end }: Grant) -> Permission {
+fn to_permission(Grant { access, key, range_end }: Grant) -> Permission {
     Permission { perm_type: access, key: key.0.into(), range_end: range_end.0.into() }
 }
 
-fn lease_id(text: &str) -> Result<i64, RouteError> {
+fn parse_lease_id(text: &str) -> Result<i64, RouteError> {
     let id = u64::from_str_radix(text, 16).map(u64::cast_signed);
     id.map_err(|_| RouteError::new(Code::InvalidArgument, "a lease ID must be hexadecimal"))
 }

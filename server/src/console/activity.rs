@@ -19,7 +19,7 @@ use serde::de::DeserializeOwned;
 use super::callers::MAX_LISTED_CALLERS;
 use super::site::{RouteError, json};
 use super::{Console, MemberReporter};
-use crate::activity::{HostQuery, PeerProgress, RecordedResponse, SHOWN_KEY_BYTES};
+use crate::activity::{HostQuery, MAX_DISPLAYED_KEY_BYTES, PeerProgress, RecordedResponse};
 use crate::callers::{ClientConnection, short_name};
 
 /// Timeout for a query to another member.
@@ -36,7 +36,7 @@ impl MemberReporter {
         host_query: &[u8],
         client_connection: Option<&ClientConnection>,
     ) -> Bytes {
-        match (serde_json::from_slice(host_query), &self.slow.recorder) {
+        match (serde_json::from_slice(host_query), &self.slow_log.recorder) {
             (Ok(HostQuery::Progress), _) => json(&PeerProgress {
                 committed: member.progress().committed,
                 traffic: self.callers.traffic(),
@@ -68,7 +68,7 @@ impl Console {
         query: GetTimeline,
     ) -> Result<MemberResponses<Timeline>, RouteError> {
         let mut all: MemberResponses<Timeline> =
-            self.gather(by, &HostQuery::Timeline(query)).await?;
+            self.query_all_members(by, &HostQuery::Timeline(query)).await?;
         if self.member.inspector().permissions(by).await?.is_some() {
             all.is_restricted = true;
             all.members
@@ -86,11 +86,12 @@ impl Console {
     ) -> Result<MemberResponses<Clients>, RouteError> {
         self.member.authenticator().require_user(by).await?;
         let Some(rights) = self.member.inspector().permissions(by).await? else {
-            return self.gather(by, &HostQuery::Clients(query)).await;
+            return self.query_all_members(by, &HostQuery::Clients(query)).await;
         };
         query.who.user = caller_user_name(&self.member, by)?;
         let has_prefix = !query.prefix.is_empty();
-        let mut all: MemberResponses<Clients> = self.gather(by, &HostQuery::Clients(query)).await?;
+        let mut all: MemberResponses<Clients> =
+            self.query_all_members(by, &HostQuery::Clients(query)).await?;
         for Clients { leases, has_more_leases, .. } in
             all.members.iter_mut().flat_map(|it| &mut it.answer)
         {
@@ -98,7 +99,7 @@ impl Console {
             // the prefix filter.
             leases.retain_mut(|lease| {
                 lease.key.take_if(|key| {
-                    key.len() >= SHOWN_KEY_BYTES || !rights.may_read(&KeyRange::Key(key))
+                    key.len() >= MAX_DISPLAYED_KEY_BYTES || !rights.may_read(&KeyRange::Key(key))
                 });
                 lease.key.is_some() || !has_prefix
             });
@@ -107,18 +108,18 @@ impl Console {
         Ok(MemberResponses { is_restricted: true, ..all })
     }
 
-    async fn gather<T: DeserializeOwned>(
+    async fn query_all_members<T: DeserializeOwned>(
         &self,
         by: &Caller,
         host_query: &HostQuery,
     ) -> Result<MemberResponses<T>, RouteError> {
-        Ok(self.reporter.gather(&self.member, by, host_query, None).await?)
+        Ok(self.reporter.query_all_members(&self.member, by, host_query, None).await?)
     }
 }
 
 impl MemberReporter {
     /// Sends `host_query` to all members and collects their responses.
-    pub(super) async fn gather<T: DeserializeOwned>(
+    pub(super) async fn query_all_members<T: DeserializeOwned>(
         &self,
         member: &Node,
         by: &Caller,
@@ -181,9 +182,10 @@ mod tests {
 
     use super::*;
 
-    /// Older members send this format, and truncate received text at the first " because ".
+    /// Older members serialize an event's action and cause as one string, and redact a received
+    /// string by truncating it at the first " because ".
     #[test]
-    fn a_cause_is_serialized_as_older_members_expect() {
+    fn event_serialization_is_compatible_with_older_members() {
         let sent = r#"{"at_ms":1,"follows_damage":true,"text":"restarts because db-1 is bad"}"#;
         let text = EventMessage { action: "restarts".into(), cause: Some("db-1 is bad".into()) };
         let repair = SelfHealingEvent { at_ms: 1, follows_damage: true, text };

@@ -65,7 +65,7 @@ impl WebAssets {
         self.0.insert(path.to_owned(), (file, checksum));
     }
 
-    pub(crate) fn exists(&self) -> bool {
+    pub(crate) fn has_index_page(&self) -> bool {
         self.0.contains_key(INDEX)
     }
 
@@ -77,7 +77,7 @@ impl WebAssets {
         if !matches!(head.method, Method::GET | Method::HEAD) {
             return method_not_allowed();
         }
-        if !self.exists() {
+        if !self.has_index_page() {
             return error(StatusCode::NOT_FOUND, MISSING_UI_MESSAGE);
         }
         let path = Some(head.uri.path()).filter(|path| *path != "/").unwrap_or(INDEX);

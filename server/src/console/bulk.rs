@@ -22,15 +22,15 @@ const MAX_PAGE_BYTES: usize = 1 << 20;
 const ENTRY_OVERHEAD_BYTES: usize = 100;
 /// Number of keys read per range request.
 const KEYS_PER_RANGE: i64 = 1_000;
-const MAX_SEARCH_BYTES: usize = 256;
+const MAX_SEARCH_TERM_BYTES: usize = 256;
 /// Maximum number of keys in one import request.
 const MAX_BATCH_KEYS: usize = 128;
 
 impl Console {
     pub(super) async fn search(&self, by: &Caller, search: Search) -> Result<KeyPage, RouteError> {
         let Search { prefix, text, revision, from } = search;
-        if text.len() > MAX_SEARCH_BYTES {
-            let text = format!("a search can have at most {MAX_SEARCH_BYTES} bytes");
+        if text.len() > MAX_SEARCH_TERM_BYTES {
+            let text = format!("a search can have at most {MAX_SEARCH_TERM_BYTES} bytes");
             return Err(RouteError::new(Code::InvalidArgument, text));
         }
         self.key_page(by, Export { prefix, revision, from }, Some(&text)).await
@@ -73,7 +73,9 @@ impl Console {
                     visited += 1;
                     // Values are read one at a time, because their sizes are not known in advance.
                     let kv = match text {
-                        Some(text) => contains(&name.key, text).then(|| console_kv(name, &[])),
+                        Some(text) => {
+                            contains_ignore_case(&name.key, text).then(|| console_kv(name, &[]))
+                        }
                         None => self.key(by, GetKey { key: name.key[..].into(), revision }).await?,
                     };
                     bytes += kv
@@ -94,7 +96,7 @@ impl Console {
         by: &Caller,
         CompareKeys { pairs }: CompareKeys,
     ) -> Result<Vec<KeyComparison>, RouteError> {
-        check_batch(pairs.len())?;
+        check_batch_size(pairs.len())?;
         let mut compared = Vec::new();
         for (key, value) in pairs {
             let kv = self.key(by, GetKey { key, revision: 0 }).await?;
@@ -115,7 +117,7 @@ impl Console {
         by: &Caller,
         EditKeys { edits }: EditKeys,
     ) -> Result<Vec<Data>, RouteError> {
-        check_batch(edits.len())?;
+        check_batch_size(edits.len())?;
         let (mut parts, mut skipped) = (vec![&edits[..]], Vec::new());
         while let Some(part) = parts.pop() {
             match self.member.kv().guarded_write(by, edit_txn(part)).await {
@@ -133,10 +135,10 @@ impl Console {
     }
 }
 
-pub(super) fn check_batch(keys: usize) -> Result<(), Error> {
+pub(super) fn check_batch_size(keys: usize) -> Result<(), Error> {
     if keys > MAX_BATCH_KEYS { Err(Error::TooManyOps) } else { Ok(()) }
 }
 
-fn contains(name: &[u8], text: &[u8]) -> bool {
+fn contains_ignore_case(name: &[u8], text: &[u8]) -> bool {
     text.is_empty() || name.windows(text.len()).any(|part| part.eq_ignore_ascii_case(text))
 }

@@ -33,11 +33,11 @@ impl MemberReporter {
     ) -> Result<MemberResponses<Callers>, Error> {
         member.authenticator().require_user_for_status(by).await?;
         if member.inspector().permissions(by).await?.is_none() {
-            return self.gather(member, by, &HostQuery::Callers(query), None).await;
+            return self.query_all_members(member, by, &HostQuery::Callers(query), None).await;
         }
         let user = caller_user_name(member, by)?;
         query.who.user = user.clone();
-        let mut all = self.gather(member, by, &HostQuery::Callers(query), None).await?;
+        let mut all = self.query_all_members(member, by, &HostQuery::Callers(query), None).await?;
         all.members.iter_mut().flat_map(|it| &mut it.answer).for_each(|it| redact(it, &user));
         Ok(MemberResponses { is_restricted: true, ..all })
     }
@@ -56,13 +56,15 @@ impl MemberReporter {
             return Err(Error::PermissionDenied);
         }
         if query.who == CallerId::default() {
-            return Err(invalid("specify a user, a certificate or an address to disconnect"));
+            return Err(invalid_argument(
+                "specify a user, a certificate or an address to disconnect",
+            ));
         }
         let address = query.who.address.as_str();
         if !["", "unix socket"].contains(&address) && address.parse::<IpAddr>().is_err() {
-            return Err(invalid("the address must be one IP address, without a port"));
+            return Err(invalid_argument("the address must be one IP address, without a port"));
         }
-        self.gather(member, by, &HostQuery::Disconnect(query), client_connection).await
+        self.query_all_members(member, by, &HostQuery::Disconnect(query), client_connection).await
     }
 
     /// Handles [`coracle_api::console::CALLERS_RPC`].
@@ -95,9 +97,9 @@ pub(super) fn redact(callers: &mut Callers, user: &str) {
 }
 
 pub(super) fn parse<T: DeserializeOwned>(request: Bytes) -> Result<T, Error> {
-    serde_json::from_slice(&request).map_err(|error| invalid(&error.to_string()))
+    serde_json::from_slice(&request).map_err(|error| invalid_argument(&error.to_string()))
 }
 
-fn invalid(text: &str) -> Error {
+fn invalid_argument(text: &str) -> Error {
     Error::Other(Code::InvalidArgument, text.to_owned())
 }

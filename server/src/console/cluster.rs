@@ -23,10 +23,10 @@ use coracle_native::disk::NativeDisk;
 use futures_util::future::join_all;
 
 use super::activity::{caller_user_name, redact_recent};
-use super::contacts::contacts;
+use super::contacts::peer_contacts;
 use super::history_share::HistoryShare;
 use super::site::json;
-use crate::activity::{Recorder, SHOWN_KEY_BYTES};
+use crate::activity::{MAX_DISPLAYED_KEY_BYTES, Recorder};
 use crate::audit::Audit;
 use crate::backup::BackupStatus;
 use crate::callers::{Callers, LimitsFile};
@@ -34,7 +34,7 @@ use crate::config::Config;
 use crate::front::call::Call;
 use crate::front::credentials;
 use crate::front::slow_log::SlowLog;
-use crate::platform::reaches;
+use crate::platform::can_reach_peer;
 use crate::security::expiry::CertificateExpiries;
 
 /// Number of entries from the tail of the Raft log that a report includes.
@@ -42,22 +42,22 @@ const LOG_TAIL_ENTRIES: u64 = 5;
 /// Timeout for fetching another member's report.
 pub(super) const REPORT_TIMEOUT: Duration = Duration::from_millis(900);
 
-/// Builds this member's report. It exists on every member, because the console may run on another
-/// one.
+/// Builds this member's status report. Every member has a reporter, even without a console, because
+/// another member's console may request the report.
 pub(crate) struct MemberReporter {
-    pub(crate) slow: Arc<SlowLog>,
+    pub(crate) slow_log: Arc<SlowLog>,
     pub(crate) callers: Arc<Callers>,
     pub(crate) audit: Arc<Audit>,
-    pub(crate) expiries: CertificateExpiries,
+    pub(crate) certificate_expiries: CertificateExpiries,
     pub(crate) backup: BackupStatus,
     /// The `--join` URLs that belong to a different cluster.
     pub(crate) foreign_join_urls: Mutex<BTreeSet<String>>,
-    /// Advice on what to do next, set while the member has ignored `--force-new-cluster` and has no
+    /// Advice for the operator. Set while the member has ignored `--force-new-cluster` and has no
     /// leader.
     pub(crate) ignored_force_advice: Mutex<Option<String>>,
     pub(crate) dry_runs: Arc<Mutex<RecoveryDryRuns>>,
     history_share: HistoryShare,
-    private_directories: Vec<String>,
+    private_tmp_directories: Vec<String>,
     /// Held during a search for locks, so that such searches use at most one CPU.
     pub(super) lock_search: tokio::sync::Mutex<()>,
     auto_compaction: bool,
@@ -69,22 +69,22 @@ impl MemberReporter {
     pub(crate) fn new(
         config: &Config,
         disk: &NativeDisk,
-        expiries: CertificateExpiries,
+        certificate_expiries: CertificateExpiries,
         limits: Option<Arc<LimitsFile>>,
         audit: Arc<Audit>,
     ) -> MemberReporter {
         let recorder = config.activity_history.then(|| Arc::new(Recorder::new(disk.long_syncs())));
         MemberReporter {
-            slow: Arc::new(SlowLog::new(config.warning_unary_request_duration, recorder)),
+            slow_log: Arc::new(SlowLog::new(config.warning_unary_request_duration, recorder)),
             callers: Arc::new(Callers::new(limits, config.node.request_timeout())),
             audit,
-            expiries,
+            certificate_expiries,
             backup: BackupStatus::default(),
             foreign_join_urls: Mutex::default(),
             ignored_force_advice: Mutex::default(),
             dry_runs: Arc::default(),
             history_share: HistoryShare::default(),
-            private_directories: crate::config::private_tmp::find(config),
+            private_tmp_directories: crate::config::private_tmp::find(config),
             lock_search: Default::default(),
             auto_compaction: config.node.auto_compaction.is_some(),
             heartbeat_ms: config.node.heartbeat_interval.as_millis() as u32,
@@ -119,7 +119,7 @@ impl MemberReporter {
             first_write: write.map(truncate_keys),
         };
         let mut unreachable = member.peer_ids();
-        unreachable.retain(|id| !reaches(member, *id));
+        unreachable.retain(|id| !can_reach_peer(member, *id));
         let divergence_status = member.reporter().divergence_status();
         Report {
             refuses_clients: divergence_status.is_rejecting,
@@ -144,15 +144,15 @@ impl MemberReporter {
             compact_revision: info.compact_revision.max(0),
             tail: member.inspector().log_tail(LOG_TAIL_ENTRIES).into_iter().map(entry).collect(),
             unreachable,
-            contacts: contacts(member),
+            contacts: peer_contacts(member),
             alarms: info.alarms.iter().map(alarm).collect(),
-            private_folders: self.private_directories.clone(),
+            private_folders: self.private_tmp_directories.clone(),
             keys: info.keys,
             leases: info.leases,
             watchers: info.watchers,
             slow_watchers: info.slow_watchers,
             leader_changes: info.leader_changes_seen,
-            recent: self.slow.recorder.as_ref().map(|recorder| recorder.recent_activity()),
+            recent: self.slow_log.recorder.as_ref().map(|recorder| recorder.recent_activity()),
             callers: Some(
                 self.callers.list(&Default::default(), super::callers::MAX_REPORTED_CALLERS),
             ),
@@ -167,9 +167,9 @@ impl MemberReporter {
                 sync_seconds: info.wal_fsync.sum,
                 stalled_ms: member.inspector().log_stalled_for().as_millis() as u64,
             },
-            slow_requests: self.slow.latest(),
-            certificates: self.expiries.get(),
-            self_healing: self_healing(member),
+            slow_requests: self.slow_log.latest(),
+            certificates: self.certificate_expiries.get(),
+            self_healing: self_healing_events(member),
             backup: self.backup.get().map(|(backup, _)| backup),
         }
     }
@@ -244,12 +244,15 @@ fn sort_key(member: &console::Member) -> (bool, &str, u64) {
 }
 
 /// The journal's self-healing actions. Backup snapshots are omitted, because the charts show them.
-fn self_healing(member: &Node) -> Vec<console::SelfHealingEvent> {
+fn self_healing_events(member: &Node) -> Vec<console::SelfHealingEvent> {
     let entries = member.platform().journal().latest().into_iter();
-    entries.filter(|entry| entry.action != journal::Action::Backup).map(to_self_healing).collect()
+    entries
+        .filter(|entry| entry.action != journal::Action::Backup)
+        .map(to_self_healing_event)
+        .collect()
 }
 
-fn to_self_healing(entry: journal::Entry) -> console::SelfHealingEvent {
+fn to_self_healing_event(entry: journal::Entry) -> console::SelfHealingEvent {
     console::SelfHealingEvent {
         at_ms: entry.unix_millis,
         follows_damage: entry.action.is_corruption_recovery(),
@@ -270,10 +273,10 @@ fn to_console_divergence(divergence: Divergence) -> console::Divergence {
 
 fn truncate_keys(mut change: Change) -> Change {
     match &mut change {
-        Change::Put { key, .. } => key.truncate(SHOWN_KEY_BYTES),
+        Change::Put { key, .. } => key.truncate(MAX_DISPLAYED_KEY_BYTES),
         Change::DeleteRange { key, range_end } => {
-            key.truncate(SHOWN_KEY_BYTES);
-            range_end.truncate(SHOWN_KEY_BYTES);
+            key.truncate(MAX_DISPLAYED_KEY_BYTES);
+            range_end.truncate(MAX_DISPLAYED_KEY_BYTES);
         }
         _ => {}
     }
@@ -294,7 +297,8 @@ fn redact(report: &mut Report, rights: &Permissions, user: &str) {
         (slow.key, slow.client, slow.who) = (None, None, None);
     }
     // Permissions cannot be checked for a truncated key.
-    let may_read = |key: &[u8]| key.len() < SHOWN_KEY_BYTES && rights.may_read(&KeyRange::Key(key));
+    let may_read =
+        |key: &[u8]| key.len() < MAX_DISPLAYED_KEY_BYTES && rights.may_read(&KeyRange::Key(key));
     for entry in &mut report.tail {
         match entry.first_write.as_mut().unwrap_or(&mut entry.change) {
             Change::Put { key, lease } => {
@@ -303,7 +307,8 @@ fn redact(report: &mut Report, rights: &Permissions, user: &str) {
                     key.clear();
                 }
             }
-            // A watcher sees the deleted keys, but not the range that the client requested.
+            // Redact range deletions: through the API, a watcher learns only the deleted keys, not
+            // the requested range.
             Change::DeleteRange { key, range_end } if !(range_end.is_empty() && may_read(key)) => {
                 (*key, *range_end) = Default::default();
             }

@@ -3,17 +3,18 @@
 use coracle_api::console::PeerContact;
 use coracle_core::node::Node;
 
-use crate::platform::{NativePlatform, reaches};
+use crate::platform::{NativePlatform, can_reach_peer};
 
-pub(super) fn contacts(member: &Node) -> Vec<PeerContact> {
+pub(super) fn peer_contacts(member: &Node) -> Vec<PeerContact> {
     let contact = |peer| {
         let heard = member.reporter().contact(peer)?;
-        let is_reached = reaches(member, peer);
+        let is_reached = can_reach_peer(member, peer);
         Some(PeerContact {
             peer,
             has_answered: heard.has_responded,
             quiet_ms: heard.silent_for.as_millis() as u64,
-            is_one_way: is_reached && !NativePlatform::of(member).traffic().counts(peer).active,
+            is_one_way: is_reached
+                && !NativePlatform::from_node(member).traffic().counts(peer).active,
             clock_ahead_ms: heard.clock_ahead_ms.filter(|_| is_reached),
         })
     };

@@ -15,10 +15,11 @@ pub(super) struct HistoryShare(Mutex<Option<Estimate>>);
 struct Estimate {
     percent: u64,
     compact_revision: i64,
-    /// Tracked because a compaction keeps freeing space after it has set the compact revision.
+    /// The database size in use when the estimate was made. Needed because a compaction keeps
+    /// freeing space after it has set the compact revision.
     size_in_use: u64,
     keys: u64,
-    expires: Instant,
+    expires_at: Instant,
 }
 
 impl HistoryShare {
@@ -28,7 +29,7 @@ impl HistoryShare {
         let began = Instant::now();
         let is_near = |then: u64, now: u64| then.abs_diff(now) <= then / 10;
         let is_fresh = |it: &Estimate| {
-            began < it.expires
+            began < it.expires_at
                 && it.compact_revision == info.compact_revision
                 && is_near(it.size_in_use, info.db_size_in_use)
                 && is_near(it.keys, info.keys)
@@ -41,7 +42,7 @@ impl HistoryShare {
                 compact_revision: info.compact_revision,
                 size_in_use: info.db_size_in_use,
                 keys: info.keys,
-                expires: began + (began.elapsed() * SCAN_INTERVAL_FACTOR).max(MIN_SCAN_INTERVAL),
+                expires_at: began + (began.elapsed() * SCAN_INTERVAL_FACTOR).max(MIN_SCAN_INTERVAL),
             });
         }
         last.as_ref().map(|estimate| estimate.percent)

@@ -32,10 +32,10 @@ const MAX_EVENTS: usize = 100;
 const MAX_VERSIONS: usize = 50;
 const MAX_LEASES: usize = 25;
 const MAX_LEASE_KEYS: usize = 5;
-/// A page of keys is cut short once this many bytes have been read.
+/// A page of keys is truncated once this many bytes have been read.
 const MAX_PAGE_BYTES: usize = 4 << 20;
-/// The web UI waits this many times a scan's duration before repeating it, and at least the minimum
-/// below.
+/// The web UI waits this many times a scan's duration before repeating it, and at least
+/// `MIN_SCAN_INTERVAL`.
 pub(super) const SCAN_INTERVAL_FACTOR: u32 = 400;
 pub(super) const MIN_SCAN_INTERVAL: Duration = Duration::from_secs(3);
 
@@ -50,7 +50,8 @@ impl Console {
         let (revision, count) =
             (self.member.progress().revision, self.count_keys(by, &ranges).await?);
         let (mut items, mut bytes) = (Vec::new(), 0);
-        // Each item takes one lookup: a prefix is skipped, however many keys it has.
+        // Each item takes one lookup: after listing a child prefix, the scan jumps past all of its
+        // keys.
         let mut from = Some(list.from.map(|from| Bytes::from(from.0)).unwrap_or_default());
         while let Some(start) = from.take()
             && let Some(kv) = self.first_key(by, &ranges, start).await?
@@ -125,7 +126,7 @@ impl Console {
         let version = |it: &Revision| Version {
             revision: it.main,
             is_deletion: it.is_tombstone(),
-            time: self.time_of(it.main),
+            time: self.revision_time(it.main),
         };
         Ok(KeyHistory {
             versions: changes.iter().take(MAX_VERSIONS).map(version).collect(),
@@ -150,7 +151,8 @@ impl Console {
             Some(Event { is_deletion, kv: kv_with_preview(event.kv.as_ref()?) })
         };
         let events = latest.events.iter().filter_map(event).collect();
-        // The demo may previously have queried a member that was ahead of this one.
+        // Never return a revision below the client's cursor, which may come from a member that is
+        // ahead of this one, as in the demo.
         let revision = latest.revision.max(get.after.unwrap_or(0));
         Ok(Changes { revision, events, has_gap: latest.has_gap })
     }
@@ -207,14 +209,14 @@ impl Console {
         if response.succeeded {
             return Ok(EditResult::Done { revision: response.header.unwrap_or_default().revision });
         }
-        // This member has applied the transaction, so it also has the conflicting change.
+        // A serializable read returns the conflicting value, because this member has already
+        // applied the transaction.
         let current = GetKey { key: edit.key, revision: 0 };
         Ok(EditResult::Conflict(self.key(by, current).await?))
     }
 }
 
-/// Builds one transaction that compares the mod revisions and writes, so that no other change can
-/// intervene.
+/// Builds one transaction that compares the keys' mod revisions and applies the edits atomically.
 pub(super) fn edit_txn(edits: &[Edit]) -> TxnRequest {
     let mut request = TxnRequest::default();
     for Edit { key, value, mod_revision } in edits {

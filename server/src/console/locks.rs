@@ -41,8 +41,8 @@ const MAX_KEY_BYTES: usize = 1_024;
 const MAX_KEYS_PER_LOCK: i64 = 50_000;
 /// The search yields to other calls after visiting this many leases and keys.
 const YIELD_INTERVAL: usize = 4_096;
-/// The web UI waits this many times a search's duration before repeating it, and at least the
-/// minimum below.
+/// The web UI waits this many times a search's duration before repeating it, and at least
+/// `MIN_SEARCH_INTERVAL`.
 const SEARCH_INTERVAL_FACTOR: u32 = 50;
 const MIN_SEARCH_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -107,7 +107,7 @@ impl MemberReporter {
         };
         let responses = responses.into_iter().flatten().flatten().chain([own]);
         let mut held: Vec<_> = responses.filter_map(read).flatten().collect();
-        // The latest renewal replaces earlier ones.
+        // Sort by time, so that each lease's latest renewal wins in the map below.
         held.sort_by_key(|lease| lease.at_ms);
         let callers: BTreeMap<_, _> = held.into_iter().map(|it| (it.id, it.who)).collect();
         for contender in contenders {
@@ -117,7 +117,8 @@ impl MemberReporter {
     }
 }
 
-/// The first lock names in order, plus one extra if the list is truncated.
+/// The first lock names in sorted order: up to `MAX_LOCKS`, plus one extra to signal that the list
+/// is truncated.
 async fn lock_names(
     member: &Node,
     prefix: &[u8],
@@ -216,7 +217,7 @@ async fn acquisition_revision(
     let mut request =
         RangeRequest { revision: revisions.start, keys_only: true, limit: 1, ..older };
     while !revisions.is_empty() {
-        // A revision that was compacted meanwhile counts as too early.
+        // If the probed revision has been compacted meanwhile, continue with later revisions.
         match member.inspector().peek_keys(&request).is_ok_and(|(found, _)| found.kvs.is_empty()) {
             true => revisions.end = request.revision,
             false => revisions.start = request.revision + 1,

@@ -14,7 +14,7 @@ mod contacts;
 mod history_share;
 mod keys;
 mod locks;
-mod past;
+mod past_changes;
 mod preview;
 pub(crate) mod site;
 mod undo;
@@ -49,9 +49,8 @@ use crate::config::Config;
 use crate::front::body::{HttpReply, RequestBody, full};
 
 /// The method name under which the console's calls appear in the audit log.
-const METHOD: &str = "Console";
-/// The routes that a learner rejects, because it does not offer what they need through the API
-/// (W-07).
+const AUDIT_METHOD: &str = "Console";
+/// The routes that a learner rejects, because they rely on RPCs that learners do not serve (W-07).
 const VOTER_ONLY_ROUTES: [&str; 5] =
     [LogIn::NAME, PlanUndo::NAME, GetChanges::NAME, ListLeases::NAME, ListAccounts::NAME];
 /// The routes that need a voter and `--console-write`.
@@ -71,12 +70,13 @@ impl ConsoleSettings {
             return Ok(None);
         }
         let assets = WebAssets::load()?;
-        if !assets.exists() {
+        if !assets.has_index_page() {
             tracing::warn!("{}", assets::MISSING_UI_MESSAGE);
         }
         let advertised = config.node.advertise_client_urls.iter();
         let advertised = advertised.filter_map(|url| Some(Url::parse(url).ok()?.host().to_owned()));
-        // The default `*` of the whitelist matches no host name here.
+        // Ignore `*`, the default of `--host-whitelist`: the console accepts only explicitly listed
+        // host names.
         let listed = config.http.host_whitelist.iter().filter(|name| *name != "*").cloned();
         // Leave room for base64, which adds a third.
         let max_body_bytes = 2 * config.node.max_request_bytes;
@@ -124,7 +124,7 @@ impl Console {
             LogIn::NAME => AuditRule::Login,
             _ => AuditRule::Read,
         };
-        let auditor = audit.call_auditor(|| METHOD, rule, &remote);
+        let auditor = audit.call_auditor(|| AUDIT_METHOD, rule, &remote);
         let by = caller(&call, auditor.clone().map(|it| it as _));
         let result = self.route(&call, &by).await;
         let error = result.as_ref().err().map(|RouteError(failure)| failure.message.as_str());
@@ -138,8 +138,9 @@ impl Console {
                 }
                 _ => audit.user_of(&by),
             };
-            let (method, operations) = (&format!("{METHOD}/{}", call.name), &Operations::default);
-            audit.call_ended(&FinishedCall {
+            let (method, operations) =
+                (&format!("{AUDIT_METHOD}/{}", call.name), &Operations::default);
+            audit.record_finished_call(&FinishedCall {
                 method,
                 rule,
                 remote: &remote,
@@ -196,7 +197,7 @@ impl Console {
             CompareKeys::NAME => call.run(|request| self.compare(by, request)).await,
             EditKeys::NAME => call.run(|request| self.edit_keys(by, request)).await,
             ListAccounts::NAME => call.run(|request| self.accounts(by, request)).await,
-            AdminRequest::NAME => call.run(|request| self.manage(by, request)).await,
+            AdminRequest::NAME => call.run(|request| self.handle_admin_request(by, request)).await,
             GetPastChanges::NAME => call.run(|request| self.past_changes(by, request)).await,
             GetDeletions::NAME => call.run(|request| self.deletions(by, request)).await,
             PlanUndo::NAME => call.run(|request| self.plan_undo(by, request)).await,

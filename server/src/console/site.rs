@@ -1,8 +1,8 @@
 //! The console's HTTP layer, for both a member and the demo: request validation, static files, and
 //! JSON encoding.
 //!
-//! A browser sends a client certificate, and connects to loopback, on behalf of any web page. So a
-//! request must name a known host (against DNS rebinding) and must not be cross-origin.
+//! Any web page can make a browser send its client certificate or connect to loopback. So a request
+//! must name a known host (to prevent DNS rebinding) and must not be cross-origin.
 
 use std::net::IpAddr;
 use std::sync::Arc;

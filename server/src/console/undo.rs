@@ -14,7 +14,7 @@ use coracle_core::platform::yield_now;
 use futures_util::future::try_join_all;
 
 use super::Console;
-use super::bulk::check_batch;
+use super::bulk::check_batch_size;
 use super::site::RouteError;
 
 /// Total size of the values that are written concurrently in one batch.
@@ -36,7 +36,7 @@ impl Console {
             |key: &[u8]| rights.as_ref().is_some_and(|it| !it.may_write(&KeyRange::Key(key)));
         for key in keys {
             let (action, reason, seen) =
-                match self.decide(by, &key, plan.revision, &mut leases).await? {
+                match self.decide_key_undo(by, &key, plan.revision, &mut leases).await? {
                     Decision::Unchanged => continue,
                     Decision::Change(_) if is_denied(&key) => {
                         (UndoAction::Skip, Some("you lack permission to write it".to_owned()), 0)
@@ -68,7 +68,7 @@ impl Console {
         Ok((keys.filter(|key| next.as_ref().is_none_or(|next| key < next)).collect(), next))
     }
 
-    async fn decide(
+    async fn decide_key_undo(
         &self,
         by: &Caller,
         key: &[u8],
@@ -89,11 +89,11 @@ impl Console {
     }
 
     pub(super) async fn undo(&self, by: &Caller, undo: Undo) -> Result<Vec<Data>, RouteError> {
-        check_batch(undo.keys.len())?;
+        check_batch_size(undo.keys.len())?;
         let (mut writes, mut bytes, mut leases) = (Vec::new(), 0, LeaseCache::new());
         let mut skipped = Vec::new();
         for (key, seen) in undo.keys {
-            match self.decide(by, &key, undo.revision, &mut leases).await? {
+            match self.decide_key_undo(by, &key, undo.revision, &mut leases).await? {
                 Decision::Unchanged => {}
                 Decision::Change(step) if step.seen == seen => {
                     bytes += step.value.as_ref().map_or(0, Bytes::len);

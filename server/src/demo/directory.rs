@@ -10,7 +10,7 @@ use anyhow::{Context, Result, anyhow, ensure};
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
-use super::MEMBERS;
+use super::MEMBER_COUNT;
 use crate::local_cluster::members::name;
 use crate::system::ports::ReservedPorts;
 
@@ -22,7 +22,7 @@ const BACKUP_DIR: &str = "demo-backup";
 /// the ports cannot change.
 #[derive(Serialize, Deserialize)]
 pub(super) struct ClusterIdentity {
-    pub(super) peer_ports: [u16; MEMBERS],
+    pub(super) peer_ports: [u16; MEMBER_COUNT],
     pub(super) token: String,
 }
 
@@ -34,8 +34,8 @@ pub(super) struct DemoDir {
 }
 
 impl DemoDir {
-    /// Opens the directory `persistent`, or a temporary one. `fresh` deletes only what a demo has
-    /// written.
+    /// Opens the directory `persistent`, or a temporary one. If `fresh` is set, deletes the data
+    /// and backup of an earlier demo, and nothing else.
     pub(super) fn open(persistent: Option<&Path>, fresh: bool) -> Result<DemoDir> {
         let (path, temporary) = match persistent {
             Some(path) => (path.to_owned(), None),
@@ -55,8 +55,10 @@ impl DemoDir {
         })?;
         let dir = DemoDir { path, temporary, _lock: lock };
         // Older releases wrote no identity file, so their demos are recognised by the log files.
-        let is_demo_dir = dir.path.join(IDENTITY_FILE).exists() || dir.log(0).exists();
-        if let Some(data) = (0..MEMBERS).map(|index| dir.data(index)).find(|it| it.exists()) {
+        let is_demo_dir = dir.path.join(IDENTITY_FILE).exists() || dir.log_path(0).exists();
+        if let Some(data) =
+            (0..MEMBER_COUNT).map(|index| dir.data_dir(index)).find(|it| it.exists())
+        {
             ensure!(
                 is_demo_dir,
                 "{} was not created by a demo; choose another --data-dir",
@@ -64,8 +66,8 @@ impl DemoDir {
             );
         }
         if fresh {
-            let data = (0..MEMBERS).map(|index| dir.data(index));
-            let backup = is_demo_dir.then(|| dir.backup());
+            let data = (0..MEMBER_COUNT).map(|index| dir.data_dir(index));
+            let backup = is_demo_dir.then(|| dir.backup_dir());
             for data in data.chain(backup).filter(|data| data.exists()) {
                 let removed = fs::remove_dir_all(&data);
                 removed.with_context(|| format!("cannot delete {}", data.display()))?;
@@ -74,15 +76,15 @@ impl DemoDir {
         Ok(dir)
     }
 
-    pub(super) fn data(&self, index: usize) -> PathBuf {
+    pub(super) fn data_dir(&self, index: usize) -> PathBuf {
         self.path.join(name(index))
     }
 
-    pub(super) fn log(&self, index: usize) -> PathBuf {
-        self.data(index).with_extension("log")
+    pub(super) fn log_path(&self, index: usize) -> PathBuf {
+        self.data_dir(index).with_extension("log")
     }
 
-    pub(super) fn backup(&self) -> PathBuf {
+    pub(super) fn backup_dir(&self) -> PathBuf {
         self.path.join(BACKUP_DIR)
     }
 
@@ -92,12 +94,12 @@ impl DemoDir {
         ports: &mut ReservedPorts,
     ) -> Result<(ClusterIdentity, Vec<TcpListener>)> {
         let file = self.path.join(IDENTITY_FILE);
-        if !(0..MEMBERS).any(|index| self.data(index).exists()) {
-            // Avoid etcd's usual ports, which another program is likely to be using at a later
-            // start.
-            let (mut peer_ports, mut listeners) = ([0; MEMBERS], Vec::new());
+        if !(0..MEMBER_COUNT).any(|index| self.data_dir(index).exists()) {
+            // Avoid etcd's usual ports: peer ports cannot change, and another program is likely to
+            // be using the usual ones at a later start.
+            let (mut peer_ports, mut listeners) = ([0; MEMBER_COUNT], Vec::new());
             for port in &mut peer_ports {
-                let listener = ports.listen_anywhere()?;
+                let listener = ports.listen_on_random_port()?;
                 *port = listener.local_addr()?.port();
                 listeners.push(listener);
             }
@@ -143,6 +145,6 @@ impl fmt::Display for DemoDir {
             None => "The data is kept for the next demo; use --fresh to start over",
         };
         writeln!(f, "Data and logs are in {}. {fate}.", self.path.display())?;
-        write!(f, "The members keep a backup in {}.", self.backup().display())
+        write!(f, "The members keep a backup in {}.", self.backup_dir().display())
     }
 }

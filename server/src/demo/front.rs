@@ -21,7 +21,7 @@ use http::Request;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::MEMBERS;
+use super::MEMBER_COUNT;
 use crate::console::assets::WebAssets;
 use crate::console::site::{RouteCall, RouteError, Site, json};
 use crate::front::body::{HttpReply, RequestBody};
@@ -30,7 +30,7 @@ use crate::front::{Front, Handler, ListenerSettings};
 use crate::local_cluster::LocalCluster;
 use crate::local_cluster::api::{self, listener_settings, round_trip};
 use crate::local_cluster::members::name;
-use crate::local_cluster::network::{self, CutMode};
+use crate::local_cluster::network::{self, PartitionMode};
 use crate::system::children::ChildState;
 
 /// Timeouts for a member's report, and for other requests. The second exceeds the member's own
@@ -86,13 +86,13 @@ impl Demo {
     async fn inject_fault(&self, fault: Fault) -> Result<(), RouteError> {
         let LocalCluster { members, network, .. } = &*self.cluster;
         let failed = |error| RouteError::new(Code::Internal, format!("{error:#}"));
-        let cut = |link: &mut network::Link| link.cut = Some(CutMode::Closed);
+        let cut = |link: &mut network::Link| link.partition = Some(PartitionMode::Closed);
         match fault {
-            Fault::Crash(member) => members[index(member)?].crash().await,
-            Fault::Restart(member) => members[index(member)?].start().map_err(failed)?,
-            Fault::Pause(member) => members[index(member)?].set_frozen(true).await,
-            Fault::Resume(member) => members[index(member)?].set_frozen(false).await,
-            Fault::Isolate(member) => network.change_member(index(member)?, cut),
+            Fault::Crash(member) => members[member_index(member)?].crash().await,
+            Fault::Restart(member) => members[member_index(member)?].start().map_err(failed)?,
+            Fault::Pause(member) => members[member_index(member)?].set_frozen(true).await,
+            Fault::Resume(member) => members[member_index(member)?].set_frozen(false).await,
+            Fault::Isolate(member) => network.update_member_links(member_index(member)?, cut),
             Fault::Cut(a, b) => self.change_link(a, b, cut)?,
             Fault::Slow(_, _, delay) if delay > MAX_DELAY_MS => {
                 let text = format!("a link can be delayed by at most {MAX_DELAY_MS} ms");
@@ -116,21 +116,21 @@ impl Demo {
         if a == b {
             return Err(RouteError::new(Code::InvalidArgument, "a link connects two members"));
         }
-        self.cluster.network.change(index(a)?, index(b)?, change);
+        self.cluster.network.update_link(member_index(a)?, member_index(b)?, change);
         Ok(())
     }
 
-    /// The peer links that are currently cut or delayed.
-    fn links(&self) -> Vec<Link> {
-        let pairs = (1..=MEMBERS as u8).flat_map(|b| (1..b).map(move |a| (a, b)));
+    /// The peer links that are currently partitioned or delayed.
+    fn faulty_links(&self) -> Vec<Link> {
+        let pairs = (1..=MEMBER_COUNT as u8).flat_map(|b| (1..b).map(move |a| (a, b)));
         let links = pairs.map(|(a, b)| {
             let link = self.cluster.network.link(usize::from(a) - 1, usize::from(b) - 1);
-            Link { a, b, is_cut: link.cut.is_some(), delay_ms: link.delay.as_millis() as u32 }
+            Link { a, b, is_cut: link.partition.is_some(), delay_ms: link.delay.as_millis() as u32 }
         });
         links.filter(|link| link.is_cut || link.delay_ms > 0).collect()
     }
 
-    fn process(&self, index: usize) -> ProcessState {
+    fn process_state(&self, index: usize) -> ProcessState {
         let member = &self.cluster.members[index];
         let Some(child) = member.child() else { return ProcessState::Killed };
         match child.state() {
@@ -146,18 +146,18 @@ impl Demo {
     /// The index of the member that the request names, or else of a running member.
     fn target_member(&self, call: &RouteCall) -> Result<usize, RouteError> {
         if let Some(number) = call.header(DEMO_MEMBER_HEADER) {
-            return index(number.parse().unwrap_or(0));
+            return member_index(number.parse().unwrap_or(0));
         }
-        let runs = |index: &usize| matches!(self.process(*index), ProcessState::Running(_));
+        let runs = |index: &usize| matches!(self.process_state(*index), ProcessState::Running(_));
         let mut indexes =
-            [self.preferred_member.load(Ordering::Relaxed)].into_iter().chain(0..MEMBERS);
+            [self.preferred_member.load(Ordering::Relaxed)].into_iter().chain(0..MEMBER_COUNT);
         indexes.find(runs).ok_or_else(|| RouteError::new(Code::Unavailable, "no member is running"))
     }
 
     /// The console session. The console must open even if no member responds, because it has the
     /// buttons that restart them.
     async fn session(&self, call: &RouteCall) -> Result<Session, RouteError> {
-        let pending = (0..MEMBERS)
+        let pending = (0..MEMBER_COUNT)
             .map(|index| Box::pin(self.query(index, call, &GetSession {}, REPORT_TIMEOUT)));
         let session = select_ok(pending).await.map(|(first, _)| first).unwrap_or_default();
         Ok(Session { can_write: true, is_demo: true, ..session })
@@ -167,14 +167,14 @@ impl Demo {
     /// their numbers never change.
     async fn cluster(&self, call: &RouteCall) -> Result<Cluster, RouteError> {
         let report = |index| async move {
-            match self.process(index) {
+            match self.process_state(index) {
                 ProcessState::Paused(_) => Err(RouteError::new(Code::Unavailable, "it is paused")),
                 _ => self.query(index, call, &GetCluster { is_local: true }, REPORT_TIMEOUT).await,
             }
         };
         let (mut members, mut views) = (Vec::new(), Vec::new());
-        for (index, view) in join_all((0..MEMBERS).map(report)).await.into_iter().enumerate() {
-            let (id, process) = (self.cluster.network.id(index), self.process(index));
+        for (index, view) in join_all((0..MEMBER_COUNT).map(report)).await.into_iter().enumerate() {
+            let (id, process) = (self.cluster.network.id(index), self.process_state(index));
             let mut member = Member { id, name: name(index), ..Member::default() };
             match view {
                 Err(rejection) if rejection.0.needs_login => return Err(rejection),
@@ -185,8 +185,8 @@ impl Demo {
                     views.push((member.report.as_ref().map(|report| report.applied), index, view));
                 }
             }
-            // A member that responds although the demo's process for it is not running was
-            // restarted by hand.
+            // If a member responds although the demo's child process is not running, the user has
+            // restarted it manually, so omit the process state.
             let is_own = member.report.is_none() || matches!(process, ProcessState::Running(_));
             members.push(Member { process: is_own.then_some(process), ..member });
         }
@@ -203,7 +203,7 @@ impl Demo {
         }
         merge_member_list(&mut members, &newest.members);
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let (now_ms, links) = (now.as_millis() as u64, self.links());
+        let (now_ms, links) = (now.as_millis() as u64, self.faulty_links());
         Ok(Cluster { viewpoint: 0, now_ms, members, links, ..newest })
     }
 
@@ -306,8 +306,8 @@ impl Handler for Demo {
 }
 
 /// Converts a member's 1-based number to its index.
-fn index(number: u8) -> Result<usize, RouteError> {
-    let index = usize::from(number).checked_sub(1).filter(|index| *index < MEMBERS);
+fn member_index(number: u8) -> Result<usize, RouteError> {
+    let index = usize::from(number).checked_sub(1).filter(|index| *index < MEMBER_COUNT);
     index.ok_or_else(|| {
         RouteError::new(Code::InvalidArgument, "the demo's members are numbered 1 to 3")
     })

@@ -24,12 +24,12 @@ use self::front::Demo;
 use crate::console::assets::{self, WebAssets};
 use crate::local_cluster::members::{Member, MemberSpec, MemberStage, url};
 use crate::local_cluster::{ClusterSpec, LocalCluster};
-use crate::system::children::{ChildState, Children, own_executable};
+use crate::system::children::{ChildState, Children, current_exe_path};
 use crate::system::ports::ReservedPorts;
 
-const MEMBERS: usize = 3;
+const MEMBER_COUNT: usize = 3;
 /// The client ports in etcd's own examples, and the port of the web UI.
-const CLIENT_PORTS: [u16; MEMBERS] = [2379, 22379, 32379];
+const CLIENT_PORTS: [u16; MEMBER_COUNT] = [2379, 22379, 32379];
 const WEB_UI_PORT: u16 = 8080;
 /// Timeout for starting the members and electing a leader, which usually takes a second.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
@@ -83,10 +83,10 @@ pub fn run(options: &Options) -> Result<()> {
             async || _ = select_all(signals.iter_mut().map(|it| Box::pin(it.recv()))).await;
 
         let (page, mut ports) = (WebAssets::load()?, ReservedPorts::default());
-        let has_page = page.exists();
+        let has_page = page.has_index_page();
         let dir = DemoDir::open(options.data_dir.as_deref(), options.fresh)?;
         let (layout, console_ports) = plan_cluster(&dir, &mut ports, &options.member_flags)?;
-        let cluster = LocalCluster::new(layout, &Children::watch()?)?;
+        let cluster = LocalCluster::new(layout, &Children::start_reaper()?)?;
         let demo = Arc::new(Demo::new(page, cluster.clone(), console_ports));
         let (front, address) = demo.serve(ports.listen(WEB_UI_PORT)?)?;
         let supervise = async {
@@ -133,14 +133,14 @@ fn plan_cluster(
             "--console-write".to_owned(),
             "--auto-compaction-mode=space".to_owned(),
             "--auto-compaction-retention=5m".to_owned(),
-            format!("--backup-to={}", dir.backup().display()),
+            format!("--backup-to={}", dir.backup_dir().display()),
             "--backup-snapshot-interval=20m".to_owned(),
             "--backup-retention=1h".to_owned(),
         ];
         console_ports.push(console_port);
         members.push(MemberSpec {
-            data: dir.data(index),
-            log: dir.log(index),
+            data: dir.data_dir(index),
+            log: dir.log_path(index),
             client_port: if is_usual { usual } else { ports.reserve()? },
             peer_port: ports.reserve()?,
             flags: [&own, flags].concat(),
@@ -180,8 +180,8 @@ async fn wait_for_leader(cluster: &LocalCluster) -> Result<()> {
 
 /// Reports a member whose exit was not caused by an injected fault.
 fn report_exit(member: &Member) {
-    let Some(status) = member.take_exit() else { return };
-    let program = own_executable().unwrap_or_default();
+    let Some(status) = member.take_unexpected_exit() else { return };
+    let program = current_exe_path().unwrap_or_default();
     print_line(&format!(
         "\n{} has exited ({status}); its log is {}.\n\
          Restart it in the console, or with:\n  {} {}",

@@ -31,8 +31,8 @@ use crate::config::settings::DiscoveryConfig;
 const REGISTRY_PREFIX: &str = "/_etcd/registry";
 /// How often to check which members have registered.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// How many consecutive requests may fail before the start fails. etcd retries forever
-/// (`nRetries`); here the operator sees a failed start.
+/// Number of consecutive failed requests after which startup fails. etcd retries forever
+/// (`nRetries`); Coracle gives up so that the operator sees the failure.
 const MAX_ATTEMPTS: u32 = 10;
 
 /// Registers this member and returns the initial cluster.
@@ -41,8 +41,8 @@ pub(super) async fn join(
     node: &NodeConfig,
 ) -> Result<Vec<(String, String)>, String> {
     let mut registry = Registry::new(config);
-    let size = registry.size().await?;
-    let own_key = format!("{}/members/{}", registry.root, own_id(config, node)?);
+    let size = registry.cluster_size().await?;
+    let own_key = format!("{}/members/{}", registry.key_prefix, local_member_id(config, node)?);
     let own_value: Vec<_> =
         node.advertise_peer_urls.iter().map(|url| format!("{}={url}", node.name)).collect();
     registry.check_not_full(size, &own_key).await?;
@@ -59,7 +59,7 @@ pub(super) async fn join(
 }
 
 /// The ID that this member would have in a single-member cluster, in hexadecimal.
-fn own_id(config: &DiscoveryConfig, node: &NodeConfig) -> Result<String, String> {
+fn local_member_id(config: &DiscoveryConfig, node: &NodeConfig) -> Result<String, String> {
     let alone: Vec<_> =
         node.advertise_peer_urls.iter().map(|url| (node.name.clone(), url.clone())).collect();
     let members = bootstrap_members(&alone, &config.token);
@@ -83,7 +83,7 @@ fn initial_cluster(members: &[KeyValue], own_key: &str) -> Result<Vec<(String, S
 }
 
 struct Registry {
-    root: String,
+    key_prefix: String,
     connection: ConnectionConfig,
     /// The connection to the discovery service. `None` before the first response, and after a
     /// failure.
@@ -120,15 +120,15 @@ impl Registry {
             credentials,
         };
         Registry {
-            root: format!("{REGISTRY_PREFIX}/{}", config.token),
+            key_prefix: format!("{REGISTRY_PREFIX}/{}", config.token),
             connection,
             client: None,
             timeout: config.request_timeout,
         }
     }
 
-    async fn size(&mut self) -> Result<usize, String> {
-        let key = format!("{}/_config/size", self.root).into_bytes().into();
+    async fn cluster_size(&mut self) -> Result<usize, String> {
+        let key = format!("{}/_config/size", self.key_prefix).into_bytes().into();
         let found = self.range(RangeRequest { key, ..Default::default() }).await?;
         let stored = found.first().ok_or("discovery: size key not found")?;
         let size = String::from_utf8_lossy(&stored.value).parse().ok().filter(|size| *size > 0);
@@ -137,9 +137,9 @@ impl Registry {
 
     /// The registered members, in order of registration.
     async fn members(&mut self) -> Result<Vec<KeyValue>, String> {
-        let mut end = format!("{}/members/", self.root).into_bytes();
+        let mut end = format!("{}/members/", self.key_prefix).into_bytes();
         let key = end.clone().into();
-        // The prefix ends with a slash, so its successor ends the range.
+        // The prefix ends with `/`, so incrementing that last byte gives the range end.
         end.pop();
         end.push(b'/' + 1);
         let request = RangeRequest {
@@ -161,7 +161,8 @@ impl Registry {
         Ok(())
     }
 
-    /// Registers the member's key, unless an earlier start did: its position must not change.
+    /// Creates the member's key unless it already exists from an earlier start, so that the member
+    /// keeps its position in the registration order.
     async fn register(&mut self, key: &str, value: &str) -> Result<(), String> {
         let key: bytes::Bytes = key.as_bytes().to_vec().into();
         let put = PutRequest {

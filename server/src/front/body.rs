@@ -110,7 +110,7 @@ impl Body for ReclaimableBody {
 impl Drop for ReclaimableBody {
     fn drop(&mut self) {
         if let (Some(body), Some(remainder_tx)) = (self.body.take(), self.remainder_tx.take()) {
-            // Fails if the receiver is gone.
+            // The send fails only if the receiver has been dropped, which is harmless.
             _ = remainder_tx.send(body);
         }
     }
@@ -158,24 +158,24 @@ pub(super) async fn send(stream: ResponseStream, body: ResponseBody) {
         }
         stream.send_bytes(chunk);
     }
-    // Has no effect if the client is gone.
+    // Has no effect if the client has disconnected.
     stream.end(None);
 }
 
-/// Polls the next chunk. Returns `None` at the end of the body, or if the client is gone.
+/// Polls the next chunk. Returns `None` at the end of the body, or if the client has disconnected.
 fn poll_next_chunk(
     stream: &ResponseStream,
     body: Pin<&mut ResponseBody>,
     cx: &mut Context<'_>,
 ) -> Poll<Option<Result<Bytes, BodyInterrupted>>> {
-    if stream.poll_gone(cx).is_ready() {
+    if stream.poll_cancelled(cx).is_ready() {
         return Poll::Ready(None);
     }
     let frame = ready!(body.poll_frame(cx));
-    Poll::Ready(frame.map(|frame| frame.map(data)))
+    Poll::Ready(frame.map(|frame| frame.map(frame_data)))
 }
 
 /// The data of a frame. Our bodies have no trailers.
-fn data(frame: Frame<Bytes>) -> Bytes {
+fn frame_data(frame: Frame<Bytes>) -> Bytes {
     frame.into_data().unwrap_or_default()
 }

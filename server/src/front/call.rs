@@ -34,7 +34,7 @@ use futures_util::{FutureExt, Stream, StreamExt, TryFutureExt, stream};
 use http::{HeaderMap, HeaderValue};
 use prost::Message;
 
-use super::audited::{CallAudit, CancelGuard, StreamAudit};
+use super::call_audit::{CallAudit, CancelGuard, StreamAudit};
 use super::counters::{CallMetrics, CancelOnDrop};
 use super::credentials::{credentials, token};
 use super::local::{LocalRequests, Mailbox};
@@ -75,7 +75,7 @@ impl From<Error> for Status {
 pub(crate) struct Call {
     metadata: Metadata,
     messages: MessageReader,
-    respond: Responder,
+    responder: Responder,
     pub(super) remote: RemoteInfo,
     /// The call's connection in the caller registry. `None` in the proxy, whose calls are queued
     /// and rate-limited by the members.
@@ -99,7 +99,7 @@ impl Call {
         Call {
             metadata: Metadata::Http2(head),
             messages,
-            respond: Responder::Http2(respond),
+            responder: Responder::Http2(respond),
             remote,
             client_connection,
             deadline,
@@ -120,7 +120,7 @@ impl Call {
         Call {
             metadata: Metadata::Local(headers),
             messages: MessageReader::new(Inbound::Local(requests), max_message_bytes, None),
-            respond: Responder::Local(mailbox),
+            responder: Responder::Local(mailbox),
             remote: RemoteInfo::default(),
             client_connection: None,
             deadline: None,
@@ -161,9 +161,9 @@ impl Call {
         stream::poll_fn(move |cx| messages.poll_next(cx).map(Result::transpose))
     }
 
-    /// Ready when the client has reset the call.
-    pub(crate) fn poll_gone(&self, cx: &mut Context<'_>) -> Poll<()> {
-        self.respond.poll_gone(cx)
+    /// Ready once the client has cancelled the call by resetting its stream.
+    pub(crate) fn poll_cancelled(&self, cx: &mut Context<'_>) -> Poll<()> {
+        self.responder.poll_cancelled(cx)
     }
 
     /// Resolves the caller's session on this call's connection.
@@ -182,7 +182,7 @@ impl Call {
 
     /// Records this call of the method `path` in the activity history, and logs it if it is unary
     /// and slow.
-    pub(crate) fn timer(mut self, log: Arc<SlowLog>, path: &'static str) -> Call {
+    pub(crate) fn with_timer(mut self, log: Arc<SlowLog>, path: &'static str) -> Call {
         self.timer = Some(CallTimer::new(log, path));
         self
     }
@@ -221,7 +221,7 @@ impl Call {
 
     /// The metadata entry `name`, if it exists and is a valid string.
     pub(crate) fn metadata(&self, name: &str) -> Option<&str> {
-        self.metadata.text(name)
+        self.metadata.get_str(name)
     }
 
     /// The common name in the client's verified certificate, if there is one.
@@ -238,7 +238,7 @@ impl Call {
     pub(crate) fn reject(self, status: Status) {
         self.audit_end(Some(&status.message));
         self.counters.record_end(Some(&status));
-        self.respond.reject(status);
+        self.responder.reject(status);
     }
 
     /// Serves a unary call, using `handle` to produce the response.
@@ -248,11 +248,11 @@ impl Call {
         A: Message + 'static,
         F: Future<Output = Result<A, Error>>,
     {
-        self.respond_to(|request| handle(request).map_ok(Response::Whole))
+        self.unary_chunked(|request| handle(request).map_ok(Response::Whole))
     }
 
     /// Like [`Call::unary`], for a response that may be large enough to be sent in chunks.
-    pub(crate) async fn respond_to<Q, A, F>(mut self, handle: impl FnOnce(Q) -> F)
+    pub(crate) async fn unary_chunked<Q, A, F>(mut self, handle: impl FnOnce(Q) -> F)
     where
         Q: Message + Default + 'static,
         A: Message + 'static,
@@ -270,7 +270,8 @@ impl Call {
             self.audit.as_ref().map(|it| it.cancel_guard(&self.remote, &|| credentials(&self)));
         let waiting = CancelOnDrop(&self.counters);
         let result = {
-            // Kept inline, because passing the future to a function would store it twice.
+            // The future is pinned and polled inline, because passing it to a helper function would
+            // store it twice in this function's future.
             let mut work = pin!(async {
                 let class = RequestClass::classify(self.cost, &mut request, size);
                 permit.acquire(session.await, class).await?;
@@ -278,8 +279,9 @@ impl Call {
             });
             let mut has_waited = false;
             poll_fn(|cx| {
-                // Check before resuming the work, so that a cancelled call cannot take a lock.
-                if has_waited && self.respond.poll_gone(cx).is_ready() {
+                // Check for cancellation before resuming the work, so that a cancelled call cannot
+                // acquire a lock.
+                if has_waited && self.responder.poll_cancelled(cx).is_ready() {
                     return Poll::Ready(None);
                 }
                 has_waited = true;
@@ -290,7 +292,7 @@ impl Call {
                 }
                 match polled {
                     Poll::Ready(result) => Poll::Ready(Some(result)),
-                    Poll::Pending => self.respond.poll_gone(cx).map(|()| None),
+                    Poll::Pending => self.responder.poll_cancelled(cx).map(|()| None),
                 }
             })
             .await
@@ -317,15 +319,18 @@ impl Call {
         }
     }
 
-    /// Like [`Call::respond_to`], but runs `handle` in its own tracing span.
-    pub(crate) fn traced<Q, A, F>(self, handle: impl FnOnce(Q) -> F) -> impl Future<Output = ()>
+    /// Like [`Call::unary_chunked`], but runs `handle` in its own tracing span.
+    pub(crate) fn unary_traced<Q, A, F>(
+        self,
+        handle: impl FnOnce(Q) -> F,
+    ) -> impl Future<Output = ()>
     where
         Q: Message + Default + TracedRequest + 'static,
         A: Message + 'static,
         F: Future<Output = Result<Response<A>, Error>>,
     {
         let trace = self.counters.trace.clone();
-        self.respond_to(async move |request| {
+        self.unary_chunked(async move |request| {
             let _span = trace.map(|trace| trace.work_span(&request));
             handle(request).await
         })
@@ -339,14 +344,14 @@ impl Call {
             Box::new(StreamClient::new(it.clone(), credentials(&self), self.remote.clone()))
         });
         let by = credentials(&self);
-        let Call { messages, respond, counters, audit: audited, remote, .. } = self;
+        let Call { messages, responder, counters, audit: audited, remote, .. } = self;
         let audit = audited.map(|call| Arc::new(StreamAudit { call, remote, by }));
         let requests =
             RequestReceiver { messages, counters: counters.clone(), message: PhantomData };
         (
             requests,
             ResponseSender {
-                send: Some(respond.start_stream()),
+                send: Some(responder.start_stream()),
                 counters,
                 client,
                 audit,
@@ -358,7 +363,7 @@ impl Call {
     fn send_response(self, response: &impl Message) {
         self.audit_end(None);
         self.counters.record_end(None);
-        let size = self.respond.send_response(response);
+        let size = self.responder.send_response(response);
         self.counters.record_sent(size);
     }
 
@@ -371,8 +376,8 @@ impl Call {
             );
             return self.reject(Status::new(Code::ResourceExhausted, text));
         }
-        let Call { respond, counters, .. } = self;
-        let send = respond.start_stream();
+        let Call { responder, counters, .. } = self;
+        let send = responder.start_stream();
         send.begin_message(size);
         let mut responses =
             ResponseSender { send: Some(send), counters, client: None, audit: None, sent_bytes: 0 };
@@ -410,7 +415,8 @@ impl Call {
     }
 }
 
-/// Runs `work_span` to completion, or returns `None` if `gone` becomes ready first.
+/// Runs `work` to completion, or returns `None` if the cancellation check `gone` becomes ready
+/// first.
 pub(super) async fn unless_cancelled<F: Future>(
     mut gone: impl FnMut(&mut Context<'_>) -> Poll<()>,
     work: F,
@@ -450,10 +456,11 @@ impl<Q: Message + Default> RequestReceiver<Q> {
         };
         let request = message.and_then(|message| {
             self.counters.record_received(message.len());
-            // Copied, because a watcher's key must not keep other messages in memory.
+            // Copy the message, so that a long-lived watch key does not keep the shared read
+            // buffer, with other messages, in memory.
             decode(Bytes::copy_from_slice(&message))
         });
-        Poll::Ready(Some(request.inspect_err(|_| self.counters.receive_failed())))
+        Poll::Ready(Some(request.inspect_err(|_| self.counters.record_receive_failure())))
     }
 
     /// [`RequestReceiver::poll_next`] as a future.
@@ -499,8 +506,8 @@ pub(crate) struct ResponseSender {
 }
 
 impl ResponseSender {
-    /// Waits until there is room for another message, so little is buffered for a slow client.
-    /// Returns false if the client is gone.
+    /// Waits until the send buffer has space for another message, which applies backpressure for a
+    /// slow client. Returns false if the client has disconnected.
     pub(crate) fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<bool> {
         match &mut self.send {
             Some(send) => send.poll_ready(cx),
@@ -513,8 +520,8 @@ impl ResponseSender {
         self.send.as_ref().map_or(0, Outbound::buffered)
     }
 
-    /// Sends one message. If the client is gone, the next [`ResponseSender::poll_ready`] reports
-    /// it.
+    /// Sends one message. If the client has disconnected, the next [`ResponseSender::poll_ready`]
+    /// reports it.
     pub(crate) fn send(&mut self, message: &impl Message) {
         if let Some(send) = &mut self.send {
             let size = send.send(message);
@@ -560,19 +567,20 @@ impl ResponseSender {
         Ok(())
     }
 
-    /// Runs `work_span` to completion, unless the client disconnects first.
+    /// Runs `work` to completion, unless the client disconnects first.
     pub(crate) async fn unless_client_gone<F: Future>(
         &mut self,
         work: F,
     ) -> Result<F::Output, StreamAbort> {
         let gone = |cx: &mut Context<'_>| match &mut self.send {
-            Some(send) => send.poll_gone(cx),
+            Some(send) => send.poll_cancelled(cx),
             None => Poll::Ready(()),
         };
         unless_cancelled(gone, work).await.ok_or(StreamAbort::ClientGone)
     }
 
-    /// Ends the stream, with OK or an error. If the client is gone, the call counts as cancelled.
+    /// Ends the stream, with OK or an error. If the client has disconnected, the call counts as
+    /// cancelled.
     pub(crate) fn finish(mut self, result: Result<(), StreamAbort>) {
         let result = match result {
             Ok(()) => Ok(()),
@@ -592,7 +600,7 @@ impl Drop for ResponseSender {
     fn drop(&mut self) {
         if self.send.is_some() {
             self.counters.record_canceled();
-            self.counters.send_failed();
+            self.counters.record_send_failure();
         }
     }
 }

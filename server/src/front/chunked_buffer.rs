@@ -11,50 +11,50 @@ const COPY_BUFFER_BYTES: usize = 32 * 1024;
 /// A buffer that keeps references to large [`Bytes`], and copies everything else.
 #[derive(Default)]
 pub(super) struct ChunkedBuffer {
-    complete: Vec<Bytes>,
-    last: BytesMut,
+    full_chunks: Vec<Bytes>,
+    current_chunk: BytesMut,
 }
 
 impl ChunkedBuffer {
     /// Returns all chunks in order.
     pub(super) fn finish(self) -> impl Iterator<Item = Bytes> {
-        self.complete.into_iter().chain([self.last.into()])
+        self.full_chunks.into_iter().chain([self.current_chunk.into()])
     }
 }
 
-// SAFETY: the three required methods are those of `last`.
+// SAFETY: the three required methods delegate to the `BytesMut` of the current chunk.
 unsafe impl BufMut for ChunkedBuffer {
     fn remaining_mut(&self) -> usize {
-        self.last.remaining_mut()
+        self.current_chunk.remaining_mut()
     }
 
     unsafe fn advance_mut(&mut self, count: usize) {
-        // SAFETY: the caller has initialised `count` bytes of the chunk, which belongs to `last`.
-        unsafe { self.last.advance_mut(count) };
+        // SAFETY: the caller has initialised `count` bytes of the current chunk's spare capacity.
+        unsafe { self.current_chunk.advance_mut(count) };
     }
 
     fn chunk_mut(&mut self) -> &mut UninitSlice {
-        self.last.chunk_mut()
+        self.current_chunk.chunk_mut()
     }
 
     fn put_slice(&mut self, bytes: &[u8]) {
-        self.last.extend_from_slice(bytes);
+        self.current_chunk.extend_from_slice(bytes);
     }
 
     /// prost passes each field of the type [`Bytes`] to this method.
     fn put<T: Buf>(&mut self, mut field: T) {
         if field.remaining() >= MIN_SHARED_BYTES {
-            self.complete.push(self.last.split().freeze());
-            return self.complete.push(field.copy_to_bytes(field.remaining()));
+            self.full_chunks.push(self.current_chunk.split().freeze());
+            return self.full_chunks.push(field.copy_to_bytes(field.remaining()));
         }
         // Start a new chunk, because growing a large one would copy it.
-        if self.last.len() >= MIN_SHARED_BYTES
-            && self.last.spare_capacity_mut().len() < MIN_SHARED_BYTES
+        if self.current_chunk.len() >= MIN_SHARED_BYTES
+            && self.current_chunk.spare_capacity_mut().len() < MIN_SHARED_BYTES
         {
             let next = BytesMut::with_capacity(COPY_BUFFER_BYTES);
-            self.complete.push(std::mem::replace(&mut self.last, next).into());
+            self.full_chunks.push(std::mem::replace(&mut self.current_chunk, next).into());
         }
-        self.last.put(field);
+        self.current_chunk.put(field);
     }
 }
 

@@ -21,24 +21,25 @@ use crate::system::descriptors::{
     self, CLIENT_SLOTS, CONSOLE_SLOTS, EXTRA_CLIENT_SLOTS, METRICS_SLOTS,
 };
 
-/// An address is a newcomer while it holds no more than the client slots divided by this.
+/// A client address counts as a newcomer, and may use reserve slots, while it holds at most the
+/// total number of client slots divided by this.
 const NEWCOMER_DIVISOR: u64 = 8;
 /// Maximum number of reserve slots per address.
 const RESERVED_PER_ADDRESS: u64 = 4;
-/// Maximum number of newcomers' connections that wait with priority, and how often they retry the
-/// reserve.
+/// Maximum number of newcomer connections in the priority queue, and how often they retry acquiring
+/// a reserve slot.
 const MAX_WAITING_NEWCOMERS: usize = 64;
 const RESERVE_RETRY_INTERVAL: Duration = Duration::from_millis(50);
-/// Number of socket pairs in which other waiting connections are parked. Together they hold more
-/// than a listener's backlog.
-const PARKING_PAIRS: usize = 3;
+/// Number of unix socket pairs through which the remaining waiting connections are parked. Together
+/// they hold more connections than a listener's backlog.
+const PARKING_SOCKET_PAIRS: usize = 3;
 /// Once the parking queues have been full for this long, connections that do not fit are closed.
 const OVERFLOW_TIMEOUT: Duration = Duration::from_secs(1);
 
 static SLOTS_IN_USE: Mutex<SlotsInUse> = Mutex::new(SlotsInUse {
     by_address: BTreeMap::new(),
-    ordinary: Vec::new(),
-    reserved: Vec::new(),
+    regular_permits: Vec::new(),
+    reserve_permits: Vec::new(),
 });
 
 /// The client slots in use. Slots are not tied to connections: whichever connection closes, a
@@ -46,8 +47,8 @@ static SLOTS_IN_USE: Mutex<SlotsInUse> = Mutex::new(SlotsInUse {
 struct SlotsInUse {
     /// Slot counts by client address. `None` represents unix sockets.
     by_address: BTreeMap<Option<IpAddr>, AddressSlots>,
-    ordinary: Vec<OwnedSemaphorePermit>,
-    reserved: Vec<OwnedSemaphorePermit>,
+    regular_permits: Vec<OwnedSemaphorePermit>,
+    reserve_permits: Vec<OwnedSemaphorePermit>,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -87,7 +88,7 @@ impl Drop for ConnectionSlot {
     fn drop(&mut self) {
         let SlotSource::Client { is_reserved } = self.source else { return };
         let mut in_use = SLOTS_IN_USE.lock();
-        drop(in_use.reserved.pop().or_else(|| in_use.ordinary.pop()));
+        drop(in_use.reserve_permits.pop().or_else(|| in_use.regular_permits.pop()));
         let Some(slots) = in_use.by_address.get_mut(&self.address) else { return };
         slots.total -= 1;
         slots.reserved -= u64::from(is_reserved);
@@ -108,8 +109,8 @@ impl AdmittedConnection {
         let is_reserved = Arc::ptr_eq(permit.semaphore(), &EXTRA_CLIENT_SLOTS);
         let mut in_use = SLOTS_IN_USE.lock();
         match is_reserved {
-            true => in_use.reserved.push(permit),
-            false => in_use.ordinary.push(permit),
+            true => in_use.reserve_permits.push(permit),
+            false => in_use.regular_permits.push(permit),
         }
         let slots = in_use.by_address.entry(address).or_default();
         slots.total += 1;
@@ -125,10 +126,10 @@ impl AdmittedConnection {
 pub(super) struct GatedListener {
     listener: AsyncListener,
     endpoints: HttpEndpoints,
-    newcomers: ParkedConnections,
-    reserve_due: Instant,
-    others: ParkedConnections,
-    /// Set when the parking queues overflow, and cleared once `others` is empty.
+    parked_newcomers: ParkedConnections,
+    next_reserve_retry: Instant,
+    parked_regular: ParkedConnections,
+    /// Set when the parking queues overflow, and cleared once `parked_regular` is empty.
     overflow: Option<Overflow>,
 }
 
@@ -142,9 +143,9 @@ impl GatedListener {
         GatedListener {
             listener,
             endpoints,
-            newcomers: ParkedConnections::new(1),
-            reserve_due: Instant::now(),
-            others: ParkedConnections::new(PARKING_PAIRS),
+            parked_newcomers: ParkedConnections::new(1),
+            next_reserve_retry: Instant::now(),
+            parked_regular: ParkedConnections::new(PARKING_SOCKET_PAIRS),
             overflow: None,
         }
     }
@@ -172,18 +173,18 @@ impl GatedListener {
 
     async fn next_client(&mut self) -> io::Result<AdmittedConnection> {
         loop {
-            let has_newcomers = self.newcomers.count() > 0;
-            let has_others = self.others.count() > 0;
+            let has_newcomers = self.parked_newcomers.count() > 0;
+            let has_others = self.parked_regular.count() > 0;
             self.overflow.take_if(|_| !has_others);
             let admitted = tokio::select! {
                 biased;
                 permit = descriptors::acquire_slot(&CLIENT_SLOTS),
                     if has_newcomers || has_others =>
                 {
-                    let first = if has_newcomers { &mut self.newcomers } else { &mut self.others };
+                    let first = if has_newcomers { &mut self.parked_newcomers } else { &mut self.parked_regular };
                     Some(AdmittedConnection::client(first.pop()?, permit))
                 }
-                () = sleep_until(self.reserve_due), if has_newcomers => self.retry_reserve()?,
+                () = sleep_until(self.next_reserve_retry), if has_newcomers => self.retry_reserve()?,
                 stream = self.listener.accept() => self.admit(stream?).await,
             };
             if let Some(admitted) = admitted {
@@ -193,14 +194,14 @@ impl GatedListener {
     }
 
     fn retry_reserve(&mut self) -> io::Result<Option<AdmittedConnection>> {
-        for _ in 0..self.newcomers.count() {
-            let stream = self.newcomers.pop()?;
+        for _ in 0..self.parked_newcomers.count() {
+            let stream = self.parked_newcomers.pop()?;
             if let Some(permit) = AddressSlots::for_connection(&stream).try_reserve() {
                 return Ok(Some(AdmittedConnection::client(stream, permit)));
             }
-            self.newcomers.push(&stream);
+            self.parked_newcomers.push(&stream);
         }
-        self.reserve_due = Instant::now() + RESERVE_RETRY_INTERVAL;
+        self.next_reserve_retry = Instant::now() + RESERVE_RETRY_INTERVAL;
         Ok(None)
     }
 
@@ -211,8 +212,8 @@ impl GatedListener {
             return Some(AdmittedConnection::client(stream, permit));
         }
         let is_first = AddressSlots::for_connection(&stream).is_newcomer()
-            && self.newcomers.count() < MAX_WAITING_NEWCOMERS;
-        if is_first && self.newcomers.push(&stream) || self.others.push(&stream) {
+            && self.parked_newcomers.count() < MAX_WAITING_NEWCOMERS;
+        if is_first && self.parked_newcomers.push(&stream) || self.parked_regular.push(&stream) {
             return None;
         }
         let now = Instant::now();

@@ -8,7 +8,7 @@ use coracle_core::error::Code;
 use coracle_gateway::metrics::RpcCounters;
 
 use super::call::Status;
-use super::deadline::exceeded;
+use super::deadline::exceeded_status;
 use super::traces::CallTrace;
 
 /// Records one call's metrics from start to end, and its trace if it has one.
@@ -45,10 +45,11 @@ impl CallMetrics {
 
     /// Counts the end of the call; `failed` is its error, if any.
     pub(super) fn record_end(&self, failed: Option<&Status>) {
-        // To its handler, a call that hit its deadline looks like a cancelled one.
+        // A handler sees an expired deadline as a cancellation, so convert that status to
+        // `DeadlineExceeded`.
         let is_late = failed.is_some_and(|status| status.code == Code::Canceled)
             && self.deadline.is_some_and(|deadline| deadline <= Instant::now());
-        let late = is_late.then(exceeded);
+        let late = is_late.then(exceeded_status);
         let failed = late.as_ref().or(failed);
         let code = failed.map_or(0, |status| status.code as usize);
         self.counters.count_handled(code);
@@ -65,11 +66,11 @@ impl CallMetrics {
         self.record_end(Some(&Status::new(Code::Canceled, "context canceled")));
     }
 
-    pub(super) fn receive_failed(&self) {
+    pub(super) fn record_receive_failure(&self) {
         self.counters.receive_failures.fetch_add(1, Ordering::Relaxed);
     }
 
-    pub(super) fn send_failed(&self) {
+    pub(super) fn record_send_failure(&self) {
         self.counters.send_failures.fetch_add(1, Ordering::Relaxed);
     }
 }

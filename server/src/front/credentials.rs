@@ -4,7 +4,8 @@ use coracle_core::auth::{Caller, Credentials};
 
 use super::call::Call;
 
-/// The client's credentials. A gateway's connection does not identify the client behind it.
+/// The client's credentials. On a call from a gRPC gateway the certificate is ignored, because it
+/// identifies the gateway rather than the client.
 pub(crate) fn credentials(call: &Call) -> Caller {
     let gateway = call.metadata("grpcgateway-accept").is_some();
     let common_name = call.client_common_name().filter(|_| !gateway).map(str::to_owned);

@@ -22,7 +22,7 @@ use super::wire::{RESPONSE_HEADERS, with_status};
 const CLIENT_TIMER_GRACE: Duration = Duration::from_millis(200);
 
 /// The status of a call whose deadline has passed.
-pub(crate) fn exceeded() -> Status {
+pub(crate) fn exceeded_status() -> Status {
     Status::new(Code::DeadlineExceeded, "context deadline exceeded")
 }
 
@@ -37,7 +37,8 @@ pub(super) async fn enforce(
     // The timer is registered on first poll, so a call that completes at once never pays for it.
     let mut timer = pin!(sleep_until(deadline.into()));
     let is_late = poll_fn(|cx| {
-        // After a stall, the work can be woken before the timer has fired.
+        // Check the clock first, because after a stall the work can be woken before the timer has
+        // fired.
         if Instant::now() >= deadline {
             return Poll::Ready(true);
         }
@@ -52,8 +53,12 @@ pub(super) async fn enforce(
             // Boxed, so that the future of a call that ends in time stays small.
             _ = Box::pin(timeout(CLIENT_TIMER_GRACE, gone)).await;
         }
-        let head = with_status(RESPONSE_HEADERS.clone(), &exceeded());
-        connection.lock().abort(stream, &head, &with_status(HeaderBlock::new(), &exceeded()));
+        let head = with_status(RESPONSE_HEADERS.clone(), &exceeded_status());
+        connection.lock().abort(
+            stream,
+            &head,
+            &with_status(HeaderBlock::new(), &exceeded_status()),
+        );
         work.await;
     }
 }

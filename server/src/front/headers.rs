@@ -42,7 +42,7 @@ pub(super) fn is_grpc(head: &RequestHead) -> bool {
 
 /// Parses the options of a request that [`is_grpc`], or returns the complete response that rejects
 /// it.
-pub(super) fn check(head: &RequestHead) -> Result<CallOptions, HeaderBlock> {
+pub(super) fn parse_call_options(head: &RequestHead) -> Result<CallOptions, HeaderBlock> {
     let mut options = CallOptions::default();
     let mut has_host = false;
     for (name, value) in head.fields() {
@@ -55,7 +55,7 @@ pub(super) fn check(head: &RequestHead) -> Result<CallOptions, HeaderBlock> {
             }
             b"grpc-timeout" => {
                 let malformed = || rejection(400, Code::Internal, "malformed grpc-timeout:", value);
-                options.timeout = Some(timeout(value).ok_or_else(malformed)?);
+                options.timeout = Some(parse_timeout_header(value).ok_or_else(malformed)?);
             }
             b"grpc-encoding" if value == b"gzip" => options.gzip = true,
             b"grpc-encoding" if !matches!(value, b"" | b"identity") => {
@@ -81,7 +81,7 @@ pub(super) fn check(head: &RequestHead) -> Result<CallOptions, HeaderBlock> {
     Ok(options)
 }
 
-fn timeout(value: &[u8]) -> Option<Duration> {
+fn parse_timeout_header(value: &[u8]) -> Option<Duration> {
     if value.len() > MAX_TIMEOUT_LENGTH || !value.first()?.is_ascii_digit() {
         return None;
     }

@@ -79,7 +79,8 @@ pub(super) async fn serve<H: Handler>(
     };
     tokio::select! {
         _ = run_flushing(&socket, upgrade_handler) => {
-            // Flush the remaining output. The client may be gone already.
+            // Flush the remaining output. Errors are ignored, because the client may have
+            // disconnected.
             _ = socket.drained().await;
         }
         () = stop.closing.cancelled() => {}

@@ -101,7 +101,7 @@ fn config(settings: &ListenerSettings) -> Config {
         max_concurrent_streams: settings.max_concurrent_streams,
         stream_window: limits::STREAM_WINDOW,
         connection_window: limits::CONNECTION_WINDOW,
-        max_frame: limits::MAX_FRAME,
+        max_frame: limits::MAX_FRAME_BYTES,
         max_header_list: limits::MAX_HEADER_LIST,
     }
 }
@@ -120,20 +120,20 @@ enum CloseReason {
 pub(super) struct IoBudget {
     /// Bytes read and written since the task last yielded, across all polls.
     bytes: usize,
-    yielded: Option<Arc<YieldWaker>>,
+    yield_waker: Option<Arc<YieldWaker>>,
 }
 
-/// The waker passed to [`yield_now`]. It records the runtime's wake-up, because the connection's
-/// calls also wake the task, and earlier.
+/// The waker passed to [`yield_now`]. It records when the runtime ends the yield, to distinguish
+/// that from earlier wake-ups by the connection's calls.
 struct YieldWaker {
-    is_due: AtomicBool,
-    task: Waker,
+    was_woken: AtomicBool,
+    task_waker: Waker,
 }
 
 impl Wake for YieldWaker {
     fn wake(self: Arc<Self>) {
-        self.is_due.store(true, Ordering::Release);
-        self.task.wake_by_ref();
+        self.was_woken.store(true, Ordering::Release);
+        self.task_waker.wake_by_ref();
     }
 }
 
@@ -147,13 +147,14 @@ impl IoBudget {
         if self.bytes < limits::IO_BUDGET_BYTES {
             return Poll::Ready(());
         }
-        let resume = self.yielded.get_or_insert_with(|| {
-            let resume = Arc::new(YieldWaker { is_due: false.into(), task: cx.waker().clone() });
+        let resume = self.yield_waker.get_or_insert_with(|| {
+            let resume =
+                Arc::new(YieldWaker { was_woken: false.into(), task_waker: cx.waker().clone() });
             // The first poll passes the waker to the runtime.
             _ = pin!(yield_now()).poll(&mut Context::from_waker(&resume.clone().into()));
             resume
         });
-        if !resume.is_due.load(Ordering::Acquire) {
+        if !resume.was_woken.load(Ordering::Acquire) {
             return Poll::Pending;
         }
         *self = IoBudget::default();
@@ -355,13 +356,13 @@ impl<H: Handler> ConnectionDriver<H> {
                     let work = serve_plain_http(handler, settings, request, body, respond);
                     self.calls.push(Box::pin(work));
                 }
-                None => respond.send_only_head(&HeaderBlock::with_status(400)),
+                None => respond.send_headers_only(&HeaderBlock::with_status(400)),
             }
             return;
         }
-        let options = match headers::check(&head) {
+        let options = match headers::parse_call_options(&head) {
             Ok(options) => options,
-            Err(rejection) => return respond.send_only_head(&rejection),
+            Err(rejection) => return respond.send_headers_only(&rejection),
         };
         let deadline = options.timeout.and_then(|timeout| now.checked_add(timeout));
         let gzip = options.gzip.then(|| GzipDecoder::new(self.decompression_memory.clone()));
@@ -451,14 +452,16 @@ async fn serve_plain_http<H: Handler>(
     };
     // Cancel the work if the client disconnects. Otherwise it could, for example, acquire a lock
     // that no client holds.
-    let Some(reply) = unless_cancelled(|cx| respond.poll_gone(cx), reply).await else { return };
+    let Some(reply) = unless_cancelled(|cx| respond.poll_cancelled(cx), reply).await else {
+        return;
+    };
     let (head, body) = reply.response.into_parts();
     let mut block = HeaderBlock::with_status(head.status.as_u16());
     for (name, value) in &head.headers {
         block.put(name.as_str(), value.as_bytes());
     }
     if head_only || body.is_end_stream() {
-        return respond.send_only_head(&block);
+        return respond.send_headers_only(&block);
     }
     respond.send_head(&block);
     body::send(respond, body).await;

@@ -55,11 +55,11 @@ impl PingEnforcer {
     }
 }
 
-/// Sends the server's keepalive pings. A client that is silent for an interval must acknowledge
-/// one.
+/// Sends the server's keepalive pings. A client that has sent nothing for one interval is pinged,
+/// and must acknowledge the ping.
 ///
-/// Silence is checked once per interval, so that reads need no clock. The ping is sent between one
-/// and two intervals after the last byte.
+/// Inactivity is checked once per interval, so that socket reads do not need to read the clock. The
+/// ping is sent between one and two intervals after the last byte.
 pub(super) struct Pinger {
     interval: Duration,
     timeout: Duration,

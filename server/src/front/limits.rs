@@ -1,4 +1,4 @@
-//! The limits of the front, with reasons. Sizes are in bytes.
+//! Size limits and timeouts for client connections, with their reasons. Sizes are in bytes.
 
 use std::time::Duration;
 
@@ -6,24 +6,26 @@ use std::time::Duration;
 pub(super) const STREAM_WINDOW: u32 = 1024 * 1024;
 /// The flow-control window of one connection.
 pub(super) const CONNECTION_WINDOW: u32 = 16 * 1024 * 1024;
-pub(super) const MAX_FRAME: u32 = 64 * 1024;
+pub(super) const MAX_FRAME_BYTES: u32 = 64 * 1024;
 /// Maximum size of a request's headers, as in Go's HTTP server.
 pub(super) const MAX_HEADER_LIST: u32 = 1024 * 1024;
 /// Maximum total size of the decompressed messages held by one connection's calls.
 pub(super) const MAX_DECOMPRESSED_BYTES: usize = 256 * 1024 * 1024;
 /// How much an HTTP/2 connection reads at once.
 pub(super) const READ_BYTES: usize = 128 * 1024;
-/// How much of a read is processed before the calls are polled. A call thus learns a large
-/// message's length before much of it lands in a buffer that is too small.
+/// Number of bytes of a read that are processed before the calls are polled. This lets a call see a
+/// large message's length prefix and reserve a large enough buffer before most of the message is
+/// copied.
 pub(super) const READ_CHUNK_BYTES: usize = 16 * 1024;
 /// How much an HTTP/2 connection reads and writes before yielding to the thread's other
 /// connections.
 pub(super) const IO_BUDGET_BYTES: usize = 512 * 1024;
-/// Maximum number of calls started before the started ones are polled. Their responses can then
+/// Maximum number of new calls that are started before they are polled, so that their responses can
 /// apply backpressure to further requests.
 pub(super) const CALL_BATCH_SIZE: usize = 64;
-/// Maximum unsent data in a socket's send buffer. A small message waits behind it, and Linux allows
-/// 4 MiB by default. At 256 kB, large responses cost more CPU time.
+/// Maximum unsent data in a socket's send buffer. A small message is delayed by all data queued
+/// before it, and Linux allows 4 MiB by default. With a limit of 256 kB, large responses cost more
+/// CPU time.
 #[cfg(target_os = "linux")]
 pub(super) const MAX_UNSENT_BYTES: u32 = 1024 * 1024;
 /// Timeout for the TLS handshake and the first bytes of a connection.

@@ -38,11 +38,11 @@ pub(super) struct Mailbox(Arc<Mutex<MailboxState>>);
 struct MailboxState {
     message: Option<ReplyChunk>,
     /// Number of bytes of the current message that have not been sent yet.
-    unsent: usize,
+    unsent_bytes: usize,
     /// The call's final status, which is delivered after `message`.
-    end: Option<Result<(), Status>>,
+    final_status: Option<Result<(), Status>>,
     /// Wakes the handler when the slot is free again.
-    writer: Option<Waker>,
+    writer_waker: Option<Waker>,
 }
 
 impl Mailbox {
@@ -51,7 +51,7 @@ impl Mailbox {
         if state.message.is_none() {
             return Poll::Ready(());
         }
-        state.writer = Some(cx.waker().clone());
+        state.writer_waker = Some(cx.waker().clone());
         Poll::Pending
     }
 
@@ -59,24 +59,24 @@ impl Mailbox {
     pub(super) fn send(&self, message: &impl Message) -> usize {
         let message = Bytes::from(message.encode_to_vec());
         let size = message.len();
-        self.put(message);
+        self.send_chunk(message);
         size
     }
 
-    /// Starts a message of `size` bytes, whose content follows through [`Mailbox::put`].
+    /// Starts a message of `size` bytes, whose content follows through [`Mailbox::send_chunk`].
     pub(super) fn begin_message(&self, size: usize) {
-        self.lock().unsent = size;
+        self.lock().unsent_bytes = size;
     }
 
     /// Stores a chunk of encoded bytes. The slot must be free.
-    pub(super) fn put(&self, bytes: Bytes) {
+    pub(super) fn send_chunk(&self, bytes: Bytes) {
         let mut state = self.lock();
-        state.unsent = state.unsent.saturating_sub(bytes.len());
-        state.message = Some(ReplyChunk { bytes, is_last: state.unsent == 0 });
+        state.unsent_bytes = state.unsent_bytes.saturating_sub(bytes.len());
+        state.message = Some(ReplyChunk { bytes, is_last: state.unsent_bytes == 0 });
     }
 
-    pub(super) fn end(&self, result: Result<(), Status>) {
-        self.lock().end.get_or_insert(result);
+    pub(super) fn finish(&self, result: Result<(), Status>) {
+        self.lock().final_status.get_or_insert(result);
     }
 
     fn lock(&self) -> MutexGuard<'_, MailboxState> {
@@ -89,7 +89,7 @@ pub(crate) struct LocalCall {
     /// The handler's future, or `None` once it has completed.
     work: Option<BoxFuture<'static, ()>>,
     mailbox: Mailbox,
-    ended: bool,
+    is_finished: bool,
     /// Whether the last chunk returned was in the middle of a reply.
     is_within_reply: bool,
     /// The permit that limits the number of concurrent calls.
@@ -121,7 +121,7 @@ impl LocalCall {
                 None
             }
         };
-        LocalCall { work, mailbox, ended: false, is_within_reply: false, permit: None }
+        LocalCall { work, mailbox, is_finished: false, is_within_reply: false, permit: None }
     }
 }
 
@@ -132,7 +132,8 @@ impl Stream for LocalCall {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<ReplyChunk, Status>>> {
-        // Yield between chunks, because the handler's own yield does not reach the caller's task.
+        // Yield to the runtime between chunks. A yield in the handler is not enough, because this
+        // function polls the handler again without returning `Pending`.
         if std::mem::take(&mut self.is_within_reply) {
             cx.waker().wake_by_ref();
             return Poll::Pending;
@@ -141,35 +142,36 @@ impl Stream for LocalCall {
             {
                 let mut state = self.mailbox.lock();
                 if let Some(message) = state.message.take() {
-                    if let Some(writer) = state.writer.take() {
+                    if let Some(writer) = state.writer_waker.take() {
                         writer.wake();
                     }
                     drop(state);
                     self.is_within_reply = !message.is_last;
                     return Poll::Ready(Some(Ok(message)));
                 }
-                if let Some(end) = state.end.take() {
+                if let Some(end) = state.final_status.take() {
                     drop(state);
-                    self.ended = true;
+                    self.is_finished = true;
                     self.permit = None;
                     return Poll::Ready(end.err().map(Err));
                 }
             }
-            if self.ended {
+            if self.is_finished {
                 return Poll::Ready(None);
             }
             match self.work.as_mut().map(|work| work.as_mut().poll(cx)) {
                 Some(Poll::Ready(())) => self.work = None,
                 Some(Poll::Pending) => {
                     let state = self.mailbox.lock();
-                    if state.message.is_none() && state.end.is_none() {
+                    if state.message.is_none() && state.final_status.is_none() {
                         return Poll::Pending;
                     }
                 }
-                // If the work ended without a result, it was cancelled.
+                // The handler completed without setting a final status, so report the call as
+                // cancelled.
                 None => {
                     let status = Status::new(Code::Canceled, "context canceled");
-                    self.mailbox.end(Err(status));
+                    self.mailbox.finish(Err(status));
                 }
             }
         }
@@ -188,14 +190,14 @@ mod tests {
         let mut call = LocalCall {
             work: None,
             mailbox: mailbox.clone(),
-            ended: false,
+            is_finished: false,
             is_within_reply: false,
             permit: None,
         };
         mailbox.begin_message(2);
-        mailbox.put("a".into());
+        mailbox.send_chunk("a".into());
         assert!(call.next().now_or_never().is_some());
-        mailbox.put("b".into());
+        mailbox.send_chunk("b".into());
         assert!(call.next().now_or_never().is_none());
         assert!(call.next().now_or_never().unwrap().unwrap().unwrap().is_last);
     }

@@ -35,7 +35,8 @@ impl MessageReader {
                 if self.buffer.len() >= end {
                     return self.poll_take(cx, end).map_ok(Some);
                 }
-                // Let the connection assemble the message, so that its bytes are copied only once.
+                // Let the HTTP/2 connection buffer the partial message until it is complete, so
+                // that its bytes are copied only once.
                 if let Inbound::Http2(stream) = &mut self.body {
                     stream.put_back(&mut self.buffer, end);
                 }

@@ -22,7 +22,7 @@ impl Metadata {
     }
 
     /// The first value of the entry `name`, if it is printable ASCII.
-    pub(crate) fn text(&self, name: &str) -> Option<&str> {
+    pub(crate) fn get_str(&self, name: &str) -> Option<&str> {
         let is_printable = |byte: &u8| matches!(byte, b' '..=b'~' | b'\t');
         let value = self.get(name).filter(|value| value.iter().all(is_printable))?;
         std::str::from_utf8(value).ok()

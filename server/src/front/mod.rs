@@ -7,14 +7,14 @@
 //! ```
 //!
 //! There is one current-thread runtime per core, and a connection stays on its thread: the calls of
-//! one connection share its state, and moving them between threads doubles the CPU of a call. Both
-//! protocols are served on the same port; the first bytes show which one it is (W-01).
+//! one connection share its state, and moving them between threads doubles the CPU time per call.
+//! HTTP/1 and HTTP/2 are served on the same port, and told apart by the first bytes (W-01).
 //!
 //! Invariant: no client input can terminate an accept loop or a thread.
 
-pub(crate) mod audited;
 pub(crate) mod body;
 pub(crate) mod call;
+pub(crate) mod call_audit;
 mod chunked_buffer;
 mod connection_slots;
 pub(crate) mod counters;
@@ -64,7 +64,7 @@ pub(crate) use self::http2::unknown_method;
 use crate::callers::{Callers, ClientConnection};
 use crate::config::settings::KeepaliveConfig;
 use crate::scheduling::{ConnectionControl, wake_batching};
-use crate::system::socket::{Socket, report_rejected};
+use crate::system::socket::{Socket, log_handshake_failure};
 
 /// Handles the gRPC calls and HTTP requests that the front receives.
 pub(crate) trait Handler: Send + Sync + 'static {
@@ -129,7 +129,7 @@ pub(crate) enum HttpEndpoints {
 /// A handle to the running front threads, which exit when it is dropped.
 pub(crate) struct Front {
     threads: Vec<JoinHandle<()>>,
-    running: DropGuard,
+    shutdown_guard: DropGuard,
     draining: CancellationToken,
 }
 
@@ -150,10 +150,10 @@ impl Front {
         handler: &Arc<H>,
     ) -> std_io::Result<Front> {
         let closing = CancellationToken::new();
-        let (running, draining) = (closing.clone().drop_guard(), closing.child_token());
+        let (shutdown_guard, draining) = (closing.clone().drop_guard(), closing.child_token());
         let shutdown = ShutdownSignals { draining: draining.clone(), closing };
         let mut queues = Vec::new();
-        let mut front = Front { threads: Vec::new(), running, draining };
+        let mut front = Front { threads: Vec::new(), shutdown_guard, draining };
         let mut workers = Vec::new();
         for _ in 0..threads.max(1) {
             let (queue, accepted) = mpsc::channel(limits::ACCEPT_QUEUE_CAPACITY);
@@ -187,13 +187,13 @@ impl Front {
 
     /// A token that starts draining when cancelled: listeners close and clients are told to
     /// reconnect elsewhere. In-flight calls continue.
-    pub(crate) fn draining(&self) -> CancellationToken {
+    pub(crate) fn drain_token(&self) -> CancellationToken {
         self.draining.clone()
     }
 
     /// Stops accepting, gives in-flight calls a short grace period, and closes all connections.
     pub(crate) fn shutdown(self) {
-        drop(self.running);
+        drop(self.shutdown_guard);
         for thread in self.threads {
             // If the thread panicked, that was logged already.
             _ = thread.join();
@@ -205,7 +205,7 @@ impl Front {
 type AcceptedConnection = (AdmittedConnection, ListenerSettings);
 
 /// Distributes accepted sockets to the threads round-robin. An `accept` error (out of file
-/// descriptors, or the client has gone) does not end the loop.
+/// descriptors, or the client has disconnected) does not end the loop.
 async fn accept(
     listener: Listener,
     settings: ListenerSettings,
@@ -255,12 +255,12 @@ async fn serve_accepted<H: Handler>(
         let Some((AdmittedConnection { stream, slot }, settings)) = next else { break };
         let control = Arc::new(ConnectionControl::new(slot.address));
         let connection =
-            connection(stream, settings, handler.clone(), control.clone(), shutdown.clone())
+            serve_connection(stream, settings, handler.clone(), control.clone(), shutdown.clone())
                 .boxed();
         wake_batching::spawn(connections.track_future(async move {
             time_slices::run_fairly(
                 &control,
-                pin!(control.closing.run_until_cancelled(connection)),
+                pin!(control.close_token.run_until_cancelled(connection)),
             )
             .await;
             drop(slot);
@@ -272,14 +272,14 @@ async fn serve_accepted<H: Handler>(
     _ = timeout(limits::STOP_GRACE + Duration::from_secs(1), connections.wait()).await;
 }
 
-async fn connection<H: Handler>(
+async fn serve_connection<H: Handler>(
     accepted: AcceptedSocket,
     settings: ListenerSettings,
     handler: Arc<H>,
     control: Arc<ConnectionControl>,
     shutdown: ShutdownSignals,
 ) {
-    // Fails if the client is gone already.
+    // Fails if the client has already disconnected.
     let Ok(stream) = accepted.into_async() else { return };
     if configure_socket(&stream).is_err() {
         return;
@@ -330,8 +330,8 @@ async fn with_handshake_timeout(
     opening: impl Future<Output = Option<OpenedConnection>>,
     stopping: &CancellationToken,
 ) -> Option<OpenedConnection> {
-    // Keep the branch pattern irrefutable: a result that did not match would merely disable the
-    // branch.
+    // Keep the `select!` branch pattern irrefutable: a result that did not match would disable the
+    // branch instead of returning.
     tokio::select! {
         opened = timeout(limit, opening) => opened.unwrap_or_else(|_| {
             report_disconnected(remote, "it sent no handshake or request in time");
@@ -344,8 +344,8 @@ async fn with_handshake_timeout(
 /// The first byte of a TLS connection: the type of a handshake record.
 const TLS_HANDSHAKE: u8 = 22;
 
-/// Performs the TLS handshake, if required, and determines whether the client speaks HTTP/2. With
-/// `allows_plaintext`, a client may also connect without TLS.
+/// Performs the TLS handshake, if required, and determines whether the client speaks HTTP/2. If
+/// `plain` is set, a client may also connect without TLS.
 async fn open(
     stream: PlainStream,
     mut tls: Option<&Acceptor>,
@@ -360,7 +360,7 @@ async fn open(
         Some(acceptor) => match acceptor.accept(stream).await {
             Ok(accepted) => accepted,
             Err(error) => {
-                report_rejected("rejected connection on client endpoint", address, &error);
+                log_handshake_failure("rejected connection on client endpoint", address, &error);
                 return None;
             }
         },
@@ -381,7 +381,8 @@ fn report_disconnected(remote: Option<SocketAddr>, reason: &str) {
 fn configure_socket(stream: &PlainStream) -> std_io::Result<()> {
     let Some(stream) = stream.tcp() else { return Ok(()) };
     stream.set_nodelay(true)?;
-    // Fails in sandboxes that emulate Linux without this option, which is not essential.
+    // Errors are ignored: the option is only an optimisation, and sandboxes that emulate Linux may
+    // not support it.
     #[cfg(target_os = "linux")]
     let _ = SockRef::from(stream).set_tcp_notsent_lowat(limits::MAX_UNSENT_BYTES);
     let keepalive = TcpKeepalive::new()

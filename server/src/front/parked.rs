@@ -38,8 +38,8 @@ impl ParkedConnections {
         self.pairs.iter().map(|pair| pair.count).sum()
     }
 
-    /// Parks a connection, and returns whether there was room. If so, dropping `stream` does not
-    /// close the connection.
+    /// Parks a connection, and returns false if the queue is full. Once the connection is parked,
+    /// dropping `stream` does not close it.
     pub(super) fn push(&mut self, stream: &AcceptedSocket) -> bool {
         if self.pairs.back_mut().is_some_and(|pair| pair.push(stream).is_ok()) {
             return true;

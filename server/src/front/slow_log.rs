@@ -22,7 +22,7 @@ use prost::Message;
 
 use super::call::Call;
 use super::credentials::{credentials, token};
-use crate::activity::{FinishedRequest, Recorder, SHOWN_KEY_BYTES};
+use crate::activity::{FinishedRequest, MAX_DISPLAYED_KEY_BYTES, Recorder};
 
 /// The number of slow calls that are kept.
 const MAX_SLOW_CALLS: usize = 10;
@@ -60,8 +60,8 @@ pub(super) struct CallTimer {
     /// The encoded request, which is decoded only if the call was slow.
     request: Bytes,
     /// How long the request body took to arrive, and how long this thread spent processing it.
-    receiving: Duration,
-    working: Duration,
+    receive_time: Duration,
+    processing_time: Duration,
 }
 
 /// The details of a KV request and its response that appear in the log.
@@ -79,15 +79,15 @@ impl CallTimer {
             path,
             started_at: Instant::now(),
             request: Bytes::new(),
-            receiving: Duration::ZERO,
-            working: Duration::ZERO,
+            receive_time: Duration::ZERO,
+            processing_time: Duration::ZERO,
         }
     }
 
     pub(super) fn record_request(&mut self, request: &Bytes, has_waited: bool) {
         self.request = request.clone();
         if has_waited {
-            self.receiving = self.started_at.elapsed();
+            self.receive_time = self.started_at.elapsed();
         }
     }
 
@@ -107,13 +107,13 @@ impl CallTimer {
     }
 
     pub(super) fn end_work(&mut self, began: Instant) {
-        self.working += began.elapsed();
+        self.processing_time += began.elapsed();
     }
 
     /// Records the end of `call`. `response` is `None` if it failed.
     pub(super) fn finish<A: Message + 'static>(self, call: &Call, response: Option<&Response<A>>) {
         let spent = self.started_at.elapsed();
-        if spent <= self.log.threshold && self.log.recorder.is_none() && !logs_all() {
+        if spent <= self.log.threshold && self.log.recorder.is_none() && !logs_all_calls() {
             return;
         }
         let (range, deletion);
@@ -132,7 +132,8 @@ impl CallTimer {
         self.report(call, spent, size, response);
     }
 
-    /// Not generic, so that it is compiled once and not for each RPC.
+    /// Records the finished call in the activity history, and logs it if it was slow. Not generic,
+    /// so that it is compiled once rather than for each RPC.
     fn report(self, call: &Call, spent: Duration, size: usize, response: Option<&dyn Any>) {
         let (remote, is_slow, recorder) =
             (&call.remote, spent > self.log.threshold, self.recorder());
@@ -140,26 +141,28 @@ impl CallTimer {
             path: self.path,
             request: &self.request,
             response,
-            size,
-            took: spent,
+            response_bytes: size,
+            duration: spent,
             is_slow,
             remote,
             token: token(call),
-            by: &|| credentials(call),
+            credentials: &|| credentials(call),
         };
         if let Some(recorder) = recorder {
             recorder.count_request(&finished);
         }
         if !is_slow {
-            if logs_all() {
+            if logs_all_calls() {
                 self.log_stats(remote, spent, size, response);
             }
             return;
         }
         let who = recorder.map(|it| it.identify_caller(&credentials(call), remote));
-        let phases = recorder
-            .map(|it| it.estimate_phases(&finished, self.started_at, self.receiving, self.working));
-        // Lock and Campaign wait for other clients by design, so they are not kept as slow.
+        let phases = recorder.map(|it| {
+            it.estimate_phases(&finished, self.started_at, self.receive_time, self.processing_time)
+        });
+        // Lock and Campaign wait for other clients by design, so they are not added to the list of
+        // slow calls.
         if !(self.path.ends_with("/Lock") || self.path.ends_with("/Campaign")) {
             let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
             self.log.add(SlowRequest {
@@ -207,7 +210,7 @@ impl CallTimer {
     }
 }
 
-fn logs_all() -> bool {
+fn logs_all_calls() -> bool {
     tracing::enabled!(tracing::Level::DEBUG)
 }
 
@@ -228,7 +231,7 @@ fn first_key(path: &str, request: Bytes) -> Option<Data> {
         }
         _ => return None,
     };
-    Some(key[..key.len().min(SHOWN_KEY_BYTES)].into())
+    Some(key[..key.len().min(MAX_DISPLAYED_KEY_BYTES)].into())
 }
 
 impl RequestStats {
@@ -270,7 +273,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn log_01_slow_requests_name_their_keys() {
+    fn log_01_slow_request_logs_include_the_keys() {
         let key = Bytes::from_static(b"/registry/pods/");
         let range_end = Bytes::from_static(b"/registry/pods0");
         let request = RangeRequest { key, range_end, ..<_>::default() }.encode_to_vec();

@@ -1,7 +1,8 @@
-//! The two sides of an HTTP/2 stream, as its call uses them.
+//! The request and response halves of the HTTP/2 stream of one call.
 //!
-//! All calls of a connection run in the connection's task, so its lock is never contended. It is
-//! needed because the task may move to its thread before its first poll.
+//! All calls of a connection run in the connection's task, so the connection's mutex is never
+//! contended. The mutex is needed only because the task may move to its thread before its first
+//! poll.
 
 use std::sync::{Arc, MutexGuard};
 use std::task::{Context, Poll};
@@ -36,8 +37,8 @@ impl RequestStream {
         RequestStream { connection: connection.clone(), key, has_ended: false }
     }
 
-    /// Polls the next chunk, which may end anywhere. Its flow-control window is released
-    /// immediately, because readers limit how much they take.
+    /// Polls the next chunk, which need not align with message boundaries. Its flow-control window
+    /// is released immediately, because readers limit how much they consume.
     pub(super) fn poll_chunk(
         &mut self,
         cx: &Context<'_>,
@@ -79,11 +80,12 @@ impl ResponseStream {
     }
 
     /// Ready when the client has reset the stream.
-    pub(super) fn poll_gone(&self, cx: &Context<'_>) -> Poll<()> {
+    pub(super) fn poll_cancelled(&self, cx: &Context<'_>) -> Poll<()> {
         self.connection.lock().poll_closed(self.key, cx)
     }
 
-    /// Waits until the queue has room for more data. Returns false if the client is gone.
+    /// Waits until the send buffer has space for more data. Returns false if the client has
+    /// disconnected.
     pub(super) fn poll_ready(&self, cx: &Context<'_>) -> Poll<bool> {
         self.connection.lock().poll_capacity(self.key, cx).map(|ready| ready.is_ok())
     }
@@ -110,7 +112,7 @@ impl ResponseStream {
     }
 
     /// Sends a headers-only response.
-    pub(super) fn send_only_head(mut self, head: &HeaderBlock) {
+    pub(super) fn send_headers_only(mut self, head: &HeaderBlock) {
         self.is_complete = true;
         self.connection.lock().send_head(self.key, head, true);
     }

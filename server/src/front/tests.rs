@@ -74,18 +74,18 @@ const KEEPALIVE: KeepaliveConfig = KeepaliveConfig {
 };
 
 fn start() -> (Front, SocketAddr) {
-    start_with(None)
+    start_with_tls(None)
 }
 
-fn start_with(tls: Option<Acceptor>) -> (Front, SocketAddr) {
+fn start_with_tls(tls: Option<Acceptor>) -> (Front, SocketAddr) {
     serve(tls, EchoHandler)
 }
 
 fn serve(tls: Option<Acceptor>, handler: impl Handler) -> (Front, SocketAddr) {
-    serve_up_to(2048, tls, handler)
+    serve_with_size_limit(2048, tls, handler)
 }
 
-fn serve_up_to(
+fn serve_with_size_limit(
     max_message_bytes: usize,
     tls: Option<Acceptor>,
     handler: impl Handler,
@@ -182,7 +182,7 @@ async fn many_calls_share_connections_and_threads() {
 }
 
 #[test]
-fn w_01_http1_on_the_same_port() {
+fn w_01_http1_is_served_on_the_grpc_port() {
     let (front, address) = start();
     let mut client = net::TcpStream::connect(address).unwrap();
     client.write_all(b"GET /health HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").unwrap();
@@ -207,7 +207,7 @@ fn invalid_and_silent_connections_do_not_affect_others() {
         _ = client.read_to_end(&mut Vec::new());
     }
     drop(silent);
-    w_01_http1_on_the_same_port();
+    w_01_http1_is_served_on_the_grpc_port();
     front.shutdown();
 }
 
@@ -342,7 +342,7 @@ async fn h_01_a_request_body_is_drained_before_the_response() {
 async fn tls_01_a_client_that_stalls_in_its_handshake_does_not_block_others() {
     let dir = tempfile::tempdir().unwrap();
     let (acceptor, connector) = self_signed_pair(dir.path());
-    let (front, address) = start_with(Some(acceptor));
+    let (front, address) = start_with_tls(Some(acceptor));
     // More clients than there are threads; some send nothing, others only part of a handshake.
     let mut stalled = Vec::new();
     for part in [&b""[..], b"\x16\x03\x01\x02\x00\x01", b"", b"\x16", b""] {

@@ -36,24 +36,24 @@ thread_local! {
 
 #[derive(Default)]
 struct SliceScheduler {
-    spent: Duration,
+    slice_time_used: Duration,
     /// The number of connections of each caller.
-    callers: BTreeMap<u64, usize>,
+    connections_by_caller: BTreeMap<u64, usize>,
     waiting: FairQueue<Waker>,
     /// The connection that has been dequeued and woken, but not polled yet.
-    next: Option<u64>,
+    next_connection: Option<u64>,
     /// Wakes [`run_scheduler`] when the slice is used up.
     slice_end_waker: Option<Waker>,
 }
 
 impl SliceScheduler {
     fn wake_next(&mut self) {
-        if self.spent >= TIME_SLICE {
+        if self.slice_time_used >= TIME_SLICE {
             self.slice_end_waker.take().into_iter().for_each(Waker::wake);
-        } else if self.next.is_none()
+        } else if self.next_connection.is_none()
             && let Some(queued) = self.waiting.pop()
         {
-            self.next = Some(queued.key.connection);
+            self.next_connection = Some(queued.key.connection);
             queued.item.wake();
         }
     }
@@ -65,7 +65,7 @@ pub(super) async fn run_scheduler() {
     loop {
         let ended = poll_fn(|cx| {
             SCHEDULER.with_borrow_mut(|scheduler| {
-                if scheduler.spent >= TIME_SLICE {
+                if scheduler.slice_time_used >= TIME_SLICE {
                     return Poll::Ready(());
                 }
                 scheduler.slice_end_waker = Some(cx.waker().clone());
@@ -77,7 +77,7 @@ pub(super) async fn run_scheduler() {
         // Returns after the runtime has polled its sockets.
         tokio::task::yield_now().await;
         SCHEDULER.with_borrow_mut(|scheduler| {
-            scheduler.spent = Duration::ZERO;
+            scheduler.slice_time_used = Duration::ZERO;
             scheduler.wake_next();
         });
     }
@@ -96,11 +96,12 @@ pub(super) async fn run_fairly(control: &ConnectionControl, mut work: Pin<&mut i
         }
         SCHEDULER.with_borrow_mut(|scheduler| {
             if is_queued {
-                is_queued = scheduler.next.take_if(|next| *next == control.id).is_none();
-            } else if (scheduler.spent >= TIME_SLICE || scheduler.next.is_some())
-                && (cost > SHORT_POLL_COST || scheduler.callers.len() > 1)
+                is_queued = scheduler.next_connection.take_if(|next| *next == control.id).is_none();
+            } else if (scheduler.slice_time_used >= TIME_SLICE
+                || scheduler.next_connection.is_some())
+                && (cost > SHORT_POLL_COST || scheduler.connections_by_caller.len() > 1)
             {
-                let key = QueueKey { caller, connection: control.id, number: 0 };
+                let key = QueueKey { caller, connection: control.id, sequence: 0 };
                 scheduler.waiting.push(QueuedItem { key, cost, item: cx.waker().clone() });
                 is_queued = true;
             }
@@ -108,7 +109,7 @@ pub(super) async fn run_fairly(control: &ConnectionControl, mut work: Pin<&mut i
         if is_queued {
             return Poll::Pending;
         }
-        let _guard = PollGuard { began: Instant::now(), cost: &mut cost };
+        let _guard = PollGuard { started_at: Instant::now(), cost: &mut cost };
         work.as_mut().poll(cx).map(drop)
     })
     .await
@@ -121,16 +122,20 @@ struct CallerRegistration {
 
 impl CallerRegistration {
     fn new(caller: u64) -> CallerRegistration {
-        SCHEDULER.with_borrow_mut(|scheduler| *scheduler.callers.entry(caller).or_default() += 1);
+        SCHEDULER.with_borrow_mut(|scheduler| {
+            *scheduler.connections_by_caller.entry(caller).or_default() += 1
+        });
         CallerRegistration { caller }
     }
 }
 
 impl Drop for CallerRegistration {
     fn drop(&mut self) {
-        SCHEDULER.with_borrow_mut(|SliceScheduler { callers, .. }| {
-            if let Some(connections) = callers.remove(&self.caller).filter(|count| *count > 1) {
-                callers.insert(self.caller, connections - 1);
+        SCHEDULER.with_borrow_mut(|SliceScheduler { connections_by_caller, .. }| {
+            if let Some(connections) =
+                connections_by_caller.remove(&self.caller).filter(|count| *count > 1)
+            {
+                connections_by_caller.insert(self.caller, connections - 1);
             }
         });
     }
@@ -138,18 +143,18 @@ impl Drop for CallerRegistration {
 
 /// A guard that charges a poll's cost and wakes the next connection, even if the poll panics.
 struct PollGuard<'a> {
-    began: Instant,
+    started_at: Instant,
     cost: &'a mut u64,
 }
 
 impl Drop for PollGuard<'_> {
     fn drop(&mut self) {
-        let took = self.began.elapsed();
+        let took = self.started_at.elapsed();
         // The cost decays slowly, because long polls alternate with polls that find no work.
         let least = MIN_POLL_COST.max(*self.cost / 2);
         *self.cost = (took.as_micros() as u64).clamp(least, *self.cost * MAX_COST_GROWTH);
         SCHEDULER.with_borrow_mut(|scheduler| {
-            scheduler.spent += took;
+            scheduler.slice_time_used += took;
             scheduler.wake_next();
         });
     }
@@ -163,9 +168,10 @@ mod tests {
 
     use super::*;
 
-    /// Without time slices, each of the 5 steps would wait for 50 others.
+    /// Without time slices, each of the second caller's 5 polls would wait behind the first
+    /// caller's 50 busy connections.
     #[tokio::test]
-    async fn a_caller_does_not_wait_for_each_connection_of_another() {
+    async fn a_caller_with_many_connections_does_not_starve_another() {
         tokio::spawn(run_scheduler());
         let steps = Arc::new(AtomicU64::new(0));
         for _ in 0..50 {

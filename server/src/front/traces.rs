@@ -106,7 +106,7 @@ struct MetadataExtractor<'a>(&'a Metadata);
 
 impl Extractor for MetadataExtractor<'_> {
     fn get(&self, key: &str) -> Option<&str> {
-        self.0.text(key)
+        self.0.get_str(key)
     }
 
     fn keys(&self) -> Vec<&str> {
@@ -126,7 +126,7 @@ impl CallTrace {
         let span = self.context.span();
         let code = failed.map_or(0, |(code, _)| code as i64);
         span.set_attribute(KeyValue::new("rpc.grpc.status_code", code));
-        if let Some((_, message)) = failed.filter(|(code, _)| is_servers_fault(*code)) {
+        if let Some((_, message)) = failed.filter(|(code, _)| is_server_error(*code)) {
             span.set_status(SpanStatus::error(message.to_owned()));
         }
         span.end();
@@ -134,32 +134,32 @@ impl CallTrace {
 
     /// A span for the node's work on `request`; it ends when it is dropped.
     pub(crate) fn work_span<R: TracedRequest>(&self, request: &R) -> Span {
-        let span = SpanBuilder::from_name(R::SPAN).with_attributes(request.attributes());
+        let span = SpanBuilder::from_name(R::SPAN_NAME).with_attributes(request.attributes());
         self.tracer.build_with_context(span, &self.context)
     }
 }
 
 /// Whether the server's span counts as failed. Other codes are the client's fault.
-fn is_servers_fault(code: Code) -> bool {
+fn is_server_error(code: Code) -> bool {
     use Code::{DataLoss, DeadlineExceeded, Internal, Unavailable, Unimplemented, Unknown};
     matches!(code, Unknown | DeadlineExceeded | Unimplemented | Internal | Unavailable | DataLoss)
 }
 
 /// A request type that gets its own span for the node's work.
 pub(crate) trait TracedRequest {
-    const SPAN: &'static str;
+    const SPAN_NAME: &'static str;
 
     /// The span's attributes. They must not contain the values of keys.
     fn attributes(&self) -> Vec<KeyValue>;
 }
 
 impl TracedRequest for RangeRequest {
-    const SPAN: &'static str = "range";
+    const SPAN_NAME: &'static str = "range";
 
     fn attributes(&self) -> Vec<KeyValue> {
         vec![
-            KeyValue::new("range_begin", text(&self.key)),
-            KeyValue::new("range_end", text(&self.range_end)),
+            KeyValue::new("range_begin", lossy_string(&self.key)),
+            KeyValue::new("range_end", lossy_string(&self.range_end)),
             KeyValue::new("rev", self.revision),
             KeyValue::new("limit", self.limit),
             KeyValue::new("count_only", self.count_only),
@@ -169,27 +169,27 @@ impl TracedRequest for RangeRequest {
 }
 
 impl TracedRequest for PutRequest {
-    const SPAN: &'static str = "put";
+    const SPAN_NAME: &'static str = "put";
 
     fn attributes(&self) -> Vec<KeyValue> {
-        vec![KeyValue::new("key", text(&self.key))]
+        vec![KeyValue::new("key", lossy_string(&self.key))]
     }
 }
 
 impl TracedRequest for TxnRequest {
-    const SPAN: &'static str = "txn";
+    const SPAN_NAME: &'static str = "txn";
 
     fn attributes(&self) -> Vec<KeyValue> {
-        let compared = self.compare.iter().map(|compare| text(&compare.key));
+        let compared = self.compare.iter().map(|compare| lossy_string(&compare.key));
         let operations = || self.success.iter().filter_map(|it| it.request.as_ref());
         vec![
             KeyValue::new("compare_first_key", first_key(compared)),
             KeyValue::new("success_first_key", first_key(operations().map(key_of))),
             KeyValue::new("success_first_type", operations().next().map_or("", name_of)),
             KeyValue::new("success_first_lease", operations().find_map(lease_of).unwrap_or(-1)),
-            KeyValue::new("compare_len", count(self.compare.len())),
-            KeyValue::new("success_len", count(self.success.len())),
-            KeyValue::new("failure_len", count(self.failure.len())),
+            KeyValue::new("compare_len", saturating_i64(self.compare.len())),
+            KeyValue::new("success_len", saturating_i64(self.success.len())),
+            KeyValue::new("failure_len", saturating_i64(self.failure.len())),
             KeyValue::new("read_only", is_read_only(self)),
         ]
     }
@@ -202,9 +202,9 @@ fn first_key(mut keys: impl Iterator<Item = String>) -> String {
 
 fn key_of(operation: &Operation) -> String {
     match operation {
-        Operation::RequestRange(range) => text(&range.key),
-        Operation::RequestPut(put) => text(&put.key),
-        Operation::RequestDeleteRange(delete) => text(&delete.key),
+        Operation::RequestRange(range) => lossy_string(&range.key),
+        Operation::RequestPut(put) => lossy_string(&put.key),
+        Operation::RequestDeleteRange(delete) => lossy_string(&delete.key),
         Operation::RequestTxn(_) => String::new(),
     }
 }
@@ -225,10 +225,10 @@ fn lease_of(operation: &Operation) -> Option<i64> {
     }
 }
 
-fn text(bytes: &[u8]) -> String {
+fn lossy_string(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-fn count(length: usize) -> i64 {
+fn saturating_i64(length: usize) -> i64 {
     i64::try_from(length).unwrap_or(i64::MAX)
 }

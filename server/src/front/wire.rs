@@ -56,9 +56,9 @@ impl Responder {
     pub(super) fn reject(self, status: Status) {
         match self {
             Responder::Http2(stream) => {
-                stream.send_only_head(&with_status(RESPONSE_HEADERS.clone(), &status))
+                stream.send_headers_only(&with_status(RESPONSE_HEADERS.clone(), &status))
             }
-            Responder::Local(mailbox) => mailbox.end(Err(status)),
+            Responder::Local(mailbox) => mailbox.finish(Err(status)),
         }
     }
 
@@ -73,7 +73,7 @@ impl Responder {
             }
             Responder::Local(mailbox) => {
                 let size = mailbox.send(response);
-                mailbox.end(Ok(()));
+                mailbox.finish(Ok(()));
                 size
             }
         }
@@ -91,9 +91,9 @@ impl Responder {
     }
 
     /// Ready when the client has reset the call.
-    pub(super) fn poll_gone(&self, cx: &mut Context<'_>) -> Poll<()> {
+    pub(super) fn poll_cancelled(&self, cx: &mut Context<'_>) -> Poll<()> {
         match self {
-            Responder::Http2(stream) => stream.poll_gone(cx),
+            Responder::Http2(stream) => stream.poll_cancelled(cx),
             // A local caller cancels by dropping the handler's future.
             Responder::Local(_) => Poll::Pending,
         }
@@ -108,14 +108,15 @@ pub(super) enum Outbound {
 
 impl Outbound {
     /// Ready when the client has reset the call.
-    pub(super) fn poll_gone(&self, cx: &mut Context<'_>) -> Poll<()> {
+    pub(super) fn poll_cancelled(&self, cx: &mut Context<'_>) -> Poll<()> {
         match self {
-            Outbound::Http2(stream) => stream.poll_gone(cx),
+            Outbound::Http2(stream) => stream.poll_cancelled(cx),
             Outbound::Local(_) => Poll::Pending,
         }
     }
 
-    /// Waits until there is room for another message. Returns false if the client is gone.
+    /// Waits until the send buffer has space for another message. Returns false if the client has
+    /// disconnected.
     pub(super) fn poll_ready(&self, cx: &mut Context<'_>) -> Poll<bool> {
         match self {
             Outbound::Http2(stream) => stream.poll_ready(cx),
@@ -132,8 +133,8 @@ impl Outbound {
         }
     }
 
-    /// Sends a message; returns its size. If the client is gone, the next [`Outbound::poll_ready`]
-    /// reports it.
+    /// Sends a message and returns its size. If the client has disconnected, the next
+    /// [`Outbound::poll_ready`] reports it.
     pub(super) fn send(&self, message: &impl Message) -> usize {
         match self {
             Outbound::Http2(stream) => {
@@ -168,7 +169,7 @@ impl Outbound {
     pub(super) fn send_chunk(&self, chunk: Bytes) {
         match self {
             Outbound::Http2(stream) => stream.send_bytes(chunk),
-            Outbound::Local(mailbox) => mailbox.put(chunk),
+            Outbound::Local(mailbox) => mailbox.send_chunk(chunk),
         }
     }
 
@@ -183,7 +184,7 @@ impl Outbound {
             (Outbound::Http2(stream), Err(status)) => {
                 stream.end(Some(&with_status(HeaderBlock::new(), &status)));
             }
-            (Outbound::Local(mailbox), result) => mailbox.end(result),
+            (Outbound::Local(mailbox), result) => mailbox.finish(result),
         }
     }
 }

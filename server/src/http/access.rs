@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn gw_09_hosts() {
+    fn gw_09_hosts_outside_the_whitelist_are_rejected() {
         let uri = Uri::from_static("/health");
         let access = AccessPolicy::new(&["localhost".to_owned(), "::1".to_owned()], &[]);
         for (host, known) in [
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn gw_09_origins() {
+    fn gw_09_cors_headers_allow_only_listed_origins() {
         let allowed = |cors: &str, origin: Option<&str>| {
             let mut response = Response::new(());
             let origin = origin.map(|origin| origin.parse().unwrap());

@@ -31,7 +31,7 @@ use crate::front::body::{
     BodyInterrupted, RequestBody, ResponseBody, full, streaming, try_streaming,
 };
 use crate::front::call::{Status, framed};
-use crate::front::deadline::exceeded;
+use crate::front::deadline::exceeded_status;
 use crate::front::local::{LocalCall, LocalRequests, ReplyChunk};
 use crate::rpc::Router;
 
@@ -55,7 +55,7 @@ pub(super) struct Gateway {
     /// Maximum number of concurrent calls per address. In etcd, all JSON calls are streams of one
     /// connection, which has this limit.
     max_streams: usize,
-    error_form: ErrorFormat,
+    error_format: ErrorFormat,
 }
 
 impl Gateway {
@@ -63,10 +63,10 @@ impl Gateway {
         router: Arc<Router>,
         max_message_bytes: usize,
         max_concurrent_streams: u32,
-        error_form: ErrorFormat,
+        error_format: ErrorFormat,
     ) -> Gateway {
         let max_streams = (max_concurrent_streams as usize).min(Semaphore::MAX_PERMITS);
-        Gateway { router, max_message_bytes, max_streams, error_form }
+        Gateway { router, max_message_bytes, max_streams, error_format }
     }
 
     /// Maximum size of a request, in bytes of JSON.
@@ -150,8 +150,8 @@ impl Gateway {
         ok_response(JSON, "").map(|_| try_streaming(json))
     }
 
-    /// Serves a server-streaming call. The response starts with the first reply. An earlier error
-    /// becomes the whole response: one line, in the error format for streams.
+    /// Serves a server-streaming call. The HTTP response starts when the first reply is ready. An
+    /// error before that becomes the whole response: one line, in the error format for streams.
     async fn stream(
         &self,
         method: &'static Method,
@@ -161,14 +161,14 @@ impl Gateway {
             Some(Ok(first)) => first,
             Some(Err(status)) => {
                 let line =
-                    Bytes::from(error_line(status.code as u32, &status.message, self.error_form));
+                    Bytes::from(error_line(status.code as u32, &status.message, self.error_format));
                 let mut response = ok_response(JSON, "").map(|_| streaming(stream::iter([line])));
-                *response.status_mut() = status_of(&status);
+                *response.status_mut() = to_http_status(&status);
                 return response;
             }
             None => return ok_response(JSON, "").map(|_| streaming(stream::empty())),
         };
-        let (form, mut writer) = (self.error_form, method.reply_writer());
+        let (form, mut writer) = (self.error_format, method.reply_writer());
         let lines = stream::iter([Ok(first)]).chain(call).map(move |chunk| {
             let text = chunk.and_then(|chunk| {
                 let text = writer.write_line(chunk.bytes, chunk.is_last);
@@ -184,9 +184,9 @@ impl Gateway {
     }
 
     fn error(&self, status: &Status) -> Response<ResponseBody> {
-        let body = error_reply(status.code as u32, &status.message, self.error_form);
+        let body = error_reply(status.code as u32, &status.message, self.error_format);
         let mut response = ok_response(JSON, body).map(full);
-        *response.status_mut() = status_of(status);
+        *response.status_mut() = to_http_status(status);
         if status.code == Code::Unauthenticated
             && let Ok(message) = HeaderValue::from_str(&status.message)
         {
@@ -217,7 +217,7 @@ async fn with_deadline<F: Future>(deadline: Option<Instant>, work: F) -> Result<
     // `timeout_at` polls the work first, so work that is always ready would never time out.
     let is_late = deadline <= Instant::now();
     let timed = if is_late { None } else { timeout_at(deadline, work).await.ok() };
-    timed.ok_or_else(exceeded)
+    timed.ok_or_else(exceeded_status)
 }
 
 /// The client's deadline; `None` if it sends none.
@@ -235,7 +235,7 @@ fn deadline(headers: &HeaderMap) -> Result<Option<Instant>, Status> {
         .and_then(|time| Instant::now().checked_add(time)))
 }
 
-fn status_of(status: &Status) -> StatusCode {
+fn to_http_status(status: &Status) -> StatusCode {
     let number = http_status(status.code as u32);
     StatusCode::from_u16(number).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
 }
@@ -294,12 +294,12 @@ struct JsonValueReader {
     body: RequestBody,
     reader: JsonSplitter,
     limit: usize,
-    ended: bool,
+    reached_eof: bool,
 }
 
 impl JsonValueReader {
     fn new(body: RequestBody, limit: usize) -> JsonValueReader {
-        JsonValueReader { body, reader: JsonSplitter::default(), limit, ended: false }
+        JsonValueReader { body, reader: JsonSplitter::default(), limit, reached_eof: false }
     }
 
     /// The next value, or `None` at the end of the body.
@@ -308,13 +308,13 @@ impl JsonValueReader {
             if let Some(value) = self.reader.take() {
                 return Ok(Some(value));
             }
-            if self.ended {
+            if self.reached_eof {
                 return Ok(self.reader.take_remainder());
             }
             match self.body.frame().await {
                 Some(Ok(frame)) => self.push(&frame.into_data().unwrap_or_default())?,
                 Some(Err(error)) => return Err(Status::new(Code::Canceled, error.to_string())),
-                None => self.ended = true,
+                None => self.reached_eof = true,
             }
         }
     }
@@ -357,7 +357,7 @@ mod tests {
         let replies: Vec<_> = replies_until(call(), Some(deadline)).collect().await;
         let [Err(status)] = &replies[..] else { panic!("not one error") };
         assert_eq!(
-            (status.code, status.message.as_ref(), status_of(status)),
+            (status.code, status.message.as_ref(), to_http_status(status)),
             (Code::DeadlineExceeded, "context deadline exceeded", StatusCode::GATEWAY_TIMEOUT)
         );
         assert!(with_deadline(Some(deadline), std::future::ready(())).await.is_err());

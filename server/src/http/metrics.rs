@@ -28,7 +28,7 @@ pub(super) struct MetricsSources<'a> {
     pub(super) callers: &'a Callers,
     pub(super) health: &'a HealthCounters,
     pub(super) gates: &'a FeatureGates,
-    pub(super) expiries: &'a CertificateExpiries,
+    pub(super) certificate_expiries: &'a CertificateExpiries,
     pub(super) backup: &'a BackupStatus,
     pub(super) dry_runs: &'a Mutex<RecoveryDryRuns>,
     pub(super) audit: &'a Audit,
@@ -43,19 +43,19 @@ pub(super) fn metrics(sources: &MetricsSources<'_>) -> Response<Bytes> {
         member,
         router,
         callers,
-        health: write_health,
+        health,
         gates,
-        expiries,
+        certificate_expiries,
         backup,
         extensive,
         scrapes,
         ..
     } = *sources;
     let mut page = MetricsPage::new(ClockMode::Running);
-    let traffic = NativePlatform::of(member).traffic();
+    let traffic = NativePlatform::from_node(member).traffic();
     let shared = metrics::MetricSources {
         node: member,
-        health: write_health,
+        health,
         rpcs: router.rpcs(),
         client_versions: router.client_versions(),
         peer_counts: &|id| traffic.counts(id),
@@ -64,13 +64,13 @@ pub(super) fn metrics(sources: &MetricsSources<'_>) -> Response<Bytes> {
     };
     metrics::write(&mut page, &shared);
     write_features(&mut page, gates);
-    expiries.metrics(&mut page);
+    certificate_expiries.metrics(&mut page);
     backup.metrics(&mut page);
-    dry_runs(&mut page, &sources.dry_runs.lock());
+    write_dry_runs(&mut page, &sources.dry_runs.lock());
     sources.audit.metrics(&mut page);
     callers.metrics(&mut page);
-    write_watch_sends(&mut page, router.watch_sends());
-    process(&mut page, &ProcessStats::read());
+    write_watch_sends(&mut page, router.watch_send_metrics());
+    write_process_stats(&mut page, &ProcessStats::read());
     metrics::into_response(page)
 }
 
@@ -83,7 +83,7 @@ fn write_features(page: &mut MetricsPage, gates: &FeatureGates) {
     }
 }
 
-fn dry_runs(page: &mut MetricsPage, failures: &RecoveryDryRuns) {
+fn write_dry_runs(page: &mut MetricsPage, failures: &RecoveryDryRuns) {
     let name = "coracle_dry_run_failing";
     page.family(name, "gauge", "Whether --join or --start-from-backup would fail after data loss.");
     for (check, failure) in [("join", &failures.join), ("backup", &failures.backup)] {
@@ -119,8 +119,8 @@ fn write_watch_sends(page: &mut MetricsPage, sends: &WatchSendMetrics) {
     }
 }
 
-fn process(page: &mut MetricsPage, process: &ProcessStats) {
-    let cpu = process.cpu.as_secs_f64();
+fn write_process_stats(page: &mut MetricsPage, process: &ProcessStats) {
+    let cpu = process.cpu_time.as_secs_f64();
     page.counter("process_cpu_seconds_total", cpu, "User and system CPU time spent in seconds.");
     for (name, value, help) in [
         ("process_max_fds", process.max_fds, "Maximum number of open file descriptors."),
@@ -146,5 +146,5 @@ fn process(page: &mut MetricsPage, process: &ProcessStats) {
 
 /// Writes the metrics about this process.
 pub(crate) fn write_process(page: &mut MetricsPage) {
-    process(page, &ProcessStats::read());
+    write_process_stats(page, &ProcessStats::read());
 }

@@ -55,7 +55,7 @@ pub(crate) struct HttpService {
     /// The console, or `None` without `--listen-console-urls`.
     pub(crate) console: Option<Console>,
     health: HealthCounters,
-    expiries: CertificateExpiries,
+    certificate_expiries: CertificateExpiries,
     backup: BackupStatus,
     dry_runs: Arc<Mutex<RecoveryDryRuns>>,
     audit: Arc<Audit>,
@@ -84,7 +84,7 @@ impl HttpService {
             console: None,
             health: HealthCounters::default(),
             gates,
-            expiries: reporter.expiries.clone(),
+            certificate_expiries: reporter.certificate_expiries.clone(),
             backup: reporter.backup.clone(),
             dry_runs: reporter.dry_runs.clone(),
             audit: reporter.audit.clone(),
@@ -145,7 +145,7 @@ impl HttpService {
             callers: &self.callers,
             health: &self.health,
             gates: &self.gates,
-            expiries: &self.expiries,
+            certificate_expiries: &self.certificate_expiries,
             backup: &self.backup,
             dry_runs: &self.dry_runs,
             audit: &self.audit,
@@ -189,7 +189,7 @@ impl HttpService {
             "/debug/vars" => only_get(&head.method, || vars::vars(&self.member.info())),
             "/debug/pprof" if self.pprof => redirect("/debug/pprof/"),
             _ if self.pprof && path.starts_with("/debug/pprof/") => {
-                profile::page(path, &Query(head.uri.query().unwrap_or_default())).await
+                profile::respond(path, &Query(head.uri.query().unwrap_or_default())).await
             }
             _ => self.metrics_endpoint(&head).await,
         };

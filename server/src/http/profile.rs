@@ -17,21 +17,21 @@ use prost::Message;
 use super::{Query, error, ok_response};
 use crate::system::process::NANOS_PER_TICK;
 
-const INDEX: &str = "\
+const INDEX_PAGE: &str = "\
 /debug/pprof/
 
 cmdline: the command line of this process
 profile: CPU time per thread; ?seconds=N sets the duration (default 30)
 ";
-const BINARY: HeaderValue = HeaderValue::from_static("application/octet-stream");
+const BINARY_CONTENT_TYPE: HeaderValue = HeaderValue::from_static("application/octet-stream");
 const DEFAULT_SECONDS: u64 = 30;
 /// The longest profile, in seconds.
 const MAX_SECONDS: u64 = 600;
 
 /// Serves `path`, which starts with `/debug/pprof/`.
-pub(super) async fn page(path: &str, query: &Query<'_>) -> Response<Bytes> {
+pub(super) async fn respond(path: &str, query: &Query<'_>) -> Response<Bytes> {
     match path.strip_prefix("/debug/pprof/") {
-        Some("") => ok_response(super::TEXT_PLAIN, INDEX),
+        Some("") => ok_response(super::TEXT_PLAIN, INDEX_PAGE),
         Some("cmdline") => ok_response(super::TEXT_PLAIN, command_line()),
         Some("profile") => profile(query).await,
         _ => error(StatusCode::NOT_FOUND, "Unknown profile"),
@@ -50,7 +50,7 @@ async fn profile(query: &Query<'_>) -> Response<Bytes> {
     tokio::time::sleep(Duration::from_secs(seconds)).await;
     let profile =
         Profile::from_readings(&before, &thread_times(), begun, Duration::from_secs(seconds));
-    let mut response = ok_response(BINARY, profile.encode_to_vec());
+    let mut response = ok_response(BINARY_CONTENT_TYPE, profile.encode_to_vec());
     let attached = HeaderValue::from_static("attachment; filename=\"profile\"");
     response.headers_mut().insert(CONTENT_DISPOSITION, attached);
     response
@@ -63,7 +63,7 @@ type CpuTimes = [i64; 2];
 fn thread_times() -> BTreeMap<String, (String, CpuTimes)> {
     let tasks = fs::read_dir("/proc/self/task").into_iter().flatten().flatten();
     let read = |task: fs::DirEntry| {
-        // A thread that has just ended has no file.
+        // A thread that has just exited has no `stat` file.
         let stat = fs::read_to_string(task.path().join("stat")).ok()?;
         Some((task.file_name().into_string().ok()?, parse_stat(&stat)?))
     };
@@ -71,7 +71,7 @@ fn thread_times() -> BTreeMap<String, (String, CpuTimes)> {
 }
 
 fn parse_stat(stat: &str) -> Option<(String, CpuTimes)> {
-    // The name is in parentheses, and may contain anything.
+    // The thread name is in parentheses, and may itself contain spaces and parentheses.
     let (before, rest) = stat.rsplit_once(") ")?;
     let (_, name) = before.split_once('(')?;
     let fields: Vec<&str> = rest.split_whitespace().collect();
@@ -208,7 +208,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn h_04_a_profile_contains_the_cpu_time_of_threads_between_two_samples() {
+    fn h_04_a_profile_has_per_thread_cpu_time_between_two_samples() {
         let stat = "7 (a ) b) S 1 7 7 0 -1 4194304 9 8 7 6 150 50 1 1 20 0 9 0 12345 0 0";
         let times = [1_500_000_000, 500_000_000];
         assert_eq!(parse_stat(stat), Some(("a ) b".to_owned(), times)));

@@ -1,5 +1,4 @@
-//! `/debug/vars`: the variables that Go programs publish with expvar, as far as they make sense
-//! here (H-04).
+//! `/debug/vars`: the subset of Go's expvar variables that applies to Coracle (H-04).
 
 use bytes::Bytes;
 use coracle_core::node::NodeInfo;
@@ -20,7 +19,7 @@ pub(super) fn vars(info: &NodeInfo) -> Response<Bytes> {
     };
     let arguments = std::env::args_os().map(|it| it.to_string_lossy().into_owned());
     let vars = json!({
-        "cmdline": without_passwords(arguments),
+        "cmdline": redact_passwords(arguments),
         "file_descriptor_limit": process.max_fds,
         "memstats": { "Sys": process.virtual_bytes, "HeapAlloc": process.resident_bytes },
         "raft.status": {
@@ -42,8 +41,8 @@ pub(super) fn vars(info: &NodeInfo) -> Response<Bytes> {
 
 /// Redacts the values of flags that can contain a password, because this endpoint needs no
 /// authentication.
-fn without_passwords(arguments: impl Iterator<Item = String>) -> Vec<String> {
-    const HIDDEN: &str = "***";
+fn redact_passwords(arguments: impl Iterator<Item = String>) -> Vec<String> {
+    const REDACTED: &str = "***";
     let is_flag = |text: &str| {
         ["discovery-password", "discovery-user", "join-password", "join-user"]
             .contains(&text.trim_start_matches('-'))
@@ -51,10 +50,10 @@ fn without_passwords(arguments: impl Iterator<Item = String>) -> Vec<String> {
     let mut follows_flag = false;
     let hide = |argument: String| {
         if std::mem::replace(&mut follows_flag, is_flag(&argument)) {
-            return HIDDEN.to_owned();
+            return REDACTED.to_owned();
         }
         match argument.split_once('=') {
-            Some((flag, _)) if is_flag(flag) => format!("{flag}={HIDDEN}"),
+            Some((flag, _)) if is_flag(flag) => format!("{flag}={REDACTED}"),
             _ => argument,
         }
     };
@@ -66,10 +65,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_command_line_has_no_password() {
+    fn passwords_in_the_command_line_are_redacted() {
         let given = "etcd --discovery-password=a=b --name=x -discovery-user c:d --name y";
         assert_eq!(
-            without_passwords(given.split(' ').map(str::to_owned)).join(" "),
+            redact_passwords(given.split(' ').map(str::to_owned)).join(" "),
             "etcd --discovery-password=*** --name=x -discovery-user *** --name y"
         );
     }

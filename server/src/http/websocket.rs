@@ -33,7 +33,8 @@ use crate::front::body::{self, HttpReply, ResponseBody, full};
 
 /// The subprotocol that carries a token, because browsers do not let pages set other headers.
 const BEARER: &str = "Bearer";
-/// A longer line is sent in several frames, so that it is never in memory as a whole.
+/// Maximum WebSocket frame size. A longer response line is split into several frames, so that it is
+/// never in memory as a whole.
 const FRAME_BYTES: usize = 256 << 10;
 
 /// Whether a request asks for a WebSocket upgrade.
@@ -67,8 +68,8 @@ pub(super) fn accept(gateway: &Arc<Gateway>, mut head: request::Parts) -> HttpRe
             head.headers.insert(AUTHORIZATION, token);
         }
     }
-    // Cookies are shared between a host's ports, so this one may be another application's. An
-    // explicit token therefore takes precedence.
+    // Cookies are shared between a host's ports, so the `token` cookie may belong to another
+    // application. An explicit token therefore takes precedence.
     if !head.headers.contains_key(AUTHORIZATION)
         && let Some(token) = cookie_token(&head)
     {
@@ -86,8 +87,9 @@ fn token(protocols: &HeaderValue) -> Option<HeaderValue> {
     HeaderValue::try_from(format!("{BEARER} {}", token.trim())).ok()
 }
 
-/// The token in the cookie `token`. A browser attaches cookies to any page's WebSocket, and CORS
-/// does not apply, so a page of another origin could otherwise act as the user.
+/// The token in the cookie `token`, for same-origin requests only. A browser attaches cookies to
+/// any page's WebSocket, and CORS does not apply, so a page of another origin could otherwise act
+/// as the user.
 fn cookie_token(head: &request::Parts) -> Option<HeaderValue> {
     if is_cross_origin(head) {
         return None;
@@ -112,16 +114,19 @@ async fn serve(gateway: Arc<Gateway>, head: request::Parts, upgraded: Upgraded) 
         let response = gateway.respond(&head, body::from_websocket(requests)).await;
         send_lines(&mut sink, response.into_body()).await;
     };
-    let gone = matches!(select(pin!(receive(texts, sender)), pin!(respond)).await, Either::Left(_));
+    let gone = matches!(
+        select(pin!(forward_requests(texts, sender)), pin!(respond)).await,
+        Either::Left(_)
+    );
     if !gone {
-        // Fails if the client is gone.
+        // Fails only if the client has already disconnected.
         _ = sink.close().await;
     }
 }
 
 /// Forwards requests until the client disconnects. After the call has ended it keeps reading to
 /// respond to pings, and drops further requests.
-async fn receive(
+async fn forward_requests(
     mut texts: impl Stream<Item = Result<Message, Error>> + Unpin,
     mut requests: mpsc::Sender<Bytes>,
 ) {
@@ -171,7 +176,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_long_line_is_one_message_in_frames_of_a_limited_size() {
+    async fn a_long_line_is_sent_as_one_fragmented_message() {
         let long = || Bytes::from(vec![b'a'; FRAME_BYTES]);
         let chunks = [long(), long(), "b\n".into(), "c\n".into(), long()];
         let (mut sink, sent) = mpsc::unbounded();

@@ -4,7 +4,7 @@ use coracle_core::api::coraclepb::MembersResponse;
 use coracle_core::api::etcdserverpb::Member;
 use coracle_core::node::{DEFAULT_NAME, DEFAULT_PEER_URL};
 
-use super::reason::{ctl_command, describe, remove_command};
+use super::reason::{ctl_command, describe_member, remove_command};
 use super::{
     BlockedReason, ClientProbeResult, FormerPeer, JoinFlags, JoinStep, MemberListing,
     MemberTableView, PeerProbeResult, ProbeResults,
@@ -22,14 +22,14 @@ pub(super) fn decide(flags: &JoinFlags, results: &ProbeResults) -> JoinStep {
 }
 
 fn try_decide(flags: &JoinFlags, results: &ProbeResults) -> Result<JoinStep, JoinStep> {
-    let clusters = clusters(flags, results);
+    let clusters = clusters_with_quorum(flags, results);
     let (listing, others): (Vec<ReachedCluster>, _) =
         clusters.iter().partition(|it| it.table.lists_self(flags));
-    let unstarted = unstarted_record(flags, results);
+    let unstarted = table_with_unstarted_voter(flags, results);
     if clusters.is_empty() && unstarted.is_none() {
         return Ok(decide_without_quorum(flags, results));
     }
-    ensure_no_duplicate(flags, results)?;
+    ensure_no_duplicate_member(flags, results)?;
     let matching =
         listing.iter().filter(|it| it.table.own_ids().is_some_and(|it| flags.matches(it)));
     if let [own] = Vec::from_iter(matching)[..] {
@@ -51,17 +51,22 @@ fn try_decide(flags: &JoinFlags, results: &ProbeResults) -> Result<JoinStep, Joi
             )?;
             adopt_record(flags, results, own.table)
         }
-        ([], [only]) => join(flags, results, *only),
-        ([one, other, ..], _) | ([], [one, other, ..]) => Err(two_clusters(*one, *other)),
+        ([], [only]) => decide_join(flags, results, *only),
+        ([one, other, ..], _) | ([], [one, other, ..]) => {
+            Err(wait_for_cluster_conflict(*one, *other))
+        }
         ([], []) => unreachable!("a cluster has answered"),
     }
 }
 
 /// One response for each cluster that has a quorum; if possible, one that lists this member.
-fn clusters<'a>(flags: &JoinFlags, results: &'a ProbeResults) -> Vec<ReachedCluster<'a>> {
+fn clusters_with_quorum<'a>(
+    flags: &JoinFlags,
+    results: &'a ProbeResults,
+) -> Vec<ReachedCluster<'a>> {
     let mut clusters: Vec<ReachedCluster> = Vec::new();
     for (url, table) in results.quorum_tables() {
-        match clusters.iter_mut().find(|it| it.table.is_of_same_cluster(table)) {
+        match clusters.iter_mut().find(|it| it.table.is_same_cluster(table)) {
             Some(known) if table.lists_self(flags) => *known = ReachedCluster { url, table },
             Some(_) => {}
             None => clusters.push(ReachedCluster { url, table }),
@@ -72,7 +77,7 @@ fn clusters<'a>(flags: &JoinFlags, results: &'a ProbeResults) -> Vec<ReachedClus
 
 fn decide_without_quorum(flags: &JoinFlags, results: &ProbeResults) -> JoinStep {
     let occupied =
-        Vec::from_iter(results.clients.iter().filter(|(url, _)| !results.is_vacant(url)));
+        Vec::from_iter(results.clients.iter().filter(|(url, _)| !results.has_no_member_at(url)));
     if !results.is_complete(flags) || (occupied.is_empty() && flags.may_bootstrap) {
         return JoinStep::Wait(None);
     }
@@ -94,10 +99,10 @@ fn decide_without_quorum(flags: &JoinFlags, results: &ProbeResults) -> JoinStep 
             BlockedReason::NoLeader { cause: cause(reply), diagnose: ctl_command("diagnose", url) }
         }
         (None, Some((_, reply))) if flags.may_bootstrap => BlockedReason::UrlHangs(cause(reply)),
-        (None, Some((_, reply))) => BlockedReason::NoMember(cause(reply)),
-        (None, None) => {
-            BlockedReason::NoMember(results.clients.values().next().map(cause).unwrap_or_default())
-        }
+        (None, Some((_, reply))) => BlockedReason::NoQuorumResponse(cause(reply)),
+        (None, None) => BlockedReason::NoQuorumResponse(
+            results.clients.values().next().map(cause).unwrap_or_default(),
+        ),
     })
 }
 
@@ -110,11 +115,13 @@ fn ensure_no_auth_rejection(results: &ProbeResults) -> Result<(), JoinStep> {
     })
 }
 
-/// The member table in which `member add` has made this member a voter that has not started yet.
+/// Finds a member table that lists this member as a voter that was added with `member add` but has
+/// not started yet.
 ///
-/// If the cluster needs this member for its quorum, no linearizable table is available. A record
-/// with a name is not adopted this way: that member has acknowledged entries, and needs a repair.
-fn unstarted_record<'a>(
+/// If the cluster needs this member for its quorum, no linearizable member table is available, so a
+/// non-linearizable one is used. A record that has a name is never adopted this way: that member
+/// has already acknowledged entries, and needs a repair.
+fn table_with_unstarted_voter<'a>(
     flags: &'a JoinFlags,
     results: &'a ProbeResults,
 ) -> Option<&'a MemberTableView> {
@@ -136,12 +143,12 @@ fn unstarted_record<'a>(
         let is_needed = voters().filter(|it| !it.name.is_empty()).count() <= voters().count() / 2;
         (is_needed || results.is_complete(flags))
             && !tables.iter().any(knows_more)
-            && results.quorum_tables().all(|(_, it)| !it.is_of_same_cluster(table))
+            && results.quorum_tables().all(|(_, it)| !it.is_same_cluster(table))
             && results.peers_with_data().all(|peer| peer.cluster_id == cluster_id)
     })
 }
 
-fn ensure_no_duplicate(flags: &JoinFlags, results: &ProbeResults) -> Result<(), JoinStep> {
+fn ensure_no_duplicate_member(flags: &JoinFlags, results: &ProbeResults) -> Result<(), JoinStep> {
     let is_responding = results.clients.values().any(|reply| match reply {
         ClientProbeResult::Quorum { table, member_id } => {
             table.own_record.as_ref().is_some_and(|own| own.id == *member_id)
@@ -164,28 +171,27 @@ fn adopt_record(
 ) -> Result<JoinStep, JoinStep> {
     let record = table.own_record.clone().expect("the table lists this member");
     let of_peer = peer_table(flags, results, table)?;
-    // Wait until the cluster connects to this process: the same URL may reach this process locally,
-    // but a live member from the cluster's side.
+    // Wait until the cluster connects to this process. The peer URL may resolve to this process
+    // locally, but to a different, running member from the cluster's side.
     let cluster_id = table.response.cluster_id;
     if !results.incoming_peers.iter().any(|it| it.cluster_id == cluster_id && it.to == record.id) {
-        return Err(wait(BlockedReason::NotContacted(describe(&record))));
+        return Err(wait(BlockedReason::NotContactedByCluster(describe_member(&record))));
     }
     let members = table.response.members.clone();
     let table = MembersResponse { members, ..of_peer.response.clone() };
     Ok(JoinStep::Rejoin(Box::new(MemberListing { table, record })))
 }
 
-/// The member table from a peer port of the cluster; fails if no member responds there. A learner
-/// with the wrong peer certificate, or in an etcd cluster, would never catch up, and would block
-/// others from joining.
+/// The cluster's member table as returned by one of its peer ports; fails if no member responds
+/// there. This check prevents adding a learner that has the wrong peer certificate, or adding one
+/// to an etcd cluster: it would never catch up, and would block others from joining.
 fn peer_table<'a>(
     flags: &JoinFlags,
     results: &'a ProbeResults,
     of: &MemberTableView,
 ) -> Result<&'a MemberTableView, JoinStep> {
     let mut tables = results.peer_tables().map(|(_, table)| table);
-    if let Some(table) = tables.find(|it| it.is_of_same_cluster(of) && !it.response.refuses_clients)
-    {
+    if let Some(table) = tables.find(|it| it.is_same_cluster(of) && !it.response.refuses_clients) {
         return Ok(table);
     }
     if !results.is_complete(flags) {
@@ -194,20 +200,21 @@ fn peer_table<'a>(
     let mut causes =
         of.other_members().filter_map(|member| match results.peers.get(&member.peer_ur_ls) {
             Some(PeerProbeResult::Unreachable(cause)) => {
-                Some(format!("{}: {cause}", describe(member)))
+                Some(format!("{}: {cause}", describe_member(member)))
             }
             _ => None,
         });
     let outside = || "a peer URL points to a process outside the cluster".to_owned();
-    Err(wait(BlockedReason::NoPeer(causes.next().unwrap_or_else(outside))))
+    Err(wait(BlockedReason::PeersUnreachable(causes.next().unwrap_or_else(outside))))
 }
 
-fn join(
+fn decide_join(
     flags: &JoinFlags,
     results: &ProbeResults,
     cluster: ReachedCluster,
 ) -> Result<JoinStep, JoinStep> {
-    // The cluster that rejects the password may be the right one.
+    // Do not join while another cluster rejects the `--join` credentials, because that may be the
+    // cluster that this member belongs to.
     ensure_no_auth_rejection(results)?;
     let of_peer = peer_table(flags, results, cluster.table)?;
     let rejecting = results.peer_tables().map(|(_, table)| table);
@@ -225,7 +232,10 @@ fn join(
     }
     if let Some(other) = &cluster.table.own_record {
         let name = other.name.clone();
-        return Err(JoinStep::Exit(BlockedReason::NameMismatch { member: describe(other), name }));
+        return Err(JoinStep::Exit(BlockedReason::NameMismatch {
+            member: describe_member(other),
+            name,
+        }));
     }
     if let Some(PeerProbeResult::Unreachable(cause)) = results.peers.get(&flags.peer_urls) {
         let urls = flags.peer_urls.join(",");
@@ -242,15 +252,18 @@ fn ensure_no_other_cluster(
     cluster: ReachedCluster,
 ) -> Result<(), JoinStep> {
     let is_other = |table: &MemberTableView| {
-        !table.is_of_same_cluster(cluster.table) && !table.response.refuses_clients
+        !table.is_same_cluster(cluster.table) && !table.response.refuses_clients
     };
     if let Some((url, table)) = results.client_tables().find(|(_, table)| is_other(table)) {
-        return Err(two_clusters(cluster, ReachedCluster { url, table }));
+        return Err(wait_for_cluster_conflict(cluster, ReachedCluster { url, table }));
     }
     if let Some((urls, table)) =
         results.peer_tables().find(|(_, it)| is_other(it) && it.lists_self(flags))
     {
-        return Err(two_clusters(cluster, ReachedCluster { url: &urls.join(","), table }));
+        return Err(wait_for_cluster_conflict(
+            cluster,
+            ReachedCluster { url: &urls.join(","), table },
+        ));
     }
     let cluster_id = cluster.table.response.cluster_id;
     if let Some(caller) =
@@ -260,13 +273,13 @@ fn ensure_no_other_cluster(
             FormerPeer::from_hello(caller).to_string(),
         )));
     }
-    // An initial member joins only a related cluster: the other initial members may be down, and
-    // hold its real one.
+    // An initial member joins only a cluster that matches its `--initial-cluster`. Otherwise its
+    // real cluster may be on the other initial members, which may just be down.
     let is_in_cluster = |initial_member: &Member| {
         cluster.table.other_members().any(|member| member.peer_ur_ls == initial_member.peer_ur_ls)
             || results
                 .table_at(&initial_member.peer_ur_ls)
-                .is_some_and(|it| it.is_of_same_cluster(cluster.table))
+                .is_some_and(|it| it.is_same_cluster(cluster.table))
     };
     let is_named =
         cluster_id == flags.cluster_id || flags.other_initial_members().any(is_in_cluster);
@@ -291,14 +304,14 @@ fn ensure_can_be_added(
     if let Some(other) = members.iter().find(|it| it.name == flags.name && it.name != DEFAULT_NAME)
     {
         return Err(wait(BlockedReason::NameTaken {
-            member: describe(other),
+            member: describe_member(other),
             remove: remove_command(other, url),
         }));
     }
     let mut learners = members.iter().filter(|member| member.is_learner);
     match learners.nth(flags.max_learners.saturating_sub(1)) {
         Some(it) => Err(wait(BlockedReason::LearnerLimitReached {
-            member: describe(it),
+            member: describe_member(it),
             remove: remove_command(it, url),
         })),
         None => Ok(()),
@@ -312,7 +325,7 @@ fn ensure_no_former_peer<'a>(
     BlockedReason::former_cluster(flags, awaited).map_or(Ok(()), |reason| Err(wait(reason)))
 }
 
-fn two_clusters(one: ReachedCluster, other: ReachedCluster) -> JoinStep {
+fn wait_for_cluster_conflict(one: ReachedCluster, other: ReachedCluster) -> JoinStep {
     wait(BlockedReason::TwoClusters { one: one.describe(), other: other.describe() })
 }
 

@@ -9,13 +9,13 @@ use coracle_core::api::coraclepb::{FoundBackup, JoinerStatus};
 use coracle_core::api::etcdserverpb::Member;
 use coracle_tools::utl::shell_quote;
 
-use super::reason::{describe, restore};
+use super::reason::{describe_member, restore_command};
 use super::{
     BackupEnd, BackupProbeResult, JoinFlags, MemberListing, PeerProbeResult, ProbeResults,
 };
 use super::{BlockedReason, FormerPeer, JoinStep, MemberTableView, ReceivedState};
 
-/// The reasons to wait. Empty while a probe is outstanding.
+/// The reasons why the member must wait. Empty if it is only waiting for a probe or a timer.
 type WaitReasons = Vec<BlockedReason>;
 
 pub(super) fn decide(flags: &JoinFlags, results: &ProbeResults) -> JoinStep {
@@ -28,8 +28,8 @@ fn try_decide(flags: &JoinFlags, results: &ProbeResults) -> Result<JoinStep, Wai
         flags.other_initial_members().filter_map(|it| results.table_at(&it.peer_ur_ls));
     let bootstrapped = tables.find(|table| table.own_record.is_some());
     let initial_members = ensure_initial_members_ready(flags, results, bootstrapped);
-    // In a cluster that has just been bootstrapped, the recorded former peers are only the other
-    // initial members.
+    // Do not wait for former peers that are in the newly bootstrapped cluster: they are just the
+    // other initial members.
     let is_initial_peer =
         |it: &FormerPeer| bootstrapped.is_some_and(|table| table.has_member(it.id, &it.peer_urls));
     let awaited = results.peers_with_data().filter(|peer| !is_initial_peer(peer));
@@ -55,12 +55,12 @@ fn try_decide(flags: &JoinFlags, results: &ProbeResults) -> Result<JoinStep, Wai
         Some(table) => join_bootstrapped(flags, results, table, decides),
         None if decides => bootstrap_cluster(flags, results),
         None if results.listened_for < 2 * flags.peer_contact_timeout => Err(Vec::new()),
-        // The first initial member is waiting for this member to read its backup, so report why it
-        // cannot.
+        // The deciding initial member is waiting for this member to read its backup, so report why
+        // the backup is unavailable.
         None if matches!(results.backup, Some(BackupProbeResult::Unavailable(_))) => {
-            backup_end(flags, results).map(|_| JoinStep::Wait(None))
+            latest_backup_state(flags, results).map(|_| JoinStep::Wait(None))
         }
-        None => Err(vec![BlockedReason::AwaitingFirstMember(describe(first))]),
+        None => Err(vec![BlockedReason::AwaitingFirstMember(describe_member(first))]),
     }
 }
 
@@ -73,7 +73,7 @@ fn ensure_initial_members_ready(
 ) -> Result<(), WaitReasons> {
     let mut reasons = Vec::new();
     for initial_member in flags.other_initial_members() {
-        let member = describe(initial_member);
+        let member = describe_member(initial_member);
         reasons.push(match results.peers.get(&initial_member.peer_ur_ls).ok_or_else(Vec::new)? {
             PeerProbeResult::Unreachable(cause) => {
                 BlockedReason::NotConfirmedEmpty { member, cause: cause.clone() }
@@ -98,7 +98,7 @@ fn ensure_initial_members_ready(
                 if is_awaited && is_bootstrapped && !table.response.refuses_clients {
                     continue;
                 }
-                return Err(vec![BlockedReason::HasData(member)]);
+                return Err(vec![BlockedReason::PeerHasData(member)]);
             }
         });
     }
@@ -133,17 +133,18 @@ fn join_bootstrapped(
     if decides && !is_empty_cluster {
         return Err(vec![BlockedReason::RestoredWithoutLeader]);
     }
-    // Check the backup for earlier work by this cluster: the running member may have been down
-    // since the cluster's first seconds.
+    // Check whether this cluster has already written to the backup. It may only look new because
+    // the responding member has been down since just after the bootstrap.
     let has_worked = match &results.backup {
-        // A handover from `coracle restore` has resolved the ambiguity.
+        // The backup holds several clusters, but `coracle restore` has already chosen one, so check
+        // only whether this cluster is among them.
         Some(BackupProbeResult::Ambiguous { clusters, .. }) if !is_empty_cluster => {
             clusters.contains(&cluster_id)
         }
-        _ => backup_end(flags, results)?.is_some_and(|end| end.cluster_id == cluster_id),
+        _ => latest_backup_state(flags, results)?.is_some_and(|end| end.cluster_id == cluster_id),
     };
     if has_worked {
-        return Err(vec![BlockedReason::HasData(format!("cluster {cluster_id:x}"))]);
+        return Err(vec![BlockedReason::PeerHasData(format!("cluster {cluster_id:x}"))]);
     }
     if is_empty_cluster && flags.may_bootstrap_empty {
         return Ok(JoinStep::JoinBootstrapped(None));
@@ -160,15 +161,16 @@ fn bootstrap_cluster(flags: &JoinFlags, results: &ProbeResults) -> Result<JoinSt
         let reason = BlockedReason::ContactedByPeer(FormerPeer::from_hello(caller).to_string());
         return Err(Vec::from_iter(results.is_complete(flags).then_some(reason)));
     }
-    // `admission` reports the reason if a `--join` URL is not vacant.
-    let is_silent = flags.join_urls.iter().all(|url| results.is_vacant(url));
+    // Wait while any `--join` URL may still have a member behind it. The `admission` module reports
+    // the reason.
+    let is_silent = flags.join_urls.iter().all(|url| results.has_no_member_at(url));
     if results.listened_for < flags.peer_contact_timeout || !is_silent {
         return Err(Vec::new());
     }
     if results.received == ReceivedState::Handover {
         return Ok(JoinStep::ImportSnapshot);
     }
-    let end = backup_end(flags, results)?;
+    let end = latest_backup_state(flags, results)?;
     if end.is_none() && results.staged.is_some() {
         return Err(vec![BlockedReason::BackupDisappeared]);
     }
@@ -189,7 +191,7 @@ fn bootstrap_cluster(flags: &JoinFlags, results: &ProbeResults) -> Result<JoinSt
             }
             _ => Ok(JoinStep::ImportSnapshot),
         },
-        (None, _) if !flags.may_bootstrap_empty => Err(vec![BlockedReason::EmptyForbidden]),
+        (None, _) if !flags.may_bootstrap_empty => Err(vec![BlockedReason::EmptyClusterForbidden]),
         (None, _) => match &flags.etcd_data_dir {
             Some(dir) => Err(vec![BlockedReason::EtcdDataPresent(dir.clone())]),
             None => Ok(JoinStep::BootstrapEmpty),
@@ -197,7 +199,10 @@ fn bootstrap_cluster(flags: &JoinFlags, results: &ProbeResults) -> Result<JoinSt
     }
 }
 
-fn backup_end(flags: &JoinFlags, results: &ProbeResults) -> Result<Option<BackupEnd>, WaitReasons> {
+fn latest_backup_state(
+    flags: &JoinFlags,
+    results: &ProbeResults,
+) -> Result<Option<BackupEnd>, WaitReasons> {
     match &results.backup {
         _ if !flags.starts_from_backup => Ok(None),
         None => Err(Vec::new()),
@@ -222,18 +227,18 @@ fn ensure_former_members_empty(
         let cause = match results.peers.get(&member.peer_ur_ls).ok_or_else(Vec::new)? {
             PeerProbeResult::Itself(_) | PeerProbeResult::Empty(_) => continue,
             PeerProbeResult::Running(_) => {
-                return Err(vec![BlockedReason::BackupInUse(describe(member))]);
+                return Err(vec![BlockedReason::BackupInUse(describe_member(member))]);
             }
             PeerProbeResult::Unreachable(cause) => cause.clone(),
         };
-        let (member, restore) = (describe(member), restore(flags));
+        let (member, restore) = (describe_member(member), restore_command(flags));
         return Err(vec![BlockedReason::BackupMemberUnreachable { member, cause, restore }]);
     }
     Ok(())
 }
 
-/// Fails if the `other` member may see more of the backup than this one, which has found
-/// `own_record`. If each machine has its own backup directory, only the last writer's is complete.
+/// Fails if the `other` member may see a newer backup than `own`, the one that this member has
+/// found. If each machine has its own backup directory, only the last writer's is complete.
 fn ensure_newest_backup(own: FoundBackup, other: &JoinerStatus) -> Result<(), WaitReasons> {
     match other.backup {
         None if !other.starts_from_backup => Ok(()),

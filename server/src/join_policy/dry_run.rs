@@ -5,15 +5,16 @@ use std::time::Duration;
 use coracle_core::api::coraclepb::{Hello, JoinerStatus, MembersResponse};
 use coracle_core::api::etcdserverpb::Member;
 
-use super::reason::describe;
+use super::reason::describe_member;
 use super::{
     BlockedReason, ClientProbeResult, JoinFlags, JoinStep, MemberTableView, PeerProbeResult, Probe,
     ProbeResults,
 };
 use super::{admission, required_probes};
 
-/// A running member that pretends to have lost its disk. The client URLs are really probed. The
-/// peers' responses are derived from its own member table, because it is connected to them anyway.
+/// A simulation of a running member's restart after disk loss. The client URLs are really probed.
+/// The peers' responses are derived from the member's own member table, because it is already
+/// connected to them.
 pub(crate) struct DryRun<'a> {
     flags: &'a JoinFlags,
     own_id: u64,
@@ -91,7 +92,7 @@ impl<'a> DryRun<'a> {
     /// Why the member would fail to rejoin its cluster, if it would.
     pub(crate) fn join_failure(&self) -> Option<String> {
         let replies = || self.results.clients.iter();
-        let is_own = |(_, table): (_, &MemberTableView)| table.is_of_same_cluster(&self.table);
+        let is_own = |(_, table): (_, &MemberTableView)| table.is_same_cluster(&self.table);
         if self.would_rejoin() {
             None
         } else if self.table.own_ids().is_none_or(|it| it.member_id != self.own_id)
@@ -123,7 +124,8 @@ impl<'a> DryRun<'a> {
         };
         let gone =
             self.flags.other_initial_members().find(|initial_member| !is_member(initial_member))?;
-        let text = format!("it would wait for {}, which is in --initial-cluster", describe(gone));
+        let text =
+            format!("it would wait for {}, which is in --initial-cluster", describe_member(gone));
         self.flags.may_bootstrap.then(|| format!("{text} but no longer a member"))
     }
 }

@@ -1,4 +1,4 @@
-//! The members that may have the data of this member's former cluster.
+//! Records the former peers that may still have the data of this member's previous cluster.
 
 use std::fmt;
 
@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{JoinFlags, PeerProbeResult, ProbeResults};
 
-/// The maximum number of former peers to store. Those that are stored are enough to prevent a
-/// bootstrap.
+/// Maximum number of former peers to store. Further ones can be dropped, because the stored ones
+/// already prevent a bootstrap.
 const MAX_FORMER_PEERS: usize = 64;
 
 /// The evidence that this member belonged to a cluster: its former peers. It is stored as JSON, so
@@ -61,8 +61,8 @@ impl MembershipEvidence {
                 *peer = FormerPeer::from_member(peer.ids(), member);
             }
         }
-        // Forget a cluster only when all its peers are empty at once, because a single empty peer
-        // could rejoin the others.
+        // Forget a cluster only when all of its peers are empty at the same time, because a peer
+        // that is empty now could still rejoin the others and regain the data.
         let awaited = evidence.witnesses.iter().filter(|it| !it.has_lost_data(results));
         let clusters = Vec::from_iter(awaited.map(|peer| peer.cluster_id));
         evidence.witnesses.retain(|peer| clusters.contains(&peer.cluster_id));
@@ -72,8 +72,8 @@ impl MembershipEvidence {
     pub(crate) fn add(&mut self, peer: FormerPeer) {
         let is_same = |it: &FormerPeer| it.cluster_id == peer.cluster_id && it.id == peer.id;
         match self.witnesses.iter().position(is_same) {
-            // Prefer an entry from a member table, which has the name, and the URLs that members
-            // dial.
+            // Prefer a peer record from a member table over one from a `Hello`, because it has the
+            // peer's name and the URLs that members dial.
             Some(index) if !peer.name.is_empty() || self.witnesses[index].peer_urls.is_empty() => {
                 self.witnesses[index] = peer
             }

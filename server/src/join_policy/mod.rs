@@ -1,5 +1,4 @@
-//! The join policy: decides which cluster a member belongs to, and which peers it trusts about
-//! that.
+//! The join policy: decides which cluster a member belongs to, and what evidence it trusts.
 //!
 //! 1. **Evidence is persisted.** A member without data may learn of a cluster that lists it: from a
 //!    member table that its flags point to, or from an incoming peer whose `Hello` has the IDs that
@@ -9,29 +8,29 @@
 //!    the file. If two clusters respond, it rejoins the one with the IDs that its flags imply, or
 //!    waits ([`admission`]).
 //! 2. **An unknown peer has no lasting effect.** Any other incoming peer delays a decision only
-//!    while it keeps connecting. A running member trusts "you were removed" only on a connection
-//!    that it has dialled, and a member with `--force-new-cluster` dials no lost member. A peer
-//!    with a different origin is dialled again every few seconds. An unlisted member that was
-//!    outvoted is forgotten once it is silent, but silence never makes a member stop rejecting
-//!    clients. The transport and the core's divergence detection apply this rule.
-//! 3. **A member that rejects clients decides nothing.** It takes no snapshot. Its member table
-//!    shows that it has data, but no member takes its identity from it, or waits for it if a
-//!    majority responds. It counts toward no quorum when the voters change, and `coracle ctl`
-//!    prefers other endpoints.
+//!    while it keeps connecting. A running member trusts a removal notice only on a connection that
+//!    it has dialled, and a member with `--force-new-cluster` does not dial the lost members. A
+//!    peer with a different cluster origin is redialled every few seconds. An unlisted member that
+//!    was outvoted is forgotten once it stops responding, but a peer's silence never makes a member
+//!    resume serving clients. The transport and the core's divergence detection apply this rule.
+//! 3. **A member that rejects clients is not authoritative.** It takes no snapshot. Its member
+//!    table shows that it has data, but no member takes its identity from that table, or waits for
+//!    this member if a majority responds. It does not count toward the quorum in membership
+//!    changes, and `coracle ctl` prefers other endpoints.
 //! 4. **Data overrides flags, and a contradiction is reported.** After each start, a member with
 //!    data checks where `--join` points ([`is_foreign_member`]), and the backup writer looks for
 //!    writes that the cluster lacks. Neither delays or stops the member.
-//! 5. **Each wait has one [`BlockedReason`], which names the remedy.** Only the response "empty"
-//!    shows that a member is empty. An open connection or a timeout at a `--join` URL proves
-//!    nothing, so no cluster is bootstrapped meanwhile, unless the process that owns this URL has
-//!    responded "empty". Only evidence of quorum loss leads to the advice to force a new cluster
+//! 5. **Each wait has one [`BlockedReason`], which names the remedy.** Only an explicit "empty"
+//!    response shows that a member is empty. An open connection or a timeout at a `--join` URL is
+//!    inconclusive, so no cluster is bootstrapped meanwhile, unless the process that owns this URL
+//!    has responded "empty". Forcing a new cluster is advised only on evidence of quorum loss
 //!    ([`quorum`]).
 //! 6. **An initial member joins only its own cluster**: one that has the ID that its flags imply,
-//!    or that contains another member of `--initial-cluster`. So a rehearsal with production's
-//!    `--join` waits.
-//! 7. **A state handed over by `coracle restore` replaces the backup**, and the wait for the
-//!    members that the backup lists, because the operator has chosen that state. All other
-//!    conditions for a new cluster still hold.
+//!    or that contains another member of `--initial-cluster`. So a test cluster that is started
+//!    with production's `--join` URLs waits instead of joining production.
+//! 7. **A state handed over by `coracle restore` takes precedence over the backup.** The member
+//!    then does not wait for the members that the backup lists, because the operator has chosen
+//!    that state. All other conditions for a new cluster still apply.
 //!
 //! The functions here read no clock, file or socket. `server::join` runs the [`required_probes`],
 //! collects their results in [`ProbeResults`], and executes the [`JoinStep`] that [`decide`]
@@ -85,8 +84,8 @@ pub(crate) struct JoinFlags {
     /// A subdirectory of the data directory that contains etcd data, if any.
     pub(crate) etcd_data_dir: Option<String>,
     pub(crate) max_learners: usize,
-    /// The times within which a former peer would connect to this member: if it is the leader, and
-    /// in any role.
+    /// How long to listen before assuming that no former peer will connect to this member: the
+    /// first timeout covers a leader, the second a peer in any role.
     pub(crate) leader_contact_timeout: Duration,
     pub(crate) peer_contact_timeout: Duration,
     /// The data directory and the backup destination, for the commands that a [`BlockedReason`]
@@ -114,8 +113,8 @@ pub(crate) enum JoinStep {
     Rejoin(Box<MemberListing>),
     /// Ask the cluster to add this member as a learner, through this client URL.
     Join(String),
-    /// Join the cluster that the first initial member has just bootstrapped. An empty cluster needs
-    /// no listing, because the flags determine its IDs.
+    /// Join the cluster that the first initial member has just bootstrapped. The listing is `None`
+    /// for an empty cluster, because the flags determine its IDs.
     JoinBootstrapped(Option<Box<MemberListing>>),
     /// Bootstrap an empty cluster.
     BootstrapEmpty,
@@ -187,8 +186,8 @@ fn next_step(flags: &JoinFlags, results: &ProbeResults) -> JoinStep {
 /// or exits.
 pub(crate) fn decide_without_join(flags: &JoinFlags, results: &ProbeResults) -> JoinStep {
     let table = |peer: &FormerPeer| results.table_at(&peer.peer_urls);
-    // Without `--join`, a wiped former peer may bootstrap the cluster again instead of responding
-    // "empty".
+    // Do not wait for a former peer whose new cluster awaits this member's first start: without
+    // `--join`, a wiped peer may bootstrap again instead of responding "empty".
     let awaited = || {
         results
             .peers_with_data()
@@ -201,10 +200,10 @@ pub(crate) fn decide_without_join(flags: &JoinFlags, results: &ProbeResults) -> 
     }
 }
 
-/// What a running member says about itself.
+/// The IDs, member table and applied index that a running member reports.
 pub(crate) struct MemberSelfReport {
     pub(crate) ids: MemberIdentity,
-    /// The member's member table; `None` if it may be stale.
+    /// The member table as this member sees it; `None` if it may be stale.
     pub(crate) members: Option<Vec<Member>>,
     /// The member's applied index, before and after the call to the other member.
     pub(crate) applied: RangeInclusive<u64>,
@@ -216,8 +215,8 @@ pub(crate) fn is_foreign_member(own: &MemberSelfReport, other: &MemberSelfReport
     if other.ids.cluster_id != own.ids.cluster_id {
         return Some(true);
     }
-    // A clone has the same IDs, but it has published its own name and URLs, or has a different
-    // applied index.
+    // A member started from a copy of the data has the same IDs. Detect it by a different published
+    // name or client URLs, or by a different applied index.
     let published = |members: &[Member]| {
         let record = members.iter().find(|it| it.id == other.ids.member_id)?;
         Some((record.name.clone(), record.client_ur_ls.clone()))

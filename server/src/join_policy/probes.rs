@@ -105,7 +105,8 @@ pub(crate) struct BackupEnd {
     pub(crate) cluster_id: u64,
 }
 
-/// The backup state that [`JoinStep::StageBackup`](super::JoinStep::StageBackup) has read.
+/// The backup state that [`JoinStep::StageBackup`](super::JoinStep::StageBackup) has restored into
+/// a temporary directory.
 #[derive(Clone, Debug)]
 pub(crate) struct StagedBackup {
     pub(crate) found: FoundBackup,
@@ -151,8 +152,8 @@ fn client_urls<'a>(
     flags.join_urls.iter().chain(named.filter(|url| has_scheme_of(&flags.join_urls, url)))
 }
 
-/// Whether `url` has the scheme of one of `join_urls`, and so may receive their password. The
-/// password must not be sent in plain text if the operator has chosen TLS.
+/// Whether `url` has the same scheme as one of `join_urls`, so that the `--join` password may be
+/// sent to it. The password must not be sent in plain text if the operator has chosen TLS.
 pub(crate) fn has_scheme_of(join_urls: &[String], url: &str) -> bool {
     join_urls.iter().any(|given| given.split(':').next() == url.split(':').next())
 }
@@ -178,7 +179,7 @@ impl ProbeResults {
             Probe::Peer(urls) => self.peers.contains_key(urls),
             Probe::Client(url) => self.clients.contains_key(url),
             Probe::Alias { join_url, .. } => {
-                self.is_vacant(join_url) || self.aliases.contains_key(probe)
+                self.has_no_member_at(join_url) || self.aliases.contains_key(probe)
             }
             Probe::Backup => true,
         })
@@ -225,7 +226,7 @@ impl ProbeResults {
             flags.other_initial_members().any(|initial_member| initial_member.peer_ur_ls == **urls)
                 || table.own_ids().is_some_and(|ids| flags.matches(ids))
                 || table.other_members().any(is_given)
-                || self.client_tables().any(|(_, given)| given.is_of_same_cluster(table))
+                || self.client_tables().any(|(_, given)| given.is_same_cluster(table))
         };
         let of_peers = self.peer_tables().filter(is_named).map(|(_, table)| table);
         self.client_tables().map(|(_, table)| table).chain(of_peers)
@@ -247,10 +248,12 @@ impl ProbeResults {
     }
 
     /// Whether no member serves clients at `url`.
-    pub(super) fn is_vacant(&self, url: &str) -> bool {
+    pub(super) fn has_no_member_at(&self, url: &str) -> bool {
         match self.clients.get(url) {
             Some(ClientProbeResult::NoListener(_)) => true,
-            // A service mesh's sidecar accepts connections on a port where nothing listens.
+            // A service mesh's sidecar accepts connections even if nothing listens behind it. So an
+            // inconclusive URL counts as having no member if it is an alias of an empty member's
+            // client URL.
             Some(ClientProbeResult::Inconclusive(_)) => {
                 self.alias_probes(url).any(|probe| self.aliases.get(&probe) == Some(&true))
             }
@@ -283,8 +286,8 @@ impl ClientProbeResult {
 }
 
 impl MemberTableView {
-    /// Whether the table lists this member. A record with another name is left over from the
-    /// address's previous user.
+    /// Whether the table lists this member. A record with a different name is stale: it belongs to
+    /// an earlier member at the same address.
     pub(super) fn lists_self(&self, flags: &JoinFlags) -> bool {
         self.own_record.as_ref().is_some_and(|own| own.name.is_empty() || own.name == flags.name)
     }
@@ -310,9 +313,10 @@ impl MemberTableView {
         self.response.members.iter().any(|it| it.id == id && it.peer_ur_ls == peer_urls)
     }
 
-    /// Whether both tables belong to one cluster. A forced copy has its original's cluster ID, but
-    /// none of its members at the same address.
-    pub(super) fn is_of_same_cluster(&self, other: &MemberTableView) -> bool {
+    /// Whether both tables belong to the same cluster. The cluster ID is not enough: a copy started
+    /// with `--force-new-cluster` keeps the original's ID, but has none of its members at the same
+    /// address.
+    pub(super) fn is_same_cluster(&self, other: &MemberTableView) -> bool {
         self.response.cluster_id == other.response.cluster_id
             && self.response.members.iter().any(|it| other.has_member(it.id, &it.peer_ur_ls))
     }

@@ -3,7 +3,7 @@
 
 use coracle_core::api::etcdserverpb::Member;
 
-use super::reason::{ctl_command, describe, name, remove_command};
+use super::reason::{ctl_command, describe_member, name_or_id, remove_command};
 use super::{
     BlockedReason, ClientProbeResult, JoinFlags, MemberTableView, PeerProbeResult, ProbeResults,
 };
@@ -14,7 +14,7 @@ enum MemberPresence {
     Running,
     /// The process at the member's URL reports that it does not have the cluster's data.
     DataLost,
-    /// The member is running with the data of another cluster, which may be the one to keep.
+    /// The member is running with the data of another cluster, which the operator may want to keep.
     Replaced,
     Unreachable,
     NotProbed,
@@ -28,7 +28,7 @@ fn presence(results: &ProbeResults, table: &MemberTableView, member: &Member) ->
         None => MemberPresence::NotProbed,
         Some(PeerProbeResult::Unreachable(_)) => MemberPresence::Unreachable,
         Some(PeerProbeResult::Running(peer_table)) if !peer_table.response.refuses_clients => {
-            match peer_table.is_of_same_cluster(table) {
+            match peer_table.is_same_cluster(table) {
                 true => MemberPresence::Running,
                 false => MemberPresence::Replaced,
             }
@@ -37,9 +37,9 @@ fn presence(results: &ProbeResults, table: &MemberTableView, member: &Member) ->
     }
 }
 
-/// The advice to force a new cluster, which removes all other members. It requires a member with
-/// data whose responses show that it has no quorum. Unreachable voters alone do not show that: the
-/// fault may be in this member's network.
+/// Advises `--force-new-cluster`, which removes all other members, if the responses of a member
+/// with data prove quorum loss. Unreachable voters alone are no proof, because the fault may be in
+/// this member's network.
 pub(super) fn quorum_loss_advice(
     flags: &JoinFlags,
     results: &ProbeResults,
@@ -69,12 +69,16 @@ pub(super) fn quorum_loss_advice(
             if let ([one, ..], [other, ..]) =
                 (&survivors[..], &with(&[MemberPresence::Replaced])[..])
             {
-                return Some(BlockedReason::PartlyRestored { one: name(one), other: name(other) });
+                return Some(BlockedReason::PartlyRestored {
+                    one: name_or_id(one),
+                    other: name_or_id(other),
+                });
             }
-            let names = |members: &[&Member]| Vec::from_iter(members.iter().copied().map(name));
+            let names =
+                |members: &[&Member]| Vec::from_iter(members.iter().copied().map(name_or_id));
             let chosen = match survivors[..] {
                 [] => return None,
-                [only] => name(only),
+                [only] => name_or_id(only),
                 _ => "the one with the highest Raft index".to_owned(),
             };
             let (survivors, missing) =
@@ -99,9 +103,10 @@ pub(crate) fn add_failure_reason(
         table.other_members().find(is_down)
     });
     match down {
-        Some(it) => {
-            BlockedReason::VoterDown { member: describe(it), remove: remove_command(it, url) }
-        }
+        Some(it) => BlockedReason::VoterDown {
+            member: describe_member(it),
+            remove: remove_command(it, url),
+        },
         None => BlockedReason::NotAdded { cause, diagnose: ctl_command("diagnose", url) },
     }
 }

@@ -11,7 +11,7 @@ use super::{FormerPeer, JoinFlags};
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub(crate) enum BlockedReason {
     #[error("no member with a majority responds ({0}). Start the cluster, or correct --join")]
-    NoMember(String),
+    NoQuorumResponse(String),
     #[error(
         "no member with a majority responds ({0}), and no cluster is bootstrapped while a --join \
          URL hangs. Make it reachable; if it has no member, remove it"
@@ -63,12 +63,12 @@ pub(crate) enum BlockedReason {
         "the cluster lists {0}, but has not connected to this process. Make that URL reach this \
          member from the other members"
     )]
-    NotContacted(String),
+    NotContactedByCluster(String),
     #[error(
         "no member responds at its peer URL ({0}). Check the firewall and the peer certificates; \
          Coracle cannot join an etcd cluster"
     )]
-    NoPeer(String),
+    PeersUnreachable(String),
     #[error(
         "this member cannot reach itself at {urls} ({cause}). Make --listen-peer-urls and the peer \
          certificate match that URL"
@@ -120,7 +120,7 @@ pub(crate) enum BlockedReason {
         "{0} has data, but no majority of its cluster responds. Start the other members, and open \
          their client ports to this one"
     )]
-    HasData(String),
+    PeerHasData(String),
     #[error("all members are empty, and {0} bootstraps the cluster. Follow the step in its log")]
     AwaitingFirstMember(String),
     #[error(
@@ -132,7 +132,7 @@ pub(crate) enum BlockedReason {
         "all members are empty, and --initial-cluster-state=existing forbids an empty cluster. \
          Restart them with --start-from-snapshot to restore, or without that flag to start empty"
     )]
-    EmptyForbidden,
+    EmptyClusterForbidden,
     #[error(
         "{0} has the data of etcd, which an empty cluster would lack. Restart all members with \
          --start-from-snapshot, or this one with that directory as --data-dir"
@@ -182,14 +182,15 @@ impl BlockedReason {
     ) -> Option<BlockedReason> {
         use BlockedReason::*;
         reasons.into_iter().min_by_key(|reason| match reason {
-            // These name the member that blocks the start.
+            // These reasons rank first, because they name the member that blocks startup.
             FlagMismatch { .. } | CannotReachItself { .. } | RestoredWithoutLeader => 0,
             OnlyRejectingMembers { .. } => 1,
             FormerCluster { .. } | ContactedByPeer(_) => 2,
-            HasData(_) => 3,
+            PeerHasData(_) => 3,
             NotConfirmedEmpty { .. } => 4,
-            // These are consequences of other reasons, or only refer to another member's log.
-            NoMember(_) | UrlHangs(_) | NoLeader { .. } => 6,
+            // These reasons rank last: they follow from other reasons, or only refer to another
+            // member's log.
+            NoQuorumResponse(_) | UrlHangs(_) | NoLeader { .. } => 6,
             InitialMemberWaiting { .. } | AwaitingFirstMember(_) => 7,
             _ => 5,
         })
@@ -198,7 +199,7 @@ impl BlockedReason {
     /// Whether the wait would end if a majority responded.
     pub(super) fn awaits_majority(&self) -> bool {
         use BlockedReason::*;
-        matches!(self, NoLeader { .. } | FormerCluster { .. } | ContactedByPeer(_) | HasData(_))
+        matches!(self, NoLeader { .. } | FormerCluster { .. } | ContactedByPeer(_) | PeerHasData(_))
     }
 
     /// The reason to wait for the former peers in `awaited`; `None` if there are none.
@@ -214,10 +215,13 @@ impl BlockedReason {
         Some(BlockedReason::FormerCluster { witnesses, data_dir: shell_quote(&flags.data_dir) })
     }
 
-    /// The reason for a backup that cannot be restored as is. `choice` has the flags with which the
-    /// operator selects a point in time.
+    /// The reason for a backup that cannot be restored as is. `choice` holds the `coracle restore`
+    /// flags that select a point in time.
     pub(crate) fn backup_unusable(flags: &JoinFlags, cause: String, choice: &str) -> BlockedReason {
-        BlockedReason::BackupUnusable { cause, restore: format!("{} {choice}", restore(flags)) }
+        BlockedReason::BackupUnusable {
+            cause,
+            restore: format!("{} {choice}", restore_command(flags)),
+        }
     }
 
     pub(crate) fn snapshot_unusable(flags: &JoinFlags, cause: String) -> BlockedReason {
@@ -226,7 +230,7 @@ impl BlockedReason {
 }
 
 /// The `coracle restore` command that restores the backup into this waiting member.
-pub(super) fn restore(flags: &JoinFlags) -> String {
+pub(super) fn restore_command(flags: &JoinFlags) -> String {
     let (source, data_dir) = (shell_quote(&flags.backup_to), shell_quote(&flags.data_dir));
     format!("coracle restore {source} --data-dir={data_dir}")
 }
@@ -242,11 +246,11 @@ pub(super) fn remove_command(member: &Member, url: &str) -> String {
 }
 
 /// The member's name or ID, and its peer URLs.
-pub(super) fn describe(member: &Member) -> String {
-    format!("{} ({})", name(member), member.peer_ur_ls.join(","))
+pub(super) fn describe_member(member: &Member) -> String {
+    format!("{} ({})", name_or_id(member), member.peer_ur_ls.join(","))
 }
 
-pub(super) fn name(member: &Member) -> String {
+pub(super) fn name_or_id(member: &Member) -> String {
     match member.name.as_str() {
         "" => format!("{:x}", member.id),
         name => name.to_owned(),

@@ -28,7 +28,7 @@ fn flags() -> JoinFlags {
     }
 }
 
-fn newcomer(name: &str) -> JoinerStatus {
+fn joiner_status(name: &str) -> JoinerStatus {
     JoinerStatus { name: name.to_owned(), founders: flags().cluster_id, ..JoinerStatus::default() }
 }
 
@@ -40,35 +40,35 @@ fn table(cluster_id: u64, members: &[Member]) -> MemberTableView {
     }
 }
 
-fn minority(table: MemberTableView, has_no_leader: bool) -> ClientProbeResult {
+fn no_quorum_result(table: MemberTableView, has_no_leader: bool) -> ClientProbeResult {
     ClientProbeResult::NoQuorum { table: Some(table), cause: String::new(), has_no_leader }
 }
 
 /// The step that `c` takes after probing `a` and `b` with these results.
-fn step(replies: [PeerProbeResult; 2], incoming_peers: Vec<Hello>) -> JoinStep {
+fn decide_step(replies: [PeerProbeResult; 2], incoming_peers: Vec<Hello>) -> JoinStep {
     let mut results = ProbeResults {
         incoming_peers,
         listened_for: Duration::from_secs(60),
         ..ProbeResults::default()
     };
     results.peers.extend([urls("a"), urls("b")].into_iter().zip(replies));
-    results.peers.insert(urls("c"), PeerProbeResult::Itself(newcomer("c")));
+    results.peers.insert(urls("c"), PeerProbeResult::Itself(joiner_status("c")));
     results.evidence = MembershipEvidence::updated(&flags(), &results);
     decide(&flags(), &results)
 }
 
 #[test]
-fn an_initial_member_joins_a_bootstrap_only_if_all_respond_and_none_saw_it_run() {
+fn joining_bootstrap_requires_all_peers_and_no_earlier_start() {
     let (all, id) = (flags().initial_members, flags().cluster_id);
-    let empty = |name| PeerProbeResult::Empty(newcomer(name));
+    let empty = |name| PeerProbeResult::Empty(joiner_status(name));
     let running = |cluster_id, members| PeerProbeResult::Running(table(cluster_id, members));
     let silent = || PeerProbeResult::Unreachable("refused".to_owned());
     let has_run = [Member { client_ur_ls: vec!["http://c:2".into()], ..all[2].clone() }];
     let restoring =
-        PeerProbeResult::Empty(JoinerStatus { starts_from_backup: true, ..newcomer("b") });
+        PeerProbeResult::Empty(JoinerStatus { starts_from_backup: true, ..joiner_status("b") });
     let importing =
-        PeerProbeResult::Empty(JoinerStatus { starts_from_snapshot: true, ..newcomer("b") });
-    let other_list = PeerProbeResult::Empty(JoinerStatus { founders: 8, ..newcomer("b") });
+        PeerProbeResult::Empty(JoinerStatus { starts_from_snapshot: true, ..joiner_status("b") });
+    let other_list = PeerProbeResult::Empty(JoinerStatus { founders: 8, ..joiner_status("b") });
     for (case, replies, expected) in [
         ("all are empty", [empty("a"), empty("b")], "bootstraps the cluster"),
         ("one is silent", [empty("a"), silent()], "has not confirmed"),
@@ -84,7 +84,7 @@ fn an_initial_member_joins_a_bootstrap_only_if_all_respond_and_none_saw_it_run()
         ("only that follower is left", [empty("a"), running(9, &[])], "has data"),
         ("there are two clusters", [running(9, &all), running(id, &all)], "different clusters"),
     ] {
-        let outcome = match step(replies, Vec::new()) {
+        let outcome = match decide_step(replies, Vec::new()) {
             JoinStep::JoinBootstrapped(None) => "forms".to_owned(),
             JoinStep::JoinBootstrapped(Some(_)) => "is listed".to_owned(),
             JoinStep::Wait(Some(reason)) => reason.to_string(),
@@ -95,7 +95,7 @@ fn an_initial_member_joins_a_bootstrap_only_if_all_respond_and_none_saw_it_run()
 }
 
 #[test]
-fn without_a_quorum_only_an_unstarted_record_is_adopted_after_a_peer_connects() {
+fn rejoin_without_quorum_requires_unstarted_record_and_peer_contact() {
     let first = flags().initial_members.remove(0);
     let added = Member { id: 7, peer_ur_ls: urls("c"), ..Member::default() };
     let named = Member { name: "c".to_owned(), client_ur_ls: urls("client"), ..added.clone() };
@@ -114,20 +114,20 @@ fn without_a_quorum_only_an_unstarted_record_is_adopted_after_a_peer_connects() 
         ("the members refuse clients", [rejecting.clone(), rejecting], true, false),
     ] {
         let callers = Vec::from_iter(is_called.then(|| call.clone()));
-        let step = step(tables.map(PeerProbeResult::Running), callers);
+        let step = decide_step(tables.map(PeerProbeResult::Running), callers);
         assert_eq!(matches!(step, JoinStep::Rejoin(_)), is_taken, "{case}: {step:?}");
     }
 }
 
 #[test]
-fn without_join_a_member_bootstraps_only_if_its_former_peer_has_lost_the_data() {
+fn bootstrap_without_join_flag_requires_former_peer_to_be_empty() {
     let (all, id) = (flags().initial_members, flags().cluster_id);
     let has_run = [all[0].clone(), Member { client_ur_ls: urls("client"), ..all[2].clone() }];
     for (case, reply, may_form) in [
         ("it is stopped", PeerProbeResult::Unreachable("refused".to_owned()), false),
         ("it still has the data", PeerProbeResult::Running(table(id, &has_run)), false),
-        ("another machine has its URL", PeerProbeResult::Empty(newcomer("x")), false),
-        ("it is empty", PeerProbeResult::Empty(newcomer("a")), true),
+        ("another machine has its URL", PeerProbeResult::Empty(joiner_status("x")), false),
+        ("it is empty", PeerProbeResult::Empty(joiner_status("a")), true),
         ("it has begun anew", PeerProbeResult::Running(table(id, &all)), true),
     ] {
         let mut results = ProbeResults::default();
@@ -143,12 +143,12 @@ fn without_join_a_member_bootstraps_only_if_its_former_peer_has_lost_the_data() 
 }
 
 #[test]
-fn joining_is_blocked_by_a_failed_login_but_not_by_a_member_that_rejects_clients() {
+fn join_is_blocked_by_auth_failure_but_not_by_rejecting_member() {
     let flags = JoinFlags { join_urls: vec!["a".into(), "b".into()], max_learners: 1, ..flags() };
     let serving = table(flags.cluster_id, &flags.initial_members[..1]);
     let mut rejecting = table(flags.cluster_id, &flags.initial_members);
     rejecting.response.refuses_clients = true;
-    let minority = minority(rejecting.clone(), false);
+    let minority = no_quorum_result(rejecting.clone(), false);
     for (reply, joins) in
         [(minority, true), (ClientProbeResult::AuthRejected(String::new()), false)]
     {
@@ -159,7 +159,7 @@ fn joining_is_blocked_by_a_failed_login_but_not_by_a_member_that_rejects_clients
         results.clients.insert("b".into(), reply);
         results.peers.insert(urls("a"), PeerProbeResult::Running(serving.clone()));
         results.peers.insert(urls("b"), PeerProbeResult::Running(rejecting.clone()));
-        results.peers.insert(urls("c"), PeerProbeResult::Itself(newcomer("c")));
+        results.peers.insert(urls("c"), PeerProbeResult::Itself(joiner_status("c")));
         results.evidence = MembershipEvidence::updated(&flags, &results);
         let step = decide(&flags, &results);
         assert_eq!(step == JoinStep::Join("a".into()), joins, "{step:?}");
@@ -167,7 +167,7 @@ fn joining_is_blocked_by_a_failed_login_but_not_by_a_member_that_rejects_clients
 }
 
 #[test]
-fn equal_ids_do_not_prove_that_join_points_to_the_same_cluster() {
+fn foreign_member_is_detected_despite_equal_cluster_id() {
     let member = |id, name: &str| Member { id, name: name.to_owned(), ..Member::default() };
     let members = [member(1, "a"), member(2, "b")];
     let reply = |cluster_id, record: Member, applied| MemberSelfReport {
@@ -204,16 +204,21 @@ fn started_members() -> Vec<Member> {
 fn only_evidence_of_quorum_loss_suggests_force_new_cluster() {
     let own = table(flags().cluster_id, &started_members());
     let (running, empty) =
-        (PeerProbeResult::Running(own.clone()), PeerProbeResult::Empty(newcomer("b")));
+        (PeerProbeResult::Running(own.clone()), PeerProbeResult::Empty(joiner_status("b")));
     let restored = PeerProbeResult::Running(table(9, &started_members()));
     let silent = PeerProbeResult::Unreachable("timeout".to_owned());
     let hangs = Some(ClientProbeResult::Inconclusive("timeout".to_owned()));
-    let leaderless = Some(minority(own.clone(), true));
+    let leaderless = Some(no_quorum_result(own.clone(), true));
     for (case, second, first_client, forces) in [
         ("the second is empty too", &empty, &hangs, true),
         ("the first says that it has no leader", &silent, &leaderless, true),
         ("only this member may be isolated", &silent, &hangs, false),
-        ("the first rejects calls for another reason", &silent, &Some(minority(own, false)), false),
+        (
+            "the first rejects calls for another reason",
+            &silent,
+            &Some(no_quorum_result(own, false)),
+            false,
+        ),
         ("the second has been restored", &restored, &leaderless, false),
         ("an election is under way", &running, &leaderless, false),
         ("an answer is outstanding", &empty, &None, false),
@@ -222,7 +227,7 @@ fn only_evidence_of_quorum_loss_suggests_force_new_cluster() {
         let mut results = ProbeResults::default();
         results.peers.insert(urls("a"), running.clone());
         results.peers.insert(urls("b"), second.clone());
-        results.peers.insert(urls("c"), PeerProbeResult::Itself(newcomer("c")));
+        results.peers.insert(urls("c"), PeerProbeResult::Itself(joiner_status("c")));
         results.clients.extend(first_client.clone().map(|it| ("http://a:2".to_owned(), it)));
         results.clients.insert("http://b:2".into(), ClientProbeResult::NoListener(String::new()));
         results.evidence = MembershipEvidence::updated(&flags, &results);
@@ -255,8 +260,10 @@ fn an_initial_member_does_not_join_an_unrelated_cluster() {
             ClientProbeResult::Quorum { table: production.clone(), member_id: 7 },
         );
         results.peers.insert(urls("x"), PeerProbeResult::Running(production.clone()));
-        results.peers.extend(["a", "b"].map(|it| (urls(it), PeerProbeResult::Empty(newcomer(it)))));
-        results.peers.insert(urls("c"), PeerProbeResult::Itself(newcomer("c")));
+        results
+            .peers
+            .extend(["a", "b"].map(|it| (urls(it), PeerProbeResult::Empty(joiner_status(it)))));
+        results.peers.insert(urls("c"), PeerProbeResult::Itself(joiner_status("c")));
         let expected = match joins {
             true => JoinStep::Join("x".into()),
             false => JoinStep::Wait(Some(BlockedReason::UnrelatedCluster("cluster 9 at x".into()))),

@@ -1,7 +1,7 @@
-//! Relays between the clients and the members. Each copy of a program has one for each member.
+//! TCP relays between clients and members: one per member for each copy of the tested program.
 //!
-//! They copy bytes without parsing them, so a frozen member does not respond to pings. A relay
-//! listens only while its member serves, so connections to a crashed member are refused.
+//! Relays copy bytes without parsing them, so a frozen member does not respond to pings. A relay
+//! listens only while its member is serving, so connections to a crashed member are refused.
 
 use std::io;
 use std::net::Ipv4Addr;
@@ -22,11 +22,11 @@ use super::members::{Member, MemberStage, url};
 use super::pipe::{Delivery, READ_BYTES, forward};
 use super::traffic::TrafficInterceptor;
 
-/// How long a closed connection's source port still identifies its copy. The member reports calls
-/// on another socket, so a report can arrive after the connection has closed.
+/// How long a closed connection's source port stays mapped to its program copy. The member reports
+/// calls on another socket, so a report can arrive after the connection has closed.
 const LATE_REPORT_GRACE: Duration = Duration::from_secs(1);
 
-/// The faults between one copy and one member.
+/// The faults injected between one copy of the tested program and one member.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct ClientLink {
     pub(crate) is_isolated: bool,
@@ -48,11 +48,11 @@ pub(crate) struct Relay {
     pub(crate) copy: usize,
     pub(crate) member: usize,
     pub(crate) port: u16,
-    target: u16,
+    target_port: u16,
     link: watch::Sender<ClientLink>,
     /// Signals the open connections to close: each holds a receiver, and closes when the value
     /// becomes true.
-    closing: Mutex<watch::Sender<bool>>,
+    close_signal: Mutex<watch::Sender<bool>>,
     is_listening: AtomicBool,
     traffic: Arc<TrafficInterceptor>,
 }
@@ -60,12 +60,12 @@ pub(crate) struct Relay {
 /// The client relays of all copies of the program.
 pub(crate) struct ClientRelays {
     relays: Vec<Arc<Relay>>,
-    pub(crate) copies: usize,
+    pub(crate) copy_count: usize,
     pub(crate) traffic: Arc<TrafficInterceptor>,
 }
 
 impl ClientRelays {
-    /// Starts the relays. `ports` has a reserved port for each copy and member.
+    /// Starts the relays. `ports` has a reserved port for each pair of program copy and member.
     pub(super) fn start(
         ports: &[Vec<u16>],
         members: &[Member],
@@ -78,9 +78,9 @@ impl ClientRelays {
                     copy,
                     member: member.index,
                     port,
-                    target: member.client_port,
+                    target_port: member.client_port,
                     link: watch::Sender::default(),
-                    closing: Mutex::default(),
+                    close_signal: Mutex::default(),
                     is_listening: AtomicBool::new(false),
                     traffic: traffic.clone(),
                 });
@@ -88,7 +88,7 @@ impl ClientRelays {
                 relays.push(relay);
             }
         }
-        ClientRelays { relays, copies: ports.len(), traffic }
+        ClientRelays { relays, copy_count: ports.len(), traffic }
     }
 
     /// The relays between `copy` and `member`, where `None` means all.
@@ -108,7 +108,7 @@ impl ClientRelays {
     }
 
     /// Whether each relay is listening if and only if its member is serving.
-    pub(super) fn match_member_stages(&self, members: &[Member]) -> bool {
+    pub(super) fn listeners_in_sync(&self, members: &[Member]) -> bool {
         let serves = |relay: &Relay| members[relay.member].stage() == MemberStage::Serving;
         self.relays.iter().all(|relay| relay.is_listening.load(Ordering::Relaxed) == serves(relay))
     }
@@ -116,7 +116,8 @@ impl ClientRelays {
 
 /// Closes the open connections of `relays`; returns their number.
 pub(crate) async fn disconnect(relays: impl Iterator<Item = &Relay>) -> usize {
-    let closing: Vec<_> = relays.map(|relay| std::mem::take(&mut *relay.closing.lock())).collect();
+    let closing: Vec<_> =
+        relays.map(|relay| std::mem::take(&mut *relay.close_signal.lock())).collect();
     let count = closing.iter().map(watch::Sender::receiver_count).sum();
     closing.iter().for_each(|closing| _ = closing.send_replace(true));
     join_all(closing.iter().map(watch::Sender::closed)).await;
@@ -149,7 +150,7 @@ impl Relay {
                 };
                 match accepted {
                     Ok((client, _)) => {
-                        let closing = self.closing.lock().subscribe();
+                        let closing = self.close_signal.lock().subscribe();
                         tokio::spawn(self.clone().relay(client, closing).boxed());
                     }
                     Err(_) => sleep(POLL_INTERVAL).await,
@@ -167,10 +168,10 @@ impl Relay {
         mut closing: watch::Receiver<bool>,
     ) -> io::Result<()> {
         let first = tokio::select! {
-            first = self.until_reachable(&mut client) => first?,
+            first = self.wait_until_reachable(&mut client) => first?,
             _ = closing.wait_for(|it| *it) => return Ok(()),
         };
-        let mut member = TcpStream::connect((Ipv4Addr::LOCALHOST, self.target)).await?;
+        let mut member = TcpStream::connect((Ipv4Addr::LOCALHOST, self.target_port)).await?;
         client.set_nodelay(true).and(member.set_nodelay(true))?;
         let connection =
             self.traffic.register_connection(self.copy, self.member, member.local_addr()?.port());
@@ -207,10 +208,10 @@ impl Relay {
         Ok(())
     }
 
-    /// Waits until the client is no longer isolated, and returns what it has sent meanwhile. Fails
-    /// if the client gives up: in a real partition it would never have connected, and so would have
-    /// sent nothing.
-    async fn until_reachable(&self, client: &mut TcpStream) -> io::Result<Vec<u8>> {
+    /// Waits until the client is no longer isolated, and returns the bytes that it has sent
+    /// meanwhile. Fails if the client disconnects first: in a real partition it would never have
+    /// connected, so its bytes must not be delivered.
+    async fn wait_until_reachable(&self, client: &mut TcpStream) -> io::Result<Vec<u8>> {
         let (mut link, mut first) = (self.link.subscribe(), Vec::new());
         loop {
             tokio::select! {

@@ -1,7 +1,7 @@
-//! The processes of the members.
+//! Starts, signals and stops the member processes of a local cluster.
 //!
-//! Each has its own process group, so that Ctrl-C reaches only the supervisor, which then stops
-//! them.
+//! Each member has its own process group, so that Ctrl-C reaches only the supervisor, which then
+//! stops the members.
 
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
@@ -28,14 +28,14 @@ use tokio::time::timeout;
 use super::traffic::TrafficInterceptor;
 use crate::supervised::channel::{Channel, ReplyBody};
 use crate::supervised::{self, Command, MemberStatus, Notice, SupervisionMode};
-use crate::system::children::{Child, ChildState, Children, die_with_parent, own_command};
+use crate::system::children::{Child, ChildState, Children, current_exe_command, die_with_parent};
 
 /// Timeout for a graceful stop: transferring leadership, flushing all data and closing.
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 /// Timeout for an RPC. It exceeds the member's own write timeout, whose error is more informative.
 const CALL_TIMEOUT: Duration = Duration::from_secs(15);
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
-/// How many bytes at the end of a member's log are searched for the reason why it has stopped.
+/// How many bytes at the end of a member's log are searched for its exit reason.
 const LOG_TAIL_BYTES: u64 = 16 << 10;
 
 pub(crate) fn name(index: usize) -> String {
@@ -84,8 +84,8 @@ struct ProcessState {
     latest: Option<ProcessHandle>,
     /// Whether the supervisor has caused or reported the latest exit.
     is_exit_known: bool,
-    /// Set by [`Member::retire`], so that a late request cannot restart the member.
-    is_retired: bool,
+    /// Set by [`Member::kill_permanently`], so that a late request cannot restart the member.
+    is_restart_disabled: bool,
 }
 
 #[derive(Clone)]
@@ -142,16 +142,17 @@ impl Member {
 
     fn spawn(&self) -> io::Result<()> {
         let mut process = self.process.lock();
-        if process.is_retired || self.stage() != MemberStage::Down {
+        if process.is_restart_disabled || self.stage() != MemberStage::Down {
             return Ok(());
         }
         let log = File::options().create(true).append(true).open(&self.log)?;
         let (socket, inherited) = UnixStream::pair()?;
-        let mut command = own_command()?;
+        let mut command = current_exe_command()?;
         command.args(&self.arguments).process_group(0);
         command.stdin(OwnedFd::from(inherited)).stdout(log.try_clone()?).stderr(log);
-        // Variables for another etcd on this machine would conflict with the flags. Only the demo
-        // itself serves the web UI.
+        // `ETCD_*` environment variables meant for another etcd on this machine would conflict with
+        // the flags. The asset directory is unset too, because only the supervisor serves the web
+        // UI.
         let names = env::vars_os().map(|(name, _)| name);
         for name in names.filter(|name| name.as_encoded_bytes().starts_with(b"ETCD_")) {
             command.env_remove(name);
@@ -200,7 +201,7 @@ impl Member {
         self.stage.subscribe()
     }
 
-    /// The latest process, which may have exited.
+    /// The most recently started child process, which may have exited.
     pub(crate) fn child(&self) -> Option<Child> {
         self.process.lock().latest.as_ref().map(|instance| instance.child.clone())
     }
@@ -236,8 +237,8 @@ impl Member {
     }
 
     /// Kills the member, and prevents it from being restarted.
-    pub(crate) async fn retire(&self) {
-        self.process.lock().is_retired = true;
+    pub(crate) async fn kill_permanently(&self) {
+        self.process.lock().is_restart_disabled = true;
         self.crash().await;
     }
 
@@ -249,7 +250,7 @@ impl Member {
     }
 
     /// The status of an exit that the supervisor did not cause. Each exit is returned only once.
-    pub(crate) fn take_exit(&self) -> Option<ExitStatus> {
+    pub(crate) fn take_unexpected_exit(&self) -> Option<ExitStatus> {
         let mut process = self.process.lock();
         let ChildState::Exited(status) = process.latest.as_ref()?.child.state() else {
             return None;
@@ -260,7 +261,7 @@ impl Member {
     /// Fails if the member has exited with an error since the last call. A removed member exits
     /// successfully.
     pub(crate) fn check_alive(&self) -> Result<()> {
-        match self.take_exit().filter(|status| !status.success()) {
+        match self.take_unexpected_exit().filter(|status| !status.success()) {
             Some(status) => {
                 Err(anyhow!("{} has exited ({status}): {}", self.name, self.exit_reason()))
             }

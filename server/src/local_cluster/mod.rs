@@ -36,7 +36,7 @@ use self::recorder::Recorder;
 use self::traffic::TrafficInterceptor;
 use crate::system::children::Children;
 
-/// The delay before retrying after a failure to accept or to listen.
+/// The interval for polling lease expiry, and for retrying a failed accept or bind.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 pub(crate) struct ClusterSpec {
@@ -107,6 +107,6 @@ impl LocalCluster {
 
     /// Kills all members, and prevents them from being restarted.
     pub(crate) async fn kill(&self) {
-        join_all(self.members.iter().map(Member::retire)).await;
+        join_all(self.members.iter().map(Member::kill_permanently)).await;
     }
 }

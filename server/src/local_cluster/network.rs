@@ -1,4 +1,4 @@
-//! Relays between the members, which can cut and delay a link.
+//! Relays between the members, which can partition or delay each link.
 //!
 //! A member advertises its relay as its peer URL. The first frame of a connection names both
 //! members, which identifies the link.
@@ -18,9 +18,9 @@ use crate::platform::{ACK_TIMEOUT, read_hello};
 
 const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How a link is cut.
+/// How a partitioned link behaves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum CutMode {
+pub(crate) enum PartitionMode {
     /// The link's connections are closed, including new ones. The members notice that immediately.
     Closed,
     /// Nothing arrives, as in a real network partition.
@@ -30,7 +30,7 @@ pub(crate) enum CutMode {
 /// The faults on the link between two members, in both directions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Link {
-    pub(crate) cut: Option<CutMode>,
+    pub(crate) partition: Option<PartitionMode>,
     pub(crate) delay: Duration,
 }
 
@@ -47,7 +47,7 @@ struct NetworkState {
     members: Vec<Endpoint>,
     /// A triangular matrix of links, indexed by the higher member index and then the lower.
     links: Vec<Vec<Link>>,
-    /// Each increment closes the connections of the links that are cut at that time.
+    /// A counter. Incrementing it closes the connections of all currently partitioned links.
     resets: u64,
 }
 
@@ -56,7 +56,7 @@ impl NetworkState {
         self.links[one.max(other)].get(one.min(other)).copied().unwrap_or_default()
     }
 
-    fn change(&mut self, one: usize, other: usize, change: impl FnOnce(&mut Link)) {
+    fn update_link(&mut self, one: usize, other: usize, change: impl FnOnce(&mut Link)) {
         self.links[one.max(other)].get_mut(one.min(other)).map(change);
     }
 
@@ -87,7 +87,7 @@ impl Network {
         Ok(network)
     }
 
-    /// The member's ID, or 0 until another one has dialled it.
+    /// The member's ID, or 0 until another member has dialled it.
     pub(crate) fn id(&self, index: usize) -> u64 {
         self.0.borrow().members[index].id
     }
@@ -97,15 +97,15 @@ impl Network {
         self.0.borrow().link(one, other)
     }
 
-    pub(crate) fn change(&self, one: usize, other: usize, change: impl FnOnce(&mut Link)) {
-        self.0.send_modify(|state| state.change(one, other, change));
+    pub(crate) fn update_link(&self, one: usize, other: usize, change: impl FnOnce(&mut Link)) {
+        self.0.send_modify(|state| state.update_link(one, other, change));
     }
 
-    /// Changes all links of a member.
-    pub(crate) fn change_member(&self, index: usize, change: impl Fn(&mut Link)) {
+    /// Applies `change` to all links of a member.
+    pub(crate) fn update_member_links(&self, index: usize, change: impl Fn(&mut Link)) {
         self.0.send_modify(|state| {
             change(&mut state.members[index].link);
-            (0..state.members.len()).for_each(|other| state.change(index, other, &change));
+            (0..state.members.len()).for_each(|other| state.update_link(index, other, &change));
         });
     }
 
@@ -115,7 +115,7 @@ impl Network {
         self.0.send_modify(|state| {
             state.members[index].link = Link::default();
             for (other, Endpoint { link, .. }) in state.members.clone().into_iter().enumerate() {
-                state.change(index, other, |own| *own = link);
+                state.update_link(index, other, |own| *own = link);
             }
         });
     }
@@ -155,14 +155,15 @@ impl Network {
         }
         let link = |state: &NetworkState| state.link_from(hello.from, to);
         let delivery = |state: &NetworkState| match link(state) {
-            Link { cut: None, delay } => Delivery::Open { delay },
+            Link { partition: None, delay } => Delivery::Open { delay },
             // The member's kernel would drop the connection after this long without an
             // acknowledgement.
-            Link { cut: Some(_), .. } => Delivery::Held { limit: Some(ACK_TIMEOUT) },
+            Link { partition: Some(_), .. } => Delivery::Held { limit: Some(ACK_TIMEOUT) },
         };
         let relayed = async {
             let mut state = self.0.subscribe();
-            _ = timeout(ACK_TIMEOUT, state.wait_for(|state| link(state).cut.is_none())).await?;
+            _ = timeout(ACK_TIMEOUT, state.wait_for(|state| link(state).partition.is_none()))
+                .await?;
             let mut callee = TcpStream::connect((Ipv4Addr::LOCALHOST, target)).await?;
             caller.set_nodelay(true).and(callee.set_nodelay(true))?;
             callee.write_all(&first).await?;
@@ -176,7 +177,8 @@ impl Network {
         let mut resets = state.borrow().resets;
         let is_closed = |state: &NetworkState| {
             let is_reset = std::mem::replace(&mut resets, state.resets) != state.resets;
-            link(state).cut == Some(CutMode::Closed) || (is_reset && link(state) != Link::default())
+            link(state).partition == Some(PartitionMode::Closed)
+                || (is_reset && link(state) != Link::default())
         };
         tokio::select! {
             biased;

@@ -18,8 +18,8 @@ pub(super) enum Delivery {
     Open {
         delay: Duration,
     },
-    /// As in a network partition, neither bytes nor the end of the stream arrive, and nothing is
-    /// lost. The connection fails once bytes have waited for `limit`.
+    /// Bytes and the end of the stream are buffered but not delivered, as in a network partition.
+    /// The connection fails once bytes have been held for `limit`.
     Held {
         limit: Option<Duration>,
     },
@@ -34,7 +34,7 @@ pub(super) async fn forward<S>(
     delivery: impl Fn(&S) -> Delivery,
 ) -> io::Result<()> {
     struct Chunk {
-        at: Instant,
+        read_at: Instant,
         /// The bytes read; empty at the end of the stream.
         bytes: Bytes,
     }
@@ -44,18 +44,18 @@ pub(super) async fn forward<S>(
         loop {
             let count = reader.read(&mut buffer).await.unwrap_or(0);
             let bytes = Bytes::copy_from_slice(&buffer[..count]);
-            if queue.send(Chunk { at: Instant::now(), bytes }).await.is_err() || count == 0 {
+            if queue.send(Chunk { read_at: Instant::now(), bytes }).await.is_err() || count == 0 {
                 return Ok(());
             }
         }
     };
     let write = async move {
-        while let Some(Chunk { at, bytes }) = queued.recv().await {
+        while let Some(Chunk { read_at, bytes }) = queued.recv().await {
             loop {
                 let current = delivery(&state.borrow_and_update());
                 let due = match current {
-                    Delivery::Open { delay } => Some(at + delay),
-                    Delivery::Held { limit } => limit.map(|limit| at + limit),
+                    Delivery::Open { delay } => Some(read_at + delay),
+                    Delivery::Held { limit } => limit.map(|limit| read_at + limit),
                 };
                 match (current, due.is_some_and(|due| due <= Instant::now())) {
                     (Delivery::Open { .. }, true) => break,
@@ -63,7 +63,7 @@ pub(super) async fn forward<S>(
                     (_, false) => {}
                 }
                 tokio::select! {
-                    () = sleep_until(due.unwrap_or(at)), if due.is_some() => {}
+                    () = sleep_until(due.unwrap_or(read_at)), if due.is_some() => {}
                     changed = state.changed() => changed.map_err(io::Error::other)?,
                 }
             }

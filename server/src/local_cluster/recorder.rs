@@ -15,7 +15,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::supervised::channel::Reply;
 
-/// The maximum number of held watch requests. Further watches start without a provoked race.
+/// The maximum number of held watch requests. Further watch requests pass without delay.
 const MAX_HELD_WATCHES: usize = 256;
 
 /// A recorded call.
@@ -26,14 +26,14 @@ pub(crate) struct RecordedCall {
     pub(crate) member: usize,
 }
 
-/// A held request to create a watch. Dropping this releases it to the member.
+/// A held request to create a watch. Dropping this value releases the request to the member.
 pub(crate) struct HeldWatch {
     pub(crate) recorded: RecordedCall,
     pub(crate) request: WatchCreateRequest,
     _reply: Reply,
 }
 
-/// An intercepted write by a lock holder. Dropping `reply` releases it to the member.
+/// An intercepted write by a lock holder. Dropping `reply` releases the write to the member.
 pub(crate) struct InterceptedWrite {
     pub(crate) write: ProtectedWrite,
     pub(crate) member: usize,
@@ -50,8 +50,8 @@ struct WriteInterceptor {
 #[derive(Default)]
 struct RecorderState {
     history: History,
-    calls: usize,
-    /// Receives each event as a line of JSON.
+    call_count: usize,
+    /// The output file, to which each event is written as a line of JSON.
     file: Option<BufWriter<File>>,
     watches: Option<mpsc::Sender<HeldWatch>>,
     interceptor: Option<WriteInterceptor>,
@@ -68,15 +68,15 @@ impl Recorder {
         Recorder { started_at: Instant::now(), state: Mutex::new(state) }
     }
 
-    pub(crate) fn time_of(&self, instant: Instant) -> Micros {
+    pub(crate) fn micros_since_start(&self, instant: Instant) -> Micros {
         instant.saturating_duration_since(self.started_at).as_micros() as Micros
     }
 
     pub(crate) fn record(&self, kind: EventKind) {
         let mut state = self.state.lock();
-        let event = Event { at: self.time_of(Instant::now()), kind };
+        let event = Event { at: self.micros_since_start(Instant::now()), kind };
         if let Some(file) = &mut state.file {
-            // Ignore the error here: it persists, and `finish` reports it.
+            // Ignore a write error here: it will recur in `finish`, which reports it.
             _ = serde_json::to_writer(&mut *file, &event).map(|()| file.write_all(b"\n"));
         }
         state.history.apply(event);
@@ -85,7 +85,7 @@ impl Recorder {
     /// Advances the history to the current time, and runs `read` on it.
     pub(crate) fn with_history<T>(&self, read: impl FnOnce(&History) -> T) -> T {
         let mut state = self.state.lock();
-        state.history.advance(self.time_of(Instant::now()));
+        state.history.advance(self.micros_since_start(Instant::now()));
         read(&state.history)
     }
 
@@ -97,15 +97,15 @@ impl Recorder {
     }
 
     /// Records `begin`, which is a [`EventKind::Begin`], and returns the call's number.
-    pub(super) fn begin(&self, begin: EventKind) -> CallId {
+    pub(super) fn record_call_start(&self, begin: EventKind) -> CallId {
         self.record(begin);
         let mut state = self.state.lock();
-        state.calls += 1;
-        state.calls - 1
+        state.call_count += 1;
+        state.call_count - 1
     }
 
     /// Records a request. Returns `reply` unless the request is held.
-    pub(super) fn request(
+    pub(super) fn record_request(
         &self,
         recorded: RecordedCall,
         method: &str,
@@ -141,11 +141,18 @@ impl Recorder {
         None
     }
 
-    pub(crate) fn response(&self, call: CallId, method: &str, response: &Bytes, is_lost: bool) {
+    pub(crate) fn record_response(
+        &self,
+        call: CallId,
+        method: &str,
+        response: &Bytes,
+        is_lost: bool,
+    ) {
         self.record(EventKind::Response { call, message: redacted(method, response), is_lost });
     }
 
-    /// Holds each new watch request and sends it to the returned receiver, until that is closed.
+    /// Holds each new watch request and sends it to the returned receiver, until the receiver is
+    /// closed.
     pub(crate) fn hold_watches(&self) -> mpsc::Receiver<HeldWatch> {
         let (watches, held) = mpsc::channel(MAX_HELD_WATCHES);
         self.state.lock().watches = Some(watches);

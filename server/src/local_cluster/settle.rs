@@ -22,7 +22,7 @@ const MAX_ELECTION_LINK_DELAY: Duration = Duration::from_millis(400);
 /// How long the first campaign may take before it is retried.
 const CAMPAIGN_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// The status of each member by index; `None` for those that do not respond.
+/// The status of each member by index; `None` for a member that does not respond.
 pub(crate) struct ClusterView(pub(crate) Vec<Option<MemberStatus>>);
 
 impl ClusterView {
@@ -54,7 +54,7 @@ impl LocalCluster {
     pub(crate) fn are_connected(&self, one: usize, other: usize) -> bool {
         self.members[one].is_up()
             && self.members[other].is_up()
-            && self.network.link(one, other).cut.is_none()
+            && self.network.link(one, other).partition.is_none()
     }
 
     /// Whether two members are connected by a link that is fast enough for an election.
@@ -63,7 +63,8 @@ impl LocalCluster {
             && self.network.link(one, other).delay <= MAX_ELECTION_LINK_DELAY
     }
 
-    /// The leader, unless it has lost its majority without noticing yet.
+    /// The leader, or `None` if it can no longer reach a quorum, even if it has not yet stepped
+    /// down.
     pub(crate) fn leader_with_quorum(&self, view: &ClusterView) -> Option<usize> {
         view.leader().filter(|leader| view.is_majority(|other| self.are_connected(*leader, other)))
     }
@@ -112,8 +113,7 @@ impl LocalCluster {
                 return Some(format!("{} does not serve yet", member.name));
             }
         }
-        if self.clients.as_ref().is_some_and(|clients| !clients.match_member_stages(&self.members))
-        {
+        if self.clients.as_ref().is_some_and(|clients| !clients.listeners_in_sync(&self.members)) {
             return Some("another program uses one of its ports".to_owned());
         }
         let leader = self.leader_with_quorum(&view);
@@ -145,7 +145,8 @@ impl LocalCluster {
         try_join_all(reads).await.map(drop)
     }
 
-    /// Starts the members of a new cluster, and elects the first one without waiting for a timeout.
+    /// Starts the members of a new cluster, and makes the first member campaign without waiting for
+    /// an election timeout.
     pub(crate) async fn bootstrap(&self) -> Result<()> {
         self.start_members()?;
         let began = Instant::now();

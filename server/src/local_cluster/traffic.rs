@@ -17,13 +17,13 @@ use prost::Message;
 
 use super::members::url;
 use super::recorder::{RecordedCall, Recorder};
-use super::writes::has_changed;
+use super::writes::modifies_prefix;
 use crate::supervised::Notice;
 use crate::supervised::channel::{Reply, RpcFailure};
 
 /// The maximum number of leases whose owners are tracked until the next reset.
 const MAX_LEASES: usize = 100_000;
-/// The minimum interval between a copy's recorded attempts to reach a frozen member.
+/// The minimum interval between two recorded attempts of a program copy to reach a frozen member.
 const MIN_ATTEMPT_INTERVAL: Duration = Duration::from_millis(250);
 /// The maximum number of armed `lose-response` faults.
 pub(super) const MAX_ARMED_LOSSES: usize = 1_000;
@@ -45,10 +45,10 @@ struct SourcePort {
 struct RelayedClient {
     copy: usize,
     /// Distinguishes connections with the same source port.
-    number: u64,
+    connection_id: u64,
     /// Whether a fault has closed the connection, so that its unread requests are lost.
     is_severed: bool,
-    /// When the client first sent data since its member was last frozen.
+    /// When the client first sent data after its member was last frozen.
     first_sent_at: Option<Instant>,
 }
 
@@ -73,51 +73,54 @@ pub(crate) struct ResponseLoss {
 struct CopyActivity {
     calls: u64,
     latest_member: Option<usize>,
-    /// When the copy last made a recorded attempt to reach a frozen member.
+    /// When the program copy last made a recorded attempt to reach a frozen member.
     last_attempt: Option<Instant>,
 }
 
 #[derive(Default)]
 struct TrafficState {
-    connections: u64,
-    frozen: Option<usize>,
+    connection_count: u64,
+    frozen_member: Option<usize>,
     clients: HashMap<SourcePort, RelayedClient>,
     calls: BTreeMap<CallId, OpenCall>,
     copies: Vec<CopyActivity>,
-    /// The copy that has last granted or renewed each lease.
+    /// For each lease, the program copy that last granted or renewed it.
     lease_owners: BTreeMap<i64, usize>,
-    losses: Vec<ResponseLoss>,
+    armed_losses: Vec<ResponseLoss>,
     /// The held keep-alive requests of each lease that is meant to expire.
-    expiring: BTreeMap<i64, Vec<Reply>>,
+    held_keep_alives: BTreeMap<i64, Vec<Reply>>,
 }
 
 pub(crate) struct TrafficInterceptor {
-    /// For each copy, a map from a member's advertised URL to the copy's relay URL for that member.
-    urls: Vec<HashMap<String, String>>,
+    /// For each program copy, a map from a member's advertised URL to the copy's relay URL for that
+    /// member.
+    relay_urls: Vec<HashMap<String, String>>,
     state: Mutex<TrafficState>,
     /// Records the run; set only with `--faults`.
     pub(crate) recorder: Option<Arc<Recorder>>,
 }
 
-/// A relay's connection to a member. Its calls are attributed to the relay's copy until this is
-/// dropped.
+/// A relay's connection to a member. Its calls are attributed to the relay's program copy until
+/// this value is dropped.
 pub(super) struct Connection {
     traffic: Arc<TrafficInterceptor>,
     source: SourcePort,
-    number: u64,
+    connection_id: u64,
 }
 
 impl Connection {
     pub(super) fn sever(&self) {
-        self.change(|client| client.is_severed = true);
+        self.update_client(|client| client.is_severed = true);
     }
 
     pub(super) fn record_sent(&self) {
         let now = Instant::now();
-        self.change(|client| _ = client.first_sent_at.get_or_insert(now));
+        self.update_client(|client| _ = client.first_sent_at.get_or_insert(now));
         let mut state = self.traffic.state.lock();
-        let client =
-            state.clients.get(&self.source).filter(|_| state.frozen == Some(self.source.member));
+        let client = state
+            .clients
+            .get(&self.source)
+            .filter(|_| state.frozen_member == Some(self.source.member));
         if let Some((recorder, copy)) = self.traffic.recorder.as_ref().zip(client.map(|it| it.copy))
             && state.copies[copy].last_attempt.is_none_or(|last| now - last > MIN_ATTEMPT_INTERVAL)
         {
@@ -126,16 +129,24 @@ impl Connection {
         }
     }
 
-    fn change(&self, change: impl FnOnce(&mut RelayedClient)) {
+    fn update_client(&self, change: impl FnOnce(&mut RelayedClient)) {
         let mut state = self.traffic.state.lock();
-        state.clients.get_mut(&self.source).filter(|it| it.number == self.number).map(change);
+        state
+            .clients
+            .get_mut(&self.source)
+            .filter(|it| it.connection_id == self.connection_id)
+            .map(change);
     }
 }
 
 impl Drop for Connection {
     fn drop(&mut self) {
         let mut state = self.traffic.state.lock();
-        if state.clients.get(&self.source).is_some_and(|client| client.number == self.number) {
+        if state
+            .clients
+            .get(&self.source)
+            .is_some_and(|client| client.connection_id == self.connection_id)
+        {
             state.clients.remove(&self.source);
         }
     }
@@ -149,12 +160,12 @@ pub(crate) struct HeldRenewals<'a> {
 
 impl Drop for HeldRenewals<'_> {
     fn drop(&mut self) {
-        self.traffic.state.lock().expiring.retain(|lease, _| !self.leases.contains(lease));
+        self.traffic.state.lock().held_keep_alives.retain(|lease, _| !self.leases.contains(lease));
     }
 }
 
 impl TrafficInterceptor {
-    /// `relay_ports` has, for each copy, a relay port for each of the `member_ports`.
+    /// `relay_ports` has, for each program copy, a relay port for each of the `member_ports`.
     pub(super) fn new(
         member_ports: &[u16],
         relay_ports: &[Vec<u16>],
@@ -165,7 +176,7 @@ impl TrafficInterceptor {
         };
         let copies = vec![CopyActivity::default(); relay_ports.len()];
         let state = Mutex::new(TrafficState { copies, ..TrafficState::default() });
-        TrafficInterceptor { urls: relay_ports.iter().map(urls).collect(), state, recorder }
+        TrafficInterceptor { relay_urls: relay_ports.iter().map(urls).collect(), state, recorder }
     }
 
     pub(super) fn register_connection(
@@ -175,12 +186,13 @@ impl TrafficInterceptor {
         port: u16,
     ) -> Connection {
         let mut state = self.state.lock();
-        state.connections += 1;
-        let (source, number) = (SourcePort { member, port }, state.connections);
-        state
-            .clients
-            .insert(source, RelayedClient { copy, number, is_severed: false, first_sent_at: None });
-        Connection { traffic: self.clone(), source, number }
+        state.connection_count += 1;
+        let (source, connection_id) = (SourcePort { member, port }, state.connection_count);
+        state.clients.insert(
+            source,
+            RelayedClient { copy, connection_id, is_severed: false, first_sent_at: None },
+        );
+        Connection { traffic: self.clone(), source, connection_id }
     }
 
     /// Handles a member's notification about a client call.
@@ -189,16 +201,22 @@ impl TrafficInterceptor {
         let (id, recorder) = (|number| CallId { member, number }, self.recorder.as_deref());
         match notice {
             Notice::Begin { call, port, method, timeout } => {
-                state.begin(id(call), SourcePort { member, port }, method, timeout, recorder);
+                state.on_call_start(
+                    id(call),
+                    SourcePort { member, port },
+                    method,
+                    timeout,
+                    recorder,
+                );
             }
-            Notice::Request { call } => state.request(id(call), payload, reply, recorder),
+            Notice::Request { call } => state.on_request(id(call), payload, reply, recorder),
             Notice::Response { call } => {
-                let verdict = state.response(id(call), payload.clone(), &self.urls);
+                let verdict = state.on_response(id(call), payload.clone(), &self.relay_urls);
                 if let Some((recorder, call)) = recorder.zip(state.calls.get(&id(call)))
                     && let Some(RecordedCall { call: number, copy, .. }) = call.recorded
                 {
                     let is_lost = matches!(verdict, Some(Err(_)));
-                    recorder.response(number, &call.method, &payload, is_lost);
+                    recorder.record_response(number, &call.method, &payload, is_lost);
                     if is_lost {
                         let (target, impairment) = (Target::Copy(copy), Impairment::ResponseLost);
                         recorder.record(EventKind::Impaired { target, impairment });
@@ -211,7 +229,7 @@ impl TrafficInterceptor {
             }
             Notice::Deferred { .. } => {
                 let lease = LeaseKeepAliveRequest::decode(payload).unwrap_or_default().id;
-                if let Some(held) = state.expiring.get_mut(&lease) {
+                if let Some(held) = state.held_keep_alives.get_mut(&lease) {
                     held.push(reply);
                 }
             }
@@ -252,17 +270,17 @@ impl TrafficInterceptor {
         }
     }
 
-    /// Sets the member that is frozen, so that the copies' attempts to reach it are recorded.
+    /// Sets the frozen member, so that clients' attempts to reach it are recorded.
     pub(crate) fn set_frozen(&self, member: Option<usize>) {
         let mut state = self.state.lock();
-        state.frozen = member;
+        state.frozen_member = member;
         let clients = state.clients.iter_mut().filter(|(source, _)| Some(source.member) == member);
         clients.for_each(|(_, client)| client.first_sent_at = None);
     }
 
-    /// Arms a response loss. Returns false if [`MAX_ARMED_LOSSES`] are already armed.
+    /// Arms a `lose-response` fault. Returns false if [`MAX_ARMED_LOSSES`] are already armed.
     pub(super) fn arm(&self, loss: ResponseLoss) -> bool {
-        let losses = &mut self.state.lock().losses;
+        let losses = &mut self.state.lock().armed_losses;
         let has_room = losses.len() < MAX_ARMED_LOSSES;
         losses.extend(has_room.then_some(loss));
         has_room
@@ -270,15 +288,15 @@ impl TrafficInterceptor {
 
     /// The armed response losses that no write has matched yet.
     pub(crate) fn armed_losses(&self) -> Vec<ResponseLoss> {
-        self.state.lock().losses.clone()
+        self.state.lock().armed_losses.clone()
     }
 
     pub(crate) fn disarm(&self) -> Vec<ResponseLoss> {
-        std::mem::take(&mut self.state.lock().losses)
+        std::mem::take(&mut self.state.lock().armed_losses)
     }
 
     pub(crate) fn hold_renewals(&self, leases: &[i64]) -> HeldRenewals<'_> {
-        self.state.lock().expiring.extend(leases.iter().map(|lease| (*lease, Vec::new())));
+        self.state.lock().held_keep_alives.extend(leases.iter().map(|lease| (*lease, Vec::new())));
         HeldRenewals { traffic: self, leases: leases.to_vec() }
     }
 
@@ -290,13 +308,13 @@ impl TrafficInterceptor {
         self.state.lock().lease_owners.clear();
     }
 
-    /// How many calls a copy has made.
+    /// The number of calls that a copy of the tested program has made.
     pub(crate) fn call_count(&self, copy: usize) -> u64 {
         self.state.lock().copies[copy].calls
     }
 
-    /// The member on which a copy depends most: the one that serves its watch or another blocking
-    /// call, or else its keep-alives, or else its latest call.
+    /// The member on which a program copy depends most. In order of preference, it is the member
+    /// that serves the copy's watch or other blocking call, its keep-alives, or its latest call.
     pub(crate) fn primary_member(&self, copy: usize) -> Option<usize> {
         let state = self.state.lock();
         let with = |methods: &[&str]| {
@@ -309,7 +327,7 @@ impl TrafficInterceptor {
 }
 
 impl TrafficState {
-    fn begin(
+    fn on_call_start(
         &mut self,
         id: CallId,
         source: SourcePort,
@@ -327,9 +345,9 @@ impl TrafficState {
             recorder.zip(client).map(|(recorder, RelayedClient { copy, first_sent_at, .. })| {
                 let (method, first_sent_at) = (
                     method.clone(),
-                    first_sent_at.map(|first_sent_at| recorder.time_of(first_sent_at)),
+                    first_sent_at.map(|first_sent_at| recorder.micros_since_start(first_sent_at)),
                 );
-                let call = recorder.begin(EventKind::Begin {
+                let call = recorder.record_call_start(EventKind::Begin {
                     copy,
                     member,
                     method,
@@ -341,14 +359,22 @@ impl TrafficState {
         self.calls.insert(id, OpenCall { source, copy, method, request: Bytes::new(), recorded });
     }
 
-    fn request(&mut self, id: CallId, request: Bytes, reply: Reply, recorder: Option<&Recorder>) {
+    fn on_request(
+        &mut self,
+        id: CallId,
+        request: Bytes,
+        reply: Reply,
+        recorder: Option<&Recorder>,
+    ) {
         let Some(call) = self.calls.get_mut(&id) else { return };
         if self.clients.get(&call.source).is_some_and(|client| client.is_severed) {
             return reply.send(Err(Error::Other(Code::Canceled, "context canceled".to_owned())));
         }
         call.request = request.clone();
         let reply = match recorder.zip(call.recorded) {
-            Some((recorder, recorded)) => recorder.request(recorded, &call.method, &request, reply),
+            Some((recorder, recorded)) => {
+                recorder.record_request(recorded, &call.method, &request, reply)
+            }
             None => Some(reply),
         };
         let Some(reply) = reply else { return };
@@ -357,7 +383,7 @@ impl TrafficState {
         {
             let copy = call.copy;
             self.record_lease_owner(lease, copy);
-            if self.expiring.contains_key(&lease) {
+            if self.held_keep_alives.contains_key(&lease) {
                 reply.defer();
             }
         }
@@ -365,7 +391,7 @@ impl TrafficState {
 
     /// The replacement for a response: an error, or a rewritten message. `None` if it passes
     /// unchanged.
-    fn response(
+    fn on_response(
         &mut self,
         id: CallId,
         response: Bytes,
@@ -375,10 +401,10 @@ impl TrafficState {
         let copy = call.copy?;
         let matches = |loss: &ResponseLoss| {
             loss.copy.is_none_or(|it| it == copy)
-                && has_changed(&call.method, &call.request, &response, &loss.prefix)
+                && modifies_prefix(&call.method, &call.request, &response, &loss.prefix)
         };
-        if let Some(index) = self.losses.iter().position(matches) {
-            self.losses.remove(index);
+        if let Some(index) = self.armed_losses.iter().position(matches) {
+            self.armed_losses.remove(index);
             return Some(Err(Error::Timeout));
         }
         match call.method.as_str() {

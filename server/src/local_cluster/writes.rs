@@ -1,4 +1,4 @@
-//! Finds out whether a call has changed keys, from its request and its response.
+//! Determines from a call's request and response whether it has modified keys.
 
 use bytes::Bytes;
 use coracle_api::v3electionpb::{CampaignResponse, ProclaimRequest, ResignRequest};
@@ -7,7 +7,12 @@ use coracle_checks::keys::KeyRange;
 use coracle_checks::operations::{Operation, decode, executed_operations};
 
 /// Whether a call has changed a key under `prefix`, or deleted a range that overlaps it.
-pub(super) fn has_changed(method: &str, request: &Bytes, response: &Bytes, prefix: &[u8]) -> bool {
+pub(super) fn modifies_prefix(
+    method: &str,
+    request: &Bytes,
+    response: &Bytes,
+    prefix: &[u8],
+) -> bool {
     let key = match method {
         "Lock" => decode(response).map(|it: LockResponse| it.key),
         "Unlock" => decode(request).map(|it: UnlockRequest| it.key),

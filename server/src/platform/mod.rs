@@ -27,7 +27,7 @@ pub(crate) struct NativePlatform {
     transport: Arc<TcpTransport>,
     secrets: Secrets,
     journal: Arc<Journal>,
-    started: Instant,
+    started_at: Instant,
     pub(crate) auditor: Option<Arc<dyn Auditor>>,
 }
 
@@ -38,11 +38,18 @@ impl NativePlatform {
         secrets: Secrets,
         journal: Arc<Journal>,
     ) -> NativePlatform {
-        NativePlatform { disk, transport, secrets, journal, started: Instant::now(), auditor: None }
+        NativePlatform {
+            disk,
+            transport,
+            secrets,
+            journal,
+            started_at: Instant::now(),
+            auditor: None,
+        }
     }
 
     /// The platform that `member` was started with.
-    pub(crate) fn of(member: &Node) -> &NativePlatform {
+    pub(crate) fn from_node(member: &Node) -> &NativePlatform {
         let platform: &dyn Any = member.platform();
         platform.downcast_ref().expect("the server starts its node with `Native`")
     }
@@ -53,22 +60,22 @@ impl NativePlatform {
     }
 
     /// The state for sending requests over connections that peers have dialled.
-    pub(crate) fn reverse(&self) -> &ReverseChannels {
-        self.transport.reverse()
+    pub(crate) fn reverse_channels(&self) -> &ReverseChannels {
+        self.transport.reverse_channels()
     }
 
     /// Notifies `member` whenever a peer's process has exited.
     pub(crate) fn report_peer_exits(member: &Arc<Node>) {
-        // The member owns the transport, so the transport must not own the member.
+        // Use a weak reference to avoid a cycle: the member owns the transport.
         let weak = Arc::downgrade(member);
-        NativePlatform::of(member).transport.on_peer_exit(move |peer| {
+        NativePlatform::from_node(member).transport.on_peer_exit(move |peer| {
             if let Some(member) = weak.upgrade() {
                 member.peer_exited(peer);
             }
         });
     }
 
-    /// Tells the transport this member's identity, once the node knows it.
+    /// Sets this member's identity on the transport, once the node knows it.
     pub(crate) fn set_identity(&self, identity: TransportIdentity) {
         self.transport.set_identity(identity);
     }
@@ -76,8 +83,8 @@ impl NativePlatform {
 
 /// Whether `member` can reach `peer`. A relay, or the kernel of a paused peer, keeps a connection
 /// open without responding, so probe results count too.
-pub(crate) fn reaches(member: &Node, peer: u64) -> bool {
-    let traffic = NativePlatform::of(member).traffic();
+pub(crate) fn can_reach_peer(member: &Node, peer: u64) -> bool {
+    let traffic = NativePlatform::from_node(member).traffic();
     let is_connected = traffic.counts(peer).active || traffic.is_connected(peer);
     is_connected && !member.reporter().contact(peer).is_some_and(|contact| contact.is_unresponsive)
 }
@@ -92,11 +99,11 @@ impl Platform for NativePlatform {
     }
 
     fn monotonic(&self) -> Duration {
-        self.started.elapsed()
+        self.started_at.elapsed()
     }
 
     fn unix_millis(&self) -> u64 {
-        // A clock before 1970 counts as 1970.
+        // A system time before the Unix epoch is clamped to the epoch.
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
     }

@@ -1,4 +1,4 @@
-//! The proxy's flags, which are etcd's, and the sockets and connections that they describe.
+//! Parses the gRPC proxy's etcd-compatible flags into listeners and upstream connection settings.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use coracle_net::urls::{Address, Url};
 use crate::config::settings::KeepaliveConfig;
 use crate::front::{HttpEndpoints, ListenerSettings};
 
-pub(super) const NO_EFFECT: &str = "has no effect";
+pub(super) const NO_EFFECT_HELP: &str = "has no effect";
 /// How long a call waits for any member to become reachable.
 pub(super) const UPSTREAM_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
 /// gRPC's default limit on the size of a message that a server receives.
@@ -51,7 +51,7 @@ pub(crate) static FLAGS: &[Flag] = &[
     Flag::new("dial-keepalive-timeout", Duration, "20s", "timeout for pings to a member"),
     Flag::new("discovery-srv", Text, "", "DNS domain whose SRV records list the members"),
     Flag::new("discovery-srv-name", Text, "", "suffix of the SRV service name"),
-    Flag::switch("enable-pprof", NO_EFFECT),
+    Flag::switch("enable-pprof", NO_EFFECT_HELP),
     Flag::new("endpoints", List, "127.0.0.1:2379", "comma-separated member endpoints"),
     Flag::new(
         "endpoints-auto-sync-interval",
@@ -60,7 +60,7 @@ pub(crate) static FLAGS: &[Flag] = &[
         "interval for syncing endpoints with the member list; 0 disables it",
     ),
     Flag::switch("experimental-enable-grpc-logging", "log the method of each call"),
-    Flag::new("experimental-leasing-prefix", Text, "", NO_EFFECT),
+    Flag::new("experimental-leasing-prefix", Text, "", NO_EFFECT_HELP),
     Flag::switch(
         "experimental-serializable-ordering",
         "never serve a serializable read at an older revision than a previous one",
@@ -89,7 +89,7 @@ pub(crate) static FLAGS: &[Flag] = &[
     Flag::new("max-send-bytes", Uint64, "2097152", "maximum request size, in bytes"),
     Flag::new("metrics-addr", Text, "", "additional URL for health checks and metrics"),
     Flag::new("namespace", Text, "", "prefix added to all keys"),
-    Flag::switch("permit-without-stream", NO_EFFECT),
+    Flag::switch("permit-without-stream", NO_EFFECT_HELP),
     Flag::new("resolver-prefix", Text, "", "key prefix under which proxies register"),
     Flag::new("resolver-ttl", Int64, "0", "registration TTL, in seconds"),
     Flag::new(
@@ -138,7 +138,7 @@ pub fn parse(invocation: Invocation, arguments: &[String]) -> Result<Option<Pars
 }
 
 /// Reads the flag `name` as a size in bytes, where 0 means the default.
-fn size(flags: &ParsedArgs, name: &str) -> usize {
+fn size_flag(flags: &ParsedArgs, name: &str) -> usize {
     let default = || FLAGS.iter().find(|flag| flag.name == name)?.default.parse().ok();
     usize::try_from(flags.uint64(name))
         .ok()
@@ -148,9 +148,10 @@ fn size(flags: &ParsedArgs, name: &str) -> usize {
 }
 
 /// Builds the settings for connecting to the members.
-pub(super) async fn connection(flags: &ParsedArgs) -> Result<ConnectionConfig> {
+pub(super) async fn connection_config(flags: &ParsedArgs) -> Result<ConnectionConfig> {
     let given = |name| Some(flags.text(name).to_owned()).filter(|text| !text.is_empty());
-    // With a common name, every client without a token would act as that user.
+    // Reject a proxy certificate with a common name: every client without a token would be
+    // authenticated as that user.
     if let Some(name) = tls::common_name(flags.text("cert")) {
         bail!("cert has non empty Common Name ({name}): {}", flags.text("cert"));
     }
@@ -179,8 +180,8 @@ pub(super) async fn connection(flags: &ParsedArgs) -> Result<ConnectionConfig> {
         keepalive_timeout: Some(flags.duration("dial-keepalive-timeout"))
             .filter(|time| !time.is_zero())
             .unwrap_or(UPSTREAM_TIMEOUT),
-        max_request_bytes: size(flags, "max-send-bytes"),
-        max_receive_bytes: size(flags, "max-recv-bytes"),
+        max_request_bytes: size_flag(flags, "max-send-bytes"),
+        max_receive_bytes: size_flag(flags, "max-recv-bytes"),
         tls: Tls {
             certificate: given("cert"),
             key: given("key"),
@@ -196,7 +197,7 @@ pub(super) async fn connection(flags: &ParsedArgs) -> Result<ConnectionConfig> {
 /// Binds the sockets for clients and for metrics.
 pub(super) fn listen(flags: &ParsedArgs) -> Result<Vec<(Listener, ListenerSettings)>> {
     let mut clients = Url { secure: false, address: Address::parse(flags.text("listen-addr"))? };
-    let tls = acceptor(flags, clients.host())?;
+    let tls = tls_acceptor(flags, clients.host())?;
     clients.secure = tls.is_some();
     let metrics = Some(flags.text("metrics-addr"))
         .filter(|url| !url.is_empty())
@@ -209,8 +210,8 @@ pub(super) fn listen(flags: &ParsedArgs) -> Result<Vec<(Listener, ListenerSettin
             allows_plaintext: !url.secure,
             grpc: http == HttpEndpoints::Client,
             http,
-            max_message_bytes: size(flags, "max-send-bytes").max(DEFAULT_MAX_RECEIVE_BYTES),
-            max_concurrent_streams: size(flags, "max-concurrent-streams").min(100_000) as u32,
+            max_message_bytes: size_flag(flags, "max-send-bytes").max(DEFAULT_MAX_RECEIVE_BYTES),
+            max_concurrent_streams: size_flag(flags, "max-concurrent-streams").min(100_000) as u32,
             keepalive: KeepaliveConfig {
                 min_time: flags.duration("grpc-keepalive-min-time"),
                 interval: flags.duration("grpc-keepalive-interval"),
@@ -227,7 +228,7 @@ pub(super) fn listen(flags: &ParsedArgs) -> Result<Vec<(Listener, ListenerSettin
         .collect()
 }
 
-fn acceptor(flags: &ParsedArgs, host: &str) -> Result<Option<Arc<Acceptor>>> {
+fn tls_acceptor(flags: &ParsedArgs, host: &str) -> Result<Option<Arc<Acceptor>>> {
     let suites: Vec<_> =
         text::split_list(flags.text("listen-cipher-suites")).map(str::to_owned).collect();
     let policy =

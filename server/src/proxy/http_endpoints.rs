@@ -1,5 +1,4 @@
-//! The proxy's HTTP endpoints: `/health` and `/metrics` for its member, and the same under `/proxy`
-//! for the proxy itself.
+//! The proxy's `/health` and `/metrics`: for the upstream member, and under `/proxy` for itself.
 
 use std::time::Duration;
 
@@ -14,7 +13,7 @@ use http::{Method, Response, StatusCode, request};
 use serde_json::json;
 use tokio::time::timeout;
 
-use super::{Proxy, RANGE};
+use super::{Proxy, RANGE_PATH};
 
 /// Timeout for a health check, as in etcd.
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(1);
@@ -37,22 +36,24 @@ impl Proxy {
 
     async fn health(&self) -> Response<Bytes> {
         let request = RangeRequest { key: "a".into(), count_only: true, ..RangeRequest::default() };
-        let cause =
-            match timeout(HEALTH_TIMEOUT, self.call_upstream::<()>(RANGE, &Vec::new(), &request))
-                .await
+        let cause = match timeout(
+            HEALTH_TIMEOUT,
+            self.call_upstream::<()>(RANGE_PATH, &Vec::new(), &request),
+        )
+        .await
+        {
+            Err(_) => "context deadline exceeded".to_owned(),
+            // An authentication error counts as healthy, because the proxy has no user of its
+            // own.
+            Ok(Err(status))
+                if ![Error::UserEmpty, Error::PermissionDenied]
+                    .map(Into::into)
+                    .contains(&status) =>
             {
-                Err(_) => "context deadline exceeded".to_owned(),
-                // An authentication error counts as healthy, because the proxy has no user of its
-                // own.
-                Ok(Err(status))
-                    if ![Error::UserEmpty, Error::PermissionDenied]
-                        .map(Into::into)
-                        .contains(&status) =>
-                {
-                    status.message
-                }
-                Ok(_) => return ok_response(JSON, r#"{"health":"true","reason":""}"#),
-            };
+                status.message
+            }
+            Ok(_) => return ok_response(JSON, r#"{"health":"true","reason":""}"#),
+        };
         error(
             StatusCode::SERVICE_UNAVAILABLE,
             &json!({ "health": "false", "reason": format!("GET ERROR:{cause}") }).to_string(),

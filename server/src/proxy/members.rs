@@ -1,5 +1,4 @@
-//! The proxy's two member lists: the real members, and the proxies, which clients see instead so
-//! that they do not bypass them.
+//! Syncs the proxy's upstream endpoints, and lists proxies instead of members to its clients.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -9,14 +8,14 @@ use coracle_api::etcdserverpb::*;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
-use super::{Proxy, RANGE};
+use super::{Proxy, RANGE_PATH};
 use crate::front::call::Status;
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 impl Proxy {
     /// Lists the registered proxies, or only this one if none is registered.
-    pub(super) async fn proxies(&self) -> MemberListResponse {
+    pub(super) async fn list_proxies(&self) -> MemberListResponse {
         let member = |name: &str, url: &str| Member {
             name: name.to_owned(),
             client_ur_ls: vec![url.to_owned()],
@@ -35,7 +34,7 @@ impl Proxy {
                 ..RangeRequest::default()
             };
             let found: RangeResponse =
-                self.call_upstream(RANGE, &Vec::new(), &request).await.unwrap_or_default();
+                self.call_upstream(RANGE_PATH, &Vec::new(), &request).await.unwrap_or_default();
             members.extend(found.kvs.iter().filter_map(|kv| registered(&kv.value)));
         }
         if members.is_empty() {
@@ -125,17 +124,17 @@ impl Proxy {
 }
 
 fn log_changes(before: &[String], after: &[String]) {
-    for endpoint in after.iter().filter(|it| !is_among(it, before)) {
+    for endpoint in after.iter().filter(|it| !is_listed_endpoint(it, before)) {
         tracing::info!(endpoint, "learned an endpoint from the member list");
     }
-    for endpoint in before.iter().filter(|it| !is_among(it, after)) {
+    for endpoint in before.iter().filter(|it| !is_listed_endpoint(it, after)) {
         tracing::info!(endpoint, "dropped an endpoint that no voter advertises");
     }
 }
 
 /// Whether `endpoint` is in `others`. `--endpoints` may omit the scheme, which the member list
 /// always has.
-fn is_among(endpoint: &str, others: &[String]) -> bool {
+fn is_listed_endpoint(endpoint: &str, others: &[String]) -> bool {
     let has_address = |url: &str, address: &str| url.split("://").nth(1) == Some(address);
     others.iter().any(|it| it == endpoint || has_address(it, endpoint) || has_address(endpoint, it))
 }

@@ -38,7 +38,7 @@ use crate::front::{Front, Handler, ListenerSettings, unknown_method};
 use crate::rpc::{self, Method};
 use crate::system::{descriptors, sd_notify};
 
-const RANGE: &str = "/etcdserverpb.KV/Range";
+const RANGE_PATH: &str = "/etcdserverpb.KV/Range";
 const FORWARDED_METADATA: [&str; 4] = ["token", "authorization", "hasleader", "client-api-version"];
 
 struct Proxy {
@@ -55,8 +55,9 @@ pub fn run(flags: ParsedArgs) -> Result<()> {
     let level =
         if flags.is_enabled("debug") { tracing::Level::DEBUG } else { tracing::Level::INFO };
     logging::start(&LogConfig { level, json: true, outputs: vec![LogOutput::Stderr] })?;
-    for flag in
-        flags::FLAGS.iter().filter(|flag| flag.help == flags::NO_EFFECT && flags.is_set(flag.name))
+    for flag in flags::FLAGS
+        .iter()
+        .filter(|flag| flag.help == flags::NO_EFFECT_HELP && flags.is_set(flag.name))
     {
         tracing::warn!("--{} has no effect", flag.name);
     }
@@ -65,7 +66,7 @@ pub fn run(flags: ParsedArgs) -> Result<()> {
 }
 
 async fn serve(flags: ParsedArgs) -> Result<()> {
-    let connection = flags::connection(&flags).await?;
+    let connection = flags::connection_config(&flags).await?;
     let endpoints = connection.endpoints.clone();
     let upstream = Upstream::new(connection)?;
     let listeners = flags::listen(&flags)?;
@@ -104,7 +105,8 @@ async fn serve(flags: ParsedArgs) -> Result<()> {
         _ = terminate.recv() => {}
         _ = interrupt.recv() => {}
     }
-    // Stop the front on another thread, because this one still forwards the last calls.
+    // Shut down the client listeners from another thread, because this thread must keep forwarding
+    // the in-flight calls.
     Ok(tokio::task::spawn_blocking(|| front.shutdown()).await?)
 }
 
@@ -184,7 +186,7 @@ impl Proxy {
     ) -> Result<ResponseStream, Status> {
         let own = match method.name {
             "MemberList" if !self.flags.text("advertise-client-url").is_empty() => {
-                self.proxies().await.encode_to_vec()
+                self.list_proxies().await.encode_to_vec()
             }
             "Range" if self.flags.is_enabled("experimental-serializable-ordering") => {
                 self.ordered_range(metadata, decode(request)?).await?.encode_to_vec()
@@ -199,7 +201,8 @@ impl Proxy {
         Ok(stream::iter([Ok(own.into())]).boxed())
     }
 
-    /// Retries the read as a linearizable one if the member is behind an earlier response.
+    /// Serves a range with monotonic revisions: retries a serializable read as linearizable if its
+    /// revision is lower than that of an earlier response.
     async fn ordered_range(
         &self,
         metadata: &Metadata,
@@ -207,7 +210,8 @@ impl Proxy {
     ) -> Result<RangeResponse, Status> {
         let seen = self.max_revision.load(Ordering::Relaxed);
         loop {
-            let response: RangeResponse = self.call_upstream(RANGE, metadata, &request).await?;
+            let response: RangeResponse =
+                self.call_upstream(RANGE_PATH, metadata, &request).await?;
             let revision = response.header.map_or(0, |header| header.revision);
             if revision >= seen || !std::mem::take(&mut request.serializable) {
                 self.max_revision.fetch_max(revision, Ordering::Relaxed);

@@ -38,19 +38,19 @@ impl Namespace {
         match method {
             _ if self.0.is_empty() => Ok(encoded),
             "Range" | "RangeStream" => rewrite_message(encoded, |it: &mut RangeRequest| {
-                self.add_to_range(&mut it.key, &mut it.range_end)
+                self.prefix_range(&mut it.key, &mut it.range_end)
             }),
             "Put" => rewrite_message(encoded, |it: &mut PutRequest| {
-                self.add_to_range(&mut it.key, &mut Bytes::new())
+                self.prefix_range(&mut it.key, &mut Bytes::new())
             }),
             "DeleteRange" => rewrite_message(encoded, |it: &mut DeleteRangeRequest| {
-                self.add_to_range(&mut it.key, &mut it.range_end)
+                self.prefix_range(&mut it.key, &mut it.range_end)
             }),
-            "Txn" => rewrite_message(encoded, |txn| self.add_to_txn(txn)),
+            "Txn" => rewrite_message(encoded, |txn| self.prefix_txn(txn)),
             "Watch" => rewrite_message(encoded, |it: &mut WatchRequest| {
                 if let Some(RequestUnion::CreateRequest(create)) = &mut it.request_union {
                     self.add_prefix(&mut create.key);
-                    self.add_to_end(&mut create.range_end);
+                    self.prefix_range_end(&mut create.range_end);
                 }
             }),
             "Lock" => {
@@ -122,33 +122,34 @@ impl Namespace {
 
     /// Prefixes a key range. An empty key without a range end stays empty, so that the member
     /// rejects it.
-    fn add_to_range(&self, key: &mut Bytes, end: &mut Bytes) {
+    fn prefix_range(&self, key: &mut Bytes, end: &mut Bytes) {
         if !key.is_empty() || !end.is_empty() {
             self.add_prefix(key);
         }
-        self.add_to_end(end);
+        self.prefix_range_end(end);
     }
 
-    fn add_to_end(&self, end: &mut Bytes) {
+    fn prefix_range_end(&self, end: &mut Bytes) {
         match (&end[..], &self.0[..]) {
             ([], _) => {}
-            // Cannot overflow, because UTF-8 has no byte 255.
+            // `last + 1` cannot overflow, because the prefix is UTF-8, which never contains the
+            // byte 255.
             ([0], [first @ .., last]) => *end = [first, &[last + 1]].concat().into(),
             _ => self.add_prefix(end),
         }
     }
 
-    fn add_to_txn(&self, txn: &mut TxnRequest) {
-        txn.compare.iter_mut().for_each(|it| self.add_to_range(&mut it.key, &mut it.range_end));
+    fn prefix_txn(&self, txn: &mut TxnRequest) {
+        txn.compare.iter_mut().for_each(|it| self.prefix_range(&mut it.key, &mut it.range_end));
         for request in txn.success.iter_mut().chain(&mut txn.failure).flat_map(|op| &mut op.request)
         {
             match request {
-                Request::RequestRange(it) => self.add_to_range(&mut it.key, &mut it.range_end),
-                Request::RequestPut(it) => self.add_to_range(&mut it.key, &mut Bytes::new()),
+                Request::RequestRange(it) => self.prefix_range(&mut it.key, &mut it.range_end),
+                Request::RequestPut(it) => self.prefix_range(&mut it.key, &mut Bytes::new()),
                 Request::RequestDeleteRange(it) => {
-                    self.add_to_range(&mut it.key, &mut it.range_end)
+                    self.prefix_range(&mut it.key, &mut it.range_end)
                 }
-                Request::RequestTxn(nested) => self.add_to_txn(nested),
+                Request::RequestTxn(nested) => self.prefix_txn(nested),
             }
         }
     }

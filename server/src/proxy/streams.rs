@@ -88,7 +88,8 @@ impl Proxy {
             if has_responded || begun.elapsed() > 2 * UPSTREAM_TIMEOUT {
                 failing_since = Instant::now();
             }
-            // A client that requires a leader wants to know when it may be missing events.
+            // If the client requires a leader, stop retrying after the timeout, so that it learns
+            // that it may be missing events.
             let may_retry = !requires_leader || failing_since.elapsed() < UPSTREAM_TIMEOUT;
             first = relay.state.resume().filter(|_| may_retry).ok_or(status)?;
             relay.responses.unless_client_gone(sleep(RETRY_DELAY)).await?;

@@ -19,11 +19,11 @@ const ALL_WATCHERS: i64 = -1;
 
 #[derive(Default)]
 pub(super) struct WatchStreamState {
-    open: BTreeMap<i64, Watcher>,
-    /// Number of open watchers that the new member has not confirmed yet. A member responds in
-    /// order, and these are sent first.
-    resuming: usize,
-    creating: VecDeque<Watcher>,
+    open_watchers: BTreeMap<i64, Watcher>,
+    /// The number of resumed watchers whose create response from the new member is still pending.
+    /// Their requests are sent first, and a member responds in order.
+    pending_resumes: usize,
+    pending_creates: VecDeque<Watcher>,
     awaits_progress: bool,
     /// Whether a new member has rejected a watcher, usually because the token has expired.
     is_rejected: bool,
@@ -43,10 +43,10 @@ impl ResumableStream for WatchStreamState {
     fn on_request(&mut self, encoded: Bytes) -> Result<Bytes, Status> {
         match decode::<WatchRequest>(Bytes::copy_from_slice(&encoded))?.request_union {
             Some(RequestUnion::CreateRequest(mut request)) => {
-                // Without progress notifications, a watcher of idle keys would fall behind
-                // compaction.
+                // Always request progress notifications. Otherwise the resume revision of a watcher
+                // of idle keys would not advance, and could be compacted.
                 let wants_progress = std::mem::replace(&mut request.progress_notify, true);
-                self.creating.push_back(Watcher {
+                self.pending_creates.push_back(Watcher {
                     request: request.clone(),
                     wants_progress,
                     ..Watcher::default()
@@ -54,8 +54,13 @@ impl ResumableStream for WatchStreamState {
                 return Ok(encode(RequestUnion::CreateRequest(request)));
             }
             Some(RequestUnion::CancelRequest(WatchCancelRequest { watch_id: id })) => {
-                let new = self.creating.iter_mut().find(|it| id != 0 && it.request.watch_id == id);
-                self.open.get_mut(&id).or(new).into_iter().for_each(|it| it.is_canceling = true);
+                let new =
+                    self.pending_creates.iter_mut().find(|it| id != 0 && it.request.watch_id == id);
+                self.open_watchers
+                    .get_mut(&id)
+                    .or(new)
+                    .into_iter()
+                    .for_each(|it| it.is_canceling = true);
             }
             Some(RequestUnion::ProgressRequest(_)) => self.awaits_progress = true,
             None => {}
@@ -67,9 +72,11 @@ impl ResumableStream for WatchStreamState {
         let response: WatchResponse = decode(encoded.clone())?;
         let (id, revision) =
             (response.watch_id, response.header.map_or(0, |header| header.revision));
-        if response.created && self.resuming > 0 {
-            (self.resuming, self.is_rejected) = (self.resuming - 1, response.canceled);
-            // The client then opens a new stream automatically.
+        if response.created && self.pending_resumes > 0 {
+            (self.pending_resumes, self.is_rejected) =
+                (self.pending_resumes - 1, response.canceled);
+            // If the resumed watcher is rejected, fail with `Unavailable`, so that the client opens
+            // a new stream automatically.
             return if self.is_rejected {
                 Err(Status::new(Code::Unavailable, response.cancel_reason))
             } else {
@@ -77,20 +84,23 @@ impl ResumableStream for WatchStreamState {
             };
         }
         if response.created {
-            if let Some(mut watcher) = self.creating.pop_front().filter(|_| !response.canceled) {
+            if let Some(mut watcher) =
+                self.pending_creates.pop_front().filter(|_| !response.canceled)
+            {
                 watcher.request.watch_id = id;
                 if watcher.request.start_revision == 0 {
                     watcher.request.start_revision = revision + 1;
                 }
-                self.open.insert(id, watcher);
+                self.open_watchers.insert(id, watcher);
             }
         } else if response.canceled {
-            self.open.remove(&id);
+            self.open_watchers.remove(&id);
         } else if id == ALL_WATCHERS {
-            // Advance no watcher: older etcd releases send this while watchers are catching up.
+            // Do not advance any watcher's revision: older etcd releases send this progress
+            // notification while watchers are still catching up.
             self.awaits_progress = false;
         } else if let Some(Watcher { request, is_in_fragment, wants_progress, .. }) =
-            self.open.get_mut(&id)
+            self.open_watchers.get_mut(&id)
         {
             let last = response
                 .events
@@ -105,13 +115,16 @@ impl ResumableStream for WatchStreamState {
     }
 
     fn resume(&mut self) -> Option<Vec<Bytes>> {
-        if self.is_rejected || self.open.values().any(|watcher| watcher.is_in_fragment) {
+        if self.is_rejected || self.open_watchers.values().any(|watcher| watcher.is_in_fragment) {
             return None;
         }
-        // Watch ID 0 cannot be requested, but the first watcher without an ID gets it.
-        self.resuming = self.open.len();
+        // Watch ID 0 cannot be requested explicitly. That watcher keeps its ID because it is
+        // resumed first, and a member assigns 0 to the first watcher without an ID.
+        self.pending_resumes = self.open_watchers.len();
         let mut requests = Vec::new();
-        for Watcher { request, is_canceling, .. } in self.open.values().chain(&self.creating) {
+        for Watcher { request, is_canceling, .. } in
+            self.open_watchers.values().chain(&self.pending_creates)
+        {
             requests.push(RequestUnion::CreateRequest(request.clone()));
             requests.extend(is_canceling.then_some(RequestUnion::CancelRequest(
                 WatchCancelRequest { watch_id: request.watch_id },

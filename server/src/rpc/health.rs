@@ -22,7 +22,7 @@ pub(super) const METHODS: [Method; 3] = [
 ];
 
 /// The only service with a status: the empty name, which means the whole server.
-const WHOLE_SERVER: &str = "";
+const SERVER_SERVICE_NAME: &str = "";
 
 fn response(serving: bool) -> HealthCheckResponse {
     let status = if serving { ServingStatus::Serving } else { ServingStatus::NotServing };
@@ -31,7 +31,7 @@ fn response(serving: bool) -> HealthCheckResponse {
 
 async fn check(context: CallContext, call: Call) {
     call.unary(async |request: HealthCheckRequest| match request.service.as_str() {
-        WHOLE_SERVER => Ok(response(*context.serving.borrow())),
+        SERVER_SERVICE_NAME => Ok(response(*context.serving.borrow())),
         _ => Err(Error::Other(Code::NotFound, "unknown service".to_owned())),
     })
     .await;
@@ -39,7 +39,7 @@ async fn check(context: CallContext, call: Call) {
 
 async fn list(context: CallContext, call: Call) {
     call.unary(async |_: HealthListRequest| {
-        let server = (WHOLE_SERVER.to_owned(), response(*context.serving.borrow()));
+        let server = (SERVER_SERVICE_NAME.to_owned(), response(*context.serving.borrow()));
         Ok(HealthListResponse { statuses: HashMap::from([server]) })
     })
     .await;
@@ -53,7 +53,7 @@ async fn watch(
     request: HealthCheckRequest,
     responses: &mut ResponseSender,
 ) -> Result<(), StreamAbort> {
-    if request.service != WHOLE_SERVER {
+    if request.service != SERVER_SERVICE_NAME {
         let status = ServingStatus::ServiceUnknown as i32;
         responses.send_when_ready(&HealthCheckResponse { status }).await?;
         return responses.unless_client_gone(std::future::pending()).await;

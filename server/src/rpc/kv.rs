@@ -11,7 +11,7 @@ use crate::front::call::Call;
 /// KV.Range. A learner may lack acknowledged writes, so it serves only serializable ranges (W-07).
 pub(super) async fn range(context: CallContext, call: Call) {
     let by = context.caller(&call);
-    call.traced(async |request: RangeRequest| {
+    call.unary_traced(async |request: RangeRequest| {
         if !request.serializable && context.is_learner() {
             return Err(Error::NotSupportedForLearner);
         }
@@ -22,15 +22,15 @@ pub(super) async fn range(context: CallContext, call: Call) {
 
 pub(super) async fn put(context: CallContext, call: Call) {
     let by = context.caller(&call);
-    call.traced(|request| context.member.put(&by, request).map_ok(Response::Whole)).await;
+    call.unary_traced(|request| context.member.put(&by, request).map_ok(Response::Whole)).await;
 }
 
 pub(super) async fn delete_range(context: CallContext, call: Call) {
     let by = context.caller(&call);
-    call.respond_to(|request| context.member.kv().delete_range_chunked(&by, request)).await;
+    call.unary_chunked(|request| context.member.kv().delete_range_chunked(&by, request)).await;
 }
 
 pub(super) async fn txn(context: CallContext, call: Call) {
     let by = context.caller(&call);
-    call.traced(|request| context.member.kv().txn_chunked(&by, request)).await;
+    call.unary_traced(|request| context.member.kv().txn_chunked(&by, request)).await;
 }

@@ -1,10 +1,9 @@
 //! etcd's gRPC services, generated from the RPC table, and the standard gRPC health and reflection
 //! services.
 //!
-//! The submodules have the calls that are more than one request and one whole response. A
+//! The submodules implement the streaming calls, and the unary calls that need special handling. A
 //! [`Method`] only translates a call and forwards it to the [`Node`], which implements the request
-//! identically for every host. Unknown methods fail with `Unimplemented`, as clients expect of a
-//! server that lacks them.
+//! identically for every host. Unknown methods fail with `Unimplemented`, as clients expect.
 
 mod health;
 mod kv;
@@ -61,14 +60,14 @@ pub(crate) struct CallContext {
     node_status: watch_channel::Receiver<CachedNodeStatus>,
     /// Becomes false when the server is about to stop.
     serving: watch_channel::Receiver<bool>,
-    watch_sends: Arc<WatchSendMetrics>,
+    watch_send_metrics: Arc<WatchSendMetrics>,
     /// Whether the client wants an error if the member has no leader (W-06).
     requires_leader: bool,
     cost: Cost,
     /// The caller's session, which is set for streaming calls.
     session: Option<Arc<CallerSession>>,
     /// A graceful shutdown waits for the calls that hold this token.
-    _short_call: Option<TaskTrackerToken>,
+    _shutdown_token: Option<TaskTrackerToken>,
 }
 
 /// Builds a `Method` from a row of the RPC table, according to its kind. If a client resets a call,
@@ -141,8 +140,12 @@ macro_rules! methods {
     };
 }
 
-pub(crate) const SERVICES: [&[Method]; 4] =
-    [coracle_core::rpcs!(methods), &health::METHODS, &reflection::V1, &reflection::V1_ALPHA];
+pub(crate) const SERVICES: [&[Method]; 4] = [
+    coracle_core::rpcs!(methods),
+    &health::METHODS,
+    &reflection::V1_METHODS,
+    &reflection::V1_ALPHA_METHODS,
+];
 
 /// Coracle's own methods, which etcd lacks. Reflection and the call metrics omit them.
 pub(crate) const CORACLE_METHODS: &[Method] = &[
@@ -161,11 +164,12 @@ pub(crate) struct Router {
     slow_log: Arc<SlowLog>,
     audit: Arc<Audit>,
     client_versions: ClientVersions,
-    watch_sends: Arc<WatchSendMetrics>,
+    watch_send_metrics: Arc<WatchSendMetrics>,
     /// The tracer, or `None` without `--enable-distributed-tracing`.
-    traces: Option<Arc<CallTracer>>,
-    /// Tracks the in-flight unary calls that do not wait for other clients.
-    pub(crate) short_calls: TaskTracker,
+    tracer: Option<Arc<CallTracer>>,
+    /// Tracks the in-flight unary calls that a graceful shutdown waits for. Calls that block on
+    /// other clients, such as `Lock`, are excluded.
+    pub(crate) nonblocking_calls: TaskTracker,
     interceptor: Option<Interceptor>,
 }
 
@@ -179,13 +183,13 @@ impl Router {
         slow_log: Arc<SlowLog>,
         audit: Arc<Audit>,
         reflection: bool,
-        traces: Option<Arc<CallTracer>>,
+        tracer: Option<Arc<CallTracer>>,
     ) -> Router {
         let is_on =
             |methods: &&[Method]| reflection || !methods[0].service.starts_with("grpc.reflection.");
         let methods = SERVICES.into_iter().filter(is_on).flatten().chain(CORACLE_METHODS);
         let by_path = methods.map(|method| (method.path, (method, Arc::default()))).collect();
-        let (client_versions, watch_sends, short_calls) = Default::default();
+        let (client_versions, watch_send_metrics, nonblocking_calls) = Default::default();
         Router {
             member,
             by_path,
@@ -194,14 +198,14 @@ impl Router {
             slow_log,
             audit,
             client_versions,
-            watch_sends,
-            traces,
-            short_calls,
+            watch_send_metrics,
+            tracer,
+            nonblocking_calls,
             interceptor: Interceptor::for_process(),
         }
     }
 
-    /// Returns the future that serves a call, or the call itself with an error.
+    /// Returns the future that serves `call`, or gives `call` back with the status that rejects it.
     #[allow(clippy::result_large_err)] // The large `Err` is returned once, not propagated.
     pub(crate) fn route(
         &self,
@@ -230,7 +234,7 @@ impl Router {
         let properties = method.properties;
         let call = call.with_properties(&self.audit, method.path, properties);
         let call = call.with_counters(counters.clone(), |headers| {
-            Some(self.traces.as_ref()?.start_call(method.service, method.name, headers))
+            Some(self.tracer.as_ref()?.start_call(method.service, method.name, headers))
         });
         let node_status = *self.node_status.borrow();
         if node_status.is_learner && self.member.reporter().is_learner() && !properties.learners {
@@ -240,8 +244,9 @@ impl Router {
             Ok(version) => self.client_versions.count(version, method.kind == "unary"),
             Err(_) => return Err((call, Error::InvalidClientAPIVersion.into())),
         }
-        // Streams that are already open end only after a longer time without a leader. The cached
-        // status is checked first, but a leader found since its last update also counts.
+        // Reject a new call that requires a leader immediately; open streams are closed only after
+        // a longer time without a leader. The cached status may be stale, so check the node if it
+        // shows no leader.
         let has_leader = || node_status.has_leader || self.member.has_leader();
         let requires_leader = call.metadata("hasleader") == Some("true");
         if requires_leader && !has_leader() {
@@ -252,18 +257,18 @@ impl Router {
             member: self.member.clone(),
             node_status: self.node_status.clone(),
             serving: self.serving.clone(),
-            watch_sends: self.watch_sends.clone(),
+            watch_send_metrics: self.watch_send_metrics.clone(),
             requires_leader,
             cost: properties.cost,
             session: None,
-            _short_call: is_short.then(|| self.short_calls.token()),
+            _shutdown_token: is_short.then(|| self.nonblocking_calls.token()),
         };
-        Ok((method.run)(context, call.timer(self.slow_log.clone(), method.path)))
+        Ok((method.run)(context, call.with_timer(self.slow_log.clone(), method.path)))
     }
 
     /// The send latencies of watch streams.
-    pub(crate) fn watch_sends(&self) -> &WatchSendMetrics {
-        &self.watch_sends
+    pub(crate) fn watch_send_metrics(&self) -> &WatchSendMetrics {
+        &self.watch_send_metrics
     }
 
     pub(crate) fn client_versions(&self) -> &ClientVersions {
@@ -284,7 +289,7 @@ impl CallCounters for Router {
 }
 
 impl CallContext {
-    /// The client's credentials, which are not read while authentication is disabled.
+    /// The client's credentials. They are not parsed while authentication is disabled.
     fn caller(&self, call: &Call) -> Caller {
         match self.member.authenticator().auth_enabled() {
             true => credentials(call),
@@ -292,7 +297,7 @@ impl CallContext {
         }
     }
 
-    /// Waits until the caller's limits allow the `request` of a stream.
+    /// Waits until the caller's rate limits admit a `request` received on a stream.
     async fn admit(&self, request: &mut (impl prost::Message + 'static)) -> Result<(), Error> {
         let mut permit = Permit::default();
         let size = request.encoded_len();
@@ -302,7 +307,7 @@ impl CallContext {
         Ok(())
     }
 
-    /// Waits until the caller's limits allow a stream to send `message`.
+    /// Waits until the caller's rate limits allow a stream to send `message`.
     async fn throttle(&self, message: &impl prost::Message) {
         if let Some(session) = &self.session {
             session.throttle(|| message.encoded_len()).await;
@@ -321,7 +326,7 @@ impl CallContext {
 
     /// Runs a stream's work, and fails it if the client requires a leader and the member has lost
     /// its leader.
-    async fn unless_leader_lost(
+    async fn abort_on_leader_loss(
         &self,
         work: impl Future<Output = Result<(), StreamAbort>>,
     ) -> Result<(), StreamAbort> {

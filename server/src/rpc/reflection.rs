@@ -22,12 +22,12 @@ use crate::proto::reflection::{
     ServerReflectionRequest, ServerReflectionResponse, ServiceResponse,
 };
 
-pub(super) const V1: [Method; 1] = [method!(
+pub(super) const V1_METHODS: [Method; 1] = [method!(
     "grpc.reflection.v1.ServerReflection"
     "ServerReflectionInfo" bidi_stream reflect
     { effect: Read, audit: Read, cost: Other, learners: true }
 )];
-pub(super) const V1_ALPHA: [Method; 1] = [method!(
+pub(super) const V1_ALPHA_METHODS: [Method; 1] = [method!(
     "grpc.reflection.v1alpha.ServerReflection"
     "ServerReflectionInfo" bidi_stream reflect
     { effect: Read, audit: Read, cost: Other, learners: true }
@@ -36,7 +36,7 @@ pub(super) const V1_ALPHA: [Method; 1] = [method!(
 /// The descriptors of gRPC's own services, a `FileDescriptorSet`.
 const GRPC_DESCRIPTORS: &[u8] = include_bytes!("../generated/grpc.bin");
 
-static POOL: LazyLock<DescriptorPool> = LazyLock::new(|| {
+static DESCRIPTOR_POOL: LazyLock<DescriptorPool> = LazyLock::new(|| {
     let mut pool = DescriptorPool::new();
     for set in [coracle_gateway::DESCRIPTORS, GRPC_DESCRIPTORS] {
         pool.decode_file_descriptor_set(set).expect("the generated descriptors are sound");
@@ -65,18 +65,23 @@ fn respond(
 ) -> Result<ServerReflectionResponse, Status> {
     let response = match &request.message_request {
         Some(MessageRequest::FileByFilename(name)) => {
-            files(POOL.get_file_by_name(name), "File", name, sent)
+            file_with_imports(DESCRIPTOR_POOL.get_file_by_name(name), "File", name, sent)
         }
         Some(MessageRequest::FileContainingSymbol(symbol)) => {
-            files(file_of(symbol), "Symbol", symbol, sent)
+            file_with_imports(file_containing_symbol(symbol), "Symbol", symbol, sent)
         }
         // The messages here are proto3, which has no extensions.
         Some(MessageRequest::FileContainingExtension(extension)) => {
             let number = extension.extension_number.to_string();
-            files(None, "Extension", &format!("{}:{number}", extension.containing_type), sent)
+            file_with_imports(
+                None,
+                "Extension",
+                &format!("{}:{number}", extension.containing_type),
+                sent,
+            )
         }
         Some(MessageRequest::AllExtensionNumbersOfType(name)) => {
-            match POOL.get_message_by_name(name) {
+            match DESCRIPTOR_POOL.get_message_by_name(name) {
                 Some(_) => MessageResponse::AllExtensionNumbersResponse(ExtensionNumberResponse {
                     base_type_name: name.clone(),
                     extension_number: Vec::new(),
@@ -86,7 +91,7 @@ fn respond(
         }
         Some(MessageRequest::ListServices(_)) => {
             let mut names: Vec<_> =
-                POOL.services().map(|service| service.full_name().to_owned()).collect();
+                DESCRIPTOR_POOL.services().map(|service| service.full_name().to_owned()).collect();
             names.sort_unstable();
             let service = names.into_iter().map(|name| ServiceResponse { name }).collect();
             MessageResponse::ListServicesResponse(ListServiceResponse { service })
@@ -101,7 +106,7 @@ fn respond(
 }
 
 /// The file and all its direct and indirect imports, except those sent before.
-fn files(
+fn file_with_imports(
     file: Option<FileDescriptor>,
     what: &str,
     name: &str,
@@ -129,29 +134,32 @@ fn not_found(what: &str, name: &str) -> MessageResponse {
 }
 
 /// The file that declares `symbol`.
-fn file_of(symbol: &str) -> Option<FileDescriptor> {
+fn file_containing_symbol(symbol: &str) -> Option<FileDescriptor> {
     let declared = |name: &str| {
-        let message = || POOL.get_message_by_name(name).map(|message| message.parent_file());
-        let service = || POOL.get_service_by_name(name).map(|service| service.parent_file());
-        let of_enum = || POOL.get_enum_by_name(name).map(|of_enum| of_enum.parent_file());
+        let message =
+            || DESCRIPTOR_POOL.get_message_by_name(name).map(|message| message.parent_file());
+        let service =
+            || DESCRIPTOR_POOL.get_service_by_name(name).map(|service| service.parent_file());
+        let of_enum =
+            || DESCRIPTOR_POOL.get_enum_by_name(name).map(|of_enum| of_enum.parent_file());
         message().or_else(service).or_else(of_enum)
     };
     declared(symbol).or_else(|| {
         let (parent, member) = symbol.rsplit_once('.')?;
         let of_message = || {
-            let message = POOL.get_message_by_name(parent)?;
+            let message = DESCRIPTOR_POOL.get_message_by_name(parent)?;
             let is_oneof = message.oneofs().any(|oneof| oneof.name() == member);
             let is_member = is_oneof || message.get_field_by_name(member).is_some();
             is_member.then(|| message.parent_file())
         };
         let of_service = || {
-            let service = POOL.get_service_by_name(parent)?;
+            let service = DESCRIPTOR_POOL.get_service_by_name(parent)?;
             let is_member = service.methods().any(|method| method.name() == member);
             is_member.then(|| service.parent_file())
         };
         // An enum value is scoped as a sibling of its enum, not inside it.
         let of_enum = || {
-            let mut all = POOL.all_enums();
+            let mut all = DESCRIPTOR_POOL.all_enums();
             let found = all.find(|of_enum| {
                 let scope = of_enum.full_name().strip_suffix(of_enum.name());
                 scope.and_then(|scope| scope.strip_suffix('.')) == Some(parent)
@@ -186,7 +194,7 @@ mod tests {
             ("etcdserverpb", None),
             ("", None),
         ] {
-            let found = file_of(symbol).map(|file| file.name().to_owned());
+            let found = file_containing_symbol(symbol).map(|file| file.name().to_owned());
             assert_eq!(found.as_deref(), file, "{symbol}");
         }
     }
@@ -194,7 +202,7 @@ mod tests {
     #[test]
     fn w_09_every_listed_service_is_served() {
         let sent: HashSet<_> =
-            POOL.services().map(|service| service.full_name().to_owned()).collect();
+            DESCRIPTOR_POOL.services().map(|service| service.full_name().to_owned()).collect();
         let served: HashSet<_> =
             super::super::SERVICES.into_iter().flatten().map(|it| it.service.to_owned()).collect();
         assert_eq!(sent, served);

@@ -1,4 +1,4 @@
-//! The streams of etcd's services, except watches. Each sends as fast as its client reads.
+//! The streaming RPCs of etcd's services, except watches. Each is subject to client backpressure.
 
 use std::time::{Duration, Instant};
 
@@ -44,7 +44,8 @@ pub(super) async fn snapshot(
     responses: &mut ResponseSender,
 ) -> Result<(), StreamAbort> {
     let mut snapshot = responses.unless_client_gone(context.member.snapshot(&by)).await??;
-    // Audit before the first byte, because an incomplete download also discloses data.
+    // Write the audit record before the first byte is sent, because an incomplete download also
+    // discloses data.
     responses.audit.take().iter().for_each(|audit| audit.report(&Operations::default, None));
     while let Some(blob) = responses.unless_client_gone(snapshot.next()).await? {
         let blob = blob?;
@@ -70,7 +71,7 @@ pub(super) async fn observe(
             responses.send_when_ready(&leader).await?;
         }
     };
-    context.unless_leader_lost(leaders).await
+    context.abort_on_leader_loss(leaders).await
 }
 
 /// Responds to each keep-alive in order, until the client closes its side of the stream (LEASE-05).
@@ -100,5 +101,5 @@ pub(super) async fn lease_keep_alive(
             responses.send_when_ready(&response).await?;
         }
     };
-    context.unless_leader_lost(renewals).await
+    context.abort_on_leader_loss(renewals).await
 }

@@ -1,7 +1,7 @@
 //! `etcdserverpb.Watch`: one stream with many watchers.
 //!
 //! The node's watch stream is a cursor, so nothing is queued here: it is polled only when the
-//! connection has room for a response. A slow client delays only its own stream.
+//! connection's send buffer has space for a response. A slow client delays only its own stream.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -24,13 +24,13 @@ use super::CallContext;
 use crate::activity::WatchTracker;
 use crate::audit::Operations;
 use crate::callers::WatcherPermits;
-use crate::front::audited::StreamAudit;
 use crate::front::call::{RequestReceiver, ResponseSender, StreamAbort};
+use crate::front::call_audit::StreamAudit;
 
 /// Maximum number of requests read, and of distinct responses sent, in one poll before yielding to
 /// the connection's other streams (WATCH-21). The poll also ends when the send buffer is full.
 const MAX_MESSAGES_PER_POLL: usize = 512;
-/// Maximum number of searches for events per poll. A search that reads the history can take
+/// The maximum number of event lookups per poll. A lookup that reads the MVCC history can take
 /// milliseconds.
 const MAX_SEARCHES_PER_POLL: usize = 2;
 /// How often a stream with a full send buffer checks whether its client is still reading.
@@ -49,16 +49,16 @@ pub(super) async fn watch(
     let mut stream = WatchCall {
         requests,
         half_closed: false,
-        has_lost_chunk: false,
-        draining: None,
+        chunk_read_failed: false,
+        drain_progress: None,
         watch,
-        send_metrics: context.watch_sends.clone(),
+        send_metrics: context.watch_send_metrics.clone(),
         tracker,
         audit: responses.audit.clone(),
         watchers,
     };
     let result =
-        context.unless_leader_lost(poll_fn(|cx| stream.poll(responses, cx).map(Err))).await;
+        context.abort_on_leader_loss(poll_fn(|cx| stream.poll(responses, cx).map(Err))).await;
     stream.complete_response(responses).await?;
     result
 }
@@ -69,9 +69,9 @@ struct WatchCall {
     half_closed: bool,
     /// Set if a chunk of the current response could not be read, so the response cannot be
     /// completed.
-    has_lost_chunk: bool,
+    chunk_read_failed: bool,
     /// Set while the stream's send buffer is full.
-    draining: Option<DrainProgress>,
+    drain_progress: Option<DrainProgress>,
     watch: NodeWatch,
     send_metrics: Arc<WatchSendMetrics>,
     tracker: Option<WatchTracker>,
@@ -81,7 +81,7 @@ struct WatchCall {
 
 struct DrainProgress {
     /// Number of bytes buffered for the client at the last check.
-    buffered: usize,
+    buffered_bytes: usize,
     next_check: Pin<Box<Sleep>>,
 }
 
@@ -105,23 +105,24 @@ impl WatchCall {
                 Poll::Pending => break,
             }
         }
-        // Requests stay unread until responses have made room.
+        // Requests may remain unread, because of the per-poll limit or because the node's response
+        // backlog must drain first.
         let unread = self.watch.is_backlogged() || requests == MAX_MESSAGES_PER_POLL;
         let mut searches = 0;
         for _ in 0..MAX_MESSAGES_PER_POLL {
             match responses.poll_ready(cx) {
-                Poll::Ready(true) => self.draining = None,
+                Poll::Ready(true) => self.drain_progress = None,
                 Poll::Ready(false) => return Poll::Ready(StreamAbort::ClientGone),
                 Poll::Pending => {
                     self.track_drain_progress(responses, cx);
-                    return self.wait(true);
+                    return self.mark_waiting(true);
                 }
             }
             if self.watch.unsent_bytes() > 0 {
                 match self.watch.next_chunk() {
                     Ok(chunk) => responses.send_chunk(chunk.into()),
                     Err(error) => {
-                        self.has_lost_chunk = true;
+                        self.chunk_read_failed = true;
                         return Poll::Ready(error.into());
                     }
                 }
@@ -135,28 +136,28 @@ impl WatchCall {
                 Poll::Ready(Some(response)) => self.send(responses, &response, cx),
                 Poll::Ready(None) => return Poll::Ready(self.watch.close_reason().into()),
                 Poll::Pending if unread => break,
-                Poll::Pending => return self.wait(false),
+                Poll::Pending => return self.mark_waiting(false),
             }
         }
         cx.waker().wake_by_ref();
         Poll::Pending
     }
 
-    /// Tells the node when a slow client is still reading. One response can take minutes, and a
-    /// compaction would otherwise cancel the client's watchers.
+    /// Notifies the node while a slow client is still reading. Sending one response can take
+    /// minutes, and a compaction would otherwise cancel the client's watchers.
     fn track_drain_progress(&mut self, responses: &ResponseSender, cx: &mut task::Context<'_>) {
         loop {
-            let draining = self.draining.get_or_insert_with(|| DrainProgress {
-                buffered: responses.buffered(),
+            let draining = self.drain_progress.get_or_insert_with(|| DrainProgress {
+                buffered_bytes: responses.buffered(),
                 next_check: Box::pin(sleep(DRAIN_CHECK_INTERVAL)),
             });
             if draining.next_check.as_mut().poll(cx).is_pending() {
                 return;
             }
-            if responses.buffered() < draining.buffered {
+            if responses.buffered() < draining.buffered_bytes {
                 self.watch.record_read_progress();
             }
-            self.draining = None;
+            self.drain_progress = None;
         }
     }
 
@@ -166,7 +167,7 @@ impl WatchCall {
         &mut self,
         responses: &mut ResponseSender,
     ) -> Result<(), StreamAbort> {
-        while !self.has_lost_chunk
+        while !self.chunk_read_failed
             && self.watch.unsent_bytes() > 0
             && poll_fn(|cx| responses.poll_ready(cx)).await
         {
@@ -199,7 +200,7 @@ impl WatchCall {
         self.watchers.reduce_to(self.watch.watcher_count());
     }
 
-    fn wait(&self, is_for_client: bool) -> Poll<StreamAbort> {
+    fn mark_waiting(&self, is_for_client: bool) -> Poll<StreamAbort> {
         self.tracker.iter().for_each(|tracker| tracker.set_waiting(is_for_client));
         Poll::Pending
     }
@@ -226,8 +227,8 @@ impl WatchCall {
             .for_each(|tracker| tracker.on_response(response, responses.sent_bytes));
     }
 
-    /// Sends `response` to the following watchers that get the same events, while there is buffer
-    /// space. Returns how many it was sent to.
+    /// Sends `response` to each subsequent watcher that gets the same events, while there is buffer
+    /// space. Returns the number of those watchers.
     fn fan_out(
         &mut self,
         responses: &mut ResponseSender,
@@ -298,7 +299,7 @@ impl Default for WatchSendMetrics {
 }
 
 impl WatchSendMetrics {
-    /// Records that sending `response` to `count` watchers `took` this long.
+    /// Records `took`, the duration of sending `response` to `count` watchers.
     fn record(&self, response: &WatchResponse, count: u64, took: Duration) {
         let events = response.events.len();
         if response.created || response.canceled {

@@ -1,4 +1,4 @@
-//! Identifies a connection and its caller for fair queuing, and lets the limits close it.
+//! Identifies a connection and its caller for fair queuing, and lets the rate limiter close it.
 
 use std::hash::{BuildHasher, Hash, RandomState};
 use std::net::IpAddr;
@@ -14,7 +14,7 @@ pub(crate) struct ConnectionControl {
     /// The [`caller_id`] of the connection's latest call, or of its address before the first call.
     pub(crate) caller: AtomicU64,
     /// Cancelling this closes the connection immediately.
-    pub(crate) closing: CancellationToken,
+    pub(crate) close_token: CancellationToken,
 }
 
 impl ConnectionControl {
@@ -23,7 +23,7 @@ impl ConnectionControl {
         ConnectionControl {
             id: NEXT_CONNECTION_ID.fetch_add(1, Relaxed),
             caller: caller_id(address).into(),
-            closing: CancellationToken::new(),
+            close_token: CancellationToken::new(),
         }
     }
 }

@@ -12,7 +12,7 @@ pub(crate) struct QueueKey {
     pub(crate) caller: u64,
     pub(crate) connection: u64,
     /// A sequence number that increases within a connection.
-    pub(crate) number: u64,
+    pub(crate) sequence: u64,
 }
 
 pub(crate) struct QueuedItem<T> {
@@ -56,7 +56,7 @@ impl<T> Queue for FifoQueue<T> {
     }
 
     fn push(&mut self, queued: QueuedItem<T>) {
-        self.0.insert(queued.key.number, queued);
+        self.0.insert(queued.key.sequence, queued);
     }
 
     fn next_cost(&self) -> Option<u64> {
@@ -72,7 +72,7 @@ impl<T> Queue for FifoQueue<T> {
     }
 
     fn remove(&mut self, key: QueueKey) -> bool {
-        self.0.remove(&key.number).is_some()
+        self.0.remove(&key.sequence).is_some()
     }
 }
 
@@ -105,7 +105,8 @@ impl<Q> FairLevel<Q> {
 }
 
 impl<Q: Queue> FairLevel<Q> {
-    /// Charges `cost` to the flow `id`, which is not in `order`, and puts it back or removes it.
+    /// Charges `cost` to the flow `id`, which must already be removed from `order`. Reinserts the
+    /// flow with a new finish tag, or deletes it if it is empty.
     fn charge(&mut self, id: u64, cost: u64) {
         let Some(flow) = self.flows.get_mut(&id) else { return };
         flow.served += cost;
@@ -174,14 +175,14 @@ mod tests {
     use super::*;
 
     fn fill(queue: &mut FairQueue<()>, caller: u64, connection: u64, count: u64, cost: u64) {
-        for number in 0..count {
-            let key = QueueKey { caller, connection, number };
+        for sequence in 0..count {
+            let key = QueueKey { caller, connection, sequence };
             queue.push(QueuedItem { key, cost, item: () });
         }
     }
 
     #[test]
-    fn callers_get_equal_costs_whatever_their_connections_and_sizes() {
+    fn callers_get_equal_shares_regardless_of_connections_and_item_sizes() {
         let mut queue = FairQueue::default();
         (0..50).for_each(|connection| fill(&mut queue, 0, connection, 100, 30));
         fill(&mut queue, 1, 50, 10_000, 1);
@@ -195,13 +196,13 @@ mod tests {
     }
 
     #[test]
-    fn a_small_item_overtakes_the_large_ones_of_its_callers_other_connections() {
+    fn small_item_overtakes_large_items_on_other_connections() {
         let mut queue = FairQueue::default();
         fill(&mut queue, 0, 0, 100, 300);
         queue.pop();
         fill(&mut queue, 0, 1, 1, 1);
         assert_eq!(queue.pop().unwrap().key.connection, 1);
-        assert_eq!(queue.pop().unwrap().key.number, 1);
+        assert_eq!(queue.pop().unwrap().key.sequence, 1);
     }
 
     #[test]
@@ -210,7 +211,7 @@ mod tests {
         (0..2).for_each(|connection| fill(&mut queue, 0, connection, 5, 10));
         let first = queue.pop().unwrap().key;
         assert!(
-            (1..4).all(|number| queue.pop_same_connection(first).unwrap().key.number == number)
+            (1..4).all(|number| queue.pop_same_connection(first).unwrap().key.sequence == number)
         );
         let rest = std::iter::from_fn(|| queue.pop()).map(|queued| queued.key.connection);
         assert_eq!(Vec::from_iter(rest), [1, 1, 1, 1, 0, 1]);
@@ -218,12 +219,12 @@ mod tests {
     }
 
     #[test]
-    fn removed_items_leave_nothing_behind() {
+    fn removing_all_items_empties_the_queue() {
         let mut queue = FairQueue::default();
         fill(&mut queue, 7, 8, 2, 1);
         let first = queue.pop().unwrap().key;
         assert!(!queue.remove(first));
-        assert!(queue.remove(QueueKey { number: 1, ..first }));
+        assert!(queue.remove(QueueKey { sequence: 1, ..first }));
         assert!(queue.is_empty() && queue.order.is_empty());
     }
 }

@@ -9,8 +9,8 @@
 //!   deferred wake-ups are flushed when this thread has nothing left to do, or after
 //!   [`MAX_DEFERRED_WAKES`]. The node then finds all proposals of a batch together, and writes and
 //!   syncs them together.
-//! - A busy thread leaves [`MIN_FLUSH_INTERVAL`] between flushes, because each one causes context
-//!   switches and ends a batch of the log.
+//! - A busy thread waits at least [`MIN_FLUSH_INTERVAL`] between flushes, because each flush causes
+//!   context switches and ends a WAL batch.
 //! - A flush wakes one task of the other thread, which wakes all tasks in the inbox.
 //!
 //! A task that does long work in steps wakes itself after each step. tokio would run 61 such steps
@@ -60,9 +60,9 @@ const LONG_POLL: Duration = Duration::from_micros(100);
 /// Tasks of one thread that other threads have woken.
 #[derive(Default)]
 struct Inbox {
-    /// Weak, because a task owns its inbox. Otherwise a wake-up after the last delivery would leak
-    /// both, and through their wakers the runtime's file descriptors.
-    woken: Mutex<Vec<Weak<TaskWaker>>>,
+    /// Weak references, because each task holds its inbox. With a reference cycle, a wake-up after
+    /// the last delivery would leak both, and through their wakers the runtime's file descriptors.
+    woken_tasks: Mutex<Vec<Weak<TaskWaker>>>,
     /// Wakes the task that empties the inbox.
     delivery_waker: AtomicWaker,
 }
@@ -101,7 +101,7 @@ pub(crate) fn block_on<F: Future>(runtime: &Runtime, future: F) -> F::Output {
     };
     WAKE_BATCH.set(Some(batch));
     let output = runtime.block_on(async {
-        let delivery = tokio::spawn(deliver(inbox).boxed());
+        let delivery = tokio::spawn(deliver_wakes(inbox).boxed());
         let alarm = tokio::spawn(
             async {
                 loop {
@@ -138,7 +138,7 @@ where
 }
 
 /// Wakes the tasks in `inbox` whenever it is notified.
-async fn deliver(inbox: Arc<Inbox>) {
+async fn deliver_wakes(inbox: Arc<Inbox>) {
     let mut tasks = Vec::new();
     poll_fn(|cx| {
         // Register before draining, so that no notification is lost in between.
@@ -160,7 +160,7 @@ fn flush_wakes() {
         .unwrap_or_default();
     if !filled_inboxes.is_empty() {
         notify_inboxes(filled_inboxes);
-        // Take the time afterwards, because the woken thread may have preempted this one.
+        // Read the clock after notifying, because the woken thread may have preempted this one.
         WAKE_BATCH.with_borrow_mut(|batch| {
             batch.iter_mut().for_each(|it| it.flushed_at = Instant::now())
         });
@@ -202,8 +202,8 @@ impl WakeBatch {
             return WakeRoute::Local;
         }
         task.enter_inbox();
-        // Do this even if the task was already in the inbox, because the thread that put it there
-        // may flush later than this one.
+        // Record the inbox even if the task was already in it, because the thread that put the task
+        // there may flush later than this one.
         if !self
             .filled_inboxes
             .iter()
@@ -224,7 +224,7 @@ impl WakeBatch {
 
 impl Inbox {
     fn lock(&self) -> std::sync::MutexGuard<'_, Vec<Weak<TaskWaker>>> {
-        self.woken.lock()
+        self.woken_tasks.lock()
     }
 }
 
@@ -302,7 +302,7 @@ impl Wake for TaskWaker {
     }
 
     fn wake_by_ref(self: &Arc<TaskWaker>) {
-        // An error means that this thread is exiting.
+        // `try_with` fails only while this thread is exiting.
         let woken =
             WAKE_BATCH.try_with(|batch| batch.borrow_mut().as_mut().map(|batch| batch.wake(self)));
         match woken.ok().flatten() {
@@ -355,7 +355,7 @@ mod tests {
         block_on(&runtime, task)
     }
 
-    fn start_squares(
+    fn spawn_squares_server(
         requests: mpsc::UnboundedReceiver<(u64, oneshot::Sender<u64>)>,
     ) -> thread::JoinHandle<Vec<usize>> {
         let (waits, is_waiting) = oneshot::channel();
@@ -365,12 +365,12 @@ mod tests {
     }
 
     #[test]
-    fn all_messages_arrive_and_a_batch_arrives_together() {
-        // More polls would flush the batch early.
+    fn wakes_are_batched_and_no_message_is_lost() {
+        // With more tasks, `MAX_DEFERRED_POLLS` would flush the batch early.
         const TASKS: u64 = MAX_DEFERRED_POLLS as u64 - 1;
         const ROUNDS: u64 = 200;
         let (sender, requests) = mpsc::unbounded_channel();
-        let other = start_squares(requests);
+        let other = spawn_squares_server(requests);
         let runtime = runtime().unwrap();
         block_on(&runtime, async {
             let tasks: Vec<_> = (0..TASKS)
@@ -421,7 +421,7 @@ mod tests {
     #[test]
     fn a_thread_that_never_parks_still_wakes_other_threads() {
         let (sender, requests) = mpsc::unbounded_channel();
-        let other = start_squares(requests);
+        let other = spawn_squares_server(requests);
         let runtime = runtime().unwrap();
         let reply = block_on(&runtime, async {
             // Always ready, so that the thread never parks.
@@ -441,7 +441,7 @@ mod tests {
     }
 
     #[test]
-    fn timers_and_tasks_of_the_same_thread_work_as_always() {
+    fn batching_does_not_affect_timers_or_local_tasks() {
         let runtime = runtime().unwrap();
         let slept = block_on(&runtime, async {
             let (sender, received) = oneshot::channel();

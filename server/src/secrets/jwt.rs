@@ -23,8 +23,8 @@ use crate::config::JwtConfig;
 pub(super) struct JwtSigner {
     method: &'static SignMethod,
     /// The signing key. Without one, the member can only verify tokens that were issued elsewhere.
-    sign: Option<SigningKey>,
-    verify: VerifyingKey,
+    signing_key: Option<SigningKey>,
+    verifying_key: VerifyingKey,
     ttl: Duration,
 }
 
@@ -67,7 +67,7 @@ impl TokenClaims {
 
 impl JwtSigner {
     /// Reads the key files. The error is a message for the operator.
-    pub(super) fn read(config: &JwtConfig) -> Result<JwtSigner, String> {
+    pub(super) fn from_config(config: &JwtConfig) -> Result<JwtSigner, String> {
         let method = SignMethod::find(&config.sign_method).ok_or_else(|| {
             format!(
                 "--auth-token: sign-method {:?} is not known; choose {}",
@@ -88,19 +88,24 @@ impl JwtSigner {
             format!("--auth-token: {what}")
         };
         if method.is_symmetric() {
-            // A public key cannot serve as the secret.
+            // The HMAC secret must come from `priv-key`; `pub-key` is not accepted.
             let secret = private.as_ref().filter(|secret| !secret.is_empty());
             let keys = secret.and_then(|secret| method.symmetric_keys(secret));
-            let (sign, verify) = keys.ok_or_else(|| {
+            let (sign, verifying_key) = keys.ok_or_else(|| {
                 "--auth-token: missing key data: priv-key must name the file with the secret"
                     .to_owned()
             })?;
-            return Ok(JwtSigner { method, sign: Some(sign), verify, ttl: config.ttl });
+            return Ok(JwtSigner {
+                method,
+                signing_key: Some(sign),
+                verifying_key,
+                ttl: config.ttl,
+            });
         }
         let sign =
             private.map(|pem| method.signing_key(&pem).ok_or_else(|| invalid_key("priv-key")));
-        let sign = sign.transpose()?;
-        let verify = match (public, &sign) {
+        let signing_key = sign.transpose()?;
+        let verifying_key = match (public, &signing_key) {
             (Some(pem), _) => method.verifying_key(&pem).ok_or_else(|| invalid_key("pub-key"))?,
             // The private key contains the public one.
             (None, Some(sign)) => sign.public_key().ok_or_else(|| invalid_key("priv-key"))?,
@@ -109,7 +114,7 @@ impl JwtSigner {
                 return Err(text.to_owned());
             }
         };
-        let signer = JwtSigner { method, sign, verify, ttl: config.ttl };
+        let signer = JwtSigner { method, signing_key, verifying_key, ttl: config.ttl };
         signer.check_key_pair()?;
         Ok(signer)
     }
@@ -117,7 +122,7 @@ impl JwtSigner {
     /// Checks that the two keys match, so that a mistake is reported at startup rather than at the
     /// first login.
     fn check_key_pair(&self) -> Result<(), String> {
-        if self.sign.is_none() {
+        if self.signing_key.is_none() {
             return Ok(());
         }
         let token = self.sign("nobody", 0).map_err(|error| format!("--auth-token: {error}"))?;
@@ -130,13 +135,13 @@ impl JwtSigner {
 
     fn has_valid_signature(&self, message: &str, signature: &str) -> bool {
         let signature = URL_SAFE_NO_PAD.decode(signature);
-        signature.is_ok_and(|signature| self.verify.verify(message.as_bytes(), &signature))
+        signature.is_ok_and(|signature| self.verifying_key.verify(message.as_bytes(), &signature))
     }
 }
 
 impl TokenSigner for JwtSigner {
     fn sign(&self, user: &str, revision: u64) -> Result<String, Error> {
-        let Some(key) = &self.sign else {
+        let Some(key) = &self.signing_key else {
             let text = "auth: token signing attempted with verify-only key";
             return Err(Error::Other(Code::Unknown, text.to_owned()));
         };

@@ -13,7 +13,7 @@ use crate::config::{AuthConfig, TokenConfig};
 /// Hashing of passwords, and signing of tokens.
 pub(crate) struct Secrets {
     pub(crate) passwords: Arc<BcryptThreads>,
-    /// `None` for simple tokens, which the members store.
+    /// The JWT signer; `None` with simple tokens, which are stored on the members instead.
     pub(crate) signer: Option<Arc<dyn TokenSigner>>,
 }
 
@@ -22,7 +22,7 @@ impl Secrets {
     pub(crate) fn new(config: &AuthConfig) -> Result<Secrets, String> {
         let signer: Option<Arc<dyn TokenSigner>> = match &config.token {
             TokenConfig::Simple => None,
-            TokenConfig::Jwt(options) => Some(Arc::new(jwt::JwtSigner::read(options)?)),
+            TokenConfig::Jwt(options) => Some(Arc::new(jwt::JwtSigner::from_config(options)?)),
         };
         Ok(Secrets { passwords: Arc::new(BcryptThreads::new(config.bcrypt_cost)), signer })
     }

@@ -28,7 +28,7 @@ impl BcryptThreads {
     pub(crate) fn new(cost: u32) -> BcryptThreads {
         let (queue, jobs) = sync_channel::<Job>(MAX_PASSWORD_JOBS);
         let jobs = Arc::new(Mutex::new(jobs));
-        // Half of the cores remain for other requests.
+        // Use half of the cores, leaving the rest for other requests.
         let threads = thread::available_parallelism().map_or(1, usize::from).div_ceil(2);
         for _ in 0..threads {
             let jobs = jobs.clone();
@@ -52,8 +52,8 @@ impl BcryptThreads {
     ) -> BoxFuture<'static, Result<T, Error>> {
         let (sender, result) = oneshot::channel();
         let job = Box::new(move || {
-            // Skip the work if the caller has given up; it would delay other callers until they
-            // time out too.
+            // Skip the job if its caller has cancelled; running it would delay other callers until
+            // they time out too.
             if !sender.is_closed() {
                 drop(sender.send(work()));
             }
@@ -92,29 +92,29 @@ impl PasswordHasher for BcryptThreads {
 mod tests {
     use super::*;
 
-    fn wait<T>(future: impl Future<Output = T>) -> T {
+    fn block_on<T>(future: impl Future<Output = T>) -> T {
         tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(future)
     }
 
     #[test]
     fn auth_10_passwords_are_stored_as_etcd_stores_them() {
         let threads = BcryptThreads::new(4);
-        let hashed = wait(threads.hash("secret".to_owned())).unwrap();
+        let hashed = block_on(threads.hash("secret".to_owned())).unwrap();
         assert!(hashed.starts_with("$2a$04$") && hashed.len() == 60, "{hashed}");
         let verify = |password: &str, hashed: Option<&str>| {
             let hashed = hashed.map(|text| Bytes::copy_from_slice(text.as_bytes()));
-            wait(threads.verify(password.to_owned(), hashed)).unwrap()
+            block_on(threads.verify(password.to_owned(), hashed)).unwrap()
         };
         assert!(verify("secret", Some(&hashed)));
         assert!(!verify("Secret", Some(&hashed)));
         assert!(!verify("secret", None), "an unknown user");
         assert!(!verify("", Some("")), "an imported user without a password");
-        let empty = wait(threads.hash(String::new())).unwrap();
+        let empty = block_on(threads.hash(String::new())).unwrap();
         assert!(verify("", Some(&empty)), "an empty password is one");
     }
 
     #[test]
-    fn no_password_is_hashed_for_a_caller_that_has_given_up() {
+    fn cancelled_hash_job_is_skipped() {
         let (queue, jobs) = sync_channel(1);
         let threads = BcryptThreads { cost: 4, queue };
         drop(threads.run::<()>(|| panic!("the work is done")));
@@ -126,7 +126,7 @@ mod tests {
         let threads = BcryptThreads::new(8);
         let jobs: Vec<_> =
             (0..10 * MAX_PASSWORD_JOBS).map(|_| threads.verify("guess".to_owned(), None)).collect();
-        let results = wait(futures_util::future::join_all(jobs));
+        let results = block_on(futures_util::future::join_all(jobs));
         let rejected = results.iter().filter(|r| **r == Err(Error::RequestTooManyRequests)).count();
         assert!(rejected > 0 && rejected < results.len(), "{rejected} of {}", results.len());
     }

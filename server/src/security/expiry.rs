@@ -8,8 +8,9 @@ use coracle_core::sync::Mutex;
 use coracle_gateway::metrics::MetricsPage;
 use coracle_net::tls::{TlsFlags, earliest_expiring_validity};
 
-/// The files are read again after this time, because a rotation replaces them.
-const MAX_AGE: Duration = Duration::from_secs(5);
+/// The cache lifetime. The certificate files are then read again, because they may have been
+/// rotated.
+const CACHE_TTL: Duration = Duration::from_secs(5);
 
 #[derive(Clone)]
 pub(crate) struct CertificateExpiries(Arc<ExpiryCache>);
@@ -43,7 +44,7 @@ impl CertificateExpiries {
     /// the background for a later call.
     pub(crate) fn get(&self) -> Vec<Certificate> {
         let mut cached = self.0.cached.lock();
-        if !self.0.files.is_empty() && cached.0.take_if(|at| at.elapsed() > MAX_AGE).is_some() {
+        if !self.0.files.is_empty() && cached.0.take_if(|at| at.elapsed() > CACHE_TTL).is_some() {
             let shared = self.0.clone();
             tokio::task::spawn_blocking(move || shared.refresh());
         }
@@ -71,7 +72,7 @@ impl CertificateExpiries {
 impl ExpiryCache {
     fn refresh(&self) {
         let read = |(path, flag): &(String, String)| {
-            // Skip an unusable file, which the next handshake logs.
+            // Skip an unreadable or invalid file; the next TLS handshake logs the error.
             let (begins, expires) = earliest_expiring_validity(path)?.into_inner();
             Some(Certificate { flag: flag.clone(), expires, begins })
         };

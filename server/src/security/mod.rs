@@ -16,9 +16,9 @@ use crate::config::Config;
 /// The TLS configuration of a server, for the URLs that it listens on and dials.
 pub(crate) struct TlsSetup {
     /// The acceptor for clients, if any client URL uses TLS.
-    pub(crate) clients: Option<Arc<Acceptor>>,
+    pub(crate) client_acceptor: Option<Arc<Acceptor>>,
     /// The acceptor for peers, if any peer URL uses TLS.
-    pub(crate) peers: Option<Arc<Acceptor>>,
+    pub(crate) peer_acceptor: Option<Arc<Acceptor>>,
     pub(crate) peer_connector: Connector,
     pub(crate) expiries: CertificateExpiries,
 }
@@ -64,8 +64,8 @@ impl TlsSetup {
             is_secure.then(|| Acceptor::new(files, side, &policy).map(Arc::new)).transpose()
         };
         Ok(TlsSetup {
-            clients: acceptor(&client_urls, &clients, ListenerKind::Clients)?,
-            peers: acceptor(&config.listen_peer_urls, &peers, ListenerKind::Peers)?,
+            client_acceptor: acceptor(&client_urls, &clients, ListenerKind::Clients)?,
+            peer_acceptor: acceptor(&config.listen_peer_urls, &peers, ListenerKind::Peers)?,
             peer_connector: Connector::for_peers(&peers, &policy)?,
             expiries: CertificateExpiries::new(&clients, &peers),
         })

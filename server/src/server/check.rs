@@ -1,6 +1,7 @@
-//! `coracle check-settings`: finds what would keep a member from starting, without starting it.
+//! `coracle check-settings`: validates a member's configuration without starting the member.
 //!
-//! It changes no file, and does not open the data, so etcd or a member may be running there.
+//! The command modifies no file and does not open the database, so it is safe while etcd or a
+//! member is running in the data directory.
 
 use std::fs::OpenOptions;
 use std::io::{self, ErrorKind};

@@ -25,7 +25,7 @@ const MAX_HANDSHAKES: usize = 16;
 
 /// Fails if, within `wait`, a peer connects whose `Hello` has the cluster ID or the member ID in
 /// `own`.
-pub(super) async fn ensure_none_connects(
+pub(super) async fn fail_if_former_peer_connects(
     listeners: &PeerListeners,
     own: MemberIdentity,
     wait: Duration,

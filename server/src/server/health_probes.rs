@@ -9,7 +9,7 @@ use futures_util::future::BoxFuture;
 use http::StatusCode;
 
 use super::wait_status::WaitStatus;
-use super::{ServeError, listen_as};
+use super::{ServeError, listen_with_protocols};
 use crate::config::Config;
 use crate::front::body::{HttpReply, RequestBody, full};
 use crate::front::call::{Call, Status};
@@ -25,7 +25,7 @@ impl HealthProbeServer {
         security: &TlsSetup,
         status: &WaitStatus,
     ) -> Result<HealthProbeServer, ServeError> {
-        let ports = listen_as(
+        let ports = listen_with_protocols(
             config,
             security,
             &config.listen_metrics_urls,

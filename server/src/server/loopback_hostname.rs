@@ -1,7 +1,8 @@
-//! Recognises a URL with this machine's own host name.
+//! Detects URLs whose host name resolves to a loopback address on this machine.
 //!
-//! Debian and Ubuntu map that name to 127.0.1.1 in `/etc/hosts`. The other members resolve it to
-//! the real address, so a local connection attempt says nothing about whether they can connect.
+//! Debian and Ubuntu map a machine's own host name to 127.0.1.1 in `/etc/hosts`. The other members
+//! resolve it to the real address, so a local connection attempt does not show whether they can
+//! connect.
 
 use std::net::IpAddr;
 

@@ -32,7 +32,7 @@ pub(super) struct PeerPorts {
     pub(super) transport: Arc<TcpTransport>,
     pub(super) callers: RecentCallers,
     pub(super) status: WaitStatus,
-    _probes: HealthProbeServer,
+    _health_probes: HealthProbeServer,
 }
 
 impl PeerPorts {
@@ -41,7 +41,7 @@ impl PeerPorts {
         let (listeners, handshakes) =
             (listen_for_peers(config, &security)?, HandshakeThread::start()?);
         let status = WaitStatus::default();
-        let _probes = HealthProbeServer::start(config, &security, &status)?;
+        let _health_probes = HealthProbeServer::start(config, &security, &status)?;
         let transport = TcpTransport::new(
             Handle::current(),
             handshakes.clone(),
@@ -56,7 +56,7 @@ impl PeerPorts {
             transport: Arc::new(transport),
             callers: RecentCallers::default(),
             status,
-            _probes,
+            _health_probes,
         })
     }
 
@@ -88,14 +88,14 @@ impl PeerPorts {
             let (for_requests, for_lookups) = (responder.clone(), responder.clone());
             let peers = PeerListener {
                 identity,
-                handle: move |from, request| ready(for_requests.respond(from, request)),
+                handler: move |from, request| ready(for_requests.respond(from, request)),
                 is_member: move |id| for_lookups.is_known_member(id),
                 protocol: move || protocol,
                 version: String::new,
                 tls,
                 handshakes: self.handshakes.clone(),
                 traffic: self.transport.traffic().clone(),
-                reverse: self.transport.reverse().clone(),
+                reverse_channels: self.transport.reverse_channels().clone(),
                 callers: self.callers.clone(),
                 stopping: stopping.clone(),
             };

@@ -1,6 +1,7 @@
 //! Warns when this member's flags do not match its peer URLs in the member list.
 //!
-//! The other members dial the URLs in the list, which a restart with other flags does not change.
+//! The other members dial the URLs in the member list, and restarting with different flags does not
+//! update that list.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -29,11 +30,11 @@ struct PeerUrlFlags {
     listen_urls: Vec<Url>,
 }
 
-/// What the member list says about this member.
+/// This member's entry in the member list.
 #[derive(PartialEq)]
 struct MemberEntry {
     urls: Vec<Url>,
-    is_alone: bool,
+    is_sole_member: bool,
 }
 
 /// Which flag disagrees with this member's entry in the member list.
@@ -63,7 +64,10 @@ impl MemberEntry {
         let list =
             member.member_list(&Caller::Internal, MemberListRequest::default()).await.ok()?;
         let own = list.members.iter().find(|it| it.id == member.member_id())?;
-        Some(MemberEntry { urls: parse_urls(&own.peer_ur_ls), is_alone: list.members.len() == 1 })
+        Some(MemberEntry {
+            urls: parse_urls(&own.peer_ur_ls),
+            is_sole_member: list.members.len() == 1,
+        })
     }
 }
 
@@ -76,7 +80,7 @@ impl PeerUrlFlags {
             let has_changed = record != checked;
             // Recheck while a mismatch is reported: a DNS change can also resolve it.
             if let Some(record) = record.as_ref().filter(|_| has_changed || reported.is_some()) {
-                let found = self.compare(record).await;
+                let found = self.find_mismatch(record).await;
                 match found {
                     Some(mismatch) if has_changed || found != reported => {
                         self.warn(mismatch, record, member.member_id());
@@ -93,8 +97,9 @@ impl PeerUrlFlags {
         }
     }
 
-    async fn compare(&self, record: &MemberEntry) -> Option<Mismatch> {
-        // Skip the default value: a restart does not need `--initial-advertise-peer-urls`.
+    async fn find_mismatch(&self, record: &MemberEntry) -> Option<Mismatch> {
+        // Do not compare the default value, because `--initial-advertise-peer-urls` may be omitted
+        // on a restart.
         let is_advertised = !is_default(&self.advertised);
         let recorded = ResolvedUrl::resolve_all(&record.urls).await;
         if is_advertised {
@@ -104,7 +109,7 @@ impl PeerUrlFlags {
             }
         }
         // No peer dials the sole member of a cluster, so it often runs with a default URL.
-        if record.is_alone && (is_default(&self.listen_urls) || is_default(&record.urls)) {
+        if record.is_sole_member && (is_default(&self.listen_urls) || is_default(&record.urls)) {
             return None;
         }
         let listeners = ResolvedUrl::resolve_all(&self.listen_urls).await;
@@ -114,8 +119,9 @@ impl PeerUrlFlags {
                 None if is_served_under_loopback_name(&resolved.url, &self.listen_urls).await => {
                     true
                 }
-                // A proxy or a router may forward the port. Some routers drop a machine's packets
-                // to its own public address, so on a timeout, trust an explicitly advertised URL.
+                // No listener matches, but a proxy or a router may forward the port. Some routers
+                // drop a machine's packets to its own public address (no hairpin NAT), so on a
+                // timeout, trust an explicitly advertised URL.
                 None => timeout(NETWORK_TIMEOUT, resolved.accepts_connections())
                     .await
                     .unwrap_or(is_advertised),
@@ -146,7 +152,7 @@ impl PeerUrlFlags {
     }
 }
 
-/// A URL with its resolved addresses. A Unix socket and a name that does not resolve have none.
+/// A URL with its resolved addresses, which are empty for a Unix socket or an unresolvable name.
 struct ResolvedUrl {
     url: Url,
     addresses: Vec<SocketAddr>,
@@ -215,7 +221,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn only_flags_that_resolve_to_another_address_are_a_mismatch() {
+    async fn mismatch_is_reported_only_if_resolved_addresses_differ() {
         // A bound socket refuses connections until it listens.
         let socket = TcpSocket::new_v4().unwrap();
         socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
@@ -223,10 +229,10 @@ mod tests {
         let urls = |text: &str| Url::parse_list(&text.replace("PORT", &port)).unwrap();
         let same = "http://127.0.0.1:PORT";
         let other = "http://127.0.0.1:1";
-        let compare = async |advertised: &str, listen_urls: &str, is_alone| {
+        let compare = async |advertised: &str, listen_urls: &str, is_sole_member| {
             let flags =
                 PeerUrlFlags { advertised: urls(advertised), listen_urls: urls(listen_urls) };
-            flags.compare(&MemberEntry { urls: urls(same), is_alone }).await
+            flags.find_mismatch(&MemberEntry { urls: urls(same), is_sole_member }).await
         };
         for (advertised, listen_urls, expected) in [
             (same, same, None),

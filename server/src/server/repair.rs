@@ -1,4 +1,4 @@
-//! Runs a [`Repair`] between two starts of the node.
+//! Runs an offline [`Repair`] after the node has failed to start, before the next attempt.
 
 use std::sync::Arc;
 
@@ -15,7 +15,10 @@ const REPAIRING_STATUS: &str = "fetching this member's data from another member,
                          majority without it. If this persists, start the other members";
 
 /// Repairs the member's files if `error` reports corruption. Returns whether the repair succeeded.
-pub(super) async fn run(error: &StartError, restart: &RestartState) -> Result<bool, ServeError> {
+pub(super) async fn repair_if_corrupt(
+    error: &StartError,
+    restart: &RestartState,
+) -> Result<bool, ServeError> {
     if error.corruption().is_none() {
         return Ok(false);
     }

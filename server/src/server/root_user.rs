@@ -12,7 +12,8 @@ use super::wait_status::{WaitReporter, WaitStatus};
 
 const WAITING_MESSAGE: &str = "waiting to turn authentication on before serving clients";
 const ROOT: &str = "root";
-/// How long a follower waits for the leader to enable authentication. The leader may lack the flag.
+/// How long a follower waits for the leader to enable authentication before doing so itself, since
+/// the leader may not have the flag.
 const FOLLOWER_DELAY: Duration = Duration::from_secs(2);
 
 /// Returns once authentication is enabled. Several members may run this concurrently, and any of
@@ -23,7 +24,7 @@ pub(super) async fn ensure_auth_enabled(member: Arc<Node>, password: String) {
     while !member.authenticator().auth_enabled() {
         if !member.info().is_leader && began.elapsed() < FOLLOWER_DELAY {
             waiting.back_off().await;
-        } else if let Err(error) = enable(&member, &password).await {
+        } else if let Err(error) = enable_auth(&member, &password).await {
             waiting.report(
                 WAITING_MESSAGE,
                 &format!("{error}. That needs a leader; start the other members"),
@@ -33,8 +34,9 @@ pub(super) async fn ensure_auth_enabled(member: Arc<Node>, password: String) {
     }
 }
 
-async fn enable(member: &Node, password: &str) -> Result<(), Error> {
-    // A lagging member learns here that authentication is enabled, and leaves the password alone.
+async fn enable_auth(member: &Node, password: &str) -> Result<(), Error> {
+    // Check through the API first: a lagging member must not reset the password if authentication
+    // is already enabled.
     if member.auth_status(&Internal, pb::AuthStatusRequest {}).await?.enabled {
         return Ok(());
     }

@@ -20,7 +20,7 @@ pub fn report(error: &anyhow::Error, data_dir: &Path) {
         failure => failure.and_then(remedy).map(str::to_owned),
     };
     let data_dir = data_dir.display();
-    let error = with_causes(error);
+    let error = format_with_causes(error);
     match failure {
         Some(ServeError::Discovery(_)) => {
             tracing::error!(target: FATAL, error, remedy, %data_dir, "discovery failed");
@@ -30,7 +30,7 @@ pub fn report(error: &anyhow::Error, data_dir: &Path) {
 }
 
 /// The error with its causes. Causes that are already part of the text are not repeated.
-fn with_causes(error: &anyhow::Error) -> String {
+fn format_with_causes(error: &anyhow::Error) -> String {
     let mut text = error.to_string();
     for cause in error.chain().skip(1).map(ToString::to_string) {
         if !text.contains(&cause) {
@@ -94,10 +94,10 @@ mod tests {
         let source = io::Error::from(ErrorKind::StorageFull);
         let fatal = Fatal::Io { action: "write", file: "wal-1".to_owned(), source };
         let failure = anyhow::Error::from(ServeError::from(StartError::from(fatal)));
-        assert_eq!(with_causes(&failure), "write wal-1: no storage space");
+        assert_eq!(format_with_causes(&failure), "write wal-1: no storage space");
         let remedy = failure.downcast_ref().and_then(remedy);
         assert_eq!(remedy, Some("free up space on the data directory's disk"));
         let signals = anyhow::Error::from(io::Error::other("none")).context("cannot watch signals");
-        assert_eq!(with_causes(&signals), "cannot watch signals: none");
+        assert_eq!(format_with_causes(&signals), "cannot watch signals: none");
     }
 }

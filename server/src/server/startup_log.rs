@@ -55,7 +55,7 @@ pub(crate) fn log_warning(warning: &Warning) {
     }
 }
 
-/// Logs the member's identity, and whether its data directory `is_new`.
+/// Logs the member's identity, and whether its data directory is new.
 pub(crate) fn log_member(info: &NodeInfo, is_new: bool) {
     tracing::info!(
         cluster_id = format!("{:x}", info.cluster_id),

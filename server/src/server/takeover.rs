@@ -1,7 +1,7 @@
-//! Takes over etcd's data directory, once a majority of the voters can do the same.
+//! Takes over etcd's data directory in place, once a majority of the voters runs Coracle.
 //!
-//! Until then this member neither votes nor appends, so an operator who has switched it to Coracle
-//! too early can start etcd again.
+//! Until then this member neither votes nor appends entries, so an operator who has switched it to
+//! Coracle too early can roll back to etcd.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, MutexGuard};
@@ -28,14 +28,15 @@ use crate::config::Config;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long a peer's last message shows that it runs Coracle. After that, it may be back on etcd.
+/// How long after its last message a peer is assumed to run Coracle. After that, it may have been
+/// rolled back to etcd.
 const CONTACT_TTL: Duration = Duration::from_secs(2);
 const FIRST_REPORT_DELAY: Duration = Duration::from_secs(1);
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 /// The prefix of the systemd status while waiting. `coracle-from-etcd` matches on it.
 const WAITING_MESSAGE: &str = "waiting until a majority of the members runs Coracle";
 
-/// Takes over the data directory if it is etcd's, and returns whether it was.
+/// Takes over the data directory if it belongs to etcd. Returns whether a takeover took place.
 pub(super) async fn run(config: &Config, disk: &Arc<NativeDisk>) -> Result<bool, ServeError> {
     let dir = DataDir::new(&config.data_dir, config.wal_dir.as_deref());
     let Some(takeover) =
@@ -44,15 +45,16 @@ pub(super) async fn run(config: &Config, disk: &Arc<NativeDisk>) -> Result<bool,
         return Ok(false);
     };
     let ports = PeerPorts::bind(config)?;
-    if let Some((own, members)) = takeover.cluster()
+    if let Some((identity, members)) = takeover.cluster()
         && members.len() > 1
         && !config.node.force_new_cluster
     {
         let (members, status) = (members.to_vec(), ports.status.clone());
-        let barrier = Arc::new(TakeoverBarrier { own, members, status, peers: Mutex::default() });
+        let barrier =
+            Arc::new(TakeoverBarrier { identity, members, status, peers: Mutex::default() });
         let transport = ports.transport.clone();
         ports
-            .serve_during(own, protocol::OLDEST, barrier.clone(), barrier.run(&*transport))
+            .serve_during(identity, protocol::OLDEST, barrier.clone(), barrier.run(&*transport))
             .await?;
     }
     super::check_directories_unmoved(config, disk)?;
@@ -61,7 +63,7 @@ pub(super) async fn run(config: &Config, disk: &Arc<NativeDisk>) -> Result<bool,
 }
 
 struct TakeoverBarrier {
-    own: MemberIdentity,
+    identity: MemberIdentity,
     members: Vec<Member>,
     status: WaitStatus,
     peers: Mutex<BTreeMap<u64, PeerContact>>,
@@ -81,7 +83,7 @@ impl TakeoverBarrier {
     }
 
     async fn run(&self, transport: &dyn Transport) {
-        let others = self.members.iter().filter(|member| member.id != self.own.member_id);
+        let others = self.members.iter().filter(|member| member.id != self.identity.member_id);
         let polling = select_all(others.map(|member| Box::pin(self.poll_peer(member, transport))));
         tokio::select! {
             _ = polling => {}
@@ -89,8 +91,8 @@ impl TakeoverBarrier {
         }
     }
 
-    /// Polls `member`, and returns only if its cluster has already had a Coracle leader. The
-    /// membership may have changed since.
+    /// Polls `member`. Returns only if the cluster has already had a Coracle leader, in which case
+    /// the wait ends because the local membership may be outdated.
     async fn poll_peer(&self, member: &Member, transport: &dyn Transport) {
         loop {
             let target = PeerTarget {
@@ -142,7 +144,7 @@ impl TakeoverBarrier {
     fn missing_reason(&self, member: &Member) -> Option<String> {
         let mut peers = self.peers();
         let peer = peers.entry(member.id).or_default();
-        let is_present = member.id == self.own.member_id
+        let is_present = member.id == self.identity.member_id
             || peer.last_contact.is_some_and(|heard| heard.elapsed() < CONTACT_TTL);
         let cause = match &peer.error {
             None => "no response yet",
@@ -166,7 +168,7 @@ impl PeerResponder for TakeoverBarrier {
         }
         let response = match request.request {
             Some(Request::Members(_)) => Response::Members(MembersResponse {
-                cluster_id: self.own.cluster_id,
+                cluster_id: self.identity.cluster_id,
                 members: self.members.clone(),
                 ..MembersResponse::default()
             }),

@@ -11,7 +11,8 @@ use crate::system::sd_notify::notify_status;
 
 const MIN_RETRY_DELAY: Duration = Duration::from_millis(100);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(1);
-/// The minimum interval between two reports if the reason has changed, and if it has not.
+/// The minimum interval between two reports with different reasons. `REPEAT_INTERVAL` applies if
+/// the reason is unchanged.
 const NEW_REASON_INTERVAL: Duration = Duration::from_secs(2);
 const REPEAT_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -58,8 +59,8 @@ impl WaitReporter {
         WaitReporter { status, started_at, reported_at: started_at, last_report: String::new() }
     }
 
-    /// Reports, with rate limiting, that the member is waiting; `message` says for what. The waits
-    /// of a normal start are too short to be reported.
+    /// Reports, with rate limiting, that the member is waiting; `message` says for what. The short
+    /// waits of a normal start are not reported.
     pub(super) fn report(&mut self, message: &str, reason: &impl ToString) {
         let reason = reason.to_string();
         let line = format!("{message}: {reason}");

@@ -68,8 +68,8 @@ struct Frame {
 pub(crate) enum ReplyBody {
     Empty,
     Payload(Bytes),
-    /// The sender should continue with other work, and resubmit the message where waiting blocks
-    /// nothing else.
+    /// The reply is deferred: the sender should resubmit the message asynchronously, so that
+    /// waiting for it does not block later messages.
     Deferred,
 }
 
@@ -118,7 +118,8 @@ impl Channel {
 
     fn send(&self, header: &Header<impl Serialize>, payload: Bytes) {
         let header = serde_json::to_vec(header).expect("a header has no map");
-        // Fails only after the socket has closed, which fails the waiting callers.
+        // Ignore the error: the send fails only after the socket has closed, and the pending
+        // callers then get an error anyway.
         _ = self.outbox.send(Frame { header, payload });
     }
 
@@ -163,7 +164,7 @@ impl Channel {
                 Ok(()) = write => Ok(()),
             }
         };
-        // Every error means that the other process is gone.
+        // Ignore the error: any I/O error means that the other process has exited.
         _ = exchange.await;
         self.pending_replies.lock().take();
     }

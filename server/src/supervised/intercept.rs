@@ -6,8 +6,8 @@
 //! client ◄── response ◄── supervisor ◄──────┘
 //! ```
 //!
-//! This happens inside the member, so that pings, flow control and JSON remain the member's own,
-//! and stop when it is frozen.
+//! Interception happens inside the member, so that the member still handles pings, flow control and
+//! JSON itself, and they stop when it is frozen.
 
 use std::future::poll_fn;
 use std::mem;
@@ -26,9 +26,9 @@ use crate::front::call::{Call, ResponseSender, Status, StreamAbort, framed};
 use crate::front::local::{LocalCall, LocalRequests};
 
 /// How many requests of one stream can be deferred before later requests have to wait too.
-const MAX_DEFERRED: usize = 1024;
+const MAX_DEFERRED_REQUESTS: usize = 1024;
 
-static NEXT_CALL: AtomicU64 = AtomicU64::new(0);
+static NEXT_CALL_ID: AtomicU64 = AtomicU64::new(0);
 
 type RouteResult = Result<BoxFuture<'static, ()>, (Call, Status)>;
 
@@ -53,7 +53,7 @@ impl Interceptor {
         route: impl FnOnce(Call) -> RouteResult,
     ) -> RouteResult {
         let mut intercepted = InterceptedCall::begin(self.0, method, &call);
-        let requests = intercepted.requests(&mut call);
+        let requests = intercepted.released_requests(&mut call);
         let (remote, link) = (call.remote().clone(), call.client_connection.clone());
         let mut rejection = None;
         // The outer call has already enforced the message size limit.
@@ -66,8 +66,8 @@ impl Interceptor {
                 intercepted.final_status = Err(status.clone());
                 Err((call, status))
             }
-            None if is_unary => Ok(intercepted.unary(call, inner).boxed()),
-            None => Ok(intercepted.stream(call, inner).boxed()),
+            None if is_unary => Ok(intercepted.serve_unary(call, inner).boxed()),
+            None => Ok(intercepted.serve_stream(call, inner).boxed()),
         }
     }
 }
@@ -81,7 +81,7 @@ struct InterceptedCall {
 
 impl InterceptedCall {
     fn begin(channel: &'static Channel, method: &str, client: &Call) -> InterceptedCall {
-        let call = NEXT_CALL.fetch_add(1, Ordering::Relaxed);
+        let call = NEXT_CALL_ID.fetch_add(1, Ordering::Relaxed);
         let port = client.remote().address.map_or(0, |address| address.port());
         let timeout = client.metadata("grpc-timeout").and_then(coracle_gateway::parse_timeout);
         let timeout = timeout.map(|timeout| timeout.as_micros().try_into().unwrap_or(u64::MAX));
@@ -96,10 +96,10 @@ impl InterceptedCall {
         }
     }
 
-    /// The requests that the supervisor has let through, in that order. A client renews all its
-    /// leases on one stream, so the supervisor defers a keep-alive instead of blocking the ones
-    /// behind it.
-    fn requests(&self, client: &mut Call) -> LocalRequests {
+    /// The client's requests, in the order in which the supervisor releases them. A client renews
+    /// all its leases on one stream, so the supervisor defers a keep-alive to avoid head-of-line
+    /// blocking.
+    fn released_requests(&self, client: &mut Call) -> LocalRequests {
         let (channel, call) = (self.channel, self.call);
         let decided = client.take_requests().and_then(move |request| async move {
             let reply = channel.request(&Notice::Request { call }, request.clone()).await?;
@@ -113,10 +113,10 @@ impl InterceptedCall {
                 Ok(framed(&message_to_deliver(reply, request)))
             })
         });
-        decided.try_buffer_unordered(MAX_DEFERRED).boxed()
+        decided.try_buffer_unordered(MAX_DEFERRED_REQUESTS).boxed()
     }
 
-    /// The next response that the supervisor has let through; `None` after the last one.
+    /// The next response that the supervisor has released; `None` after the last one.
     async fn next_response(
         &self,
         inner: &mut LocalCall,
@@ -139,18 +139,18 @@ impl InterceptedCall {
         Ok(None)
     }
 
-    async fn unary(mut self, mut call: Call, mut inner: LocalCall) {
+    async fn serve_unary(mut self, mut call: Call, mut inner: LocalCall) {
         let response = {
             let (client, mut has_waited) = (&mut call, false);
             let mut work = pin!(self.next_response(&mut inner, true));
             poll_fn(move |cx| {
-                // Check for cancellation before polling the work, so that a cancelled call cannot
-                // take a lock.
-                if mem::replace(&mut has_waited, true) && client.poll_gone(cx).is_ready() {
+                // Check for cancellation before polling the inner call, so that a cancelled `Lock`
+                // call cannot acquire its lock.
+                if mem::replace(&mut has_waited, true) && client.poll_cancelled(cx).is_ready() {
                     return Poll::Ready(Ok(None));
                 }
                 match work.as_mut().poll(cx) {
-                    Poll::Pending => client.poll_gone(cx).map(|()| Ok(None)),
+                    Poll::Pending => client.poll_cancelled(cx).map(|()| Ok(None)),
                     ready => ready,
                 }
             })
@@ -171,7 +171,7 @@ impl InterceptedCall {
         }
     }
 
-    async fn stream(mut self, call: Call, mut inner: LocalCall) {
+    async fn serve_stream(mut self, call: Call, mut inner: LocalCall) {
         let (_, mut responses) = call.stream::<()>();
         let relay = async {
             while let Some(response) =

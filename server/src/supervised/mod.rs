@@ -1,5 +1,4 @@
-//! The member's side of its link to the supervisor, `coracle demo` or `coracle test`, that started
-//! it.
+//! The member's side of the control channel to its supervisor (`coracle demo` or `coracle test`).
 //!
 //! The supervisor passes a socket as the member's standard input. It sends [`Command`]s, which need
 //! no authentication, and receives [`Notice`]s. Under `coracle test`, it also intercepts each
@@ -103,8 +102,8 @@ pub(crate) enum Notice {
 pub(crate) struct MemberStatus {
     pub(crate) id: u64,
     pub(crate) leader: Option<u64>,
-    /// Whether the member admits calls that require a leader. This lags behind the loss of the
-    /// leader.
+    /// Whether the member accepts calls that require a leader. It stays true for a short time after
+    /// the leader is lost.
     pub(crate) admits_calls: bool,
     pub(crate) term: u64,
     pub(crate) applied: u64,
@@ -152,8 +151,8 @@ pub fn connect() -> Result<()> {
     thread.map(drop).context("cannot start a thread")
 }
 
-/// Lets the supervisor command `node`, which runs on `runtime`. See [`MemberStatus`] for
-/// `admits_calls`.
+/// Registers `node`, which runs on `runtime`, for the supervisor's commands. See [`MemberStatus`]
+/// for `admits_calls`.
 pub(crate) fn notify_node_started(
     node: &Arc<Node>,
     runtime: &Handle,
@@ -167,7 +166,7 @@ pub(crate) fn notify_node_started(
     }
 }
 
-/// Tells the supervisor that clients are served.
+/// Notifies the supervisor that the member is serving clients.
 pub(crate) fn notify_serving() {
     if let Some(supervisor) = SUPERVISOR.get() {
         supervisor.channel.notify(&Notice::Serving, Bytes::new());
@@ -223,8 +222,8 @@ async fn execute(
     }
 }
 
-/// Streams all changes from revision `from` on to the supervisor. After a compaction it skips
-/// ahead, because the other members report the same changes.
+/// Streams all changes from revision `from` on to the supervisor. Compacted revisions are skipped,
+/// because the other members report the same changes.
 async fn stream_changes(node: &Node, from: i64) {
     let Some(Supervisor { channel, .. }) = SUPERVISOR.get() else { return };
     let everything = |start_revision| {

@@ -21,14 +21,14 @@ pub(crate) enum ChildState {
     Exited(ExitStatus),
 }
 
-/// The children that have not been reaped. Reaping takes the lock, so a signal that is sent under
-/// it cannot reach another process with the same ID.
+/// The children that have not been reaped. Reaping takes the lock, so a signal sent while holding
+/// the lock cannot reach another process that has reused the PID.
 #[derive(Clone, Default)]
 pub(crate) struct Children(Arc<Mutex<HashMap<Pid, watch::Sender<ChildState>>>>);
 
 impl Children {
     /// Starts the reaper task on the current runtime.
-    pub(crate) fn watch() -> io::Result<Children> {
+    pub(crate) fn start_reaper() -> io::Result<Children> {
         let (children, mut changes) = (Children::default(), signal(SignalKind::child())?);
         let reaper = children.clone();
         tokio::spawn(async move {
@@ -94,7 +94,7 @@ impl Child {
         _ = kill_process_group(self.pid, signal);
     }
 
-    /// Waits until the child is in `wanted` state, or has exited.
+    /// Waits until the child is in the `target` state, or has exited.
     pub(crate) async fn wait_for_state(&self, target: ChildState) {
         let is_reached =
             |state: &ChildState| *state == target || matches!(state, ChildState::Exited(_));
@@ -125,14 +125,14 @@ pub(crate) fn die_with_parent(command: &mut Command) {
 #[cfg(not(target_os = "linux"))]
 pub(crate) fn die_with_parent(_: &mut Command) {}
 
-/// A command that starts this program again.
-pub(crate) fn own_command() -> io::Result<Command> {
-    let mut command = Command::new(own_executable()?);
+/// A command that runs the current executable.
+pub(crate) fn current_exe_command() -> io::Result<Command> {
+    let mut command = Command::new(current_exe_path()?);
     command.arg0("coracle");
     Ok(command)
 }
 
-pub(crate) fn own_executable() -> io::Result<std::path::PathBuf> {
+pub(crate) fn current_exe_path() -> io::Result<std::path::PathBuf> {
     // `current_exe` fails if `/proc` is not mounted. Fall back to `argv[0]`, which is looked up as
     // a shell would.
     let path = std::env::current_exe().ok().or_else(|| std::env::args_os().next().map(Into::into));

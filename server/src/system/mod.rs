@@ -1,4 +1,4 @@
-//! What the server needs from the operating system: descriptors, sockets, ports and statistics.
+//! Operating system facilities: file descriptors, sockets, ports and process statistics.
 
 pub(crate) mod children;
 pub mod descriptors;

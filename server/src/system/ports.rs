@@ -26,10 +26,10 @@ impl ReservedPorts {
 
     /// Listens on `preferred`, or on another port if that is in use.
     pub(crate) fn listen(&mut self, preferred: u16) -> io::Result<TcpListener> {
-        self.listen_on(preferred).or_else(|_| self.listen_anywhere())
+        self.listen_on(preferred).or_else(|_| self.listen_on_random_port())
     }
 
-    pub(crate) fn listen_anywhere(&mut self) -> io::Result<TcpListener> {
+    pub(crate) fn listen_on_random_port(&mut self) -> io::Result<TcpListener> {
         let mut attempts =
             (0..MAX_ATTEMPTS).map(|_| self.listen_on(rand::random_range(RANDOM_PORTS)));
         let is_taken = |error: &io::Error| matches!(error.kind(), AddrInUse | PermissionDenied);
@@ -39,10 +39,10 @@ impl ReservedPorts {
 
     /// Reserves a free port for a member.
     pub(crate) fn reserve(&mut self) -> io::Result<u16> {
-        Ok(self.listen_anywhere()?.local_addr()?.port())
+        Ok(self.listen_on_random_port()?.local_addr()?.port())
     }
 
-    /// Reserves all of `ports` and returns true, or none if any is in use.
+    /// Reserves all of `ports` and returns true. If any is in use, reserves none and returns false.
     pub(crate) fn reserve_all(&mut self, ports: &[u16]) -> bool {
         let before = self.0.len();
         let are_free = ports.iter().all(|port| self.listen_on(*port).is_ok());

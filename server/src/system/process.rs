@@ -9,7 +9,7 @@ pub(crate) const NANOS_PER_TICK: i64 = 1_000_000_000 / TICKS_PER_SECOND as i64;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct ProcessStats {
-    pub(crate) cpu: Duration,
+    pub(crate) cpu_time: Duration,
     pub(crate) resident_bytes: u64,
     pub(crate) virtual_bytes: u64,
     /// The limit on virtual memory; `u64::MAX` if there is none.
@@ -24,26 +24,27 @@ impl ProcessStats {
     pub(crate) fn read() -> ProcessStats {
         let file =
             |name: &str| fs::read_to_string(format!("/proc/self/{name}")).unwrap_or_default();
-        let (cpu, started) = parse_stat(&file("stat")).unwrap_or_default();
+        let (cpu_time, started) = parse_stat(&file("stat")).unwrap_or_default();
         let boot = fs::read_to_string("/proc/stat").unwrap_or_default();
         let status = file("status");
-        let kilobytes = |key| field(&status, key).unwrap_or(0) * 1024;
+        let kilobytes = |key| parse_field(&status, key).unwrap_or(0) * 1024;
         ProcessStats {
-            cpu,
+            cpu_time,
             resident_bytes: kilobytes("VmRSS:"),
             virtual_bytes: kilobytes("VmSize:"),
-            virtual_max_bytes: field(&file("limits"), "Max address space").unwrap_or(u64::MAX),
+            virtual_max_bytes: parse_field(&file("limits"), "Max address space")
+                .unwrap_or(u64::MAX),
             // Subtract the descriptor that reading the directory itself uses.
             open_fds: fs::read_dir("/proc/self/fd").map_or(0, |fds| fds.count() as u64 - 1),
-            max_fds: field(&file("limits"), "Max open files").unwrap_or(0),
-            start_seconds: field(&boot, "btime").map_or(0, |boot| boot + started.as_secs()),
+            max_fds: parse_field(&file("limits"), "Max open files").unwrap_or(0),
+            start_seconds: parse_field(&boot, "btime").map_or(0, |boot| boot + started.as_secs()),
         }
     }
 }
 
 /// The resident set size. Much cheaper than [`ProcessStats::read`], which lists the open files.
 pub(crate) fn resident_bytes() -> Option<u64> {
-    Some(field(&fs::read_to_string("/proc/self/status").ok()?, "VmRSS:")? * 1024)
+    Some(parse_field(&fs::read_to_string("/proc/self/status").ok()?, "VmRSS:")? * 1024)
 }
 
 /// Returns to the OS the pages that have been free for a second. The allocator otherwise does that
@@ -64,7 +65,7 @@ fn parse_stat(stat: &str) -> Option<(Duration, Duration)> {
 }
 
 /// The first number after `key` at the start of a line.
-fn field(text: &str, key: &str) -> Option<u64> {
+fn parse_field(text: &str, key: &str) -> Option<u64> {
     let line = text.lines().find_map(|line| line.strip_prefix(key))?;
     line.split_whitespace().next()?.parse().ok()
 }
@@ -79,9 +80,9 @@ mod tests {
         let times = parse_stat(stat).unwrap();
         assert_eq!(times, (Duration::from_secs(2), Duration::from_millis(123_450)));
         assert_eq!(parse_stat("nonsense"), None);
-        assert_eq!(field("VmPeak:\t 1 kB\nVmRSS:\t  42 kB\n", "VmRSS:"), Some(42));
+        assert_eq!(parse_field("VmPeak:\t 1 kB\nVmRSS:\t  42 kB\n", "VmRSS:"), Some(42));
         assert_eq!(
-            field("Max open files            1024   4096  files", "Max open files"),
+            parse_field("Max open files            1024   4096  files", "Max open files"),
             Some(1024)
         );
     }

@@ -11,8 +11,8 @@ use std::time::Duration;
 /// Timeout for a send, in case the service manager does not read its socket.
 const SEND_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Sends `READY=1` to the socket in `NOTIFY_SOCKET`. As in etcd, both lines are logged even without
-/// such a socket, because start scripts wait for the second one.
+/// Sends `READY=1` to the socket in `NOTIFY_SOCKET`. As in etcd, a line is logged before and after,
+/// even without such a socket, because start scripts wait for the second line.
 pub fn notify_ready() {
     tracing::info!("notifying init daemon");
     let socket = std::env::var_os("NOTIFY_SOCKET");

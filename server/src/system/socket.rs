@@ -6,7 +6,7 @@
 //! that was ready.
 //!
 //! Invariants: bytes leave in the order in which they were written. The buffer holds at most
-//! [`HIGH_WATER`] bytes plus one write; beyond that, writes wait for the socket.
+//! [`HIGH_WATER_BYTES`] bytes plus one write; beyond that, writes wait for the socket.
 
 use std::future::{Future, poll_fn};
 use std::io;
@@ -22,14 +22,14 @@ use coracle_net::tls;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// The number of buffered bytes above which a write waits for the socket (backpressure).
-const HIGH_WATER: usize = 256 * 1024;
+const HIGH_WATER_BYTES: usize = 256 * 1024;
 /// An empty buffer larger than this is freed.
 const MAX_IDLE_BUFFER_BYTES: usize = 64 * 1024;
 
 /// The socket, shared by the protocol (which reads and appends) and by [`run_flushing`].
 ///
-/// Both run in one task, so the lock is never contended; it is needed because the protocol owns its
-/// half, which may move between threads before the first poll.
+/// Both run in one task, so the lock is never contended. It is needed because the protocol owns its
+/// I/O handle, which may move between threads before the first poll.
 #[derive(Clone)]
 pub(crate) struct Socket(Arc<Mutex<Inner>>);
 
@@ -45,8 +45,8 @@ impl Socket {
         Socket(Arc::new(Mutex::new(Inner { stream, outgoing: Vec::new(), written: 0 })))
     }
 
-    /// The I/O handle for the protocol library. It first replays `replay`, which was already read
-    /// from the socket.
+    /// The I/O handle for the protocol library. Reads first return `replay`, the bytes that were
+    /// already read from the socket.
     pub(crate) fn io(&self, replay: Bytes) -> CoalescingIo {
         CoalescingIo { socket: self.clone(), replay }
     }
@@ -56,7 +56,7 @@ impl Socket {
         self.lock().poll_drain(cx)
     }
 
-    /// Buffers `data` without backpressure; see [`Socket::has_room`].
+    /// Buffers `data` without backpressure; see [`Socket::has_capacity`].
     pub(crate) fn push(&self, data: &[u8]) {
         self.lock().outgoing.extend_from_slice(data);
     }
@@ -70,14 +70,14 @@ impl Socket {
         }
     }
 
-    /// Whether fewer than [`HIGH_WATER`] bytes are buffered.
-    pub(crate) fn has_room(&self) -> bool {
-        self.lock().pending() < HIGH_WATER
+    /// Whether fewer than [`HIGH_WATER_BYTES`] bytes are buffered.
+    pub(crate) fn has_capacity(&self) -> bool {
+        self.lock().pending_bytes() < HIGH_WATER_BYTES
     }
 
     /// Waits until the buffer is below its high-water mark.
-    pub(crate) async fn wait_for_room(&self) -> io::Result<()> {
-        poll_fn(|cx| self.lock().poll_room(cx)).await
+    pub(crate) async fn wait_for_capacity(&self) -> io::Result<()> {
+        poll_fn(|cx| self.lock().poll_capacity(cx)).await
     }
 
     /// Waits until all bytes are written.
@@ -91,12 +91,12 @@ impl Socket {
 }
 
 impl Inner {
-    fn pending(&self) -> usize {
+    fn pending_bytes(&self) -> usize {
         self.outgoing.len() - self.written
     }
 
     fn poll_drain(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        while self.pending() > 0 {
+        while self.pending_bytes() > 0 {
             let rest = &self.outgoing[self.written..];
             let count = ready!(Pin::new(&mut self.stream).poll_write(cx, rest))?;
             if count == 0 {
@@ -109,13 +109,13 @@ impl Inner {
         if self.outgoing.capacity() > MAX_IDLE_BUFFER_BYTES {
             self.outgoing = Vec::new();
         }
-        // TLS streams have a buffer of their own; for others this does nothing.
+        // Flush the TLS stream's own buffer. For a plaintext stream this is a no-op.
         Pin::new(&mut self.stream).poll_flush(cx)
     }
 
-    /// Waits until fewer than [`HIGH_WATER`] bytes are buffered.
-    fn poll_room(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        if self.pending() < HIGH_WATER {
+    /// Waits until fewer than [`HIGH_WATER_BYTES`] bytes are buffered.
+    fn poll_capacity(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if self.pending_bytes() < HIGH_WATER_BYTES {
             return Poll::Ready(Ok(()));
         }
         self.poll_drain(cx)
@@ -167,7 +167,7 @@ impl AsyncWrite for CoalescingIo {
         data: &[u8],
     ) -> Poll<io::Result<usize>> {
         let mut inner = self.socket.lock();
-        ready!(inner.poll_room(cx))?;
+        ready!(inner.poll_capacity(cx))?;
         inner.outgoing.extend_from_slice(data);
         Poll::Ready(Ok(data.len()))
     }
@@ -178,7 +178,7 @@ impl AsyncWrite for CoalescingIo {
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let mut inner = self.socket.lock();
-        ready!(inner.poll_room(cx))?;
+        ready!(inner.poll_capacity(cx))?;
         let before = inner.outgoing.len();
         for slice in slices {
             inner.outgoing.extend_from_slice(slice);
@@ -203,7 +203,7 @@ impl AsyncWrite for CoalescingIo {
 
 /// Logs a failed handshake with etcd's message. Clients that only check whether the port is open,
 /// such as load balancers, are logged at debug level.
-pub(crate) fn report_rejected(text: &str, remote: Option<SocketAddr>, error: &io::Error) {
+pub(crate) fn log_handshake_failure(text: &str, remote: Option<SocketAddr>, error: &io::Error) {
     let remote = remote.map(|address| address.to_string()).unwrap_or_default();
     let (kind, error) = (error.kind(), tls::go_error_text(error));
     if kind == io::ErrorKind::UnexpectedEof {
@@ -221,7 +221,7 @@ mod tests {
 
     use super::*;
 
-    async fn pair() -> (Socket, TcpStream) {
+    async fn socket_pair() -> (Socket, TcpStream) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let (server, _) = listener.accept().await.unwrap();
@@ -230,17 +230,17 @@ mod tests {
 
     #[tokio::test]
     async fn writes_are_coalesced_and_sent_after_the_poll() {
-        let (socket, mut client) = pair().await;
+        let (socket, mut client) = socket_pair().await;
         let mut io = socket.io(Bytes::new());
         let written = run_flushing(&socket, async {
             for part in [&b"one "[..], b"two ", b"three"] {
                 io.write_all(part).await.unwrap();
                 io.flush().await.unwrap();
                 // Nothing is written yet, although the protocol has flushed.
-                assert!(socket.lock().pending() > 0);
+                assert!(socket.lock().pending_bytes() > 0);
             }
             tokio::task::yield_now().await;
-            socket.lock().pending()
+            socket.lock().pending_bytes()
         });
         assert_eq!(written.await.unwrap(), 0, "the turn before the yield was written");
         let mut got = [0; 13];
@@ -250,7 +250,7 @@ mod tests {
 
     #[tokio::test]
     async fn replayed_bytes_are_read_before_the_socket() {
-        let (socket, mut client) = pair().await;
+        let (socket, mut client) = socket_pair().await;
         client.write_all(b" world").await.unwrap();
         let mut io = socket.io(Bytes::from_static(b"hello"));
         let mut got = [0; 11];
@@ -259,15 +259,15 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_writer_waits_when_the_reader_does_not_read() {
-        let (socket, mut client) = pair().await;
+    async fn slow_reader_applies_backpressure_to_writer() {
+        let (socket, mut client) = socket_pair().await;
         let mut io = socket.io(Bytes::new());
         let chunk = vec![7; 64 * 1024];
         let total = 64 * 1024 * 1024;
         let writer = run_flushing(&socket, async {
             for _ in 0..total / chunk.len() {
                 io.write_all(&chunk).await.unwrap();
-                assert!(socket.lock().pending() <= HIGH_WATER + chunk.len());
+                assert!(socket.lock().pending_bytes() <= HIGH_WATER_BYTES + chunk.len());
             }
             io.shutdown().await.unwrap();
         });

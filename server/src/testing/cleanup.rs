@@ -1,4 +1,4 @@
-//! Removes the processes and the files of a run.
+//! Terminates the processes and deletes the files that a `coracle test` run leaves behind.
 
 use std::collections::HashMap;
 use std::os::unix::fs::PermissionsExt;
@@ -11,8 +11,8 @@ use tokio::time::{Instant, sleep};
 
 use super::warn;
 
-/// The grace periods for processes that the command has left behind, such as a `tee` of its output:
-/// before `SIGTERM`, and after it.
+/// The grace periods for leftover processes of the command, such as a `tee` of its output:
+/// `FINISH_GRACE` before `SIGTERM`, and `TERMINATE_GRACE` after it.
 const FINISH_GRACE: Duration = Duration::from_millis(100);
 const TERMINATE_GRACE: Duration = Duration::from_secs(2);
 /// How long to wait after `SIGKILL`. A process can survive it while it waits for a disk, or if it
@@ -101,7 +101,7 @@ fn descendants() -> Vec<Pid> {
 }
 
 /// Deletes the run's directory, if it exists, and warns if that fails.
-pub(super) fn delete(directory: &Path) {
+pub(super) fn delete_run_directory(directory: &Path) {
     let mut deleted = Ok(());
     for _ in 0..DELETE_ATTEMPTS {
         deleted = fs::remove_dir_all(directory);

@@ -1,7 +1,7 @@
-//! The copies of a long-lived program, which are restarted when they exit.
+//! Runs several copies of the tested program, and restarts each one when it exits.
 //!
-//! Each has its own process group and no standard input, so that it can be paused with its
-//! children.
+//! Each copy has its own process group and no standard input, so that it can be paused together
+//! with its children.
 
 use std::collections::VecDeque;
 use std::ffi::OsString;
@@ -38,13 +38,13 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// pipe open.
 const OUTPUT_DRAIN_TIMEOUT: Duration = Duration::from_millis(200);
 /// How many lines of a copy's output are kept. A line longer than `MAX_LINE_BYTES` is split.
-const KEPT_LINES: usize = 200;
-/// How many lines of output an `wait_for_exit` finding shows.
-const EXIT_LINES: usize = 8;
+const MAX_OUTPUT_LINES: usize = 200;
+/// How many lines of output an `exit` finding shows.
+const EXIT_OUTPUT_LINES: usize = 8;
 const MAX_LINE_BYTES: u64 = 2_000;
 
 pub(super) struct ProgramCopies {
-    pub(super) all: Vec<ProgramCopy>,
+    pub(super) copies: Vec<ProgramCopy>,
 }
 
 pub(super) struct ProgramCopy {
@@ -85,16 +85,16 @@ impl ProgramCopies {
                 prefix: options.shows_output.then(|| format!("copy {} | ", index + 1)),
             }),
         };
-        ProgramCopies { all: environments.into_iter().enumerate().map(copy).collect() }
+        ProgramCopies { copies: environments.into_iter().enumerate().map(copy).collect() }
     }
 
     /// Runs the copies, and restarts those that exit. Returns only if a copy cannot be started.
     pub(super) async fn keep_running(&self) -> Error {
-        select_all(self.all.iter().map(|copy| copy.keep_running().boxed_local())).await.0
+        select_all(self.copies.iter().map(|copy| copy.keep_running().boxed_local())).await.0
     }
 
     pub(super) async fn stop(&self) {
-        join_all(self.all.iter().map(ProgramCopy::stop)).await;
+        join_all(self.copies.iter().map(ProgramCopy::stop)).await;
     }
 }
 
@@ -135,7 +135,7 @@ impl ProgramCopy {
         *self.child.lock() = None;
         _ = timeout(OUTPUT_DRAIN_TIMEOUT, read).await;
         self.exits.lock().push(status);
-        let (status, output) = (status.to_string(), self.last_lines(EXIT_LINES));
+        let (status, output) = (status.to_string(), self.last_lines(EXIT_OUTPUT_LINES));
         self.recorder.record(EventKind::Exited { copy: self.index, status, output });
         Ok(())
     }
@@ -162,8 +162,8 @@ impl ProgramCopy {
         let Some(child) = self.child.lock().take() else { return };
         child.signal_group(Signal::CONT);
         child.signal_group(Signal::TERM);
-        // If only the group leader has exited, the run's cleanup gives its children a grace period
-        // too.
+        // Kill the group only if its leader ignores `SIGTERM`. If the leader exits, the run's
+        // cleanup terminates the remaining children after their own grace period.
         if timeout(STOP_TIMEOUT, child.wait_for_exit()).await.is_err() {
             child.signal_group(Signal::KILL);
         }
@@ -178,7 +178,7 @@ impl OutputTail {
             line.clear();
             self.prefix.iter().for_each(|prefix| warn(&format!("{prefix}{text}")));
             let mut lines = self.lines.lock();
-            if lines.len() == KEPT_LINES {
+            if lines.len() == MAX_OUTPUT_LINES {
                 lines.pop_front();
             }
             lines.push_back(text);
@@ -206,7 +206,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn output_loses_its_colours_and_cannot_control_a_terminal() {
+    fn sanitize_line_strips_colours_and_escapes_control_characters() {
         assert_eq!(sanitize_line(b"\x1b[1;34mINFO\x1b[0m a\x1b[2J\r\n"), "INFO a\\u001b[2J");
     }
 }

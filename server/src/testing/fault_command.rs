@@ -1,4 +1,4 @@
-//! `coracle fault`: sends one verb to a cluster of `coracle test` or `coracle demo`.
+//! `coracle fault`: sends one fault request to a cluster of `coracle test` or `coracle demo`.
 
 use std::env;
 use std::process::ExitCode;
@@ -13,7 +13,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::options::describe_flags;
-use super::{TOKEN_VARIABLE, URL_VARIABLE, USAGE_ERROR, print_line, warn};
+use super::{EXIT_USAGE_ERROR, TOKEN_VARIABLE, URL_VARIABLE, print_line, warn};
 use crate::local_cluster::api::{ErrorBody, FaultVerb, PATH, VERBS, find_verb, round_trip};
 use crate::local_cluster::faults::{Fault, FaultOutcome, MAX_LEASE_TTL};
 
@@ -75,10 +75,13 @@ pub fn run(arguments: &[String]) -> ExitCode {
     let parsed = match ParsedArgs::parse(&[&FLAGS], &words) {
         Ok(parsed) if !parsed.arguments.is_empty() => parsed,
         Ok(_) => {
-            return fail(anyhow!("the verb is missing; see `coracle fault --help`"), USAGE_ERROR);
+            return fail(
+                anyhow!("the verb is missing; see `coracle fault --help`"),
+                EXIT_USAGE_ERROR,
+            );
         }
         Err(FlagError::Bad(text)) => {
-            return fail(anyhow!("{text}; see `coracle fault --help`"), USAGE_ERROR);
+            return fail(anyhow!("{text}; see `coracle fault --help`"), EXIT_USAGE_ERROR);
         }
         Err(FlagError::Help) => {
             print_line(usage().trim_end());
@@ -87,7 +90,7 @@ pub fn run(arguments: &[String]) -> ExitCode {
     };
     let fault = match parse_fault(&parsed) {
         Ok(fault) => fault,
-        Err(error) => return fail(error, USAGE_ERROR),
+        Err(error) => return fail(error, EXIT_USAGE_ERROR),
     };
     match send(&parsed, &fault) {
         Ok(outcome) => {
@@ -113,8 +116,8 @@ fn parse_fault(parsed: &ParsedArgs) -> Result<Fault> {
             let group = |list: &String| list.split(',').map(|it| it.trim().to_owned()).collect();
             Fault::Partition { groups: words.iter().map(group).collect() }
         }
-        ("latency", [duration]) => Fault::Latency { member: None, ms: millis(duration)? },
-        ("latency", [_, duration]) => Fault::Latency { member: first, ms: millis(duration)? },
+        ("latency", [duration]) => Fault::Latency { member: None, ms: parse_millis(duration)? },
+        ("latency", [_, duration]) => Fault::Latency { member: first, ms: parse_millis(duration)? },
         ("restart", [] | [_]) => Fault::Restart { member: first },
         ("move-leader", [] | [_]) => Fault::MoveLeader { member: first },
         ("heal", [] | [_]) => Fault::Heal { member: first },
@@ -137,7 +140,7 @@ fn parse_fault(parsed: &ParsedArgs) -> Result<Fault> {
     }
 }
 
-fn millis(text: &str) -> Result<u32> {
+fn parse_millis(text: &str) -> Result<u32> {
     let duration = parse_duration(text).ok();
     let duration = duration.with_context(|| format!("{text:?} is not a duration such as 200ms"))?;
     Ok(duration.as_millis().try_into().unwrap_or(u32::MAX))

@@ -1,5 +1,4 @@
-//! The process that the user starts. It forwards signals to the supervisor, and returns the
-//! supervisor's exit code.
+//! The launcher of `coracle test`: forwards signals to the supervisor, and returns its exit code.
 
 use std::ffi::OsString;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
@@ -13,17 +12,17 @@ use super::options::Options;
 use super::signals::{SignalSentinel, Signals, end_of_input, signal_exit_code};
 use super::supervisor::STARTED_FILE;
 use super::{DIRECTORY_VARIABLE, SUPERVISOR_COMMAND, cleanup, exit_code};
-use crate::system::children::{Children, own_command};
+use crate::system::children::{Children, current_exe_command};
 
 pub(super) const DIRECTORY_PREFIX: &str = "coracle-test-";
 
 pub(super) async fn run(options: &Options, arguments: &[OsString]) -> Result<u8> {
-    let (children, mut signals) = (Children::watch()?, Signals::watch()?);
+    let (children, mut signals) = (Children::start_reaper()?, Signals::install()?);
     cleanup::adopt_orphans();
     let directory = new_directory_path()?;
     let shares_group = !options.command.is_empty() && options.steps.is_none();
     let mut sentinel = shares_group.then(|| SignalSentinel::start(&children)).transpose()?;
-    let mut command = own_command()?;
+    let mut command = current_exe_command()?;
     // SAFETY: the call has no preconditions.
     let group = unsafe { libc::getpgrp() };
     command.arg(SUPERVISOR_COMMAND).arg(std::process::id().to_string()).arg(group.to_string());
@@ -60,12 +59,13 @@ pub(super) async fn run(options: &Options, arguments: &[OsString]) -> Result<u8>
     }
     if status.signal().is_some() || directory.exists() {
         cleanup::terminate_descendants().await;
-        cleanup::delete(&directory);
+        cleanup::delete_run_directory(&directory);
     }
     if status.signal().is_some_and(|own| received.is_none_or(|signal| signal.as_raw() != own)) {
         bail!("the cluster's supervisor was killed ({status})");
     }
-    // A shell aborts its script after Ctrl-C only if its command was killed by that signal.
+    // Re-raise `SIGINT`: a shell aborts its script after Ctrl-C only if its command was killed by
+    // that signal.
     if received == Some(Signal::INT) && exit_code(status) == signal_exit_code(Signal::INT) {
         coracle_tools::ctl::die_by_signal(libc::SIGINT);
     }
@@ -75,8 +75,8 @@ pub(super) async fn run(options: &Options, arguments: &[OsString]) -> Result<u8>
 /// Chooses the path of the run's directory. The supervisor creates it, so that it never exists
 /// without a process that will delete it.
 fn new_directory_path() -> io::Result<PathBuf> {
-    // Nest inside an outer run's directory, because that run may have to kill both processes of
-    // this one.
+    // In a nested run, use the outer run's directory as the parent, so that the files are deleted
+    // even if the outer run kills both this launcher and its supervisor.
     let outer = env::var_os(DIRECTORY_VARIABLE).map(PathBuf::from).filter(|it| it.is_dir());
     let name = format!("{DIRECTORY_PREFIX}{:016x}", rand::random::<u64>());
     path::absolute(outer.unwrap_or_else(env::temp_dir).join(name))

@@ -1,12 +1,12 @@
-//! `coracle test` and `coracle fault`: a private cluster with faults, for any program's tests.
+//! `coracle test` and `coracle fault`: a temporary cluster with fault injection, for client tests.
 //!
 //! ```text
 //! launcher ──► supervisor ──┬─► members
 //!                           └─► the command, or its copies ──► `coracle fault` ──► supervisor
 //! ```
 //!
-//! The user starts the launcher. It and the supervisor monitor each other, and whichever outlives
-//! the other removes all processes and files, so a `kill -9` leaves nothing behind.
+//! The user starts the launcher. The launcher and the supervisor monitor each other, and the
+//! survivor removes all processes and files, so a `kill -9` leaves nothing behind.
 
 mod cleanup;
 mod copies;
@@ -34,18 +34,18 @@ use self::options::Options;
 pub const SUPERVISOR_COMMAND: &str = "test-supervisor";
 pub const SENTINEL_COMMAND: &str = "test-witness";
 const DIRECTORY_VARIABLE: &str = "CORACLE_COPY_DIR";
-/// The variable that names a file in which to record the events of `--faults`. The tests of the
-/// rules are made from such recordings.
+/// The environment variable that names a file in which to record the events of `--faults`. The
+/// checker rules are tested on such recordings.
 const RECORD_VARIABLE: &str = "CORACLE_TEST_RECORD";
 const URL_VARIABLE: &str = "CORACLE_FAULT_URL";
 const TOKEN_VARIABLE: &str = "CORACLE_FAULT_TOKEN";
 
-const USAGE_ERROR: u8 = 2;
-/// The exit codes of `coracle test` itself. As in `env` and `timeout`, they leave the usual codes
-/// to the command.
-const INTERNAL_FAILURE: u8 = 125;
-const CANNOT_EXECUTE: u8 = 126;
-const NOT_FOUND: u8 = 127;
+const EXIT_USAGE_ERROR: u8 = 2;
+/// The exit codes of `coracle test` itself. As in `env` and `timeout`, they are 125 to 127, so that
+/// they do not clash with the tested command's usual codes.
+const EXIT_INTERNAL_FAILURE: u8 = 125;
+const EXIT_CANNOT_EXECUTE: u8 = 126;
+const EXIT_NOT_FOUND: u8 = 127;
 
 /// Runs `coracle test` with these arguments.
 pub fn run(arguments: &[OsString]) -> ExitCode {
@@ -57,7 +57,7 @@ pub fn run(arguments: &[OsString]) -> ExitCode {
         }
         Err(error) => {
             warn(&format!("Error: {error}"));
-            ExitCode::from(USAGE_ERROR)
+            ExitCode::from(EXIT_USAGE_ERROR)
         }
     }
 }
@@ -68,7 +68,7 @@ pub fn supervise(arguments: &[OsString]) -> ExitCode {
 }
 
 /// Runs [`SENTINEL_COMMAND`].
-pub fn sentinel() -> ExitCode {
+pub fn run_sentinel() -> ExitCode {
     block_on(signals::SignalSentinel::run())
 }
 
@@ -78,7 +78,7 @@ fn block_on(work: impl Future<Output = Result<u8>>) -> ExitCode {
         Ok(code) => ExitCode::from(code),
         Err(error) => {
             warn(&format!("Error: {error:#}"));
-            ExitCode::from(INTERNAL_FAILURE)
+            ExitCode::from(EXIT_INTERNAL_FAILURE)
         }
     }
 }
@@ -86,7 +86,7 @@ fn block_on(work: impl Future<Output = Result<u8>>) -> ExitCode {
 /// The code that a shell reports for `status`.
 fn exit_code(status: ExitStatus) -> u8 {
     let code = status.code().or(status.signal().map(|signal| 128 + signal));
-    code.and_then(|code| code.try_into().ok()).unwrap_or(INTERNAL_FAILURE)
+    code.and_then(|code| code.try_into().ok()).unwrap_or(EXIT_INTERNAL_FAILURE)
 }
 
 /// Prints a line, and ignores a closed pipe, because the cluster must still be stopped later.

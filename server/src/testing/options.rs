@@ -75,15 +75,15 @@ pub(super) struct Options {
     pub(super) members: usize,
     pub(super) copies: usize,
     pub(super) member_flags: Vec<String>,
-    /// The faults to run the program through; `None` without `--faults`.
+    /// The faults to inject while the program runs; `None` without `--faults`.
     pub(super) steps: Option<Vec<Step>>,
     /// The value of `--faults`, if it has one.
-    pub(super) selection: Option<String>,
+    pub(super) faults_value: Option<String>,
     /// All arguments except `--faults`, quoted for a shell.
     pub(super) arguments: String,
     pub(super) is_strict: bool,
-    pub(super) ignores: Vec<IgnoreRule>,
-    pub(super) report: String,
+    pub(super) ignore_rules: Vec<IgnoreRule>,
+    pub(super) report_name: String,
     pub(super) warm_up: Duration,
     pub(super) shows_output: bool,
     /// The command to run, with its arguments; empty if there is none.
@@ -103,11 +103,11 @@ impl Options {
             copies: 1,
             member_flags: Vec::new(),
             steps: None,
-            selection: None,
-            arguments: Vec::from_iter(others.map(|(_, word)| shell_word(word))).join(" "),
+            faults_value: None,
+            arguments: Vec::from_iter(others.map(|(_, word)| shell_quote(word))).join(" "),
             is_strict: false,
-            ignores: Vec::new(),
-            report: DEFAULT_REPORT_NAME.to_owned(),
+            ignore_rules: Vec::new(),
+            report_name: DEFAULT_REPORT_NAME.to_owned(),
             warm_up: Duration::from_secs(3),
             shows_output: false,
             command: arguments.iter().skip(own + 1).cloned().collect(),
@@ -123,22 +123,22 @@ impl Options {
             };
             match name {
                 "-h" | "--help" => return Ok(None),
-                "--members" => options.members = members(&value()?)?,
-                "--copies" => options.copies = copies(&value()?)?,
+                "--members" => options.members = parse_members(&value()?)?,
+                "--copies" => options.copies = parse_copies(&value()?)?,
                 "--member-flag" => options.member_flags.push(value()?),
                 "--faults" => {
-                    options.steps = Some(steps(attached)?);
-                    options.selection = attached.map(str::to_owned);
+                    options.steps = Some(parse_steps(attached)?);
+                    options.faults_value = attached.map(str::to_owned);
                 }
                 "--strict" if attached.is_none() => options.is_strict = true,
-                "--ignore" => options.ignores.push(value()?.parse().map_err(Error::msg)?),
-                "--report" => options.report = value()?,
-                "--warm-up" => options.warm_up = warm_up(&value()?)?,
+                "--ignore" => options.ignore_rules.push(value()?.parse().map_err(Error::msg)?),
+                "--report" => options.report_name = value()?,
+                "--warm-up" => options.warm_up = parse_warm_up(&value()?)?,
                 "--show-output" if attached.is_none() => options.shows_output = true,
                 _ if name.starts_with('-') => {
                     bail!("unknown flag {word}; see `coracle test --help`")
                 }
-                _ if steps(Some(&word)).is_ok() => bail!("write --faults={word}, with `=`"),
+                _ if parse_steps(Some(&word)).is_ok() => bail!("write --faults={word}, with `=`"),
                 _ => bail!("put `--` before the command, as in `coracle test -- {word}`"),
             }
             if !matches!(name, "--members" | "--copies" | "--member-flag") {
@@ -156,23 +156,23 @@ impl Options {
     }
 }
 
-fn members(text: &str) -> Result<usize> {
+fn parse_members(text: &str) -> Result<usize> {
     let number = text.parse().ok().filter(|number| [1, 3, 5].contains(number));
     number.with_context(|| format!("--members must be 1, 3 or 5, not {text:?}"))
 }
 
-fn copies(text: &str) -> Result<usize> {
+fn parse_copies(text: &str) -> Result<usize> {
     let number = text.parse().ok().filter(|number| (1..=MAX_COPIES).contains(number));
     number.with_context(|| format!("--copies must be between 1 and {MAX_COPIES}, not {text:?}"))
 }
 
-fn warm_up(text: &str) -> Result<Duration> {
+fn parse_warm_up(text: &str) -> Result<Duration> {
     let duration = parse_duration(text).ok().filter(|duration| *duration <= MAX_WARM_UP);
     duration
         .with_context(|| format!("--warm-up must be a duration like 10s, up to 1h, not {text:?}"))
 }
 
-fn steps(list: Option<&str>) -> Result<Vec<Step>> {
+fn parse_steps(list: Option<&str>) -> Result<Vec<Step>> {
     let step = |name: &str| {
         Step::ALL.into_iter().find(|step| step.names().name == name.trim()).ok_or_else(|| {
             let names = Step::ALL.map(|step| step.names().name).join(", ");
@@ -187,7 +187,7 @@ fn steps(list: Option<&str>) -> Result<Vec<Step>> {
 }
 
 /// Quotes `word` for a shell, on one line and without control characters.
-fn shell_word(word: &OsStr) -> String {
+fn shell_quote(word: &OsStr) -> String {
     let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"_./:=,@%+-".contains(byte);
     match word.to_str().filter(|text| escape_hidden(text) == *text) {
         Some(text) if !text.is_empty() && text.as_bytes().iter().all(is_plain) => text.to_owned(),
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn flags_end_at_the_command() {
+    fn flag_parsing_stops_at_the_command() {
         let line = "--members 5 --faults=crash-leader,crash-leader --copies=2 -- go --help -- x";
         let options = parse(line).unwrap().unwrap();
         assert_eq!((options.members, options.copies), (5, 2));

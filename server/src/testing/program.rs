@@ -13,10 +13,12 @@ use anyhow::{Context, Result};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::{Value, json};
 
-use super::{CANNOT_EXECUTE, DIRECTORY_VARIABLE, NOT_FOUND, TOKEN_VARIABLE, URL_VARIABLE};
+use super::{
+    DIRECTORY_VARIABLE, EXIT_CANNOT_EXECUTE, EXIT_NOT_FOUND, TOKEN_VARIABLE, URL_VARIABLE,
+};
 use crate::local_cluster::LocalCluster;
 use crate::local_cluster::members::url;
-use crate::system::children::own_executable;
+use crate::system::children::current_exe_path;
 use crate::system::descriptors;
 
 const ETCDCTL_ENDPOINTS: &str = "ETCDCTL_ENDPOINTS";
@@ -32,17 +34,18 @@ pub(super) struct InheritedSettings {
 impl InheritedSettings {
     /// Raises the open file limit and ignores `SIGTTOU`, so that the supervisor can relay many
     /// connections and print from a background process group. Returns the original settings.
-    pub(super) fn replace() -> io::Result<InheritedSettings> {
+    pub(super) fn override_for_supervisor() -> io::Result<InheritedSettings> {
         let open_files = getrlimit(Resource::Nofile);
         descriptors::raise_limit()?;
-        // SAFETY: the call takes plain numbers, and nothing else here handles this signal.
+        // SAFETY: the call takes no pointers, and no other code in this process handles this
+        // signal.
         let sigttou_handler = unsafe { libc::signal(libc::SIGTTOU, libc::SIG_IGN) };
         Ok(InheritedSettings { open_files, sigttou_handler })
     }
 
     fn restore_for(self, command: &mut Command) {
         let restore = move || {
-            // SAFETY: the call takes plain numbers, and restores the signal's original disposition.
+            // SAFETY: the call only restores the signal's original disposition.
             unsafe { libc::signal(libc::SIGTTOU, self.sigttou_handler) };
             Ok(setrlimit(Resource::Nofile, self.open_files)?)
         };
@@ -63,17 +66,17 @@ pub(super) struct CopyEnvironment {
 }
 
 /// Builds the environment of each copy, and creates its directory under `directory`.
-pub(super) fn environments(
+pub(super) fn create_environments(
     cluster: &LocalCluster,
     fault_url: &str,
     directory: &Path,
     inherited: InheritedSettings,
 ) -> Result<Vec<CopyEnvironment>> {
-    // Put a directory with only this program first in `PATH`, so that `coracle fault` runs it and
-    // no other program is shadowed.
+    // Prepend to `PATH` a directory that contains only the `coracle` executable, so that `coracle
+    // fault` runs this build and no other program is shadowed.
     let programs = directory.join("bin");
     fs::create_dir(&programs)?;
-    symlink(own_executable()?, programs.join("coracle"))?;
+    symlink(current_exe_path()?, programs.join("coracle"))?;
     let path = env::var_os("PATH").unwrap_or_else(|| "/usr/local/bin:/usr/bin:/bin".into());
     let path = env::join_paths([programs].into_iter().chain(env::split_paths(&path)));
     let path = path.context("TMPDIR must not contain a colon")?;
@@ -95,11 +98,11 @@ pub(super) fn environments(
         ]);
         Ok(CopyEnvironment { number, endpoints, directory, inherited, variables })
     };
-    (0..clients.copies).map(environment).collect()
+    (0..clients.copy_count).map(environment).collect()
 }
 
 /// The JSON line that `coracle test` prints if it has no command.
-pub(super) fn describe(environments: &[CopyEnvironment]) -> Value {
+pub(super) fn environments_json(environments: &[CopyEnvironment]) -> Value {
     let first = &environments[0];
     let text = |name| first.variables[name].to_string_lossy();
     let variables = first.variables.keys().map(|name| ((*name).to_owned(), json!(text(name))));
@@ -130,7 +133,8 @@ impl CopyEnvironment {
     }
 
     fn placeholders(&self) -> [(&'static str, OsString); 6] {
-        // Programs that take a single endpoint are spread over the members.
+        // Assign the single-endpoint placeholders round-robin, so that the copies are spread over
+        // the members.
         let own = &self.endpoints[(self.number - 1) % self.endpoints.len()];
         let endpoints = self.endpoints.join(",");
         [
@@ -180,7 +184,11 @@ impl SpawnError {
     }
 
     pub(super) fn exit_code(&self) -> u8 {
-        if self.cause.kind() == io::ErrorKind::NotFound { NOT_FOUND } else { CANNOT_EXECUTE }
+        if self.cause.kind() == io::ErrorKind::NotFound {
+            EXIT_NOT_FOUND
+        } else {
+            EXIT_CANNOT_EXECUTE
+        }
     }
 }
 

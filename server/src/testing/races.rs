@@ -1,7 +1,7 @@
-//! Provokes the race between a read and its watch, which random faults would miss.
+//! Provokes the race between a client's read and its next watch, which random faults would miss.
 //!
-//! Before a watch starts, one key in its range is written with its own value. An invented value
-//! could break a program that decodes it.
+//! Before a watch starts, one key in its range is rewritten with its current value. An arbitrary
+//! value could break a program that decodes it.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -17,10 +17,10 @@ use crate::local_cluster::members::Member;
 use crate::local_cluster::recorder::{HeldWatch, Recorder};
 
 /// The longest time a watch is held, for example when its member has just lost its leader.
-const MAX_HOLD: Duration = Duration::from_secs(1);
-/// The minimum intervals between races on one copy's range, since a program may respond to each
-/// event with a new watch. A watch with a start revision cannot miss the rewrite, so it needs fewer
-/// races.
+const MAX_HOLD_TIME: Duration = Duration::from_secs(1);
+/// The minimum intervals between provoked races on one copy's key range, since a program may
+/// respond to each event with a new watch. A watch with a start revision cannot miss the rewrite,
+/// so its interval is longer.
 const INTERVAL_WITHOUT_REVISION: Duration = Duration::from_millis(250);
 const INTERVAL_WITH_REVISION: Duration = Duration::from_secs(5);
 const CHECK_INTERVAL: Duration = Duration::from_millis(2);
@@ -44,7 +44,7 @@ pub(super) async fn race_watches(cluster: &LocalCluster, recorder: &Recorder) {
         async move {
             if is_due && member.status().await.is_some_and(|status| status.leader.is_some()) {
                 // Ignore a failed rewrite: the report then says that there was nothing to check.
-                _ = timeout(MAX_HOLD, rewrite(member, recorder, &range)).await;
+                _ = timeout(MAX_HOLD_TIME, rewrite_key(member, recorder, &range)).await;
             }
             drop(watch);
         }
@@ -54,7 +54,11 @@ pub(super) async fn race_watches(cluster: &LocalCluster, recorder: &Recorder) {
 
 /// Rewrites a key in `range` with its current value, if there is one. `member` has applied the
 /// write when this returns.
-pub(super) async fn rewrite(member: &Member, recorder: &Recorder, range: &KeyRange) -> Option<()> {
+pub(super) async fn rewrite_key(
+    member: &Member,
+    recorder: &Recorder,
+    range: &KeyRange,
+) -> Option<()> {
     recorded_revision(member, recorder).await?;
     let key = recorder.with_history(|history| history.least_active_key(range))?;
     let put = PutRequest { key, ignore_value: true, ignore_lease: true, ..PutRequest::default() };
@@ -63,11 +67,11 @@ pub(super) async fn rewrite(member: &Member, recorder: &Recorder, range: &KeyRan
     Some(())
 }
 
-/// The member's revision, after waiting up to [`MAX_HOLD`] for the recording to reach it.
+/// The member's revision, after waiting up to [`MAX_HOLD_TIME`] for the recording to reach it.
 pub(super) async fn recorded_revision(member: &Member, recorder: &Recorder) -> Option<i64> {
     let read = RangeRequest { key: "-".into(), serializable: true, ..RangeRequest::default() };
     let revision = member.call::<RangeResponse>("Range", &read).await.ok()?.header?.revision;
-    let deadline = Instant::now() + MAX_HOLD;
+    let deadline = Instant::now() + MAX_HOLD_TIME;
     while recorder.with_history(|history| history.revision()) < revision
         && Instant::now() < deadline
     {

@@ -26,7 +26,9 @@ impl ReportFiles {
                 ErrorKind::NotFound => Ok(()),
                 _ => Err(error),
             });
-            deleted.and_then(|()| temp_file_for(path)).with_context(|| cannot_write(path))?;
+            deleted
+                .and_then(|()| temp_file_for(path))
+                .with_context(|| write_error_message(path))?;
         }
         Ok(ReportFiles(paths))
     }
@@ -42,13 +44,13 @@ impl ReportFiles {
                 file.write_all(text.as_bytes())?;
                 io::Result::Ok(file.persist(path)?)
             };
-            write().with_context(|| cannot_write(path))?;
+            write().with_context(|| write_error_message(path))?;
         }
         Ok(Some(format!("{} (timeline, recipes), {}", html.display(), json.display())))
     }
 }
 
-/// The fonts of the web UI, if this binary has it.
+/// The fonts of the web UI; empty if the UI is not embedded in this binary.
 fn fonts() -> Vec<Font> {
     let Ok(page) = WebAssets::load() else { return Vec::new() };
     let font =
@@ -63,6 +65,6 @@ fn temp_file_for(path: &Path) -> io::Result<NamedTempFile> {
     tempfile::Builder::new().permissions(fs::Permissions::from_mode(0o666)).tempfile_in(directory)
 }
 
-fn cannot_write(path: &Path) -> String {
+fn write_error_message(path: &Path) -> String {
     format!("cannot write {}; choose another --report, or --report= for none", path.display())
 }

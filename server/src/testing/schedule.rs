@@ -1,5 +1,4 @@
-//! `coracle test --faults`: takes the copies of a long-lived program through each fault in turn,
-//! and reports what they did wrong.
+//! `coracle test --faults`: runs a program through each fault in turn, and reports its bugs.
 
 use std::future::pending;
 use std::io::{self, Write};
@@ -30,8 +29,8 @@ const RECOVERY_TIME: Duration = Duration::from_secs(2);
 const VERDICT_TIMEOUT: Duration = Duration::from_secs(20);
 const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How many lines of output are shown after a failed start, and how many go into the report files.
-const SHOWN_LINES: usize = 20;
-const REPORTED_LINES: usize = 200;
+const SHOWN_OUTPUT_LINES: usize = 20;
+const REPORTED_OUTPUT_LINES: usize = 200;
 
 struct Schedule<'a> {
     injector: FaultInjector<'a>,
@@ -47,18 +46,18 @@ pub(super) async fn run(
     steps: &[Step],
     options: &Options,
 ) -> Result<u8> {
-    let files = ReportFiles::prepare(&options.report)?;
+    let files = ReportFiles::prepare(&options.report_name)?;
     let traffic = &*cluster.clients.as_ref().context("the cluster has no clients")?.traffic;
     let setup = Setup {
         arguments: options.arguments.clone(),
-        selected_faults: options.selection.clone(),
+        selected_faults: options.faults_value.clone(),
         copies: options.copies,
         members: options.members,
         is_strict: options.is_strict,
-        ignores: options.ignores.clone(),
+        ignores: options.ignore_rules.clone(),
         unix_seconds: SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs() as i64,
     };
-    let injector = FaultInjector { cluster, traffic, recorder, copies: &copies.all };
+    let injector = FaultInjector { cluster, traffic, recorder, copies: &copies.copies };
     let schedule = Schedule { injector, options, setup };
     print_line(&format!(
         "running {} on {} and {}",
@@ -74,7 +73,7 @@ pub(super) async fn run(
     };
     let revision = races::recorded_revision(cluster.leader().await?, recorder).await;
     recorder.finish(revision.context("the leader does not respond")?)?;
-    let output = copies.all.iter().map(|copy| copy.last_lines(REPORTED_LINES)).collect();
+    let output = copies.copies.iter().map(|copy| copy.last_lines(REPORTED_OUTPUT_LINES)).collect();
     let report =
         recorder.with_history(|history| Report::new(history, &schedule.setup, problem, output));
     let written = files.write(&report);
@@ -97,10 +96,10 @@ impl Schedule<'_> {
             self.await_verdict().await;
             if let Some(result) = self.worst_severity(NO_FAULT) {
                 with_findings.push(NO_FAULT);
-                print_line(&format!("{}{result}", progress("start", 0)));
+                print_line(&format!("{}{result}", progress_line("start", 0)));
             }
             for &step in steps {
-                let has_finding = self.step(step).await?;
+                let has_finding = self.run_step(step).await?;
                 with_findings.extend(has_finding.then(|| step.names().name));
             }
             anyhow::Ok(None)
@@ -110,7 +109,8 @@ impl Schedule<'_> {
             () = races::race_watches(cluster, recorder) => pending().await,
             problem = all => problem?,
         };
-        // A program that polls needs some time without new races to catch up.
+        // Let pending checks finish without further provoked races: a program that polls needs time
+        // to catch up.
         if problem.is_none() {
             self.await_verdict().await;
         }
@@ -124,8 +124,8 @@ impl Schedule<'_> {
         Ok(problem)
     }
 
-    /// Waits until every copy has connected and warmed up; returns the problem if one fails to.
-    /// Faults would prove nothing about a program that does not work.
+    /// Waits until every copy has connected and warmed up; returns the reason if one fails to.
+    /// Injecting faults would prove nothing about a program that already fails without them.
     async fn warm_up(&self) -> Option<String> {
         let FaultInjector { copies, traffic, .. } = self.injector;
         let has_connected = |copy: &ProgramCopy| traffic.call_count(copy.index) > 0;
@@ -143,7 +143,9 @@ impl Schedule<'_> {
         }
         let never = format!("never connected in {} s", CONNECT_TIMEOUT.as_secs());
         let (copy, what) = failed().or(silent().map(|copy| (copy, never)))?;
-        for line in copy.last_lines(SHOWN_LINES).iter().filter(|_| !self.options.shows_output) {
+        for line in
+            copy.last_lines(SHOWN_OUTPUT_LINES).iter().filter(|_| !self.options.shows_output)
+        {
             print_line(&format!("copy {} | {line}", copy.index + 1));
         }
         Some(format!(
@@ -154,11 +156,14 @@ impl Schedule<'_> {
     }
 
     /// Runs one fault and prints its result. Returns whether it has led to a finding.
-    async fn step(&self, step: Step) -> Result<bool> {
+    async fn run_step(&self, step: Step) -> Result<bool> {
         let (recorder, names) = (self.injector.recorder, step.names());
-        let line = progress(names.name, recorder.time_of(Instant::now().into_std()) / SECOND);
-        // If the program's output is shown, print the line only afterwards, so that they do not
-        // interleave.
+        let line = progress_line(
+            names.name,
+            recorder.micros_since_start(Instant::now().into_std()) / SECOND,
+        );
+        // If the program's output is shown, print the progress line only after the fault, so that
+        // the two do not interleave.
         let (before, after) = if self.options.shows_output { ("", &*line) } else { (&*line, "") };
         _ = write!(io::stdout(), "{before}").and_then(|()| io::stdout().flush());
         let [name, verb, object] = [names.name, names.verb, names.object].map(str::to_owned);
@@ -180,8 +185,8 @@ impl Schedule<'_> {
         Ok(result.is_some())
     }
 
-    /// Waits until no check is pending. A copy may still avoid a finding, and the next fault might
-    /// hide it.
+    /// Waits until no check is pending. A copy may still recover in time to pass a check, and
+    /// injecting the next fault now could mask the result.
     async fn await_verdict(&self) {
         let is_decided =
             |history: &History| run_checks(history).iter().all(|check| !check.is_pending);
@@ -208,6 +213,6 @@ impl Schedule<'_> {
     }
 }
 
-fn progress(name: &str, seconds: u64) -> String {
+fn progress_line(name: &str, seconds: u64) -> String {
     format!("{seconds:>5} s  {:.<20} ", format!("{name} "))
 }

@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::SENTINEL_COMMAND;
-use crate::system::children::{Child, Children, own_command};
+use crate::system::children::{Child, Children, current_exe_command};
 
 /// How long the sentinel may take to exit after a signal.
 const SENTINEL_TIMEOUT: Duration = Duration::from_millis(200);
@@ -26,7 +26,7 @@ struct SignalStream {
 impl Signals {
     /// Installs the signal handlers. A signal that the parent ignores, as under `nohup`, stays
     /// ignored, in the command too.
-    pub(super) fn watch() -> io::Result<Signals> {
+    pub(super) fn install() -> io::Result<Signals> {
         let all = [Signal::INT, Signal::TERM, Signal::HUP, Signal::QUIT].into_iter();
         let watch = |signal: Signal| {
             Ok(SignalStream {
@@ -69,7 +69,7 @@ pub(super) struct SignalSentinel {
 impl SignalSentinel {
     pub(super) fn start(children: &Children) -> io::Result<SignalSentinel> {
         let (reader, _input) = io::pipe()?;
-        let mut command = own_command()?;
+        let mut command = current_exe_command()?;
         command.arg(SENTINEL_COMMAND).stdin(reader).stdout(Stdio::null()).stderr(Stdio::null());
         Ok(SignalSentinel { child: children.spawn(&mut command)?, _input })
     }
@@ -86,7 +86,7 @@ impl SignalSentinel {
 
     /// The main function of the sentinel process.
     pub(super) async fn run() -> anyhow::Result<u8> {
-        let mut signals = Signals::watch()?;
+        let mut signals = Signals::install()?;
         tokio::select! {
             _ = signals.next() => Ok(0),
             _ = end_of_input()? => Ok(0),
@@ -98,7 +98,7 @@ impl SignalSentinel {
 pub(super) fn end_of_input() -> io::Result<oneshot::Receiver<()>> {
     let (closed, end) = oneshot::channel();
     std::thread::Builder::new().spawn(move || {
-        // An error also means that no more input comes.
+        // Treat a read error as end of file.
         _ = io::copy(&mut io::stdin(), &mut io::sink());
         _ = closed.send(());
     })?;

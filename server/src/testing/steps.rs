@@ -20,15 +20,17 @@ use crate::local_cluster::traffic::TrafficInterceptor;
 const BAD_MEMBER_DURATION: Duration =
     Duration::from_micros(MAX_MEMBER_WAIT).saturating_add(Duration::from_secs(3));
 const SHORT_FAULT_DURATION: Duration = Duration::from_secs(3);
-/// How long a fault waits for a write: in general, and if the program is known to write.
+/// How long a fault waits for the program to write. `EXPECTED_WRITE_TIMEOUT` applies instead if the
+/// program is known to write.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(4);
 const EXPECTED_WRITE_TIMEOUT: Duration = Duration::from_secs(12);
-/// How many more unguarded writes `pause-holder` delays, and how long it lets the lock holder work
-/// before each.
+/// How many more writes without a fencing check `pause-holder` delays after the first pause. Before
+/// each, the new lock holder runs for `SUCCESSOR_RUN_TIME`.
 const MAX_EXTRA_PAUSES: usize = 2;
 const SUCCESSOR_RUN_TIME: Duration = Duration::from_millis(500);
 const LATENCY_MS: u32 = 100;
-/// Leases with a longer TTL are left alone. Go's sessions have 60 seconds by default.
+/// The longest TTL of a lease that a step lets expire. Sessions of etcd's Go client have 60 seconds
+/// by default.
 const MAX_TTL: Duration = Duration::from_secs(90);
 const NO_LEASE_REASON: &str = "no copy has a lease of up to 90 s";
 /// The maximum number of watched ranges that are rewritten before a compaction.
@@ -149,7 +151,7 @@ impl FaultInjector<'_> {
                 let owners = Vec::from_iter(leases.iter().map(|it| self.traffic.lease_owner(*it)));
                 let copies = (0..self.copies.len()).filter(|copy| owners.contains(&Some(*copy)));
                 self.record_impairment(copies.map(Target::Copy), Impairment::RenewalsHeld);
-                self.expire(leases).await?;
+                self.expire_leases(leases).await?;
             }
             CompactHistory => self.compact_history().await?,
         }
@@ -171,7 +173,8 @@ impl FaultInjector<'_> {
     }
 
     async fn heal(&self) -> Result<()> {
-        // Record this first, because a frozen member reports its calls as soon as it resumes.
+        // Record `Healed` before healing, because a frozen member reports its calls as soon as it
+        // resumes.
         self.recorder.record(EventKind::Healed);
         self.inject(Fault::Heal { member: None }).await
     }
@@ -194,9 +197,9 @@ impl FaultInjector<'_> {
         self.recorder.with_history(History::lock_holder_copy).unwrap_or(0)
     }
 
-    /// The index and name of the member on which the lock holder depends, after making it the
-    /// leader if `leads`, or else a follower. Clients choose their members, and would not notice a
-    /// fault in another one.
+    /// Returns the index and name of the member on which the lock holder depends, after making it
+    /// the leader if `leads`, or else a follower. A fault must target that member, because clients
+    /// would not notice one in a member that they do not use.
     async fn choose_target(&self, leads: bool) -> Result<(usize, String)> {
         let leader = self.cluster.leader().await?.index;
         let target = self.traffic.primary_member(self.lock_holder()).unwrap_or(leader);
@@ -220,8 +223,8 @@ impl FaultInjector<'_> {
         Ok(())
     }
 
-    /// Freezes the follower on which the lock holder depends. A frozen member does not report which
-    /// copies wait for it, so this always takes the full duration.
+    /// Freezes the follower on which the lock holder depends. A frozen member cannot report which
+    /// copies are waiting for it, so the fault always lasts the full `BAD_MEMBER_DURATION`.
     async fn freeze_follower(&self) -> Result<()> {
         let (index, member) = self.choose_target(false).await?;
         self.record_impairment([Target::Member(index)], Impairment::Frozen);
@@ -243,7 +246,8 @@ impl FaultInjector<'_> {
         Ok((!self.traffic.disarm().is_empty()).then_some("no copy wrote"))
     }
 
-    /// Changes each watched range while its watchers are disconnected, and compacts that change.
+    /// Modifies each watched range while its watchers are disconnected, and then compacts past that
+    /// revision.
     async fn compact_history(&self) -> Result<()> {
         let ranges = self.recorder.with_history(History::watched_ranges);
         self.record_impairment(self.all_copies(), Impairment::Disconnected);
@@ -251,15 +255,15 @@ impl FaultInjector<'_> {
         self.inject(Fault::Disconnect { member: None, copy: None }).await?;
         let leader = self.cluster.leader().await?;
         for range in ranges.iter().take(MAX_COMPACTED_RANGES) {
-            races::rewrite(leader, self.recorder, range).await;
+            races::rewrite_key(leader, self.recorder, range).await;
         }
         self.inject(Fault::Compact { copy: None }).await
     }
 
-    /// Pauses the lock holder several times. The first pause shows which keys its successor writes
-    /// too, and further pauses target those keys.
+    /// Pauses the lock holder several times. The first pause reveals which keys the next lock
+    /// holder also writes, and further pauses target those keys.
     async fn pause_holder(&self) -> Result<Option<&'static str>> {
-        let skipped = self.pause(self.intercept_write().await).await?;
+        let skipped = self.pause_holder_once(self.intercept_write().await).await?;
         for _ in (0..MAX_EXTRA_PAUSES).take_while(|_| skipped.is_none()) {
             sleep(SUCCESSOR_RUN_TIME).await;
             let Some(key) = self.recorder.with_history(History::next_race_key) else { break };
@@ -268,14 +272,17 @@ impl FaultInjector<'_> {
                 self.recorder.intercept_write(WriteFilter::Unguarded(key)),
             );
             let Ok(Ok(intercepted)) = intercepted.await else { break };
-            self.pause(Some(intercepted)).await?;
+            self.pause_holder_once(Some(intercepted)).await?;
         }
         Ok(skipped)
     }
 
-    /// Pauses a lock holder just as it sends a write, and delivers that write after its
-    /// successor's.
-    async fn pause(&self, intercepted: Option<InterceptedWrite>) -> Result<Option<&'static str>> {
+    /// Pauses a lock holder just as it sends a write, and delivers that write after the next lock
+    /// holder's write.
+    async fn pause_holder_once(
+        &self,
+        intercepted: Option<InterceptedWrite>,
+    ) -> Result<Option<&'static str>> {
         let holder =
             &self.copies[intercepted.as_ref().map_or(self.lock_holder(), |it| it.write.copy)];
         holder.set_paused(true).await;
@@ -286,9 +293,9 @@ impl FaultInjector<'_> {
             intercepted
                 .iter()
                 .for_each(|it| self.recorder.record(EventKind::Held { call: it.write.call }));
-            self.expire(leases).await?;
+            self.expire_leases(leases).await?;
             if let Some(intercepted) = intercepted {
-                self.release(intercepted).await;
+                self.release_write(intercepted).await;
             }
             self.recorder.record(EventKind::Healed);
         }
@@ -310,7 +317,7 @@ impl FaultInjector<'_> {
             .ok()
     }
 
-    async fn release(
+    async fn release_write(
         &self,
         InterceptedWrite { write, member, method, request, reply }: InterceptedWrite,
     ) {
@@ -327,10 +334,10 @@ impl FaultInjector<'_> {
         } else if let Ok(response) =
             self.cluster.members[member].call_encoded(&method, request).await
         {
-            // The call's deadline has passed, so the write was executed directly. Had the client
-            // been paused just before it set the deadline, the call would still have had its full
-            // timeout.
-            self.recorder.response(write.call, &method, &response, false);
+            // The held call has timed out, so its write was executed directly on the member. This
+            // is realistic: a client paused just before setting the deadline would still send the
+            // write with its full timeout.
+            self.recorder.record_response(write.call, &method, &response, false);
         }
     }
 
@@ -338,14 +345,14 @@ impl FaultInjector<'_> {
     async fn short_leases(&self, copy: Option<usize>) -> Result<Vec<i64>> {
         let mut leases = Vec::new();
         for lease in self.cluster.leases_of(copy).await? {
-            let ttl = self.cluster.ttl_of(lease).await?;
+            let ttl = self.cluster.granted_ttl(lease).await?;
             let is_owned = self.traffic.lease_owner(lease).is_some();
             leases.extend(ttl.filter(|ttl| is_owned && *ttl <= MAX_TTL).map(|_| lease));
         }
         Ok(leases)
     }
 
-    async fn expire(&self, leases: Vec<i64>) -> Result<()> {
+    async fn expire_leases(&self, leases: Vec<i64>) -> Result<()> {
         let _held = self.traffic.hold_renewals(&leases);
         self.recorder.record(EventKind::Expiring { leases: leases.clone() });
         self.cluster.await_expiry(&leases, MAX_TTL).await

@@ -1,4 +1,4 @@
-//! The process that owns the cluster and the command, and serves the fault API.
+//! The supervisor process: runs the cluster and the tested command, and serves the fault API.
 
 use std::env;
 use std::ffi::OsString;
@@ -22,7 +22,7 @@ use super::options::Options;
 use super::program::{self, CopyEnvironment, InheritedSettings, SpawnError};
 use super::signals::{Signals, end_of_input, signal_exit_code};
 use super::{
-    INTERNAL_FAILURE, RECORD_VARIABLE, SUPERVISOR_COMMAND, cleanup, exit_code, print_line,
+    EXIT_INTERNAL_FAILURE, RECORD_VARIABLE, SUPERVISOR_COMMAND, cleanup, exit_code, print_line,
     schedule, warn,
 };
 use crate::front::body::{HttpReply, RequestBody};
@@ -36,8 +36,8 @@ use crate::local_cluster::{ClusterSpec, LocalCluster};
 use crate::system::children::{Children, die_with_parent};
 use crate::system::ports::ReservedPorts;
 
-/// The file that tells the launcher that the command has started, and so receives the signals sent
-/// to its group.
+/// A marker file that tells the launcher that the command has started, and therefore receives
+/// signals sent to the launcher's process group.
 pub(super) const STARTED_FILE: &str = "started";
 const LAUNCHER_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The default member flags. A test's data need not survive a power loss, and a test has no console
@@ -49,7 +49,7 @@ struct TestRun<'a> {
     options: Options,
     directory: &'a Path,
     /// The launcher's process group, which may be the terminal's foreground group.
-    group: i32,
+    launcher_group: i32,
     inherited: InheritedSettings,
     children: Children,
     ports: ReservedPorts,
@@ -61,32 +61,38 @@ pub(super) async fn run(arguments: &[OsString]) -> Result<u8> {
     let invalid = || format!("only `coracle test` may run `coracle {SUPERVISOR_COMMAND}`");
     let [launcher, group, directory, arguments @ ..] = arguments else { bail!(invalid()) };
     let number = |text: &OsString| text.to_str()?.parse::<i32>().ok();
-    let (launcher, group) = number(launcher).zip(number(group)).with_context(invalid)?;
+    let (launcher, launcher_group) = number(launcher).zip(number(group)).with_context(invalid)?;
     let directory = Path::new(directory);
     let name = directory.file_name().and_then(|name| name.to_str());
     name.filter(|name| name.starts_with(DIRECTORY_PREFIX)).with_context(invalid)?;
     let options = Options::parse(arguments)?.with_context(invalid)?;
-    let (children, mut signals) = (Children::watch()?, Signals::watch()?);
+    let (children, mut signals) = (Children::start_reaper()?, Signals::install()?);
     cleanup::adopt_orphans();
-    let inherited = InheritedSettings::replace()?;
+    let inherited = InheritedSettings::override_for_supervisor()?;
     DirBuilder::new().mode(0o700).create(directory).with_context(|| {
         format!("cannot create {}; set TMPDIR to a writable directory", directory.display())
     })?;
-    let mut run =
-        TestRun { options, directory, group, inherited, children, ports: ReservedPorts::default() };
+    let mut run = TestRun {
+        options,
+        directory,
+        launcher_group,
+        inherited,
+        children,
+        ports: ReservedPorts::default(),
+    };
     let outcome = match run.plan_cluster().and_then(|it| LocalCluster::new(it, &run.children)) {
         Err(error) => Err(error),
         Ok(cluster) => {
             let outcome = tokio::select! {
                 outcome = run.supervise(&cluster, &mut signals) => outcome,
-                () = launcher_exits(launcher) => Ok(INTERNAL_FAILURE),
+                () = wait_for_launcher_exit(launcher) => Ok(EXIT_INTERNAL_FAILURE),
             };
             cluster.kill().await;
             outcome
         }
     };
     cleanup::terminate_descendants().await;
-    cleanup::delete(directory);
+    cleanup::delete_run_directory(directory);
     outcome.or_else(|error| {
         let cannot_run: SpawnError = error.downcast()?;
         warn(&format!("Error: {cannot_run}"));
@@ -94,7 +100,7 @@ pub(super) async fn run(arguments: &[OsString]) -> Result<u8> {
     })
 }
 
-async fn launcher_exits(launcher: i32) {
+async fn wait_for_launcher_exit(launcher: i32) {
     while std::os::unix::process::parent_id() == launcher.unsigned_abs() {
         sleep(LAUNCHER_POLL_INTERVAL).await;
     }
@@ -123,7 +129,7 @@ impl TestRun<'_> {
                 peer_port: ports.reserve()?,
                 flags: flags.clone().collect(),
             });
-            layout.peer_relays.push(ports.listen_anywhere()?);
+            layout.peer_relays.push(ports.listen_on_random_port()?);
             for relays in &mut layout.client_relays {
                 relays.push(ports.reserve()?);
             }
@@ -137,7 +143,7 @@ impl TestRun<'_> {
         cluster: &Arc<LocalCluster>,
         signals: &mut Signals,
     ) -> Result<u8> {
-        let listener = self.ports.listen_anywhere()?;
+        let listener = self.ports.listen_on_random_port()?;
         let fault_url = url(listener.local_addr()?.port());
         let listeners = vec![(Listener::Tcp(listener), listener_settings())];
         let _front = Front::start(listeners, 1, &Arc::new(FaultServer(cluster.clone())))?;
@@ -146,7 +152,7 @@ impl TestRun<'_> {
             signal = signals.next() => return Ok(signal_exit_code(signal)),
         }
         let environments =
-            program::environments(cluster, &fault_url, self.directory, self.inherited)?;
+            program::create_environments(cluster, &fault_url, self.directory, self.inherited)?;
         let recorder = cluster.clients.as_ref().and_then(|it| it.traffic.recorder.as_ref());
         let code = if let Some((steps, recorder)) = self.options.steps.as_ref().zip(recorder) {
             let copies = ProgramCopies::new(&self.options, environments, &self.children, recorder);
@@ -158,7 +164,7 @@ impl TestRun<'_> {
             copies.stop().await;
             return outcome;
         } else if self.options.command.is_empty() {
-            print_line(&program::describe(&environments).to_string());
+            print_line(&program::environments_json(&environments).to_string());
             tokio::select! {
                 _ = end_of_input()? => 0,
                 signal = signals.next() => signal_exit_code(signal),
@@ -181,7 +187,7 @@ impl TestRun<'_> {
             // In the launcher's group, the command can read the terminal, and receives Ctrl-C and
             // Ctrl-Z.
             let mut command = environment.command(&self.options.command);
-            die_with_parent(command.process_group(self.group));
+            die_with_parent(command.process_group(self.launcher_group));
             let spawned = self.children.spawn(&mut command);
             copies.push(spawned.map_err(|cause| SpawnError::new(&command, cause))?);
         }

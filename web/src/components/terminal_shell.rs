@@ -39,7 +39,7 @@ impl Shell {
     }
 
     /// Starts a command, and returns its ID if it has one. Errors are printed in the terminal; a
-    /// plain assignment is echoed only if it `is_alone`.
+    /// plain assignment is echoed only if it `is_sole_member`.
     pub(super) async fn start(
         &self,
         command: &ShellCommand,

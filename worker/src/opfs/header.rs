@@ -1,4 +1,4 @@
-//! The header of a pooled file: one page before the data, with the name of the file if it is used.
+//! The one-page header of a pooled file, which stores the file's name while it is in use.
 //!
 //! ```text
 //! magic (8) | CRC-32C of the rest (4) | length of the name (4) | name

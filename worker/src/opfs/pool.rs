@@ -1,4 +1,4 @@
-//! The file pool of this worker's node: open files, each of which is named or free.
+//! The pool of pre-opened OPFS files for this worker's node. Each is either in use or free.
 
 use std::cell::RefCell;
 use std::io::{self, ErrorKind};
@@ -69,8 +69,8 @@ pub(super) async fn refill() -> Result<(), JsValue> {
     let mut failed = None;
     for handle in opened.await {
         match handle {
-            // A file is named after its slot index. After a gap, the names would not match the
-            // indexes.
+            // After a failed open, close the remaining files: each is named after its slot index,
+            // so a gap would misalign names and indexes.
             Ok(Some(handle)) if failed.is_some() => handle.close(),
             Ok(Some(handle)) => {
                 let slot = Slot { handle, name: None, open_handles: Weak::new() };
@@ -160,7 +160,7 @@ impl Pool {
             io::Error::new(ErrorKind::StorageFull, "no file is free in the browser's file system")
         })?;
         let slot = &mut self.slots[index];
-        // Removes the data of an earlier file before the file gets its new name.
+        // Truncate any data left by the slot's previous file before writing the new name.
         slot.truncate(HEADER_BYTES as u64)?;
         slot.write(0, &header::encode(name))?;
         slot.flush()?;

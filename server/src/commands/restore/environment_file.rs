@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_are_those_of_systemd_and_not_of_a_shell() {
+    fn values_are_parsed_with_systemd_rules_not_shell_rules() {
         for (text, expected) in [
             ("A=1\r\n\r\n  B = two words \t\n", "A=1|B=two words"),
             ("# A=1\n; A=2\nexport A=3\nno assignment\nB=", "B="),

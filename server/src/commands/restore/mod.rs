@@ -1,7 +1,7 @@
 //! `coracle restore`: finds the settings of this machine's member, and restores it.
 //!
-//! The data directory and the members always come from the settings that the member will start
-//! with. A default would restore into a directory that no member reads.
+//! The data directory and the member list always come from the settings that the member will start
+//! with. Falling back to a default could restore into a directory that no member reads.
 
 mod environment_file;
 mod service;
@@ -100,7 +100,7 @@ fn configure(
         arguments.push(format!("--{name}={value}"));
         environment.remove(&format!("ETCD_{}", name.replace('-', "_").to_uppercase()));
     }
-    let config::Parsed::Serve(mut config) =
+    let config::ParsedCommand::Serve(mut config) =
         config::parse(&arguments, &Vec::from_iter(environment))?
     else {
         bail!("these arguments do not start a member");
@@ -144,16 +144,16 @@ fn split_arguments(arguments: &[String]) -> Result<(Vec<Vec<u8>>, SettingMap)> {
     Ok((own, overrides))
 }
 
-/// Finds the configuration of the member to restore. Clears `service` if that unit certainly runs a
-/// different member.
+/// Finds the configuration of the member to restore. Sets `service` to `None` if that unit is known
+/// to use a different data directory.
 fn find_member(
     service: &mut Option<SystemdService>,
     overrides: &SettingMap,
     line: &str,
 ) -> Result<Option<Config>> {
     let names_directory = overrides.get("data-dir").or(overrides.get("config-file")).is_some();
-    if !(names_directory || is_set("ETCD_DATA_DIR") || is_set("ETCD_CONFIG_FILE")) {
-        let Some(service) = service else { return waiting_in_container() };
+    if !(names_directory || is_env_var_set("ETCD_DATA_DIR") || is_env_var_set("ETCD_CONFIG_FILE")) {
+        let Some(service) = service else { return waiting_member_config() };
         let (unit, command) = (&service.unit, format!("coracle restore {line} {REQUIRED_FLAGS}"));
         let explain = |it| anyhow!("cannot use {unit}: {it:#}. Fill in and run:\n  {command}");
         return service.config(overrides).map(Some).map_err(explain);
@@ -184,13 +184,13 @@ fn find_member(
     Ok(Some(config))
 }
 
-fn is_set(variable: &str) -> bool {
+fn is_env_var_set(variable: &str) -> bool {
     env::var_os(variable).is_some_and(|value| !value.is_empty())
 }
 
 /// The configuration of an empty member that is waiting in a container's default data directory, if
 /// any.
-fn waiting_in_container() -> Result<Option<Config>> {
+fn waiting_member_config() -> Result<Option<Config>> {
     let flag =
         WaitingMember::waiting_in_container()?.map(|it| format!("--data-dir={}", it.display()));
     flag.map(|flag| configure(&SettingMap::new(), vec![flag], SettingMap::new())).transpose()

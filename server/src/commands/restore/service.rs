@@ -9,16 +9,17 @@ use std::{env, fs};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use coracle_tools::utl::Owner;
 
-use super::{SettingMap, configure, environment_file, is_set};
+use super::{SettingMap, configure, environment_file, is_env_var_set};
 use crate::config::Config;
 
-/// Variables that systemd sets only when it starts the service. Here, `${NAME}` expands to the
-/// placeholder `${NAME?}`.
+/// Variables that systemd sets only when it starts the service. Their values are unknown, so this
+/// module expands `${NAME}` to the placeholder `${NAME?}`.
 const RUNTIME_VARIABLES: &str = "STATE_DIRECTORY CACHE_DIRECTORY LOGS_DIRECTORY RUNTIME_DIRECTORY \
     CONFIGURATION_DIRECTORY CREDENTIALS_DIRECTORY HOME USER LOGNAME TMPDIR INVOCATION_ID";
 /// Wrapper programs that change neither the paths nor the environment of the command they run.
 const WRAPPERS: [&str; 5] = ["chrt", "ionice", "nice", "numactl", "taskset"];
-const AWS_KEYS: &str = "ACCESS_KEY_ID PROFILE SHARED_CREDENTIALS_FILE WEB_IDENTITY_TOKEN_FILE";
+const AWS_CREDENTIAL_VARIABLES: &str =
+    "ACCESS_KEY_ID PROFILE SHARED_CREDENTIALS_FILE WEB_IDENTITY_TOKEN_FILE";
 
 pub(super) struct SystemdService {
     pub(super) unit: String,
@@ -183,8 +184,8 @@ impl SystemdService {
         Ok(config)
     }
 
-    /// Fails unless the service is stopped. This also catches a crash loop between two restarts,
-    /// when the data directory is not locked.
+    /// Fails unless the service is stopped. Unlike the data directory's lock, this check also
+    /// detects a crash-looping service that is between two restarts.
     pub(super) fn check_stopped(&self) -> Result<()> {
         ensure!(
             matches!(self.property("ActiveState"), Some("inactive" | "failed")),
@@ -218,7 +219,7 @@ impl SystemdService {
     /// Exports the service's AWS variables, so that this process reads S3 as the service does,
     /// unless the shell has its own credentials.
     pub(super) fn export_s3_settings(&self) {
-        if AWS_KEYS.split(' ').any(|name| is_set(&format!("AWS_{name}"))) {
+        if AWS_CREDENTIAL_VARIABLES.split(' ').any(|name| is_env_var_set(&format!("AWS_{name}"))) {
             return;
         }
         let mut all = SettingMap::new();
@@ -230,7 +231,7 @@ impl SystemdService {
         unsafe {
             env::remove_var("AWS_SECRET_ACCESS_KEY");
             env::remove_var("AWS_SESSION_TOKEN");
-            all.retain(|name, _| name.starts_with("AWS_") && !is_set(name));
+            all.retain(|name, _| name.starts_with("AWS_") && !is_env_var_set(name));
             all.iter().for_each(|(name, value)| env::set_var(name, value));
             home.inspect(|home| env::set_var("HOME", home));
         }

@@ -4,7 +4,7 @@ use std::future::pending;
 
 use h2::Reason;
 
-use super::protocol::{connect, grpc};
+use super::protocol::{connect, grpc_request};
 use super::*;
 
 const MESSAGE_BYTES: usize = 100;
@@ -46,7 +46,7 @@ impl Handler for PartialMessageHandler {
 /// Makes a call, and returns the code in its trailers or the reason for its reset.
 async fn call_outcome(handler: PartialMessageHandler, limit: &str) -> Result<Code, Reason> {
     let (front, address) = serve(None, handler);
-    let head = grpc("http://member/Service/Method").header("grpc-timeout", limit);
+    let head = grpc_request("http://member/Service/Method").header("grpc-timeout", limit);
     let mut client = connect(address).await;
     let (response, _) = client.send_request(head.body(()).unwrap(), true).unwrap();
     let trailers = async {

@@ -21,11 +21,11 @@ pub(super) async fn connect(address: SocketAddr) -> SendRequest<Bytes> {
     client
 }
 
-pub(super) fn grpc(url: &str) -> Builder {
+pub(super) fn grpc_request(url: &str) -> Builder {
     http::Request::post(url).header("content-type", "application/grpc")
 }
 
-fn plain_put() -> Bytes {
+fn uncompressed_put() -> Bytes {
     call::framed(&put("k", 1).encode_to_vec())
 }
 
@@ -36,7 +36,7 @@ fn compressed(message: &impl Message) -> Vec<u8> {
 }
 
 /// Makes a call; returns the HTTP status, the gRPC code and the number of messages.
-async fn outcome(
+async fn call_outcome(
     address: SocketAddr,
     head: Builder,
     body: &[u8],
@@ -66,10 +66,10 @@ async fn outcome(
 async fn w_13_headers_are_checked() {
     let (front, address) = start();
     let of_type = |name: &str| http::Request::post(PUT).header("content-type", name);
-    let with = |name: &str, value: &str| grpc(PUT).header(name, value);
+    let with = |name: &str, value: &str| grpc_request(PUT).header(name, value);
     let (ok, malformed) = ((200, Code::Ok, 1), (400, Code::Internal, 0));
     for (head, expected) in [
-        (grpc(PUT).method("GET"), (405, Code::Internal, 0)),
+        (grpc_request(PUT).method("GET"), (405, Code::Internal, 0)),
         (of_type("application/grpc-web"), (415, Code::InvalidArgument, 0)),
         (of_type("application/grpc+proto"), ok),
         (of_type("application/grpc;charset=utf-8"), ok),
@@ -86,7 +86,11 @@ async fn w_13_headers_are_checked() {
         (with("baggage", &"x".repeat(500_000)), ok),
     ] {
         let shown = format!("{head:?}");
-        assert_eq!(outcome(address, head, &plain_put(), true).await, expected, "{shown:.300}");
+        assert_eq!(
+            call_outcome(address, head, &uncompressed_put(), true).await,
+            expected,
+            "{shown:.300}"
+        );
     }
     front.shutdown();
 }
@@ -97,18 +101,22 @@ async fn w_13_incomplete_messages_and_wrong_flags_are_errors() {
     let internal = (200, Code::Internal, 0);
     for url in [PUT, WATCH] {
         for body in [&[0, 0][..], &[0, 0, 0, 0, 2, 8], &[1, 0, 0, 0, 0], &[2, 0, 0, 0, 0]] {
-            assert_eq!(outcome(address, grpc(url), body, true).await, internal, "{url} {body:?}");
+            assert_eq!(
+                call_outcome(address, grpc_request(url), body, true).await,
+                internal,
+                "{url} {body:?}"
+            );
         }
     }
-    assert_eq!(outcome(address, grpc(PUT), &[], true).await, internal);
+    assert_eq!(call_outcome(address, grpc_request(PUT), &[], true).await, internal);
     front.shutdown();
 }
 
 #[tokio::test]
 async fn w_13_a_unary_call_responds_after_its_first_message() {
     let (front, address) = start();
-    let two = plain_put().repeat(2);
-    assert_eq!(outcome(address, grpc(PUT), &two, false).await, (200, Code::Ok, 1));
+    let two = uncompressed_put().repeat(2);
+    assert_eq!(call_outcome(address, grpc_request(PUT), &two, false).await, (200, Code::Ok, 1));
     front.shutdown();
 }
 
@@ -116,10 +124,13 @@ async fn w_13_a_unary_call_responds_after_its_first_message() {
 async fn w_11_calls_end_at_their_deadline() {
     let (front, address) = start();
     for (url, limit, body) in
-        [(PUT, "0n", &plain_put()[..]), (PUT, "50m", &[0]), (WATCH, "50m", &[0])]
+        [(PUT, "0n", &uncompressed_put()[..]), (PUT, "50m", &[0]), (WATCH, "50m", &[0])]
     {
-        let head = grpc(url).header("grpc-timeout", limit);
-        assert_eq!(outcome(address, head, body, false).await, (200, Code::DeadlineExceeded, 0));
+        let head = grpc_request(url).header("grpc-timeout", limit);
+        assert_eq!(
+            call_outcome(address, head, body, false).await,
+            (200, Code::DeadlineExceeded, 0)
+        );
     }
     front.shutdown();
 }
@@ -133,12 +144,12 @@ async fn w_12_each_message_may_be_compressed() {
     for (url, body, code, messages) in [
         (PUT, compressed(&put("k", 2042)), Code::Ok, 1),
         (PUT, compressed(&put("k", 2043)), Code::ResourceExhausted, 0),
-        (PUT, plain_put().to_vec(), Code::Ok, 1),
+        (PUT, uncompressed_put().to_vec(), Code::Ok, 1),
         (PUT, corrupt, Code::Internal, 0),
         (WATCH, [&watch[..], &[0; 5], &watch].concat(), Code::Unavailable, 3),
     ] {
-        let head = grpc(url).header("grpc-encoding", "gzip");
-        assert_eq!(outcome(address, head, &body, true).await, (200, code, messages));
+        let head = grpc_request(url).header("grpc-encoding", "gzip");
+        assert_eq!(call_outcome(address, head, &body, true).await, (200, code, messages));
     }
     front.shutdown();
 }
@@ -182,7 +193,7 @@ async fn w_14_a_client_gets_100_continue_and_can_send_a_large_body() {
 async fn w_05_an_idle_client_may_ping_under_tls() {
     let dir = tempfile::tempdir().unwrap();
     let (acceptor, connector) = self_signed_pair(dir.path());
-    let (front, address) = start_with(Some(acceptor));
+    let (front, address) = start_with_tls(Some(acceptor));
     let stream = PlainStream::Tcp(tokio::net::TcpStream::connect(address).await.unwrap());
     let stream = connector.connect(stream, "127.0.0.1").await.unwrap();
     let (_client, mut connection) = h2::client::handshake(stream).await.unwrap();

@@ -63,7 +63,7 @@ async fn calls_are_served_while_a_client_reads_a_large_response() {
     assert_eq!(paths.recv().await.unwrap(), "/");
     client.write_all(SECOND_REQUEST).unwrap();
     assert_eq!(paths.recv().await.unwrap(), "/index.html");
-    // One connection for each thread.
+    // Open one connection per front thread, so that one shares a thread with the large response.
     for _ in 0..2 {
         TonicClient::new(channel(address).await).put(put("k", 1)).await.unwrap();
     }
@@ -74,7 +74,7 @@ async fn calls_are_served_while_a_client_reads_a_large_response() {
 }
 
 #[tokio::test]
-async fn an_exhausted_io_budget_polls_sockets_even_if_the_task_is_woken() {
+async fn an_exhausted_io_budget_yields_to_the_runtime_despite_wake_ups() {
     let (mut client, server) = std::os::unix::net::UnixStream::pair().unwrap();
     server.set_nonblocking(true).unwrap();
     let server = tokio::net::UnixStream::from_std(server).unwrap();
@@ -95,7 +95,7 @@ async fn an_exhausted_io_budget_polls_sockets_even_if_the_task_is_woken() {
 
 #[tokio::test]
 async fn large_messages_arrive_whole_in_both_directions() {
-    let (front, address) = serve_up_to(2 * 1024 * 1024, None, EchoHandler);
+    let (front, address) = serve_with_size_limit(2 * 1024 * 1024, None, EchoHandler);
     let channel = channel(address).await;
     let mut calls = tokio::task::JoinSet::new();
     for length in [16_380, 100_000, 1_500_000].repeat(3) {

@@ -1,5 +1,6 @@
-//! A randomized model test: three machines with `--join` follow [`decide`] through wipes, restarts,
-//! partitions, forced copies, stray connections and a second cluster.
+//! A randomized model test of [`decide`], with three machines that use `--join`. The faults are
+//! disk wipes, restarts, partitions, `--force-new-cluster` on a copy of the data, stray connections
+//! and a second cluster.
 //!
 //! Each step is checked against what the machine could have known. After the faults, a simulated
 //! operator applies the remedy that each machine reports, and every start must complete.
@@ -14,7 +15,7 @@ use rand::{RngExt, SeedableRng};
 
 use self::world::{
     FOREIGN_MACHINE, MemberData, STRAY_MACHINE, Setup, TESTED_MACHINES, World, client_url,
-    machine_at, record,
+    machine_at, member_record,
 };
 use super::*;
 
@@ -36,12 +37,14 @@ enum Violation {
     SecondCluster,
     WrongCluster,
     ReliesOnRejectingMember,
-    /// An initial member joins a cluster that has none of the other initial members, as in a
-    /// rehearsal.
+    /// An initial member joins a cluster that has none of the other initial members, as when a test
+    /// cluster uses production's `--join`.
     UnrelatedCluster,
-    /// The operator is told to force a cluster that has a working quorum.
+    /// The operator is advised to use `--force-new-cluster` although the cluster has a working
+    /// quorum.
     ForcesWorkingCluster,
-    /// All machines are empty and have the right flags, and still wait.
+    /// All machines are empty and correctly configured, but still wait for the operator instead of
+    /// bootstrapping.
     NeedsOperator,
     StartNeverCompletes,
 }
@@ -59,7 +62,8 @@ enum Fault {
     Force,
     ForceCopy,
     RollBack,
-    /// A `--join` URL points to the forced copy, or else to a second cluster.
+    /// A `--join` URL points to a cluster that was started from a copy with `--force-new-cluster`,
+    /// or else to an unrelated cluster.
     OutdatedUrl,
 }
 
@@ -130,7 +134,8 @@ impl ModelRun {
         if self.random.random_ratio(3, 4) {
             self.finish()?;
         }
-        // Use a random subset of fault kinds: a run with few kinds combines them more often.
+        // Enable a random subset of fault kinds (swarm testing), because a run with few kinds
+        // combines them more often.
         let mut kinds = Vec::from_iter(FAULTS.into_iter().filter(|_| self.random.random()));
         kinds.extend([Fault::Wipe; 2]);
         let share = if self.random.random_ratio(1, 4) { 0.15 } else { 0.8 };
@@ -163,17 +168,21 @@ impl ModelRun {
             (Fault::Restart, _) => self.restart(machine),
             (Fault::ToggleIsolation, _) => self.world.machines[machine].is_isolated ^= true,
             (Fault::ToggleStrayPeer, _) => self.world.machines[STRAY_MACHINE].is_up ^= true,
-            (Fault::Force, Some(data)) => self.world.force(machine, data),
+            (Fault::Force, Some(data)) => self.world.force_new_cluster(machine, data),
             (Fault::ForceCopy, Some(data)) => {
                 let disk = self.world.next_id();
-                self.world.force(FOREIGN_MACHINE, MemberData { disk, ..data });
+                self.world.force_new_cluster(FOREIGN_MACHINE, MemberData { disk, ..data });
             }
             (Fault::RollBack, Some(data)) => self.roll_back(machine, data),
             (Fault::Force | Fault::ForceCopy | Fault::RollBack, None) => {}
             (Fault::OutdatedUrl, _) => {
                 if self.world.machines[FOREIGN_MACHINE].data.is_none() {
                     let id = self.world.next_id();
-                    self.world.bootstrap(FOREIGN_MACHINE, None, vec![record(FOREIGN_MACHINE, id)]);
+                    self.world.bootstrap(
+                        FOREIGN_MACHINE,
+                        None,
+                        vec![member_record(FOREIGN_MACHINE, id)],
+                    );
                 }
                 self.world.machines[FOREIGN_MACHINE].is_up = true;
                 self.world.setup.has_foreign_url = true;
@@ -188,7 +197,7 @@ impl ModelRun {
         cluster.table.members.retain(|member| member.id == data.member_id);
         cluster.table.refuses_clients = true;
         self.world.clusters.push(cluster);
-        self.world.give_data(machine, self.world.clusters.len() - 1, data.member_id);
+        self.world.assign_data(machine, self.world.clusters.len() - 1, data.member_id);
     }
 
     fn mark_disturbed(&mut self) {
@@ -251,8 +260,8 @@ impl ModelRun {
         Err(Violation::StartNeverCompletes)
     }
 
-    /// Applies the remedy that `reason` gives the operator. Returns false if it only refers to
-    /// another member's log.
+    /// Applies the remedy that `reason` suggests to the operator. Returns false if `reason` has no
+    /// remedy and only refers to another member's log.
     fn apply_remedy(&mut self, machine: usize, reason: &BlockedReason) -> bool {
         let world = &mut self.world;
         let holders = (0..TESTED_MACHINES).filter_map(|it| Some((it, world.machines[it].data?)));
@@ -260,20 +269,21 @@ impl ModelRun {
         let serving = holders.iter().find(|(_, data)| world.has_majority(data.cluster));
         let lost = holders.first().filter(|_| serving.is_none());
         match (reason, lost) {
-            // The members may have joined a forced copy.
+            // The members may have joined the cluster on the foreign machine, so force a new
+            // cluster there.
             (BlockedReason::QuorumLost { chosen, .. }, None)
                 if *chosen == format!("n{FOREIGN_MACHINE}") =>
             {
                 world.machines[FOREIGN_MACHINE]
                     .data
                     .into_iter()
-                    .for_each(|it| world.force(FOREIGN_MACHINE, it))
+                    .for_each(|it| world.force_new_cluster(FOREIGN_MACHINE, it))
             }
             // For members that reject clients, `diagnose` also advises forcing a new cluster.
             (
                 BlockedReason::QuorumLost { .. } | BlockedReason::OnlyRejectingMembers { .. },
                 Some((holder, data)),
-            ) => world.force(*holder, *data),
+            ) => world.force_new_cluster(*holder, *data),
             (BlockedReason::FormerCluster { .. }, _) => {
                 world.stop_all_but(serving.map(|(_, data)| data.cluster));
                 self.delete_evidence(machine);
@@ -294,12 +304,12 @@ impl ModelRun {
             (
                 BlockedReason::NoLeader { .. }
                 | BlockedReason::OnlyRejectingMembers { .. }
-                | BlockedReason::NoMember(_)
+                | BlockedReason::NoQuorumResponse(_)
                 | BlockedReason::UrlHangs(_),
                 _,
-            ) => return self.join_through_all_machines(machine),
-            // The operator corrects `--join`. If it was already correct, the member is made to join
-            // this cluster.
+            ) => return self.reset_join_urls(machine),
+            // The operator removes foreign URLs from `--join`. If there were none, the operator
+            // disables bootstrapping, so that the member joins this cluster.
             (BlockedReason::UnrelatedCluster(_), _) => {
                 let flags = &mut world.machines[machine].flags;
                 let before = flags.join_urls.len();
@@ -318,7 +328,8 @@ impl ModelRun {
                     cluster.table.members.retain(|it| !remove.contains(&format!(" {:x} ", it.id)));
                 }
             }
-            // The forced copy or the other cluster has written the backup.
+            // The foreign machine's cluster has written the backup, so stop all members that have
+            // data.
             (BlockedReason::BackupInUse(_), _) => world.stop_all_but(None),
             (BlockedReason::BackupMemberUnreachable { .. }, _) => {
                 world.machines[machine].results.received = ReceivedState::Handover;
@@ -329,14 +340,14 @@ impl ModelRun {
     }
 
     /// Lists all tested machines in the `--join` of `machine`. Returns whether that changed it.
-    fn join_through_all_machines(&mut self, machine: usize) -> bool {
+    fn reset_join_urls(&mut self, machine: usize) -> bool {
         let urls = &mut self.world.machines[machine].flags.join_urls;
         let before = std::mem::replace(urls, (0..TESTED_MACHINES).map(client_url).collect());
         *urls != before
     }
 
-    /// Lets an empty machine receive the fraction `share` of its probe results, and take one step.
-    /// Returns why it waits.
+    /// Delivers the fraction `share` of an empty machine's probe results, and executes one join
+    /// step. Returns the reason if the machine waits.
     fn tick(&mut self, machine: usize, share: f64) -> Result<Option<BlockedReason>, Violation> {
         self.world.advance_clusters();
         if self.world.machines[machine].data.is_some() || !self.world.machines[machine].is_up {
@@ -393,7 +404,7 @@ impl ModelRun {
             }
         }
         for probe in required_probes(&flags, &results) {
-            // The idle second cluster always responds first.
+            // Model the worst case: the foreign cluster is idle, so it always responds first.
             let is_quick = match &probe {
                 Probe::Peer(urls) => [machine, FOREIGN_MACHINE].contains(&machine_at(&urls[0])),
                 Probe::Client(url) => machine_at(url) == FOREIGN_MACHINE,
@@ -448,7 +459,7 @@ impl ModelRun {
                     PeerProbeResult::Unreachable(_)
                         if self.bug == Some(InjectedBug::TimeoutIsEmpty) =>
                     {
-                        PeerProbeResult::Empty(self.world.newcomer(other))
+                        PeerProbeResult::Empty(self.world.joiner_status(other))
                     }
                     answer => answer,
                 };
@@ -471,7 +482,8 @@ impl ModelRun {
                     && table.own_record.is_some()
                 {
                     let cluster = self.world.machines[other].data.unwrap().cluster;
-                    let holders = self.world.holders(cluster).map(|it| &self.world.machines[it]);
+                    let holders =
+                        self.world.members_with_data(cluster).map(|it| &self.world.machines[it]);
                     let disks = Vec::from_iter(holders.map(|holder| holder.data.unwrap().disk));
                     self.world.machines[machine].known_disks.extend(disks);
                 }
@@ -493,7 +505,7 @@ impl ModelRun {
         }
     }
 
-    /// The data that still exists, and that `machine` has learned of.
+    /// The surviving member data that `machine` has learned about.
     fn known_data(&self, machine: usize) -> impl Iterator<Item = MemberData> {
         let all = self.world.machines.iter().filter_map(|it| it.data);
         all.filter(move |data| self.world.machines[machine].known_disks.contains(&data.disk))
@@ -528,7 +540,7 @@ impl ModelRun {
                 let mut initial_members = self.world.machines[..flags.initial_members.len()].iter();
                 let bootstrapped =
                     initial_members.find_map(|initial_member| initial_member.data).unwrap().cluster;
-                self.world.give_data(machine, bootstrapped, flags.initial_member_id.unwrap());
+                self.world.assign_data(machine, bootstrapped, flags.initial_member_id.unwrap());
             }
             JoinStep::Rejoin(listing) => {
                 // The repair needs a majority that still lists the member, and otherwise fails.
@@ -541,7 +553,7 @@ impl ModelRun {
                         && self.world.has_majority(*cluster)
                 };
                 match (0..self.world.clusters.len()).find(lists) {
-                    Some(cluster) => self.world.give_data(machine, cluster, listing.record.id),
+                    Some(cluster) => self.world.assign_data(machine, cluster, listing.record.id),
                     None => self.restart(machine),
                 }
             }

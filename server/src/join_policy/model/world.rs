@@ -32,7 +32,7 @@ pub(super) struct Setup {
 
 #[derive(Clone, Default)]
 pub(super) struct Cluster {
-    /// Identifies the bootstrap: equal for a cluster and the clusters that were forced from it.
+    /// Identifies the bootstrap. A cluster that is created with `--force-new-cluster` inherits it.
     pub(super) origin: usize,
     pub(super) table: MembersResponse,
 }
@@ -53,8 +53,8 @@ pub(super) struct Machine {
     pub(super) is_isolated: bool,
     pub(super) data: Option<MemberData>,
     pub(super) results: ProbeResults,
-    /// The disks with its cluster's data that the machine has learned of. Only the checks read
-    /// this.
+    /// The IDs of the disks that, as the machine has learned, hold its cluster's data. Only the
+    /// invariant checks read this.
     pub(super) known_disks: BTreeSet<u64>,
     /// Whether no other machine has changed since this one started, so that no probe result is
     /// stale.
@@ -82,7 +82,7 @@ pub(super) fn machine_at(url: &str) -> usize {
     usize::from(url.as_bytes()["http://".len()] - b'0')
 }
 
-pub(super) fn record(machine: usize, id: u64) -> Member {
+pub(super) fn member_record(machine: usize, id: u64) -> Member {
     let (name, client_ur_ls) = (format!("n{machine}"), vec![client_url(machine)]);
     Member { id, name, peer_ur_ls: peer_urls(machine), client_ur_ls, is_learner: false }
 }
@@ -118,9 +118,9 @@ impl World {
         let machines = (0..=STRAY_MACHINE).map(machine).collect();
         let mut world =
             World { setup, machines, clusters: vec![], backup_writer: None, last_id: 0 };
-        let former_user = Member { name: "former".to_owned(), ..record(0, world.next_id()) };
+        let former_user = Member { name: "former".to_owned(), ..member_record(0, world.next_id()) };
         let id = world.next_id();
-        world.bootstrap(STRAY_MACHINE, None, vec![record(STRAY_MACHINE, id), former_user]);
+        world.bootstrap(STRAY_MACHINE, None, vec![member_record(STRAY_MACHINE, id), former_user]);
         world
     }
 
@@ -141,19 +141,19 @@ impl World {
         let own = members.iter().find(|it| it.peer_ur_ls == peer_urls(machine)).unwrap().id;
         let table = MembersResponse { cluster_id, members, ..<_>::default() };
         self.clusters.push(Cluster { origin: self.clusters.len(), table });
-        self.give_data(machine, self.clusters.len() - 1, own);
+        self.assign_data(machine, self.clusters.len() - 1, own);
     }
 
-    pub(super) fn give_data(&mut self, machine: usize, cluster: usize, member_id: u64) {
+    pub(super) fn assign_data(&mut self, machine: usize, cluster: usize, member_id: u64) {
         self.machines[machine].data = Some(MemberData { cluster, member_id, disk: self.next_id() });
     }
 
     /// Starts `data` on `machine` with `--force-new-cluster`.
-    pub(super) fn force(&mut self, machine: usize, data: MemberData) {
+    pub(super) fn force_new_cluster(&mut self, machine: usize, data: MemberData) {
         let mut cluster = self.clusters[data.cluster].clone();
         let lost = cluster.table.members.iter().map(|it| it.id).filter(|id| *id != data.member_id);
         cluster.table.removed.extend(lost);
-        cluster.table.members = vec![record(machine, data.member_id)];
+        cluster.table.members = vec![member_record(machine, data.member_id)];
         cluster.table.refuses_clients = false;
         self.clusters.push(cluster);
         self.machines[machine].data = Some(MemberData { cluster: self.clusters.len() - 1, ..data });
@@ -187,7 +187,7 @@ impl World {
     }
 
     /// The listed members of `cluster` that have its data.
-    pub(super) fn holders(&self, cluster: usize) -> impl Iterator<Item = usize> {
+    pub(super) fn members_with_data(&self, cluster: usize) -> impl Iterator<Item = usize> {
         let is_listed = move |id| self.clusters[cluster].table.members.iter().any(|it| it.id == id);
         let holds = move |data: MemberData| data.cluster == cluster && is_listed(data.member_id);
         (0..=STRAY_MACHINE).filter(move |machine| self.machines[*machine].data.is_some_and(holds))
@@ -197,7 +197,7 @@ impl World {
         let table = &self.clusters[cluster].table;
         let voters = table.members.iter().filter(|member| !member.is_learner).count();
         let working = self
-            .holders(cluster)
+            .members_with_data(cluster)
             .filter(|it| self.is_running(*it) && !self.machines[*it].is_isolated);
         !table.refuses_clients && working.count() > voters / 2
     }
@@ -209,7 +209,7 @@ impl World {
             if self.is_running(machine) && self.has_majority(data.cluster) {
                 let members = self.clusters[data.cluster].table.members.iter_mut();
                 let own = members.filter(|it| it.id == data.member_id);
-                own.for_each(|own| *own = record(machine, data.member_id));
+                own.for_each(|own| *own = member_record(machine, data.member_id));
                 self.backup_writer = Some(data.cluster);
             }
         }
@@ -229,7 +229,7 @@ impl World {
         from == to || !(self.machines[from].is_isolated || self.machines[to].is_isolated)
     }
 
-    pub(super) fn newcomer(&self, machine: usize) -> JoinerStatus {
+    pub(super) fn joiner_status(&self, machine: usize) -> JoinerStatus {
         let Machine { flags, results, .. } = &self.machines[machine];
         let found = self.backup_end().map(|end| end.found).unwrap_or_default();
         JoinerStatus {
@@ -252,11 +252,11 @@ impl World {
 
     pub(super) fn probe_peer(&self, from: usize, to: usize) -> PeerProbeResult {
         match self.table(from, to) {
-            _ if from == to => PeerProbeResult::Itself(self.newcomer(to)),
+            _ if from == to => PeerProbeResult::Itself(self.joiner_status(to)),
             _ if !self.is_reachable(from, to) => PeerProbeResult::Unreachable("timeout".to_owned()),
             _ if !self.is_running(to) => PeerProbeResult::Unreachable("refused".to_owned()),
             Some(table) => PeerProbeResult::Running(table),
-            None => PeerProbeResult::Empty(self.newcomer(to)),
+            None => PeerProbeResult::Empty(self.joiner_status(to)),
         }
     }
 

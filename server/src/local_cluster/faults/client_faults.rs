@@ -10,14 +10,14 @@ use coracle_api::go::quote;
 use coracle_ctl::prefix_range;
 use tokio::time::{Instant, sleep};
 
-use super::{FaultEffect, rejected};
+use super::{FaultEffect, rejection_error};
 use crate::local_cluster::clients::{ClientRelays, disconnect};
 use crate::local_cluster::members::Member;
 use crate::local_cluster::settle::CHECK_INTERVAL;
 use crate::local_cluster::traffic::{MAX_ARMED_LOSSES, ResponseLoss};
 use crate::local_cluster::{LocalCluster, POLL_INTERVAL};
 
-/// The longest lease TTL that a fault will wait out.
+/// The longest lease TTL for which a fault waits until the lease expires.
 pub(crate) const MAX_LEASE_TTL: Duration = Duration::from_secs(600);
 /// How late a lease may expire, for example after a leader change.
 const EXPIRY_MARGIN: Duration = Duration::from_secs(15);
@@ -25,7 +25,7 @@ const COMPACTION_TIMEOUT: Duration = Duration::from_secs(30);
 /// A key that is written and deleted, so that the compaction revision is ahead of every watch.
 const COMPACTION_KEY: &str = "coracle-test/compaction";
 
-pub(super) fn unfired_warning(loss: &ResponseLoss) -> String {
+pub(super) fn untriggered_loss_warning(loss: &ResponseLoss) -> String {
     format!("lose-response has not fired: there was no {}", describe_matching_write(loss))
 }
 
@@ -42,15 +42,17 @@ fn pluralize(number: usize, noun: &str) -> String {
 impl LocalCluster {
     pub(super) fn clients(&self) -> Result<&ClientRelays> {
         self.clients.as_ref().ok_or_else(|| {
-            rejected("the demo has only the members' faults; use `coracle test` for this one")
+            rejection_error(
+                "the demo has only the members' faults; use `coracle test` for this one",
+            )
         })
     }
 
-    /// Converts a copy's 1-based number to its index.
+    /// Converts the 1-based number of a program copy to its index.
     fn copy_index(&self, number: Option<usize>) -> Result<Option<usize>> {
-        let copies = self.clients()?.copies;
+        let copies = self.clients()?.copy_count;
         match number {
-            Some(number) if !(1..=copies).contains(&number) => Err(rejected(format!(
+            Some(number) if !(1..=copies).contains(&number) => Err(rejection_error(format!(
                 "there is no copy {number}; this run has --copies={copies}, numbered from 1"
             ))),
             _ => Ok(number.map(|number| number - 1)),
@@ -91,15 +93,15 @@ impl LocalCluster {
         };
         let message = format!("the next {} will lose its response", describe_matching_write(&loss));
         if !self.clients()?.traffic.arm(loss) {
-            return Err(rejected(format!(
+            return Err(rejection_error(format!(
                 "{MAX_ARMED_LOSSES} losses have not fired yet; run `heal`"
             )));
         }
         Ok(FaultEffect::new(message, []))
     }
 
-    /// Expires leases by holding back their keep-alives. They are not revoked, because the holder's
-    /// own clock would then still show time left.
+    /// Expires leases by holding back their keep-alives. Revoking them would be unrealistic,
+    /// because the holder's own clock would still show time remaining.
     pub(super) async fn expire_lease(
         &self,
         prefix: Option<String>,
@@ -107,22 +109,25 @@ impl LocalCluster {
         copy: Option<usize>,
     ) -> Result<FaultEffect> {
         let copy = self.copy_index(copy)?;
-        let leader = self.leader().await.map_err(|error| rejected(error.to_string()))?;
+        let leader = self.leader().await.map_err(|error| rejection_error(error.to_string()))?;
         let leases = match (prefix, lease) {
-            (Some(_), Some(_)) => return Err(rejected("give a key prefix or a lease, not both")),
+            (Some(_), Some(_)) => {
+                return Err(rejection_error("give a key prefix or a lease, not both"));
+            }
             (Some(prefix), None) => vec![self.oldest_lease(leader, &prefix, copy).await?],
             (None, Some(id)) => vec![u64::from_str_radix(&id, 16).map_err(|_| {
-                rejected(format!("{id:?} is not a lease ID; write it in hexadecimal"))
+                rejection_error(format!("{id:?} is not a lease ID; write it in hexadecimal"))
             })? as i64],
             (None, None) => {
-                // Spare the leases of clients that use the direct endpoints.
+                // Skip the leases of clients that bypass the relays and connect to the members
+                // directly.
                 let (mut leases, traffic) = (self.leases_of(copy).await?, &self.clients()?.traffic);
                 leases.retain(|lease| traffic.lease_owner(*lease).is_some());
                 leases
             }
         };
         if leases.is_empty() {
-            return Err(rejected("there is no lease to expire"));
+            return Err(rejection_error("there is no lease to expire"));
         }
         let longest = self.longest_ttl(&leases).await?;
         let _held = self.clients()?.traffic.hold_renewals(&leases);
@@ -133,8 +138,8 @@ impl LocalCluster {
         Ok(FaultEffect::new(format!("let {expired} expire: {}{more}", ids.join(", ")), []))
     }
 
-    /// The lease of the oldest leased key under `prefix`, which is the holder of a lock of that
-    /// name.
+    /// The lease of the oldest leased key under `prefix`. If `prefix` names a lock, this is the
+    /// lock holder's lease.
     async fn oldest_lease(
         &self,
         leader: &Member,
@@ -151,13 +156,13 @@ impl LocalCluster {
         };
         let keys = leader.call::<RangeResponse>("Range", &request).await?.kvs;
         let mut leases = keys.iter().map(|kv| kv.lease).filter(|lease| *lease != 0);
-        leases.find(|lease| self.owns(copy, *lease)).ok_or_else(|| {
+        leases.find(|lease| self.copy_owns_lease(copy, *lease)).ok_or_else(|| {
             let of = copy.map(|copy| format!(" of copy {}", copy + 1)).unwrap_or_default();
-            rejected(format!("no key under {} has a lease{of}", quote(prefix.as_bytes())))
+            rejection_error(format!("no key under {} has a lease{of}", quote(prefix.as_bytes())))
         })
     }
 
-    fn owns(&self, copy: Option<usize>, lease: i64) -> bool {
+    fn copy_owns_lease(&self, copy: Option<usize>, lease: i64) -> bool {
         copy.is_none() || self.clients.as_ref().and_then(|it| it.traffic.lease_owner(lease)) == copy
     }
 
@@ -166,11 +171,11 @@ impl LocalCluster {
         let leader = self.leader().await?;
         let listed: pb::LeaseLeasesResponse = leader.call("LeaseLeases", &()).await?;
         let leases = listed.leases.iter().map(|lease| lease.id);
-        Ok(leases.filter(|lease| self.owns(copy, *lease)).collect())
+        Ok(leases.filter(|lease| self.copy_owns_lease(copy, *lease)).collect())
     }
 
     /// The TTL with which a lease was granted; `None` if it does not exist.
-    pub(crate) async fn ttl_of(&self, id: i64) -> Result<Option<Duration>> {
+    pub(crate) async fn granted_ttl(&self, id: i64) -> Result<Option<Duration>> {
         let request = pb::LeaseTimeToLiveRequest { id, keys: false };
         let lease: pb::LeaseTimeToLiveResponse =
             self.leader().await?.call("LeaseTimeToLive", &request).await?;
@@ -180,9 +185,9 @@ impl LocalCluster {
     async fn longest_ttl(&self, leases: &[i64]) -> Result<Duration> {
         let mut longest = None;
         for &lease in leases {
-            let ttl = self.ttl_of(lease).await?;
+            let ttl = self.granted_ttl(lease).await?;
             if let Some(ttl) = ttl.filter(|ttl| *ttl > MAX_LEASE_TTL) {
-                return Err(rejected(format!(
+                return Err(rejection_error(format!(
                     "lease {lease:016x} would take {} s to expire, and the limit is {} s; choose \
                      another lease, or shorten its TTL",
                     ttl.as_secs(),
@@ -191,11 +196,11 @@ impl LocalCluster {
             }
             longest = longest.max(ttl);
         }
-        longest.ok_or_else(|| rejected("there is no such lease"))
+        longest.ok_or_else(|| rejection_error("there is no such lease"))
     }
 
-    /// Waits until `leases` and their keys are gone on all members. The leases must no longer be
-    /// renewed, and `longest` is their maximum TTL.
+    /// Waits until `leases` and their keys have been deleted on all members. The leases must no
+    /// longer be renewed, and `longest` is their maximum TTL.
     pub(crate) async fn await_expiry(&self, leases: &[i64], longest: Duration) -> Result<()> {
         let deadline = Instant::now() + longest + EXPIRY_MARGIN;
         while let Some(left) = self.leases_of(None).await?.iter().find(|it| leases.contains(it)) {
@@ -209,7 +214,7 @@ impl LocalCluster {
     /// so the clients are disconnected meanwhile.
     pub(super) async fn compact(&self, copy: Option<usize>) -> Result<FaultEffect> {
         let relays = self.clients()?.relays(self.copy_index(copy)?, None);
-        let leader = self.leader().await.map_err(|error| rejected(error.to_string()))?;
+        let leader = self.leader().await.map_err(|error| rejection_error(error.to_string()))?;
         relays.clone().for_each(|relay| relay.update_link(|path| path.is_suspended = true));
         let closed = pluralize(disconnect(relays.clone()).await, "connection");
         let compacted = self.compact_ahead_of_watches(leader).await;

@@ -8,28 +8,28 @@ use coracle_api::etcdserverpb::{MoveLeaderRequest, MoveLeaderResponse};
 use futures_util::future::join_all;
 use tokio::time::sleep;
 
-use super::client_faults::unfired_warning;
-use super::{Fault, FaultEffect, rejected};
+use super::client_faults::untriggered_loss_warning;
+use super::{Fault, FaultEffect, rejection_error};
 use crate::local_cluster::LocalCluster;
 use crate::local_cluster::clients::ClientLink;
 use crate::local_cluster::members::MemberStage;
-use crate::local_cluster::network::CutMode;
+use crate::local_cluster::network::PartitionMode;
 use crate::local_cluster::settle::CHECK_INTERVAL;
 
 impl LocalCluster {
     pub(super) async fn inject_member_fault(&self, fault: Fault) -> Result<FaultEffect> {
         match fault {
-            Fault::Crash { member } => self.crash(self.resolve(&member, &[]).await?).await,
+            Fault::Crash { member } => self.crash(self.resolve_member(&member, &[]).await?).await,
             Fault::Restart { member } => self.restart(self.resolve_optional(member).await?).await,
-            Fault::Freeze { member } => self.freeze(self.resolve(&member, &[]).await?).await,
-            Fault::Isolate { member } => self.isolate(self.resolve(&member, &[]).await?),
+            Fault::Freeze { member } => self.freeze(self.resolve_member(&member, &[]).await?).await,
+            Fault::Isolate { member } => self.isolate(self.resolve_member(&member, &[]).await?),
             Fault::Partition { groups } => self.partition(&groups).await,
             Fault::Latency { member, ms } => {
                 self.add_latency(self.resolve_optional(member).await?, ms)
             }
             Fault::MoveLeader { member } => {
                 let member = member.as_deref().unwrap_or("follower");
-                self.move_leader(self.resolve(member, &[]).await?).await
+                self.move_leader(self.resolve_member(member, &[]).await?).await
             }
             Fault::Heal { member } => self.heal(self.resolve_optional(member).await?).await,
             _ => unreachable!("`inject` handles the faults of clients"),
@@ -47,7 +47,7 @@ impl LocalCluster {
         let down = self.members.iter().filter(|member| member.stage() == MemberStage::Down);
         let targets = index.map_or_else(|| down.map(|it| it.index).collect(), |index| vec![index]);
         if targets.is_empty() {
-            return Err(rejected("no member is down; name the member to restart"));
+            return Err(rejection_error("no member is down; name the member to restart"));
         }
         for member in targets.iter().map(|index| &self.members[*index]) {
             member.stop().await;
@@ -60,34 +60,37 @@ impl LocalCluster {
         let member = &self.members[index];
         member.set_frozen(true).await;
         if !member.is_frozen() {
-            return Err(rejected(format!("{} is down; restart it first", member.name)));
+            return Err(rejection_error(format!("{} is down; restart it first", member.name)));
         }
         Ok(FaultEffect::new(format!("froze {}", member.name), [index]))
     }
 
     fn require_peers(&self) -> Result<()> {
         match self.members.len() {
-            1 => Err(rejected("a single member has no peers; use `coracle test --members=3`")),
+            1 => {
+                Err(rejection_error("a single member has no peers; use `coracle test --members=3`"))
+            }
             _ => Ok(()),
         }
     }
 
     fn isolate(&self, index: usize) -> Result<FaultEffect> {
         self.require_peers()?;
-        self.network.change_member(index, |link| link.cut = Some(CutMode::Silent));
+        self.network
+            .update_member_links(index, |link| link.partition = Some(PartitionMode::Silent));
         Ok(FaultEffect::new(format!("isolated {}", self.names([index])), [index]))
     }
 
-    /// Partitions the network into the `given` groups. Members in none of them form one more group.
+    /// Partitions the network into the `given` groups. Unlisted members form one more group.
     async fn partition(&self, given: &[Vec<String>]) -> Result<FaultEffect> {
         self.require_peers()?;
         let (mut groups, mut named) = (Vec::new(), Vec::new());
         for names in given.iter().filter(|names| !names.is_empty()) {
             let first = named.len();
             for name in names {
-                let index = self.resolve(name, &named).await?;
+                let index = self.resolve_member(name, &named).await?;
                 if named.contains(&index) {
-                    return Err(rejected(format!("{} is named twice", self.names([index]))));
+                    return Err(rejection_error(format!("{} is named twice", self.names([index]))));
                 }
                 named.push(index);
             }
@@ -96,12 +99,16 @@ impl LocalCluster {
         let rest = Vec::from_iter((0..self.members.len()).filter(|index| !named.contains(index)));
         groups.extend(Some(rest).filter(|rest| !rest.is_empty()));
         if groups.len() < 2 {
-            return Err(rejected("a partition needs two sides; name the members of one of them"));
+            return Err(rejection_error(
+                "a partition needs two sides; name the members of one of them",
+            ));
         }
         for group in &groups {
             for other in (0..self.members.len()).filter(|other| !group.contains(other)) {
                 for member in group {
-                    self.network.change(*member, other, |link| link.cut = Some(CutMode::Silent));
+                    self.network.update_link(*member, other, |link| {
+                        link.partition = Some(PartitionMode::Silent)
+                    });
                 }
             }
         }
@@ -111,11 +118,11 @@ impl LocalCluster {
 
     fn add_latency(&self, index: Option<usize>, ms: u32) -> Result<FaultEffect> {
         if ms > MAX_DELAY_MS {
-            return Err(rejected(format!("the latency can be at most {MAX_DELAY_MS} ms")));
+            return Err(rejection_error(format!("the latency can be at most {MAX_DELAY_MS} ms")));
         }
-        let (targets, delay) = (self.one_or_all(index), Duration::from_millis(ms.into()));
+        let (targets, delay) = (self.target_indexes(index), Duration::from_millis(ms.into()));
         for &target in &targets {
-            self.network.change_member(target, |link| link.delay = delay);
+            self.network.update_member_links(target, |link| link.delay = delay);
         }
         let relays = self.clients.iter().flat_map(|clients| clients.relays(None, index));
         relays.for_each(|relay| relay.update_link(|path| path.delay = delay));
@@ -126,16 +133,16 @@ impl LocalCluster {
         ))
     }
 
-    fn one_or_all(&self, index: Option<usize>) -> Vec<usize> {
+    fn target_indexes(&self, index: Option<usize>) -> Vec<usize> {
         index.map_or_else(|| (0..self.members.len()).collect(), |index| vec![index])
     }
 
     async fn move_leader(&self, index: usize) -> Result<FaultEffect> {
-        let leader = self.leader().await.map_err(|error| rejected(error.to_string()))?;
+        let leader = self.leader().await.map_err(|error| rejection_error(error.to_string()))?;
         let target = &self.members[index];
         let status = target.status().await.filter(|_| self.are_connected(index, leader.index));
         let status = status.ok_or_else(|| {
-            rejected(format!("{} cannot reach the leader; heal it first", target.name))
+            rejection_error(format!("{} cannot reach the leader; heal it first", target.name))
         })?;
         let request = MoveLeaderRequest { target_id: status.id };
         let moved = leader.call::<MoveLeaderResponse>("MoveLeader", &request).await;
@@ -149,7 +156,7 @@ impl LocalCluster {
             Some(index) => self.network.heal_member(index),
             None => self.network.heal(),
         }
-        let targets = self.one_or_all(index);
+        let targets = self.target_indexes(index);
         let members = || targets.iter().map(|index| &self.members[*index]);
         join_all(members().map(|member| member.set_frozen(false))).await;
         members().try_for_each(|member| member.start())?;
@@ -159,12 +166,12 @@ impl LocalCluster {
         let unfired = all.flat_map(|clients| clients.traffic.disarm());
         let healed = index.map_or("everything".to_owned(), |index| self.names([index]));
         Ok(FaultEffect {
-            warnings: unfired.map(|loss| unfired_warning(&loss)).collect(),
+            warnings: unfired.map(|loss| untriggered_loss_warning(&loss)).collect(),
             ..FaultEffect::new(format!("healed {healed}"), index)
         })
     }
 
-    /// Heals all faults without waiting for the cluster to settle, as the demo's console does.
+    /// Heals all faults without waiting for the cluster to settle. Used by the demo's console.
     pub(crate) async fn heal_all(&self) -> Result<()> {
         self.heal(None).await.map(drop)
     }

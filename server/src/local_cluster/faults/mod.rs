@@ -1,4 +1,4 @@
-//! The verbs of `coracle fault`. Each returns once it has taken effect.
+//! The subcommands of `coracle fault`. Each returns once its fault has taken effect.
 
 mod client_faults;
 mod member_faults;
@@ -14,12 +14,13 @@ pub(crate) use self::client_faults::MAX_LEASE_TTL;
 use super::LocalCluster;
 use super::members::{MemberStage, url};
 
-/// How long a fault waits for the previous one, which may be the expiry of a 60-second lease.
+/// How long a fault waits for the previous fault to finish, which may involve waiting for a
+/// 60-second lease to expire.
 const FAULT_LOCK_TIMEOUT: Duration = Duration::from_secs(100);
 
 /// A fault to inject. A member is identified by its name, by an endpoint, or as `leader` or
-/// `follower`. Copies are numbered from 1. If no member or copy is given, the fault applies to all
-/// of them.
+/// `follower`. Copies of the tested program are numbered from 1. If no member or copy is given, the
+/// fault applies to all of them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 pub(crate) enum Fault {
@@ -86,11 +87,11 @@ pub(crate) enum WaitMode {
 #[error("{0}")]
 pub(crate) struct FaultRejected(pub(crate) String);
 
-fn rejected(text: impl Into<String>) -> anyhow::Error {
+fn rejection_error(text: impl Into<String>) -> anyhow::Error {
     FaultRejected(text.into()).into()
 }
 
-/// What a fault has done.
+/// The effect of an injected fault.
 #[derive(Default)]
 struct FaultEffect {
     message: String,
@@ -105,7 +106,7 @@ impl FaultEffect {
     }
 }
 
-/// The response to a fault: its effect, and the cluster afterwards.
+/// The response to a fault request: the fault's effect, and the resulting cluster state.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct FaultOutcome {
     pub(crate) message: String,
@@ -154,31 +155,33 @@ impl LocalCluster {
         }
         let acquire = async {
             timeout(FAULT_LOCK_TIMEOUT, self.fault_lock.lock()).await.map_err(|_| {
-                rejected("an earlier fault has not taken effect yet; wait for it, or run `heal`")
+                rejection_error(
+                    "an earlier fault has not taken effect yet; wait for it, or run `heal`",
+                )
             })
         };
         let _guard = if matches!(fault, Fault::Heal { member: None } | Fault::Reset {}) {
             self.interrupt.notify_waiters();
             acquire.await?
         } else {
-            self.unless_interrupted(acquire).await?
+            self.run_interruptible(acquire).await?
         };
         // Discard earlier exits: another program may have killed a member, which must not fail this
         // fault.
-        self.members.iter().for_each(|member| _ = member.take_exit());
+        self.members.iter().for_each(|member| _ = member.take_unexpected_exit());
         let effect = match fault {
             Fault::Disconnect { member, copy } => self.disconnect(member, copy).await?,
             Fault::CutOff { member, copy } => self.isolate_clients(member, copy).await?,
             Fault::LoseResponse { prefix, copy } => self.lose_response(prefix, copy)?,
             Fault::ExpireLease { prefix, lease, copy } => {
-                self.unless_interrupted(self.expire_lease(prefix, lease, copy)).await?
+                self.run_interruptible(self.expire_lease(prefix, lease, copy)).await?
             }
             Fault::Compact { copy } => self.compact(copy).await?,
             Fault::Reset {} => self.reset().await?,
             fault => {
                 let effect = self.inject_member_fault(fault).await?;
                 if wait == WaitMode::UntilSettled {
-                    self.unless_interrupted(self.settle()).await?;
+                    self.run_interruptible(self.settle()).await?;
                 }
                 effect
             }
@@ -186,7 +189,7 @@ impl LocalCluster {
         Ok(self.outcome(effect).await)
     }
 
-    async fn unless_interrupted<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
+    async fn run_interruptible<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
         tokio::select! {
             biased;
             () = self.interrupt.notified() => {
@@ -203,14 +206,14 @@ impl LocalCluster {
         });
         let armed = self.clients.iter().flat_map(|clients| clients.traffic.armed_losses());
         FaultEffect {
-            warnings: armed.map(|loss| client_faults::unfired_warning(&loss)).collect(),
+            warnings: armed.map(|loss| client_faults::untriggered_loss_warning(&loss)).collect(),
             ..FaultEffect::new(Vec::from_iter(conditions).join(", "), [])
         }
     }
 
     pub(crate) fn condition(&self, index: usize, leader: Option<usize>) -> MemberCondition {
         let others = self.members.len() - 1;
-        let cut = (0..=others).filter(|other| self.network.link(index, *other).cut.is_some());
+        let cut = (0..=others).filter(|other| self.network.link(index, *other).partition.is_some());
         match cut.count() {
             _ if self.members[index].stage() == MemberStage::Down => MemberCondition::Down,
             _ if self.members[index].is_frozen() => MemberCondition::Frozen,
@@ -249,16 +252,17 @@ impl LocalCluster {
 
     /// The index of the member that `given` names. `follower` resolves to a member that is not in
     /// `taken`.
-    async fn resolve(&self, given: &str, taken: &[usize]) -> Result<usize> {
+    async fn resolve_member(&self, given: &str, taken: &[usize]) -> Result<usize> {
         if matches!(given, "leader" | "follower") {
-            let leader = self.leader().await.map_err(|error| rejected(error.to_string()))?.index;
+            let leader =
+                self.leader().await.map_err(|error| rejection_error(error.to_string()))?.index;
             let follows = |index: &usize| {
                 *index != leader && !taken.contains(index) && self.are_connected(*index, leader)
             };
             return match given {
                 "leader" => Ok(leader),
                 _ => (0..self.members.len()).find(follows).ok_or_else(|| {
-                    rejected("no other member follows the leader; name a member instead")
+                    rejection_error("no other member follows the leader; name a member instead")
                 }),
             };
         }
@@ -272,7 +276,7 @@ impl LocalCluster {
         });
         found.map(|member| member.index).ok_or_else(|| {
             let names = self.names(0..self.members.len());
-            rejected(format!(
+            rejection_error(format!(
                 "{given:?} is not a member; use leader, follower, {names} or a member's endpoint"
             ))
         })
@@ -280,7 +284,7 @@ impl LocalCluster {
 
     async fn resolve_optional(&self, given: Option<String>) -> Result<Option<usize>> {
         match given {
-            Some(given) => self.resolve(&given, &[]).await.map(Some),
+            Some(given) => self.resolve_member(&given, &[]).await.map(Some),
             None => Ok(None),
         }
     }

@@ -46,7 +46,7 @@ impl LocalCluster {
         let listed: pb::AlarmResponse = leader.call("Alarm", &pb::AlarmRequest::default()).await?;
         let (full, others): (Vec<_>, Vec<_>) =
             listed.alarms.into_iter().partition(|it| it.alarm() == AlarmType::Nospace);
-        // Disarm the other alarms first, because `CORRUPT` also rejects deletions.
+        // Disarm the alarms other than `NOSPACE` first, because `CORRUPT` also rejects deletions.
         disarm(leader, &others).await?;
         clear_authentication(leader).await?;
         self.restore_membership(leader).await?;

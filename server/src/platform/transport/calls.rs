@@ -44,7 +44,7 @@ impl InFlightCalls {
             _ = request.result_tx.send(Err(TransportError::Unreachable(text)));
             return;
         }
-        traffic.sent(request.frame.len());
+        traffic.record_sent(request.frame.len());
         socket.push_owned(request.frame);
         self.0.insert(request.id, request.result_tx);
     }
@@ -52,7 +52,7 @@ impl InFlightCalls {
     /// Delivers a response to the caller that is waiting for it.
     pub(super) fn complete(&mut self, id: u64, response: PeerResponse) {
         if let Some(answer) = self.0.remove(&id) {
-            // Fails if the caller has timed out.
+            // Ignore the error: the receiver is dropped if the caller has timed out.
             _ = answer.send(Ok(response));
         }
     }
@@ -67,16 +67,16 @@ impl InFlightCalls {
 
 /// Sends the response to the peer's request `id`. The caller must first wait for space in the
 /// socket's buffer.
-pub(super) fn reply(
+pub(super) fn send_response(
     socket: &Socket,
     traffic: &PeerTraffic,
     id: u64,
     response: &PeerResponse,
 ) -> io::Result<()> {
     let Some(frame) = frame::encode(id, FrameKind::Response, response) else {
-        return Err(frame::invalid("a response is too large".to_owned()));
+        return Err(frame::invalid_data_error("a response is too large".to_owned()));
     };
-    traffic.sent(frame.len());
+    traffic.record_sent(frame.len());
     socket.push_owned(frame);
     Ok(())
 }

@@ -7,14 +7,14 @@ use prost::Message;
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 /// The largest frame in bytes.
-pub(super) const MAX_FRAME: usize = coracle_core::limits::PEER_MESSAGE_BYTES;
-/// The largest frame before the peer has identified itself.
-pub(super) const MAX_HELLO: usize = 1024;
+pub(super) const MAX_FRAME_BYTES: usize = coracle_core::limits::PEER_MESSAGE_BYTES;
+/// The maximum frame size before the peer has identified itself with its Hello.
+pub(super) const MAX_HELLO_BYTES: usize = 1024;
 /// Size of a frame's header: length, request ID and kind.
 const HEADER_BYTES: usize = 4 + 8 + 1;
 /// Minimum size of a read.
 const MIN_READ_BYTES: usize = 16 * 1024;
-/// Upper limit for the memory that a read reserves, whatever length a frame claims.
+/// The maximum buffer space that one read reserves, whatever length the frame header declares.
 const MAX_RESERVE_BYTES: usize = 1024 * 1024;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,10 +32,10 @@ pub(super) struct Frame {
     pub(super) payload: Bytes,
 }
 
-/// Encodes `message` as a frame; `None` if it exceeds [`MAX_FRAME`].
+/// Encodes `message` as a frame; `None` if it exceeds [`MAX_FRAME_BYTES`].
 pub(super) fn encode(id: u64, kind: FrameKind, message: &impl Message) -> Option<Bytes> {
     let length = HEADER_BYTES - 4 + message.encoded_len();
-    if length > MAX_FRAME {
+    if length > MAX_FRAME_BYTES {
         return None;
     }
     let mut buffer = BytesMut::with_capacity(4 + length);
@@ -61,15 +61,15 @@ impl FrameReader {
     /// The next frame, of at most `limit` bytes. Cancel safe: the bytes that were read stay in the
     /// buffer.
     ///
-    /// The errors `InvalidData` (not a frame) and `UnexpectedEof` (the peer has gone) are fatal to
-    /// the connection.
+    /// The errors `InvalidData` (malformed frame) and `UnexpectedEof` (closed by the peer) are
+    /// fatal to the connection.
     pub(super) async fn next(
         &mut self,
         stream: &mut (impl AsyncRead + Unpin),
         limit: usize,
     ) -> io::Result<Frame> {
         loop {
-            let missing = match self.take(limit)? {
+            let missing = match self.take_frame(limit)? {
                 Ok(frame) => return Ok(frame),
                 Err(missing) => missing,
             };
@@ -80,14 +80,14 @@ impl FrameReader {
         }
     }
 
-    /// The first frame in the buffer, or the number of bytes that are missing.
-    fn take(&mut self, limit: usize) -> io::Result<Result<Frame, usize>> {
+    /// Removes and returns the first frame in the buffer, or returns how many more bytes it needs.
+    fn take_frame(&mut self, limit: usize) -> io::Result<Result<Frame, usize>> {
         let Some(length) = self.buffer.first_chunk().copied().map(u32::from_be_bytes) else {
             return Ok(Err(HEADER_BYTES));
         };
         let length = length as usize;
         if !(HEADER_BYTES - 4..=limit).contains(&length) {
-            return Err(invalid(format!("a frame of {length} bytes")));
+            return Err(invalid_data_error(format!("a frame of {length} bytes")));
         }
         let whole = 4 + length;
         if self.buffer.len() < whole {
@@ -109,7 +109,7 @@ impl FrameReader {
             0 => FrameKind::Hello,
             1 => FrameKind::Request,
             2 => FrameKind::Response,
-            other => return Err(invalid(format!("a frame of kind {other}"))),
+            other => return Err(invalid_data_error(format!("a frame of kind {other}"))),
         };
         Ok(Ok(Frame { id, kind, payload }))
     }
@@ -117,10 +117,10 @@ impl FrameReader {
 
 /// The message in `payload`, or an `InvalidData` error.
 pub(super) fn decode<M: Message + Default>(payload: Bytes) -> io::Result<M> {
-    M::decode(payload).map_err(|error| invalid(error.to_string()))
+    M::decode(payload).map_err(|error| invalid_data_error(error.to_string()))
 }
 
-pub(super) fn invalid(text: String) -> io::Error {
+pub(super) fn invalid_data_error(text: String) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, text)
 }
 
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn frames_are_decoded_however_the_bytes_are_divided() {
+    async fn frames_are_decoded_for_any_read_chunk_size() {
         let mut bytes = Vec::new();
         let lengths = [0, 1, 100, 20_000, 300_000];
         for (id, length) in lengths.into_iter().enumerate() {
@@ -145,11 +145,11 @@ mod tests {
             let mut stream = chunked_stream(bytes.clone(), chunk);
             let mut reader = FrameReader::default();
             for (id, length) in lengths.into_iter().enumerate() {
-                let frame = reader.next(&mut stream, MAX_FRAME).await.unwrap();
+                let frame = reader.next(&mut stream, MAX_FRAME_BYTES).await.unwrap();
                 assert_eq!((frame.id, frame.kind), (id as u64, FrameKind::Request));
                 assert_eq!(decode::<Status>(frame.payload).unwrap(), status(length));
             }
-            let end = reader.next(&mut stream, MAX_FRAME).await.unwrap_err();
+            let end = reader.next(&mut stream, MAX_FRAME_BYTES).await.unwrap_err();
             assert_eq!(end.kind(), io::ErrorKind::UnexpectedEof);
         }
     }
@@ -172,7 +172,8 @@ mod tests {
             &[0, 0, 0, 9, 0, 0, 0, 0, 0, 0, 0, 0, 77],
         ] {
             let mut stream = nonsense;
-            let error = FrameReader::default().next(&mut stream, MAX_HELLO).await.unwrap_err();
+            let error =
+                FrameReader::default().next(&mut stream, MAX_HELLO_BYTES).await.unwrap_err();
             assert_eq!(error.kind(), io::ErrorKind::InvalidData);
         }
     }

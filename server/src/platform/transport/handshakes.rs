@@ -1,8 +1,8 @@
 //! The thread that performs TLS handshakes with peers.
 //!
-//! Signing with a private key takes milliseconds, and a peer's name may have to be resolved, while
-//! the node's thread has Raft to run. The sockets stay with the node: only handshakes pass through
-//! this thread.
+//! Signing with a private key takes milliseconds, and a peer's name may need a DNS lookup; neither
+//! may block Raft on the node's thread. The sockets remain registered with the node's runtime, and
+//! only the handshake runs on this thread.
 
 use std::future::Future;
 use std::io;
@@ -19,7 +19,7 @@ use tokio_util::task::AbortOnDropHandle;
 #[derive(Clone)]
 pub(crate) struct HandshakeThread {
     runtime: Handle,
-    _running: Arc<DropGuard>,
+    _stop_on_drop: Arc<DropGuard>,
 }
 
 impl HandshakeThread {
@@ -34,7 +34,7 @@ impl HandshakeThread {
             runtime.shutdown_background();
         };
         thread::Builder::new().name("peer-handshakes".to_owned()).spawn(run)?;
-        Ok(HandshakeThread { runtime: handle, _running: running })
+        Ok(HandshakeThread { runtime: handle, _stop_on_drop: running })
     }
 
     /// Runs `handshake` on the thread. It fails after the timeout `limit`, and is aborted if the

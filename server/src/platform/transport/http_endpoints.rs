@@ -1,6 +1,7 @@
 //! The HTTP endpoints on the peer port: `/version`, `/members` and `/raft/probing` (H-03, H-06).
 //!
-//! Only scripts and probes request them, so a connection serves one request. None needs a quorum.
+//! Only scripts and probes use these endpoints, so each connection serves a single request. No
+//! endpoint needs a quorum.
 
 use std::convert::Infallible;
 use std::future::ready;
@@ -19,7 +20,7 @@ use serde::Serialize;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 
-use super::frame::invalid;
+use super::frame::invalid_data_error;
 use crate::system::socket::CoalescingIo;
 
 /// Maximum size of a request, in bytes.
@@ -39,8 +40,8 @@ pub(super) async fn serve(
     let service = service_fn(move |request: Request<Incoming>| {
         let page = match request.uri().path() {
             "/version" => only_get(request.method(), || ok_response(JSON, version.clone())),
-            "/members" => only_get(request.method(), || members(&cluster)),
-            "/raft/probing" => probing(),
+            "/members" => only_get(request.method(), || members_response(&cluster)),
+            "/raft/probing" => probing_response(),
             _ => not_found(),
         };
         ready(Ok::<_, Infallible>(page.map(Full::new)))
@@ -52,7 +53,7 @@ pub(super) async fn serve(
         .title_case_headers(true)
         .max_buf_size(MAX_REQUEST_BYTES);
     match builder.serve_connection(TokioIo::new(io), service).await {
-        Err(error) if error.is_parse() => Err(invalid(error.to_string())),
+        Err(error) if error.is_parse() => Err(invalid_data_error(error.to_string())),
         served => served.map_err(io::Error::other),
     }
 }
@@ -72,7 +73,7 @@ struct Member<'a> {
     client_urls: &'a [String],
 }
 
-fn members(cluster: &MembersResponse) -> Response<Bytes> {
+fn members_response(cluster: &MembersResponse) -> Response<Bytes> {
     let members = cluster.members.iter().map(|member| Member {
         id: member.id,
         peer_urls: &member.peer_ur_ls,
@@ -87,7 +88,7 @@ fn members(cluster: &MembersResponse) -> Response<Bytes> {
     page
 }
 
-fn probing() -> Response<Bytes> {
+fn probing_response() -> Response<Bytes> {
     let mut now = String::new();
     // Writing to a string cannot fail.
     _ = SystemTime.format_time(&mut Writer::new(&mut now));

@@ -1,4 +1,4 @@
-//! The accepting side: serves requests from other members.
+//! The peer listener: accepts connections from other members and serves their requests.
 
 use std::future::Future;
 use std::io;
@@ -18,18 +18,18 @@ use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::calls::{InFlightCalls, OutgoingRequest, reply};
-use super::frame::{self, FrameKind, FrameReader, MAX_FRAME, MAX_HELLO};
+use super::calls::{InFlightCalls, OutgoingRequest, send_response};
+use super::frame::{self, FrameKind, FrameReader, MAX_FRAME_BYTES, MAX_HELLO_BYTES};
 use super::http_endpoints;
 use super::status::ConnectionEnds;
 use super::traffic::{PeerTraffic, TrafficCounters};
 use super::unidentified::UnidentifiedSlot;
 use super::{
     HANDSHAKE_TIMEOUT, HELLO_TIMEOUT, HandshakeThread, MAX_IN_FLIGHT, RecentCallers,
-    ReverseChannels, TransportIdentity, UNKNOWN_PEER_IDLE_TIMEOUT, check_hello, configure_socket,
-    hello, is_other_cluster, release_of,
+    ReverseChannels, TransportIdentity, UNKNOWN_PEER_IDLE_TIMEOUT, build_hello, check_hello,
+    configure_socket, is_other_cluster, release_of,
 };
-use crate::system::socket::{Socket, report_rejected, run_flushing};
+use crate::system::socket::{Socket, log_handshake_failure, run_flushing};
 
 /// Backoff after a failed `accept`, because file descriptors do not become available immediately.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
@@ -39,10 +39,10 @@ pub(crate) struct PeerListener<H, K, V, P> {
     pub(crate) identity: TransportIdentity,
     /// Handles a request, given the ID of the requesting member (0 if that member does not know its
     /// ID yet).
-    pub(crate) handle: H,
-    /// Whether the cluster has a member with this ID, as far as this member knows.
+    pub(crate) handler: H,
+    /// Returns whether the local member table has a member with the given ID.
     pub(crate) is_member: K,
-    /// The protocol that the cluster uses.
+    /// Returns the cluster's current protocol version.
     pub(crate) protocol: P,
     /// Returns the body of `/version`.
     pub(crate) version: V,
@@ -50,7 +50,7 @@ pub(crate) struct PeerListener<H, K, V, P> {
     pub(crate) tls: Option<Arc<Acceptor>>,
     pub(crate) handshakes: HandshakeThread,
     pub(crate) traffic: TrafficCounters,
-    pub(crate) reverse: ReverseChannels,
+    pub(crate) reverse_channels: ReverseChannels,
     /// Records which members dial this process. Used only while `identity` is zero.
     pub(crate) callers: RecentCallers,
     pub(crate) stopping: CancellationToken,
@@ -79,8 +79,8 @@ where
             };
             match accepted {
                 Ok((slot, stream)) => {
-                    let evicted = slot.evicted.clone();
-                    let connection = shared.clone().connection(stream, slot);
+                    let evicted = slot.eviction_token.clone();
+                    let connection = shared.clone().serve_connection(stream, slot);
                     tokio::spawn(
                         async move { evicted.run_until_cancelled(connection).await }.boxed(),
                     );
@@ -93,9 +93,9 @@ where
         }
     }
 
-    /// Serves a connection. It holds `slot`, one of those for unidentified connections, until the
-    /// peer has identified itself as a member.
-    async fn connection(self: Arc<Self>, accepted: AcceptedSocket, slot: UnidentifiedSlot) {
+    /// Serves one connection. `slot` counts it against the limit on unidentified connections until
+    /// the peer has identified itself as a member.
+    async fn serve_connection(self: Arc<Self>, accepted: AcceptedSocket, slot: UnidentifiedSlot) {
         let Ok(stream) = accepted.into_async() else { return };
         let remote = stream.remote_address();
         if configure_socket(&stream).is_err() {
@@ -110,7 +110,7 @@ where
                     Ok((stream, _)) => stream,
                     Err(error) => {
                         let text = "rejected connection on peer endpoint";
-                        return report_rejected(text, remote, &error);
+                        return log_handshake_failure(text, remote, &error);
                     }
                 }
             }
@@ -125,7 +125,8 @@ where
             Err(error) if error.kind() == io::ErrorKind::InvalidData => {
                 tracing::warn!(?remote, %error, "rejected a peer connection");
             }
-            // The peer stopped, moved or was partitioned away. Raft detects that without help.
+            // The peer has stopped, changed its address or been partitioned. Raft detects that, so
+            // nothing is logged.
             _ => {}
         }
     }
@@ -133,7 +134,7 @@ where
     async fn serve_socket(&self, socket: &Socket, slot: UnidentifiedSlot) -> io::Result<()> {
         let mut reader = FrameReader::default();
         let mut io = socket.io(Bytes::new());
-        let hello = match timeout(HELLO_TIMEOUT, reader.next(&mut io, MAX_HELLO)).await? {
+        let hello = match timeout(HELLO_TIMEOUT, reader.next(&mut io, MAX_HELLO_BYTES)).await? {
             Err(_) if http_endpoints::is_http(reader.buffered()) => {
                 return timeout(HELLO_TIMEOUT, self.serve_http(socket, reader.buffered())).await?;
             }
@@ -150,7 +151,7 @@ where
     /// Serves an HTTP request whose first bytes, `seen`, have already been read.
     async fn serve_http(&self, socket: &Socket, seen: &[u8]) -> io::Result<()> {
         let request = PeerRequest::new(Request::Members(Members {}));
-        let Some(Response::Members(cluster)) = (self.handle)(0, request).await.response else {
+        let Some(Response::Members(cluster)) = (self.handler)(0, request).await.response else {
             return Err(io::Error::other("the node did not list its members"));
         };
         http_endpoints::serve(socket.io(Bytes::copy_from_slice(seen)), (self.version)(), cluster)
@@ -163,15 +164,17 @@ where
         let mut io = socket.io(Bytes::new());
         loop {
             let request =
-                timeout(UNKNOWN_PEER_IDLE_TIMEOUT, reader.next(&mut io, MAX_HELLO)).await??;
-            traffic.received(request.payload.len());
+                timeout(UNKNOWN_PEER_IDLE_TIMEOUT, reader.next(&mut io, MAX_HELLO_BYTES)).await??;
+            traffic.record_received(request.payload.len());
             let message = frame::decode::<PeerRequest>(request.payload)?;
             if !matches!(message.request, Some(Request::Members(_))) {
-                return Err(frame::invalid("a request from outside the cluster".to_owned()));
+                return Err(frame::invalid_data_error(
+                    "a request from outside the cluster".to_owned(),
+                ));
             }
-            let response = (self.handle)(0, message).await;
-            socket.wait_for_room().await?;
-            reply(socket, &traffic, request.id, &response)?;
+            let response = (self.handler)(0, message).await;
+            socket.wait_for_capacity().await?;
+            send_response(socket, &traffic, request.id, &response)?;
         }
     }
 
@@ -182,7 +185,7 @@ where
         theirs: &Hello,
     ) -> io::Result<()> {
         let ends =
-            ConnectionEnds { local: self.identity.member_id, peer: theirs.from, accepted: true };
+            ConnectionEnds { local: self.identity.member_id, peer: theirs.from, is_inbound: true };
         let mut known = None;
         let traffic = self.traffic.peer(if (self.is_member)(ends.peer) { ends.peer } else { 0 });
         let ended = tokio::select! {
@@ -214,36 +217,37 @@ where
         let (mut diverted, mut open) = (None, None);
         loop {
             tokio::select! {
-                request = reader.next(&mut io, MAX_FRAME),
+                request = reader.next(&mut io, MAX_FRAME_BYTES),
                     if pending_responses.len() < MAX_IN_FLIGHT =>
                 {
                     let request = request?;
                     if known.is_none() && (self.is_member)(from) {
                         traffic = self.traffic.peer(from);
                         traffic.status.record_established(ends, release_of(theirs));
-                        open.get_or_insert_with(|| traffic.presence.open());
+                        open.get_or_insert_with(|| traffic.open_connections.open());
                         *known = Some(traffic.clone());
-                        diverted = theirs.answers_requests.then(|| self.reverse.register(from));
+                        diverted = theirs.answers_requests.then(|| self.reverse_channels.register(from));
                     }
-                    traffic.received(request.payload.len());
+                    traffic.record_received(request.payload.len());
                     if request.kind == FrameKind::Response {
                         let response = reject_removal_claim(frame::decode(request.payload)?)?;
                         calls.complete(request.id, response);
                         continue;
                     }
                     let message = frame::decode::<PeerRequest>(request.payload)?;
-                    let response = (self.handle)(from, message);
+                    let response = (self.handler)(from, message);
                     pending_responses.push(async move { (request.id, response.await) });
                 }
                 Some((id, response)) = pending_responses.next(),
                     if !pending_responses.is_empty() =>
                 {
-                    // These waits cannot deadlock, because the dialling side always reads.
-                    socket.wait_for_room().await?;
-                    reply(socket, &traffic, id, &response)?;
+                    // Waiting for send buffer space cannot deadlock, because the dialling side
+                    // always reads.
+                    socket.wait_for_capacity().await?;
+                    send_response(socket, &traffic, id, &response)?;
                 }
                 Some(request) = recv_if_open(&mut diverted) => {
-                    socket.wait_for_room().await?;
+                    socket.wait_for_capacity().await?;
                     calls.send(socket, &traffic, request);
                 }
             }
@@ -253,16 +257,17 @@ where
     /// Replies to the peer's Hello with our own, and checks that the two are compatible.
     async fn exchange_hellos(&self, socket: &Socket, frame: frame::Frame) -> io::Result<Hello> {
         if frame.kind != FrameKind::Hello {
-            return Err(frame::invalid("no Hello".to_owned()));
+            return Err(frame::invalid_data_error("no Hello".to_owned()));
         }
         let theirs = frame::decode::<Hello>(frame.payload)?;
         if self.identity.cluster_id == 0 && theirs.cluster_id != 0 {
-            // Send no Hello, so the peer correctly concludes that its former peer has exited.
+            // This process has no identity yet. Close without a Hello, so that the dialling member
+            // correctly concludes that its former peer at this address has exited.
             self.callers.record(theirs);
             return Err(io::ErrorKind::ConnectionRefused.into());
         }
-        let ours = hello(Some(self.identity), theirs.from, (self.protocol)());
-        // Sent even if the peer is rejected, because it tells the peer why.
+        let ours = build_hello(Some(self.identity), theirs.from, (self.protocol)());
+        // Send our Hello even if the peer is rejected, so that the peer can see the mismatch.
         socket.push(&frame::encode(0, FrameKind::Hello, &ours).unwrap_or_default());
         let is_wanted = theirs.to == 0 || theirs.to == ours.from;
         let rejection = match check_hello(&theirs, &ours) {
@@ -274,7 +279,7 @@ where
         let text = match is_other_cluster(&theirs, &ours) {
             true => "request cluster ID mismatch",
             false if !is_wanted => "ignored streaming request; ID mismatch",
-            false => return Err(frame::invalid(rejection)),
+            false => return Err(frame::invalid_data_error(rejection)),
         };
         tracing::warn!(
             local_member_id = format!("{:x}", ours.from),
@@ -288,14 +293,15 @@ where
     }
 }
 
-/// Fails if `response` says that this member was removed. The dialling peer has only claimed its
-/// ID: it may be a copy of that member, started with `--force-new-cluster` at another address.
+/// Fails if `response` says that this member was removed. The ID of a dialling peer is unverified:
+/// the peer may be a copy of the real member, started with `--force-new-cluster` at another
+/// address.
 fn reject_removal_claim(response: PeerResponse) -> io::Result<PeerResponse> {
     match &response.response {
         Some(Response::Error(status)) if PeerError::from_wire(status) == PeerError::Removed => {
             let text = "a caller says that this member was removed, which only a member at a \
                         listed peer URL may say";
-            Err(frame::invalid(text.to_owned()))
+            Err(frame::invalid_data_error(text.to_owned()))
         }
         _ => Ok(response),
     }

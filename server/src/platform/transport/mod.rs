@@ -24,12 +24,12 @@
 //! out TCP's retransmission backoff.
 
 mod calls;
+mod exit_detection;
 mod frame;
 mod handshakes;
 mod http_endpoints;
 mod listener;
 mod peer;
-mod presence;
 mod recent_callers;
 mod reverse;
 mod status;
@@ -63,11 +63,11 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use tokio_util::io::InspectReader;
 
+use self::exit_detection::PeerExitCallback;
 use self::frame::FrameReader;
 pub(crate) use self::handshakes::HandshakeThread;
 pub(crate) use self::listener::PeerListener;
 use self::peer::{Dialler, Peer};
-use self::presence::PeerExitCallback;
 pub(crate) use self::recent_callers::RecentCallers;
 pub(crate) use self::reverse::ReverseChannels;
 use self::traffic::PeerTraffic;
@@ -77,8 +77,8 @@ pub(crate) use self::traffic::TrafficCounters;
 const UNKNOWN_PEER_IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of in-flight requests per connection.
 const MAX_IN_FLIGHT: usize = 4096;
-/// Larger requests use a separate connection. On a slow link they would delay heartbeats, and
-/// members would consider each other dead. A request with entries is measured together with the
+/// Larger requests use a separate connection, because on a slow link they would delay heartbeats,
+/// and members would consider each other dead. The size of an AppendEntries request includes the
 /// entries still in flight.
 const BULK_THRESHOLD_BYTES: usize = 32 * 1024;
 /// The dial timeout is this plus the election timeout, as in etcd. DNS resolution is not included.
@@ -87,7 +87,7 @@ const DIAL_MARGIN: Duration = Duration::from_secs(1);
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum size of the URLs in a Hello. The other fields need less than 100 bytes.
-const MAX_HELLO_URL_BYTES: usize = frame::MAX_HELLO - 200;
+const MAX_HELLO_URL_BYTES: usize = frame::MAX_HELLO_BYTES - 200;
 /// A connection is dropped if sent bytes stay unacknowledged for this long. etcd has the same
 /// timeout, so a link that is fast enough for etcd keeps its connections here too.
 pub(crate) const ACK_TIMEOUT: Duration = Duration::from_secs(5);
@@ -98,9 +98,9 @@ pub(crate) async fn read_hello(
 ) -> io::Result<(Hello, Vec<u8>)> {
     let mut read = Vec::new();
     let mut recorded = InspectReader::new(stream, |bytes| read.extend_from_slice(bytes));
-    let hello = match FrameReader::default().next(&mut recorded, frame::MAX_HELLO).await {
+    let hello = match FrameReader::default().next(&mut recorded, frame::MAX_HELLO_BYTES).await {
         Ok(frame) => Hello::decode(frame.payload).unwrap_or_default(),
-        // An HTTP request, such as for `/version`.
+        // The bytes are not a frame, but for example an HTTP request for `/version`.
         Err(error) if error.kind() == io::ErrorKind::InvalidData => Hello::default(),
         Err(error) => return Err(error),
     };
@@ -129,14 +129,15 @@ struct PeerPool {
     local_address: Option<IpAddr>,
     dial_timeout: Duration,
     traffic: TrafficCounters,
-    reverse: ReverseChannels,
+    reverse_channels: ReverseChannels,
     on_peer_exit: PeerExitCallback,
     /// This member's own peer URLs, which it sends in its Hellos.
     peer_urls: OnceLock<Vec<String>>,
-    by_key: Mutex<BTreeMap<PeerKey, Peer>>,
+    connections: Mutex<BTreeMap<PeerKey, Peer>>,
 }
 
-/// Identifies a connection. If a member's URLs change, its connection stays until it breaks.
+/// The key of a connection in the pool. If a member's URLs change, its existing connection is used
+/// until it breaks.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct PeerKey {
     id: u64,
@@ -151,9 +152,9 @@ struct PeerKey {
 }
 
 impl TcpTransport {
-    /// A transport whose connections run on `runtime`, the node's, while `tls` performs handshakes
-    /// on the thread of `handshakes`. `local_address` is the local address to dial from; without it
-    /// the system chooses.
+    /// Creates a transport whose connections run on `runtime`, the node's runtime. TLS handshakes
+    /// run on the `handshakes` thread. `local_address` is the source address for dialling; if it is
+    /// `None`, the OS chooses one.
     pub(crate) fn new(
         runtime: Handle,
         handshakes: HandshakeThread,
@@ -163,7 +164,8 @@ impl TcpTransport {
     ) -> TcpTransport {
         let dial_timeout = DIAL_MARGIN + election_timeout;
         let (identity, _) = watch::channel(None);
-        let (tls, (traffic, reverse, on_peer_exit, by_key)) = (Arc::new(tls), Default::default());
+        let (tls, (traffic, reverse_channels, on_peer_exit, connections)) =
+            (Arc::new(tls), Default::default());
         let peers = PeerPool {
             runtime,
             handshakes,
@@ -171,10 +173,10 @@ impl TcpTransport {
             local_address,
             dial_timeout,
             traffic,
-            reverse,
+            reverse_channels,
             on_peer_exit,
             peer_urls: OnceLock::new(),
-            by_key,
+            connections,
         };
         TcpTransport { identity, peers: Arc::new(peers) }
     }
@@ -185,12 +187,12 @@ impl TcpTransport {
     }
 
     /// The state for sending requests over connections that peers have dialled. Listeners share it.
-    pub(crate) fn reverse(&self) -> &ReverseChannels {
-        &self.peers.reverse
+    pub(crate) fn reverse_channels(&self) -> &ReverseChannels {
+        &self.peers.reverse_channels
     }
 
     /// Registers `callback`, which is called with the ID of each member whose process has probably
-    /// exited ([`presence`]). Only the first registration has an effect.
+    /// exited ([`exit_detection`]). Only the first registration has an effect.
     pub(crate) fn on_peer_exit(&self, callback: impl Fn(u64) + Send + Sync + 'static) {
         self.peers.on_peer_exit.get_or_init(|| Box::new(callback));
     }
@@ -232,7 +234,7 @@ impl Transport for TcpTransport {
         let call = async move {
             let mut own = *identity.borrow();
             if own.is_none() && !matches!(request.request, Some(Request::Members(_))) {
-                // Fails only if the transport is dropped, and the node with it.
+                // The wait fails only if the transport has been dropped, together with the node.
                 own = identity.wait_for(Option::is_some).await.map_or(None, |own| *own);
             }
             let bytes = request.encoded_len();
@@ -247,8 +249,9 @@ impl Transport for TcpTransport {
             peers.peer(target, own, is_bulk).call(&request).await
         };
         Box::pin(async move {
-            // Extend the timeout for DNS lookups, which both sides do with TLS. A new member that
-            // got no response would not learn that it has run before.
+            // Extend the timeout to allow for DNS lookups, which both sides perform with TLS. If
+            // this request timed out, a starting member would not learn that it has already been
+            // bootstrapped.
             let limit = match unknown {
                 Some(urls) => limit + 3 * Box::pin(lookup_time(&urls)).await,
                 None => limit,
@@ -271,8 +274,8 @@ async fn lookup_time(urls: &[String]) -> Duration {
     Duration::from_millis(millis)
 }
 
-/// Counts the bytes of a request with entries as in flight, until it gets a response or is
-/// abandoned.
+/// A guard that counts the bytes of an AppendEntries request as in flight, until the request gets a
+/// response or is cancelled.
 struct InFlightEntries {
     traffic: Arc<PeerTraffic>,
     bytes: usize,
@@ -302,7 +305,7 @@ impl PeerPool {
         let PeerTarget { id, urls, protocol } = target;
         let named_by = if id == 0 { urls.clone() } else { Vec::new() };
         let key = PeerKey { id, urls: named_by, anonymous: own.is_none(), protocol, is_bulk };
-        let mut by_key = self.by_key.lock();
+        let mut by_key = self.connections.lock();
         if let Some(peer) = by_key.get(&key) {
             peer.set_urls(urls);
             return peer.clone();
@@ -312,9 +315,10 @@ impl PeerPool {
         by_key.retain(|other, _| {
             (other.id, &other.urls, other.is_bulk) != (key.id, &key.urls, is_bulk)
         });
-        let answers_requests = own.is_some() && id != 0 && !is_bulk && self.reverse.has_handler();
+        let answers_requests =
+            own.is_some() && id != 0 && !is_bulk && self.reverse_channels.has_handler();
         let peer_urls = self.peer_urls.get().cloned().unwrap_or_default();
-        let hello = Hello { answers_requests, peer_urls, ..hello(own, key.id, protocol) };
+        let hello = Hello { answers_requests, peer_urls, ..build_hello(own, key.id, protocol) };
         let dialler = Dialler {
             urls: Arc::new(Mutex::new(urls)),
             hello,
@@ -322,7 +326,7 @@ impl PeerPool {
             tls: self.tls.clone(),
             local_address: self.local_address,
             timeout: self.dial_timeout,
-            reverse: self.reverse.clone(),
+            reverse_channels: self.reverse_channels.clone(),
             is_bulk,
             on_peer_exit: self.on_peer_exit.clone(),
         };
@@ -334,7 +338,7 @@ impl PeerPool {
 
 /// Builds the Hello for member `to` of a cluster that uses `protocol`. `own` is `None` if this
 /// process does not know its cluster yet.
-fn hello(own: Option<TransportIdentity>, to: u64, protocol: u32) -> Hello {
+fn build_hello(own: Option<TransportIdentity>, to: u64, protocol: u32) -> Hello {
     Hello {
         protocol,
         cluster_id: own.map_or(0, |own| own.cluster_id),
@@ -347,13 +351,13 @@ fn hello(own: Option<TransportIdentity>, to: u64, protocol: u32) -> Hello {
     }
 }
 
-/// The release that sent `hello`.
+/// The Coracle release of the peer that sent `hello`.
 fn release_of(hello: &Hello) -> &str {
     if hello.release.is_empty() { "0040950" } else { &hello.release }
 }
 
-/// Whether the two Hellos come from different clusters. A process that does not know its cluster
-/// yet belongs to none.
+/// Whether the two Hellos come from different clusters. False if either process does not know its
+/// cluster yet.
 fn is_other_cluster(theirs: &Hello, ours: &Hello) -> bool {
     theirs.cluster_id != ours.cluster_id && theirs.cluster_id != 0 && ours.cluster_id != 0
 }

@@ -1,4 +1,4 @@
-//! The dialling side: sends requests to one peer.
+//! The outgoing connection to one peer: dials the peer and sends requests to it.
 
 use std::io;
 use std::net::IpAddr;
@@ -24,9 +24,9 @@ use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
-use super::calls::{CallResult, InFlightCalls, OutgoingRequest, reply};
-use super::frame::{self, FrameKind, FrameReader, MAX_FRAME, MAX_HELLO};
-use super::presence::{PeerExitCallback, is_port_closed};
+use super::calls::{CallResult, InFlightCalls, OutgoingRequest, send_response};
+use super::exit_detection::{PeerExitCallback, is_port_closed};
+use super::frame::{self, FrameKind, FrameReader, MAX_FRAME_BYTES, MAX_HELLO_BYTES};
 use super::status::ConnectionEnds;
 use super::traffic::PeerTraffic;
 use super::{
@@ -69,7 +69,7 @@ impl Peer {
         Peer { queue, urls }
     }
 
-    /// Sets the peer's URLs for later connections. The current one stays.
+    /// Sets the peer's URLs for later connections. The current connection stays open.
     pub(super) fn set_urls(&self, urls: Vec<String>) {
         let mut known = self.urls.lock();
         if *known != urls {
@@ -101,11 +101,12 @@ async fn run(
 ) {
     let mut backoff = INITIAL_BACKOFF;
     let ends =
-        ConnectionEnds { local: dialler.hello.from, peer: dialler.hello.to, accepted: false };
+        ConnectionEnds { local: dialler.hello.from, peer: dialler.hello.to, is_inbound: false };
     // While this process is joining, it queries members that are not its peers yet.
     let is_peer = ends.local != 0 && ends.peer != 0;
     let (mut has_failed, mut has_closed) = (false, false);
-    // Only the non-bulk one of a peer's two tasks checks whether its process has exited.
+    // Each peer has a bulk and a non-bulk connection task. Only the non-bulk task checks whether
+    // the peer's process has exited.
     let mut checks_exit = is_peer && !dialler.is_bulk;
     let mut next_check = Instant::now();
     loop {
@@ -116,7 +117,7 @@ async fn run(
                     Some(request) => first = Some(request),
                     None => return,
                 },
-                () = traffic.presence.all_closed(), if checks_exit => {
+                () = traffic.open_connections.all_closed(), if checks_exit => {
                     // Without a delay, a peer that closes every connection would be redialled in a
                     // loop.
                     sleep_until(next_check).await;
@@ -128,7 +129,7 @@ async fn run(
         let dialled = loop {
             // Try the reverse channel: dialling can take seconds, and will probably fail again.
             if has_failed {
-                first = first.and_then(|request| dialler.reverse.send(ends.peer, request));
+                first = first.and_then(|request| dialler.reverse_channels.send(ends.peer, request));
             }
             tokio::select! {
                 dialled = &mut attempt => break dialled,
@@ -142,10 +143,11 @@ async fn run(
         let DialFailure { error, is_port_closed } = match dialled {
             Ok((socket, reader, theirs)) => {
                 backoff = INITIAL_BACKOFF;
-                // Skip exit checks for the first release, which serves leader lease reads without
-                // asking followers for promises.
+                // Skip exit checks if the peer runs the first release: it serves leader lease reads
+                // without confirming the lease with its followers, so an early election could cause
+                // stale reads.
                 checks_exit = is_peer && !dialler.is_bulk && !theirs.release.is_empty();
-                let _open = traffic.presence.open();
+                let _open = traffic.open_connections.open();
                 if is_peer {
                     traffic.status.record_established(ends, release_of(&theirs));
                 }
@@ -157,19 +159,20 @@ async fn run(
             Err(failure) => failure,
         };
         traffic.status.record_unreachable(ends.peer, &error);
-        if checks_exit && is_port_closed && !traffic.presence.is_connected() {
+        if checks_exit && is_port_closed && !traffic.open_connections.is_connected() {
             dialler.on_peer_exit.get().inspect(|callback| callback(ends.peer));
         }
-        first.into_iter().for_each(|request| dialler.divert_or_fail(request, &error));
+        first.into_iter().for_each(|request| dialler.send_reverse_or_fail(request, &error));
         tokio::select! {
             () = dialler.fail_during_backoff(backoff, &mut requests, &error) => {}
-            () = traffic.presence.all_closed(), if checks_exit => has_closed = true,
+            () = traffic.open_connections.all_closed(), if checks_exit => has_closed = true,
         }
         backoff = (backoff * 2).min(MAX_BACKOFF);
     }
 }
 
-/// Runs `conversation` until it ends or a disconnect is requested, and records its error, if any.
+/// Drives the connection future `conversation` until it ends or a disconnect is requested, and
+/// records its error, if any.
 async fn run_until_disconnected(
     conversation: impl Future<Output = io::Result<()>>,
     traffic: &PeerTraffic,
@@ -191,7 +194,7 @@ async fn run_until_disconnected(
 /// Why dialling a peer failed.
 struct DialFailure {
     error: TransportError,
-    /// Whether nothing serves the peer's address; see [`is_port_closed`].
+    /// Whether no process is listening at the peer's address; see [`is_port_closed`].
     is_port_closed: bool,
 }
 
@@ -210,7 +213,7 @@ pub(super) struct Dialler {
     /// The local address to dial from, if one is configured.
     pub(super) local_address: Option<IpAddr>,
     pub(super) timeout: Duration,
-    pub(super) reverse: ReverseChannels,
+    pub(super) reverse_channels: ReverseChannels,
     pub(super) is_bulk: bool,
     pub(super) on_peer_exit: PeerExitCallback,
 }
@@ -239,12 +242,14 @@ impl Dialler {
             is_port_closed: is_port_closed(&cause),
         };
         let stream = self.connect(url).await.map_err(failure)?;
-        // With TLS, the peer first looks up the names in this member's certificate.
+        // With TLS, allow more time: the peer first resolves the DNS names in this member's
+        // certificate.
         let limit =
             if matches!(stream, Stream::Secure(_)) { HANDSHAKE_TIMEOUT } else { HELLO_TIMEOUT };
         let socket = Socket::new(stream);
         let greeting = run_flushing(&socket, exchange_hellos(&socket, url, &self.hello));
-        // Some proxies wait for a newline, which a Hello does not contain.
+        // A timeout here may be caused by an HTTP proxy that waits for a newline, which a Hello
+        // does not contain.
         let said = timeout(limit, greeting).await.map_err(|_| {
             TransportError::NoGreeting(format!(
                 "{url}: i/o timeout after connecting: the member hangs, or a proxy waits for a \
@@ -265,18 +270,18 @@ impl Dialler {
     ) {
         let until = Instant::now() + backoff;
         while let Ok(Some(request)) = timeout_at(until, requests.recv()).await {
-            self.divert_or_fail(request, error);
+            self.send_reverse_or_fail(request, error);
         }
     }
 
-    fn divert_or_fail(&self, request: OutgoingRequest, error: &TransportError) {
-        if let Some(request) = self.reverse.send(self.hello.to, request) {
+    fn send_reverse_or_fail(&self, request: OutgoingRequest, error: &TransportError) {
+        if let Some(request) = self.reverse_channels.send(self.hello.to, request) {
             _ = request.result_tx.send(Err(error.clone()));
         }
     }
 
     async fn connect(&self, url: &str) -> io::Result<Stream> {
-        let url = Url::parse(url).map_err(|error| frame::invalid(error.to_string()))?;
+        let url = Url::parse(url).map_err(|error| frame::invalid_data_error(error.to_string()))?;
         let resolved = ResolvedAddress::resolve(&url.address).await?;
         let connect = || resolved.connect(self.local_address);
         let again = async {
@@ -310,31 +315,32 @@ impl Dialler {
         let conversation = async {
             first.into_iter().for_each(|request| calls.send(&socket, traffic, request));
             loop {
-                // Always read, even while the peer does not, or two members could deadlock. So the
-                // peer's requests beyond the limit are dropped, and time out.
+                // Keep reading even while the peer is not reading, or two members could deadlock.
+                // There is thus no backpressure: the peer's requests beyond `MAX_IN_FLIGHT` are
+                // dropped, and time out.
                 tokio::select! {
-                    frame = reader.next(&mut io, MAX_FRAME) => {
+                    frame = reader.next(&mut io, MAX_FRAME_BYTES) => {
                         let frame = frame?;
-                        traffic.received(frame.payload.len());
+                        traffic.record_received(frame.payload.len());
                         if frame.kind != FrameKind::Request {
                             calls.complete(frame.id, frame::decode(frame.payload)?);
                         } else if !self.hello.answers_requests {
-                            return Err(frame::invalid("an unexpected request".to_owned()));
+                            return Err(frame::invalid_data_error("an unexpected request".to_owned()));
                         } else if pending_responses.len() < MAX_IN_FLIGHT {
                             let request = frame::decode(frame.payload)?;
-                            let response = self.reverse.handle(self.hello.to, request);
+                            let response = self.reverse_channels.handle(self.hello.to, request);
                             let response = response.ok_or(io::ErrorKind::ConnectionAborted)?;
                             pending_responses.push(async move { (frame.id, response.await) });
                         }
                     }
-                    Some((id, response)) = pending_responses.next(), if socket.has_room() => {
-                        reply(&socket, traffic, id, &response)?;
+                    Some((id, response)) = pending_responses.next(), if socket.has_capacity() => {
+                        send_response(&socket, traffic, id, &response)?;
                     }
-                    request = requests.recv(), if socket.has_room() => match request {
+                    request = requests.recv(), if socket.has_capacity() => match request {
                         Some(request) => calls.send(&socket, traffic, request),
                         None => return Ok(()),
                     },
-                    room = socket.wait_for_room(), if !socket.has_room() => room?,
+                    room = socket.wait_for_capacity(), if !socket.has_capacity() => room?,
                 }
             }
         };
@@ -366,13 +372,14 @@ async fn exchange_hellos(
     let mut reader = FrameReader::default();
     socket.push(&frame::encode(0, FrameKind::Hello, hello).unwrap_or_default());
     let response = async {
-        let response = reader.next(&mut socket.io(Bytes::new()), MAX_HELLO).await?;
+        let response = reader.next(&mut socket.io(Bytes::new()), MAX_HELLO_BYTES).await?;
         if response.kind != FrameKind::Hello {
-            return Err(frame::invalid("no Hello".to_owned()));
+            return Err(frame::invalid_data_error("no Hello".to_owned()));
         }
         frame::decode::<Hello>(response.payload)
     };
-    // A peer that closes without a Hello may be shutting down, so this can be retried.
+    // A peer that closes the connection without a Hello may be shutting down, so the error is
+    // retryable.
     let theirs = response.await.map_err(|error| DialFailure {
         is_port_closed: reader.buffered().is_empty() && is_port_closed(&error),
         error: match reader.buffered() {

@@ -18,7 +18,7 @@ pub(crate) struct RecentCallers(Arc<Mutex<VecDeque<ReceivedHello>>>);
 
 struct ReceivedHello {
     hello: Hello,
-    at: Instant,
+    received_at: Instant,
 }
 
 impl RecentCallers {
@@ -29,13 +29,13 @@ impl RecentCallers {
         if calls.len() == MAX_CALLERS {
             calls.pop_front();
         }
-        calls.push_back(ReceivedHello { hello, at: Instant::now() });
+        calls.push_back(ReceivedHello { hello, received_at: Instant::now() });
     }
 
     /// The latest Hello of each member that is still dialling, ordered by member ID.
     pub(crate) fn list(&self) -> Vec<Hello> {
         let calls = self.0.lock();
-        let recent = calls.iter().filter(|call| call.at.elapsed() < RECENT_WINDOW);
+        let recent = calls.iter().filter(|call| call.received_at.elapsed() < RECENT_WINDOW);
         let mut greetings = Vec::from_iter(recent.map(|call| call.hello.clone()));
         greetings.sort_by_key(|hello| hello.from);
         greetings

@@ -27,8 +27,8 @@ pub(crate) struct ReverseChannels(Arc<ReverseState>);
 #[derive(Default)]
 struct ReverseState {
     handler: OnceLock<RequestHandler>,
-    /// For each member, the queue of the newest connection that it has opened.
-    accepted: Mutex<BTreeMap<u64, mpsc::Sender<OutgoingRequest>>>,
+    /// For each member, the request queue of the newest connection accepted from it.
+    inbound_queues: Mutex<BTreeMap<u64, mpsc::Sender<OutgoingRequest>>>,
 }
 
 impl ReverseChannels {
@@ -52,7 +52,7 @@ impl ReverseChannels {
     /// Registers a connection that member `id` has opened; returns the requests to send on it.
     pub(super) fn register(&self, id: u64) -> mpsc::Receiver<OutgoingRequest> {
         let (queue, requests) = mpsc::channel(MAX_IN_FLIGHT);
-        let mut accepted = self.accepted();
+        let mut accepted = self.inbound_queues();
         accepted.retain(|_, queue| !queue.is_closed());
         accepted.insert(id, queue);
         requests
@@ -61,13 +61,13 @@ impl ReverseChannels {
     /// Sends `request` on the connection that member `id` has opened. Returns the request if there
     /// is no such connection, or if its queue is full.
     pub(super) fn send(&self, id: u64, request: OutgoingRequest) -> Option<OutgoingRequest> {
-        match self.accepted().get(&id) {
+        match self.inbound_queues().get(&id) {
             Some(queue) => queue.try_send(request).err().map(|rejected| rejected.into_inner()),
             None => Some(request),
         }
     }
 
-    fn accepted(&self) -> MutexGuard<'_, BTreeMap<u64, mpsc::Sender<OutgoingRequest>>> {
-        self.0.accepted.lock()
+    fn inbound_queues(&self) -> MutexGuard<'_, BTreeMap<u64, mpsc::Sender<OutgoingRequest>>> {
+        self.0.inbound_queues.lock()
     }
 }

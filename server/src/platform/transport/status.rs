@@ -18,7 +18,7 @@ pub(super) struct ConnectionEnds {
     pub(super) local: u64,
     pub(super) peer: u64,
     /// Whether this member accepted the connection, rather than dialled it.
-    pub(super) accepted: bool,
+    pub(super) is_inbound: bool,
 }
 
 /// The state of one peer, from the connections in both directions.
@@ -30,13 +30,13 @@ struct StatusState {
     active: bool,
     /// How many times the peer became inactive.
     disconnects: u64,
-    reasons: BTreeSet<String>,
+    logged_errors: BTreeSet<String>,
 }
 
 impl PeerStatus {
     pub(super) fn record_established(&self, ends: ConnectionEnds, release: &str) {
         let mut state = self.lock();
-        state.reasons.clear();
+        state.logged_errors.clear();
         let peer = format!("{:x}", ends.peer);
         if !std::mem::replace(&mut state.active, true) {
             tracing::info!("peer-id" = peer, release, "peer became active");
@@ -44,7 +44,7 @@ impl PeerStatus {
         tracing::info!(
             local_member_id = format!("{:x}", ends.local),
             remote_peer_id = peer,
-            accepted = ends.accepted,
+            accepted = ends.is_inbound,
             "established TCP streaming connection with remote peer"
         );
     }
@@ -54,7 +54,7 @@ impl PeerStatus {
         tracing::warn!(
             local_member_id = format!("{:x}", ends.local),
             remote_peer_id = format!("{:x}", ends.peer),
-            accepted = ends.accepted,
+            accepted = ends.is_inbound,
             %error,
             "lost TCP streaming connection with remote peer"
         );
@@ -66,7 +66,8 @@ impl PeerStatus {
         let was_active = std::mem::replace(&mut state.active, false);
         state.disconnects += u64::from(was_active);
         let error = error.to_string();
-        let is_new = state.reasons.len() < MAX_REASONS && state.reasons.insert(error.clone());
+        let is_new =
+            state.logged_errors.len() < MAX_REASONS && state.logged_errors.insert(error.clone());
         if !was_active && !is_new {
             return;
         }
@@ -80,7 +81,7 @@ impl PeerStatus {
     }
 
     /// Whether the peer is active, and how many times it became inactive.
-    pub(super) fn counts(&self) -> (bool, u64) {
+    pub(super) fn active_and_disconnects(&self) -> (bool, u64) {
         let state = self.lock();
         (state.active, state.disconnects)
     }

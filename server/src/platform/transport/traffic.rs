@@ -9,7 +9,7 @@ use coracle_core::sync::Mutex;
 use coracle_gateway::metrics::PeerCounts;
 use tokio::sync::Notify;
 
-use super::presence::OpenConnections;
+use super::exit_detection::OpenConnections;
 use super::status::PeerStatus;
 
 /// The counters of all peers, by member ID.
@@ -20,12 +20,12 @@ pub(crate) struct TrafficCounters(Arc<Mutex<BTreeMap<u64, Arc<PeerTraffic>>>>);
 #[derive(Default)]
 pub(crate) struct PeerTraffic {
     /// Frame bytes sent to and received from the peer.
-    sent: AtomicU64,
-    received: AtomicU64,
+    sent_bytes: AtomicU64,
+    received_bytes: AtomicU64,
     /// Number of messages that could not be decoded.
     receive_failures: AtomicU64,
     pub(super) status: PeerStatus,
-    pub(super) presence: Arc<OpenConnections>,
+    pub(super) open_connections: Arc<OpenConnections>,
     /// Notifying this closes every connection with the peer.
     pub(super) disconnect_signal: Notify,
     /// Total size of the in-flight requests that carry entries.
@@ -33,8 +33,8 @@ pub(crate) struct PeerTraffic {
 }
 
 impl TrafficCounters {
-    /// The counters of member `id`. They are never freed, so only IDs from the member table may be
-    /// used. All other processes share the counters of ID 0.
+    /// The counters of member `id`. Counters are never freed, so `id` must come from the member
+    /// table. Non-members share the counters of ID 0.
     pub(super) fn peer(&self, id: u64) -> Arc<PeerTraffic> {
         self.lock().entry(id).or_default().clone()
     }
@@ -47,7 +47,7 @@ impl TrafficCounters {
 
     /// Whether a connection with member `id` is open, in either direction.
     pub(crate) fn is_connected(&self, id: u64) -> bool {
-        self.lock().get(&id).is_some_and(|peer| peer.presence.is_connected())
+        self.lock().get(&id).is_some_and(|peer| peer.open_connections.is_connected())
     }
 
     /// Closes the connections with member `id`, in both directions.
@@ -66,12 +66,12 @@ impl TrafficCounters {
 }
 
 impl PeerTraffic {
-    pub(super) fn sent(&self, bytes: usize) {
-        self.sent.fetch_add(bytes as u64, Ordering::Relaxed);
+    pub(super) fn record_sent(&self, bytes: usize) {
+        self.sent_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
-    pub(super) fn received(&self, bytes: usize) {
-        self.received.fetch_add(bytes as u64, Ordering::Relaxed);
+    pub(super) fn record_received(&self, bytes: usize) {
+        self.received_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
     /// Records that a connection of the peer ended with `error`.
@@ -81,10 +81,10 @@ impl PeerTraffic {
     }
 
     fn counts(&self) -> PeerCounts {
-        let (active, disconnects) = self.status.counts();
+        let (active, disconnects) = self.status.active_and_disconnects();
         PeerCounts {
-            sent: self.sent.load(Ordering::Relaxed),
-            received: self.received.load(Ordering::Relaxed),
+            sent: self.sent_bytes.load(Ordering::Relaxed),
+            received: self.received_bytes.load(Ordering::Relaxed),
             receive_failures: self.receive_failures.load(Ordering::Relaxed),
             disconnects,
             active,

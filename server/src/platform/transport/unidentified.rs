@@ -14,8 +14,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::system::descriptors::UNIDENTIFIED_PEER_SLOTS;
 
-/// How long a new connection waits for a free slot before evicting the oldest. So each connection
-/// has at least this time, multiplied by the number of slots, to identify itself.
+/// How long a new connection waits for a free slot before evicting the oldest connection. Each
+/// connection thus has at least this time, multiplied by the number of slots, to identify itself.
 const EVICTION_TIMEOUT: Duration = Duration::from_millis(5);
 
 /// The eviction tokens of the connections that hold a slot, oldest first.
@@ -24,7 +24,7 @@ static EVICTION_TOKENS: Mutex<VecDeque<Arc<CancellationToken>>> = Mutex::new(Vec
 /// The slot of one unidentified connection, which is released when dropped.
 pub(super) struct UnidentifiedSlot {
     /// Cancelled when the connection must be closed. Never cancelled after the slot is released.
-    pub(super) evicted: Arc<CancellationToken>,
+    pub(super) eviction_token: Arc<CancellationToken>,
     _permit: SemaphorePermit<'static>,
 }
 
@@ -35,9 +35,9 @@ impl UnidentifiedSlot {
             if let Ok(Ok(_permit)) =
                 timeout(EVICTION_TIMEOUT, UNIDENTIFIED_PEER_SLOTS.acquire()).await
             {
-                let evicted = Arc::new(CancellationToken::new());
-                eviction_tokens().push_back(evicted.clone());
-                return UnidentifiedSlot { evicted, _permit };
+                let eviction_token = Arc::new(CancellationToken::new());
+                eviction_tokens().push_back(eviction_token.clone());
+                return UnidentifiedSlot { eviction_token, _permit };
             }
             if let Some(oldest) = eviction_tokens().front() {
                 oldest.cancel();
@@ -48,7 +48,7 @@ impl UnidentifiedSlot {
 
 impl Drop for UnidentifiedSlot {
     fn drop(&mut self) {
-        eviction_tokens().retain(|holder| !Arc::ptr_eq(holder, &self.evicted));
+        eviction_tokens().retain(|holder| !Arc::ptr_eq(holder, &self.eviction_token));
     }
 }
 

@@ -1,9 +1,8 @@
-//! Every method signs and verifies, and all other tokens are rejected. The keys are only for these
-//! tests.
+//! Tests JWT signing and verification for every method, with keys that are only for tests.
 
 use super::*;
 
-fn key(name: &str) -> Option<String> {
+fn test_key_path(name: &str) -> Option<String> {
     Some(format!("../tests/data/keys/{name}"))
 }
 
@@ -36,17 +35,20 @@ const METHODS: [(&str, &str); 13] = [
 fn auth_03_every_method_signs_and_verifies_with_both_keys_or_one() {
     for (method, name) in METHODS {
         let (private, public) = match name {
-            "" => (key("jwt-secret.txt"), None),
-            name => (key(&format!("{name}.pem")), key(&format!("{name}.pub.pem"))),
+            "" => (test_key_path("jwt-secret.txt"), None),
+            name => {
+                (test_key_path(&format!("{name}.pem")), test_key_path(&format!("{name}.pub.pem")))
+            }
         };
-        let both = JwtSigner::read(&config(method, private.clone(), public.clone())).unwrap();
+        let both =
+            JwtSigner::from_config(&config(method, private.clone(), public.clone())).unwrap();
         let token = both.sign("alice", 7).unwrap();
         let claims = Some(Claims { user: "alice".to_owned(), revision: 7 });
         assert_eq!(both.verify(&token), claims, "{method}");
-        let private_only = JwtSigner::read(&config(method, private, None)).unwrap();
+        let private_only = JwtSigner::from_config(&config(method, private, None)).unwrap();
         assert_eq!(private_only.verify(&token), claims, "{method}: the private key has the public");
         if public.is_some() {
-            let public_only = JwtSigner::read(&config(method, None, public)).unwrap();
+            let public_only = JwtSigner::from_config(&config(method, None, public)).unwrap();
             assert_eq!(public_only.verify(&token), claims, "{method}");
             let rejection = public_only.sign("alice", 7).unwrap_err();
             assert_eq!(
@@ -63,7 +65,7 @@ fn auth_03_every_method_signs_and_verifies_with_both_keys_or_one() {
 #[test]
 fn auth_03_keys_are_read_in_every_unicode_encoding() {
     let method = SignMethod::find("ES256").unwrap();
-    let pem = fs::read_to_string(key("jwt-P-256.pem").unwrap()).unwrap();
+    let pem = fs::read_to_string(test_key_path("jwt-P-256.pem").unwrap()).unwrap();
     let utf16 = format!("\u{feff}{pem}").encode_utf16().flat_map(u16::to_le_bytes).collect();
     for saved in [format!("\u{feff}{pem}").into_bytes(), pem.replace('\n', "\r\n").into(), utf16] {
         assert!(method.signing_key(&saved).is_some());
@@ -75,15 +77,16 @@ fn auth_03_keys_are_read_in_every_unicode_encoding() {
 #[test]
 fn auth_03_a_token_with_a_wrong_method_or_key_or_past_its_expiry_is_rejected() {
     let read = |method, name: &str| {
-        JwtSigner::read(&config(method, key(&format!("{name}.pem")), None)).unwrap()
+        JwtSigner::from_config(&config(method, test_key_path(&format!("{name}.pem")), None))
+            .unwrap()
     };
     let rs256 = read("RS256", "jwt-rsa");
     for other in [read("RS512", "jwt-rsa"), read("ES256", "jwt-P-256")] {
         assert_eq!(rs256.verify(&other.sign("root", 1).unwrap()), None);
     }
     // The algorithm confusion attack: the public key is used as an HMAC secret.
-    let public = config("HS256", key("jwt-rsa.pub.pem"), None);
-    let forged = JwtSigner::read(&public).unwrap().sign("root", 1).unwrap();
+    let public = config("HS256", test_key_path("jwt-rsa.pub.pem"), None);
+    let forged = JwtSigner::from_config(&public).unwrap().sign("root", 1).unwrap();
     assert_eq!(rs256.verify(&forged), None);
     let expired = JwtSigner { ttl: Duration::ZERO, ..rs256 };
     let token = expired.sign("root", 1).unwrap();
@@ -92,13 +95,14 @@ fn auth_03_a_token_with_a_wrong_method_or_key_or_past_its_expiry_is_rejected() {
 
 fn signed_token(signer: &JwtSigner, header: &str, body: &str) -> String {
     let message = [header, body].map(|part| URL_SAFE_NO_PAD.encode(part)).join(".");
-    let signature = signer.sign.as_ref().unwrap().sign(message.as_bytes()).unwrap();
+    let signature = signer.signing_key.as_ref().unwrap().sign(message.as_bytes()).unwrap();
     format!("{message}.{}", URL_SAFE_NO_PAD.encode(signature))
 }
 
 #[test]
 fn auth_03_claims_are_validated_as_in_the_go_library() {
-    let signer = JwtSigner::read(&config("HS256", key("jwt-secret.txt"), None)).unwrap();
+    let signer =
+        JwtSigner::from_config(&config("HS256", test_key_path("jwt-secret.txt"), None)).unwrap();
     let verified = |claims: serde_json::Value| {
         let token = signed_token(&signer, r#"{"alg":"HS256"}"#, &claims.to_string());
         signer.verify(&token).map(|claims| claims.revision)
@@ -128,7 +132,8 @@ fn auth_03_claims_are_validated_as_in_the_go_library() {
 
 #[test]
 fn auth_03_headers_of_external_tokens_are_parsed_as_in_etcd() {
-    let signer = JwtSigner::read(&config("HS256", key("jwt-secret.txt"), None)).unwrap();
+    let signer =
+        JwtSigner::from_config(&config("HS256", test_key_path("jwt-secret.txt"), None)).unwrap();
     let body = r#"{"username":"alice","revision":3}"#;
     for (header, is_good) in [
         (r#"{"alg":"HS256"}"#, true),
@@ -153,9 +158,11 @@ fn auth_03_keys_are_read_in_every_format_that_etcd_accepts() {
         ("ES256", "jwt-P-256.sec1.pem", "jwt-P-256.crt.pem"),
         ("RS256", "jwt-rsa.pkcs1.pem", "jwt-rsa.pkcs1.pub.pem"),
     ] {
-        let signer = JwtSigner::read(&config(method, key(private), key(public))).unwrap();
+        let signer =
+            JwtSigner::from_config(&config(method, test_key_path(private), test_key_path(public)))
+                .unwrap();
         let token = signer.sign("alice", 7).unwrap();
-        let alone = JwtSigner::read(&config(method, None, key(public))).unwrap();
+        let alone = JwtSigner::from_config(&config(method, None, test_key_path(public))).unwrap();
         assert!(alone.verify(&token).is_some(), "{method}");
     }
 }
@@ -180,28 +187,32 @@ fn auth_03_es512_verifies_the_rfc_7515_example() {
 
 #[test]
 fn auth_03_unsuitable_keys_are_rejected_at_the_start() {
-    let rejection = |config: JwtConfig| JwtSigner::read(&config).err().unwrap_or_default();
+    let rejection = |config: JwtConfig| JwtSigner::from_config(&config).err().unwrap_or_default();
     for (config, expected) in [
-        (config("RS128", key("jwt-rsa.pem"), None), "sign-method \"RS128\" is not known"),
+        (config("RS128", test_key_path("jwt-rsa.pem"), None), "sign-method \"RS128\" is not known"),
         (config("RS256", None, None), "missing key data"),
         (config("HS256", None, None), "missing key data"),
-        (config("HS256", None, key("jwt-rsa.pub.pem")), "missing key data"),
+        (config("HS256", None, test_key_path("jwt-rsa.pub.pem")), "missing key data"),
         (config("HS256", Some("/dev/null".to_owned()), None), "missing key data"),
-        (config("RS256", key("nothing.pem"), None), "cannot read"),
+        (config("RS256", test_key_path("nothing.pem"), None), "cannot read"),
         (
-            config("RS256", key("jwt-P-256.pem"), None),
+            config("RS256", test_key_path("jwt-P-256.pem"), None),
             "the priv-key is not a PEM-encoded key for RS256",
         ),
         (
-            config("ES256", None, key("jwt-rsa.pub.pem")),
+            config("ES256", None, test_key_path("jwt-rsa.pub.pem")),
             "the pub-key is not a PEM-encoded key for ES256",
         ),
         (
-            config("ES256", key("jwt-P-256.pem"), key("jwt-P-384.pub.pem")),
+            config("ES256", test_key_path("jwt-P-256.pem"), test_key_path("jwt-P-384.pub.pem")),
             "the pub-key is not a PEM-encoded key for ES256",
         ),
         (
-            config("ES256", key("jwt-P-256.pem"), key("jwt-P-256-other.pub.pem")),
+            config(
+                "ES256",
+                test_key_path("jwt-P-256.pem"),
+                test_key_path("jwt-P-256-other.pub.pem"),
+            ),
             "priv-key and pub-key do not match",
         ),
     ] {

@@ -1,13 +1,13 @@
 //! Makes `--force-new-cluster` take effect only once, until the member is started without it.
 //!
-//! Left in the settings, the flag would remove all other members at each restart, healthy or not.
-//! Probing them first does not help after a power failure, when all are down. So a marker file
-//! records that the flag has been applied.
+//! If left in the configuration, the flag would remove all other members at each restart, healthy
+//! or not. Probing them first does not help after a power failure, when all are down. So a marker
+//! file records that the flag has been applied.
 //!
 //! Two-node cluster managers pass the flag at every failure, and never start the member without it
 //! in between. So if there are two voters, a clean stop without a leader re-arms the flag, and the
 //! next start applies it unless the other voter responds. A crash never re-arms it: the other voter
-//! may have been forced meanwhile, and both would accept writes.
+//! may have forced its own cluster meanwhile, and both would accept writes (split brain).
 
 mod other_voter;
 
@@ -56,23 +56,25 @@ pub(super) async fn limit_to_once(
 ) -> Result<ForceDecision, ServeError> {
     if !config.node.force_new_cluster {
         for name in [REARM_FILE, MARKER_FILE] {
-            if let Err(error) = remove(directory, name) {
+            if let Err(error) = remove_file(directory, name) {
                 tracing::warn!(%error, "cannot remove member/{name}");
             }
         }
         return Ok(ForceDecision::Unset);
     }
     let flag = decide(config, directory).await?;
-    // The re-arm file must not outlive this start, which may end in a crash.
-    remove(directory, REARM_FILE)
+    // Delete the re-arm file now, so that the flag is not applied again if this run ends in a
+    // crash.
+    remove_file(directory, REARM_FILE)
         .map_err(|cause| ServeError::DataDir { path: config.data_dir.clone(), cause })?;
     Ok(flag)
 }
 
 async fn decide(config: &mut Config, directory: &Directory) -> Result<ForceDecision, ServeError> {
     let Ok(marker) = directory.read(MARKER_FILE) else { return Ok(ForceDecision::Applied) };
-    // The peer URLs have changed. Either the member has moved and must not be forced, or this is a
-    // copy of its directory, which must not start in its place.
+    // The peer URLs have changed since the flag was applied. Either the member has a new address
+    // and must not force a cluster again, or this is a copy of its directory, which must not start
+    // in its place.
     if marker != marker_content(&config.node) {
         return Err(ServeError::Forced(format!(
             "--force-new-cluster has already acted on this data, at {}; remove the flag, or delete \
@@ -85,7 +87,7 @@ async fn decide(config: &mut Config, directory: &Directory) -> Result<ForceDecis
         String::from_utf8(directory.read(REARM_FILE).unwrap_or_default()).unwrap_or_default();
     let mut reason = None;
     if let Some(urls) = rearmed.strip_prefix(REARM_FORMAT).map(str::trim) {
-        if !other_voter::responds(config, urls).await? {
+        if !other_voter::is_responding(config, urls).await? {
             tracing::warn!(
                 other_voter = urls,
                 "--force-new-cluster acts again, because the other voter is silent"
@@ -103,7 +105,7 @@ async fn decide(config: &mut Config, directory: &Directory) -> Result<ForceDecis
     Ok(ForceDecision::Ignored)
 }
 
-fn remove(directory: &Directory, name: &str) -> std::io::Result<()> {
+fn remove_file(directory: &Directory, name: &str) -> std::io::Result<()> {
     match directory.remove(name) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
         removed => removed.and_then(|()| directory.sync()),
@@ -179,12 +181,12 @@ fn marker_path(config: &Config) -> PathBuf {
 }
 
 /// Whether the running member was started with `--force-new-cluster`.
-pub(super) fn is_still_set(config: &Config) -> bool {
+pub(super) fn is_force_flag_set(config: &Config) -> bool {
     marker_path(config).exists()
 }
 
-/// Waits until the member has published its attributes to the cluster, and has removed the lost
-/// members if it was forced. The marker file is durable by then.
+/// Waits until the member has published its attributes to the cluster and, if `--force-new-cluster`
+/// was applied, has removed the lost members. The marker file is durable by then.
 pub(super) fn wait_until_published(
     node: &NodeConfig,
     member: Arc<Node>,

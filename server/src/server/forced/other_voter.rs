@@ -1,4 +1,4 @@
-//! Finds out whether any process responds at the other voter's peer URLs.
+//! Probes whether any process responds at the other voter's peer URLs in a two-voter cluster.
 
 use std::io::{self, ErrorKind};
 use std::time::Duration;
@@ -28,7 +28,7 @@ const TLS_ALERT: [u8; 7] = [21, 3, 3, 0, 2, 2, 80];
 
 /// Whether any process responds at `urls`. Meanwhile responds on this member's own peer ports,
 /// because the other voter may be probing too.
-pub(super) async fn responds(config: &Config, urls: &str) -> Result<bool, ServeError> {
+pub(super) async fn is_responding(config: &Config, urls: &str) -> Result<bool, ServeError> {
     // To be safe, treat URLs that cannot be parsed as responding.
     let Some(urls) = Url::parse_list(urls).ok().filter(|urls| !urls.is_empty()) else {
         return Ok(true);
@@ -63,7 +63,8 @@ async fn probe_until(url: &Url, tls: &Connector, deadline: Instant) -> Result<()
 /// accepts connections for a member that is down.
 async fn probe(stream: PlainStream, url: &Url, tls: &Connector) -> bool {
     if url.secure {
-        // A rejected handshake counts as a response, and a local error does not prove silence.
+        // Only a closed connection counts as no response. A rejected handshake is a response, and a
+        // local error does not prove that the peer is down.
         return !tls.connect(stream, url.host()).await.is_err_and(|error| {
             use ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, UnexpectedEof};
             matches!(error.kind(), BrokenPipe | ConnectionAborted | ConnectionReset | UnexpectedEof)

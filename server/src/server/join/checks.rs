@@ -1,5 +1,4 @@
-//! The thread on which a running member checks its join flags. They need their own thread because
-//! the client's futures cannot be sent to the node's.
+//! Checks a running member's join flags on a dedicated thread, as client futures are not `Send`.
 
 use std::sync::Arc;
 use std::{io, thread};
@@ -23,7 +22,7 @@ pub(in crate::server) fn spawn_checks(
     let checked = async move || {
         let checks = futures_util::future::join(
             foreign_urls::check_all(&join, &member, &reporter),
-            dry_runs::repeat(&config, &join, &member, &reporter),
+            dry_runs::run_periodically(&config, &join, &member, &reporter),
         );
         tokio::select! {
             _ = checks => {}

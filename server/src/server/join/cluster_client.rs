@@ -25,8 +25,8 @@ use super::peer_prober::find_own_record;
 use crate::join_policy::{ClientProbeResult, MemberTableView};
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long to watch whether an idle connection stays open. It is shorter than the time after which
-/// a member closes a connection that has sent nothing.
+/// How long to wait for an idle connection to be closed. It is shorter than a member's own timeout
+/// for connections that have sent nothing.
 const IDLE_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Clone)]
@@ -35,8 +35,8 @@ pub(super) struct ClusterClient(Arc<ClientCache>);
 struct ClientCache {
     connection: ConnectionConfig,
     peer_urls: Vec<String>,
-    /// A cached client for each URL whose last call succeeded. Each new client costs the cluster a
-    /// login.
+    /// A cached client for each URL whose last call succeeded. Each new client would have to
+    /// authenticate again.
     clients: Mutex<BTreeMap<String, GrpcClient>>,
 }
 
@@ -71,8 +71,9 @@ impl ClusterClient {
             }
             Err(error) => return ClientProbeResult::NoListener(format!("{url}: {error}")),
         };
-        // A member keeps an idle connection open, even if it hangs or has a different certificate.
-        // A load balancer or a container's port without a member behind it closes the connection.
+        // Test whether a member is behind the URL. A member keeps an idle connection open, even if
+        // it hangs or has a different certificate, whereas a load balancer or container port
+        // without a backend closes it.
         let closed = async {
             matches!(timeout(IDLE_CHECK_TIMEOUT, probe.read(&mut [0])).await, Ok(Ok(0) | Err(_)))
         };
@@ -95,7 +96,7 @@ impl ClusterClient {
             let response = MembersResponse { refuses_clients: true, ..<_>::default() };
             let table = (error.message == DIVERGENCE_MESSAGE)
                 .then_some(MemberTableView { response, own_record: None });
-            ClientProbeResult::NoQuorum { table, cause, has_no_leader: shows_no_leader(&error) }
+            ClientProbeResult::NoQuorum { table, cause, has_no_leader: indicates_no_leader(&error) }
         } else if closed.await {
             ClientProbeResult::NoListener(cause)
         } else {
@@ -109,26 +110,30 @@ impl ClusterClient {
             |linearizable| with_timeout(client.member_list(MemberListRequest { linearizable }));
         let local = list(false).await?;
         let linearizable = list(true).await;
-        // A member that rejects clients serves both requests from its local member table.
+        // A member that rejects clients serves both member list requests, even the linearizable
+        // one, from its local member table.
         let refuses_clients = match with_timeout(client.status(StatusRequest {})).await {
             Ok(status) => status.errors.iter().any(|error| error == DIVERGENCE_MESSAGE),
             Err(error) => !is_auth_rejection(&error),
         };
-        let has_no_leader = linearizable.as_ref().is_err_and(shows_no_leader);
+        let has_no_leader = linearizable.as_ref().is_err_and(indicates_no_leader);
         let cause = match linearizable {
             Ok(list) if !refuses_clients => {
                 let member_id = list.header.unwrap_or_default().member_id;
-                return Ok(ClientProbeResult::Quorum { table: self.table(list).await, member_id });
+                return Ok(ClientProbeResult::Quorum {
+                    table: self.member_table_view(list).await,
+                    member_id,
+                });
             }
             Ok(_) => format!("{url}: it rejects clients"),
             Err(error) => format!("{url}: {error}"),
         };
-        let mut table = self.table(local).await;
+        let mut table = self.member_table_view(local).await;
         table.response.refuses_clients = refuses_clients;
         Ok(ClientProbeResult::NoQuorum { table: Some(table), cause, has_no_leader })
     }
 
-    async fn table(&self, list: MemberListResponse) -> MemberTableView {
+    async fn member_table_view(&self, list: MemberListResponse) -> MemberTableView {
         let own_record = find_own_record(&list.members, &self.0.peer_urls).await;
         let cluster_id = list.header.unwrap_or_default().cluster_id;
         MemberTableView {
@@ -153,7 +158,7 @@ pub(super) async fn with_timeout<T>(
 }
 
 /// Whether `error`, from a call that needs nothing but a leader, shows that the member has none.
-fn shows_no_leader(error: &RpcError) -> bool {
+fn indicates_no_leader(error: &RpcError) -> bool {
     use Error::{NoLeader, Timeout, TimeoutDueToConnectionLost, TimeoutDueToLeaderFail};
     let errors = [NoLeader, Timeout, TimeoutDueToLeaderFail, TimeoutDueToConnectionLost];
     errors.into_iter().any(|it| error.is(it))

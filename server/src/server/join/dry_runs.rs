@@ -41,7 +41,7 @@ struct DryRunContext<'a> {
     reporter: &'a MemberReporter,
 }
 
-pub(super) async fn repeat(
+pub(super) async fn run_periodically(
     config: &Config,
     join: &JoinConfig,
     member: &Node,
@@ -53,11 +53,14 @@ pub(super) async fn repeat(
         starts_from_snapshot: join.starts_from_snapshot,
     });
     let context = DryRunContext { config, join, member, reporter };
-    tokio::join!(context.repeat(DryRunKind::Join), context.repeat(DryRunKind::Backup));
+    tokio::join!(
+        context.run_periodically(DryRunKind::Join),
+        context.run_periodically(DryRunKind::Backup)
+    );
 }
 
 impl DryRunKind {
-    fn failure(self, all: &mut RecoveryDryRuns) -> &mut Option<String> {
+    fn failure_mut(self, all: &mut RecoveryDryRuns) -> &mut Option<String> {
         match self {
             DryRunKind::Join => &mut all.join,
             DryRunKind::Backup => &mut all.backup,
@@ -66,7 +69,7 @@ impl DryRunKind {
 }
 
 impl DryRunContext<'_> {
-    async fn repeat(&self, check: DryRunKind) {
+    async fn run_periodically(&self, check: DryRunKind) {
         let (is_enabled, longest_pause, consequence) = match check {
             DryRunKind::Join => (
                 !self.join.connection.endpoints.is_empty(),
@@ -86,11 +89,11 @@ impl DryRunContext<'_> {
         let (mut pause, mut has_failed) = (MIN_RETRY_DELAY, false);
         loop {
             sleep(pause).await;
-            // Without a quorum, every member's dry run would fail, and other findings already say
-            // why.
-            let Some(table) = self.table().await else { continue };
+            // Skip the dry run without a quorum: it would fail on every member, and other findings
+            // already report the cause.
+            let Some(table) = self.member_table().await else { continue };
             let attempted = Instant::now();
-            let failure = self.attempt(check, table).await.err();
+            let failure = self.run_once(check, table).await.err();
             let limit = if failure.is_some() { MAX_FAILURE_INTERVAL } else { longest_pause };
             pause = (began.elapsed() / 10).clamp(MIN_RETRY_DELAY, limit).max(attempted.elapsed());
             // Report only repeated failures: a single one may be a peer that is restarting, or a
@@ -98,7 +101,7 @@ impl DryRunContext<'_> {
             let is_confirmed = std::mem::replace(&mut has_failed, failure.is_some());
             let failure = failure.filter(|_| is_confirmed);
             let former = std::mem::replace(
-                check.failure(&mut self.reporter.dry_runs.lock()),
+                check.failure_mut(&mut self.reporter.dry_runs.lock()),
                 failure.clone(),
             );
             if let Some(reason) = failure.filter(|_| former.is_none()) {
@@ -107,7 +110,7 @@ impl DryRunContext<'_> {
         }
     }
 
-    async fn table(&self) -> Option<MembersResponse> {
+    async fn member_table(&self) -> Option<MembersResponse> {
         let request = MemberListRequest { linearizable: true };
         let members = self.member.member_list(&Caller::Internal, request).await.ok()?.members;
         let cluster_id = self.member.cluster_id();
@@ -115,7 +118,7 @@ impl DryRunContext<'_> {
         self.member.client_rejection().is_none().then_some(table)
     }
 
-    async fn attempt(&self, check: DryRunKind, table: MembersResponse) -> Result<(), String> {
+    async fn run_once(&self, check: DryRunKind, table: MembersResponse) -> Result<(), String> {
         if let Some(fault) = &self.config.initial_cluster_error {
             return Err(format!("--initial-cluster is invalid: {fault}"));
         }
@@ -125,7 +128,7 @@ impl DryRunContext<'_> {
         let mut run = DryRun::new(&flags, self.member.member_id(), table, listed);
         match check {
             DryRunKind::Join if is_alone => Ok(()),
-            DryRunKind::Join if forced::is_still_set(self.config) => {
+            DryRunKind::Join if forced::is_force_flag_set(self.config) => {
                 Err("it would exit because of --force-new-cluster; restart it without that flag"
                     .to_owned())
             }

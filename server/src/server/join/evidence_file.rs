@@ -20,13 +20,13 @@ pub(in crate::server) struct EvidenceFile {
     dir: Arc<Directory>,
     /// The file's content when it was last read or written.
     stored: MembershipEvidence,
-    has_failed: bool,
+    has_write_failed: bool,
 }
 
 impl EvidenceFile {
     pub(in crate::server) fn new(disk: &NativeDisk) -> EvidenceFile {
         let dir = disk.member_directory();
-        EvidenceFile { dir, stored: MembershipEvidence::default(), has_failed: false }
+        EvidenceFile { dir, stored: MembershipEvidence::default(), has_write_failed: false }
     }
 
     pub(super) fn load(&mut self) -> Result<MembershipEvidence, ServeError> {
@@ -62,9 +62,9 @@ impl EvidenceFile {
         }
         match self.write(evidence) {
             Ok(()) => self.stored = evidence.clone(),
-            Err(_) if self.has_failed => {}
+            Err(_) if self.has_write_failed => {}
             Err(error) => {
-                self.has_failed = true;
+                self.has_write_failed = true;
                 tracing::warn!(path = %self, %error, "cannot note the former cluster's members");
             }
         }
@@ -94,8 +94,8 @@ impl EvidenceFile {
         self.store(&evidence);
     }
 
-    /// Deletes the file once the member has data. A failure is harmless: the file would still be
-    /// accurate after the next data loss.
+    /// Deletes the file once the member has data. A failure to delete it is harmless: its content
+    /// would still be accurate after the next data loss.
     pub(in crate::server) fn remove(self) {
         _ = self.dir.remove(NAME);
     }
@@ -112,11 +112,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_of_format_1_is_read() {
+    fn evidence_file_in_format_1_can_be_loaded() {
         let directory = tempfile::tempdir().unwrap();
         let dir = Arc::new(Directory::open(directory.path()).unwrap());
         let mut file =
-            EvidenceFile { dir, stored: MembershipEvidence::default(), has_failed: false };
+            EvidenceFile { dir, stored: MembershipEvidence::default(), has_write_failed: false };
         let released = "../tests/data/released/former-cluster-format-1.json";
         std::fs::copy(released, directory.path().join(NAME)).unwrap();
         let peer = |id, number: u8| FormerPeer {

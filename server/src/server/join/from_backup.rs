@@ -13,12 +13,14 @@ use super::data_dir;
 use crate::config::{Config, JoinConfig};
 use crate::join_policy::{BackupEnd, BackupProbeResult, BlockedReason, JoinFlags};
 
-const NO_ADDRESS: &str = "--backup-to is missing";
+const MISSING_DESTINATION_ERROR: &str = "--backup-to is missing";
 
 pub(super) async fn probe_backup(config: &Config) -> BackupProbeResult {
     let address = config.backup_to.clone();
-    match run_on_detached_thread(move || utl::LatestBackup::find(&address.context(NO_ADDRESS)?))
-        .await
+    match run_on_detached_thread(move || {
+        utl::LatestBackup::find(&address.context(MISSING_DESTINATION_ERROR)?)
+    })
+    .await
     {
         Ok(BackupLookup::Missing) => BackupProbeResult::Missing,
         Ok(BackupLookup::Found(end)) => BackupProbeResult::Found(BackupEnd {
@@ -34,7 +36,7 @@ pub(super) async fn probe_backup(config: &Config) -> BackupProbeResult {
 
 /// Restores the backup's latest state into a temporary directory, as the state of a cluster of the
 /// initial members.
-pub(super) async fn stage(
+pub(super) async fn stage_backup(
     config: &Config,
     join: &JoinConfig,
     flags: &JoinFlags,
@@ -44,7 +46,7 @@ pub(super) async fn stage(
     let (address, dir) = (config.backup_to.clone(), data_dir(config));
     let identity = join.backup_identity.clone();
     let staged = run_on_detached_thread(move || {
-        match utl::LatestBackup::find(&address.context(NO_ADDRESS)?)? {
+        match utl::LatestBackup::find(&address.context(MISSING_DESTINATION_ERROR)?)? {
             BackupLookup::Found(end) => end.stage(&identity, &cluster, &dir, rand::random()),
             _ => bail!("the backup has changed"),
         }

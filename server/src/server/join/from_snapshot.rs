@@ -17,9 +17,9 @@ use super::from_backup::run_on_detached_thread;
 use crate::config::{Config, JoinConfig};
 use crate::join_policy::{BlockedReason, JoinFlags, ReceivedState};
 
-/// Announces that `coracle restore` can send a state to this member, if one of its flags allows a
-/// restore.
-pub(super) fn announce(
+/// Creates the marker that tells `coracle restore` that this member is waiting for a restored
+/// state, if one of its flags allows a restore.
+pub(super) fn create_waiting_marker(
     join: &JoinConfig,
     flags: &JoinFlags,
     disk: &NativeDisk,
@@ -50,7 +50,7 @@ pub(super) fn received_state(config: &Config, flags: &JoinFlags) -> ReceivedStat
 
 /// Restores the received snapshot into a temporary directory, as the state of a cluster of the
 /// initial members.
-pub(super) async fn stage(
+pub(super) async fn stage_snapshot(
     config: &Config,
     flags: &JoinFlags,
 ) -> Result<StagedSnapshot, BlockedReason> {
@@ -64,7 +64,7 @@ pub(super) async fn stage(
 }
 
 /// Deletes any received snapshot. Call this once the member has found its cluster.
-pub(super) fn remove_unused(config: &Config) {
+pub(super) fn remove_unused_snapshot(config: &Config) {
     let dir = data_dir(config);
     if ReceivedSnapshot::find(&dir).is_some() {
         tracing::warn!(

@@ -2,11 +2,13 @@
 //!
 //! [`crate::join_policy`] has the rules. The [`search`] probes other processes on their peer ports
 //! ([`peer_prober`]) and client ports ([`cluster_client`]), and reads [the backup](from_backup).
-//! Until it has found its cluster, it stores only [its evidence](evidence_file), so a member that
-//! is killed simply starts over. Meanwhile it responds on its peer ports that it is empty.
+//! Until the member has found its cluster, it persists only [the evidence of its former
+//! cluster](evidence_file), so if it is killed, it simply starts over. Meanwhile its peer ports
+//! report that it is empty.
 //!
-//! Once the node is running, a learner requests its [promotion](promotion), and each member checks
-//! [where `--join` points](foreign_urls), and [what it would do without its data](dry_runs).
+//! Once the node is running, a learner requests its [promotion](promotion). Each member checks
+//! [which cluster `--join` points to](foreign_urls), and [whether it could recover from data
+//! loss](dry_runs).
 
 mod checks;
 mod cluster_client;
@@ -52,7 +54,7 @@ const BOOTSTRAP_WAIT_MESSAGE: &str = "waiting before a new cluster may begin";
 enum JoinOutcome {
     /// The node bootstraps an empty cluster with the other members of `--initial-cluster`.
     Bootstrap,
-    Listed(Box<MemberListing>),
+    ExistingMember(Box<MemberListing>),
     /// The data directory now has the state of the backup, or of the received snapshot.
     Restored,
 }
@@ -91,13 +93,14 @@ pub(super) async fn find_cluster(
             Some(outcome)
         }
     };
-    from_snapshot::remove_unused(config);
+    from_snapshot::remove_unused_snapshot(config);
     if let Some(JoinOutcome::Bootstrap) = outcome {
         return Ok(true);
     }
-    // Whatever its files turn out to lack, the node must not bootstrap an empty cluster.
+    // The member belongs to an existing cluster, so the node must not bootstrap an empty one, even
+    // if its files turn out to be incomplete.
     config.node.initial_cluster_state = InitialClusterState::Existing;
-    let Some(JoinOutcome::Listed(listing)) = outcome else { return Ok(false) };
+    let Some(JoinOutcome::ExistingMember(listing)) = outcome else { return Ok(false) };
     let MemberListing { table, record } = *listing;
     config.node.advertise_peer_urls = record.peer_ur_ls;
     config.node.joined_cluster = Some(Box::new(table));
@@ -125,7 +128,7 @@ async fn search(
     let prober = PeerProber::new(config, &flags, stored, &ports);
     let responder = prober.own_response.clone();
     tracing::info!("the data directory is empty; looking for the cluster");
-    let _announcement = from_snapshot::announce(join, &flags, disk);
+    let _announcement = from_snapshot::create_waiting_marker(join, &flags, disk);
     let found = ClusterSearch::new(config, join, flags, disk, &prober, ports.status.clone())?.run();
     ports
         .serve_during(NO_IDENTITY, protocol::OLDEST, responder, found)
@@ -210,7 +213,8 @@ async fn join_flags(config: &Config, join: &JoinConfig) -> Result<JoinFlags, Str
     flags.starts_from_snapshot = join.starts_from_snapshot;
     flags.etcd_data_dir =
         etcd_data_dirs(&config.data_dir).first().map(|it| it.display().to_string());
-    // A former peer without a leader connects only when it sends its periodic probes.
+    // Add the probe interval to the timeout: a former peer without a leader connects only when it
+    // sends its periodic probes.
     let waits_for_probes = !flags.join_urls.is_empty() && !config.former_peers_wait.is_zero();
     let probe = if waits_for_probes { config.node.probe_interval } else { Duration::ZERO };
     flags.peer_contact_timeout = config.former_peers_wait + probe;

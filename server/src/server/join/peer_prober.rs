@@ -103,7 +103,7 @@ impl PeerProber {
     }
 }
 
-/// The member with the peer URLs `urls`, or with other names for the same addresses.
+/// The member whose peer URLs are `urls`, or resolve to the same addresses.
 pub(super) async fn find_own_record(members: &[Member], urls: &[String]) -> Option<Member> {
     let is_equal = |member: &&Member| {
         member.peer_ur_ls.len() == urls.len()

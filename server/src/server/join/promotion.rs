@@ -22,7 +22,7 @@ pub(in crate::server) async fn promote(server: &Server, join: &JoinConfig) {
     let cluster = ClusterClient::new(&join.connection, &[]);
     let mut waiting = WaitReporter::new(WaitStatus::default());
     loop {
-        let known = members(server, false).await.unwrap_or_default();
+        let known = list_members(server, false).await.unwrap_or_default();
         if known.iter().any(|member| member.id == id && !member.is_learner) {
             return;
         }
@@ -101,20 +101,21 @@ async fn find_quorum_url(
             | ClientProbeResult::NoListener(cause) => cause,
         });
     }
-    let silence = || BlockedReason::NoMember(causes.into_iter().min().unwrap_or_default());
+    let silence = || BlockedReason::NoQuorumResponse(causes.into_iter().min().unwrap_or_default());
     Err(rejection.unwrap_or_else(silence).to_string())
 }
 
-/// Whether this member applies everything that is committed now within `limit`. The leader would
-/// promote a learner with 90 % of its log, and writes might then have to wait for the rest.
+/// Whether this member applies all currently committed entries within `limit`. This is stricter
+/// than the leader, which would promote a learner that has 90 % of its log, so that writes might
+/// stall until it has the rest.
 async fn is_caught_up(server: &Server, limit: Duration) -> bool {
     let began = Instant::now();
-    members(server, true).await.is_some()
+    list_members(server, true).await.is_some()
         && began.elapsed() <= limit
         && server.member.client_rejection().is_none()
 }
 
-async fn members(server: &Server, linearizable: bool) -> Option<Vec<pb::Member>> {
+async fn list_members(server: &Server, linearizable: bool) -> Option<Vec<pb::Member>> {
     let member = Arc::clone(&server.member);
     let request = MemberListRequest { linearizable };
     let list = async move { member.member_list(&Caller::Internal, request).await };

@@ -47,25 +47,25 @@ pub(super) struct ClusterSearch<'a> {
     cluster: ClusterClient,
     results: ProbeResults,
     evidence_file: EvidenceFile,
-    staged: Option<StagedRestore>,
+    staged_backup: Option<StagedRestore>,
     staged_snapshot: Option<StagedSnapshot>,
     started_at: Instant,
     /// The probes that are in flight, and the futures of their results.
     in_flight: BTreeSet<Probe>,
     replies: FuturesUnordered<LocalBoxFuture<'a, (Probe, Duration, ProbeReply)>>,
-    /// Whether a decision to bootstrap is being confirmed, so that all current results are newer
-    /// than it.
+    /// Whether the probes are being repeated to confirm a decision to bootstrap. All current
+    /// results are then newer than that decision.
     is_confirming: bool,
     /// Whether the last attempt to stage a restore failed. Its reason then stays visible during the
     /// next attempt.
     has_staging_failed: bool,
-    waiting: WaitReporter,
+    wait_reporter: WaitReporter,
 }
 
 enum ProbeReply {
     Peer(PeerProbeResult),
     Client(ClientProbeResult),
-    Alias(bool),
+    IsAlias(bool),
     Backup(BackupProbeResult),
 }
 
@@ -88,16 +88,17 @@ impl<'a> ClusterSearch<'a> {
             prober,
             results: ProbeResults { evidence: evidence_file.load()?, ..ProbeResults::default() },
             evidence_file,
-            staged: None,
+            staged_backup: None,
             staged_snapshot: None,
             started_at: Instant::now(),
             in_flight: BTreeSet::new(),
             replies: FuturesUnordered::new(),
             is_confirming: false,
             has_staging_failed: false,
-            waiting: WaitReporter::new(status),
+            wait_reporter: WaitReporter::new(status),
         };
-        // The very first response to another member's probe must already list the former peers.
+        // Refresh now, so that even the first response to another member's probe lists the former
+        // peers.
         search.refresh();
         Ok(search)
     }
@@ -119,7 +120,7 @@ impl<'a> ClusterSearch<'a> {
             self.in_flight.remove(&probe);
             let pause = match reply {
                 ProbeReply::Backup(_) => took.max(MIN_BACKUP_DELAY),
-                _ => self.waiting.retry_delay(),
+                _ => self.wait_reporter.retry_delay(),
             };
             self.record_reply(probe.clone(), reply);
             if self.refresh().contains(&probe) {
@@ -142,7 +143,7 @@ impl<'a> ClusterSearch<'a> {
                 Probe::Client(url) => ProbeReply::Client(cluster.probe(url).await),
                 Probe::Alias { join_url, client_url } => {
                     let (this, that) = ([join_url.clone()], [client_url.clone()]);
-                    ProbeReply::Alias(
+                    ProbeReply::IsAlias(
                         timeout(RESOLVE_TIMEOUT, are_same_urls(&this, &that)).await == Ok(true),
                     )
                 }
@@ -159,7 +160,9 @@ impl<'a> ClusterSearch<'a> {
             (Probe::Client(url), ProbeReply::Client(it)) => {
                 _ = self.results.clients.insert(url, it)
             }
-            (alias, ProbeReply::Alias(is_same)) => _ = self.results.aliases.insert(alias, is_same),
+            (alias, ProbeReply::IsAlias(is_same)) => {
+                _ = self.results.aliases.insert(alias, is_same)
+            }
             (_, ProbeReply::Backup(reply)) => {
                 self.prober.own_response.lock().backup = match &reply {
                     BackupProbeResult::Missing => Some(FoundBackup::default()),
@@ -195,7 +198,7 @@ impl<'a> ClusterSearch<'a> {
     async fn execute_step(&mut self, step: JoinStep) -> Result<Option<JoinOutcome>, String> {
         match step {
             JoinStep::Wait(None) => {}
-            JoinStep::Wait(Some(reason)) => self.wait(&reason),
+            JoinStep::Wait(Some(reason)) => self.enter_wait(&reason),
             JoinStep::Exit(reason) => return Err(reason.to_string()),
             JoinStep::Rejoin(listing) => {
                 let local_member_id = format!("{:x}", listing.record.id);
@@ -205,15 +208,15 @@ impl<'a> ClusterSearch<'a> {
                     is_learner,
                     "found this member in the cluster's list"
                 );
-                return Ok(Some(JoinOutcome::Listed(listing)));
+                return Ok(Some(JoinOutcome::ExistingMember(listing)));
             }
             JoinStep::Join(url) => self.add_learner(&url).await?,
-            JoinStep::StageBackup => self.stage().await,
+            JoinStep::StageBackup => self.stage_backup().await,
             JoinStep::ImportSnapshot if self.staged_snapshot.is_none() => {
                 self.stage_snapshot().await
             }
-            // The results have different ages: the backup's may predate the last wipe. Probe again
-            // before acting.
+            // Some probe results may be stale: the backup may have been read before the last member
+            // was wiped. Repeat all probes before acting.
             JoinStep::JoinBootstrapped(_)
             | JoinStep::BootstrapEmpty
             | JoinStep::RestoreBackup
@@ -224,32 +227,34 @@ impl<'a> ClusterSearch<'a> {
             }
             JoinStep::JoinBootstrapped(listing) => {
                 tracing::info!("following the member that has begun the cluster");
-                return Ok(Some(listing.map_or(JoinOutcome::Bootstrap, JoinOutcome::Listed)));
+                return Ok(Some(
+                    listing.map_or(JoinOutcome::Bootstrap, JoinOutcome::ExistingMember),
+                ));
             }
             JoinStep::BootstrapEmpty => {
                 tracing::info!("all members are empty; beginning an empty cluster");
                 return Ok(Some(JoinOutcome::Bootstrap));
             }
             JoinStep::RestoreBackup => {
-                let staged = self.staged.take().expect("a restore follows its staging");
-                return restored(staged.commit());
+                let staged = self.staged_backup.take().expect("a restore follows its staging");
+                return restore_outcome(staged.commit());
             }
             JoinStep::ImportSnapshot => {
                 let staged = self.staged_snapshot.take().expect("an import follows its staging");
-                return restored(staged.commit());
+                return restore_outcome(staged.commit());
             }
         }
         Ok(None)
     }
 
-    fn wait(&mut self, reason: &BlockedReason) {
+    fn enter_wait(&mut self, reason: &BlockedReason) {
         self.is_confirming = false;
         // Discard the staged snapshot: the operator may send another one during the wait.
         self.staged_snapshot = None;
-        self.report(reason);
+        self.report_blocked(reason);
     }
 
-    fn report(&mut self, reason: &BlockedReason) {
+    fn report_blocked(&mut self, reason: &BlockedReason) {
         let has_majority = |it: &ClientProbeResult| matches!(it, ClientProbeResult::Quorum { .. });
         let message = match reason {
             BlockedReason::BackupUnavailable(_) | BlockedReason::BackupUnusable { .. } => {
@@ -260,7 +265,7 @@ impl<'a> ClusterSearch<'a> {
             }
             _ => BOOTSTRAP_WAIT_MESSAGE,
         };
-        self.waiting.report(message, reason);
+        self.wait_reporter.report(message, reason);
     }
 
     /// Discards all results, so that every probe is repeated.
@@ -285,7 +290,7 @@ impl<'a> ClusterSearch<'a> {
             }
             Err(error) => {
                 let is_unhealthy = error.is(Error::Unhealthy);
-                self.report(&join_policy::add_failure_reason(
+                self.report_blocked(&join_policy::add_failure_reason(
                     &self.results,
                     url,
                     error.to_string(),
@@ -293,19 +298,20 @@ impl<'a> ClusterSearch<'a> {
                 ));
             }
         }
-        // Fetch the member lists again. They will have the new record, just as after a crash at
-        // this point.
+        // Discard the member lists, so that they are fetched again with the new member record.
+        // Recovery from a crash at this point works the same way.
         self.results.clients.retain(|_, reply| !matches!(reply, ClientProbeResult::Quorum { .. }));
         Ok(())
     }
 
-    async fn stage(&mut self) {
+    async fn stage_backup(&mut self) {
         // Drop the previous staged restore first; two would need twice the disk space.
-        self.staged = None;
+        self.staged_backup = None;
         let (config, join, flags) = (self.config, self.join, self.flags.clone());
-        self.staged =
-            self.try_staging("reading the backup", from_backup::stage(config, join, &flags)).await;
-        let staged = self.staged.as_ref();
+        self.staged_backup = self
+            .try_staging("reading the backup", from_backup::stage_backup(config, join, &flags))
+            .await;
+        let staged = self.staged_backup.as_ref();
         self.results.staged = staged.map(|it| StagedBackup {
             found: it.end_position(),
             former_members: it.former_members(),
@@ -313,10 +319,11 @@ impl<'a> ClusterSearch<'a> {
     }
 
     async fn stage_snapshot(&mut self) {
-        (self.staged, self.results.staged) = (None, None);
+        (self.staged_backup, self.results.staged) = (None, None);
         let (config, flags) = (self.config, self.flags.clone());
-        self.staged_snapshot =
-            self.try_staging("reading the snapshot", from_snapshot::stage(config, &flags)).await;
+        self.staged_snapshot = self
+            .try_staging("reading the snapshot", from_snapshot::stage_snapshot(config, &flags))
+            .await;
     }
 
     /// Stages a restore. The probe results are stale afterwards, so they are discarded.
@@ -326,13 +333,13 @@ impl<'a> ClusterSearch<'a> {
         staging: impl Future<Output = Result<T, BlockedReason>>,
     ) -> Option<T> {
         if !self.has_staging_failed {
-            self.waiting.report_progress(step);
+            self.wait_reporter.report_progress(step);
         }
         let began = Instant::now();
         let staged = staging.await;
         self.has_staging_failed = staged.is_err();
         if let Err(reason) = &staged {
-            self.report(reason);
+            self.report_blocked(reason);
             sleep(began.elapsed().max(MIN_BACKUP_DELAY)).await;
         }
         self.restart_probes();
@@ -341,7 +348,7 @@ impl<'a> ClusterSearch<'a> {
     }
 }
 
-fn restored(commit: std::io::Result<()>) -> Result<Option<JoinOutcome>, String> {
+fn restore_outcome(commit: std::io::Result<()>) -> Result<Option<JoinOutcome>, String> {
     commit.map_err(|error| format!("cannot keep the restored data: {error}"))?;
     Ok(Some(JoinOutcome::Restored))
 }

@@ -46,8 +46,8 @@ impl CallAudit {
         }
     }
 
-    /// Returns a guard that reports a cancelled login or action, which may take effect even though
-    /// its client has gone.
+    /// Returns a guard that audits a login or administrative action if the call is cancelled,
+    /// because it may still take effect after the client has disconnected.
     pub(super) fn cancel_guard(&self, remote: &RemoteInfo, by: &dyn Fn() -> Caller) -> CancelGuard {
         let is_wanted = self.audit.has_log()
             && self.auditor.is_none()
@@ -70,7 +70,7 @@ impl CallAudit {
             }
             _ => self.audit.user_of(&by()),
         };
-        self.audit.call_ended(&FinishedCall {
+        self.audit.record_finished_call(&FinishedCall {
             method,
             rule,
             remote,

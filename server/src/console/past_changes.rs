@@ -46,7 +46,7 @@ impl Console {
         };
         Ok(PastChanges {
             revision,
-            time: self.time_of(revision),
+            time: self.revision_time(revision),
             compact_revision: self.member.info().compact_revision.max(0),
             changes: found.into_iter().map(|summary| self.past_change(summary)).collect(),
         })
@@ -82,7 +82,7 @@ impl Console {
     }
 
     /// When `revision` was created, in Unix seconds.
-    pub(super) fn time_of(&self, revision: i64) -> Option<i64> {
+    pub(super) fn revision_time(&self, revision: i64) -> Option<i64> {
         self.member
             .cluster_clock()
             .revision_time(revision)
@@ -94,7 +94,7 @@ impl Console {
         let ChangeSummary { first_revision: revision, last_revision, puts, deletions, .. } =
             summary;
         let keys = summary.keys.iter().map(|key| key[..].into()).collect();
-        let (time, prefix) = (self.time_of(revision), Data(summary.prefix));
+        let (time, prefix) = (self.revision_time(revision), Data(summary.prefix));
         PastChange { revision, last_revision, time, puts, deletions, prefix, keys }
     }
 }

@@ -16,7 +16,7 @@ pub(super) type PeerExitCallback = Arc<OnceLock<Box<dyn Fn(u64) + Send + Sync>>>
 /// Counts the connections with one peer, in both directions.
 #[derive(Default)]
 pub(super) struct OpenConnections {
-    open: AtomicUsize,
+    count: AtomicUsize,
     closed: Notify,
 }
 
@@ -25,12 +25,12 @@ pub(super) struct ConnectionGuard(Arc<OpenConnections>);
 
 impl OpenConnections {
     pub(super) fn open(self: &Arc<Self>) -> ConnectionGuard {
-        self.open.fetch_add(1, Ordering::Relaxed);
+        self.count.fetch_add(1, Ordering::Relaxed);
         ConnectionGuard(self.clone())
     }
 
     pub(super) fn is_connected(&self) -> bool {
-        self.open.load(Ordering::Relaxed) > 0
+        self.count.load(Ordering::Relaxed) > 0
     }
 
     /// Completes once each time the last open connection closes.
@@ -41,13 +41,13 @@ impl OpenConnections {
 
 impl Drop for ConnectionGuard {
     fn drop(&mut self) {
-        if self.0.open.fetch_sub(1, Ordering::Relaxed) == 1 {
+        if self.0.count.fetch_sub(1, Ordering::Relaxed) == 1 {
             self.0.closed.notify_one();
         }
     }
 }
 
-/// Whether an error before the peer's Hello shows that nothing serves its address.
+/// Whether an error before the peer's Hello shows that no process is listening at its address.
 pub(super) fn is_port_closed(error: &io::Error) -> bool {
     use io::ErrorKind::*;
     matches!(error.kind(), ConnectionRefused | ConnectionReset | BrokenPipe | UnexpectedEof)
