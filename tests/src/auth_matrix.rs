@@ -47,7 +47,7 @@ pub enum Requirement {
 
 use Requirement::{Admin, Keys, Nothing, OtherKeys, User};
 
-/// The callers, in the order of the columns of [`expected`].
+/// The callers, in the order of the columns of [`expected_errors`].
 pub const CALLERS: [&str; 5] = ["no token", "a bad token", "mallory", "alice", "root"];
 
 pub type Token = Option<MetadataValue<Ascii>>;
@@ -136,31 +136,31 @@ fn txn(key: &str, then: Vec<Op>, otherwise: Vec<Op>) -> TxnRequest {
 }
 
 /// A transaction with one operation.
-fn txn_of(then: Op) -> TxnRequest {
+fn single_op_txn(then: Op) -> TxnRequest {
     txn("a", vec![then], vec![])
 }
 
-fn nested(request: TxnRequest) -> TxnRequest {
-    txn_of(Op::RequestTxn(request))
+fn nested_txn(request: TxnRequest) -> TxnRequest {
+    single_op_txn(Op::RequestTxn(request))
 }
 
-fn read(key: &str, end: &str) -> Op {
+fn range_op(key: &str, end: &str) -> Op {
     Op::RequestRange(get(key, end))
 }
 
-fn write(key: &str) -> Op {
+fn put_op(key: &str) -> Op {
     Op::RequestPut(put(key))
 }
 
-fn write_prev(key: &str) -> Op {
+fn put_op_with_prev_kv(key: &str) -> Op {
     Op::RequestPut(PutRequest { prev_kv: true, ..put(key) })
 }
 
-fn write_leased(lease: i64, key: &str) -> Op {
+fn put_op_with_lease(lease: i64, key: &str) -> Op {
     Op::RequestPut(PutRequest { lease, ..put(key) })
 }
 
-fn delete_prev(key: &str) -> Op {
+fn delete_op_with_prev_kv(key: &str) -> Op {
     Op::RequestDeleteRange(DeleteRangeRequest { prev_kv: true, ..delete(key, "") })
 }
 
@@ -187,25 +187,25 @@ fn kv_rows() -> Vec<Row> {
         OtherKeys: KvClient delete_range delete("zz", "\0");
         Keys: KvClient delete_range DeleteRangeRequest { prev_kv: true, ..delete("a/gone", "") };
         OtherKeys: KvClient delete_range DeleteRangeRequest { prev_kv: true, ..delete("w", "") };
-        Keys: KvClient txn txn_of(read("a", "b"));
-        OtherKeys: KvClient txn txn("z", vec![read("a", "b")], vec![]);
-        OtherKeys: KvClient txn txn_of(read("z", ""));
-        OtherKeys: KvClient txn txn("a", vec![], vec![read("z", "")]);
-        Keys: KvClient txn txn("a", vec![write("a")], vec![write("w")]);
-        OtherKeys: KvClient txn txn("a", vec![write("a")], vec![write("z")]);
-        OtherKeys: KvClient txn txn_of(write("z"));
-        OtherKeys: KvClient txn txn_of(Op::RequestDeleteRange(delete("w", "x")));
-        OtherKeys: KvClient txn txn_of(delete_prev("w"));
+        Keys: KvClient txn single_op_txn(range_op("a", "b"));
+        OtherKeys: KvClient txn txn("z", vec![range_op("a", "b")], vec![]);
+        OtherKeys: KvClient txn single_op_txn(range_op("z", ""));
+        OtherKeys: KvClient txn txn("a", vec![], vec![range_op("z", "")]);
+        Keys: KvClient txn txn("a", vec![put_op("a")], vec![put_op("w")]);
+        OtherKeys: KvClient txn txn("a", vec![put_op("a")], vec![put_op("z")]);
+        OtherKeys: KvClient txn single_op_txn(put_op("z"));
+        OtherKeys: KvClient txn single_op_txn(Op::RequestDeleteRange(delete("w", "x")));
+        OtherKeys: KvClient txn single_op_txn(delete_op_with_prev_kv("w"));
         // GHSA-rfx7-8w68-q57q: operations of nested transactions are checked too.
-        Keys new: KvClient txn nested(txn_of(write("w")));
-        OtherKeys new: KvClient txn nested(txn_of(write("z")));
-        OtherKeys new: KvClient txn nested(txn("a", vec![], vec![read("z", "")]));
-        OtherKeys new: KvClient txn nested(txn("z", vec![], vec![]));
-        OtherKeys new: KvClient txn nested(nested(txn_of(write("z"))));
+        Keys new: KvClient txn nested_txn(single_op_txn(put_op("w")));
+        OtherKeys new: KvClient txn nested_txn(single_op_txn(put_op("z")));
+        OtherKeys new: KvClient txn nested_txn(txn("a", vec![], vec![range_op("z", "")]));
+        OtherKeys new: KvClient txn nested_txn(txn("z", vec![], vec![]));
+        OtherKeys new: KvClient txn nested_txn(nested_txn(single_op_txn(put_op("z"))));
         // GHSA-x35m-3gp4-4fh5: reading previous values and attaching leases is checked too.
-        OtherKeys new: KvClient txn txn_of(write_prev("w"));
-        OtherKeys new: KvClient txn txn_of(write_leased(SHARED_LEASE, "a"));
-        Keys new: KvClient txn txn_of(write_leased(OWN_LEASE, "a/own"));
+        OtherKeys new: KvClient txn single_op_txn(put_op_with_prev_kv("w"));
+        OtherKeys new: KvClient txn single_op_txn(put_op_with_lease(SHARED_LEASE, "a"));
+        Keys new: KvClient txn single_op_txn(put_op_with_lease(OWN_LEASE, "a/own"));
         // GHSA-q8m4-xhhv-38mg, which also covers many of the following rows.
         Admin new: KvClient compact CompactionRequest { revision: 1, physical: false };
     }
@@ -234,7 +234,7 @@ fn lease_and_cluster_rows(peer_url: &str) -> Vec<Row> {
         Admin new: MaintenanceClient hash HashRequest {};
         Admin new: MaintenanceClient hash_kv HashKvRequest { revision: 0 };
         Admin new: MaintenanceClient move_leader MoveLeaderRequest { target_id: 1 };
-        Admin new: MaintenanceClient downgrade DowngradeRequest { action: 0, version: text("3.6") };
+        Admin new: MaintenanceClient downgrade DowngradeRequest { action: 0, version: string("3.6") };
     };
     let (add, update) = (used_urls.clone(), used_urls);
     rows.push(row("ClusterClient.member_add", Admin, true, move |channel, token| {
@@ -252,16 +252,20 @@ fn lease_and_cluster_rows(peer_url: &str) -> Vec<Row> {
     rows
 }
 
-pub fn text(text: &str) -> String {
+pub fn string(text: &str) -> String {
     text.to_owned()
 }
 
 pub fn new_user(name: &str) -> AuthUserAddRequest {
-    AuthUserAddRequest { name: text(name), password: text("p"), ..Default::default() }
+    AuthUserAddRequest { name: string(name), password: string("p"), ..Default::default() }
 }
 
 fn new_password(name: &str) -> AuthUserChangePasswordRequest {
-    AuthUserChangePasswordRequest { name: text(name), password: text("q"), ..Default::default() }
+    AuthUserChangePasswordRequest {
+        name: string(name),
+        password: string("q"),
+        ..Default::default()
+    }
 }
 
 pub fn grant_permission(
@@ -272,12 +276,12 @@ pub fn grant_permission(
 ) -> AuthRoleGrantPermissionRequest {
     let (key, range_end) = (bytes(key), bytes(end));
     let perm = Some(Permission { perm_type: kind as i32, key, range_end });
-    AuthRoleGrantPermissionRequest { name: text(role), perm }
+    AuthRoleGrantPermissionRequest { name: string(role), perm }
 }
 
 fn revoke_permission(role: &str, key: &str) -> AuthRoleRevokePermissionRequest {
     let (key, range_end) = (bytes(key), Bytes::new());
-    AuthRoleRevokePermissionRequest { role: text(role), key, range_end }
+    AuthRoleRevokePermissionRequest { role: string(role), key, range_end }
 }
 
 /// A user and a role that rows of the table create and delete.
@@ -290,25 +294,26 @@ fn auth_rows() -> Vec<Row> {
         Nothing new: AuthClient auth_status AuthStatusRequest {};
         Admin: AuthClient auth_enable AuthEnableRequest {};
         Admin: AuthClient user_add new_user(EXTRA_USER);
-        Keys: AuthClient user_get AuthUserGetRequest { name: text("alice") };
-        Admin: AuthClient user_get AuthUserGetRequest { name: text(EXTRA_USER) };
+        Keys: AuthClient user_get AuthUserGetRequest { name: string("alice") };
+        Admin: AuthClient user_get AuthUserGetRequest { name: string(EXTRA_USER) };
         Admin: AuthClient user_list AuthUserListRequest {};
         Admin: AuthClient user_change_password new_password(EXTRA_USER);
-        Admin: AuthClient role_add AuthRoleAddRequest { name: text(EXTRA_ROLE) };
-        Keys: AuthClient role_get AuthRoleGetRequest { role: text("a") };
-        Admin: AuthClient role_get AuthRoleGetRequest { role: text(EXTRA_ROLE) };
+        Admin: AuthClient role_add AuthRoleAddRequest { name: string(EXTRA_ROLE) };
+        Keys: AuthClient role_get AuthRoleGetRequest { role: string("a") };
+        Admin: AuthClient role_get AuthRoleGetRequest { role: string(EXTRA_ROLE) };
         Admin: AuthClient role_list AuthRoleListRequest {};
         Admin: AuthClient role_grant_permission grant_permission(EXTRA_ROLE, Type::Read, "x", "");
         Admin: AuthClient user_grant_role AuthUserGrantRoleRequest {
-            user: text(EXTRA_USER), role: text(EXTRA_ROLE)
+            user: string(EXTRA_USER), role: string(EXTRA_ROLE)
         };
         Admin: AuthClient role_revoke_permission revoke_permission(EXTRA_ROLE, "x");
         Admin: AuthClient user_revoke_role AuthUserRevokeRoleRequest {
-            name: text(EXTRA_USER), role: text(EXTRA_ROLE)
+            name: string(EXTRA_USER), role: string(EXTRA_ROLE)
         };
-        Admin: AuthClient role_delete AuthRoleDeleteRequest { role: text(EXTRA_ROLE) };
-        Admin: AuthClient user_delete AuthUserDeleteRequest { name: text(EXTRA_USER) };
-        // This row is the last with a lease, because root's call deletes the lease and its keys.
+        Admin: AuthClient role_delete AuthRoleDeleteRequest { role: string(EXTRA_ROLE) };
+        Admin: AuthClient user_delete AuthUserDeleteRequest { name: string(EXTRA_USER) };
+        // This must be the last row that uses a lease, because root's call deletes the lease and
+        // its keys.
         OtherKeys: LeaseClient lease_revoke LeaseRevokeRequest { id: SHARED_LEASE };
         Admin: AuthClient auth_disable AuthDisableRequest {};
     }
@@ -384,7 +389,8 @@ fn leader_key() -> LeaderKey {
     LeaderKey { name: bytes("a/elect"), key: bytes("a/elect/66"), rev: 1, lease: OWN_LEASE }
 }
 
-/// Restores the gRPC code that corresponds to the status's message.
+/// Restores the gRPC code that the server's internal client dropped, by looking at the status
+/// message.
 pub fn restore_code(status: &Status) -> Status {
     let mut known = [USER_EMPTY, BAD_TOKEN, DENIED].into_iter();
     known
@@ -420,8 +426,9 @@ pub const USER_EMPTY: (Code, &str) = (Code::InvalidArgument, "etcdserver: user n
 pub const BAD_TOKEN: (Code, &str) = (Code::Unauthenticated, "etcdserver: invalid auth token");
 pub const DENIED: (Code, &str) = (Code::PermissionDenied, "etcdserver: permission denied");
 
-/// The rows of the console at `address`, whose routes require what their RPCs do. Routes that list
-/// keys need only a user, and leave out the keys that it may not read.
+/// The rows for the console at `address`, whose routes need the same permissions as the
+/// corresponding RPCs. Routes that list keys need only a valid user, and omit the keys that the
+/// user may not read.
 pub fn console_rows(address: &str) -> Vec<Row> {
     fn route<R: Route + Clone + Send + Sync + 'static>(
         address: &str,
@@ -446,7 +453,11 @@ pub fn console_rows(address: &str) -> Vec<Row> {
     let lease = |id: i64| format!("{id:x}");
     vec![
         route(address, Nothing, console::GetSession {}),
-        route(address, Nothing, console::LogIn { name: text("alice"), password: text("secret") }),
+        route(
+            address,
+            Nothing,
+            console::LogIn { name: string("alice"), password: string("secret") },
+        ),
         route(address, User, console::GetCluster::default()),
         route(address, User, console::GetTimeline::default()),
         route(address, User, console::GetClients::default()),
@@ -455,7 +466,7 @@ pub fn console_rows(address: &str) -> Vec<Row> {
             address,
             Admin,
             console::Disconnect {
-                who: console::CallerId { user: text("absent"), ..Default::default() },
+                who: console::CallerId { user: string("absent"), ..Default::default() },
             },
         ),
         route(address, User, console::GetUsage::default()),
@@ -489,8 +500,8 @@ pub fn console_rows(address: &str) -> Vec<Row> {
         route(address, OtherKeys, compare("z/held")),
         route(address, Keys, edits("a/imported")),
         route(address, OtherKeys, edits("w")),
-        route(address, Admin, console::AdminRequest::AddRole { role: text("of-console") }),
-        route(address, Admin, console::AdminRequest::DeleteRole { role: text("of-console") }),
+        route(address, Admin, console::AdminRequest::AddRole { role: string("of-console") }),
+        route(address, Admin, console::AdminRequest::DeleteRole { role: string("of-console") }),
         route(address, Keys, console::AdminRequest::RenewLease { lease: lease(OWN_LEASE) }),
         route(
             address,
@@ -514,7 +525,7 @@ pub fn table(peer_url: &str) -> Vec<Row> {
 }
 
 /// The error that each caller gets; `None` where its permissions suffice.
-pub fn expected(requires: Requirement) -> [Option<(Code, &'static str)>; 5] {
+pub fn expected_errors(requires: Requirement) -> [Option<(Code, &'static str)>; 5] {
     let (missing, bad, denied) = (Some(USER_EMPTY), Some(BAD_TOKEN), Some(DENIED));
     match requires {
         Nothing => [None; 5],
@@ -553,14 +564,14 @@ pub async fn prepare(channel: &Channel) -> Result<()> {
     let mut auth = AuthClient::new(channel.clone());
     for name in ["root", "alice", "mallory"] {
         let options = Some(UserAddOptions { no_password: false });
-        let password = text("secret");
+        let password = string("secret");
         auth.user_add(AuthUserAddRequest { password, options, ..new_user(name) }).await?;
     }
-    auth.role_add(AuthRoleAddRequest { name: text("a") }).await?;
+    auth.role_add(AuthRoleAddRequest { name: string("a") }).await?;
     auth.role_grant_permission(grant_permission("a", Type::Readwrite, "a", "b")).await?;
     auth.role_grant_permission(grant_permission("a", Type::Write, "w", "")).await?;
     for (user, role) in [("root", "root"), ("alice", "a")] {
-        let (user, role) = (text(user), text(role));
+        let (user, role) = (string(user), string(role));
         auth.user_grant_role(AuthUserGrantRoleRequest { user, role }).await?;
     }
     auth.auth_enable(AuthEnableRequest {}).await.context("enabling")?;

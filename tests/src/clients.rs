@@ -1,4 +1,4 @@
-//! Runs the test programs of other projects' clients against one member.
+//! Runs the test programs for third-party clients against one member.
 //!
 //! With `CORACLE_SUBJECT=etcd` the programs run against etcd, which tests the programs themselves.
 

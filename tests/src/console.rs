@@ -25,8 +25,8 @@ impl Console {
     }
 
     /// Restarts a member with the console enabled and with extra `flags`. No other member may be
-    /// restarted later.
-    pub fn add_to(
+    /// restarted afterwards, because it would get the same console address.
+    pub fn enable_on_member(
         cluster: &mut crate::cluster::Cluster,
         index: usize,
         flags: &[&str],

@@ -23,27 +23,28 @@ use crate::subprocess::{ChildGuard, free_port};
 use crate::wait::{eventually, eventually_async};
 
 /// The entry script: the deployed Worker plus fault injection for its objects.
-const SCRIPT: &str = include_str!("edge/js/breakable.js");
-/// The script that enforces the hosted limits, and the message that it logs when one is exceeded.
-const LIMITS: &str = include_str!("edge/js/hosted.js");
-const EXCEEDED: &str = "hosted limit exceeded";
-const CLOCK: &str = include_str!("edge/js/clock.js");
-const CONFIGURATION: &str = "wrangler.json";
+const ENTRY_SCRIPT: &str = include_str!("edge/js/breakable.js");
+/// The script that enforces the hosted platform's resource limits, and the message that it logs
+/// when one is exceeded.
+const LIMITS_SCRIPT: &str = include_str!("edge/js/hosted.js");
+const LIMIT_EXCEEDED_MESSAGE: &str = "hosted limit exceeded";
+const CLOCK_SCRIPT: &str = include_str!("edge/js/clock.js");
+const CONFIG_FILE: &str = "wrangler.json";
 
 /// Links the Worker from `app` into `dir`, and writes the test scripts that wrap it.
 fn prepare(app: &Path, dir: &Path) -> Result<()> {
     for name in ["worker.js", "coracle.wasm"] {
         symlink(fs::canonicalize(app.join(name))?, dir.join(name))?;
     }
-    fs::write(dir.join("breakable.js"), SCRIPT)?;
-    fs::write(dir.join("hosted.js"), LIMITS)?;
-    fs::write(dir.join("clock.js"), CLOCK)?;
-    let text = fs::read_to_string(app.join(CONFIGURATION))?;
+    fs::write(dir.join("breakable.js"), ENTRY_SCRIPT)?;
+    fs::write(dir.join("hosted.js"), LIMITS_SCRIPT)?;
+    fs::write(dir.join("clock.js"), CLOCK_SCRIPT)?;
+    let text = fs::read_to_string(app.join(CONFIG_FILE))?;
     let mut configuration: Value = serde_json::from_str(&text)?;
     configuration["main"] = "breakable.js".into();
     let flags = configuration["compatibility_flags"].as_array_mut().context("there are flags")?;
     flags.push("unsafe_module".into());
-    Ok(fs::write(dir.join(CONFIGURATION), configuration.to_string())?)
+    Ok(fs::write(dir.join(CONFIG_FILE), configuration.to_string())?)
 }
 
 /// A store whose process can be killed and restarted.
@@ -55,24 +56,26 @@ pub struct EdgeStore {
     members: u8,
     secret: String,
     /// Additional environment variables, one per line.
-    variables: String,
+    env_vars: String,
     process: Option<ChildGuard>,
-    is_in_real_time: bool,
-    /// The threads that monitor the heap and advance the clock run until these are dropped.
+    uses_real_clock: bool,
+    /// Guards for the heap monitor and clock threads, which run until their guard is dropped.
     guards: Vec<Arc<()>>,
 }
 
 impl Drop for EdgeStore {
-    /// Fails the test if an object has exceeded a hosted limit, even if clients did not notice.
+    /// Fails the test if a Durable Object exceeded a resource limit of the hosted platform, even if
+    /// no client saw an error.
     fn drop(&mut self) {
         let log_text = self.log_text();
-        let exceeded = log_text.lines().find(|line| line.contains(EXCEEDED));
+        let exceeded = log_text.lines().find(|line| line.contains(LIMIT_EXCEEDED_MESSAGE));
         assert!(exceeded.is_none() || std::thread::panicking(), "{exceeded:?}");
     }
 }
 
 impl EdgeStore {
-    /// Starts a store with one or three members. Its clock almost stops while the store is busy.
+    /// Starts a store with one or three members. It runs on a test-driven clock that almost stops
+    /// while requests arrive, so that a slow machine causes no timeouts.
     ///
     /// # Errors
     /// If the store does not become healthy.
@@ -86,12 +89,12 @@ impl EdgeStore {
     /// clients that measure time, and of elections under continuous load.
     pub async fn start_in_real_time(members: u8, secret: &str) -> Result<EdgeStore> {
         let mut store = EdgeStore::new(members, secret)?;
-        store.is_in_real_time = true;
+        store.uses_real_clock = true;
         store.restart().await?;
         Ok(store)
     }
 
-    /// A store without data that does not run until [`EdgeStore::restart`] is called.
+    /// Creates an empty store, which does not run until [`EdgeStore::restart`] is called.
     pub fn new(members: u8, secret: &str) -> Result<EdgeStore> {
         EdgeStore::with_app(
             &from_environment("CORACLE_EDGE_APP", "the built store")?,
@@ -111,14 +114,14 @@ impl EdgeStore {
             port: free_port()?,
             members,
             secret: secret.to_owned(),
-            variables: String::new(),
+            env_vars: String::new(),
             process: None,
-            is_in_real_time: false,
+            uses_real_clock: false,
             guards: Vec::new(),
         })
     }
 
-    /// `host:port`
+    /// The store's address, as `host:port`.
     pub fn address(&self) -> String {
         format!("127.0.0.1:{}", self.port)
     }
@@ -139,7 +142,7 @@ impl EdgeStore {
 
     /// Sets an environment variable. Takes effect at the next start.
     pub fn set_variable(&mut self, name: &str, value: &str) {
-        self.variables += &format!("{name}={value}\n");
+        self.env_vars += &format!("{name}={value}\n");
     }
 
     /// Kills the process without letting it shut down cleanly.
@@ -158,7 +161,7 @@ impl EdgeStore {
             self.members,
             self.address()
         );
-        fs::write(&variables, text + &self.variables)?;
+        fs::write(&variables, text + &self.env_vars)?;
         let log = fs::File::options().create(true).append(true).open(self.log_path())?;
         let inspector = format!("127.0.0.1:{}", free_port()?);
         let mut command = Command::new(&self.workerd);
@@ -170,7 +173,7 @@ impl EdgeStore {
             .arg("--data-dir")
             .arg(self.data_dir())
             .arg("--verbose")
-            .arg(self.dir.path().join(CONFIGURATION))
+            .arg(self.dir.path().join(CONFIG_FILE))
             .stdin(Stdio::null())
             .stdout(log.try_clone()?)
             .stderr(log.try_clone()?);
@@ -179,7 +182,7 @@ impl EdgeStore {
             eventually("workerd's port", || Ok(TcpStream::connect(address).is_ok()))?;
         }
         self.guards.push(heap::monitor(inspector, self.address(), log)?);
-        if !self.is_in_real_time {
+        if !self.uses_real_clock {
             self.guards.push(clock::drive(self.address())?);
         }
         Ok(())

@@ -19,9 +19,9 @@ use tokio::time::timeout;
 
 use crate::wait::DEADLINE;
 
-/// workerd closes a connection that is idle for five seconds, and a request that is sent at that
-/// moment is lost. So a connection is reused only within this time.
-const REUSE_WINDOW: Duration = Duration::from_secs(1);
+/// How long an idle connection may be reused. workerd closes a connection after five idle seconds,
+/// and a request that races with the close is lost.
+const MAX_IDLE_TIME: Duration = Duration::from_secs(1);
 
 type Body = UnsyncBoxBody<Bytes, std::convert::Infallible>;
 
@@ -69,9 +69,9 @@ impl HttpClient {
         }
     }
 
-    /// Extends the timeout by one deadline for each of the `queued_ahead` requests that the server
-    /// may handle first.
-    pub fn queued_behind(self, queued_ahead: u32) -> HttpClient {
+    /// Extends the request timeout by one `DEADLINE` for each of the `queued_ahead` requests that
+    /// the server may handle first.
+    pub fn with_queued_ahead(self, queued_ahead: u32) -> HttpClient {
         HttpClient { queued_ahead, ..self }
     }
 
@@ -141,7 +141,7 @@ impl HttpClient {
 
     async fn connection(&mut self) -> Result<&mut SendRequest<Body>> {
         let ready = match &mut self.connection {
-            Some(connection) if self.last_used.elapsed() < REUSE_WINDOW => {
+            Some(connection) if self.last_used.elapsed() < MAX_IDLE_TIME => {
                 connection.ready().await.is_ok()
             }
             _ => false,
@@ -184,8 +184,8 @@ impl StreamingCall {
         Ok(requests.send(Bytes::from(chunk.to_owned())).await?)
     }
 
-    /// Closes the request body.
-    pub fn end(&mut self) {
+    /// Ends the request body (half-close).
+    pub fn close_send(&mut self) {
         self.requests = None;
     }
 
@@ -199,7 +199,7 @@ impl StreamingCall {
     }
 
     /// The next line of the response as JSON; `None` at its end.
-    pub async fn line(&mut self) -> Result<Option<Value>> {
+    pub async fn next_json_line(&mut self) -> Result<Option<Value>> {
         self.await_headers().await?;
         let ResponseState::Started { body, buffer, .. } = &mut self.response else {
             bail!("the response has not started");

@@ -1,5 +1,4 @@
-//! Writes the data of a release that does not exist yet: a node in this process pretends to support
-//! a newer protocol.
+//! Generates data of a future release, with an in-process node that claims a newer protocol.
 
 use std::sync::Arc;
 use std::time::Duration;

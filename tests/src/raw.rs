@@ -121,11 +121,11 @@ pub fn metadata(name: &'static str, value: &[u8]) -> Result<MetadataMap> {
     Ok(MetadataMap::from_headers(headers))
 }
 
-/// The index of the leader's client.
+/// The index in `members` of the client that is connected to the leader.
 ///
 /// # Errors
 /// If a member does not respond, or none reports that it is the leader.
-pub async fn leader_of(members: &[RawClient]) -> Result<usize> {
+pub async fn leader_index(members: &[RawClient]) -> Result<usize> {
     eventually_async("a leader", async || {
         for (index, member) in members.iter().enumerate() {
             let mut maintenance = MaintenanceClient::new(member.channel());

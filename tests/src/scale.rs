@@ -1,4 +1,4 @@
-//! The sizes and seeds of tests, which differ between the default run and the long one.
+//! The sizes and seeds of tests, which differ between default and long (`CORACLE_LONG`) runs.
 
 use std::env;
 
@@ -13,7 +13,7 @@ pub fn is_long() -> bool {
 }
 
 /// The number in the environment variable `name`, if it is set.
-pub fn number(name: &str) -> Result<Option<u64>> {
+pub fn env_number(name: &str) -> Result<Option<u64>> {
     let parsed = env::var(name).ok().map(|text| text.parse());
     parsed.transpose().with_context(|| format!("{name} must be a number"))
 }
@@ -21,7 +21,7 @@ pub fn number(name: &str) -> Result<Option<u64>> {
 /// `CORACLE_SEED`, or else a new seed in the long run and [`FIXED_SEED`] in the default run.
 pub fn seed() -> Result<u64> {
     let usual = if is_long() { rand::random::<u32>().into() } else { FIXED_SEED };
-    let seed = number("CORACLE_SEED")?.unwrap_or(usual);
+    let seed = env_number("CORACLE_SEED")?.unwrap_or(usual);
     println!("CORACLE_SEED={seed}");
     Ok(seed)
 }

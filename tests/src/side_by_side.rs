@@ -14,7 +14,7 @@ use crate::http::{HttpClient, Reply};
 pub const FLAGS: [&str; 2] = ["--unsafe-no-fsync", "--log-level=error"];
 
 /// Fields whose values always differ between servers, such as ids and sizes.
-const MASKED: &[&str] = &[
+const MASKED_FIELDS: &[&str] = &[
     "cluster_id",
     "member_id",
     "raft_term",
@@ -32,12 +32,12 @@ const MASKED: &[&str] = &[
     "remaining_bytes",
     "blob",
 ];
-/// Fields that etcd 3.5.1 lacks, and `error`, which only it has (GW-04).
-const OMITTED: &[&str] =
+/// Fields that etcd 3.5.1 lacks, and `error`, which only etcd 3.5.1 sends (GW-04).
+const OMITTED_FIELDS: &[&str] =
     &["hash_revision", "storageVersion", "dbSizeQuota", "downgradeInfo", "error"];
 
-/// Runs a test that mostly waits, for etcd and for Coracle at the same time.
-pub fn for_both_at_once(test: fn(ServerKind)) {
+/// Runs `test` against etcd and Coracle concurrently, which saves time for tests that mostly wait.
+pub fn run_on_both_concurrently(test: fn(ServerKind)) {
     std::thread::scope(|scope| {
         scope.spawn(|| test(ServerKind::Etcd));
         test(ServerKind::Coracle);
@@ -59,29 +59,30 @@ pub fn clients(clusters: &(Cluster, Cluster)) -> [HttpClient; 2] {
 }
 
 /// `value` with the fields that may differ between servers masked or removed.
-pub fn comparable(value: &Value) -> Value {
+pub fn normalise_json(value: &Value) -> Value {
     match value {
         Value::Object(fields) => {
-            let kept = fields.iter().filter(|(name, _)| !OMITTED.contains(&name.as_str()));
+            let kept = fields.iter().filter(|(name, _)| !OMITTED_FIELDS.contains(&name.as_str()));
             let masked = kept.map(|(name, value)| {
-                let value = match MASKED.contains(&name.as_str()) {
+                let value = match MASKED_FIELDS.contains(&name.as_str()) {
                     // The type of a masked value is still compared.
                     true if value.is_string() => json!("masked"),
                     true if value.is_number() => json!(0),
                     true => json!([]),
-                    // The id of a member. Ids of leases are compared; they are small numbers.
+                    // A long `ID` is a member id, and is masked. Lease ids are small numbers, and
+                    // are compared.
                     false if name == "ID" && value.as_str().is_some_and(|id| id.len() > 6) => {
                         json!("masked")
                     }
-                    // The remaining TTL of a 100-second lease.
+                    // Rounds the remaining TTL of a 100-second lease up to 100.
                     false if name == "TTL" && (value == "99" || value == "98") => json!("100"),
-                    false => comparable(value),
+                    false => normalise_json(value),
                 };
                 (name.clone(), value)
             });
             Value::Object(masked.collect())
         }
-        Value::Array(items) => items.iter().map(comparable).collect(),
+        Value::Array(items) => items.iter().map(normalise_json).collect(),
         other => other.clone(),
     }
 }
@@ -98,7 +99,7 @@ use Comparison::{Code, Whole};
 
 /// Unary requests. Their order matters, because some depend on earlier ones.
 #[rustfmt::skip] // A table.
-const UNARY: &[(Comparison, &str, &str)] = &[
+const UNARY_REQUESTS: &[(Comparison, &str, &str)] = &[
     (Whole, "/v3/kv/put", r#"{"key":"Zm9v","value":"YmFy"}"#),
     (Whole, "/v3/kv/put", r#"{"key":"Zm9v","value":"YmF6","prev_kv":true}"#),
     (Whole, "/v3/kv/put", r#"{"key":"Zm9v","ignoreValue":true,"prevKv":true}"#),
@@ -185,26 +186,26 @@ const UNARY: &[(Comparison, &str, &str)] = &[
 ];
 
 /// The lines of a streamed response, or the whole response as one value.
-fn lines(reply: &Reply) -> Vec<Value> {
+fn response_values(reply: &Reply) -> Vec<Value> {
     let parsed = reply.text();
     let lines: Result<Vec<Value>, _> = parsed.lines().map(serde_json::from_str).collect();
-    lines.unwrap_or_else(|_| vec![reply.json()]).iter().map(comparable).collect()
+    lines.unwrap_or_else(|_| vec![reply.json()]).iter().map(normalise_json).collect()
 }
 
-/// Sends the requests of [`UNARY`] whose path satisfies `wanted` to both servers; returns the
-/// differences.
+/// Sends the requests of [`UNARY_REQUESTS`] whose path satisfies `wanted` to both servers; returns
+/// the differences.
 pub async fn differences(
     reference: &mut HttpClient,
     subject: &mut HttpClient,
     wanted: impl Fn(&str) -> bool,
 ) -> Result<Vec<String>> {
     let mut differences = Vec::new();
-    for (compare, path, request) in UNARY.iter().filter(|(_, path, _)| wanted(path)) {
+    for (compare, path, request) in UNARY_REQUESTS.iter().filter(|(_, path, _)| wanted(path)) {
         let expected = reference.post(path, request).await?;
         let actual = subject.post(path, request).await?;
         let same = expected.status == actual.status
             && match compare {
-                Whole => lines(&expected) == lines(&actual),
+                Whole => response_values(&expected) == response_values(&actual),
                 Code => expected.json()["code"] == actual.json()["code"],
             };
         let json = actual.header("content-type") == "application/json";

@@ -32,9 +32,9 @@
 //! `<follower>` the id of another member. The rules in [`masks`] hide what etcd and Coracle may
 //! print differently: terms, sizes, releases and times.
 
+mod browser;
 mod edge;
 pub(crate) mod masks;
-mod page;
 mod processes;
 mod session;
 mod subject;
@@ -47,24 +47,25 @@ use crate::cli::v35_output;
 use crate::cluster::ServerKind;
 use crate::edge::EdgeStore;
 use crate::programs::EtcdctlRelease;
-pub use page::Page;
-use processes::Processes;
+pub use browser::BrowserPage;
+use processes::ProcessSubject;
 use session::Session;
 use subject::Subject;
 
 /// One line of a transcript with a command.
 #[derive(Clone, Debug, PartialEq)]
 struct Step {
-    /// The comments and blank lines before it.
+    /// The comments and blank lines that precede the command.
     preamble: Vec<String>,
-    /// The line itself.
+    /// The command line as written in the transcript.
     line: String,
     /// The command's standard input.
     input: Vec<String>,
 }
 
 impl Step {
-    /// What this step does with `release`; `None` if it is only for the other release.
+    /// The command line to run with the etcdctl `release`; `None` if the step is only for another
+    /// release.
     fn line_for(&self, release: EtcdctlRelease) -> Option<&str> {
         match self.line.split_once(" $ ") {
             Some((only, _)) if EtcdctlRelease::ALL.iter().any(|one| one.name() == only) => {
@@ -104,10 +105,10 @@ pub fn play(kind: ServerKind, releases: &[EtcdctlRelease], text: &str) -> Result
     let steps = parse(text)?;
     let mut outputs = Vec::new();
     for &release in releases {
-        let subject = Processes::start(kind, members(&steps)?, release)?;
+        let subject = ProcessSubject::start(kind, cluster_size(&steps)?, release)?;
         outputs.push((release, play_with(subject, &steps, release)?));
     }
-    Ok(write(&steps, &outputs))
+    Ok(render(&steps, &outputs))
 }
 
 /// The etcdctl release whose output `coracle ctl` is compared with.
@@ -118,20 +119,20 @@ const CTL_RELEASE: EtcdctlRelease = EtcdctlRelease::V35;
 ///
 /// # Errors
 /// If the browser does not start, or a step is invalid.
-pub fn play_in_page(page: &mut Page, text: &str) -> Result<String> {
+pub fn play_in_browser(page: &mut BrowserPage, text: &str) -> Result<String> {
     let steps = parse(text)?;
-    page.start(members(&steps)?)?;
+    page.start(cluster_size(&steps)?)?;
     play_with_ctl(page, &steps)
 }
 
 /// Runs the transcript `text` with `coracle ctl` against a new edge store; otherwise like
-/// [`play_in_page`].
+/// [`play_in_browser`].
 ///
 /// # Errors
 /// If a step is invalid or takes too long.
 pub fn play_at_edge(store: EdgeStore, text: &str) -> Result<String> {
     let steps = parse(text)?;
-    play_with_ctl(Processes::with_coracle_ctl(store), &steps)
+    play_with_ctl(ProcessSubject::with_coracle_ctl(store), &steps)
 }
 
 /// Runs the steps with `coracle ctl`; returns the transcript in the output format of
@@ -141,11 +142,11 @@ fn play_with_ctl(subject: impl Subject, steps: &[Step]) -> Result<String> {
     for lines in outputs.iter_mut().flatten() {
         *lines = v35_output::convert(lines, false);
     }
-    Ok(write(steps, &[(CTL_RELEASE, outputs)]))
+    Ok(render(steps, &[(CTL_RELEASE, outputs)]))
 }
 
 /// The transcript `text` with only the outputs of the release [`CTL_RELEASE`], to be compared with
-/// the results of [`play_in_page`] and [`play_at_edge`].
+/// the results of [`play_in_browser`] and [`play_at_edge`].
 pub fn expected_for_ctl(text: &str) -> String {
     let mut expected = String::new();
     let mut applies = true;
@@ -182,8 +183,8 @@ pub fn without_outputs(text: &str, differs: impl Fn(&str) -> bool) -> String {
     kept
 }
 
-/// The number of members that the transcript's cluster has.
-fn members(steps: &[Step]) -> Result<usize> {
+/// The size of the transcript's cluster.
+fn cluster_size(steps: &[Step]) -> Result<usize> {
     match steps.first().and_then(|step| step.line.strip_prefix("cluster ")) {
         Some(size) => Ok(size.trim().parse()?),
         None => Ok(1),
@@ -205,8 +206,8 @@ fn play_with(subject: impl Subject, steps: &[Step], release: EtcdctlRelease) -> 
     Ok(outputs)
 }
 
-/// Writes the transcript of `steps` with the outputs of each release.
-fn write(steps: &[Step], outputs: &[(EtcdctlRelease, Outputs)]) -> String {
+/// Renders the transcript of `steps` with the outputs of each release.
+fn render(steps: &[Step], outputs: &[(EtcdctlRelease, Outputs)]) -> String {
     let mut text = String::new();
     for (index, step) in steps.iter().enumerate() {
         // A comment begins a new paragraph.
@@ -245,7 +246,7 @@ fn write_lines(text: &mut String, lines: &[String]) {
 
 /// A line diff for the message of a failing test: `-` marks expected and `+` actual lines. Each has
 /// its line number and is printed below the step that it belongs to.
-pub fn differences(expected: &str, actual: &str) -> String {
+pub fn line_diff(expected: &str, actual: &str) -> String {
     let expected: Vec<&str> = expected.lines().collect();
     let actual: Vec<&str> = actual.lines().collect();
     let common = lcs_lengths(&expected, &actual);
@@ -297,10 +298,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn differences_name_the_command() {
+    fn diff_shows_the_command_of_each_changed_line() {
         let expected = "$ get a\n  1\n$ get b\n  2\n$ get c\n  3\n";
         let actual = "$ get a\n  1\n$ get b\n  two\n$ get c\n  3\n";
-        assert_eq!(differences(expected, actual), "      $ get b\n-   4   2\n+   4   two\n");
-        assert_eq!(differences(actual, actual), "");
+        assert_eq!(line_diff(expected, actual), "      $ get b\n-   4   2\n+   4   two\n");
+        assert_eq!(line_diff(actual, actual), "");
     }
 }

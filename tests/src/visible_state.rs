@@ -26,7 +26,7 @@ pub struct VisibleState {
     pub ranges: BTreeMap<i64, Vec<KeyValue>>,
     /// For each lease, the granted TTL and the keys.
     pub leases: BTreeMap<i64, (i64, Vec<Bytes>)>,
-    /// For each of the same revisions, the hash and the compact revision of `HashKV`.
+    /// For each revision in `ranges`, the hash and the compact revision that `HashKV` returns.
     pub hashes: BTreeMap<i64, (u32, i64)>,
 }
 

@@ -5,18 +5,18 @@ use std::env;
 use std::fs;
 
 use coracle_tests::transcript::{
-    Page, differences, expected_for_ctl, play_in_page, without_outputs,
+    BrowserPage, expected_for_ctl, line_diff, play_in_browser, without_outputs,
 };
 
 /// Name prefixes of the transcripts that cannot run in a browser, each with the reason.
-const NOT_IN_BROWSER: [(&str, &str); 2] = [
+const SKIPPED_TRANSCRIPTS: [(&str, &str); 2] = [
     ("lock", "it runs a program while it holds the lock"),
     ("watch_exec", "it runs a program for each event"),
 ];
 
 /// Steps whose output is expected to differ in a browser: transcript, substring of the step,
 /// reason.
-const DIFFERENT_IN_BROWSER: [(&str, &str, &str); 8] = [
+const EXPECTED_DIFFERENCES: [(&str, &str, &str); 8] = [
     ("endpoint", "127.0.0.1:1 ", "the error says that no simulated node has this address"),
     ("hashkv", "endpoint hashkv -w json", "etcdctl 3.5 does not know the field `hash_revision`"),
     ("json", "endpoint status -w json", "etcdctl 3.5 lacks the status fields of 3.6"),
@@ -28,11 +28,11 @@ const DIFFERENT_IN_BROWSER: [(&str, &str, &str); 8] = [
 ];
 
 /// The transcript without the outputs of steps that may differ.
-fn comparable(name: &str, text: &str) -> String {
+fn strip_expected_differences(name: &str, text: &str) -> String {
     let differs = |step: &str| {
         // A substring that ends with a line break matches only the end of a step.
         let step = format!("{step}\n");
-        DIFFERENT_IN_BROWSER
+        EXPECTED_DIFFERENCES
             .iter()
             .any(|(transcript, part, _)| *transcript == name && step.contains(part))
     };
@@ -45,21 +45,22 @@ fn commands_in_the_browser_print_what_etcdctl_prints() {
     let mut names: Vec<String> = fs::read_dir("data/transcripts")
         .unwrap()
         .filter_map(|entry| entry.unwrap().path().file_stem()?.to_str().map(str::to_owned))
-        .filter(|name| !NOT_IN_BROWSER.iter().any(|(prefix, _)| name.starts_with(prefix)))
+        .filter(|name| !SKIPPED_TRANSCRIPTS.iter().any(|(prefix, _)| name.starts_with(prefix)))
         .filter(|name| env::var("TRANSCRIPT").map_or(true, |only| only == *name))
         .collect();
     names.sort();
     assert!(!names.is_empty(), "no transcript found");
-    let mut page = Page::open().unwrap();
+    let mut page = BrowserPage::open().unwrap();
     let mut failures = Vec::new();
     for name in names {
         println!("{name}");
         let text = fs::read_to_string(format!("data/transcripts/{name}.txt")).unwrap();
-        let expected = comparable(&name, &expected_for_ctl(&text));
-        let played = play_in_page(&mut page, &text).map(|actual| comparable(&name, &actual));
+        let expected = strip_expected_differences(&name, &expected_for_ctl(&text));
+        let played = play_in_browser(&mut page, &text)
+            .map(|actual| strip_expected_differences(&name, &actual));
         match played {
             Ok(actual) if actual == expected => {}
-            Ok(actual) => failures.push(format!("{name}:\n{}", differences(&expected, &actual))),
+            Ok(actual) => failures.push(format!("{name}:\n{}", line_diff(&expected, &actual))),
             Err(error) => failures.push(format!("{name}: {error:#}")),
         }
     }

@@ -548,7 +548,7 @@ impl PartContext<'_> {
     fn packaged_binary_tests(&mut self) -> Result<()> {
         let mut tests = libtest::tests(Some("processes"))?;
         tests.retain(|Test { name, .. }| {
-            Part::for_test(name) == Part::Dist || name.starts_with("processes::names::")
+            Part::for_test(name) == Part::Dist || name.starts_with("processes::name_resolution::")
         });
         tests.iter_mut().for_each(|test| test.name += "::packaged");
         let binary = paths::target().join("dist/root/usr/local/bin/coracle");

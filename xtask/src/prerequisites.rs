@@ -10,7 +10,7 @@ use crate::setup::{self, Etcd34, Prerequisite};
 /// Tests whose names contain this cannot run at all without etcd 3.4.
 const ETCD34_TEST_MARKER: &str = "_etcd_3_4_";
 /// The tests that create a user namespace, which Ubuntu 24.04 and most containers forbid.
-const NAMESPACE_TESTS: [&str; 2] = ["processes::names::", "processes::from_etcd::"];
+const NAMESPACE_TESTS: [&str; 2] = ["processes::name_resolution::", "processes::from_etcd::"];
 
 /// The optional prerequisites of the tests with real members.
 #[derive(Default)]

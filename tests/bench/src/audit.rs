@@ -1,5 +1,4 @@
-//! The command `audit`: the overhead of the audit log. One member under small puts is the worst
-//! case, because a put is cheapest there.
+//! The `audit` benchmark: the audit log's overhead in its worst case, small puts on one member.
 
 use std::fs;
 use std::path::PathBuf;
@@ -7,18 +6,18 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 
-use crate::cluster::{Cluster, Cores, Programs, QUOTA, Setup, System};
+use crate::cluster::{Cluster, Cores, Programs, QUOTA_BYTES, Setup, System};
 use crate::load::{self, Operation, Workload};
 use crate::overhead::{self, Variant};
 use crate::{document, report};
 
-const LOAD: Workload = Workload {
+const WORKLOAD: Workload = Workload {
     operation: Operation::Put,
     clients: 100,
     connections: 10,
     rate: None,
     warmup: Duration::from_millis(500),
-    length: Duration::from_secs(2),
+    duration: Duration::from_secs(2),
     keys: 100_000,
     value_size: 256,
 };
@@ -44,9 +43,9 @@ pub(crate) fn main(options: &Options) -> Result<()> {
     let table = overhead::table("audit log", &variants, options.rounds, |flags| {
         options.programs.prepare()?;
         let is_enabled = !flags.is_empty();
-        let setup = Setup { cores: Cores::All, quota: QUOTA, tls: false, flags };
+        let setup = Setup { cores: Cores::All, quota: QUOTA_BYTES, tls: false, flags };
         let cluster = Cluster::start_with(&options.programs, System::Coracle, 1, setup)?;
-        let outcome = load::run(&LOAD, &cluster.endpoints(), &cluster.processes())?;
+        let outcome = load::run(&WORKLOAD, &cluster.endpoints(), &cluster.process_ids())?;
         if is_enabled {
             let lines = fs::read_to_string(&log)?.lines().count() as u64;
             ensure!(lines >= outcome.operations, "the log has only {lines} lines");
@@ -54,6 +53,6 @@ pub(crate) fn main(options: &Options) -> Result<()> {
         Ok(outcome)
     })?;
     document::print(&table);
-    document::write(&options.output, report::AUDIT, &table)?;
+    document::write(&options.output, report::AUDIT_SECTION, &table)?;
     options.programs.prepare().map(drop)
 }

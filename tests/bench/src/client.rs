@@ -1,4 +1,4 @@
-//! A small gRPC client that writes gRPC's frames itself, on the `h2` crate.
+//! A minimal gRPC client on the `h2` crate, which does its own gRPC message framing.
 //!
 //! A gRPC call is a POST whose body is a sequence of frames: one byte that says whether the message
 //! is compressed, four bytes with its length, and the message. The response has the same form and
@@ -26,12 +26,13 @@ const CONNECTION_WINDOW: u32 = 16 << 20;
 /// A server under test accepts a connection within milliseconds; after this time it is considered
 /// broken.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// No call of a benchmark takes this long unless the server hangs.
+/// The timeout for a call. Only a hung server exceeds it.
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(600);
-/// The length of gRPC's prefix: one byte for "compressed", four for the message's length.
+/// The length of gRPC's message prefix: one byte for the compression flag, four for the message
+/// length.
 const PREFIX_BYTES: usize = 5;
 
-/// The RPCs under load.
+/// The RPCs that the benchmarks call.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Rpc {
     Put,
@@ -85,7 +86,7 @@ impl Rpc {
     }
 }
 
-/// One message with gRPC's prefix before it.
+/// Encodes `message` with gRPC's length prefix.
 pub(crate) fn framed(message: &impl prost::Message) -> Bytes {
     let length = message.encoded_len();
     let mut frame = BytesMut::with_capacity(PREFIX_BYTES + length);
@@ -113,7 +114,8 @@ impl Connection {
     /// caller.
     pub(crate) async fn open_from(from: Ipv4Addr, endpoint: SocketAddr) -> Result<Connection> {
         let socket = TcpSocket::new_v4()?;
-        // Closed connections would otherwise use up the ports of that address.
+        // Disable lingering, or closed connections in `TIME_WAIT` would exhaust the ephemeral ports
+        // of `from`.
         socket.set_zero_linger()?;
         socket.bind((from, 0).into())?;
         let stream = tokio::time::timeout(CONNECT_TIMEOUT, socket.connect(endpoint)).await??;
@@ -140,12 +142,13 @@ impl Connection {
             .enable_push(false)
             .handshake(stream)
             .await?;
-        // An error of the connection also fails each call on it, which reports it.
+        // Ignore a connection error: it also fails each call on the connection, and is reported
+        // there.
         tokio::spawn(async move { drop(connection.await) });
         Ok(Connection { sender, origin, token: None })
     }
 
-    /// The same connection, whose calls carry the token of a user.
+    /// Makes the connection's calls carry a user's auth token.
     pub(crate) fn with_token(self, token: &str) -> Result<Connection> {
         Ok(Connection { token: Some(token.parse()?), ..self })
     }
@@ -187,13 +190,13 @@ impl Connection {
         &self,
         rpc: Rpc,
         first: Bytes,
-    ) -> Result<(SendStream<Bytes>, Messages)> {
+    ) -> Result<(SendStream<Bytes>, ResponseStream)> {
         let mut sender = self.sender.clone().ready().await?;
         let (response, mut stream) = sender.send_request(self.request(rpc)?, false)?;
         stream.send_data(first, false)?;
         let response = response.await?;
         check_status(response.headers())?;
-        Ok((stream, Messages { body: response.into_body(), pending: BytesMut::new() }))
+        Ok((stream, ResponseStream { body: response.into_body(), buffer: BytesMut::new() }))
     }
 }
 
@@ -220,7 +223,7 @@ impl UnaryClient {
     }
 
     /// Sends one framed message; returns when the response headers arrive.
-    pub(crate) async fn send(&mut self, frame: Bytes) -> Result<Messages> {
+    pub(crate) async fn send(&mut self, frame: Bytes) -> Result<ResponseStream> {
         std::future::poll_fn(|context| self.sender.poll_ready(context)).await?;
         let mut request = Request::new(());
         *request.method_mut() = Method::POST;
@@ -230,17 +233,17 @@ impl UnaryClient {
         stream.send_data(frame, true)?;
         let response = response.await?;
         check_status(response.headers())?;
-        Ok(Messages { body: response.into_body(), pending: BytesMut::new() })
+        Ok(ResponseStream { body: response.into_body(), buffer: BytesMut::new() })
     }
 }
 
 /// The messages of a response, in order.
-pub(crate) struct Messages {
+pub(crate) struct ResponseStream {
     body: RecvStream,
-    pending: BytesMut,
+    buffer: BytesMut,
 }
 
-impl Messages {
+impl ResponseStream {
     /// The next message; `None` at the end of a call that succeeded.
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>> {
         loop {
@@ -251,7 +254,7 @@ impl Messages {
                 Some(data) => {
                     let data = data?;
                     self.body.flow_control().release_capacity(data.len())?;
-                    self.pending.extend_from_slice(&data);
+                    self.buffer.extend_from_slice(&data);
                 }
                 None => {
                     let trailers = self.body.trailers().await?.context("no gRPC trailers")?;
@@ -276,18 +279,18 @@ impl Messages {
     }
 
     fn take_buffered(&mut self) -> Result<Option<Bytes>> {
-        let Some(prefix) = self.pending.first_chunk::<PREFIX_BYTES>() else {
+        let Some(prefix) = self.buffer.first_chunk::<PREFIX_BYTES>() else {
             return Ok(None);
         };
         if prefix[0] != 0 {
             bail!("the server sent a compressed message, which the request did not allow");
         }
         let length = u32::from_be_bytes([prefix[1], prefix[2], prefix[3], prefix[4]]) as usize;
-        if self.pending.len() < PREFIX_BYTES + length {
-            self.pending.reserve(PREFIX_BYTES + length - self.pending.len());
+        if self.buffer.len() < PREFIX_BYTES + length {
+            self.buffer.reserve(PREFIX_BYTES + length - self.buffer.len());
             return Ok(None);
         }
-        let mut frame = self.pending.split_to(PREFIX_BYTES + length);
+        let mut frame = self.buffer.split_to(PREFIX_BYTES + length);
         Ok(Some(frame.split_off(PREFIX_BYTES).freeze()))
     }
 }
@@ -319,7 +322,7 @@ mod tests {
     use coracle_api::etcdserverpb::RangeRequest;
 
     #[test]
-    fn a_frame_is_a_flag_a_length_and_the_message() {
+    fn framed_prepends_compression_flag_and_length() {
         let frame = framed(&RangeRequest { key: "a".into(), ..Default::default() });
         assert_eq!(&frame[..], [0, 0, 0, 0, 3, 0x0a, 1, b'a']);
     }

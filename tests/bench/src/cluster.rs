@@ -24,7 +24,7 @@ use crate::load::block_on;
 
 const START_TIMEOUT: Duration = Duration::from_secs(300);
 /// A backend quota that no benchmark reaches; the two servers' defaults may differ.
-pub(crate) const QUOTA: u64 = 8 << 30;
+pub(crate) const QUOTA_BYTES: u64 = 8 << 30;
 
 /// The releases under test, for reports. [`Programs::prepare`] sets them.
 static CORACLE_RELEASE: OnceLock<String> = OnceLock::new();
@@ -64,12 +64,12 @@ pub(crate) struct Programs {
 }
 
 impl Programs {
-    /// Asks both programs for their releases, and removes what an earlier run left in the
+    /// Records the versions of both binaries, and deletes the files that an earlier run left in the
     /// directory.
     pub(crate) fn prepare(&self) -> Result<&Path> {
-        let release = version(&self.coracle, "Git SHA: coracle-")?;
+        let release = query_version(&self.coracle, "Git SHA: coracle-")?;
         CORACLE_RELEASE.get_or_init(|| release);
-        let version = version(&self.etcd, "etcd Version: ")?;
+        let version = query_version(&self.etcd, "etcd Version: ")?;
         ETCD_VERSION.get_or_init(|| version);
         if self.dir.exists() {
             fs::remove_dir_all(&self.dir)
@@ -91,7 +91,7 @@ impl Programs {
     }
 
     /// This system's offline utility: `etcdutl`, from etcd's directory, or `coracle utl`.
-    pub(crate) fn utility(&self, system: System) -> Command {
+    pub(crate) fn utl_command(&self, system: System) -> Command {
         match system {
             // etcd 3.4 has these commands in etcdctl.
             System::Etcd if ETCD_VERSION.get().is_some_and(|text| text.starts_with("3.4.")) => {
@@ -112,8 +112,8 @@ pub(crate) fn coracle_release() -> Result<&'static str> {
     Ok(CORACLE_RELEASE.get().context("no binary of Coracle was asked for its release")?)
 }
 
-/// What follows `label` in the output of `program --version`.
-fn version(program: &Path, label: &str) -> Result<String> {
+/// The text after `label` in the output of `program --version`.
+fn query_version(program: &Path, label: &str) -> Result<String> {
     let name = program.display();
     let output = Command::new(program).arg("--version").output();
     let output = output.with_context(|| format!("{name} does not start"))?;
@@ -122,12 +122,14 @@ fn version(program: &Path, label: &str) -> Result<String> {
     Ok(version.with_context(|| format!("`{name} --version` prints no {label:?}"))?.into())
 }
 
-/// Members run in their own directory, so paths must not depend on the current one.
+/// Parses a path argument as an absolute path, because each member runs in its own working
+/// directory.
 fn absolute(text: &str) -> io::Result<PathBuf> {
     path::absolute(text)
 }
 
-/// Like [`absolute`], but leaves a name that is looked up in `PATH`.
+/// Parses a program argument like [`absolute`], but leaves a bare name unchanged, to be looked up
+/// in `PATH`.
 fn program(text: &str) -> io::Result<PathBuf> {
     if text.contains('/') { absolute(text) } else { Ok(text.into()) }
 }
@@ -183,14 +185,14 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Starts that many members and waits until each serves a linearizable read.
+    /// Starts `size` members and waits until each serves a linearizable read.
     pub(crate) fn start(
         programs: &Programs,
         system: System,
         size: usize,
         cores: Cores,
     ) -> Result<Cluster> {
-        let setup = Setup { cores, quota: QUOTA, tls: false, flags: Vec::new() };
+        let setup = Setup { cores, quota: QUOTA_BYTES, tls: false, flags: Vec::new() };
         Cluster::start_with(programs, system, size, setup)
     }
 
@@ -204,18 +206,19 @@ impl Cluster {
         Cluster::launch(programs, system, size, setup, None)
     }
 
-    /// Like [`Cluster::start`], with this round trip between any two members.
+    /// Like [`Cluster::start`], with a round-trip time of `round_trip` between any two members.
     pub(crate) fn start_with_latency(
         programs: &Programs,
         system: System,
         size: usize,
         round_trip: Duration,
     ) -> Result<Cluster> {
-        let setup = Setup { cores: Cores::All, quota: QUOTA, tls: false, flags: Vec::new() };
+        let setup = Setup { cores: Cores::All, quota: QUOTA_BYTES, tls: false, flags: Vec::new() };
         Cluster::launch(programs, system, size, setup, Some(round_trip))
     }
 
-    /// Like [`Cluster::start_with`]. With a round trip, each member is behind a relay.
+    /// Like [`Cluster::start_with`]. If `round_trip` is set, each member is behind a relay that
+    /// adds the latency.
     pub(crate) fn launch(
         programs: &Programs,
         system: System,
@@ -246,9 +249,9 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Starts one more member, after `member_add` has told the cluster its peer URL. Returns its
-    /// endpoint without waiting for it.
-    pub(crate) fn add(
+    /// Starts one more member, after `member_add` has registered its peer URL with the cluster.
+    /// Returns its endpoint without waiting until it is ready.
+    pub(crate) fn add_member(
         &mut self,
         member_add: impl FnOnce(String) -> Result<()>,
     ) -> Result<SocketAddr> {
@@ -294,7 +297,7 @@ impl Cluster {
         member.flags.push(format!("--initial-cluster={initial}"));
         member.flags.push(format!("--initial-cluster-state={state}"));
         member.start()?;
-        self.pids.set(self.processes());
+        self.pids.set(self.process_ids());
         Ok(())
     }
 
@@ -324,7 +327,7 @@ impl Cluster {
         for member in &mut self.members {
             member.start()?;
         }
-        self.pids.set(self.processes());
+        self.pids.set(self.process_ids());
         self.wait_until_ready()
     }
 
@@ -361,7 +364,7 @@ impl Cluster {
     /// Starts a member that was killed, without waiting for it.
     pub(crate) fn start_killed_member(&mut self, index: usize) -> Result<()> {
         self.members[index].start()?;
-        self.pids.set(self.processes());
+        self.pids.set(self.process_ids());
         Ok(())
     }
 
@@ -411,8 +414,9 @@ impl Cluster {
         self.endpoints.clone()
     }
 
-    /// The endpoints, with the leader's first. Otherwise the election would decide whether a single
-    /// client's requests are forwarded, and could do so differently for each system.
+    /// The endpoints, with the leader's first. Otherwise it would depend on the election result
+    /// whether a single client's requests are forwarded, which could differ between the two
+    /// systems.
     pub(crate) fn endpoints_leader_first(&self) -> Result<Vec<SocketAddr>> {
         let mut endpoints = self.endpoints();
         endpoints.rotate_left(self.leader()?);
@@ -434,7 +438,7 @@ impl Cluster {
         })
     }
 
-    pub(crate) fn processes(&self) -> Vec<u32> {
+    pub(crate) fn process_ids(&self) -> Vec<u32> {
         self.members.iter().filter_map(Member::process_id).collect()
     }
 
@@ -460,7 +464,7 @@ impl Drop for Cluster {
     fn drop(&mut self) {
         for member in &mut self.members {
             member.kill();
-            // The next run deletes what remains in the directory.
+            // Ignore the error: the next run deletes any leftover files.
             let _ = fs::remove_dir_all(&member.data_dir);
         }
     }

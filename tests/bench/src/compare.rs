@@ -61,8 +61,8 @@ pub(crate) fn main(options: &Options) -> Result<()> {
     let dir = options.programs.prepare()?;
     machine::wait_until_idle(Duration::from_secs(60 * options.patience));
     let mut conditions = RunConditions {
-        load_before: machine::load_average(),
-        load_after: String::new(),
+        load_average_before: machine::load_average(),
+        load_average_after: String::new(),
         sync_latency: machine::sync_latency(dir)?,
         seconds: options.seconds,
         rounds: options.rounds,
@@ -73,10 +73,10 @@ pub(crate) fn main(options: &Options) -> Result<()> {
     for size in &options.members {
         all_results.push(compare(options, *size)?);
     }
-    conditions.load_after = machine::load_average();
+    conditions.load_average_after = machine::load_average();
     let text = report::markdown(&conditions, &all_results);
     document::print(&text);
-    document::write(&options.output, report::COMPARISON, &text)?;
+    document::write(&options.output, report::COMPARISON_SECTION, &text)?;
     println!("written to {}", options.output.display());
     Ok(())
 }
@@ -88,7 +88,7 @@ fn compare(options: &Options, size: usize) -> Result<report::ClusterResults> {
         clusters.push((system, Cluster::start(&options.programs, system, size, Cores::All)?));
     }
     let mut results = report::ClusterResults { members: size, rows: Vec::new() };
-    let every_key = requests(options, Operation::Put, 1);
+    let every_key = request_workload(options, Operation::Put, 1);
     for (system, cluster) in &clusters {
         load::preload(&every_key, &cluster.endpoints())
             .with_context(|| format!("{system} failed to preload the keys"))?;
@@ -108,11 +108,11 @@ fn measure(
     let mut metrics: Vec<Option<AggregateResult>> = clusters.iter().map(|_| None).collect();
     for _ in 0..options.rounds {
         for ((system, cluster), metrics) in clusters.iter().zip(&mut metrics) {
-            let outcome = run(scenario, cluster)
-                .with_context(|| format!("{} against {system}", name(scenario)))?;
+            let outcome = run_scenario(scenario, cluster)
+                .with_context(|| format!("{} against {system}", scenario_name(scenario)))?;
             eprintln!(
                 "{:<45} {:<11} {:>8.0}/s  p50 {:>8.3} ms  p99 {:>8.3} ms  {:>6.1} us CPU",
-                name(scenario),
+                scenario_name(scenario),
                 system.to_string(),
                 outcome.per_second(),
                 load::quantile(&outcome.latency, 0.5),
@@ -126,18 +126,18 @@ fn measure(
         }
     }
     let metrics = metrics.into_iter().collect::<Option<Vec<_>>>().context("no rounds")?;
-    Ok(report::Row { name: name(scenario), metrics })
+    Ok(report::Row { name: scenario_name(scenario), metrics })
 }
 
-fn run(scenario: &Scenario, cluster: &Cluster) -> Result<RunResult> {
-    let (endpoints, processes) = (cluster.endpoints_leader_first()?, cluster.processes());
+fn run_scenario(scenario: &Scenario, cluster: &Cluster) -> Result<RunResult> {
+    let (endpoints, processes) = (cluster.endpoints_leader_first()?, cluster.process_ids());
     match scenario {
         Scenario::Requests(load) => load::run(load, &endpoints, &processes),
         Scenario::Watch(load) => watch::run(load, &endpoints, &processes),
     }
 }
 
-fn name(scenario: &Scenario) -> String {
+fn scenario_name(scenario: &Scenario) -> String {
     match scenario {
         Scenario::Requests(load) => {
             let operation = match load.operation {
@@ -162,23 +162,23 @@ fn scenarios(options: &Options) -> Vec<Scenario> {
     let mut scenarios = Vec::new();
     for operation in [Operation::Put, Operation::Range, Operation::SerializableRange] {
         for clients in &options.clients {
-            scenarios.push(Scenario::Requests(requests(options, operation, *clients)));
+            scenarios.push(Scenario::Requests(request_workload(options, operation, *clients)));
         }
     }
-    let open = requests(options, Operation::Put, 100);
+    let open = request_workload(options, Operation::Put, 100);
     scenarios.push(Scenario::Requests(Workload { rate: Some(options.rate), ..open }));
     scenarios.push(Scenario::Watch(WatchWorkload {
         connections: 10,
         streams: 100,
         watchers: 1000,
         rate: 50.0,
-        length: Duration::from_secs_f64(options.seconds),
+        duration: Duration::from_secs_f64(options.seconds),
         value_size: options.value_size,
     }));
     scenarios
 }
 
-fn requests(options: &Options, operation: Operation, clients: usize) -> Workload {
+fn request_workload(options: &Options, operation: Operation, clients: usize) -> Workload {
     Workload {
         operation,
         clients,
@@ -186,7 +186,7 @@ fn requests(options: &Options, operation: Operation, clients: usize) -> Workload
         connections: clients.div_ceil(10),
         rate: None,
         warmup: Duration::from_secs(1),
-        length: Duration::from_secs_f64(options.seconds),
+        duration: Duration::from_secs_f64(options.seconds),
         keys: options.keys,
         value_size: options.value_size,
     }

@@ -2,8 +2,8 @@
 //! prose around the markers is preserved.
 //!
 //! Sections are measured at different times, so each has its own environment: a release and a
-//! machine. The section [`ENVIRONMENT`] states the most common release and machine, and the others
-//! state only what differs from it. Every write recomputes this for the whole document. In a
+//! machine. The section [`ENVIRONMENT_SECTION`] states the most common release and machine, and the
+//! others state only what differs from it. Every write recomputes this for the whole document. In a
 //! document without that section, each section states its full environment.
 
 use std::fs;
@@ -16,9 +16,9 @@ use crate::cluster::coracle_release;
 use crate::machine;
 
 /// The name of the section with the default environment.
-const ENVIRONMENT: &str = "environment";
-const RELEASE: &str = "- Release: ";
-const MACHINE: &str = "- Machine: ";
+const ENVIRONMENT_SECTION: &str = "environment";
+const RELEASE_PREFIX: &str = "- Release: ";
+const MACHINE_PREFIX: &str = "- Machine: ";
 const BEGIN_MARKER: &str = "<!-- begin ";
 
 /// Prints results to stdout, below a description of the machine.
@@ -30,30 +30,30 @@ pub(crate) fn print(text: &str) {
 pub(crate) fn write(path: &Path, section: &str, text: &str) -> Result<()> {
     let name = path.display();
     let old = fs::read_to_string(path).with_context(|| format!("cannot read {name}"))?;
-    let release = format!("{RELEASE}Coracle {}.", coracle_release()?);
+    let release = format!("{RELEASE_PREFIX}Coracle {}.", coracle_release()?);
     let new = update(&old, section, &with_header(&[&release, &machine_line()], text))
         .with_context(|| format!("cannot update {name}"))?;
     fs::write(path, new).with_context(|| format!("cannot write {name}"))
 }
 
 fn machine_line() -> String {
-    format!("{MACHINE}{}.", machine::description())
+    format!("{MACHINE_PREFIX}{}.", machine::description())
 }
 
 /// Replaces `section` with `text`, which states its full environment, and then deduplicates the
 /// environments of all sections.
 fn update(old: &str, section: &str, text: &str) -> Result<String> {
     let mut document = old.to_owned();
-    replace(&mut document, section, text)?;
-    let Ok(defaults) = body_range(&document, ENVIRONMENT) else { return Ok(document) };
+    replace_section(&mut document, section, text)?;
+    let Ok(defaults) = body_range(&document, ENVIRONMENT_SECTION) else { return Ok(document) };
     let sections = parse_sections(&document, &document[defaults])?;
     let defaults = [0, 1]
         .map(|field| most_common(&Vec::from_iter(sections.iter().map(|it| it.environment[field]))));
     let mut new = document.clone();
-    replace(&mut new, ENVIRONMENT, &defaults.join("\n"))?;
+    replace_section(&mut new, ENVIRONMENT_SECTION, &defaults.join("\n"))?;
     for Section { name, environment, results } in &sections {
         let overrides = environment.iter().copied().filter(|line| !defaults.contains(line));
-        replace(&mut new, name, &with_header(&Vec::from_iter(overrides), results))?;
+        replace_section(&mut new, name, &with_header(&Vec::from_iter(overrides), results))?;
     }
     Ok(new)
 }
@@ -61,9 +61,9 @@ fn update(old: &str, section: &str, text: &str) -> Result<String> {
 /// A section that contains results.
 struct Section<'a> {
     name: &'a str,
-    /// The release line and the machine line that apply to it.
+    /// The section's release line and machine line.
     environment: [&'a str; 2],
-    /// Its text without those lines.
+    /// The section's text without the release and machine lines.
     results: String,
 }
 
@@ -74,16 +74,21 @@ fn parse_sections<'a>(document: &'a str, defaults: &'a str) -> Result<Vec<Sectio
     let mut sections = Vec::new();
     for name in names {
         let body = &document[body_range(document, name)?];
-        if name == ENVIRONMENT || body.trim().is_empty() {
+        if name == ENVIRONMENT_SECTION || body.trim().is_empty() {
             continue;
         }
         let find = |label: &str| {
             let line = body.lines().chain(defaults.lines()).find(|line| line.starts_with(label));
             line.with_context(|| format!("no line {label:?} applies to the section {name}"))
         };
-        let is_result = |line: &&str| !line.starts_with(RELEASE) && !line.starts_with(MACHINE);
+        let is_result =
+            |line: &&str| !line.starts_with(RELEASE_PREFIX) && !line.starts_with(MACHINE_PREFIX);
         let results = Vec::from_iter(body.lines().filter(is_result)).join("\n");
-        sections.push(Section { name, environment: [find(RELEASE)?, find(MACHINE)?], results });
+        sections.push(Section {
+            name,
+            environment: [find(RELEASE_PREFIX)?, find(MACHINE_PREFIX)?],
+            results,
+        });
     }
     Ok(sections)
 }
@@ -93,16 +98,17 @@ fn most_common<'a>(lines: &[&'a str]) -> &'a str {
     lines.iter().copied().max_by_key(count).unwrap_or_default()
 }
 
-/// Puts the list items `header` before `text`. If `text` starts with a list, they join that list.
+/// Prepends the list items in `header` to `text`. If `text` starts with a list, the two lists are
+/// merged.
 fn with_header(header: &[&str], text: &str) -> String {
     let text = text.trim();
-    // The blank line before a table is also needed directly after a marker.
+    // Markdown needs a blank line before a table, even directly after a marker comment.
     let gap = if text.starts_with("- ") { "" } else { "\n" };
     let header: String = header.iter().flat_map(|line| [line, "\n"]).collect();
     format!("{header}{gap}{text}")
 }
 
-fn replace(document: &mut String, section: &str, text: &str) -> Result<()> {
+fn replace_section(document: &mut String, section: &str, text: &str) -> Result<()> {
     document.replace_range(body_range(document, section)?, &format!("\n{text}\n"));
     Ok(())
 }
@@ -139,7 +145,13 @@ mod tests {
     #[test]
     fn each_section_keeps_its_environment_when_the_default_changes() {
         let page = |defaults, a, b, c| {
-            document(&[(ENVIRONMENT, defaults), ("a", a), ("b", b), ("c", c), ("unmeasured", "")])
+            document(&[
+                (ENVIRONMENT_SECTION, defaults),
+                ("a", a),
+                ("b", b),
+                ("c", c),
+                ("unmeasured", ""),
+            ])
         };
         let old = page("- Release: 1\n- Machine: x", "\nA", "\nB", "- Machine: y\n- C");
 
@@ -155,7 +167,7 @@ mod tests {
     #[test]
     fn the_published_page_is_already_deduplicated() {
         let page = include_str!("../../../docs/results/benchmarks.md");
-        let defaults = &page[body_range(page, ENVIRONMENT).unwrap()];
+        let defaults = &page[body_range(page, ENVIRONMENT_SECTION).unwrap()];
         for Section { name, environment, results } in parse_sections(page, defaults).unwrap() {
             assert_eq!(update(page, name, &with_header(&environment, &results)).unwrap(), page);
         }

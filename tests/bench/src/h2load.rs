@@ -73,7 +73,7 @@ pub(crate) fn main(options: &Options) -> Result<()> {
     let text = report::comparisons(&measure(&options.programs, &options.runs)?);
     document::print(&text);
     match &options.output {
-        Some(output) => document::write(output, report::H2LOAD, &text),
+        Some(output) => document::write(output, report::H2LOAD_SECTION, &text),
         None => Ok(()),
     }
 }
@@ -87,16 +87,16 @@ fn measure(programs: &Programs, runs: &RunOptions) -> Result<Vec<Comparison>> {
         clusters.push((system, Cluster::start(programs, system, runs.members, cores)?));
     }
     let mut rows = Vec::new();
-    for load in loads(programs.dir(), runs.value_size)? {
+    for load in prepare_workloads(programs.dir(), runs.value_size)? {
         for concurrency in CONCURRENCY_LEVELS {
-            rows.push(row(runs, &load, concurrency, &clusters, pinned)?);
+            rows.push(measure_row(runs, &load, concurrency, &clusters, pinned)?);
         }
     }
     Ok(rows)
 }
 
 /// The workloads. The put comes first, because the ranges read the key that it wrote.
-fn loads(dir: &Path, value_size: usize) -> Result<[Workload; 3]> {
+fn prepare_workloads(dir: &Path, value_size: usize) -> Result<[Workload; 3]> {
     let key = Bytes::from_static(b"h2load-1");
     let value = vec![b'v'; value_size].into();
     let put = PutRequest { key: key.clone(), value, ..Default::default() };
@@ -128,7 +128,7 @@ fn can_pin() -> bool {
         && Command::new("taskset").arg("--version").output().is_ok()
 }
 
-fn row(
+fn measure_row(
     runs: &RunOptions,
     load: &Workload,
     (connections, streams): (u32, u32),
@@ -178,9 +178,9 @@ fn run(
         .args(["-H", "content-type: application/grpc", "-H", "te: trailers"])
         .arg(format!("http://{endpoint}{}", load.rpc.path()));
     let before = cluster::revision(endpoint)?;
-    let cpu = process::cpu(&cluster.processes())?;
+    let cpu = process::cpu(&cluster.process_ids())?;
     let output = command.output().context("h2load does not start")?;
-    let cpu = process::cpu(&cluster.processes())?.saturating_sub(cpu);
+    let cpu = process::cpu(&cluster.process_ids())?.saturating_sub(cpu);
     let text = String::from_utf8_lossy(&output.stdout);
     if !output.status.success() {
         bail!("h2load ended with {}: {text}", output.status);

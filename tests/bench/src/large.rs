@@ -15,7 +15,7 @@ use crate::report::{self, Comparison, Unit};
 
 /// The number of keys in one page of a long list.
 const PAGE_KEYS: i64 = 1_000;
-/// How often the page is read.
+/// The number of times that the page is read.
 const PAGE_READS: usize = 30;
 
 #[derive(clap::Args)]
@@ -52,7 +52,7 @@ pub(crate) fn measure(programs: &Programs, size: &Size) -> Result<Vec<Comparison
     for system in SYSTEMS {
         clusters.push(Cluster::start(programs, system, 1, Cores::All)?);
     }
-    let memory = |cluster: &mut Cluster| Ok(process::memory(&cluster.processes())? as f64);
+    let memory = |cluster: &mut Cluster| Ok(process::memory(&cluster.process_ids())? as f64);
     let keys = size.keys;
     let mut rows = vec![compare("memory, idle", Unit::Bytes, &mut clusters, memory)?];
     let load = workload(size, Operation::Put);
@@ -78,7 +78,7 @@ pub(crate) fn measure(programs: &Programs, size: &Size) -> Result<Vec<Comparison
     let memory_after_load = |cluster: &mut Cluster| {
         for operation in [Operation::Put, Operation::Range] {
             let load = workload(size, operation);
-            load::run(&load, &cluster.endpoints(), &cluster.processes())?;
+            load::run(&load, &cluster.endpoints(), &cluster.process_ids())?;
         }
         memory(cluster)
     };
@@ -108,7 +108,7 @@ fn workload(size: &Size, operation: Operation) -> Workload {
         connections: 10,
         rate: Some(5_000.0),
         warmup: Duration::ZERO,
-        length: Duration::from_secs(5),
+        duration: Duration::from_secs(5),
         keys: size.keys,
         value_size: size.value_size,
     }

@@ -25,8 +25,8 @@ use crate::schedule::Schedule;
 
 /// How long after the measurement window its outstanding requests may still take.
 const GRACE_PERIOD: Duration = Duration::from_secs(30);
-/// Values are slices of a pool of this many random bytes: random, so that no server can compress
-/// them, and generated once, so that a call does not pay for them.
+/// Values are slices of a pool of this many random bytes. Random data cannot be compressed by the
+/// server, and the pool is generated once so that generation adds no cost to a request.
 const VALUE_POOL_BYTES: usize = 1 << 16;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -47,7 +47,7 @@ pub(crate) struct Workload {
     /// Requests per second of an open loop; `None` is a closed loop.
     pub(crate) rate: Option<f64>,
     pub(crate) warmup: Duration,
-    pub(crate) length: Duration,
+    pub(crate) duration: Duration,
     pub(crate) keys: u64,
     /// Bytes per value.
     pub(crate) value_size: usize,
@@ -56,10 +56,10 @@ pub(crate) struct Workload {
 /// The measurements of one run of a workload.
 pub(crate) struct RunResult {
     pub(crate) operations: u64,
-    pub(crate) length: Duration,
-    /// CPU time of the servers over `length`.
+    pub(crate) duration: Duration,
+    /// CPU time of the servers over `duration`.
     pub(crate) server_cpu: Duration,
-    /// CPU time of this process over `length`.
+    /// CPU time of this process over `duration`.
     pub(crate) client_cpu: Duration,
     /// Request latencies, in nanoseconds.
     pub(crate) latency: Histogram<u64>,
@@ -67,7 +67,7 @@ pub(crate) struct RunResult {
 
 impl RunResult {
     pub(crate) fn per_second(&self) -> f64 {
-        self.operations as f64 / self.length.as_secs_f64()
+        self.operations as f64 / self.duration.as_secs_f64()
     }
 
     /// Microseconds of server CPU per operation.
@@ -135,7 +135,7 @@ pub(crate) fn main(options: &Options) -> Result<()> {
         connections: options.conns,
         rate: options.rate,
         warmup: Duration::try_from_secs_f64(options.warmup)?,
-        length: Duration::try_from_secs_f64(options.seconds)?,
+        duration: Duration::try_from_secs_f64(options.seconds)?,
         keys: options.keys,
         value_size: options.value_size,
     };
@@ -175,12 +175,12 @@ async fn run_async(
     let connections = connect(endpoints, load.connections).await?;
     let start = Instant::now();
     let measured_from = start + load.warmup;
-    let end = measured_from + load.length;
+    let end = measured_from + load.duration;
     let shared = Rc::new(SharedState {
         requests: RequestGenerator::new(load),
-        schedule: Schedule::new(load.rate, start, load.warmup + load.length),
+        schedule: Schedule::new(load.rate, start, load.warmup + load.duration),
         window: match load.rate {
-            Some(_) => MeasurementWindow::Due(measured_from, end),
+            Some(_) => MeasurementWindow::Scheduled(measured_from, end),
             None => MeasurementWindow::Completed(Cell::new(false)),
         },
         latency: RefCell::new(histogram()?),
@@ -200,7 +200,7 @@ async fn run_async(
     shared.set_window_open(true);
     tokio::time::sleep_until(end.into()).await;
     shared.set_window_open(false);
-    let length = if load.rate.is_some() { load.length } else { started.elapsed() };
+    let duration = if load.rate.is_some() { load.duration } else { started.elapsed() };
     let (server_after, client_after) = (process::cpu(servers)?, process::cpu(&own_pid)?);
     if load.rate.is_none() {
         shared.schedule.stop();
@@ -220,7 +220,7 @@ async fn run_async(
     }
     Ok(RunResult {
         operations: latency.len(),
-        length,
+        duration,
         server_cpu: server_after.saturating_sub(server_before),
         client_cpu: client_after.saturating_sub(client_before),
         latency,
@@ -248,7 +248,7 @@ struct SharedState {
 /// Determines which requests fall into the measurement window.
 enum MeasurementWindow {
     /// An open loop: requests scheduled in this interval, however late they complete.
-    Due(Instant, Instant),
+    Scheduled(Instant, Instant),
     /// A closed loop: requests that complete while this flag is set.
     Completed(Cell<bool>),
 }
@@ -263,7 +263,7 @@ impl SharedState {
 
     fn record(&self, due: Instant, completed: Instant) -> Result<()> {
         let counts = match &self.window {
-            MeasurementWindow::Due(from, end) => (*from..*end).contains(&due),
+            MeasurementWindow::Scheduled(from, end) => (*from..*end).contains(&due),
             MeasurementWindow::Completed(is_open) => is_open.get(),
         };
         if counts {
@@ -276,7 +276,7 @@ impl SharedState {
 
 async fn client(shared: Rc<SharedState>, mut rpc_client: UnaryClient) -> Result<()> {
     while let Some(due) = shared.schedule.next().await {
-        let length = rpc_client.call(shared.requests.frame()).await?;
+        let length = rpc_client.call(shared.requests.next_frame()).await?;
         shared.record(due, Instant::now())?;
         shared.requests.check(length)?;
     }
@@ -307,7 +307,7 @@ impl RequestGenerator {
         if self.operation == Operation::Put { Rpc::Put } else { Rpc::Range }
     }
 
-    fn frame(&self) -> Bytes {
+    fn next_frame(&self) -> Bytes {
         let key = key(rand::rng().random_range(0..self.keys));
         match self.operation {
             Operation::Put => self.put(key),
@@ -324,7 +324,8 @@ impl RequestGenerator {
         framed(&PutRequest { key, value, ..Default::default() })
     }
 
-    /// Checks that a range returned the value: an empty response would be quick and wrong.
+    /// Checks that a range returned the value, so that a fast but empty response does not count as
+    /// a success.
     fn check(&self, length: usize) -> Result<()> {
         if self.operation != Operation::Put && length < self.value_size {
             bail!("a range of a key that was put returned {length} bytes");

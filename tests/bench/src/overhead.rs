@@ -14,7 +14,7 @@ pub(crate) struct Variant {
 /// The results of one variant, one for each round.
 #[derive(Clone, Default)]
 struct Samples {
-    puts: Vec<f64>,
+    puts_per_second: Vec<f64>,
     cpu: Vec<f64>,
 }
 
@@ -31,7 +31,7 @@ pub(crate) fn table(
         for index in (round..round + variants.len()).map(|it| it % variants.len()) {
             let outcome = measure(variants[index].flags.clone())?;
             let cpu = outcome.server_cpu.as_secs_f64() * 1e6 / outcome.operations as f64;
-            results[index].puts.push(outcome.per_second());
+            results[index].puts_per_second.push(outcome.per_second());
             results[index].cpu.push(cpu);
         }
     }
@@ -43,14 +43,16 @@ pub(crate) fn table(
     text += &format!(
         "| {} | {} | | {} | |\n",
         variants[0].name,
-        format_mean(&base.puts),
+        format_mean(&base.puts_per_second),
         format_mean(&base.cpu)
     );
-    for (Variant { name, .. }, Samples { puts, cpu }) in variants.iter().zip(&results).skip(1) {
+    for (Variant { name, .. }, Samples { puts_per_second, cpu }) in
+        variants.iter().zip(&results).skip(1)
+    {
         text += &format!(
             "| {name} | {} | {} | {} | {} |\n",
-            format_mean(puts),
-            difference(&base.puts, puts),
+            format_mean(puts_per_second),
+            difference(&base.puts_per_second, puts_per_second),
             format_mean(cpu),
             difference(&base.cpu, cpu)
         );

@@ -37,7 +37,7 @@ pub(crate) fn anonymous_memory(process: u32) -> Result<u64> {
 }
 
 /// The bytes that these processes have passed to `write` and its variants, for files and sockets.
-pub(crate) fn written(processes: &[u32]) -> Result<u64> {
+pub(crate) fn bytes_written(processes: &[u32]) -> Result<u64> {
     processes.iter().map(|process| proc_field(*process, "io", "wchar:")).sum()
 }
 

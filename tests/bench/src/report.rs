@@ -10,36 +10,36 @@ use crate::cluster::SYSTEMS;
 use crate::load::{RunResult, quantile};
 
 /// The document's section that compares both systems under the workloads of [`crate::compare`].
-pub(crate) const COMPARISON: &str = "comparison";
+pub(crate) const COMPARISON_SECTION: &str = "comparison";
 /// The section about a million keys.
-pub(crate) const LARGE: &str = "large";
+pub(crate) const LARGE_STORE_SECTION: &str = "large";
 /// The section with the h2load results, in a document that has one.
-pub(crate) const H2LOAD: &str = "h2load";
+pub(crate) const H2LOAD_SECTION: &str = "h2load";
 /// The section about many keys, leases and watchers.
-pub(crate) const SCALE: &str = "scale";
+pub(crate) const SCALE_SECTION: &str = "scale";
 /// The section about Kubernetes workloads.
-pub(crate) const KUBERNETES: &str = "kubernetes";
+pub(crate) const KUBERNETES_SECTION: &str = "kubernetes";
 /// The section with the workloads of etcd's benchmark tool.
-pub(crate) const PATTERNS: &str = "patterns";
+pub(crate) const PATTERNS_SECTION: &str = "patterns";
 /// The section about network latency and failover time.
-pub(crate) const DISTANCE: &str = "distance";
+pub(crate) const DISTANCE_SECTION: &str = "distance";
 /// The section about stores of several gigabytes.
-pub(crate) const GROWTH: &str = "growth";
+pub(crate) const GROWTH_SECTION: &str = "growth";
 /// The sections about compaction and catch-up of large Kubernetes clusters.
-pub(crate) const CAPACITY: &str = "capacity";
-pub(crate) const LEASES_GOAL: &str = "leases-goal";
-pub(crate) const CATCH_UP_GOAL: &str = "catch-up-goal";
+pub(crate) const CAPACITY_SECTION: &str = "capacity";
+pub(crate) const LEASES_GOAL_SECTION: &str = "leases-goal";
+pub(crate) const CATCH_UP_GOAL_SECTION: &str = "catch-up-goal";
 /// The section about bulk deletions and lease expiry.
-pub(crate) const WORK: &str = "work";
+pub(crate) const BULK_WORK_SECTION: &str = "work";
 /// The section about the overhead of the audit log.
-pub(crate) const AUDIT: &str = "audit";
+pub(crate) const AUDIT_SECTION: &str = "audit";
 /// The name prefix of the sections about backups.
-pub(crate) const BACKUP: &str = "backup";
+pub(crate) const BACKUP_SECTION_PREFIX: &str = "backup";
 
 /// The conditions under which all results of a comparison were measured.
 pub(crate) struct RunConditions {
-    pub(crate) load_before: String,
-    pub(crate) load_after: String,
+    pub(crate) load_average_before: String,
+    pub(crate) load_average_after: String,
     /// p50 and p99 in milliseconds of a small append with its sync.
     pub(crate) sync_latency: (f64, f64),
     pub(crate) seconds: f64,
@@ -63,26 +63,26 @@ pub(crate) struct Row {
 /// The results of one workload on one system, summed over all rounds.
 pub(crate) struct AggregateResult {
     operations: u64,
-    length: Duration,
+    duration: Duration,
     server_cpu: Duration,
     latency: Histogram<u64>,
 }
 
 impl AggregateResult {
     pub(crate) fn new(outcome: RunResult) -> AggregateResult {
-        let RunResult { operations, length, server_cpu, latency, .. } = outcome;
-        AggregateResult { operations, length, server_cpu, latency }
+        let RunResult { operations, duration, server_cpu, latency, .. } = outcome;
+        AggregateResult { operations, duration, server_cpu, latency }
     }
 
     pub(crate) fn add(&mut self, outcome: &RunResult) -> Result<()> {
         self.operations += outcome.operations;
-        self.length += outcome.length;
+        self.duration += outcome.duration;
         self.server_cpu += outcome.server_cpu;
         Ok(self.latency.add(&outcome.latency)?)
     }
 
     fn per_second(&self) -> f64 {
-        self.operations as f64 / self.length.as_secs_f64()
+        self.operations as f64 / self.duration.as_secs_f64()
     }
 
     /// Microseconds of all members' CPU time per operation.
@@ -154,8 +154,15 @@ pub(crate) fn comparisons(rows: &[Comparison]) -> String {
 pub(crate) fn markdown(conditions: &RunConditions, clusters: &[ClusterResults]) -> String {
     let mut text = String::new();
     let (p50, p99) = conditions.sync_latency;
-    let RunConditions { load_before, load_after, seconds, rounds, keys, value_size, .. } =
-        conditions;
+    let RunConditions {
+        load_average_before: load_before,
+        load_average_after: load_after,
+        seconds,
+        rounds,
+        keys,
+        value_size,
+        ..
+    } = conditions;
     let lines = [
         format!("Load average before: {load_before}; after: {load_after}."),
         format!(
@@ -217,7 +224,7 @@ fn rounded(value: f64) -> f64 {
     format!("{value:.1e}").parse().unwrap_or(value)
 }
 
-/// Whether etcd's value is still the lower, and so the better one, after rounding their ratio.
+/// Whether etcd's value is lower (better) than Coracle's, even after their ratio is rounded.
 pub(crate) fn is_etcd_better([etcd, coracle]: [f64; SYSTEMS.len()]) -> bool {
     rounded(etcd / coracle) < 1.0
 }

@@ -52,7 +52,7 @@ pub(crate) fn main(options: &Options) -> Result<()> {
     let mut add = |name: String, cells: [Option<f64>; 3], cluster: &Cluster| {
         let cells =
             cells.map(|cell| cell.map_or(String::new(), |cost| Unit::Time.format(cost / 1e6)));
-        let memory = Unit::Bytes.format(process::memory(&cluster.processes())? as f64);
+        let memory = Unit::Bytes.format(process::memory(&cluster.process_ids())? as f64);
         let row = format!("| {name} | {} | {memory} |", cells.join(" | "));
         eprintln!("{row}");
         writeln!(text, "{row}")?;
@@ -86,21 +86,21 @@ pub(crate) fn main(options: &Options) -> Result<()> {
             streams: 100,
             watchers: *watchers,
             rate: EVENTS_PER_SECOND / *watchers as f64,
-            length: Duration::from_secs(10),
+            duration: Duration::from_secs(10),
             value_size: VALUE_SIZE,
         };
-        let outcome = watch::run(&load, &cluster.endpoints(), &cluster.processes())?;
+        let outcome = watch::run(&load, &cluster.endpoints(), &cluster.process_ids())?;
         let event = Some(outcome.server_cpu_per_operation());
         add(format!("{watchers} watchers of a key"), [None, None, event], &cluster)?;
     }
     document::print(&text);
-    document::write(&options.output, report::SCALE, &text)
+    document::write(&options.output, report::SCALE_SECTION, &text)
 }
 
 /// The member's CPU time per request, in microseconds, for keys chosen randomly among `keys`.
 fn cpu_per_request(cluster: &Cluster, operation: Operation, keys: u64) -> Result<f64> {
     let load = workload(operation, keys);
-    let outcome = load::run(&load, &cluster.endpoints(), &cluster.processes())?;
+    let outcome = load::run(&load, &cluster.endpoints(), &cluster.process_ids())?;
     Ok(outcome.server_cpu_per_operation())
 }
 
@@ -111,7 +111,7 @@ fn workload(operation: Operation, keys: u64) -> Workload {
         connections: 10,
         rate: None,
         warmup: Duration::from_secs(1),
-        length: Duration::from_secs(5),
+        duration: Duration::from_secs(5),
         keys,
         value_size: VALUE_SIZE,
     }

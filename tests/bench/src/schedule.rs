@@ -1,9 +1,9 @@
 //! Schedules requests: immediately (closed loop) or at a fixed rate (open loop).
 //!
-//! In an open loop, a pacer thread sleeps until the next request is due and then releases all that
-//! are due. Timers of the tokio runtime are too coarse for this: they tick in milliseconds, which
-//! would count as latency. The thread wakes some 60 µs late (Linux's timer slack). This is counted
-//! as latency too, equally forevery server.
+//! In an open loop, a pacer thread sleeps until the next request is due and then releases all
+//! requests that are due. tokio's timers are too coarse for this: their millisecond resolution
+//! would count as latency. The thread wakes about 60 µs late (Linux's timer slack). This counts as
+//! latency too, equally for every server.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -39,10 +39,10 @@ impl Schedule {
         match self {
             Schedule::Closed { stopped } => (!stopped.get()).then(Instant::now),
             Schedule::Open { pacer, next } => {
-                pacer.due.acquire().await.ok()?.forget();
+                pacer.permits.acquire().await.ok()?.forget();
                 let index = next.get();
                 next.set(index + 1);
-                (index < pacer.requests).then(|| pacer.start + pacer.due_offset(index))
+                (index < pacer.requests).then(|| pacer.start + pacer.scheduled_offset(index))
             }
         }
     }
@@ -58,7 +58,7 @@ impl Schedule {
 
 /// The thread that releases requests when they are due.
 pub(crate) struct Pacer {
-    due: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     stopped: Arc<AtomicBool>,
     start: Instant,
     rate: f64,
@@ -67,11 +67,11 @@ pub(crate) struct Pacer {
 
 impl Pacer {
     fn start(rate: f64, start: Instant, length: Duration) -> Pacer {
-        let due = Arc::new(Semaphore::new(0));
+        let permits = Arc::new(Semaphore::new(0));
         let stopped = Arc::new(AtomicBool::new(false));
         let requests = (rate * length.as_secs_f64()) as u64;
-        let pacer = Pacer { due, stopped, start, rate, requests };
-        let (due, stopped) = (pacer.due.clone(), pacer.stopped.clone());
+        let pacer = Pacer { permits, stopped, start, rate, requests };
+        let (due, stopped) = (pacer.permits.clone(), pacer.stopped.clone());
         thread::spawn(move || {
             let mut released = 0;
             while released < requests && !stopped.load(Ordering::Relaxed) {
@@ -82,22 +82,22 @@ impl Pacer {
                 let next = Duration::from_secs_f64(released as f64 / rate);
                 thread::sleep(next.saturating_sub(start.elapsed()));
             }
-            // Later calls of `next` must not wait forever, so they get an index beyond the last
-            // request. (Closing the semaphore instead would cancel requests that are due but have
-            // not been sent.)
+            // Add surplus permits, so that later calls of `next` do not block forever but get an
+            // index beyond the last request. (Closing the semaphore instead would cancel requests
+            // that are due but have not been sent.)
             due.add_permits(Semaphore::MAX_PERMITS / 2);
         });
         pacer
     }
 
     /// When request `index` is due, counted from the start.
-    fn due_offset(&self, index: u64) -> Duration {
+    fn scheduled_offset(&self, index: u64) -> Duration {
         Duration::from_secs_f64(index as f64 / self.rate)
     }
 
     fn stop(&self) {
         self.stopped.store(true, Ordering::Relaxed);
-        self.due.close();
+        self.permits.close();
     }
 }
 

@@ -36,7 +36,7 @@ pub(crate) fn main(options: &Options) -> Result<()> {
     let rows = large::measure(programs, &size)?;
     let text = report::comparisons(&rows);
     document::print(&text);
-    document::write(output, report::LARGE, &text)?;
+    document::write(output, report::LARGE_STORE_SECTION, &text)?;
     compare::main(&compare::Options {
         programs: programs.clone(),
         rounds: 2,

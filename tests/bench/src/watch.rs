@@ -19,7 +19,7 @@ use hdrhistogram::Histogram;
 use prost::Message;
 use tokio::sync::Notify;
 
-use crate::client::{Connection, Messages, Rpc, framed};
+use crate::client::{Connection, ResponseStream, Rpc, framed};
 use crate::load::{RunResult, block_on, connect, histogram};
 use crate::process;
 use crate::schedule::Schedule;
@@ -36,7 +36,7 @@ pub(crate) struct WatchWorkload {
     pub(crate) watchers: usize,
     /// Puts per second.
     pub(crate) rate: f64,
-    pub(crate) length: Duration,
+    pub(crate) duration: Duration,
     /// Bytes per value, at least the 8 that carry the put's number.
     pub(crate) value_size: usize,
 }
@@ -55,12 +55,12 @@ async fn run_async(
     endpoints: &[SocketAddr],
     servers: &[u32],
 ) -> Result<RunResult> {
-    let puts = (load.rate * load.length.as_secs_f64()) as u64;
+    let puts = (load.rate * load.duration.as_secs_f64()) as u64;
     // A key that only this run uses, so that it receives no events of an earlier run.
     let key: Bytes = format!("watched-{:016x}", rand::random::<u64>()).into();
     let tracker = Rc::new(EventTracker {
-        missing: Cell::new(puts * load.watchers as u64),
-        due: RefCell::new(Vec::with_capacity(puts as usize)),
+        pending_events: Cell::new(puts * load.watchers as u64),
+        scheduled_at: RefCell::new(Vec::with_capacity(puts as usize)),
         latency: RefCell::new(histogram()?),
         done: Notify::new(),
     });
@@ -80,9 +80,9 @@ async fn run_async(
     let (server_before, client_before) = (process::cpu(servers)?, process::cpu(&own_pid)?);
     let start = Instant::now();
     let writing = write(load, &key, puts, &tracker, &connections[0]);
-    tokio::time::timeout(load.length + GRACE_PERIOD, async {
+    tokio::time::timeout(load.duration + GRACE_PERIOD, async {
         writing.await?;
-        while tracker.missing.get() > 0 {
+        while tracker.pending_events.get() > 0 {
             tokio::select! {
                 () = tracker.done.notified() => {}
                 ended = first_reader_error(&mut readers) => return ended,
@@ -91,14 +91,14 @@ async fn run_async(
         anyhow::Ok(())
     })
     .await
-    .with_context(|| format!("{} events have not arrived", tracker.missing.get()))??;
-    let length = start.elapsed();
+    .with_context(|| format!("{} events have not arrived", tracker.pending_events.get()))??;
+    let duration = start.elapsed();
     let (server_after, client_after) = (process::cpu(servers)?, process::cpu(&own_pid)?);
 
     let latency = tracker.latency.borrow().clone();
     Ok(RunResult {
         operations: latency.len(),
-        length,
+        duration,
         server_cpu: server_after.saturating_sub(server_before),
         client_cpu: client_after.saturating_sub(client_before),
         latency,
@@ -112,9 +112,9 @@ fn watchers_of_stream(load: &WatchWorkload, stream: usize) -> usize {
 /// Tracks the events that the watchers have received, and their latencies.
 struct EventTracker {
     /// The number of events still expected.
-    missing: Cell<u64>,
-    /// When each put was due, by its number.
-    due: RefCell<Vec<Instant>>,
+    pending_events: Cell<u64>,
+    /// The scheduled time of each put, indexed by its sequence number.
+    scheduled_at: RefCell<Vec<Instant>>,
     latency: RefCell<Histogram<u64>>,
     done: Notify,
 }
@@ -123,10 +123,14 @@ impl EventTracker {
     fn record(&self, value: &[u8], arrived: Instant) -> Result<()> {
         let number = value.first_chunk::<8>().context("an event of another put")?;
         let number = u64::from_be_bytes(*number) as usize;
-        let due = *self.due.borrow().get(number).context("an event of a put that was not made")?;
+        let due = *self
+            .scheduled_at
+            .borrow()
+            .get(number)
+            .context("an event of a put that was not made")?;
         self.latency.borrow_mut().record(arrived.duration_since(due).as_nanos() as u64)?;
-        let missing = self.missing.get().checked_sub(1).context("more events than puts")?;
-        self.missing.set(missing);
+        let missing = self.pending_events.get().checked_sub(1).context("more events than puts")?;
+        self.pending_events.set(missing);
         if missing == 0 {
             self.done.notify_one();
         }
@@ -139,7 +143,7 @@ async fn open_stream(
     connection: &Connection,
     key: &Bytes,
     watchers: usize,
-) -> Result<(SendStream<Bytes>, Messages)> {
+) -> Result<(SendStream<Bytes>, ResponseStream)> {
     let create = framed(&WatchRequest {
         request_union: Some(RequestUnion::CreateRequest(WatchCreateRequest {
             key: key.clone(),
@@ -160,7 +164,7 @@ async fn open_stream(
     Ok((sender, messages))
 }
 
-async fn read(mut messages: Messages, tracker: Rc<EventTracker>) -> Result<()> {
+async fn read(mut messages: ResponseStream, tracker: Rc<EventTracker>) -> Result<()> {
     while let Some(message) = messages.next().await? {
         let arrived = Instant::now();
         let response = WatchResponse::decode(message)?;
@@ -196,11 +200,11 @@ async fn write(
     tracker: &EventTracker,
     connection: &Connection,
 ) -> Result<()> {
-    let schedule = Schedule::new(Some(load.rate), Instant::now(), load.length);
+    let schedule = Schedule::new(Some(load.rate), Instant::now(), load.duration);
     let mut calls = Vec::with_capacity(puts as usize);
     while let Some(due) = schedule.next().await {
-        let number = tracker.due.borrow().len() as u64;
-        tracker.due.borrow_mut().push(due);
+        let number = tracker.scheduled_at.borrow().len() as u64;
+        tracker.scheduled_at.borrow_mut().push(due);
         let mut value = number.to_be_bytes().to_vec();
         value.resize(load.value_size.max(8), b'.');
         let put = PutRequest { key: key.clone(), value: value.into(), ..Default::default() };
@@ -220,13 +224,13 @@ mod tests {
     #[test]
     fn watchers_are_spread_over_all_streams() {
         for (watchers, streams) in [(1000, 100), (7, 3), (3, 3)] {
-            let length = Duration::ZERO;
+            let duration = Duration::ZERO;
             let load = WatchWorkload {
                 connections: 1,
                 streams,
                 watchers,
                 rate: 1.0,
-                length,
+                duration,
                 value_size: 8,
             };
             let spread: Vec<usize> =

@@ -40,7 +40,8 @@ pub enum ServerKind {
     /// etcd's previous release line, for features that must work with both.
     Etcd34,
     Coracle,
-    /// Coracle as of the released commit, which must work in one cluster with the current one.
+    /// The last released version of Coracle, which must interoperate with the current build in a
+    /// mixed-version cluster.
     Released,
 }
 
@@ -50,8 +51,8 @@ impl ServerKind {
         [ServerKind::Etcd].into_iter().chain(programs::has_etcd34().then_some(ServerKind::Etcd34))
     }
 
-    /// The flags that make a member leave corruption and an exceeded quota to the operator, as etcd
-    /// does.
+    /// The flags that disable automatic recovery from corruption and from an exceeded quota, so
+    /// that a member behaves like etcd.
     pub fn no_self_healing_flags(self) -> &'static [&'static str] {
         if self == ServerKind::Coracle { &["--self-healing=false"] } else { &[] }
     }
@@ -63,7 +64,7 @@ pub struct Cluster {
     extra_flags: Vec<String>,
     initial_cluster: String,
     members: Vec<Member>,
-    /// The last field, so that it is removed after the members have exited.
+    /// Declared last, so that the directory is removed only after the members have exited.
     dir: TempDir,
 }
 
@@ -76,9 +77,9 @@ impl Cluster {
         Cluster::start_with(kind, size, &[])
     }
 
-    /// Like [`Cluster::start`], with additional flags forevery member.
+    /// Like [`Cluster::start`], with additional flags for every member.
     pub fn start_with(kind: ServerKind, size: usize, extra_flags: &[&str]) -> Result<Cluster> {
-        Cluster::new(kind, size, "http", extra_flags)?.started()
+        Cluster::new(kind, size, "http", extra_flags)?.start_and_wait()
     }
 
     /// Like [`Cluster::start_with`], but first calls `prepare` for each member, which
@@ -91,7 +92,7 @@ impl Cluster {
     ) -> Result<Cluster> {
         let cluster = Cluster::new(kind, size, "http", extra_flags)?;
         (0..size).try_for_each(|index| prepare(&cluster, index))?;
-        cluster.started()
+        cluster.start_and_wait()
     }
 
     /// Configures a cluster without starting it. `peer_scheme` is `http`, `https`, `unix` or
@@ -119,8 +120,8 @@ impl Cluster {
     }
 
     /// Starts the members, and waits until all of them are healthy.
-    pub fn started(self) -> Result<Cluster> {
-        let mut cluster = self.spawned()?;
+    pub fn start_and_wait(self) -> Result<Cluster> {
+        let mut cluster = self.spawn_members()?;
         cluster.wait_healthy()?;
         // A single member records the cluster's version just after it has become healthy. Downgrade
         // RPCs fail until then.
@@ -134,7 +135,7 @@ impl Cluster {
     }
 
     /// Starts the members without waiting for them.
-    pub fn spawned(mut self) -> Result<Cluster> {
+    pub fn spawn_members(mut self) -> Result<Cluster> {
         self.members.iter_mut().try_for_each(Member::start)?;
         Ok(self)
     }
@@ -199,7 +200,7 @@ impl Cluster {
     }
 
     /// Runs the members under `wrapper`, a program with its arguments, from their next start on.
-    pub fn wrap(&mut self, wrapper: &[&str]) {
+    pub fn set_wrapper(&mut self, wrapper: &[&str]) {
         for member in &mut self.members {
             member.wrapper = wrapper.iter().map(|word| (*word).to_owned()).collect();
         }
@@ -297,7 +298,7 @@ impl Cluster {
     /// Waits until `/health` of every running member reports true.
     ///
     /// # Errors
-    /// If a member exits.
+    /// Fails if a member exits while this method waits.
     pub fn wait_healthy(&mut self) -> Result<()> {
         let mut running = self.members.iter_mut().filter(|member| member.process_id().is_some());
         running.try_for_each(Member::wait_healthy)

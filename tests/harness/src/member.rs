@@ -1,8 +1,9 @@
 //! Starts and stops one process of etcd or Coracle. Both programs take the same flags.
 //!
-//! Members have a long election timeout, so that a busy machine causes no election. This does not
-//! delay a single Coracle, which elects itself at once. A single etcd waits for up to one timeout,
-//! so it gets a short one: it has no peer that could depose it.
+//! Members have a long election timeout, so that a busy machine causes no spurious elections. This
+//! does not delay a single-member Coracle cluster, which elects itself at once. A single etcd
+//! member waits up to one timeout before it campaigns, so it gets a short timeout, which is safe
+//! because it has no peers.
 
 use std::ffi::OsString;
 use std::fs::{self, File};
@@ -44,9 +45,10 @@ pub struct Member {
     pub wrapper: Vec<String>,
     /// `host:port` where `/health` is served without TLS.
     pub health_address: String,
-    /// Whether its cluster has no other member.
+    /// Whether this is the only member of its cluster.
     pub is_only_member: bool,
-    /// Whether it keeps the program's default timeouts and bcrypt cost, as benchmarks require.
+    /// Whether the member keeps the program's default timeouts and bcrypt cost, as benchmarks
+    /// require.
     pub uses_default_settings: bool,
     dir: PathBuf,
     process: Option<ChildGuard>,
@@ -112,7 +114,7 @@ impl Member {
             (None, ServerKind::Etcd) => programs::etcd(),
             (None, ServerKind::Etcd34) => programs::etcd34(),
             (None, ServerKind::Coracle) => programs::coracle(),
-            (None, ServerKind::Released) => programs::released(),
+            (None, ServerKind::Released) => programs::released_coracle(),
         }
     }
 

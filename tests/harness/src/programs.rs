@@ -13,8 +13,8 @@
 //! | `CORACLE_NODE_MODULES` | a `node_modules` directory that contains `etcd3` |
 //! | `CORACLE_PROTOC` | the protobuf compiler for building the crate `etcd-client` |
 //!
-//! Tests that need a program other than Coracle are marked as ignored, with the reason. If they are
-//! run without it, they fail and name it.
+//! Tests that need a program other than Coracle are marked `#[ignore]` with a reason. If such a
+//! test is run without the program, it fails with an error that names the program.
 
 use std::path::{Path, PathBuf};
 use std::{env, fs};
@@ -69,8 +69,9 @@ pub fn coracle() -> Result<PathBuf> {
     }
 }
 
-/// Coracle as of the released commit, which runs in one cluster with the current one.
-pub fn released() -> Result<PathBuf> {
+/// The binary of the last released Coracle version, for mixed-version clusters with the current
+/// build.
+pub fn released_coracle() -> Result<PathBuf> {
     from_environment("CORACLE_RELEASED_BIN", "the released coracle binary")
 }
 

@@ -139,7 +139,7 @@ fn serve_connection(
 }
 
 struct Chunk {
-    due: Instant,
+    deliver_at: Instant,
     /// Empty when the sender has closed the connection.
     bytes: Vec<u8>,
 }
@@ -162,7 +162,7 @@ fn receive(
                 return;
             }
         };
-        let chunk = Chunk { due: Instant::now() + delay, bytes: buffer[..length].to_vec() };
+        let chunk = Chunk { deliver_at: Instant::now() + delay, bytes: buffer[..length].to_vec() };
         if chunks.send(chunk).is_err() || length == 0 {
             return;
         }
@@ -170,8 +170,8 @@ fn receive(
 }
 
 fn deliver(chunks: mpsc::Receiver<Chunk>, mut to: &TcpStream) -> io::Result<()> {
-    for Chunk { due, bytes } in chunks {
-        thread::sleep(due.saturating_duration_since(Instant::now()));
+    for Chunk { deliver_at, bytes } in chunks {
+        thread::sleep(deliver_at.saturating_duration_since(Instant::now()));
         to.write_all(&bytes)?;
     }
     to.shutdown(Shutdown::Write)

@@ -15,7 +15,8 @@ pub const DEADLINE: Duration = Duration::from_secs(180);
 pub trait PollOutcome {
     type Value;
 
-    /// The result of the wait, or the reason why it continues.
+    /// Converts to the awaited value, or to an error that explains why the condition does not hold
+    /// yet.
     fn into_result(self) -> Result<Self::Value>;
 }
 

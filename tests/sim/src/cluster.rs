@@ -1,12 +1,12 @@
-//! The cluster of a run: it injects faults, and an operator repairs the members.
+//! The simulated cluster, with fault injection and a simulated operator that repairs members.
 //!
 //! The simulated operator follows the documentation: it restarts a member that is down. If a member
 //! fails to start because its disk is corrupt, the operator removes it and adds a new one.
 
 mod actions;
-mod changes;
 mod losses;
 mod majority;
+mod membership_changes;
 mod start_failures;
 
 use std::cell::RefCell;
@@ -20,7 +20,7 @@ use coracle_lab::protocol::{
     NodeNumber, NodeView, Settings,
 };
 
-use self::changes::Trigger;
+use self::membership_changes::Trigger;
 use self::start_failures::StartFailures;
 use crate::durability::Durability;
 use crate::fault::{Fault, FaultKind, Victim};
@@ -44,14 +44,15 @@ pub struct Cluster {
     pub violations: Vec<Violation>,
     settings: Settings,
     members: BTreeMap<NodeNumber, Member>,
-    /// Faults that have begun, each with the node that it affects.
-    active: Vec<(Fault, NodeNumber)>,
+    /// The active faults, each with the node that it affects.
+    active_faults: Vec<(Fault, NodeNumber)>,
     membership: Rc<RefCell<Membership>>,
-    /// A fault that waits for a step of a membership change.
+    /// A pending fault that is injected at a given step of a membership change.
     trigger: Option<Trigger>,
-    /// A fault that waits for the revocation of a lease.
+    /// A pending fault that is injected when a lease revocation is replicated.
     revocation_fault: Option<Fault>,
-    /// The nodes healed for the liveness check. While this is set, all other faults persist.
+    /// The nodes whose faults were cleared for the liveness check. While this is set, all other
+    /// faults persist.
     healed: Option<BTreeSet<NodeNumber>>,
     self_healing: bool,
     start_failures: Rc<RefCell<StartFailures>>,
@@ -67,27 +68,27 @@ struct Member {
     blocking_faults: u32,
     /// If set, the member may be missing entries that it had acknowledged, until it has applied
     /// this index.
-    lost_through: Option<u64>,
+    data_loss_index: Option<u64>,
     /// The ID of the member that may have lost entries. Its replacement has a different ID.
     corrupt_id: u64,
-    /// Whether it can detect its data loss only if all other members respond to it.
+    /// Whether the member can detect its data loss only if all of its peers respond.
     needs_all_peers: bool,
-    /// The voters when its disk was last copied.
+    /// The voters at the time when the member's disk was last copied.
     voters_at_copy: Vec<u64>,
     /// Whether the member is allowed to exit because of a disk fault.
     may_stop: bool,
-    /// When the last fault that kept it from running ended.
-    released_at: Nanos,
+    /// When the last fault that kept the member from running ended.
+    unblocked_at: Nanos,
     has_run: bool,
-    /// Whether its removal was requested.
+    /// Whether the member's removal was requested.
     is_leaving: bool,
     failed_starts: u32,
-    /// The operator does not try again before this time.
+    /// The earliest time at which the operator retries starting or promoting the member.
     next_attempt: Nanos,
 }
 
 /// The index of the newest entry in any log. A node reports `last_index` only periodically.
-fn newest_entry(state: &Lab) -> Option<u64> {
+fn max_last_index(state: &Lab) -> Option<u64> {
     state
         .nodes
         .iter()
@@ -116,7 +117,7 @@ impl Cluster {
                     checks.forget_node(node);
                     durability.replace_disk(node);
                 }
-                Observation::Started { is_new: false } => checks.restarted(node),
+                Observation::Started { is_new: false } => checks.on_restart(node),
                 Observation::Stepped(output, process) => {
                     output.events.iter().for_each(|(at, event)| checks.observe(node, *at, event));
                     output.packets.iter().for_each(|packet| checks.observe_packet(node, packet));
@@ -139,16 +140,16 @@ impl Cluster {
                 }
             }
         };
-        let lab = Laboratory::observed(settings.clone(), Box::new(observe));
+        let lab = Laboratory::with_observer(settings.clone(), Box::new(observe));
         let members = (1..=settings.nodes).map(|node| (node, Member::default())).collect();
-        let (violations, active) = (Vec::new(), Vec::new());
+        let (violations, active_faults) = (Vec::new(), Vec::new());
         Cluster {
             lab,
             checks,
             violations,
             settings,
             members,
-            active,
+            active_faults,
             membership,
             trigger: None,
             revocation_fault: None,
@@ -173,8 +174,8 @@ impl Cluster {
         self.lab.conductor.lab()
     }
 
-    /// Whether there is a leader, and all members run, vote, and have applied the same index. A
-    /// member that was removed may still run, and even lead, until it learns of that.
+    /// Whether there is a leader, and all members are running voters with the same applied index. A
+    /// removed member may still run, even as leader, until it learns of its removal.
     pub fn is_healthy(&self) -> bool {
         let state = self.state();
         let applied = state.nodes.first().map(|node| node.applied);
@@ -183,7 +184,7 @@ impl Cluster {
                 && node.role != Role::Learner
                 && node.voters.contains(&node.member)
                 && Some(node.applied) == applied
-                && !self.checks.borrow().corruption.may_remain(node.id)
+                && !self.checks.borrow().corruption.may_be_corrupt(node.id)
                 && !self.lab.conductor.has_membership_change(node.id)
         };
         leader_of(&state).is_some() && state.nodes.iter().all(is_healthy)
@@ -205,7 +206,7 @@ impl Cluster {
         self.members.entry(node).or_default()
     }
 
-    fn victim(&self, victim: Victim, state: &Lab) -> Option<NodeNumber> {
+    fn resolve_victim(&self, victim: Victim, state: &Lab) -> Option<NodeNumber> {
         let leads = |node: &&NodeView| node.role == Role::Leader && node.condition == Condition::Up;
         let leader = state.nodes.iter().filter(leads).max_by_key(|node| node.term);
         let chosen = match victim {
@@ -221,29 +222,31 @@ impl Cluster {
         chosen.map(|node| node.id)
     }
 
-    /// Whether the cluster can tolerate the loss of one member's data: all members run, vote, and
-    /// have all entries.
+    /// Whether the cluster can tolerate the loss of one member's data: all members are running
+    /// voters that have lost no entries.
     fn tolerates_data_loss(&self, state: &Lab) -> bool {
         state.nodes.len() >= 3 && self.all_members_intact(state)
     }
 
-    /// Whether there is a leader, and all members have started, run, vote, and lack no entries.
+    /// Whether there is a leader, and all members have started and are running voters that have
+    /// lost no entries.
     fn all_members_intact(&self, state: &Lab) -> bool {
         let is_intact = |view: &NodeView| {
             view.condition == Condition::Up
                 && view.role != Role::Learner
                 && !self.lab.conductor.has_membership_change(view.id)
-                && self.members.get(&view.id).is_some_and(|member| member.lost_through.is_none())
+                && self.members.get(&view.id).is_some_and(|member| member.data_loss_index.is_none())
         };
         let have_started = self.membership.borrow().newest().iter().all(|voter| voter.has_started);
         have_started && leader_of(state).is_some() && state.nodes.iter().all(is_intact)
     }
 
-    fn may_begin(&self, kind: FaultKind, state: &Lab) -> bool {
+    fn can_start_fault(&self, kind: FaultKind, state: &Lab) -> bool {
         let has_room = state.nodes.len() < usize::from(self.settings.nodes) + 2;
         match kind {
             FaultKind::AddNode => has_room,
-            // A new voter raises the quorum, which members that lost their data could not restore.
+            // Adding a voter increases the quorum size, which could be unreachable while any member
+            // has lost its data.
             FaultKind::AddVoter => has_room && self.all_members_intact(state),
             FaultKind::RemoveNode => state.nodes.len() > 3 && self.tolerates_data_loss(state),
             kind => !kind.destroys_data() || self.tolerates_data_loss(state),
@@ -251,25 +254,26 @@ impl Cluster {
     }
 
     /// Starts `fault`, unless the cluster is not guaranteed to survive it in its present state.
-    pub fn begin(&mut self, fault: Fault) {
+    pub fn start_fault(&mut self, fault: Fault) {
         if fault.victim == Victim::RevokingLeader {
             self.revocation_fault = Some(Fault { victim: Victim::Leader, ..fault });
             return;
         }
         if fault.victim == Victim::ChangingLeader {
-            // The skipped step is the creation of that entry.
-            return self.await_step(Fault { victim: Victim::Leader, ..fault }, 1);
+            // Skip one step, the creation of the membership change's first entry, so that the fault
+            // starts when that entry is applied.
+            return self.arm_trigger(Fault { victim: Victim::Leader, ..fault }, 1);
         }
         let state = self.state();
-        let Some(node) = self.victim(fault.victim, &state) else { return };
-        if fault.kind.is_loss() {
-            return self.begin_loss(fault, node, &state);
+        let Some(node) = self.resolve_victim(fault.victim, &state) else { return };
+        if fault.kind.is_data_loss() {
+            return self.start_data_loss(fault, node, &state);
         }
-        if !self.may_begin(fault.kind, &state) {
+        if !self.can_start_fault(fault.kind, &state) {
             return;
         }
         if matches!(fault.kind, FaultKind::FailedChange | FaultKind::CancelledChange) {
-            return self.begin_change(fault, &state);
+            return self.start_membership_change(fault, &state);
         }
         let others: Vec<NodeNumber> =
             state.nodes.iter().map(|view| view.id).filter(|id| *id != node).collect();
@@ -291,32 +295,32 @@ impl Cluster {
         // when the older copy is restored. A third member has them.
         if fault.kind == FaultKind::PutBack && fault.amount & 1 == 1 {
             let other = others[fault.amount as usize / 2 % others.len()];
-            let pause = Fault { kind: FaultKind::Pause, end: fault.middle(), ..fault };
+            let pause = Fault { kind: FaultKind::Pause, end: fault.midpoint_ms(), ..fault };
             self.inject(pause, other, &[], &state);
         }
     }
 
-    /// Begins the fault that waits for a revocation, if a follower has appended one since the last
-    /// call. Returns the lease and that follower.
+    /// Starts the pending revocation fault, if a follower has appended a lease revocation since the
+    /// last call. Returns the lease and that follower.
     pub fn check_revocation(&mut self) -> Option<(i64, NodeNumber)> {
         let revocation = self.checks.borrow_mut().replicated_revocation.take()?;
         let now = self.lab.conductor.now() / MILLISECOND;
         let fault = self.revocation_fault.take().filter(|fault| now < fault.end)?;
-        self.begin(fault);
+        self.start_fault(fault);
         Some(revocation)
     }
 
     fn inject(&mut self, fault: Fault, node: NodeNumber, others: &[NodeNumber], state: &Lab) {
         self.record_fault(fault.kind, node, state);
-        let actions = self.actions(fault, node, others);
+        let actions = self.fault_actions(fault, node, others);
         self.act(actions);
-        self.active.push((fault, node));
+        self.active_faults.push((fault, node));
         self.update_silent_loss();
     }
 
     /// Records how a fault of this kind affects the member.
     fn record_fault(&mut self, kind: FaultKind, node: NodeNumber, state: &Lab) {
-        let newest = newest_entry(state);
+        let newest = max_last_index(state);
         let member = self.member(node);
         if kind.destroys_data()
             && let Some(view) = state.nodes.iter().find(|view| view.id == node)
@@ -331,13 +335,13 @@ impl Cluster {
                 member.blocking_faults += 1;
                 member.may_stop = true;
             }
-            FaultKind::LoseDisk => member.lost_through = newest,
+            FaultKind::LoseDisk => member.data_loss_index = newest,
             FaultKind::FlipBit | FaultKind::TearLog => {
-                member.lost_through = newest;
+                member.data_loss_index = newest;
                 self.checks.borrow_mut().forget_node(node);
             }
             FaultKind::Damage | FaultKind::DamageLog => {
-                member.lost_through = newest;
+                member.data_loss_index = newest;
                 self.checks.borrow_mut().corruption.record(node);
             }
             FaultKind::RemoveNode => member.is_leaving = true,
@@ -353,36 +357,37 @@ impl Cluster {
         }
         let now = self.lab.conductor.now() / MILLISECOND;
         let ended: Vec<(Fault, NodeNumber)> =
-            self.active.extract_if(.., |(fault, _)| now >= fault.end).collect();
+            self.active_faults.extract_if(.., |(fault, _)| now >= fault.end).collect();
         for (fault, node) in ended {
-            self.end(fault, node);
+            self.end_fault(fault, node);
         }
         self.starve(now);
-        let is_due = |fault: &Fault| fault.kind == FaultKind::PutBack && now >= fault.middle();
+        let is_due = |fault: &Fault| fault.kind == FaultKind::PutBack && now >= fault.midpoint_ms();
         let due: Vec<(Fault, NodeNumber)> =
-            self.active.extract_if(.., |(fault, _)| is_due(fault)).collect();
+            self.active_faults.extract_if(.., |(fault, _)| is_due(fault)).collect();
         for (_, node) in due {
             let state = self.state();
             if self.tolerates_data_loss(&state) && state.nodes.iter().any(|view| view.id == node) {
-                self.member(node).lost_through = newest_entry(&state);
+                self.member(node).data_loss_index = max_last_index(&state);
                 self.checks.borrow_mut().forget_node(node);
                 self.act([Action::Fault(node, DiskFault::PutBack)]);
             }
         }
     }
 
-    fn end(&mut self, fault: Fault, node: NodeNumber) {
+    fn end_fault(&mut self, fault: Fault, node: NodeNumber) {
         match fault.kind {
-            FaultKind::Crash | FaultKind::Exit | FaultKind::OtherTimeout => self.release(node),
-            FaultKind::RollBack | FaultKind::Wipe => self.release(node),
-            // The power may not have failed yet, if the disk has not done enough operations since.
+            FaultKind::Crash | FaultKind::Exit | FaultKind::OtherTimeout => self.unblock(node),
+            FaultKind::RollBack | FaultKind::Wipe => self.unblock(node),
+            // Force the crash: the fault triggers after a number of disk operations, which may not
+            // have been reached yet.
             FaultKind::PowerLoss | FaultKind::DiskError => {
                 self.act([Action::Crash(node)]);
-                self.release(node);
+                self.unblock(node);
             }
             FaultKind::FullDisk => {
                 self.act([Action::FillDisk(node, false)]);
-                self.release(node);
+                self.unblock(node);
             }
             FaultKind::SlowDisk => {
                 let usual = f64::from(self.settings.disk_latency_us) / 1000.0;
@@ -391,12 +396,13 @@ impl Cluster {
             FaultKind::SlowBackend => self.act([Action::SlowBackend(node, 0)]),
             FaultKind::Pause | FaultKind::Starved => {
                 self.act([Action::Resume(node)]);
-                // The member may only now notice an earlier disk fault.
-                self.member(node).released_at = self.lab.conductor.now();
+                // Restart the grace period, because a resumed member may only now notice an earlier
+                // disk fault.
+                self.member(node).unblocked_at = self.lab.conductor.now();
             }
             FaultKind::HungDisk => {
                 self.act([Action::HangDisk(node, HungFiles::default())]);
-                self.member(node).released_at = self.lab.conductor.now();
+                self.member(node).unblocked_at = self.lab.conductor.now();
             }
             FaultKind::Isolate
             | FaultKind::HalfIsolate
@@ -430,11 +436,11 @@ impl Cluster {
         }
     }
 
-    fn release(&mut self, node: NodeNumber) {
+    fn unblock(&mut self, node: NodeNumber) {
         let now = self.lab.conductor.now();
         let member = self.member(node);
         member.blocking_faults = member.blocking_faults.saturating_sub(1);
-        member.released_at = now;
+        member.unblocked_at = now;
     }
 
     fn normal_network(&self) -> NetworkChange {
@@ -451,8 +457,8 @@ impl Cluster {
     pub fn heal_all(&mut self) {
         self.trigger = None;
         self.healed = None;
-        for (fault, node) in std::mem::take(&mut self.active) {
-            self.end(fault, node);
+        for (fault, node) in std::mem::take(&mut self.active_faults) {
+            self.end_fault(fault, node);
         }
     }
 
@@ -462,8 +468,9 @@ impl Cluster {
         self.update_silent_loss();
         self.check_no_divergence(&state);
         for view in &state.nodes {
-            // A member that is down while it waits for its promotion would never catch up.
-            // A member of the healed majority may be needed to commit its own removal.
+            // Members with a pending membership change are skipped, unless they are down and must
+            // be restarted: a learner must catch up to be promoted, and a member of the healed
+            // majority may be needed to commit its own removal.
             let is_needed = self.healed.as_ref().is_some_and(|healed| healed.contains(&view.id));
             let waits = view.condition != Condition::Up
                 && (is_needed || self.lab.conductor.awaits_promotion(view.id));
@@ -488,7 +495,7 @@ impl Cluster {
     }
 
     fn handle_running(&mut self, view: &NodeView, now: Nanos) {
-        let is_intact = !self.checks.borrow().corruption.may_remain(view.id);
+        let is_intact = !self.checks.borrow().corruption.may_be_corrupt(view.id);
         let member = self.member(view.id);
         member.has_run = true;
         member.failed_starts = 0;
@@ -501,13 +508,13 @@ impl Cluster {
         }
         if is_intact
             && view.leader.is_some()
-            && member.lost_through.is_some_and(|lost_through| view.applied >= lost_through)
+            && member.data_loss_index.is_some_and(|lost_through| view.applied >= lost_through)
         {
-            member.lost_through = None;
+            member.data_loss_index = None;
             member.needs_all_peers = false;
         }
         member.may_stop &=
-            member.blocking_faults > 0 || now < member.released_at + DISK_FAULT_GRACE;
+            member.blocking_faults > 0 || now < member.unblocked_at + DISK_FAULT_GRACE;
     }
 
     fn handle_stopped(&mut self, node: NodeNumber, why: Option<&String>, now: Nanos) {
@@ -515,7 +522,7 @@ impl Cluster {
         let failure = why.and(self.start_failures.borrow().get(node));
         let member = self.member(node);
         if let Some(why) = why
-            && member.lost_through.is_none()
+            && member.data_loss_index.is_none()
             && !member.may_stop
             && failure != Some(StartFailure::JoinUnconfirmed)
         {
@@ -531,7 +538,7 @@ impl Cluster {
         member.failed_starts += 1;
         if failure == Some(StartFailure::AlreadyBootstrapped) {
             self.act([Action::Fault(node, DiskFault::Wipe(true)), Action::Restart(node)]);
-        } else if member.lost_through.is_some()
+        } else if member.data_loss_index.is_some()
             && member.failed_starts > MAX_FAILED_STARTS
             && !self.self_healing
         {

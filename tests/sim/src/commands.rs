@@ -25,9 +25,9 @@ impl CommandLine {
 #[derive(Clone, Debug, Default)]
 pub struct Command {
     pub node: NodeNumber,
-    /// How often the node's process had been started when this command started.
-    pub starts: u64,
-    pub started: Nanos,
+    /// The start count of the node's process when this command started, used to detect restarts.
+    pub process_start_count: u64,
+    pub started_at: Nanos,
     /// What the command printed to standard output, one chunk per write.
     pub stdout_chunks: Vec<Vec<u8>>,
     pub stderr: String,
@@ -42,7 +42,7 @@ impl Command {
     }
 
     /// The whole standard output, if the command succeeded.
-    pub fn text(&self) -> Option<String> {
+    pub fn stdout_text(&self) -> Option<String> {
         let whole = self.stdout_chunks.concat();
         (self.exit_code == Some(0)).then(|| String::from_utf8_lossy(&whole).into_owned())
     }
@@ -58,18 +58,19 @@ pub struct Commands {
 
 impl Commands {
     /// Starts a command at `node` and returns its ID.
-    pub fn begin(&mut self, lab: &mut Laboratory, node: NodeNumber, line: CommandLine) -> u64 {
-        let (starts, started) = (lab.starts(node), lab.conductor.now());
+    pub fn start(&mut self, lab: &mut Laboratory, node: NodeNumber, line: CommandLine) -> u64 {
+        let (process_start_count, started_at) = (lab.start_count(node), lab.conductor.now());
         let user = self.user.filter(|_| !line.text.contains("--user"));
         let text = format!("{} {}", line.text, user.unwrap_or_default());
-        let id = lab.begin(&text, node, line.input);
-        self.running.insert(id, Command { node, starts, started, ..Command::default() });
+        let id = lab.start_with_input(&text, node, line.input);
+        self.running
+            .insert(id, Command { node, process_start_count, started_at, ..Command::default() });
         id
     }
 
     /// Reads the laboratory's reports. Returns the commands that printed something or exited, each
     /// with its new output. Commands that have exited are removed.
-    pub fn take(&mut self, lab: &mut Laboratory) -> Vec<(u64, Command)> {
+    pub fn take_updates(&mut self, lab: &mut Laboratory) -> Vec<(u64, Command)> {
         let mut updated = Vec::new();
         for report in lab.take_reports() {
             let (Report::Output { id, .. } | Report::Exit { id, .. }) = &report else { continue };
@@ -92,7 +93,8 @@ impl Commands {
         updated.into_iter().filter_map(|id| Some((id, self.take_new_output(id)?))).collect()
     }
 
-    /// Takes the new output of a command. A command that is still running keeps none of it.
+    /// Returns a command with its output since the last call, and clears the buffered output if the
+    /// command is still running.
     fn take_new_output(&mut self, id: u64) -> Option<Command> {
         let command = self.running.get_mut(&id)?;
         if command.exit_code.is_some() {

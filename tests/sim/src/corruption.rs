@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use coracle_core::trace::{Event, Note};
 use coracle_lab::protocol::NodeNumber;
 
-/// For each corrupted node, how many scrubs have finished. The first may have begun before the
-/// corruption.
+/// For each corrupted node, the number of scrubs that have finished since the corruption. Two are
+/// needed, because the first may have started before the corruption.
 #[derive(Default)]
 pub struct CorruptionTracker(BTreeMap<NodeNumber, u32>);
 
@@ -15,7 +15,7 @@ impl CorruptionTracker {
         self.0.insert(node, 0);
     }
 
-    pub fn may_remain(&self, node: NodeNumber) -> bool {
+    pub fn may_be_corrupt(&self, node: NodeNumber) -> bool {
         self.0.get(&node).is_some_and(|scrubs| *scrubs < 2)
     }
 
@@ -40,7 +40,7 @@ mod tests {
         corruption.record(1);
         for may_remain in [true, false] {
             corruption.observe(1, &Event::Note(Note::Scrubbed));
-            assert_eq!(corruption.may_remain(1), may_remain);
+            assert_eq!(corruption.may_be_corrupt(1), may_remain);
         }
     }
 }

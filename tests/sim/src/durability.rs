@@ -15,9 +15,9 @@ use crate::violation::{Property, Violation};
 pub struct Durability {
     disks: BTreeMap<NodeNumber, Disk>,
     /// Disks that were replaced. Their acknowledgements may still arrive.
-    former: Vec<Disk>,
+    replaced_disks: Vec<Disk>,
     /// The voters of the memberships that were appended and not yet applied, by index.
-    proposed: BTreeMap<u64, Vec<u64>>,
+    pending_memberships: BTreeMap<u64, Vec<u64>>,
     /// The last entry that any member has applied.
     applied: u64,
 }
@@ -58,10 +58,11 @@ impl Disk {
 impl Durability {
     /// Records that the node starts with an empty disk.
     pub fn replace_disk(&mut self, node: NodeNumber) {
-        self.former.extend(self.disks.remove(&node));
+        self.replaced_disks.extend(self.disks.remove(&node));
     }
 
-    /// Checks an event of `node`. `lists` are the listed voters before and after its step.
+    /// Checks an event of `node`. `lists` holds the voter lists from before and after the step that
+    /// emitted the event.
     pub fn observe(
         &mut self,
         node: NodeNumber,
@@ -74,12 +75,12 @@ impl Durability {
             Event::Note(Note::Entry {
                 index, change: Change::Membership { voters, .. }, ..
             }) => {
-                self.proposed.insert(*index, voters.clone());
+                self.pending_memberships.insert(*index, voters.clone());
                 None
             }
             Event::Applied { index, term, change, .. } if *index > self.applied => {
                 self.applied = *index;
-                self.proposed.retain(|later, _| later > index);
+                self.pending_memberships.retain(|later, _| later > index);
                 if is_write(change) { self.check(at, *index, *term, lists) } else { None }
             }
             _ => None,
@@ -88,12 +89,12 @@ impl Durability {
 
     fn check(&self, at: Nanos, index: u64, term: u64, lists: &[&[Voter]]) -> Option<Violation> {
         let has_entry = |disk: &&Disk| disk.synced.get(&term).is_some_and(|last| *last >= index);
-        let disks = self.disks.values().chain(&self.former);
+        let disks = self.disks.values().chain(&self.replaced_disks);
         let holders: Vec<u64> = disks.filter(has_entry).map(|disk| disk.member).collect();
         let holds = |id: &u64| holders.contains(id);
         // Raft uses a membership as soon as it is appended, also to commit the entries before it.
         if lists.iter().any(|list| is_majority(list, |voter| holds(&voter.id)))
-            || self.proposed.values().any(|voters| is_majority(voters, holds))
+            || self.pending_memberships.values().any(|voters| is_majority(voters, holds))
         {
             return None;
         }
@@ -120,13 +121,13 @@ fn is_write(change: &Change) -> bool {
 mod tests {
     use super::*;
 
-    /// Whether write 5 of term 2 is durable among three voters, if node 1 has synced it and node 2
-    /// has had these events.
+    /// Whether the write at index 5, term 2 is durable among three voters, if node 1 has synced it
+    /// and node 2 has emitted `events`.
     fn is_durable(events: &[Event]) -> bool {
         let voters = [1, 2, 3].map(|node| Voter { id: node.into(), node, has_started: true });
         let mut durability = Durability::default();
         let mut observe = |node, event: &Event| durability.observe(node, 0, event, &[&voters]);
-        for (node, events) in [(1, &[logged(2), synced(5)][..]), (2, events)] {
+        for (node, events) in [(1, &[logged_event(2), synced_event(5)][..]), (2, events)] {
             observe(node, &Event::Started { member: node.into(), applied: 0, revision: 1 });
             assert!(events.iter().all(|event| observe(node, event).is_none()));
         }
@@ -134,20 +135,25 @@ mod tests {
         observe(1, &Event::Applied { index: 5, term: 2, revision: 2, change }).is_none()
     }
 
-    fn logged(term: u64) -> Event {
+    fn logged_event(term: u64) -> Event {
         Event::Note(Note::Logged { first: 4, last: 5, term })
     }
 
-    fn synced(last: u64) -> Event {
+    fn synced_event(last: u64) -> Event {
         Event::Note(Note::LogDurable { last })
     }
 
     #[test]
     fn a_majority_must_have_synced_the_same_entry() {
-        assert!(is_durable(&[logged(2), synced(5)]));
-        assert!(!is_durable(&[logged(2), synced(4)]));
-        assert!(!is_durable(&[logged(1), synced(5)]));
-        assert!(!is_durable(&[logged(2), Event::Truncated { after: 3 }, logged(3), synced(5)]));
+        assert!(is_durable(&[logged_event(2), synced_event(5)]));
+        assert!(!is_durable(&[logged_event(2), synced_event(4)]));
+        assert!(!is_durable(&[logged_event(1), synced_event(5)]));
+        assert!(!is_durable(&[
+            logged_event(2),
+            Event::Truncated { after: 3 },
+            logged_event(3),
+            synced_event(5)
+        ]));
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::fmt;
 use coracle_core::platform::SplitMix64;
 
 /// The `end` of a fault that lasts until its member is healed.
-pub const LASTING: u64 = u64::MAX;
+pub const UNTIL_HEALED: u64 = u64::MAX;
 
 /// One fault of a run. Times are virtual milliseconds since its start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,21 +23,21 @@ pub struct Fault {
 pub enum Victim {
     /// The leader when the fault begins, or the first node if there is none.
     Leader,
-    /// The leader, as soon as a follower has appended its revocation of a lease. The fault begins
-    /// only then, and clients try to renew that lease.
+    /// The leader, at the moment when a follower appends a lease revocation from it. The fault is
+    /// delayed until then, and clients then try to renew that lease.
     RevokingLeader,
-    /// The leader, as soon as it has applied the first entry of the next change of the
-    /// membership. The fault begins only then.
+    /// The leader, at the moment when it applies the first entry of the next membership change. The
+    /// fault is delayed until then.
     ChangingLeader,
     /// One of the nodes that exist when the fault begins, by its position.
     Node(u8),
-    /// The same, among the nodes other than the leader.
+    /// One of the non-leader nodes that exist when the fault begins, by its position.
     Follower(u8),
 }
 
 impl Fault {
     /// The time halfway between the fault's beginning and its end.
-    pub fn middle(&self) -> u64 {
+    pub fn midpoint_ms(&self) -> u64 {
         self.begin.midpoint(self.end)
     }
 }
@@ -66,32 +66,33 @@ kinds! {
     /// The process dies without closing its connections. As with every fault that kills a process,
     /// it is restarted when the fault ends.
     Crash "is killed"
-    /// The amount is the number of disk operations before the power failure.
+    /// `amount` is the number of disk operations before the power failure.
     PowerLoss "loses its power during a disk operation"
-    /// The amount determines how many disk operations each member still performs.
+    /// A cluster-wide power failure. `amount` determines how many disk operations each member still
+    /// performs.
     Blackout "and all others lose their power"
-    /// The amount is the number of disk operations before the one that fails.
+    /// `amount` is the number of disk operations that succeed before one fails.
     DiskError "has a write or a sync that fails"
     FullDisk "has a full disk"
-    /// The amount is the duration of a sync, in milliseconds.
+    /// `amount` is the sync latency, in milliseconds.
     SlowDisk "has a slow disk"
     Pause "is paused"
     /// The node loses its links to all other nodes.
     Isolate "loses its links to all others"
-    /// The amount determines which nodes are on which side.
+    /// A network partition. `amount` is a bit mask that assigns the nodes to the two sides.
     Partition "and some others lose their links to the rest"
-    /// The other nodes do not receive its messages, but it receives theirs.
+    /// A one-way partition: the node's outgoing messages are dropped, but incoming ones arrive.
     Mute "sends messages that do not arrive"
-    /// It receives no messages, but the other nodes receive its messages.
+    /// A one-way partition: the node's incoming messages are dropped, but outgoing ones arrive.
     Deaf "receives no messages"
-    /// The amount is the delay of messages on one of its links, in milliseconds.
+    /// `amount` is the message delay on one of the node's links, in milliseconds.
     SlowLink "has a slow link"
-    /// The amount is the probability that a message is lost, in thousandths. The probability that a
-    /// message arrives twice is half of that.
+    /// `amount` is the probability that a message is lost, in thousandths. The probability that a
+    /// message is duplicated is half of that.
     LossyNetwork "and all others lose messages"
-    /// The amount is the maximum random delay of a message, in milliseconds.
+    /// `amount` is the maximum random delay of a message, in milliseconds.
     Reordering "and all others receive messages late and in another order"
-    /// The amount is the speed of its clock, in thousandths.
+    /// `amount` is the rate of the node's clock, in thousandths of the correct rate.
     WrongClock "has a clock that runs fast or slow"
     /// The clock runs ten times too fast while the fault lasts.
     JumpingClock "has a clock that jumps ahead"
@@ -101,69 +102,74 @@ kinds! {
     RemoveNode "is removed from the cluster"
     /// The member is replaced: it is removed, and a new one is added with an empty disk.
     LoseDisk "loses its disk"
-    /// The copy is made at the beginning of the fault, and replaces the disk halfway to its end.
+    /// The disk is copied when the fault begins, and rolled back to that copy halfway through the
+    /// fault.
     PutBack "gets an older copy of its disk"
-    /// The amount selects the bit.
+    /// `amount` selects the bit to flip.
     FlipBit "is killed, and a bit of its disk flips"
     TearLog "is killed, and its log loses its last bytes"
-    /// The amount determines whether I/O hangs on the log, the backend, or both.
+    /// `amount` determines whether I/O hangs on the log, the backend, or both.
     HungDisk "has a disk that hangs"
     NotDialled "can call the others, but cannot be called"
     NotDialling "can be called, but cannot call the others"
-    /// The amount is the bandwidth of each of its links, in bytes per second.
+    /// `amount` is the bandwidth of each of the node's links, in bytes per second.
     NarrowLinks "has links with little bandwidth"
-    /// The amount is the delay of messages on all its links, in milliseconds.
+    /// `amount` is the message delay on all of the node's links, in milliseconds.
     SlowLinks "has slow links to all others"
     AddVoter "is joined by a new member that votes at once"
-    /// The amount determines the change, the step and the failure.
+    /// `amount` selects the membership change, the step at which the node fails, and the kind of
+    /// failure.
     FailedChange "fails right after a step of a membership change"
-    /// The amount determines the change, and when its requests are cancelled.
+    /// `amount` selects the membership change, and when its requests are cancelled.
     CancelledChange "sees a membership change whose client gives up"
-    /// The amount determines which links are cut.
+    /// A partial partition. `amount` selects the links that go down.
     HalfIsolate "loses its links to half of the others"
     Split "and all others lose all their links"
-    /// `kill -9`.
+    /// The process is killed as by `kill -9`, so the OS closes its connections.
     Exit "is killed, and its connections close"
-    /// The amount determines which link is cut.
+    /// `amount` selects the link that goes down.
     ClosedLink "loses a link, whose connections close"
     /// Simulates a member behind a proxy that has stopped.
     ClosedLinks "loses all its links, whose connections close"
     /// Simulates a proxy restart: messages in flight are lost, but the links keep working.
     Reconnect "has to open all its connections again"
-    /// The amount is the new timeout, in thousandths of the usual one.
+    /// `amount` is the new election timeout, in thousandths of the usual one.
     OtherTimeout "is restarted with another election timeout"
-    /// The amount determines the file, the offset, whether a bit flips or the file is truncated,
-    /// and whether the member keeps running. Used only with self-healing; may overlap any other
-    /// fault.
+    /// File corruption. `amount` determines the file, the offset, whether a bit flips or the file
+    /// is truncated, and whether the member keeps running. Used only with self-healing; may overlap
+    /// any other fault.
     Damage "has a damaged file"
     DamageLog "is killed, and a bit of its log flips"
-    /// For this fault and the next two, bit N of the amount makes node N a victim too.
+    /// For `CopyDisks`, `RollBack` and `Wipe`, `amount` is a bit mask: bit N makes node N a victim
+    /// too.
     CopyDisks "and some others have their disks copied"
     RollBack "and some others get the last copies of their disks"
-    /// They start with `--initial-cluster-state=existing`, unless the amount is odd.
+    /// The wiped members restart with `--initial-cluster-state=existing`, unless `amount` is odd.
     Wipe "and some others start with empty disks"
-    /// With an odd amount, the value is removed.
+    /// If `amount` is odd, the stored value is removed instead of changed.
     AlterValue "is killed, and a stored value changes without any damage"
     /// Like `Damage` on a stopped member, but injected even if other members have lost data.
     LateDamage "is killed, and a file is damaged"
-    /// The amount is the duration of each job of its backend worker, in milliseconds.
+    /// `amount` is the duration of each job of the node's backend worker, in milliseconds.
     SlowBackend "applies long entries slowly"
-    /// The amount is the mean length of its pauses in milliseconds. It runs for 100 ms after each.
+    /// `amount` is the mean length of the node's pauses in milliseconds. The node runs for 100 ms
+    /// after each pause.
     Starved "is starved of CPU time"
-    /// For this fault and the next, the amount is the size in bytes of the largest message that is
-    /// delivered.
+    /// For `LosesLarge` and `LosesLargeInbound`, `amount` is the size in bytes of the largest
+    /// message that is delivered.
     LosesLarge "has links that lose large messages"
     LosesLargeInbound "receives no large messages"
 }
 
 impl FaultKind {
-    /// The kinds that any run may draw. Later stages of planning add the others.
-    pub fn independent() -> impl Iterator<Item = FaultKind> {
+    /// The fault kinds that any random plan may contain. Later planning stages add the remaining
+    /// kinds.
+    pub fn base_kinds() -> impl Iterator<Item = FaultKind> {
         FaultKind::ALL.iter().copied().filter(|kind| *kind < FaultKind::HalfIsolate)
     }
 
-    /// Whether the fault can destroy data that the member had acknowledged, so that the other
-    /// members must have all entries.
+    /// Whether the fault can destroy data that the member had acknowledged. Such a fault is only
+    /// safe if the other members have all entries.
     pub fn destroys_data(self) -> bool {
         matches!(self, FaultKind::LoseDisk | FaultKind::Damage | FaultKind::DamageLog)
             || self.loses_data_silently()
@@ -176,7 +182,7 @@ impl FaultKind {
     }
 
     /// Whether the fault is one of those in `cluster/losses.rs`, which may overlap any other.
-    pub fn is_loss(self) -> bool {
+    pub fn is_data_loss(self) -> bool {
         use FaultKind::*;
         matches!(self, CopyDisks | RollBack | Wipe | AlterValue | LateDamage)
     }
@@ -201,7 +207,7 @@ impl FaultKind {
         use FaultKind::*;
         let is_request =
             matches!(self, Elect | Transfer | AddNode | AddVoter | RemoveNode | CancelledChange);
-        !is_request && self != Reconnect && !self.destroys_data() && !self.is_loss()
+        !is_request && self != Reconnect && !self.destroys_data() && !self.is_data_loss()
     }
 
     /// Draws a random amount for a fault of this kind.
@@ -231,8 +237,8 @@ pub fn log_uniform(random: &mut SplitMix64, min: u64, max: u64) -> u64 {
     (drawn.round() as u64).clamp(min, max)
 }
 
-/// Like [`log_uniform`], but the larger of two draws. Used for intervals whose smallest values make
-/// a run as expensive as many other runs together.
+/// Like [`log_uniform`], but returns the larger of two samples. Used for intervals whose smallest
+/// values would make a run very slow.
 pub fn log_uniform_skewed(random: &mut SplitMix64, min: u64, max: u64) -> u64 {
     log_uniform(random, min, max).max(log_uniform(random, min, max))
 }
@@ -241,7 +247,7 @@ impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let seconds = |millis: u64| millis as f64 / 1000.0;
         match self.end {
-            LASTING => write!(f, "from {:.3} s on: ", seconds(self.begin))?,
+            UNTIL_HEALED => write!(f, "from {:.3} s on: ", seconds(self.begin))?,
             end => write!(f, "{:.3} s to {:.3} s: ", seconds(self.begin), seconds(end))?,
         }
         match self.victim {

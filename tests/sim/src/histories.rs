@@ -1,6 +1,7 @@
 //! Tracks which entries produced each node's state, across snapshots, repairs and rollbacks.
 //!
-//! This uses only the nodes' events and packets, and not the lineages that they record themselves.
+//! The tracking relies only on the nodes' events and packets, so it is independent of the lineages
+//! that the nodes record themselves.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -13,8 +14,8 @@ use crate::laboratory::Observation;
 use crate::violation::{Property, Violation};
 
 /// The first bytes of an encoded snapshot chunk request, and of a `FetchState` response.
-const SNAPSHOT: &[u8] = &[0x22];
-const FETCHED_STATE: &[u8] = &[0x92, 0x01];
+const SNAPSHOT_REQUEST_PREFIX: &[u8] = &[0x22];
+const FETCH_STATE_RESPONSE_PREFIX: &[u8] = &[0x92, 0x01];
 
 /// A hash of each applied entry, by its index.
 type History = Rc<Vec<u64>>;
@@ -29,13 +30,13 @@ pub(crate) struct AppliedHistories {
 #[derive(Default)]
 struct Node {
     history: History,
-    /// How many of its entries have been flushed to its backend.
+    /// How many of the node's entries have been flushed to its backend.
     flushed: usize,
-    /// The history in the copy of its disk. `is_copy_pending` says whether the next step makes a
-    /// copy.
-    copy: Option<History>,
+    /// The history stored in the last copy of the node's disk. `is_copy_pending` says whether the
+    /// next step makes a copy.
+    disk_copy: Option<History>,
     is_copy_pending: bool,
-    /// The histories of the nodes that have sent it a snapshot or their state, latest last.
+    /// The histories of the peers that have sent this node a snapshot or their state, latest last.
     received: Vec<(NodeNumber, History)>,
 }
 
@@ -45,14 +46,15 @@ fn are_consistent(one: &[u64], other: &[u64]) -> bool {
 }
 
 impl AppliedHistories {
-    pub(crate) fn copy(&mut self, node: NodeNumber) {
+    pub(crate) fn record_disk_copy(&mut self, node: NodeNumber) {
         self.nodes.entry(node).or_default().is_copy_pending = true;
     }
 
-    /// Returns false if the node has no copy.
+    /// Rolls the node's history back to that of its last disk copy. Returns false if there is no
+    /// copy.
     pub(crate) fn roll_back(&mut self, node: NodeNumber) -> bool {
         let node = self.nodes.entry(node).or_default();
-        let Some(copy) = node.copy.clone() else { return false };
+        let Some(copy) = node.disk_copy.clone() else { return false };
         node.history = copy;
         node.flushed = 0;
         node.is_copy_pending = false;
@@ -93,10 +95,10 @@ impl AppliedHistories {
         };
         let lost = output.events.iter().filter_map(|(_, event)| node.observe(event)).last();
         if std::mem::take(&mut node.is_copy_pending) {
-            node.copy = Some(node.history.clone());
+            node.disk_copy = Some(node.history.clone());
         }
         let history = node.history.clone();
-        for packet in output.packets.iter().filter(|packet| has_state(packet)) {
+        for packet in output.packets.iter().filter(|packet| is_state_transfer(packet)) {
             let received = &mut self.nodes.entry(packet.to).or_default().received;
             received.retain(|(sender, earlier)| *sender != number || !history.starts_with(earlier));
             received.push((number, history.clone()));
@@ -158,10 +160,10 @@ impl Node {
     }
 }
 
-fn has_state(packet: &Packet) -> bool {
+fn is_state_transfer(packet: &Packet) -> bool {
     match &packet.body {
-        Body::PeerRequest { data, .. } => data.starts_with(SNAPSHOT),
-        Body::PeerAnswer { data, .. } => data.starts_with(FETCHED_STATE),
+        Body::PeerRequest { data, .. } => data.starts_with(SNAPSHOT_REQUEST_PREFIX),
+        Body::PeerAnswer { data, .. } => data.starts_with(FETCH_STATE_RESPONSE_PREFIX),
         _ => false,
     }
 }
@@ -180,10 +182,12 @@ mod tests {
     fn state_transfer_packets_are_recognized_by_their_first_bytes() {
         let past = Some(Box::default());
         let chunk = PeerRequest { past, ..PeerRequest::new(Request::Snapshot(Default::default())) };
-        assert!(chunk.encode_to_vec().starts_with(SNAPSHOT));
+        assert!(chunk.encode_to_vec().starts_with(SNAPSHOT_REQUEST_PREFIX));
         let part = PeerResponse::new(Response::FetchState(Default::default()));
         assert!(
-            PeerResponse { past: chunk.past, ..part }.encode_to_vec().starts_with(FETCHED_STATE)
+            PeerResponse { past: chunk.past, ..part }
+                .encode_to_vec()
+                .starts_with(FETCH_STATE_RESPONSE_PREFIX)
         );
     }
 

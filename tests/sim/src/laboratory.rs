@@ -48,13 +48,13 @@ pub struct Laboratory {
     processes: BTreeMap<NodeNumber, NodeProcess>,
     /// How many steps all nodes have made.
     pub steps: u64,
-    /// How often the process of each node was started.
-    starts: BTreeMap<NodeNumber, u64>,
+    /// The number of times that each node's process was started.
+    start_counts: BTreeMap<NodeNumber, u64>,
     observer: Option<Observer>,
     /// If set, records the input of every step.
     pub inputs: Option<BTreeMap<NodeNumber, Vec<StepInput>>>,
     /// The metadata that the conductor last saved, for [`BootConfig::memory`].
-    pub memory: Option<String>,
+    pub saved_metadata: Option<String>,
     reports: Vec<Report>,
     next_id: u64,
 }
@@ -86,7 +86,7 @@ impl Laboratory {
     }
 
     /// A laboratory that calls `observer` for every step.
-    pub fn observed(settings: Settings, observer: Observer) -> Laboratory {
+    pub fn with_observer(settings: Settings, observer: Observer) -> Laboratory {
         let mut laboratory =
             Laboratory::unstarted(BootConfig { settings, ..BootConfig::default() });
         laboratory.observer = Some(observer);
@@ -100,10 +100,10 @@ impl Laboratory {
             disks: BTreeMap::new(),
             processes: BTreeMap::new(),
             steps: 0,
-            starts: BTreeMap::new(),
+            start_counts: BTreeMap::new(),
             observer: None,
             inputs: None,
-            memory: None,
+            saved_metadata: None,
             reports: Vec::new(),
             next_id: 1,
         }
@@ -119,11 +119,11 @@ impl Laboratory {
 
     fn initialize(&mut self) {
         self.conductor.request(Request::Speed(Speed::Paused));
-        self.work();
+        self.run_pending_tasks();
     }
 
     /// Executes the conductor's tasks until none remain.
-    pub fn work(&mut self) {
+    pub fn run_pending_tasks(&mut self) {
         loop {
             let tasks = self.conductor.next_tasks();
             if tasks.is_empty() {
@@ -150,11 +150,11 @@ impl Laboratory {
                 }
                 let disk = self.disks.entry(node).or_default().clone();
                 self.processes.insert(node, NodeProcess::new(Arc::new(disk)));
-                *self.starts.entry(node).or_default() += 1;
+                *self.start_counts.entry(node).or_default() += 1;
             }
             Task::Kill { node } => drop(self.processes.remove(&node)),
             Task::DeleteDisk { node } => drop(self.disks.remove(&node)),
-            Task::SaveMetadata(text) => self.memory = Some(text),
+            Task::SaveMetadata(text) => self.saved_metadata = Some(text),
             Task::Query { node, query } => {
                 let process = self.processes.get(&node);
                 let result =
@@ -196,17 +196,17 @@ impl Laboratory {
         }
     }
 
-    fn id(&mut self) -> u64 {
+    fn allocate_id(&mut self) -> u64 {
         self.next_id += 1;
         self.next_id
     }
 
     /// Sends a request to the conductor and executes tasks until the response arrives.
-    pub fn ask(&mut self, make: impl FnOnce(u64) -> Request) -> Result<LabResponse, String> {
-        let id = self.id();
+    pub fn request(&mut self, make: impl FnOnce(u64) -> Request) -> Result<LabResponse, String> {
+        let id = self.allocate_id();
         self.conductor.request(make(id));
         for _ in 0..100_000 {
-            self.work();
+            self.run_pending_tasks();
             let found = self.reports.iter().position(
                 |report| matches!(report, Report::Done { id: answered, .. } if *answered == id),
             );
@@ -225,20 +225,20 @@ impl Laboratory {
     }
 
     pub fn try_act(&mut self, action: Action) -> Result<(), String> {
-        self.ask(|id| Request::Act { id, action }).map(drop)
+        self.request(|id| Request::Act { id, action }).map(drop)
     }
 
     /// Advances virtual time by `millis`.
     pub fn run(&mut self, millis: u64) {
-        self.ask(|id| Request::Run { id, millis: millis as f64 }).expect("time passes");
+        self.request(|id| Request::Run { id, millis: millis as f64 }).expect("time passes");
     }
 
     /// Runs a terminal command until it exits, advancing virtual time as needed.
     pub fn exec(&mut self, line: &str, node: Option<NodeNumber>) -> Output {
         let id = self.start(line, node, true);
         for _ in 0..100_000 {
-            self.work();
-            if let Some(output) = self.finished(id) {
+            self.run_pending_tasks();
+            if let Some(output) = self.final_output(id) {
                 return output;
             }
         }
@@ -246,26 +246,31 @@ impl Laboratory {
     }
 
     /// Starts a command at `node` with its whole standard input. Does not advance time.
-    pub fn begin(&mut self, line: &str, node: NodeNumber, input: Option<Vec<String>>) -> u64 {
-        let id = self.id();
+    pub fn start_with_input(
+        &mut self,
+        line: &str,
+        node: NodeNumber,
+        input: Option<Vec<String>>,
+    ) -> u64 {
+        let id = self.allocate_id();
         let (line, node) = (line.to_owned(), Some(node));
         self.conductor.request(Request::Exec { id, line, node, input, advance: false });
-        self.work();
+        self.run_pending_tasks();
         id
     }
 
     /// Interrupts a command, like Ctrl-C.
     pub fn interrupt(&mut self, id: u64) {
         self.conductor.request(Request::Interrupt { id });
-        self.work();
+        self.run_pending_tasks();
     }
 
     /// Starts a command and returns its ID.
     pub fn start(&mut self, line: &str, node: Option<NodeNumber>, advance: bool) -> u64 {
-        let id = self.id();
+        let id = self.allocate_id();
         let line = line.to_owned();
         self.conductor.request(Request::Exec { id, line, node, input: None, advance });
-        self.work();
+        self.run_pending_tasks();
         id
     }
 
@@ -291,9 +296,9 @@ impl Laboratory {
     /// Advances virtual time to `until` at most.
     pub fn run_to(&mut self, until: Nanos) {
         let left = until.saturating_sub(self.conductor.now());
-        let id = self.id();
+        let id = self.allocate_id();
         self.conductor.request(Request::Run { id, millis: left as f64 / 1e6 });
-        self.work();
+        self.run_pending_tasks();
     }
 
     /// All reports since the last call.
@@ -313,9 +318,10 @@ impl Laboratory {
         frame
     }
 
-    /// How often the node's process was started. This identifies the process that sent a response.
-    pub fn starts(&self, node: NodeNumber) -> u64 {
-        self.starts.get(&node).copied().unwrap_or(0)
+    /// The number of times that the node's process was started. This identifies the process that
+    /// sent a response.
+    pub fn start_count(&self, node: NodeNumber) -> u64 {
+        self.start_counts.get(&node).copied().unwrap_or(0)
     }
 
     /// The running nodes that have pending proposals, each with its count.
@@ -340,13 +346,13 @@ impl Laboratory {
     }
 
     /// What a command printed, if it has exited.
-    pub fn finished(&self, command: u64) -> Option<Output> {
+    pub fn final_output(&self, command: u64) -> Option<Output> {
         let ended = |report: &Report| matches!(report, Report::Exit { id, .. } if *id == command);
         self.reports.iter().any(ended).then(|| self.output(command))
     }
 
     pub fn state(&mut self) -> Lab {
-        match self.ask(|id| Request::State { id }) {
+        match self.request(|id| Request::State { id }) {
             Ok(LabResponse::State(lab)) => *lab,
             other => panic!("not a state: {other:?}"),
         }
@@ -357,26 +363,26 @@ impl Laboratory {
         state.nodes.into_iter().find(|node| node.id == number).expect("the node exists")
     }
 
-    pub fn text(&mut self, make: impl FnOnce(u64) -> Request) -> String {
-        match self.ask(make) {
+    pub fn request_string(&mut self, make: impl FnOnce(u64) -> Request) -> String {
+        match self.request(make) {
             Ok(LabResponse::Text(text)) => text,
             other => panic!("not a text: {other:?}"),
         }
     }
 
     pub fn trace_hash(&mut self) -> String {
-        self.text(|id| Request::TraceHash { id })
+        self.request_string(|id| Request::TraceHash { id })
     }
 
     /// Advances time until `condition` holds, for at most `millis`.
     pub fn run_until(&mut self, millis: u64, what: &str, condition: impl Fn(&Lab) -> bool) -> Lab {
-        const STRIDE: u64 = 10;
-        for _ in 0..millis / STRIDE {
+        const POLL_INTERVAL_MS: u64 = 10;
+        for _ in 0..millis / POLL_INTERVAL_MS {
             let state = self.state();
             if condition(&state) {
                 return state;
             }
-            self.run(STRIDE);
+            self.run(POLL_INTERVAL_MS);
         }
         panic!("{what} did not come within {millis} ms: {:#?}", self.state());
     }

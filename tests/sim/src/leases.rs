@@ -21,28 +21,28 @@ pub struct Lease {
     /// In seconds, as granted.
     pub ttl: u64,
     /// When the last successful renewal was requested; at first, when the lease was requested.
-    pub renewed: Nanos,
+    pub renewed_at: Nanos,
     /// When the last attempt to renew the lease finished, successfully or not.
     pub last_attempt: Nanos,
     /// Number of renewals in progress.
     pub pending_renewals: u32,
     /// The start and end time of each successful renewal.
-    pub confirmed: Vec<RangeInclusive<Nanos>>,
-    /// When a client first requested to revoke it.
-    pub revoked: Option<Nanos>,
+    pub successful_renewals: Vec<RangeInclusive<Nanos>>,
+    /// When a client first requested the lease's revocation.
+    pub revoke_requested_at: Option<Nanos>,
 }
 
 impl Lease {
     pub fn granted(id: i64, ttl: u64, started: Nanos, ended: Nanos) -> Lease {
-        let confirmed = Vec::new();
+        let successful_renewals = Vec::new();
         Lease {
             id,
             ttl,
-            renewed: started,
+            renewed_at: started,
             last_attempt: ended,
             pending_renewals: 0,
-            confirmed,
-            revoked: None,
+            successful_renewals,
+            revoke_requested_at: None,
         }
     }
 }
@@ -50,14 +50,13 @@ impl Lease {
 /// The conditions of the run that affect leases.
 pub struct Conditions<'a> {
     /// When each lease expired or was revoked.
-    pub ended: &'a BTreeMap<i64, Nanos>,
+    pub end_times: &'a BTreeMap<i64, Nanos>,
     /// The speed of the fastest clock during the run; 1 is the correct speed.
     pub fastest_clock: f64,
     /// Since when the cluster has been healthy, with one leader and correct clocks.
     pub healthy_since: Nanos,
-    /// When leadership was first transferred after `healthy_since`, if it was. The leader may only
-    /// then have noticed a fault that has ended, such as a write that hung for two election
-    /// timeouts.
+    /// The time of the first leadership transfer after `healthy_since`, if any. A leader can react
+    /// late to a fault that has already ended, such as a write that hung for two election timeouts.
     pub leader_transfer: Option<Nanos>,
     /// By how much a new leader extends each lease: an election timeout.
     pub extension: Nanos,
@@ -68,30 +67,30 @@ pub struct Conditions<'a> {
 
 /// Checks all leases at the end of a run.
 pub fn check(leases: &[Lease], conditions: &Conditions<'_>) -> Vec<Violation> {
-    leases.iter().filter_map(|lease| check_one(lease, conditions)).collect()
+    leases.iter().filter_map(|lease| check_lease(lease, conditions)).collect()
 }
 
-fn check_one(lease: &Lease, conditions: &Conditions<'_>) -> Option<Violation> {
+fn check_lease(lease: &Lease, conditions: &Conditions<'_>) -> Option<Violation> {
     let ttl = lease.ttl * SECOND;
     let seconds = |at: Nanos| at as f64 / 1e9;
-    let ended = conditions.ended.get(&lease.id).copied();
+    let ended = conditions.end_times.get(&lease.id).copied();
     let min_lifetime = (ttl as f64 / conditions.fastest_clock) as Nanos;
     let is_revoked_by_client =
-        lease.revoked.is_some_and(|revoked| ended.is_none_or(|ended| revoked <= ended));
+        lease.revoke_requested_at.is_some_and(|revoked| ended.is_none_or(|ended| revoked <= ended));
     match ended {
-        Some(ended) if !is_revoked_by_client && ended < lease.renewed + min_lifetime => {
+        Some(ended) if !is_revoked_by_client && ended < lease.renewed_at + min_lifetime => {
             let detail = format!(
                 "lease {:x} of {} s was renewed at {:.3} s and ended at {:.3} s",
                 lease.id,
                 lease.ttl,
-                seconds(lease.renewed),
+                seconds(lease.renewed_at),
                 seconds(ended)
             );
             return Some(Violation::new(Property::LeasesNotEarly, detail));
         }
         _ => {}
     }
-    let since = match lease.renewed > conditions.healthy_since {
+    let since = match lease.renewed_at > conditions.healthy_since {
         true => lease.last_attempt,
         false => lease.last_attempt.max(conditions.healthy_since) + conditions.extension,
     };
@@ -99,7 +98,7 @@ fn check_one(lease: &Lease, conditions: &Conditions<'_>) -> Option<Violation> {
     // The new leader extends a lease that it has not renewed itself, unless the lease was already
     // overdue.
     let extended =
-        conditions.leader_transfer.filter(|at| (lease.renewed..=since + lifetime).contains(at));
+        conditions.leader_transfer.filter(|at| (lease.renewed_at..=since + lifetime).contains(at));
     let last = extended.map_or(since, |at| since.max(at + conditions.extension)) + lifetime;
     let is_endless = lease.pending_renewals == 0 && last < ended.unwrap_or(conditions.now);
     let detail = || {
@@ -118,18 +117,18 @@ fn check_one(lease: &Lease, conditions: &Conditions<'_>) -> Option<Violation> {
 mod tests {
     use super::*;
 
-    fn verdict(ended: Option<u64>, now: u64) -> Option<Property> {
-        verdict_with_transfer(None, ended, now)
+    fn violated_property(ended: Option<u64>, now: u64) -> Option<Property> {
+        violation_with_transfer(None, ended, now)
     }
 
     /// Checks a 5 s lease whose last renewal took from 12 s to 13 s. Times are in seconds.
-    fn verdict_with_transfer(at: Option<u64>, ended: Option<u64>, now: u64) -> Option<Property> {
+    fn violation_with_transfer(at: Option<u64>, ended: Option<u64>, now: u64) -> Option<Property> {
         let mut lease = Lease::granted(7, 5, 10 * SECOND, 11 * SECOND);
-        lease.renewed = 12 * SECOND;
+        lease.renewed_at = 12 * SECOND;
         lease.last_attempt = 13 * SECOND;
         let ended = ended.map(|at| (7, at * SECOND)).into_iter().collect();
         let conditions = Conditions {
-            ended: &ended,
+            end_times: &ended,
             fastest_clock: 1.0,
             healthy_since: 0,
             leader_transfer: at.map(|at| at * SECOND),
@@ -141,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leadership_transfer_after_the_faults_extends_a_lease_by_one_election_timeout() {
+    fn late_leader_transfer_extends_a_lease_by_one_election_timeout() {
         let endless = Some(Property::LeasesNotEndless);
         for (case, leader_transfer, ended, expected) in [
             ("it ends after its TTL and the extension", 15, 24, None),
@@ -150,7 +149,7 @@ mod tests {
             ("it was overdue before", 20, 21, endless),
         ] {
             assert_eq!(
-                verdict_with_transfer(Some(leader_transfer), Some(ended), 30),
+                violation_with_transfer(Some(leader_transfer), Some(ended), 30),
                 expected,
                 "{case}"
             );
@@ -159,10 +158,10 @@ mod tests {
 
     #[test]
     fn a_lease_lives_for_its_ttl_after_the_last_renewal() {
-        assert_eq!(verdict(Some(16), 30), Some(Property::LeasesNotEarly));
-        assert_eq!(verdict(Some(18), 30), None);
-        assert_eq!(verdict(None, 19), None);
-        assert_eq!(verdict(None, 30), Some(Property::LeasesNotEndless));
-        assert_eq!(verdict(Some(25), 30), Some(Property::LeasesNotEndless));
+        assert_eq!(violated_property(Some(16), 30), Some(Property::LeasesNotEarly));
+        assert_eq!(violated_property(Some(18), 30), None);
+        assert_eq!(violated_property(None, 19), None);
+        assert_eq!(violated_property(None, 30), Some(Property::LeasesNotEndless));
+        assert_eq!(violated_property(Some(25), 30), Some(Property::LeasesNotEndless));
     }
 }

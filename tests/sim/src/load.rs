@@ -11,7 +11,7 @@ use coracle_core::api::etcdserverpb::{
 use coracle_core::platform::SplitMix64;
 use coracle_lab::protocol::{MILLISECOND, Nanos, NodeNumber};
 
-use crate::check::{Answer, Guard, Operation, Outcome, Request, Write};
+use crate::check::{Guard, Operation, Outcome, Request, ResponseBody, Write};
 use crate::commands::{Command, CommandLine};
 use crate::fault::log_uniform;
 use crate::leases::Lease;
@@ -23,8 +23,8 @@ const KEYS: u64 = 6;
 const SAME_NODE_PERCENT: u64 = 90;
 /// Number of clients that only keep a lease alive.
 const KEEP_ALIVE_CLIENTS: u32 = 2;
-/// How long such a client waits after a failed renewal.
-const RETRY_PAUSE: Nanos = 100 * MILLISECOND;
+/// How long a keep-alive client waits before it retries a failed renewal.
+const RETRY_DELAY: Nanos = 100 * MILLISECOND;
 /// The probability, in percent, that a client cancels its call at a random moment.
 const CANCEL_PERCENT: u64 = 8;
 /// The probability, in percent, that a client cancels a maintenance call. Such calls are rare.
@@ -52,19 +52,19 @@ pub struct Load {
     /// A client's minimum think time between two commands.
     min_think_time: Nanos,
     round_trip_us: u64,
-    /// Whether the load exhausts the quota: with long values and without compactions.
+    /// Whether the load exhausts the quota, by writing large values and never compacting.
     fills_quota: bool,
     /// See [`Plan::compacts_deletions`].
     compacts_deletions: bool,
     value_count: u64,
-    /// The last revision of each key that a client received, for guards.
+    /// The last mod revision that a client saw for each key, used in transaction guards.
     mod_revisions: BTreeMap<Bytes, i64>,
 }
 
 struct Client {
     node: NodeNumber,
     /// When the client starts its next command; `None` while one is running.
-    next: Option<Nanos>,
+    next_command_at: Option<Nanos>,
     role: ClientRole,
 }
 
@@ -79,13 +79,13 @@ enum ClientRole {
 
 struct Call {
     client: usize,
-    purpose: Purpose,
+    kind: CallKind,
 }
 
-/// Why a command is run.
+/// The kind of a command, which determines how its result is processed.
 #[derive(Clone, Debug)]
-enum Purpose {
-    /// Its response is recorded in the history and checked.
+enum CallKind {
+    /// A request whose response is recorded in the history and checked.
     Recorded(Request),
     Grant,
     /// Renews the lease with this index.
@@ -99,7 +99,7 @@ impl Load {
         let mut random = SplitMix64(plan.seed ^ 0x10ad);
         let mut client = |role| Client {
             node: 1 + random.next_below(plan.settings.nodes.into()) as NodeNumber,
-            next: Some(random.next_below(2_000) * MILLISECOND),
+            next_command_at: Some(random.next_below(2_000) * MILLISECOND),
             role,
         };
         let usual = (0..plan.clients).map(|_| ClientRole::Random);
@@ -129,8 +129,8 @@ impl Load {
     }
 
     /// When the next client starts a command.
-    pub fn next(&self) -> Option<Nanos> {
-        self.clients.iter().filter_map(|client| client.next).min()
+    pub fn next_start_time(&self) -> Option<Nanos> {
+        self.clients.iter().filter_map(|client| client.next_command_at).min()
     }
 
     /// Whether no call is in progress.
@@ -147,29 +147,29 @@ impl Load {
         nodes: &[NodeNumber],
         watched: i64,
     ) -> Option<DueCommand> {
-        let due = |client: &Client| client.next.is_some_and(|next| next <= now);
+        let due = |client: &Client| client.next_command_at.is_some_and(|next| next <= now);
         let client = self.clients.iter().position(due)?;
         let state = &mut self.clients[client];
-        state.next = None;
+        state.next_command_at = None;
         if !nodes.contains(&state.node) || !self.random.chance(SAME_NODE_PERCENT) {
             state.node = nodes[self.random.next_below(nodes.len() as u64) as usize];
         }
         let node = state.node;
-        let (mut line, purpose) = match state.role {
+        let (mut line, kind) = match state.role {
             ClientRole::Random => self.draw_command(now, watched),
             ClientRole::KeepAlive(None) => self.grant(),
             ClientRole::KeepAlive(Some(index)) => self.renew(index),
         };
-        let timeout_us = self.draw_timeout_us(&purpose);
+        let timeout_us = self.draw_timeout_us(&kind);
         line.text.push_str(&format!(" -w protobuf --command-timeout={timeout_us}us"));
-        if !matches!(purpose, Purpose::Recorded(_)) {
+        if !matches!(kind, CallKind::Recorded(_)) {
             line.text = line.text.replace(" -w protobuf", "");
         }
-        Some(DueCommand { node, line, call: PendingCall(Call { client, purpose }) })
+        Some(DueCommand { node, line, call: PendingCall(Call { client, kind }) })
     }
 
-    fn draw_timeout_us(&mut self, purpose: &Purpose) -> u64 {
-        let is_maintenance = matches!(purpose, Purpose::Maintenance);
+    fn draw_timeout_us(&mut self, purpose: &CallKind) -> u64 {
+        let is_maintenance = matches!(purpose, CallKind::Maintenance);
         match self.random.chance(if is_maintenance {
             MAINTENANCE_CANCEL_PERCENT
         } else {
@@ -182,14 +182,14 @@ impl Load {
         }
     }
 
-    fn draw_command(&mut self, now: Nanos, watched: i64) -> (CommandLine, Purpose) {
+    fn draw_command(&mut self, now: Nanos, watched: i64) -> (CommandLine, CallKind) {
         match self.random.next_below(100) {
             48..68 if self.compacts_deletions => {
                 let write = self.delete();
                 self.write(None, vec![write])
             }
             74..84 if self.compacts_deletions && watched > 1 => {
-                (self.compact(watched), Purpose::Maintenance)
+                (self.compact(watched), CallKind::Maintenance)
             }
             0..30 => {
                 let write = self.put();
@@ -207,17 +207,17 @@ impl Load {
         }
     }
 
-    fn key(&mut self) -> Bytes {
+    fn random_key(&mut self) -> Bytes {
         format!("k{}", self.random.next_below(KEYS)).into()
     }
 
     fn put(&mut self) -> Write {
-        let key = self.key();
-        Write::Put { key, value: self.value() }
+        let key = self.random_key();
+        Write::Put { key, value: self.unique_value() }
     }
 
-    /// A value that no other operation puts; rarely a long one.
-    fn value(&mut self) -> Bytes {
+    /// Returns a value that is unique within the run, and occasionally a large one.
+    fn unique_value(&mut self) -> Bytes {
         self.value_count += 1;
         let length = match self.random.chance(if self.fills_quota { 40 } else { 5 }) {
             true => log_uniform(&mut self.random, 10, 20_000) as usize,
@@ -227,7 +227,7 @@ impl Load {
     }
 
     fn delete(&mut self) -> Write {
-        let key = self.key();
+        let key = self.random_key();
         match self.random.chance(30) {
             // The range from this key to the last key `kN`.
             true => Write::Delete { key, range_end: "l".into() },
@@ -235,9 +235,9 @@ impl Load {
         }
     }
 
-    fn transaction(&mut self) -> (CommandLine, Purpose) {
+    fn transaction(&mut self) -> (CommandLine, CallKind) {
         let guard = self.random.chance(70).then(|| {
-            let key = self.key();
+            let key = self.random_key();
             let mod_revision = self.mod_revisions.get(&key).copied().unwrap_or(0);
             Guard { key, mod_revision }
         });
@@ -245,7 +245,7 @@ impl Load {
         // one cannot write.
         let mut writes = vec![self.put()];
         if self.random.chance(50) {
-            let value = self.value();
+            let value = self.unique_value();
             writes.push(Write::Put { key: "m".into(), value });
         }
         if self.random.chance(20) {
@@ -254,38 +254,43 @@ impl Load {
         self.write(guard, writes)
     }
 
-    fn write(&mut self, guard: Option<Guard>, writes: Vec<Write>) -> (CommandLine, Purpose) {
+    fn write(&mut self, guard: Option<Guard>, writes: Vec<Write>) -> (CommandLine, CallKind) {
         let line = match (&guard, writes.as_slice()) {
             (None, [write]) => CommandLine::new(etcdctl_args(write)),
             _ => txn_command(guard.as_ref(), &writes),
         };
-        (line, Purpose::Recorded(Request::Write { guard, writes }))
+        (line, CallKind::Recorded(Request::Write { guard, writes }))
     }
 
-    fn read(&mut self) -> (CommandLine, Purpose) {
+    fn read(&mut self) -> (CommandLine, CallKind) {
         let serializable = self.random.chance(40);
         let (key, range_end) = match self.random.chance(30) {
             true => (Bytes::from("k"), Bytes::from("l")),
-            false => (self.key(), Bytes::new()),
+            false => (self.random_key(), Bytes::new()),
         };
         let consistency = if serializable { "s" } else { "l" };
-        let line = format!("get {} {} --consistency={consistency}", text(&key), text(&range_end));
-        (CommandLine::new(line), Purpose::Recorded(Request::Read { key, range_end, serializable }))
+        let line = format!(
+            "get {} {} --consistency={consistency}",
+            bytes_to_string(&key),
+            bytes_to_string(&range_end)
+        );
+        (CommandLine::new(line), CallKind::Recorded(Request::Read { key, range_end, serializable }))
     }
 
     /// Reads at one of the last revisions that a watcher has received. It may be compacted.
-    fn read_at_revision(&mut self, watched: i64) -> (CommandLine, Purpose) {
+    fn read_at_revision(&mut self, watched: i64) -> (CommandLine, CallKind) {
         let (key, range_end) = (Bytes::from("k"), Bytes::from("n"));
         let at = (watched - log_uniform(&mut self.random, 1, 100) as i64).max(1);
-        let line = format!("get {} {} --rev={at}", text(&key), text(&range_end));
-        (CommandLine::new(line), Purpose::Recorded(Request::ReadAtRevision { key, range_end, at }))
+        let line =
+            format!("get {} {} --rev={at}", bytes_to_string(&key), bytes_to_string(&range_end));
+        (CommandLine::new(line), CallKind::Recorded(Request::ReadAtRevision { key, range_end, at }))
     }
 
     /// Grants a lease, attaches a key to a lease, or renews or revokes one.
-    fn lease_command(&mut self, now: Nanos) -> (CommandLine, Purpose) {
+    fn lease_command(&mut self, now: Nanos) -> (CommandLine, CallKind) {
         let is_live = |lease: &Lease| {
             let end = lease.last_attempt + lease.ttl * 1_000 * MILLISECOND;
-            lease.revoked.is_none() && now < end
+            lease.revoke_requested_at.is_none() && now < end
         };
         let live: Vec<usize> =
             (0..self.leases.len()).filter(|index| is_live(&self.leases[*index])).collect();
@@ -294,50 +299,54 @@ impl Load {
             return self.grant();
         }
         let index = live[self.random.next_below(live.len() as u64) as usize];
-        let value = self.value();
+        let value = self.unique_value();
         let id = self.leases[index].id;
         match drawn {
             15..50 => {
-                // Few keys, so that they often move to another lease or lose theirs.
+                // Use few keys, so that they are often reattached to another lease or detached from
+                // theirs.
                 let key = format!("lease{}", self.random.next_below(4)).into();
                 let write = Write::Put { key, value };
                 let attached = if self.random.chance(80) { id } else { 0 };
                 let line =
                     CommandLine::new(format!("{} --lease={attached:x}", etcdctl_args(&write)));
                 let request = Request::Write { guard: None, writes: vec![write] };
-                (line, Purpose::Recorded(request))
+                (line, CallKind::Recorded(request))
             }
             95.. => {
-                self.leases[index].revoked = Some(now);
-                (CommandLine::new(format!("lease revoke {id:x}")), Purpose::Maintenance)
+                self.leases[index].revoke_requested_at = Some(now);
+                (CommandLine::new(format!("lease revoke {id:x}")), CallKind::Maintenance)
             }
             _ => self.renew(index),
         }
     }
 
-    fn grant(&mut self) -> (CommandLine, Purpose) {
+    fn grant(&mut self) -> (CommandLine, CallKind) {
         let ttl = 1 + self.random.next_below(6);
-        (CommandLine::new(format!("lease grant {ttl}")), Purpose::Grant)
+        (CommandLine::new(format!("lease grant {ttl}")), CallKind::Grant)
     }
 
-    fn renew(&mut self, index: usize) -> (CommandLine, Purpose) {
+    fn renew(&mut self, index: usize) -> (CommandLine, CallKind) {
         let lease = &mut self.leases[index];
         lease.pending_renewals += 1;
-        (CommandLine::new(format!("lease keep-alive --once {:x}", lease.id)), Purpose::Renew(index))
+        (
+            CommandLine::new(format!("lease keep-alive --once {:x}", lease.id)),
+            CallKind::Renew(index),
+        )
     }
 
     /// A maintenance command that operators run occasionally. Only revisions that a watcher has
     /// received are compacted.
-    fn maintenance(&mut self, watched: i64) -> (CommandLine, Purpose) {
+    fn maintenance(&mut self, watched: i64) -> (CommandLine, CallKind) {
         let line = match self.random.next_below(10) {
             0..6 if watched > 1 && !self.fills_quota => {
                 let behind = log_uniform(&mut self.random, 1, 50) as i64 - 1;
-                return (self.compact((watched - behind).max(1)), Purpose::Maintenance);
+                return (self.compact((watched - behind).max(1)), CallKind::Maintenance);
             }
             0..8 => "defrag".to_owned(),
             _ => QUERIES[self.random.next_below(QUERIES.len() as u64) as usize].to_owned(),
         };
-        (CommandLine::new(line), Purpose::Maintenance)
+        (CommandLine::new(line), CallKind::Maintenance)
     }
 
     fn compact(&mut self, revision: i64) -> CommandLine {
@@ -359,33 +368,34 @@ impl Load {
         now: Nanos,
         is_same_process: bool,
     ) -> bool {
-        let Some(Call { client, purpose }) = self.calls.remove(&id) else { return false };
+        let Some(Call { client, kind }) = self.calls.remove(&id) else { return false };
         let think_time_ms =
             log_uniform(&mut self.random, (self.think_time_ms / 10).max(1), self.think_time_ms * 3);
-        self.clients[client].next =
+        self.clients[client].next_command_at =
             Some(now + self.min_think_time.max(think_time_ms * MILLISECOND));
-        match purpose {
-            Purpose::Recorded(request) => {
+        match kind {
+            CallKind::Recorded(request) => {
                 self.record(format!("client {client}"), request, command, now, is_same_process);
             }
-            Purpose::Grant => {
+            CallKind::Grant => {
                 let index = self.record_grant(command, now);
                 if let ClientRole::KeepAlive(kept) = &mut self.clients[client].role {
                     *kept = index;
                 }
             }
-            Purpose::Renew(index) => {
+            CallKind::Renew(index) => {
                 self.leases[index].pending_renewals -= 1;
                 self.record_renewal(index, command, now);
-                let has_expired = command.text().is_some_and(|text| text.contains("expired"));
+                let has_expired =
+                    command.stdout_text().is_some_and(|text| text.contains("expired"));
                 if has_expired && let ClientRole::KeepAlive(kept) = &mut self.clients[client].role {
                     *kept = None;
                 }
             }
-            Purpose::Maintenance => {}
+            CallKind::Maintenance => {}
         }
         if let ClientRole::KeepAlive(Some(index)) = self.clients[client].role {
-            self.clients[client].next = Some(self.next_renewal(index, now));
+            self.clients[client].next_command_at = Some(self.next_renewal(index, now));
         }
         true
     }
@@ -393,27 +403,30 @@ impl Load {
     /// When the client renews the lease again: usually early, and sometimes when the leader may
     /// already have proposed its revocation.
     fn next_renewal(&mut self, index: usize, now: Nanos) -> Nanos {
-        let Lease { ttl, renewed, .. } = self.leases[index];
+        let Lease { ttl, renewed_at, .. } = self.leases[index];
         let share = if self.random.chance(60) { 20 + self.random.next_below(40) } else { 100 };
-        let due = renewed + (ttl * share * 10 + self.random.next_below(1_000)) * MILLISECOND;
-        due.max(now + RETRY_PAUSE)
+        let due = renewed_at + (ttl * share * 10 + self.random.next_below(1_000)) * MILLISECOND;
+        due.max(now + RETRY_DELAY)
     }
 
-    /// Makes the waiting clients that keep a lease alive renew lease `id` instead, at `node`.
+    /// Makes all idle keep-alive clients switch to lease `id`, and renew it immediately at `node`.
     pub fn renew_now(&mut self, id: i64, node: NodeNumber, now: Nanos) {
         let Some(index) = self.leases.iter().position(|lease| lease.id == id) else { return };
         for client in &mut self.clients {
-            if client.role != ClientRole::Random && client.next.is_some() {
-                *client =
-                    Client { node, next: Some(now), role: ClientRole::KeepAlive(Some(index)) };
+            if client.role != ClientRole::Random && client.next_command_at.is_some() {
+                *client = Client {
+                    node,
+                    next_command_at: Some(now),
+                    role: ClientRole::KeepAlive(Some(index)),
+                };
             }
         }
     }
 
     /// Records the lease that `command` was granted, if it succeeded. Returns its index.
     pub fn record_grant(&mut self, command: &Command, now: Nanos) -> Option<usize> {
-        let (id, ttl) = command.text().as_deref().and_then(parse_lease_grant)?;
-        self.leases.push(Lease::granted(id, ttl, command.started, now));
+        let (id, ttl) = command.stdout_text().as_deref().and_then(parse_lease_grant)?;
+        self.leases.push(Lease::granted(id, ttl, command.started_at, now));
         Some(self.leases.len() - 1)
     }
 
@@ -422,9 +435,9 @@ impl Load {
         let lease = &mut self.leases[index];
         lease.last_attempt = now;
         // etcdctl also succeeds if the lease has expired.
-        if command.text().is_some_and(|text| text.contains("keepalived")) {
-            lease.renewed = lease.renewed.max(command.started);
-            lease.confirmed.push(command.started..=now);
+        if command.stdout_text().is_some_and(|text| text.contains("keepalived")) {
+            lease.renewed_at = lease.renewed_at.max(command.started_at);
+            lease.successful_renewals.push(command.started_at..=now);
         }
     }
 
@@ -439,28 +452,28 @@ impl Load {
     ) {
         let outcome = outcome(&request, command);
         self.record_mod_revisions(&request, &outcome);
-        let process = u64::from(command.node) * 1_000_000 + command.starts;
+        let process = u64::from(command.node) * 1_000_000 + command.process_start_count;
         self.operations.push(Operation {
             client,
             process: is_same_process.then_some(process),
             request,
-            started: Duration::from_nanos(command.started),
-            ended: Duration::from_nanos(now),
+            started_at: Duration::from_nanos(command.started_at),
+            completed_at: Duration::from_nanos(now),
             outcome,
         });
     }
 
     fn record_mod_revisions(&mut self, request: &Request, outcome: &Outcome) {
-        let Outcome::Answered { revision, answer } = outcome else { return };
-        match (request, answer) {
-            (Request::Write { writes, .. }, Answer::Written { .. }) => {
+        let Outcome::Completed { revision, response } = outcome else { return };
+        match (request, response) {
+            (Request::Write { writes, .. }, ResponseBody::Written { .. }) => {
                 for write in writes {
                     if let Write::Put { key, .. } = write {
                         self.mod_revisions.insert(key.clone(), *revision);
                     }
                 }
             }
-            (Request::Read { .. }, Answer::Read { kvs, .. }) => {
+            (Request::Read { .. }, ResponseBody::Read { kvs, .. }) => {
                 self.mod_revisions.extend(kvs.iter().map(|kv| (kv.key.clone(), kv.mod_revision)));
             }
             _ => {}
@@ -478,15 +491,17 @@ pub struct DueCommand {
 /// What [`Load::on_start`] needs to know about the command.
 pub struct PendingCall(Call);
 
-fn text(bytes: &[u8]) -> String {
+fn bytes_to_string(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
 fn etcdctl_args(write: &Write) -> String {
     match write {
-        Write::Put { key, value } => format!("put {} {} --prev-kv", text(key), text(value)),
+        Write::Put { key, value } => {
+            format!("put {} {} --prev-kv", bytes_to_string(key), bytes_to_string(value))
+        }
         Write::Delete { key, range_end } => {
-            format!("del {} {} --prev-kv", text(key), text(range_end))
+            format!("del {} {} --prev-kv", bytes_to_string(key), bytes_to_string(range_end))
         }
     }
 }
@@ -495,12 +510,12 @@ fn etcdctl_args(write: &Write) -> String {
 fn txn_command(guard: Option<&Guard>, writes: &[Write]) -> CommandLine {
     let mut input = Vec::new();
     if let Some(Guard { key, mod_revision }) = guard {
-        input.push(format!("mod(\"{}\") = \"{mod_revision}\"", text(key)));
+        input.push(format!("mod(\"{}\") = \"{mod_revision}\"", bytes_to_string(key)));
     }
     input.push(String::new());
     input.extend(writes.iter().map(etcdctl_args));
     input.push(String::new());
-    input.extend(guard.map(|guard| format!("get {}", text(&guard.key))));
+    input.extend(guard.map(|guard| format!("get {}", bytes_to_string(&guard.key))));
     input.push(String::new());
     CommandLine { text: "txn".to_owned(), input: Some(input) }
 }
@@ -526,8 +541,8 @@ fn outcome(request: &Request, command: &Command) -> Outcome {
         Request::Write { .. } => command.reply().and_then(txn_outcome),
         Request::Read { .. } | Request::ReadAtRevision { .. } => {
             command.reply().and_then(|reply: RangeResponse| {
-                let answer = Answer::Read { kvs: reply.kvs, count: reply.count };
-                Some(Outcome::Answered { revision: reply.header?.revision, answer })
+                let response = ResponseBody::Read { kvs: reply.kvs, count: reply.count };
+                Some(Outcome::Completed { revision: reply.header?.revision, response })
             })
         }
     };
@@ -538,7 +553,10 @@ fn write_outcome(
     header: Option<ResponseHeader>,
     previous: Vec<Vec<coracle_core::api::mvccpb::KeyValue>>,
 ) -> Option<Outcome> {
-    Some(Outcome::Answered { revision: header?.revision, answer: Answer::Written { previous } })
+    Some(Outcome::Completed {
+        revision: header?.revision,
+        response: ResponseBody::Written { previous },
+    })
 }
 
 fn txn_outcome(reply: TxnResponse) -> Option<Outcome> {
@@ -553,8 +571,8 @@ fn txn_outcome(reply: TxnResponse) -> Option<Outcome> {
         return write_outcome(reply.header, previous);
     }
     let current = previous.pop().and_then(|mut kvs| kvs.pop());
-    let answer = Answer::GuardFailed { current };
-    Some(Outcome::Answered { revision: reply.header?.revision, answer })
+    let response = ResponseBody::GuardFailed { current };
+    Some(Outcome::Completed { revision: reply.header?.revision, response })
 }
 
 #[cfg(test)]

@@ -22,14 +22,20 @@ pub(crate) fn check(node: NodeNumber, disk: &MemoryDisk) -> Option<Violation> {
 }
 
 fn first_stale_byte(disk: &MemoryDisk) -> Option<usize> {
-    const IN_MEMORY: &str = "a disk in memory does not fail";
-    let newest = disk.list().expect(IN_MEMORY).into_iter().rfind(|it| it.starts_with("wal-"))?;
-    let file = disk.open(&newest, false).expect(IN_MEMORY);
-    let mut bytes = vec![0; file.len().expect(IN_MEMORY) as usize];
-    file.read_exact_at(0, &mut bytes).expect(IN_MEMORY);
+    const INFALLIBLE_DISK_MESSAGE: &str = "a disk in memory does not fail";
+    let newest = disk
+        .list()
+        .expect(INFALLIBLE_DISK_MESSAGE)
+        .into_iter()
+        .rfind(|it| it.starts_with("wal-"))?;
+    let file = disk.open(&newest, false).expect(INFALLIBLE_DISK_MESSAGE);
+    let mut bytes = vec![0; file.len().expect(INFALLIBLE_DISK_MESSAGE) as usize];
+    file.read_exact_at(0, &mut bytes).expect(INFALLIBLE_DISK_MESSAGE);
     // Opening a log changes it, so the records are read from a copy.
     let copy = MemoryDisk::default();
-    copy.open(&newest, true).and_then(|file| file.write_at(0, &bytes)).expect(IN_MEMORY);
+    copy.open(&newest, true)
+        .and_then(|file| file.write_at(0, &bytes))
+        .expect(INFALLIBLE_DISK_MESSAGE);
     let mut end = 0;
     let opened = Wal::open(Arc::new(copy), WalOptions::default(), &[], &mut |record| {
         end = record.position.offset as usize + HEADER_BYTES + record.position.length as usize;

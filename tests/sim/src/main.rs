@@ -22,8 +22,9 @@ static ALLOCATOR: MetricAlloc<MiMalloc> = MetricAlloc::new(MiMalloc);
 
 /// Number of seeds if `--seeds` is not given.
 const DEFAULT_SEEDS: u64 = 100;
-/// How many failures are shrunk and written to files; more rarely help to find the cause.
-const DETAILED_FAILURES_MAX: u64 = 3;
+/// The maximum number of failures that are shrunk and written to files. Further ones rarely help to
+/// find the cause.
+const MAX_DETAILED_FAILURES: u64 = 3;
 
 /// Runs whole clusters with faults that a seed determines.
 #[derive(Parser)]
@@ -81,7 +82,7 @@ struct Progress {
     failed: u64,
     /// Why no further plan could be selected.
     selection_error: Option<String>,
-    /// The number of runs whose plans have each kind of fault, and each situation.
+    /// The number of runs per fault kind, and per directed scenario (`situations`).
     faults: BTreeMap<String, u64>,
     situations: BTreeMap<String, u64>,
 }
@@ -160,7 +161,7 @@ fn run_worker(options: &Options, progress: &Mutex<Progress>, printing: &Mutex<()
         let Some(plan) = progress.lock().next_plan(options) else { return };
         let outcome = run_plan(&plan);
         if options.traces {
-            println!("seed {}: {}", plan.seed, outcome.trace);
+            println!("seed {}: {}", plan.seed, outcome.trace_hash);
         }
         if !outcome.violations.is_empty() {
             let failed = {
@@ -173,7 +174,7 @@ fn run_worker(options: &Options, progress: &Mutex<Progress>, printing: &Mutex<()
                 options,
                 &plan,
                 &outcome,
-                failed <= DETAILED_FAILURES_MAX && !options.until_failure,
+                failed <= MAX_DETAILED_FAILURES && !options.until_failure,
             );
         } else if options.write {
             let _guard = printing.lock();

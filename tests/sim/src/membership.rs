@@ -20,19 +20,19 @@ pub struct Voter {
 
 #[derive(Default)]
 pub struct Membership {
-    reported: BTreeMap<NodeNumber, Vec<Voter>>,
+    voters_by_node: BTreeMap<NodeNumber, Vec<Voter>>,
     /// The voters listed by the node that has applied the most entries, and its applied index at
     /// that time.
     newest: (Vec<Voter>, u64),
     /// The term and index of the newest membership change entry that was created.
-    created: (u64, u64),
+    last_created: (u64, u64),
     /// The index of the newest membership change entry that was applied.
-    applied: u64,
-    /// Raft's voters at that entry.
+    last_applied: u64,
+    /// Raft's voter set as of the last applied membership change entry.
     raft_voters: Vec<u64>,
     /// The times of all steps of membership changes. A step is the creation of an entry, or its
     /// first application.
-    pub steps: Vec<Nanos>,
+    pub step_times: Vec<Nanos>,
 }
 
 impl Membership {
@@ -43,7 +43,7 @@ impl Membership {
 
     /// The last voter list that `node` has reported.
     pub fn reported_by(&self, node: NodeNumber) -> &[Voter] {
-        self.reported.get(&node).map_or(&[], Vec::as_slice)
+        self.voters_by_node.get(&node).map_or(&[], Vec::as_slice)
     }
 
     /// Processes a step of `node`. If that replaces the newest list, returns the former one.
@@ -56,14 +56,14 @@ impl Membership {
         for (at, event) in &output.events {
             self.record_step(*at, event);
         }
-        if !output.events.iter().any(|(_, event)| may_change_list(event)) {
+        if !output.events.iter().any(|(_, event)| may_change_voters(event)) {
             return None;
         }
         let members = process.members()?;
         // A new member reports outdated lists while it applies the entries before its own addition.
         let is_listed = members.iter().any(|member| member.id == output.status.member);
         let voters: Vec<Voter> = members.iter().filter_map(voter).collect();
-        self.reported.insert(node, if is_listed { voters.clone() } else { Vec::new() });
+        self.voters_by_node.insert(node, if is_listed { voters.clone() } else { Vec::new() });
         let applied = output.status.applied;
         let is_newest = applied > self.newest.1 || self.newest.0.is_empty();
         is_newest.then(|| std::mem::replace(&mut self.newest, (voters, applied)).0)
@@ -92,19 +92,21 @@ impl Membership {
     fn record_step(&mut self, at: Nanos, event: &Event) {
         match event {
             Event::Note(Note::Entry { index, term, change, .. })
-                if is_step(change) && (*term, *index) > self.created =>
+                if is_membership_step(change) && (*term, *index) > self.last_created =>
             {
-                self.created = (*term, *index);
+                self.last_created = (*term, *index);
             }
-            Event::Applied { index, change, .. } if is_step(change) && *index > self.applied => {
-                self.applied = *index;
+            Event::Applied { index, change, .. }
+                if is_membership_step(change) && *index > self.last_applied =>
+            {
+                self.last_applied = *index;
                 if let Change::Membership { voters, .. } = change {
                     self.raft_voters.clone_from(voters);
                 }
             }
             _ => return,
         }
-        self.steps.push(at);
+        self.step_times.push(at);
     }
 }
 
@@ -119,7 +121,7 @@ fn voter(member: &Member) -> Option<Voter> {
     (!member.is_learner).then_some(Voter { id: member.id, node, has_started })
 }
 
-fn is_step(change: &Change) -> bool {
+fn is_membership_step(change: &Change) -> bool {
     matches!(
         change,
         Change::Membership { .. }
@@ -129,11 +131,11 @@ fn is_step(change: &Change) -> bool {
     )
 }
 
-fn may_change_list(event: &Event) -> bool {
+fn may_change_voters(event: &Event) -> bool {
     match event {
         Event::Started { .. } | Event::SnapshotInstalled { .. } => true,
         Event::Applied { change, .. } => {
-            is_step(change) || matches!(change, Change::MemberPublish { .. })
+            is_membership_step(change) || matches!(change, Change::MemberPublish { .. })
         }
         _ => false,
     }

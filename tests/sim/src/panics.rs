@@ -5,8 +5,8 @@ use std::panic::{AssertUnwindSafe, PanicHookInfo, catch_unwind, set_hook, take_h
 use std::sync::Once;
 
 thread_local! {
-    /// While [`catch`] runs a function: the message of its panic.
-    static CAUGHT: RefCell<Option<String>> = const { RefCell::new(None) };
+    /// The message of the caught panic. Only set while [`catch`] is running a function.
+    static PANIC_MESSAGE: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
 static HOOK: Once = Once::new();
@@ -14,7 +14,7 @@ static HOOK: Once = Once::new();
 /// Calls `function`. If it panics, returns the message and the source location.
 ///
 /// # Errors
-/// The panic's message.
+/// Returns the panic's message if `function` panics.
 pub fn catch<T>(function: impl FnOnce() -> T) -> Result<T, String> {
     HOOK.call_once(|| {
         let default_hook = take_hook();
@@ -24,10 +24,10 @@ pub fn catch<T>(function: impl FnOnce() -> T) -> Result<T, String> {
             }
         }));
     });
-    let outer = CAUGHT.replace(Some(String::new()));
+    let outer = PANIC_MESSAGE.replace(Some(String::new()));
     // The state that the function leaves behind is not used after a panic.
     let result = catch_unwind(AssertUnwindSafe(function));
-    let message = CAUGHT.replace(outer).unwrap_or_default();
+    let message = PANIC_MESSAGE.replace(outer).unwrap_or_default();
     result.map_err(|_| message)
 }
 
@@ -35,7 +35,7 @@ pub fn catch<T>(function: impl FnOnce() -> T) -> Result<T, String> {
 fn record_panic(info: &PanicHookInfo<'_>) -> bool {
     let location = info.location().map(ToString::to_string).unwrap_or_default();
     let text = info.payload_as_str().unwrap_or_default();
-    CAUGHT.with_borrow_mut(|caught| {
+    PANIC_MESSAGE.with_borrow_mut(|caught| {
         let is_caught = caught.is_some();
         if let Some(message) = caught {
             *message = format!("panicked at {location}: {text}");

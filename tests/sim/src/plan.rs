@@ -16,15 +16,15 @@ use coracle_core::platform::SplitMix64;
 use coracle_lab::protocol::{Network, NodeNumber, Settings, StorageKind, Tuning};
 
 pub use self::backlog::Backlog;
-use self::directed::Directed;
+use self::directed::DirectedRun;
 pub use self::features::Selection;
-use crate::fault::{Fault, FaultKind, LASTING, Victim, log_uniform, log_uniform_skewed};
+use crate::fault::{Fault, FaultKind, UNTIL_HEALED, Victim, log_uniform, log_uniform_skewed};
 
 /// There are no faults before this time (virtual milliseconds), so that a first leader is elected.
 const WARM_UP_MS: u64 = 2_000;
 /// The milliseconds that a member gets to detect that its disk was tampered with, and to be
 /// replaced.
-const DETECTION_MS: u64 = 12_000;
+const DETECTION_WINDOW_MS: u64 = 12_000;
 
 /// The input of a run. The same plan always gives the same run.
 #[derive(Clone, Debug, PartialEq)]
@@ -33,7 +33,8 @@ pub struct Plan {
     pub settings: Settings,
     /// How long the faults and the load run, in virtual milliseconds. No fault begins later.
     pub duration_ms: u64,
-    /// Whether only a majority is healed at first. It must serve while the other faults persist.
+    /// Whether the run checks liveness: at first only a majority is healed, and it must serve
+    /// requests while the other faults persist.
     pub checks_liveness: bool,
     pub faults: Vec<Fault>,
     pub clients: u32,
@@ -49,17 +50,17 @@ pub struct Plan {
     pub compacts_deletions: bool,
     /// The kind of backlog, if this is a directed run in which members or watchers fall behind.
     pub backlog: Option<Backlog>,
-    /// The name of the situation that a directed run stages, such as `torn-logs`.
+    /// The name of the scenario that a directed (scripted) run sets up, such as `torn-logs`.
     pub situation: Option<String>,
 }
 
 /// Which member must lead when a fault ends, relative to the leader when it began.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExpectedLeader {
-    /// The same one, in the same term.
+    /// The same member is still the leader, in the same term.
     SameLeader,
     OtherLeader,
-    /// This variant and the next two also require that entries are committed shortly before the
+    /// The three `*Commits` variants also require that entries are committed shortly before the
     /// fault ends.
     SameLeaderCommits,
     OtherLeaderCommits,
@@ -71,11 +72,11 @@ impl Plan {
     pub fn draw(seed: u64, minutes: f64, nodes: Option<NodeNumber>) -> Plan {
         let mut random = SplitMix64(seed ^ 0x5eed);
         let duration_ms = (minutes * 60_000.0) as u64;
-        let mut directed = Directed::draw(seed);
+        let mut directed = DirectedRun::draw(seed);
         let races = races::Situation::from_seed(seed).filter(|_| nodes.is_none());
         let backlog = Backlog::from_seed(seed).filter(|_| nodes.is_none());
         let may_resize = nodes.is_none();
-        let nodes = nodes.or(directed.as_mut().map(Directed::nodes));
+        let nodes = nodes.or(directed.as_mut().map(DirectedRun::node_count));
         let checks_liveness = random.chance(50) || directed.is_some();
         // The liveness check takes about the last quarter of the time.
         let duration_ms = if checks_liveness { duration_ms - duration_ms / 4 } else { duration_ms };
@@ -113,22 +114,22 @@ impl Plan {
             backlog: None,
             situation: None,
         };
-        scenario::add(&mut plan, &mut random);
+        scenario::add_scenario(&mut plan, &mut random);
         if let Some(situation) = races {
             situation.apply(&mut plan);
         } else if let Some(backlog) = backlog {
             backlog.apply(&mut plan, minutes);
-        } else if bootstrap::is_disturbed(seed) {
-            bootstrap::disturb(&mut plan);
+        } else if bootstrap::is_selected(seed) {
+            bootstrap::apply(&mut plan);
         } else if may_resize && degraded::is_selected(&plan) {
             degraded::apply(&mut plan);
         } else if let Some(directed) = directed {
             directed.apply(&mut plan);
         } else {
-            connections::add(&mut plan);
+            connections::add_faults(&mut plan);
             if !leaders::try_apply(&mut plan, nodes.is_none()) {
-                healing::add(&mut plan);
-                losses::add(&mut plan, nodes);
+                healing::add_faults(&mut plan);
+                losses::add_faults(&mut plan, nodes);
                 backlog::add_slow_backends(&mut plan);
             }
         }
@@ -136,8 +137,8 @@ impl Plan {
     }
 
     /// Whether members are wiped or rolled back alongside other faults.
-    pub fn has_losses(&self) -> bool {
-        self.faults.iter().any(|fault| fault.kind.is_loss())
+    pub fn has_data_loss_faults(&self) -> bool {
+        self.faults.iter().any(|fault| fault.kind.is_data_loss())
     }
 
     /// The longest time that a cluster of healthy members may take to recover, in milliseconds:
@@ -148,7 +149,7 @@ impl Plan {
 
     /// The time after which a healed majority must serve, in milliseconds. Its members may wait ten
     /// election timeouts for a faulty one before their elections begin.
-    pub fn liveness_limit(&self, entries: u64) -> u64 {
+    pub fn liveness_timeout(&self, entries: u64) -> u64 {
         10_000 + 30 * u64::from(self.settings.election_ms) + self.catch_up_time(entries)
     }
 
@@ -200,7 +201,8 @@ fn draw_settings(seed: u64, nodes: Option<NodeNumber>, random: &mut SplitMix64) 
         lease_reads: false,
         loses_unsynced: true,
         compare_seconds: Some(7),
-        // The laboratory and the edge use the other timing.
+        // Half of the runs use the native server's timing, and the rest that of the laboratory and
+        // the edge.
         server_timing: SplitMix64(seed ^ 0x71de).chance(50),
         tolerates_slowness: SplitMix64(seed ^ 0x5104).chance(80),
         keeps_log_for_lagging: SplitMix64(seed ^ 0x10c5).chance(30),
@@ -224,9 +226,10 @@ fn draw_settings(seed: u64, nodes: Option<NodeNumber>, random: &mut SplitMix64) 
     }
 }
 
-/// Draws the faults. Each run uses only some of the fault kinds, so that each occurs more often.
+/// Generates random faults. Each run uses only a subset of the fault kinds, so that each of them
+/// occurs more often.
 fn draw_faults(settings: &Settings, duration_ms: u64, random: &mut SplitMix64) -> Vec<Fault> {
-    let mut kinds: Vec<FaultKind> = FaultKind::independent().collect();
+    let mut kinds: Vec<FaultKind> = FaultKind::base_kinds().collect();
     kinds.retain(|_| random.chance(40));
     let leader_churn = if random.chance(30) {
         draw_leader_churn(settings, duration_ms, random)
@@ -252,7 +255,7 @@ fn draw_faults(settings: &Settings, duration_ms: u64, random: &mut SplitMix64) -
         }
         if kind.loses_data_silently() {
             at = at.max(latest_end + 2 * u64::from(settings.election_ms) + 1_000);
-            end = at + DETECTION_MS + 10 * u64::from(settings.election_ms);
+            end = at + DETECTION_WINDOW_MS + 10 * u64::from(settings.election_ms);
         }
         if end >= duration_ms {
             break;
@@ -289,8 +292,7 @@ fn add_lasting_faults(
     duration_ms: u64,
     random: &mut SplitMix64,
 ) {
-    let kinds: Vec<FaultKind> =
-        FaultKind::independent().filter(|kind| kind.can_persist()).collect();
+    let kinds: Vec<FaultKind> = FaultKind::base_kinds().filter(|kind| kind.can_persist()).collect();
     let silent_losses = faults.iter().filter(|fault| fault.kind.loses_data_silently());
     let earliest = silent_losses.map(|fault| fault.end).max().unwrap_or(WARM_UP_MS);
     for number in 0..=random.next_below(3) {
@@ -303,7 +305,13 @@ fn add_lasting_faults(
         };
         let begin = duration_ms.saturating_sub(lead_time).max(earliest);
         let victim = draw_victim(70, random);
-        faults.push(Fault { kind, begin, end: LASTING, victim, amount: kind.draw_amount(random) });
+        faults.push(Fault {
+            kind,
+            begin,
+            end: UNTIL_HEALED,
+            victim,
+            amount: kind.draw_amount(random),
+        });
     }
     faults.sort_by_key(|fault| fault.begin);
 }
@@ -330,7 +338,8 @@ fn draw_leader_churn(settings: &Settings, duration_ms: u64, random: &mut SplitMi
         }
         let kind = KINDS[random.next_below(KINDS.len() as u64) as usize];
         let amount = match kind {
-            // While the new leader writes its first entries.
+            // Fail within the first few disk operations, while the new leader writes its first
+            // entries.
             FaultKind::PowerLoss => random.next_below(8) as u32,
             _ => kind.draw_amount(random),
         };
@@ -344,7 +353,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn plans_are_deterministic_and_silent_data_loss_overlaps_no_other_fault() {
+    fn plans_are_deterministic_and_isolate_silent_data_loss() {
         for seed in 0..300 {
             let plan = Plan::draw(seed, 1.0, None);
             assert_eq!(plan, Plan::draw(seed, 1.0, None));

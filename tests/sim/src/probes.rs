@@ -1,8 +1,8 @@
-//! Clients that test whether some members serve without interruption.
+//! Probe clients that check whether a set of members serves requests without interruption.
 //!
 //! At each member, one client alternately puts a key and reads it linearizably. A member responds
-//! to either only after it has applied all earlier entries, so they also show that it has caught
-//! up. Another client renews a lease at each member in turn, for longer than its TTL.
+//! only after it has applied all earlier entries, so a success also shows that it has caught up.
+//! Another client renews a lease at each member in turn, for longer than the lease's TTL.
 
 use bytes::Bytes;
 use coracle_core::error::Error;
@@ -16,22 +16,22 @@ use crate::plan::Plan;
 
 const SECOND: Nanos = 1_000 * MILLISECOND;
 /// The pause of each client between two commands.
-const PAUSE: Nanos = 400 * MILLISECOND;
+const PROBE_INTERVAL: Nanos = 400 * MILLISECOND;
 /// The maximum number of retries of a request that fails because permissions have changed.
 const MAX_RETRIES: u32 = 100;
 const KEY: &str = "probe";
 
-/// One attempt, in which every command must succeed.
+/// One round of liveness probes, in which every command must succeed.
 pub struct Probes {
     nodes: Vec<NodeNumber>,
     /// One client per node, followed by the client that renews the lease.
     clients: Vec<Client>,
     timeout_ms: u64,
-    /// In seconds.
+    /// The lease's TTL, in seconds.
     ttl: u64,
     /// The lease's id, and when it would have been revoked without renewals.
     lease: Option<(i64, Nanos)>,
-    has_kept_lease: bool,
+    has_lease_outlived_ttl: bool,
     /// A description of the first command that failed.
     pub failure: Option<String>,
 }
@@ -39,10 +39,10 @@ pub struct Probes {
 #[derive(Clone)]
 struct Client {
     successes: usize,
-    /// How often its current request was retried.
+    /// The number of times that the client's current request was retried.
     retries: u32,
-    /// When it starts its next command; `None` while one is running.
-    next: Option<Nanos>,
+    /// When the client starts its next command; `None` while one is running.
+    next_command_at: Option<Nanos>,
 }
 
 /// A command of one of the clients.
@@ -55,20 +55,22 @@ pub struct Probe {
 }
 
 impl Probes {
-    /// Creates an attempt against `nodes`, which begins shortly after `state.time`.
+    /// Creates a round of probes against `nodes`, which begins shortly after `state.time`.
     pub fn new(plan: &Plan, nodes: Vec<NodeNumber>, state: &Lab) -> Probes {
-        // The leader's clock measures the TTL, and may still run fast.
+        // Scale the TTL by the leader's clock rate, because that clock measures the TTL and may
+        // still be running fast.
         let leaders = state.nodes.iter().filter(|view| view.role == Role::Leader);
         let permille = leaders.map(|view| u64::from(view.clock_permille)).fold(1_000, u64::max);
         let round_trips_ms = |count| count * plan.round_trip_us() / 1_000;
-        let client = Client { successes: 0, retries: 0, next: Some(state.time + PAUSE) };
+        let client =
+            Client { successes: 0, retries: 0, next_command_at: Some(state.time + PROBE_INTERVAL) };
         Probes {
             clients: vec![client; nodes.len() + 1],
             nodes,
             timeout_ms: 5_000 + round_trips_ms(20),
             ttl: (3_000 + round_trips_ms(12)) * permille / 1_000_000,
             lease: None,
-            has_kept_lease: false,
+            has_lease_outlived_ttl: false,
             failure: None,
         }
     }
@@ -77,17 +79,17 @@ impl Probes {
     /// its TTL.
     pub fn have_passed(&self) -> bool {
         let have_served = self.clients.iter().all(|client| client.successes >= 2);
-        self.failure.is_none() && self.has_kept_lease && have_served
+        self.failure.is_none() && self.has_lease_outlived_ttl && have_served
     }
 
-    /// The next command that is due, unless the attempt has passed or failed.
+    /// Returns the next probe command that is due, unless this round has already passed or failed.
     pub fn next_probe(&mut self, now: Nanos) -> Option<Probe> {
         if self.failure.is_some() || self.have_passed() {
             return None;
         }
-        let is_due = |client: &Client| client.next.is_some_and(|next| next <= now);
+        let is_due = |client: &Client| client.next_command_at.is_some_and(|next| next <= now);
         let client = self.clients.iter().position(is_due)?;
-        self.clients[client].next = None;
+        self.clients[client].next_command_at = None;
         let turn = self.clients[client].successes;
         let own = self.nodes.get(client).copied();
         let key = Bytes::from(KEY);
@@ -116,8 +118,8 @@ impl Probes {
     /// Processes the exit of `probe`'s command.
     pub fn on_exit(&mut self, probe: &Probe, command: &Command, now: Nanos) {
         let client = &mut self.clients[probe.client];
-        client.next = Some(now + PAUSE);
-        let Some(text) = command.text() else {
+        client.next_command_at = Some(now + PROBE_INTERVAL);
+        let Some(text) = command.stdout_text() else {
             // etcd's client retries a request during which the permissions have changed.
             let is_retriable = command.stderr.contains(Error::AuthOldRevision.message());
             if !is_retriable || client.retries == MAX_RETRIES {
@@ -138,7 +140,8 @@ impl Probes {
                     parse_lease_grant(&text).map(|(id, ttl)| (id, now + (ttl + 1) * SECOND))
             }
             Some((_, end)) => {
-                self.has_kept_lease = command.started > end && client.successes > self.nodes.len()
+                self.has_lease_outlived_ttl =
+                    command.started_at > end && client.successes > self.nodes.len()
             }
         }
     }

@@ -60,12 +60,12 @@ impl QuotaRecovery {
             }
         }
         let (node, line) = self.steps.pop()?;
-        self.command = Some(commands.begin(lab, node, CommandLine::new(line)));
+        self.command = Some(commands.start(lab, node, CommandLine::new(line)));
         compacted
     }
 
-    /// Processes a command that has exited. Returns `false` if it was not started here. If it
-    /// failed, the recovery starts over.
+    /// Processes a command that has exited, and restarts the recovery if it failed. Returns `false`
+    /// if the command is not part of the recovery.
     pub fn on_exit(&mut self, id: u64, command: &Command) -> bool {
         if self.command != Some(id) {
             return false;

@@ -17,17 +17,17 @@ use crate::violation::{Property, Violation};
 use crate::votes::UnsyncedVotes;
 
 /// The first byte of an encoded vote request. Other requests, which may be large, are not decoded.
-const VOTE_REQUEST: u8 = 0x12;
+const VOTE_REQUEST_TAG: u8 = 0x12;
 /// How many AppendEntries requests a member may reject in one second, even with faults.
-const MAX_REJECTIONS: u32 = 50;
+const MAX_REJECTIONS_PER_SECOND: u32 = 50;
 
-/// What is known from the events and messages of all nodes.
+/// The Raft safety checker's state, built from the events and messages of all nodes.
 #[derive(Default)]
 pub struct RaftChecks {
     /// The leader of each term.
     leaders: BTreeMap<u64, NodeNumber>,
     /// Applied entries by index.
-    committed: BTreeMap<u64, Committed>,
+    committed: BTreeMap<u64, CommittedEntry>,
     /// The newest term of any entry in any log.
     newest_term: u64,
     nodes: BTreeMap<NodeNumber, Node>,
@@ -51,45 +51,45 @@ struct Entry {
     change: Change,
 }
 
-struct Committed {
+struct CommittedEntry {
     entry: Entry,
-    /// The newest term when a node first applied the entry, which was therefore committed in this
-    /// term or an earlier one.
-    by_term: u64,
+    /// An upper bound on the term in which the entry was committed: the highest term that existed
+    /// when a node first applied it.
+    max_commit_term: u64,
 }
 
 /// What is known about one node's log and process.
 #[derive(Default)]
 struct Node {
-    /// The terms of the entries in its log. If several entries are appended together, only the last
-    /// one is known.
+    /// The terms of the entries in the node's log, by index. If several entries are appended
+    /// together, only the last one is known.
     log: BTreeMap<u64, u64>,
-    /// The newest term that its process knows.
+    /// The highest term that the node's current process has seen.
     term: u64,
     /// The last term whose leader started a leadership transfer to this node.
     transfer_term: Option<u64>,
-    /// The candidate that it voted for in each term.
+    /// The candidate that the node voted for in each term.
     votes: BTreeMap<u64, u64>,
-    /// The last entry that its process has applied.
+    /// The index of the last entry that the node's current process has applied.
     applied: Option<u64>,
-    /// The last committed entry that it dropped, if it has not yet installed a snapshot instead. A
-    /// snapshot may replace entries that conflict with it, and the committed entries before them:
-    /// a majority without this member has all of them.
-    dropped: Option<(u64, u64)>,
-    /// The last second in which it rejected entries, and how many requests it rejected in that
-    /// second.
+    /// The index and term of the last committed entry that the node truncated, until it installs a
+    /// snapshot that covers the entry. A snapshot may replace entries that conflict with it, and
+    /// the committed entries before them, because a majority without this member has all of them.
+    truncated_committed: Option<(u64, u64)>,
+    /// The last second in which the node rejected AppendEntries requests, and how many it rejected
+    /// in that second.
     rejections: (u64, u32),
 }
 
 impl RaftChecks {
-    /// The node's process was restarted. Its log has the entries that were durable, or those of
-    /// another copy of the disk.
-    pub fn restarted(&mut self, node: NodeNumber) {
+    /// Records a restart of the node's process. Its log now has only the entries that were durable,
+    /// or those of another copy of the disk.
+    pub fn on_restart(&mut self, node: NodeNumber) {
         let node = self.nodes.entry(node).or_default();
         node.log.clear();
         node.term = 0;
         node.applied = None;
-        node.dropped = None;
+        node.truncated_committed = None;
     }
 
     /// Forgets the node's state: its disk was replaced or corrupted, so it may have lost its votes.
@@ -101,7 +101,8 @@ impl RaftChecks {
     pub fn observe(&mut self, node: NodeNumber, at: Nanos, event: &Event) {
         self.corruption.observe(node, event);
         if let Event::Note(Note::StateReplaced { keeps_log: false, .. }) = event {
-            // It may now repeat a vote in a term in which its first candidate cannot win.
+            // A repair has replaced the log, so the node may vote again in a term in which its
+            // first candidate can no longer win.
             return self.forget_node(node);
         }
         let violated = self.check_dropped_entries(node, event);
@@ -162,7 +163,7 @@ impl RaftChecks {
             Body::PeerAnswer { data, .. } => (data, true),
             _ => return,
         };
-        if !is_response && data.first() != Some(&VOTE_REQUEST) {
+        if !is_response && data.first() != Some(&VOTE_REQUEST_TAG) {
             return;
         }
         let violated = match if is_response {
@@ -213,7 +214,7 @@ impl RaftChecks {
         let rejections = &mut self.nodes.entry(node).or_default().rejections;
         *rejections = if rejections.0 == second { (second, rejections.1 + 1) } else { (second, 1) };
         let detail = || format!("node {node} was sent entries again that it had just refused");
-        (rejections.1 == MAX_REJECTIONS).then(|| (Property::BoundedRetries, detail()))
+        (rejections.1 == MAX_REJECTIONS_PER_SECOND).then(|| (Property::BoundedRetries, detail()))
     }
 
     fn check_append(
@@ -239,7 +240,8 @@ impl RaftChecks {
     /// meanwhile.
     fn required_entry(&self, node: NodeNumber, index: u64) -> Option<&Entry> {
         let term = self.nodes.get(&node)?.term;
-        let committed = self.committed.get(&index).filter(|committed| committed.by_term <= term)?;
+        let committed =
+            self.committed.get(&index).filter(|committed| committed.max_commit_term <= term)?;
         Some(&committed.entry)
     }
 
@@ -249,7 +251,7 @@ impl RaftChecks {
         let is_required =
             |index, term| self.required_entry(node, index).is_some_and(|entry| entry.term == term);
         let last = dropped.into_iter().rfind(|(index, term)| is_required(*index, *term));
-        self.nodes.entry(node).or_default().dropped = last;
+        self.nodes.entry(node).or_default().truncated_committed = last;
     }
 
     /// Checks that a node that has dropped committed entries installs a snapshot that contains them
@@ -259,9 +261,10 @@ impl RaftChecks {
         node: NodeNumber,
         event: &Event,
     ) -> Option<(Property, String)> {
-        let dropped = &mut self.nodes.entry(node).or_default().dropped;
+        let dropped = &mut self.nodes.entry(node).or_default().truncated_committed;
         let (index, term) = match event {
-            // A majority without this node has the snapshot's last entry, and so all earlier ones.
+            // A stop loses nothing: a majority without this node has the snapshot's last entry, and
+            // therefore all earlier ones.
             Event::Stopped { .. } => dropped.take().and(None),
             Event::SnapshotInstalled { index } => dropped.take().filter(|last| last.0 > *index),
             Event::Role { role: Role::Candidate | Role::Leader, .. }
@@ -271,8 +274,8 @@ impl RaftChecks {
             | Event::Purged { .. }
             | Event::Committed { .. }
             | Event::Applied { .. } => dropped.take(),
-            // Other tasks keep running meanwhile: they serve clients, sync files and report the
-            // leader.
+            // Ignore events of other tasks, which keep serving clients, syncing files and reporting
+            // the leader in the meantime.
             _ => None,
         }?;
         let detail = format!("node {node} dropped the committed entry {index} of term {term}");
@@ -301,7 +304,7 @@ impl RaftChecks {
         let first = match self.committed.entry(index) {
             std::collections::btree_map::Entry::Occupied(first) => &first.into_mut().entry,
             std::collections::btree_map::Entry::Vacant(none) => {
-                none.insert(Committed { entry, by_term: self.newest_term });
+                none.insert(CommittedEntry { entry, max_commit_term: self.newest_term });
                 return None;
             }
         };
@@ -310,7 +313,7 @@ impl RaftChecks {
     }
 }
 
-/// The vote of a candidate for itself, which is in its request for votes.
+/// Decodes a vote request, and returns the candidate's vote for itself.
 fn candidate_vote(request: &[u8]) -> Option<Vote> {
     match PeerRequest::decode(Bytes::copy_from_slice(request)).ok()?.request? {
         Request::Vote(asked) => asked.vote,
@@ -346,7 +349,7 @@ mod tests {
         Event::Applied { index, term, revision: 1, change: Change::Blank }
     }
 
-    fn violated(events: &[(NodeNumber, Event)]) -> Vec<Property> {
+    fn violated_properties(events: &[(NodeNumber, Event)]) -> Vec<Property> {
         let mut checks = RaftChecks::default();
         events.iter().for_each(|(node, event)| checks.observe(*node, 0, event));
         checks.violations.iter().map(|violation| violation.property).collect()
@@ -355,38 +358,44 @@ mod tests {
     #[test]
     fn each_violated_property_is_reported() {
         let leads = |term| Event::Role { role: Role::Leader, term, leader: None };
-        assert!(violated(&[(1, leads(2)), (2, leads(3)), (1, leads(2))]).is_empty());
-        assert_eq!(violated(&[(1, leads(2)), (2, leads(2))]), [Property::ElectionSafety]);
+        assert!(violated_properties(&[(1, leads(2)), (2, leads(3)), (1, leads(2))]).is_empty());
+        assert_eq!(
+            violated_properties(&[(1, leads(2)), (2, leads(2))]),
+            [Property::ElectionSafety]
+        );
         let wrote = |last, term| Event::Appended { first: last, last, term };
         let lost = [(1, applied(5, 2)), (2, wrote(5, 3))];
-        assert_eq!(violated(&lost), [Property::LeaderCompleteness]);
+        assert_eq!(violated_properties(&lost), [Property::LeaderCompleteness]);
         let dropped = [(1, wrote(5, 2)), (2, applied(5, 2)), (1, Event::Truncated { after: 4 })];
-        let then = |event| violated(&[&dropped[..], &[(1, event)]].concat());
+        let then = |event| violated_properties(&[&dropped[..], &[(1, event)]].concat());
         assert_eq!(then(wrote(5, 2)), [Property::LeaderCompleteness]);
         assert_eq!(then(Event::SnapshotInstalled { index: 4 }), [Property::LeaderCompleteness]);
         assert!(then(Event::SnapshotInstalled { index: 5 }).is_empty());
         let follows = Event::Role { role: Role::Follower, term: 3, leader: Some(2) };
         let forwards = Event::Note(Note::Proposed { command: 1, leader: 2 });
         let meanwhile = [(1, follows), (1, forwards)];
-        let following = |event| violated(&[&dropped[..], &meanwhile, &[(1, event)]].concat());
+        let following =
+            |event| violated_properties(&[&dropped[..], &meanwhile, &[(1, event)]].concat());
         assert!(following(Event::SnapshotInstalled { index: 5 }).is_empty());
         assert_eq!(following(wrote(5, 3))[0], Property::LeaderCompleteness);
         assert_eq!(then(leads(3)), [Property::LeaderCompleteness]);
         let differ = [(1, applied(5, 2)), (2, applied(5, 3))];
-        assert_eq!(violated(&differ), [Property::StateMachineSafety]);
+        assert_eq!(violated_properties(&differ), [Property::StateMachineSafety]);
         assert_eq!(
-            violated(&[(1, applied(5, 2)), (1, applied(7, 2))]),
+            violated_properties(&[(1, applied(5, 2)), (1, applied(7, 2))]),
             [Property::StateMachineSafety]
         );
     }
 
     #[test]
-    fn an_entry_is_required_from_the_term_in_which_it_was_committed() {
+    fn committed_entry_cannot_be_replaced_from_its_commit_term_on() {
         let wrote = |last, term| Event::Appended { first: last, last, term };
         let votes = |term| Event::Voted { term, candidate: 1, committed: false };
         // Node 2 leads in term 4 and commits an entry of term 2.
         let committed = [(1, wrote(5, 2)), (2, wrote(5, 2)), (2, wrote(6, 4)), (2, applied(5, 2))];
-        let then = |events: &[(NodeNumber, Event)]| violated(&[&committed[..], events].concat());
+        let then = |events: &[(NodeNumber, Event)]| {
+            violated_properties(&[&committed[..], events].concat())
+        };
         // Node 3 was elected in term 3.
         assert_eq!(then(&[(3, wrote(5, 3))]), []);
         assert_eq!(then(&[(1, Event::Truncated { after: 4 }), (1, wrote(5, 3))]), []);
@@ -396,7 +405,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_is_forgotten_only_if_a_repair_replaces_its_log() {
+    fn node_state_is_reset_only_if_a_repair_replaces_the_log() {
         for keeps_log in [true, false] {
             let repair = Event::Note(Note::StateReplaced { index: 6, keeps_log });
             let mut checks = RaftChecks::default();

@@ -11,13 +11,13 @@ use coracle_lab::protocol::Nanos;
 use crate::leases::Lease;
 use crate::violation::{Property, Violation};
 
-/// What the events of all nodes say about renewals.
+/// Tracks lease renewals and leader terms, from the events of all nodes.
 #[derive(Default)]
 pub struct Renewals {
     /// When an entry of each term was first applied.
     first_applied: BTreeMap<u64, Nanos>,
     /// For each lease: when a node renewed it, and the term of that node.
-    handled: BTreeMap<i64, Vec<(Nanos, u64)>>,
+    by_lease: BTreeMap<i64, Vec<(Nanos, u64)>>,
 }
 
 impl Renewals {
@@ -26,7 +26,7 @@ impl Renewals {
         match event {
             Event::Applied { term, .. } => _ = self.first_applied.entry(*term).or_insert(at),
             Event::LeaseKeptAlive { id, .. } => {
-                self.handled.entry(*id).or_default().push((at, node_term));
+                self.by_lease.entry(*id).or_default().push((at, node_term));
             }
             _ => {}
         }
@@ -35,8 +35,8 @@ impl Renewals {
     /// Finds a successful renewal of `lease` that only deposed leaders handled: a later leader had
     /// already committed an entry when the call began.
     pub fn check(&self, lease: &Lease) -> Option<Violation> {
-        let handled = self.handled.get(&lease.id)?;
-        lease.confirmed.iter().find_map(|call| {
+        let handled = self.by_lease.get(&lease.id)?;
+        lease.successful_renewals.iter().find_map(|call| {
             let term = handled
                 .iter()
                 .filter(|(at, _)| call.contains(at))
@@ -62,13 +62,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_former_leader_may_only_answer_calls_that_began_before_its_successor_committed() {
+    fn deposed_leader_must_not_renew_after_its_successor_commits() {
         let mut renewals = Renewals::default();
         let change = Change::LeaseRevoke { id: 1 };
         renewals.observe(2, 100, &Event::Applied { index: 9, term: 2, revision: 1, change });
         renewals.observe(1, 120, &Event::LeaseKeptAlive { id: 7, ttl: 5 });
         let is_violated = |call| {
-            let lease = Lease { confirmed: vec![call], ..Lease::granted(7, 5, 0, 0) };
+            let lease = Lease { successful_renewals: vec![call], ..Lease::granted(7, 5, 0, 0) };
             renewals.check(&lease).is_some()
         };
         assert!(!is_violated(90..=130));

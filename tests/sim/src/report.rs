@@ -14,7 +14,7 @@ use crate::run::Run;
 /// files.
 ///
 /// # Errors
-/// If a file cannot be written.
+/// Fails if a file cannot be written.
 pub fn write(plan: &Plan, directory: &Path) -> std::io::Result<(PathBuf, PathBuf)> {
     let (text, saved) = replay(plan);
     fs::create_dir_all(directory)?;
@@ -39,8 +39,8 @@ pub fn replay(plan: &Plan) -> (String, String) {
             let _ = writeln!(text, "{at:11.6} {} {}", record.node, describe(&record.what));
         }
     }));
-    let outcome = run.complete();
-    let saved = run.cluster.lab.text(|id| Request::Save { id });
+    let outcome = run.run_to_completion();
+    let saved = run.cluster.lab.request_string(|id| Request::Save { id });
     drop(run);
     for violation in &outcome.violations {
         let _ = writeln!(text, "\n{violation}");
@@ -48,7 +48,7 @@ pub fn replay(plan: &Plan) -> (String, String) {
     (text, saved)
 }
 
-/// Whether the record is of a frequent event that does not help to find a cause.
+/// Whether the trace record is a frequent event that is only noise when debugging a failure.
 fn is_routine(record: &Record) -> bool {
     match &record.what {
         TraceEventKind::Sent { message, .. } => message.kind == MessageKind::Heartbeat,

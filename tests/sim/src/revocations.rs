@@ -7,7 +7,7 @@ use coracle_lab::protocol::NodeNumber;
 pub(crate) struct Revocations {
     /// The newest revocation entry that a leader has created. Only the leader traces the entry's
     /// content.
-    created: Option<RevocationEntry>,
+    latest_entry: Option<RevocationEntry>,
 }
 
 struct RevocationEntry {
@@ -24,7 +24,7 @@ impl Revocations {
             Event::Note(Note::Entry {
                 index, term, change: Change::LeaseRevoke { id }, ..
             }) => {
-                self.created = Some(RevocationEntry { lease: id, leader: node, index, term });
+                self.latest_entry = Some(RevocationEntry { lease: id, leader: node, index, term });
                 None
             }
             Event::Appended { first, last, term } => {
@@ -33,7 +33,7 @@ impl Revocations {
                         && created.term == term
                         && (first..=last).contains(&created.index)
                 };
-                self.created.take_if(is_appended).map(|created| created.lease)
+                self.latest_entry.take_if(is_appended).map(|created| created.lease)
             }
             _ => None,
         }

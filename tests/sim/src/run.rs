@@ -39,12 +39,12 @@ pub struct Outcome {
     /// Virtual time at the end.
     pub time: Nanos,
     /// The hash of all events.
-    pub trace: String,
+    pub trace_hash: String,
 }
 
 /// Runs `plan`. A panic counts as a violation.
 pub fn run_plan(plan: &Plan) -> Outcome {
-    catch(|| Run::new(plan).complete()).unwrap_or_else(|message| Outcome {
+    catch(|| Run::new(plan).run_to_completion()).unwrap_or_else(|message| Outcome {
         violations: vec![Violation::new(Property::NoPanic, message)],
         ..Outcome::default()
     })
@@ -65,11 +65,12 @@ pub struct Run<'a> {
     next_fault: usize,
     /// The current fault, and the leader when it began.
     leader_before: Option<(Fault, leadership::Leader)>,
-    /// The highest commit index some time before the end of that fault.
+    /// The highest commit index at the start of the commit window, shortly before the current fault
+    /// ends.
     commit_before: Option<u64>,
     next_tick: Nanos,
-    /// Memory of this thread before the run, in bytes; always 0 in programs that do not count
-    /// allocations.
+    /// The memory allocated by this thread before the run, in bytes; always 0 in programs that do
+    /// not count allocations.
     baseline_memory: isize,
     /// Whether clients continue to start commands.
     is_load_active: bool,
@@ -84,7 +85,7 @@ impl<'a> Run<'a> {
     pub fn new(plan: &'a Plan) -> Run<'a> {
         let baseline_memory = thread_metrics().allocated_bytes;
         let mut cluster = Cluster::new(plan.settings.clone());
-        cluster.histories.borrow_mut().is_enabled = plan.has_losses();
+        cluster.histories.borrow_mut().is_enabled = plan.has_data_loss_faults();
         if plan.self_healing {
             cluster.enable_self_healing();
         }
@@ -119,7 +120,7 @@ impl<'a> Run<'a> {
     }
 
     /// Runs the whole plan, and checks the result.
-    pub fn complete(&mut self) -> Outcome {
+    pub fn run_to_completion(&mut self) -> Outcome {
         let end = self.plan.duration_ms * MILLISECOND;
         while self.now() < end && !self.has_failed() {
             self.step();
@@ -140,8 +141,8 @@ impl<'a> Run<'a> {
         }
         violations.splice(0..0, self.take_violations());
         let (steps, time) = (self.cluster.lab.steps, self.now());
-        let trace = self.cluster.lab.trace_hash();
-        Outcome { violations, report, steps, time, trace }
+        let trace_hash = self.cluster.lab.trace_hash();
+        Outcome { violations, report, steps, time, trace_hash }
     }
 
     fn now(&self) -> Nanos {
@@ -165,10 +166,10 @@ impl<'a> Run<'a> {
     fn step(&mut self) {
         let now = self.now();
         let fault = self.plan.faults.get(self.next_fault).map(|fault| fault.begin * MILLISECOND);
-        let call = self.load.next().filter(|_| self.is_load_active);
+        let call = self.load.next_start_time().filter(|_| self.is_load_active);
         let next = [fault, call, self.cluster.next_trigger_check()]
             .into_iter()
-            .chain(self.backlog_clients.iter().map(|clients| clients.next()))
+            .chain(self.backlog_clients.iter().map(|clients| clients.next_tick()))
             .flatten()
             .min()
             .unwrap_or(Nanos::MAX);
@@ -185,7 +186,7 @@ impl<'a> Run<'a> {
         {
             self.next_fault += 1;
             self.record_leader(*fault);
-            self.cluster.begin(*fault);
+            self.cluster.start_fault(*fault);
         }
         if now >= self.next_tick {
             self.next_tick = now + TICK_INTERVAL;
@@ -205,14 +206,14 @@ impl<'a> Run<'a> {
                 self.cluster.violations.append(&mut users.violations);
             }
         }
-        if self.is_load_active && self.load.next().is_some_and(|next| next <= now) {
+        if self.is_load_active && self.load.next_start_time().is_some_and(|next| next <= now) {
             self.start_due_commands(now);
         }
         self.any_backlog_clients(|clients, context| {
             clients.tick(context);
             false
         });
-        self.drop_excused_violations();
+        self.drop_expected_violations();
         if let Some(hook) = &mut self.hook {
             hook(&mut self.cluster.lab);
         }
@@ -249,7 +250,7 @@ impl<'a> Run<'a> {
         let nodes = nodes.unwrap_or_else(|| state.nodes.iter().map(|node| node.id).collect());
         while let Some(due) = self.load.next_command(now, &nodes, self.watchers.watched_revision())
         {
-            let id = self.commands.begin(&mut self.cluster.lab, due.node, due.line);
+            let id = self.commands.start(&mut self.cluster.lab, due.node, due.line);
             self.load.on_start(id, due.call);
         }
     }
@@ -257,12 +258,12 @@ impl<'a> Run<'a> {
     /// Dispatches new command output to the clients that started the commands.
     fn dispatch_output(&mut self) {
         let now = self.now();
-        for (id, command) in self.commands.take(&mut self.cluster.lab) {
+        for (id, command) in self.commands.take_updates(&mut self.cluster.lab) {
             if self.any_backlog_clients(|clients, context| clients.on_output(id, &command, context))
             {
                 continue;
             }
-            let starts = self.cluster.lab.starts(command.node);
+            let starts = self.cluster.lab.start_count(command.node);
             if self.watchers.on_output(id, &command, starts, now) || command.exit_code.is_none() {
                 continue;
             }
@@ -277,7 +278,7 @@ impl<'a> Run<'a> {
                 }
                 continue;
             }
-            if !self.load.on_exit(id, &command, now, starts == command.starts) {
+            if !self.load.on_exit(id, &command, now, starts == command.process_start_count) {
                 self.finished.insert(id, command);
             }
         }

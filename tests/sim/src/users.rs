@@ -28,7 +28,7 @@ const SETUP: [&str; 6] = [
 /// The error for a missing permission.
 const PERMISSION_DENIED: &str = "permission denied";
 /// The mean pause between two commands, in milliseconds.
-const PAUSE: u64 = 300;
+const MEAN_PAUSE_MS: u64 = 300;
 
 pub struct Users {
     random: SplitMix64,
@@ -44,7 +44,7 @@ pub struct Users {
 struct Actor {
     /// The running command's ID, and the index of the permission that it concerns.
     command: Option<(u64, usize)>,
-    next: Nanos,
+    next_command_at: Nanos,
 }
 
 /// The permission to write one key: it is granted once and revoked once.
@@ -52,11 +52,11 @@ struct Actor {
 struct Permission {
     /// When the grant was confirmed. If the grant fails, the operator grants the next permission
     /// instead.
-    granted: Option<Nanos>,
-    /// When the operator first requested to revoke it.
-    revoke_requested: Option<Nanos>,
+    granted_at: Option<Nanos>,
+    /// When the operator first requested the permission's revocation.
+    revoke_requested_at: Option<Nanos>,
     /// When the revocation was confirmed.
-    revoked: Option<Nanos>,
+    revoked_at: Option<Nanos>,
 }
 
 impl Users {
@@ -77,16 +77,19 @@ impl Users {
         if up.is_empty() {
             return;
         }
-        if self.operator.command.is_none() && self.operator.next <= now {
+        if self.operator.command.is_none() && self.operator.next_command_at <= now {
             let (line, index) = self.next_change(now);
-            let id = commands.begin(lab, self.node(up), CommandLine::new(line));
+            let id = commands.start(lab, self.random_node(up), CommandLine::new(line));
             self.operator.command = Some((id, index));
         }
-        if self.guest.command.is_none() && self.guest.next <= now && !self.permissions.is_empty() {
+        if self.guest.command.is_none()
+            && self.guest.next_command_at <= now
+            && !self.permissions.is_empty()
+        {
             let newest = self.permissions.len() - 1;
             let index = newest.saturating_sub(self.random.next_below(2) as usize);
             let line = format!("put guest{index} {now} --prev-kv -w protobuf {GUEST}");
-            let id = commands.begin(lab, self.node(up), CommandLine::new(line));
+            let id = commands.start(lab, self.random_node(up), CommandLine::new(line));
             self.guest.command = Some((id, index));
         }
     }
@@ -96,7 +99,7 @@ impl Users {
         self.operator.command.is_none() && self.guest.command.is_none()
     }
 
-    fn node(&mut self, up: &[NodeNumber]) -> NodeNumber {
+    fn random_node(&mut self, up: &[NodeNumber]) -> NodeNumber {
         up[self.random.next_below(up.len() as u64) as usize]
     }
 
@@ -107,10 +110,10 @@ impl Users {
         }
         if let Some(index) = self.permissions.len().checked_sub(1)
             && let permission = &mut self.permissions[index]
-            && permission.granted.is_some()
-            && permission.revoked.is_none()
+            && permission.granted_at.is_some()
+            && permission.revoked_at.is_none()
         {
-            permission.revoke_requested.get_or_insert(now);
+            permission.revoke_requested_at.get_or_insert(now);
             return (format!("role revoke-permission guest guest{index}"), index);
         }
         // Move on to a new permission, also if the outcome of the last grant is unknown.
@@ -122,40 +125,40 @@ impl Users {
     /// Processes a command that has exited. Returns `None` for a command that was not started here,
     /// `Some(None)` for the operator's, and `Some` with the guest's write otherwise.
     pub fn on_exit(&mut self, id: u64, command: &Command, now: Nanos) -> Option<Option<Request>> {
-        let next = now + self.random.next_below(2 * PAUSE) * MILLISECOND;
+        let next = now + self.random.next_below(2 * MEAN_PAUSE_MS) * MILLISECOND;
         let is_done = command.exit_code == Some(0);
         if let Some((_, index)) = self.operator.command.take_if(|(own, _)| *own == id) {
-            self.operator.next = next;
+            self.operator.next_command_at = next;
             if self.setup_steps_done < SETUP.len() {
                 let already_exists = command.stderr.contains("already exists")
                     || command.stderr.contains("authentication is already enabled");
                 self.setup_steps_done += usize::from(is_done || already_exists);
             } else if is_done {
                 let permission = &mut self.permissions[index];
-                let ended = if permission.revoke_requested.is_some() {
-                    &mut permission.revoked
+                let ended = if permission.revoke_requested_at.is_some() {
+                    &mut permission.revoked_at
                 } else {
-                    &mut permission.granted
+                    &mut permission.granted_at
                 };
                 *ended = Some(now);
             }
             return Some(None);
         }
         let (_, index) = self.guest.command.take_if(|(own, _)| *own == id)?;
-        self.guest.next = next;
+        self.guest.next_command_at = next;
         self.check_result(index, command, now);
         let key = format!("guest{index}").into();
-        let value = Bytes::from(command.started.to_string());
+        let value = Bytes::from(command.started_at.to_string());
         Some(Some(Request::Write { guard: None, writes: vec![Write::Put { key, value }] }))
     }
 
     /// Checks the guest's result against the permissions that it had during the whole command.
     fn check_result(&mut self, index: usize, command: &Command, now: Nanos) {
         let permission = self.permissions[index];
-        let before = |at: Option<Nanos>| at.is_some_and(|at| at < command.started);
+        let before = |at: Option<Nanos>| at.is_some_and(|at| at < command.started_at);
         let begun = |at: Option<Nanos>| at.is_some_and(|at| at <= now);
-        let had = before(permission.granted) && !begun(permission.revoke_requested);
-        let lacked = permission.granted.is_some() && before(permission.revoked);
+        let had = before(permission.granted_at) && !begun(permission.revoke_requested_at);
+        let lacked = permission.granted_at.is_some() && before(permission.revoked_at);
         let wrong = match command.exit_code {
             Some(0) if lacked => "wrote a key without the right to",
             Some(0) => return,
@@ -173,18 +176,21 @@ impl Users {
 mod tests {
     use super::*;
 
-    fn violation_count(exit_code: i32, stderr: &str, started: Nanos) -> usize {
+    fn violation_count(exit_code: i32, stderr: &str, started_at: Nanos) -> usize {
         let mut users = Users::new(1);
         let at = |at| Some(at);
-        users.permissions =
-            vec![Permission { granted: at(20), revoke_requested: at(50), revoked: at(60) }];
+        users.permissions = vec![Permission {
+            granted_at: at(20),
+            revoke_requested_at: at(50),
+            revoked_at: at(60),
+        }];
         let command = Command {
             exit_code: Some(exit_code),
             stderr: stderr.to_owned(),
-            started,
+            started_at,
             ..Command::default()
         };
-        users.check_result(0, &command, started + 5);
+        users.check_result(0, &command, started_at + 5);
         users.violations.len()
     }
 

@@ -7,7 +7,7 @@ use crate::{Plan, run_plan};
 /// The hash of the trace of `seed`, with `minutes` of virtual time.
 #[wasm_bindgen]
 pub fn trace_hash(seed: u64, minutes: f64) -> String {
-    run_plan(&Plan::draw(seed, minutes, None)).trace
+    run_plan(&Plan::draw(seed, minutes, None)).trace_hash
 }
 
 /// The readable trace of `seed`, for finding the first difference between two runs.

@@ -39,14 +39,15 @@ pub struct Watchers {
 
 struct Watcher {
     log: WatchLog,
-    /// Logs that ended because their next revision had been compacted.
-    former: Vec<WatchLog>,
+    /// The watcher's earlier logs, each of which ended because its next revision had been
+    /// compacted.
+    earlier_logs: Vec<WatchLog>,
     /// The running command and its node.
     command: Option<(u64, NodeNumber)>,
-    /// When it starts the next command.
-    next: Nanos,
-    /// The first revision that it has not received.
-    revision: i64,
+    /// When the watcher starts its next command.
+    reconnect_at: Nanos,
+    /// The first revision that the watcher has not received yet.
+    next_revision: i64,
 }
 
 impl Watcher {
@@ -59,14 +60,14 @@ impl Watcher {
             prev_kv,
             ..WatchLog::default()
         };
-        Watcher { log, former: Vec::new(), command: None, next: 0, revision: 1 }
+        Watcher { log, earlier_logs: Vec::new(), command: None, reconnect_at: 0, next_revision: 1 }
     }
 
     fn watches_all(&self) -> bool {
         self.log.key == "\0"
     }
 
-    fn line(&self) -> CommandLine {
+    fn command_line(&self) -> CommandLine {
         let mut line = match self.watches_all() {
             true => "watch '' --prefix".to_owned(),
             false => {
@@ -77,8 +78,9 @@ impl Watcher {
         if self.log.prev_kv {
             line.push_str(" --prev-kv");
         }
-        // The limit applies to the login, whose four round trips can exceed the default of 5 s.
-        line.push_str(&format!(" --rev={} -w protobuf --command-timeout=20s", self.revision));
+        // Raise the command timeout, which applies to authentication: its four round trips can
+        // exceed the default of 5 s.
+        line.push_str(&format!(" --rev={} -w protobuf --command-timeout=20s", self.next_revision));
         CommandLine::new(line)
     }
 
@@ -90,8 +92,8 @@ impl Watcher {
             complete_through: 0,
             ..self.log.clone()
         };
-        self.former.push(std::mem::replace(&mut self.log, next));
-        self.revision = revision;
+        self.earlier_logs.push(std::mem::replace(&mut self.log, next));
+        self.next_revision = revision;
     }
 }
 
@@ -126,7 +128,7 @@ impl Watchers {
     /// Whether each watcher of all keys has received all changes up to `revision`.
     pub fn have_reached(&self, revision: i64) -> bool {
         let all = self.watchers.iter().filter(|watcher| watcher.watches_all());
-        all.into_iter().all(|watcher| watcher.revision > revision)
+        all.into_iter().all(|watcher| watcher.next_revision > revision)
     }
 
     /// Restarts the watchers whose command has exited, on one of the running nodes `up`, and
@@ -145,17 +147,17 @@ impl Watchers {
         let now = lab.conductor.now();
         for watcher in &mut self.watchers {
             match watcher.command {
-                Some((id, node)) if watcher.next <= now => {
-                    // Some clients restart although their member runs.
+                Some((id, node)) if watcher.reconnect_at <= now => {
+                    // Some watchers restart even though their member is still running.
                     let may_restart = restarts_at.is_some() && !watcher.watches_all();
                     if may_restart && self.random.chance(self.restart_percent)
                         || !existing.contains(&node)
                     {
                         lab.interrupt(id);
-                        watcher.next = Nanos::MAX;
+                        watcher.reconnect_at = Nanos::MAX;
                     }
                 }
-                None if watcher.next <= now && !up.is_empty() => {
+                None if watcher.reconnect_at <= now && !up.is_empty() => {
                     let node = up[self.random.next_below(up.len() as u64) as usize];
                     if let Some(compacted @ 1..) = restarts_at
                         && !watcher.watches_all()
@@ -163,7 +165,7 @@ impl Watchers {
                     {
                         watcher.skip_to(compacted + i64::from(watcher.log.prev_kv));
                     }
-                    let id = commands.begin(lab, node, watcher.line());
+                    let id = commands.start(lab, node, watcher.command_line());
                     watcher.command = Some((id, node));
                 }
                 _ => {}
@@ -171,8 +173,8 @@ impl Watchers {
         }
     }
 
-    /// Processes the output of a command; returns `false` if it is not a watcher's. `starts` is how
-    /// often the node has been started by now: a new process means a new connection.
+    /// Processes the output of a command; returns `false` if it is not a watcher's. `starts` is the
+    /// node's current start count: a new process means a new connection.
     pub fn on_output(&mut self, id: u64, command: &Command, starts: u64, now: Nanos) -> bool {
         let is_own = |watcher: &&mut Watcher| watcher.command.is_some_and(|(own, _)| own == id);
         let Some(watcher) = self.watchers.iter_mut().find(is_own) else { return false };
@@ -190,7 +192,7 @@ impl Watchers {
                 record_events(&mut self.history, &mut self.watched_revision, &reply.events);
             }
             if let Some(last) = reply.events.last().and_then(|event| event.kv.as_ref()) {
-                watcher.revision = last.mod_revision + 1;
+                watcher.next_revision = last.mod_revision + 1;
             }
             watcher.log.responses.push(WatchResponse {
                 received: Duration::from_nanos(now),
@@ -203,22 +205,23 @@ impl Watchers {
             return true;
         }
         watcher.command = None;
-        watcher.next = now + RECONNECT_DELAY;
-        if compacted > watcher.revision {
+        watcher.reconnect_at = now + RECONNECT_DELAY;
+        if compacted > watcher.next_revision {
             // The previous value of a change at the compacted revision itself may have been
             // compacted.
             watcher.skip_to(compacted + i64::from(watcher.log.prev_kv));
         } else if compacted > 0 {
             let detail = format!(
                 "watcher {} was canceled at {} since {compacted} is compacted",
-                watcher.log.name, watcher.revision
+                watcher.log.name, watcher.next_revision
             );
             self.violations.push(Violation::new(Property::OrderedWatches, detail));
         }
         true
     }
 
-    /// The logs of all watchers, which must have received everything up to `last`, and the history.
+    /// Returns the logs of all watchers, which must be complete up to revision `last`, and the
+    /// merged event history.
     ///
     /// Events at revisions up to `compacted` may have come without their previous value. This
     /// function adds it.
@@ -241,7 +244,7 @@ impl Watchers {
         let mut logs = Vec::new();
         for mut watcher in self.watchers {
             watcher.log.complete_through = last;
-            logs.extend(watcher.former);
+            logs.extend(watcher.earlier_logs);
             logs.push(watcher.log);
         }
         for log in logs.iter_mut().filter(|log| log.prev_kv) {

@@ -6,7 +6,7 @@ use std::env;
 use std::process::Command;
 
 use coracle_lab::protocol::{Action, LabResponse, MILLISECOND, NetworkChange, Request};
-use coracle_sim::fault::{Fault, FaultKind, LASTING, Victim};
+use coracle_sim::fault::{Fault, FaultKind, UNTIL_HEALED, Victim};
 use coracle_sim::laboratory::{Laboratory, settings};
 use coracle_sim::{Plan, Run};
 
@@ -19,18 +19,18 @@ fn experiment() -> (String, String) {
     let plan = (1..).map(|seed| Plan::draw(seed, 0.25, Some(3)));
     let plan = plan.into_iter().find(|plan| plan.faults.len() > 5).expect("one with faults");
     let mut run = Run::new(&plan);
-    let outcome = run.complete();
+    let outcome = run.run_to_completion();
     assert_eq!(outcome.violations, [], "seed {}", plan.seed);
     assert!(outcome.report.acknowledged_writes > 10, "{}", outcome.report);
     let lab = &mut run.cluster.lab;
-    (lab.text(|id| Request::Save { id }), lab.trace_hash())
+    (lab.request_string(|id| Request::Save { id }), lab.trace_hash())
 }
 
 #[test]
 fn the_laboratory_replays_a_run() {
     let (experiment, hash) = experiment();
     let mut other = Laboratory::new(settings(1, 1));
-    let loaded = other.ask(|id| Request::Load { id, experiment });
+    let loaded = other.request(|id| Request::Load { id, experiment });
     assert_eq!(loaded, Ok(LabResponse::Text(hash)));
 }
 
@@ -52,7 +52,8 @@ fn two_processes_give_the_same_trace() {
 fn a_majority_serves_while_a_leader_fault_persists() {
     use FaultKind::*;
     for kind in [Deaf, HungDisk, NotDialled, NotDialling] {
-        let fault = Fault { kind, begin: 2_900, end: LASTING, victim: Victim::Leader, amount: 0 };
+        let fault =
+            Fault { kind, begin: 2_900, end: UNTIL_HEALED, victim: Victim::Leader, amount: 0 };
         let plan = Plan {
             expected_leader: None,
             self_healing: false,
@@ -69,7 +70,7 @@ fn a_majority_serves_while_a_leader_fault_persists() {
             has_users: false,
         };
         let mut run = Run::new(&plan);
-        assert_eq!(run.complete().violations, [], "{kind:?}");
+        assert_eq!(run.run_to_completion().violations, [], "{kind:?}");
         let terms = run.cluster.state().nodes.into_iter().map(|node| node.term);
         assert!(terms.min() > Some(1), "{kind:?} does not end the first term");
     }
@@ -97,7 +98,7 @@ fn a_voter_is_kept_if_it_starts_before_its_addition_is_acknowledged() {
     let fails_a_change = plan.faults.iter().any(|fault| fault.kind == FaultKind::FailedChange);
     assert!(plan.settings.nodes == 1 && fails_a_change, "the seed gives another plan now");
     let mut run = Run::new(&plan);
-    assert_eq!(run.complete().violations, []);
+    assert_eq!(run.run_to_completion().violations, []);
     assert_eq!(run.cluster.state().nodes.len(), 2);
 }
 
@@ -126,7 +127,7 @@ fn a_leadership_transfer_just_after_the_faults_may_extend_leases() {
         has_users: false,
     };
     let mut run = Run::new(&plan);
-    assert_eq!(run.complete().violations, []);
+    assert_eq!(run.run_to_completion().violations, []);
     let leader_transfers = &run.cluster.checks.borrow().leader_transfers;
     assert!(
         matches!(leader_transfers[..], [at] if at > 14_000 * MILLISECOND),

@@ -13,7 +13,7 @@ use super::messages::{
     delete_request, key_values, put_request, range_request, revision_of, txn_request,
 };
 use super::recorder::{Recorder, was_never_sent};
-use crate::check::{Answer, Operation, Outcome, Request, Write};
+use crate::check::{Operation, Outcome, Request, ResponseBody, Write};
 use crate::grpc::KvClient;
 
 /// The call timeout. When it expires, the client records the outcome as unknown, which the checker
@@ -44,30 +44,30 @@ impl Client {
 
     /// Executes `request`, records it, and returns its outcome.
     pub(super) async fn call(&mut self, request: Request) -> Outcome {
-        let process = self.recorder.process(self.member);
-        let started = self.recorder.now();
+        let process = self.recorder.process_id(self.member);
+        let started_at = self.recorder.now();
         let result = self.send(&request).await;
-        let ended = self.recorder.now();
-        let same_process = self.recorder.process(self.member) == process;
+        let completed_at = self.recorder.now();
+        let same_process = self.recorder.process_id(self.member) == process;
         let outcome = match result {
-            Ok((revision, answer)) => Outcome::Answered { revision, answer },
+            Ok((revision, answer)) => Outcome::Completed { revision, response: answer },
             Err(status) => {
                 self.recorder.record_failure(&status);
-                if was_never_sent(&status) { Outcome::Refused } else { Outcome::Unknown }
+                if was_never_sent(&status) { Outcome::Rejected } else { Outcome::Unknown }
             }
         };
         self.recorder.record_operation(Operation {
             client: self.name.clone(),
             process: same_process.then_some(process),
             request,
-            started,
-            ended,
+            started_at,
+            completed_at,
             outcome: outcome.clone(),
         });
         outcome
     }
 
-    async fn send(&mut self, request: &Request) -> Result<(i64, Answer), Status> {
+    async fn send(&mut self, request: &Request) -> Result<(i64, ResponseBody), Status> {
         match request {
             Request::Read { key, range_end, serializable } => {
                 self.read(range_request(key, range_end, 0, *serializable)).await
@@ -80,43 +80,43 @@ impl Client {
             }
             Request::Write { guard, writes } => {
                 let request = txn_request(guard.as_ref(), writes);
-                let response = within_deadline(self.kv.txn(request)).await?;
+                let response = with_call_timeout(self.kv.txn(request)).await?;
                 let revision = revision_of(response.header)?;
                 let answers = response.responses.into_iter().map(key_values);
                 let answers = answers.collect::<Result<Vec<_>, Status>>()?;
                 let answer = if response.succeeded {
-                    Answer::Written { previous: answers }
+                    ResponseBody::Written { previous: answers }
                 } else {
-                    Answer::GuardFailed { current: answers.into_iter().flatten().next() }
+                    ResponseBody::GuardFailed { current: answers.into_iter().flatten().next() }
                 };
                 Ok((revision, answer))
             }
         }
     }
 
-    async fn read(&mut self, request: RangeRequest) -> Result<(i64, Answer), Status> {
-        let response = within_deadline(self.kv.range(request)).await?;
-        let answer = Answer::Read { kvs: response.kvs, count: response.count };
+    async fn read(&mut self, request: RangeRequest) -> Result<(i64, ResponseBody), Status> {
+        let response = with_call_timeout(self.kv.range(request)).await?;
+        let answer = ResponseBody::Read { kvs: response.kvs, count: response.count };
         Ok((revision_of(response.header)?, answer))
     }
 
-    async fn write(&mut self, write: &Write) -> Result<(i64, Answer), Status> {
+    async fn write(&mut self, write: &Write) -> Result<(i64, ResponseBody), Status> {
         let (header, previous) = match write {
             Write::Put { key, value } => {
-                let response = within_deadline(self.kv.put(put_request(key, value))).await?;
+                let response = with_call_timeout(self.kv.put(put_request(key, value))).await?;
                 (response.header, response.prev_kv.into_iter().collect())
             }
             Write::Delete { key, range_end } => {
                 let request = delete_request(key, range_end);
-                let response = within_deadline(self.kv.delete_range(request)).await?;
+                let response = with_call_timeout(self.kv.delete_range(request)).await?;
                 (response.header, response.prev_kvs)
             }
         };
-        Ok((revision_of(header)?, Answer::Written { previous: vec![previous] }))
+        Ok((revision_of(header)?, ResponseBody::Written { previous: vec![previous] }))
     }
 }
 
-async fn within_deadline<T>(
+async fn with_call_timeout<T>(
     call: impl Future<Output = Result<Response<T>, Status>>,
 ) -> Result<T, Status> {
     match tokio::time::timeout(CALL_TIMEOUT, call).await {

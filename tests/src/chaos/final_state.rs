@@ -17,7 +17,7 @@ const MAX_RESPONSE_BYTES: usize = 1 << 30;
 /// Reads the history and the keys of the member at `endpoint`.
 ///
 /// # Errors
-/// If the member cannot be reached, or does not send everything.
+/// Fails if the member cannot be reached, or does not send its whole history.
 pub(super) async fn read_final_state(name: String, endpoint: &str) -> Result<FinalState> {
     tokio::time::timeout(DEADLINE, read(&name, endpoint))
         .await

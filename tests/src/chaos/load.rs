@@ -18,7 +18,7 @@ use super::client::Client;
 use super::final_state::read_final_state;
 use super::recorder::{Recorder, Statistics};
 use super::watcher::{WatchPlan, Watcher};
-use crate::check::{Answer, Guard, History, Outcome, Request, Write};
+use crate::check::{Guard, History, Outcome, Request, ResponseBody, Write};
 use crate::cluster::{Cluster, ServerKind};
 use crate::wait::{DEADLINE, eventually};
 
@@ -62,14 +62,14 @@ pub struct Load {
     clients: Vec<JoinHandle<()>>,
     watchers: Vec<JoinHandle<()>>,
     /// Tells the watchers the final revision.
-    until: watch::Sender<i64>,
+    final_revision: watch::Sender<i64>,
 }
 
 impl Load {
     /// Starts clients for every member of `cluster`, and watchers that switch between members.
     ///
     /// # Errors
-    /// If the runtime cannot be started.
+    /// Fails if the runtime cannot be started.
     pub fn start(cluster: &Cluster, options: LoadOptions) -> Result<Load> {
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(2)
@@ -84,7 +84,7 @@ impl Load {
             stop: Arc::default(),
             clients: Vec::new(),
             watchers: Vec::new(),
-            until: watch::channel(0).0,
+            final_revision: watch::channel(0).0,
         };
         load.start_watchers(options);
         load.start_clients(options)?;
@@ -103,7 +103,7 @@ impl Load {
                     name: format!("{member}.{number}"),
                     random: StdRng::seed_from_u64(seed),
                     max_pause: options.max_pause,
-                    known: BTreeMap::new(),
+                    mod_revisions: BTreeMap::new(),
                 };
                 self.clients.push(self.runtime.spawn(worker.run(self.stop.clone())));
             }
@@ -138,7 +138,7 @@ impl Load {
                     self.recorder.clone(),
                     self.endpoints.clone(),
                     plan,
-                    self.until.subscribe(),
+                    self.final_revision.subscribe(),
                 );
                 self.watchers.push(self.runtime.spawn(watcher.run(DEADLINE)));
             }
@@ -151,8 +151,8 @@ impl Load {
     }
 
     /// Tells the load that member `index` was killed. Call this before the member is started again.
-    pub fn process_ended(&self, index: usize) {
-        self.recorder.process_ended(index);
+    pub fn record_member_exit(&self, index: usize) {
+        self.recorder.record_kill(index);
     }
 
     /// Waits until a write that began after this call is acknowledged; returns how long that took.
@@ -173,14 +173,14 @@ impl Load {
     /// must be running.
     ///
     /// # Errors
-    /// If the final write does not succeed, or a member does not send its history.
+    /// Fails if the final write does not succeed, or a member does not send its history.
     pub fn finish(mut self) -> Result<(History, Statistics)> {
         self.stop.store(true, Ordering::SeqCst);
         for client in std::mem::take(&mut self.clients) {
             self.block_on(client).context("a client failed")?;
         }
-        let last_revision = self.last_write()?;
-        self.until.send_replace(last_revision);
+        let last_revision = self.write_end_marker()?;
+        self.final_revision.send_replace(last_revision);
         for watcher in std::mem::take(&mut self.watchers) {
             self.block_on(watcher).context("a watcher failed")?;
         }
@@ -190,13 +190,13 @@ impl Load {
                 .push(self.block_on(read_final_state(format!("member {index}"), endpoint))?);
         }
         let statistics = self.recorder.statistics();
-        let (operations, watches) = self.recorder.take();
+        let (operations, watches) = self.recorder.take_history();
         Ok((History { operations, watches, final_states }, statistics))
     }
 
     /// Writes a key that every watcher watches; its revision tells each watcher when it has
     /// received everything.
-    fn last_write(&self) -> Result<i64> {
+    fn write_end_marker(&self) -> Result<i64> {
         let mut attempt = 0;
         eventually("the last write", || {
             attempt += 1;
@@ -205,8 +205,8 @@ impl Load {
             let request = Request::Write { guard: None, writes: vec![put] };
             let mut client = self.client("last", attempt % self.endpoints.len())?;
             Ok(match self.block_on(client.call(request)) {
-                Outcome::Answered { revision, .. } => Some(revision),
-                Outcome::Unknown | Outcome::Refused => None,
+                Outcome::Completed { revision, .. } => Some(revision),
+                Outcome::Unknown | Outcome::Rejected => None,
             })
         })
     }
@@ -220,7 +220,7 @@ struct Worker {
     random: StdRng,
     max_pause: Duration,
     /// The last known `mod_revision` of each key, for guards.
-    known: BTreeMap<Bytes, i64>,
+    mod_revisions: BTreeMap<Bytes, i64>,
 }
 
 impl Worker {
@@ -228,20 +228,20 @@ impl Worker {
         let mut number = 0_u64;
         while !stop.load(Ordering::SeqCst) {
             number += 1;
-            let request = self.request(number);
+            let request = self.random_request(number);
             match self.client.call(request.clone()).await {
-                Outcome::Answered { revision, answer } => {
-                    self.update_known(&request, revision, &answer)
+                Outcome::Completed { revision, response } => {
+                    self.update_mod_revisions(&request, revision, &response)
                 }
-                Outcome::Unknown | Outcome::Refused => tokio::time::sleep(BACKOFF).await,
+                Outcome::Unknown | Outcome::Rejected => tokio::time::sleep(BACKOFF).await,
             }
             tokio::time::sleep(self.random.random_range(Duration::ZERO..self.max_pause)).await;
         }
     }
 
-    fn request(&mut self, number: u64) -> Request {
+    fn random_request(&mut self, number: u64) -> Request {
         let everything = Bytes::from_static(b"\0");
-        let key = self.key();
+        let key = self.random_key();
         let value = format!("{} {number}", self.name);
         let put = Write::Put { key: key.clone(), value: Bytes::from(value.clone()) };
         match self.random.random_range(0..20) {
@@ -251,7 +251,7 @@ impl Worker {
                 Request::Write { guard: None, writes: vec![delete] }
             }
             8..=10 => {
-                let mod_revision = self.known.get(&key).copied().unwrap_or(0);
+                let mod_revision = self.mod_revisions.get(&key).copied().unwrap_or(0);
                 Request::Write { guard: Some(Guard { key, mod_revision }), writes: vec![put] }
             }
             11..=12 => {
@@ -262,7 +262,7 @@ impl Worker {
             }
             13 => Request::Read { key, range_end: Bytes::new(), serializable: false },
             14 => {
-                let at = self.known.values().copied().max().unwrap_or(0).max(1);
+                let at = self.mod_revisions.values().copied().max().unwrap_or(0).max(1);
                 Request::ReadAtRevision { key: everything.clone(), range_end: everything, at }
             }
             15..=16 => {
@@ -277,27 +277,27 @@ impl Worker {
         }
     }
 
-    fn key(&mut self) -> Bytes {
+    fn random_key(&mut self) -> Bytes {
         Bytes::from(format!("k{}", self.random.random_range(0..KEYS)))
     }
 
-    fn update_known(&mut self, request: &Request, revision: i64, answer: &Answer) {
+    fn update_mod_revisions(&mut self, request: &Request, revision: i64, answer: &ResponseBody) {
         match (request, answer) {
-            (Request::Write { writes, .. }, Answer::Written { .. }) => {
+            (Request::Write { writes, .. }, ResponseBody::Written { .. }) => {
                 for write in writes {
                     match write {
-                        Write::Put { key, .. } => self.known.insert(key.clone(), revision),
-                        Write::Delete { key, .. } => self.known.insert(key.clone(), 0),
+                        Write::Put { key, .. } => self.mod_revisions.insert(key.clone(), revision),
+                        Write::Delete { key, .. } => self.mod_revisions.insert(key.clone(), 0),
                     };
                 }
             }
-            (Request::Write { guard: Some(guard), .. }, Answer::GuardFailed { current }) => {
+            (Request::Write { guard: Some(guard), .. }, ResponseBody::GuardFailed { current }) => {
                 let mod_revision = current.as_ref().map_or(0, |kv| kv.mod_revision);
-                self.known.insert(guard.key.clone(), mod_revision);
+                self.mod_revisions.insert(guard.key.clone(), mod_revision);
             }
-            (Request::Read { .. }, Answer::Read { kvs, .. }) => {
+            (Request::Read { .. }, ResponseBody::Read { kvs, .. }) => {
                 for kv in kvs {
-                    self.known.insert(kv.key.clone(), kv.mod_revision);
+                    self.mod_revisions.insert(kv.key.clone(), kv.mod_revision);
                 }
             }
             _ => {}

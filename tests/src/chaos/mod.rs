@@ -12,8 +12,8 @@
 //!
 //! Clients and watchers run on their own runtime, so that a scenario is plain blocking code: kill
 //! or pause members, wait until writes are acknowledged again, measure, repeat. Every client is
-//! bound to one member and has a deadline for each call. It never retries a call: that would be a
-//! new operation, and the checker has to find out whether the first one happened.
+//! bound to one member and has a deadline for each call. It never retries a call, because a retry
+//! would be a new operation; the checker has to infer whether the failed call took effect.
 //!
 //! This module works the same for members that run etcd or Coracle.
 

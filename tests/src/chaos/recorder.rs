@@ -1,4 +1,4 @@
-//! Stores what the clients and watchers did; the scenario reads it during the load.
+//! Records the history of the clients and watchers, which the scenario can read under load.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,10 +8,10 @@ use std::time::{Duration, Instant};
 use coracle_core::sync::Mutex;
 use tonic::{Code, Status};
 
-use crate::check::{Answer, Operation, Outcome, WatchLog};
+use crate::check::{Operation, Outcome, ResponseBody, WatchLog};
 
 pub(super) struct Recorder {
-    began: Instant,
+    started_at: Instant,
     /// How often each member was restarted.
     restarts: Vec<AtomicU64>,
     operations: Mutex<Vec<Operation>>,
@@ -22,7 +22,7 @@ pub(super) struct Recorder {
 impl Recorder {
     pub(super) fn new(members: usize) -> Recorder {
         Recorder {
-            began: Instant::now(),
+            started_at: Instant::now(),
             restarts: (0..members).map(|_| AtomicU64::new(0)).collect(),
             operations: Mutex::default(),
             watches: Mutex::default(),
@@ -32,18 +32,18 @@ impl Recorder {
 
     /// Time since the load began.
     pub(super) fn now(&self) -> Duration {
-        self.began.elapsed()
+        self.started_at.elapsed()
     }
 
     /// Identifies the current process of member `index`. A response came from this process if the
     /// number is the same before and after the call.
-    pub(super) fn process(&self, index: usize) -> u64 {
+    pub(super) fn process_id(&self, index: usize) -> u64 {
         let restarts = self.restarts[index].load(Ordering::SeqCst);
         restarts * self.restarts.len() as u64 + index as u64
     }
 
     /// Records that member `index` was killed. Call this before it is restarted.
-    pub(super) fn process_ended(&self, index: usize) {
+    pub(super) fn record_kill(&self, index: usize) {
         self.restarts[index].fetch_add(1, Ordering::SeqCst);
     }
 
@@ -66,14 +66,14 @@ impl Recorder {
         self.operations.lock().len()
     }
 
-    /// The time at which the first write that began after `instant` was acknowledged. Considers the
-    /// operations from `position` on.
+    /// The time at which the first write that began after `instant` was acknowledged. Searches only
+    /// the operations from index `position` onwards.
     pub(super) fn first_write_after(&self, instant: Duration, position: usize) -> Option<Duration> {
         let operations = self.operations.lock();
         operations[position..]
             .iter()
-            .filter(|operation| operation.started > instant && is_acknowledged_write(operation))
-            .map(|operation| operation.ended)
+            .filter(|operation| operation.started_at > instant && is_acknowledged_write(operation))
+            .map(|operation| operation.completed_at)
             .min()
     }
 
@@ -85,13 +85,13 @@ impl Recorder {
         }
     }
 
-    pub(super) fn take(&self) -> (Vec<Operation>, Vec<WatchLog>) {
+    pub(super) fn take_history(&self) -> (Vec<Operation>, Vec<WatchLog>) {
         (std::mem::take(&mut self.operations.lock()), std::mem::take(&mut self.watches.lock()))
     }
 }
 
 fn is_acknowledged_write(operation: &Operation) -> bool {
-    matches!(operation.outcome, Outcome::Answered { answer: Answer::Written { .. }, .. })
+    matches!(operation.outcome, Outcome::Completed { response: ResponseBody::Written { .. }, .. })
 }
 
 /// The code and message of a status, without the details that vary between occurrences of one
@@ -125,8 +125,8 @@ pub struct Statistics {
 impl Statistics {
     /// Failures that killing and pausing members does not explain: the server rejected a valid
     /// request with a permanent error.
-    pub fn unexpected(&self) -> Vec<&str> {
-        const PERMANENT: [Code; 7] = [
+    pub fn unexpected_failures(&self) -> Vec<&str> {
+        const PERMANENT_ERROR_CODES: [Code; 7] = [
             Code::InvalidArgument,
             Code::NotFound,
             Code::PermissionDenied,
@@ -138,7 +138,9 @@ impl Statistics {
         self.failures
             .keys()
             .map(String::as_str)
-            .filter(|text| PERMANENT.iter().any(|code| text.starts_with(&format!("{code:?} "))))
+            .filter(|text| {
+                PERMANENT_ERROR_CODES.iter().any(|code| text.starts_with(&format!("{code:?} ")))
+            })
             .collect()
     }
 }

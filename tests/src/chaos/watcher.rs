@@ -1,5 +1,4 @@
-//! A watcher that follows a range over many connections, to one member after another. Each time, it
-//! resumes at the revision after its last event.
+//! A watcher that fails over between members and resumes at the revision after its last event.
 //!
 //! It switches to another member when a stream fails or goes idle, and sometimes at random, because
 //! resuming is what is being tested. Like Kubernetes, it requests progress often. That lets it
@@ -31,23 +30,23 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
 const IDLE_TIMEOUT: Duration = Duration::from_millis(1500);
 /// On average, a watcher abandons a healthy stream after this many responses.
 const RESPONSES_PER_SWITCH: u32 = 300;
-/// The pause before the next connection.
+/// The delay before reconnecting.
 const BACKOFF: Duration = Duration::from_millis(50);
 
-/// What a watcher watches.
+/// The configuration of a watcher.
 #[derive(Clone, Debug)]
 pub(super) struct WatchPlan {
     pub(super) name: String,
     pub(super) key: &'static [u8],
     pub(super) range_end: &'static [u8],
     pub(super) prev_kv: bool,
-    /// The first member that it watches.
+    /// The index of the member that the watcher connects to first.
     pub(super) member: usize,
     pub(super) request_progress: bool,
     pub(super) seed: u64,
 }
 
-/// Follows `plan` up to the revision that `until` announces, or until the load is over.
+/// Watches the range of a `WatchPlan` until it reaches the load's final revision or times out.
 pub(super) struct Watcher {
     recorder: Arc<Recorder>,
     endpoints: Arc<Vec<String>>,
@@ -57,8 +56,8 @@ pub(super) struct Watcher {
     log: WatchLog,
     /// The lowest revision that the next event can have.
     next_revision: i64,
-    /// 0 while the load runs; then the revision to reach.
-    until: watch::Receiver<i64>,
+    /// The revision that the watcher must reach once the load has stopped; 0 while the load runs.
+    final_revision: watch::Receiver<i64>,
 }
 
 impl Watcher {
@@ -66,7 +65,7 @@ impl Watcher {
         recorder: Arc<Recorder>,
         endpoints: Arc<Vec<String>>,
         plan: WatchPlan,
-        until: watch::Receiver<i64>,
+        final_revision: watch::Receiver<i64>,
     ) -> Watcher {
         let log = WatchLog {
             name: plan.name,
@@ -84,16 +83,16 @@ impl Watcher {
             request_progress: plan.request_progress,
             log,
             next_revision: 1,
-            until,
+            final_revision,
         }
     }
 
     /// Watches the range and then hands the log to the recorder. If the final revision is not
     /// reached within `grace_period` after the load stops, the checker reports the missing events.
     pub(super) async fn run(mut self, grace_period: Duration) {
-        let mut until = self.until.clone();
+        let mut until = self.final_revision.clone();
         let followed = tokio::select! {
-            () = self.follow() => true,
+            () = self.watch_until_done() => true,
             // Cancels the watch `grace_period` after the load has stopped.
             () = async {
                 // A closed channel means that the load was dropped.
@@ -104,13 +103,13 @@ impl Watcher {
         if !followed {
             eprintln!("watcher {} did not reach the end", self.log.name);
         }
-        self.log.complete_through = *self.until.borrow();
+        self.log.complete_through = *self.final_revision.borrow();
         self.recorder.record_watch(self.log);
     }
 
-    async fn follow(&mut self) {
+    async fn watch_until_done(&mut self) {
         while !self.is_done() {
-            // Connections may end for any reason; the checker finds out whether events were missed.
+            // A connection may fail for any reason; the checker detects any missed events.
             let _ = self.watch_once().await;
             self.log.reconnects += 1;
             self.member = self.random.random_range(0..self.endpoints.len());
@@ -119,7 +118,7 @@ impl Watcher {
     }
 
     fn is_done(&self) -> bool {
-        let until = *self.until.borrow();
+        let until = *self.final_revision.borrow();
         until > 0 && self.next_revision > until
     }
 
@@ -188,7 +187,7 @@ fn progress_request() -> WatchRequest {
     WatchRequest { request_union: Some(RequestUnion::ProgressRequest(WatchProgressRequest {})) }
 }
 
-/// A stream of all keys' events from `revision` on, with previous values.
+/// Opens a watch on all keys from `revision` onwards, with `prev_kv` set.
 pub(super) async fn watch_all(
     endpoint: &str,
     revision: i64,

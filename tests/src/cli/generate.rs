@@ -1,7 +1,8 @@
-//! Random command lines, made from the operations of [`crate::conformance::generate`].
+//! Random command lines, built from the operations of [`crate::conformance::generate`].
 //!
 //! Operations without an equivalent command line (a key with a NUL byte, a nested transaction) are
-//! left out. Leases whose id the server chose are named by the order in which they were granted.
+//! skipped. A lease with a server-assigned id is referred to by a placeholder, numbered in the
+//! order of the grants.
 
 use coracle_core::api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use coracle_core::api::etcdserverpb::range_request::{SortOrder, SortTarget};
@@ -21,10 +22,10 @@ const FORMATS: [&str; 4] = ["simple", "fields", "json", "protobuf"];
 /// The formats that are compared as text, for commands without a protobuf reply.
 const READABLE_FORMATS: [&str; 3] = ["simple", "fields", "json"];
 
-/// More leases than any sequence grants.
+/// An upper bound on the number of leases that a sequence grants.
 const MAX_LEASES: i64 = 1_000_000;
 
-/// The longest argument in bytes.
+/// The maximum length of an argument, in bytes.
 const MAX_ARGUMENT_BYTES: usize = 8 * 1024;
 
 /// Generates `count` lines from `seed`.
@@ -99,12 +100,12 @@ impl LineBuilder {
             }
             _ => return None,
         };
-        line.words.extend(Line::new(&format!("-w {format}")).words);
+        line.args.extend(Line::new(&format!("-w {format}")).args);
         Some((line, operation))
     }
 
-    /// The command line that makes `call` as the user `caller`, with a correct or wrong password.
-    /// `None` if there is no such line.
+    /// The command line that sends `call` as the user `caller`, with a correct or wrong password.
+    /// `None` if the call has no command-line equivalent.
     pub(crate) fn auth_line(&mut self, caller: &str, call: &AuthCall) -> Option<Line> {
         let mut line = match call {
             AuthCall::Range(request) => self.range(request)?,
@@ -113,14 +114,14 @@ impl LineBuilder {
             call => auth_command(call)?,
         };
         let formats = if line.reply.is_some() { &FORMATS[..] } else { &READABLE_FORMATS };
-        line.words.extend(Line::new(&format!("-w {}", self.rng.pick(formats))).words);
+        line.args.extend(Line::new(&format!("-w {}", self.rng.pick(formats))).args);
         match caller {
             "" => {}
             // A command line can contain a password but no token.
             "nonsense" => return None,
             user => {
                 let password = ["one", "two", ""][self.rng.weighted(&[80, 15, 5])];
-                line.words.push(format!("--user={user}:{password}").into_bytes());
+                line.args.push(format!("--user={user}:{password}").into_bytes());
             }
         }
         Some(line)
@@ -128,7 +129,7 @@ impl LineBuilder {
 
     fn range(&mut self, request: &RangeRequest) -> Option<Line> {
         let mut line = range_command("get", &request.key, &request.range_end)?;
-        let mut flag = |text: String| line.words.push(text.into_bytes());
+        let mut flag = |text: String| line.args.push(text.into_bytes());
         if request.revision > 0 {
             flag(format!("--rev={}", request.revision));
         }
@@ -207,28 +208,28 @@ fn auth_command(call: &AuthCall) -> Option<Line> {
         _ => return None,
     };
     let mut line = Line::new(command);
-    line.words.extend(names.iter().map(|name| name.as_bytes().to_vec()));
+    line.args.extend(names.iter().map(|name| name.as_bytes().to_vec()));
     names.iter().all(|name| !name.is_empty()).then_some(line)
 }
 
 fn with_key_range(command: &str, key: &[u8], range_end: &[u8]) -> Option<Line> {
     let mut line = Line::new(command);
-    line.words.push(word(key)?);
+    line.args.push(to_argument(key)?);
     match range_end {
         [] => {}
-        [0] => line.words.push(b"--from-key".to_vec()),
-        end => line.words.push(word(end)?),
+        [0] => line.args.push(b"--from-key".to_vec()),
+        end => line.args.push(to_argument(end)?),
     }
     Some(line)
 }
 
 fn put(request: &PutRequest) -> Option<Line> {
     let mut line = Line::new("put");
-    line.words.push(word(&request.key)?);
+    line.args.push(to_argument(&request.key)?);
     if !request.ignore_value || !request.value.is_empty() {
-        line.words.push(word(&request.value)?);
+        line.args.push(to_argument(&request.value)?);
     }
-    let mut flag = |text: String| line.words.push(text.into_bytes());
+    let mut flag = |text: String| line.args.push(text.into_bytes());
     if request.lease != 0 {
         flag(format!("--lease={}", lease(request.lease)));
     }
@@ -280,7 +281,7 @@ fn compare_line(compare: &Compare) -> Option<String> {
         (CompareTarget::Value, Some(TargetUnion::Value(value))) => {
             ("value", unquoted(value)?.to_owned())
         }
-        // Placeholders of leases are replaced only in arguments.
+        // Lease placeholders are substituted only in arguments, not in the standard input of `txn`.
         _ => return None,
     };
     Some(format!("{name}(\"{key}\") {sign} \"{value}\""))
@@ -309,7 +310,7 @@ fn operation_line(operation: &RequestOp) -> Option<String> {
 fn delete(request: &DeleteRangeRequest) -> Option<Line> {
     let mut line = range_command("del", &request.key, &request.range_end)?;
     if request.prev_kv {
-        line.words.push(b"--prev-kv".to_vec());
+        line.args.push(b"--prev-kv".to_vec());
     }
     Some(Line { reply: Some(Reply::DeleteRange), ..line })
 }
@@ -318,24 +319,24 @@ fn delete(request: &DeleteRangeRequest) -> Option<Line> {
 fn range_command(command: &str, key: &[u8], range_end: &[u8]) -> Option<Line> {
     let mut line = Line::new(command);
     match (key, range_end) {
-        ([0], [0]) => line.words.extend([Vec::new(), b"--prefix".to_vec()]),
-        (key, [0]) => line.words.extend([word(key)?, b"--from-key".to_vec()]),
-        (key, []) => line.words.push(word(key)?),
+        ([0], [0]) => line.args.extend([Vec::new(), b"--prefix".to_vec()]),
+        (key, [0]) => line.args.extend([to_argument(key)?, b"--from-key".to_vec()]),
+        (key, []) => line.args.push(to_argument(key)?),
         (key, end) if prefix_end(key) == end => {
-            line.words.extend([word(key)?, b"--prefix".to_vec()]);
+            line.args.extend([to_argument(key)?, b"--prefix".to_vec()]);
         }
-        (key, end) => line.words.extend([word(key)?, word(end)?]),
+        (key, end) => line.args.extend([to_argument(key)?, to_argument(end)?]),
     }
     Some(line)
 }
 
-/// The bytes, if they can be an argument.
-fn word(bytes: &[u8]) -> Option<Vec<u8>> {
+/// Returns `bytes` if they can be passed as a command-line argument.
+fn to_argument(bytes: &[u8]) -> Option<Vec<u8>> {
     let fits = !bytes.contains(&0) && !bytes.starts_with(b"-") && bytes.len() <= MAX_ARGUMENT_BYTES;
     fits.then(|| bytes.to_vec())
 }
 
-/// The text, if it needs no quotes in the input of `txn`.
+/// Returns `bytes` as a string if they need no quoting in the standard input of `txn`.
 fn unquoted(bytes: &[u8]) -> Option<&str> {
     let text = std::str::from_utf8(bytes).ok()?;
     let unquoted = |c: char| c.is_ascii_alphanumeric() || c == '/';

@@ -12,11 +12,11 @@
 //! Members are listed in the order of their random ids; in JSON they are sorted by their other
 //! fields before the comparison. The keys of a lease have no defined order and are sorted too.
 //!
-//! The table and the generator leave out: flags that 3.5.1 does not have (`get --min-mod-rev`, `del
-//! --range`), the error of a rejected `move-leader` (3.5.1 does not print it), `member update` of a
-//! learner (3.5.1 makes it a voter), and lists in the order of random ids.
+//! The command matrix and the generator omit: flags that 3.5.1 does not have (`get --min-mod-rev`,
+//! `del --range`), the error of a rejected `move-leader` (3.5.1 does not print it), `member update`
+//! of a learner (3.5.1 makes it a voter), and lists that are ordered by random ids.
 
-/// JSON fields that only newer releases print, as the text before their value.
+/// The JSON fields that only newer releases print, each as the string that precedes its value.
 const NEWER_FIELDS: [&str; 4] =
     [",\"storageVersion\":", ",\"dbSizeQuota\":", ",\"downgradeInfo\":", ",\"hash_revision\":"];
 
@@ -48,21 +48,21 @@ fn normalise_line(line: &str) -> String {
 }
 
 fn sort_keys(line: &str) -> String {
-    const LIST: &str = "\"keys\":[\"";
-    let Some((head, list)) = line.split_once(LIST) else { return line.to_owned() };
+    const KEYS_PREFIX: &str = "\"keys\":[\"";
+    let Some((head, list)) = line.split_once(KEYS_PREFIX) else { return line.to_owned() };
     let Some((list, rest)) = list.split_once("\"]") else { return line.to_owned() };
     let mut keys: Vec<&str> = list.split("\",\"").collect();
     keys.sort_unstable();
-    format!("{head}{LIST}{}\"]{rest}", keys.join("\",\""))
+    format!("{head}{KEYS_PREFIX}{}\"]{rest}", keys.join("\",\""))
 }
 
 fn sort_members(line: &str) -> String {
-    const LIST: &str = "\"members\":[{";
-    let Some((head, list)) = line.split_once(LIST) else { return line.to_owned() };
+    const MEMBERS_PREFIX: &str = "\"members\":[{";
+    let Some((head, list)) = line.split_once(MEMBERS_PREFIX) else { return line.to_owned() };
     let Some((list, rest)) = list.split_once("}]") else { return line.to_owned() };
     let mut members: Vec<&str> = list.split("},{").collect();
     members.sort_by_key(|member| member.split_once(',').map(|(_, other)| other.to_owned()));
-    format!("{head}{LIST}{}}}]{rest}", members.join("},{"))
+    format!("{head}{MEMBERS_PREFIX}{}}}]{rest}", members.join("},{"))
 }
 
 fn without_newer_fields(line: &str) -> String {
@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn newer_fields_are_left_out() {
+    fn newer_json_fields_are_removed() {
         let line = r#"{"version":"3","storageVersion":"3.7.0","dbSizeQuota":5,"downgradeInfo":{}}"#;
         assert_eq!(without_newer_fields(line), r#"{"version":"3"}"#);
         assert_eq!(without_newer_fields(r#"[{"hash":1,"hash_revision":13}]"#), r#"[{"hash":1}]"#);

@@ -5,9 +5,9 @@ use super::{Capture, Line, Reply};
 /// The valid values of `-w`, and `yaml`, an invalid one.
 const FORMATS: [&str; 6] = ["simple", "fields", "json", "protobuf", "table", "yaml"];
 
-/// Command lines that run in every format, in this order, with the message that `-w protobuf`
-/// prints.
-const TABLE: [(&str, Option<Reply>); 45] = [
+/// Command lines that run in every output format, in this order, each with the type of message that
+/// `-w protobuf` prints.
+const PER_FORMAT_LINES: [(&str, Option<Reply>); 45] = [
     ("put a 1", Some(Reply::Put)),
     // This must run before the first lease is used, because `hashkv` also covers the leases of
     // keys, whose ids are random.
@@ -57,13 +57,13 @@ const TABLE: [(&str, Option<Reply>); 45] = [
     ("lock name true", None),
 ];
 
-/// The input of `txn`.
-const TXN: &str = "mod(\"a\") > \"0\"\nversion(\"nothing\") = \"0\"\n\nput t1 \"with a space\"\n\
+/// The standard input of the `txn` command.
+const TXN_INPUT: &str = "mod(\"a\") > \"0\"\nversion(\"nothing\") = \"0\"\n\nput t1 \"with a space\"\n\
                    get a\ndel t2\n\nget b\n\n";
 
-/// Lines that run once, because their format does not matter: invalid lines, and values of flags
-/// and variables.
-const ONCE: [&str; 43] = [
+/// Command lines that run only once, because the output format does not matter: invalid usage, and
+/// tests of flag values and environment variables.
+const SINGLE_FORMAT_LINES: [&str; 43] = [
     "get",
     "get a b c",
     "get a --prefix --from-key",
@@ -109,28 +109,29 @@ const ONCE: [&str; 43] = [
     "lock name no-such-program",
 ];
 
-/// All lines, for one newly started server.
+/// All command lines of the matrix, to be run in order against a fresh server.
 pub fn lines() -> Vec<Line> {
     let grant = Line { captures: Some(Capture::Lease), ..Line::new("lease grant 1000") };
     let mut lines = vec![grant.clone()];
-    for (words, reply) in TABLE {
+    for (words, reply) in PER_FORMAT_LINES {
         for format in FORMATS {
             let mut line = Line { reply, ..Line::new(words) };
             if words == "txn" {
-                line.input = TXN.into();
+                line.input = TXN_INPUT.into();
             }
-            // After the name of a lock, the flag would belong to the program that `lock` starts.
-            let flag = Line::new(&format!("-w {format}")).words;
-            line.words.splice(0..0, flag);
+            // `-w` goes first: after the name of a lock, it would be passed to the program that
+            // `lock` starts.
+            let flag = Line::new(&format!("-w {format}")).args;
+            line.args.splice(0..0, flag);
             lines.push(line);
         }
     }
-    lines.extend(ONCE.map(Line::new));
+    lines.extend(SINGLE_FORMAT_LINES.map(Line::new));
     lines.extend(stateful_lines());
     lines
 }
 
-/// Lines that can run only once, or that change what a placeholder stands for.
+/// Command lines that cannot be repeated, or that rebind a placeholder such as `<added>`.
 fn stateful_lines() -> Vec<Line> {
     let mut lines = Vec::new();
     for format in FORMATS {
@@ -144,7 +145,8 @@ fn stateful_lines() -> Vec<Line> {
         let words = format!("member add new --learner --peer-urls={url} -w {format}");
         let added = Line { reply: Some(Reply::MemberAdd), ..Line::new(&words) };
         if *format == "yaml" {
-            // The command fails before it sends a request.
+            // With an invalid format, the command fails before it sends a request, so no member is
+            // added.
             lines.push(added);
             continue;
         }
@@ -160,7 +162,7 @@ fn stateful_lines() -> Vec<Line> {
         ("ETCDCTL_COMMAND_TIMEOUT", "7s"),
         ("ETCDCTL_DIAL_TIMEOUT", "nonsense"),
     ] {
-        lines.push(Line { variables: vec![(name, value)], ..Line::new("get a") });
+        lines.push(Line { env_vars: vec![(name, value)], ..Line::new("get a") });
     }
     lines
 }

@@ -7,10 +7,10 @@
 //! coracle ctl   our client        both ours
 //! ```
 //!
-//! The pairs of program and server run the same lines, the two mixed ones only in the long run.
-//! Every difference from the reference is reported, unless [`known_differences`] lists it; known
-//! differences are removed before the comparison. [`crate::conformance`] also runs command lines on
-//! two servers, among its other operations.
+//! Every combination of program and server runs the same command lines; the two mixed combinations
+//! run only in long test runs (`is_long`). Every difference from the reference is reported, unless
+//! [`known_differences`] lists it; known differences are removed before the comparison.
+//! [`crate::conformance`] also runs command lines on two servers, among its other operations.
 
 pub mod generate;
 mod known_differences;
@@ -34,23 +34,23 @@ use crate::scale::is_long;
 use crate::transcript::masks::Masks;
 pub use protobuf::Reply;
 
-/// The program that runs a line.
+/// The CLI that runs a command line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Program {
     Etcdctl,
     Coracle,
 }
 
-/// One command line. `<lease1>` stands for the first lease that a line captured, `<member>` for the
-/// member's id, and `<added>` for the id of the added member.
+/// One command line. The placeholder `<lease1>` stands for the id of the first captured lease,
+/// `<member>` for the member's id, and `<added>` for the id of the added member.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Line {
-    pub words: Vec<Vec<u8>>,
+    pub args: Vec<Vec<u8>>,
     /// The command's standard input.
     pub input: Vec<u8>,
     /// Environment variables of the command.
-    pub variables: Vec<(&'static str, &'static str)>,
-    /// The message that `-w protobuf` prints.
+    pub env_vars: Vec<(&'static str, &'static str)>,
+    /// The type of message that the command prints with `-w protobuf`.
     pub reply: Option<Reply>,
     /// The object that the command creates and later lines refer to.
     pub captures: Option<Capture>,
@@ -64,30 +64,27 @@ pub enum Capture {
 }
 
 impl Line {
-    /// A line with these words, separated by single spaces; `''` stands for an empty word.
+    /// Splits `words` into arguments at single spaces; `''` stands for an empty argument.
     pub fn new(words: &str) -> Line {
-        let words = words.split(' ').map(|word| word.replace("''", "").into_bytes()).collect();
-        Line { words, ..Line::default() }
+        let args = words.split(' ').map(|word| word.replace("''", "").into_bytes()).collect();
+        Line { args, ..Line::default() }
     }
 
-    /// This line with more words.
-    pub fn and(&self, words: &str) -> Line {
+    /// Returns a copy of this command line with `words` appended as arguments.
+    pub fn with_args(&self, words: &str) -> Line {
         let mut line = self.clone();
-        line.words.extend(Line::new(words).words);
+        line.args.extend(Line::new(words).args);
         line
     }
 
-    /// The command's first word.
+    /// The first argument, which is normally the command's name.
     pub fn command(&self) -> String {
-        self.words
-            .first()
-            .map(|word| String::from_utf8_lossy(word).into_owned())
-            .unwrap_or_default()
+        self.args.first().map(|word| String::from_utf8_lossy(word).into_owned()).unwrap_or_default()
     }
 
     /// The line approximately as a user would type it.
     pub fn display(&self) -> String {
-        let words: Vec<_> = self.words.iter().map(|word| word.escape_ascii().to_string()).collect();
+        let words: Vec<_> = self.args.iter().map(|word| word.escape_ascii().to_string()).collect();
         let input = String::from_utf8_lossy(&self.input).replace('\n', "⏎");
         format!("{} < {input}", words.join(" "))
     }
@@ -98,8 +95,8 @@ pub struct Shell {
     dir: PathBuf,
     endpoint: String,
     masks: Masks,
-    member: String,
-    added: String,
+    member_id: String,
+    added_member_id: String,
     leases: Vec<String>,
 }
 
@@ -111,19 +108,19 @@ impl Shell {
             (cluster.client_address(0), "<client>".to_owned()),
             (cluster.peer_address(0), "<peer>".to_owned()),
         ];
-        let (member, added, leases) = (String::new(), String::new(), Vec::new());
+        let (member_id, added_member_id, leases) = (String::new(), String::new(), Vec::new());
         let (dir, endpoint) = (cluster.dir().to_owned(), cluster.client_address(0));
         let masks = Masks::new(known)?;
-        let mut shell = Shell { dir, endpoint, masks, member, added, leases };
+        let mut shell = Shell { dir, endpoint, masks, member_id, added_member_id, leases };
         let listed = shell.output(Program::Etcdctl, &Line::new("member list"))?;
         let listed = String::from_utf8_lossy(&listed.stdout).into_owned();
-        shell.member = listed.split(',').next().context("a member")?.to_owned();
+        shell.member_id = listed.split(',').next().context("a member")?.to_owned();
         Ok(shell)
     }
 
     /// Runs a line; returns its masked stdout, its stderr and its exit code.
     pub fn run(&mut self, program: Program, line: &Line) -> Result<Vec<String>> {
-        if line.words.iter().any(|word| word == b"member") {
+        if line.args.iter().any(|word| word == b"member") {
             wait_for_membership_change(&self.endpoint)?;
         }
         let output = self.output(program, line)?;
@@ -131,19 +128,21 @@ impl Shell {
             Some(Capture::Lease) if output.status.success() => {
                 self.leases.push(granted_lease_id(&output.stdout)?);
             }
-            Some(Capture::AddedMember) => self.added = self.unstarted_member(program)?,
+            Some(Capture::AddedMember) => self.added_member_id = self.unstarted_member(program)?,
             _ => {}
         }
-        let is_protobuf = line.words.iter().any(|word| word == b"protobuf");
+        let is_protobuf = line.args.iter().any(|word| word == b"protobuf");
         let mut lines = match line.reply {
-            Some(reply) if is_protobuf && output.status.success() => reply.lines(&output.stdout),
+            Some(reply) if is_protobuf && output.status.success() => {
+                reply.decode_to_lines(&output.stdout)
+            }
             _ => escaped_lines(&output.stdout),
         };
         // Log lines of etcdctl's client library are left out.
         let stderr = escaped_lines(&output.stderr).into_iter();
         lines.extend(stderr.filter(|line| !line.starts_with("{\"level\":")));
         lines.push(format!("exit {}", output.status.code().unwrap_or(-1)));
-        let is_hex = line.words.iter().any(|word| word == b"--hex");
+        let is_hex = line.args.iter().any(|word| word == b"--hex");
         match program {
             Program::Etcdctl => lines.retain(|line| line != v35_output::ZERO_REVISION),
             Program::Coracle => lines = v35_output::convert(&lines, is_hex),
@@ -151,12 +150,12 @@ impl Shell {
         Ok(self.masks.apply(&known_differences::normalise(lines)))
     }
 
-    /// Adds a lease that another client granted, so that later lines can refer to it.
-    pub fn learn_lease(&mut self, id: i64) {
+    /// Registers a lease that another client granted, so that later command lines can refer to it.
+    pub fn register_lease(&mut self, id: i64) {
         self.leases.push(format!("{id:x}"));
     }
 
-    /// The last captured or added lease.
+    /// The most recently captured or registered lease.
     pub fn last_lease(&self) -> Option<i64> {
         self.leases.last().and_then(|id| i64::from_str_radix(id, 16).ok())
     }
@@ -184,8 +183,8 @@ impl Shell {
             .env("ETCDCTL_API", "3")
             .env("ETCDCTL_ENDPOINTS", &self.endpoint)
             .envs(commands::timeout_variables())
-            .envs(line.variables.iter().copied())
-            .args(line.words.iter().map(|word| self.resolved(word)))
+            .envs(line.env_vars.iter().copied())
+            .args(line.args.iter().map(|word| self.resolve_placeholders(word)))
             .current_dir(&self.dir)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -199,10 +198,11 @@ impl Shell {
         Ok(child.wait_with_output()?)
     }
 
-    /// Replaces the placeholders in a word by this server's ids.
-    fn resolved(&self, word: &[u8]) -> OsString {
+    /// Replaces the placeholders in an argument with this server's ids.
+    fn resolve_placeholders(&self, word: &[u8]) -> OsString {
         let Ok(text) = std::str::from_utf8(word) else { return OsString::from_vec(word.to_vec()) };
-        let mut text = text.replace("<member>", &self.member).replace("<added>", &self.added);
+        let mut text =
+            text.replace("<member>", &self.member_id).replace("<added>", &self.added_member_id);
         if text.contains("<lease") {
             for (index, lease) in self.leases.iter().enumerate() {
                 text = text.replace(&format!("<lease{}>", index + 1), lease);
@@ -246,8 +246,8 @@ const PAIRS: [(ServerKind, Program); 4] = [
     (ServerKind::Coracle, Program::Etcdctl),
 ];
 
-/// Runs all lines on the first two pairs, or on all in the long run. The error lists every
-/// difference.
+/// Runs all command lines on the first two `PAIRS`, or on all four in a long test run. The error
+/// lists every difference.
 pub fn compare(lines: &[Line]) -> Result<()> {
     let pairs = if is_long() { &PAIRS[..] } else { &PAIRS[..2] };
     let mut outputs: Vec<_> = std::thread::scope(|scope| {

@@ -1,5 +1,4 @@
-//! Decodes what `-w protobuf` prints and writes it as text, without the values that vary between
-//! runs.
+//! Decodes the output of `-w protobuf` to text, without the values that vary between runs.
 
 use coracle_core::api::etcdserverpb::*;
 use prost::Message;
@@ -34,9 +33,9 @@ macro_rules! decoded {
 }
 
 impl Reply {
-    /// The message in `bytes` as one line of text. The line has brackets, so that numbers in it are
-    /// recognised as decimal.
-    pub(super) fn lines(self, bytes: &[u8]) -> Vec<String> {
+    /// Decodes the message in `bytes` and formats it as one line. The line starts with a bracket,
+    /// so that `Masks` parses its ids as decimal.
+    pub(super) fn decode_to_lines(self, bytes: &[u8]) -> Vec<String> {
         vec![match self {
             Reply::Header => match ResponseHeader::decode(bytes) {
                 Ok(mut header) => {

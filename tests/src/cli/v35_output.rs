@@ -16,7 +16,7 @@ const NEWER_FIELDS: [&str; 6] = [
 ];
 
 /// The names in `-w fields` whose values 3.5.1 prints in decimal even with `--hex`.
-const IDS: [&str; 5] = ["ClusterID", "MemberID", "ID", "Lease", "PrevLease"];
+const DECIMAL_ID_FIELDS: [&str; 5] = ["ClusterID", "MemberID", "ID", "Lease", "PrevLease"];
 
 /// Strings that 3.7 prints, each with its 3.5.1 equivalent.
 const REPLACEMENTS: [(&str, &str); 3] = [
@@ -25,7 +25,7 @@ const REPLACEMENTS: [(&str, &str); 3] = [
     (",\"CancelReason\":\"\"}", "}"),
 ];
 
-/// Converts the output of one command; `is_hex` tells whether it had the flag `--hex`.
+/// Converts the output of one command; `is_hex` is true if the command had the `--hex` flag.
 pub(crate) fn convert(lines: &[String], is_hex: bool) -> Vec<String> {
     lines.iter().filter_map(|line| convert_line(line, is_hex)).collect()
 }
@@ -36,7 +36,7 @@ fn convert_line(line: &str, is_hex: bool) -> Option<String> {
             return None;
         }
         if is_hex
-            && IDS.contains(&name)
+            && DECIMAL_ID_FIELDS.contains(&name)
             && let Ok(id) = i128::from_str_radix(value, 16)
         {
             return Some(format!("\"{name}\" : {id}"));

@@ -356,7 +356,7 @@ impl AuthSession {
         Ok(AuthSession { client, json: JsonClient::new(cluster)?, tokens: BTreeMap::new() })
     }
 
-    /// Makes `call` as the user `caller` and returns the response.
+    /// Sends `call` as the user `caller` and returns the response.
     ///
     /// # Errors
     /// If the response violates the protocol. An error response is a normal result.
@@ -366,8 +366,8 @@ impl AuthSession {
         caller: &str,
         call: &AuthCall,
     ) -> Result<Outcome> {
-        // A user without a token logs in first. All passwords are tried, because the right one
-        // changes.
+        // A user without a token logs in first. All passwords are tried, because random requests
+        // change the user's password.
         if !self.tokens.contains_key(caller) && (USERS.contains(&caller) || caller == "root") {
             for password in PASSWORDS {
                 let name = caller.to_owned();
@@ -377,7 +377,8 @@ impl AuthSession {
         }
         let outcome = self.call(protocol, caller, call).await?;
         if matches!(call, AuthCall::LeaseRevoke) {
-            // Grants the lease again, as root, because 3.5.1 lets every caller grant.
+            // Grants the lease again for later requests. Root does so, because only 3.5.1 would let
+            // any caller grant it.
             let grant = LeaseGrantRequest { id: LEASE, ttl: 9_000 }.encode_to_vec();
             _ = self.send(Protocol::Grpc, "root", "/v3/lease/grant", grant).await?;
         }

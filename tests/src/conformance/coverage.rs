@@ -9,17 +9,18 @@ use super::operation::{Operation, Outcome};
 
 /// The minimum TTL that a server grants with the sequences' election timeout, in seconds.
 const MIN_TTL: i64 = 8;
-/// Transactions with more operations test the limit; their options are not counted.
-const MANY_OPERATIONS: usize = 50;
+/// Transactions with more operations than this only test `--max-txn-ops`; their options are not
+/// counted.
+const MAX_COUNTED_TXN_OPS: usize = 50;
 
-/// Counts over one or more sequences.
+/// Coverage counters for one or more operation sequences.
 #[derive(Clone, Debug, Default)]
 pub struct Coverage {
     /// Operations by name.
     pub operations: BTreeMap<String, u64>,
-    /// Options by the name of request and field.
+    /// How often each option was used, keyed by request and field name.
     pub options: BTreeMap<String, u64>,
-    /// Error replies by text, numbers masked.
+    /// Error counts, keyed by message with numbers masked.
     pub errors: BTreeMap<String, u64>,
     /// Operations that succeeded.
     pub succeeded: u64,
@@ -31,7 +32,7 @@ pub struct Coverage {
 }
 
 impl Coverage {
-    /// The number of all operations.
+    /// The total number of operations.
     pub fn total(&self) -> u64 {
         self.operations.values().sum()
     }
@@ -64,20 +65,22 @@ impl Coverage {
         let name = operation_name(operation);
         *self.operations.entry(name).or_default() += 1;
         match outcome {
-            Outcome::Error { code, message } => self.error(format!("{code} {}", masked(message))),
+            Outcome::Error { code, message } => {
+                self.count_error(format!("{code} {}", mask_numbers(message)))
+            }
             Outcome::Watch(reply) if reply.created && reply.canceled => {
-                self.error(format!("watch {}", reply.cancel_reason));
+                self.count_error(format!("watch {}", reply.cancel_reason));
             }
             Outcome::CommandOutput(lines) if !outcome.is_ok() => {
                 let exit = lines.last().map_or("", String::as_str);
-                self.error(format!("ctl {exit}"));
+                self.count_error(format!("ctl {exit}"));
             }
             Outcome::Settled(received) => {
                 self.succeeded += 1;
                 for one in received {
                     self.events += one.events.len() as u64;
                     if one.canceled.is_some() {
-                        self.error("watch canceled by compaction".to_string());
+                        self.count_error("watch canceled by compaction".to_string());
                     }
                 }
             }
@@ -88,129 +91,139 @@ impl Coverage {
 
     /// Counts an operation that was sent as JSON.
     pub fn count_json(&mut self) {
-        self.option("in JSON", true);
+        self.count_option("in JSON", true);
     }
 
-    fn error(&mut self, text: String) {
+    fn count_error(&mut self, text: String) {
         *self.errors.entry(text).or_default() += 1;
     }
 
-    fn option(&mut self, name: &str, used: bool) {
+    fn count_option(&mut self, name: &str, used: bool) {
         let count = self.options.entry(name.to_string()).or_default();
         *count += u64::from(used);
     }
 
     fn count_options(&mut self, operation: &Operation) {
         match operation {
-            Operation::Range(request) => self.range(request),
-            Operation::Put(request) => self.put(request),
-            Operation::DeleteRange(request) => self.delete_range(request),
-            Operation::Txn(request) => self.txn(request),
-            Operation::Compact(request) => self.option("compact.physical", request.physical),
+            Operation::Range(request) => self.count_range(request),
+            Operation::Put(request) => self.count_put(request),
+            Operation::DeleteRange(request) => self.count_delete_range(request),
+            Operation::Txn(request) => self.count_txn(request),
+            Operation::Compact(request) => self.count_option("compact.physical", request.physical),
             Operation::LeaseGrant(request) => {
-                self.option("grant.id chosen by the server", request.id == 0);
-                self.option("grant.negative id", request.id < 0);
-                self.option("grant.TTL below the minimum", request.ttl < MIN_TTL);
+                self.count_option("grant.id chosen by the server", request.id == 0);
+                self.count_option("grant.negative id", request.id < 0);
+                self.count_option("grant.TTL below the minimum", request.ttl < MIN_TTL);
             }
-            Operation::LeaseTimeToLive(request) => self.option("timetolive.keys", request.keys),
+            Operation::LeaseTimeToLive(request) => {
+                self.count_option("timetolive.keys", request.keys)
+            }
             Operation::WatchCreate { request, .. } | Operation::JsonWatch(request) => {
-                self.watch(request);
+                self.count_watch(request);
             }
             _ => {}
         }
     }
 
-    fn bounds(&mut self, name: &str, key: &[u8], end: &[u8]) {
+    fn count_bounds(&mut self, name: &str, key: &[u8], end: &[u8]) {
         let from_key = end == b"\0";
-        self.option(&format!("{name}.single key"), end.is_empty());
-        self.option(&format!("{name}.from key"), from_key);
-        self.option(&format!("{name}.interval"), !end.is_empty() && !from_key && end > key);
-        self.option(&format!("{name}.reversed"), !end.is_empty() && !from_key && end <= key);
+        self.count_option(&format!("{name}.single key"), end.is_empty());
+        self.count_option(&format!("{name}.from key"), from_key);
+        self.count_option(&format!("{name}.interval"), !end.is_empty() && !from_key && end > key);
+        self.count_option(&format!("{name}.reversed"), !end.is_empty() && !from_key && end <= key);
     }
 
-    fn range(&mut self, request: &RangeRequest) {
-        self.bounds("range", &request.key, &request.range_end);
-        self.option("range.limit", request.limit > 0);
-        self.option("range.negative limit", request.limit < 0);
-        self.option("range.revision", request.revision > 0);
-        self.option("range.negative revision", request.revision < 0);
+    fn count_range(&mut self, request: &RangeRequest) {
+        self.count_bounds("range", &request.key, &request.range_end);
+        self.count_option("range.limit", request.limit > 0);
+        self.count_option("range.negative limit", request.limit < 0);
+        self.count_option("range.revision", request.revision > 0);
+        self.count_option("range.negative revision", request.revision < 0);
         for (order, name) in ["none", "ascend", "descend"].iter().enumerate() {
-            self.option(&format!("range.order {name}"), request.sort_order == order as i32);
+            self.count_option(&format!("range.order {name}"), request.sort_order == order as i32);
         }
         for (target, name) in ["key", "version", "create", "mod", "value"].iter().enumerate() {
-            self.option(&format!("range.target {name}"), request.sort_target == target as i32);
+            self.count_option(
+                &format!("range.target {name}"),
+                request.sort_target == target as i32,
+            );
         }
-        self.option("range.unknown sort", request.sort_order > 2 || request.sort_target > 4);
-        self.option("range.serializable", request.serializable);
-        self.option("range.keys_only", request.keys_only);
-        self.option("range.count_only", request.count_only);
-        self.option("range.min_mod_revision", request.min_mod_revision > 0);
-        self.option("range.max_mod_revision", request.max_mod_revision > 0);
-        self.option("range.min_create_revision", request.min_create_revision > 0);
-        self.option("range.max_create_revision", request.max_create_revision > 0);
+        self.count_option("range.unknown sort", request.sort_order > 2 || request.sort_target > 4);
+        self.count_option("range.serializable", request.serializable);
+        self.count_option("range.keys_only", request.keys_only);
+        self.count_option("range.count_only", request.count_only);
+        self.count_option("range.min_mod_revision", request.min_mod_revision > 0);
+        self.count_option("range.max_mod_revision", request.max_mod_revision > 0);
+        self.count_option("range.min_create_revision", request.min_create_revision > 0);
+        self.count_option("range.max_create_revision", request.max_create_revision > 0);
     }
 
-    fn put(&mut self, request: &PutRequest) {
-        self.option("put.lease", request.lease != 0);
-        self.option("put.prev_kv", request.prev_kv);
-        self.option("put.ignore_value", request.ignore_value);
-        self.option("put.ignore_lease", request.ignore_lease);
-        self.option("put.empty value", request.value.is_empty());
+    fn count_put(&mut self, request: &PutRequest) {
+        self.count_option("put.lease", request.lease != 0);
+        self.count_option("put.prev_kv", request.prev_kv);
+        self.count_option("put.ignore_value", request.ignore_value);
+        self.count_option("put.ignore_lease", request.ignore_lease);
+        self.count_option("put.empty value", request.value.is_empty());
     }
 
-    fn delete_range(&mut self, request: &DeleteRangeRequest) {
-        self.bounds("delete", &request.key, &request.range_end);
-        self.option("delete.prev_kv", request.prev_kv);
+    fn count_delete_range(&mut self, request: &DeleteRangeRequest) {
+        self.count_bounds("delete", &request.key, &request.range_end);
+        self.count_option("delete.prev_kv", request.prev_kv);
     }
 
-    fn txn(&mut self, request: &TxnRequest) {
+    fn count_txn(&mut self, request: &TxnRequest) {
         let sizes = [request.compare.len(), request.success.len(), request.failure.len()];
-        if sizes.into_iter().any(|size| size > MANY_OPERATIONS) {
+        if sizes.into_iter().any(|size| size > MAX_COUNTED_TXN_OPS) {
             return;
         }
         for compare in &request.compare {
-            self.compare(compare);
+            self.count_compare(compare);
         }
         for operation in request.success.iter().chain(&request.failure) {
             match &operation.request {
-                Some(request_op::Request::RequestRange(range)) => self.range(range),
-                Some(request_op::Request::RequestPut(put)) => self.put(put),
-                Some(request_op::Request::RequestDeleteRange(delete)) => self.delete_range(delete),
-                Some(request_op::Request::RequestTxn(txn)) => {
-                    self.option("txn.nested", true);
-                    self.txn(txn);
+                Some(request_op::Request::RequestRange(range)) => self.count_range(range),
+                Some(request_op::Request::RequestPut(put)) => self.count_put(put),
+                Some(request_op::Request::RequestDeleteRange(delete)) => {
+                    self.count_delete_range(delete)
                 }
-                None => self.option("txn.operation without content", true),
+                Some(request_op::Request::RequestTxn(txn)) => {
+                    self.count_option("txn.nested", true);
+                    self.count_txn(txn);
+                }
+                None => self.count_option("txn.operation without content", true),
             }
         }
-        self.option("txn.no compares", request.compare.is_empty());
-        self.option("txn.empty branch", request.success.is_empty() || request.failure.is_empty());
+        self.count_option("txn.no compares", request.compare.is_empty());
+        self.count_option(
+            "txn.empty branch",
+            request.success.is_empty() || request.failure.is_empty(),
+        );
     }
 
-    fn compare(&mut self, compare: &Compare) {
+    fn count_compare(&mut self, compare: &Compare) {
         for (target, name) in ["version", "create", "mod", "value", "lease"].iter().enumerate() {
-            self.option(&format!("compare.target {name}"), compare.target == target as i32);
+            self.count_option(&format!("compare.target {name}"), compare.target == target as i32);
         }
         for (result, name) in ["equal", "greater", "less", "not equal"].iter().enumerate() {
-            self.option(&format!("compare.result {name}"), compare.result == result as i32);
+            self.count_option(&format!("compare.result {name}"), compare.result == result as i32);
         }
         let unknown = compare.target > 4 || compare.result > 3;
-        self.option("compare.unknown target or result", unknown);
-        self.option("compare.range_end", !compare.range_end.is_empty());
-        self.option("compare.union unset", compare.target_union.is_none());
+        self.count_option("compare.unknown target or result", unknown);
+        self.count_option("compare.range_end", !compare.range_end.is_empty());
+        self.count_option("compare.union unset", compare.target_union.is_none());
     }
 
-    fn watch(&mut self, request: &WatchCreateRequest) {
-        self.bounds("watch", &request.key, &request.range_end);
-        self.option("watch.start now", request.start_revision == 0);
-        self.option("watch.start at a revision", request.start_revision > 0);
-        self.option("watch.negative start", request.start_revision < 0);
-        self.option("watch.progress_notify", request.progress_notify);
-        self.option("watch.filter noput", request.filters.contains(&0));
-        self.option("watch.filter nodelete", request.filters.contains(&1));
-        self.option("watch.prev_kv", request.prev_kv);
-        self.option("watch.fragment", request.fragment);
-        self.option("watch.own id", request.watch_id != 0);
+    fn count_watch(&mut self, request: &WatchCreateRequest) {
+        self.count_bounds("watch", &request.key, &request.range_end);
+        self.count_option("watch.start now", request.start_revision == 0);
+        self.count_option("watch.start at a revision", request.start_revision > 0);
+        self.count_option("watch.negative start", request.start_revision < 0);
+        self.count_option("watch.progress_notify", request.progress_notify);
+        self.count_option("watch.filter noput", request.filters.contains(&0));
+        self.count_option("watch.filter nodelete", request.filters.contains(&1));
+        self.count_option("watch.prev_kv", request.prev_kv);
+        self.count_option("watch.fragment", request.fragment);
+        self.count_option("watch.own id", request.watch_id != 0);
     }
 }
 
@@ -251,7 +264,7 @@ fn operation_name(operation: &Operation) -> String {
 
 /// The text with every number masked, so that messages that differ only in a size count as one
 /// error.
-fn masked(text: &str) -> String {
+fn mask_numbers(text: &str) -> String {
     let mut masked = String::with_capacity(text.len());
     for character in text.chars() {
         match character.is_ascii_digit() {

@@ -1,6 +1,6 @@
 //! The documented responses to requests that cannot be sent to etcd 3.5.1.
 //!
-//! `docs/differences.md` lists every entry under the same label.
+//! `docs/differences.md` lists every case under the same `DIFF-` label.
 
 use coracle_core::api::etcdserverpb::*;
 
@@ -14,7 +14,7 @@ use super::operation::{Operation, Outcome};
 /// revisions of watches.
 pub fn response(operation: &Operation, revision: i64) -> Option<Outcome> {
     let message = match operation {
-        Operation::Range(request) if unknown_sort(request) => match request.key.is_empty() {
+        Operation::Range(request) if is_unknown_sort(request) => match request.key.is_empty() {
             true => "etcdserver: key is not provided",
             false => "etcdserver: invalid sort option",
         },
@@ -35,7 +35,7 @@ pub fn response(operation: &Operation, revision: i64) -> Option<Outcome> {
     Some(Outcome::Error { code: tonic::Code::InvalidArgument as i32, message: message.to_string() })
 }
 
-fn unknown_sort(request: &RangeRequest) -> bool {
+fn is_unknown_sort(request: &RangeRequest) -> bool {
     range_request::SortOrder::try_from(request.sort_order).is_err()
         || range_request::SortTarget::try_from(request.sort_target).is_err()
 }
@@ -44,7 +44,7 @@ fn unknown_sort(request: &RangeRequest) -> bool {
 /// range only into transactions without other operations.
 fn has_unknown_sort(request: &TxnRequest) -> bool {
     request.success.iter().any(|operation| match &operation.request {
-        Some(request_op::Request::RequestRange(range)) => unknown_sort(range),
+        Some(request_op::Request::RequestRange(range)) => is_unknown_sort(range),
         _ => false,
     })
 }

@@ -1,5 +1,4 @@
-//! The event log: a watcher that records the events of all keys, and derives from them what each
-//! other watcher must receive.
+//! A log of all keys' events, from which each watcher's expected events are derived.
 //!
 //! An idle watcher may still have events outstanding. The log is complete once it contains the
 //! store's current revision, because every revision has an event. The log determines how many
@@ -14,14 +13,15 @@ use coracle_core::api::mvccpb::{Event, KeyValue};
 use super::Protocol;
 use super::generate::STREAMS;
 use super::model::Model;
-use super::operation::{Operation, Outcome, Received};
+use super::operation::{Operation, Outcome, ReceivedEvents};
 use super::ranges;
 use super::server::Server;
 use super::watch::Expectation;
 
-/// The index of the log's watch stream, which follows the sequence's streams.
+/// The index of the event log's watch stream, which comes after the streams that the generator
+/// uses.
 const LOG_STREAM: usize = STREAMS;
-/// The log's watch id, the first one that a server chooses.
+/// The watch id of the event log's watcher: the first id that a server assigns.
 const LOG_WATCH_ID: i64 = 0;
 
 /// The watch id of the probe (see [`EventLog::probe`]).
@@ -30,7 +30,7 @@ const PROBE_ID: i64 = 1_000_000;
 pub struct EventLog {
     entries: Vec<Entry>,
     watchers: Vec<Watcher>,
-    /// Whether a watcher with a past start revision was created since the last settling.
+    /// Whether a watcher with a past start revision was created since the last call to `settle`.
     catching_up: bool,
 }
 
@@ -41,19 +41,20 @@ struct Entry {
     previous: Option<KeyValue>,
 }
 
-/// A watcher of the sequence, as its request describes it.
+/// The expected state of a watcher that the sequence created.
 struct Watcher {
     stream: usize,
     watch_id: i64,
     request: WatchCreateRequest,
-    /// The first revision whose events it must receive.
-    from: i64,
-    /// It starts below the compacted revision and therefore only receives its cancellation.
+    /// The first revision whose events the watcher must receive.
+    start_revision: i64,
+    /// Whether the watcher starts below the compacted revision, and therefore receives only a
+    /// cancellation.
     compacted: bool,
     /// The number of log entries that were already compared.
-    compared: usize,
+    compared_entries: usize,
     /// Deletions at this revision are not counted (DIFF-W2).
-    ignored_deletions: Option<i64>,
+    skip_deletes_at_revision: Option<i64>,
 }
 
 impl EventLog {
@@ -89,8 +90,8 @@ impl EventLog {
             (Operation::WatchCreate { stream, request }, Outcome::Watch(created))
                 if !created.canceled =>
             {
-                let watcher = self.watcher(*stream, created.watch_id, request.clone(), model);
-                self.catching_up |= watcher.from <= model.revision;
+                let watcher = self.new_watcher(*stream, created.watch_id, request.clone(), model);
+                self.catching_up |= watcher.start_revision <= model.revision;
                 self.watchers.push(watcher);
             }
             (Operation::WatchCancel { stream, watch_id }, Outcome::Watch(_)) => {
@@ -104,7 +105,7 @@ impl EventLog {
         }
     }
 
-    fn watcher(
+    fn new_watcher(
         &self,
         stream: usize,
         watch_id: i64,
@@ -120,16 +121,16 @@ impl EventLog {
             stream,
             watch_id,
             request,
-            from,
+            start_revision: from,
             compacted: from < model.compacted,
-            compared: self.entries.partition_point(|entry| entry.revision < from),
-            ignored_deletions: at_compaction.then_some(from),
+            compared_entries: self.entries.partition_point(|entry| entry.revision < from),
+            skip_deletes_at_revision: at_compaction.then_some(from),
         }
     }
 
-    /// What a watcher that is created now must receive, if everything has settled.
+    /// The events that a watcher created now must receive, assuming that the log is up to date.
     pub fn expectation(&self, request: &WatchCreateRequest, model: &Model) -> Expectation {
-        self.watcher(0, 0, request.clone(), model).expectation(&self.entries)
+        self.new_watcher(0, 0, request.clone(), model).expectation(&self.entries)
     }
 
     /// Fills in the previous values that the reference's events may lack (DIFF-W4).
@@ -137,16 +138,16 @@ impl EventLog {
         &self,
         request: &WatchCreateRequest,
         model: &Model,
-        received: &mut Received,
+        received: &mut ReceivedEvents,
     ) {
         add_prev_kvs(&self.entries, request, model, received);
     }
 
     /// Waits until every watcher has received its past events, including watchers that have none.
     ///
-    /// Every 100 ms, etcd sends the past events to all watchers that start in the past. A
-    /// compaction before that would cancel them. The probe is one more such watcher, with an event
-    /// that exists: when it receives the event, the others have received theirs.
+    /// Every 100 ms, etcd sends the past events to all unsynced watchers. A compaction before that
+    /// would cancel them. The probe is an extra unsynced watcher that is certain to get an event:
+    /// once that event arrives, the other watchers have caught up too.
     async fn probe(server: &mut Server, revision: i64) -> Result<()> {
         let probe = Operation::WatchCreate {
             stream: LOG_STREAM,
@@ -159,7 +160,8 @@ impl EventLog {
             },
         };
         server.execute(&probe, Protocol::Grpc).await?;
-        let received = take(server, LOG_STREAM, PROBE_ID, Expectation::Through(revision)).await?;
+        let received =
+            wait_for_events(server, LOG_STREAM, PROBE_ID, Expectation::Through(revision)).await?;
         if received.events.is_empty() {
             bail!("a watcher from revision {revision} received no event of it");
         }
@@ -168,8 +170,8 @@ impl EventLog {
         Ok(())
     }
 
-    /// Waits until both servers have sent all events up to the model's revision; returns what their
-    /// watchers have received since the last time.
+    /// Waits until both servers have sent all events up to the model's revision; returns the events
+    /// that their watchers have received since the previous call.
     pub async fn settle(
         &mut self,
         reference: &mut Server,
@@ -185,8 +187,10 @@ impl EventLog {
         let last = self.entries.last().map_or(1, |entry| entry.revision);
         let expectation =
             if revision > last { Expectation::Through(revision) } else { Expectation::Events(0) };
-        let mut expected = vec![take(reference, LOG_STREAM, LOG_WATCH_ID, expectation).await?];
-        let mut actual = vec![take(subject, LOG_STREAM, LOG_WATCH_ID, expectation).await?];
+        let mut expected =
+            vec![wait_for_events(reference, LOG_STREAM, LOG_WATCH_ID, expectation).await?];
+        let mut actual =
+            vec![wait_for_events(subject, LOG_STREAM, LOG_WATCH_ID, expectation).await?];
         self.entries.extend(expected[0].events.iter().map(Entry::new));
         let end = self.entries.last().map_or(1, |entry| entry.revision);
         if end != revision {
@@ -194,12 +198,14 @@ impl EventLog {
         }
         for watcher in &mut self.watchers {
             let expectation = watcher.expectation(&self.entries);
-            watcher.compared = self.entries.len().max(watcher.compared);
+            watcher.compared_entries = self.entries.len().max(watcher.compared_entries);
             let mut received =
-                take(reference, watcher.stream, watcher.watch_id, expectation).await?;
+                wait_for_events(reference, watcher.stream, watcher.watch_id, expectation).await?;
             add_prev_kvs(&self.entries, &watcher.request, model, &mut received);
             expected.push(received);
-            actual.push(take(subject, watcher.stream, watcher.watch_id, expectation).await?);
+            actual.push(
+                wait_for_events(subject, watcher.stream, watcher.watch_id, expectation).await?,
+            );
             let got = expected.last().map_or(0, |received| received.events.len());
             if matches!(expectation, Expectation::Events(count) if count != got) {
                 bail!(
@@ -235,15 +241,15 @@ impl Watcher {
         if self.compacted {
             return Expectation::Cancellation;
         }
-        let fresh = event_log.get(self.compared..).unwrap_or_default();
+        let fresh = event_log.get(self.compared_entries..).unwrap_or_default();
         Expectation::Events(fresh.iter().filter(|entry| self.must_receive(entry)).count())
     }
 
     fn must_receive(&self, entry: &Entry) -> bool {
         let filtered = self.request.filters.contains(&i32::from(entry.deletion));
-        let ignored = entry.deletion && self.ignored_deletions == Some(entry.revision);
+        let ignored = entry.deletion && self.skip_deletes_at_revision == Some(entry.revision);
         let watched = ranges::contains(&self.request.key, &self.request.range_end, &entry.key);
-        watched && entry.revision >= self.from && !filtered && !ignored
+        watched && entry.revision >= self.start_revision && !filtered && !ignored
     }
 }
 
@@ -254,7 +260,7 @@ fn add_prev_kvs(
     event_log: &[Entry],
     request: &WatchCreateRequest,
     model: &Model,
-    got: &mut Received,
+    got: &mut ReceivedEvents,
 ) {
     for event in got.events.iter_mut().filter(|event| request.prev_kv && event.prev_kv.is_none()) {
         let Some(kv) = &event.kv else { continue };
@@ -269,16 +275,16 @@ fn add_prev_kvs(
 }
 
 /// Waits until a watcher meets `expectation`; returns what it received.
-async fn take(
+async fn wait_for_events(
     server: &mut Server,
     stream: usize,
     watch_id: i64,
     expectation: Expectation,
-) -> Result<Received> {
+) -> Result<ReceivedEvents> {
     let name = server.name;
     let (events, canceled) = server
-        .take(stream, watch_id, expectation)
+        .take_events(stream, watch_id, expectation)
         .await
         .with_context(|| format!("watcher {watch_id} of stream {stream} of {name}"))?;
-    Ok(Received { stream, watch_id, events, canceled })
+    Ok(ReceivedEvents { stream, watch_id, events, canceled })
 }

@@ -31,7 +31,7 @@ impl Server {
             (&operation, &outcome)
             && request.id == 0
         {
-            self.leases.learn(next_lease, reply.id);
+            self.leases.register(next_lease, reply.id);
         }
         if let Ok(outcome) = &mut outcome {
             self.leases.from_server(outcome);

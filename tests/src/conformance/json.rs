@@ -1,8 +1,8 @@
 //! Sends operations as JSON to the gateways of both servers.
 //!
-//! The response is decoded into its message and compared like any other. The message is then
-//! encoded again, which must result in the received JSON with the same field names. So the JSON of
-//! both servers must have the same form, which is etcd's.
+//! The response is decoded into its protobuf message and compared like any other. Re-encoding the
+//! message must reproduce the received JSON, with the same field names. Both servers must therefore
+//! use etcd's JSON format.
 
 use anyhow::{Context, Result, ensure};
 use coracle_core::api::etcdserverpb::*;
@@ -35,7 +35,7 @@ impl From<tonic::Status> for ErrorResponse {
 pub struct JsonClient {
     client: HttpClient,
     messages: DescriptorPool,
-    /// The number of requests so far. Every second one uses camelCase field names.
+    /// The number of requests so far. Alternate requests use camelCase field names.
     requests: usize,
 }
 
@@ -109,7 +109,7 @@ impl JsonClient {
     }
 
     /// Sends the encoded `request` to `path` with the caller's token; returns the response as JSON
-    /// after checking its form.
+    /// after checking its format.
     pub async fn post(
         &mut self,
         path: &str,
@@ -149,10 +149,10 @@ impl JsonClient {
         let mut stream = self.client.post_stream(PATH).await?;
         stream.send(&json).await?;
         // Go's server sends the response only after it has read the whole request.
-        stream.end();
+        stream.close_send();
         let mut responses = Vec::new();
         while !is_complete(&responses) {
-            let line = stream.line().await.with_context(|| format!("watching {json}"))?;
+            let line = stream.next_json_line().await.with_context(|| format!("watching {json}"))?;
             let mut line = line.with_context(|| format!("the stream of {json} ended"))?;
             let message = decode_checked(method.output(), &line["result"].take())?;
             responses.push(WatchResponse::decode(&message.encode_to_vec()[..])?);
@@ -168,7 +168,7 @@ impl JsonClient {
         service.methods().find(|method| method.name() == rpc).context("the method")
     }
 
-    /// The encoded response of `path` as JSON in the gateway's form.
+    /// Converts the protobuf-encoded response for `path` to the gateway's JSON format.
     pub fn to_json(&self, path: &str, reply: &[u8]) -> Result<Value> {
         let message = DynamicMessage::decode(self.method(path)?.output(), reply)?;
         to_value(&message, &SerializeOptions::new().use_proto_field_name(true))

@@ -1,5 +1,4 @@
-//! Combines all operations in one sequence: those of [`super::generate`], some of them as command
-//! lines, watchers through the JSON gateway, and sessions with users and permissions.
+//! Mixes [`super::generate`]'s operations with CLI commands, JSON watches and auth sessions.
 
 use std::collections::VecDeque;
 
@@ -15,26 +14,26 @@ use crate::cli::Program;
 use crate::cli::generate::LineBuilder;
 
 /// The percentage of operations that are sent as a command line, if one exists for them.
-const LINES_PERCENT: usize = 3;
+const CLI_PERCENT: usize = 3;
 /// The percentage of an auth session's requests that are sent as a command line.
-const AUTH_LINES_PERCENT: usize = 15;
+const AUTH_CLI_PERCENT: usize = 15;
 /// The percentage of rounds that end with an auth session.
-const SESSIONS_PERCENT: usize = 12;
-/// The number of requests in a session.
+const AUTH_SESSION_PERCENT: usize = 12;
+/// The number of requests in an auth session.
 const SESSION_REQUESTS: usize = 60;
 /// The number of watches through the JSON gateway after each round.
 const JSON_WATCHERS: usize = 2;
 
-/// The programs that run a line against the reference and against Coracle: each server's own
-/// client, the two swapped, and the same client for both.
-const PROGRAMS: [[Program; 2]; 4] = [
+/// The pairs of CLIs that run a command line against the reference and against Coracle: each
+/// server's own CLI, the two swapped, and the same CLI for both.
+const PROGRAM_PAIRS: [[Program; 2]; 4] = [
     [Program::Etcdctl, Program::Coracle],
     [Program::Coracle, Program::Etcdctl],
     [Program::Etcdctl, Program::Etcdctl],
     [Program::Coracle, Program::Coracle],
 ];
-/// The weight of each pair in the random choice.
-const WEIGHTS: [usize; 4] = [50, 25, 20, 5];
+/// The weight of each of the `PROGRAM_PAIRS` in the random choice.
+const PROGRAM_PAIR_WEIGHTS: [usize; 4] = [50, 25, 20, 5];
 
 /// A generator of operations of every kind.
 pub struct MixedGenerator {
@@ -51,42 +50,42 @@ impl MixedGenerator {
     pub fn new(seed: u64) -> MixedGenerator {
         let mut seeds = Rng::new(seed.rotate_left(16));
         MixedGenerator {
-            rng: Rng::new(seeds.bits()),
+            rng: Rng::new(seeds.next_u64()),
             generator: Generator::new(seed),
-            line_builder: LineBuilder::new(seeds.bits()),
-            auth: AuthGenerator::new(seeds.bits()),
+            line_builder: LineBuilder::new(seeds.next_u64()),
+            auth: AuthGenerator::new(seeds.next_u64()),
             queue: VecDeque::new(),
         }
     }
 
-    /// Whether the sequence can end here. It cannot during a session, because settling needs access
-    /// without a token.
+    /// Whether the sequence can end here. It cannot during an auth session, because the final
+    /// `Operation::Settle` needs unauthenticated access.
     pub fn may_end(&self) -> bool {
         self.queue.is_empty()
     }
 
-    /// The next operation of a sequence whose operations so far led to `model`.
+    /// Generates the next operation; `model` is the state after the operations so far.
     pub fn next(&mut self, model: &Model) -> Operation {
         if let Some(operation) = self.queue.pop_front() {
             return match operation {
-                // The request is chosen only now, because the model is complete only after
-                // settling.
+                // The queued request is a placeholder. The real one is generated now, because the
+                // model is up to date only after `Operation::Settle`.
                 Operation::JsonWatch(_) => self.json_watch(model),
                 operation => operation,
             };
         }
         match self.generator.next(model) {
             Operation::Settle => self.end_of_round(),
-            operation => self.maybe_as_line(operation),
+            operation => self.maybe_as_command_line(operation),
         }
     }
 
-    /// The operations after a round: sometimes an auth session, then settling, then watchers of
-    /// past revisions.
+    /// Queues the operations that end a round: sometimes an auth session, then `Operation::Settle`,
+    /// then watches of past revisions.
     fn end_of_round(&mut self) -> Operation {
-        if self.rng.percent(SESSIONS_PERCENT) {
+        if self.rng.percent(AUTH_SESSION_PERCENT) {
             for operation in self.auth.session(SESSION_REQUESTS) {
-                let operation = self.maybe_as_auth_line(operation);
+                let operation = self.maybe_as_auth_command_line(operation);
                 self.queue.push_back(operation);
             }
             self.queue.push_back(read_revision());
@@ -97,27 +96,27 @@ impl MixedGenerator {
         self.queue.pop_front().unwrap_or(Operation::Settle)
     }
 
-    /// Replaces some operations by command lines. A command does not print the revision reliably,
-    /// so the next operation reads it.
-    fn maybe_as_line(&mut self, operation: Operation) -> Operation {
-        if !self.rng.percent(LINES_PERCENT) {
+    /// Randomly replaces an operation with its command line. A command does not print the revision
+    /// reliably, so a read of the revision is queued after it.
+    fn maybe_as_command_line(&mut self, operation: Operation) -> Operation {
+        if !self.rng.percent(CLI_PERCENT) {
             return operation;
         }
         let Some((line, equivalent)) = self.line_builder.line(operation.clone()) else {
             return operation;
         };
-        let programs = PROGRAMS[self.rng.weighted(&WEIGHTS)];
+        let programs = PROGRAM_PAIRS[self.rng.weighted(&PROGRAM_PAIR_WEIGHTS)];
         self.queue.push_back(read_revision());
         Operation::Line { line, programs, equivalent: Box::new(equivalent) }
     }
 
-    fn maybe_as_auth_line(&mut self, operation: Operation) -> Operation {
+    fn maybe_as_auth_command_line(&mut self, operation: Operation) -> Operation {
         let Operation::Auth { caller, call } = &operation else { return operation };
-        if !self.rng.percent(AUTH_LINES_PERCENT) {
+        if !self.rng.percent(AUTH_CLI_PERCENT) {
             return operation;
         }
         let Some(line) = self.line_builder.auth_line(caller, call) else { return operation };
-        let programs = PROGRAMS[self.rng.weighted(&WEIGHTS)];
+        let programs = PROGRAM_PAIRS[self.rng.weighted(&PROGRAM_PAIR_WEIGHTS)];
         Operation::Line { line, programs, equivalent: Box::new(operation) }
     }
 
@@ -136,7 +135,7 @@ impl MixedGenerator {
     }
 }
 
-/// A read whose response's header contains the current revision.
+/// A read that is sent only to get the current revision from the response header.
 fn read_revision() -> Operation {
     let key = Bytes::from_static(b"a");
     Operation::Range(RangeRequest { key, count_only: true, ..Default::default() })

@@ -65,13 +65,12 @@ const FLAGS: [&str; 5] = [
 ];
 /// If this environment variable is set, a sequence continues after a difference and prints all of
 /// them. Later differences may be consequences of the first one.
-const KEEP_GOING: &str = "CORACLE_KEEP_GOING";
-/// How often etcd's hash is read again if it differs from Coracle's, and the pause between the
-/// attempts.
+const KEEP_GOING_ENV_VAR: &str = "CORACLE_KEEP_GOING";
+/// The maximum number of times that etcd's hash is read while it differs from Coracle's.
 const HASH_ATTEMPTS: u32 = 20;
-const HASH_PAUSE: Duration = Duration::from_millis(100);
-/// The number of earlier operations in the report of a difference.
-const CONTEXT: usize = 12;
+const HASH_RETRY_DELAY: Duration = Duration::from_millis(100);
+/// The number of preceding operations that are included in the report of a difference.
+const REPORT_CONTEXT_OPERATIONS: usize = 12;
 
 /// The percentage of requests that are sent as JSON.
 const JSON_PERCENT: usize = 30;
@@ -115,11 +114,11 @@ pub fn run_scenario(
     compare(subject, None, name, false, |_| operations.next())
 }
 
-/// Executes the operations that `next` chooses on new servers. With `protocols`, some of them are
-/// sent as JSON.
+/// Executes the operations that `next` generates on two fresh servers. If `protocols` is set, it
+/// randomly selects operations to send as JSON.
 fn compare(
     subject: ServerKind,
-    protocols: Option<Rng>,
+    protocol_rng: Option<Rng>,
     name: &str,
     hashes_comparable: bool,
     mut next: impl FnMut(&Model) -> Option<Operation>,
@@ -139,8 +138,8 @@ fn compare(
             model: Model::new(),
             event_log: EventLog::new(),
             coverage: Coverage::default(),
-            recent: VecDeque::new(),
-            protocols,
+            recent_operations: VecDeque::new(),
+            protocol_rng,
             hashes_comparable,
             differences: 0,
         };
@@ -159,12 +158,13 @@ struct Comparison {
     model: Model,
     event_log: EventLog,
     coverage: Coverage,
-    /// The last operations, with the reference's responses.
-    recent: VecDeque<(usize, Operation, Outcome)>,
+    /// The most recent operations, each with its index and the reference's response.
+    recent_operations: VecDeque<(usize, Operation, Outcome)>,
     /// Chooses between gRPC and JSON; `None` for gRPC only.
-    protocols: Option<Rng>,
+    protocol_rng: Option<Rng>,
     hashes_comparable: bool,
-    /// The number of differences that were printed without ending the sequence ([`KEEP_GOING`]).
+    /// The number of differences that were printed without ending the sequence
+    /// ([`KEEP_GOING_ENV_VAR`]).
     differences: usize,
 }
 
@@ -180,14 +180,14 @@ impl Comparison {
             self.step(index, operation).await.with_context(|| self.report(name, index))?;
             index += 1;
         }
-        // A sequence ends with settling, so that all events are compared.
+        // A sequence ends by waiting for all watchers to catch up, so that all events are compared.
         self.step(index, Operation::Settle).await.with_context(|| self.report(name, index))?;
         ensure!(self.differences == 0, "{} differences (printed above)", self.differences);
         Ok(std::mem::take(&mut self.coverage))
     }
 
     async fn step(&mut self, index: usize, operation: Operation) -> Result<()> {
-        let in_json = self.protocols.as_mut().is_some_and(|rng| rng.percent(JSON_PERCENT));
+        let in_json = self.protocol_rng.as_mut().is_some_and(|rng| rng.percent(JSON_PERCENT));
         let protocol = if in_json { Protocol::Json } else { Protocol::Grpc };
         let known = documented::response(&operation, self.model.revision);
         if known.is_some() && self.subject_kind == ServerKind::Etcd {
@@ -207,11 +207,11 @@ impl Comparison {
         normalise(&operation, &mut expected);
         normalise(&operation, &mut actual);
         if expected != actual {
-            let [expected, actual] = around_difference(&expected, &actual);
+            let [expected, actual] = format_around_difference(&expected, &actual);
             let request = truncated(&format!("{operation:?}"));
             let difference =
                 format!("  etcd answers    {expected}\n  subject answers {actual}\n  to {request}");
-            if env::var_os(KEEP_GOING).is_none() {
+            if env::var_os(KEEP_GOING_ENV_VAR).is_none() {
                 bail!("{difference}");
             }
             eprintln!("operation {index}: {difference}");
@@ -220,16 +220,16 @@ impl Comparison {
         self.coverage.count(&operation, &expected);
         self.event_log.track(&operation, &expected, &self.model);
         self.observe(&operation, &mut expected);
-        self.recent.push_back((index, operation, expected));
-        if self.recent.len() > CONTEXT {
-            self.recent.pop_front();
+        self.recent_operations.push_back((index, operation, expected));
+        if self.recent_operations.len() > REPORT_CONTEXT_OPERATIONS {
+            self.recent_operations.pop_front();
         }
         Ok(())
     }
 
-    /// Counts whether the hashes are equal. etcd deletes compacted revisions in the background, and
-    /// until then its hash may cover revisions that no longer exist, so its hash is read
-    /// repeatedly.
+    /// Records in the coverage whether the hashes match. etcd deletes compacted revisions in the
+    /// background, and until then its hash may still cover them, so the request to etcd is retried
+    /// on a mismatch.
     async fn compare_hashes(
         &mut self,
         index: usize,
@@ -250,13 +250,13 @@ impl Comparison {
                 self.coverage.hashes.1 += 1;
                 break;
             }
-            sleep(HASH_PAUSE).await;
+            sleep(HASH_RETRY_DELAY).await;
             *expected = self.reference.execute(operation, Protocol::Grpc).await?;
         }
         Ok(())
     }
 
-    /// The responses of both servers.
+    /// Executes `operation` on both servers; returns the reference's response and the subject's.
     async fn execute_on_both(
         &mut self,
         operation: &Operation,
@@ -333,8 +333,8 @@ impl Comparison {
                 Outcome::LeaseGrant(other),
             ) if request.id == 0 => {
                 for (server, id) in [(&mut self.reference, one), (&mut self.subject, other)] {
-                    server.leases.learn(name, id.id);
-                    server.shell.learn_lease(id.id);
+                    server.leases.register(name, id.id);
+                    server.shell.register_lease(id.id);
                     id.id = name;
                 }
             }
@@ -342,7 +342,7 @@ impl Comparison {
                 if line.captures.is_some() && expected.is_ok() && actual.is_ok() =>
             {
                 for server in [&mut self.reference, &mut self.subject] {
-                    server.leases.learn(name, server.shell.last_lease().unwrap_or_default());
+                    server.leases.register(name, server.shell.last_lease().unwrap_or_default());
                 }
             }
             _ => {}
@@ -355,7 +355,7 @@ impl Comparison {
              before it:\n",
             self.model.revision, self.model.compacted
         );
-        for (index, operation, outcome) in &self.recent {
+        for (index, operation, outcome) in &self.recent_operations {
             let _ = writeln!(report, "  {index}: {}", truncated(&format!("{operation:?}")));
             let _ = writeln!(report, "      → {}", truncated(&format!("{outcome:?}")));
         }
@@ -378,12 +378,12 @@ fn truncated(text: &str) -> String {
     }
 }
 
-/// Formats both responses. Long ones start shortly before their first difference.
-fn around_difference(expected: &Outcome, actual: &Outcome) -> [String; 2] {
-    const BEFORE: usize = 2_000;
+/// Formats both responses. Long ones are trimmed to start shortly before their first difference.
+fn format_around_difference(expected: &Outcome, actual: &Outcome) -> [String; 2] {
+    const CONTEXT_CHARS: usize = 2_000;
     let texts = [expected, actual].map(|outcome| format!("{outcome:?}"));
     let equal = texts[0].chars().zip(texts[1].chars()).take_while(|(a, b)| a == b).count();
-    let skipped = equal.saturating_sub(BEFORE);
+    let skipped = equal.saturating_sub(CONTEXT_CHARS);
     let mark = if skipped > 0 { "…" } else { "" };
     texts.map(|text| format!("{mark}{}", truncated(&String::from_iter(text.chars().skip(skipped)))))
 }

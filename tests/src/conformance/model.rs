@@ -1,5 +1,4 @@
-//! What the generator knows about the servers' state, from the reference's responses: enough to
-//! choose interesting revisions, keys, leases and watchers. It is not used to check responses.
+//! A model of the servers' state, used only to generate operations and not to check responses.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +9,8 @@ use super::leases::FIRST_ALIAS;
 use super::operation::{Operation, Outcome};
 use super::ranges;
 
-/// An approximation of the state after the operations so far.
+/// An approximation of the state after the operations so far, built from the reference's responses.
+/// It suffices to choose interesting revisions, keys, leases and watchers.
 pub struct Model {
     /// The store's revision.
     pub revision: i64,
@@ -25,8 +25,8 @@ pub struct Model {
     /// Open watchers: stream and watch id.
     pub watchers: BTreeSet<(usize, i64)>,
     /// The highest start revision of a stream's watchers.
-    pub highest_start: BTreeMap<usize, i64>,
-    /// The alias of the next lease whose id the servers choose.
+    pub max_start_revision: BTreeMap<usize, i64>,
+    /// The alias for the next lease with a server-assigned id.
     pub next_lease_alias: i64,
 }
 
@@ -40,7 +40,7 @@ impl Model {
             keys: BTreeSet::new(),
             leases: BTreeSet::new(),
             watchers: BTreeSet::new(),
-            highest_start: BTreeMap::new(),
+            max_start_revision: BTreeMap::new(),
             next_lease_alias: FIRST_ALIAS,
         }
     }
@@ -49,7 +49,7 @@ impl Model {
     pub fn observe(&mut self, operation: &Operation, outcome: &mut Outcome) {
         if let Operation::WatchReset { stream } = operation {
             self.watchers.retain(|watcher| watcher.0 != *stream);
-            self.highest_start.remove(stream);
+            self.max_start_revision.remove(stream);
         }
         if let Outcome::Settled(received) = outcome {
             for one in received.iter().filter(|one| one.canceled.is_some()) {
@@ -96,14 +96,14 @@ impl Model {
     }
 
     /// Whether some watcher of `stream` starts at a revision that does not exist yet.
-    pub fn waits_for_future(&self, stream: usize) -> bool {
-        self.highest_start.get(&stream).is_some_and(|start| *start > self.revision)
+    pub fn has_future_watcher(&self, stream: usize) -> bool {
+        self.max_start_revision.get(&stream).is_some_and(|start| *start > self.revision)
     }
 
     fn observe_watch(&mut self, stream: usize, request: &WatchCreateRequest, outcome: &Outcome) {
         if let Outcome::Watch(created) = outcome {
             self.watchers.insert((stream, created.watch_id));
-            let highest = self.highest_start.entry(stream).or_default();
+            let highest = self.max_start_revision.entry(stream).or_default();
             *highest = request.start_revision.max(*highest);
         }
     }

@@ -12,12 +12,13 @@ use super::leases::FIRST_ALIAS;
 use super::operation::{Operation, Outcome};
 
 /// The prefix of the transport's error for an oversized message; the message's length follows.
-const TOO_LARGE: &str = "grpc: received message larger than max (";
+const TOO_LARGE_ERROR_PREFIX: &str = "grpc: received message larger than max (";
 
-/// How much the remaining TTLs of a lease may differ, in seconds: more than any sequence takes.
+/// The tolerance, in seconds, when comparing a lease's remaining TTL; longer than any sequence
+/// runs.
 const TTL_SLACK: i64 = 500;
 
-/// Makes the response to `operation` comparable.
+/// Normalises the response to `operation`, so that it can be compared across servers.
 pub fn normalise(operation: &Operation, outcome: &mut Outcome) {
     if let Some(header) = outcome.header_mut() {
         normalise_header(header);
@@ -49,12 +50,13 @@ pub fn normalise(operation: &Operation, outcome: &mut Outcome) {
                 alarm.member_id = alarm.member_id.min(1);
             }
         }
-        // The length includes the lease's id, which each server chose itself.
+        // The message length in the error depends on the lease id, which differs between the
+        // servers.
         (Operation::Put(request), Outcome::Error { message, .. })
-            if request.lease >= FIRST_ALIAS && message.starts_with(TOO_LARGE) =>
+            if request.lease >= FIRST_ALIAS && message.starts_with(TOO_LARGE_ERROR_PREFIX) =>
         {
             let limit = message.split_once(" vs. ").map_or("", |(_, limit)| limit).to_owned();
-            *message = format!("{TOO_LARGE}0 vs. {limit}");
+            *message = format!("{TOO_LARGE_ERROR_PREFIX}0 vs. {limit}");
         }
         (_, Outcome::Settled(received)) => {
             for canceled in received.iter_mut().filter_map(|one| one.canceled.as_mut()) {
@@ -131,14 +133,14 @@ fn sort_ties(request: &RangeRequest, reply: &mut RangeResponse) {
     if reply.more
         && let Some(last) = reply.kvs.last().cloned()
     {
-        reply.kvs.retain(|kv| !same_rank(target, kv, &last));
+        reply.kvs.retain(|kv| !has_equal_sort_key(target, kv, &last));
     }
-    for tied in reply.kvs.chunk_by_mut(|one, other| same_rank(target, one, other)) {
+    for tied in reply.kvs.chunk_by_mut(|one, other| has_equal_sort_key(target, one, other)) {
         tied.sort_by(|one, other| one.key.cmp(&other.key));
     }
 }
 
-fn same_rank(target: range_request::SortTarget, one: &KeyValue, other: &KeyValue) -> bool {
+fn has_equal_sort_key(target: range_request::SortTarget, one: &KeyValue, other: &KeyValue) -> bool {
     match target {
         range_request::SortTarget::Key => one.key == other.key,
         range_request::SortTarget::Version => one.version == other.version,

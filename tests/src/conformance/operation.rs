@@ -7,8 +7,9 @@ use coracle_core::api::mvccpb::Event;
 use super::auth::AuthCall;
 use crate::cli::{Line, Program};
 
-/// One step of a sequence. Leases have aliases that are valid for both servers (see
-/// [`super::leases`]). Watch streams have numbers, and [`Operation::Settle`] waits for them.
+/// One step of a sequence. Leases are identified by aliases that are valid for both servers (see
+/// [`super::leases`]). Watch streams are identified by index, and [`Operation::Settle`] waits for
+/// their events.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Operation {
     Range(RangeRequest),
@@ -31,7 +32,7 @@ pub enum Operation {
     MemberUpdate(MemberUpdateRequest),
     MemberPromote(MemberPromoteRequest),
     MoveLeader(MoveLeaderRequest),
-    /// An alarm for the server's own member.
+    /// An alarm request for the member that receives it.
     Alarm {
         action: alarm_request::AlarmAction,
         alarm: AlarmType,
@@ -56,7 +57,7 @@ pub enum Operation {
     AwaitAbsence(Bytes),
     /// Waits until every watcher has received all its events, and compares them.
     Settle,
-    /// Watches past revisions through the JSON gateway; only after settling.
+    /// Watches past revisions through the JSON gateway; valid only after `Operation::Settle`.
     JsonWatch(WatchCreateRequest),
     /// A command line that performs the operation `equivalent`. The first program runs it against
     /// the reference, the second against Coracle.
@@ -65,7 +66,7 @@ pub enum Operation {
         programs: [Program; 2],
         equivalent: Box<Operation>,
     },
-    /// A request of a user while authentication is enabled.
+    /// A request that is sent as the user `caller` while authentication is enabled.
     Auth {
         caller: String,
         call: AuthCall,
@@ -104,8 +105,9 @@ pub enum Outcome {
     Progress(i64),
     /// The operation has no response.
     Done,
-    /// What each watcher received since the last settling, with its stream and watch id.
-    Settled(Vec<Received>),
+    /// The events that each watcher received since the previous `Operation::Settle`, with its
+    /// stream and watch id.
+    Settled(Vec<ReceivedEvents>),
     /// The masked output of a command; the last line is the exit code.
     CommandOutput(Vec<String>),
     /// The normalised response to [`Operation::Auth`] as JSON, or to [`Operation::JsonWatch`] in
@@ -117,9 +119,10 @@ pub enum Outcome {
     },
 }
 
-/// What one watcher received, with the events of all responses in one list.
+/// The events that one watcher received, concatenated across responses, and its cancellation, if
+/// any.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Received {
+pub struct ReceivedEvents {
     pub stream: usize,
     pub watch_id: i64,
     pub events: Vec<Event>,

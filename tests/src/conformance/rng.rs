@@ -14,7 +14,7 @@ impl Rng {
     }
 
     /// The next 64 random bits.
-    pub fn bits(&mut self) -> u64 {
+    pub fn next_u64(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.0;
         mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -25,13 +25,13 @@ impl Rng {
     /// A number in `0..bound`; `bound` must not be 0.
     pub fn below(&mut self, bound: usize) -> usize {
         // The modulo bias is below 2⁻⁵⁰ for the bounds used here.
-        (self.bits() % bound as u64) as usize
+        (self.next_u64() % bound as u64) as usize
     }
 
     /// A number in `low..=high`.
     pub fn between(&mut self, low: i64, high: i64) -> i64 {
         let width = high.saturating_sub(low).max(0) as u64 + 1;
-        low + (self.bits() % width) as i64
+        low + (self.next_u64() % width) as i64
     }
 
     /// Returns true with a probability of `percent` percent.

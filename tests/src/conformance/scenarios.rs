@@ -1,14 +1,14 @@
-//! Fixed sequences for cases that random ones reach too rarely or that need time.
+//! Fixed sequences for cases that random ones rarely reach or that depend on elapsed time.
 
 use bytes::Bytes;
 use coracle_core::api::etcdserverpb::*;
 
 use super::operation::Operation;
 
-/// The start of a range of all keys.
-const EVERYTHING: &[u8] = b"\0";
+/// As both `key` and `range_end`, selects all keys.
+const ALL_KEYS: &[u8] = b"\0";
 /// A value size such that two values exceed the transport's limit for one watch response.
-const LARGE: usize = 1_100_000;
+const LARGE_VALUE_BYTES: usize = 1_100_000;
 
 fn put(key: &'static str, value: impl Into<Bytes>, lease: i64) -> Operation {
     let (key, value) = (Bytes::from_static(key.as_bytes()), value.into());
@@ -17,8 +17,8 @@ fn put(key: &'static str, value: impl Into<Bytes>, lease: i64) -> Operation {
 
 fn watch(stream: usize, request: WatchCreateRequest) -> Operation {
     let request = WatchCreateRequest {
-        key: Bytes::from_static(EVERYTHING),
-        range_end: Bytes::from_static(EVERYTHING),
+        key: Bytes::from_static(ALL_KEYS),
+        range_end: Bytes::from_static(ALL_KEYS),
         ..request
     };
     Operation::WatchCreate { stream, request }
@@ -29,7 +29,7 @@ fn watch(stream: usize, request: WatchCreateRequest) -> Operation {
 pub fn large_watch_responses() -> Vec<Operation> {
     let mut operations = Vec::new();
     for round in 0..4u8 {
-        operations.push(put("large", vec![b'a' + round; LARGE], 0));
+        operations.push(put("large", vec![b'a' + round; LARGE_VALUE_BYTES], 0));
         operations.push(put("small", "x", 0));
     }
     for (stream, fragment, prev_kv) in [(0, true, false), (0, true, true), (1, false, false)] {
@@ -38,7 +38,7 @@ pub fn large_watch_responses() -> Vec<Operation> {
         operations.push(watch(stream, request));
     }
     operations.push(Operation::Settle);
-    operations.push(put("large", vec![b'z'; LARGE], 0));
+    operations.push(put("large", vec![b'z'; LARGE_VALUE_BYTES], 0));
     operations
 }
 

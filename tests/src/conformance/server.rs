@@ -12,7 +12,7 @@ use super::Protocol;
 use super::auth::AuthSession;
 use super::json::JsonClient;
 use super::leases::LeaseAliases;
-use super::operation::{OWN_PEER_URL, Operation, Outcome, Received};
+use super::operation::{OWN_PEER_URL, Operation, Outcome, ReceivedEvents};
 use super::watch::{Expectation, WatchStream};
 use crate::cli::{Line, Program, Shell};
 use crate::cluster::{Cluster, wait_for_membership_change};
@@ -120,7 +120,7 @@ impl Server {
         &mut self,
         request: WatchCreateRequest,
         expectation: Expectation,
-    ) -> Result<(WatchResponse, Received)> {
+    ) -> Result<(WatchResponse, ReceivedEvents)> {
         let responses = self.json.watch(request, |responses| match expectation {
             _ if responses.is_empty() => false,
             Expectation::Events(count) => {
@@ -130,7 +130,8 @@ impl Server {
         });
         let mut responses = responses.await?.into_iter();
         let created = responses.next().context("a first response")?;
-        let mut received = Received { stream: 0, watch_id: 0, events: Vec::new(), canceled: None };
+        let mut received =
+            ReceivedEvents { stream: 0, watch_id: 0, events: Vec::new(), canceled: None };
         for response in responses {
             match response.canceled {
                 true => received.canceled = Some(response),
@@ -140,7 +141,8 @@ impl Server {
         Ok((created, received))
     }
 
-    /// Makes a call. A membership change first waits until etcd would not drop it (DIFF-M2).
+    /// Sends a request. Before a membership change, waits until etcd is ready for it, because etcd
+    /// may drop a change that closely follows another (DIFF-M2).
     async fn call_when_ready(
         &mut self,
         operation: Operation,
@@ -299,14 +301,15 @@ impl Server {
         })
     }
 
-    /// Takes what a watcher has received; see [`WatchStream::take`].
-    pub async fn take(
+    /// Waits until a watcher meets `expectation`, and drains its events; see
+    /// [`WatchStream::take_events`].
+    pub async fn take_events(
         &mut self,
         stream: usize,
         watch_id: i64,
         expectation: Expectation,
     ) -> Result<(Vec<Event>, Option<WatchResponse>)> {
-        self.streams[stream].take(watch_id, expectation).await
+        self.streams[stream].take_events(watch_id, expectation).await
     }
 }
 

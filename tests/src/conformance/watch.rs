@@ -1,8 +1,8 @@
 //! The watch streams of one server: sends requests and groups the responses by watcher.
 //!
-//! How events are divided into responses is not defined, so each watcher's events are collected in
-//! one list. What is defined is checked here for each server: the events of one revision come in
-//! one response unless it is a fragment, and revisions only increase.
+//! How events are batched into responses is unspecified, so each watcher's events are collected in
+//! one list. The specified guarantees are checked here for each server: the events of one revision
+//! arrive in one response unless it is a fragment, and revisions never decrease.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -22,40 +22,40 @@ use crate::grpc::WatchClient;
 use crate::wait::DEADLINE;
 
 /// The capacity of the queue of requests.
-const REQUEST_QUEUE: usize = 16;
+const REQUEST_QUEUE_CAPACITY: usize = 16;
 /// After this time, a progress request without a response is retried, because a server may drop it
 /// silently.
-const PROGRESS_RETRY: Duration = Duration::from_millis(50);
+const PROGRESS_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
-/// One watch stream, with everything that was received and not yet taken.
+/// One watch stream, which buffers its responses until they are consumed.
 pub struct WatchStream {
     requests: mpsc::Sender<WatchRequest>,
     responses: mpsc::UnboundedReceiver<Result<WatchResponse, Status>>,
-    pump: JoinHandle<()>,
+    receive_task: JoinHandle<()>,
     created: VecDeque<WatchResponse>,
     progress: VecDeque<i64>,
-    watchers: BTreeMap<i64, Inbox>,
+    watchers: BTreeMap<i64, WatcherBuffer>,
 }
 
-/// What one watcher received.
+/// The buffered events and cancellation of one watcher.
 #[derive(Default)]
-struct Inbox {
+struct WatcherBuffer {
     events: Vec<Event>,
     canceled: Option<WatchResponse>,
-    /// The last received revision, and whether its response was a fragment that others follow.
-    last: Option<(i64, bool)>,
+    /// The last received revision, and whether its response was a non-final fragment.
+    last_revision: Option<(i64, bool)>,
     /// Deletions at this revision are dropped (DIFF-W2 in `docs/differences.md`).
-    ignored_deletions: Option<i64>,
+    skip_deletes_at_revision: Option<i64>,
 }
 
 impl WatchStream {
     /// Opens a stream on `channel`.
     pub fn open(channel: Channel) -> WatchStream {
-        let (requests, to_send) = mpsc::channel(REQUEST_QUEUE);
+        let (requests, to_send) = mpsc::channel(REQUEST_QUEUE_CAPACITY);
         let (received, responses) = mpsc::unbounded_channel();
-        // etcd sends the response's headers only with the first message, and that only after the
-        // first request. The call therefore runs in its own task.
-        let pump = tokio::spawn(async move {
+        // etcd sends the response headers only with its first message, which it sends only after
+        // the first request. The call would block until then, so it runs in its own task.
+        let receive_task = tokio::spawn(async move {
             let mut client = WatchClient::new(channel).max_decoding_message_size(usize::MAX);
             let mut stream = match client.watch(ReceiverStream::new(to_send)).await {
                 Ok(response) => response.into_inner(),
@@ -79,7 +79,7 @@ impl WatchStream {
         WatchStream {
             requests,
             responses,
-            pump,
+            receive_task,
             created: VecDeque::new(),
             progress: VecDeque::new(),
             watchers: BTreeMap::new(),
@@ -99,7 +99,7 @@ impl WatchStream {
             .context("the watch stream has ended")?
             .context("the watch stream failed")?;
         if response.created {
-            self.watchers.insert(response.watch_id, Inbox::default());
+            self.watchers.insert(response.watch_id, WatcherBuffer::default());
             self.created.push_back(response);
         } else if response.watch_id == -1 {
             let revision = response.header.as_ref().map_or(0, |header| header.revision);
@@ -109,14 +109,14 @@ impl WatchStream {
             let inbox = self.watchers.get_mut(&id).with_context(|| {
                 format!("a response for the unknown watcher {id}: {response:?}")
             })?;
-            inbox.take(response)?;
+            inbox.push_response(response)?;
         }
         Ok(())
     }
 
     /// Creates a watcher and returns the `created` response.
     ///
-    /// Deletions at the revision `ignored_deletions` are dropped.
+    /// Deletions at the revision `skip_deletes_at_revision` are dropped.
     pub async fn create(
         &mut self,
         request: WatchCreateRequest,
@@ -127,7 +127,7 @@ impl WatchStream {
         loop {
             if let Some(created) = self.created.pop_front() {
                 if let Some(inbox) = self.watchers.get_mut(&created.watch_id) {
-                    inbox.ignored_deletions = ignored_deletions;
+                    inbox.skip_deletes_at_revision = ignored_deletions;
                 }
                 return Ok(created);
             }
@@ -155,10 +155,11 @@ impl WatchStream {
         }
     }
 
-    /// Requests progress until it is reported; returns the revision.
+    /// Sends progress requests until one gets a response; returns its revision.
     pub async fn progress(&mut self) -> Result<i64> {
         let deadline = Instant::now() + DEADLINE;
-        // A request that was retried last time may have received a second response.
+        // Drains pending responses first: a retry in the previous call may have produced a
+        // duplicate progress response.
         while !self.responses.is_empty() {
             self.receive(deadline).await?;
         }
@@ -166,7 +167,7 @@ impl WatchStream {
         loop {
             self.send(watch_request::RequestUnion::ProgressRequest(WatchProgressRequest {}))
                 .await?;
-            let retry = Instant::now() + PROGRESS_RETRY;
+            let retry = Instant::now() + PROGRESS_RETRY_INTERVAL;
             while Instant::now() < retry {
                 if let Some(revision) = self.progress.pop_front() {
                     return Ok(revision);
@@ -183,9 +184,9 @@ impl WatchStream {
         }
     }
 
-    /// Waits until the watcher `watch_id` meets `expectation`; returns everything that it received,
-    /// even after a timeout.
-    pub async fn take(
+    /// Waits until the watcher `watch_id` meets `expectation`; drains and returns its buffered
+    /// events, even after a timeout.
+    pub async fn take_events(
         &mut self,
         watch_id: i64,
         expectation: Expectation,
@@ -212,28 +213,28 @@ pub enum Expectation {
     Events(usize),
     /// All events up to this revision.
     Through(i64),
-    /// Its cancellation.
+    /// The response that cancels the watcher.
     Cancellation,
 }
 
 impl Drop for WatchStream {
     fn drop(&mut self) {
-        self.pump.abort();
+        self.receive_task.abort();
     }
 }
 
-impl Inbox {
+impl WatcherBuffer {
     fn meets(&self, expectation: Expectation) -> bool {
         match expectation {
             Expectation::Events(count) => self.events.len() >= count || self.canceled.is_some(),
-            Expectation::Through(revision) => {
-                self.last.is_some_and(|(last, is_fragment)| last >= revision && !is_fragment)
-            }
+            Expectation::Through(revision) => self
+                .last_revision
+                .is_some_and(|(last, is_fragment)| last >= revision && !is_fragment),
             Expectation::Cancellation => self.canceled.is_some(),
         }
     }
 
-    fn take(&mut self, response: WatchResponse) -> Result<()> {
+    fn push_response(&mut self, response: WatchResponse) -> Result<()> {
         if response.canceled {
             self.canceled = Some(response);
             return Ok(());
@@ -244,7 +245,7 @@ impl Inbox {
             if revision > header_revision {
                 bail!("an event of revision {revision} under header revision {header_revision}");
             }
-            match self.last {
+            match self.last_revision {
                 Some((last, _)) if revision < last => {
                     bail!("revision {revision} delivered after {last}");
                 }
@@ -253,9 +254,9 @@ impl Inbox {
                 }
                 _ => {}
             }
-            self.last = Some((revision, response.fragment));
+            self.last_revision = Some((revision, response.fragment));
         }
-        let ignored = self.ignored_deletions;
+        let ignored = self.skip_deletes_at_revision;
         self.events.extend(response.events.into_iter().filter(|event| {
             let revision = event.kv.as_ref().map(|kv| kv.mod_revision);
             event.r#type() != EventType::Delete || ignored.is_none() || revision != ignored

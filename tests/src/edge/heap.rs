@@ -16,14 +16,14 @@ use tokio::time::timeout;
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 
-use super::EXCEEDED;
+use super::LIMIT_EXCEEDED_MESSAGE;
 use crate::http::HttpClient;
 
-const ISOLATE_BYTES: u64 = 128_000_000;
+const ISOLATE_LIMIT_BYTES: u64 = 128_000_000;
 /// The memory that `tests/src/edge/js/hosted.js` reserves for JavaScript and does not let modules
 /// use.
 const RESERVED_BYTES: u64 = 16_000_000;
-const INTERVAL: Duration = Duration::from_millis(25);
+const POLL_INTERVAL: Duration = Duration::from_millis(25);
 /// If the inspector does not respond within this time, the monitor reconnects.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 
@@ -35,23 +35,24 @@ pub(super) fn monitor(inspector: String, store: String, mut log: File) -> Result
     let weak_guard = Arc::downgrade(&guard);
     thread::spawn(move || {
         while weak_guard.strong_count() > 0 {
-            // Fails while the Worker starts, and after the process has exited.
+            // Errors are ignored: the inspector is unreachable while the Worker starts and after
+            // the process has exited.
             if let Ok(overrun) =
-                runtime.block_on(wait_for_overrun(&inspector, HttpClient::new(&store)))
+                runtime.block_on(wait_for_limit_exceeded(&inspector, HttpClient::new(&store)))
             {
-                let line = format!("{EXCEEDED}: {overrun}\n");
+                let line = format!("{LIMIT_EXCEEDED_MESSAGE}: {overrun}\n");
                 return log.write_all(line.as_bytes()).expect("the log is open");
             }
-            thread::sleep(INTERVAL);
+            thread::sleep(POLL_INTERVAL);
         }
     });
     Ok(guard)
 }
 
-async fn wait_for_overrun(address: &str, mut store: HttpClient) -> Result<String> {
+async fn wait_for_limit_exceeded(address: &str, mut store: HttpClient) -> Result<String> {
     let mut inspector = Inspector::connect(address).await?;
     loop {
-        tokio::time::sleep(INTERVAL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         if inspector.heap_bytes().await? <= RESERVED_BYTES {
             continue;
         }
@@ -62,7 +63,7 @@ async fn wait_for_overrun(address: &str, mut store: HttpClient) -> Result<String
         }
         let modules = store.get("/test/usage/1").await?.json()["memory"].as_u64();
         let modules = modules.context("the memory of the modules")?;
-        if heap + modules > ISOLATE_BYTES {
+        if heap + modules > ISOLATE_LIMIT_BYTES {
             return Ok(format!("JavaScript has {heap} bytes, and the modules have {modules}"));
         }
     }

@@ -14,22 +14,22 @@ use flate2::write::GzEncoder;
 /// Stores the directory `from` in compressed form as the new directory `to`.
 pub fn pack(from: &Path, to: &Path) -> Result<()> {
     ensure!(!to.exists(), "{} exists, and stored data is never changed", to.display());
-    copy(from, to, &|from, to| write(to, &fs::read(from)?))
+    copy_tree_with(from, to, &|from, to| write(to, &fs::read(from)?))
 }
 
 /// Restores a directory that [`pack`] stored.
 pub fn unpack(from: &Path, to: &Path) -> Result<()> {
-    copy(from, to, &|from, to| Ok(fs::write(to.with_extension(""), read(from)?)?))
+    copy_tree_with(from, to, &|from, to| Ok(fs::write(to.with_extension(""), read(from)?)?))
 }
 
-fn copy(from: &Path, to: &Path, file: &dyn Fn(&Path, &Path) -> Result<()>) -> Result<()> {
-    // With the same permissions as a member's data directory.
+fn copy_tree_with(from: &Path, to: &Path, file: &dyn Fn(&Path, &Path) -> Result<()>) -> Result<()> {
+    // Uses the same permissions as a member's data directory.
     DirBuilder::new().recursive(true).mode(0o700).create(to)?;
     for entry in fs::read_dir(from).with_context(|| from.display().to_string())? {
         let entry = entry?;
         let to = to.join(entry.file_name());
         match entry.file_type()?.is_dir() {
-            true => copy(&entry.path(), &to, file)?,
+            true => copy_tree_with(&entry.path(), &to, file)?,
             false => file(&entry.path(), &to)?,
         }
     }

@@ -17,8 +17,8 @@ use crate::grpc::{
 };
 use crate::wait::eventually_async;
 
-/// Longer values are shortened; the hashes cover the whole values.
-const SHOWN_BYTES_MAX: usize = 40;
+/// Longer values are truncated in the description; the hashes still cover the whole values.
+const MAX_PRINTED_VALUE_BYTES: usize = 40;
 
 /// Describes everything that is replicated: the keys at the oldest available revision and all
 /// events since then, with the hash at each revision; leases, users, roles, members and alarms.
@@ -27,10 +27,10 @@ pub async fn describe(connection: &Connection) -> Result<String> {
     let request = RangeRequest { key: Bytes::from_static(b"\0"), ..Default::default() };
     KvClient::new(connection.clone()).range(request).await?;
     let mut text = String::new();
-    history(connection, &mut text).await?;
-    leases(connection, &mut text).await?;
-    members(connection, &mut text).await?;
-    users(connection, &mut text).await?;
+    describe_history(connection, &mut text).await?;
+    describe_leases(connection, &mut text).await?;
+    describe_members(connection, &mut text).await?;
+    describe_users(connection, &mut text).await?;
     Ok(text)
 }
 
@@ -47,7 +47,7 @@ pub async fn keys(connection: &Connection, revision: i64) -> Result<String> {
 /// Like [`keys`], but waits until the member has reached the revision.
 ///
 /// # Errors
-/// If it does not reach the revision before the deadline.
+/// If the member does not reach the revision before the deadline.
 pub async fn wait_for_keys(connection: &Connection, revision: i64) -> Result<String> {
     eventually_async("the revision", async || Ok(keys(connection, revision).await)).await
 }
@@ -59,7 +59,7 @@ pub async fn revisions(connection: &Connection) -> Result<(i64, i64)> {
     Ok((hash.header.context("a reply has a header")?.revision, hash.compact_revision))
 }
 
-async fn history(connection: &Connection, text: &mut String) -> Result<()> {
+async fn describe_history(connection: &Connection, text: &mut String) -> Result<()> {
     let (newest, compacted) = revisions(connection).await?;
     let oldest = compacted.max(1);
     writeln!(text, "revision {newest}, compacted up to {compacted}")?;
@@ -98,7 +98,7 @@ async fn history(connection: &Connection, text: &mut String) -> Result<()> {
 
 fn format_kv(kv: &KeyValue) -> String {
     let KeyValue { create_revision, mod_revision, version, lease, .. } = kv;
-    let shown = kv.value.get(..SHOWN_BYTES_MAX).unwrap_or(&kv.value).escape_ascii();
+    let shown = kv.value.get(..MAX_PRINTED_VALUE_BYTES).unwrap_or(&kv.value).escape_ascii();
     let length = kv.value.len();
     format!(
         "{} = {shown} ({length} bytes, created {create_revision}, changed {mod_revision}, \
@@ -107,7 +107,7 @@ fn format_kv(kv: &KeyValue) -> String {
     )
 }
 
-async fn leases(connection: &Connection, text: &mut String) -> Result<()> {
+async fn describe_leases(connection: &Connection, text: &mut String) -> Result<()> {
     let mut client = LeaseClient::new(connection.clone());
     let mut leases = client.lease_leases(LeaseLeasesRequest {}).await?.into_inner().leases;
     leases.sort_by_key(|lease| lease.id);
@@ -122,7 +122,7 @@ async fn leases(connection: &Connection, text: &mut String) -> Result<()> {
     Ok(())
 }
 
-async fn members(connection: &Connection, text: &mut String) -> Result<()> {
+async fn describe_members(connection: &Connection, text: &mut String) -> Result<()> {
     let mut client = ClusterClient::new(connection.clone());
     let request = MemberListRequest { linearizable: true };
     let mut members = client.member_list(request).await?.into_inner().members;
@@ -141,7 +141,7 @@ async fn members(connection: &Connection, text: &mut String) -> Result<()> {
     Ok(())
 }
 
-async fn users(connection: &Connection, text: &mut String) -> Result<()> {
+async fn describe_users(connection: &Connection, text: &mut String) -> Result<()> {
     let mut client = AuthClient::new(connection.clone());
     let status = client.auth_status(AuthStatusRequest {}).await?.into_inner();
     writeln!(text, "authentication {}, revision {}", status.enabled, status.auth_revision)?;

@@ -1,5 +1,4 @@
-//! Creates two saved laboratory experiments: one with every action, and one that begins with the
-//! disks of another.
+//! Saves two laboratory experiments: one with every action, and one with pre-existing disks.
 
 use std::path::Path;
 
@@ -10,22 +9,25 @@ use coracle_lab::protocol::{Action, Condition, Lab, NetworkChange, NodeView, Rep
 use super::archive::write;
 use crate::laboratory::{Laboratory, leader_of, settings};
 
-/// An experiment on empty disks that contains every action.
-pub const FRESH: &str = "experiment-fresh.json";
-/// An experiment that begins with the disks of another one.
-pub const DISKS: &str = "experiment-disks.json";
+/// The file name of an experiment that starts on empty disks and contains every action.
+pub const FRESH_EXPERIMENT_FILE: &str = "experiment-fresh.json";
+/// The file name of an experiment that starts from the disks of an earlier experiment.
+pub const DISKS_EXPERIMENT_FILE: &str = "experiment-disks.json";
 
 /// Saves both experiments in the directory `format`.
 pub fn generate(format: &Path) -> Result<()> {
-    for (name, mut lab) in [(FRESH, fresh()), (DISKS, with_disks())] {
-        let saved = lab.text(|id| Request::Save { id });
+    for (name, mut lab) in [
+        (FRESH_EXPERIMENT_FILE, fresh_experiment()),
+        (DISKS_EXPERIMENT_FILE, experiment_with_disks()),
+    ] {
+        let saved = lab.request_string(|id| Request::Save { id });
         write(&format.join(name), saved.as_bytes())?;
     }
     Ok(())
 }
 
 /// Runs the laboratory until all nodes are up, agree on a leader and have the same data.
-fn settle(lab: &mut Laboratory) -> Lab {
+fn run_until_converged(lab: &mut Laboratory) -> Lab {
     lab.run_until(60_000, "agreement", |lab| {
         let first = &lab.nodes[0];
         let same =
@@ -34,7 +36,7 @@ fn settle(lab: &mut Laboratory) -> Lab {
     })
 }
 
-fn act(lab: &mut Laboratory, actions: impl IntoIterator<Item = Action>) {
+fn run_actions(lab: &mut Laboratory, actions: impl IntoIterator<Item = Action>) {
     for action in actions {
         lab.act(action);
         lab.run(300);
@@ -49,12 +51,12 @@ fn put(lab: &mut Laboratory, key: &str) {
     assert_eq!(put.stdout, "OK\n", "{put:?}");
 }
 
-fn fresh() -> Laboratory {
+fn fresh_experiment() -> Laboratory {
     let mut lab = Laboratory::new(settings(3, 2026));
     let leader = lab.leader();
     let (one, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
     put(&mut lab, "first");
-    terminal(&mut lab);
+    run_terminal_commands(&mut lab);
     let change = NetworkChange {
         delay_ms: Some(12.0),
         jitter_ms: Some(6.0),
@@ -71,15 +73,15 @@ fn fresh() -> Laboratory {
         Action::Isolate(other),
         Action::Partition(vec![vec![leader], vec![one, other]]),
     ];
-    act(&mut lab, links);
+    run_actions(&mut lab, links);
     lab.run(3_000);
-    act(&mut lab, [Action::Heal(true)]);
-    settle(&mut lab);
+    run_actions(&mut lab, [Action::Heal(true)]);
+    run_until_converged(&mut lab);
     put(&mut lab, "links");
-    messages(&mut lab);
+    inject_message_faults(&mut lab);
     let node = [Action::Pause(one), Action::Resume(one), Action::Crash(one), Action::Restart(one)];
-    act(&mut lab, node);
-    settle(&mut lab);
+    run_actions(&mut lab, node);
+    run_until_converged(&mut lab);
     let disks = [
         Action::SlowDisk(other, 5.0),
         Action::SkewClock(other, 1.2),
@@ -88,41 +90,41 @@ fn fresh() -> Laboratory {
         Action::CorruptLog(one),
         Action::LoseDisk(one),
     ];
-    act(&mut lab, disks);
-    settle(&mut lab);
-    act(&mut lab, [Action::FillDisk(other, true)]);
+    run_actions(&mut lab, disks);
+    run_until_converged(&mut lab);
+    run_actions(&mut lab, [Action::FillDisk(other, true)]);
     // The command fails if the node whose disk is full is the leader, because the node stops at its
     // first write.
     lab.exec("put disk full", None);
     lab.run(3_000);
-    act(&mut lab, [Action::Heal(true)]);
-    settle(&mut lab);
-    act(&mut lab, [Action::Elect(one)]);
-    settle(&mut lab);
-    act(&mut lab, [Action::Transfer(other), Action::AddNode(true)]);
-    settle(&mut lab);
+    run_actions(&mut lab, [Action::Heal(true)]);
+    run_until_converged(&mut lab);
+    run_actions(&mut lab, [Action::Elect(one)]);
+    run_until_converged(&mut lab);
+    run_actions(&mut lab, [Action::Transfer(other), Action::AddNode(true)]);
+    run_until_converged(&mut lab);
     lab.run(5_000);
-    act(&mut lab, [Action::AddLearner(true)]);
-    settle(&mut lab);
-    act(&mut lab, [Action::Promote(5)]);
+    run_actions(&mut lab, [Action::AddLearner(true)]);
+    run_until_converged(&mut lab);
+    run_actions(&mut lab, [Action::Promote(5)]);
     lab.run(5_000);
-    act(&mut lab, [Action::RemoveNode(4)]);
+    run_actions(&mut lab, [Action::RemoveNode(4)]);
     lab.run_until(30_000, "the node left", |lab| lab.nodes.len() == 4);
-    settle(&mut lab);
+    run_until_converged(&mut lab);
     put(&mut lab, "last");
-    settle(&mut lab);
+    run_until_converged(&mut lab);
     lab
 }
 
 /// Runs two commands at the same time, one that reads its input line by line, and one that is
 /// interrupted.
-fn terminal(lab: &mut Laboratory) {
+fn run_terminal_commands(lab: &mut Laboratory) {
     for (id, key) in [(1_000_001, "one"), (1_000_002, "two")] {
         let line = format!("put kept/{key} {key}");
         let request = Request::Exec { id, line, node: None, input: None, advance: true };
         lab.conductor.request(request);
     }
-    lab.work();
+    lab.run_pending_tasks();
     let txn = lab.start("txn", None, false);
     for line in ["", "put kept/typed typed", "", "", ""] {
         lab.conductor.request(Request::Input { id: txn, line: Some(line.to_owned()) });
@@ -136,7 +138,7 @@ fn terminal(lab: &mut Laboratory) {
 }
 
 /// Drops and delays messages between nodes.
-fn messages(lab: &mut Laboratory) {
+fn inject_message_faults(lab: &mut Laboratory) {
     lab.conductor.reports(true);
     let mut in_flight = Vec::new();
     while in_flight.len() < 2 {
@@ -152,21 +154,22 @@ fn messages(lab: &mut Laboratory) {
     lab.act(Action::DropMessage(in_flight[1].id));
 }
 
-fn with_disks() -> Laboratory {
+fn experiment_with_disks() -> Laboratory {
     let settings = settings(3, 7);
     let mut before = Laboratory::new(settings.clone());
     before.leader();
     put(&mut before, "before");
-    settle(&mut before);
+    run_until_converged(&mut before);
     before.run(1_000);
-    let boot = BootConfig { settings, memory: before.memory.clone(), disks: before.images() };
+    let boot =
+        BootConfig { settings, memory: before.saved_metadata.clone(), disks: before.images() };
     let mut lab = Laboratory::boot(boot);
     let leader = lab.leader();
     put(&mut lab, "after");
-    act(&mut lab, [Action::Crash(leader)]);
+    run_actions(&mut lab, [Action::Crash(leader)]);
     lab.leader();
     put(&mut lab, "without");
-    act(&mut lab, [Action::Restart(leader)]);
-    settle(&mut lab);
+    run_actions(&mut lab, [Action::Restart(leader)]);
+    run_until_converged(&mut lab);
     lab
 }

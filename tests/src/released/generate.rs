@@ -1,7 +1,7 @@
-//! Generates the stored data of a format version with the binary under test (`CORACLE_BIN`), and
-//! restarts members on it.
+//! Generates the data fixtures of a format version with the binary under test (`CORACLE_BIN`).
 //!
-//! The commands in this file show what the stored directories contain.
+//! The commands in this file document what the fixtures contain. Members are restarted on each
+//! fixture to record a description of its data.
 
 use std::collections::VecDeque;
 use std::fs;
@@ -25,7 +25,7 @@ use crate::wait::eventually;
 
 /// Commands that write several versions of keys, delete some, run a transaction, use leases and
 /// compact part of the history. `$LEASE` stands for the last granted lease.
-const KEYS: &[&str] = &[
+const KEY_COMMANDS: &[&str] = &[
     "put a/1 one",
     "put a/2 two",
     "put a/1 uno",
@@ -46,7 +46,7 @@ const KEYS: &[&str] = &[
 ];
 /// Commands that create users with and without a password and roles with every kind of permission,
 /// and then enable authentication.
-const USERS: &[&str] = &[
+const AUTH_COMMANDS: &[&str] = &[
     "role add root",
     "role add reader",
     "role grant-permission reader read a/ --prefix=true",
@@ -63,60 +63,64 @@ const USERS: &[&str] = &[
     "--user=root:secret put after/auth 1",
 ];
 /// With these flags, members purge their log early, so that a new member receives a snapshot.
-const SHORT_LOG: [&str; 3] =
+const SHORT_LOG_FLAGS: [&str; 3] =
     ["--snapshot-count=100", "--snapshot-catchup-entries=2", "--strict-reconfig-check=false"];
 
 /// Generates [`SINGLE`], its snapshot, [`CLUSTER`] and the experiments in the directory `format`.
 pub async fn generate(format: &Path) -> Result<()> {
     let dir = TempDir::with_prefix("coracle-released-")?;
-    single(dir.path(), format).await?;
-    cluster(dir.path(), format).await?;
+    generate_single(dir.path(), format).await?;
+    generate_cluster(dir.path(), format).await?;
     super::experiments::generate(format)
 }
 
 /// Generates [`STOPPED`] and [`KILLED`] in the directory `format`.
 pub async fn generate_voters(format: &Path) -> Result<()> {
-    voters(&STOPPED, Member::stop, format).await?;
-    voters(&KILLED, Member::kill, format).await
+    generate_voter_fixture(&STOPPED, Member::stop, format).await?;
+    generate_voter_fixture(&KILLED, Member::kill, format).await
 }
 
-async fn voters(fixture: &Fixture, end: fn(Member) -> Result<()>, format: &Path) -> Result<()> {
+async fn generate_voter_fixture(
+    fixture: &Fixture,
+    end: fn(Member) -> Result<()>,
+    format: &Path,
+) -> Result<()> {
     let dir = TempDir::with_prefix("coracle-released-")?;
     let dir = dir.path();
-    let members = fixture.voters.iter().map(|name| member(dir, name, fixture.voters, "new"));
+    let members = fixture.voters.iter().map(|name| start_member(dir, name, fixture.voters, "new"));
     let mut members = members.collect::<Result<VecDeque<_>>>()?;
     let connection = connect_all(&mut members).await?.remove(0);
     populate(connection.clone(), dir, "n1").await?;
     let last_term = term(&connection).await?;
     drop(connection);
     members.into_iter().try_for_each(end)?;
-    store(fixture, last_term, dir, format).await.map(drop)
+    save_fixture(fixture, last_term, dir, format).await.map(drop)
 }
 
-async fn single(dir: &Path, format: &Path) -> Result<()> {
+async fn generate_single(dir: &Path, format: &Path) -> Result<()> {
     let mut member = Member::start(dir, "default", &[])?;
     populate(member.connect(None).await?, dir, "default").await?;
     let last_term = term(&member.connect(None).await?).await?;
-    for line in USERS {
+    for line in AUTH_COMMANDS {
         ctl(dir, "default", line)?;
     }
     member.kill()?;
-    let _running = store(&SINGLE, last_term, dir, format).await?;
+    let _running = save_fixture(&SINGLE, last_term, dir, format).await?;
     ctl(dir, "default", "--user=root:secret snapshot save snapshot.db")?;
     write(&format.join("snapshot.db"), &fs::read(dir.join("snapshot.db"))?)
 }
 
-async fn cluster(dir: &Path, format: &Path) -> Result<()> {
+async fn generate_cluster(dir: &Path, format: &Path) -> Result<()> {
     let mut members = VecDeque::new();
     for name in ["n1", "n2", "n3"] {
-        members.push_back(member(dir, name, &["n1", "n2", "n3"], "new")?);
+        members.push_back(start_member(dir, name, &["n1", "n2", "n3"], "new")?);
     }
     let connections = connect_all(&mut members).await?;
     populate(connections[0].clone(), dir, "n1").await?;
-    // Restarts each member, the leader among them, so that another one is elected in a new term.
+    // Restarts every member, including the leader, to force an election in a new term.
     for name in ["n1", "n2", "n3"] {
         members.pop_front().context("there are three")?.kill()?;
-        members.push_back(member(dir, name, &["n1", "n2", "n3"], "new")?);
+        members.push_back(start_member(dir, name, &["n1", "n2", "n3"], "new")?);
         connect_all(&mut members).await?;
         // The members keep reporting a killed leader until they elect a new one.
         eventually("a linearizable read", || Ok(ctl(dir, name, "get count")))?;
@@ -129,7 +133,7 @@ async fn cluster(dir: &Path, format: &Path) -> Result<()> {
     members.pop_back();
     ctl(dir, "n1", "member add n4 --learner --peer-urls=unix://n4.peer")?;
     ctl(dir, "n1", "put after/n4 1")?;
-    members.push_back(member(dir, "n4", &["n1", "n2", "n4"], "existing")?);
+    members.push_back(start_member(dir, "n4", &["n1", "n2", "n4"], "existing")?);
     let connections = connect_all(&mut members).await?;
     let (newest, _) = revisions(&connections[0]).await?;
     wait_for_keys(&connections[2], newest).await?;
@@ -141,15 +145,15 @@ async fn cluster(dir: &Path, format: &Path) -> Result<()> {
     MaintenanceClient::new(connections[0].clone()).alarm(alarm).await?;
     let last_term = term(&connections[0]).await?;
     members.into_iter().try_for_each(Member::kill)?;
-    store(&CLUSTER, last_term, dir, format).await.map(drop)
+    save_fixture(&CLUSTER, last_term, dir, format).await.map(drop)
 }
 
 /// Starts a member that purges its log early.
-fn member(dir: &Path, name: &str, initial: &[&str], state: &str) -> Result<Member> {
+fn start_member(dir: &Path, name: &str, initial: &[&str], state: &str) -> Result<Member> {
     let initial: Vec<_> = initial.iter().map(|name| format!("{name}={}", peer_url(name))).collect();
     let initial = initial.join(",");
     let cluster = ["--initial-cluster", &initial, "--initial-cluster-state", state];
-    Member::start(dir, name, &[&SHORT_LOG[..], &cluster].concat())
+    Member::start(dir, name, &[&SHORT_LOG_FLAGS[..], &cluster].concat())
 }
 
 /// Waits until each member has a leader, and connects to it.
@@ -161,9 +165,9 @@ async fn connect_all(members: &mut VecDeque<Member>) -> Result<Vec<Connection>> 
     Ok(connections)
 }
 
-/// Stores the data directories of stopped members. Then starts the voters again, stores the
-/// description of the first one's data, and returns them running.
-async fn store(
+/// Archives the data directories of the stopped members. Then restarts the voters, saves a
+/// description of the first voter's data, and returns the running voters.
+async fn save_fixture(
     fixture: &Fixture,
     last_term: u64,
     dir: &Path,
@@ -174,8 +178,8 @@ async fn store(
     }
     let members = fixture.start(dir, fixture.voters).await?;
     let (_, data) = term_and_data(&members[0].1).await?;
-    // Not the current term: this restart may have needed more elections than a later one on the
-    // same data will.
+    // Records the lowest possible term instead of the current one, because this restart may have
+    // needed more elections than a later restart on the same data will.
     let term = last_term + 1;
     let path = format.join(fixture.name).with_extension("txt");
     fs::write(path, format!("term {term}\n{data}"))?;
@@ -183,7 +187,7 @@ async fn store(
 }
 
 /// Writes enough entries for the log to be purged, many keys in one transaction, and a value larger
-/// than a database page. Then runs [`KEYS`].
+/// than a database page. Then runs [`KEY_COMMANDS`].
 async fn populate(connection: Connection, dir: &Path, member: &str) -> Result<()> {
     let mut client = KvClient::new(connection);
     for count in 1..=300 {
@@ -194,7 +198,7 @@ async fn populate(connection: Connection, dir: &Path, member: &str) -> Result<()
     ctl(dir, member, &format!("txn\n\n{puts}\n\n"))?;
     ctl(dir, member, &format!("put big {}", "x".repeat(20_000)))?;
     let mut lease = String::new();
-    for line in KEYS {
+    for line in KEY_COMMANDS {
         let printed = ctl(dir, member, &line.replace("$LEASE", &lease))?;
         if let Some(granted) = printed.strip_prefix("lease ") {
             lease = granted.split(' ').next().unwrap_or_default().to_owned();

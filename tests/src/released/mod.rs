@@ -26,7 +26,7 @@ use self::description::describe;
 use self::member::{Connection, Member};
 use crate::grpc::MaintenanceClient;
 
-/// The directories of the releases for which every kind of data is stored, oldest first.
+/// The fixture directories of the releases that have a full set of fixtures, oldest first.
 pub const RELEASES: [&str; 6] = [
     "data/released/0387762",
     "data/released/3637d15",
@@ -36,8 +36,9 @@ pub const RELEASES: [&str; 6] = [
     "data/released/69dfca8d",
 ];
 
-/// The directory in which a test stores this version's data: `CORACLE_KEEP_DATA`, or `temporary`.
-pub fn destination(temporary: &Path) -> PathBuf {
+/// The directory in which a test saves this version's data: `CORACLE_KEEP_DATA` if it is set,
+/// otherwise `temporary`.
+pub fn output_dir(temporary: &Path) -> PathBuf {
     env::var_os("CORACLE_KEEP_DATA").map_or(temporary.to_owned(), PathBuf::from)
 }
 
@@ -53,28 +54,33 @@ pub fn check_same(found: &str, expected: &str) -> Result<()> {
     }
 }
 
-/// Members whose data directories are stored together.
+/// A stored cluster: a set of members whose data directories are archived together.
 pub struct Fixture {
-    /// The directory of their data directories; `<name>.txt` next to it describes the data.
+    /// The directory that holds the members' data directories; `<name>.txt` next to it describes
+    /// the data.
     pub name: &'static str,
     pub voters: &'static [&'static str],
     pub learners: &'static [&'static str],
     /// The name and the password of a user with the role root, if authentication is enabled.
-    pub root: Option<(&'static str, &'static str)>,
+    pub root_credentials: Option<(&'static str, &'static str)>,
 }
 
 /// One member with users and authentication.
-pub const SINGLE: Fixture =
-    Fixture { name: "alone", voters: &["default"], learners: &[], root: Some(("root", "secret")) };
+pub const SINGLE: Fixture = Fixture {
+    name: "alone",
+    voters: &["default"],
+    learners: &[],
+    root_credentials: Some(("root", "secret")),
+};
 
 /// Two voters and a learner that received its data in a snapshot. The cluster had other leaders and
 /// other members before.
 pub const CLUSTER: Fixture =
-    Fixture { name: "cluster", voters: &["n1", "n2"], learners: &["n4"], root: None };
+    Fixture { name: "cluster", voters: &["n1", "n2"], learners: &["n4"], root_credentials: None };
 
 /// Three voters that were stopped with SIGTERM.
 pub const STOPPED: Fixture =
-    Fixture { name: "stopped", voters: &["n1", "n2", "n3"], learners: &[], root: None };
+    Fixture { name: "stopped", voters: &["n1", "n2", "n3"], learners: &[], root_credentials: None };
 
 /// Three voters that were killed immediately after a write.
 pub const KILLED: Fixture = Fixture { name: "killed", ..STOPPED };
@@ -85,7 +91,7 @@ impl Fixture {
         let members = names.iter().map(|name| Member::start(dir, name, &[]));
         let mut connected = Vec::new();
         for mut member in members.collect::<Result<Vec<_>>>()? {
-            let connection = member.connect(self.root).await?;
+            let connection = member.connect(self.root_credentials).await?;
             connected.push((member, connection));
         }
         Ok(connected)
@@ -94,7 +100,7 @@ impl Fixture {
 
 /// Raft's term, and the description of the member's data.
 pub async fn term_and_data(connection: &Connection) -> Result<(u64, String)> {
-    // After a restart, reading the data waits for the election.
+    // The data is read first, because after a restart that read waits for the leader election.
     let data = describe(connection).await?;
     Ok((term(connection).await?, data))
 }

@@ -17,8 +17,8 @@ use tower_service::Service;
 
 use super::client::config;
 
-/// Large flow-control windows, as clients use them for large downloads.
-const WINDOW: u32 = 16 * 1024 * 1024;
+/// The HTTP/2 flow-control window: large, as in clients that download a lot of data.
+const FLOW_CONTROL_WINDOW: u32 = 16 * 1024 * 1024;
 
 /// Connects to the server at `address` with the options in `flags`, which are those of `etcdctl`.
 pub async fn connect(address: &str, flags: &str) -> Result<Channel> {
@@ -27,8 +27,8 @@ pub async fn connect(address: &str, flags: &str) -> Result<Channel> {
     let dialer =
         Dialer { address: address.to_owned(), config: TlsConnector::from(Arc::new(config)) };
     let endpoint = Endpoint::from_shared(format!("http://{address}"))?
-        .initial_stream_window_size(WINDOW)
-        .initial_connection_window_size(WINDOW);
+        .initial_stream_window_size(FLOW_CONTROL_WINDOW)
+        .initial_connection_window_size(FLOW_CONTROL_WINDOW);
     Ok(endpoint.connect_with_connector(dialer).await?)
 }
 

@@ -38,7 +38,7 @@ pub enum Client {
 
 impl Client {
     /// The command-line clients that are installed on this machine.
-    pub fn commands() -> impl Iterator<Item = Client> {
+    pub fn installed_clis() -> impl Iterator<Item = Client> {
         let etcdctl34 = has_etcd34().then_some(Client::Etcdctl34);
         [Client::Etcdctl35, Client::CoracleCtl].into_iter().chain(etcdctl34)
     }
@@ -64,11 +64,11 @@ impl Client {
     }
 }
 
-/// What the client and the server negotiated.
+/// The result of a TLS handshake.
 #[derive(Debug)]
-pub struct Negotiated {
+pub struct HandshakeInfo {
     pub version: String,
-    pub suite: String,
+    pub cipher_suite: String,
     /// The server's certificate in DER.
     pub certificate: Vec<u8>,
 }
@@ -77,7 +77,7 @@ trait Stream: Read + Write {}
 impl<S: Read + Write> Stream for S {}
 
 /// Requests `/version` over HTTP/1.1.
-pub fn get_version(endpoint: &str, flags: &str) -> Result<Option<Negotiated>> {
+pub fn get_version(endpoint: &str, flags: &str) -> Result<Option<HandshakeInfo>> {
     let request = "GET /version HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
     let (response, negotiated) = send_raw(endpoint, flags, request)?;
     ensure!(response.contains("\"etcdserver\""), "answered {response:?}");
@@ -89,7 +89,7 @@ pub fn send_raw(
     endpoint: &str,
     flags: &str,
     request: &str,
-) -> Result<(String, Option<Negotiated>)> {
+) -> Result<(String, Option<HandshakeInfo>)> {
     let (scheme, address) = endpoint.split_once("://").context("an endpoint has a scheme")?;
     let mut stream: Box<dyn Stream> = match scheme {
         "unix" | "unixs" => {
@@ -114,9 +114,9 @@ pub fn send_raw(
     let version = connection.protocol_version().context("a handshake was done")?;
     let suite = connection.negotiated_cipher_suite().context("a handshake was done")?;
     let certificates = connection.peer_certificates().context("the server has a certificate")?;
-    let negotiated = Negotiated {
+    let negotiated = HandshakeInfo {
         version: format!("{version:?}"),
-        suite: format!("{:?}", suite.suite()),
+        cipher_suite: format!("{:?}", suite.suite()),
         certificate: certificates[0].to_vec(),
     };
     Ok((response, Some(negotiated)))

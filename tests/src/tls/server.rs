@@ -51,7 +51,7 @@ impl Server {
     }
 }
 
-/// Starts a server that must reject its flags; returns its error message.
+/// Starts a server that is expected to reject its flags; returns its error message.
 pub fn startup_error(kind: ServerKind, flags: &[&str]) -> Result<String> {
     let dir = TempDir::with_prefix("coracle-tls-")?;
     let mut member = Member::new(kind, dir.path(), "one", flags)?;

@@ -1,8 +1,8 @@
 //! Replaces values that vary between runs, or between etcd and Coracle, with placeholders.
 //!
-//! Ids keep their identity: the first id of a session is `<id1>` wherever it occurs, in hexadecimal
-//! or (as `<id1.decimal>`) in JSON. Other values get a placeholder for their kind: `<term>`,
-//! `<size>`, `<version>`, `<time>`.
+//! Each id gets a stable placeholder: the first id of a session is `<id1>` wherever it occurs in
+//! hexadecimal, and `<id1.decimal>` in JSON. Other values get a placeholder for their kind:
+//! `<term>`, `<size>`, `<version>`, `<time>`.
 
 use regex::{Captures, Regex};
 
@@ -40,25 +40,25 @@ const PATTERNS: [(&str, &str); 11] = [
 pub(crate) struct Masks {
     /// Strings known in advance, such as addresses and the temporary directory, with their
     /// placeholders; longest first.
-    known: Vec<(String, String)>,
+    literals: Vec<(String, String)>,
     ids: Vec<u64>,
     patterns: Vec<(Regex, &'static str)>,
-    id: Regex,
-    padding: Regex,
+    id_regex: Regex,
+    padding_regex: Regex,
 }
 
 impl Masks {
     /// Masks that replace the first string of each pair in `known` with the second.
-    pub(crate) fn new(mut known: Vec<(String, String)>) -> anyhow::Result<Masks> {
-        known.sort_by_key(|(text, _)| std::cmp::Reverse(text.len()));
+    pub(crate) fn new(mut literals: Vec<(String, String)>) -> anyhow::Result<Masks> {
+        literals.sort_by_key(|(text, _)| std::cmp::Reverse(text.len()));
         let patterns = PATTERNS
             .iter()
             .map(|(pattern, mask)| Ok((Regex::new(pattern)?, *mask)))
             .collect::<anyhow::Result<_>>()?;
         // Ids are 64 random bits, so they almost never have fewer than twelve hexadecimal digits.
         let id = Regex::new(r"\b([0-9a-f]{12,16}|\d{12,20})\b")?;
-        let padding = Regex::new(r" +(<id\d)")?;
-        Ok(Masks { known, ids: Vec::new(), patterns, id, padding })
+        let padding_regex = Regex::new(r" +(<id\d)")?;
+        Ok(Masks { literals, ids: Vec::new(), patterns, id_regex: id, padding_regex })
     }
 
     /// Masks the lines of one output.
@@ -66,7 +66,7 @@ impl Masks {
         let mut masked = Vec::new();
         let mut columns = Vec::new();
         for line in lines {
-            let mut line = self.mask_known(line);
+            let mut line = self.mask_literals(line);
             // JSON and `-w fields` print ids in decimal.
             let decimal = line.starts_with(['{', '[', '"']);
             line = self.mask_ids(&line, decimal);
@@ -81,9 +81,9 @@ impl Masks {
     }
 
     /// Replaces known strings with their placeholders.
-    pub(crate) fn mask_known(&self, text: &str) -> String {
+    pub(crate) fn mask_literals(&self, text: &str) -> String {
         let mut text = text.to_string();
-        for (actual, name) in &self.known {
+        for (actual, name) in &self.literals {
             text = text.replace(actual, name);
         }
         text
@@ -92,7 +92,7 @@ impl Masks {
     /// Replaces placeholders with the strings and ids that they stand for.
     pub(crate) fn unmask(&self, text: &str) -> String {
         let mut text = text.to_string();
-        for (actual, name) in &self.known {
+        for (actual, name) in &self.literals {
             text = text.replace(name, actual);
         }
         for (index, id) in self.ids.iter().enumerate() {
@@ -120,9 +120,9 @@ impl Masks {
                 false => format!("<id{}>", index + 1),
             }
         };
-        let masked = self.id.replace_all(line, mask).into_owned();
+        let masked = self.id_regex.replace_all(line, mask).into_owned();
         // Some outputs pad ids to sixteen digits.
-        self.padding.replace_all(&masked, " $1").into_owned()
+        self.padding_regex.replace_all(&masked, " $1").into_owned()
     }
 }
 
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn ids_keep_their_identity_across_notations() {
+    fn an_id_has_the_same_number_in_hex_and_decimal() {
         let mut masks = Masks::new(vec![("127.0.0.1:1234".into(), "<client1>".into())]).unwrap();
         let json = r#"{"cluster_id":14841639068965178418,"raft_term":3}"#;
         assert_eq!(apply(&mut masks, json), r#"{"cluster_id":<id1.decimal>,"raft_term":<term>}"#);

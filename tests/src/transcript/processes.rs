@@ -10,7 +10,7 @@ use std::thread;
 
 use anyhow::{Context, Result, bail};
 
-use super::subject::{Output, Subject, printable, split_words};
+use super::subject::{Output, Subject, escape_control_chars, split_words};
 use crate::cluster::{Cluster, ServerKind};
 use crate::commands;
 use crate::member::DEFAULT_ELECTION_TIMEOUT;
@@ -18,7 +18,7 @@ use crate::programs::EtcdctlRelease;
 use crate::wait::DEADLINE;
 
 /// The prefix of the notice that `coracle ctl` prints when the server only offers the JSON gateway.
-const NO_GRPC: &str = "The server does not support gRPC";
+const NO_GRPC_NOTICE: &str = "The server does not support gRPC";
 
 /// The servers that the commands connect to.
 pub(super) trait Servers {
@@ -35,10 +35,10 @@ pub(super) trait Servers {
     fn log_tails(&self) -> String;
 }
 
-/// Servers, and the program that connects to them.
-pub(super) struct Processes<S> {
+/// A transcript `Subject` that runs each command as a child process against `servers`.
+pub(super) struct ProcessSubject<S> {
     servers: S,
-    /// `None` stands for `coracle ctl`.
+    /// The etcdctl release to run; `None` runs `coracle ctl` instead.
     etcdctl: Option<EtcdctlRelease>,
     watches: BTreeMap<String, Watch>,
 }
@@ -57,20 +57,21 @@ impl Drop for Watch {
     }
 }
 
-impl Processes<Cluster> {
+impl ProcessSubject<Cluster> {
     /// Starts a cluster of `size` members for the given `etcdctl`.
     pub(super) fn start(kind: ServerKind, size: usize, release: EtcdctlRelease) -> Result<Self> {
-        // Transcripts with one member show the minimum lease TTL.
+        // Single-member transcripts print the minimum lease TTL, which depends on the election
+        // timeout.
         let flags: &[&str] = if size == 1 { &[DEFAULT_ELECTION_TIMEOUT] } else { &[] };
         let servers = Cluster::start_with(kind, size, flags)?;
-        Ok(Processes { servers, etcdctl: Some(release), watches: BTreeMap::new() })
+        Ok(ProcessSubject { servers, etcdctl: Some(release), watches: BTreeMap::new() })
     }
 }
 
-impl<S: Servers> Processes<S> {
+impl<S: Servers> ProcessSubject<S> {
     /// Runs `coracle ctl` against `servers`.
     pub(super) fn with_coracle_ctl(servers: S) -> Self {
-        Processes { servers, etcdctl: None, watches: BTreeMap::new() }
+        ProcessSubject { servers, etcdctl: None, watches: BTreeMap::new() }
     }
 
     fn command(&self, arguments: &str) -> Result<Command> {
@@ -110,7 +111,7 @@ impl Servers for Cluster {
     }
 }
 
-impl<S: Servers> Subject for Processes<S> {
+impl<S: Servers> Subject for ProcessSubject<S> {
     fn placeholders(&self) -> Vec<(String, String)> {
         let dir = self.servers.dir().display().to_string();
         let mut placeholders = vec![(dir, "<tmp>".to_string())];
@@ -138,7 +139,7 @@ impl<S: Servers> Subject for Processes<S> {
         drop(stdin);
         let output = child.wait_with_output()?;
         let mut stderr = output.stderr;
-        if stderr.starts_with(NO_GRPC.as_bytes()) {
+        if stderr.starts_with(NO_GRPC_NOTICE.as_bytes()) {
             let end = stderr.iter().position(|byte| *byte == b'\n').map_or(0, |end| end + 1);
             stderr.drain(..end);
         }
@@ -163,14 +164,14 @@ impl<S: Servers> Subject for Processes<S> {
         Ok(())
     }
 
-    fn show(&mut self, name: &str, count: usize) -> Result<Vec<String>> {
+    fn finish_watch(&mut self, name: &str, count: usize) -> Result<Vec<String>> {
         let watch = self.watches.remove(name).context("no watch of this name")?;
         let mut lines = Vec::new();
         while lines.len() < count {
             let Ok(line) = watch.lines.recv_timeout(DEADLINE) else {
                 bail!("it printed only {lines:#?}");
             };
-            if !line.starts_with("{\"level\":") && !line.starts_with(NO_GRPC) {
+            if !line.starts_with("{\"level\":") && !line.starts_with(NO_GRPC_NOTICE) {
                 lines.push(line);
             }
         }
@@ -190,7 +191,7 @@ impl<S: Servers> Subject for Processes<S> {
 fn forward(reader: impl BufRead, to: &Sender<String>) {
     for line in reader.split(b'\n') {
         let Ok(line) = line else { return };
-        if to.send(printable(&String::from_utf8_lossy(&line))).is_err() {
+        if to.send(escape_control_chars(&String::from_utf8_lossy(&line))).is_err() {
             return;
         }
     }

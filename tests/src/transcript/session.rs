@@ -35,23 +35,23 @@ impl<S: Subject> Session<S> {
             "sort" => {
                 let command = rest.strip_prefix("$ ").context("`sort` is followed by `$`")?;
                 let mut output = self.etcdctl(command, input)?;
-                output.sort_by_key(|line| without_ids(&self.masks.mask_known(line)));
+                output.sort_by_key(|line| without_ids(&self.masks.mask_literals(line)));
                 Ok(self.masks.apply(&output))
             }
             "until-empty" => {
                 let command =
                     rest.strip_prefix("$ ").context("`until-empty` is followed by `$`")?;
-                self.until_empty(command)
+                self.wait_for_empty_output(command)
             }
             "watch" => {
                 let (name, arguments) = rest.split_once(' ').context("watch NAME ARGUMENTS")?;
-                let arguments = self.resolved(&format!("watch {arguments}"))?;
+                let arguments = self.resolve_arguments(&format!("watch {arguments}"))?;
                 self.subject.watch(name, &arguments)?;
                 Ok(Vec::new())
             }
             "show" => {
                 let (name, count) = rest.split_once(' ').context("show NAME LINES")?;
-                let lines = self.subject.show(name, count.parse()?)?;
+                let lines = self.subject.finish_watch(name, count.parse()?)?;
                 Ok(self.masks.apply(&lines))
             }
             "restart" => {
@@ -64,9 +64,9 @@ impl<S: Subject> Session<S> {
         }
     }
 
-    /// The arguments with this run's addresses and ids, and with `--endpoints` if they contain
-    /// none.
-    fn resolved(&mut self, arguments: &str) -> Result<String> {
+    /// Substitutes this run's addresses and ids for the placeholders in `arguments`, and adds
+    /// `--endpoints` if it is missing.
+    fn resolve_arguments(&mut self, arguments: &str) -> Result<String> {
         let arguments = self.resolve_roles(arguments)?;
         let arguments = self.masks.unmask(&arguments);
         match split_words(&arguments)?.iter().any(|argument| argument.starts_with("--endpoints")) {
@@ -77,7 +77,7 @@ impl<S: Subject> Session<S> {
 
     /// Runs a command; returns its stdout, its stderr, and its exit code unless it is 0.
     fn etcdctl(&mut self, arguments: &str, input: &[String]) -> Result<Vec<String>> {
-        let arguments = self.resolved(arguments)?;
+        let arguments = self.resolve_arguments(arguments)?;
         Ok(self.subject.etcdctl(&arguments, input)?.lines())
     }
 
@@ -100,7 +100,7 @@ impl<S: Subject> Session<S> {
             .replace("<follower>", &format!("{follower:x}")))
     }
 
-    fn until_empty(&mut self, command: &str) -> Result<Vec<String>> {
+    fn wait_for_empty_output(&mut self, command: &str) -> Result<Vec<String>> {
         eventually("an empty output", || {
             self.subject.advance_time()?;
             Ok(self.etcdctl(command, &[])?.is_empty())

@@ -2,7 +2,7 @@
 
 use anyhow::{Result, bail};
 
-/// A cluster, and a program that runs etcdctl's commands against it.
+/// The system under test: a cluster, and a CLI that runs etcdctl's commands against it.
 pub(super) trait Subject {
     /// Strings specific to this cluster, each with its placeholder in transcripts.
     fn placeholders(&self) -> Vec<(String, String)>;
@@ -16,8 +16,9 @@ pub(super) trait Subject {
     /// Starts a watch command in the background under `name`.
     fn watch(&mut self, name: &str, arguments: &str) -> Result<()>;
 
-    /// Waits for `count` lines of a watch command and stops it.
-    fn show(&mut self, name: &str, count: usize) -> Result<Vec<String>>;
+    /// Waits until the background watch `name` has printed `count` lines, stops it, and returns the
+    /// lines.
+    fn finish_watch(&mut self, name: &str, count: usize) -> Result<Vec<String>>;
 
     /// Stops a member and starts it again.
     fn restart(&mut self, index: usize) -> Result<()>;
@@ -45,7 +46,7 @@ impl Output {
         let mut lines: Vec<String> = [&self.stdout, &self.stderr]
             .into_iter()
             .flat_map(|bytes| {
-                String::from_utf8_lossy(bytes).lines().map(printable).collect::<Vec<_>>()
+                String::from_utf8_lossy(bytes).lines().map(escape_control_chars).collect::<Vec<_>>()
             })
             .filter(|line| !line.starts_with("{\"level\":"))
             .collect();
@@ -59,7 +60,7 @@ impl Output {
 }
 
 /// The line with escaped control characters, so that transcripts remain text.
-pub(super) fn printable(line: &str) -> String {
+pub(super) fn escape_control_chars(line: &str) -> String {
     line.chars()
         .map(|character| match character.is_control() && character != '\t' {
             true => character.escape_default().to_string(),

@@ -102,7 +102,7 @@ async fn three_members_survive_the_loss_of_their_leader() -> Result<()> {
     watcher.receive_events(&store).await
 }
 
-/// A leader that does not know of its successor must not serve linearizable reads.
+/// An isolated leader that has not yet learnt of the new leader must not serve linearizable reads.
 #[tokio::test]
 #[ignore = "needs workerd: cargo xtask test edge"]
 async fn an_isolated_leader_serves_no_stale_read() -> Result<()> {

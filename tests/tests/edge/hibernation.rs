@@ -1,4 +1,4 @@
-//! The platform evicts an idle store's Durable Object. Clients must not notice.
+//! Tests that hibernation, the eviction of an idle Durable Object, is transparent to clients.
 
 use anyhow::{Context, Result, ensure};
 use coracle_tests::edge::EdgeStore;
@@ -33,7 +33,7 @@ async fn a_watch_and_a_lease_continue_after_hibernation() -> Result<()> {
     let lease = post_ok(&mut client, "/v3/lease/timetolive", json!({ "ID": 7 })).await?;
     let remaining: u32 = lease["TTL"].as_str().context("the lease has not expired")?.parse()?;
     ensure!(remaining <= 17, "the five seconds before hibernation count, but {remaining} are left");
-    // Only the alarm wakes the store now.
+    // From here on, only the Durable Object alarm can wake the store.
     store.inject_fault("hibernate", 1).await?;
     assert_eq!(next_response(&mut watch).await?["result"]["events"][0]["type"], "DELETE");
     Ok(())
@@ -80,8 +80,8 @@ async fn an_abandoned_watch_does_not_keep_the_store_awake() -> Result<()> {
     let mut client = store.client();
     let mut watch = client.post_stream("/v3/watch").await?;
     watch.send(r#"{"create_request":{"key":"YQ=="}}"#).await?;
-    watch.end();
-    watch.line().await?.context("the watch is created")?;
+    watch.close_send();
+    watch.next_json_line().await?.context("the watch is created")?;
     drop((watch, client));
     store.inject_fault("hibernate", 1).await
 }

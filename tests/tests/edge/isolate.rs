@@ -16,7 +16,7 @@ use super::memory::KvSizes;
 use super::{open_socket, post_ok};
 
 /// Long keys fill the memory with few requests.
-const SIZES: KvSizes = KvSizes(4_000, 0);
+const LONG_KEY_SIZES: KvSizes = KvSizes(4_000, 0);
 const KEYS_PER_TXN: usize = 50;
 const COUNT_REQUEST: &str = r#"{"key":"AA==","range_end":"AA==","count_only":true}"#;
 
@@ -26,16 +26,17 @@ fn check_isolate_full(reply: &Reply) -> Result<()> {
     Ok(())
 }
 
-/// Starts the store `name`, and keeps it busy for as long as the socket is open.
+/// Starts the store `name`, and keeps it from going idle for as long as the returned socket is
+/// open.
 async fn keep_busy(store: &EdgeStore, name: &str) -> Result<WebSocketStream<TcpStream>> {
     let mut observer = open_socket(store, &format!("/store/{name}/v3/election/observe")).await?;
     observer.send(Message::text(r#"{"name":"ZQ=="}"#)).await?;
-    count(store, name).await?;
+    count_keys(store, name).await?;
     Ok(observer)
 }
 
 /// Waits until the store has enough memory to start, and returns its number of keys.
-async fn count(store: &EdgeStore, name: &str) -> Result<usize> {
+async fn count_keys(store: &EdgeStore, name: &str) -> Result<usize> {
     let (path, mut count) = (format!("/store/{name}/v3/kv/range"), 0);
     eventually_async("the number of keys", async || {
         let reply = store.client().post(&path, COUNT_REQUEST).await?;
@@ -51,7 +52,7 @@ async fn count(store: &EdgeStore, name: &str) -> Result<usize> {
 async fn fill(store: &EdgeStore, name: &str, max: usize) -> Result<usize> {
     let (mut client, path) = (store.client(), format!("/store/{name}/v3/kv/txn"));
     for first in (0..max).step_by(KEYS_PER_TXN) {
-        let reply = client.post(&path, &SIZES.txn(first..first + KEYS_PER_TXN)).await?;
+        let reply = client.post(&path, &LONG_KEY_SIZES.txn(first..first + KEYS_PER_TXN)).await?;
         if !reply.status.is_success() {
             check_isolate_full(&reply).with_context(|| store.log_text())?;
             return Ok(first);
@@ -67,14 +68,16 @@ async fn fill_concurrently(members: u8, names: &[&str]) -> Result<()> {
     let keys = try_join_all(names.iter().map(|name| fill(&store, name, usize::MAX))).await?;
     println!("{members} members: {keys:?} keys; {}", store.usage(1).await?);
     for (name, keys) in names.iter().zip(keys) {
-        ensure!(keys > 0 && count(&store, name).await? == keys, "{name} has taken {keys} keys");
+        ensure!(
+            keys > 0 && count_keys(&store, name).await? == keys,
+            "{name} has taken {keys} keys"
+        );
         let delete = format!("/store/{name}/v3/kv/deleterange");
         for first in (0..keys).step_by(KEYS_PER_TXN) {
-            let range =
-                json!({ "key": SIZES.key(first), "range_end": SIZES.key(first + KEYS_PER_TXN) });
+            let range = json!({ "key": LONG_KEY_SIZES.key(first), "range_end": LONG_KEY_SIZES.key(first + KEYS_PER_TXN) });
             post_ok(&mut store.client(), &delete, range).await?;
         }
-        assert_eq!(count(&store, name).await?, 0);
+        assert_eq!(count_keys(&store, name).await?, 0);
     }
     Ok(())
 }
@@ -93,13 +96,13 @@ async fn a_store_starts_only_when_the_isolate_has_enough_free_memory() -> Result
     assert_eq!(fill(&store, "b", KEYS).await?, KEYS);
     check_isolate_full(&store.client().post("/store/a/v3/kv/range", COUNT_REQUEST).await?)?;
     drop(busy);
-    assert_eq!(count(&store, "a").await?, KEYS);
+    assert_eq!(count_keys(&store, "a").await?, KEYS);
 
     // A store that hibernates with an open watch also releases its memory, and the watch resumes
     // afterwards.
     let _busy = keep_busy(&store, "a").await?;
     eventually_async("the hibernating member to be unloaded", async || {
-        count(&store, "a").await?;
+        count_keys(&store, "a").await?;
         Ok(store.usage(1).await?["hasModule"] == false)
     })
     .await?;
@@ -109,7 +112,7 @@ async fn a_store_starts_only_when_the_isolate_has_enough_free_memory() -> Result
     Ok(())
 }
 
-/// Slow, because it fills six stores.
+/// These tests are slow, because they fill six stores.
 mod long {
     use super::*;
 

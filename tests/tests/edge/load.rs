@@ -50,8 +50,8 @@ pub(crate) struct Load {
     address: String,
     keys: Vec<Counter>,
     stopped: Arc<AtomicBool>,
-    /// A stale read, if there was one.
-    stale: Arc<Mutex<Option<String>>>,
+    /// A description of a stale read, if one occurred.
+    stale_read: Arc<Mutex<Option<String>>>,
 }
 
 impl Load {
@@ -63,15 +63,15 @@ impl Load {
             address: store.address(),
             keys: (0..WRITERS).map(counter).collect(),
             stopped,
-            stale,
+            stale_read: stale,
         };
         for key in &load.keys {
-            tokio::spawn(write(load.address.clone(), key.clone(), load.stopped.clone()));
-            tokio::spawn(read(
+            tokio::spawn(run_writer(load.address.clone(), key.clone(), load.stopped.clone()));
+            tokio::spawn(run_reader(
                 load.address.clone(),
                 key.clone(),
                 load.stopped.clone(),
-                load.stale.clone(),
+                load.stale_read.clone(),
             ));
         }
         load
@@ -87,7 +87,7 @@ impl Load {
             let found = eventually_async("a response", read).await?;
             ensure!(found >= last, "{} is {found} after {last}", key.key);
         }
-        match self.stale.lock().take() {
+        match self.stale_read.lock().take() {
             Some(stale) => bail!("{stale}"),
             None => Ok(()),
         }
@@ -101,13 +101,13 @@ impl Drop for Load {
 }
 
 /// Writes increasing numbers.
-async fn write(address: String, key: Counter, stopped: Arc<AtomicBool>) {
+async fn run_writer(address: String, key: Counter, stopped: Arc<AtomicBool>) {
     let mut client = HttpClient::new(&address);
     for number in 1.. {
         if stopped.load(Ordering::Relaxed) {
             return;
         }
-        // Eight digits are six bytes in base64.
+        // Eight digits are valid base64 (six bytes), so the number needs no encoding.
         let put = json!({ "key": key.key, "value": format!("{number:08}") }).to_string();
         match client.post("/v3/kv/put", &put).await {
             Ok(reply) if reply.status.is_success() => {
@@ -119,7 +119,7 @@ async fn write(address: String, key: Counter, stopped: Arc<AtomicBool>) {
 }
 
 /// Reads continuously, and reports a number that is smaller than the last acknowledged one.
-async fn read(
+async fn run_reader(
     address: String,
     key: Counter,
     stopped: Arc<AtomicBool>,
@@ -134,7 +134,7 @@ async fn read(
                 *stale.lock() = Some(text);
                 return;
             }
-            // The pause leaves most of the capacity to the writers.
+            // Readers pause so that the writers get most of the store's capacity.
             _ => sleep(RETRY_DELAY).await,
         }
     }

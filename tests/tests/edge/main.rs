@@ -2,11 +2,11 @@
 
 mod faults;
 mod hibernation;
+mod http_endpoints;
 mod isolate;
 mod load;
 mod memory;
 mod package;
-mod pages;
 mod released;
 mod stores;
 mod tls;
@@ -27,7 +27,7 @@ use coracle_tests::etcd3gw;
 use coracle_tests::http::HttpClient;
 use coracle_tests::programs::{self, EtcdctlRelease};
 use coracle_tests::scale::is_long;
-use coracle_tests::side_by_side::{FLAGS, comparable, differences};
+use coracle_tests::side_by_side::{FLAGS, differences, normalise_json};
 use coracle_tests::transcript::{self, expected_for_ctl, play_at_edge, without_outputs};
 use coracle_tests::wait::eventually_async;
 use futures_util::{SinkExt, StreamExt};
@@ -49,7 +49,8 @@ async fn post_ok(client: &mut HttpClient, path: &str, request: Value) -> Result<
     Ok(reply.json())
 }
 
-/// The exception is membership changes, which a store at the edge does not support.
+/// Membership requests are excluded from the comparison, because an edge store does not support
+/// membership changes.
 #[tokio::test]
 #[ignore = "needs workerd: cargo xtask test edge"]
 async fn unary_responses_match_the_native_server() -> Result<()> {
@@ -69,10 +70,10 @@ async fn unary_responses_match_the_native_server() -> Result<()> {
 }
 
 /// Name prefixes of the transcripts that do not apply to the edge, each with the reason.
-const NOT_AT_EDGE: [(&str, &str); 1] =
+const SKIPPED_TRANSCRIPTS: [(&str, &str); 1] =
     [("member", "membership is fixed by the deployment's settings")];
 /// Steps whose output is expected to differ at the edge: transcript, substring of the step, reason.
-const DIFFERENT_AT_EDGE: [(&str, &str, &str); 5] = [
+const EXPECTED_DIFFERENCES: [(&str, &str, &str); 5] = [
     ("endpoint", "127.0.0.1:1 ", "`coracle ctl` first prints why it cannot connect"),
     ("hashkv", "endpoint hashkv -w json", "etcdctl 3.5 does not know the field `hash_revision`"),
     ("json", "endpoint status -w json", "etcdctl 3.5 lacks the status fields of 3.6"),
@@ -87,7 +88,7 @@ fn transcripts() -> Result<Vec<PathBuf>> {
     for entry in fs::read_dir("data/transcripts")? {
         let path = entry?.path();
         let name = path.file_stem().context("a name")?.to_string_lossy().into_owned();
-        let is_skipped = NOT_AT_EDGE.iter().any(|(prefix, _)| name.starts_with(prefix))
+        let is_skipped = SKIPPED_TRANSCRIPTS.iter().any(|(prefix, _)| name.starts_with(prefix))
             || fs::read_to_string(&path)?.lines().any(|line| line.starts_with("cluster "));
         if !is_skipped && only.as_ref().is_none_or(|only| *only == name) {
             paths.push(path);
@@ -105,18 +106,18 @@ fn replay(path: &Path) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let store = runtime.block_on(EdgeStore::start(1, ""))?;
     let differs = |step: &str| {
-        let mut steps = DIFFERENT_AT_EDGE.iter();
+        let mut steps = EXPECTED_DIFFERENCES.iter();
         steps.any(|(transcript, part, _)| *transcript == name && step.contains(part))
     };
     let expected = without_outputs(&expected_for_ctl(&text), differs);
     let actual = without_outputs(&play_at_edge(store, &text)?, differs);
-    ensure!(actual == expected, "{}", transcript::differences(&expected, &actual));
+    ensure!(actual == expected, "{}", transcript::line_diff(&expected, &actual));
     Ok(())
 }
 
 /// How many transcripts are replayed in parallel. They spend most of their time waiting for
 /// processes.
-const PARALLEL: usize = 4;
+const PARALLEL_TRANSCRIPTS: usize = 4;
 
 #[tokio::test]
 #[ignore = "needs workerd: cargo xtask test edge"]
@@ -258,20 +259,20 @@ async fn run_election(address: &str) -> Result<Vec<Value>> {
     let mut responses = Vec::new();
     let mut observer = client.post_stream("/v3/election/observe").await?;
     observer.send(r#"{"name":"ZQ=="}"#).await?;
-    observer.end();
+    observer.close_send();
     client.post("/v3/lease/grant", r#"{"TTL":100,"ID":5}"#).await?;
     let campaign = r#"{"name":"ZQ==","lease":5,"value":"MQ=="}"#;
     let leader = client.post("/v3/election/campaign", campaign).await?.json();
-    responses.push(observer.line().await?.context("the first leader")?);
+    responses.push(observer.next_json_line().await?.context("the first leader")?);
     let proclaim = json!({ "leader": leader["leader"], "value": "Mg==" }).to_string();
     responses.push(leader.clone());
     responses.push(client.post("/v3/election/proclaim", &proclaim).await?.json());
-    responses.push(observer.line().await?.context("what it proclaims")?);
+    responses.push(observer.next_json_line().await?.context("what it proclaims")?);
     responses.push(client.post("/v3/election/leader", r#"{"name":"ZQ=="}"#).await?.json());
     let resign = json!({ "leader": leader["leader"] }).to_string();
     responses.push(client.post("/v3/election/resign", &resign).await?.json());
     responses.push(client.post("/v3/election/leader", r#"{"name":"ZQ=="}"#).await?.json());
-    Ok(responses.iter().map(comparable).collect())
+    Ok(responses.iter().map(normalise_json).collect())
 }
 
 #[tokio::test]
@@ -286,7 +287,7 @@ async fn election_responses_match_the_native_server() -> Result<()> {
 
 #[tokio::test]
 #[ignore = "needs workerd: cargo xtask test edge"]
-async fn etcd3gw_run_test_suite() -> Result<()> {
+async fn the_etcd3gw_test_suite_passes() -> Result<()> {
     let store = EdgeStore::start_in_real_time(1, "").await?;
     etcd3gw::run_test_suite(&store.address()).with_context(|| store.log_text())
 }
@@ -298,14 +299,14 @@ async fn watch_streams_deliver_events_between_other_requests() -> Result<()> {
     let mut client = store.client();
     let mut watch = client.post_stream("/v3/watch").await?;
     watch.send(r#"{"create_request":{"key":"YQ=="}}"#).await?;
-    assert!(watch.line().await?.is_some_and(|line| line["result"]["created"] == true));
+    assert!(watch.next_json_line().await?.is_some_and(|line| line["result"]["created"] == true));
     let mut socket = open_socket(&store, "/v3/watch").await?;
     socket.send(Message::text(r#"{"create_request":{"key":"YQ=="}}"#)).await?;
     let created = socket.next().await.context("the socket was closed")??;
     assert!(created.to_text()?.contains("created"), "{created}");
     for number in 0..40 {
         client.post("/v3/kv/put", r#"{"key":"YQ==","value":"MQ=="}"#).await?;
-        let line = watch.line().await?.context("the watch ended")?;
+        let line = watch.next_json_line().await?.context("the watch ended")?;
         let version = &line["result"]["events"][0]["kv"]["version"];
         assert_eq!(version, &json!((number + 1).to_string()), "{line}");
         let text = socket.next().await.context("the socket was closed")??;
@@ -341,7 +342,7 @@ async fn a_disconnected_client_leaves_the_queue_of_a_lock() -> Result<()> {
     Ok(())
 }
 
-/// Slow, because it starts a store for each transcript.
+/// These tests are slow, because they start a store for each transcript.
 mod long {
     use super::*;
 
@@ -352,7 +353,7 @@ mod long {
         let next = || queue.lock().next();
         let failures = Mutex::new(Vec::new());
         thread::scope(|scope| {
-            for _ in 0..PARALLEL {
+            for _ in 0..PARALLEL_TRANSCRIPTS {
                 scope.spawn(|| {
                     while let Some(path) = next() {
                         if let Err(error) = replay(&path) {

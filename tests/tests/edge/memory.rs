@@ -32,10 +32,11 @@ impl KvSizes {
         base64(format!("{number:07}{}", "k".repeat(self.0 - 7)))
     }
 
-    /// The transaction that writes these keys.
+    /// A JSON transaction that puts the keys with the given `numbers`.
     pub(crate) fn txn(self, numbers: Range<usize>) -> String {
         let value = base64("v".repeat(self.1));
-        // Unoptimised serde_json would take longer than the store does.
+        // The JSON is formatted by hand, because serde_json in a debug build would be slower than
+        // the store.
         let put = |key| format!(r#"{{"request_put":{{"key":"{key}","value":"{value}"}}}}"#);
         let puts: Vec<_> = numbers.map(|number| put(self.key(number))).collect();
         format!(r#"{{"success":[{}]}}"#, puts.join(","))
@@ -81,7 +82,8 @@ async fn large_reads_and_deletions_block_no_write_and_cause_no_restart() -> Resu
     let response = watch.next().await.context("the watch gets the deletions")??;
     assert_eq!(sizes.fill(&mut client, KEYS_PER_TXN).await?, KEYS_PER_TXN);
     assert_eq!(store.usage(1).await?["starts"], 1, "{}", store.log_text());
-    // Parsing comes last: it can take the ten seconds after which workerd evicts an idle store.
+    // The responses are parsed last, because parsing can exceed the ten seconds after which workerd
+    // evicts an idle store.
     assert!(lists.iter().all(|reply| count(&reply.json()) == 20_000));
     let response: Value = serde_json::from_str(response.to_text()?)?;
     assert_eq!(response["result"]["events"].as_array().map(Vec::len), Some(20_000));
@@ -166,10 +168,11 @@ async fn a_store_emptied_by_one_deletion_accepts_keys_again() -> Result<()> {
 async fn concurrent_requests_with_large_values_are_queued() -> Result<()> {
     for members in [1, 3] {
         let (store, sizes) = (EdgeStore::start(members, "").await?, KvSizes(10, 1_400_000));
-        // Encoding and decoding between the requests would stall the other connections.
+        // The requests are encoded in advance, because encoding and decoding between them would
+        // stall the other connections.
         let txns: Vec<_> = (0..30).map(|number| sizes.txn(number..number + 1)).collect();
         let put_and_get = async |number: usize| {
-            let mut client = store.client().queued_behind(29);
+            let mut client = store.client().with_queued_ahead(29);
             let reply = client.post("/v3/kv/txn", &txns[number]).await?;
             ensure!(reply.status.is_success(), "{}\n{}", reply.text(), store.log_text());
             client.post("/v3/kv/range", &json!({ "key": sizes.key(number) }).to_string()).await
@@ -209,7 +212,8 @@ async fn sockets_free_the_memory_of_large_messages() -> Result<()> {
     }
     let memory = store.usage(1).await?["memory"].as_u64().context("the memory")?;
     ensure!(memory < 20_000_000, "the module has {memory} bytes");
-    // Long keys do stay in memory, until the store is full.
+    // Unlike padding, a watcher's long key stays in memory, so the store eventually rejects new
+    // watchers.
     let long = json!({ "create_request": { "key": KvSizes(1_000_000, 0).key(0) } }).to_string();
     loop {
         let (watch, response) = watch(&store, &long).await?;
@@ -270,8 +274,8 @@ async fn the_harness_counts_javascript_memory() -> Result<()> {
     Ok(fs::remove_file(store.dir().join("log"))?)
 }
 
-/// These fill a store with tens of thousands of keys. The tests above reach the limit of its memory
-/// with fewer, longer keys.
+/// These slow tests fill a store with tens of thousands of keys. The tests above reach the memory
+/// limit with fewer, longer keys.
 mod long {
     use super::*;
 
@@ -316,10 +320,11 @@ mod long {
         Ok(())
     }
 
-    /// Puts cannot create such a lease, but a snapshot or an earlier release can contain one.
+    /// Puts cannot attach this many keys to a lease, but a snapshot or an earlier release's data
+    /// can contain such a lease.
     #[tokio::test]
     #[ignore = "needs --long and workerd"]
-    async fn a_lease_with_too_many_keys_for_one_deletion_expires_in_parts() -> Result<()> {
+    async fn an_oversized_lease_deletes_its_keys_in_batches_on_expiry() -> Result<()> {
         const KEYS: usize = 40_000;
         let store = EdgeStore::start(3, "").await?;
         let (native, sizes) = (Cluster::start(ServerKind::Coracle, 1)?, KvSizes(30, 0));
@@ -343,7 +348,7 @@ mod long {
         let rejected = client.post("/v3/lease/revoke", r#"{"ID":7}"#).await?.text();
         ensure!(rejected.contains("let it expire"), "{rejected}");
         post_ok(&mut client, "/v3/kv/put", json!({ "key": sizes.key(0) })).await?;
-        // One revision with all deletions would cancel this watch.
+        // This watch would be cancelled if all keys were deleted in a single revision.
         let request = format!(r#"{{"create_request":{ALL_KEYS}}}"#);
         let ((mut watch, _), mut deleted) = (watch(&store, &request).await?, 0);
         while deleted < KEYS - 1 {

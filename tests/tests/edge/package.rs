@@ -17,7 +17,7 @@ const SECRET: &str = "open/sesame==";
 
 #[tokio::test]
 #[ignore = "needs workerd, Chromium and etcd: cargo xtask test edge"]
-async fn the_packed_client_passes_its_tests_in_each_runtime_with_each_store() -> Result<()> {
+async fn npm_client_tests_pass_in_every_runtime_against_every_store() -> Result<()> {
     let edge = EdgeStore::start_in_real_time(1, SECRET).await?;
     let native = Cluster::start(ServerKind::Coracle, 1)?;
     let etcd = Cluster::start(ServerKind::Etcd, 1)?;
@@ -69,13 +69,13 @@ fn run_script(script: &str, args: &[&str]) -> Result<()> {
 
 #[test]
 #[ignore = "needs the package: cargo xtask test edge"]
-fn the_documented_fault_table_and_its_timings_hold_for_the_test_store() -> Result<()> {
+fn the_test_store_matches_the_documented_fault_behaviour() -> Result<()> {
     run_script("table.js", &["test-store", "test-store-1"])
 }
 
 #[test]
 #[ignore = "needs the package: cargo xtask test edge"]
-fn the_documented_fault_table_holds_for_native_members() -> Result<()> {
+fn native_members_match_the_documented_fault_behaviour() -> Result<()> {
     run_script("table.js", &["coracle"])
 }
 
@@ -93,7 +93,7 @@ fn the_client_uses_tls_and_explains_rejected_certificates() -> Result<()> {
 
 #[test]
 #[ignore = "needs the package: cargo xtask test edge"]
-fn a_counter_under_a_lock_survives_a_few_faults() -> Result<()> {
+fn a_lock_protected_counter_stays_correct_under_faults() -> Result<()> {
     run_script("counter.js", &["coracle", "10"])
 }
 
@@ -105,13 +105,13 @@ fn the_examples_of_the_manual_run() -> Result<()> {
 
 #[test]
 #[ignore = "needs the package and etcd: cargo xtask test edge"]
-fn the_solutions_of_the_exercises_work_with_etcd() -> Result<()> {
+fn exercise_solutions_work_against_etcd() -> Result<()> {
     run_script("solutions.js", &[])
 }
 
 #[test]
 #[ignore = "needs the package: cargo xtask test edge"]
-fn invalid_arguments_never_widen_the_effect_of_a_call() -> Result<()> {
+fn invalid_arguments_never_affect_more_keys_than_intended() -> Result<()> {
     run_script("arguments.js", &[])
 }
 
@@ -123,25 +123,25 @@ fn typescript_types_reject_invalid_arguments() -> Result<()> {
 
 #[test]
 #[ignore = "needs the package: cargo xtask test edge"]
-fn handlers_competing_transactions_and_mirrors_work() -> Result<()> {
+fn client_handlers_conflicting_txns_and_mirrors_work() -> Result<()> {
     run_script("calls.js", &[])
 }
 
 #[test]
 #[ignore = "needs the package: cargo xtask test edge"]
-fn a_mirror_equals_the_store_after_a_few_faults() -> Result<()> {
+fn a_client_mirror_converges_with_coracle_after_faults() -> Result<()> {
     run_script("mirror.js", &["coracle", "8"])
 }
 
 #[test]
 #[ignore = "needs the package and etcd: cargo xtask test edge"]
-fn a_mirror_equals_etcd_after_a_few_faults() -> Result<()> {
+fn a_client_mirror_converges_with_etcd_after_faults() -> Result<()> {
     run_script("mirror.js", &["etcd", "8"])
 }
 
 #[test]
 #[ignore = "needs workerd: cargo xtask test edge"]
-fn a_mirror_equals_the_edge_after_a_few_faults() -> Result<()> {
+fn a_client_mirror_converges_with_an_edge_store_after_faults() -> Result<()> {
     run_script("mirror.js", &["edge-3", "8"])
 }
 
@@ -153,20 +153,20 @@ fn the_client_retries_on_a_rate_limit_but_not_on_a_full_quota() -> Result<()> {
 
 #[test]
 #[ignore = "needs the package: cargo xtask test edge"]
-fn responses_from_other_services_are_errors_and_transient_ones_cancel_nothing() -> Result<()> {
+fn the_client_rejects_non_store_responses_and_survives_proxy_errors() -> Result<()> {
     run_script("foreign.js", &[])?;
     run_script("places.js", &[])
 }
 
 #[test]
 #[ignore = "needs the package, etcd and openssl: cargo xtask test edge"]
-fn real_responses_are_accepted_and_websockets_resume_after_a_proxy_fault() -> Result<()> {
+fn the_client_accepts_all_routes_and_reconnects_after_a_proxy_fault() -> Result<()> {
     run_script("front.js", &[])
 }
 
 #[test]
 #[ignore = "needs workerd: cargo xtask test edge"]
-fn a_stopped_mirror_throws_and_the_manuals_flags_work_in_a_worker() -> Result<()> {
+fn the_feature_flag_example_works_and_a_stopped_mirror_throws() -> Result<()> {
     run_script("flags.js", &[])
 }
 
@@ -184,13 +184,13 @@ fn a_closed_client_lets_node_exit_and_happy_dom_runs_the_store() -> Result<()> {
 
 #[test]
 #[ignore = "needs workerd: cargo xtask test edge"]
-fn stores_at_the_edge_are_separate() -> Result<()> {
+fn edge_stores_are_isolated_from_each_other() -> Result<()> {
     run_script("separate.js", &[])
 }
 
 #[test]
 #[ignore = "needs workerd: cargo xtask test edge"]
-fn a_store_keeps_its_identity_however_it_is_addressed() -> Result<()> {
+fn a_request_reaches_the_addressed_store_or_is_rejected() -> Result<()> {
     run_script("addresses.js", &[])
 }
 
@@ -202,19 +202,19 @@ fn the_client_accepts_each_kind_of_binding() -> Result<()> {
 
 #[test]
 #[ignore = "needs workerd: cargo xtask test edge"]
-fn the_manuals_user_for_browsers_can_only_read_its_prefix() -> Result<()> {
+fn the_documented_browser_user_can_only_read_its_prefix() -> Result<()> {
     run_script("read-only.js", &[])
 }
 
 #[test]
 #[ignore = "needs workerd: cargo xtask test edge"]
-fn an_idle_watcher_of_three_members_sends_nothing() -> Result<()> {
+fn an_idle_watcher_sends_no_requests_to_a_healthy_cluster() -> Result<()> {
     run_script("idle.js", &[])
 }
 
 #[test]
 #[ignore = "needs the package and the history: cargo xtask test upgrade"]
-fn released_tests_and_examples_pass() -> Result<()> {
+fn released_package_tests_and_examples_still_pass() -> Result<()> {
     let repository = std::fs::canonicalize("..")?;
     let commit = std::env::var("CORACLE_RELEASED_COMMIT").context("CORACLE_RELEASED_COMMIT")?;
     run_script("released.js", &[&repository.to_string_lossy(), &commit])
@@ -237,7 +237,7 @@ mod long {
 
     #[test]
     #[ignore = "needs workerd and two minutes: cargo xtask test edge --long"]
-    fn operations_write_the_rows_that_the_manual_states() -> Result<()> {
+    fn operations_write_the_documented_number_of_rows() -> Result<()> {
         run_script("costs.js", &[])
     }
 
@@ -261,43 +261,43 @@ mod long {
 
     #[test]
     #[ignore = "needs the package and ten minutes: cargo xtask test edge --long"]
-    fn a_mirror_equals_the_store_after_ten_minutes_of_faults() -> Result<()> {
+    fn a_mirror_converges_with_coracle_after_ten_minutes_of_faults() -> Result<()> {
         run_script("mirror.js", &["coracle", "600"])
     }
 
     #[test]
     #[ignore = "needs the package and ten minutes: cargo xtask test edge --long"]
-    fn a_mirror_equals_etcd_after_ten_minutes_of_faults() -> Result<()> {
+    fn a_mirror_converges_with_etcd_after_ten_minutes_of_faults() -> Result<()> {
         run_script("mirror.js", &["etcd", "600"])
     }
 
     #[test]
     #[ignore = "needs the package and ten minutes: cargo xtask test edge --long"]
-    fn a_mirror_equals_one_edge_member_after_ten_minutes_of_faults() -> Result<()> {
+    fn a_mirror_converges_with_one_edge_member_after_prolonged_faults() -> Result<()> {
         run_script("mirror.js", &["edge-1", "600"])
     }
 
     #[test]
     #[ignore = "needs the package and ten minutes: cargo xtask test edge --long"]
-    fn a_mirror_equals_three_edge_members_after_ten_minutes_of_faults() -> Result<()> {
+    fn a_mirror_converges_with_three_edge_members_after_prolonged_faults() -> Result<()> {
         run_script("mirror.js", &["edge-3", "600"])
     }
 
     #[test]
     #[ignore = "needs etcd and workerd: cargo xtask test edge --long"]
-    fn the_documented_fault_table_holds_for_etcd_and_the_edge() -> Result<()> {
+    fn etcd_and_edge_stores_match_the_documented_fault_behaviour() -> Result<()> {
         run_script("table.js", &["etcd", "edge-1", "edge-3", "edge-3-one-url"])
     }
 
     #[test]
     #[ignore = "needs the package and ten minutes: cargo xtask test edge --long"]
-    fn a_counter_under_a_lock_survives_ten_minutes_of_faults() -> Result<()> {
+    fn a_lock_protected_counter_survives_ten_minutes_of_faults() -> Result<()> {
         run_script("counter.js", &["coracle", "600"])
     }
 
     #[test]
     #[ignore = "needs the package and ten minutes: cargo xtask test edge --long"]
-    fn a_counter_under_a_lock_survives_ten_minutes_of_faults_in_etcd() -> Result<()> {
+    fn a_lock_protected_counter_survives_ten_minutes_of_faults_in_etcd() -> Result<()> {
         run_script("counter.js", &["etcd", "600"])
     }
 }

@@ -8,7 +8,7 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 use coracle_tests::edge::EdgeStore;
 use coracle_tests::released::archive::{pack, unpack};
-use coracle_tests::released::{RELEASES, check_same, destination};
+use coracle_tests::released::{RELEASES, check_same, output_dir};
 use coracle_tests::wait::eventually_async;
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -141,7 +141,7 @@ async fn stores_of_released_versions_are_read_completely() -> Result<()> {
 #[ignore = "needs workerd: cargo xtask test edge"]
 async fn stores_of_this_version_are_read_completely() -> Result<()> {
     let directory = TempDir::with_prefix("coracle-released-")?;
-    let release = destination(directory.path());
+    let release = output_dir(directory.path());
     for members in [1, 3] {
         create_fixture(&release, members).await?;
         check_fixture(&release, members).await?;
@@ -151,9 +151,9 @@ async fn stores_of_this_version_are_read_completely() -> Result<()> {
 
 #[tokio::test]
 #[ignore = "needs workerd: cargo xtask test edge"]
-async fn a_released_store_with_too_many_keys_keeps_all_of_them_and_can_be_emptied() -> Result<()> {
+async fn an_overfull_released_store_keeps_its_keys_and_can_be_emptied() -> Result<()> {
     const KEYS: usize = 4_000;
-    const BATCH: usize = 200;
+    const DELETE_BATCH_SIZE: usize = 200;
     let (mut store, sizes) = (EdgeStore::new(3, "")?, KvSizes(4_000, 0));
     unpack(Path::new("data/released/0387762/edge-3-full"), &store.data_dir())?;
     store.launch()?;
@@ -166,8 +166,8 @@ async fn a_released_store_with_too_many_keys_keeps_all_of_them_and_can_be_emptie
     let put = async || store.client().post("/v3/kv/put", r#"{"key":"YQ=="}"#).await;
     ensure!(put().await?.text().contains("delete some, and compact"), "the store is not full");
     // The store does not have enough memory for all the tombstones in addition to its history.
-    let batch = |first| json!({ "key": sizes.key(first), "range_end": sizes.key(first + BATCH) });
-    let mut batches = (0..KEYS).step_by(BATCH).peekable();
+    let batch = |first| json!({ "key": sizes.key(first), "range_end": sizes.key(first + DELETE_BATCH_SIZE) });
+    let mut batches = (0..KEYS).step_by(DELETE_BATCH_SIZE).peekable();
     let rejection = loop {
         let range = batch(*batches.peek().context("no deletion was rejected")?).to_string();
         let reply = store.client().post("/v3/kv/deleterange", &range).await?;
@@ -180,7 +180,7 @@ async fn a_released_store_with_too_many_keys_keeps_all_of_them_and_can_be_emptie
     call(&store, 1, "kv/compaction", json!({ "revision": advice.split(',').next() })).await?;
     for first in batches {
         let deleted = call(&store, 1, "kv/deleterange", batch(first)).await?;
-        assert_eq!(deleted["deleted"], BATCH.to_string());
+        assert_eq!(deleted["deleted"], DELETE_BATCH_SIZE.to_string());
         let compaction = json!({ "revision": deleted["header"]["revision"], "physical": true });
         call(&store, 1, "kv/compaction", compaction).await?;
     }

@@ -56,7 +56,8 @@ async fn commands_reach_each_member_at_its_own_url() -> Result<()> {
     run(transfer.args(["--endpoints", &urls.join(","), "move-leader", &format!("{next:x}")]))
 }
 
-/// Each lease renewal at a follower takes a round trip to the leader.
+/// Each keep-alive at a follower takes a round trip to the leader, so repeated keep-alives exchange
+/// many peer messages.
 #[tokio::test]
 #[ignore = "needs workerd: cargo xtask test edge"]
 async fn peer_messages_do_not_increase_the_call_depth() -> Result<()> {
@@ -72,7 +73,7 @@ async fn peer_messages_do_not_increase_the_call_depth() -> Result<()> {
 
 #[tokio::test]
 #[ignore = "needs workerd: cargo xtask test edge"]
-async fn responses_name_an_invalid_setting() -> Result<()> {
+async fn an_invalid_setting_is_named_in_the_error_response() -> Result<()> {
     for (name, value) in [
         ("CORACLE_MEMBERS", "5"),
         ("CORACLE_LOCATIONS", "weur,enam"),
@@ -93,7 +94,7 @@ async fn responses_name_an_invalid_setting() -> Result<()> {
 
 #[tokio::test]
 #[ignore = "needs workerd: cargo xtask test edge"]
-async fn three_members_with_locations_compact_automatically() -> Result<()> {
+async fn auto_compaction_works_on_three_members_with_location_hints() -> Result<()> {
     let mut store = EdgeStore::new(3, "")?;
     store.set_variable("CORACLE_LOCATIONS", "weur,eeur,enam");
     store.set_variable("CORACLE_AUTO_COMPACTION_RETENTION", "1s");
@@ -121,14 +122,14 @@ async fn a_restore_closes_watches_with_an_error() -> Result<()> {
     let mut client = store.client();
     let mut plain = client.post_stream("/v3/watch").await?;
     plain.send(create).await?;
-    plain.line().await?.context("the watch is created")?;
+    plain.next_json_line().await?.context("the watch is created")?;
     let mut socket = open_socket(&store, "/v3/watch").await?;
     socket.send(Message::text(create)).await?;
     socket.next().await.context("the watch is created")??;
     let restored =
         store.client().send(Method::POST, "/restore", &[], std::fs::read(&file)?).await?;
     ensure!(restored.status.is_success(), "{}", restored.text());
-    let line = plain.line().await?.context("an error")?;
+    let line = plain.next_json_line().await?.context("an error")?;
     assert_eq!(line["error"]["code"], 14, "{line}");
     let message = socket.next().await.context("an error")??;
     assert_eq!(serde_json::from_str::<Value>(message.to_text()?)?, line);
@@ -154,7 +155,7 @@ async fn enabling_auth_gives_anonymous_callers_no_access() -> Result<()> {
     let rejection = anonymous.next().await.context("a rejection")??;
     ensure!(rejection.to_text()?.contains("user name is empty"), "{rejection}");
     ensure!(anonymous.next().await.context("the end")??.is_close(), "the socket stays open");
-    // Another name has no users, and the request must not create its store.
+    // The store named `other` has no users, and an anonymous request must not create it.
     assert_eq!(client.get("/store/other/health").await?.status.as_u16(), 200);
     assert_eq!(client.post("/store/other/v3/kv/put", "{}").await?.status.as_u16(), 401);
     Ok(())

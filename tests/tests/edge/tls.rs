@@ -24,8 +24,9 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::server::TlsStream;
 use tokio_rustls::{TlsAcceptor, rustls};
 
-/// Longer than the second for which `ctl` waits for a server's first HTTP/2 frame.
-const COLD_START: Duration = Duration::from_millis(1500);
+/// A simulated cold start, longer than the one second that `ctl` waits for a server's first HTTP/2
+/// frame.
+const COLD_START_DELAY: Duration = Duration::from_millis(1500);
 
 /// Starts a TLS proxy for the store, which negotiates these protocols. Returns its port.
 async fn proxy(pki: &Pki, store: String, protocols: &[&str]) -> Result<u16> {
@@ -51,8 +52,8 @@ async fn proxy(pki: &Pki, store: String, protocols: &[&str]) -> Result<u16> {
     Ok(port)
 }
 
-/// Forwards HTTP/1.1 to the store if it has a `User-Agent`, like a CDN that blocks bots. Responds
-/// to HTTP/2 like a cold store on the platform, which has no gRPC.
+/// Forwards an HTTP/1.1 request to the store only if the request has a `User-Agent`, like a CDN
+/// that blocks bots. Responds to HTTP/2 like a cold store on the platform, which has no gRPC.
 async fn forward(client: TlsStream<TcpStream>, store: &str) -> Result<()> {
     if client.get_ref().1.alpn_protocol() != Some(b"h2") {
         let (mut client, mut head) = (BufReader::new(client), String::new());
@@ -66,7 +67,7 @@ async fn forward(client: TlsStream<TcpStream>, store: &str) -> Result<()> {
         return Ok(());
     }
     let page = service_fn(async |_| {
-        tokio::time::sleep(COLD_START).await;
+        tokio::time::sleep(COLD_START_DELAY).await;
         let mut page = Response::new(Full::new(Bytes::from_static(b"404 page not found\n")));
         *page.status_mut() = StatusCode::NOT_FOUND;
         Ok::<_, Infallible>(page)

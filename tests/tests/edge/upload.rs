@@ -1,4 +1,4 @@
-//! `coracle ctl` saves snapshots of a store at the edge, and restores them in parts.
+//! Tests saving an edge store's snapshot with `coracle ctl`, and restoring it by chunked upload.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -15,8 +15,8 @@ use tokio::net::TcpStream;
 
 use super::memory::KvSizes;
 
-const SECRET: &str = "--auth-jwt-token=sesame";
-const LIMIT: u64 = 256 * 1024 * 1024;
+const SECRET_FLAG: &str = "--auth-jwt-token=sesame";
+const MAX_SNAPSHOT_BYTES: u64 = 256 * 1024 * 1024;
 
 /// Runs `coracle ctl` and returns its stdout. If it fails, the error contains its stderr.
 fn ctl(endpoint: &str, args: &[&str]) -> Result<String> {
@@ -53,11 +53,11 @@ async fn round_trip(members: u8, keys: usize, bytes: u64) -> Result<()> {
     for endpoint in [url.clone(), format!("{url}/store/scratch")] {
         let size = fs::metadata(file)?.len();
         ensure!(size >= bytes, "the snapshot has {size} bytes");
-        let printed = ctl(&endpoint, &[SECRET, "snapshot", "upload", file])?;
+        let printed = ctl(&endpoint, &[SECRET_FLAG, "snapshot", "upload", file])?;
         assert_eq!(printed, format!("Snapshot restored at {endpoint}\n"));
-        assert_eq!(hash(&endpoint, &[SECRET])?, expected, "{}", store.log_text());
+        assert_eq!(hash(&endpoint, &[SECRET_FLAG])?, expected, "{}", store.log_text());
         if endpoint == url {
-            ctl(&endpoint, &[SECRET, "snapshot", "save", file])?;
+            ctl(&endpoint, &[SECRET_FLAG, "snapshot", "save", file])?;
         }
     }
     Ok(())
@@ -65,33 +65,35 @@ async fn round_trip(members: u8, keys: usize, bytes: u64) -> Result<()> {
 
 #[tokio::test]
 #[ignore = "needs workerd: cargo xtask test edge"]
-async fn a_snapshot_of_several_parts_is_restored_in_three_members() -> Result<()> {
+async fn a_multipart_snapshot_upload_is_restored_on_three_members() -> Result<()> {
     round_trip(3, 90, 9_000_000).await
 }
 
 #[tokio::test]
 #[ignore = "needs workerd: cargo xtask test edge"]
-async fn unusable_uploads_are_rejected_at_once() -> Result<()> {
+async fn invalid_uploads_are_rejected_immediately() -> Result<()> {
     let store = EdgeStore::start(1, "sesame").await?;
     let (url, file) = (format!("http://{}", store.address()), store.dir().join("sparse.db"));
-    File::create(&file)?.set_len(LIMIT + 32)?;
+    File::create(&file)?.set_len(MAX_SNAPSHOT_BYTES + 32)?;
     let native = Cluster::start(ServerKind::Coracle, 1)?;
     let expect = |endpoint: &str, secret, file: &Path, text| {
         let result = ctl(endpoint, &[secret, "snapshot", "upload", &file.to_string_lossy()]);
         ensure!(result.as_ref().is_err_and(|it| it.to_string().contains(text)), "{result:?}");
         Ok(())
     };
-    expect(&url, SECRET, &file, "at most 256 MiB")?;
+    expect(&url, SECRET_FLAG, &file, "at most 256 MiB")?;
     expect(&url, "--auth-jwt-token=wrong", &file, "secret is expected")?;
-    expect(&url, SECRET, store.dir(), "not a regular file")?;
-    expect(&format!("{url}/stores/scratch"), SECRET, &file, "selects no store")?;
-    expect(&format!("{url}/store/"), SECRET, &file, "selects no store")?;
-    expect(&format!("{url},{url}"), SECRET, &file, "exactly one endpoint")?;
-    expect(&native.endpoint(0), SECRET, &file, "use `coracle restore`")?;
+    expect(&url, SECRET_FLAG, store.dir(), "not a regular file")?;
+    expect(&format!("{url}/stores/scratch"), SECRET_FLAG, &file, "selects no store")?;
+    expect(&format!("{url}/store/"), SECRET_FLAG, &file, "selects no store")?;
+    expect(&format!("{url},{url}"), SECRET_FLAG, &file, "exactly one endpoint")?;
+    expect(&native.endpoint(0), SECRET_FLAG, &file, "use `coracle restore`")?;
 
-    // A single request is rejected before its body is sent.
+    // An oversized upload in a single request is rejected from its headers, before the body is
+    // sent.
     let mut stream = BufReader::new(TcpStream::connect(store.address()).await?);
-    let headers = format!("Host: a\r\nAuthorization: sesame\r\nContent-Length: {}", LIMIT + 32);
+    let headers =
+        format!("Host: a\r\nAuthorization: sesame\r\nContent-Length: {}", MAX_SNAPSHOT_BYTES + 32);
     stream.write_all(format!("POST /restore HTTP/1.1\r\n{headers}\r\n\r\n").as_bytes()).await?;
     let mut status = String::new();
     stream.read_line(&mut status).await?;
@@ -126,11 +128,11 @@ fn test_snapshot(store: &EdgeStore, path: &str, login: &str, after_save: &str) -
 
 #[tokio::test]
 #[ignore = "needs workerd: cargo xtask test edge"]
-async fn the_manuals_check_accepts_only_a_snapshot_of_the_named_store() -> Result<()> {
+async fn the_documented_snapshot_test_detects_a_snapshot_of_another_store() -> Result<()> {
     let store = EdgeStore::start(1, "sesame").await?;
     let url = format!("http://{}", store.address());
     let run = |path: &str, line: &str| {
-        let args = Vec::from_iter([SECRET].into_iter().chain(line.split(' ')));
+        let args = Vec::from_iter([SECRET_FLAG].into_iter().chain(line.split(' ')));
         ctl(&format!("{url}{path}"), &args)
     };
     run("", "put a default")?;

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use coracle_core::api::mvccpb::event::EventType;
 use coracle_core::api::mvccpb::{Event, KeyValue};
 use coracle_tests::check::{
-    Answer, FinalState, Guard, History, Operation, Outcome, Request, Timeline, ViolationKind,
+    FinalState, Guard, History, Operation, Outcome, Request, ResponseBody, Timeline, ViolationKind,
     WatchLog, WatchResponse, Write, check, in_range,
 };
 use rand::rngs::StdRng;
@@ -55,8 +55,8 @@ impl HistoryGenerator {
     fn step(&mut self, number: usize) {
         let request = self.request(number);
         let instant = Duration::from_millis(1000 + 10 * number as u64);
-        let started = instant - Duration::from_millis(self.random.random_range(1..40));
-        let ended = instant + Duration::from_millis(self.random.random_range(1..40));
+        let started_at = instant - Duration::from_millis(self.random.random_range(1..40));
+        let completed_at = instant + Duration::from_millis(self.random.random_range(1..40));
         let is_unknown = self.random.random_ratio(1, 10);
         let outcome = if is_unknown {
             if self.random.random_bool(0.5) {
@@ -68,7 +68,14 @@ impl HistoryGenerator {
         };
         let process = Some(number as u64 % 3);
         let client = format!("c{}", number % 5);
-        self.operations.push(Operation { client, process, request, started, ended, outcome });
+        self.operations.push(Operation {
+            client,
+            process,
+            request,
+            started_at,
+            completed_at,
+            outcome,
+        });
     }
 
     fn request(&mut self, number: usize) -> Request {
@@ -107,21 +114,21 @@ impl HistoryGenerator {
     }
 
     fn apply(&mut self, request: &Request) -> Outcome {
-        let answer = match request {
+        let response = match request {
             Request::Read { key, range_end, .. } => {
                 let kvs: Vec<KeyValue> = self.range(key, range_end);
-                Answer::Read { count: kvs.len() as i64, kvs }
+                ResponseBody::Read { count: kvs.len() as i64, kvs }
             }
             Request::ReadAtRevision { key, range_end, at } => {
                 let kvs = range(&self.snapshots[*at as usize - 1], key, range_end);
-                Answer::Read { count: kvs.len() as i64, kvs }
+                ResponseBody::Read { count: kvs.len() as i64, kvs }
             }
             Request::Write { guard: Some(guard), .. } if !self.guard_holds(guard) => {
-                Answer::GuardFailed { current: self.state.get(&guard.key).cloned() }
+                ResponseBody::GuardFailed { current: self.state.get(&guard.key).cloned() }
             }
-            Request::Write { writes, .. } => Answer::Written { previous: self.write(writes) },
+            Request::Write { writes, .. } => ResponseBody::Written { previous: self.write(writes) },
         };
-        Outcome::Answered { revision: self.revision, answer }
+        Outcome::Completed { revision: self.revision, response }
     }
 
     fn guard_holds(&self, guard: &Guard) -> bool {
@@ -216,7 +223,7 @@ impl HistoryGenerator {
             complete_through: self.revision,
             ..Default::default()
         };
-        // Long after all operations: another test covers the time at which events arrive.
+        // All events arrive long after the last operation; a separate test covers arrival times.
         let received = Duration::from_secs(3600);
         let mut batch: Vec<Event> = Vec::new();
         let events = self.events.iter().filter(|event| {
@@ -266,50 +273,50 @@ fn violations_after(inject: impl FnOnce(&mut History)) -> Vec<ViolationKind> {
 }
 
 #[track_caller]
-fn assert_found(kind: ViolationKind, inject: impl FnOnce(&mut History)) {
+fn assert_violation_detected(kind: ViolationKind, inject: impl FnOnce(&mut History)) {
     let kinds = violations_after(inject);
     assert!(kinds.contains(&kind), "{kind:?} is not among {kinds:?}");
 }
 
 /// The first acknowledged operation at or after index `from` that satisfies `predicate`.
-fn find(
+fn find_operation(
     history: &mut History,
     from: usize,
-    predicate: impl Fn(&Request, &Answer) -> bool,
+    predicate: impl Fn(&Request, &ResponseBody) -> bool,
 ) -> &mut Operation {
     history.operations[from..]
         .iter_mut()
         .find(|operation| match &operation.outcome {
-            Outcome::Answered { answer, .. } => predicate(&operation.request, answer),
+            Outcome::Completed { response: answer, .. } => predicate(&operation.request, answer),
             _ => false,
         })
         .unwrap()
 }
 
-fn is_put(request: &Request, answer: &Answer) -> bool {
+fn is_put(request: &Request, answer: &ResponseBody) -> bool {
     let is_put = |write: &Write| matches!(write, Write::Put { .. });
-    matches!(answer, Answer::Written { .. })
+    matches!(answer, ResponseBody::Written { .. })
         && matches!(request, Request::Write { guard: None, writes } if writes.iter().all(is_put))
 }
 
-fn is_read_of_all(request: &Request, _: &Answer) -> bool {
+fn is_full_range_read(request: &Request, _: &ResponseBody) -> bool {
     matches!(request, Request::Read { range_end, .. } if !range_end.is_empty())
 }
 
 fn response_revision(operation: &mut Operation) -> &mut i64 {
     match &mut operation.outcome {
-        Outcome::Answered { revision, .. } => revision,
+        Outcome::Completed { revision, .. } => revision,
         _ => unreachable!("find() returns answered operations"),
     }
 }
 
-/// The watcher of all keys.
-fn watch(history: &mut History) -> &mut WatchLog {
+/// The log of the watcher that watches all keys.
+fn all_keys_watch_log(history: &mut History) -> &mut WatchLog {
     &mut history.watches[0]
 }
 
-/// The index of a response with more than `count` events, except the first response.
-fn long_response(log: &WatchLog, count: usize) -> usize {
+/// The index of a watch response, other than the first, that has more than `count` events.
+fn find_large_response(log: &WatchLog, count: usize) -> usize {
     1 + log.responses[1..].iter().position(|response| response.events.len() > count).unwrap()
 }
 
@@ -322,7 +329,7 @@ fn correct_histories_pass() {
             panic!("seed {seed}:\n{}", lines.join("\n"));
         });
         assert!(report.acknowledged_writes > 50, "{report}");
-        assert!(report.unknown_writes_found > 0, "{report}");
+        assert!(report.unknown_writes_applied > 0, "{report}");
         assert!(report.linearizable_reads > 20 && report.serializable_reads > 5, "{report}");
         assert!(report.watch_events > 100 && report.watch_progress > 0, "{report}");
     }
@@ -337,13 +344,15 @@ fn an_empty_store_passes() {
 
 #[test]
 fn a_history_without_final_states_is_rejected() {
-    assert_found(ViolationKind::BrokenTimeline, |history| history.final_states.clear());
+    assert_violation_detected(ViolationKind::BrokenTimeline, |history| {
+        history.final_states.clear()
+    });
 }
 
 #[test]
-fn lost_write_at_the_end() {
+fn detects_a_lost_final_write() {
     // The last write is missing everywhere, as after a crash that lost it.
-    assert_found(ViolationKind::LostWrite, |history| {
+    assert_violation_detected(ViolationKind::LostWrite, |history| {
         let newest = history.final_states[0].revision;
         for last in &mut history.final_states {
             last.events.retain(|event| revision_of(event) < newest);
@@ -364,11 +373,11 @@ fn lost_write_at_the_end() {
                 guard: None,
                 writes: vec![Write::Put { key: "k0".into(), value: "vanished".into() }],
             },
-            started: Duration::from_secs(100),
-            ended: Duration::from_secs(101),
-            outcome: Outcome::Answered {
+            started_at: Duration::from_secs(100),
+            completed_at: Duration::from_secs(101),
+            outcome: Outcome::Completed {
                 revision: newest,
-                answer: Answer::Written { previous: vec![Vec::new()] },
+                response: ResponseBody::Written { previous: vec![Vec::new()] },
             },
         };
         history.operations.push(newest_writer);
@@ -376,10 +385,10 @@ fn lost_write_at_the_end() {
 }
 
 #[test]
-fn lost_write_in_the_middle() {
+fn detects_a_lost_write_in_mid_history() {
     // The history contains another value at the revision of an acknowledged put.
-    assert_found(ViolationKind::LostWrite, |history| {
-        let operation = find(history, 100, is_put);
+    assert_violation_detected(ViolationKind::LostWrite, |history| {
+        let operation = find_operation(history, 100, is_put);
         if let Request::Write { writes, .. } = &mut operation.request
             && let Write::Put { value, .. } = &mut writes[0]
         {
@@ -389,38 +398,39 @@ fn lost_write_in_the_middle() {
 }
 
 #[test]
-fn write_acknowledged_twice_at_one_revision() {
-    assert_found(ViolationKind::TwoWriters, |history| {
-        let operation = find(history, 100, is_put).clone();
+fn detects_two_acknowledged_writes_at_one_revision() {
+    assert_violation_detected(ViolationKind::TwoWriters, |history| {
+        let operation = find_operation(history, 100, is_put).clone();
         history.operations.push(operation);
     });
 }
 
 #[test]
-fn write_without_a_request() {
-    assert_found(ViolationKind::PhantomWrite, |history| {
-        find(history, 100, is_put).outcome = Outcome::Refused;
+fn detects_a_write_without_a_request() {
+    assert_violation_detected(ViolationKind::PhantomWrite, |history| {
+        find_operation(history, 100, is_put).outcome = Outcome::Rejected;
     });
 }
 
 #[test]
-fn write_of_unknown_outcome_applied_twice() {
+fn detects_an_indeterminate_write_applied_twice() {
     // The same put took effect at two revisions, like a retry of a request that is not idempotent.
-    assert_found(ViolationKind::PhantomWrite, |history| {
-        let operation = find(history, 100, is_put);
+    assert_violation_detected(ViolationKind::PhantomWrite, |history| {
+        let operation = find_operation(history, 100, is_put);
         operation.outcome = Outcome::Unknown;
         let repeated = operation.request.clone();
-        let other = find(history, 150, is_put);
+        let other = find_operation(history, 150, is_put);
         other.outcome = Outcome::Unknown;
         other.request = repeated;
     });
 }
 
 #[test]
-fn historical_read_returns_another_revision() {
-    assert_found(ViolationKind::WrongAnswer, |history| {
-        let read =
-            find(history, 100, |request, _| matches!(request, Request::ReadAtRevision { .. }));
+fn detects_a_historical_read_of_the_wrong_revision() {
+    assert_violation_detected(ViolationKind::WrongAnswer, |history| {
+        let read = find_operation(history, 100, |request, _| {
+            matches!(request, Request::ReadAtRevision { .. })
+        });
         if let Request::ReadAtRevision { at, .. } = &mut read.request {
             *at = 1;
         }
@@ -428,76 +438,81 @@ fn historical_read_returns_another_revision() {
 }
 
 #[test]
-fn stale_read() {
+fn detects_a_stale_read() {
     // The read began after a later write had been acknowledged, but returns the state before that
     // write.
-    assert_found(ViolationKind::StaleRead, |history| {
-        let read = find(history, 100, is_read_of_all);
-        let length = read.ended - read.started;
-        read.started += Duration::from_millis(500);
-        read.ended = read.started + length;
+    assert_violation_detected(ViolationKind::StaleRead, |history| {
+        let read = find_operation(history, 100, is_full_range_read);
+        let length = read.completed_at - read.started_at;
+        read.started_at += Duration::from_millis(500);
+        read.completed_at = read.started_at + length;
     });
 }
 
 #[test]
 fn serializable_reads_may_be_stale_but_are_monotonic_on_each_process() {
-    let is_serializable =
-        |request: &Request, _: &Answer| matches!(request, Request::Read { serializable: true, .. });
+    let is_serializable = |request: &Request, _: &ResponseBody| {
+        matches!(request, Request::Read { serializable: true, .. })
+    };
     let mut history = HistoryGenerator::history(7);
-    let read = find(&mut history, 100, is_serializable);
-    read.started += Duration::from_millis(500);
-    read.ended += Duration::from_millis(500);
+    let read = find_operation(&mut history, 100, is_serializable);
+    read.started_at += Duration::from_millis(500);
+    read.completed_at += Duration::from_millis(500);
     read.process = Some(99);
     check(&history).unwrap();
 
-    assert_found(ViolationKind::SerializableWentBack, |history| {
-        let read = find(history, 100, is_serializable);
-        read.started += Duration::from_millis(500);
-        read.ended += Duration::from_millis(500);
+    assert_violation_detected(ViolationKind::SerializableWentBack, |history| {
+        let read = find_operation(history, 100, is_serializable);
+        read.started_at += Duration::from_millis(500);
+        read.completed_at += Duration::from_millis(500);
     });
 }
 
 #[test]
-fn revision_going_backwards() {
-    assert_found(ViolationKind::RevisionWentBack, |history| {
-        let write = find(history, 100, is_put);
-        write.started += Duration::from_millis(500);
-        write.ended += Duration::from_millis(500);
+fn detects_a_decreasing_revision() {
+    assert_violation_detected(ViolationKind::RevisionWentBack, |history| {
+        let write = find_operation(history, 100, is_put);
+        write.started_at += Duration::from_millis(500);
+        write.completed_at += Duration::from_millis(500);
     });
 }
 
 #[test]
-fn event_received_before_its_write_was_sent() {
-    assert_found(ViolationKind::SeenBeforeWritten, |history| {
-        let response = &mut watch(history).responses[20];
+fn detects_an_event_received_before_its_write_was_sent() {
+    assert_violation_detected(ViolationKind::SeenBeforeWritten, |history| {
+        let response = &mut all_keys_watch_log(history).responses[20];
         response.received = Duration::from_millis(1);
     });
 }
 
 #[test]
-fn response_from_an_unknown_revision() {
-    assert_found(ViolationKind::UnknownRevision, |history| {
-        let read = find(history, 100, is_read_of_all);
+fn detects_a_response_from_an_unknown_revision() {
+    assert_violation_detected(ViolationKind::UnknownRevision, |history| {
+        let read = find_operation(history, 100, is_full_range_read);
         *response_revision(read) = 1_000_000;
     });
 }
 
 #[test]
-fn wrong_value_in_a_read() {
-    assert_found(ViolationKind::WrongAnswer, |history| {
-        let read = find(history, 100, is_read_of_all);
-        if let Outcome::Answered { answer: Answer::Read { kvs, .. }, .. } = &mut read.outcome {
+fn detects_a_wrong_value_in_a_read() {
+    assert_violation_detected(ViolationKind::WrongAnswer, |history| {
+        let read = find_operation(history, 100, is_full_range_read);
+        if let Outcome::Completed { response: ResponseBody::Read { kvs, .. }, .. } =
+            &mut read.outcome
+        {
             kvs[0].value = "wrong".into();
         }
     });
 }
 
 #[test]
-fn read_that_is_not_atomic() {
+fn detects_a_non_atomic_read() {
     // One key is from an earlier revision than the others.
-    assert_found(ViolationKind::WrongAnswer, |history| {
-        let read = find(history, 150, is_read_of_all);
-        if let Outcome::Answered { answer: Answer::Read { kvs, count }, .. } = &mut read.outcome {
+    assert_violation_detected(ViolationKind::WrongAnswer, |history| {
+        let read = find_operation(history, 150, is_full_range_read);
+        if let Outcome::Completed { response: ResponseBody::Read { kvs, count }, .. } =
+            &mut read.outcome
+        {
             kvs.remove(0);
             *count -= 1;
         }
@@ -505,24 +520,29 @@ fn read_that_is_not_atomic() {
 }
 
 #[test]
-fn wrong_previous_value_of_a_put() {
-    assert_found(ViolationKind::WrongAnswer, |history| {
-        let put = find(history, 100, is_put);
-        if let Outcome::Answered { answer: Answer::Written { previous }, .. } = &mut put.outcome {
+fn detects_a_wrong_prev_kv_in_a_put_response() {
+    assert_violation_detected(ViolationKind::WrongAnswer, |history| {
+        let put = find_operation(history, 100, is_put);
+        if let Outcome::Completed { response: ResponseBody::Written { previous }, .. } =
+            &mut put.outcome
+        {
             previous[0].clear();
         }
     });
 }
 
 #[test]
-fn guard_that_should_have_been_true() {
-    assert_found(ViolationKind::WrongAnswer, |history| {
-        let operation = find(history, 50, |_, answer| {
-            matches!(answer, Answer::GuardFailed { current: Some(_) })
+fn detects_a_txn_compare_that_wrongly_failed() {
+    assert_violation_detected(ViolationKind::WrongAnswer, |history| {
+        let operation = find_operation(history, 50, |_, answer| {
+            matches!(answer, ResponseBody::GuardFailed { current: Some(_) })
         });
         if let (
             Request::Write { guard: Some(guard), .. },
-            Outcome::Answered { answer: Answer::GuardFailed { current: Some(current) }, .. },
+            Outcome::Completed {
+                response: ResponseBody::GuardFailed { current: Some(current) },
+                ..
+            },
         ) = (&mut operation.request, &operation.outcome)
         {
             guard.mod_revision = current.mod_revision;
@@ -531,39 +551,39 @@ fn guard_that_should_have_been_true() {
 }
 
 #[test]
-fn members_that_diverge() {
-    assert_found(ViolationKind::MembersDiffer, |history| {
+fn detects_diverged_members() {
+    assert_violation_detected(ViolationKind::MembersDiffer, |history| {
         let FinalState { events, kvs, .. } = &mut history.final_states[1];
         let event =
             events.iter_mut().find(|event| revision_of(event) == kvs[0].mod_revision).unwrap();
         kvs[0].value = "only here".into();
         event.kv = Some(kvs[0].clone());
     });
-    assert_found(ViolationKind::MembersDiffer, |history| {
+    assert_violation_detected(ViolationKind::MembersDiffer, |history| {
         history.final_states[2].kvs.pop();
     });
 }
 
 #[test]
-fn history_with_a_gap() {
-    assert_found(ViolationKind::BrokenTimeline, |history| {
+fn detects_a_gap_in_the_history() {
+    assert_violation_detected(ViolationKind::BrokenTimeline, |history| {
         history.final_states[0].events.remove(50);
     });
 }
 
 #[test]
-fn duplicated_event() {
-    assert_found(ViolationKind::DuplicateEvent, |history| {
-        let log = watch(history);
+fn detects_a_duplicated_event() {
+    assert_violation_detected(ViolationKind::DuplicateEvent, |history| {
+        let log = all_keys_watch_log(history);
         let repeated = log.responses[10].clone();
         log.responses.insert(11, repeated);
     });
 }
 
 #[test]
-fn event_repeated_after_a_reconnect() {
-    assert_found(ViolationKind::DuplicateEvent, |history| {
-        let log = watch(history);
+fn detects_an_event_repeated_after_a_reconnect() {
+    assert_violation_detected(ViolationKind::DuplicateEvent, |history| {
+        let log = all_keys_watch_log(history);
         let at = log.responses.windows(2).position(|pair| pair[0].connection != pair[1].connection);
         let at = at.unwrap();
         let mut repeated = log.responses[at].clone();
@@ -573,25 +593,25 @@ fn event_repeated_after_a_reconnect() {
 }
 
 #[test]
-fn missing_event() {
-    assert_found(ViolationKind::MissingEvent, |history| {
-        let log = watch(history);
-        let at = long_response(log, 1);
+fn detects_a_missing_event() {
+    assert_violation_detected(ViolationKind::MissingEvent, |history| {
+        let log = all_keys_watch_log(history);
+        let at = find_large_response(log, 1);
         log.responses[at].events.remove(0);
     });
 }
 
 #[test]
-fn missing_last_event() {
-    assert_found(ViolationKind::MissingEvent, |history| {
-        watch(history).responses.last_mut().unwrap().events.pop();
+fn detects_a_missing_last_event() {
+    assert_violation_detected(ViolationKind::MissingEvent, |history| {
+        all_keys_watch_log(history).responses.last_mut().unwrap().events.pop();
     });
 }
 
 #[test]
-fn progress_notification_before_its_event() {
-    assert_found(ViolationKind::MissingEvent, |history| {
-        let log = watch(history);
+fn detects_a_premature_progress_notification() {
+    assert_violation_detected(ViolationKind::MissingEvent, |history| {
+        let log = all_keys_watch_log(history);
         let mut progress = log.responses[10].clone();
         progress.events.clear();
         log.responses.insert(10, progress);
@@ -599,18 +619,18 @@ fn progress_notification_before_its_event() {
 }
 
 #[test]
-fn reordered_events() {
-    assert_found(ViolationKind::ReorderedEvent, |history| {
-        let log = watch(history);
-        let at = long_response(log, 1);
+fn detects_reordered_events() {
+    assert_violation_detected(ViolationKind::ReorderedEvent, |history| {
+        let log = all_keys_watch_log(history);
+        let at = find_large_response(log, 1);
         log.responses[at].events.reverse();
     });
 }
 
 #[test]
-fn revision_split_across_two_responses() {
-    assert_found(ViolationKind::SplitRevision, |history| {
-        let log = watch(history);
+fn detects_a_revision_split_across_two_responses() {
+    assert_violation_detected(ViolationKind::SplitRevision, |history| {
+        let log = all_keys_watch_log(history);
         let at = log.responses.iter().position(|response| {
             response.events.len() > 1
                 && revision_of(&response.events[0]) == revision_of(&response.events[1])
@@ -624,33 +644,36 @@ fn revision_split_across_two_responses() {
 }
 
 #[test]
-fn wrong_value_in_an_event() {
-    assert_found(ViolationKind::WrongEvent, |history| {
-        let event = &mut watch(history).responses[10].events[0];
+fn detects_a_wrong_value_in_an_event() {
+    assert_violation_detected(ViolationKind::WrongEvent, |history| {
+        let event = &mut all_keys_watch_log(history).responses[10].events[0];
         event.kv.as_mut().unwrap().value = "wrong".into();
     });
 }
 
 #[test]
-fn event_that_never_happened() {
-    assert_found(ViolationKind::WrongEvent, |history| {
-        let event = &mut watch(history).responses[10].events[0];
+fn detects_a_phantom_event() {
+    assert_violation_detected(ViolationKind::WrongEvent, |history| {
+        let event = &mut all_keys_watch_log(history).responses[10].events[0];
         event.kv.as_mut().unwrap().key = "no such key".into();
     });
 }
 
 #[test]
-fn wrong_prev_kv() {
-    assert_found(ViolationKind::WrongPrevKv, |history| {
-        let events = watch(history).responses.iter_mut().flat_map(|response| &mut response.events);
+fn detects_a_wrong_prev_kv_in_an_event() {
+    assert_violation_detected(ViolationKind::WrongPrevKv, |history| {
+        let events = all_keys_watch_log(history)
+            .responses
+            .iter_mut()
+            .flat_map(|response| &mut response.events);
         let event = events.skip(20).find(|event| event.prev_kv.is_some()).unwrap();
         event.prev_kv.as_mut().unwrap().value = "wrong".into();
     });
 }
 
 #[test]
-fn header_older_than_its_events() {
-    assert_found(ViolationKind::WrongWatchHeader, |history| {
-        watch(history).responses[10].header_revision = 3;
+fn detects_a_header_revision_below_its_events() {
+    assert_violation_detected(ViolationKind::WrongWatchHeader, |history| {
+        all_keys_watch_log(history).responses[10].header_revision = 3;
     });
 }

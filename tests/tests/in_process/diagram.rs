@@ -1,5 +1,4 @@
-//! Compares the history diagram's linearizability verdict on simulated histories with an exhaustive
-//! search of all orders, which uses only the printed values and the times.
+//! Checks the history diagram's linearizability verdict against a brute-force search.
 
 use std::collections::BTreeSet;
 
@@ -12,17 +11,17 @@ use serde_json::Value;
 
 #[derive(Clone, Debug)]
 struct Call {
-    started: f64,
-    /// Infinite if there was no response.
-    ended: f64,
+    start_time: f64,
+    /// When the response arrived; infinite if there was none.
+    end_time: f64,
     key: usize,
     is_write: bool,
-    /// 0 if the key does not exist.
+    /// The value that was written or read; 0 if the key does not exist.
     value: u32,
 }
 
-/// Runs overlapping commands during faults, and returns the diagram. Every second seed has
-/// serializable reads, and every fifth loses writes.
+/// Runs concurrent commands under faults, and returns the history diagram. Even seeds use
+/// serializable reads, and multiples of five lose writes.
 fn simulate(seed: u64) -> Value {
     let (mut lab, mut random) = (Laboratory::with_pictures(settings(3, seed)), SplitMix64(seed));
     lab.leader();
@@ -47,12 +46,14 @@ fn simulate(seed: u64) -> Value {
             5..8 if seed.is_multiple_of(2) => format!("get {key} --consistency=s"),
             _ => format!("get {key}"),
         };
-        lab.begin(&format!("{line} --command-timeout=400ms"), node, None);
+        lab.start_with_input(&format!("{line} --command-timeout=400ms"), node, None);
         lab.run(1 + random.next_below(20).pow(2) / 2);
     }
     lab.run(500);
     let look = Query::Diagram(TimeRange { from_ms: 0, to_ms: 0 });
-    let Ok(LabResponse::Seen(seen)) = lab.ask(|id| Request::Look { id, look }) else { panic!() };
+    let Ok(LabResponse::Seen(seen)) = lab.request(|id| Request::Look { id, look }) else {
+        panic!()
+    };
     let QueryResult::Diagram(diagram) = *seen else { panic!("{seen:?}") };
     serde_json::from_str(&diagram.json).expect("JSON")
 }
@@ -63,27 +64,28 @@ fn parse_call(operation: &Value) -> Call {
     let value = if words[0] == "put" { Some(words[2]) } else { result.split('=').nth(1) };
     let ended = operation["ended_ms"].as_f64().filter(|_| operation["revision"] != "0");
     Call {
-        started: operation["begun_ms"].as_f64().expect("a time"),
-        ended: ended.unwrap_or(f64::INFINITY),
+        start_time: operation["begun_ms"].as_f64().expect("a time"),
+        end_time: ended.unwrap_or(f64::INFINITY),
         key: words[1].parse().expect("a key"),
         is_write: words[0] != "get" && result != "0 deleted",
         value: value.and_then(|it| it.parse().ok()).unwrap_or(0),
     }
 }
 
-/// A bit set of the calls that have been applied, and the values of both keys.
+/// A state of the search over all orders, which uses only the printed values and the times: a bit
+/// set of the applied calls, and the values of both keys.
 type State = (u64, [u32; 2]);
 
 fn apply_call(calls: &[Call], (done, mut values): State, next: usize) -> Option<State> {
     let (call, is_done) = (&calls[next], |at: usize| done >> at & 1 == 1);
-    let is_due = (0..calls.len()).all(|at| is_done(at) || calls[at].ended >= call.started);
-    let fits = call.is_write || values[call.key] == call.value && call.ended.is_finite();
+    let is_due = (0..calls.len()).all(|at| is_done(at) || calls[at].end_time >= call.start_time);
+    let fits = call.is_write || values[call.key] == call.value && call.end_time.is_finite();
     values[call.key] = call.value;
     (is_due && fits && !is_done(next)).then_some((done | 1 << next, values))
 }
 
 fn is_complete(calls: &[Call], (done, _): State) -> bool {
-    (0..calls.len()).all(|at| done >> at & 1 == 1 || calls[at].ended.is_infinite())
+    (0..calls.len()).all(|at| done >> at & 1 == 1 || calls[at].end_time.is_infinite())
 }
 
 fn is_linearizable(calls: &[Call], state: State, visited: &mut BTreeSet<State>) -> bool {
@@ -93,7 +95,7 @@ fn is_linearizable(calls: &[Call], state: State, visited: &mut BTreeSet<State>) 
 }
 
 #[test]
-fn the_verdict_is_correct_for_100_histories() {
+fn linearizability_verdict_matches_brute_force_on_100_histories() {
     let (mut violations, mut only_by_revisions) = (0, 0);
     for seed in 1..=100 {
         let run = simulate(seed);
@@ -126,7 +128,7 @@ fn the_verdict_is_correct_for_100_histories() {
             let revision_decreases =
                 revision(later) < revision(first) + i64::from(kind == "reused");
             assert!(
-                calls[first].ended < calls[later].started && revision_decreases,
+                calls[first].end_time < calls[later].start_time && revision_decreases,
                 "seed {seed}: {run}"
             );
             only_by_revisions += 1;

@@ -7,8 +7,8 @@ use coracle_tests::laboratory::{Laboratory, leader_of, settings};
 /// A leader must be elected within this multiple of the election timeout, in virtual time.
 const MAX_ELECTION_TIMEOUTS: u64 = 20;
 /// A node that misses membership changes, and one that is replaced in the meantime.
-const LAGGING: NodeNumber = 1;
-const REPLACED: NodeNumber = 3;
+const LAGGING_NODE: NodeNumber = 1;
+const REPLACED_NODE: NodeNumber = 3;
 
 struct Timing {
     heartbeat_ms: u32,
@@ -71,7 +71,7 @@ fn a_leader_is_elected_on_slow_networks_and_disks() {
 /// Both lack acknowledged writes, and together they form a majority. Only the third member has all
 /// writes, and it must become the leader.
 #[test]
-fn a_member_that_lost_entries_does_not_elect_one_without_them() {
+fn a_rolled_back_member_does_not_help_elect_a_stale_candidate() {
     for seed in 0..20 {
         let mut settings = settings(3, seed);
         settings.tuning.pre_vote = seed % 2 == 0;
@@ -97,18 +97,18 @@ fn a_member_that_lost_entries_does_not_elect_one_without_them() {
 
 /// A lagging member still lists the replaced member, which has the same name and peer URLs.
 #[test]
-fn a_replaced_member_does_not_take_its_predecessor_s_identity() {
+fn a_replacement_member_does_not_reuse_the_old_member_id() {
     let mut lab = Laboratory::new(settings(5, 3));
-    if lab.leader() == LAGGING {
-        lab.act(Action::Transfer(REPLACED + 1));
+    if lab.leader() == LAGGING_NODE {
+        lab.act(Action::Transfer(REPLACED_NODE + 1));
         lab.run_until(10_000, "another leader", |lab| {
-            leader_of(lab).is_some_and(|leader| leader != LAGGING)
+            leader_of(lab).is_some_and(|leader| leader != LAGGING_NODE)
         });
     }
     let leader = lab.leader();
-    let replaced = if leader == REPLACED { REPLACED + 1 } else { REPLACED };
+    let replaced = if leader == REPLACED_NODE { REPLACED_NODE + 1 } else { REPLACED_NODE };
     for other in (2..=5).filter(|other| *other != replaced) {
-        lab.act(Action::Cut(LAGGING, other));
+        lab.act(Action::Cut(LAGGING_NODE, other));
     }
     lab.act(Action::LoseDisk(replaced));
     let joined = lab.run_until(30_000, "a member with a new disk", |lab| {

@@ -1,5 +1,4 @@
-//! Tests the laboratory's simulated clients: what happens to them and to their leases, locks and
-//! watches when they or their nodes fail.
+//! Tests the laboratory's simulated clients, and their leases, locks and watches, under faults.
 
 use coracle_lab::protocol::{Action, ClientStatus, ClientView, Condition, LabResponse, Request};
 use coracle_tests::laboratory::{Laboratory, settings};
@@ -45,7 +44,7 @@ fn a_crashed_service_is_deregistered_when_its_lease_expires() {
 }
 
 #[test]
-fn a_watcher_misses_nothing_when_its_node_is_lost() {
+fn a_watcher_misses_no_events_when_it_fails_over() {
     for fault in [Action::Crash(2), Action::Cut(2, 11)] {
         let mut lab = Laboratory::new(settings(3, 2));
         lab.leader();
@@ -116,7 +115,7 @@ fn a_fencing_token_prevents_a_late_write() {
 }
 
 #[test]
-fn another_client_leads_after_the_leader_was_disconnected() {
+fn another_client_wins_the_election_when_its_leader_is_isolated() {
     let mut lab = Laboratory::new(settings(3, 4));
     lab.leader();
     for name in ["A", "B"] {
@@ -195,9 +194,9 @@ fn an_experiment_with_clients_can_be_replayed() {
     lab.run(8_000);
     lab.act(Action::Heal(true));
     lab.run(5_000);
-    let saved = lab.text(|id| Request::Save { id });
+    let saved = lab.request_string(|id| Request::Save { id });
     let mut other = Laboratory::new(settings(1, 1));
-    let loaded = other.ask(|id| Request::Load { id, experiment: saved });
+    let loaded = other.request(|id| Request::Load { id, experiment: saved });
     assert_eq!(loaded, Ok(LabResponse::Text(lab.trace_hash())));
     assert_eq!(other.state().clients, lab.state().clients);
 }

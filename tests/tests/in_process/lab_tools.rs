@@ -1,5 +1,4 @@
-//! Tests the operator's tools in the laboratory's terminal, and the simulated applications that
-//! show their effect.
+//! Tests the operator tools in the laboratory's terminal, and their effect on simulated clients.
 
 use coracle_lab::protocol::{Action, ClientStatus, LabResponse, Request};
 use coracle_tests::laboratory::{Laboratory, settings};
@@ -9,8 +8,8 @@ fn add_client(lab: &mut Laboratory, client: Value) {
     lab.act(Action::AddClient(serde_json::from_value(client).expect("a client")));
 }
 
-/// A cluster of three nodes that serves the application `shop`.
-fn with_shop(seed: u64) -> Laboratory {
+/// Starts a three-node cluster with the simulated client application `shop`.
+fn lab_with_shop_app(seed: u64) -> Laboratory {
     let mut lab = Laboratory::new(settings(3, seed));
     lab.leader();
     add_client(&mut lab, json!({"name": "shop", "does": {"orders": {"prefix": "/orders/"}}}));
@@ -38,13 +37,13 @@ fn run(lab: &mut Laboratory, lines: &[&str]) -> String {
 
 fn assert_replays(lab: &mut Laboratory) {
     assert_eq!(lab.state().violations, [""; 0]);
-    let (experiment, hash) = (lab.text(|id| Request::Save { id }), lab.trace_hash());
-    assert_eq!(lab.ask(|id| Request::Load { id, experiment }), Ok(LabResponse::Text(hash)));
+    let (experiment, hash) = (lab.request_string(|id| Request::Save { id }), lab.trace_hash());
+    assert_eq!(lab.request(|id| Request::Load { id, experiment }), Ok(LabResponse::Text(hash)));
 }
 
 #[test]
-fn a_restored_snapshot_lacks_later_orders_and_the_application_notices() {
-    let mut lab = with_shop(1);
+fn the_shop_app_detects_writes_lost_by_restoring_an_old_snapshot() {
+    let mut lab = lab_with_shop_app(1);
     run(&mut lab, &["snapshot save old.db --endpoints=node1:2379"]);
     lab.run(5_000);
     assert!(lab.exec("etcdutl snapshot restore old.db", None).stderr.contains("not empty"));
@@ -62,8 +61,8 @@ fn a_restored_snapshot_lacks_later_orders_and_the_application_notices() {
 }
 
 #[test]
-fn a_survivor_forces_a_new_cluster_and_gets_new_members() {
-    let mut lab = with_shop(2);
+fn force_new_cluster_recovers_from_quorum_loss_and_accepts_members() {
+    let mut lab = lab_with_shop_app(2);
     let stderr = lab.exec("restart node1 --force-new-cluster", None).stderr;
     assert!(stderr.contains("stop all other nodes"), "{stderr}");
     run(&mut lab, &["stop node2 node3", "wipe node2 node3"]);
@@ -81,7 +80,7 @@ fn a_survivor_forces_a_new_cluster_and_gets_new_members() {
 
 #[test]
 fn logs_and_metrics_show_a_nodes_faults() {
-    let mut lab = with_shop(3);
+    let mut lab = lab_with_shop_app(3);
     let leader = lab.leader();
     let (slow, blocked) = (leader % 3 + 1, (leader + 1) % 3 + 1);
     let logs = |lab: &mut Laboratory, node| run(lab, &[&format!("logs node{node}")]);
@@ -116,7 +115,7 @@ fn logs_and_metrics_show_a_nodes_faults() {
 
 #[test]
 fn invalid_command_lines_print_an_error() {
-    let mut lab = with_shop(4);
+    let mut lab = lab_with_shop_app(4);
     assert!(run(&mut lab, &["help"]).contains("metrics NODE"));
     for (line, message) in [
         ("logs", "needs a name"),
@@ -134,7 +133,7 @@ fn invalid_command_lines_print_an_error() {
 }
 
 #[test]
-fn a_cache_that_is_behind_a_compaction_recovers_only_by_reading_all_keys() {
+fn a_cache_needs_a_full_resync_after_its_revision_is_compacted() {
     let mut lab = Laboratory::new(settings(1, 5));
     lab.leader();
     run(&mut lab, &["put /at 1", "put /a/x 1", "put /a/x 2", "compaction 4"]);
@@ -151,7 +150,7 @@ fn a_cache_that_is_behind_a_compaction_recovers_only_by_reading_all_keys() {
 }
 
 #[test]
-fn a_filtered_watcher_gets_only_its_kind_of_events() {
+fn a_watch_filter_delivers_only_the_selected_event_type() {
     let mut lab = Laboratory::new(settings(1, 6));
     lab.leader();
     for events in ["puts", "deletes"] {
@@ -165,7 +164,7 @@ fn a_filtered_watcher_gets_only_its_kind_of_events() {
 }
 
 #[test]
-fn a_node_added_while_another_is_down_shows_as_joining_and_later_becomes_a_voter() {
+fn a_node_added_while_another_is_down_is_joining_and_later_a_voter() {
     let mut lab = Laboratory::with_pictures(settings(3, 1));
     let follower = lab.leader() % 3 + 1;
     lab.run(3_000);

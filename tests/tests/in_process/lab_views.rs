@@ -7,7 +7,7 @@ use coracle_lab::protocol::{
 };
 use coracle_tests::laboratory::{Laboratory, settings};
 
-/// Runs commands that must succeed, and lets the followers apply them.
+/// Runs commands that must succeed, and advances time so that the followers apply them.
 fn run(lab: &mut Laboratory, lines: &[&str]) {
     for line in lines {
         let output = lab.exec(line, None);
@@ -46,7 +46,7 @@ fn a_node_reports_the_latest_change_of_its_store() {
 }
 
 #[test]
-fn a_node_that_does_not_campaign_has_a_reason_and_no_expired_timer() {
+fn a_stalled_election_reports_its_reason_and_no_expired_timer() {
     let mut lab = Laboratory::new(settings(5, 1));
     let leader = lab.leader();
     let follower = leader % 5 + 1;
@@ -73,7 +73,7 @@ fn a_node_that_does_not_campaign_has_a_reason_and_no_expired_timer() {
 }
 
 #[test]
-fn healing_the_network_repairs_nothing_else() {
+fn healing_the_network_keeps_crashes_and_clock_skew() {
     let mut lab = Laboratory::new(settings(3, 1));
     lab.leader();
     for action in [Action::Crash(1), Action::SkewClock(2, 1.5), Action::Cut(2, 3)] {
@@ -109,7 +109,7 @@ fn the_highest_commit_index_survives_restarts_but_not_a_restore() {
 }
 
 #[test]
-fn a_frame_after_a_long_run_keeps_its_elections_and_writes() {
+fn a_truncated_frame_keeps_election_and_write_events() {
     let mut lab = Laboratory::with_pictures(settings(3, 1));
     lab.leader();
     run(&mut lab, &["put x 1"]);

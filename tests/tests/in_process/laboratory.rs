@@ -67,8 +67,8 @@ fn a_killed_leader_is_replaced_and_catches_up() {
     assert!(hashes(&state).windows(2).all(|pair| pair[0] == pair[1]), "{state:#?}");
 }
 
-/// The web UI shows when each node will campaign. openraft's own election timer is disabled. If an
-/// update enables it again, elections start at other times than those shown.
+/// The web UI shows when each node will campaign. openraft's own election timer is disabled; if an
+/// openraft upgrade re-enabled it, elections would not start at the displayed times.
 #[test]
 fn an_election_starts_when_the_displayed_timer_expires() {
     for seed in 1..=5 {
@@ -115,7 +115,7 @@ fn a_minority_serves_stale_data_only() {
 }
 
 #[test]
-fn a_paused_leader_comes_back_as_a_follower() {
+fn a_paused_leader_resumes_as_a_follower() {
     let mut lab = Laboratory::new(settings(3, 4));
     let first = lab.leader();
     lab.act(Action::Pause(first));
@@ -131,7 +131,7 @@ fn a_paused_leader_comes_back_as_a_follower() {
 }
 
 #[test]
-fn a_lost_disk_is_replaced_by_a_new_member() {
+fn a_node_that_lost_its_disk_rejoins_as_a_new_member() {
     let mut lab = Laboratory::new(settings(3, 5));
     lab.leader();
     lab.exec("put a 1", None);
@@ -164,7 +164,7 @@ fn lost_disks_stay_lost_after_a_page_reload() {
     lab.run(5_000);
     assert!(lab.state().nodes[..2].iter().all(|node| node.disk_lost));
 
-    let (memory, disks) = (lab.memory.clone(), lab.images());
+    let (memory, disks) = (lab.saved_metadata.clone(), lab.images());
     assert_eq!(disks.keys().copied().collect::<Vec<_>>(), [3]);
     let mut again = Laboratory::boot(BootConfig { settings: settings(3, 6), memory, disks });
     again.run(10_000);
@@ -203,9 +203,9 @@ fn nodes_are_added_promoted_and_removed() {
     assert_eq!(lab.exec("put a 2", None).stdout, "OK\n");
 }
 
-/// With the same random numbers, it would grant lease IDs that have been used before.
+/// With its predecessor's seed, the new node would grant lease IDs that have already been used.
 #[test]
-fn a_node_that_replaces_a_removed_one_has_a_different_random_seed() {
+fn a_replacement_node_has_a_different_random_seed() {
     let mut lab = Laboratory::new(settings(1, 6));
     lab.leader();
     let mut leases = Vec::new();
@@ -221,7 +221,7 @@ fn a_node_that_replaces_a_removed_one_has_a_different_random_seed() {
 }
 
 #[test]
-fn a_node_that_replaces_a_removed_one_has_no_cut_links() {
+fn a_replacement_node_does_not_inherit_network_partitions() {
     let mut lab = Laboratory::new(settings(3, 6));
     lab.run(6_000);
     let leader = lab.leader();
@@ -236,13 +236,14 @@ fn a_node_that_replaces_a_removed_one_has_no_cut_links() {
 }
 
 #[test]
-fn a_node_that_replaces_a_removed_one_stays_even_if_the_removal_response_was_lost() {
+fn a_replacement_node_is_kept_if_the_removal_response_was_lost() {
     let mut lab = Laboratory::new(settings(4, 6));
     lab.run(6_000);
     let removed = lab.leader() % 4 + 1;
     lab.frame();
     lab.act(Action::RemoveNode(removed));
-    // Each response consists of two messages. The first response is the member list.
+    // Each response consists of two messages. The first response is the member list; the second,
+    // which confirms the removal, is dropped.
     let mut responses = Vec::new();
     while responses.len() < 4 {
         lab.run(1);
@@ -291,16 +292,17 @@ fn mnt_08_a_new_leader_can_transfer_its_leadership_immediately() {
 }
 
 #[test]
-fn a_joining_node_asks_members_until_one_knows_it() {
+fn a_joining_node_polls_members_until_one_lists_it() {
     let mut lab = Laboratory::new(settings(3, 14));
     let leader = lab.leader();
-    // The joining node asks node 1 first, which must not know of it yet and so must not be the
-    // leader.
+    // The joining node queries node 1 first. Node 1 must not have applied the addition yet, so it
+    // must not be the leader.
     if leader == 1 {
         lab.act(Action::Transfer(2));
         lab.run_until(10_000, "another leader", |lab| leader_of(lab) == Some(2));
     }
-    // Node 1 is healthy, but learns of the new member long after that member has started asking.
+    // Node 1 is healthy, but its slow links delay the addition until long after the new member has
+    // started polling.
     let slow = NetworkChange { delay_ms: Some(300.0), ..NetworkChange::default() };
     for other in [2, 3] {
         lab.act(Action::Link(1, other, slow));
@@ -321,8 +323,8 @@ fn kv_07_reads_and_writes_succeed_on_a_slow_network() {
         let mut lab = Laboratory::new(settings(3, 19));
         let leader = lab.leader();
         lab.act(Action::Network(NetworkChange { delay_ms: Some(delay), ..Default::default() }));
-        // Longer than the leader lease and the timeouts after which a leader without responses
-        // steps down.
+        // Runs for longer than the leader lease and the timeouts after which a leader steps down if
+        // it gets no responses.
         lab.run(5_000);
         assert_eq!(lab.leader(), leader, "a delay of {delay} ms causes no leader change");
         for node in 1..=3 {
@@ -426,17 +428,17 @@ fn two_processes_give_the_same_trace() {
 #[test]
 fn an_experiment_is_saved_for_the_browser_tests() {
     let mut lab = run_with_many_faults();
-    let saved = lab.text(|id| Request::Save { id });
+    let saved = lab.request_string(|id| Request::Save { id });
     if let Some(path) = std::env::var_os("CORACLE_EXPERIMENT") {
         std::fs::write(path, &saved).expect("a writable file");
     }
     let mut replayed = Laboratory::new(settings(1, 1));
-    let loaded = replayed.ask(|id| Request::Load { id, experiment: saved });
+    let loaded = replayed.request(|id| Request::Load { id, experiment: saved });
     assert_eq!(loaded, Ok(LabResponse::Text(lab.trace_hash())));
 }
 
 #[test]
-fn cl_01_an_unhealthy_cluster_neither_grows_nor_shrinks_below_its_quorum() {
+fn cl_01_membership_changes_that_endanger_quorum_are_rejected() {
     let mut lab = Laboratory::new(settings(3, 15));
     let leader = lab.leader();
     let (down, up) = (leader % 3 + 1, (leader + 1) % 3 + 1);
@@ -455,7 +457,7 @@ fn cl_01_an_unhealthy_cluster_neither_grows_nor_shrinks_below_its_quorum() {
 }
 
 #[test]
-fn cl_01_a_cluster_that_keeps_its_quorum_grows_while_one_is_down() {
+fn cl_01_a_member_can_be_added_with_one_down_if_quorum_holds() {
     let mut lab = Laboratory::new(settings(5, 16));
     let leader = lab.leader();
     lab.act(Action::Crash(leader % 5 + 1));
@@ -493,7 +495,7 @@ fn a_watch_from_an_old_revision_streams_until_it_is_interrupted() {
     assert!(lab.output(watch).stdout.ends_with("DELETE\na\n\n"));
     lab.conductor.request(Request::Interrupt { id: watch });
     lab.run(1);
-    assert_eq!(lab.finished(watch).map(|output| output.code), Some(130));
+    assert_eq!(lab.final_output(watch).map(|output| output.code), Some(130));
 }
 
 #[test]
@@ -610,11 +612,11 @@ fn a_saved_experiment_replays_with_the_same_trace() {
     lab.run(300);
     lab.conductor.request(Request::Interrupt { id: watch });
     lab.run(5_000);
-    let saved = lab.text(|id| Request::Save { id });
+    let saved = lab.request_string(|id| Request::Save { id });
     let hash = lab.trace_hash();
     let mut other = Laboratory::new(settings(5, 99));
     other.run(700);
-    let loaded = other.ask(|id| Request::Load { id, experiment: saved });
+    let loaded = other.request(|id| Request::Load { id, experiment: saved });
     assert_eq!(loaded, Ok(LabResponse::Text(hash.clone())));
     assert_eq!(other.trace_hash(), hash);
     assert_eq!(other.state().nodes.len(), lab.state().nodes.len());
@@ -626,13 +628,13 @@ fn an_experiment_whose_replay_diverges_is_loaded_with_a_warning() {
     lab.leader();
     lab.exec("put a 1", None);
     lab.run(1_000);
-    let saved = lab.text(|id| Request::Save { id });
+    let saved = lab.request_string(|id| Request::Save { id });
     let loaded = |change: fn(&mut serde_json::Value)| {
         let mut experiment = serde_json::from_str(&saved).expect("JSON");
         change(&mut experiment);
         let experiment = experiment.to_string();
         let mut other = Laboratory::new(settings(1, 1));
-        let response = other.ask(|id| Request::Load { id, experiment });
+        let response = other.request(|id| Request::Load { id, experiment });
         let Ok(LabResponse::OtherCourse(divergence)) = response else { panic!("{response:?}") };
         assert_eq!(other.exec("get a", None).stdout, "a\n1\n");
         divergence.to_string()
@@ -673,15 +675,15 @@ fn commands_that_are_sent_together_also_start_together_in_a_replay() {
         let request = Request::Exec { id, line, node: None, input: Some(vec![]), advance: true };
         lab.conductor.request(request);
     }
-    lab.work();
+    lab.run_pending_tasks();
     let state = lab.state();
     let taken = state.time - begin;
     assert!(taken < 1_000_000, "{taken} ns, though there is no latency anywhere");
     let revisions: Vec<i64> = state.nodes.iter().map(|node| node.revision).collect();
     assert!(revisions.contains(&65), "{state:#?}");
-    let saved = lab.text(|id| Request::Save { id });
+    let saved = lab.request_string(|id| Request::Save { id });
     let mut other = Laboratory::new(settings(1, 1));
-    let loaded = other.ask(|id| Request::Load { id, experiment: saved });
+    let loaded = other.request(|id| Request::Load { id, experiment: saved });
     assert_eq!(loaded, Ok(LabResponse::Text(lab.trace_hash())));
 }
 
@@ -700,8 +702,8 @@ fn simultaneous_writes_share_steps_and_syncs() {
         let node = Some(leader);
         lab.conductor.request(Request::Exec { id, line, node, input, advance: true });
     }
-    lab.work();
-    assert!((0..WRITES).all(|number| lab.finished(1_000_000 + number).unwrap().code == 0));
+    lab.run_pending_tasks();
+    assert!((0..WRITES).all(|number| lab.final_output(1_000_000 + number).unwrap().code == 0));
     let taken = lab.steps - steps;
     assert!(taken <= WRITES / 2, "{taken} steps of nodes for {WRITES} writes");
     let reports = lab.conductor.reports(true);
@@ -716,15 +718,15 @@ fn simultaneous_writes_share_steps_and_syncs() {
 }
 
 #[test]
-fn a_command_gets_its_input_and_an_invalid_line_fails() {
+fn a_command_reads_stdin_and_an_invalid_command_line_fails() {
     let mut lab = Laboratory::new(settings(3, 17));
     lab.leader();
     let ask = |lab: &mut Laboratory, id: u64, line: &str, input: &[&str]| {
         let input = Some(input.iter().map(|line| (*line).to_owned()).collect());
         let line = line.to_owned();
         lab.conductor.request(Request::Exec { id, line, node: None, input, advance: true });
-        lab.work();
-        lab.finished(id).expect("it ends")
+        lab.run_pending_tasks();
+        lab.final_output(id).expect("it ends")
     };
     let done = ask(&mut lab, 1_000_001, "txn", &["version(\"a\") = \"0\"", "", "put a 1", "", ""]);
     assert_eq!(done.stdout, "SUCCESS\n\nOK\n");
@@ -734,7 +736,7 @@ fn a_command_gets_its_input_and_an_invalid_line_fails() {
         (128, "Error: unmatched '; close the quote\n")
     );
     let time = lab.state().time;
-    lab.work();
+    lab.run_pending_tasks();
     assert_eq!(lab.state().time, time, "time is paused again");
 }
 
@@ -745,13 +747,16 @@ fn a_reloaded_page_recovers_its_cluster_from_the_disks() {
     lab.exec("put a 1", None);
     lab.act(Action::AddNode(true));
     lab.run(5_000);
-    let boot =
-        BootConfig { settings: settings(3, 13), memory: lab.memory.clone(), disks: lab.images() };
+    let boot = BootConfig {
+        settings: settings(3, 13),
+        memory: lab.saved_metadata.clone(),
+        disks: lab.images(),
+    };
     let mut reloaded = Laboratory::boot(boot);
     reloaded.leader();
     assert_eq!(reloaded.exec("get a", Some(4)).stdout, "a\n1\n");
-    let saved = reloaded.text(|id| Request::Save { id });
+    let saved = reloaded.request_string(|id| Request::Save { id });
     let mut replayed = Laboratory::new(settings(1, 1));
-    let loaded = replayed.ask(|id| Request::Load { id, experiment: saved });
+    let loaded = replayed.request(|id| Request::Load { id, experiment: saved });
     assert_eq!(loaded, Ok(LabResponse::Text(reloaded.trace_hash())));
 }

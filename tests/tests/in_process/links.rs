@@ -38,20 +38,20 @@ fn encoded_length(text: &str) -> usize {
 }
 
 #[test]
-fn a_link_with_thirty_actions_is_short_and_gives_the_same_run() {
+fn a_link_with_thirty_actions_is_short_and_replays_identically() {
     let mut lab = classroom_run();
-    let link = lab.text(|id| Request::Link { id, until: None });
+    let link = lab.request_string(|id| Request::Link { id, until: None });
     let actions = link.matches("],[").count() + 1;
     assert_eq!(actions, 30, "{link}");
     assert!(encoded_length(&link) < 1_900, "{} characters: {link}", encoded_length(&link));
     let mut other = Laboratory::new(settings(1, 1));
-    let loaded = other.ask(|id| Request::Load { id, experiment: link });
+    let loaded = other.request(|id| Request::Load { id, experiment: link });
     assert_eq!(loaded, Ok(LabResponse::Text(lab.trace_hash())));
     assert_eq!(other.state(), lab.state());
 }
 
 #[test]
-fn a_link_to_an_earlier_moment_ends_there() {
+fn a_link_with_an_earlier_end_time_replays_only_until_then() {
     let mut lab = Laboratory::new(settings(3, 5));
     let first = lab.leader();
     lab.exec("put /a 1", None);
@@ -59,9 +59,9 @@ fn a_link_to_an_earlier_moment_ends_there() {
     lab.run(500);
     lab.act(Action::Crash(first));
     lab.run(2_000);
-    let link = lab.text(|id| Request::Link { id, until: Some(state.time) });
+    let link = lab.request_string(|id| Request::Link { id, until: Some(state.time) });
     let mut other = Laboratory::new(settings(1, 1));
-    let loaded = other.ask(|id| Request::Load { id, experiment: link });
+    let loaded = other.request(|id| Request::Load { id, experiment: link });
     assert_eq!(loaded, Ok(LabResponse::Text(hash)));
     assert_eq!(other.state(), state);
 }
@@ -69,7 +69,7 @@ fn a_link_to_an_earlier_moment_ends_there() {
 /// Simulates the user's next visit to the site: a new laboratory that boots from the disks of
 /// `lab`.
 fn next_visit(lab: &Laboratory) -> Laboratory {
-    let (memory, disks) = (lab.memory.clone(), lab.images());
+    let (memory, disks) = (lab.saved_metadata.clone(), lab.images());
     Laboratory::boot(BootConfig { settings: settings(3, 1), memory, disks })
 }
 
@@ -77,16 +77,16 @@ fn next_visit(lab: &Laboratory) -> Laboratory {
 /// that laboratory.
 #[track_caller]
 fn share(lab: &mut Laboratory) -> (String, Laboratory) {
-    let link = lab.text(|id| Request::Link { id, until: None });
+    let link = lab.request_string(|id| Request::Link { id, until: None });
     let mut other = Laboratory::new(settings(1, 1));
-    let loaded = other.ask(|id| Request::Load { id, experiment: link.clone() });
+    let loaded = other.request(|id| Request::Load { id, experiment: link.clone() });
     assert_eq!(loaded, Ok(LabResponse::Text(lab.trace_hash())));
     assert_eq!(other.state(), lab.state());
     (link, other)
 }
 
 #[test]
-fn links_of_a_returning_visitor_give_the_same_run_and_keys() {
+fn links_from_later_visits_reproduce_the_run_and_the_keys() {
     let mut lab = Laboratory::new(settings(3, 1));
     for visit in 1..=10 {
         lab.leader();
@@ -106,7 +106,8 @@ fn links_of_a_returning_visitor_give_the_same_run_and_keys() {
             "visit {visit}: {}",
             encoded_length(&link)
         );
-        // Releases that read only version 1 open the links without disks, and reject the others.
+        // Links without disks keep version 1, so that older releases can open them. Links with
+        // disks have version 2, which those releases reject.
         assert!(link.contains(if visit == 1 { r#""version":1"# } else { r#""version":2"# }));
         // The receiver of a link can share the run again.
         share(&mut other);
@@ -129,7 +130,7 @@ fn a_link_shows_disks_that_were_lost_in_an_earlier_visit() {
 }
 
 #[test]
-fn a_cluster_that_began_with_too_much_data_is_shared_as_a_file() {
+fn a_run_with_large_initial_disks_must_be_shared_as_a_file() {
     let mut lab = Laboratory::new(settings(3, 1));
     lab.leader();
     let mut random = SplitMix64(1);
@@ -137,10 +138,10 @@ fn a_cluster_that_began_with_too_much_data_is_shared_as_a_file() {
     assert_eq!(lab.exec(&format!("put /large {value}"), None).code, 0);
     let mut lab = next_visit(&lab);
     lab.leader();
-    let error = lab.ask(|id| Request::Link { id, until: None }).unwrap_err();
+    let error = lab.request(|id| Request::Link { id, until: None }).unwrap_err();
     assert!(error.contains("save the experiment as a file"), "{error}");
-    let experiment = lab.text(|id| Request::Save { id });
-    let loaded = Laboratory::new(settings(1, 1)).ask(|id| Request::Load { id, experiment });
+    let experiment = lab.request_string(|id| Request::Save { id });
+    let loaded = Laboratory::new(settings(1, 1)).request(|id| Request::Load { id, experiment });
     assert_eq!(loaded, Ok(LabResponse::Text(lab.trace_hash())));
 }
 
@@ -153,12 +154,12 @@ fn a_replay_shows_its_commands_and_delays_other_requests() {
     lab.run(300);
     lab.exec("put /a 2", None);
     lab.run(300);
-    let link = lab.text(|id| Request::Link { id, until: None });
+    let link = lab.request_string(|id| Request::Link { id, until: None });
     let mut other = Laboratory::new(settings(1, 1));
     other.take_reports();
     other.conductor.request(Request::Load { id: 1_000_000, experiment: link });
     other.conductor.request(Request::Act { id: 1_000_001, action: Action::Crash(1) });
-    other.work();
+    other.run_pending_tasks();
     let reports = other.take_reports();
     let index_of =
         |wanted: &dyn Fn(&Report) -> bool| reports.iter().position(wanted).expect("a report");
@@ -195,11 +196,11 @@ fn a_replay_shows_its_commands_and_delays_other_requests() {
     // The replayed watch keeps running, and the user can interrupt it.
     other.interrupt(lines[1].0);
     other.run(1);
-    assert_eq!(other.finished(lines[1].0).map(|output| output.code), Some(130));
+    assert_eq!(other.final_output(lines[1].0).map(|output| output.code), Some(130));
 }
 
 #[test]
-fn a_run_can_continue_from_an_earlier_moment() {
+fn a_run_can_continue_from_an_earlier_point_in_time() {
     let mut lab = Laboratory::new(settings(3, 3));
     let first = lab.leader();
     lab.exec("put /a 1", None);
@@ -208,24 +209,24 @@ fn a_run_can_continue_from_an_earlier_moment() {
     lab.act(Action::Crash(first));
     lab.run(3_000);
     assert_ne!(lab.state(), state);
-    let rewound = lab.ask(|id| Request::GoBack { id, until: state.time });
+    let rewound = lab.request(|id| Request::GoBack { id, until: state.time });
     assert_eq!(rewound, Ok(LabResponse::Text(hash)));
     assert_eq!(lab.state(), state);
     assert_eq!(lab.exec("put /a 2", Some(first)).code, 0);
-    let later = lab.ask(|id| Request::GoBack { id, until: u64::MAX });
+    let later = lab.request(|id| Request::GoBack { id, until: u64::MAX });
     assert!(later.unwrap_err().contains("still in the future"));
 }
 
 /// A link to the current state, as JSON.
 fn current_link(lab: &mut Laboratory) -> Value {
-    serde_json::from_str(&lab.text(|id| Request::Link { id, until: None })).expect("JSON")
+    serde_json::from_str(&lab.request_string(|id| Request::Link { id, until: None })).expect("JSON")
 }
 
 /// Opens a link as if in a release that produces a different trace.
 fn outcome_in_another_release(mut link: Value) -> ReplayOutcome {
     link["trace_hash"] = "another".into();
     let experiment = link.to_string();
-    match Laboratory::new(settings(1, 1)).ask(|id| Request::Load { id, experiment }) {
+    match Laboratory::new(settings(1, 1)).request(|id| Request::Load { id, experiment }) {
         Ok(LabResponse::OtherCourse(divergence)) => divergence.outcome,
         other => panic!("{other:?}"),
     }
@@ -238,8 +239,8 @@ fn with_action(mut link: Value, action: Value) -> Value {
     link
 }
 
-/// A cluster that node 1 leads, with one key.
-fn led_by_node_1(seed: u64) -> Laboratory {
+/// Starts a cluster with one key, in which node 1 is the leader.
+fn lab_with_node_1_as_leader(seed: u64) -> Laboratory {
     let mut lab = Laboratory::new(settings(3, seed));
     if lab.leader() != 1 {
         lab.act(Action::Transfer(1));
@@ -251,12 +252,13 @@ fn led_by_node_1(seed: u64) -> Laboratory {
 }
 
 #[test]
-fn a_run_with_other_delays_has_the_same_outcome() {
-    let mut lab = led_by_node_1(5);
+fn network_delays_do_not_change_the_replay_outcome() {
+    let mut lab = lab_with_node_1_as_leader(5);
     lab.act(Action::Isolate(2));
     lab.act(Action::Crash(2));
     lab.run(500);
-    let saved: Value = serde_json::from_str(&lab.text(|id| Request::Save { id })).expect("JSON");
+    let saved: Value =
+        serde_json::from_str(&lab.request_string(|id| Request::Save { id })).expect("JSON");
     let link = current_link(&mut lab);
     assert_eq!(saved["outcome"], link["outcome"]);
     for mut run in [saved, link] {
@@ -269,7 +271,7 @@ fn a_run_with_other_delays_has_the_same_outcome() {
 
 #[test]
 fn the_outcome_depends_on_the_leader_keys_running_nodes_and_partitions() {
-    let mut lab = led_by_node_1(5);
+    let mut lab = lab_with_node_1_as_leader(5);
     let until = lab.state().time;
     lab.run(1_000);
     let link = current_link(&mut lab);
@@ -290,7 +292,7 @@ fn the_outcome_depends_on_the_leader_keys_running_nodes_and_partitions() {
 }
 
 #[test]
-fn terms_revisions_leases_and_a_lagging_follower_do_not_change_the_outcome() {
+fn the_outcome_ignores_terms_revisions_leases_and_follower_lag() {
     let with_lock = |lab: &mut Laboratory| {
         let does = Program::Lock { name: "/l".to_owned(), ttl: 60, writes: None, fenced: false };
         lab.act(Action::AddClient(ClientSetup { name: String::new(), node: Some(1), does }));
@@ -298,9 +300,9 @@ fn terms_revisions_leases_and_a_lagging_follower_do_not_change_the_outcome() {
         assert_eq!(lab.exec("put /last 1", Some(1)).code, 0);
         lab.exec("get /l/ --prefix --keys-only --consistency=s", Some(1)).stdout
     };
-    let mut plain = led_by_node_1(5);
+    let mut plain = lab_with_node_1_as_leader(5);
     let plain_key = with_lock(&mut plain);
-    let mut busy = led_by_node_1(6);
+    let mut busy = lab_with_node_1_as_leader(6);
     for leader in [2, 1] {
         busy.act(Action::Transfer(leader));
         busy.run(1_000);
@@ -317,26 +319,26 @@ fn terms_revisions_leases_and_a_lagging_follower_do_not_change_the_outcome() {
 }
 
 #[test]
-fn a_cluster_without_a_running_node_has_an_outcome() {
-    let mut lab = led_by_node_1(5);
+fn the_replay_outcome_matches_when_all_nodes_are_down() {
+    let mut lab = lab_with_node_1_as_leader(5);
     (1..=3).for_each(|node| lab.act(Action::Crash(node)));
     assert_eq!(outcome_in_another_release(current_link(&mut lab)), ReplayOutcome::Same);
 }
 
 #[test]
-fn a_link_without_a_digest_is_doubtful_if_an_action_is_impossible_or_names_a_message() {
+fn without_a_digest_failed_or_message_actions_make_a_replay_doubtful() {
     let link_without_digest = |lab: &mut Laboratory| {
         let mut link = current_link(lab);
         link.as_object_mut().expect("an object").remove("outcome").expect("a digest");
         link
     };
-    let mut lab = led_by_node_1(5);
+    let mut lab = lab_with_node_1_as_leader(5);
     let link = link_without_digest(&mut lab);
     assert_eq!(outcome_in_another_release(link.clone()), ReplayOutcome::ProbablySame);
     let impossible = with_action(link, json!({ "restart": 1 }));
     assert_eq!(outcome_in_another_release(impossible), ReplayOutcome::Doubtful);
     for message_action in [Action::DropMessage, |id| Action::DelayMessage(id, 1.0)] {
-        let mut lab = led_by_node_1(5);
+        let mut lab = lab_with_node_1_as_leader(5);
         lab.start("put /a 2", None, false);
         lab.run(1);
         let message = lab.frame().sent.last().expect("the request is in flight").id;
@@ -352,7 +354,7 @@ fn a_link_without_a_digest_is_doubtful_if_an_action_is_impossible_or_names_a_mes
 /// top-level field.
 #[test]
 fn the_digest_adds_a_field_without_changing_the_link_version() {
-    let link = current_link(&mut led_by_node_1(5));
+    let link = current_link(&mut lab_with_node_1_as_leader(5));
     let fields = Vec::from_iter(link.as_object().expect("an object").keys().map(String::as_str));
     let known = ["actions", "release", "settings", "trace_hash", "until", "version"];
     assert_eq!(Vec::from_iter(fields.into_iter().filter(|it| !known.contains(it))), ["outcome"]);

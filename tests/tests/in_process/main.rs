@@ -1,4 +1,4 @@
-//! Tests of nodes and clusters that run within the test's process. They need only Rust.
+//! Tests of in-process nodes and clusters, which need no tools other than Rust.
 
 mod checker;
 mod diagram;

@@ -14,29 +14,29 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
-/// A Raft snapshot is taken after this many entries. The log then keeps a fifth as many entries
-/// before it.
+/// A Raft snapshot is taken after this many entries. The log then retains a fifth of this number
+/// before the snapshot.
 const SNAPSHOT_COUNT: u32 = 100;
 /// The number of writes while the member is unavailable, which is more than the log keeps.
-const WRITES: usize = 150;
+const WRITES_DURING_FAULT: usize = 150;
 /// The number of concurrent writes.
-const CLIENTS: usize = 25;
+const CONCURRENT_WRITES: usize = 25;
 /// The virtual time in milliseconds within which all three members must have recovered.
 const RECOVERY_DEADLINE_MS: u64 = 60_000;
 
 /// The fault that is injected into the member in a round.
 #[derive(Clone, Copy, Debug)]
 enum MemberFault {
-    /// It is killed, and started after the others have continued to write.
+    /// The member is killed, and restarted after more writes have been committed.
     Stopped,
-    /// It is killed and started immediately, several times.
+    /// The member is killed and restarted immediately, several times.
     Restarted,
-    /// It is paused and later resumed.
+    /// The member is paused and later resumed.
     Paused,
-    /// It loses its disk, and is removed and added again.
+    /// The member loses its disk, and is removed and added again.
     Replaced,
-    /// Its disk is replaced by a copy from an earlier round. If the member stops because of that,
-    /// it is replaced.
+    /// The member's disk is replaced by a copy from an earlier round. If the member stops because
+    /// of that, it is removed and added again.
     RolledBack,
 }
 
@@ -52,7 +52,7 @@ struct RecoveryTest {
     lab: Laboratory,
     random: StdRng,
     /// Copies of the disks from earlier rounds, by node.
-    copies: BTreeMap<NodeNumber, DiskImage>,
+    disk_copies: BTreeMap<NodeNumber, DiskImage>,
 }
 
 impl RecoveryTest {
@@ -60,18 +60,18 @@ impl RecoveryTest {
         let settings = Settings { snapshot_count: SNAPSHOT_COUNT, ..settings(3, seed) };
         let mut lab = Laboratory::new(settings);
         lab.leader();
-        RecoveryTest { lab, random: StdRng::seed_from_u64(seed), copies: BTreeMap::new() }
+        RecoveryTest { lab, random: StdRng::seed_from_u64(seed), disk_copies: BTreeMap::new() }
     }
 
     /// Puts `count` keys of this round concurrently; returns those that were acknowledged.
     fn write(&mut self, round: usize, part: &str, count: usize) -> Vec<String> {
         let mut acknowledged = Vec::new();
         let keys: Vec<String> = (0..count).map(|n| format!("{round}/{part}{n}")).collect();
-        for keys in keys.chunks(CLIENTS) {
+        for keys in keys.chunks(CONCURRENT_WRITES) {
             let put = |key: &String| format!("put {key} {key} --command-timeout=30s");
             let started: Vec<u64> =
                 keys.iter().map(|key| self.lab.start(&put(key), None, false)).collect();
-            while started.iter().any(|command| self.lab.finished(*command).is_none()) {
+            while started.iter().any(|command| self.lab.final_output(*command).is_none()) {
                 self.lab.run(20);
             }
             let done = keys.iter().zip(started);
@@ -86,13 +86,13 @@ impl RecoveryTest {
         match fault {
             MemberFault::Stopped => {
                 self.lab.act(Action::Crash(node));
-                let written = self.write(round, "a", WRITES);
+                let written = self.write(round, "a", WRITES_DURING_FAULT);
                 self.lab.act(Action::Restart(node));
                 written
             }
             MemberFault::Paused => {
                 self.lab.act(Action::Pause(node));
-                let written = self.write(round, "a", WRITES);
+                let written = self.write(round, "a", WRITES_DURING_FAULT);
                 self.lab.act(Action::Resume(node));
                 written
             }
@@ -100,7 +100,7 @@ impl RecoveryTest {
                 let mut written = Vec::new();
                 for part in ["a", "b", "c"] {
                     self.lab.act(Action::Crash(node));
-                    written.extend(self.write(round, part, WRITES / 3));
+                    written.extend(self.write(round, part, WRITES_DURING_FAULT / 3));
                     self.lab.act(Action::Restart(node));
                     let pause = self.random.random_range(0..1_500);
                     self.lab.run(pause);
@@ -109,21 +109,22 @@ impl RecoveryTest {
             }
             MemberFault::Replaced => {
                 self.lab.act(Action::Crash(node));
-                let written = self.write(round, "a", WRITES);
+                let written = self.write(round, "a", WRITES_DURING_FAULT);
                 // This action removes the node, adds it again, and starts it on an empty disk.
                 self.lab.act(Action::LoseDisk(node));
                 written
             }
             MemberFault::RolledBack => {
-                let Some(copy) = self.copies.get(&node).cloned() else {
+                let Some(copy) = self.disk_copies.get(&node).cloned() else {
                     return self.inject_fault(round, node, MemberFault::Stopped);
                 };
                 self.lab.act(Action::Crash(node));
-                let mut written = self.write(round, "a", WRITES);
+                let mut written = self.write(round, "a", WRITES_DURING_FAULT);
                 self.lab.restore_disk(node, &copy);
                 self.lab.act(Action::Restart(node));
-                // If the current leader knows what this member had acknowledged, the member stops.
-                // A leader that was elected in the meantime sends it everything that it lacks.
+                // If the current leader knows which entries the rolled-back member had
+                // acknowledged, the member stops. A leader that was elected in the meantime just
+                // replicates the missing entries.
                 let context = format!("round {round}: node {node} stops or catches up");
                 let lab = self.lab.run_until(RECOVERY_DEADLINE_MS, &context, |lab| {
                     is_stopped(lab, node) || have_all_recovered(lab)
@@ -131,7 +132,7 @@ impl RecoveryTest {
                 if !is_stopped(&lab, node) {
                     return written;
                 }
-                written.extend(self.write(round, "b", CLIENTS));
+                written.extend(self.write(round, "b", CONCURRENT_WRITES));
                 self.lab.act(Action::LoseDisk(node));
                 written
             }
@@ -145,8 +146,8 @@ impl RecoveryTest {
         let written = self.inject_fault(round, node, fault);
         // A replaced node is a new member, so copies of the former member's disk must not be used.
         match fault {
-            MemberFault::Replaced | MemberFault::RolledBack => drop(self.copies.remove(&node)),
-            _ => drop(self.copies.insert(node, copy)),
+            MemberFault::Replaced | MemberFault::RolledBack => drop(self.disk_copies.remove(&node)),
+            _ => drop(self.disk_copies.insert(node, copy)),
         }
         let context = format!("round {round}: node {node}, {fault:?}: all members have recovered");
         let state = self.lab.run_until(RECOVERY_DEADLINE_MS, &context, have_all_recovered);

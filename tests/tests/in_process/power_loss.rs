@@ -42,10 +42,10 @@ use coracle_core::platform::{Disk, Fault, FaultyDisk, MemoryDisk, SplitMix64};
 use coracle_core::wal::{Batch, RecordKind, Wal, WalOptions};
 use prost::Message;
 
-/// Small, so that two dozen commands fill several segments.
+/// A small WAL segment size, so that two dozen commands fill several segments.
 const SEGMENT_BYTES: u64 = 1024;
 /// The number of commands in a script.
-const COMMANDS: usize = 24;
+const COMMANDS_PER_SCRIPT: usize = 24;
 const KEYS: u64 = 6;
 /// The backend's key for the index of the last applied entry.
 const APPLIED_INDEX_KEY: &[u8] = b"applied";
@@ -69,7 +69,7 @@ fn power_loss_at_every_sync() -> Result<()> {
 /// The member must stop at the first failed sync. The kernel may still return pages that never
 /// reached the disk, and the next start must not rely on them.
 #[test]
-fn failed_sync_then_restart_then_power_loss() -> Result<()> {
+fn acknowledged_writes_survive_a_failed_sync_and_a_later_power_loss() -> Result<()> {
     for_each_script(|script| {
         let syncs = script.count_syncs()?;
         for sync in 0..syncs {
@@ -101,7 +101,8 @@ fn for_each_script(test: impl Fn(&Script) -> Result<u64>) -> Result<()> {
     Ok(())
 }
 
-/// Runs `script` on a disk with an injected fault, recovers and compares, until the script ends.
+/// Runs `script` to its end on a disk with an injected fault. After each failure, recovers the
+/// member and compares it with the model.
 fn run_script(script: &Script, disk: FaultyDisk, seed: u64) -> Result<()> {
     let mut random = SplitMix64(seed);
     let mut disk = disk;
@@ -146,9 +147,9 @@ fn is_injected(error: &anyhow::Error) -> bool {
 /// The script's progress, counted in commands.
 #[derive(Debug, Default)]
 struct Progress {
-    /// Written to the WAL: these commands may survive.
+    /// The number of commands written to the WAL; these may survive a power loss.
     written: usize,
-    /// Synced and acknowledged: these commands must survive.
+    /// The number of commands synced and acknowledged; these must survive a power loss.
     acknowledged: usize,
 }
 
@@ -194,7 +195,7 @@ impl Script {
             actions: Vec::new(),
             expected: vec![StoreState::read(&store)?],
         };
-        while script.commands.len() < COMMANDS {
+        while script.commands.len() < COMMANDS_PER_SCRIPT {
             let count = 1 + random.next_below(4) as usize;
             for _ in 0..count {
                 let command = random_command(&mut random, script.commands.len() as u64, &store);
@@ -251,7 +252,7 @@ impl StoreState {
     }
 }
 
-/// There are no leases in this test.
+/// A stub for the store's lease interface, because this test uses no leases.
 struct NoLeases;
 
 impl LeaseAttachments for NoLeases {
@@ -285,8 +286,8 @@ fn random_command(random: &mut SplitMix64, id: u64, store: &Store) -> Command {
             Request::Txn(TxnRequest { success: success.into(), ..Default::default() })
         }
         _ => {
-            // Some revisions are compacted already. The compaction is then rejected, but it is
-            // still a log entry.
+            // The chosen revision may already be compacted. The compaction is then rejected, but it
+            // is still a log entry.
             let revision = 1 + random.next_below(store.current_revision() as u64) as i64;
             Request::Compaction(CompactionRequest { revision, physical: false })
         }

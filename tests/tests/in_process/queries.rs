@@ -10,7 +10,7 @@ fn try_query(lab: &mut Laboratory, name: &str, options: Value) -> Result<Value, 
     let mut options = options.as_object().cloned().unwrap_or_default();
     let query = Query::from_options(name, &mut options)?;
     assert!(options.is_empty(), "{options:?}");
-    match lab.ask(|id| Request::Look { id, look: query })? {
+    match lab.request(|id| Request::Look { id, look: query })? {
         LabResponse::Seen(result) => Ok(result.to_json()),
         other => panic!("{other:?}"),
     }
@@ -22,15 +22,15 @@ fn query(lab: &mut Laboratory, name: &str, options: Value) -> Value {
 
 fn run_until(lab: &mut Laboratory, condition: Value, limit_ms: f64) -> Result<f64, String> {
     let condition = condition.to_string();
-    match lab.ask(|id| Request::Until { id, condition, limit_ms })? {
+    match lab.request(|id| Request::Until { id, condition, limit_ms })? {
         LabResponse::Took(millis) => Ok(millis),
         other => panic!("{other:?}"),
     }
 }
 
-fn holds(lab: &mut Laboratory, condition: Value) -> bool {
+fn condition_holds(lab: &mut Laboratory, condition: Value) -> bool {
     let condition = condition.to_string();
-    match lab.ask(|id| Request::Holds { id, condition }) {
+    match lab.request(|id| Request::Holds { id, condition }) {
         Ok(LabResponse::Holds(holds)) => holds,
         other => panic!("{other:?}"),
     }
@@ -111,7 +111,7 @@ fn only_the_leader_knows_the_remaining_ttl() {
 }
 
 #[test]
-fn watches_have_their_next_revision() {
+fn the_watches_query_reports_each_next_revision() {
     let mut lab = Laboratory::new(settings(3, 3));
     lab.leader();
     let watch = lab.start("watch /a --prefix", Some(3), false);
@@ -131,7 +131,7 @@ fn watches_have_their_next_revision() {
 }
 
 #[test]
-fn logs_show_entries_that_will_be_overwritten_and_those_of_a_node_that_is_down() {
+fn log_queries_show_conflicting_entries_and_crashed_nodes() {
     let mut lab = Laboratory::new(settings(3, 4));
     let first = lab.leader();
     lab.exec("put /kept 1", None);
@@ -200,7 +200,7 @@ fn events_are_numbered_and_in_order() {
 }
 
 #[test]
-fn time_stops_when_a_condition_holds() {
+fn run_until_stops_when_its_condition_holds() {
     let mut lab = Laboratory::new(settings(3, 8));
     let took = run_until(&mut lab, json!({"state": {"nodes": [{"role": "leader"}]}}), 5_000.0);
     let took = took.expect("a leader");
@@ -220,10 +220,10 @@ fn time_stops_when_a_condition_holds() {
     assert_eq!(lab.state().time - before, 300_000_000);
     let wrong = run_until(&mut lab, json!({"kees": {}}), 1.0).unwrap_err();
     assert!(wrong.starts_with("`kees` is not one of state, keys"), "{wrong}");
-    assert!(holds(&mut lab, json!({"keys": {"key": "/a", "keys": [{"value": "1"}]}})));
-    assert!(!holds(&mut lab, json!({"keys": {"key": "/a", "keys": [{"value": "2"}]}})));
+    assert!(condition_holds(&mut lab, json!({"keys": {"key": "/a", "keys": [{"value": "1"}]}})));
+    assert!(!condition_holds(&mut lab, json!({"keys": {"key": "/a", "keys": [{"value": "2"}]}})));
     assert!(
-        !holds(&mut lab, json!({"keys": {"node": 9}})),
+        !condition_holds(&mut lab, json!({"keys": {"node": 9}})),
         "a condition on a missing node is false"
     );
     assert!(leader_of(&lab.state()).is_some());
@@ -270,13 +270,13 @@ fn the_steps_of_a_write_are_in_order_and_include_every_sync() {
 }
 
 #[test]
-fn a_waiting_write_names_the_missing_voters() {
+fn a_pending_write_lists_the_voters_that_have_not_acknowledged() {
     let mut lab = Laboratory::new(settings(3, 10));
     let leader = lab.leader();
     lab.run(500);
     let others: Vec<u8> = (1..=3).filter(|node| *node != leader).collect();
     others.iter().for_each(|node| lab.act(Action::Crash(*node)));
-    lab.begin("put /a 1", leader, None);
+    lab.start_with_input("put /a 1", leader, None);
     lab.run(300);
     let request = query(&mut lab, "requests", json!({"limit": 1}))[0].clone();
     assert_eq!(request["missing"], json!(others), "{request:#?}");

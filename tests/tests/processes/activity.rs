@@ -45,7 +45,7 @@ fn first_response<T>(all: &MemberResponses<T>) -> &T {
     all.members[0].answer.as_ref().expect("the first member records")
 }
 
-fn clients_under(prefix: &str) -> GetClients {
+fn clients_request_for_prefix(prefix: &str) -> GetClients {
     GetClients { seconds: 3_600, prefix: data(prefix), ..GetClients::default() }
 }
 
@@ -93,9 +93,10 @@ async fn a_txn_counts_only_the_operations_of_the_executed_branch() -> Result<()>
     .await?;
     assert!(kv.put(PutRequest { lease: 9, ..put("/a/b/wrong/1") }).await.is_err());
 
-    let all =
-        poll_until(&console, &clients_under("/a/b/"), |it| first_response(it).prefixes.len() >= 3)
-            .await?;
+    let all = poll_until(&console, &clients_request_for_prefix("/a/b/"), |it| {
+        first_response(it).prefixes.len() >= 3
+    })
+    .await?;
     let rows = first_response(&all)
         .prefixes
         .iter()
@@ -111,7 +112,7 @@ async fn a_txn_counts_only_the_operations_of_the_executed_branch() -> Result<()>
 }
 
 #[tokio::test]
-async fn a_user_learns_nothing_about_other_callers_and_their_keys() -> Result<()> {
+async fn a_user_cannot_see_other_callers_or_their_keys() -> Result<()> {
     let (cluster, console, channel) =
         start(&["--warning-unary-request-duration=1ns", "--bcrypt-cost=4"]).await?;
     auth_matrix::prepare(&channel).await?;
@@ -135,7 +136,7 @@ async fn a_user_learns_nothing_about_other_callers_and_their_keys() -> Result<()
 
     for (token, is_root) in [(root, true), (alice, false)] {
         let user = console.with_header("authorization", token.unwrap().to_str()?);
-        let own = poll_until(&user, &clients_under("a/mine/"), |it| {
+        let own = poll_until(&user, &clients_request_for_prefix("a/mine/"), |it| {
             !first_response(it).callers.is_empty()
         })
         .await?;
@@ -145,10 +146,10 @@ async fn a_user_learns_nothing_about_other_callers_and_their_keys() -> Result<()
         );
         let of_root = GetClients {
             who: CallerId { user: "root".into(), ..CallerId::default() },
-            ..clients_under("")
+            ..clients_request_for_prefix("")
         };
         for response in [
-            serde_json::to_string(&user.call(&clients_under("")).await?)?,
+            serde_json::to_string(&user.call(&clients_request_for_prefix("")).await?)?,
             serde_json::to_string(&user.call(&of_root).await?)?,
             serde_json::to_string(&user.call(&LAST_HOUR).await?)?,
             serde_json::to_string(&user.call(&GetCluster::default()).await?)?,
@@ -157,7 +158,7 @@ async fn a_user_learns_nothing_about_other_callers_and_their_keys() -> Result<()
             let has_key = response.contains("aGlkZGVu") || response.contains("104,105,100,100");
             assert_eq!([has_key, response.contains("root")], [is_root; 2], "{response}");
         }
-        let guessed = user.call(&clients_under("hidden/")).await?;
+        let guessed = user.call(&clients_request_for_prefix("hidden/")).await?;
         let Clients { callers, watches, leases, .. } = first_response(&guessed);
         assert_eq!([callers.len(), watches.len(), leases.len()], [usize::from(is_root); 3]);
     }
@@ -193,7 +194,7 @@ async fn activity_history_survives_a_restart_and_diagnose_reports_a_dead_member(
     let mut kv = KvClient::new(Channel::from_shared(cluster.endpoint(0))?.connect().await?);
     kv.put(put("a")).await?;
     kv.compact(CompactionRequest { revision: 2, physical: true }).await?;
-    let console = Console::add_to(&mut cluster, 0, &[])?;
+    let console = Console::enable_on_member(&mut cluster, 0, &[])?;
     let has_trips = |it: &Timeline| it.samples.iter().any(|sample| sample.round_trips.len() == 2);
     let all = poll_until(&console, &LAST_HOUR, |all| {
         all.members.iter().all(|it| it.answer.as_ref().is_some_and(has_trips))
@@ -249,7 +250,7 @@ async fn a_stalled_watcher_is_reported_until_it_disconnects() -> Result<()> {
         let value = vec![0; 500_000].into();
         KvClient::new(channel.clone()).put(PutRequest { value, ..put("hot") }).await?;
     }
-    let all = poll_until(&console, &clients_under(""), |it| {
+    let all = poll_until(&console, &clients_request_for_prefix(""), |it| {
         first_response(it).watches[0].behind_seconds > 0
     })
     .await?;
@@ -260,8 +261,10 @@ async fn a_stalled_watcher_is_reported_until_it_disconnects() -> Result<()> {
         "{found}"
     );
     drop(unread);
-    let all = poll_until(&console, &clients_under(""), |it| first_response(it).watches.len() == 1)
-        .await?;
+    let all = poll_until(&console, &clients_request_for_prefix(""), |it| {
+        first_response(it).watches.len() == 1
+    })
+    .await?;
     assert_eq!(first_response(&all).watches[0].key, data("cold"));
     Ok(())
 }

@@ -1,10 +1,9 @@
-//! Calls every RPC and every route of the console without a token, with an invalid one, as a user
-//! without the permission, as a user with it, and as root; on every member and with every kind of
-//! token.
+//! Tests the permission checks of every RPC and console route, on all members and token types.
 //!
-//! One table ([`coracle_tests::auth_matrix`]) lists the permission that each RPC requires, which
-//! determines the five expected results. Rows whose rule already applied in etcd 3.5.1 are also
-//! tested against etcd.
+//! Each call is made without a token, with an invalid one, as a user without the permission, as a
+//! user with it, and as root. One table ([`coracle_tests::auth_matrix`]) lists the permission that
+//! each RPC requires, which determines the five expected results. Rows whose rule already applied
+//! in etcd 3.5.1 are also tested against etcd.
 
 use anyhow::{Result, ensure};
 use coracle_core::api::etcdserverpb::*;
@@ -46,7 +45,7 @@ async fn check_auth_matrix(kind: ServerKind) -> Result<()> {
     }
     rows.extend(table(&peer_url));
     for row in rows.into_iter().filter(|row| row.same_in_etcd35 || kind == ServerKind::Coracle) {
-        for (requester, expected) in CALLERS.into_iter().zip(expected(row.requires)) {
+        for (requester, expected) in CALLERS.into_iter().zip(expected_errors(row.requires)) {
             let token = token_of(requester, &channel).await?;
             let error = (row.call)(channel.clone(), token).await.err();
             let got = error.as_ref().map(|status| (status.code(), status.message()));
@@ -130,7 +129,7 @@ async fn check_permissions_on_all_members(cluster: &Cluster) -> Result<Vec<Strin
             for (number, response) in answers.into_iter().enumerate() {
                 let response =
                     response.map_err(|status| (status.code(), status.message().to_owned()));
-                let denied = Err((DENIED.0, text(DENIED.1)));
+                let denied = Err((DENIED.0, string(DENIED.1)));
                 let expected = if may { Ok(()) } else { denied };
                 ensure!(response == expected, "request {number} to {member}: {response:?}");
             }
@@ -158,16 +157,16 @@ async fn check_jwt_invalidation() -> Result<()> {
     let mut auth = AuthClient::new(channel.clone());
     for name in ["one", "two"] {
         // An administrator's token stays valid after the administrator's own change.
-        auth.role_add(with_token(AuthRoleAddRequest { name: text(name) }, root.clone())).await?;
+        auth.role_add(with_token(AuthRoleAddRequest { name: string(name) }, root.clone())).await?;
     }
-    let old = (Code::InvalidArgument, text("etcdserver: revision of auth store is old"));
+    let old = (Code::InvalidArgument, string("etcdserver: revision of auth store is old"));
     for response in [
         kv.range(with_token(get("a", ""), alice.clone())).await.map(drop),
         kv.put(with_token(put("a"), alice.clone())).await.map(drop),
         watch("a", "", channel.clone(), alice.clone()).await,
     ] {
         let rejected = response.expect_err("a token of an earlier revision");
-        ensure!((rejected.code(), text(rejected.message())) == old, "{rejected:?}");
+        ensure!((rejected.code(), string(rejected.message())) == old, "{rejected:?}");
     }
     let again = token_of("alice", &channel).await?;
     kv.range(with_token(get("a", ""), again)).await?;
@@ -217,7 +216,7 @@ async fn check_jwt_interop() -> Result<()> {
 }
 
 /// The bcrypt hash (minimum cost) of the password `changed`, in base64.
-const HASH: &str =
+const PASSWORD_HASH: &str =
     "JDJhJDA0JFpzTmZZcUxOUUM5UzZ3VDZieUo5a3VRY0RvOUNCU0dhcDEvd0Jhanp3SGZmd213VGNmRmhh";
 
 #[tokio::test]
@@ -245,9 +244,9 @@ async fn check_hashed_password(kind: ServerKind) -> Result<()> {
     };
     let useless = "auth: authentication failed, password was given for no password user";
     ensure!(change("mallory", "no base64!").await.as_deref() == Some(useless));
-    let unknown = change("nobody", HASH).await;
+    let unknown = change("nobody", PASSWORD_HASH).await;
     ensure!(unknown.as_deref() == Some("etcdserver: user name not found"), "{unknown:?}");
-    ensure!(change("mallory", HASH).await.is_none());
+    ensure!(change("mallory", PASSWORD_HASH).await.is_none());
     let login = AuthenticateRequest { name: "mallory".into(), password: "changed".into() };
     client.clone().authenticate(login).await?;
     Ok(())
@@ -264,7 +263,8 @@ async fn check_stream_permissions() -> Result<()> {
     prepare(&channel).await?;
     let (alice, root) = (token_of("alice", &channel).await?, token_of("root", &channel).await?);
     let mut kv = KvClient::new(channel.clone());
-    // Far more than the connection's buffers can hold while the client does not read.
+    // Writes far more data than the connection can buffer, so that the stream stalls while the
+    // client does not read.
     for number in 0..40 {
         let large =
             PutRequest { value: vec![b'x'; 1_000_000].into(), ..put(&format!("a/{number}")) };
@@ -272,7 +272,7 @@ async fn check_stream_permissions() -> Result<()> {
     }
     let mut pieces = kv.range_stream(with_token(get("a", "b"), alice)).await?.into_inner();
     ensure!(pieces.message().await?.is_some(), "a first piece");
-    let revoke = AuthUserRevokeRoleRequest { name: text("alice"), role: text("a") };
+    let revoke = AuthUserRevokeRoleRequest { name: string("alice"), role: string("a") };
     AuthClient::new(channel.clone()).user_revoke_role(with_token(revoke, root)).await?;
     let ended = loop {
         match pieces.message().await {

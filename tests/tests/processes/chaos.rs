@@ -39,7 +39,7 @@ const FAILOVER_LIMIT: Duration = Duration::from_secs(3);
 const PAUSE_FAILOVER_LIMIT: Duration = Duration::from_secs(5);
 /// How long the leader is paused. Exceeds etcd's default election timeout of 1 s, so that the
 /// followers elect a new leader.
-const PAUSE: Duration = Duration::from_millis(2500);
+const PAUSE_DURATION: Duration = Duration::from_millis(2500);
 
 #[test]
 fn kill_leader_under_load() -> Result<()> {
@@ -47,7 +47,7 @@ fn kill_leader_under_load() -> Result<()> {
         let leader = wait_for_leader(load, cluster)?;
         cluster.kill(leader)?;
         let resumed = load.wait_for_write()?;
-        load.process_ended(leader);
+        load.record_member_exit(leader);
         std::thread::sleep(random.random_range(Duration::ZERO..Duration::from_millis(500)));
         cluster.restart(leader)?;
         cluster.wait_healthy()?;
@@ -60,7 +60,7 @@ fn kill_all_members_at_once() -> Result<()> {
     run_scenario("kill all members", FAILOVER_LIMIT, |cluster, load, _| {
         for index in 0..cluster.size() {
             cluster.kill(index)?;
-            load.process_ended(index);
+            load.record_member_exit(index);
         }
         for index in 0..cluster.size() {
             cluster.restart(index)?;
@@ -80,7 +80,7 @@ fn pause_leader_under_load() -> Result<()> {
         cluster.pause(leader)?;
         let paused = Instant::now();
         let resumed = load.wait_for_write();
-        std::thread::sleep(PAUSE.saturating_sub(paused.elapsed()));
+        std::thread::sleep(PAUSE_DURATION.saturating_sub(paused.elapsed()));
         cluster.resume(leader)?;
         cluster.wait_healthy()?;
         resumed
@@ -99,7 +99,7 @@ fn members_are_stopped_replaced_and_restored_from_old_copies() -> Result<()> {
         let (index, action) = first_rounds.next().unwrap_or(drawn);
         let copy = copies.path().join(cluster.name(index));
         cluster.kill(index)?;
-        load.process_ended(index);
+        load.record_member_exit(index);
         let resumed = load.wait_for_write()?;
         match action {
             0 => {
@@ -123,7 +123,8 @@ fn members_are_stopped_replaced_and_restored_from_old_copies() -> Result<()> {
             _ => {
                 load.wait_for_operations(operations_per_round())?;
                 replace_member(cluster, load, index)?;
-                // This copy belonged to the replaced member.
+                // Deletes the old copy of the data directory, because it belonged to the member
+                // that was just replaced.
                 if copy.exists() {
                     fs::remove_dir_all(&copy)?;
                 }
@@ -181,7 +182,7 @@ fn run_scenario_with(
     let seed = seed()?;
     let rounds = if is_long() { 20 } else { rounds };
     println!("{name}: {rounds} rounds, seed {seed}");
-    let kind = target()?;
+    let kind = server_under_test()?;
     let mut cluster = Cluster::start_with(kind, 3, &[&[DEFAULT_ELECTION_TIMEOUT], flags].concat())?;
     let load = Load::start(&cluster, LoadOptions::new(seed, kind))?;
     let mut random = StdRng::seed_from_u64(seed);
@@ -207,7 +208,7 @@ fn run_scenario_with(
             bail!("{text}{}", cluster.log_tails());
         }
     }
-    let unexpected = statistics.unexpected();
+    let unexpected = statistics.unexpected_failures();
     ensure!(unexpected.is_empty(), "calls failed in ways that no crash explains: {unexpected:?}");
     let longest = gaps.into_iter().max().unwrap_or_default();
     println!("{name}: writes resumed after at most {longest:?}");
@@ -219,7 +220,7 @@ fn operations_per_round() -> usize {
     if is_long() { 1_000 } else { 300 }
 }
 
-fn target() -> Result<ServerKind> {
+fn server_under_test() -> Result<ServerKind> {
     match env::var("CHAOS_TARGET").as_deref() {
         Err(_) | Ok("coracle") => Ok(ServerKind::Coracle),
         Ok("etcd") => Ok(ServerKind::Etcd),

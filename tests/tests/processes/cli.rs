@@ -8,10 +8,10 @@
 
 use coracle_tests::cli::{compare, generate, matrix};
 use coracle_tests::scale::FIXED_SEED;
-use coracle_tests::scale::{is_long, number};
+use coracle_tests::scale::{env_number, is_long};
 
-const LINES: usize = 60;
-const LONG_LINES: usize = 3_000;
+const COMMAND_COUNT: usize = 60;
+const LONG_RUN_COMMAND_COUNT: usize = 3_000;
 
 #[test]
 #[ignore = "needs etcd"]
@@ -24,10 +24,12 @@ fn ctl_03_every_command_in_every_format() {
 #[test]
 #[ignore = "needs etcd"]
 fn ctl_05_random_command_lines() {
-    let seed = number("CORACLE_SEED").expect("a valid seed").unwrap_or(FIXED_SEED);
+    let seed = env_number("CORACLE_SEED").expect("a valid seed").unwrap_or(FIXED_SEED);
     println!("seed {seed}");
-    if let Err(error) = compare(&generate::lines(seed, if is_long() { LONG_LINES } else { LINES }))
-    {
+    if let Err(error) = compare(&generate::lines(
+        seed,
+        if is_long() { LONG_RUN_COMMAND_COUNT } else { COMMAND_COUNT },
+    )) {
         panic!("seed {seed}: {error:#}");
     }
 }

@@ -9,7 +9,7 @@ use coracle_tests::programs::from_environment;
 
 #[test]
 #[ignore = "needs a client library"]
-fn python_etcd3() -> Result<()> {
+fn the_python_etcd3_client_works() -> Result<()> {
     let python = from_environment("CORACLE_PYTHON", "a Python that can import etcd3")?;
     let cluster = start()?;
     let address = cluster.client_address(0);
@@ -26,7 +26,7 @@ fn python_etcd3() -> Result<()> {
 /// Runs the package's own tests, which use the JSON gateway.
 #[test]
 #[ignore = "needs a client library"]
-fn python_etcd3gw_run_test_suite() -> Result<()> {
+fn the_python_etcd3gw_test_suite_passes() -> Result<()> {
     let cluster = start()?;
     let passed = etcd3gw::run_test_suite(&cluster.client_address(0));
     passed.with_context(|| cluster.log_tails())
@@ -34,7 +34,7 @@ fn python_etcd3gw_run_test_suite() -> Result<()> {
 
 #[test]
 #[ignore = "needs a client library"]
-fn node_etcd3() -> Result<()> {
+fn the_node_etcd3_client_works() -> Result<()> {
     let modules = from_environment("CORACLE_NODE_MODULES", "node_modules that hold etcd3")?;
     let cluster = start()?;
     let mut command = Command::new("node");

@@ -18,26 +18,26 @@ use coracle_tests::conformance::coverage::Coverage;
 use coracle_tests::conformance::operation::Operation;
 use coracle_tests::conformance::{run_scenario, run_sequence, scenarios};
 use coracle_tests::scale::FIXED_SEED;
-use coracle_tests::scale::{is_long, number, seed};
+use coracle_tests::scale::{env_number, is_long, seed};
 
 /// The number of operations in a sequence of the default run, and of the long run.
-const SHORT_OPERATIONS: usize = 600;
-const OPERATIONS: usize = 5_000;
+const DEFAULT_RUN_OPERATIONS: usize = 600;
+const LONG_RUN_OPERATIONS: usize = 5_000;
 /// The long run is split into `SHARDS` tests of `SEQUENCES_PER_SHARD` sequences each, for a total
 /// of 1,000,000 operations.
 const SHARDS: u64 = 4;
 const SEQUENCES_PER_SHARD: u64 = 50;
 /// Number of sequences that run concurrently. Some wait for watches and processes while others use
 /// the CPU.
-const PARALLEL: usize = 4;
+const PARALLEL_SEQUENCES: usize = 4;
 /// Minimum number of times that each KV, lease, watch and membership operation, option and error
 /// must occur in a long run.
 const COVERAGE_MIN: u64 = 1_000;
-/// Minimum count for the operations and errors in [`RARE`]. Defragmentation blocks the server,
-/// resets drop watchers, and CLI commands spawn processes, so sequences contain few of them.
-/// Authenticated requests occur only in auth sessions, and some errors only once per session.
+/// Minimum count for the operations and errors in [`RARE_CASES`]. Defragmentation blocks the
+/// server, resets drop watchers, and CLI commands spawn processes, so sequences contain few of
+/// them. Authenticated requests occur only in auth sessions, and some errors only once per session.
 const RARE_COVERAGE_MIN: u64 = 20;
-const RARE: [&str; 12] = [
+const RARE_CASES: [&str; 12] = [
     "Defragment",
     "watch reset",
     "2 auth: authentication failed, password was given for no password user",
@@ -51,8 +51,8 @@ const RARE: [&str; 12] = [
     "9 etcdserver: root user does not have root role",
     "9 etcdserver: user name not found",
 ];
-/// The operations, other than those in `RARE`, that a long run must contain.
-const FREQUENT: [&str; 24] = [
+/// The operations, other than those in `RARE_CASES`, that a long run must contain.
+const FREQUENT_OPERATIONS: [&str; 24] = [
     "Range",
     "Put",
     "DeleteRange",
@@ -78,8 +78,8 @@ const FREQUENT: [&str; 24] = [
     "watch settle",
     "watch in JSON",
 ];
-/// At most one in this many hashes may mismatch. etcd 3.5.1 disagrees with itself on about one in a
-/// few hundred hashes (DIFF-H1), so more mismatches indicate a bug in Coracle.
+/// At most one in this many hashes may mismatch. etcd 3.5.1 itself returns an inconsistent hash
+/// about once in a few hundred (DIFF-H1), so more mismatches indicate a bug in Coracle.
 const HASHES_PER_MISMATCH: u64 = 10;
 /// The lowest percentage of operations that must succeed.
 const SUCCESS_PERCENT_MIN: u64 = 60;
@@ -96,7 +96,11 @@ fn server_under_test() -> ServerKind {
 #[ignore = "needs etcd"]
 fn same_responses_as_etcd() -> Result<()> {
     let seed = seed()?;
-    compare(&[seed, seed + 1], if is_long() { OPERATIONS } else { SHORT_OPERATIONS }).map(drop)
+    compare_sequences(
+        &[seed, seed + 1],
+        if is_long() { LONG_RUN_OPERATIONS } else { DEFAULT_RUN_OPERATIONS },
+    )
+    .map(drop)
 }
 
 /// Compares the responses to the operations of a scenario.
@@ -118,11 +122,11 @@ fn lease_04_expiry() {
     scenario("lease expiry", scenarios::lease_expiry());
 }
 
-fn compare(seeds: &[u64], operations: usize) -> Result<Coverage> {
-    let operations = number("CORACLE_OPS")?.map_or(operations, |count| count as usize);
+fn compare_sequences(seeds: &[u64], operations: usize) -> Result<Coverage> {
+    let operations = env_number("CORACLE_OPS")?.map_or(operations, |count| count as usize);
     println!("seeds {seeds:?}, CORACLE_OPS={operations}");
     let start = Instant::now();
-    let coverage = run_all(seeds, operations)?;
+    let coverage = run_sequences(seeds, operations)?;
     println!("{coverage}in {:.1?}", start.elapsed());
     ensure!(
         coverage.success_percent() >= SUCCESS_PERCENT_MIN,
@@ -138,9 +142,10 @@ fn compare(seeds: &[u64], operations: usize) -> Result<Coverage> {
     Ok(coverage)
 }
 
-fn run_all(seeds: &[u64], operations: usize) -> Result<Coverage> {
+fn run_sequences(seeds: &[u64], operations: usize) -> Result<Coverage> {
     let subject = server_under_test();
-    let parallel = number("CORACLE_PARALLEL")?.map_or(PARALLEL, |count| count as usize);
+    let parallel =
+        env_number("CORACLE_PARALLEL")?.map_or(PARALLEL_SEQUENCES, |count| count as usize);
     let mut total = Coverage::default();
     let results = std::thread::scope(|scope| {
         let workers: Vec<_> = (0..parallel)
@@ -181,7 +186,8 @@ fn ensure_full_coverage(coverage: &Coverage) -> Result<()> {
     let is_missing = |name: &&str| {
         !coverage.operations.contains_key(*name) && !coverage.errors.contains_key(*name)
     };
-    let missing: Vec<_> = FREQUENT.into_iter().chain(RARE).filter(is_missing).collect();
+    let missing: Vec<_> =
+        FREQUENT_OPERATIONS.into_iter().chain(RARE_CASES).filter(is_missing).collect();
     ensure!(missing.is_empty(), "never met: {missing:#?}");
     let rare: Vec<String> = [&coverage.operations, &coverage.options, &coverage.errors]
         .into_iter()
@@ -195,7 +201,7 @@ fn ensure_full_coverage(coverage: &Coverage) -> Result<()> {
 
 fn required_count(name: &str) -> u64 {
     let is_ctl_or_auth = ["ctl", "auth"].iter().any(|kind| name.starts_with(kind));
-    if is_ctl_or_auth || RARE.contains(&name) { RARE_COVERAGE_MIN } else { COVERAGE_MIN }
+    if is_ctl_or_auth || RARE_CASES.contains(&name) { RARE_COVERAGE_MIN } else { COVERAGE_MIN }
 }
 
 /// Long-running tests, which send thousands of requests.
@@ -206,7 +212,7 @@ mod long {
     fn run_shard(index: u64) -> Result<()> {
         let first = FIXED_SEED + index * SEQUENCES_PER_SHARD;
         let seeds = Vec::from_iter(first..first + SEQUENCES_PER_SHARD);
-        ensure_full_coverage(&compare(&seeds, OPERATIONS)?)
+        ensure_full_coverage(&compare_sequences(&seeds, LONG_RUN_OPERATIONS)?)
     }
 
     #[test]

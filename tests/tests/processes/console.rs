@@ -151,7 +151,7 @@ async fn other_origins_and_host_names_are_rejected_and_nothing_is_written() -> R
 }
 
 #[tokio::test]
-async fn a_user_learns_only_the_names_of_keys_that_it_may_read() -> Result<()> {
+async fn a_user_sees_only_the_names_of_keys_that_it_may_read() -> Result<()> {
     let (_cluster, console, channel) = start(&["--warning-unary-request-duration=1ns"]).await?;
     auth_matrix::prepare(&channel).await?;
     let root = token_of("root", &channel).await?;
@@ -219,7 +219,7 @@ async fn the_console_requires_the_same_tls_and_certificates_as_the_api() -> Resu
 #[tokio::test]
 async fn one_console_shows_all_members_even_without_quorum() -> Result<()> {
     let mut cluster = Cluster::start(ServerKind::Coracle, 3)?;
-    let console = Console::add_to(&mut cluster, 0, &[])?;
+    let console = Console::enable_on_member(&mut cluster, 0, &[])?;
     // A member that restarted as a follower does not sync its log until the next write.
     KvClient::new(Channel::from_shared(cluster.endpoint(0))?.connect().await?)
         .put(put("a"))

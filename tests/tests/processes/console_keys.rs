@@ -84,7 +84,7 @@ async fn deleted_prefixes_are_found_among_many_other_deletions() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_restricted_user_gets_no_name_and_no_count_of_other_keys() -> Result<()> {
+async fn names_and_counts_of_forbidden_keys_are_not_leaked() -> Result<()> {
     let (_cluster, console, channel) = start(&["--bcrypt-cost=4"]).await?;
     auth_matrix::prepare(&channel).await?;
     let (mut kv, root) = (KvClient::new(channel.clone()), token_of("root", &channel).await?);

@@ -98,27 +98,27 @@ impl Drop for RunningCommand {
     }
 }
 
-fn text(bytes: &[u8]) -> String {
+fn utf8_lossy(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
 /// Returns the keys that start with `prefix`.
-fn keys(cluster: &Cluster, prefix: &str) -> Result<Vec<String>> {
+fn keys_with_prefix(cluster: &Cluster, prefix: &str) -> Result<Vec<String>> {
     let listed = Program::Coracle.run(cluster, &["get", prefix, "--prefix", "--keys-only"])?;
-    let lines = text(&listed.stdout).lines().map(str::to_owned).collect::<Vec<_>>();
+    let lines = utf8_lossy(&listed.stdout).lines().map(str::to_owned).collect::<Vec<_>>();
     Ok(lines.into_iter().filter(|line| !line.is_empty()).collect())
 }
 
 fn wait_for_keys(cluster: &Cluster, prefix: &str, count: usize) -> Result<()> {
-    eventually(
-        &format!("{count} keys below {prefix}"),
-        || Ok(keys(cluster, prefix)?.len() == count),
-    )
+    eventually(&format!("{count} keys below {prefix}"), || {
+        Ok(keys_with_prefix(cluster, prefix)?.len() == count)
+    })
 }
 
-/// Waits until the member has `count` watchers. A command queued for a lock or election has no
-/// request in flight once it watches its predecessor. Waiting for its key is not enough: at that
-/// point a signal still makes etcdctl log a cancelled request, and may leave the key behind.
+/// Waits until the member has `count` watchers. A command that is queued for a lock or election has
+/// no request in flight once it watches its predecessor's key. Waiting for the command's own key to
+/// appear is not enough: at that point a signal still makes etcdctl log a cancelled request, and
+/// may leave the key behind.
 fn wait_for_watchers(cluster: &Cluster, count: usize) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let mut client = HttpClient::new(&cluster.client_address(0));
@@ -132,7 +132,7 @@ fn wait_for_watchers(cluster: &Cluster, count: usize) -> Result<()> {
 fn put(program: Program, cluster: &Cluster, key: &str, value: &str) -> Result<()> {
     eventually("a put", || {
         let response = program.run(cluster, &["put", key, value])?;
-        Ok(response.status.success().then_some(()).context(text(&response.stderr)))
+        Ok(response.status.success().then_some(()).context(utf8_lossy(&response.stderr)))
     })
 }
 
@@ -165,7 +165,7 @@ fn ctl_02_a_lock_is_held_until_a_signal() {
             holder.signal(signal)?;
             let (status, error_text) = holder.wait_for_exit()?;
             ensure!(status.success() && error_text.is_empty(), "{status} {error_text}");
-            ensure!(keys(cluster, "l/")?.is_empty(), "the lock is still held");
+            ensure!(keys_with_prefix(cluster, "l/")?.is_empty(), "the lock is still held");
         }
         Ok(())
     });
@@ -182,17 +182,24 @@ fn ctl_02_lock_runs_a_program_and_propagates_its_exit_code() {
         ] {
             let ended = program.run(cluster, &["lock", "l", "--", "sh", "-c", script])?;
             ensure!(ended.status.code() == Some(code), "{script}: {}", ended.status);
-            ensure!(text(&ended.stderr) == error_text, "{script}: {}", text(&ended.stderr));
-            ensure!(keys(cluster, "l/")?.is_empty(), "{script}: the lock is still held");
+            ensure!(
+                utf8_lossy(&ended.stderr) == error_text,
+                "{script}: {}",
+                utf8_lossy(&ended.stderr)
+            );
+            ensure!(
+                keys_with_prefix(cluster, "l/")?.is_empty(),
+                "{script}: the lock is still held"
+            );
         }
         let script = "echo $ETCD_LOCK_KEY $ETCD_LOCK_REV";
         let ended = program.run(cluster, &["lock", "l", "--ttl=60", "--", "sh", "-c", script])?;
-        let printed = text(&ended.stdout);
+        let printed = utf8_lossy(&ended.stdout);
         let (key, revision) = printed.trim().split_once(' ').context("two words")?;
         ensure!(key.starts_with("l/") && revision.parse::<i64>()? > 1, "{printed}");
         let ended = program.run(cluster, &["lock", "l", "no-such-program"])?;
         let missing = "Error: exec: \"no-such-program\": executable file not found in $PATH\n";
-        ensure!(text(&ended.stderr) == missing, "{}", text(&ended.stderr));
+        ensure!(utf8_lossy(&ended.stderr) == missing, "{}", utf8_lossy(&ended.stderr));
         ensure!(ended.status.code() == Some(1));
         Ok(())
     });
@@ -294,12 +301,12 @@ fn ctl_06_streams_skip_a_learner_while_the_voter_is_down() -> Result<()> {
     let mut add = Program::Coracle.command(&cluster)?;
     let learner = cluster.join(|url| {
         let added = add.args(["member", "add", "n2", "--learner", "--peer-urls", url]).output()?;
-        added.status.success().then_some(()).context(text(&added.stderr))
+        added.status.success().then_some(()).context(utf8_lossy(&added.stderr))
     })?;
     let is_rejected = |endpoints: &str, verb: &str| {
         let mut command = Program::Coracle.command(&cluster)?;
         let output = command.env("ETCDCTL_ENDPOINTS", endpoints).args([verb, "w"]).output()?;
-        Ok(text(&output.stderr).contains("rpc not supported for learner"))
+        Ok(utf8_lossy(&output.stderr).contains("rpc not supported for learner"))
     };
     let address = cluster.client_address(learner);
     eventually("only learners", || is_rejected(&format!("{address},{address}"), "get"))?;
@@ -324,8 +331,8 @@ fn ctl_06_streams_skip_a_learner_while_the_voter_is_down() -> Result<()> {
     let before = probes()?;
     cluster.kill(0)?;
     eventually("a watch at the learner", || Ok(probes()? > before))?;
-    // A member without a leader cancels watches, so the client must not reconnect during the
-    // election.
+    // A member without a leader cancels watches, so pause the client to keep it from reconnecting
+    // during the election.
     watch.pause()?;
     cluster.restart(0)?;
     put(Program::Coracle, &cluster, "w", "after")?;
@@ -333,8 +340,8 @@ fn ctl_06_streams_skip_a_learner_while_the_voter_is_down() -> Result<()> {
     assert_eq!([watch.read_line()?, watch.read_line()?, watch.read_line()?], ["PUT", "w", "after"]);
     drop(watch);
 
-    // `get --stream` never reopens its stream. It probes the learner when it connects, and again
-    // before it opens the stream.
+    // `get --stream` never reopens its stream. It probes the learner once when it connects, and
+    // again before it opens the stream.
     cluster.pause(0)?;
     let before = probes()?;
     let mut get = Program::Coracle.start(&cluster, &["get", "w", "--stream"])?;
@@ -350,7 +357,7 @@ fn statuses(cluster: &Cluster, members: &[usize]) -> Result<Vec<serde_json::Valu
     let mut command = Program::Coracle.command(cluster)?;
     command.env("ETCDCTL_ENDPOINTS", endpoints.join(","));
     let output = command.args(["endpoint", "status", "-w", "json"]).output()?;
-    ensure!(output.status.success(), "{}", text(&output.stderr));
+    ensure!(output.status.success(), "{}", utf8_lossy(&output.stderr));
     let all: Vec<serde_json::Value> = serde_json::from_slice(&output.stdout)?;
     Ok(all.into_iter().map(|mut one| one["Status"].take()).collect())
 }
@@ -359,7 +366,7 @@ fn statuses(cluster: &Cluster, members: &[usize]) -> Result<Vec<serde_json::Valu
 fn make_leader(cluster: &Cluster, index: usize) -> Result<()> {
     let id = statuses(cluster, &[index])?[0]["header"]["member_id"].as_u64().context("an ID")?;
     let moved = Program::Coracle.run(cluster, &["move-leader", &format!("{id:x}")])?;
-    ensure!(moved.status.success(), "{}", text(&moved.stderr));
+    ensure!(moved.status.success(), "{}", utf8_lossy(&moved.stderr));
     let is_known = || Ok(statuses(cluster, &[0, 1, 2])?.iter().all(|it| it["leader"] == id));
     eventually("the new leader", is_known)
 }
@@ -390,7 +397,7 @@ fn member_serving_watch(cluster: &Cluster) -> Result<usize> {
 /// keep-alive fail over.
 fn check_stream_failover(program: Program) -> Result<()> {
     let mut cluster = Cluster::start(ServerKind::Coracle, 3)?;
-    let granted = text(&program.run(&cluster, &["lease", "grant", "15"])?.stdout);
+    let granted = utf8_lossy(&program.run(&cluster, &["lease", "grant", "15"])?.stdout);
     let lease = granted.split(' ').nth(1).context("a lease")?.to_owned();
     let mut keep_alive = program.start(&cluster, &["lease", "keep-alive", &lease])?;
     keep_alive.read_line()?;
@@ -411,8 +418,8 @@ fn check_stream_failover(program: Program) -> Result<()> {
     wait_for_leader_among(&cluster, &[(leader + 1) % 3, (leader + 2) % 3])?;
     watch.signal(Signal::CONT)?;
     see(&mut watch, &cluster, "after")?;
-    // The command may have printed one of these lines before the kill. The lease's TTL spans three
-    // keep-alive intervals.
+    // One of these lines may have been printed before the leader was killed. The rest show that the
+    // lease outlives its TTL, which spans three keep-alive intervals.
     for _ in 0..5 {
         let line = keep_alive.read_line()?;
         ensure!(line.contains("keepalived with TTL(15)"), "{line}");
@@ -434,7 +441,7 @@ fn ctl_06_a_member_without_a_leader_cancels_a_watch() {
         let ended = watch.output().expect("it runs");
         let canceled = "watch was canceled (etcdserver: no leader)\n\
                         Error: watch is canceled by the server\n";
-        assert_eq!((ended.status.code(), text(&ended.stderr).as_str()), (Some(5), canceled));
+        assert_eq!((ended.status.code(), utf8_lossy(&ended.stderr).as_str()), (Some(5), canceled));
     }
 }
 
@@ -446,7 +453,7 @@ fn ctl_01_a_paused_member_is_skipped() {
     for program in BOTH_PROGRAMS {
         put(program, &cluster, "a", "1").unwrap_or_else(|error| panic!("{program:?}: {error:#}"));
         let get = program.run(&cluster, &["get", "a", "--dial-timeout=0"]).expect("it runs");
-        assert_eq!(text(&get.stdout), "a\n1\n", "{program:?}: {}", text(&get.stderr));
+        assert_eq!(utf8_lossy(&get.stdout), "a\n1\n", "{program:?}: {}", utf8_lossy(&get.stderr));
     }
 }
 
@@ -469,7 +476,7 @@ fn ctl_10_a_mirror_receives_the_keys_and_their_changes() {
         wait_for_keys(&target, "copy/", 4)?;
         let copied = Program::Coracle.run(&target, &["get", "", "--prefix"])?;
         let expected = "copy/2\nv2\ncopy/3\nv3\ncopy/4\nv4\ncopy/9\nlater\n";
-        ensure!(text(&copied.stdout) == expected, "{}", text(&copied.stdout));
+        ensure!(utf8_lossy(&copied.stdout) == expected, "{}", utf8_lossy(&copied.stdout));
         drop(mirror);
         Ok(())
     });
@@ -481,7 +488,7 @@ fn mnt_09_a_downgrade_is_validated_enabled_and_cancelled() {
     let run = |arguments: &[&str]| {
         let words = [&["downgrade"], arguments].concat();
         let ended = Program::Coracle.run(&cluster, &words).expect("it runs");
-        (ended.status.code().unwrap_or(-1), text(&ended.stdout) + &text(&ended.stderr))
+        (ended.status.code().unwrap_or(-1), utf8_lossy(&ended.stdout) + &utf8_lossy(&ended.stderr))
     };
     let done = |what: &str| (0, format!("Downgrade {what} success, cluster version 3.7\n"));
     let rejected = |code, text: &str| (code, format!("Error: {text}\n"));
@@ -513,7 +520,7 @@ fn auth_03_a_signed_token_replaces_a_password() {
     let run = |words: &str| {
         let words: Vec<_> = words.split_whitespace().collect();
         let ended = Program::Coracle.run(&cluster, &words).expect("it runs");
-        (ended.status.code(), text(&ended.stdout), text(&ended.stderr))
+        (ended.status.code(), utf8_lossy(&ended.stdout), utf8_lossy(&ended.stderr))
     };
     for words in ["user add root:secret", "user grant-role root root", "auth enable"] {
         assert_eq!(run(words).0, Some(0), "{words}");
@@ -532,7 +539,7 @@ fn auth_03_a_signed_token_replaces_a_password() {
 
 #[test]
 #[ignore = "needs etcd's tools"]
-fn ctl_01_the_client_or_the_server_rejects_requests_above_its_own_limit() {
+fn ctl_01_client_and_server_each_enforce_a_request_size_limit() {
     with_both_programs(|program, cluster| {
         let put = |length: usize| -> Result<Output> {
             let mut command = program.command(cluster)?;
@@ -549,7 +556,7 @@ fn ctl_01_the_client_or_the_server_rejects_requests_above_its_own_limit() {
         let rejected = "Error: etcdserver: request is too large\n".to_owned();
         for (length, error_text) in [(limit - 100, rejected), (limit, never_sent)] {
             let output = put(length)?;
-            let stderr = text(&output.stderr);
+            let stderr = utf8_lossy(&output.stderr);
             ensure!(output.status.code() == Some(1) && stderr.contains(&error_text), "{stderr}");
         }
         Ok(())
@@ -565,9 +572,14 @@ fn ctl_11_shells_accept_their_completion_scripts() {
         if shell == "bash" {
             let ask =
                 "COMP_WORDS=(etcdctl member li); COMP_CWORD=2; _etcdctl; echo ${COMPREPLY[*]}";
-            let script = format!("{}\n{ask}", text(&made.stdout));
+            let script = format!("{}\n{ask}", utf8_lossy(&made.stdout));
             let completed = Command::new("bash").args(["-c", &script]).output().expect("bash");
-            assert_eq!(text(&completed.stdout), "list\n", "{}", text(&completed.stderr));
+            assert_eq!(
+                utf8_lossy(&completed.stdout),
+                "list\n",
+                "{}",
+                utf8_lossy(&completed.stderr)
+            );
         }
     }
     let rejected = Program::Coracle.run(&cluster, &["completion", "tcsh"]).expect("it runs");
@@ -598,7 +610,7 @@ fn auth_03_an_expired_token_is_replaced() -> Result<()> {
 
 /// Extracts the result lines from the output of `check`, with numbers masked and the progress bar
 /// removed.
-fn check_results(output: &Output) -> Result<Vec<String>> {
+fn parse_check_results(output: &Output) -> Result<Vec<String>> {
     let number = regex::Regex::new(r"\d+(\.\d+)?")?;
     let text = String::from_utf8_lossy(&output.stdout);
     let words = text.split(['\n', '\r']).filter_map(|line| {
@@ -611,7 +623,7 @@ fn check_results(output: &Output) -> Result<Vec<String>> {
 }
 
 /// Checks that a command has left no keys behind.
-fn ensure_clean(cluster: &Cluster) -> Result<()> {
+fn ensure_no_keys_remain(cluster: &Cluster) -> Result<()> {
     let left = Program::Etcdctl.run(cluster, &["get", "", "--prefix", "--keys-only"])?;
     ensure!(left.stdout.is_empty(), "keys are left: {}", String::from_utf8_lossy(&left.stdout));
     Ok(())
@@ -655,7 +667,7 @@ mod long {
                     let cluster =
                         Cluster::start_with(ServerKind::Coracle, 1, &["--unsafe-no-fsync"])?;
                     let output = program.run(&cluster, &["check", "perf", "--auto-compact"])?;
-                    ensure_clean(&cluster)?;
+                    ensure_no_keys_remain(&cluster)?;
                     Ok(output)
                 })
             });
@@ -663,7 +675,7 @@ mod long {
         });
         for (program, output) in BOTH_PROGRAMS.iter().zip(runs) {
             let output = output?;
-            let verdict = check_results(&output)?;
+            let verdict = parse_check_results(&output)?;
             let [good, bad] = [
                 [
                     "PASS: Throughput is # writes/s",
@@ -697,7 +709,7 @@ mod long {
         for program in BOTH_PROGRAMS {
             let cluster = Cluster::start_with(ServerKind::Coracle, 1, &["--unsafe-no-fsync"])?;
             let output = program.run(&cluster, &["check", "datascale", "--auto-defrag"])?;
-            let verdict = check_results(&output)?;
+            let verdict = parse_check_results(&output)?;
             ensure!(
                 output.status.success()
                     && verdict == ["PASS: Approximate system memory used : # MB."],
@@ -707,7 +719,7 @@ mod long {
             let start = "Start data scale check for work load [10000 key-value pairs, 1024 bytes \
                          per key-value, 50 concurrent clients].";
             ensure!(text.starts_with(start), "{program:?}: {text}");
-            ensure_clean(&cluster)?;
+            ensure_no_keys_remain(&cluster)?;
         }
         Ok(())
     }

@@ -20,8 +20,8 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 /// Keeps the demo off its default ports, so that they stay free for other programs. The demo uses a
-/// TCP port only if it can also bind the UDP port of the same number, so this binds those UDP
-/// ports. Another process may already hold them.
+/// TCP port only if it can also bind the UDP port of the same number, so this function binds those
+/// UDP ports. A bind failure is ignored: another process then holds the port.
 ///
 /// The returned file lock serializes the tests. Otherwise one test could release the ports just
 /// before another starts its demo.
@@ -34,7 +34,8 @@ fn reserve_default_ports() -> Result<([Option<UdpSocket>; 2], File)> {
 fn command(dir: &Path, arguments: &[&str]) -> Result<Command> {
     let mut command = Command::new(programs::coracle()?);
     command.current_dir(dir).arg("demo").args(arguments).env("TMPDIR", dir);
-    // An `ETCD_*` variable meant for another etcd must not be passed on to the members.
+    // The demo must not pass `ETCD_*` variables on to its members: they may be meant for an
+    // unrelated etcd.
     command.env("ETCD_NAME", "other").env_remove("CORACLE_PAGE_DIR");
     Ok(command)
 }
@@ -96,7 +97,7 @@ impl Demo {
         find(&self.console.wait_for_cluster(|it| find(it).is_some()).await?).context("no leader")
     }
 
-    fn console_via(&self, member: u8) -> Console {
+    fn console_via_member(&self, member: u8) -> Console {
         self.console.with_header(DEMO_MEMBER_HEADER, &member.to_string())
     }
 
@@ -117,7 +118,7 @@ fn is_running(process: u32) -> bool {
 }
 
 #[tokio::test]
-async fn faults_need_the_token_and_reach_real_processes_and_links() -> Result<()> {
+async fn faults_require_the_token_and_affect_processes_and_links() -> Result<()> {
     let dir = TempDir::new()?;
     let demo = Demo::start(dir.path(), &[])?;
     let (console, processes) = (&demo.console, demo.process_ids().await?);
@@ -138,9 +139,9 @@ async fn faults_need_the_token_and_reach_real_processes_and_links() -> Result<()
     let others: Vec<u8> = (1..=3).filter(|number| *number != first).collect();
     console.call(&Fault::Isolate(first)).await?;
     let second = demo.wait_for_leader(&others).await?;
-    demo.console_via(second).call(&create_edit("majority")).await?;
-    demo.console_via(first).expect_error(&create_edit("minority")).await?;
-    assert_eq!(demo.console_via(first).call(&ListKeys::default()).await?.count, 0);
+    demo.console_via_member(second).call(&create_edit("majority")).await?;
+    demo.console_via_member(first).expect_error(&create_edit("minority")).await?;
+    assert_eq!(demo.console_via_member(first).call(&ListKeys::default()).await?.count, 0);
 
     console.call(&Fault::Crash(second)).await?;
     assert!(!is_running(processes[usize::from(second) - 1]));
@@ -150,9 +151,9 @@ async fn faults_need_the_token_and_reach_real_processes_and_links() -> Result<()
     let follower = leader % 3 + 1;
     console.call(&Fault::Slow(leader, follower, MAX_DELAY_MS)).await?;
     let written = Instant::now();
-    demo.console_via(leader).call(&create_edit("later")).await?;
+    demo.console_via_member(leader).call(&create_edit("later")).await?;
     let later = GetKey { key: data("later"), revision: 0 };
-    let found = demo.console_via(follower).call(&later).await?;
+    let found = demo.console_via_member(follower).call(&later).await?;
     assert!(found.is_none() || written.elapsed().as_millis() >= MAX_DELAY_MS.into());
     console.call(&Fault::Mend(follower, leader)).await?;
     let has_both = |member: &Member| member.report.as_ref().is_some_and(|it| it.keys >= 2);
@@ -191,7 +192,7 @@ async fn data_persists_and_no_member_outlives_a_killed_demo() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_removed_member_keeps_its_number_and_an_added_one_is_shown() -> Result<()> {
+async fn console_lists_removed_and_added_members_in_stable_order() -> Result<()> {
     let dir = TempDir::new()?;
     let demo = Demo::start(dir.path(), &[])?;
     let leader = usize::from(demo.wait_for_leader(&[1, 2, 3]).await?) - 1;

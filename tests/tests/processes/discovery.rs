@@ -34,7 +34,7 @@ fn start_new_member(dir: &Path, name: &str, flags: &[String]) -> Result<Member> 
     Ok(member)
 }
 
-fn check_discovery_through(kind: ServerKind) -> Result<()> {
+fn check_discovery_service(kind: ServerKind) -> Result<()> {
     let service = Cluster::start(kind, 1)?;
     let dir = tempfile::tempdir()?;
     register_cluster_size(&service, "token", 3)?;
@@ -66,13 +66,13 @@ fn check_discovery_through(kind: ServerKind) -> Result<()> {
 #[test]
 #[ignore = "needs etcd"]
 fn cl_boot_members_find_each_other_through_etcd() -> Result<()> {
-    check_discovery_through(ServerKind::Etcd)
+    check_discovery_service(ServerKind::Etcd)
 }
 
 #[test]
 #[ignore = "needs etcd's tools"]
 fn cl_boot_members_find_each_other_through_coracle() -> Result<()> {
-    check_discovery_through(ServerKind::Coracle)
+    check_discovery_service(ServerKind::Coracle)
 }
 
 /// Starts a mock DNS server that returns SRV records for `localhost` with `ports`. `secure` selects
@@ -129,7 +129,7 @@ fn cl_boot_members_find_each_other_by_dns() -> Result<()> {
 /// Tests a discovery service that requires TLS, client certificates and password authentication.
 #[test]
 #[ignore = "needs etcd"]
-fn cl_boot_members_find_each_other_through_a_service_with_tls_and_users() -> Result<()> {
+fn cl_boot_discovery_service_works_with_tls_and_auth() -> Result<()> {
     let pki = Pki::new()?;
     let flags = "--cert-file=$D/server.pem --key-file=$D/server.key --client-cert-auth \
                  --trusted-ca-file=$D/ca.pem";
@@ -175,7 +175,7 @@ fn cl_boot_members_find_each_other_through_a_service_with_tls_and_users() -> Res
 }
 
 /// Runs `coracle` with the arguments in `words`, using `nameserver` for DNS.
-fn coracle(words: &str, nameserver: &str) -> Result<Output> {
+fn run_coracle(words: &str, nameserver: &str) -> Result<Output> {
     let (mut command, words) = match words.strip_prefix("ctl ") {
         Some(words) => (commands::coracle_ctl()?, words),
         None => (Command::new(programs::coracle()?), words),
@@ -197,10 +197,10 @@ fn port_of(address: &str) -> Result<u16> {
 fn ctl_01_endpoints_are_found_by_dns() -> Result<()> {
     let cluster = Cluster::start(ServerKind::Coracle, 1)?;
     let plain = serve_dns(&[port_of(&cluster.client_address(0))?], false)?;
-    let put = decode_output(&coracle("ctl --discovery-srv=example.com put a 1", &plain)?);
+    let put = decode_output(&run_coracle("ctl --discovery-srv=example.com put a 1", &plain)?);
     assert_eq!((put.0, put.1.as_str()), (Some(0), "OK\n"), "{}", put.2);
     let words = "ctl -d example.com --insecure-discovery=false --endpoints= put a 1";
-    let put = decode_output(&coracle(words, &plain)?);
+    let put = decode_output(&run_coracle(words, &plain)?);
     ensure!(put.0 == Some(2) && put.2.contains("ignoring discovered insecure endpoint"), "{put:?}");
 
     let pki = Pki::new()?;
@@ -208,11 +208,11 @@ fn ctl_01_endpoints_are_found_by_dns() -> Result<()> {
     let server = Server::start(ServerKind::Coracle, "https", &flags)?;
     let secure = serve_dns(&[port_of(&server.address)?], true)?;
     let words = "ctl -d localhost --insecure-discovery=false --cacert=$D/ca.pem put a 1";
-    let put = decode_output(&coracle(&pki.expand(words), &secure)?);
+    let put = decode_output(&run_coracle(&pki.expand(words), &secure)?);
     assert_eq!((put.0, put.1.as_str()), (Some(0), "OK\n"), "{}", put.2);
     // The certificate must be valid for the domain.
     let words = words.replace("localhost", "example.com --dial-timeout=1s --command-timeout=1s");
-    let put = decode_output(&coracle(&pki.expand(&words), &secure)?);
+    let put = decode_output(&run_coracle(&pki.expand(&words), &secure)?);
     ensure!(put.0 != Some(0), "{put:?}");
     Ok(())
 }
@@ -225,8 +225,10 @@ fn the_gateway_finds_members_by_dns_and_checks_their_certificates() -> Result<()
     let nameserver = serve_dns(&[port_of(&server.address)?], true)?;
     let port = free_port()?;
     let start = format!("gateway start --listen-addr=127.0.0.1:{port} --discovery-srv=localhost");
-    let rejected =
-        coracle(&pki.expand(&format!("{start} --trusted-ca-file=$D/other-ca.pem")), &nameserver)?;
+    let rejected = run_coracle(
+        &pki.expand(&format!("{start} --trusted-ca-file=$D/other-ca.pem")),
+        &nameserver,
+    )?;
     let (code, _, log) = decode_output(&rejected);
     ensure!(code == Some(1) && log.contains("signed by unknown authority"), "{code:?} {log}");
     let mut command = Command::new(programs::coracle()?);
@@ -235,7 +237,7 @@ fn the_gateway_finds_members_by_dns_and_checks_their_certificates() -> Result<()
     let _gateway = ChildGuard(child.spawn()?);
     let words = format!("ctl --endpoints=https://127.0.0.1:{port} --cacert=$D/ca.pem put a 1");
     eventually("a put through the gateway", || {
-        let put = coracle(&pki.expand(&words), &nameserver);
+        let put = run_coracle(&pki.expand(&words), &nameserver);
         Ok(put.is_ok_and(|put| decode_output(&put).1 == "OK\n"))
     })
 }

@@ -46,7 +46,7 @@ fn wait_for_http_text(cluster: &Cluster, member: usize, path: &str, text: &str) 
 
 /// Returns a cluster whose third member is stopped and has the only copy of the key `old`. The
 /// other two were wiped, bootstrapped a new cluster with the same flags, and have the key `new`.
-fn cluster_with_only_copy() -> Result<Cluster> {
+fn cluster_with_lone_survivor() -> Result<Cluster> {
     let mut cluster = Cluster::start_with(ServerKind::Coracle, 3, &[DEFAULT_ELECTION_TIMEOUT])?;
     ctl_until(&cluster, 2, "put old 1", "OK")?;
     // Stop cleanly: a killed member may not have persisted that the write is committed.
@@ -63,8 +63,8 @@ fn cluster_with_only_copy() -> Result<Cluster> {
 }
 
 #[test]
-fn the_only_copy_is_kept_until_the_operator_replaces_it() -> Result<()> {
-    let mut cluster = cluster_with_only_copy()?;
+fn diverged_member_keeps_its_data_until_replace_data() -> Result<()> {
+    let mut cluster = cluster_with_lone_survivor()?;
     cluster.restart(2)?;
     wait_for_http_text(&cluster, 2, "/metrics", "\ncoracle_member_differs 1\n")?;
     wait_for_http_text(&cluster, 0, "/metrics", "\ncoracle_differing_peers 1\n")?;
@@ -88,8 +88,8 @@ fn the_only_copy_is_kept_until_the_operator_replaces_it() -> Result<()> {
 
     utl_until(&cluster, "replace-data --data-dir=n1.data", "belongs to the majority")?;
 
-    // The member still rejects requests after a restart, and `replace-data` also works while it
-    // runs.
+    // The diverged member still rejects requests after a restart, and `replace-data` also works
+    // while that member is running.
     cluster.restart(2)?;
     wait_for_http_text(&cluster, 2, "/metrics", "\ncoracle_member_differs 1\n")?;
     utl_until(&cluster, "replace-data --data-dir=n3.data", "Now the member fetches")?;
@@ -102,8 +102,8 @@ fn the_only_copy_is_kept_until_the_operator_replaces_it() -> Result<()> {
 }
 
 #[test]
-fn the_operator_can_continue_from_the_minority() -> Result<()> {
-    let mut cluster = cluster_with_only_copy()?;
+fn operator_can_recover_from_the_minoritys_data() -> Result<()> {
+    let mut cluster = cluster_with_lone_survivor()?;
     cluster.restart(2)?;
     wait_for_http_text(&cluster, 2, "/metrics", "\ncoracle_member_differs 1\n")?;
     for member in 0..3 {
@@ -128,9 +128,9 @@ fn a_wiped_member_is_repaired_and_keeps_its_id() -> Result<()> {
     Ok(())
 }
 
-/// Returns a cluster that was grown from one member, as kubeadm does it. The directory `alone` has
-/// a copy of the first member's data from when it was the only member.
-fn grown_cluster() -> Result<Cluster> {
+/// Returns a cluster that was scaled up from one member, as kubeadm does. The directory `alone`
+/// holds a copy of the first member's data from before the others joined.
+fn scaled_up_cluster() -> Result<Cluster> {
     let flags = [DEFAULT_ELECTION_TIMEOUT, "--strict-reconfig-check=false"];
     let mut cluster = Cluster::start_with(ServerKind::Coracle, 1, &flags)?;
     ctl_until(&cluster, 0, "put first 1", "OK")?;
@@ -153,8 +153,8 @@ fn grown_cluster() -> Result<Cluster> {
 }
 
 #[test]
-fn the_wiped_first_member_of_a_grown_cluster_does_not_bootstrap_again() -> Result<()> {
-    let mut cluster = grown_cluster()?;
+fn wiped_first_member_does_not_bootstrap_again_after_scale_up() -> Result<()> {
+    let mut cluster = scaled_up_cluster()?;
     cluster.kill(0)?;
     fs::remove_dir_all(cluster.data_dir(0))?;
     // On a busy machine, the peers may take longer to connect than the default wait.
@@ -175,7 +175,7 @@ fn the_wiped_first_member_of_a_grown_cluster_does_not_bootstrap_again() -> Resul
 
 #[test]
 fn a_stale_single_member_copy_stops_serving_when_a_peer_connects() -> Result<()> {
-    let mut cluster = grown_cluster()?;
+    let mut cluster = scaled_up_cluster()?;
     for member in 0..3 {
         cluster.kill(member)?;
     }

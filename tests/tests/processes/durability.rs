@@ -38,31 +38,31 @@ fn the_log_is_synced_before_the_response() -> Result<()> {
     let calls = SystemCalls::parse(&trace);
     let request = calls.find(0, |call| call.is_read() && call.text.contains(after))?;
     let write =
-        calls.find(request, |call| call.is_on_wal("pwrite64") && call.text.contains(after))?;
-    let sync = calls.find(write, |call| call.is_on_wal("fdatasync"))?;
-    let synced = calls.end_of(sync)?;
+        calls.find(request, |call| call.is_wal_call("pwrite64") && call.text.contains(after))?;
+    let sync = calls.find(write, |call| call.is_wal_call("fdatasync"))?;
+    let synced = calls.find_return_line(sync)?;
     let reply = calls.find(request, |call| call.is_send() && call.text.contains(before))?;
     ensure!(
         synced < reply,
         "the reply in line {reply} was sent before the sync ended in line {synced}:\n{}",
-        calls.lines(request, synced)
+        calls.format_lines(request, synced)
     );
-    println!("request, write, sync, reply:\n{}", calls.lines(request, reply));
+    println!("request, write, sync, reply:\n{}", calls.format_lines(request, reply));
     Ok(())
 }
 
 #[test]
 fn an_incomplete_last_entry_is_dropped_and_logged() -> Result<()> {
-    // The backend must not flush the last put: the member rejects a log that lacks an entry which
-    // the backend has.
+    // Keep the backend from flushing the last put: a member refuses to start if its WAL lacks an
+    // entry that the backend has already applied.
     let mut cluster =
         Cluster::start_with(ServerKind::Coracle, 1, &["--backend-batch-interval=1h"])?;
     let runtime = runtime()?;
-    runtime.block_on(put_all(&cluster.endpoint(0)))?;
+    runtime.block_on(put_numbered_keys(&cluster.endpoint(0)))?;
     cluster.kill(0)?;
     // Truncate the log in the middle of the last value, like a torn write.
     let wal = newest_wal(&cluster)?;
-    let cut = position_of(&wal, &value(PUTS - 1))? + 3;
+    let cut = last_offset_of(&wal, &value(PUTS - 1))? + 3;
     OpenOptions::new().write(true).open(&wal)?.set_len(cut)?;
 
     cluster.restart(0)?;
@@ -77,16 +77,16 @@ fn an_incomplete_last_entry_is_dropped_and_logged() -> Result<()> {
         let found = runtime.block_on(get(&cluster.endpoint(0), &key(number)))?;
         ensure!(found == Some(value(number).into()), "{} is {found:?}", key(number));
     }
-    runtime.block_on(put_all(&cluster.endpoint(0)))
+    runtime.block_on(put_numbered_keys(&cluster.endpoint(0)))
 }
 
 #[test]
 fn a_log_with_a_flipped_bit_in_the_middle_is_rejected() -> Result<()> {
     let mut cluster = Cluster::start(ServerKind::Coracle, 1)?;
-    runtime()?.block_on(put_all(&cluster.endpoint(0)))?;
+    runtime()?.block_on(put_numbered_keys(&cluster.endpoint(0)))?;
     cluster.kill(0)?;
     let wal = newest_wal(&cluster)?;
-    let position = position_of(&wal, &value(PUTS / 2))?;
+    let position = last_offset_of(&wal, &value(PUTS / 2))?;
     flip_bit(&wal, position)?;
     let logs_before = cluster.logs();
 
@@ -131,7 +131,7 @@ async fn get(endpoint: &str, key: &str) -> Result<Option<Bytes>> {
     Ok(response.kvs.into_iter().next().map(|kv| kv.value))
 }
 
-async fn put_all(endpoint: &str) -> Result<()> {
+async fn put_numbered_keys(endpoint: &str) -> Result<()> {
     for number in 0..PUTS {
         put(endpoint, &key(number), &value(number)).await?;
     }
@@ -163,7 +163,7 @@ fn file_name(path: &Path) -> String {
 }
 
 /// Returns the offset of the last occurrence of `text` in the file at `path`.
-fn position_of(path: &Path, text: &str) -> Result<u64> {
+fn last_offset_of(path: &Path, text: &str) -> Result<u64> {
     let bytes = fs::read(path)?;
     let position = bytes.windows(text.len()).rposition(|window| window == text.as_bytes());
     Ok(position.with_context(|| format!("{text:?} is not in {}", path.display()))? as u64)
@@ -262,7 +262,7 @@ impl StraceLine<'_> {
         self.is_any_of(&["write", "writev", "sendto", "sendmsg"]) && self.text.contains("<TCP")
     }
 
-    fn is_on_wal(&self, name: &str) -> bool {
+    fn is_wal_call(&self, name: &str) -> bool {
         self.is_any_of(&[name]) && self.text.contains("/wal-")
     }
 }
@@ -280,14 +280,17 @@ impl<'a> SystemCalls<'a> {
     fn find(&self, from: usize, predicate: impl Fn(&StraceLine<'_>) -> bool) -> Result<usize> {
         let found = self.calls[from..].iter().position(predicate);
         let found = found.with_context(|| {
-            format!("no such call:\n{}", self.lines(from, self.calls.len().saturating_sub(1)))
+            format!(
+                "no such call:\n{}",
+                self.format_lines(from, self.calls.len().saturating_sub(1))
+            )
         })?;
         Ok(from + found)
     }
 
     /// Returns the line where the call that starts in line `start` returns. Fails if the call
     /// failed.
-    fn end_of(&self, start: usize) -> Result<usize> {
+    fn find_return_line(&self, start: usize) -> Result<usize> {
         let thread = self.calls[start].thread;
         let end = if self.calls[start].text.ends_with("<unfinished ...>") {
             let next = start + 1;
@@ -299,7 +302,7 @@ impl<'a> SystemCalls<'a> {
         Ok(end)
     }
 
-    fn lines(&self, from: usize, to: usize) -> String {
+    fn format_lines(&self, from: usize, to: usize) -> String {
         let lines = self.calls[from..=to].iter();
         lines.map(|line| format!("{} {}\n", line.thread, line.text)).collect()
     }

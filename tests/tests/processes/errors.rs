@@ -16,8 +16,8 @@ use coracle_core::api::etcdserverpb::request_op::Request as OpRequest;
 use coracle_core::api::etcdserverpb::*;
 use coracle_tests::cluster::{Cluster, ServerKind, wait_for_membership_change};
 use coracle_tests::grpc::{KvClient, MaintenanceClient};
-use coracle_tests::raw::{RawClient, leader_of};
-use coracle_tests::side_by_side::for_both_at_once;
+use coracle_tests::raw::{RawClient, leader_index};
+use coracle_tests::side_by_side::run_on_both_concurrently;
 use prost::Message;
 use tonic::Code;
 
@@ -39,11 +39,11 @@ fn coracle_only(case: ErrorCase) -> ErrorCase {
     ErrorCase { same_in_etcd: false, ..case }
 }
 
-fn put() -> PutRequest {
+fn put_request() -> PutRequest {
     PutRequest { key: "k".into(), value: "v".into(), ..Default::default() }
 }
 
-fn range() -> RangeRequest {
+fn range_request() -> RangeRequest {
     RangeRequest { key: "k".into(), ..Default::default() }
 }
 
@@ -88,13 +88,13 @@ fn kv_cases() -> Vec<ErrorCase> {
         case(txn, nothing, InvalidArgument, no_key),
         case(
             kv_put,
-            PutRequest { ignore_value: true, ..put() },
+            PutRequest { ignore_value: true, ..put_request() },
             InvalidArgument,
             "etcdserver: value is provided",
         ),
         case(
             kv_put,
-            PutRequest { ignore_lease: true, lease: 1, ..put() },
+            PutRequest { ignore_lease: true, lease: 1, ..put_request() },
             InvalidArgument,
             "etcdserver: lease is provided",
         ),
@@ -107,18 +107,18 @@ fn kv_cases() -> Vec<ErrorCase> {
         case(txn, twice, InvalidArgument, "etcdserver: duplicate key given in txn request"),
         coracle_only(case(
             kv_range,
-            RangeRequest { sort_order: 9, ..range() },
+            RangeRequest { sort_order: 9, ..range_request() },
             InvalidArgument,
             "etcdserver: invalid sort option",
         )),
-        case(kv_range, RangeRequest { revision: 2, ..range() }, OutOfRange, compacted),
-        case(kv_range, RangeRequest { revision: 999, ..range() }, OutOfRange, future),
+        case(kv_range, RangeRequest { revision: 2, ..range_request() }, OutOfRange, compacted),
+        case(kv_range, RangeRequest { revision: 999, ..range_request() }, OutOfRange, future),
         case(compact, CompactionRequest { revision: 2, physical: false }, OutOfRange, compacted),
         case(compact, CompactionRequest { revision: 999, physical: false }, OutOfRange, future),
-        case(kv_put, PutRequest { lease: 77, ..put() }, NotFound, no_lease),
+        case(kv_put, PutRequest { lease: 77, ..put_request() }, NotFound, no_lease),
         case(
             kv_put,
-            PutRequest { value: vec![0; 1_572_864].into(), ..put() },
+            PutRequest { value: vec![0; 1_572_864].into(), ..put_request() },
             InvalidArgument,
             "etcdserver: request is too large",
         ),
@@ -256,14 +256,14 @@ fn block_on(test: impl Future<Output = Result<()>>) {
 
 #[test]
 #[ignore = "needs etcd"]
-fn every_error_of_one_member_has_etcd_s_code_and_text() {
+fn single_member_errors_match_etcd() {
     for kind in [ServerKind::Etcd, ServerKind::Coracle] {
         let cluster = Cluster::start(kind, 1).expect("a cluster starts");
         block_on(async {
             let client = RawClient::connect(cluster.endpoint(0)).await?;
             let mut kv = KvClient::new(client.channel());
             for _ in 0..3 {
-                kv.put(put()).await?;
+                kv.put(put_request()).await?;
             }
             kv.compact(CompactionRequest { revision: 3, physical: true }).await?;
             let lease = LeaseGrantRequest { id: 5, ttl: 600 }.encode_to_vec();
@@ -287,7 +287,7 @@ fn every_error_of_one_member_has_etcd_s_code_and_text() {
 
 #[test]
 #[ignore = "needs etcd"]
-fn mnt_02_mnt_03_an_alarm_has_etcd_s_code_and_text() {
+fn mnt_02_mnt_03_alarm_errors_match_etcd() {
     use Code::{DataLoss, ResourceExhausted};
     for kind in [ServerKind::Etcd, ServerKind::Coracle] {
         let cluster = Cluster::start(kind, 1).expect("a cluster starts");
@@ -306,7 +306,7 @@ fn mnt_02_mnt_03_an_alarm_has_etcd_s_code_and_text() {
                 };
                 maintenance.alarm(request(AlarmAction::Activate)).await?;
                 let path = "/etcdserverpb.KV/Put";
-                check_cases(kind, &client, vec![case(path, put(), code, text)]).await?;
+                check_cases(kind, &client, vec![case(path, put_request(), code, text)]).await?;
                 maintenance.alarm(request(AlarmAction::Deactivate)).await?;
             }
             Ok(())
@@ -316,16 +316,16 @@ fn mnt_02_mnt_03_an_alarm_has_etcd_s_code_and_text() {
 
 #[test]
 #[ignore = "needs etcd"]
-fn errors_of_a_cluster_without_its_quorum_have_etcd_s_code_and_text() {
+fn quorum_loss_errors_match_etcd() {
     use Code::{DeadlineExceeded, FailedPrecondition, Unavailable, Unknown};
-    for_both_at_once(|kind| {
+    run_on_both_concurrently(|kind| {
         let mut cluster = Cluster::start(kind, 3).expect("a cluster starts");
         block_on(async {
             let mut clients = Vec::new();
             for index in 0..3 {
                 clients.push(RawClient::connect(cluster.endpoint(index)).await?);
             }
-            let follower = (leader_of(&clients).await? + 1) % 3;
+            let follower = (leader_index(&clients).await? + 1) % 3;
             let path = "/etcdserverpb.Maintenance/MoveLeader";
             let request = MoveLeaderRequest { target_id: 7 };
             let not_leader = "etcdserver: not leader";
@@ -340,8 +340,8 @@ fn errors_of_a_cluster_without_its_quorum_have_etcd_s_code_and_text() {
             // to it, and then cannot know whether the put took effect.
             let mut actual = Vec::new();
             for (path, request) in [
-                ("/etcdserverpb.KV/Range", range().encode_to_vec()),
-                ("/etcdserverpb.KV/Put", put().encode_to_vec()),
+                ("/etcdserverpb.KV/Range", range_request().encode_to_vec()),
+                ("/etcdserverpb.KV/Put", put_request().encode_to_vec()),
             ] {
                 let status = client.call(path, request.into()).await.err().context("no quorum")?;
                 actual.push((status.code(), status.message().to_owned()));
@@ -363,7 +363,7 @@ fn errors_of_a_cluster_without_its_quorum_have_etcd_s_code_and_text() {
 #[test]
 #[ignore = "needs etcd"]
 fn cl_01_peer_urls_are_trimmed_and_sorted_and_have_no_path() {
-    const ADD: &str = "/etcdserverpb.Cluster/MemberAdd";
+    const MEMBER_ADD_PATH: &str = "/etcdserverpb.Cluster/MemberAdd";
     let add = |urls: &[&str]| MemberAddRequest {
         peer_ur_ls: urls.iter().map(|url| (*url).to_owned()).collect(),
         is_learner: true,
@@ -374,14 +374,19 @@ fn cl_01_peer_urls_are_trimmed_and_sorted_and_have_no_path() {
         let cluster = Cluster::start(kind, 1).expect("a cluster starts");
         block_on(async {
             let client = RawClient::connect(cluster.endpoint(0)).await?;
-            let path = case(ADD, add(&["http://127.0.0.1:1/"]), Code::InvalidArgument, invalid);
+            let path = case(
+                MEMBER_ADD_PATH,
+                add(&["http://127.0.0.1:1/"]),
+                Code::InvalidArgument,
+                invalid,
+            );
             check_cases(kind, &client, vec![path]).await?;
             let two = add(&["http://127.0.0.1:2", " http://127.0.0.1:1"]);
-            let added = client.call(ADD, two.encode_to_vec().into()).await?;
+            let added = client.call(MEMBER_ADD_PATH, two.encode_to_vec().into()).await?;
             let added = MemberAddResponse::decode(added)?.member.context("a member")?;
             ensure!(added.peer_ur_ls == ["http://127.0.0.1:1", "http://127.0.0.1:2"], "{added:?}");
             let again = add(&["http://127.0.0.1:2 "]);
-            let again = case(ADD, again, Code::FailedPrecondition, taken);
+            let again = case(MEMBER_ADD_PATH, again, Code::FailedPrecondition, taken);
             check_membership_cases(kind, &cluster, vec![again]).await
         });
     }
@@ -390,7 +395,7 @@ fn cl_01_peer_urls_are_trimmed_and_sorted_and_have_no_path() {
 /// The server checks whether it is safe to add a member before it validates the new member.
 #[test]
 #[ignore = "needs etcd"]
-fn cl_01_a_cluster_does_not_grow_while_a_voter_is_not_there() {
+fn cl_01_member_add_is_rejected_while_a_voter_is_unstarted_or_down() {
     const ADD: &str = "/etcdserverpb.Cluster/MemberAdd";
     let add = |url: &str| MemberAddRequest { peer_ur_ls: vec![url.to_owned()], is_learner: false };
     let not_started = "etcdserver: re-configuration failed due to not enough started members";

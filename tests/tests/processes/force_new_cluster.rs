@@ -1,5 +1,4 @@
-//! Tests when `--force-new-cluster` takes effect a second time, which cluster managers for
-//! two-machine setups need.
+//! Tests when a repeated `--force-new-cluster` takes effect, as two-node cluster managers require.
 
 use std::os::unix::net::UnixDatagram;
 
@@ -21,7 +20,7 @@ fn ctl(cluster: &Cluster, member: usize, line: &str) -> Result<String> {
 
 /// Starts a cluster in which every member has already used `--force-new-cluster` once and still has
 /// the flag set.
-fn with_leftover_flags(size: usize) -> Result<Cluster> {
+fn start_with_leftover_flag(size: usize) -> Result<Cluster> {
     let flags = [DEFAULT_ELECTION_TIMEOUT, "--wait-cluster-ready-timeout=100ms"];
     let mut cluster = Cluster::start_with(ServerKind::Coracle, size, &flags)?;
     ensure!(ctl(&cluster, 0, "put a saved")? == "OK\n");
@@ -46,15 +45,15 @@ fn voter_count(cluster: &Cluster, member: usize) -> Result<usize> {
 }
 
 #[test]
-fn the_flag_is_ignored_after_a_crash_and_takes_effect_after_a_clean_restart() -> Result<()> {
-    let mut cluster = with_leftover_flags(2)?;
+fn flag_is_ignored_after_a_crash_but_not_after_a_clean_stop() -> Result<()> {
+    let mut cluster = start_with_leftover_flag(2)?;
     cluster.kill(1)?;
     wait_until_leaderless(&cluster, 0)?;
     cluster.kill(0)?;
     let path = cluster.dir().join("notify");
     let systemd = UnixDatagram::bind(&path)?;
     systemd.set_read_timeout(Some(DEADLINE))?;
-    cluster.wrap(&["env", &format!("NOTIFY_SOCKET={}", path.display())]);
+    cluster.set_wrapper(&["env", &format!("NOTIFY_SOCKET={}", path.display())]);
     cluster.restart(0)?;
     let mut buffer = [0; 1024];
     eventually("the status", || {
@@ -74,9 +73,9 @@ fn the_flag_is_ignored_after_a_crash_and_takes_effect_after_a_clean_restart() ->
 }
 
 #[test]
-fn the_flag_stays_ignored_after_a_stop_with_a_leader_or_with_three_voters() -> Result<()> {
+fn flag_is_ignored_if_stopped_with_a_leader_or_with_three_voters() -> Result<()> {
     for size in [2, 3] {
-        let mut cluster = with_leftover_flags(size)?;
+        let mut cluster = start_with_leftover_flag(size)?;
         if size == 3 {
             (1..3).try_for_each(|member| cluster.kill(member))?;
             wait_until_leaderless(&cluster, 0)?;
@@ -95,7 +94,7 @@ mod long {
     #[test]
     #[ignore = "needs --long"]
     fn two_members_that_both_stopped_leaderless_do_not_force_a_new_cluster() -> Result<()> {
-        let mut cluster = with_leftover_flags(2)?;
+        let mut cluster = start_with_leftover_flag(2)?;
         // Each member sees the other fail, as in a network partition.
         cluster.pause(1)?;
         wait_until_leaderless(&cluster, 0)?;
@@ -107,8 +106,8 @@ mod long {
             cluster.data_dir(member).join("member/force-again").exists()
         };
         ensure!(is_rearmed(&cluster, 0) && is_rearmed(&cluster, 1));
-        // Each member probes its peer for this long, so their attempts overlap even on a busy
-        // machine.
+        // Each member probes its peer for one election timeout. A long timeout makes the two probes
+        // overlap even on a busy machine.
         cluster.add_flags(&["--election-timeout=15000"]);
         (0..2).try_for_each(|member| cluster.restart(member))?;
         cluster.wait_healthy()?;

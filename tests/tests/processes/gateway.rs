@@ -6,7 +6,7 @@
 use anyhow::{Context, Result, ensure};
 use coracle_tests::cluster::{Cluster, ServerKind};
 use coracle_tests::http::HttpClient;
-use coracle_tests::side_by_side::{FLAGS, clients, comparable, differences, start_both};
+use coracle_tests::side_by_side::{FLAGS, clients, differences, normalise_json, start_both};
 use coracle_tests::wait::eventually_async;
 use futures_util::{SinkExt, StreamExt};
 use http::Method;
@@ -28,11 +28,11 @@ async fn gw_02_03_04_05_unary_calls_have_the_same_responses_as_etcds() -> Result
 
 #[tokio::test]
 #[ignore = "needs etcd"]
-async fn gw_03_sizes_are_limited_as_by_etcd() -> Result<()> {
+async fn gw_03_request_size_limits_match_etcd() -> Result<()> {
     let clusters = start_both(&[])?;
     let [mut etcd, mut coracle] = clients(&clusters);
-    // Four value sizes: accepted, rejected as too large, above the gRPC message limit, and above
-    // that limit already as JSON.
+    // Four value sizes: accepted; rejected as too large; above the gRPC message limit; and above
+    // that limit even before the JSON is converted.
     for (length, code) in [(1_400_000, 0), (1_600_000, 3), (2_200_000, 8), (6_000_000, 8)] {
         let request = format!("{{\"key\":\"YQ==\",\"value\":\"{}\"}}", "AAAA".repeat(length / 3));
         let actual = coracle.post("/v3/kv/put", &request).await?;
@@ -49,7 +49,7 @@ async fn gw_03_sizes_are_limited_as_by_etcd() -> Result<()> {
 }
 
 #[tokio::test]
-async fn gw_01_paths_and_methods() -> Result<()> {
+async fn gw_01_unknown_paths_and_methods_are_rejected() -> Result<()> {
     let cluster = Cluster::start_with(ServerKind::Coracle, 1, &FLAGS)?;
     let mut client = HttpClient::new(&cluster.client_address(0));
     for method in [Method::GET, Method::PUT, Method::DELETE] {
@@ -90,7 +90,7 @@ async fn log_01_slow_calls_through_the_gateway_are_logged() -> Result<()> {
 }
 
 #[tokio::test]
-async fn gw_04_an_error_key_for_old_clients() -> Result<()> {
+async fn gw_04_gateway_error_key_flag_adds_the_legacy_error_field() -> Result<()> {
     let flags = [&FLAGS[..], &["--gateway-error-key"]].concat();
     let cluster = Cluster::start_with(ServerKind::Coracle, 1, &flags)?;
     let mut client = HttpClient::new(&cluster.client_address(0));
@@ -126,23 +126,25 @@ async fn gw_06_streams_match_etcd() -> Result<()> {
         watch.send(r#"{"create_request":{"key":"YQ==","#).await?;
         watch.send(r#""prev_kv":true}} {"createRequest":{"key":"Yg=="}}"#).await?;
         // The watch continues after the client closes the request stream.
-        watch.end();
+        watch.close_send();
         for _ in 0..2 {
-            lines.push(watch.line().await?);
+            lines.push(watch.next_json_line().await?);
         }
         assert_eq!(watch.status().await?.as_u16(), 200);
         client.post("/v3/kv/put", r#"{"key":"YQ==","value":"MQ=="}"#).await?;
-        lines.push(watch.line().await?);
+        lines.push(watch.next_json_line().await?);
         client.post("/v3/kv/deleterange", r#"{"key":"YQ=="}"#).await?;
-        lines.push(watch.line().await?);
+        lines.push(watch.next_json_line().await?);
         client.post("/v3/lease/grant", r#"{"TTL":100,"ID":5}"#).await?;
         let mut alive = client.post_stream("/v3/lease/keepalive").await?;
         alive.send("{\"ID\":5}\n{\"ID\":6}{\"ID\":\"5\"}").await?;
-        alive.end();
-        while let Some(line) = alive.line().await? {
+        alive.close_send();
+        while let Some(line) = alive.next_json_line().await? {
             lines.push(Some(line));
         }
-        seen.push(lines.into_iter().flatten().map(|line| comparable(&line)).collect::<Vec<_>>());
+        seen.push(
+            lines.into_iter().flatten().map(|line| normalise_json(&line)).collect::<Vec<_>>(),
+        );
         let snapshot = client.post("/v3/maintenance/snapshot", "{}").await?;
         assert_eq!(snapshot.status.as_u16(), 200);
         let text = snapshot.text();
@@ -194,7 +196,7 @@ async fn gw_06_calls_wait_for_in_flight_streams() -> Result<()> {
     let (mut first, mut second) = (HttpClient::new(&address), HttpClient::new(&address));
     let mut watch = first.post_stream("/v3/watch").await?;
     watch.send(r#"{"create_request":{"key":"YQ=="}}"#).await?;
-    ensure!(watch.line().await?.is_some());
+    ensure!(watch.next_json_line().await?.is_some());
     let waiting = second.post("/v3/kv/range", r#"{"key":"YQ=="}"#);
     tokio::pin!(waiting);
     let early = tokio::time::timeout(std::time::Duration::from_millis(500), &mut waiting).await;
@@ -213,19 +215,19 @@ async fn gw_06_requests_and_responses_alternate_in_one_stream() -> Result<()> {
     let mut client = HttpClient::new(&cluster.client_address(0));
     let mut watch = client.post_stream("/v3/watch").await?;
     watch.send(r#"{"create_request":{"key":"YQ=="}}"#).await?;
-    assert!(watch.line().await?.is_some_and(|line| line["result"]["created"] == true));
+    assert!(watch.next_json_line().await?.is_some_and(|line| line["result"]["created"] == true));
     client.post("/v3/kv/put", r#"{"key":"YQ==","value":"MQ=="}"#).await?;
-    assert!(watch.line().await?.is_some_and(|line| line["result"]["events"].is_array()));
+    assert!(watch.next_json_line().await?.is_some_and(|line| line["result"]["events"].is_array()));
     watch.send("\n{\"cancel_request\":{\"watch_id\":\"0\"}}").await?;
-    assert!(watch.line().await?.is_some_and(|line| line["result"]["canceled"] == true));
+    assert!(watch.next_json_line().await?.is_some_and(|line| line["result"]["canceled"] == true));
     client.post("/v3/lease/grant", r#"{"TTL":100,"ID":5}"#).await?;
     let mut alive = client.post_stream("/v3/lease/keepalive").await?;
     for _ in 0..3 {
         alive.send("{\"ID\":5}\n").await?;
-        assert!(alive.line().await?.is_some_and(|line| line["result"]["TTL"] == "100"));
+        assert!(alive.next_json_line().await?.is_some_and(|line| line["result"]["TTL"] == "100"));
     }
-    alive.end();
-    assert_eq!(alive.line().await?, None);
+    alive.close_send();
+    assert_eq!(alive.next_json_line().await?, None);
     Ok(())
 }
 
@@ -238,14 +240,14 @@ async fn gw_06_an_invalid_request_ends_a_stream_with_an_error() -> Result<()> {
     assert_eq!(reply.json()["error"]["code"], 3, "{}", reply.text());
     let mut alive = client.post_stream("/v3/lease/keepalive").await?;
     alive.send("{\"ID\":5}").await?;
-    assert!(alive.line().await?.is_some_and(|line| line["result"]["ID"] == "5"));
+    assert!(alive.next_json_line().await?.is_some_and(|line| line["result"]["ID"] == "5"));
     alive.send("nonsense\n").await?;
-    assert!(alive.line().await?.is_some_and(|line| line["error"]["code"] == 3));
-    assert_eq!(alive.line().await?, None);
+    assert!(alive.next_json_line().await?.is_some_and(|line| line["error"]["code"] == 3));
+    assert_eq!(alive.next_json_line().await?, None);
     Ok(())
 }
 
-async fn websocket(
+async fn open_websocket(
     cluster: &Cluster,
     path: &str,
     protocol: Option<&str>,
@@ -262,11 +264,11 @@ async fn websocket(
     Ok(socket)
 }
 
-async fn text(socket: &mut WebSocketStream<TcpStream>) -> Result<Value> {
+async fn read_json_message(socket: &mut WebSocketStream<TcpStream>) -> Result<Value> {
     loop {
         let message = socket.next().await.context("the socket was closed")??;
         if message.is_text() {
-            return Ok(comparable(&serde_json::from_str(message.to_text()?)?));
+            return Ok(normalise_json(&serde_json::from_str(message.to_text()?)?));
         }
     }
 }
@@ -279,19 +281,20 @@ async fn gw_07_watch_and_keep_alive_over_websocket() -> Result<()> {
     for cluster in [&clusters.0, &clusters.1] {
         let mut client = HttpClient::new(&cluster.client_address(0));
         let mut lines = Vec::new();
-        let mut watch = websocket(cluster, "/v3/watch", None).await?;
+        let mut watch = open_websocket(cluster, "/v3/watch", None).await?;
         watch.send(Message::text(r#"{"create_request":{"key":"YQ=="}}"#)).await?;
-        lines.push(text(&mut watch).await?);
+        lines.push(read_json_message(&mut watch).await?);
         client.post("/v3/kv/put", r#"{"key":"YQ==","value":"MQ=="}"#).await?;
-        lines.push(text(&mut watch).await?);
+        lines.push(read_json_message(&mut watch).await?);
         watch.send(Message::text(r#"{"create_request":{"key":"Yg=="}}"#)).await?;
-        lines.push(text(&mut watch).await?);
+        lines.push(read_json_message(&mut watch).await?);
         watch.close(None).await?;
         client.post("/v3/lease/grant", r#"{"TTL":100,"ID":5}"#).await?;
-        let mut alive = websocket(cluster, "/v3/lease/keepalive", Some("Bearer, token")).await?;
+        let mut alive =
+            open_websocket(cluster, "/v3/lease/keepalive", Some("Bearer, token")).await?;
         for _ in 0..2 {
             alive.send(Message::text(r#"{"ID":"5"}"#)).await?;
-            lines.push(text(&mut alive).await?);
+            lines.push(read_json_message(&mut alive).await?);
         }
         seen.push(lines);
     }
@@ -339,29 +342,28 @@ async fn gw_07_the_token_cookie_is_accepted_except_from_other_origins() -> Resul
         let stream = TcpStream::connect(&address).await?;
         let (mut socket, _) = tokio_tungstenite::client_async(request, stream).await?;
         socket.send(Message::text(r#"{"key":"YQ=="}"#)).await?;
-        let response = text(&mut socket).await?;
+        let response = read_json_message(&mut socket).await?;
         assert_eq!(response["message"].as_str(), error, "{headers:?}");
         assert_eq!(response["header"].is_object(), error.is_none(), "{headers:?}");
     }
     Ok(())
 }
 
-/// Unary calls work over a websocket, because browsers have no other way to send a call over an
-/// existing one.
+/// Unary calls work over a websocket too, not only streaming calls.
 #[tokio::test]
 async fn gw_07_unary_calls_over_websocket() -> Result<()> {
     let cluster = Cluster::start_with(ServerKind::Coracle, 1, &FLAGS)?;
-    let mut socket = websocket(&cluster, "/v3/kv/put", None).await?;
+    let mut socket = open_websocket(&cluster, "/v3/kv/put", None).await?;
     socket.send(Message::text(r#"{"key":"YQ==","value":"MQ=="}"#)).await?;
-    assert_eq!(text(&mut socket).await?["header"]["revision"], "2");
+    assert_eq!(read_json_message(&mut socket).await?["header"]["revision"], "2");
     // The connection closes after the response.
     while let Some(Ok(message)) = socket.next().await {
         assert!(message.is_close(), "{message:?}");
     }
     // The server cancels the watch when its client disconnects.
-    let mut watch = websocket(&cluster, "/v3/watch", None).await?;
+    let mut watch = open_websocket(&cluster, "/v3/watch", None).await?;
     watch.send(Message::text(r#"{"create_request":{"key":"YQ=="}}"#)).await?;
-    text(&mut watch).await?;
+    read_json_message(&mut watch).await?;
     drop(watch);
     let mut client = HttpClient::new(&cluster.client_address(0));
     eventually_async("the end of the watcher", async || {
@@ -373,24 +375,30 @@ async fn gw_07_unary_calls_over_websocket() -> Result<()> {
 
 #[tokio::test]
 async fn gw_07_a_large_response_is_one_websocket_message() -> Result<()> {
-    const KEYS: usize = 3_000;
+    const KEY_COUNT: usize = 3_000;
     let cluster = Cluster::start_with(ServerKind::Coracle, 1, &FLAGS)?;
     let mut client = HttpClient::new(&cluster.client_address(0));
-    for first in (0..KEYS).step_by(100) {
-        // Four digits are valid base64 for a three-byte key.
+    for first in (0..KEY_COUNT).step_by(100) {
+        // Any four decimal digits are valid base64, and decode to a three-byte key.
         let put =
             |n| json!({ "request_put": { "key": format!("{n:04}"), "value": "A".repeat(400) } });
         let txn = json!({ "success": (first..first + 100).map(put).collect::<Vec<_>>() });
         ensure!(client.post("/v3/kv/txn", &txn.to_string()).await?.status.is_success());
     }
     let all = r#"{"key":"AA==","range_end":"AA=="}"#;
-    let mut list = websocket(&cluster, "/v3/kv/range", None).await?;
+    let mut list = open_websocket(&cluster, "/v3/kv/range", None).await?;
     list.send(Message::text(all)).await?;
-    assert_eq!(text(&mut list).await?["kvs"].as_array().map(Vec::len), Some(KEYS));
-    let mut watch = websocket(&cluster, "/v3/watch", None).await?;
+    assert_eq!(
+        read_json_message(&mut list).await?["kvs"].as_array().map(Vec::len),
+        Some(KEY_COUNT)
+    );
+    let mut watch = open_websocket(&cluster, "/v3/watch", None).await?;
     watch.send(Message::text(format!(r#"{{"create_request":{all}}}"#))).await?;
-    text(&mut watch).await?;
+    read_json_message(&mut watch).await?;
     client.post("/v3/kv/deleterange", all).await?;
-    assert_eq!(text(&mut watch).await?["result"]["events"].as_array().map(Vec::len), Some(KEYS));
+    assert_eq!(
+        read_json_message(&mut watch).await?["result"]["events"].as_array().map(Vec::len),
+        Some(KEY_COUNT)
+    );
     Ok(())
 }

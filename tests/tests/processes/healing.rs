@@ -1,5 +1,4 @@
-//! Tests self-healing: corrupts the files of real members under load and fills their quota, without
-//! any operator intervention.
+//! Tests that members recover automatically from file corruption under load and from a full quota.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -19,21 +18,21 @@ use coracle_tests::wait::{eventually, eventually_async};
 
 use crate::large_data::call;
 
-const LOG: &str = "wal/wal-";
-const DATABASE: &str = "snap/db-";
-const VALUES: &str = "snap/values-";
+const WAL_PREFIX: &str = "wal/wal-";
+const DATABASE_PREFIX: &str = "snap/db-";
+const VALUE_FILE_PREFIX: &str = "snap/values-";
 const SMALL_FILES: [&str; 2] = ["snap/members", "wal/log-end"];
 
 /// The put request for key `number`. Each key is written once, and its number determines its value.
 /// Every fourth value is large.
-fn put(number: usize) -> PutRequest {
+fn put_request(number: usize) -> PutRequest {
     let value = format!("<{number:07}>").repeat(if number.is_multiple_of(4) { 200 } else { 5 });
     PutRequest { key: format!("k{number:07}").into(), value: value.into(), ..<_>::default() }
 }
 
 /// Reads key `number`. Returns false if the read fails, and an error if it returns a wrong value.
 async fn has_key(client: &RawClient, number: usize) -> Result<bool> {
-    let PutRequest { key, value, .. } = put(number);
+    let PutRequest { key, value, .. } = put_request(number);
     let Ok(RangeResponse { kvs, .. }) =
         call(client, "KV/Range", RangeRequest { key, ..<_>::default() }).await
     else {
@@ -54,7 +53,7 @@ async fn start_populated(flags: &[&str]) -> Result<Cluster> {
     let client = RawClient::connect(cluster.endpoint(0)).await?;
     for number in 0..100 {
         eventually_async("a put", async || {
-            Ok(call::<PutResponse>(&client, "KV/Put", put(number)).await)
+            Ok(call::<PutResponse>(&client, "KV/Put", put_request(number)).await)
         })
         .await?;
     }
@@ -62,10 +61,10 @@ async fn start_populated(flags: &[&str]) -> Result<Cluster> {
 }
 
 /// Writes and reads through all members; returns the acknowledged keys.
-async fn load(clients: Vec<RawClient>, stop_flag: Arc<AtomicBool>) -> Result<Vec<usize>> {
+async fn run_workload(clients: Vec<RawClient>, stop_flag: Arc<AtomicBool>) -> Result<Vec<usize>> {
     let mut written = Vec::from_iter(0..100);
     for number in (100..).take_while(|_| !stop_flag.load(Ordering::Relaxed)) {
-        if call::<PutResponse>(&clients[number % 3], "KV/Put", put(number)).await.is_ok() {
+        if call::<PutResponse>(&clients[number % 3], "KV/Put", put_request(number)).await.is_ok() {
             written.push(number);
         }
         for place in [written.len() - 1, number * number % 100_003 % written.len()] {
@@ -124,16 +123,17 @@ async fn check_members(cluster: &Cluster, written: &[usize]) -> Result<()> {
     Ok(())
 }
 
-/// Corrupts each file in `kinds` `times` times, by a bit flip or truncation, in a running or a
-/// stopped member.
-async fn soak(kinds: &[&str], times: usize) -> Result<()> {
+/// Corrupts each kind of file in `kinds` `times` times, by a bit flip or truncation, in a running
+/// or a stopped member.
+async fn run_corruption_soak(kinds: &[&str], times: usize) -> Result<()> {
     let mut cluster =
         start_populated(&[DEFAULT_ELECTION_TIMEOUT, "--scrub-interval=200ms"]).await?;
     let (mut random, stop_flag) = (SplitMix64(seed()?), Arc::new(AtomicBool::new(false)));
-    let loading = tokio::spawn(load(connect(&cluster).await?, stop_flag.clone()));
+    let loading = tokio::spawn(run_workload(connect(&cluster).await?, stop_flag.clone()));
     (0..3).try_for_each(|index| {
         eventually("a flush", || {
-            Ok(open_member_file(&cluster, index, VALUES).is_ok_and(|it| !it.1.is_empty()))
+            Ok(open_member_file(&cluster, index, VALUE_FILE_PREFIX)
+                .is_ok_and(|it| !it.1.is_empty()))
         })
     })?;
     for (round, kind) in (0..times).flat_map(|round| kinds.iter().map(move |kind| (round, kind))) {
@@ -170,7 +170,11 @@ async fn soak(kinds: &[&str], times: usize) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_repair_each_kind_of_corruption() -> Result<()> {
-    soak(&[LOG, DATABASE, VALUES, SMALL_FILES[0], SMALL_FILES[1]], 4).await
+    run_corruption_soak(
+        &[WAL_PREFIX, DATABASE_PREFIX, VALUE_FILE_PREFIX, SMALL_FILES[0], SMALL_FILES[1]],
+        4,
+    )
+    .await
 }
 
 #[tokio::test]
@@ -179,7 +183,7 @@ async fn three_members_repair_three_different_corrupt_values() -> Result<()> {
     (0..3).try_for_each(|index| cluster.stop(index).map(drop))?;
     for index in 0..3 {
         let ((file, bytes), value) =
-            (open_member_file(&cluster, index, VALUES)?, put(4 * index).value);
+            (open_member_file(&cluster, index, VALUE_FILE_PREFIX)?, put_request(4 * index).value);
         let at = bytes.windows(value.len()).position(|it| it == value).context("no value")?;
         file.write_all_at(b"=", at as u64)?;
         cluster.restart(index)?;
@@ -199,30 +203,30 @@ mod long {
     #[tokio::test(flavor = "multi_thread")]
     #[ignore = "needs --long"]
     async fn corrupt_logs_are_repaired() -> Result<()> {
-        soak(&[LOG], 200).await
+        run_corruption_soak(&[WAL_PREFIX], 200).await
     }
 
     #[tokio::test(flavor = "multi_thread")]
     #[ignore = "needs --long"]
     async fn corrupt_databases_are_repaired() -> Result<()> {
-        soak(&[DATABASE], 200).await
+        run_corruption_soak(&[DATABASE_PREFIX], 200).await
     }
 
     #[tokio::test(flavor = "multi_thread")]
     #[ignore = "needs --long"]
     async fn corrupt_value_files_are_repaired() -> Result<()> {
-        soak(&[VALUES], 200).await
+        run_corruption_soak(&[VALUE_FILE_PREFIX], 200).await
     }
 
     #[tokio::test(flavor = "multi_thread")]
     #[ignore = "needs --long"]
     async fn corrupt_small_files_are_repaired() -> Result<()> {
-        soak(&SMALL_FILES, 200).await
+        run_corruption_soak(&SMALL_FILES, 200).await
     }
 
     #[tokio::test]
     #[ignore = "needs --long"]
-    async fn a_client_writes_fifty_times_the_quota() -> Result<()> {
+    async fn space_compaction_allows_writing_fifty_times_the_quota() -> Result<()> {
         let flags = [
             "--quota-backend-bytes=64000000",
             "--auto-compaction-mode=space",
@@ -231,7 +235,10 @@ mod long {
         let cluster = Cluster::start_with(ServerKind::Coracle, 3, &flags)?;
         let clients = connect(&cluster).await?;
         for number in 0..50 * 640 {
-            let put = PutRequest { value: vec![number as u8; 100_000].into(), ..put(number % 100) };
+            let put = PutRequest {
+                value: vec![number as u8; 100_000].into(),
+                ..put_request(number % 100)
+            };
             call::<PutResponse>(&clients[number % 3], "KV/Put", put)
                 .await
                 .with_context(|| cluster.log_tails())?;

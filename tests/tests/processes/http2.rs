@@ -27,9 +27,9 @@ const REFUSED_STREAM: [u8; 4] = [0, 0, 0, 0x7];
 const ENHANCE_YOUR_CALM: [u8; 4] = [0, 0, 0, 0xb];
 /// The payload of grpc-go's bandwidth estimation (BDP) pings.
 const BDP_PING: [u8; 8] = [2, 4, 16, 16, 9, 14, 7, 7];
-const RANGE: &str = "/etcdserverpb.KV/Range";
-const LOCK: &str = "/v3lockpb.Lock/Lock";
-const WATCH: &str = "/etcdserverpb.Watch/Watch";
+const RANGE_PATH: &str = "/etcdserverpb.KV/Range";
+const LOCK_PATH: &str = "/v3lockpb.Lock/Lock";
+const WATCH_PATH: &str = "/etcdserverpb.Watch/Watch";
 
 struct Frame {
     kind: u8,
@@ -147,9 +147,9 @@ impl Http2Connection {
         Ok(())
     }
 
-    fn range(&mut self) -> Result<()> {
+    fn call_range(&mut self) -> Result<()> {
         let request = pb::RangeRequest { key: "key".into(), ..Default::default() };
-        self.unary(RANGE, &request)
+        self.unary(RANGE_PATH, &request)
     }
 
     /// Makes a complete unary call.
@@ -176,7 +176,7 @@ impl Http2Connection {
     fn watch(&mut self) -> Result<u32> {
         let create = pb::WatchCreateRequest { key: "key".into(), ..Default::default() };
         let request = pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
-        let stream = self.call(WATCH, &request, false)?;
+        let stream = self.call(WATCH_PATH, &request, false)?;
         loop {
             let frame = self.read_frame()?;
             if frame.stream == stream && frame.kind == DATA {
@@ -238,7 +238,7 @@ fn check_ping_limits(kind: ServerKind) -> Result<()> {
     let ended = busy.pings_until_goaway(no_op)?;
     ensure!(matches!(ended, Some(4..=6)), "{kind:?}, with a watch: {ended:?}");
     let mut working = Http2Connection::connect(&address)?;
-    let ended = working.pings_until_goaway(Http2Connection::range)?;
+    let ended = working.pings_until_goaway(Http2Connection::call_range)?;
     ensure!(ended.is_none(), "{kind:?}, with calls in between: {ended:?}");
     Ok(())
 }
@@ -251,7 +251,7 @@ fn w_04_concurrent_streams_per_connection_are_limited() -> Result<()> {
     client.watch()?;
     client.watch()?;
     let request = pb::RangeRequest { key: "key".into(), ..Default::default() };
-    let third = client.call(RANGE, &request, true)?;
+    let third = client.call(RANGE_PATH, &request, true)?;
     let response = loop {
         let frame = client.read_frame()?;
         if frame.stream == third {
@@ -316,7 +316,7 @@ fn w_05_a_silent_client_is_pinged_and_then_disconnected() -> Result<()> {
         }
         ensure!(ping_count == 2, "{kind:?} asked {ping_count} times");
         let mut other = Http2Connection::connect(&cluster.client_address(0))?;
-        other.range().context("others are served")?;
+        other.call_range().context("others are served")?;
     }
     Ok(())
 }
@@ -326,18 +326,18 @@ fn w_05_a_silent_client_is_pinged_and_then_disconnected() -> Result<()> {
 #[test]
 #[ignore = "needs etcd"]
 fn w_04_many_calls_may_be_cancelled_at_once() -> Result<()> {
-    const CALLS: usize = 500;
+    const CALL_COUNT: usize = 500;
     for kind in [ServerKind::Etcd, ServerKind::Coracle] {
         let cluster = Cluster::start(kind, 1)?;
         let mut connection = Http2Connection::connect(&cluster.client_address(0))?;
-        connection.range()?;
+        connection.call_range()?;
         connection.buffered = Some(Vec::new());
-        for _ in 0..CALLS {
-            let stream = connection.start_call(RANGE)?;
+        for _ in 0..CALL_COUNT {
+            let stream = connection.start_call(RANGE_PATH)?;
             connection.send(RST_STREAM, 0, stream, &CANCEL)?;
         }
         connection.flush()?;
-        connection.range().with_context(|| format!("{kind:?}, after {CALLS} calls"))?;
+        connection.call_range().with_context(|| format!("{kind:?}, after {CALL_COUNT} calls"))?;
     }
     Ok(())
 }
@@ -348,25 +348,27 @@ fn w_04_many_calls_may_be_cancelled_at_once() -> Result<()> {
 #[ignore = "needs etcd"]
 fn w_04_late_messages_of_rejected_calls_do_not_close_the_connection() -> Result<()> {
     // More messages on closed streams than the HTTP/2 library tolerates by default.
-    const REJECTIONS: usize = 3_000;
+    const REJECTED_CALLS: usize = 3_000;
     for kind in [ServerKind::Etcd, ServerKind::Coracle] {
         let cluster = Cluster::start(kind, 1)?;
         let mut connection = Http2Connection::connect(&cluster.client_address(0))?;
-        for _ in 0..REJECTIONS {
+        for _ in 0..REJECTED_CALLS {
             let stream = connection.start_call("/etcdserverpb.Watch/Nothing")?;
             ensure!(!connection.wait_for_status(stream)?, "an unknown method has answered");
             connection.send_message(stream, &pb::WatchRequest::default(), false)?;
             connection.send(RST_STREAM, 0, stream, &NO_ERROR)?;
         }
-        connection.range().with_context(|| format!("{kind:?}, after {REJECTIONS} refusals"))?;
+        connection
+            .call_range()
+            .with_context(|| format!("{kind:?}, after {REJECTED_CALLS} refusals"))?;
     }
     Ok(())
 }
 
-/// A stopping member must not keep connections open to wait for the remaining messages of finished
-/// calls, because those connections would accept further calls and lose them.
+/// A member that is shutting down must not keep connections open to wait for the remaining messages
+/// of finished calls, because those connections would accept further calls and then drop them.
 #[test]
-fn w_04_a_stopping_member_does_not_wait_for_messages_of_watches() -> Result<()> {
+fn w_04_shutdown_does_not_wait_for_watch_request_messages() -> Result<()> {
     let mut cluster = Cluster::start(ServerKind::Coracle, 1)?;
     let mut connection = Http2Connection::connect(&cluster.client_address(0))?;
     let stream = connection.watch()?;
@@ -382,19 +384,19 @@ fn w_04_a_stopping_member_does_not_wait_for_messages_of_watches() -> Result<()> 
 }
 
 #[test]
-fn w_11_a_silent_client_leaves_the_queue_of_a_lock_at_its_deadline() -> Result<()> {
+fn w_11_a_silent_lock_waiter_is_dequeued_at_its_deadline() -> Result<()> {
     let cluster = Cluster::start(ServerKind::Coracle, 1)?;
     let mut client = Http2Connection::connect(&cluster.client_address(0))?;
     for id in 1..=3 {
         client.unary("/etcdserverpb.Lease/LeaseGrant", &pb::LeaseGrantRequest { ttl: 600, id })?;
     }
     let lock = |lease| LockRequest { name: "lock".into(), lease };
-    client.unary(LOCK, &lock(1))?;
-    let late = client.start_call_with(LOCK, &[("grpc-timeout", "300m")])?;
+    client.unary(LOCK_PATH, &lock(1))?;
+    let late = client.start_call_with(LOCK_PATH, &[("grpc-timeout", "300m")])?;
     client.send_message(late, &lock(2), true)?;
     ensure!(!client.wait_for_status(late)?, "two sessions own the lock");
     client.unary("/v3lockpb.Lock/Unlock", &UnlockRequest { key: "lock/1".into() })?;
-    client.unary(LOCK, &lock(3))
+    client.unary(LOCK_PATH, &lock(3))
 }
 
 #[test]
@@ -415,8 +417,8 @@ fn w_05_the_log_says_why_a_client_was_disconnected() -> Result<()> {
 }
 
 #[test]
-fn the_events_of_a_put_for_all_watchers_of_a_stream_share_one_frame() -> Result<()> {
-    const WATCHERS: i64 = 100;
+fn watch_responses_for_one_put_are_batched_into_one_frame() -> Result<()> {
+    const WATCHER_COUNT: i64 = 100;
     let cluster = Cluster::start_with(ServerKind::Coracle, 1, &["--unsafe-no-fsync"])?;
     let mut connection =
         Http2Connection::connect(cluster.endpoint(0).trim_start_matches("http://"))?;
@@ -429,7 +431,7 @@ fn the_events_of_a_put_for_all_watchers_of_a_stream_share_one_frame() -> Result<
     };
     let create = pb::WatchCreateRequest { key: "key".into(), ..Default::default() };
     let create = pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
-    for _ in 1..WATCHERS {
+    for _ in 1..WATCHER_COUNT {
         connection.send_message(stream, &create, false)?;
         next_data(&mut connection)?;
     }
@@ -444,7 +446,7 @@ fn the_events_of_a_put_for_all_watchers_of_a_stream_share_one_frame() -> Result<
     }
     assert_eq!(responses[0].events[0].kv.as_ref().map(|kv| &kv.value), Some(&put.value));
     let alike =
-        (0..WATCHERS).map(|watch_id| pb::WatchResponse { watch_id, ..responses[0].clone() });
+        (0..WATCHER_COUNT).map(|watch_id| pb::WatchResponse { watch_id, ..responses[0].clone() });
     assert_eq!(responses, alike.collect::<Vec<_>>());
     Ok(())
 }

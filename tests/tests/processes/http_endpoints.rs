@@ -3,12 +3,12 @@
 use anyhow::Result;
 use coracle_tests::cluster::{Cluster, ServerKind};
 use coracle_tests::http::HttpClient;
-use coracle_tests::side_by_side::{FLAGS, clients, comparable, start_both};
+use coracle_tests::side_by_side::{FLAGS, clients, normalise_json, start_both};
 use http::Method;
 
 #[tokio::test]
 #[ignore = "needs etcd"]
-async fn gw_09_hosts_and_origins() -> Result<()> {
+async fn gw_09_host_whitelist_and_cors_match_etcd() -> Result<()> {
     let clusters =
         start_both(&["--host-whitelist=localhost,127.0.0.1", "--cors=http://a.example:80"])?;
     let [mut etcd, mut coracle] = clients(&clusters);
@@ -43,7 +43,7 @@ async fn gw_09_hosts_and_origins() -> Result<()> {
         let actual = coracle.send(method.clone(), path, &headers, "").await?;
         let what = format!("{method} {path} {headers:?}");
         assert_eq!(expected.status, actual.status, "{what}");
-        assert_eq!(comparable(&expected.json()), comparable(&actual.json()), "{what}");
+        assert_eq!(normalise_json(&expected.json()), normalise_json(&actual.json()), "{what}");
         for name in names {
             assert_eq!(expected.header(name), actual.header(name), "{name} of {what}");
         }
@@ -105,7 +105,7 @@ async fn h_01_h_04_endpoints_and_methods_match_etcd() -> Result<()> {
 }
 
 #[tokio::test]
-async fn h_02_probes() -> Result<()> {
+async fn h_02_livez_and_readyz_report_their_checks() -> Result<()> {
     let cluster = Cluster::start_with(ServerKind::Coracle, 1, &FLAGS)?;
     let mut client = HttpClient::new(&cluster.client_address(0));
     for (path, expected) in [

@@ -16,8 +16,8 @@ use serde_json::{Value, json};
 
 use crate::snapshots::{coracle_utl, run};
 
-const DATABASE: &str = "member/snap/db-0000000000000001";
-const VALUES: &str = "member/snap/values-0000000000000001";
+const DATABASE_FILE: &str = "member/snap/db-0000000000000001";
+const VALUE_FILE: &str = "member/snap/values-0000000000000001";
 
 fn ctl(cluster: &Cluster, words: &[&str]) -> Result<String> {
     run(coracle_ctl()?.args(["--endpoints", &cluster.endpoint(0)]).args(words))
@@ -54,7 +54,7 @@ fn expect_failure(dir: &Path, line: &str, code: i32, reason: &str) -> Result<()>
     Ok(())
 }
 
-fn expect_equal(dir: &Path, sources: &str) -> Result<()> {
+fn expect_no_diff(dir: &Path, sources: &str) -> Result<()> {
     let result = utl(dir, &format!("diff {sources}"))?;
     ensure!(result.code == Some(0) && result.stdout.contains("\nequal: "), "{sources}: {result:?}");
     Ok(())
@@ -99,10 +99,12 @@ fn inspect_includes_writes_that_are_only_in_the_wal() -> Result<()> {
     let header = serde_json::from_str::<Value>(&ctl(&cluster, &["get", "a", "-w", "json"])?)?;
     let header = &header["header"];
     let running = cluster.data_dir(0).display().to_string();
-    for line in [format!("inspect {running}"), format!("snapshot status {running}/{DATABASE}")] {
+    for line in [format!("inspect {running}"), format!("snapshot status {running}/{DATABASE_FILE}")]
+    {
         expect_failure(dir, &format!("{line} --timeout=1ms"), 1, "stop the member first")?;
     }
-    // The copied database plus the newer WAL is the state that a kill before a flush leaves.
+    // Combine the older database copy with the newer WAL, to simulate a crash before the backend
+    // has flushed.
     cluster.kill(0)?;
     let before = [read_tree(&dir.join("killed"))?, read_tree(elsewhere.path())?];
 
@@ -120,9 +122,9 @@ fn inspect_includes_writes_that_are_only_in_the_wal() -> Result<()> {
     let time = found["last_write"].as_str().context("a time")?;
     let text = utl(dir, &format!("inspect killed {wal}"))?.stdout;
     ensure!(text.ends_with(&format!("keys:             2\nlast write:       {time}\n")), "{text}");
-    ensure!(utl_json(dir, &format!("snapshot status killed/{DATABASE}"))?["revision"] == 2);
+    ensure!(utl_json(dir, &format!("snapshot status killed/{DATABASE_FILE}"))?["revision"] == 2);
     let log = elsewhere.path().display();
-    expect_equal(dir, &format!("killed {running} --first-wal-dir={log} --second-wal-dir={log}"))?;
+    expect_no_diff(dir, &format!("killed {running} --first-wal-dir={log} --second-wal-dir={log}"))?;
     expect_failure(dir, "inspect killed", 1, "Pass the member's --wal-dir")?;
     expect_failure(dir, "diff killed killed", 2, "Pass the member's --wal-dir")?;
     let after = [read_tree(&dir.join("killed"))?, read_tree(elsewhere.path())?];
@@ -207,7 +209,7 @@ different: keys only in first 1, only in second 1, different 2, equal 1; other d
     ensure!(lines[2]["name"] == "Y2hhbmdlZA==" && lines[2]["first"].get("value").is_none());
     ensure!(lines.len() == 11 && lines[10]["is_equal"] == false, "{lines:?}");
 
-    expect_equal(dir, &format!("new.db {}", cluster.data_dir(0).display()))?;
+    expect_no_diff(dir, &format!("new.db {}", cluster.data_dir(0).display()))?;
     let mut corrupt = fs::read(dir.join("new.db"))?;
     corrupt[5_000] ^= 1;
     fs::write(dir.join("damaged.db"), corrupt)?;
@@ -225,14 +227,14 @@ fn a_quarantined_database_can_be_read_and_restored() -> Result<()> {
     ctl(&cluster, &["put", "small", "a small value"])?;
     ctl(&cluster, &["put", "large", &"large".repeat(1_000)])?;
     copy_data_dir(&mut cluster, "old")?;
-    for path in ["old", "old/member/snap/db", &format!("old/{DATABASE}")] {
+    for path in ["old", "old/member/snap/db", &format!("old/{DATABASE_FILE}")] {
         let status = utl_json(dir, &format!("snapshot status {path}"))?;
         ensure!(status["revision"] == 3 && status["totalKey"] == 2, "{path}: {status}");
     }
     // The member is running and holds this directory's lock.
     let snap = cluster.data_dir(0).join("member/snap").display().to_string();
     let quarantined = format!("{snap}/damaged-db-0000000000000001.2");
-    fs::copy(dir.join("old").join(DATABASE), &quarantined)?;
+    fs::copy(dir.join("old").join(DATABASE_FILE), &quarantined)?;
     let values = format!("{snap}/damaged-values-0000000000000001.2");
     expect_failure(
         dir,
@@ -240,8 +242,8 @@ fn a_quarantined_database_can_be_read_and_restored() -> Result<()> {
         2,
         &format!("put it back as {values}"),
     )?;
-    fs::copy(dir.join("old").join(VALUES), values)?;
-    expect_equal(dir, &format!("old {quarantined}"))?;
+    fs::copy(dir.join("old").join(VALUE_FILE), values)?;
+    expect_no_diff(dir, &format!("old {quarantined}"))?;
     ensure!(utl_json(dir, &format!("snapshot status {quarantined}"))?["revision"] == 3);
 
     let mut bytes = fs::read(&quarantined)?;
@@ -255,7 +257,7 @@ fn a_quarantined_database_can_be_read_and_restored() -> Result<()> {
     let result = utl(dir, "diff old rescued")?;
     ensure!(result.stdout.contains("key \"small\": only in first"), "{result:?}");
     ensure!(result.stdout.contains("different 0, equal 1;"), "{result:?}");
-    fs::write(dir.join("old").join(DATABASE), bytes)?;
+    fs::write(dir.join("old").join(DATABASE_FILE), bytes)?;
     expect_failure(dir, "inspect old", 1, "--skip-hash-check")
 }
 
@@ -288,7 +290,7 @@ fn inspect_reads_data_directories_of_past_releases_without_changing_them() -> Re
             ensure!(newest > 300 && read_tree(dir)? == before, "{}", cluster.name);
         }
         fs::write(dir.join("snapshot.db"), read(&release.join("snapshot.db.gz"))?)?;
-        expect_equal(dir, "alone/default snapshot.db")?;
+        expect_no_diff(dir, "alone/default snapshot.db")?;
     }
     Ok(())
 }
@@ -304,5 +306,5 @@ fn only_the_database_of_an_etcd_data_directory_is_read() -> Result<()> {
     expect_failure(dir, "inspect etcd", 1, "read that file, etcd/member/snap/db,")?;
     cluster.migrate_to(ServerKind::Coracle)?;
     cluster.stop(0)?;
-    expect_equal(dir, &format!("etcd/member/snap/db {}", cluster.data_dir(0).display()))
+    expect_no_diff(dir, &format!("etcd/member/snap/db {}", cluster.data_dir(0).display()))
 }

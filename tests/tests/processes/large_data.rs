@@ -11,13 +11,13 @@ use coracle_tests::grpc::WatchClient;
 use coracle_tests::http::HttpClient;
 use coracle_tests::member::DEFAULT_ELECTION_TIMEOUT;
 use coracle_tests::raw::RawClient;
-use coracle_tests::side_by_side::{comparable, start_both};
+use coracle_tests::side_by_side::{normalise_json, start_both};
 use futures_util::{StreamExt, stream};
 use prost::Message;
 use serde_json::Value;
 use tonic::transport::Channel;
 
-const KEYS: usize = 600;
+const KEY_COUNT: usize = 600;
 
 pub(crate) async fn call<A: Message + Default>(
     to: &RawClient,
@@ -29,8 +29,8 @@ pub(crate) async fn call<A: Message + Default>(
 }
 
 /// Puts every `step`th key, with a value of up to 12 kB.
-async fn fill(client: &RawClient, step: usize) -> Result<()> {
-    let numbers: Vec<usize> = (0..KEYS).step_by(step).collect();
+async fn put_large_values(client: &RawClient, step: usize) -> Result<()> {
+    let numbers: Vec<usize> = (0..KEY_COUNT).step_by(step).collect();
     for numbers in numbers.chunks(20) {
         let put = |n: usize| PutRequest {
             key: format!("k{n:03}").into(),
@@ -68,11 +68,11 @@ async fn collect_responses(cluster: &Cluster) -> Result<(Vec<RangeResponse>, Vec
     // For one of these limits, a response chunk ends exactly at the last key-value pair.
     for limit in [0].into_iter().chain(115..130) {
         let range = format!(r#"{{"key":"aw==","range_end":"bA==","limit":{limit}}}"#);
-        texts.push(comparable(&http.post("/v3/kv/range", &range).await?.json()));
+        texts.push(normalise_json(&http.post("/v3/kv/range", &range).await?.json()));
     }
     let txn = r#"{"success":[{"request_range":{"key":"aw==","range_end":"bA=="}}]}"#;
-    texts.push(comparable(&http.post("/v3/kv/txn", txn).await?.json()));
-    ensure!(texts[0]["kvs"].as_array().map(Vec::len) == Some(KEYS));
+    texts.push(normalise_json(&http.post("/v3/kv/txn", txn).await?.json()));
+    ensure!(texts[0]["kvs"].as_array().map(Vec::len) == Some(KEY_COUNT));
     let hash: HashKvResponse =
         call(&client, "Maintenance/HashKV", HashKvRequest::default()).await?;
     Ok((ranges, texts, hash.hash))
@@ -98,12 +98,12 @@ async fn watch_history(cluster: &Cluster) -> Result<Vec<Event>> {
 
 #[tokio::test]
 #[ignore = "needs etcd"]
-async fn kv_01_long_responses_and_hashes_of_large_values_equal_etcds() -> Result<()> {
+async fn kv_01_large_responses_and_hashes_match_etcd() -> Result<()> {
     let (etcd, mut coracle) = start_both(&[])?;
     for cluster in [&etcd, &coracle] {
         let client = RawClient::connect(cluster.endpoint(0)).await?;
         for step in [1, 2, 3] {
-            fill(&client, step).await?;
+            put_large_values(&client, step).await?;
         }
         let compact = CompactionRequest { revision: 38, physical: true };
         call::<CompactionResponse>(&client, "KV/Compact", compact).await?;
@@ -147,10 +147,10 @@ async fn a_request_above_64_mib_reaches_all_members() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_watch_completes_its_long_response_before_it_reports_a_lost_leader() -> Result<()> {
+async fn watch_finishes_a_large_response_before_reporting_leader_loss() -> Result<()> {
     let mut cluster = Cluster::start_with(ServerKind::Coracle, 2, &[DEFAULT_ELECTION_TIMEOUT])?;
     let client = RawClient::connect(cluster.endpoint(0)).await?;
-    fill(&client, 1).await?;
+    put_large_values(&client, 1).await?;
     let watch = async |key: &'static str| {
         let endpoint =
             Channel::from_shared(cluster.endpoint(0))?.initial_stream_window_size(65_535);
@@ -174,7 +174,7 @@ async fn a_watch_completes_its_long_response_before_it_reports_a_lost_leader() -
     call::<DeleteRangeResponse>(&client, "KV/DeleteRange", all).await?;
     cluster.kill(1)?;
     assert_eq!(idle.message().await.unwrap_err().message(), "etcdserver: no leader");
-    assert_eq!(unread.message().await?.context("the deletions")?.events.len(), KEYS);
+    assert_eq!(unread.message().await?.context("the deletions")?.events.len(), KEY_COUNT);
     assert_eq!(unread.message().await.unwrap_err().message(), "etcdserver: no leader");
     Ok(())
 }

@@ -36,7 +36,7 @@ async fn wait_for_callers(
     .await
 }
 
-fn watch(key: &'static str) -> WatchRequest {
+fn create_watch_request(key: &'static str) -> WatchRequest {
     let create = WatchCreateRequest { key: key.into(), ..Default::default() };
     WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) }
 }
@@ -82,7 +82,7 @@ async fn a_rate_limit_rejects_writes_but_allows_keep_alive_and_unlock() -> Resul
     assert_eq!((status.code(), status.message()), (Code::ResourceExhausted, TOO_MANY_REQUESTS));
     assert_eq!(json?.status, 429);
 
-    let watchers = stream::iter([watch("lock/ab"), watch("b")]);
+    let watchers = stream::iter([create_watch_request("lock/ab"), create_watch_request("b")]);
     let mut events = WatchClient::new(channel).watch(watchers).await?.into_inner();
     assert!(!events.message().await?.unwrap().canceled);
     let excess = events.message().await?.unwrap();
@@ -161,7 +161,7 @@ async fn only_small_reads_of_the_health_key_bypass_rate_limits() -> Result<()> {
 #[tokio::test]
 async fn root_disconnects_a_deleted_users_watches_on_another_member() -> Result<()> {
     let mut cluster = Cluster::start_with(ServerKind::Coracle, 3, &["--bcrypt-cost=4"])?;
-    let console = Console::add_to(&mut cluster, 0, &["--console-write"])?;
+    let console = Console::enable_on_member(&mut cluster, 0, &["--console-write"])?;
     let connect =
         async |index| anyhow::Ok(Channel::from_shared(cluster.endpoint(index))?.connect().await?);
     let first = connect(0).await?;
@@ -172,7 +172,7 @@ async fn root_disconnects_a_deleted_users_watches_on_another_member() -> Result<
     let alice = token_of("alice", &first).await?;
     let mut streams = Vec::new();
     for (channel, token) in [(&shared, &root), (&shared, &alice), (&connect(1).await?, &alice)] {
-        let request = with_token(stream::iter([watch("a")]), token.clone());
+        let request = with_token(stream::iter([create_watch_request("a")]), token.clone());
         let mut events = WatchClient::new(channel.clone()).watch(request).await?.into_inner();
         assert!(!events.message().await?.unwrap().canceled);
         streams.push(events);
@@ -198,7 +198,7 @@ async fn root_disconnects_a_deleted_users_watches_on_another_member() -> Result<
     Ok(())
 }
 
-async fn request_from(host: u8, member: SocketAddr) -> Result<TcpStream> {
+async fn send_request_from_host(host: u8, member: SocketAddr) -> Result<TcpStream> {
     let socket = TcpSocket::new_v4()?;
     socket.bind((Ipv4Addr::new(127, 0, 0, host), 0).into())?;
     let mut stream = socket.connect(member).await?;
@@ -216,14 +216,15 @@ async fn expect_response(mut stream: TcpStream) -> Result<()> {
 #[tokio::test]
 async fn a_member_at_its_connection_limit_serves_new_clients_before_queued_ones() -> Result<()> {
     let mut cluster = Cluster::start(ServerKind::Coracle, 1)?;
-    cluster.wrap(&["sh", "-c", "ulimit -n 200 && exec \"$0\" \"$@\""]);
-    let console = Console::add_to(&mut cluster, 0, &[])?;
+    cluster.set_wrapper(&["sh", "-c", "ulimit -n 200 && exec \"$0\" \"$@\""]);
+    let console = Console::enable_on_member(&mut cluster, 0, &[])?;
     let member = cluster.client_address(0).parse()?;
     let mut leaked = Vec::new();
     for _ in 0..200 {
-        leaked.push(request_from(7, member).await?);
+        leaked.push(send_request_from_host(7, member).await?);
     }
-    let new_clients = (0..10).map(async |_| expect_response(request_from(8, member).await?).await);
+    let new_clients =
+        (0..10).map(async |_| expect_response(send_request_from_host(8, member).await?).await);
     futures_util::future::try_join_all(new_clients).await?;
     let full =
         wait_for_callers(&console, |it| it.callers.iter().any(|it| it.connections == 50)).await?;

@@ -1,5 +1,4 @@
-//! Tests Lock and Election against etcd and Coracle, also with Go's `concurrency` package (in
-//! `etcdctl`) waiting in the same queues.
+//! Tests Lock and Election on etcd and Coracle, and their interoperability with `etcdctl`.
 
 use std::io::Read;
 use std::process::{Child, Stdio};
@@ -38,7 +37,11 @@ async fn grant_lease(channel: &Channel) -> Result<i64> {
     Ok(LeaseClient::new(channel.clone()).lease_grant(request).await?.into_inner().id)
 }
 
-async fn keys(channel: &Channel, prefix: &'static str, end: &'static str) -> Result<Vec<String>> {
+async fn keys_in_range(
+    channel: &Channel,
+    prefix: &'static str,
+    end: &'static str,
+) -> Result<Vec<String>> {
     let request =
         RangeRequest { key: prefix.into(), range_end: end.into(), ..RangeRequest::default() };
     let found = KvClient::new(channel.clone()).range(request).await?.into_inner();
@@ -53,7 +56,7 @@ async fn wait_for_keys(
     count: usize,
 ) -> Result<Vec<String>> {
     eventually_async(&format!("{count} keys below {prefix}"), async || {
-        let found = keys(channel, prefix, end).await?;
+        let found = keys_in_range(channel, prefix, end).await?;
         Ok((found.len() == count).then_some(found))
     })
     .await
@@ -65,7 +68,7 @@ fn lock_request(lease: i64) -> LockRequest {
 
 #[test]
 #[ignore = "needs etcd"]
-fn lk_01_sessions_get_a_lock_in_order() {
+fn lk_01_sessions_acquire_a_lock_in_fifo_order() {
     on_both_servers(async |_, client| {
         let channel = client.channel();
         let mut locks = LockClient::new(channel.clone());
@@ -237,7 +240,7 @@ fn el_01_a_leader_is_elected_proclaims_is_observed_and_resigns() {
         let next = waiting.await??.into_inner().leader.context("a leader")?;
         ensure!((next.rev, next.lease) == (4, two), "{next:?}");
         ensure!(received().await? == ("c".into(), 4, 6));
-        // The former leader can no longer proclaim, and can resign repeatedly.
+        // The former leader can no longer proclaim, and resigning is idempotent.
         let rejected = elections.proclaim(request).await.err().context("it does not lead")?;
         ensure!((rejected.code(), rejected.message()) == (Code::Unknown, "election: not leader"));
         elections.resign(ResignRequest { leader: Some(leader) }).await?;
@@ -250,18 +253,18 @@ fn el_01_a_leader_is_elected_proclaims_is_observed_and_resigns() {
 fn lk_01_el_01_errors_have_a_message_and_the_code_unknown() {
     on_both_servers(async |_, client| {
         let leader = || LeaderKey { name: "e".into(), key: "e/1".into(), rev: 9, lease: 77 };
-        const NO_LEASE: &str = "etcdserver: requested lease not found";
+        const LEASE_NOT_FOUND: &str = "etcdserver: requested lease not found";
         let lock = LockRequest { name: "n".into(), lease: 77 };
         let campaign = CampaignRequest { name: "n".into(), lease: 77, value: "v".into() };
         let proclaim = ProclaimRequest { leader: Some(leader()), value: "v".into() };
         let path = |method: &str| format!("/v3electionpb.Election/{method}");
         let received = [
-            (client.expect_error("/v3lockpb.Lock/Lock", &lock).await, NO_LEASE),
+            (client.expect_error("/v3lockpb.Lock/Lock", &lock).await, LEASE_NOT_FOUND),
             (
                 client.expect_error("/v3lockpb.Lock/Unlock", &UnlockRequest::default()).await,
                 "etcdserver: key is not provided",
             ),
-            (client.expect_error(&path("Campaign"), &campaign).await, NO_LEASE),
+            (client.expect_error(&path("Campaign"), &campaign).await, LEASE_NOT_FOUND),
             (
                 client.expect_error(&path("Leader"), &LeaderRequest { name: "n".into() }).await,
                 "election: no leader",
@@ -317,7 +320,7 @@ impl Drop for Etcdctl {
 
 #[test]
 #[ignore = "needs etcd"]
-fn cc_02_cc_03_sessions_of_etcdctl_wait_in_the_same_queue() {
+fn cc_02_cc_03_etcdctl_and_rpc_clients_share_one_wait_queue() {
     on_both_servers(async |cluster, client| {
         let channel = client.channel();
         let mut locks = LockClient::new(channel.clone());

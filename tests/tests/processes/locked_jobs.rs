@@ -14,8 +14,8 @@ use coracle_tests::wait::eventually;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-const LOCK_HELD: Option<i32> = Some(75);
-const LOCK_LOST: Option<i32> = Some(76);
+const EXIT_LOCK_HELD: Option<i32> = Some(75);
+const EXIT_LOCK_LOST: Option<i32> = Some(76);
 
 /// A shell script that spawns three children that ignore `SIGTERM`: one in the job's process group,
 /// one in another group, and a daemon.
@@ -96,7 +96,7 @@ fn a_run_is_skipped_or_times_out_while_the_lock_is_held() -> Result<()> {
         ("--wait-timeout=200ms", "Error: lock \"job\" is still held after 200ms\n"),
     ] {
         let output = ctl(endpoints, &format!("lock {flag} --ttl=600 job echo ran"))?.output()?;
-        assert_eq!((output.status.code(), &*output.stdout), (LOCK_HELD, &b""[..]));
+        assert_eq!((output.status.code(), &*output.stdout), (EXIT_LOCK_HELD, &b""[..]));
         assert_eq!(String::from_utf8(output.stderr)?, error);
     }
     assert_eq!(ctl_ok(endpoints, "get job/ --prefix --keys-only")?.trim(), holder.read("key")?);
@@ -109,7 +109,7 @@ fn a_run_is_skipped_or_times_out_while_the_lock_is_held() -> Result<()> {
 }
 
 #[test]
-fn by_default_a_lost_lock_causes_one_warning_and_the_job_keeps_its_exit_code() -> Result<()> {
+fn by_default_a_lost_lock_warns_once_and_keeps_the_jobs_exit_code() -> Result<()> {
     let cluster = Cluster::start(ServerKind::Coracle, 1)?;
     let endpoints = &cluster.endpoints();
     let rest = "until [ -e end ]; do sleep 0.01; done; exit 3";
@@ -139,7 +139,7 @@ fn a_revoked_lease_or_a_deleted_key_stops_the_job_with_all_its_children() -> Res
             true => ctl_ok(endpoints, &format!("lease revoke {}", job.lease()?))?,
             false => ctl_ok(endpoints, "del job/ --prefix")?,
         };
-        assert_eq!(job.exit_code()?, LOCK_LOST);
+        assert_eq!(job.exit_code()?, EXIT_LOCK_LOST);
         assert!(!job.is_alive()?);
         assert!(
             job.read("stderr")?.ends_with("the command was stopped, because the lock was lost")
@@ -252,8 +252,9 @@ mod long {
     }
 
     /// Isolates a lock holder, or pauses its `lock` process, and checks that its job does not
-    /// overlap with the next one. `run` selects the point in the keep-alive cycle.
-    fn lose_the_lock(cluster: &Cluster, run: usize, pauses: bool) -> Result<()> {
+    /// overlap with the next holder's. `run` selects the point in the keep-alive cycle at which the
+    /// fault is injected.
+    fn check_lock_loss(cluster: &Cluster, run: usize, pauses: bool) -> Result<()> {
         let (listener, is_isolated) =
             (TcpListener::bind("127.0.0.1:0")?, Arc::<AtomicBool>::default());
         let endpoint = listener.local_addr()?.to_string();
@@ -270,7 +271,7 @@ mod long {
         let output = successor.arg(job.path("alive")).arg("true").output()?;
         ensure!(output.status.success(), "run {run}: the jobs overlap: {output:?}");
         job.signal(Signal::CONT)?;
-        ensure!(job.exit_code()? == LOCK_LOST, "run {run}: {}", job.read("stderr")?);
+        ensure!(job.exit_code()? == EXIT_LOCK_LOST, "run {run}: {}", job.read("stderr")?);
         Ok(())
     }
 
@@ -281,7 +282,8 @@ mod long {
             let cluster = &Cluster::start(kind, 3)?;
             for batch in Vec::from_iter(0..60).chunks(10) {
                 thread::scope(|scope| {
-                    let start = |&run| scope.spawn(move || lose_the_lock(cluster, run, run >= 50));
+                    let start =
+                        |&run| scope.spawn(move || check_lock_loss(cluster, run, run >= 50));
                     let runs = Vec::from_iter(batch.iter().map(start));
                     runs.into_iter().try_for_each(|run| run.join().expect("no panic"))
                 })?;
@@ -303,7 +305,7 @@ mod long {
             for member in 0..3 {
                 cluster.pause(member)?;
                 let contender = "lock --wait-timeout=15s job true";
-                assert_eq!(ctl(endpoints, contender)?.output()?.status.code(), LOCK_HELD);
+                assert_eq!(ctl(endpoints, contender)?.output()?.status.code(), EXIT_LOCK_HELD);
                 cluster.resume(member)?;
                 ctl_ok(&cluster.endpoint(member), "get job")?;
             }
@@ -327,7 +329,7 @@ mod long {
         eventually("the warning", || Ok(job.read("stderr")?.contains("may be lost")))?;
         cluster.restart(1)?;
         let contender = "lock --wait-timeout=25s job true";
-        assert_eq!(ctl(endpoints, contender)?.output()?.status.code(), LOCK_HELD);
+        assert_eq!(ctl(endpoints, contender)?.output()?.status.code(), EXIT_LOCK_HELD);
         fs::write(job.path("end"), "")?;
         assert_eq!((job.exit_code()?, job.read("stderr")?.lines().count()), (Some(0), 1));
         Ok(())

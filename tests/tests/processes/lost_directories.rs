@@ -27,11 +27,12 @@ fn copy(from: &Path, to: &Path) -> Result<()> {
 
 #[test]
 #[ignore = "needs etcd"]
-fn a_member_with_an_old_copy_of_its_data_stops_as_etcds_does() -> Result<()> {
+fn member_with_a_rolled_back_data_dir_exits_like_etcd() -> Result<()> {
     for kind in [ServerKind::Etcd, ServerKind::Coracle] {
         let mut cluster = Cluster::start_with(kind, 3, kind.no_self_healing_flags())?;
         etcdctl(&cluster, 0, &["put", "a", "old"])?;
-        // After this stop another member is the leader, and it tracks what member 1 acknowledges.
+        // Stopping member 1 ensures that another member is the leader. That leader tracks which
+        // entries member 1 acknowledges, and so can detect the rollback.
         cluster.stop(1)?;
         let (data, old) = (cluster.data_dir(1), cluster.dir().join("old"));
         copy(&data, &old)?;
@@ -84,7 +85,7 @@ fn a_member_whose_wal_directory_is_not_mounted_does_not_start() -> Result<()> {
 fn two_members_cannot_share_a_wal_directory() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let flag = format!("--wal-dir={}", dir.path().display());
-    let mut cluster = Cluster::new(ServerKind::Coracle, 2, "http", &[&flag])?.spawned()?;
+    let mut cluster = Cluster::new(ServerKind::Coracle, 2, "http", &[&flag])?.spawn_members()?;
     eventually("the exit of a member", || Ok(cluster.has_exited(0)? || cluster.has_exited(1)?))?;
     let logs = cluster.logs();
     let text = format!("the WAL directory {} is in use by another process", dir.path().display());
@@ -94,7 +95,7 @@ fn two_members_cannot_share_a_wal_directory() -> Result<()> {
 
 #[test]
 #[ignore = "needs etcd's tools"]
-fn the_command_in_the_error_salvages_a_corrupt_database() -> Result<()> {
+fn suggested_command_salvages_a_corrupt_database() -> Result<()> {
     let mut cluster = Cluster::start(ServerKind::Coracle, 1)?;
     for number in 1..=9 {
         etcdctl(&cluster, 0, &["put", &format!("key-{number}"), &format!("value-{number}")])?;

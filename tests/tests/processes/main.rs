@@ -38,7 +38,7 @@ mod long;
 mod lost_directories;
 mod metrics;
 mod migration;
-mod names;
+mod name_resolution;
 mod operations;
 mod program;
 mod proxy;

@@ -182,8 +182,8 @@ fn parse(page: &str) -> Result<BTreeMap<String, MetricFamily>> {
 async fn generate_load(client: &mut HttpClient) -> Result<()> {
     let mut watch = client.post_stream("/v3/watch").await?;
     watch.send(r#"{"create_request":{"key":"YQ=="}}"#).await?;
-    watch.end();
-    watch.line().await?;
+    watch.close_send();
+    watch.next_json_line().await?;
     for (path, request) in [
         ("/v3/kv/put", r#"{"key":"YQ==","value":"MQ=="}"#),
         ("/v3/kv/put", r#"{"key":"YQ==","value":"Mg=="}"#),
@@ -203,14 +203,14 @@ async fn generate_load(client: &mut HttpClient) -> Result<()> {
         let reply = client.post(path, request).await?;
         ensure!(reply.status.is_success(), "{path}: {}", reply.text());
     }
-    watch.line().await?;
+    watch.next_json_line().await?;
     client.get("/health").await?;
     client.get("/readyz").await?;
     Ok(())
 }
 
 #[tokio::test]
-async fn met_01_every_family_exists_and_changes() -> Result<()> {
+async fn met_01_required_metric_families_exist_and_change_under_load() -> Result<()> {
     let flags = [&FLAGS[..], &["--metrics=extensive"]].concat();
     let cluster = Cluster::start_with(ServerKind::Coracle, 3, &flags)?;
     let mut pages = Vec::new();
@@ -341,7 +341,7 @@ async fn metric_deltas(kind: ServerKind) -> Result<Vec<Vec<f64>>> {
     let cluster = cluster.await??;
     let mut clients: Vec<_> =
         (0..3).map(|member| HttpClient::new(&cluster.client_address(member))).collect();
-    let before = totals(&mut clients, 1.0).await?;
+    let before = metric_totals(&mut clients, 1.0).await?;
     let page = clients[0].get("/metrics").await?.text();
     let unavailable = "grpc_server_handled_total{grpc_code=\"Unavailable\"";
     let is_zero = |line: &str| line.starts_with(unavailable) && line.ends_with(" 0");
@@ -365,8 +365,9 @@ async fn metric_deltas(kind: ServerKind) -> Result<Vec<Vec<f64>>> {
         let reply = clients[member].post(path, request).await?;
         ensure!(reply.status.is_success(), "{path}: {}", reply.text());
     }
-    // The puts and deletes, including the key deleted with its lease, lead to revision 7.
-    let after = totals(&mut clients, 7.0).await?;
+    // The puts and deletes, including the deletion of a key with its lease, bring the store to
+    // revision 7.
+    let after = metric_totals(&mut clients, 7.0).await?;
     let families = parse(&clients[0].get("/metrics").await?.text())?;
     for name in COMPARED_METRICS {
         ensure!(families.contains_key(*name), "{kind:?} has no metric {name}");
@@ -378,7 +379,7 @@ async fn metric_deltas(kind: ServerKind) -> Result<Vec<Vec<f64>>> {
 }
 
 /// Returns the [`COMPARED_METRICS`] of every member, once all have applied `revision`.
-async fn totals(clients: &mut [HttpClient], revision: f64) -> Result<Vec<Vec<f64>>> {
+async fn metric_totals(clients: &mut [HttpClient], revision: f64) -> Result<Vec<Vec<f64>>> {
     eventually_async("the revision on all members", async || {
         let mut members = Vec::new();
         for client in &mut *clients {
@@ -400,7 +401,7 @@ async fn totals(clients: &mut [HttpClient], revision: f64) -> Result<Vec<Vec<f64
 }
 
 #[tokio::test]
-async fn met_01_alerts_and_dashboard_find_their_metrics() -> Result<()> {
+async fn met_01_metrics_used_by_alerts_and_dashboard_exist() -> Result<()> {
     let flags = [&FLAGS[..], &["--metrics=extensive"]].concat();
     let cluster = Cluster::start_with(ServerKind::Coracle, 3, &flags)?;
     let mut pages = Vec::new();
@@ -422,8 +423,8 @@ async fn met_01_alerts_and_dashboard_find_their_metrics() -> Result<()> {
 async fn generate_traffic(client: &mut HttpClient) -> Result<()> {
     let mut watch = client.post_stream("/v3/watch").await?;
     watch.send(r#"{"create_request":{"key":"YQ=="}}"#).await?;
-    watch.end();
-    watch.line().await?;
+    watch.close_send();
+    watch.next_json_line().await?;
     for path in ["/v3/kv/put", "/v3/kv/range"] {
         ensure!(client.post(path, r#"{"key":"YQ=="}"#).await?.status.is_success(), "{path}");
     }

@@ -19,7 +19,11 @@ use coracle_tests::tls::pki::Pki;
 use coracle_tests::wait::{DEADLINE, eventually};
 use rustix::process::{Pid, Signal, kill_process};
 
-fn output(mut command: Command, arguments: &[&str], variables: &[(&str, &str)]) -> Result<Output> {
+fn run_with_env(
+    mut command: Command,
+    arguments: &[&str],
+    variables: &[(&str, &str)],
+) -> Result<Output> {
     Ok(command.args(arguments).envs(variables.iter().copied()).output()?)
 }
 
@@ -71,10 +75,10 @@ fn cfg_03_cfg_04_invalid_flags_cause_etcds_errors() -> Result<()> {
         let arguments = [arguments, &["--log-level=info"]].concat();
         let mut etcd = Command::new(programs::etcd()?);
         etcd.current_dir(dir.path());
-        let etcd = output(etcd, &arguments, variables)?;
+        let etcd = run_with_env(etcd, &arguments, variables)?;
         let mut coracle = coracle_as_etcd(dir.path())?;
         coracle.current_dir(dir.path());
-        let coracle = output(coracle, &arguments, variables)?;
+        let coracle = run_with_env(coracle, &arguments, variables)?;
         assert_eq!(coracle.status.code(), etcd.status.code(), "{arguments:?}");
         if etcd.status.code() == Some(2) {
             let first = |output: &Output| {
@@ -96,11 +100,11 @@ fn cfg_03_cfg_04_invalid_flags_cause_etcds_errors() -> Result<()> {
 #[test]
 fn cfg_03_version_and_help_succeed() -> Result<()> {
     let dir = tempfile::tempdir()?;
-    let version = output(coracle_as_etcd(dir.path())?, &["--version"], &[])?;
+    let version = run_with_env(coracle_as_etcd(dir.path())?, &["--version"], &[])?;
     let text = String::from_utf8(version.stdout)?;
     let heads: Vec<_> = text.lines().filter_map(|line| line.split(": ").next()).collect();
     assert_eq!(heads, ["etcd Version", "Git SHA", "Go Version", "Go OS/Arch"]);
-    let help = output(coracle_as_etcd(dir.path())?, &["--help"], &[])?;
+    let help = run_with_env(coracle_as_etcd(dir.path())?, &["--help"], &[])?;
     ensure!(help.status.success() && !help.stdout.is_empty() && !help.stderr.is_empty());
     Ok(())
 }
@@ -110,7 +114,7 @@ fn cfg_03_version_and_help_succeed() -> Result<()> {
 /// other clients, and log the expected lines.
 #[test]
 #[ignore = "needs etcd's tools"]
-fn cfg_05_tls_01_a_static_pods_command_line_starts() -> Result<()> {
+fn cfg_05_tls_01_server_starts_with_kubeadms_command_line() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let pki = Pki::new()?;
     let (client, peer, metrics) = (free_port()?, free_port()?, free_port()?);
@@ -276,7 +280,7 @@ fn flag_names(help: &str) -> Vec<String> {
 }
 
 /// Flags added after etcd 3.5.1 (in 3.5.26, 3.6 and 3.7), which its `--help` does not list.
-const NEWER_FLAGS: &[&str] = &[
+const NEWER_ETCD_FLAGS: &[&str] = &[
     "bootstrap-defrag-threshold-megabytes",
     "client-cert-allowed-hostname",
     "compact-hash-check-time",
@@ -341,7 +345,7 @@ fn cfg_01_every_flag_of_etcd_is_known() -> Result<()> {
         String::from_utf8_lossy(&help.stdout).into_owned() + &String::from_utf8_lossy(&help.stderr);
     let mut names = flag_names(&help);
     ensure!(names.len() > 80, "too few flags: {names:?}");
-    names.extend(NEWER_FLAGS.iter().map(|name| (*name).to_owned()));
+    names.extend(NEWER_ETCD_FLAGS.iter().map(|name| (*name).to_owned()));
     let mut unknown = Vec::new();
     for name in &names {
         // The server reports only the first error. The second flag, which does not exist, just
@@ -350,7 +354,7 @@ fn cfg_01_every_flag_of_etcd_is_known() -> Result<()> {
             "config-file" | "version" => continue,
             _ => format!("--{name}="),
         };
-        let rejected = output(coracle_as_etcd(dir.path())?, &[&value, "--nonsense"], &[])?;
+        let rejected = run_with_env(coracle_as_etcd(dir.path())?, &[&value, "--nonsense"], &[])?;
         let text = String::from_utf8_lossy(&rejected.stderr).into_owned();
         if text.contains(&format!("flag provided but not defined: -{name}\n")) {
             unknown.push(name);

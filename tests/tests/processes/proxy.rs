@@ -26,7 +26,7 @@ use regex::Regex;
 use tokio::time::timeout;
 
 use crate::large_data::call;
-use crate::snapshots::{add_users, etcdctl, member, run};
+use crate::snapshots::{add_users, connect_member, etcdctl, run};
 
 struct Proxy {
     address: String,
@@ -80,7 +80,11 @@ const COMMAND_LINES: &str = "put a 1; put a 2 --prev-kv; put b 3 --lease=7; put 
 async fn transcript(program: PathBuf, flags: &str) -> Result<Vec<String>> {
     let cluster = Cluster::start(ServerKind::Coracle, 1)?;
     add_users(&cluster)?;
-    member(&cluster, 0).await?.lease.lease_grant(LeaseGrantRequest { id: 7, ttl: 900 }).await?;
+    connect_member(&cluster, 0)
+        .await?
+        .lease
+        .lease_grant(LeaseGrantRequest { id: 7, ttl: 900 })
+        .await?;
     etcdctl(&cluster, "put outside 1 --lease=7")?;
     let (proxy, input) = (Proxy::start(program, &cluster, flags)?, cluster.dir().join("txn"));
     std::fs::write(&input, "value(\"a\") = \"2\"\n\nget a z\nput t 1\ndel b --prev-kv\n\n\n")?;
@@ -232,7 +236,7 @@ async fn watches_and_keep_alives_continue_when_members_are_killed_or_hang() -> R
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs etcd"]
-async fn a_watch_continues_after_an_etcd_with_tls_has_stopped() -> Result<()> {
+async fn proxied_watch_continues_after_a_tls_etcd_backend_stops() -> Result<()> {
     // This cluster is never started, so the proxy's first endpoint is down.
     let (cluster, address) =
         (Cluster::new(ServerKind::Etcd, 1, "http", &[])?, format!("127.0.0.1:{}", free_port()?));

@@ -11,7 +11,7 @@ use coracle_tests::http::HttpClient;
 use coracle_tests::wait::eventually_async;
 use tonic::transport::Channel;
 
-const QUOTA: i64 = 2 << 20;
+const QUOTA_BYTES: i64 = 2 << 20;
 /// After writing this many bytes of values, the test waits until the member reports its new size.
 /// The reported size lags by 100 ms, during which the quota could be exceeded.
 const SIZE_CHECK_BYTES: usize = 64 << 10;
@@ -31,14 +31,14 @@ impl MemberClient {
     }
 
     /// Returns the database's total size and its size in use.
-    async fn sizes(&mut self) -> Result<(i64, i64)> {
+    async fn db_sizes(&mut self) -> Result<(i64, i64)> {
         let status = self.maintenance.status(StatusRequest {}).await?.into_inner();
         Ok((status.db_size, status.db_size_in_use))
     }
 
     /// Puts new keys until the server rejects them; returns how many it accepted.
-    async fn fill(&mut self, (value, puts): (usize, usize)) -> Result<usize> {
-        let (mut in_use, mut step) = (self.sizes().await?.1, 0);
+    async fn fill_quota(&mut self, (value, puts): (usize, usize)) -> Result<usize> {
+        let (mut in_use, mut step) = (self.db_sizes().await?.1, 0);
         for txn in 0.. {
             let put = |n| PutRequest {
                 key: format!("key{:09}", txn * puts + n).into(),
@@ -54,7 +54,7 @@ impl MemberClient {
             step += value * puts;
             if step >= SIZE_CHECK_BYTES {
                 in_use = eventually_async("a new size", async || {
-                    Ok(Some(self.sizes().await?.1).filter(|size| *size != in_use))
+                    Ok(Some(self.db_sizes().await?.1).filter(|size| *size != in_use))
                 })
                 .await?;
                 step = 0;
@@ -66,7 +66,8 @@ impl MemberClient {
     /// Frees space as etcd's documentation describes: compact, defragment, disarm the alarm.
     async fn reclaim_space(&mut self) -> Result<()> {
         let mut revision = 0;
-        // Delete in two steps, because the tombstones at the compaction revision are kept.
+        // Delete in two steps, because compaction keeps the tombstones at the compaction revision:
+        // the second, small deletion lets it remove those of the first.
         for from in ["key000000001", "key"] {
             let (key, range_end) = (from.into(), "z".into());
             let delete = DeleteRangeRequest { key, range_end, ..Default::default() };
@@ -74,11 +75,11 @@ impl MemberClient {
             revision = deleted.header.context("a header")?.revision;
         }
         self.kv.compact(CompactionRequest { revision, physical: true }).await?;
-        let (full, _) = self.sizes().await?;
-        ensure!(full > QUOTA * 9 / 10, "{full}");
+        let (full, _) = self.db_sizes().await?;
+        ensure!(full > QUOTA_BYTES * 9 / 10, "{full}");
         self.maintenance.defragment(DefragmentRequest {}).await?;
-        let (size, _) = self.sizes().await?;
-        ensure!(size < QUOTA / 20, "{size}");
+        let (size, _) = self.db_sizes().await?;
+        ensure!(size < QUOTA_BYTES / 20, "{size}");
         let get = AlarmRequest { action: AlarmAction::Get as i32, ..Default::default() };
         for AlarmMember { member_id, alarm } in
             self.maintenance.alarm(get).await?.into_inner().alarms
@@ -95,12 +96,12 @@ impl MemberClient {
 async fn mnt_02_writes_stop_at_the_same_size_as_with_etcd() -> Result<()> {
     let mut accepted = Vec::new();
     for kind in [ServerKind::Etcd, ServerKind::Coracle] {
-        let quota = format!("--quota-backend-bytes={QUOTA}");
+        let quota = format!("--quota-backend-bytes={QUOTA_BYTES}");
         let cluster = Cluster::start_with(kind, 1, &[&quota, "--unsafe-no-fsync"])?;
         let mut member = MemberClient::connect(&cluster).await?;
         let mut counts = Vec::new();
         for workload in WORKLOADS {
-            counts.push(member.fill(workload).await?);
+            counts.push(member.fill_quota(workload).await?);
             member.reclaim_space().await?;
         }
         accepted.push(counts);

@@ -13,7 +13,8 @@ use serde_json::{Map, Value, json};
 const SNAPSHOT: &str = "data/snapshots/etcd-3.7.1.snapshot.db";
 const RESPONSES: &str = "data/snapshots/etcd-3.7.1.snapshot.json";
 
-/// `/history/`, the end of that prefix, and `/fruit/1`, in base64.
+/// This constant and the next two are base64 for `/history/`, the end of that prefix, and
+/// `/fruit/1`.
 const HISTORY_PREFIX: &str = "L2hpc3Rvcnkv";
 const HISTORY_PREFIX_END: &str = "L2hpc3Rvcnkw";
 const FRUIT_KEY: &str = "L2ZydWl0LzE=";
@@ -105,19 +106,19 @@ fn mnt_07_snapshot_status_matches_etcdutl_3_7() -> Result<()> {
 
 #[tokio::test]
 async fn mnt_07_an_etcd_3_7_snapshot_restores_into_coracle() -> Result<()> {
-    const RANGE: &str = "/v3/kv/range";
+    const RANGE_PATH: &str = "/v3/kv/range";
     let recorded = recorded_responses()?;
     let cluster = Cluster::start_prepared(ServerKind::Coracle, 1, &[], restore)?;
 
     let mut root = GatewaySession::log_in(&cluster, "root").await?;
     let all_keys = json!({"key": "AA==", "range_end": "AA=="});
-    assert_eq!(root.call(RANGE, all_keys.clone()).await?, recorded["now"]);
+    assert_eq!(root.call(RANGE_PATH, all_keys.clone()).await?, recorded["now"]);
     let revision = recorded["revision"].to_string();
-    assert_eq!(root.post(RANGE, all_keys).await?["header"]["revision"], revision);
+    assert_eq!(root.post(RANGE_PATH, all_keys).await?["header"]["revision"], revision);
     for (revision, expected) in recorded["at"].as_object().context("revisions")? {
         let request =
             json!({"key": HISTORY_PREFIX, "range_end": HISTORY_PREFIX_END, "revision": revision});
-        assert_eq!(root.call(RANGE, request).await?, *expected, "at revision {revision}");
+        assert_eq!(root.call(RANGE_PATH, request).await?, *expected, "at revision {revision}");
     }
     assert_eq!(root.call("/v3/maintenance/hashkv", json!({})).await?, recorded["hashkv"]);
     assert_eq!(root.call("/v3/auth/status", json!({})).await?, recorded["auth"]);
@@ -126,9 +127,10 @@ async fn mnt_07_an_etcd_3_7_snapshot_restores_into_coracle() -> Result<()> {
     assert_eq!(root.leases().await?, recorded["leases"]);
 
     let mut reader = GatewaySession::log_in(&cluster, "reader").await?;
-    let fruit = reader.call(RANGE, json!({"key": FRUIT_KEY})).await?;
-    let history =
-        reader.call(RANGE, json!({"key": HISTORY_PREFIX, "range_end": HISTORY_PREFIX_END})).await?;
+    let fruit = reader.call(RANGE_PATH, json!({"key": FRUIT_KEY})).await?;
+    let history = reader
+        .call(RANGE_PATH, json!({"key": HISTORY_PREFIX, "range_end": HISTORY_PREFIX_END}))
+        .await?;
     assert_eq!(json!({"get /fruit/1": fruit, "get /history/": history}), recorded["reader"]);
     Ok(())
 }

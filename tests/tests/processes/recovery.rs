@@ -61,7 +61,7 @@ fn restore(cluster: &mut Cluster, member: usize) -> Result<()> {
     cluster.restart(member)
 }
 
-fn check_all_have_the_saved_value(cluster: &mut Cluster) -> Result<()> {
+fn check_snapshot_value_restored(cluster: &mut Cluster) -> Result<()> {
     cluster.wait_healthy()?;
     for member in 0..cluster.size() {
         assert_eq!(ctl(cluster, member, &["get", "a"])?, "a\nsaved\n");
@@ -81,11 +81,11 @@ fn a_member_left_out_of_a_restore_stops_and_logs_the_fix() -> Result<()> {
     let reason = log.lines().find(|line| line.contains("the member must stop"));
     ensure!(reason.is_some_and(|line| line.contains("restore the same snapshot")), "{log}");
     restore(&mut cluster, 2)?;
-    check_all_have_the_saved_value(&mut cluster)
+    check_snapshot_value_restored(&mut cluster)
 }
 
 #[test]
-fn members_that_still_run_do_not_undo_a_restore() -> Result<()> {
+fn members_of_the_old_cluster_do_not_undo_a_restore() -> Result<()> {
     let mut cluster = cluster_changed_after_snapshot()?;
     restore(&mut cluster, 0)?;
     eventually("a refusal", || Ok(cluster.log(0).contains("restore the same snapshot")))?;
@@ -95,11 +95,11 @@ fn members_that_still_run_do_not_undo_a_restore() -> Result<()> {
     // Once wiped, the third member gets the restored data from its peers.
     fs::remove_dir_all(cluster.data_dir(2))?;
     cluster.restart(2)?;
-    check_all_have_the_saved_value(&mut cluster)
+    check_snapshot_value_restored(&mut cluster)
 }
 
 #[test]
-fn the_last_copy_can_force_a_new_cluster_with_another_name_and_address() -> Result<()> {
+fn force_new_cluster_works_with_a_new_name_and_address() -> Result<()> {
     let mut lost = Cluster::start(ServerKind::Coracle, 3)?;
     ctl(&lost, 2, &["put", "a", "saved"])?;
     lost.stop(2)?;
@@ -120,15 +120,16 @@ fn the_last_copy_can_force_a_new_cluster_with_another_name_and_address() -> Resu
             let list = ctl(&rescued, 0, &["member", "list"]).unwrap_or_default();
             Ok(list.lines().count() == 1 && list.contains(&listed))
         })?;
-        check_all_have_the_saved_value(&mut rescued)?;
+        check_snapshot_value_restored(&mut rescued)?;
     }
     Ok(())
 }
 
 #[test]
-fn a_removed_member_cannot_be_forced_but_its_database_can_be_restored() -> Result<()> {
+fn removed_member_rejects_force_new_cluster_but_can_be_restored() -> Result<()> {
     let mut lost = Cluster::start_with(ServerKind::Coracle, 3, &["--strict-reconfig-check=false"])?;
-    // Without the third member, the removal is committed only if the removed member has it.
+    // Stop the third member, so that the removal can commit only after it has been replicated to
+    // the member being removed.
     lost.stop(2)?;
     lost.wait_healthy()?;
     ctl(&lost, 1, &["put", "a", "saved"])?;
@@ -145,7 +146,7 @@ fn a_removed_member_cannot_be_forced_but_its_database_can_be_restored() -> Resul
     let forced = Cluster::new(ServerKind::Coracle, 1, "http", &["--force-new-cluster"])?;
     copy_dir(&lost.data_dir(1), &forced.data_dir(0))?;
     // A removed member keeps running for one election timeout, and may report healthy meanwhile.
-    let mut forced = forced.spawned()?;
+    let mut forced = forced.spawn_members()?;
     ensure!(forced.wait_for_exit(0)?.code() == Some(1), "{}", forced.log_tails());
     ensure!(forced.log(0).contains("snapshot restore"), "{}", forced.log_tails());
     let database = lost.data_dir(1).join("member/snap/db-0000000000000001");
@@ -156,11 +157,11 @@ fn a_removed_member_cannot_be_forced_but_its_database_can_be_restored() -> Resul
         ensure!(restore.output()?.status.success());
         Ok(())
     })?;
-    check_all_have_the_saved_value(&mut rescued)
+    check_snapshot_value_restored(&mut rescued)
 }
 
 #[test]
-fn two_members_serve_after_a_mistyped_peer_url_until_it_is_corrected() -> Result<()> {
+fn majority_keeps_serving_while_a_peer_url_is_mistyped() -> Result<()> {
     let mut cluster = Cluster::start(ServerKind::Coracle, 2)?;
     let list = ctl(&cluster, 0, &["member", "list"])?;
     let id = list.lines().find(|line| line.contains(", n2, ")).and_then(|it| it.split(',').next());

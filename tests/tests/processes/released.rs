@@ -11,17 +11,17 @@ use coracle_tests::laboratory::{Laboratory, settings};
 use coracle_tests::programs;
 use coracle_tests::released::archive::{read, unpack};
 use coracle_tests::released::description::{keys, revisions, wait_for_keys};
-use coracle_tests::released::experiments::{DISKS, FRESH};
+use coracle_tests::released::experiments::{DISKS_EXPERIMENT_FILE, FRESH_EXPERIMENT_FILE};
 use coracle_tests::released::generate::{ctl, generate, generate_voters};
 use coracle_tests::released::member::peer_url;
 use coracle_tests::released::{
-    CLUSTER, Fixture, KILLED, RELEASES, SINGLE, STOPPED, check_same, destination,
+    CLUSTER, Fixture, KILLED, RELEASES, SINGLE, STOPPED, check_same, output_dir,
     stored_term_and_data, term_and_data,
 };
 use tempfile::TempDir;
 
 /// The oldest stored data set, which has no three-voter clusters.
-const FORMAT_1: &str = "data/released/format-1";
+const FORMAT_1_DIR: &str = "data/released/format-1";
 const NEWEST_RELEASE: &str = RELEASES[RELEASES.len() - 1];
 
 /// Starts members on copies of the stored data directories and checks that each has the stored
@@ -53,7 +53,7 @@ async fn check_stored_cluster(
     check(dir.path())
 }
 
-/// The last stored write must exist, and every voter must accept a new one.
+/// Checks that the last stored write exists, and that every voter accepts a new write.
 fn check_writes(dir: &Path) -> Result<()> {
     let mut last = "zwei";
     for name in ["n1", "n2", "n3", "n1"] {
@@ -108,7 +108,7 @@ async fn check_stored_snapshot(format: &Path) -> Result<()> {
 fn check_saved_experiment(format: &Path, name: &str, keys: &[&str]) -> Result<()> {
     let saved = String::from_utf8(read(&format.join(format!("{name}.gz")))?)?;
     let mut lab = Laboratory::new(settings(1, 1));
-    match lab.ask(|id| Request::Load { id, experiment: saved.clone() }) {
+    match lab.request(|id| Request::Load { id, experiment: saved.clone() }) {
         Ok(LabResponse::Text(hash)) => {
             ensure!(saved.contains(&hash), "{hash} is not the saved hash")
         }
@@ -127,19 +127,23 @@ async fn check_release_data(format: &Path) -> Result<()> {
     check_stored_cluster(format, &SINGLE, check_permissions).await.context("the member alone")?;
     check_stored_cluster(format, &CLUSTER, check_alarm).await.context("the cluster")?;
     check_stored_snapshot(format).await.context("the snapshot")?;
-    check_saved_experiment(format, FRESH, &["first", "last", "links", "one", "two", "typed"])?;
-    check_saved_experiment(format, DISKS, &["after", "before", "without"])
+    check_saved_experiment(
+        format,
+        FRESH_EXPERIMENT_FILE,
+        &["first", "last", "links", "one", "two", "typed"],
+    )?;
+    check_saved_experiment(format, DISKS_EXPERIMENT_FILE, &["after", "before", "without"])
 }
 
 #[tokio::test]
 async fn data_of_released_versions_is_read_completely() -> Result<()> {
-    for format in [FORMAT_1, NEWEST_RELEASE] {
+    for format in [FORMAT_1_DIR, NEWEST_RELEASE] {
         check_release_data(Path::new(format)).await.context(format)?;
     }
     Ok(())
 }
 
-async fn check_stored_voters(format: &Path) -> Result<()> {
+async fn check_stored_three_voters(format: &Path) -> Result<()> {
     check_stored_cluster(format, &STOPPED, check_writes).await.context("the stopped voters")?;
     check_stored_cluster(format, &KILLED, check_writes).await.context("the killed voters")
 }
@@ -147,7 +151,7 @@ async fn check_stored_voters(format: &Path) -> Result<()> {
 #[tokio::test]
 async fn three_voters_of_released_versions_keep_their_data() -> Result<()> {
     for release in [RELEASES[0], NEWEST_RELEASE] {
-        check_stored_voters(Path::new(release)).await.context(release)?;
+        check_stored_three_voters(Path::new(release)).await.context(release)?;
     }
     Ok(())
 }
@@ -165,9 +169,9 @@ mod intermediate_releases {
     }
 
     #[tokio::test]
-    async fn three_voters_of_intermediate_releases_keep_their_data() -> Result<()> {
+    async fn three_voter_clusters_of_intermediate_releases_keep_their_data() -> Result<()> {
         for release in &RELEASES[1..RELEASES.len() - 1] {
-            check_stored_voters(Path::new(release)).await.context(*release)?;
+            check_stored_three_voters(Path::new(release)).await.context(*release)?;
         }
         Ok(())
     }
@@ -181,17 +185,17 @@ mod long {
     #[ignore = "needs --long"]
     async fn data_of_this_version_is_read_completely() -> Result<()> {
         let dir = TempDir::with_prefix("coracle-released-")?;
-        let format = destination(dir.path());
+        let format = output_dir(dir.path());
         generate(&format).await?;
         check_release_data(&format).await
     }
 
     #[tokio::test]
     #[ignore = "needs --long"]
-    async fn three_voters_of_this_version_keep_their_data() -> Result<()> {
+    async fn three_voter_cluster_of_this_version_keeps_its_data() -> Result<()> {
         let dir = TempDir::with_prefix("coracle-released-")?;
-        let format = destination(dir.path());
+        let format = output_dir(dir.path());
         generate_voters(&format).await?;
-        check_stored_voters(&format).await
+        check_stored_three_voters(&format).await
     }
 }

@@ -30,9 +30,9 @@ use tokio::runtime::Runtime;
 const FLAGS: [&str; 3] =
     ["--snapshot-count=100", "--snapshot-catchup-entries=10", "--strict-reconfig-check=false"];
 const MISSED_WRITES: usize = 800;
-/// The steps of the long run, as (member, new release): all members are upgraded, and then one is
-/// downgraded and upgraded again.
-const STEPS: [(usize, ServerKind); 5] = [
+/// The steps of the long version of the test, as (member, release to switch to): all members are
+/// upgraded, and then one is downgraded and upgraded again.
+const UPGRADE_STEPS: [(usize, ServerKind); 5] = [
     (0, ServerKind::Coracle),
     (1, ServerKind::Coracle),
     (2, ServerKind::Coracle),
@@ -47,7 +47,8 @@ fn is_early_release() -> Result<bool> {
 }
 
 fn released_has_flag(name: &str) -> Result<bool> {
-    let help = commands::isolated(programs::released()?).args(["serve", "--help"]).output()?;
+    let help =
+        commands::isolated(programs::released_coracle()?).args(["serve", "--help"]).output()?;
     let help = String::from_utf8([help.stdout, help.stderr].concat())?;
     ensure!(help.contains("listen-client-urls"), "{help}");
     Ok(help.contains(name))
@@ -64,7 +65,7 @@ fn expect_no_divergence(cluster: &Cluster) -> Result<()> {
 async fn the_console_shows_members_of_the_released_version() -> Result<()> {
     let mut cluster = Cluster::start(ServerKind::Released, 3)?;
     cluster.replace_program(0, ServerKind::Coracle);
-    let console = Console::add_to(&mut cluster, 0, &[])?;
+    let console = Console::enable_on_member(&mut cluster, 0, &[])?;
     let shown =
         console.wait_for_cluster(|it| it.members.iter().all(|it| it.error.is_none())).await?;
     let reports: Vec<_> = shown.members.iter().map(|member| member.report.is_some()).collect();
@@ -80,13 +81,16 @@ fn clients_are_not_disturbed_by_upgrades_and_downgrades() -> Result<()> {
     let seed = seed()?;
     let load = Load::start(&cluster, LoadOptions::new(seed, ServerKind::Coracle))?;
     let upgrade_and_downgrade = [(0, ServerKind::Coracle), (0, ServerKind::Released)];
-    let (steps, between) =
-        if is_long() { (&STEPS[..], MISSED_WRITES) } else { (&upgrade_and_downgrade[..], 200) };
+    let (steps, between) = if is_long() {
+        (&UPGRADE_STEPS[..], MISSED_WRITES)
+    } else {
+        (&upgrade_and_downgrade[..], 200)
+    };
     for &(index, kind) in steps {
         let step = || format!("member {index} becomes {kind:?}, seed {seed}");
         load.wait_for_operations(between).with_context(step)?;
         cluster.stop(index)?;
-        load.process_ended(index);
+        load.record_member_exit(index);
         load.wait_for_write().with_context(step)?;
         load.wait_for_operations(MISSED_WRITES).with_context(step)?;
         cluster.replace_program(index, kind);
@@ -104,7 +108,7 @@ fn clients_are_not_disturbed_by_upgrades_and_downgrades() -> Result<()> {
             bail!("seed {seed}: {}\n{}", texts.join("\n"), cluster.log_tails());
         }
     }
-    let unexpected = statistics.unexpected();
+    let unexpected = statistics.unexpected_failures();
     ensure!(unexpected.is_empty(), "calls failed in ways that no restart explains: {unexpected:?}");
     Ok(())
 }
@@ -114,7 +118,7 @@ fn clients_are_not_disturbed_by_upgrades_and_downgrades() -> Result<()> {
 fn both_releases_reach_the_same_state_from_log_and_snapshots() -> Result<()> {
     let mut mixed = MixedCluster::start()?;
     // The first step and the join below send a snapshot in each direction.
-    let steps = if is_long() { &STEPS[..] } else { &STEPS[..1] };
+    let steps = if is_long() { &UPGRADE_STEPS[..] } else { &UPGRADE_STEPS[..1] };
     for &(index, kind) in steps {
         println!("member {index} becomes {kind:?}");
         mixed.cluster.stop(index)?;
@@ -162,8 +166,8 @@ fn a_cluster_upgrades_and_downgrades_with_the_leader_first_or_last() -> Result<(
 #[ignore = "needs a released binary: cargo xtask test upgrade"]
 fn upgraded_members_find_no_divergence_in_data_of_the_old_release() -> Result<()> {
     use crate::backup::ctl;
-    // If the old release already has divergence detection, only the interval triggers the next
-    // hash.
+    // If the old release already has divergence detection, the upgrade does not trigger a hash
+    // checkpoint, so set a short `--compare-interval`.
     let has_compared = released_has_flag("compare-interval")?;
     let mut flags = vec!["--election-timeout=1000"];
     flags.extend(has_compared.then_some("--compare-interval=2s"));
@@ -216,7 +220,7 @@ fn timestamps_and_backups_do_not_prevent_a_downgrade() -> Result<()> {
             false => expect_error(ctl(&cluster, query), "an older release")?,
         };
     }
-    let restored = backup.restore(ServerKind::Coracle, 1, "--rev=4")?.started()?;
+    let restored = backup.restore(ServerKind::Coracle, 1, "--rev=4")?.start_and_wait()?;
     assert_eq!(ctl(&restored, "get --prefix k")?, "k2\nv\nk3\nv\nk4\nv\n");
     backup.utl("verify").map(drop)
 }
@@ -226,7 +230,8 @@ fn timestamps_and_backups_do_not_prevent_a_downgrade() -> Result<()> {
 fn both_releases_write_the_same_backup_generation_alternately() -> Result<()> {
     use crate::backup::{Backup, ctl, member_with_metric, metric, wait_for_backup};
     let backup = Backup::new()?;
-    // If the old release has no backups, the new release is the writer in every round.
+    // If the old release does not support backups, the new release is the backup writer in every
+    // round.
     let kinds = match released_has_flag("backup-to")? {
         true => {
             [ServerKind::Released, ServerKind::Coracle, ServerKind::Released, ServerKind::Coracle]
@@ -235,7 +240,7 @@ fn both_releases_write_the_same_backup_generation_alternately() -> Result<()> {
     };
     let mut cluster = Cluster::new(ServerKind::Released, 3, "http", &["--election-timeout=1000"])?;
     backup.attach(&mut cluster);
-    let mut cluster = cluster.started()?;
+    let mut cluster = cluster.start_and_wait()?;
     let mut running = [ServerKind::Released; 3];
     for (round, kind) in kinds.into_iter().enumerate() {
         // Two members run this round's release, and the third one is stopped.
@@ -255,8 +260,8 @@ fn both_releases_write_the_same_backup_generation_alternately() -> Result<()> {
         cluster.wait_healthy()?;
     }
     drop(cluster);
-    assert_eq!(backup.periods()?.len(), 1);
-    let restored = backup.restore(ServerKind::Coracle, 1, "")?.started()?;
+    assert_eq!(backup.restorable_ranges()?.len(), 1);
+    let restored = backup.restore(ServerKind::Coracle, 1, "")?.start_and_wait()?;
     assert_eq!(ctl(&restored, "get --prefix k")?, "k0\nv\nk1\nv\nk2\nv\nk3\nv\n");
     backup.utl("verify").map(drop)
 }
@@ -275,7 +280,7 @@ fn the_released_version_does_not_misread_a_newer_protocol() -> Result<()> {
     copy_files(&disk, "wal-", &before.join("member/wal"))?;
     copy_files(&disk, "wal-", &after.join("member/wal"))?;
     copy_files(&disk, "db-", &after.join("member/snap"))?;
-    // The error messages of commit 0040950, and those of later releases.
+    // Accept the error messages of commit 0040950, as well as those of later releases.
     let newer = |format| format!("newer release of Coracle (format {format}; this one knows ");
     for (dir, expected) in [
         (before, ["a committed command of unknown kind", &newer(2)]),
@@ -292,7 +297,7 @@ fn the_released_version_does_not_misread_a_newer_protocol() -> Result<()> {
 /// it intact; a later one reads it.
 #[test]
 #[ignore = "needs a released binary: cargo xtask test upgrade"]
-fn large_values_change_the_format_only_with_a_defragmentation() -> Result<()> {
+fn large_values_change_the_db_format_only_after_defragmentation() -> Result<()> {
     let (mut cluster, runtime) = (Cluster::start(ServerKind::Released, 1)?, Runtime::new()?);
     let mut stored = Vec::new();
     let mut add_value = |cluster: &Cluster, defragments: bool| {
@@ -507,8 +512,8 @@ mod long {
             mixed.cluster.replace_program(2, joins);
             let joined = mixed.join()?;
             mixed.expect_snapshot_and_agreement(joined)?;
-            // A leader of the old release makes the member a voter only some time after it has
-            // caught up.
+            // A leader of the old release promotes the new member to voter only some time after
+            // that member has caught up.
             mixed.make_leader(joined)?;
             mixed.cluster.kill(leader)?;
             mixed.cluster.wait_healthy().with_context(|| mixed.cluster.log_tails())?;

@@ -14,8 +14,8 @@ use coracle_tests::grpc::reflection::server_reflection_response::MessageResponse
 use coracle_tests::grpc::reflection::{ServerReflectionRequest, ServerReflectionResponse};
 use coracle_tests::grpc::{ClusterClient, KvClient, MaintenanceClient};
 use coracle_tests::member::{DEFAULT_ELECTION_TIMEOUT, LONG_ELECTION_TIMEOUT};
-use coracle_tests::raw::{RawClient, leader_of, metadata};
-use coracle_tests::side_by_side::for_both_at_once;
+use coracle_tests::raw::{RawClient, leader_index, metadata};
+use coracle_tests::side_by_side::run_on_both_concurrently;
 use coracle_tests::wait::eventually_async;
 use prost::Message;
 use prost_reflect::DescriptorPool;
@@ -70,7 +70,8 @@ fn w_08_health_can_be_checked_and_watched() {
                 ensure!(list[..] == [0x0a, 4, 0x12, 2, 0x08, 1], "{list:?}");
             }
             if kind == ServerKind::Coracle {
-                // 3.5.1 closes the connection without sending this status.
+                // Only Coracle is checked: when etcd 3.5.1 stops, it closes the connection without
+                // sending `NOT_SERVING`.
                 let stopping = std::thread::spawn(move || cluster.stop(0));
                 ensure!(watch.message().await?.context("a status")?[..] == [0x08, 2]);
                 drop((watch, unknown, client));
@@ -183,7 +184,7 @@ async fn wait_for_version(cluster: &Cluster, version: &str) -> Result<()> {
 }
 
 #[test]
-fn mnt_09_a_downgrade_is_checked_replicated_and_kept() {
+fn mnt_09_a_downgrade_is_validated_replicated_and_persisted() {
     use DowngradeAction::{Cancel, Enable, Validate};
     let mut cluster = Cluster::start(ServerKind::Coracle, 3).expect("a cluster starts");
     let none = DowngradeInfo::default();
@@ -251,8 +252,8 @@ fn mnt_09_a_downgrade_is_checked_replicated_and_kept() {
 
 #[test]
 #[ignore = "needs etcd"]
-fn w_06_metadata_names_the_api_version_and_can_require_a_leader() {
-    for_both_at_once(|kind| {
+fn w_06_client_api_version_and_hasleader_metadata_are_enforced() {
+    run_on_both_concurrently(|kind| {
         let mut cluster = Cluster::start(kind, 3).expect("a cluster starts");
         block_on(async {
             let client = RawClient::connect(cluster.endpoint(0)).await?;
@@ -268,8 +269,8 @@ fn w_06_metadata_names_the_api_version_and_can_require_a_leader() {
             let response = call(metadata("hasleader", b"true")?).await;
             ensure!(response == ok, "{kind:?}: {response:?}");
             if kind == ServerKind::Coracle {
-                // Go's HTTP/2 library closes the connection because of this metadata, so 3.5.1
-                // never responds.
+                // Only Coracle is checked: this non-UTF-8 metadata makes Go's HTTP/2 library close
+                // the connection, so etcd 3.5.1 never responds.
                 let rejected = call(metadata("client-api-version", b"3.\xff")?).await;
                 let text = "etcdserver: invalid client api version".to_owned();
                 ensure!(rejected == (Code::InvalidArgument, text), "{rejected:?}");
@@ -369,7 +370,7 @@ const METHODS: [(&str, &[(&str, bool)]); 8] = [
 #[test]
 #[ignore = "needs etcd"]
 fn a_put_waits_for_the_next_leader() {
-    for_both_at_once(|kind| {
+    run_on_both_concurrently(|kind| {
         let mut cluster =
             Cluster::start_with(kind, 3, &[DEFAULT_ELECTION_TIMEOUT]).expect("a cluster starts");
         block_on(async {
@@ -377,7 +378,7 @@ fn a_put_waits_for_the_next_leader() {
             for index in 0..3 {
                 members.push(RawClient::connect(cluster.endpoint(index)).await?);
             }
-            let leader = leader_of(&members).await?;
+            let leader = leader_index(&members).await?;
             let [target, other] = [(leader + 1) % 3, (leader + 2) % 3];
             cluster.pause(leader)?;
             cluster.pause(other)?;
@@ -389,8 +390,8 @@ fn a_put_waits_for_the_next_leader() {
             let put = PutRequest { key: "a".into(), value: "1".into(), ..Default::default() };
             let mut kv = KvClient::new(members[target].channel());
             let waiting = tokio::spawn(async move { kv.put(put).await });
-            // Wait long enough for the put to be forwarded; no event shows that the member did not
-            // forward it.
+            // Sleep long enough for the put to be forwarded, because there is no event to wait for
+            // that shows that it was not.
             sleep(Duration::from_millis(200)).await;
             cluster.kill(leader)?;
             cluster.resume(other)?;
@@ -408,7 +409,7 @@ fn followers_detect_that_the_leaders_process_has_exited() -> Result<()> {
         for index in 0..3 {
             members.push(RawClient::connect(cluster.endpoint(index)).await?);
         }
-        let leader = leader_of(&members).await?;
+        let leader = leader_index(&members).await?;
         cluster.kill(leader)?;
         for follower in [(leader + 1) % 3, (leader + 2) % 3] {
             eventually_async("the follower's notice", async || {
@@ -469,12 +470,13 @@ fn w_07_a_learner_serves_status_snapshots_and_serializable_ranges() {
             }
             Ok(())
         });
-        ctl_prefers_the_voter(&mut cluster, learner).expect("ctl works with a learner's endpoint");
+        check_ctl_prefers_voter(&mut cluster, learner)
+            .expect("ctl works with a learner's endpoint");
     }
 }
 
 /// Checks that `--endpoints` may list a learner first, as with etcdctl.
-fn ctl_prefers_the_voter(cluster: &mut Cluster, learner: usize) -> Result<()> {
+fn check_ctl_prefers_voter(cluster: &mut Cluster, learner: usize) -> Result<()> {
     let endpoints = format!("--endpoints={},{}", cluster.endpoint(learner), cluster.endpoint(0));
     let ctl = |line: &str| {
         let mut command = coracle_tests::commands::coracle_ctl()?;

@@ -56,7 +56,7 @@ pub(crate) fn run(command: &mut Command) -> Result<String> {
 }
 
 /// Saves a snapshot of the first member with etcdctl.
-fn save(cluster: &Cluster, release: EtcdctlRelease, path: &Path) -> Result<()> {
+fn save_snapshot(cluster: &Cluster, release: EtcdctlRelease, path: &Path) -> Result<()> {
     let mut command = commands::etcdctl(release)?;
     command.args(["--endpoints", &cluster.endpoint(0)]);
     run(command.args(["snapshot", "save"]).arg(path)).map(drop)
@@ -119,14 +119,15 @@ pub(crate) fn check_users(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-pub(crate) async fn member(cluster: &Cluster, index: usize) -> Result<Member> {
+pub(crate) async fn connect_member(cluster: &Cluster, index: usize) -> Result<Member> {
     Member::connect(cluster.endpoint(index)).await
 }
 
 /// Checks that every member has the state `expected`.
 pub(crate) async fn check_state(cluster: &Cluster, expected: &VisibleState) -> Result<()> {
     for index in 0..cluster.size() {
-        let found = member(cluster, index).await?.visible_state(&expected.revisions()).await?;
+        let found =
+            connect_member(cluster, index).await?.visible_state(&expected.revisions()).await?;
         ensure!(found.revision == expected.revision, "revision {}", found.revision);
         ensure!(found.hashes == expected.hashes, "hashes {:?}", found.hashes);
         ensure!(found.leases == expected.leases, "leases {:?}", found.leases);
@@ -168,14 +169,14 @@ async fn check_restore_from_etcd(kind: ServerKind, release: EtcdctlRelease) -> R
     let dir = TempDir::new()?;
     let path = snapshot_path(&dir);
     let etcd = Cluster::start(kind, 1)?;
-    let expected = member(&etcd, 0).await?.populate().await?;
+    let expected = connect_member(&etcd, 0).await?.populate().await?;
     add_users(&etcd)?;
-    save(&etcd, release, &path)?;
+    save_snapshot(&etcd, release, &path)?;
     drop(etcd);
     compare_snapshot_status(&path, expected.ranges[&0].len())?;
     let mut cluster = start_restored(ServerKind::Coracle, 3, Restorer::Coracle, &path, &[])?;
     check_state(&cluster, &expected).await?;
-    let revision = member(&cluster, 1).await?.put("/after", b"1", 77).await?;
+    let revision = connect_member(&cluster, 1).await?.put("/after", b"1", 77).await?;
     ensure!(revision == expected.revision + 1, "the next revision is {revision}");
     let announced = cluster.endpoint(0);
     cluster.join(|peer_url| {
@@ -183,13 +184,14 @@ async fn check_restore_from_etcd(kind: ServerKind, release: EtcdctlRelease) -> R
         command.args(["--endpoints", &announced, "member", "add", "n4"]);
         command.args(["--peer-urls", peer_url]);
         eventually("the addition of a member", || match run(&mut command) {
-            // Retry: the members have been connected for less than five seconds.
+            // Retry: `member add` is rejected until the members have been connected for five
+            // seconds.
             Err(error) if error.to_string().contains("unhealthy cluster") => Ok(false),
             added => added.map(|_| true),
         })
     })?;
     cluster.wait_healthy()?;
-    let expected = member(&cluster, 0).await?.visible_state(&expected.revisions()).await?;
+    let expected = connect_member(&cluster, 0).await?.visible_state(&expected.revisions()).await?;
     check_state(&cluster, &expected).await?;
     check_users(&cluster)
 }
@@ -213,10 +215,10 @@ async fn mnt_07_a_coracle_snapshot_restores_into_etcd() -> Result<()> {
     let dir = TempDir::new()?;
     let path = snapshot_path(&dir);
     let coracle = Cluster::start(ServerKind::Coracle, 1)?;
-    let expected = member(&coracle, 0).await?.populate().await?;
+    let expected = connect_member(&coracle, 0).await?.populate().await?;
     add_users(&coracle)?;
     for &release in EtcdctlRelease::available() {
-        save(&coracle, release, &path)?;
+        save_snapshot(&coracle, release, &path)?;
     }
     let saved = std::fs::read(&path)?;
     let mut command = commands::coracle_ctl()?;
@@ -240,7 +242,7 @@ async fn mnt_07_a_coracle_snapshot_restores_into_etcd() -> Result<()> {
         check_state(&cluster, &expected)
             .await
             .with_context(|| format!("{kind:?} by {restorer:?}"))?;
-        let revision = member(&cluster, 0).await?.put("/after", b"1", 77).await?;
+        let revision = connect_member(&cluster, 0).await?.put("/after", b"1", 77).await?;
         ensure!(revision == expected.revision + 1, "the next revision is {revision}");
         check_users(&cluster)?;
     }
@@ -254,8 +256,8 @@ async fn mnt_07_a_member_is_restored_with_a_separate_wal_directory() -> Result<(
     let dir = TempDir::new()?;
     let path = snapshot_path(&dir);
     let etcd = Cluster::start(ServerKind::Etcd, 1)?;
-    let expected = member(&etcd, 0).await?.populate().await?;
-    save(&etcd, EtcdctlRelease::V35, &path)?;
+    let expected = connect_member(&etcd, 0).await?.populate().await?;
+    save_snapshot(&etcd, EtcdctlRelease::V35, &path)?;
     drop(etcd);
     let wal = dir.path().join("wal");
     let flag = format!("--wal-dir={}", wal.display());
@@ -287,13 +289,13 @@ async fn mnt_07_a_bumped_revision_cancels_old_watches() -> Result<()> {
     let dir = TempDir::new()?;
     let path = snapshot_path(&dir);
     let coracle = Cluster::start(ServerKind::Coracle, 1)?;
-    let before = member(&coracle, 0).await?.populate().await?;
-    save(&coracle, EtcdctlRelease::V35, &path)?;
+    let before = connect_member(&coracle, 0).await?.populate().await?;
+    save_snapshot(&coracle, EtcdctlRelease::V35, &path)?;
     drop(coracle);
     let flags = ["--bump-revision", "1000000", "--mark-compacted"];
     let cluster = start_restored(ServerKind::Coracle, 1, Restorer::Coracle, &path, &flags)?;
     let bumped = before.revision + 1_000_000;
-    let mut client = member(&cluster, 0).await?;
+    let mut client = connect_member(&cluster, 0).await?;
     let found = client.visible_state(&[]).await?;
     ensure!(found.revision == bumped, "the revision is {}", found.revision);
     ensure!(found.ranges[&0] == before.ranges[&0] && found.leases == before.leases);
@@ -304,10 +306,10 @@ async fn mnt_07_a_bumped_revision_cancels_old_watches() -> Result<()> {
     let watch = command.arg(before.revision.to_string()).output()?;
     let stderr = String::from_utf8_lossy(&watch.stderr).into_owned();
     ensure!(stderr.contains("required revision has been compacted"), "{stderr}");
-    // etcd must read the same from a snapshot of this member.
+    // Check that etcd, restored from a snapshot of this member, has the same state.
     let after = client.put("/after", b"1", 77).await?;
     ensure!(after == bumped + 1, "the next revision is {after}");
-    save(&cluster, EtcdctlRelease::V35, &path)?;
+    save_snapshot(&cluster, EtcdctlRelease::V35, &path)?;
     let expected = client.visible_state(&[after]).await?;
     drop(cluster);
     check_state(&start_restored(ServerKind::Etcd, 1, Restorer::Etcdutl, &path, &[])?, &expected)
@@ -319,7 +321,7 @@ async fn mnt_07_a_bumped_revision_cancels_old_watches() -> Result<()> {
 #[ignore = "needs etcd"]
 async fn fs_01_a_data_directory_of_etcd_is_imported() -> Result<()> {
     let mut etcd = Cluster::start(ServerKind::Etcd, 1)?;
-    let expected = member(&etcd, 0).await?.populate().await?;
+    let expected = connect_member(&etcd, 0).await?.populate().await?;
     etcd.stop(0)?;
     let database = etcd.data_dir(0).join("member/snap/db");
     let rejected = coracle_utl()?
@@ -357,13 +359,13 @@ async fn fs_01_a_data_directory_of_etcd_is_imported() -> Result<()> {
 /// Coracle starts in place of etcd on a directory that etcd's own tools restored.
 #[tokio::test]
 #[ignore = "needs etcd"]
-async fn fs_01_data_restored_by_etcds_tools_is_imported_at_the_start() -> Result<()> {
+async fn fs_01_data_restored_by_etcds_tools_is_imported_on_startup() -> Result<()> {
     let dir = TempDir::new()?;
     let path = dir.path().join("s.db");
     let etcd = Cluster::start(ServerKind::Etcd, 1)?;
-    let expected = member(&etcd, 0).await?.populate().await?;
+    let expected = connect_member(&etcd, 0).await?.populate().await?;
     add_users(&etcd)?;
-    save(&etcd, EtcdctlRelease::V35, &path)?;
+    save_snapshot(&etcd, EtcdctlRelease::V35, &path)?;
     for (size, restorer) in
         [(1, Restorer::Etcdutl), (3, Restorer::Etcdutl), (1, Restorer::Etcdctl34)]
     {
@@ -374,7 +376,7 @@ async fn fs_01_data_restored_by_etcds_tools_is_imported_at_the_start() -> Result
         check_state(&cluster, &expected)
             .await
             .with_context(|| format!("{size} by {restorer:?}"))?;
-        member(&cluster, 0).await?.put("/after", b"1", 77).await?;
+        connect_member(&cluster, 0).await?.put("/after", b"1", 77).await?;
         check_users(&cluster)?;
         // Coracle now uses its own files, and has kept etcd's.
         cluster.stop(0)?;
@@ -397,9 +399,9 @@ fn start_on_etcd_data(dir: &Path) -> Result<Cluster> {
 
 #[tokio::test]
 #[ignore = "needs etcd"]
-async fn fs_01_a_server_continues_with_the_data_of_a_stopped_etcd() -> Result<()> {
+async fn fs_01_coracle_starts_on_the_data_of_a_stopped_etcd() -> Result<()> {
     let mut etcd = Cluster::start(ServerKind::Etcd, 1)?;
-    let expected = member(&etcd, 0).await?.populate().await?;
+    let expected = connect_member(&etcd, 0).await?.populate().await?;
     etcd.stop(0)?;
     check_state(&start_on_etcd_data(&etcd.data_dir(0))?, &expected).await
 }
@@ -446,11 +448,12 @@ async fn fs_01_a_voter_that_was_once_a_learner_remains_a_voter() -> Result<()> {
 /// A killed etcd may have entries only in its log. Coracle must not ignore them silently.
 #[tokio::test]
 #[ignore = "needs etcd"]
-async fn fs_01_entries_that_only_etcds_log_contains_are_not_ignored() -> Result<()> {
+async fn fs_01_entries_only_in_etcds_wal_are_replayed() -> Result<()> {
     let flags = ["--backend-batch-interval=1h", "--backend-batch-limit=100000"];
     let mut etcd = Cluster::start_with(ServerKind::Etcd, 1, &flags)?;
-    member(&etcd, 0).await?.put("a", b"1", 0).await?;
-    // A single etcd 3.5.1 acknowledges its last write before it has logged it.
+    connect_member(&etcd, 0).await?.put("a", b"1", 0).await?;
+    // A single-member etcd 3.5.1 acknowledges a write before it is in the WAL, so add one more
+    // write, which may be lost.
     etcdctl(&etcd, "put last write")?;
     etcd.kill(0)?;
     etcd.migrate_to(ServerKind::Coracle)?;
@@ -464,8 +467,8 @@ async fn fs_01_entries_that_only_etcds_log_contains_are_not_ignored() -> Result<
 async fn ctl_02_errors_and_exit_codes_match_etcdutl() -> Result<()> {
     let dir = TempDir::new()?;
     let etcd = Cluster::start(ServerKind::Etcd, 1)?;
-    member(&etcd, 0).await?.put("a", b"1", 0).await?;
-    save(&etcd, EtcdctlRelease::V35, &dir.path().join("s.db"))?;
+    connect_member(&etcd, 0).await?.put("a", b"1", 0).await?;
+    save_snapshot(&etcd, EtcdctlRelease::V35, &dir.path().join("s.db"))?;
     let bytes = std::fs::read(dir.path().join("s.db"))?;
     let mut flipped = bytes.clone();
     flipped[9_000] ^= 1;
@@ -532,21 +535,21 @@ async fn ctl_02_errors_and_exit_codes_match_etcdutl() -> Result<()> {
 #[tokio::test]
 #[ignore = "needs etcd"]
 async fn mnt_07_a_corrupt_snapshot_causes_etcdutls_error() -> Result<()> {
-    const PAGE: usize = 4096;
+    const PAGE_SIZE: usize = 4096;
     /// The offsets of the first and second child page IDs in a bbolt branch page.
-    const CHILDREN: [usize; 2] = [16 + 8, 16 + 16 + 8];
+    const CHILD_ID_OFFSETS: [usize; 2] = [16 + 8, 16 + 16 + 8];
     let dir = TempDir::new()?;
     let path = snapshot_path(&dir);
     let etcd = Cluster::start(ServerKind::Etcd, 1)?;
-    let mut client = member(&etcd, 0).await?;
+    let mut client = connect_member(&etcd, 0).await?;
     for number in 0..40 {
         client.put(&format!("/{number}"), &[b'x'; 1000], 0).await?;
     }
-    save(&etcd, EtcdctlRelease::V35, &path)?;
+    save_snapshot(&etcd, EtcdctlRelease::V35, &path)?;
     let mut bytes = std::fs::read(&path)?;
-    let [first, second] = CHILDREN.map(|at| at..at + 8);
+    let [first, second] = CHILD_ID_OFFSETS.map(|at| at..at + 8);
     // Corrupt every branch page: one is in use, and the rest may be left over from earlier commits.
-    for branch in bytes.chunks_exact_mut(PAGE).filter(|page| page[8..10] == [1, 0]) {
+    for branch in bytes.chunks_exact_mut(PAGE_SIZE).filter(|page| page[8..10] == [1, 0]) {
         branch.copy_within(first.clone(), second.start);
     }
     std::fs::write(&path, bytes)?;

@@ -14,7 +14,8 @@ use coracle_tests::programs;
 use coracle_tests::subprocess::free_port;
 use coracle_tests::wait::eventually;
 
-/// How many times the test starts a member. Each start is another chance to hit the race.
+/// How many times the test starts a member. Each start is another chance to hit the race between
+/// publishing the member's client URLs and serving clients.
 const START_ATTEMPTS: usize = 8;
 
 /// Log lines that third-party scripts, images and log analyzers search for; some of them wait
@@ -65,7 +66,7 @@ async fn cl_01_a_member_serves_clients_only_after_its_name_was_replicated() -> R
 /// although it has lost entries that it acknowledged.
 #[test]
 #[ignore = "needs etcd"]
-fn cl_03_a_member_without_its_data_does_not_start_again() -> Result<()> {
+fn cl_03_a_wiped_member_refuses_to_restart() -> Result<()> {
     for kind in [ServerKind::Etcd, ServerKind::Coracle] {
         let mut cluster = Cluster::start(kind, 3)?;
         cluster.kill(0)?;

@@ -13,10 +13,11 @@ use tokio::task::{JoinSet, spawn_blocking};
 use tonic::Code;
 use tonic::transport::Channel;
 
-const LOGINS: usize = 8;
+const CONCURRENT_LOGINS: usize = 8;
 
-/// etcd's Go client reopens a watch immediately, and abandons it if the login for the new stream
-/// fails with one of etcd's error messages.
+/// When a member stops, etcd's Go client reopens its watch immediately, and abandons the watch if
+/// the login for the new stream fails with one of etcd's own error messages. A stopping member must
+/// therefore close its listener first, and reject pending logins with a different message.
 #[tokio::test]
 async fn graceful_shutdown_closes_the_listener_first_and_lets_logins_retry() -> Result<()> {
     let flags = ["--unsafe-no-fsync", "--bcrypt-cost=9"];
@@ -31,7 +32,7 @@ async fn graceful_shutdown_closes_the_listener_first_and_lets_logins_retry() -> 
     assert!(events.message().await?.unwrap().created);
 
     let mut logins = JoinSet::new();
-    for _ in 0..LOGINS {
+    for _ in 0..CONCURRENT_LOGINS {
         let request = AuthenticateRequest { name: "root".into(), password: "secret".into() };
         let mut client = AuthClient::new(channel.clone());
         logins.spawn(async move { client.authenticate(request).await });
@@ -40,7 +41,7 @@ async fn graceful_shutdown_closes_the_listener_first_and_lets_logins_retry() -> 
         let metrics = http_get(&address, "/metrics")?;
         let mut started = metrics.lines().filter(|it| it.starts_with("grpc_server_started_total"));
         let started = started.find(|line| line.contains("Authenticate"));
-        Ok(started.filter(|line| line.ends_with(&format!(" {}", LOGINS + 1))).map(drop))
+        Ok(started.filter(|line| line.ends_with(&format!(" {}", CONCURRENT_LOGINS + 1))).map(drop))
     })
     .await?;
     let stopped = spawn_blocking(move || cluster.stop(0));

@@ -12,13 +12,15 @@ use coracle_tests::cluster::{Cluster, ServerKind, http_get};
 use coracle_tests::commands;
 use coracle_tests::http::HttpClient;
 use coracle_tests::programs::EtcdctlRelease;
-use coracle_tests::raw::{RawClient, leader_of};
+use coracle_tests::raw::{RawClient, leader_index};
 use coracle_tests::wait::{eventually, eventually_async};
 use futures_util::future::try_join_all;
 use http::Method;
 use serde_json::json;
 
-use crate::snapshots::{add_users, check_state, check_users, coracle_utl, etcdctl, member, run};
+use crate::snapshots::{
+    add_users, check_state, check_users, connect_member, coracle_utl, etcdctl, run,
+};
 
 /// Copies the content of a directory, as sparse files because most of etcd's WAL is zeros.
 pub(crate) fn copy(from: &Path, to: &Path) -> Result<()> {
@@ -48,7 +50,11 @@ struct StartSequence {
 
 /// Tries every possible next start on the member's current data directory, and recurses up to a
 /// depth of `starts`.
-fn explore(cluster: &mut Cluster, history: &StartSequence, starts: usize) -> Result<()> {
+fn explore_start_sequences(
+    cluster: &mut Cluster,
+    history: &StartSequence,
+    starts: usize,
+) -> Result<()> {
     let depth = history.starts.len();
     if depth == starts {
         return Ok(());
@@ -73,7 +79,8 @@ fn explore(cluster: &mut Cluster, history: &StartSequence, starts: usize) -> Res
                 etcdctl(cluster, &format!("put key{depth} {depth}"))?;
                 next.keys += &format!("{depth}\n");
                 if kind == ServerKind::Etcd {
-                    // A single etcd 3.5.1 acknowledges its last write before it has logged it.
+                    // A single-member etcd 3.5.1 acknowledges a write before it is in the WAL, so
+                    // add one more write, which may be lost.
                     etcdctl(cluster, "put last write")?;
                 }
                 match is_killed {
@@ -81,7 +88,7 @@ fn explore(cluster: &mut Cluster, history: &StartSequence, starts: usize) -> Res
                     false => _ = cluster.stop(0)?,
                 }
             }
-            explore(cluster, &next, starts)?;
+            explore_start_sequences(cluster, &next, starts)?;
             fs::remove_dir_all(&data)?;
             if rejected.is_some() {
                 break;
@@ -94,21 +101,21 @@ fn explore(cluster: &mut Cluster, history: &StartSequence, starts: usize) -> Res
 #[test]
 #[ignore = "needs etcd"]
 fn fs_01_no_sequence_of_two_starts_loses_a_write() -> Result<()> {
-    explore_all(2)
+    check_all_start_sequences(2)
 }
 
-fn explore_all(starts: usize) -> Result<()> {
+fn check_all_start_sequences(starts: usize) -> Result<()> {
     let mut cluster = Cluster::start(ServerKind::Coracle, 1)?;
     cluster.kill(0)?;
     fs::remove_dir_all(cluster.data_dir(0))?;
     fs::create_dir(cluster.data_dir(0))?;
-    explore(&mut cluster, &StartSequence::default(), starts)
+    explore_start_sequences(&mut cluster, &StartSequence::default(), starts)
 }
 
 /// Returns the values that clients may cache: the cluster and member IDs, which must not change,
 /// and the term, Raft index and revision, which must not decrease.
 async fn ids_and_counters(cluster: &Cluster) -> Result<([u64; 2], [u64; 3])> {
-    let mut client = member(cluster, 0).await?;
+    let mut client = connect_member(cluster, 0).await?;
     let status = client.maintenance.status(StatusRequest {}).await?.into_inner();
     let header = status.header.context("a header")?;
     let numbers = [header.raft_term, status.raft_index, header.revision as u64];
@@ -122,7 +129,7 @@ async fn fs_01_ids_and_counters_survive_migration_and_rollback() -> Result<()> {
         let dir = tempfile::tempdir()?;
         let wal_dir = format!("--wal-dir={}/wal", dir.path().display());
         let mut cluster = Cluster::start_with(etcd, 1, &[&wal_dir])?;
-        let expected = member(&cluster, 0).await?.populate().await?;
+        let expected = connect_member(&cluster, 0).await?.populate().await?;
         add_users(&cluster)?;
         for kind in [etcd, etcd, ServerKind::Coracle, etcd, ServerKind::Coracle, etcd, etcd] {
             let before = ids_and_counters(&cluster).await?;
@@ -144,7 +151,7 @@ async fn fs_01_members_killed_under_load_roll_back_to_etcd_with_all_writes() -> 
         let mut cluster = Cluster::start(ServerKind::Coracle, size)?;
         let mut writers = Vec::new();
         for writer in 0..12 {
-            let mut client = member(&cluster, writer % size).await?;
+            let mut client = connect_member(&cluster, writer % size).await?;
             client.put("first", b"", 0).await?;
             writers.push(tokio::spawn(async move {
                 let mut revisions = Vec::new();
@@ -155,7 +162,7 @@ async fn fs_01_members_killed_under_load_roll_back_to_etcd_with_all_writes() -> 
                 }
             }));
         }
-        let mut reader = member(&cluster, 0).await?;
+        let mut reader = connect_member(&cluster, 0).await?;
         eventually_async("300 keys", async || Ok(reader.range_all(0).await?.count >= 300)).await?;
         (0..size).try_for_each(|index| cluster.kill(index))?;
         let mut acknowledged = Vec::new();
@@ -163,7 +170,7 @@ async fn fs_01_members_killed_under_load_roll_back_to_etcd_with_all_writes() -> 
             acknowledged.extend(writer.await?);
         }
         cluster.migrate_to(ServerKind::Etcd)?;
-        let mut client = member(&cluster, 0).await?;
+        let mut client = connect_member(&cluster, 0).await?;
         let newest = client.put("after", b"", 0).await?;
         let state = client.visible_state(&[newest]).await?;
         for (key, revision) in acknowledged {
@@ -175,17 +182,17 @@ async fn fs_01_members_killed_under_load_roll_back_to_etcd_with_all_writes() -> 
     Ok(())
 }
 
-/// The leader's log ends with uncommitted transactions. Under its own rules, etcd 3.5.1 would apply
-/// the first and crash on the second.
+/// The leader's log ends with uncommitted transactions that Coracle rejects when it applies them.
+/// Unless the conversion accounts for that, etcd 3.5.1 applies the first and crashes on the second.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 #[ignore = "needs etcd"]
-async fn fs_01_etcd_commits_the_last_entries_with_coracles_outcome() -> Result<()> {
+async fn fs_01_uncommitted_entries_have_the_same_result_after_rollback() -> Result<()> {
     // A leader without a quorum accepts requests for about one election timeout.
     let mut cluster = Cluster::start(ServerKind::Coracle, 3)?;
     add_users(&cluster)?;
     etcdctl(&cluster, "put /own before")?;
     let clients = (0..3).map(|index| RawClient::connect(cluster.endpoint(index)));
-    let leader = leader_of(&try_join_all(clients).await?).await?;
+    let leader = leader_index(&try_join_all(clients).await?).await?;
     etcdctl(&cluster, "auth enable")?;
     let address = cluster.client_address(leader);
     let log_in = async |name: &str, password: &str| {
@@ -226,7 +233,8 @@ async fn fs_01_etcd_commits_the_last_entries_with_coracles_outcome() -> Result<(
         fs::read_to_string(cluster.data_dir(leader).join("member/snap/db"))?
             .contains("placeholder")
     );
-    // Of these two, only the former leader can be elected.
+    // Of the two restarted members, only the former leader can be elected, because its log is
+    // longer.
     for index in [leader, others[0]] {
         cluster.convert_to_etcd(index)?;
         cluster.replace_program(index, ServerKind::Etcd);
@@ -321,7 +329,8 @@ fn fs_01_placeholder_files_exist_but_cannot_be_restored() -> Result<()> {
 #[ignore = "needs etcd"]
 async fn fs_01_a_member_that_etcd_has_removed_stays_removed() -> Result<()> {
     let mut cluster = Cluster::start_with(ServerKind::Etcd, 2, &["--strict-reconfig-check=false"])?;
-    let header = member(&cluster, 1).await?.range_all(0).await?.header.context("a header")?;
+    let header =
+        connect_member(&cluster, 1).await?.range_all(0).await?.header.context("a header")?;
     etcdctl(&cluster, &format!("member remove {:x}", header.member_id))?;
     cluster.wait_for_exit(1)?;
     cluster.wait_healthy()?;
@@ -386,7 +395,7 @@ fn fs_01_diverged_etcd_and_coracle_data_is_rejected_until_one_is_chosen() -> Res
 
 #[test]
 #[ignore = "needs etcd"]
-fn fs_01_an_interrupted_conversion_is_rejected_by_both_and_can_be_resumed() -> Result<()> {
+fn fs_01_an_interrupted_conversion_blocks_startup_until_resumed() -> Result<()> {
     let mut cluster = Cluster::start(ServerKind::Coracle, 1)?;
     etcdctl(&cluster, "put a 1")?;
     cluster.stop(0)?;
@@ -440,6 +449,6 @@ mod long {
     #[test]
     #[ignore = "needs --long and etcd"]
     fn fs_01_no_sequence_of_four_starts_loses_a_write() -> Result<()> {
-        explore_all(4)
+        check_all_start_sequences(4)
     }
 }

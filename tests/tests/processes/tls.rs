@@ -34,7 +34,7 @@ struct TlsCase {
     scheme: &'static str,
     flags: &'static str,
     /// Whether etcd 3.5 has the flags and behaves in the same way.
-    with_etcd: bool,
+    applies_to_etcd: bool,
     attempts: &'static [(&'static str, &'static str, bool)],
 }
 
@@ -52,14 +52,14 @@ const TLS_CASES: &[TlsCase] = &[
         name: "plain",
         scheme: "http",
         flags: "",
-        with_etcd: true,
+        applies_to_etcd: true,
         attempts: &[("http", "", true), ("https", CA_ONLY, false)],
     },
     TlsCase {
         name: "server TLS",
         scheme: "https",
         flags: "--cert-file=$D/server.pem --key-file=$D/server.key",
-        with_etcd: true,
+        applies_to_etcd: true,
         attempts: &[
             ("https", CA_ONLY, true),
             ("https", SKIP_VERIFY, true),
@@ -71,7 +71,7 @@ const TLS_CASES: &[TlsCase] = &[
         name: "one address with TLS and without",
         scheme: "both",
         flags: "--cert-file=$D/server.pem --key-file=$D/server.key",
-        with_etcd: true,
+        applies_to_etcd: true,
         attempts: &[
             ("http", "", true),
             ("https", CA_ONLY, true),
@@ -83,7 +83,7 @@ const TLS_CASES: &[TlsCase] = &[
         scheme: "https",
         flags: "--cert-file=$D/server.pem --key-file=$D/server.key --client-cert-auth \
                 --trusted-ca-file=$D/ca.pem",
-        with_etcd: true,
+        applies_to_etcd: true,
         attempts: &[
             ("https", VALID_CLIENT, true),
             ("https", REVOKED_CLIENT, true),
@@ -96,7 +96,7 @@ const TLS_CASES: &[TlsCase] = &[
         name: "an authority alone is a demand for certificates",
         scheme: "https",
         flags: "--cert-file=$D/server.pem --key-file=$D/server.key --trusted-ca-file=$D/ca.pem",
-        with_etcd: true,
+        applies_to_etcd: true,
         attempts: &[("https", VALID_CLIENT, true), ("https", CA_ONLY, false)],
     },
     TlsCase {
@@ -104,7 +104,7 @@ const TLS_CASES: &[TlsCase] = &[
         scheme: "https",
         flags: "--cert-file=$D/server.pem --key-file=$D/server.key --client-cert-auth \
                 --trusted-ca-file=$D/ca.pem --client-crl-file=$D/crl.der",
-        with_etcd: true,
+        applies_to_etcd: true,
         attempts: &[("https", VALID_CLIENT, true), ("https", REVOKED_CLIENT, false)],
     },
     TlsCase {
@@ -112,7 +112,7 @@ const TLS_CASES: &[TlsCase] = &[
         scheme: "https",
         flags: "--cert-file=$D/server.pem --key-file=$D/server.key --client-cert-auth \
                 --trusted-ca-file=$D/ca.pem --client-crl-file=$D/crl.pem",
-        with_etcd: true,
+        applies_to_etcd: true,
         attempts: &[("https", VALID_CLIENT, true), ("https", REVOKED_CLIENT, false)],
     },
     TlsCase {
@@ -120,14 +120,14 @@ const TLS_CASES: &[TlsCase] = &[
         scheme: "https",
         flags: "--cert-file=$D/server.pem --key-file=$D/server.key --client-cert-auth \
                 --trusted-ca-file=$D/ca.pem --client-crl-file=$D/none",
-        with_etcd: true,
+        applies_to_etcd: true,
         attempts: &[("https", VALID_CLIENT, false)],
     },
     TlsCase {
         name: "an expired certificate of the server",
         scheme: "https",
         flags: "--cert-file=$D/server-expired.pem --key-file=$D/server-expired.key",
-        with_etcd: true,
+        applies_to_etcd: true,
         attempts: &[("https", CA_ONLY, false), ("https", SKIP_VERIFY, true)],
     },
     TlsCase {
@@ -135,7 +135,7 @@ const TLS_CASES: &[TlsCase] = &[
         scheme: "https",
         flags: "--cert-file=$D/server.pem --key-file=$D/server.key --client-cert-auth \
                 --trusted-ca-file=$D/ca.pem --client-cert-allowed-cn=someone,client",
-        with_etcd: false,
+        applies_to_etcd: false,
         attempts: &[("https", VALID_CLIENT, true), ("https", OTHER_CLIENT, false)],
     },
     TlsCase {
@@ -143,21 +143,21 @@ const TLS_CASES: &[TlsCase] = &[
         scheme: "https",
         flags: "--cert-file=$D/server.pem --key-file=$D/server.key --client-cert-auth \
                 --trusted-ca-file=$D/ca.pem --client-cert-allowed-hostname=client.example",
-        with_etcd: true,
+        applies_to_etcd: true,
         attempts: &[("https", VALID_CLIENT, true), ("https", OTHER_CLIENT, false)],
     },
     TlsCase {
         name: "a certificate for an address only",
         scheme: "https",
         flags: "--cert-file=$D/ip.pem --key-file=$D/ip.key",
-        with_etcd: true,
+        applies_to_etcd: true,
         attempts: &[("https", CA_ONLY, true)],
     },
     TlsCase {
         name: "the curve of etcd's own keys",
         scheme: "https",
         flags: "--cert-file=$D/p521.pem --key-file=$D/p521.key",
-        with_etcd: true,
+        applies_to_etcd: true,
         attempts: &[("https", CA_ONLY, true)],
     },
     TlsCase {
@@ -166,7 +166,7 @@ const TLS_CASES: &[TlsCase] = &[
         flags: "--cert-file=$D/server.pem --key-file=$D/server.key --tls-max-version=TLS1.2 \
                 --cipher-suites=TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256,\
                 TLS_RSA_WITH_AES_128_CBC_SHA",
-        with_etcd: false,
+        applies_to_etcd: false,
         attempts: &[("https", CA_ONLY, true)],
     },
     TlsCase {
@@ -174,14 +174,14 @@ const TLS_CASES: &[TlsCase] = &[
         scheme: "https",
         flags: "--cert-file=$D/server.pem --key-file=$D/server.key \
                 --cipher-suites=TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256",
-        with_etcd: true,
+        applies_to_etcd: true,
         attempts: &[("https", CA_ONLY, true)],
     },
     TlsCase {
         name: "auto TLS",
         scheme: "https",
         flags: "--auto-tls",
-        with_etcd: true,
+        applies_to_etcd: true,
         attempts: &[
             ("https", SKIP_VERIFY, true),
             ("https", "--cacert=$STORE/fixtures/client/cert.pem", true),
@@ -194,7 +194,7 @@ const TLS_CASES: &[TlsCase] = &[
         scheme: "unix",
         flags: "",
         // etcd 3.5 requires `host:port` after `unix://`.
-        with_etcd: false,
+        applies_to_etcd: false,
         attempts: &[("unix", "", true)],
     },
     TlsCase {
@@ -202,7 +202,7 @@ const TLS_CASES: &[TlsCase] = &[
         scheme: "unixs",
         flags: "--cert-file=$D/server.pem --key-file=$D/server.key",
         // etcd 3.5 requires `host:port` after `unix://`.
-        with_etcd: false,
+        applies_to_etcd: false,
         attempts: &[("unixs", CA_ONLY, true), ("unixs", "--cacert=$D/other-ca.pem", false)],
     },
 ];
@@ -235,10 +235,10 @@ fn run_case(row: &TlsCase, kind: ServerKind, pki: &Pki) -> Result<Vec<String>> {
     Ok(mismatches)
 }
 
-fn run_table(kind: ServerKind) -> Result<()> {
+fn run_all_cases(kind: ServerKind) -> Result<()> {
     let pki = Pki::new()?;
     let mut mismatches = Vec::new();
-    for row in TLS_CASES.iter().filter(|row| kind == ServerKind::Coracle || row.with_etcd) {
+    for row in TLS_CASES.iter().filter(|row| kind == ServerKind::Coracle || row.applies_to_etcd) {
         match run_case(row, kind, &pki) {
             Ok(found) => mismatches.extend(found),
             Err(error) => mismatches.push(format!("{kind:?}, {}: {error:#}", row.name)),
@@ -250,8 +250,8 @@ fn run_table(kind: ServerKind) -> Result<()> {
 
 #[test]
 #[ignore = "needs etcd's tools"]
-fn tls_01_w_01_w_02_the_table_holds_for_coracle() -> Result<()> {
-    run_table(ServerKind::Coracle)
+fn tls_01_w_01_w_02_all_tls_cases_pass_on_coracle() -> Result<()> {
+    run_all_cases(ServerKind::Coracle)
 }
 
 #[test]
@@ -273,7 +273,7 @@ fn tls_02_versions_and_cipher_suites_can_be_set() -> Result<()> {
         server("--tls-max-version=TLS1.2 --cipher-suites=TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305")?;
     let endpoint = format!("https://{}", old.address);
     ensure!(get_version(&endpoint, &only13).is_err());
-    let agreed = get_version(&endpoint, &ca)?.map(|agreed| (agreed.version, agreed.suite));
+    let agreed = get_version(&endpoint, &ca)?.map(|agreed| (agreed.version, agreed.cipher_suite));
     let (version, suite) = agreed.unwrap_or_default();
     ensure!(version == "TLSv1_2", "{version}");
     ensure!(suite == "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256", "{suite}");
@@ -331,7 +331,7 @@ fn tls_01_invalid_tls_flags_are_rejected() -> Result<()> {
 
 #[test]
 #[ignore = "needs etcd's tools"]
-fn ctl_01_files_that_cannot_be_used_are_bad_arguments() -> Result<()> {
+fn ctl_01_unusable_tls_files_are_argument_errors() -> Result<()> {
     for flags in [&["--cacert=/none"][..], &["--cert=/none", "--key=/none"], &["--cert=/none"]] {
         let run = |mut program: Command| -> Result<(Option<i32>, String)> {
             let output = program.args(flags).args(["get", "key"]).output()?;
@@ -379,7 +379,8 @@ fn tls_01_long_running_commands_exit_if_tls_fails() -> Result<()> {
     let server = Server::start(ServerKind::Coracle, "https", &pki.expand(flags))?;
     let alone = format!("--endpoints=https://{}", server.address);
     let with_one_down = format!("{alone},https://127.0.0.1:1");
-    // Without flags, the client rejects the server. In the other cases, the server rejects it.
+    // Without TLS flags, the client rejects the server's certificate. In the other cases, the
+    // server rejects the client's.
     for (endpoints, flags, command) in [
         (&alone, "", "lock name true"),
         (&alone, UNTRUSTED_CLIENT, "elect name proposal"),
@@ -449,7 +450,7 @@ fn tls_01_certificates_and_cas_are_reloaded_without_a_restart() -> Result<()> {
 
 #[test]
 #[ignore = "needs etcd"]
-fn auth_11_gw_08_a_certificate_logs_in_except_at_the_gateway() -> Result<()> {
+fn auth_11_gw_08_certificate_auth_works_except_via_the_gateway() -> Result<()> {
     let pki = Pki::new()?;
     let flags = "--cert-file=$D/server.pem --key-file=$D/server.key --client-cert-auth \
                  --trusted-ca-file=$D/ca.pem";
@@ -495,14 +496,14 @@ fn tls_01_a_self_signed_certificate_is_its_own_ca() -> Result<()> {
     let flags = pki.expand("--cert-file=$D/self.pem --key-file=$D/self.key");
     let server = Server::start(ServerKind::Coracle, "https", &flags)?;
     let endpoint = format!("https://{}", server.address);
-    for client in Client::commands() {
+    for client in Client::installed_clis() {
         client.check_access(&endpoint, &pki.expand("--cacert=$D/self.pem"), true)?;
     }
     Ok(())
 }
 
 #[test]
-fn w_02_a_socket_file_of_a_killed_server_is_replaced() -> Result<()> {
+fn w_02_a_stale_unix_socket_file_is_replaced() -> Result<()> {
     let mut server = Server::start(ServerKind::Coracle, "unix", "")?;
     let endpoint = format!("unix://{}", server.address);
     Client::CoracleCtl.check_access(&endpoint, "", true)?;
@@ -521,7 +522,7 @@ const PEER_MTLS_FLAGS: &str = "--peer-cert-file=$D/peer.pem --peer-key-file=$D/p
 fn cluster(pki: &Pki, peer_scheme: &'static str, flags: &str) -> Result<Cluster> {
     let flags = pki.expand(flags);
     let flags: Vec<_> = flags.split_whitespace().collect();
-    Cluster::new(ServerKind::Coracle, 3, peer_scheme, &flags)?.started()
+    Cluster::new(ServerKind::Coracle, 3, peer_scheme, &flags)?.start_and_wait()
 }
 
 /// Puts a key through member `index`, retrying while the newly started member has no leader.
@@ -530,7 +531,7 @@ fn put_through(cluster: &Cluster, index: usize) -> Result<()> {
 }
 
 #[test]
-fn tls_01_three_members_under_mutual_tls() -> Result<()> {
+fn tls_01_three_members_replicate_over_mutual_tls() -> Result<()> {
     let pki = Pki::new()?;
     for more in ["", "--peer-cert-allowed-cn=peer", "--peer-cert-allowed-hostname=localhost"] {
         let mut cluster = cluster(&pki, "https", &format!("{PEER_MTLS_FLAGS} {more}"))?;
@@ -584,7 +585,7 @@ fn tls_01_peers_without_a_valid_certificate_are_rejected() -> Result<()> {
     ] {
         let flags = pki.expand(flags);
         let flags: Vec<_> = flags.split_whitespace().collect();
-        let cluster = Cluster::new(ServerKind::Coracle, 3, "https", &flags)?.spawned()?;
+        let cluster = Cluster::new(ServerKind::Coracle, 3, "https", &flags)?.spawn_members()?;
         let is_logged = |logs: &str| {
             logs.contains("rejected connection on peer endpoint")
                 && logs.contains("peer became inactive (message send to peer failed)")
@@ -601,9 +602,9 @@ fn tls_01_peers_without_a_valid_certificate_are_rejected() -> Result<()> {
 
 /// The number of bytes in each value of a large range.
 const LARGE_VALUE_BYTES: usize = 1024 * 1024;
-const LARGE_KEYS: usize = 24;
+const LARGE_VALUE_COUNT: usize = 24;
 /// The number of events to wait for while large responses are sent on the same connection.
-const EVENTS: usize = 20;
+const EVENT_COUNT: usize = 20;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn watch_21_large_ranges_on_one_tls_connection_do_not_starve_a_watch() -> Result<()> {
@@ -611,10 +612,10 @@ async fn watch_21_large_ranges_on_one_tls_connection_do_not_starve_a_watch() -> 
     let flags = pki.expand("--cert-file=$D/server.pem --key-file=$D/server.key");
     let server = Server::start(ServerKind::Coracle, "https", &flags)?;
     let one = channel::connect(&server.address, &pki.expand(CA_ONLY)).await?;
-    let mut kv =
-        KvClient::new(one.clone()).max_decoding_message_size(LARGE_VALUE_BYTES * LARGE_KEYS * 2);
-    for index in 0..LARGE_KEYS {
-        kv.put(put(&format!("large/{index}"), LARGE_VALUE_BYTES)).await?;
+    let mut kv = KvClient::new(one.clone())
+        .max_decoding_message_size(LARGE_VALUE_BYTES * LARGE_VALUE_COUNT * 2);
+    for index in 0..LARGE_VALUE_COUNT {
+        kv.put(put_request(&format!("large/{index}"), LARGE_VALUE_BYTES)).await?;
     }
     let mut watch = WatchClient::new(one.clone());
     let create = pb::WatchCreateRequest { key: "event".into(), ..Default::default() };
@@ -645,32 +646,33 @@ async fn watch_21_large_ranges_on_one_tls_connection_do_not_starve_a_watch() -> 
     let other = channel::connect(&server.address, &pki.expand(CA_ONLY)).await?;
     let mut writer = KvClient::new(other);
     let mut slowest = 0;
-    for _ in 0..EVENTS {
-        writer.put(put("event", 1)).await?;
+    for _ in 0..EVENT_COUNT {
+        writer.put(put_request("event", 1)).await?;
         let before = completed.load(Ordering::Relaxed);
         let event = tokio::time::timeout(DEADLINE, events.message()).await??;
         ensure!(event.is_some_and(|event| event.events.len() == 1));
         slowest = slowest.max(completed.load(Ordering::Relaxed) - before);
     }
     readers.abort_all();
-    // If an event had to wait for large responses, all four would finish before it, more than once.
+    // If watch events were starved by the large responses, more than the four in flight would
+    // complete while one event waits.
     ensure!(slowest <= 4, "{slowest} large answers were finished while an event waited");
     Ok(())
 }
 
-fn put(key: &str, length: usize) -> pb::PutRequest {
+fn put_request(key: &str, length: usize) -> pb::PutRequest {
     let (key, value) = (key.to_owned().into(), vec![b'v'; length].into());
     pb::PutRequest { key, value, ..Default::default() }
 }
 
-/// Long-running tests: one validates the table against etcd, and the other writes 10,000 keys.
+/// Long-running tests: one validates `TLS_CASES` against etcd, and the other writes 10,000 keys.
 mod long {
     use super::*;
 
     #[test]
     #[ignore = "needs --long and etcd"]
-    fn tls_01_the_table_holds_for_etcd() -> Result<()> {
-        run_table(ServerKind::Etcd)
+    fn tls_01_all_tls_cases_pass_on_etcd() -> Result<()> {
+        run_all_cases(ServerKind::Etcd)
     }
 
     /// `check datascale` reads the server's memory usage from its metrics, over HTTP on the same

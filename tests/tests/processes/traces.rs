@@ -101,7 +101,7 @@ fn traceparent(sampled: bool) -> String {
     format!("00-{TRACE_ID}-{PARENT_ID}-0{}", u8::from(sampled))
 }
 
-fn bytes_of(hex: &str) -> Vec<u8> {
+fn decode_hex(hex: &str) -> Vec<u8> {
     let digits = |at: usize| u8::from_str_radix(&hex[at..at + 2], 16).expect("hexadecimal digits");
     (0..hex.len()).step_by(2).map(digits).collect()
 }
@@ -110,7 +110,7 @@ fn encoded(message: &impl Message) -> Bytes {
     message.encode_to_vec().into()
 }
 
-fn txn() -> TxnRequest {
+fn txn_request() -> TxnRequest {
     let compare = Compare {
         result: CompareResult::Equal as i32,
         target: CompareTarget::Mod as i32,
@@ -142,7 +142,7 @@ async fn make_sampled_calls(client: &RawClient) -> Result<()> {
     let put = PutRequest { key: "a".into(), lease: 7, ..Default::default() };
     let rejected = call(client, "/etcdserverpb.KV/Put", &put, true).await;
     ensure!(rejected.is_err(), "a put with a lease that does not exist");
-    call(client, "/etcdserverpb.KV/Txn", &txn(), true).await?;
+    call(client, "/etcdserverpb.KV/Txn", &txn_request(), true).await?;
     let create = WatchCreateRequest { key: "a".into(), ..Default::default() };
     let create = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
     let context = metadata("traceparent", traceparent(true).as_bytes())?;
@@ -176,8 +176,8 @@ fn traces_of_calls_reach_a_collector() {
             ] {
                 let (resource, span) =
                     collector.wait_for_span(&format!("{service}/{method}")).await?;
-                ensure!(span.trace_id == bytes_of(TRACE_ID), "{kind:?} {method}: another trace");
-                ensure!(span.parent_span_id == bytes_of(PARENT_ID), "{kind:?} {method}: parent");
+                ensure!(span.trace_id == decode_hex(TRACE_ID), "{kind:?} {method}: another trace");
+                ensure!(span.parent_span_id == decode_hex(PARENT_ID), "{kind:?} {method}: parent");
                 ensure!(span.kind == SpanKind::Server as i32, "{kind:?} {method}: {}", span.kind);
                 ensure!(span.end_time_unix_nano >= span.start_time_unix_nano);
                 let own = [("service.name", "traced"), ("service.instance.id", "first")];
@@ -195,9 +195,10 @@ fn traces_of_calls_reach_a_collector() {
     }
 }
 
-/// etcd 3.7 reports these child spans within the RPC spans; 3.5 does not have them.
+/// etcd 3.7 reports `range`, `put` and `txn` as child spans of the RPC spans; 3.5 does not have
+/// them.
 #[test]
-fn the_work_for_a_traced_call_has_its_own_span() {
+fn kv_operations_are_child_spans_of_their_rpc() {
     block_on(async {
         let collector = Collector::default();
         let address = format!("--distributed-tracing-address={}", collector.serve().await?);

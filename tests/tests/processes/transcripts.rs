@@ -17,25 +17,25 @@ use coracle_core::sync::Mutex;
 use coracle_tests::cluster::ServerKind;
 use coracle_tests::programs::{EtcdctlRelease, has_etcd34};
 use coracle_tests::scale::is_long;
-use coracle_tests::transcript::{differences, expected_for_ctl, play};
+use coracle_tests::transcript::{expected_for_ctl, line_diff, play};
 
 /// Number of transcripts that are replayed concurrently; they mostly wait for processes.
-const PARALLEL: usize = 3;
+const CONCURRENT_REPLAYS: usize = 3;
 
 #[test]
 #[ignore = "needs etcd's tools"]
 fn transcripts_are_etcds() {
-    let paths = paths().expect("the folder of transcripts is readable");
+    let paths = transcript_paths().expect("the folder of transcripts is readable");
     assert!(!paths.is_empty(), "no transcript found");
     let queue = Mutex::new(paths.into_iter());
     let failures = Mutex::new(Vec::new());
     thread::scope(|scope| {
-        for _ in 0..PARALLEL {
+        for _ in 0..CONCURRENT_REPLAYS {
             scope.spawn(|| {
                 loop {
                     let next = queue.lock().next();
                     let Some(path) = next else { return };
-                    if let Err(error) = check(&path) {
+                    if let Err(error) = check_transcript(&path) {
                         let failure = format!("{}: {error:#}", path.display());
                         failures.lock().push(failure);
                     }
@@ -48,7 +48,7 @@ fn transcripts_are_etcds() {
 }
 
 /// All transcripts, sorted by name.
-fn paths() -> Result<Vec<PathBuf>> {
+fn transcript_paths() -> Result<Vec<PathBuf>> {
     let only = env::var("TRANSCRIPT").ok();
     let mut paths = Vec::new();
     for entry in fs::read_dir("data/transcripts")? {
@@ -64,7 +64,7 @@ fn paths() -> Result<Vec<PathBuf>> {
     Ok(paths)
 }
 
-fn check(path: &Path) -> Result<()> {
+fn check_transcript(path: &Path) -> Result<()> {
     let expected = fs::read_to_string(path).context("reading a transcript")?;
     if env::var_os("CORACLE_BLESS").is_some() {
         let recorded = play(ServerKind::Etcd, &EtcdctlRelease::ALL, &expected)?;
@@ -81,7 +81,7 @@ fn check(path: &Path) -> Result<()> {
         (expected_for_ctl(&actual), expected_for_ctl(&expected))
     };
     if actual != expected {
-        bail!("- recorded, + now\n{}", differences(&expected, &actual));
+        bail!("- recorded, + now\n{}", line_diff(&expected, &actual));
     }
     Ok(())
 }

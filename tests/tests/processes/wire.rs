@@ -38,12 +38,12 @@ async fn watch_19_a_half_closed_stream_continues() -> Result<()> {
         // The request stream is half-closed after the first request.
         let replies = watch.watch(tokio_stream::iter([request])).await;
         let mut replies = replies.with_context(|| format!("{kind:?}"))?.into_inner();
-        assert!(next(&mut replies).await?.created, "{kind:?}");
+        assert!(next_response(&mut replies).await?.created, "{kind:?}");
         let mut kv = KvClient::connect(cluster.endpoint(0)).await?;
         for value in ["one", "two"] {
             let put = PutRequest { key: "key".into(), value: value.into(), ..Default::default() };
             kv.put(put).await?;
-            let events = next(&mut replies).await?.events;
+            let events = next_response(&mut replies).await?.events;
             let seen = events.first().and_then(|event| event.kv.as_ref()).map(|kv| &kv.value[..]);
             assert_eq!(seen, Some(value.as_bytes()), "{kind:?}");
         }
@@ -51,7 +51,7 @@ async fn watch_19_a_half_closed_stream_continues() -> Result<()> {
     Ok(())
 }
 
-async fn next(replies: &mut Streaming<WatchResponse>) -> Result<WatchResponse> {
+async fn next_response(replies: &mut Streaming<WatchResponse>) -> Result<WatchResponse> {
     let reply = timeout(DEADLINE, replies.next()).await.context("no reply in time")?;
     reply.context("the stream ended")?.context("the stream failed")
 }

@@ -47,7 +47,9 @@ impl TestBench {
 
     /// The run so far, as the URL fragment that the web UI would save.
     pub(crate) fn link(&self) -> String {
-        run_link::to_fragment(&self.with_lab(|it| it.text(|id| Request::Link { id, until: None })))
+        run_link::to_fragment(
+            &self.with_lab(|it| it.request_string(|id| Request::Link { id, until: None })),
+        )
     }
 
     pub(crate) async fn record(&self) {
@@ -114,7 +116,7 @@ impl Laboratory for TestBench {
     }
 
     async fn query(&self, look: Query) -> Result<QueryResult, String> {
-        match self.with_lab(|it| it.ask(|id| Request::Look { id, look }))? {
+        match self.with_lab(|it| it.request(|id| Request::Look { id, look }))? {
             LabResponse::Seen(result) => Ok(*result),
             _ => Err("no look was answered".to_owned()),
         }
@@ -141,8 +143,8 @@ impl Laboratory for TestBench {
         let (id, request) = (self.next_id.get(), self.exec_request(command, node, true));
         self.with_lab(|it| {
             it.conductor.request(request);
-            it.work();
-            it.finished(id).map(|output| output.stdout).ok_or("the command does not end".into())
+            it.run_pending_tasks();
+            it.final_output(id).map(|output| output.stdout).ok_or("the command does not end".into())
         })
     }
 }

@@ -32,7 +32,7 @@ fn a_trial_is_repeatable_and_its_link_starts_before_the_election() {
 
     let experiment = run_link::from_fragment(&election.link).expect("a link");
     let mut lab = Laboratory::new(settings(1, 1));
-    lab.ask(|id| Request::Load { id, experiment }).expect("it opens");
+    lab.request(|id| Request::Load { id, experiment }).expect("it opens");
     assert!(lab.state().nodes.iter().all(|node| node.term == election.first_term));
     lab.run(winner.at_ms.ceil() as u64);
     let state = lab.state();
@@ -57,9 +57,9 @@ fn voting_resets_election_timer_except_in_legacy_runs() {
         }
         let hash_after = |experiment: String| {
             let mut lab = Laboratory::new(settings(1, 1));
-            lab.ask(|id| Request::Load { id, experiment }).expect("it opens");
+            lab.request(|id| Request::Load { id, experiment }).expect("it opens");
             lab.run(300);
-            lab.text(|id| Request::TraceHash { id })
+            lab.request_string(|id| Request::TraceHash { id })
         };
         let link = run_link::from_fragment(&election.link).expect("a link");
         let released = link.replace(r#""awaits_vote_sync":true,"#, "");

@@ -180,7 +180,7 @@ fn assert_link_final_states(releases: &[&str]) {
         {
             let experiment = run_link::from_fragment(&fragment).expect("a link");
             let mut lab = Laboratory::new(settings(1, 1));
-            lab.ask(|id| Request::Load { id, experiment }).expect("it opens");
+            lab.request(|id| Request::Load { id, experiment }).expect("it opens");
             let found = final_state(&mut lab);
             if found != end {
                 failures.push(format!("{name}: {found:?} instead of {end:?}"));
@@ -338,7 +338,8 @@ mod long {
             Fault::Crash | Fault::CutOff => {}
         }
         put(&mut lab, "after");
-        let fragment = run_link::to_fragment(&lab.text(|id| Request::Link { id, until: None }));
+        let fragment =
+            run_link::to_fragment(&lab.request_string(|id| Request::Link { id, until: None }));
         SavedLink { name: format!("seed {seed}, {fault:?}"), fragment, end: final_state(&mut lab) }
     }
 

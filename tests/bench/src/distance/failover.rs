@@ -11,7 +11,7 @@ use rustix::process::Signal;
 use tokio::task::JoinSet;
 use tokio::time::{Interval, MissedTickBehavior, interval, timeout};
 
-use super::{Column, RESPONSE_TIMEOUT, put};
+use super::{Column, RESPONSE_TIMEOUT, put_frame};
 use crate::client::{Connection, Rpc};
 use crate::cluster::Cluster;
 use crate::load::{block_on, median};
@@ -19,13 +19,15 @@ use crate::report::Unit;
 
 const FAULTS: [(&str, Signal); 3] =
     [("kill -9", Signal::KILL), ("a power loss", Signal::STOP), ("a planned stop", Signal::TERM)];
-/// Entries in the log before the first fault, and how many of them are put concurrently.
-const ENTRIES: usize = 5000;
+/// The number of log entries written before the first fault, with `FILL_CONCURRENCY` puts in
+/// flight.
+const PREFILL_ENTRIES: usize = 5000;
 const FILL_CONCURRENCY: usize = 1000;
 const VALUE_BYTES: usize = 100;
 /// The time between the starts of two puts, which is the resolution of the measurement.
 const PUT_INTERVAL: Duration = Duration::from_millis(5);
-/// How long puts run before a fault: an election timeout, and a random part of a heartbeat.
+/// How long puts run before a fault: an election timeout, plus a random fraction of a heartbeat
+/// interval.
 const WARMUP_MILLIS: std::ops::Range<u64> = 1000..1100;
 
 /// Injects each fault `repetitions` times; returns the median and maximum failover time.
@@ -49,12 +51,12 @@ pub(super) fn measure(cluster: &mut Cluster, repetitions: usize) -> Result<Colum
     Ok(column)
 }
 
-/// Makes the log long, so that the results show if a new leader has to search for the end of each
-/// follower's log.
+/// Prefills the log, so that the results reveal whether a new leader has to search for the end of
+/// each follower's log.
 async fn fill_log(endpoint: SocketAddr) -> Result<()> {
     let connection = Connection::open(endpoint).await?;
-    let call = async |_| connection.unary_client(Rpc::Put)?.call(put(VALUE_BYTES)).await;
-    for _ in 0..ENTRIES / FILL_CONCURRENCY {
+    let call = async |_| connection.unary_client(Rpc::Put)?.call(put_frame(VALUE_BYTES)).await;
+    for _ in 0..PREFILL_ENTRIES / FILL_CONCURRENCY {
         let puts = try_join_all((0..FILL_CONCURRENCY).map(call));
         timeout(RESPONSE_TIMEOUT, puts).await.context("no response to a put")??;
     }
@@ -71,25 +73,25 @@ async fn measure_outage(
     let mut survivors = cluster.endpoints();
     survivors.remove(leader);
     let mut puts = PutStream::connect(survivors).await?;
-    let last_before = puts.until_acknowledged(Instant::now() + warmup).await?;
+    let last_before = puts.run_until_acknowledged(Instant::now() + warmup).await?;
     cluster.signal(leader, signal)?;
     let fault = Instant::now();
     if signal != Signal::TERM {
-        return Ok(puts.until_acknowledged(fault).await? - fault);
+        return Ok(puts.run_until_acknowledged(fault).await? - fault);
     }
     // A stopping leader still commits for a while, so the outage can begin at any time.
     while !cluster.has_exited(leader)? {
         ensure!(fault.elapsed() < RESPONSE_TIMEOUT, "the leader does not stop");
         puts.send_next().await?;
     }
-    puts.until_acknowledged(Instant::now()).await?;
+    puts.run_until_acknowledged(Instant::now()).await?;
     let mut times: Vec<_> = puts.acknowledged.iter().map(|put| put.completed).collect();
     times.retain(|time| *time >= last_before);
     times.sort();
     times.windows(2).map(|pair| pair[1] - pair[0]).max().context("no acknowledgements")
 }
 
-struct Acknowledged {
+struct AcknowledgedPut {
     started: Instant,
     completed: Instant,
 }
@@ -99,8 +101,8 @@ struct Acknowledged {
 struct PutStream {
     connections: Vec<Connection>,
     timer: Interval,
-    in_flight: JoinSet<Option<Acknowledged>>,
-    acknowledged: Vec<Acknowledged>,
+    in_flight: JoinSet<Option<AcknowledgedPut>>,
+    acknowledged: Vec<AcknowledgedPut>,
 }
 
 impl PutStream {
@@ -119,8 +121,8 @@ impl PutStream {
         self.in_flight.spawn_local(async move {
             let started = Instant::now();
             // Puts may fail while there is no leader.
-            rpc_client.call(put(VALUE_BYTES)).await.ok()?;
-            Some(Acknowledged { started, completed: Instant::now() })
+            rpc_client.call(put_frame(VALUE_BYTES)).await.ok()?;
+            Some(AcknowledgedPut { started, completed: Instant::now() })
         });
         while let Some(outcome) = self.in_flight.try_join_next() {
             self.acknowledged.extend(outcome?);
@@ -130,7 +132,7 @@ impl PutStream {
 
     /// Continues until a put that began after `time` is acknowledged; returns the time of the
     /// acknowledgement.
-    async fn until_acknowledged(&mut self, time: Instant) -> Result<Instant> {
+    async fn run_until_acknowledged(&mut self, time: Instant) -> Result<Instant> {
         loop {
             ensure!(time.elapsed() < RESPONSE_TIMEOUT, "no put succeeds for {RESPONSE_TIMEOUT:?}");
             self.send_next().await?;

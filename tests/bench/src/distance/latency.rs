@@ -10,14 +10,14 @@ use rand::{RngExt, SeedableRng};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::{Column, RESPONSE_TIMEOUT, put};
+use super::{Column, RESPONSE_TIMEOUT, put_frame};
 use crate::client::{Connection, Rpc, framed};
 use crate::cluster::Cluster;
 use crate::load::block_on;
 use crate::report::two_digits;
 
 /// Requests per second of [`Arrivals::Poisson`].
-const RATE: f64 = 100.0;
+const REQUESTS_PER_SECOND: f64 = 100.0;
 const VALUE_BYTES: usize = 2000;
 
 #[derive(Clone, Copy)]
@@ -60,12 +60,13 @@ async fn run(
 ) -> Result<Vec<Duration>> {
     let connection = Connection::open(endpoint).await?;
     let frame = match rpc {
-        Rpc::Put => put(VALUE_BYTES),
+        Rpc::Put => put_frame(VALUE_BYTES),
         _ => framed(&RangeRequest { key: "none".into(), ..Default::default() }),
     };
     let call = || {
         // Latency is measured from here and not from the scheduled time, because timers fire up to
-        // a millisecond late. Poisson arrivals never wait for a response, so this hides no stall.
+        // a millisecond late. Poisson arrivals never wait for a response, so this causes no
+        // coordinated omission.
         let (rpc_client, frame, started) =
             (connection.unary_client(rpc), frame.clone(), Instant::now());
         async move {
@@ -73,7 +74,7 @@ async fn run(
             anyhow::Ok(started.elapsed())
         }
     };
-    // The first request may have to open a connection between members.
+    // Discard a warm-up request, which may have to open a connection between members.
     call().await?;
     let start = Instant::now();
     match arrivals {
@@ -90,7 +91,9 @@ async fn run(
             while due < start + length {
                 sleep_until(due).await;
                 calls.spawn_local(call());
-                due += Duration::from_secs_f64(-(1.0 - random.random::<f64>()).ln() / RATE);
+                due += Duration::from_secs_f64(
+                    -(1.0 - random.random::<f64>()).ln() / REQUESTS_PER_SECOND,
+                );
             }
             calls.join_all().await.into_iter().collect()
         }

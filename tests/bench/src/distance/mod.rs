@@ -1,4 +1,4 @@
-//! The command `distance`: both systems with network delay between their members.
+//! The `distance` benchmark: etcd and Coracle with network latency between their members.
 //!
 //! Members reach each other through one [`coracle_harness::relay`] per member; clients reach them
 //! directly. [`latency`] measures how long requests take, and [`failover`] how long writes are
@@ -19,10 +19,10 @@ use crate::client::framed;
 use crate::cluster::{Cluster, Programs, SYSTEMS, System};
 use crate::{document, machine, report};
 
-const ROUND_TRIPS: [u64; 2] = [2, 40];
-const MEMBERS: usize = 3;
-const REPETITIONS: usize = 3;
-const SECONDS: u64 = 3;
+const DEFAULT_ROUND_TRIPS_MS: [u64; 2] = [2, 40];
+const DEFAULT_MEMBERS: usize = 3;
+const DEFAULT_REPETITIONS: usize = 3;
+const DEFAULT_SECONDS: u64 = 3;
 /// A cluster that does not respond for this long is considered broken.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -40,7 +40,7 @@ pub(crate) struct Options {
 #[derive(PartialEq, Eq, clap::Args)]
 struct RunOptions {
     /// Round trips between the members, in milliseconds.
-    #[arg(long, value_delimiter = ',', default_values_t = ROUND_TRIPS)]
+    #[arg(long, value_delimiter = ',', default_values_t = DEFAULT_ROUND_TRIPS_MS)]
     round_trips: Vec<u64>,
     /// Measure only this table.
     #[arg(long, value_enum)]
@@ -49,25 +49,25 @@ struct RunOptions {
     #[arg(long, value_enum)]
     system: Option<System>,
     /// Members of each cluster.
-    #[arg(long, default_value_t = MEMBERS)]
+    #[arg(long, default_value_t = DEFAULT_MEMBERS)]
     members: usize,
     /// Failovers: how often each fault happens.
-    #[arg(long, default_value_t = REPETITIONS)]
+    #[arg(long, default_value_t = DEFAULT_REPETITIONS)]
     repetitions: usize,
     /// Latency: how long each workload runs.
-    #[arg(long, default_value_t = SECONDS)]
+    #[arg(long, default_value_t = DEFAULT_SECONDS)]
     seconds: u64,
 }
 
 impl Default for RunOptions {
     fn default() -> RunOptions {
         RunOptions {
-            round_trips: ROUND_TRIPS.into(),
+            round_trips: DEFAULT_ROUND_TRIPS_MS.into(),
             only: None,
             system: None,
-            members: MEMBERS,
-            repetitions: REPETITIONS,
-            seconds: SECONDS,
+            members: DEFAULT_MEMBERS,
+            repetitions: DEFAULT_REPETITIONS,
+            seconds: DEFAULT_SECONDS,
         }
     }
 }
@@ -81,7 +81,8 @@ enum Part {
 }
 
 impl Options {
-    /// Both tables, for both systems and all round trips.
+    /// The options for a full run: the latency and failover tables, for both systems and all
+    /// round-trip times.
     pub(crate) fn all(programs: &Programs, output: &Path) -> Options {
         Options {
             programs: programs.clone(),
@@ -91,7 +92,7 @@ impl Options {
     }
 }
 
-/// Measures and prints the tables; writes them if the run was complete.
+/// Measures and prints the tables; writes them to the output document only after a full run.
 pub(crate) fn main(options: &Options) -> Result<()> {
     let Options { programs, run_options, output } = options;
     ensure!(run_options.members >= 3, "--members must be at least 3");
@@ -101,8 +102,8 @@ pub(crate) fn main(options: &Options) -> Result<()> {
     let (sync, _) = machine::sync_latency(programs.prepare()?)?;
     let load_before = machine::load_average();
     let systems = run_options.system.map_or(SYSTEMS.into(), |system| vec![system]);
-    let mut latencies = header("wait, in round trips", &systems, "p99");
-    let mut failovers = header("failover time after", &systems, "worst");
+    let mut latencies = table_header("wait, in round trips", &systems, "p99");
+    let mut failovers = table_header("failover time after", &systems, "worst");
     for millis in &run_options.round_trips {
         let mut columns = (Vec::new(), Vec::new());
         for system in &systems {
@@ -111,8 +112,8 @@ pub(crate) fn main(options: &Options) -> Result<()> {
             let round_trip = Duration::from_millis(*millis);
             columns.extend([measure(options, *system, round_trip).context(name)?]);
         }
-        latencies += &rows(*millis, &columns.0);
-        failovers += &rows(*millis, &columns.1);
+        latencies += &table_rows(*millis, &columns.0);
+        failovers += &table_rows(*millis, &columns.1);
     }
     let tables = match run_options.only {
         Some(Part::Waits) => latencies,
@@ -130,7 +131,7 @@ pub(crate) fn main(options: &Options) -> Result<()> {
         println!("not written to {}: these are not the default loads", output.display());
         return Ok(());
     }
-    document::write(output, report::DISTANCE, &text)
+    document::write(output, report::DISTANCE_SECTION, &text)
 }
 
 /// One system's columns of a table: the name of each row, with the median and the p99 or maximum.
@@ -152,7 +153,7 @@ fn measure(options: &Options, system: System, round_trip: Duration) -> Result<(C
     Ok((latencies, failovers))
 }
 
-fn header(subject: &str, systems: &[System], tail_label: &str) -> String {
+fn table_header(subject: &str, systems: &[System], tail_label: &str) -> String {
     let mut text = format!("\n| round trip | {subject} |");
     for system in systems {
         text += &format!(" {system}, median | {tail_label} |");
@@ -160,7 +161,7 @@ fn header(subject: &str, systems: &[System], tail_label: &str) -> String {
     format!("{text}\n|--:|---|{}\n", "--:|--:|".repeat(systems.len()))
 }
 
-fn rows(millis: u64, columns: &[Column]) -> String {
+fn table_rows(millis: u64, columns: &[Column]) -> String {
     let mut text = String::new();
     for (row, (name, _)) in columns[0].iter().enumerate() {
         let cells: Vec<_> = columns.iter().map(|column| column[row].1.join(" | ")).collect();
@@ -170,6 +171,6 @@ fn rows(millis: u64, columns: &[Column]) -> String {
 }
 
 /// A framed put of a value of `bytes` bytes.
-fn put(bytes: usize) -> Bytes {
+fn put_frame(bytes: usize) -> Bytes {
     framed(&PutRequest { key: "key".into(), value: vec![b'v'; bytes].into(), ..Default::default() })
 }

@@ -16,14 +16,14 @@ use tokio::time::timeout;
 
 use crate::client::{Connection, Rpc, framed};
 
-pub(super) const LARGE_BYTES: usize = 300_000;
-pub(super) const LIST_BYTES: usize = LISTED_KEYS * LISTED_BYTES;
-const LISTED_KEYS: usize = 1_000;
-const LISTED_BYTES: usize = 5_000;
+pub(super) const LARGE_VALUE_BYTES: usize = 300_000;
+pub(super) const LIST_BYTES: usize = LIST_KEY_COUNT * LIST_VALUE_BYTES;
+const LIST_KEY_COUNT: usize = 1_000;
+const LIST_VALUE_BYTES: usize = 5_000;
 const WATCHERS_PER_STREAM: usize = 1_500;
 /// Each client of the connection flood keeps this many connections open, and then replaces its
 /// oldest.
-const KEPT_CONNECTIONS: usize = 100;
+const OPEN_CONNECTIONS_PER_CLIENT: usize = 100;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Flood {
@@ -57,7 +57,7 @@ impl Flood {
     }
 
     /// The number of clients on each of the flood's 20 connections.
-    fn clients(self) -> usize {
+    fn clients_per_connection(self) -> usize {
         match self {
             Flood::SmallPuts | Flood::Leases => 200,
             Flood::LargePuts => 5,
@@ -69,8 +69,8 @@ impl Flood {
     pub(super) async fn prepare(self, member: SocketAddr) -> Result<()> {
         if self == Flood::Lists {
             let mut rpc_client = Connection::open(member).await?.unary_client(Rpc::Put)?;
-            for number in 0..LISTED_KEYS {
-                rpc_client.call(put(format!("listed/{number}"), LISTED_BYTES)).await?;
+            for number in 0..LIST_KEY_COUNT {
+                rpc_client.call(put_request(format!("listed/{number}"), LIST_VALUE_BYTES)).await?;
             }
         }
         Ok(())
@@ -82,24 +82,32 @@ impl Flood {
         let clients = FuturesUnordered::new();
         for _ in 0..20 {
             let connection = Connection::open_from(from, to).await?;
-            for _ in 0..self.clients() {
+            for _ in 0..self.clients_per_connection() {
                 let connection = connection.clone();
                 let key = format!("flood/{}", clients.len());
                 clients.push(async move {
                     match self {
                         Flood::SmallPuts => {
-                            repeat(&connection, Rpc::Put, put(key, 256), done).await
+                            send_in_loop(&connection, Rpc::Put, put_request(key, 256), done).await
                         }
                         Flood::LargePuts => {
-                            repeat(&connection, Rpc::Put, put(key, LARGE_BYTES), done).await
+                            send_in_loop(
+                                &connection,
+                                Rpc::Put,
+                                put_request(key, LARGE_VALUE_BYTES),
+                                done,
+                            )
+                            .await
                         }
-                        Flood::Lists => repeat(&connection, Rpc::Range, list(), done).await,
+                        Flood::Lists => {
+                            send_in_loop(&connection, Rpc::Range, list_request(), done).await
+                        }
                         Flood::Leases => {
                             let grant = framed(&LeaseGrantRequest { ttl: 5, id: 0 });
-                            repeat(&connection, Rpc::LeaseGrant, grant, done).await
+                            send_in_loop(&connection, Rpc::LeaseGrant, grant, done).await
                         }
                         Flood::Watchers => watch(&connection, done).await,
-                        Flood::Connections => connect(from, to, done).await,
+                        Flood::Connections => churn_connections(from, to, done).await,
                     }
                 });
             }
@@ -109,11 +117,11 @@ impl Flood {
     }
 }
 
-pub(super) fn put(key: String, bytes: usize) -> Bytes {
+pub(super) fn put_request(key: String, bytes: usize) -> Bytes {
     framed(&PutRequest { key: key.into(), value: vec![7; bytes].into(), ..Default::default() })
 }
 
-fn list() -> Bytes {
+fn list_request() -> Bytes {
     framed(&RangeRequest {
         key: "listed/".into(),
         range_end: "listed0".into(),
@@ -122,7 +130,12 @@ fn list() -> Bytes {
 }
 
 /// Sends `request` in a loop. A rejected request is retried immediately.
-async fn repeat(connection: &Connection, rpc: Rpc, request: Bytes, done: &Cell<u64>) -> Result<()> {
+async fn send_in_loop(
+    connection: &Connection,
+    rpc: Rpc,
+    request: Bytes,
+    done: &Cell<u64>,
+) -> Result<()> {
     let mut rpc_client = connection.unary_client(rpc)?;
     loop {
         match async { rpc_client.send(request.clone()).await?.discard().await }.await {
@@ -145,10 +158,10 @@ async fn watch(connection: &Connection, done: &Cell<u64>) -> Result<()> {
     Ok(())
 }
 
-async fn connect(from: Ipv4Addr, to: SocketAddr, done: &Cell<u64>) -> Result<()> {
+async fn churn_connections(from: Ipv4Addr, to: SocketAddr, done: &Cell<u64>) -> Result<()> {
     let read = framed(&RangeRequest { key: "none".into(), ..Default::default() });
-    let mut kept = vec![None; KEPT_CONNECTIONS];
-    for slot in (0..KEPT_CONNECTIONS).cycle() {
+    let mut kept = vec![None; OPEN_CONNECTIONS_PER_CLIENT];
+    for slot in (0..OPEN_CONNECTIONS_PER_CLIENT).cycle() {
         let connection = Connection::open_from(from, to).await?;
         connection.unary_client(Rpc::Range)?.call(read.clone()).await?;
         kept[slot] = Some(connection);

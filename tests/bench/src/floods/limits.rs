@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use socket2::{Domain, Socket, Type};
 
-use super::flood::{Flood, LARGE_BYTES, LIST_BYTES};
+use super::flood::{Flood, LARGE_VALUE_BYTES, LIST_BYTES};
 use super::{FLOOD_ADDRESS, Options};
 use crate::cluster::{Cluster, Programs, System};
 use crate::{load, process};
@@ -34,7 +34,7 @@ const CASES: [Case; 4] = [
         flood: Flood::LargePuts,
         field: "bytes-per-second",
         limit: 5_000_000,
-        cost_per_operation: LARGE_BYTES,
+        cost_per_operation: LARGE_VALUE_BYTES,
     },
     Case {
         flood: Flood::Lists,
@@ -63,7 +63,7 @@ pub(super) fn measure(options: &Options) -> Result<String> {
         }
         text += "\n";
     }
-    Ok(text + &memory(&options.programs)?)
+    Ok(text + &measure_memory(&options.programs)?)
 }
 
 fn start(programs: &Programs, members: usize, rule: &str) -> Result<Cluster> {
@@ -73,13 +73,13 @@ fn start(programs: &Programs, members: usize, rule: &str) -> Result<Cluster> {
 }
 
 /// Measures memory as the number of callers grows. The rate limit is so low that the member must
-/// keep state forevery caller.
-fn memory(programs: &Programs) -> Result<String> {
+/// keep state for every caller.
+fn measure_memory(programs: &Programs) -> Result<String> {
     let member = start(programs, 1, "address: '*', per-caller: true, requests-per-second: 0.01")?;
     let mut megabytes = Vec::new();
     for number in 0..=CALLERS {
         if number.is_multiple_of(CALLERS / 4) {
-            let bytes = process::anonymous_memory(member.processes()[0])?;
+            let bytes = process::anonymous_memory(member.process_ids()[0])?;
             megabytes.push((bytes / 1_000_000).to_string());
         }
         let from = Ipv4Addr::from_bits(Ipv4Addr::new(127, 1, 0, 1).to_bits() + number);

@@ -79,12 +79,14 @@ pub(crate) fn main(options: &Options) -> Result<()> {
 }
 
 fn start(programs: &Programs, system: System, members: usize, flags: &[String]) -> Result<Cluster> {
-    let setup = Setup { cores: Cores::All, quota: cluster::QUOTA, tls: false, flags: flags.into() };
+    let setup =
+        Setup { cores: Cores::All, quota: cluster::QUOTA_BYTES, tls: false, flags: flags.into() };
     Cluster::start_with(programs, system, members, setup)
 }
 
 fn measure(options: &Options, system: System, flood: Flood, route: Route) -> Result<FloodResult> {
-    // Deleting the last cluster's files keeps the disk busy.
+    // Sync first, so that the deletion of the previous cluster's files causes no disk I/O during
+    // the measurement.
     rustix::fs::sync();
     let cluster = start(&options.programs, system, 3, &[])?;
     let leader = cluster.leader()?;

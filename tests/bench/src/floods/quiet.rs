@@ -54,7 +54,10 @@ pub(super) async fn run(member: SocketAddr, length: Duration) -> Result<QuietSta
 
 async fn request(connection: &Connection, number: u32) -> Result<usize> {
     if number.is_multiple_of(2) {
-        return connection.unary_client(Rpc::Put)?.call(super::flood::put(KEY.into(), 100)).await;
+        return connection
+            .unary_client(Rpc::Put)?
+            .call(super::flood::put_request(KEY.into(), 100))
+            .await;
     }
     let read = RangeRequest { key: KEY.into(), ..Default::default() };
     connection.unary_client(Rpc::Range)?.call(framed(&read)).await

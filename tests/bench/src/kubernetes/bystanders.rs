@@ -33,7 +33,7 @@ const VALUE: Bytes = Bytes::from_static(&[b'v'; 256]);
 
 /// The latencies and failures that the clients observed.
 pub(super) struct BystanderStats {
-    /// In nanoseconds, from the time when a request was due until its response or its failure.
+    /// Latency in nanoseconds, from each request's scheduled time until its response or failure.
     pub(super) latency: Histogram<u64>,
     /// Gets and puts that failed.
     pub(super) failed: usize,
@@ -82,7 +82,7 @@ fn put() -> PutRequest {
     PutRequest { key: KEY, value: VALUE, ..Default::default() }
 }
 
-/// Sends each request when it is due, in a separate task. Returns for each how long it took and
+/// Sends each request at its scheduled time, in a separate task. Returns each request's latency and
 /// whether it succeeded.
 async fn send(
     connection: &Connection,
@@ -101,7 +101,7 @@ async fn send(
     join_all(calls).await.into_iter().map(|outcome| outcome?).collect()
 }
 
-/// Whether a get or a put succeeded. A wrong value is an error.
+/// Sends one get or put, and returns whether it succeeded. Reading a wrong value is an error.
 async fn request(connection: &Connection, is_get: bool) -> Result<bool> {
     if !is_get {
         return Ok(connection.unary::<PutResponse>(Rpc::Put, &put()).await.is_ok());
@@ -126,7 +126,7 @@ async fn keep_alive_or_expire(
         let is_last = is_over();
         match connection.unary::<LeaseKeepAliveResponse>(Rpc::LeaseKeepAlive, &request).await {
             Ok(response) if response.ttl <= 0 => return true,
-            // A lease whose last renewal fails is not known to be alive.
+            // If the final keep-alive fails, count the lease as expired.
             outcome if is_last => return outcome.is_err(),
             _ => tokio::time::sleep(RENEWAL_INTERVAL).await,
         }

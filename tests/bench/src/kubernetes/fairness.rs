@@ -16,7 +16,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use super::Sizes;
 use super::bystanders::{BystanderStats, Bystanders};
-use super::objects::{PODS, object_count_for, prefix_range};
+use super::objects::{PODS_PREFIX, object_count_for, prefix_range};
 use super::store::{Store, Target, setup};
 use crate::client::{CALL_TIMEOUT, Rpc, framed};
 use crate::cluster::{Programs, SYSTEMS};
@@ -29,7 +29,8 @@ const LISTERS: usize = 10;
 const MAX_HEADER_BYTES: usize = 2 + 4 * 11;
 /// The delay before a client retries.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
-/// Longer than an election timeout, and than both systems take to flush acknowledged writes.
+/// A pause that exceeds both an election timeout and the time that either system takes to flush
+/// acknowledged writes.
 const SETTLE_TIME: Duration = Duration::from_secs(2);
 
 /// The number and total duration of the large requests.
@@ -41,7 +42,7 @@ struct ListStats {
 
 /// The results of the workload on one system.
 struct FairnessResult {
-    work: ListStats,
+    list_stats: ListStats,
     bystander_stats: BystanderStats,
     /// The peak memory of the member that served the requests.
     memory: u64,
@@ -64,7 +65,7 @@ pub(super) fn measure(programs: &Programs, sizes: &Sizes) -> Result<String> {
                     |---|---|--:|--:|--:|--:|--:|--:|--:|\n"
         .to_owned();
     for system in SYSTEMS {
-        let outcome = lists(&mut Store::start(programs, system, 3, setup())?, sizes)
+        let outcome = run_lists(&mut Store::start(programs, system, 3, setup())?, sizes)
             .with_context(|| format!("{name}, against {system}"))?;
         let row = format!("| {name} | {system} | {} |\n", cells(&outcome, sizes).join(" | "));
         eprint!("{row}");
@@ -76,7 +77,7 @@ pub(super) fn measure(programs: &Programs, sizes: &Sizes) -> Result<String> {
 /// Formats the cells of a row. If the leader was killed, the latencies cover only the time until
 /// then, and failures, expired leases and elections are omitted as meaningless.
 fn cells(outcome: &FairnessResult, sizes: &Sizes) -> [String; 7] {
-    let FairnessResult { work, bystander_stats, memory, leader_outcome } = outcome;
+    let FairnessResult { list_stats, bystander_stats, memory, leader_outcome } = outcome;
     let seconds = |time: &Duration| Unit::Time.format(time.as_secs_f64());
     let [p99, longest] = [0.99, 1.0]
         .map(|fraction| Unit::Time.format(quantile(&bystander_stats.latency, fraction) / 1e3));
@@ -87,17 +88,21 @@ fn cells(outcome: &FairnessResult, sizes: &Sizes) -> [String; 7] {
             (time, ["–"; 3].map(String::from), memory)
         }
         LeaderOutcome::Elections(elections) => {
-            let failed = work.failed + bystander_stats.failed;
+            let failed = list_stats.failed + bystander_stats.failed;
             let counts = [failed as u64, bystander_stats.expired_leases as u64, *elections];
-            (&work.time, counts.map(|count| count.to_string()), Unit::Bytes.format(*memory as f64))
+            (
+                &list_stats.time,
+                counts.map(|count| count.to_string()),
+                Unit::Bytes.format(*memory as f64),
+            )
         }
     };
     let [failed, expired, elections] = counts;
-    let large = format!("{} in {}", work.completed, seconds(time));
+    let large = format!("{} in {}", list_stats.completed, seconds(time));
     [large, p99, longest, failed, expired, elections, memory]
 }
 
-fn lists(store: &mut Store, sizes: &Sizes) -> Result<FairnessResult> {
+fn run_lists(store: &mut Store, sizes: &Sizes) -> Result<FairnessResult> {
     store.fill(object_count_for(sizes.list_megabytes as f64 * 1e6))?;
     let kvs: Vec<_> = store.objects.values().cloned().collect();
     let length = RangeResponse { count: kvs.len() as i64, kvs, ..Default::default() }.encoded_len();
@@ -106,8 +111,9 @@ fn lists(store: &mut Store, sizes: &Sizes) -> Result<FairnessResult> {
         let lister = async || {
             let mut rpc_client = target.connect().await?.unary_client(Rpc::Range)?;
             while start.elapsed().as_secs() < sizes.list_seconds && !is_killed() {
-                let list =
-                    async { rpc_client.send(framed(&prefix_range(PODS))).await?.discard().await };
+                let list = async {
+                    rpc_client.send(framed(&prefix_range(PODS_PREFIX))).await?.discard().await
+                };
                 match tokio::time::timeout(CALL_TIMEOUT, list).await.context("a list hangs")? {
                     Ok(received) => {
                         let is_correct = (length..=length + MAX_HEADER_BYTES).contains(&received);
@@ -140,7 +146,7 @@ fn run_with_bystanders(
     thread::sleep(SETTLE_TIME);
     let leader = store.cluster.leader()?;
     let target = Target::plain(store.cluster.endpoints()[leader]);
-    let process = store.cluster.processes()[leader];
+    let process = store.cluster.process_ids()[leader];
     let id = Pid::from_raw(process.try_into()?).context("the leader has no process")?;
     let first_term = max_term(store)?;
     let bystanders = Bystanders::prepare(&target)?;
@@ -164,7 +170,12 @@ fn run_with_bystanders(
             LeaderOutcome::Elections(max_term(store)? - first_term)
         }
     };
-    Ok(FairnessResult { work: work?, bystander_stats: bystander_stats?, memory, leader_outcome })
+    Ok(FairnessResult {
+        list_stats: work?,
+        bystander_stats: bystander_stats?,
+        memory,
+        leader_outcome,
+    })
 }
 
 /// The highest term of all members.

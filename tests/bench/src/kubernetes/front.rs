@@ -22,8 +22,8 @@ use tokio_rustls::rustls::crypto::aws_lc_rs::default_provider;
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
 use super::Sizes;
-use super::loads::SMALL_STORE;
-use super::objects::{Generator, PODS, prefix_range};
+use super::loads::SMALL_STORE_OBJECTS;
+use super::objects::{Generator, PODS_PREFIX, prefix_range};
 use super::store::{Store, Target, UpdateOptions, setup};
 use super::store_pair::StorePair;
 use super::table::Table;
@@ -32,7 +32,7 @@ use crate::cluster::{self, Programs, Setup};
 use crate::h2load;
 use crate::load::block_on;
 
-/// The key that single gets read. It is outside the prefix [`PODS`].
+/// The key that single gets read. It is outside the prefix [`PODS_PREFIX`].
 const KEY: Bytes = Bytes::from_static(b"single");
 const VALUE_SIZE: usize = 4_000;
 const CONNECTIONS: usize = 8;
@@ -40,8 +40,8 @@ const PAGE_KEYS: usize = 500;
 const READER_USER: &str = "reader";
 const PASSWORD: &str = "benchmark";
 
-/// The JSON gateway under `h2load`, over HTTP/1.1. `h2load` does not show the responses, so puts
-/// are checked by the revision and reads by the number of bytes.
+/// Benchmarks the JSON gateway with `h2load`, over HTTP/1.1. `h2load` does not expose the
+/// responses, so puts are verified by the revision and reads by the number of bytes.
 pub(super) fn json(
     programs: &Programs,
     h2load: &Path,
@@ -49,7 +49,7 @@ pub(super) fn json(
     table: &mut Table,
 ) -> Result<()> {
     let mut stores = StorePair::start(programs, 1, &setup(), table)?;
-    stores.fill(sizes.scaled(SMALL_STORE))?;
+    stores.fill(sizes.scaled(SMALL_STORE_OBJECTS))?;
     let [puts, gets, pages] = [1_500, 2_000, 16].map(|count| sizes.scaled(count).max(CONNECTIONS));
     let key = STANDARD.encode(KEY);
     let value = STANDARD.encode(Generator::new().value(Some(VALUE_SIZE)));
@@ -67,7 +67,7 @@ pub(super) fn json(
         ensure!(bytes > gets * value.len(), "the responses have only {bytes} bytes");
         Ok(())
     })?;
-    let all = prefix_range(PODS);
+    let all = prefix_range(PODS_PREFIX);
     let [key, end] = [all.key, all.range_end].map(|key| STANDARD.encode(key));
     let body = format!(r#"{{"key":"{key}","range_end":"{end}","limit":{PAGE_KEYS}}}"#);
     stores.measure_repeated(&format!("JSON: {pages} pages of {PAGE_KEYS}"), |store| {
@@ -98,7 +98,8 @@ fn post(program: &Path, store: &Store, path: &str, body: &str, times: usize) -> 
 pub(super) fn tls(programs: &Programs, sizes: &Sizes, table: &mut Table) -> Result<()> {
     let (setup, connector) = configure_tls(programs.dir())?;
     let mut stores = StorePair::start(programs, 1, &setup, table)?;
-    let [objects, connections, gets] = [SMALL_STORE, 200, 8_000].map(|count| sizes.scaled(count));
+    let [objects, connections, gets] =
+        [SMALL_STORE_OBJECTS, 200, 8_000].map(|count| sizes.scaled(count));
     stores.fill(objects)?;
     stores.for_each("switching to TLS", |store| {
         let endpoint = store.cluster.secure_endpoint().context("no address for TLS")?;
@@ -176,7 +177,7 @@ fn enable_authentication(target: &Target) -> Result<()> {
     target.unary(Rpc::AuthEnable, &AuthEnableRequest {})
 }
 
-/// Returns a new token of the reader.
+/// Authenticates as the read-only user, and returns the new token.
 fn log_in(target: &Target) -> Result<String> {
     let request = AuthenticateRequest { name: READER_USER.into(), password: PASSWORD.into() };
     let AuthenticateResponse { token, .. } = target.unary(Rpc::Authenticate, &request)?;

@@ -20,10 +20,10 @@ use crate::document;
 use crate::meter::{self, Usage};
 use crate::report::{self, Unit};
 
-/// The sizes for which the report is written.
+/// The default store sizes. The report is only written for these.
 const DEFAULT_GIGABYTES: [f64; 2] = [1.0, 10.0];
-/// Two members and the snapshot in transit between them take this many times the size of the
-/// values.
+/// The disk space that two members and a snapshot in transit need, as a multiple of the total size
+/// of the values.
 const DISK_FACTOR: f64 = 3.5;
 
 #[derive(clap::Args)]
@@ -42,17 +42,17 @@ pub(crate) struct Options {
 type Stage = fn(&mut Store, usize) -> Result<Usage>;
 
 const STAGES: [(&str, Stage); 6] = [
-    ("fill", |store, objects| measured(store, |store| store.fill(objects))),
-    ("list, pages of 500", |store, _| measured(store, |store| store.list(500))),
+    ("fill", |store, objects| measure_usage(store, |store| store.fill(objects))),
+    ("list, pages of 500", |store, _| measure_usage(store, |store| store.list(500))),
     ("update a tenth", |store, objects| {
-        measured(store, |store| store.update(objects.div_ceil(10), UpdateOptions::FAST))
+        measure_usage(store, |store| store.update(objects.div_ceil(10), UpdateOptions::FAST))
     }),
-    ("compaction", |store, _| measured(store, |store| maintenance::compact(store))),
+    ("compaction", |store, _| measure_usage(store, |store| maintenance::compact(store))),
     ("restart after kill -9", |store, _| restart(store, Signal::KILL)),
-    ("a second member joins", |store, _| measured(store, maintenance::join)),
+    ("a second member joins", |store, _| measure_usage(store, maintenance::join)),
 ];
 
-fn measured(store: &mut Store, work: impl FnOnce(&mut Store) -> Result<()>) -> Result<Usage> {
+fn measure_usage(store: &mut Store, work: impl FnOnce(&mut Store) -> Result<()>) -> Result<Usage> {
     meter::measure(&store.cluster.pids(), WRITE_SETTLE_TIME, || work(store))
 }
 
@@ -79,7 +79,7 @@ pub(crate) fn main(options: &Options) -> Result<()> {
         println!("not written to {}: these are not the default sizes", output.display());
         return Ok(());
     }
-    document::write(output, report::GROWTH, &text)
+    document::write(output, report::GROWTH_SECTION, &text)
 }
 
 /// One row for the disk baseline, and one for each stage.
@@ -94,7 +94,7 @@ fn rows(programs: &Programs, gigabytes: f64) -> Result<Vec<String>> {
     };
     let baseline = read_plain_file(programs.dir(), gigabytes)?;
     let mut rows = vec![row("disk baseline: random reads", baseline, "– | –")];
-    let quota = cluster::QUOTA.max((gigabytes * DISK_FACTOR * 1e9) as u64);
+    let quota = cluster::QUOTA_BYTES.max((gigabytes * DISK_FACTOR * 1e9) as u64);
     let mut store = Store::start(programs, System::Coracle, 1, Setup { quota, ..setup() })?;
     for (name, stage) in STAGES {
         evict(programs.dir())?;

@@ -7,7 +7,7 @@ use anyhow::Result;
 use bytes::Bytes;
 use coracle_api::etcdserverpb::RangeRequest;
 
-use super::objects::{PODS, prefix_range};
+use super::objects::{PODS_PREFIX, prefix_range};
 use super::store::{Target, UpdateOptions, setup};
 use super::store_pair::StorePair;
 use super::table::Table;
@@ -15,11 +15,11 @@ use super::{Sizes, maintenance, watchers};
 use crate::cluster::Programs;
 
 /// The number of objects for workloads that do not depend on the size of the store.
-pub(super) const SMALL_STORE: usize = 3_000;
-/// With more objects, a list without pages approaches gRPC's limit of 2 GiB for a message.
+pub(super) const SMALL_STORE_OBJECTS: usize = 3_000;
+/// With more objects than this, an unpaginated list approaches gRPC's message size limit of 2 GiB.
 const MAX_UNPAGED_OBJECTS: usize = 100_000;
 
-/// One member with all objects.
+/// Runs the workloads on a single member that stores the full number of objects.
 pub(super) fn objects(programs: &Programs, sizes: &Sizes, table: &mut Table) -> Result<()> {
     let mut stores = StorePair::start(programs, 1, &setup(), table)?;
     writes(&mut stores, sizes)?;
@@ -45,14 +45,14 @@ fn writes(stores: &mut StorePair, sizes: &Sizes) -> Result<()> {
 
 fn reads(stores: &mut StorePair, sizes: &Sizes) -> Result<()> {
     let gets = sizes.scaled(5_000);
-    // The number of repetitions differs between the systems, so the keys are chosen only once: both
-    // generators then stay in sync.
+    // Choose the keys once, outside the measurement: the systems repeat it a different number of
+    // times, which would put their random generators out of sync.
     let [keys, _] =
         stores.for_each("keys", |store| Ok(store.generator.choose(gets, sizes.objects)))?;
     stores.measure_repeated(&format!("{gets} gets"), |store| store.get(&keys, 32))?;
     stores.measure_repeated("list, count only, 50 times", |store| store.count(50))?;
     stores.measure_repeated("list, keys only", |store| {
-        store.list_at(&store.target, RangeRequest { keys_only: true, ..prefix_range(PODS) })
+        store.list_at(&store.target, RangeRequest { keys_only: true, ..prefix_range(PODS_PREFIX) })
     })?;
     stores.measure_repeated("list, pages of 500", |store| store.list(500))?;
     stores.measure_repeated("list, pages of 10000", |store| store.list(10_000))?;
@@ -64,14 +64,14 @@ fn reads(stores: &mut StorePair, sizes: &Sizes) -> Result<()> {
 
 fn maintenance_operations(stores: &mut StorePair, sizes: &Sizes) -> Result<()> {
     let updates = sizes.scaled(3_000);
-    stores.during_puts("compaction", |store| maintenance::compact(store))?;
+    stores.measure_during_puts("compaction", |store| maintenance::compact(store))?;
     let name = format!("{updates} updates after the compaction");
     stores.measure_once(&name, |store| store.update(updates, UpdateOptions::FAST))?;
-    stores.restarts()?;
-    stores.during_puts("defragmentation", |store| maintenance::defragment(store))?;
+    stores.measure_restarts()?;
+    stores.measure_during_puts("defragmentation", |store| maintenance::defragment(store))?;
     stores.record_disk_usage("after the defragmentation")?;
     save_and_restore(stores)?;
-    stores.during_puts("a second member joins", maintenance::join)?;
+    stores.measure_during_puts("a second member joins", maintenance::join)?;
     stores
         .for_each("a list at the new member", |store| maintenance::check_new_member(store))
         .map(drop)
@@ -85,13 +85,13 @@ fn save_and_restore(stores: &mut StorePair) -> Result<()> {
     stores.for_each("deleting the snapshot", |store| maintenance::delete_snapshot(store)).map(drop)
 }
 
-/// One member with values of 100 kB and 1 MB.
+/// Runs the workloads with values of 100 kB and 1 MB on a single member.
 pub(super) fn large_values(programs: &Programs, sizes: &Sizes, table: &mut Table) -> Result<()> {
     let mut stores = StorePair::start(programs, 1, &setup(), table)?;
     for (size, size_label, count) in [(100_000, "100 kB", 600), (1_000_000, "1 MB", 100)] {
         let count = sizes.scaled(count);
         let keys: Vec<Bytes> =
-            (0..count).map(|number| format!("{PODS}{size}/{number}").into()).collect();
+            (0..count).map(|number| format!("{PODS_PREFIX}{size}/{number}").into()).collect();
         let options = UpdateOptions { size: Some(size), concurrency: 8, ..UpdateOptions::FAST };
         let name = format!("create {count} values of {size_label}");
         stores.measure_writes(&name, |store| store.write(&keys, options))?;
@@ -109,7 +109,7 @@ pub(super) fn large_values(programs: &Programs, sizes: &Sizes, table: &mut Table
 
 /// Three members; a follower receives the requests, and each member has a watcher.
 pub(super) fn three_members(programs: &Programs, sizes: &Sizes, table: &mut Table) -> Result<()> {
-    let (objects, steady) = (sizes.scaled(SMALL_STORE), sizes.scaled(200));
+    let (objects, steady) = (sizes.scaled(SMALL_STORE_OBJECTS), sizes.scaled(200));
     let mut stores = StorePair::start(programs, 3, &setup(), table)?;
     stores.fill(objects)?;
     stores.for_each("finding a follower", |store| {

@@ -16,7 +16,7 @@ use coracle_api::etcdserverpb::{
 use prost::Message;
 use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
 
-use super::objects::{PODS, pod, prefix_range};
+use super::objects::{PODS_PREFIX, pod_key, prefix_range};
 use super::store::{Store, Target};
 use crate::client::{CALL_TIMEOUT, Rpc, framed};
 use crate::cluster::{self, SharedPids};
@@ -41,7 +41,7 @@ pub(super) fn hash(store: &Store) -> Result<()> {
 pub(super) fn compact(store: &Store) -> Result<()> {
     let request = CompactionRequest { revision: store.revision, physical: true };
     store.target.unary::<CompactionResponse>(Rpc::Compact, &request)?;
-    let old = RangeRequest { key: pod(0), revision: store.revision - 1, ..Default::default() };
+    let old = RangeRequest { key: pod_key(0), revision: store.revision - 1, ..Default::default() };
     let rejection = store.target.unary::<RangeResponse>(Rpc::Range, &old).err();
     let is_compacted = rejection.is_some_and(|error| format!("{error:#}").contains("compacted"));
     ensure!(is_compacted, "a read before the compaction's revision was not rejected as compacted");
@@ -78,7 +78,7 @@ pub(super) fn save(store: &Store) -> Result<()> {
 /// Restores the saved snapshot with the system's utility; returns the utility's resource usage.
 pub(super) fn restore(store: &Store) -> Result<Usage> {
     let (dir, log) = (scratch_path(store, "restored"), scratch_path(store, "restore.log"));
-    let mut command = store.cluster.programs().utility(store.cluster.system());
+    let mut command = store.cluster.programs().utl_command(store.cluster.system());
     command
         .args(["snapshot", "restore"])
         .arg(scratch_path(store, "db"))
@@ -116,7 +116,7 @@ pub(super) fn delete_snapshot(store: &Store) -> Result<()> {
 
 /// Adds a learner and waits until it has applied the last write of an object.
 pub(super) fn join(store: &mut Store) -> Result<()> {
-    let endpoint = store.cluster.add(|url| {
+    let endpoint = store.cluster.add_member(|url| {
         let request = MemberAddRequest { peer_ur_ls: vec![url], is_learner: true };
         store.target.unary::<MemberAddResponse>(Rpc::MemberAdd, &request).map(drop)
     })?;
@@ -142,13 +142,14 @@ pub(super) fn join(store: &mut Store) -> Result<()> {
 /// Checks that the member that joined last has every object.
 pub(super) fn check_new_member(store: &Store) -> Result<()> {
     let new = Target::plain(*store.cluster.endpoints().last().context("no member")?);
-    store.list_at(&new, RangeRequest { limit: 500, serializable: true, ..prefix_range(PODS) })
+    store
+        .list_at(&new, RangeRequest { limit: 500, serializable: true, ..prefix_range(PODS_PREFIX) })
 }
 
 /// The maximum latency and the failures of a client that repeatedly put a small key.
 #[derive(Clone, Copy, Default)]
 pub(super) struct PutStats {
-    pub(super) longest: Duration,
+    pub(super) max_latency: Duration,
     pub(super) failed: usize,
 }
 
@@ -162,7 +163,7 @@ pub(super) fn during_puts(target: &Target, work: impl FnOnce() -> Result<()>) ->
                 let start = Instant::now();
                 let outcome = connection.unary::<PutResponse>(Rpc::Put, &put).await;
                 puts.failed += usize::from(outcome.is_err());
-                puts.longest = puts.longest.max(start.elapsed());
+                puts.max_latency = puts.max_latency.max(start.elapsed());
                 tokio::time::sleep_until((start + PUT_INTERVAL).into()).await;
                 if is_done.load(Ordering::Relaxed) {
                     return Ok(puts);

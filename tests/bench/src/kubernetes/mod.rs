@@ -29,7 +29,7 @@ use crate::{document, machine, report};
 pub(crate) use store::{guarded_put, puts};
 use table::Table;
 
-/// The sizes for which the report is written.
+/// The default workload sizes. The report is only written for these.
 const DEFAULT_SIZES: Sizes =
     Sizes { objects: 20_000, list_megabytes: 300, list_seconds: 15, cap_megabytes: 1_500 };
 
@@ -130,5 +130,5 @@ pub(crate) fn main(options: &Options) -> Result<()> {
         println!("not written to {}: these are not the default loads", output.display());
         return Ok(());
     }
-    document::write(output, report::KUBERNETES, &text)
+    document::write(output, report::KUBERNETES_SECTION, &text)
 }

@@ -7,7 +7,7 @@ use rand::seq::index;
 use rand::{RngExt, SeedableRng};
 
 /// The prefix of all objects.
-pub(super) const PODS: &str = "/registry/pods/";
+pub(super) const PODS_PREFIX: &str = "/registry/pods/";
 /// The size of the smallest object. The largest is ten times as large.
 const MIN_OBJECT_BYTES: f64 = 2_000.0;
 /// Values are slices of this many random bytes, so that generating one copies nothing.
@@ -15,10 +15,10 @@ const POOL_BYTES: usize = 4 << 20;
 const NAMESPACES: usize = 200;
 
 /// The key of an object. Consecutive numbers give keys that are far apart.
-pub(super) fn pod(number: usize) -> Bytes {
-    // Multiplying by an odd number maps different 32-bit numbers to different ones.
+pub(super) fn pod_key(number: usize) -> Bytes {
+    // Multiplying by an odd number is a bijection on 32-bit integers, so the keys stay distinct.
     let name = (number as u32).wrapping_mul(0x9e37_79b1);
-    format!("{PODS}team-{:03}/web-{name:08x}", number * 119 % NAMESPACES).into()
+    format!("{PODS_PREFIX}team-{:03}/web-{name:08x}", number * 119 % NAMESPACES).into()
 }
 
 /// The range of all keys with a prefix that ends with a slash.
@@ -58,7 +58,7 @@ impl Generator {
 
     /// The keys of `count` different objects among the first `objects`.
     pub(super) fn choose(&mut self, count: usize, objects: usize) -> Vec<Bytes> {
-        index::sample(&mut self.random, objects, count).into_iter().map(pod).collect()
+        index::sample(&mut self.random, objects, count).into_iter().map(pod_key).collect()
     }
 }
 
@@ -70,8 +70,8 @@ mod tests {
 
     #[test]
     fn keys_are_distinct_and_within_the_prefix() {
-        let keys: BTreeSet<Bytes> = (0..10_000).map(pod).collect();
-        let all = prefix_range(PODS);
+        let keys: BTreeSet<Bytes> = (0..10_000).map(pod_key).collect();
+        let all = prefix_range(PODS_PREFIX);
         assert_eq!(keys.range(all.key..all.range_end).count(), 10_000);
     }
 

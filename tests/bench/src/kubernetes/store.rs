@@ -20,10 +20,10 @@ use prost::Message;
 use tokio::time::{Instant, sleep_until};
 use tokio_rustls::TlsConnector;
 
-use super::objects::{Generator, PODS, pod, prefix_range};
+use super::objects::{Generator, PODS_PREFIX, pod_key, prefix_range};
 use super::watchers::{Change, Watcher};
 use crate::client::{Connection, Rpc};
-use crate::cluster::{Cluster, Cores, Programs, QUOTA, Setup, System};
+use crate::cluster::{Cluster, Cores, Programs, QUOTA_BYTES, Setup, System};
 use crate::load::block_on;
 
 /// The number of objects that one transaction creates.
@@ -32,7 +32,7 @@ const OBJECTS_PER_TXN: usize = 8;
 /// The settings of all members. Kubernetes' installers set this snapshot count.
 pub(super) fn setup() -> Setup {
     let flags = vec!["--snapshot-count=10000".into()];
-    Setup { cores: Cores::All, quota: QUOTA, tls: false, flags }
+    Setup { cores: Cores::All, quota: QUOTA_BYTES, tls: false, flags }
 }
 
 /// Where and how a client connects.
@@ -98,7 +98,7 @@ pub(super) struct Store {
     pub(super) generator: Generator,
     /// The newest version of each object.
     pub(super) objects: BTreeMap<Bytes, KeyValue>,
-    /// What the last call of [`Store::write`] changed, in the order of revisions.
+    /// The changes made by the last call of [`Store::write`], in revision order.
     pub(super) changes: Vec<Change>,
     /// The revision of the last write of an object.
     pub(super) revision: i64,
@@ -130,10 +130,10 @@ impl Store {
         self.objects.values().map(|object| object.value.len() as u64).sum()
     }
 
-    /// Creates the objects with the first `count` numbers.
+    /// Creates the first `count` objects.
     pub(super) fn fill(&mut self, count: usize) -> Result<()> {
         let objects: Vec<(Bytes, Bytes)> =
-            (0..count).map(|number| (pod(number), self.generator.value(None))).collect();
+            (0..count).map(|number| (pod_key(number), self.generator.value(None))).collect();
         let requests = objects.chunks(OBJECTS_PER_TXN).map(|batch| puts(batch.iter().cloned()));
         let revisions =
             block_on(async { transact(&self.target.connect().await?, requests, 8, None).await })?;
@@ -162,9 +162,10 @@ impl Store {
         let (revisions, watched) = block_on(async {
             let mut watchers = Vec::new();
             for endpoint in members.iter().cycle().take(options.watchers) {
-                // A follower may not have applied the last write yet, so the start is explicit.
+                // Watch from an explicit start revision, because a follower may not have applied
+                // the last write yet.
                 let connection = Connection::open(*endpoint).await?;
-                let watcher = Watcher::open(&connection, PODS, self.revision + 1).await?;
+                let watcher = Watcher::open(&connection, PODS_PREFIX, self.revision + 1).await?;
                 watchers.push(watcher.receive(keys.len()));
             }
             let connection = self.target.connect().await?;
@@ -225,7 +226,7 @@ impl Store {
 
     /// Counts the objects `times` times.
     pub(super) fn count(&self, times: usize) -> Result<()> {
-        let request = RangeRequest { count_only: true, ..prefix_range(PODS) };
+        let request = RangeRequest { count_only: true, ..prefix_range(PODS_PREFIX) };
         block_on(async {
             let connection = self.target.connect().await?;
             for _ in 0..times {
@@ -238,7 +239,7 @@ impl Store {
 
     /// Lists all objects at one revision, in pages of `limit`; 0 means one page.
     pub(super) fn list(&self, limit: i64) -> Result<()> {
-        self.list_at(&self.target, RangeRequest { limit, ..prefix_range(PODS) })
+        self.list_at(&self.target, RangeRequest { limit, ..prefix_range(PODS_PREFIX) })
     }
 
     /// Lists all objects from `target`; `request` is the request for the first page.

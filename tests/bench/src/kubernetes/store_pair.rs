@@ -80,9 +80,9 @@ impl<'a> StorePair<'a> {
     ) -> Result<()> {
         let both = self.for_each(name, |store| {
             let pids = store.cluster.pids();
-            let (written, put) = (process::written(&pids.get())?, store.bytes_put);
+            let (written, put) = (process::bytes_written(&pids.get())?, store.bytes_put);
             let usage = meter::measure(&pids, WRITE_SETTLE_TIME, || work(store))?;
-            let written = process::written(&pids.get())? - written;
+            let written = process::bytes_written(&pids.get())? - written;
             Ok((usage, written as f64 / (store.bytes_put - put) as f64))
         })?;
         self.table.add_workload(name, both.map(|(usage, _)| usage));
@@ -131,9 +131,9 @@ impl<'a> StorePair<'a> {
         Ok(())
     }
 
-    /// Measures both kinds of restart. The one after a kill is not repeated, because a second one
-    /// would find less in the log to apply.
-    pub(super) fn restarts(&mut self) -> Result<()> {
+    /// Measures a restart after a graceful shutdown and after a kill. The latter is measured only
+    /// once, because a second restart would have fewer log entries to replay.
+    pub(super) fn measure_restarts(&mut self) -> Result<()> {
         let name = "restart after kill -9";
         let usage = self.for_each(name, |store| restart(store, Signal::KILL))?;
         self.table.add_workload(name, usage);
@@ -144,7 +144,7 @@ impl<'a> StorePair<'a> {
 
     /// Measures a workload once while another client puts, and also the maximum latency of these
     /// puts.
-    pub(super) fn during_puts(
+    pub(super) fn measure_during_puts(
         &mut self,
         name: &str,
         work: impl Fn(&mut Store) -> Result<()>,
@@ -158,8 +158,8 @@ impl<'a> StorePair<'a> {
             Ok((usage, puts))
         })?;
         self.table.add_workload(&format!("{name}, during puts"), both.map(|(usage, _)| usage));
-        let metrics = both.map(|(_, PutStats { longest, failed })| {
-            let mut metric = Metric::new(Unit::Time, longest.as_secs_f64());
+        let metrics = both.map(|(_, PutStats { max_latency, failed })| {
+            let mut metric = Metric::new(Unit::Time, max_latency.as_secs_f64());
             if failed > 0 {
                 metric.text += &format!(", {failed} failed");
             }

@@ -22,7 +22,7 @@ impl Metric {
 /// The finished rows. Each is also printed when it is added, to show the progress.
 #[derive(Default)]
 pub(crate) struct Table {
-    loads: Vec<String>,
+    workload_rows: Vec<String>,
     /// The workloads for which etcd needs less CPU time.
     etcd_wins: Vec<String>,
     operations: Vec<String>,
@@ -40,7 +40,7 @@ impl Table {
         let cells = [value_cells(&cpu), ratio_cell(&cpu), value_cells(&memory)];
         let row = format!("| {name} | {} |", cells.join(" | "));
         eprintln!("{row}");
-        self.loads.push(row);
+        self.workload_rows.push(row);
     }
 
     /// Adds the CPU time per operation, and the 99th percentile of its latency.
@@ -80,8 +80,8 @@ fn ratio_cell([etcd, coracle]: &[Metric; 2]) -> String {
 impl fmt::Display for Table {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let [etcd, coracle] = SYSTEMS;
-        if !self.loads.is_empty() {
-            let (etcd_wins, all) = (self.etcd_wins.len(), self.loads.len());
+        if !self.workload_rows.is_empty() {
+            let (etcd_wins, all) = (self.etcd_wins.len(), self.workload_rows.len());
             write!(f, "- {etcd} needs less CPU time in {etcd_wins} of {all} loads")?;
             if etcd_wins > 0 {
                 write!(f, ": {}", self.etcd_wins.join("; "))?;
@@ -92,7 +92,7 @@ impl fmt::Display for Table {
                 "| workload | etcd CPU | {coracle} CPU | improvement | etcd memory | \
                  {coracle} memory |\n|---|--:|--:|--:|--:|--:|"
             )?;
-            writeln!(f, "{}", self.loads.join("\n"))?;
+            writeln!(f, "{}", self.workload_rows.join("\n"))?;
         }
         if !self.operations.is_empty() {
             writeln!(

@@ -10,9 +10,9 @@ use futures_util::future::try_join_all;
 use h2::SendStream;
 use prost::Message;
 
-use super::objects::{PODS, prefix_range};
+use super::objects::{PODS_PREFIX, prefix_range};
 use super::store::{Store, puts, transact};
-use crate::client::{CALL_TIMEOUT, Connection, Messages, Rpc, framed};
+use crate::client::{CALL_TIMEOUT, Connection, ResponseStream, Rpc, framed};
 use crate::load::block_on;
 
 /// The number of object kinds that rarely change. An API server has one watch for each.
@@ -39,7 +39,7 @@ impl Change {
 pub(super) struct Watcher {
     /// The request half of the stream. Dropping it would cancel the watch.
     _requests: SendStream<Bytes>,
-    responses: Messages,
+    responses: ResponseStream,
 }
 
 impl Watcher {
@@ -91,7 +91,8 @@ fn first_update_revision(store: &Store) -> Result<i64> {
 pub(super) fn catch_up(store: &Store) -> Result<()> {
     block_on(async {
         let connection = store.target.connect().await?;
-        let watcher = Watcher::open(&connection, PODS, first_update_revision(store)?).await?;
+        let watcher =
+            Watcher::open(&connection, PODS_PREFIX, first_update_revision(store)?).await?;
         let received = watcher.receive(store.changes.len()).await?;
         ensure!(received == store.changes, "a watcher got wrong events");
         Ok(())
@@ -102,7 +103,8 @@ fn quiet_kind(number: usize) -> String {
     format!("/registry/kind{number}/")
 }
 
-/// Puts one key of each quiet kind. Its event shows that a watcher has caught up.
+/// Puts one key of each rarely changing object kind. A watcher that receives this event has caught
+/// up.
 pub(super) fn touch_quiet_kinds(store: &Store) -> Result<()> {
     let keys = (0..QUIET_KINDS).map(|number| Bytes::from(quiet_kind(number) + "a"));
     let request = puts(keys.map(|key| (key, Bytes::new())));

@@ -24,16 +24,16 @@ const STEADY_EVENTS: WatchWorkload = WatchWorkload {
     streams: 10,
     watchers: 500,
     rate: 200.0,
-    length: Duration::from_secs(3),
+    duration: Duration::from_secs(3),
     value_size: 32,
 };
 const BURST_OF_EVENTS: WatchWorkload = WatchWorkload {
     watchers: 1_000,
     rate: 2_000.0,
-    length: Duration::from_millis(250),
+    duration: Duration::from_millis(250),
     ..STEADY_EVENTS
 };
-const MANY_PUTS: RequestWorkload = RequestWorkload {
+const CONCURRENT_PUTS: RequestWorkload = RequestWorkload {
     request_type: RequestType::Put,
     clients: 1_000,
     connections: 100,
@@ -41,7 +41,7 @@ const MANY_PUTS: RequestWorkload = RequestWorkload {
 };
 /// The order matters: the reads need the keys that the first workload puts.
 const REQUEST_WORKLOADS: [RequestWorkload; 6] = [
-    MANY_PUTS,
+    CONCURRENT_PUTS,
     RequestWorkload {
         request_type: RequestType::Put,
         clients: 300,
@@ -115,8 +115,8 @@ pub(crate) fn main(options: &Options) -> Result<()> {
                 watches(&mut ClusterPair::start(programs, 3, &mut table)?)?;
             }
             Group::Calls => many_clients(&mut ClusterPair::start(programs, 3, &mut table)?)?,
-            Group::Memory => memory(programs, &mut table)?,
-            Group::Wear => match on_both(|system| wear::Volume::mount(programs, system)) {
+            Group::Memory => measure_memory(programs, &mut table)?,
+            Group::Wear => match for_each_system(|system| wear::Volume::mount(programs, system)) {
                 Ok(volumes) => wear::measure(&volumes, &mut table)?,
                 Err(error) => {
                     notes += &format!("- Bytes to the disk were not counted: {error:#}.\n")
@@ -130,11 +130,11 @@ pub(crate) fn main(options: &Options) -> Result<()> {
         println!("not written to {}: these are not all loads", output.display());
         return Ok(());
     }
-    document::write(output, report::PATTERNS, &text)
+    document::write(output, report::PATTERNS_SECTION, &text)
 }
 
 /// Calls `work` for each of [`SYSTEMS`].
-fn on_both<T>(mut work: impl FnMut(System) -> Result<T>) -> Result<[T; 2]> {
+fn for_each_system<T>(mut work: impl FnMut(System) -> Result<T>) -> Result<[T; 2]> {
     let [etcd, coracle] = SYSTEMS.map(|it| work(it).with_context(|| format!("with {it}")));
     Ok([etcd?, coracle?])
 }
@@ -148,7 +148,8 @@ struct ClusterPair<'a> {
 
 impl<'a> ClusterPair<'a> {
     fn start(programs: &Programs, members: usize, table: &'a mut Table) -> Result<ClusterPair<'a>> {
-        let clusters = on_both(|system| Cluster::start(programs, system, members, Cores::All))?;
+        let clusters =
+            for_each_system(|system| Cluster::start(programs, system, members, Cores::All))?;
         Ok(ClusterPair { clusters, members, table })
     }
 
@@ -163,7 +164,8 @@ impl<'a> ClusterPair<'a> {
             1 => format!("1 member, {name}"),
             members => format!("{members} members, {name}"),
         };
-        let outcomes = on_both(|it| load(&self.clusters[it as usize])).context(name.clone())?;
+        let outcomes =
+            for_each_system(|it| load(&self.clusters[it as usize])).context(name.clone())?;
         let times = |seconds: fn(&RunResult) -> f64| {
             outcomes.each_ref().map(|outcome| Metric::new(Unit::Time, seconds(outcome)))
         };
@@ -176,7 +178,7 @@ impl<'a> ClusterPair<'a> {
 
 fn watches(pair: &mut ClusterPair) -> Result<()> {
     let run = |load, cluster: &Cluster| {
-        watch::run(load, &cluster.endpoints_leader_first()?, &cluster.processes())
+        watch::run(load, &cluster.endpoints_leader_first()?, &cluster.process_ids())
     };
     pair.measure("`watch-latency`", |cluster| run(&STEADY_EVENTS, cluster))?;
     pair.measure("`watch`", |cluster| run(&BURST_OF_EVENTS, cluster))?;
@@ -187,20 +189,20 @@ fn many_clients(pair: &mut ClusterPair) -> Result<()> {
     REQUEST_WORKLOADS.iter().try_for_each(|load| pair.measure(&load.name(), |it| load.run(it)))
 }
 
-fn memory(programs: &Programs, table: &mut Table) -> Result<()> {
+fn measure_memory(programs: &Programs, table: &mut Table) -> Result<()> {
     let read = |cluster: &Cluster| {
-        let bytes = cluster.processes().into_iter().map(process::anonymous_memory);
+        let bytes = cluster.process_ids().into_iter().map(process::anonymous_memory);
         Ok(Metric::new(Unit::Bytes, bytes.sum::<Result<u64>>()? as f64))
     };
-    let clusters = on_both(|system| Cluster::start(programs, system, 1, Cores::All))?;
-    let after_puts = on_both(|system| {
+    let clusters = for_each_system(|system| Cluster::start(programs, system, 1, Cores::All))?;
+    let after_puts = for_each_system(|system| {
         let cluster = &clusters[system as usize];
-        RequestWorkload { total: 160_000, ..MANY_PUTS }.run(cluster)?;
+        RequestWorkload { total: 160_000, ..CONCURRENT_PUTS }.run(cluster)?;
         read(cluster)
     })?;
     table.add_metric("anonymous memory after 160,000 puts of 256 bytes".into(), after_puts);
     std::thread::sleep(IDLE_TIME);
-    let later = on_both(|system| read(&clusters[system as usize]))?;
+    let later = for_each_system(|system| read(&clusters[system as usize]))?;
     table.add_metric(format!("the same, {} s later", IDLE_TIME.as_secs()), later);
     Ok(())
 }

@@ -81,28 +81,28 @@ impl RequestWorkload {
                 try_join_all(clients.iter().map(&work)).await?;
                 Ok(latency.borrow().clone())
             };
-            measured(cluster, self.total, all).await
+            measure_run(cluster, self.total, all).await
         })
     }
 }
 
 /// Measures `work`, which performs `operations` operations and returns their latencies.
-pub(super) async fn measured(
+pub(super) async fn measure_run(
     cluster: &Cluster,
     operations: u64,
     work: impl Future<Output = Result<Histogram<u64>>>,
 ) -> Result<RunResult> {
-    let servers = cluster.processes();
+    let servers = cluster.process_ids();
     let own_pid = [std::process::id()];
     let server_before = process::cpu(&servers)?;
     let client_before = process::cpu(&own_pid)?;
     let started = Instant::now();
     let latency = work.await?;
-    let length = started.elapsed();
+    let duration = started.elapsed();
     tokio::time::sleep(SETTLE_TIME).await;
     let server_cpu = process::cpu(&servers)? - server_before;
     let client_cpu = process::cpu(&own_pid)? - client_before;
-    Ok(RunResult { operations, length, server_cpu, client_cpu, latency })
+    Ok(RunResult { operations, duration, server_cpu, client_cpu, latency })
 }
 
 fn key(number: u64) -> Bytes {

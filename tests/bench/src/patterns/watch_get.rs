@@ -13,7 +13,7 @@ use futures_util::future::try_join_all;
 use hdrhistogram::Histogram;
 use prost::Message;
 
-use super::requests::measured;
+use super::requests::measure_run;
 use crate::client::{CALL_TIMEOUT, Connection, Rpc, framed};
 use crate::cluster::Cluster;
 use crate::load::{RunResult, block_on, connect, histogram};
@@ -44,7 +44,7 @@ pub(super) fn run(cluster: &Cluster) -> Result<RunResult> {
             tokio::time::timeout(CALL_TIMEOUT, watchers).await.context("events are missing")??;
             gets.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
         };
-        measured(cluster, (STREAMS * WATCHERS_PER_STREAM) as u64, all).await
+        measure_run(cluster, (STREAMS * WATCHERS_PER_STREAM) as u64, all).await
     })
 }
 

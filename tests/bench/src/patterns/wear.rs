@@ -11,7 +11,7 @@ use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use coracle_api::etcdserverpb::TxnResponse;
 
-use super::on_both;
+use super::for_each_system;
 use crate::client::{Connection, Rpc};
 use crate::cluster::{Cluster, Cores, Programs, System};
 use crate::kubernetes::puts;
@@ -27,7 +27,7 @@ const IDLE_TIME: Duration = Duration::from_secs(15);
 
 /// A mounted file system. Dropping it unmounts and deletes it.
 pub(super) struct Volume {
-    /// The data directory of these programs is the mount point.
+    /// The benchmark's programs, with their data directory set to the mount point.
     programs: Programs,
 }
 
@@ -37,20 +37,22 @@ impl Volume {
         let image = programs.dir().with_extension("img");
         fs::create_dir_all(programs.dir())?;
         File::create(&image)?.set_len(VOLUME_BYTES)?;
-        // Otherwise the kernel would initialise the file system during the measurement.
+        // Disable lazy initialisation, which would make the kernel write to the file system during
+        // the measurement.
         let no_lazy_init = "-Elazy_itable_init=0,lazy_journal_init=0";
         let mounted = run(Command::new("mkfs.ext4")
             .args(["-q", "-b4096", no_lazy_init])
             .arg(&image))
         .and_then(|()| run(Command::new("mount").arg("-oloop").arg(&image).arg(programs.dir())));
         let volume = mounted.map(|()| Volume { programs });
-        // The loop device keeps the file's content until it is unmounted.
+        // The image can be unlinked now: the loop device keeps it open until the file system is
+        // unmounted.
         fs::remove_file(image)?;
         volume
     }
 
     /// The bytes that the device has written, after flushing the page cache.
-    fn written(&self) -> Result<u64> {
+    fn bytes_written(&self) -> Result<u64> {
         let dir = File::open(self.programs.dir())?;
         run(Command::new("sync").arg("-f").arg(self.programs.dir()))?;
         let device = dir.metadata()?.dev();
@@ -79,15 +81,16 @@ fn run(command: &mut Command) -> Result<()> {
 
 /// Sends both systems the same writes simultaneously, and adds the bytes written to `table`.
 pub(super) fn measure(volumes: &[Volume; 2], table: &mut Table) -> Result<()> {
-    let clusters = on_both(|it| Cluster::start(&volumes[it as usize].programs, it, 1, Cores::All))?;
+    let clusters =
+        for_each_system(|it| Cluster::start(&volumes[it as usize].programs, it, 1, Cores::All))?;
     for batch in 0..12 {
         write(&clusters, (0..100).map(|number| format!("/pods/{batch}/{number}")), 3_000)?;
     }
     std::thread::sleep(SETTLE_TIME);
-    let mut before = on_both(|system| volumes[system as usize].written())?;
+    let mut before = for_each_system(|system| volumes[system as usize].bytes_written())?;
     let mut add_row = |name: &str, writes: u32| {
-        let metrics = on_both(|system| {
-            let now = volumes[system as usize].written()?;
+        let metrics = for_each_system(|system| {
+            let now = volumes[system as usize].bytes_written()?;
             let bytes = now - std::mem::replace(&mut before[system as usize], now);
             let value = bytes as f64 / f64::from(writes);
             Ok(Metric { value, text: format!("{} kB", two_digits(value / 1e3)) })

@@ -89,7 +89,7 @@ pub(crate) fn main(options: &Options) -> Result<()> {
     println!("\n{table}");
     match options.only {
         Some(_) => Ok(()),
-        None => document::write(&options.output, report::WORK, &table),
+        None => document::write(&options.output, report::BULK_WORK_SECTION, &table),
     }
 }
 
@@ -153,7 +153,7 @@ async fn prepare(endpoint: SocketAddr, operation: BulkOperation, size: u64) -> R
         BulkOperation::Deletion | BulkOperation::Revocation => {
             connection.unary_client(Rpc::LeaseGrant)?.call(grant(1, LONG_TTL)).await?;
             let lease = i64::from(operation == BulkOperation::Revocation);
-            let puts = move |part| puts(part, size, lease);
+            let puts = move |part| put_batch_txn(part, size, lease);
             send_all(&connection, Rpc::Txn, size.div_ceil(PUTS_PER_TXN), 8, puts).await?;
         }
         BulkOperation::Leader => {
@@ -166,7 +166,7 @@ async fn prepare(endpoint: SocketAddr, operation: BulkOperation, size: u64) -> R
     Ok(())
 }
 
-fn puts(part: u64, size: u64, lease: i64) -> Bytes {
+fn put_batch_txn(part: u64, size: u64, lease: i64) -> Bytes {
     let put = |number| {
         let (key, value) = (format!("/old/{number:08}").into(), vec![b'v'; 100].into());
         let put = pb::PutRequest { key, value, lease, ..Default::default() };
@@ -186,8 +186,8 @@ async fn grant_expiring(connection: &Connection, size: u64) -> Result<()> {
         grant(size + number, LONG_TTL)
     })
     .await?;
-    // Estimates the duration of the grants from that of a fiftieth of them, allowing for half the
-    // rate.
+    // Extrapolate the time for all grants from this 2 % sample, with a margin in case the rate
+    // halves.
     let end = Instant::now() + started.elapsed() * 110 + Duration::from_secs(5);
     let remaining_ttl = move || end.saturating_duration_since(Instant::now()).as_secs() as i64 + 1;
     send_all(connection, Rpc::LeaseGrant, size, 500, move |number| grant(number, remaining_ttl()))

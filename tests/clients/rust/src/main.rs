@@ -109,7 +109,7 @@ async fn lock(client: &mut Client) -> Result<()> {
     client.unlock(held.key()).await?;
     let held = waiting.await??;
     ensure!(held.key() == format!("rs-lock/{:x}", sessions[1]).as_bytes());
-    // The end of a session releases its lock.
+    // Revoking a session's lease releases its lock.
     client.lease_revoke(sessions[1]).await?;
     ensure!(client.get("rs-lock/", Some(queue())).await?.count() == 0);
     Ok(())

@@ -13,7 +13,7 @@ use crate::plan::{Backlog, Plan};
 use crate::violation::Property;
 
 const TTL: u64 = 3;
-const INTERVAL: Nanos = 200 * MILLISECOND;
+const KEEP_ALIVE_INTERVAL: Nanos = 200 * MILLISECOND;
 
 pub(super) struct LeaseHolders {
     has_stable_leader: bool,
@@ -21,7 +21,7 @@ pub(super) struct LeaseHolders {
     leases: BTreeMap<NodeNumber, i64>,
     calls: BTreeMap<u64, Call>,
     has_requested_leases: bool,
-    next: Nanos,
+    next_renewal_at: Nanos,
 }
 
 #[derive(Clone, Copy)]
@@ -37,22 +37,23 @@ impl LeaseHolders {
             leases: BTreeMap::new(),
             calls: BTreeMap::new(),
             has_requested_leases: false,
-            next: (FIRST_FAULT_MS - 2_000) * MILLISECOND,
+            next_renewal_at: (FIRST_FAULT_MS - 2_000) * MILLISECOND,
         }
     }
 }
 
 impl ClientGroup for LeaseHolders {
     fn tick(&mut self, context: &mut Context<'_>) {
-        if !context.is_load_active || context.now() < self.next {
+        if !context.is_load_active || context.now() < self.next_renewal_at {
             return;
         }
-        self.next = context.now() + INTERVAL;
+        self.next_renewal_at = context.now() + KEEP_ALIVE_INTERVAL;
         let nodes = context.cluster.state().nodes.into_iter();
         let up = Vec::from_iter(nodes.filter(|it| it.condition == Condition::Up).map(|it| it.id));
         if !std::mem::replace(&mut self.has_requested_leases, true) {
             for node in &up {
-                let id = context.begin(*node, CommandLine::new(format!("lease grant {TTL}")));
+                let id =
+                    context.start_command(*node, CommandLine::new(format!("lease grant {TTL}")));
                 self.calls.insert(id, Call::Grant);
             }
         }
@@ -63,7 +64,8 @@ impl ClientGroup for LeaseHolders {
             }
             let Some(node) = up.iter().find(|node| *node == home).or(up.first()) else { continue };
             let line = format!("lease keep-alive --once {lease:x} --command-timeout=1s");
-            self.calls.insert(context.begin(*node, CommandLine::new(line)), Call::Renew(lease));
+            self.calls
+                .insert(context.start_command(*node, CommandLine::new(line)), Call::Renew(lease));
         }
     }
 
@@ -75,11 +77,11 @@ impl ClientGroup for LeaseHolders {
         self.calls.remove(&id);
         match call {
             Call::Grant => {
-                let granted = command.text().as_deref().and_then(parse_lease_grant);
+                let granted = command.stdout_text().as_deref().and_then(parse_lease_grant);
                 self.leases.extend(granted.map(|(lease, _)| (command.node, lease)));
             }
             Call::Renew(lease) => {
-                let took = (context.now() - command.started) / MILLISECOND;
+                let took = (context.now() - command.started_at) / MILLISECOND;
                 if self.has_stable_leader && (command.exit_code != Some(0) || took > 1_000) {
                     let Command { node, stderr, .. } = command;
                     let detail =

@@ -1,7 +1,7 @@
 //! Additional clients for the [`Backlog`] runs, and checks of the guarantees that must hold under a
 //! backlog.
 //!
-//! Their commands create no revisions, so they need not be recorded in the history.
+//! These clients' commands create no revisions, so they need not be recorded in the history.
 
 mod grants;
 mod holders;
@@ -23,8 +23,8 @@ pub(crate) trait ClientGroup {
     /// Processes the output of a command. Returns `false` if this group did not start it.
     fn on_output(&mut self, id: u64, command: &Command, context: &mut Context<'_>) -> bool;
 
-    /// When the group must next be ticked, if that may be before the next regular poll.
-    fn next(&self) -> Option<Nanos> {
+    /// The time of the group's next tick, if it may need one before the next regular poll.
+    fn next_tick(&self) -> Option<Nanos> {
         None
     }
 }
@@ -42,8 +42,8 @@ impl Context<'_> {
         self.cluster.lab.conductor.now()
     }
 
-    fn begin(&mut self, node: NodeNumber, line: CommandLine) -> u64 {
-        self.commands.begin(&mut self.cluster.lab, node, line)
+    fn start_command(&mut self, node: NodeNumber, line: CommandLine) -> u64 {
+        self.commands.start(&mut self.cluster.lab, node, line)
     }
 
     fn is_revoked(&self, lease: i64) -> bool {

@@ -22,12 +22,12 @@ const DEFRAG_TICKS: u64 = 20;
 pub(super) struct SlowReaders {
     has_quota: bool,
     watch: Option<u64>,
-    /// Whether new watch streams are slow. This lasts for one tick, so that it rarely affects other
-    /// watchers.
-    is_opening: bool,
+    /// Whether the slow watch is being opened. While it is, every new watch stream on the member is
+    /// slow, so this lasts only one tick to avoid affecting other watchers.
+    is_opening_watch: bool,
     defrags: BTreeSet<u64>,
     ticks: u64,
-    next: Nanos,
+    next_tick_at: Nanos,
 }
 
 impl SlowReaders {
@@ -35,37 +35,39 @@ impl SlowReaders {
         SlowReaders {
             has_quota: plan.settings.tuning.quota_bytes > 0,
             watch: None,
-            is_opening: false,
+            is_opening_watch: false,
             defrags: BTreeSet::new(),
             ticks: 0,
-            next: FIRST_FAULT_MS * MILLISECOND,
+            next_tick_at: FIRST_FAULT_MS * MILLISECOND,
         }
     }
 }
 
 impl ClientGroup for SlowReaders {
     fn tick(&mut self, context: &mut Context<'_>) {
-        if context.now() < self.next {
+        if context.now() < self.next_tick_at {
             return;
         }
-        self.next = context.now() + TICK_INTERVAL;
+        self.next_tick_at = context.now() + TICK_INTERVAL;
         self.ticks += 1;
-        if std::mem::take(&mut self.is_opening) {
+        if std::mem::take(&mut self.is_opening_watch) {
             context.cluster.lab.act(Action::SlowWatchers(NODE, 0));
         }
         if !context.is_load_active {
             return self.watch.into_iter().for_each(|id| context.cluster.lab.interrupt(id));
         }
         if self.watch.is_none() {
-            // After 20 s without a read, a watcher no longer retains compacted history.
+            // A watcher that has not read for 20 s stops pinning compacted history, so the pause
+            // stays below that.
             let pause = if self.has_quota { 19_000 } else { 700 };
             context.cluster.lab.act(Action::SlowWatchers(NODE, pause));
-            self.watch =
-                Some(context.begin(NODE, CommandLine::new("watch k l --prev-kv -w protobuf")));
-            self.is_opening = true;
+            self.watch = Some(
+                context.start_command(NODE, CommandLine::new("watch k l --prev-kv -w protobuf")),
+            );
+            self.is_opening_watch = true;
         }
         if !self.has_quota && self.ticks.is_multiple_of(DEFRAG_TICKS) {
-            self.defrags.insert(context.begin(NODE, CommandLine::new("defrag")));
+            self.defrags.insert(context.start_command(NODE, CommandLine::new("defrag")));
         }
         if context.cluster.state().nodes.iter().any(|node| node.refusal.is_some()) {
             let detail = "NOSPACE is raised, although clients keep compacting".to_owned();

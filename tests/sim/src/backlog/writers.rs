@@ -13,38 +13,41 @@ use crate::fault::FaultKind;
 use crate::plan::{Backlog, Plan};
 use crate::violation::Property;
 
-/// Enough to keep a slow backend busy until its fault ends.
+/// The number of expensive entries, enough to keep a slow backend busy until its fault ends.
 const EXPENSIVE_ENTRIES: usize = 10;
 /// The time between two cheap writes.
 const WRITE_INTERVAL: Nanos = 3 * MILLISECOND;
-/// Allows for a follower's higher limit, and for the writes in flight when a limit is reached.
-const SLACK: u64 = 150;
-/// The clients time out quickly, because their entries stay in the log anyway.
+/// By how many entries the apply backlog may exceed its limit. This allows for a follower's higher
+/// limit, and for the writes in flight when a limit is reached.
+const BACKLOG_SLACK_ENTRIES: u64 = 150;
+/// A short client timeout. The clients need not wait for responses, because their entries stay in
+/// the log anyway.
 const SHORT_TIMEOUT: &str = "--command-timeout=30ms";
 
 pub(super) struct Writers {
     /// The periods in which backends are slow, latest first.
-    periods: Vec<Range<Nanos>>,
+    slow_periods: Vec<Range<Nanos>>,
     has_cheap_writes: bool,
     has_expensive_entries: bool,
     cheap_writes: u64,
-    next: Nanos,
+    next_write_at: Nanos,
     calls: BTreeSet<u64>,
 }
 
 impl Writers {
     pub(super) fn new(plan: &Plan) -> Writers {
         let slow = plan.faults.iter().rev().filter(|fault| fault.kind == FaultKind::SlowBackend);
-        // The faults of one period begin in consecutive steps of the run.
-        let mut periods =
+        // Start each period 50 ms late, because its faults are injected in consecutive simulator
+        // steps.
+        let mut slow_periods =
             Vec::from_iter(slow.map(|it| (it.begin + 50) * MILLISECOND..it.end * MILLISECOND));
-        periods.dedup();
+        slow_periods.dedup();
         Writers {
-            periods,
+            slow_periods,
             has_cheap_writes: plan.backlog == Some(Backlog::QueuedWrites),
             has_expensive_entries: false,
             cheap_writes: 0,
-            next: 0,
+            next_write_at: 0,
             calls: BTreeSet::new(),
         }
     }
@@ -52,7 +55,7 @@ impl Writers {
     fn check_backlogs(context: &mut Context<'_>) {
         for node in context.cluster.state().nodes {
             let backlog = node.commit.saturating_sub(node.applied);
-            if backlog > LOW_COMMIT_APPLY_GAP + SLACK {
+            if backlog > LOW_COMMIT_APPLY_GAP + BACKLOG_SLACK_ENTRIES {
                 let detail = format!("node {} has {backlog} entries left to apply", node.id);
                 context.report(Property::BoundedBacklog, detail);
             }
@@ -63,21 +66,26 @@ impl Writers {
 impl ClientGroup for Writers {
     fn tick(&mut self, context: &mut Context<'_>) {
         let now = context.now();
-        if self.periods.pop_if(|period| now >= period.end).is_some() {
+        if self.slow_periods.pop_if(|period| now >= period.end).is_some() {
             self.has_expensive_entries = false;
         }
-        if !self.periods.last().is_some_and(|period| period.contains(&now)) || now < self.next {
+        if !self.slow_periods.last().is_some_and(|period| period.contains(&now))
+            || now < self.next_write_at
+        {
             return;
         }
         if !std::mem::replace(&mut self.has_expensive_entries, true) {
-            self.calls.extend((0..EXPENSIVE_ENTRIES).map(|_| context.begin(1, expensive_entry())));
+            self.calls.extend(
+                (0..EXPENSIVE_ENTRIES).map(|_| context.start_command(1, expensive_entry())),
+            );
         }
         if self.has_cheap_writes {
             self.cheap_writes += 1;
-            self.next = now + WRITE_INTERVAL;
+            self.next_write_at = now + WRITE_INTERVAL;
             let node = 1 + (self.cheap_writes % 3) as NodeNumber;
-            self.calls
-                .insert(context.begin(node, CommandLine::new(format!("del none {SHORT_TIMEOUT}"))));
+            self.calls.insert(
+                context.start_command(node, CommandLine::new(format!("del none {SHORT_TIMEOUT}"))),
+            );
             if self.cheap_writes.is_multiple_of(20) {
                 Writers::check_backlogs(context);
             }
@@ -88,8 +96,8 @@ impl ClientGroup for Writers {
         if command.exit_code.is_some() { self.calls.remove(&id) } else { self.calls.contains(&id) }
     }
 
-    fn next(&self) -> Option<Nanos> {
-        (self.has_expensive_entries && self.has_cheap_writes).then_some(self.next)
+    fn next_tick(&self) -> Option<Nanos> {
+        (self.has_expensive_entries && self.has_cheap_writes).then_some(self.next_write_at)
     }
 }
 

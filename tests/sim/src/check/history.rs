@@ -25,9 +25,9 @@ pub struct Operation {
     pub process: Option<u64>,
     pub request: Request,
     /// A time just before the request was sent.
-    pub started: Duration,
+    pub started_at: Duration,
     /// A time just after the response arrived, or when the client gave up.
-    pub ended: Duration,
+    pub completed_at: Duration,
     pub outcome: Outcome,
 }
 
@@ -67,25 +67,26 @@ pub enum Write {
 /// How a call ended.
 #[derive(Clone, Debug)]
 pub enum Outcome {
-    Answered {
+    Completed {
         revision: i64,
-        answer: Answer,
+        response: ResponseBody,
     },
     /// The request may have been applied once or not at all: timeout, broken connection, leader
     /// change.
     Unknown,
     /// The request was certainly not applied: a member rejected it before proposing it.
-    Refused,
+    Rejected,
 }
 
 /// The content of a response.
 #[derive(Clone, Debug)]
-pub enum Answer {
+pub enum ResponseBody {
     /// The writes were applied. For each write: the key-values that it replaced or deleted.
     Written {
         previous: Vec<Vec<KeyValue>>,
     },
-    /// The guard did not hold. Its key as it was at that time.
+    /// The transaction's compare failed. `current` is the value of the guard's key at that
+    /// revision.
     GuardFailed {
         current: Option<KeyValue>,
     },
@@ -108,15 +109,17 @@ pub struct WatchLog {
     pub responses: Vec<WatchResponse>,
     /// The watcher must have received all events up to this revision when it was stopped.
     pub complete_through: i64,
-    /// How often the watcher reconnected; it then continues at the revision after its last event.
+    /// The number of times that the watcher reconnected. Each time, it resumes at the revision
+    /// after its last event.
     pub reconnects: usize,
 }
 
-/// One response on a watch stream; without events it announces progress.
+/// One response on a watch stream. A response without events is a progress notification.
 #[derive(Clone, Debug)]
 pub struct WatchResponse {
     pub received: Duration,
-    /// Numbers the watcher's connections. Header revisions are only ordered within one connection.
+    /// The sequence number of the watcher's connection. Header revisions are only ordered within
+    /// one connection.
     pub connection: usize,
     pub header_revision: i64,
     pub events: Vec<Event>,

@@ -11,7 +11,7 @@ use coracle_lab::linearizability::{Interval, newest_predecessors};
 
 use super::watch::revision_of;
 use super::{
-    Answer, Guard, History, Operation, Outcome, Report, Request, Timeline, ViolationKind,
+    Guard, History, Operation, Outcome, Report, Request, ResponseBody, Timeline, ViolationKind,
     Violations, Write,
 };
 
@@ -26,7 +26,7 @@ pub(super) fn check(
     let mut checker = Checker { timeline, report, violations, writers: BTreeMap::new() };
     let mut observations = Vec::new();
     for operation in &history.operations {
-        if let Outcome::Answered { revision, answer } = &operation.outcome {
+        if let Outcome::Completed { revision, response: answer } = &operation.outcome {
             observations.extend(checker.check_response(operation, *revision, answer));
         }
     }
@@ -39,23 +39,23 @@ pub(super) fn check(
             }
         }
     }
-    let first_seen = FirstSeen::new(&observations);
-    checker.match_unknown(&history.operations, &first_seen);
-    checker.check_seen_after_started(&first_seen);
+    let first_seen = FirstObservations::new(&observations);
+    checker.match_unknown_writes(&history.operations, &first_seen);
+    checker.check_causality(&first_seen);
 }
 
 /// A revision that a client or a watcher observed in a response.
 struct Observation<'a> {
     name: &'a str,
     process: Option<u64>,
-    started: Duration,
-    ended: Duration,
+    started_at: Duration,
+    completed_at: Duration,
     revision: i64,
-    source: Source,
+    source: ObservationSource,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Source {
+enum ObservationSource {
     /// The response to the write that created the revision.
     Write,
     LinearizableRead,
@@ -66,20 +66,27 @@ enum Source {
 }
 
 impl<'a> Observation<'a> {
-    fn new(operation: &'a Operation, revision: i64, source: Source) -> Observation<'a> {
+    fn new(operation: &'a Operation, revision: i64, source: ObservationSource) -> Observation<'a> {
         Observation {
             name: &operation.client,
             process: operation.process,
-            started: operation.started,
-            ended: operation.ended,
+            started_at: operation.started_at,
+            completed_at: operation.completed_at,
             revision,
             source,
         }
     }
 
     fn from_watch(name: &'a str, received: Duration, revision: i64) -> Observation<'a> {
-        let source = Source::Watch;
-        Observation { name, process: None, started: received, ended: received, revision, source }
+        let source = ObservationSource::Watch;
+        Observation {
+            name,
+            process: None,
+            started_at: received,
+            completed_at: received,
+            revision,
+            source,
+        }
     }
 }
 
@@ -97,35 +104,35 @@ impl<'h> Checker<'_, 'h> {
         &mut self,
         operation: &'h Operation,
         revision: i64,
-        answer: &'h Answer,
+        answer: &'h ResponseBody,
     ) -> Option<Observation<'h>> {
         let source = match (&operation.request, answer) {
-            (Request::Write { guard, writes }, Answer::Written { previous }) => {
-                if changes_something(writes, previous) {
+            (Request::Write { guard, writes }, ResponseBody::Written { previous }) => {
+                if modifies_store(writes, previous) {
                     self.check_write(operation, revision, guard.as_ref(), writes, previous)?
                 } else {
                     self.check_no_op(operation, revision, guard.as_ref(), writes)?
                 }
             }
-            (Request::Write { guard: Some(guard), .. }, Answer::GuardFailed { current }) => {
+            (Request::Write { guard: Some(guard), .. }, ResponseBody::GuardFailed { current }) => {
                 self.check_failed_guard(operation, revision, guard, current.as_ref())?
             }
-            (Request::Read { key, range_end, serializable }, Answer::Read { kvs, count }) => {
+            (Request::Read { key, range_end, serializable }, ResponseBody::Read { kvs, count }) => {
                 self.check_revision_exists(operation, revision)?;
                 self.check_read(operation, (key, range_end), revision, (kvs, *count));
                 if *serializable {
                     self.report.serializable_reads += 1;
-                    Source::SerializableRead
+                    ObservationSource::SerializableRead
                 } else {
                     self.report.linearizable_reads += 1;
-                    Source::LinearizableRead
+                    ObservationSource::LinearizableRead
                 }
             }
-            (Request::ReadAtRevision { key, range_end, at }, Answer::Read { kvs, count }) => {
+            (Request::ReadAtRevision { key, range_end, at }, ResponseBody::Read { kvs, count }) => {
                 self.check_revision_exists(operation, revision)?;
                 self.check_read(operation, (key, range_end), *at, (kvs, *count));
                 self.report.linearizable_reads += 1;
-                Source::LinearizableRead
+                ObservationSource::LinearizableRead
             }
             _ => {
                 self.report_wrong_response(
@@ -164,10 +171,10 @@ impl<'h> Checker<'_, 'h> {
         guard: Option<&Guard>,
         writes: &[Write],
         previous: &[Vec<KeyValue>],
-    ) -> Option<Source> {
+    ) -> Option<ObservationSource> {
         self.report.acknowledged_writes += 1;
         let events = self.timeline.events_at(revision);
-        if !is_effect(self.timeline, guard, writes, revision) {
+        if !writes_match_revision(self.timeline, guard, writes, revision) {
             self.violations.add(
                 ViolationKind::LostWrite,
                 format!(
@@ -192,7 +199,7 @@ impl<'h> Checker<'_, 'h> {
                 format!("revision {revision} was given to {other:?} and to {operation:?}"),
             );
         }
-        Some(Source::Write)
+        Some(ObservationSource::Write)
     }
 
     /// A delete that found no key: it is checked like a read that returned nothing.
@@ -202,14 +209,14 @@ impl<'h> Checker<'_, 'h> {
         revision: i64,
         guard: Option<&Guard>,
         writes: &[Write],
-    ) -> Option<Source> {
+    ) -> Option<ObservationSource> {
         self.check_revision_exists(operation, revision)?;
         self.report.linearizable_reads += 1;
-        let holds = guard.is_none_or(|guard| holds(self.timeline, guard, revision));
+        let holds = guard.is_none_or(|guard| guard_holds(self.timeline, guard, revision));
         if !holds || writes.iter().any(|w| !affected_kvs(self.timeline, w, revision).is_empty()) {
             self.report_wrong_response(operation, revision, "there was something to change");
         }
-        Some(Source::Unchanged)
+        Some(ObservationSource::Unchanged)
     }
 
     fn check_failed_guard(
@@ -218,14 +225,14 @@ impl<'h> Checker<'_, 'h> {
         revision: i64,
         guard: &Guard,
         current: Option<&KeyValue>,
-    ) -> Option<Source> {
+    ) -> Option<ObservationSource> {
         self.check_revision_exists(operation, revision)?;
         self.report.linearizable_reads += 1;
         let expected = self.timeline.value_at(&guard.key, revision);
-        if holds(self.timeline, guard, revision) || expected != current {
+        if guard_holds(self.timeline, guard, revision) || expected != current {
             self.report_wrong_response(operation, revision, &format!("the key was {expected:?}"));
         }
-        Some(Source::Unchanged)
+        Some(ObservationSource::Unchanged)
     }
 
     fn check_revision_exists(&mut self, operation: &Operation, revision: i64) -> Option<()> {
@@ -254,19 +261,24 @@ impl<'h> Checker<'_, 'h> {
     ///
     /// Several deletes can have the same effect, so this is a bipartite matching: an earlier
     /// assignment is changed if another delete fits that revision too (Kuhn's algorithm).
-    fn match_unknown(&mut self, operations: &'h [Operation], first_seen: &FirstSeen) {
+    fn match_unknown_writes(
+        &mut self,
+        operations: &'h [Operation],
+        first_seen: &FirstObservations,
+    ) {
         let unknown: Vec<&Operation> = operations
             .iter()
             .filter(|operation| matches!(operation.outcome, Outcome::Unknown))
             .filter(|operation| matches!(operation.request, Request::Write { .. }))
             .collect();
-        let mut matching = Matching { candidates: BTreeMap::new(), chosen: BTreeMap::new() };
+        let mut matching = Matching { candidates: BTreeMap::new(), assignments: BTreeMap::new() };
         let mut revoked_leases = BTreeSet::new();
         for revision in 2..=self.timeline.last_revision() {
             if self.writers.contains_key(&revision) {
                 continue;
             }
-            // The members wrote this revision, not a client. Each lease is revoked only once.
+            // A revision that revokes a lease is written by the cluster, so it needs no client
+            // operation. Each lease is revoked only once.
             if self
                 .timeline
                 .revoked_lease(revision)
@@ -276,7 +288,7 @@ impl<'h> Checker<'_, 'h> {
             }
             let (_, seen) = first_seen.get(revision);
             let candidates = (0..unknown.len())
-                .filter(|index| unknown[*index].started < seen)
+                .filter(|index| unknown[*index].started_at < seen)
                 .filter(|index| has_effect(self.timeline, unknown[*index], revision))
                 .collect();
             matching.candidates.insert(revision, candidates);
@@ -290,17 +302,17 @@ impl<'h> Checker<'_, 'h> {
                 );
             }
         }
-        self.report.unknown_writes_found = matching.chosen.len();
-        self.report.unknown_writes_absent = unknown.len() - matching.chosen.len();
-        for (index, revision) in matching.chosen {
+        self.report.unknown_writes_applied = matching.assignments.len();
+        self.report.unknown_writes_not_applied = unknown.len() - matching.assignments.len();
+        for (index, revision) in matching.assignments {
             self.writers.insert(revision, unknown[index]);
         }
     }
 
-    fn check_seen_after_started(&mut self, first_seen: &FirstSeen) {
+    fn check_causality(&mut self, first_seen: &FirstObservations) {
         for (revision, writer) in &self.writers {
             let (name, seen) = first_seen.get(*revision);
-            if seen < writer.started {
+            if seen < writer.started_at {
                 self.violations.add(
                     ViolationKind::SeenBeforeWritten,
                     format!(
@@ -317,13 +329,13 @@ impl<'h> Checker<'_, 'h> {
 fn check_real_time(observations: &[Observation<'_>], violations: &mut Violations) {
     for_each_with_predecessor(observations.iter().collect(), |observation, known| {
         let (kind, broken) = match observation.source {
-            Source::Write => {
+            ObservationSource::Write => {
                 (ViolationKind::RevisionWentBack, observation.revision <= known.revision)
             }
-            Source::LinearizableRead | Source::Unchanged => {
+            ObservationSource::LinearizableRead | ObservationSource::Unchanged => {
                 (ViolationKind::StaleRead, observation.revision < known.revision)
             }
-            Source::SerializableRead | Source::Watch => return,
+            ObservationSource::SerializableRead | ObservationSource::Watch => return,
         };
         if broken {
             violations.add(kind, describe_stale(observation, known));
@@ -335,15 +347,17 @@ fn check_real_time(observations: &[Observation<'_>], violations: &mut Violations
 fn check_monotonic_reads(observations: &[Observation<'_>], violations: &mut Violations) {
     let mut reads: BTreeMap<u64, Vec<&Observation<'_>>> = BTreeMap::new();
     for observation in observations {
-        let is_read =
-            matches!(observation.source, Source::LinearizableRead | Source::SerializableRead);
+        let is_read = matches!(
+            observation.source,
+            ObservationSource::LinearizableRead | ObservationSource::SerializableRead
+        );
         if let (true, Some(process)) = (is_read, observation.process) {
             reads.entry(process).or_default().push(observation);
         }
     }
     for of_one_process in reads.into_values() {
         for_each_with_predecessor(of_one_process, |observation, known| {
-            if observation.source == Source::SerializableRead
+            if observation.source == ObservationSource::SerializableRead
                 && observation.revision < known.revision
             {
                 violations
@@ -358,9 +372,10 @@ fn for_each_with_predecessor<'a>(
     mut by_start: Vec<&Observation<'a>>,
     mut check: impl FnMut(&Observation<'a>, &Observation<'a>),
 ) {
-    by_start.sort_by_key(|observation| observation.started);
+    by_start.sort_by_key(|observation| observation.started_at);
     let interval = |it: &&Observation<'_>| {
-        let [started_at, ended_at] = [it.started, it.ended].map(|time| time.as_nanos() as u64);
+        let [started_at, ended_at] =
+            [it.started_at, it.completed_at].map(|time| time.as_nanos() as u64);
         Interval { started_at, ended_at, revision: it.revision }
     };
     let known = newest_predecessors(&by_start.iter().map(interval).collect::<Vec<_>>());
@@ -375,37 +390,40 @@ fn describe_stale(observation: &Observation<'_>, known: &Observation<'_>) -> Str
     format!(
         "{} began at {:?} and got revision {}; {} had got {} at {:?}",
         observation.name,
-        observation.started,
+        observation.started_at,
         observation.revision,
         known.name,
         known.revision,
-        known.ended
+        known.completed_at
     )
 }
 
 /// For each revision: which operation or watcher first received it or a later one, and when.
-struct FirstSeen<'a> {
+struct FirstObservations<'a> {
     /// Sorted by revision. The times never decrease as the revision increases.
-    steps: BTreeMap<i64, (&'a str, Duration)>,
+    by_revision: BTreeMap<i64, (&'a str, Duration)>,
 }
 
-impl<'a> FirstSeen<'a> {
-    fn new(observations: &[Observation<'a>]) -> FirstSeen<'a> {
+impl<'a> FirstObservations<'a> {
+    fn new(observations: &[Observation<'a>]) -> FirstObservations<'a> {
         let mut newest_first: Vec<&Observation<'a>> = observations.iter().collect();
         newest_first.sort_by_key(|observation| -observation.revision);
-        let mut steps = BTreeMap::new();
+        let mut by_revision = BTreeMap::new();
         let mut earliest = ("no client", Duration::MAX);
         for observation in newest_first {
-            if observation.ended < earliest.1 {
-                earliest = (observation.name, observation.ended);
+            if observation.completed_at < earliest.1 {
+                earliest = (observation.name, observation.completed_at);
             }
-            steps.insert(observation.revision, earliest);
+            by_revision.insert(observation.revision, earliest);
         }
-        FirstSeen { steps }
+        FirstObservations { by_revision }
     }
 
     fn get(&self, revision: i64) -> (&'a str, Duration) {
-        self.steps.range(revision..).next().map_or(("no client", Duration::MAX), |(_, seen)| *seen)
+        self.by_revision
+            .range(revision..)
+            .next()
+            .map_or(("no client", Duration::MAX), |(_, seen)| *seen)
     }
 }
 
@@ -414,7 +432,7 @@ struct Matching {
     /// For each revision, the operations that may have written it.
     candidates: BTreeMap<i64, Vec<usize>>,
     /// For each operation, the revision that it is assigned to.
-    chosen: BTreeMap<usize, i64>,
+    assignments: BTreeMap<usize, i64>,
 }
 
 impl Matching {
@@ -424,12 +442,12 @@ impl Matching {
             if !tried.insert(index) {
                 continue;
             }
-            let is_free = match self.chosen.get(&index).copied() {
+            let is_free = match self.assignments.get(&index).copied() {
                 Some(other) => self.assign(other, tried),
                 None => true,
             };
             if is_free {
-                self.chosen.insert(index, revision);
+                self.assignments.insert(index, revision);
                 return true;
             }
         }
@@ -439,15 +457,22 @@ impl Matching {
 
 fn has_effect(timeline: &Timeline, operation: &Operation, revision: i64) -> bool {
     match &operation.request {
-        Request::Write { guard, writes } => is_effect(timeline, guard.as_ref(), writes, revision),
+        Request::Write { guard, writes } => {
+            writes_match_revision(timeline, guard.as_ref(), writes, revision)
+        }
         Request::Read { .. } | Request::ReadAtRevision { .. } => false,
     }
 }
 
 /// Whether the events of `revision` are exactly what these writes do to the state before it.
-fn is_effect(timeline: &Timeline, guard: Option<&Guard>, writes: &[Write], revision: i64) -> bool {
+fn writes_match_revision(
+    timeline: &Timeline,
+    guard: Option<&Guard>,
+    writes: &[Write],
+    revision: i64,
+) -> bool {
     let before = revision - 1;
-    if guard.is_some_and(|guard| !holds(timeline, guard, before)) {
+    if guard.is_some_and(|guard| !guard_holds(timeline, guard, before)) {
         return false;
     }
     let mut events = timeline.events_at(revision).iter();
@@ -480,12 +505,12 @@ fn affected_kvs<'t>(timeline: &'t Timeline, write: &Write, revision: i64) -> Vec
     }
 }
 
-fn holds(timeline: &Timeline, guard: &Guard, revision: i64) -> bool {
+fn guard_holds(timeline: &Timeline, guard: &Guard, revision: i64) -> bool {
     let current = timeline.value_at(&guard.key, revision).map_or(0, |kv| kv.mod_revision);
     current == guard.mod_revision
 }
 
-fn changes_something(writes: &[Write], previous: &[Vec<KeyValue>]) -> bool {
+fn modifies_store(writes: &[Write], previous: &[Vec<KeyValue>]) -> bool {
     writes.iter().any(|write| matches!(write, Write::Put { .. }))
         || previous.iter().any(|kvs| !kvs.is_empty())
 }

@@ -43,7 +43,8 @@ mod timeline;
 mod watch;
 
 pub use history::{
-    Answer, FinalState, Guard, History, Operation, Outcome, Request, WatchLog, WatchResponse, Write,
+    FinalState, Guard, History, Operation, Outcome, Request, ResponseBody, WatchLog, WatchResponse,
+    Write,
 };
 pub use timeline::{Timeline, in_range};
 
@@ -109,7 +110,7 @@ impl fmt::Display for Violation {
     }
 }
 
-/// Counts of what a history without violations contained.
+/// Statistics about a history that has no violations.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Report {
     /// Revisions of the final history, including revision 1 (the empty store).
@@ -117,13 +118,13 @@ pub struct Report {
     /// Writes that were acknowledged and changed something.
     pub acknowledged_writes: usize,
     /// Writes of unknown outcome that had been applied.
-    pub unknown_writes_found: usize,
+    pub unknown_writes_applied: usize,
     /// Writes of unknown outcome that had not been applied.
-    pub unknown_writes_absent: usize,
+    pub unknown_writes_not_applied: usize,
     /// Linearizable reads, failed guards, and deletes that found no key.
     pub linearizable_reads: usize,
     pub serializable_reads: usize,
-    /// Events that all watchers received, added up.
+    /// The total number of events that all watchers received.
     pub watch_events: usize,
     /// Responses without events, which report progress.
     pub watch_progress: usize,
@@ -137,8 +138,8 @@ impl fmt::Display for Report {
              {} linearizable and {} serializable reads; {} watch events, {} progress responses",
             self.revisions,
             self.acknowledged_writes,
-            self.unknown_writes_found,
-            self.unknown_writes_absent,
+            self.unknown_writes_applied,
+            self.unknown_writes_not_applied,
             self.linearizable_reads,
             self.serializable_reads,
             self.watch_events,
@@ -166,7 +167,7 @@ impl Violations {
 /// Checks a complete history.
 ///
 /// # Errors
-/// The violations found, at most [`MAX_VIOLATIONS`].
+/// Returns the violations found, at most [`MAX_VIOLATIONS`].
 pub fn check(history: &History) -> Result<Report, Vec<Violation>> {
     let mut violations = Violations::default();
     let mut report = Report::default();

@@ -36,7 +36,7 @@ impl Timeline {
     /// Replays `events`: those of a watch of all keys from revision 1, with prev_kv.
     ///
     /// # Errors
-    /// Describes the first event that is inconsistent with the events before it.
+    /// Returns a description of the first event that is inconsistent with the events before it.
     pub fn replay(events: &[Event]) -> Result<Timeline, String> {
         let mut timeline = Timeline { changes: Vec::new(), keys: BTreeMap::new() };
         for event in events {

@@ -54,7 +54,7 @@ impl LogChecker<'_> {
         self.check_header(response)?;
         if let (Some(first), true) = (response.events.first(), self.next > 0)
             && revision_of(first) == revision_of(self.expected[self.next - 1])
-            && self.expected.get(self.next).is_some_and(|next| is_same(next, first))
+            && self.expected.get(self.next).is_some_and(|next| is_same_change(next, first))
         {
             return Err((
                 ViolationKind::SplitRevision,
@@ -99,7 +99,7 @@ impl LogChecker<'_> {
 
     fn check_event(&mut self, response: usize, event: &Event) -> Result<(), Finding> {
         match self.expected.get(self.next) {
-            Some(expected) if is_same(expected, event) => {
+            Some(expected) if is_same_change(expected, event) => {
                 check_contents(expected, event, self.log.prev_kv)?;
                 self.next += 1;
                 Ok(())
@@ -110,7 +110,7 @@ impl LogChecker<'_> {
 
     /// Explains why `event` is not the expected one.
     fn diagnose(&self, response: usize, event: &Event) -> Finding {
-        let index = self.expected.iter().position(|expected| is_same(expected, event));
+        let index = self.expected.iter().position(|expected| is_same_change(expected, event));
         match (index, self.expected.get(self.next)) {
             (None, _) => {
                 (ViolationKind::WrongEvent, format!("got {event:?}, which never happened"))
@@ -118,7 +118,7 @@ impl LogChecker<'_> {
             (Some(index), _) if index < self.next => {
                 (ViolationKind::DuplicateEvent, format!("got {event:?} again"))
             }
-            (Some(_), Some(next)) if self.comes_later(response, next) => {
+            (Some(_), Some(next)) if self.is_delivered_later(response, next) => {
                 (ViolationKind::ReorderedEvent, format!("got {event:?} before {next:?}"))
             }
             (Some(_), next) => {
@@ -127,14 +127,14 @@ impl LogChecker<'_> {
         }
     }
 
-    fn comes_later(&self, response: usize, wanted: &Event) -> bool {
+    fn is_delivered_later(&self, response: usize, wanted: &Event) -> bool {
         let rest = &self.log.responses[response..];
-        rest.iter().flat_map(|response| &response.events).any(|event| is_same(event, wanted))
+        rest.iter().flat_map(|response| &response.events).any(|event| is_same_change(event, wanted))
     }
 }
 
 /// Whether both events are the same change: one revision changes a key only once.
-fn is_same(left: &Event, right: &Event) -> bool {
+fn is_same_change(left: &Event, right: &Event) -> bool {
     revision_of(left) == revision_of(right) && key_of(left) == key_of(right)
 }
 

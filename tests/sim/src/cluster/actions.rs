@@ -11,7 +11,8 @@ const STARVED_RUN_MS: u64 = 100;
 impl Cluster {
     /// Pauses and resumes the starved members. Each has a different period, so their phases drift.
     pub(super) fn starve(&mut self, now_millis: u64) {
-        let starved = self.active.iter().filter(|(fault, _)| fault.kind == FaultKind::Starved);
+        let starved =
+            self.active_faults.iter().filter(|(fault, _)| fault.kind == FaultKind::Starved);
         let action = |(fault, node): &(Fault, NodeNumber)| {
             let period = u64::from(fault.amount) * (17 + u64::from(*node)) / 20 + STARVED_RUN_MS;
             let phase = now_millis % period;
@@ -25,7 +26,7 @@ impl Cluster {
         self.act(actions);
     }
 
-    pub(super) fn actions(
+    pub(super) fn fault_actions(
         &self,
         fault: Fault,
         node: NodeNumber,
@@ -72,10 +73,12 @@ impl Cluster {
             FaultKind::NotDialled => each(&|other| Action::BlockCalls(other, node)),
             FaultKind::NotDialling => each(&|other| Action::BlockCalls(node, other)),
             FaultKind::NarrowLinks => each(&|other| Action::Bandwidth(node, other, amount)),
-            FaultKind::LosesLarge | FaultKind::LosesLargeInbound => lose_large(fault, node, others),
+            FaultKind::LosesLarge | FaultKind::LosesLargeInbound => {
+                drop_large_messages(fault, node, others)
+            }
             FaultKind::SlowLinks => each(&|other| Action::Link(node, other, slow)),
             FaultKind::SlowLink => one.map(|other| Action::Link(node, other, slow)).collect(),
-            FaultKind::LossyNetwork => network(lossy(amount)),
+            FaultKind::LossyNetwork => network(lossy_network(amount)),
             FaultKind::Reordering => {
                 network(NetworkChange { jitter_ms: Some(amount.into()), ..Default::default() })
             }
@@ -97,15 +100,15 @@ impl Cluster {
             | FaultKind::RollBack
             | FaultKind::Wipe
             | FaultKind::AlterValue
-            | FaultKind::LateDamage => vec![loss(fault, node)],
-            // These consist of other faults.
+            | FaultKind::LateDamage => vec![data_loss_action(fault, node)],
+            // These faults are composed of other faults, and have no actions of their own.
             FaultKind::FailedChange | FaultKind::CancelledChange | FaultKind::Starved => Vec::new(),
         }
     }
 }
 
-/// The action of a fault that [is a loss](FaultKind::is_loss).
-fn loss(fault: Fault, node: NodeNumber) -> Action {
+/// The action that injects a [data loss fault](FaultKind::is_data_loss).
+fn data_loss_action(fault: Fault, node: NodeNumber) -> Action {
     let is_even = fault.amount & 1 == 0;
     let disk_fault = match fault.kind {
         FaultKind::CopyDisks => DiskFault::KeepCopy,
@@ -134,7 +137,7 @@ fn disconnect(node: NodeNumber, others: &[NodeNumber]) -> Vec<Action> {
     others.iter().copied().flat_map(both_ends).collect()
 }
 
-fn lose_large(fault: Fault, node: NodeNumber, others: &[NodeNumber]) -> Vec<Action> {
+fn drop_large_messages(fault: Fault, node: NodeNumber, others: &[NodeNumber]) -> Vec<Action> {
     let inject_loss = |from, to| Action::LoseLarge(from, to, fault.amount);
     let mut actions: Vec<_> = others.iter().map(|other| inject_loss(*other, node)).collect();
     if fault.kind == FaultKind::LosesLarge {
@@ -143,7 +146,7 @@ fn lose_large(fault: Fault, node: NodeNumber, others: &[NodeNumber]) -> Vec<Acti
     actions
 }
 
-fn lossy(thousandths: u32) -> NetworkChange {
+fn lossy_network(thousandths: u32) -> NetworkChange {
     let loss = f64::from(thousandths) / 1000.0;
     NetworkChange { loss: Some(loss), duplicate: Some(loss / 2.0), ..Default::default() }
 }

@@ -9,12 +9,12 @@
 use coracle_core::trace::Role;
 use coracle_lab::protocol::{Action, Condition, Fault as DiskFault, Lab, NodeNumber, NodeView};
 
-use super::{Cluster, newest_entry};
+use super::{Cluster, max_last_index};
 use crate::fault::{Fault, FaultKind};
 use crate::violation::{Property, Violation};
 
 impl Cluster {
-    pub(super) fn begin_loss(&mut self, fault: Fault, victim: NodeNumber, state: &Lab) {
+    pub(super) fn start_data_loss(&mut self, fault: Fault, victim: NodeNumber, state: &Lab) {
         let has_others =
             matches!(fault.kind, FaultKind::CopyDisks | FaultKind::RollBack | FaultKind::Wipe);
         let is_hit = |view: &&NodeView| {
@@ -22,23 +22,23 @@ impl Cluster {
         };
         let voters: Vec<u64> = self.membership.borrow().newest().iter().map(|it| it.id).collect();
         for view in state.nodes.iter().filter(is_hit) {
-            // The operator is replacing or adding this member.
+            // Skip a member that the operator is replacing or adding.
             if view.disk_lost || self.lab.conductor.has_membership_change(view.id) {
                 continue;
             }
             match fault.kind {
                 FaultKind::CopyDisks if view.condition != Condition::Up => {}
                 FaultKind::CopyDisks => {
-                    self.histories.borrow_mut().copy(view.id);
+                    self.histories.borrow_mut().record_disk_copy(view.id);
                     self.member(view.id).voters_at_copy.clone_from(&voters);
-                    self.act(self.actions(fault, view.id, &[]));
+                    self.act(self.fault_actions(fault, view.id, &[]));
                 }
-                _ => self.inject_loss(fault, view, state, &voters),
+                _ => self.inject_data_loss(fault, view, state, &voters),
             }
         }
     }
 
-    fn inject_loss(&mut self, fault: Fault, view: &NodeView, state: &Lab, voters: &[u64]) {
+    fn inject_data_loss(&mut self, fault: Fault, view: &NodeView, state: &Lab, voters: &[u64]) {
         let is_rollback = fault.kind == FaultKind::RollBack;
         if is_rollback && !self.histories.borrow_mut().roll_back(view.id) {
             return;
@@ -59,13 +59,13 @@ impl Cluster {
             self.checks.borrow_mut().corruption.record(view.id);
         }
         let member = self.member(view.id);
-        member.lost_through = member.lost_through.max(newest_entry(state));
+        member.data_loss_index = member.data_loss_index.max(max_last_index(state));
         member.corrupt_id = view.member;
         member.needs_all_peers |=
             is_rollback || (fault.kind == FaultKind::Wipe && fault.amount & 1 == 1);
         member.blocking_faults +=
             u32::from(matches!(fault.kind, FaultKind::RollBack | FaultKind::Wipe));
-        let lost = self.members.values().filter(|member| member.lost_through.is_some()).count();
+        let lost = self.members.values().filter(|member| member.data_loss_index.is_some()).count();
         self.has_silent_loss |= 2 * lost >= voters.len();
         self.inject(fault, view.id, &[], state);
     }
@@ -90,15 +90,16 @@ impl Cluster {
                         && self.lab.conductor.can_call(asks.id, other.id))
             };
             let may_delay = |(fault, victim): &(Fault, NodeNumber)| match fault.kind {
-                // These only cut links, which is checked above.
+                // These faults only partition the network, which the reachability check above
+                // already covers.
                 FaultKind::Isolate
                 | FaultKind::HalfIsolate
                 | FaultKind::Partition
                 | FaultKind::ClosedLink => false,
                 FaultKind::NotDialling => *victim == asks.id,
-                kind => !kind.is_loss(),
+                kind => !kind.is_data_loss(),
             };
-            !state.nodes.iter().all(answers) || self.active.iter().any(may_delay)
+            !state.nodes.iter().all(answers) || self.active_faults.iter().any(may_delay)
         };
         self.has_silent_loss = asking.into_iter().any(is_unanswered);
     }

@@ -9,8 +9,8 @@ use super::Cluster;
 use crate::fault::Fault;
 use crate::membership::{Voter, is_majority};
 
-/// The probability, in percent, that members without a fault are chosen first. Otherwise the choice
-/// would often end all faults.
+/// The probability, in percent, of preferring fault-free members for the healed majority. Without
+/// this bias, healing would often clear every fault.
 const PREFER_HEALTHY_PERCENT: u64 = 80;
 
 impl Cluster {
@@ -22,7 +22,7 @@ impl Cluster {
         self.healed.get_or_insert_default();
         let state = self.state();
         let mut has_healed = false;
-        while let Some(mut candidates) = self.candidates(&state) {
+        while let Some(mut candidates) = self.heal_candidates(&state) {
             let is_healthy = |node: &NodeNumber| !self.has_fault(*node);
             if candidates.iter().any(is_healthy) && random.chance(PREFER_HEALTHY_PERCENT) {
                 candidates.retain(is_healthy);
@@ -33,13 +33,14 @@ impl Cluster {
         has_healed
     }
 
-    /// The nodes that can be healed in the first member list that has no healed majority.
-    fn candidates(&self, state: &Lab) -> Option<Vec<NodeNumber>> {
+    /// Finds the first member list that has no healed majority yet, and returns its nodes that can
+    /// still be healed.
+    fn heal_candidates(&self, state: &Lab) -> Option<Vec<NodeNumber>> {
         let membership = self.membership.borrow();
         let healed = state.nodes.iter().filter(|view| self.is_healed(view.id));
         let reported = healed.map(|view| membership.reported_by(view.id));
         [membership.newest()].into_iter().chain(reported).find_map(|list| {
-            let usable = list.iter().filter(|voter| self.has_its_data(voter, state));
+            let usable = list.iter().filter(|voter| self.has_intact_data(voter, state));
             let (healed, others): (Vec<_>, Vec<_>) =
                 usable.map(|voter| voter.node).partition(|node| self.is_healed(*node));
             (healed.len() <= list.len() / 2 && !others.is_empty()).then_some(others)
@@ -47,14 +48,13 @@ impl Cluster {
     }
 
     /// Whether the voter's node exists, and has not lost the disk or the entries of this member.
-    fn has_its_data(&self, voter: &Voter, state: &Lab) -> bool {
+    fn has_intact_data(&self, voter: &Voter, state: &Lab) -> bool {
         let Some(view) = state.nodes.iter().find(|view| view.id == voter.node) else {
             return false;
         };
-        let is_corrupt = self
-            .members
-            .get(&view.id)
-            .is_some_and(|member| member.lost_through.is_some() && member.corrupt_id == voter.id);
+        let is_corrupt = self.members.get(&view.id).is_some_and(|member| {
+            member.data_loss_index.is_some() && member.corrupt_id == voter.id
+        });
         [0, voter.id].contains(&view.member) && !view.disk_lost && !is_corrupt
     }
 
@@ -63,7 +63,7 @@ impl Cluster {
     }
 
     fn has_fault(&self, node: NodeNumber) -> bool {
-        self.active.iter().any(|(fault, victim)| *victim == node && fault.kind.can_persist())
+        self.active_faults.iter().any(|(fault, victim)| *victim == node && fault.kind.can_persist())
     }
 
     /// Ends the faults of `node`, and those of its links to the other healed nodes.
@@ -71,12 +71,13 @@ impl Cluster {
         let is_own = |(fault, victim): &mut (Fault, NodeNumber)| {
             *victim == node && !fault.kind.affects_links()
         };
-        let ended: Vec<_> = self.active.extract_if(.., is_own).collect();
+        let ended: Vec<_> = self.active_faults.extract_if(.., is_own).collect();
         for (fault, _) in ended {
-            self.end(fault, node);
+            self.end_fault(fault, node);
         }
         for other in self.healed.clone().unwrap_or_default() {
-            // With its own settings, the link is exempt from the faults of the whole network.
+            // Per-link settings override the global ones, which exempts this link from network-wide
+            // faults.
             self.act([Action::Mend(node, other), Action::Link(node, other, self.normal_network())]);
         }
         self.healed.get_or_insert_default().insert(node);

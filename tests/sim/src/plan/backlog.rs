@@ -1,7 +1,8 @@
 //! Directed runs in which members fall behind on applying entries or expiring leases, or watchers
 //! fall behind on reading. Their clients and checks are in `crate::backlog`.
 //!
-//! As in `races`, the seed modulo 64 selects them, and they use their own random number generator.
+//! As in `races`, these runs are selected by the seed modulo 64, and use their own random number
+//! generator.
 
 use coracle_core::platform::SplitMix64;
 
@@ -15,15 +16,15 @@ const SLOW_BACKEND_REMAINDERS: [u64; 6] = [31, 32, 34, 35, 62, 63];
 /// When the first fault or load begins, in milliseconds.
 pub(crate) const FIRST_FAULT_MS: u64 = 8_000;
 /// The time between two rounds of faults.
-const PERIOD: u64 = 20_000;
+const FAULT_PERIOD_MS: u64 = 20_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Backlog {
     /// The leader is killed while all members spend longer than a lease's TTL applying expensive
     /// entries.
     SlowSuccessor,
-    /// More separately committed entries than the backlog limit queue up behind expensive entries:
-    /// first at the leader, then at both followers.
+    /// Expensive entries block the apply loop, and more individually committed entries than the
+    /// backlog limit queue up behind them: first at the leader, then at both followers.
     QueuedWrites,
     /// Watchers read slowly, while clients delete, compact and defragment.
     SlowWatchers,
@@ -59,7 +60,7 @@ impl Backlog {
         settings.network.delay_us = 200 + random.next_below(500) as u32;
         settings.network.jitter_us = settings.network.delay_us / 4;
         settings.disk_latency_us = 200;
-        // A member that installs a snapshot may cancel its watchers.
+        // Avoid snapshots, because a member that installs one may cancel its watchers.
         settings.snapshot_count = 5_000;
         let tuning = &mut settings.tuning;
         tuning.catchup_entries = Some(5_000);
@@ -70,8 +71,8 @@ impl Backlog {
         tuning.low_backlog_limits = true;
         match self {
             Backlog::SlowSuccessor => {}
-            // A leader is expected to transfer leadership after five election timeouts without
-            // progress.
+            // Use a longer election timeout, because a leader transfers leadership after five
+            // election timeouts without progress.
             Backlog::QueuedWrites => {
                 settings.election_ms = 2_000;
                 plan.expected_leader = Some(super::ExpectedLeader::SameLeader);
@@ -86,8 +87,8 @@ impl Backlog {
                 settings.disk_latency_us = 80_000 + random.next_below(40_000) as u32;
             }
         }
-        let starts =
-            (FIRST_FAULT_MS..plan.duration_ms.saturating_sub(PERIOD)).step_by(PERIOD as usize);
+        let starts = (FIRST_FAULT_MS..plan.duration_ms.saturating_sub(FAULT_PERIOD_MS))
+            .step_by(FAULT_PERIOD_MS as usize);
         plan.faults =
             starts.enumerate().flat_map(|(round, start)| self.faults(round, start)).collect();
     }

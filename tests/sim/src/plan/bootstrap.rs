@@ -6,10 +6,10 @@ use coracle_core::platform::SplitMix64;
 use super::{Plan, log_uniform};
 use crate::fault::{Fault, FaultKind, Victim};
 
-/// The run is selected if the seed modulo `SEED_MODULUS` is `REMAINDER`.
+/// The run is selected if the seed modulo `SEED_MODULUS` is `SEED_REMAINDER`.
 const SEED_MODULUS: u64 = 64;
-const REMAINDER: u64 = 58;
-const KINDS: [FaultKind; 9] = [
+const SEED_REMAINDER: u64 = 58;
+const FAULT_KINDS: [FaultKind; 9] = [
     FaultKind::Crash,
     FaultKind::Pause,
     FaultKind::Pause,
@@ -24,19 +24,19 @@ const KINDS: [FaultKind; 9] = [
 #[derive(Debug)]
 struct DisturbedBootstrap;
 
-pub(super) fn is_disturbed(seed: u64) -> bool {
-    seed % SEED_MODULUS == REMAINDER
+pub(super) fn is_selected(seed: u64) -> bool {
+    seed % SEED_MODULUS == SEED_REMAINDER
 }
 
 /// Replaces the faults of `plan`.
-pub(super) fn disturb(plan: &mut Plan) {
+pub(super) fn apply(plan: &mut Plan) {
     let random = &mut SplitMix64(plan.seed ^ 0xb007);
     plan.set_situation(DisturbedBootstrap);
     plan.checks_liveness = false;
     plan.has_users = false;
     let election = u64::from(plan.settings.election_ms);
     let fault = |_| {
-        let kind = KINDS[random.next_below(KINDS.len() as u64) as usize];
+        let kind = FAULT_KINDS[random.next_below(FAULT_KINDS.len() as u64) as usize];
         let begin = log_uniform(random, 1, 3 * election);
         let end = begin + log_uniform(random, election / 20, 3 * election);
         let victim = Victim::Node(random.next_below(9) as u8);

@@ -1,13 +1,14 @@
-//! Adds closed connections and unequal timeouts to half of the plans.
+//! Adds closed connections and mismatched election timeouts to half of the plans.
 //!
-//! This uses its own random number generator, so a change here does not affect the other runs.
+//! This module uses its own random number generator, so that changing it does not affect other
+//! runs.
 
 use coracle_core::platform::SplitMix64;
 
 use super::{Plan, WARM_UP_MS, draw_victim};
 use crate::fault::{Fault, FaultKind, log_uniform};
 
-pub(super) fn add(plan: &mut Plan) {
+pub(super) fn add_faults(plan: &mut Plan) {
     use FaultKind::*;
     let random = &mut SplitMix64(plan.seed ^ 0xc105);
     if random.chance(50) || plan.settings.nodes < 3 {

@@ -7,9 +7,10 @@ use super::{ExpectedLeader, Plan};
 use crate::fault::{Fault, FaultKind, Victim, log_uniform};
 
 /// A seed selects a degraded run if it has one of these remainders modulo 64.
-const REMAINDERS: [u64; 3] = [13, 28, 47];
+const SEED_REMAINDERS: [u64; 3] = [13, 28, 47];
 const FAULT_BEGIN_MS: u64 = 6_000;
-/// In a shorter run, the cluster may still be adapting when the fault ends.
+/// The minimum duration of a degraded run. In a shorter one, the cluster may still be adapting when
+/// the fault ends.
 const MIN_DURATION_MS: u64 = 45_000;
 
 #[derive(Clone, Copy, Debug)]
@@ -25,12 +26,13 @@ enum Target {
     Follower,
     Leader,
     All,
-    /// All members, and the leader is then killed.
+    /// All members are degraded, and the leader is then killed, so that the remaining members must
+    /// elect a new one.
     Survivors,
 }
 
 pub(super) fn is_selected(plan: &Plan) -> bool {
-    REMAINDERS.contains(&(plan.seed % 64)) && plan.duration_ms >= MIN_DURATION_MS
+    SEED_REMAINDERS.contains(&(plan.seed % 64)) && plan.duration_ms >= MIN_DURATION_MS
 }
 
 /// Replaces the faults of `plan`, and the settings that the expectations depend on.
@@ -44,10 +46,10 @@ pub(super) fn apply(plan: &mut Plan) {
     }
     let (degradation, target) = cases[random.next_below(cases.len() as u64) as usize];
     plan.set_situation(format_args!("{degradation:?}On{target:?}"));
-    prepare(plan, random);
+    configure(plan, random);
 
     let (kind, amount) = match (degradation, target) {
-        // An election takes several syncs.
+        // Limit the sync latency, because an election takes several syncs.
         (SlowSyncs, Target::Survivors) => (FaultKind::SlowDisk, 500 + random.next_below(2_000)),
         (SlowSyncs, _) => (FaultKind::SlowDisk, 500 + random.next_below(6_000)),
         (SlowLinks, Target::All) => (FaultKind::SlowLinks, log_uniform(random, 100, 500)),
@@ -73,8 +75,9 @@ pub(super) fn apply(plan: &mut Plan) {
         });
     }
     if let (LargeLoss, Target::All) = (degradation, target) {
-        // TCP retransmits a lost message or breaks the connection. The simulated network does
-        // neither, so the leader would wait for the message as if its link were very slow.
+        // Force reconnects when the fault ends. TCP would retransmit a lost message or break the
+        // connection, but the simulated network does neither, so the leader would keep waiting as
+        // if the link were very slow.
         let reconnect =
             |node| Fault { kind: FaultKind::Reconnect, begin: end, ..fault(Victim::Node(node)) };
         plan.faults.extend((0..plan.settings.nodes).map(reconnect));
@@ -92,7 +95,7 @@ pub(super) fn apply(plan: &mut Plan) {
     };
 }
 
-fn prepare(plan: &mut Plan, random: &mut SplitMix64) {
+fn configure(plan: &mut Plan, random: &mut SplitMix64) {
     let settings = &mut plan.settings;
     settings.nodes = if random.chance(30) { 5 } else { 3 };
     (settings.heartbeat_ms, settings.election_ms) = (100, 1_000);
@@ -102,6 +105,7 @@ fn prepare(plan: &mut Plan, random: &mut SplitMix64) {
     let tuning = &mut settings.tuning;
     (tuning.pre_vote, tuning.tolerates_slowness) = (true, true);
     (tuning.low_limits, tuning.quota_bytes) = (false, 0);
-    // Few values are large, so a lossy link shows only with many writes.
+    // Use many clients: few values are large, so it takes many writes to hit a link that drops
+    // large messages.
     (plan.clients, plan.think_time_ms, plan.has_users) = (12, 100, false);
 }

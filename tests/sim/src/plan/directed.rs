@@ -1,18 +1,19 @@
 //! Directed runs whose last faults are replaced with a combination that rarely occurs by chance.
 //!
-//! They use their own random number generator, so a change here does not affect the other runs.
+//! These runs use their own random number generator, so that changing this module does not affect
+//! other runs.
 
 use coracle_core::platform::SplitMix64;
 use coracle_lab::protocol::NodeNumber;
 
-use super::{DETECTION_MS, Plan, WARM_UP_MS, membership_change_ms};
-use crate::fault::{Fault, FaultKind, LASTING, Victim, log_uniform};
+use super::{DETECTION_WINDOW_MS, Plan, WARM_UP_MS, membership_change_ms};
+use crate::fault::{Fault, FaultKind, UNTIL_HEALED, Victim, log_uniform};
 
 /// The share of runs that are directed, in percent.
-const SHARE_PERCENT: u64 = 24;
+const DIRECTED_RUN_PERCENT: u64 = 24;
 /// The milliseconds for which members must be connected before the leader accepts a membership
 /// change.
-const HEALTH_INTERVAL: u64 = 5_000;
+const HEALTH_INTERVAL_MS: u64 = 5_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Situation {
@@ -21,26 +22,27 @@ enum Situation {
     /// With pre-vote disabled, all links are cut until the members' terms and logs diverge. Only
     /// the links of a majority are then healed.
     DivergedTerms,
-    /// The leader is killed between the two entries of a removal.
+    /// The leader is killed between the two log entries of a member removal.
     HalfRemoval,
-    /// Members are removed while all disks are slow, so leases expire between the two entries.
+    /// Members are removed while all disks are slow, so that leases expire between the two log
+    /// entries of a removal.
     SlowRemovals,
-    /// A member gets an older copy of its disk, and no later election makes the leader forget what
-    /// the member has acknowledged.
+    /// A follower's disk is rolled back to an older copy. No election follows, so the leader still
+    /// remembers the entries that the follower had acknowledged.
     OlderCopy,
     /// A follower repeatedly loses its power while it receives a snapshot.
     InterruptedSnapshots,
 }
 
 /// The situation of a directed run, and the random number generator for its details.
-pub(super) struct Directed {
+pub(super) struct DirectedRun {
     situation: Situation,
     random: SplitMix64,
 }
 
-impl Directed {
+impl DirectedRun {
     /// `None` if the run of `seed` is not directed.
-    pub(super) fn draw(seed: u64) -> Option<Directed> {
+    pub(super) fn draw(seed: u64) -> Option<DirectedRun> {
         use Situation::*;
         let all = [
             UselessLeader,
@@ -52,15 +54,17 @@ impl Directed {
         ];
         let mut random = SplitMix64(seed ^ 0xddf8);
         let situation = all[random.next_below(all.len() as u64) as usize];
-        random.chance(SHARE_PERCENT).then_some(Directed { situation, random })
+        random.chance(DIRECTED_RUN_PERCENT).then_some(DirectedRun { situation, random })
     }
 
     /// The number of nodes that suits the situation.
-    pub(super) fn nodes(&mut self) -> NodeNumber {
+    pub(super) fn node_count(&mut self) -> NodeNumber {
         match self.situation {
-            // A majority of the three that remain is not a majority of the four.
+            // With four nodes, a quorum of the three that remain after the removal is not a quorum
+            // of the original four.
             Situation::HalfRemoval | Situation::SlowRemovals => 4,
-            // Two members of the healed majority can lack entries, and raise each other's terms.
+            // With five nodes, two members of the healed majority can have stale logs and keep
+            // raising each other's terms.
             Situation::DivergedTerms => 5,
             _ if self.random.chance(20) => 5,
             _ => 3,
@@ -80,12 +84,19 @@ impl Directed {
                 let begin = clear_final_faults(plan, log_uniform(random, 20, 2 * election))?;
                 let kind =
                     if random.chance(50) { FaultKind::HungDisk } else { FaultKind::NotDialled };
-                // With the usual limits, a member can apply this small load without writing to its
-                // backend.
+                // Use low limits, because otherwise a member could apply this small load without
+                // ever writing to its hung backend.
                 plan.settings.tuning.low_limits |= kind == FaultKind::HungDisk;
-                add(plan, random, kind, Victim::Leader, begin, LASTING);
+                add_fault(plan, random, kind, Victim::Leader, begin, UNTIL_HEALED);
                 if kind == FaultKind::NotDialled || random.chance(50) {
-                    add(plan, random, FaultKind::HalfIsolate, Victim::Leader, begin, LASTING);
+                    add_fault(
+                        plan,
+                        random,
+                        FaultKind::HalfIsolate,
+                        Victim::Leader,
+                        begin,
+                        UNTIL_HEALED,
+                    );
                 }
             }
             Situation::DivergedTerms => {
@@ -94,21 +105,28 @@ impl Directed {
                 // Slow messages and syncs make elections overlap.
                 let slow = plan.settings.election_ms * 1_000 / 8;
                 (plan.settings.network.delay_us, plan.settings.disk_latency_us) = (slow, slow);
-                add(plan, random, FaultKind::Split, follower, begin, LASTING);
+                add_fault(plan, random, FaultKind::Split, follower, begin, UNTIL_HEALED);
             }
             Situation::HalfRemoval => {
-                let length = HEALTH_INTERVAL + membership_change_ms(&plan.settings);
-                let begin = clear_final_faults(plan, length)? + HEALTH_INTERVAL;
+                let length = HEALTH_INTERVAL_MS + membership_change_ms(&plan.settings);
+                let begin = clear_final_faults(plan, length)? + HEALTH_INTERVAL_MS;
                 plan.faults.retain(|fault| !fault.kind.changes_members());
-                add(plan, random, FaultKind::Crash, Victim::ChangingLeader, begin, LASTING);
-                add(plan, random, FaultKind::RemoveNode, follower, begin, begin);
+                add_fault(
+                    plan,
+                    random,
+                    FaultKind::Crash,
+                    Victim::ChangingLeader,
+                    begin,
+                    UNTIL_HEALED,
+                );
+                add_fault(plan, random, FaultKind::RemoveNode, follower, begin, begin);
             }
-            Situation::SlowRemovals => slow_removals(plan, random),
+            Situation::SlowRemovals => add_slow_removals(plan, random),
             Situation::OlderCopy => {
-                let begin = clear_final_faults(plan, DETECTION_MS + 10 * election)?;
-                // A snapshot would bring the lost entries back.
+                let begin = clear_final_faults(plan, DETECTION_WINDOW_MS + 10 * election)?;
+                // Avoid snapshots, because installing one would restore the lost entries.
                 plan.settings.snapshot_count = 5_000;
-                add(plan, random, FaultKind::PutBack, follower, begin, plan.duration_ms);
+                add_fault(plan, random, FaultKind::PutBack, follower, begin, plan.duration_ms);
             }
             Situation::InterruptedSnapshots => interrupt_snapshots(plan, random, follower),
         }
@@ -117,13 +135,13 @@ impl Directed {
     }
 }
 
-fn slow_removals(plan: &mut Plan, random: &mut SplitMix64) {
-    // A leader keeps leading with slow disks only if its election timeout is long.
+fn add_slow_removals(plan: &mut Plan, random: &mut SplitMix64) {
+    // With slow disks, the leader stays stable only if the election timeout is long.
     plan.settings.election_ms = plan.settings.election_ms.max(1_000);
     plan.think_time_ms = plan.think_time_ms.min(200);
     plan.faults.clear();
     let length = membership_change_ms(&plan.settings) / 2;
-    let mut begin = WARM_UP_MS + HEALTH_INTERVAL;
+    let mut begin = WARM_UP_MS + HEALTH_INTERVAL_MS;
     while begin + 2 * length < plan.duration_ms {
         for index in 0..plan.settings.nodes {
             let (victim, amount) = (Victim::Node(index), 300 + random.next_below(1_200) as u32);
@@ -132,8 +150,8 @@ fn slow_removals(plan: &mut Plan, random: &mut SplitMix64) {
         }
         // A member that loses its disk is replaced, so the number of voters is restored.
         let victim = Victim::Node(random.next_below(9) as u8);
-        add(plan, random, FaultKind::LoseDisk, victim, begin, begin);
-        begin += 2 * length + HEALTH_INTERVAL;
+        add_fault(plan, random, FaultKind::LoseDisk, victim, begin, begin);
+        begin += 2 * length + HEALTH_INTERVAL_MS;
     }
 }
 
@@ -149,7 +167,7 @@ fn interrupt_snapshots(plan: &mut Plan, random: &mut SplitMix64, victim: Victim)
     plan.settings.tuning.catchup_entries = Some(0);
     let length = 1_000 + u64::from(plan.settings.election_ms);
     while begin + 2 * length < plan.duration_ms {
-        add(plan, random, FaultKind::Isolate, victim, begin, begin + length);
+        add_fault(plan, random, FaultKind::Isolate, victim, begin, begin + length);
         begin += length;
         let (end, amount) = (begin + length, random.next_below(30) as u32);
         plan.faults.push(Fault { kind: FaultKind::PowerLoss, begin, end, victim, amount });
@@ -166,7 +184,7 @@ fn clear_final_faults(plan: &mut Plan, length: u64) -> Option<u64> {
     Some(begin)
 }
 
-fn add(
+fn add_fault(
     plan: &mut Plan,
     random: &mut SplitMix64,
     kind: FaultKind,

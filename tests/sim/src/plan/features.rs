@@ -8,10 +8,10 @@ use coracle_lab::protocol::NodeNumber;
 use super::Plan;
 
 /// The feature of a plan in which members are wiped or rolled back alongside other faults.
-const LOSSES: &str = "losses";
+const DATA_LOSS_FEATURE: &str = "losses";
 /// A selection fails after this many consecutive seeds without the required features. The rarest
 /// situation occurs in about one seed in 150.
-const SKIPPED_MAX: u64 = 100_000;
+const MAX_SKIPPED_SEEDS: u64 = 100_000;
 
 /// The name of a variant on the command line: `torn-logs` for `TornLogs`.
 fn kebab_case(variant: impl Debug) -> String {
@@ -30,7 +30,7 @@ impl Plan {
         self.situation = Some(kebab_case(situation));
     }
 
-    /// The names of the kinds of its faults, such as `power-loss`.
+    /// The names of the plan's fault kinds, such as `power-loss`.
     pub fn fault_names(&self) -> BTreeSet<String> {
         self.faults.iter().map(|fault| kebab_case(fault.kind)).collect()
     }
@@ -39,12 +39,12 @@ impl Plan {
     fn features(&self) -> BTreeSet<String> {
         let mut features = self.fault_names();
         features.extend(self.situation.clone());
-        features.extend(self.has_losses().then(|| LOSSES.to_owned()));
+        features.extend(self.has_data_loss_faults().then(|| DATA_LOSS_FEATURE.to_owned()));
         features
     }
 }
 
-/// The plans of consecutive seeds, without those that lack one of the required features.
+/// Generates the plans of consecutive seeds, skipping those that lack a required feature.
 pub struct Selection {
     pub next_seed: u64,
     pub minutes: f64,
@@ -54,10 +54,11 @@ pub struct Selection {
 
 impl Selection {
     /// # Errors
-    /// If no further plan has the required features. The message lists the known features.
+    /// Fails if no further plan has the required features. The error message lists the known
+    /// features.
     pub fn next_plan(&mut self) -> Result<Plan, String> {
         let mut known = BTreeSet::new();
-        for _ in 0..SKIPPED_MAX {
+        for _ in 0..MAX_SKIPPED_SEEDS {
             let plan = Plan::draw(self.next_seed, self.minutes, self.nodes);
             self.next_seed = self.next_seed.wrapping_add(1);
             let features = plan.features();
@@ -67,7 +68,7 @@ impl Selection {
             known.extend(features);
         }
         Err(format!(
-            "None of {SKIPPED_MAX} seeds has {}. Name fewer or others of these: {}.",
+            "None of {MAX_SKIPPED_SEEDS} seeds has {}. Name fewer or others of these: {}.",
             self.required.join(" and "),
             Vec::from_iter(known).join(", ")
         ))
@@ -91,8 +92,8 @@ mod tests {
         };
         assert_eq!(seeds(&[]), [1, 2, 3]);
         assert_eq!(seeds(&["torn-logs", "power-loss"]), [26, 90, 154]);
-        for seed in seeds(&[LOSSES, "wipe"]) {
-            assert!(Plan::draw(seed, 1.0, None).has_losses());
+        for seed in seeds(&[DATA_LOSS_FEATURE, "wipe"]) {
+            assert!(Plan::draw(seed, 1.0, None).has_data_loss_faults());
         }
     }
 

@@ -1,6 +1,7 @@
 //! Enables self-healing in some plans, and adds file corruption to their faults.
 //!
-//! This uses its own random number generator, so a change here does not affect the other runs.
+//! This module uses its own random number generator, so that changing it does not affect other
+//! runs.
 
 use coracle_core::platform::SplitMix64;
 
@@ -12,7 +13,7 @@ enum Situation {
     OneOfTwoCopies,
 }
 
-pub(super) fn add(plan: &mut Plan) {
+pub(super) fn add_faults(plan: &mut Plan) {
     let random = &mut SplitMix64(plan.seed ^ 0x4ea1);
     plan.self_healing = random.chance(50) && plan.settings.nodes >= 3;
     if !plan.self_healing || plan.faults.iter().any(|fault| fault.kind.loses_data_silently()) {

@@ -6,14 +6,15 @@ use coracle_core::platform::SplitMix64;
 use super::{ExpectedLeader, Plan};
 use crate::fault::{Fault, FaultKind, Victim};
 
-/// The percentage of the remaining undirected runs that this module directs.
-const SHARE_PERCENT: u64 = 20;
+/// The percentage of the plans not yet claimed by another directed run whose faults this module
+/// replaces.
+const DIRECTED_RUN_PERCENT: u64 = 20;
 /// When the first fault begins.
 const FIRST_FAULT_MS: u64 = 8_000;
 
-/// Faults that must change the leader, or must not.
+/// Scenarios with a predictable result: the leader either must change or must stay the same.
 #[derive(Clone, Copy, Debug)]
-enum KnownLeader {
+enum PredictableLeader {
     EndedLeader,
     OneClosedLink,
     UnreachableSuccessor,
@@ -25,7 +26,7 @@ enum KnownLeader {
 /// lease-based reads.
 #[derive(Clone, Copy, Debug)]
 enum StaleLeader {
-    /// One follower often stays with the leader.
+    /// The leader is partitioned into a minority, often together with one follower.
     LeaderInMinority,
     /// The voters have shorter election timeouts than the leader.
     ShorterPromises,
@@ -43,7 +44,7 @@ type FaultTemplate = (FaultKind, Victim, u32, u64, u64);
 /// the number of nodes.
 pub(super) fn try_apply(plan: &mut Plan, may_resize: bool) -> bool {
     let random = &mut SplitMix64(plan.seed ^ 0x1ead);
-    if !random.chance(SHARE_PERCENT) || !may_resize || plan.settings.nodes < 3 {
+    if !random.chance(DIRECTED_RUN_PERCENT) || !may_resize || plan.settings.nodes < 3 {
         return false;
     }
     let settings = &mut plan.settings;
@@ -55,8 +56,11 @@ pub(super) fn try_apply(plan: &mut Plan, may_resize: bool) -> bool {
     let tuning = &mut settings.tuning;
     (tuning.pre_vote, tuning.lease_reads, tuning.quota_bytes) = (true, false, 0);
     plan.think_time_ms = plan.think_time_ms.max(150);
-    let (period, steps) =
-        if random.chance(50) { known_leader(plan, random) } else { stale_leader(plan, random) };
+    let (period, steps) = if random.chance(50) {
+        predictable_leader_faults(plan, random)
+    } else {
+        stale_leader_faults(plan, random)
+    };
     plan.faults.clear();
     for start in (FIRST_FAULT_MS..plan.duration_ms.saturating_sub(period)).step_by(period as usize)
     {
@@ -73,15 +77,20 @@ pub(super) fn try_apply(plan: &mut Plan, may_resize: bool) -> bool {
     true
 }
 
-/// Returns the period of the faults in milliseconds.
-fn known_leader(plan: &mut Plan, random: &mut SplitMix64) -> (u64, Vec<FaultTemplate>) {
-    use {ExpectedLeader::*, FaultKind::*, KnownLeader::*, Victim::*};
+/// Picks a `PredictableLeader` scenario. Returns its period in milliseconds, and the faults of one
+/// period.
+fn predictable_leader_faults(
+    plan: &mut Plan,
+    random: &mut SplitMix64,
+) -> (u64, Vec<FaultTemplate>) {
+    use {ExpectedLeader::*, FaultKind::*, PredictableLeader::*, Victim::*};
     let any = random.next_below(100) as u32;
     let all = [EndedLeader, OneClosedLink, UnreachableSuccessor, SlowLeader, EquallyBadLinks];
     let situation = all[random.next_below(all.len() as u64) as usize];
     plan.set_situation(situation);
     let (expected, period, steps) = match situation {
-        // 100 ms and six round trips.
+        // The leader's process exits, and a new leader must be elected within 100 ms plus six round
+        // trips.
         EndedLeader => {
             (OtherLeader, 4_000, vec![(Exit, Leader, 0, 0, 100 + plan.round_trip_us() * 6 / 1_000)])
         }
@@ -101,8 +110,9 @@ fn known_leader(plan: &mut Plan, random: &mut SplitMix64) -> (u64, Vec<FaultTemp
     (period, steps)
 }
 
-/// Returns the period of the faults in milliseconds.
-fn stale_leader(plan: &mut Plan, random: &mut SplitMix64) -> (u64, Vec<FaultTemplate>) {
+/// Picks a `StaleLeader` scenario. Returns its period in milliseconds, and the faults of one
+/// period.
+fn stale_leader_faults(plan: &mut Plan, random: &mut SplitMix64) -> (u64, Vec<FaultTemplate>) {
     use {FaultKind::*, StaleLeader::*, Victim::*};
     (plan.clients, plan.think_time_ms) = (10, 200);
     let all = [

@@ -1,8 +1,9 @@
 //! Directed runs for bugs that occur only within a narrow time window. They repeat their faults in
 //! an otherwise healthy cluster, so that one run hits the window several times.
 //!
-//! The seed modulo 64 selects them, so any 64 consecutive seeds cover all situations. They use
-//! their own random number generator, so a change here does not affect the other runs.
+//! These runs are selected by the seed modulo 64, so any 64 consecutive seeds cover all scenarios.
+//! They use their own random number generator, so that changing this module does not affect other
+//! runs.
 
 use coracle_core::platform::SplitMix64;
 
@@ -16,21 +17,23 @@ const FIRST_FAULT_MS: u64 = 5_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Situation {
-    /// Only the leader and one follower have the latest writes, and the follower gets an older copy
-    /// of its disk. It can ask the leader, but the leader cannot send it entries.
+    /// Only the leader and one follower have the latest writes, and that follower's disk is rolled
+    /// back to an older copy. The follower can query the leader, but the leader cannot send it
+    /// entries.
     OlderCopyVotes,
     /// The responses to a follower's ReadIndex requests are in flight for a long time, while the
     /// others commit writes and more reads arrive.
     SlowReadIndex,
-    /// The leader is killed while it revokes a lease. With slow disks, its successor is confirmed
-    /// well before it applies that entry, and clients renew the lease meanwhile.
+    /// The leader is killed while it revokes a lease. With slow disks, the new leader confirms its
+    /// leadership well before it applies the revocation, and clients renew the lease in between.
     UnappliedRevocation,
     /// A follower repeatedly loses power, often between a write to its log and the sync.
     TornLogs,
     /// A leader is isolated with entries that its successor overwrites. All members then restart.
     ReplacedEntries,
-    /// The other members commit a leader's entries without its knowledge. It soon receives a
-    /// snapshot that covers them, while their clients are still waiting.
+    /// The other members commit a leader's entries without the leader learning of it. The old
+    /// leader then receives a snapshot that covers these entries, while their clients are still
+    /// waiting.
     SupersededProposals,
     /// Watchers begin at compacted revisions, many of which are deletions. There are no faults.
     CompactedDeletions,
@@ -91,12 +94,13 @@ impl Situation {
             Situation::UnappliedRevocation | Situation::RenewedWhileRevoked => {
                 settings.disk_latency_us = 100_000 + random.next_below(50_000) as u32;
             }
-            // Most disk operations are then on the log.
+            // Flush and snapshot rarely, so that most disk operations, and thus most power losses,
+            // hit the log.
             Situation::TornLogs => {
                 settings.tuning.batch_interval_ms = 5_000;
                 settings.snapshot_count = 5_000;
             }
-            // A snapshot would purge the replaced entries.
+            // Avoid snapshots, which would purge the overwritten entries from the log.
             Situation::ReplacedEntries => settings.snapshot_count = 5_000,
             // The next leader must have purged the entries before their clients time out.
             Situation::SupersededProposals => {
@@ -161,7 +165,8 @@ impl Situation {
                     crash(2),
                 ]
             }
-            // The leader's entries still reach the others at first.
+            // Drop the leader's incoming messages first and its outgoing ones later, so that its
+            // entries still reach the followers for a while.
             Situation::SupersededProposals => vec![
                 fault(FaultKind::Deaf, Victim::Leader, 0, 1_500),
                 fault(FaultKind::Mute, Victim::Leader, 250, 1_500),

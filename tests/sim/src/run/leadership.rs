@@ -9,13 +9,13 @@ use crate::plan::ExpectedLeader::*;
 use crate::violation::{Property, Violation};
 
 /// The cluster must commit an entry within this many milliseconds before a fault ends.
-const COMMIT_WINDOW: u64 = 15_000;
+const COMMIT_WINDOW_MS: u64 = 15_000;
 
 /// A term and its leader.
 pub(super) type Leader = (u64, NodeNumber);
 
 impl Run<'_> {
-    /// Called before `fault` begins.
+    /// Records the current leader, just before `fault` begins.
     pub(super) fn record_leader(&mut self, fault: Fault) {
         if self.plan.expected_leader.is_some() {
             self.leader_before = self.leader().map(|leader| (fault, leader));
@@ -24,10 +24,10 @@ impl Run<'_> {
 
     pub(super) fn check_leader(&mut self) {
         let now = self.now() / MILLISECOND;
-        if self.leader_before.is_some_and(|(fault, _)| now + COMMIT_WINDOW >= fault.end)
+        if self.leader_before.is_some_and(|(fault, _)| now + COMMIT_WINDOW_MS >= fault.end)
             && self.commit_before.is_none()
         {
-            self.commit_before = Some(self.commit());
+            self.commit_before = Some(self.max_commit_index());
         }
         let ended = self.leader_before.take_if(|(fault, _)| now >= fault.end);
         let (Some(expected), Some((fault, before))) = (self.plan.expected_leader, ended) else {
@@ -39,9 +39,10 @@ impl Run<'_> {
             OtherLeader | OtherLeaderCommits => after.is_some_and(|(_, node)| node != before.1),
             AnyLeaderCommits => true,
         };
-        let has_committed = self.commit_before.take() < Some(self.commit());
+        let has_committed = self.commit_before.take() < Some(self.max_commit_index());
         if !has_committed && !matches!(expected, SameLeader | OtherLeader) {
-            let detail = format!("{fault}: nothing was committed in its last {COMMIT_WINDOW} ms");
+            let detail =
+                format!("{fault}: nothing was committed in its last {COMMIT_WINDOW_MS} ms");
             self.cluster.violations.push(Violation::new(Property::Liveness, detail));
         }
         if !holds {
@@ -53,13 +54,13 @@ impl Run<'_> {
         }
     }
 
-    fn commit(&self) -> u64 {
+    fn max_commit_index(&self) -> u64 {
         self.cluster.state().nodes.iter().map(|view| view.commit).max().unwrap_or_default()
     }
 
     fn leader(&self) -> Option<Leader> {
         let nodes = self.cluster.state().nodes.into_iter();
-        // A starved leader is paused most of the time.
+        // Include paused nodes, because a CPU-starved leader is paused most of the time.
         let running = nodes.filter(|it| matches!(it.condition, Condition::Up | Condition::Paused));
         let leaders = running.filter(|it| it.role == Role::Leader);
         leaders.map(|view| (view.term, view.id)).max()

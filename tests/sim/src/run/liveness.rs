@@ -6,8 +6,8 @@
 //!
 //! - The healed members are a majority of every member list that one of them has, because members
 //!   learn of a change at different times.
-//! - A leader outside the majority that commits with a majority of its own is healed too. etcd does
-//!   not replace such a leader either, and does not route requests around a faulty link.
+//! - A leader outside the healed majority that still commits with its own quorum is healed too.
+//!   etcd does not replace such a leader either, and does not route requests around a faulty link.
 //! - A lease's TTL is longer if the leader's clock runs fast, because only that clock measures it.
 //! - A request is retried if the permissions changed while it ran, as in etcd's client.
 //! - With low internal limits, clients start at most one command per round trip. A leader then
@@ -26,21 +26,21 @@ use crate::violation::{Property, Violation};
 struct Majority {
     random: SplitMix64,
     nodes: Vec<NodeNumber>,
-    /// When they last changed.
-    since: Nanos,
+    /// When the set of healed voters last changed.
+    changed_at: Nanos,
 }
 
 impl Run<'_> {
-    /// Heals a majority, and probes it until an attempt passes. An attempt that begins after the
-    /// plan's limit must pass.
+    /// Heals a majority, and probes it until a round of probes passes. A round that begins after
+    /// the plan's liveness timeout must pass.
     pub(super) fn check_liveness(&mut self) {
         if self.plan.settings.tuning.low_limits {
             self.load.throttle();
         }
         let entries = self.cluster.state().nodes.iter().map(|node| node.last_index).max();
-        let limit = self.plan.liveness_limit(entries.unwrap_or_default()) * MILLISECOND;
+        let limit = self.plan.liveness_timeout(entries.unwrap_or_default()) * MILLISECOND;
         let random = SplitMix64(self.plan.seed ^ 0x11fe);
-        let mut majority = Majority { random, nodes: Vec::new(), since: self.now() };
+        let mut majority = Majority { random, nodes: Vec::new(), changed_at: self.now() };
         while !self.has_failed() {
             self.update_majority(&mut majority);
             let (begun, before) = (self.now(), self.cluster.leader_behind_faulty_link());
@@ -49,10 +49,11 @@ impl Run<'_> {
                 && before.term == after.term
                 && before.applied < after.applied
             {
-                // Raft does not replace a leader that commits with a majority of its own.
+                // Heal this leader too, because Raft does not replace a leader that still commits
+                // with its own quorum.
                 self.cluster.heal(after.id);
-            } else if begun > majority.since + limit {
-                let violation = self.describe(&majority, &failure);
+            } else if begun > majority.changed_at + limit {
+                let violation = self.liveness_violation(&majority, &failure);
                 self.cluster.violations.push(violation);
             }
         }
@@ -64,11 +65,11 @@ impl Run<'_> {
         let nodes = self.cluster.healed_voters();
         if has_healed || nodes != majority.nodes {
             majority.nodes = nodes;
-            majority.since = self.now();
+            majority.changed_at = self.now();
         }
     }
 
-    /// Makes one attempt, and waits for all its commands. Returns the first failure.
+    /// Runs one round of probes, and waits for all its commands. Returns the first failure.
     fn probe(&mut self, majority: &mut Majority) -> Result<(), String> {
         let mut probes = Probes::new(self.plan, majority.nodes.clone(), &self.cluster.state());
         let mut running: BTreeMap<u64, Probe> = BTreeMap::new();
@@ -89,7 +90,7 @@ impl Run<'_> {
                 }
             }
             while let Some(probe) = probes.next_probe(now) {
-                let id = self.commands.begin(&mut self.cluster.lab, probe.node, probe.line.clone());
+                let id = self.commands.start(&mut self.cluster.lab, probe.node, probe.line.clone());
                 running.insert(id, probe);
             }
             if running.is_empty() && (probes.have_passed() || probes.failure.is_some()) {
@@ -99,7 +100,7 @@ impl Run<'_> {
         probes.failure.map_or(Ok(()), Err)
     }
 
-    fn describe(&self, majority: &Majority, failure: &str) -> Violation {
+    fn liveness_violation(&self, majority: &Majority, failure: &str) -> Violation {
         let line = |view: &NodeView| {
             let NodeView { id, condition, role, term, last_index, commit, applied, .. } = view;
             format!(
@@ -112,7 +113,7 @@ impl Run<'_> {
         let detail = format!(
             "nodes {:?} were healed at {:.3} s and do not serve at {:.3} s: {failure}\n{}",
             majority.nodes,
-            majority.since as f64 / 1e9,
+            majority.changed_at as f64 / 1e9,
             self.now() as f64 / 1e9,
             lines.join("\n")
         );

@@ -11,7 +11,7 @@ use crate::violation::{Property, Violation};
 
 impl Run<'_> {
     /// Drops the violations that a silent data loss explains.
-    pub(super) fn drop_excused_violations(&mut self) {
+    pub(super) fn drop_expected_violations(&mut self) {
         if self.cluster.has_silent_loss {
             let counts = |violation: &Violation| violation.property.survives_any_loss();
             self.cluster.violations.retain(counts);
@@ -37,14 +37,15 @@ impl Run<'_> {
     }
 
     fn expect_equal_data(&mut self) -> Result<(), Violation> {
-        let Ok(LabResponse::State(state)) = self.cluster.lab.ask(|id| Request::State { id }) else {
+        let Ok(LabResponse::State(state)) = self.cluster.lab.request(|id| Request::State { id })
+        else {
             return Err(Violation::new(Property::NoSilentDifference, "no state"));
         };
         let running = state.nodes.iter().filter(|node| node.condition == Condition::Up);
         let serving: Vec<_> = running.filter(|node| !self.cluster.is_rejecting(node.id)).collect();
         let views = self.cluster.state().nodes;
         let view = |id| views.iter().find(|view| view.id == id);
-        // Only a leader proposes the marks at which members compare their stored data.
+        // Hashes are only compared at hash checkpoints, which only a leader proposes.
         let has_marks =
             self.plan.settings.tuning.compare_seconds.is_some() && self.serving_leader().is_some();
         for (one, other) in serving.iter().flat_map(|one| serving.iter().map(move |it| (one, it))) {
@@ -78,7 +79,7 @@ impl Run<'_> {
     /// Checks that `node` still rejects clients after a restart, and that `replace-data` recovers
     /// it.
     fn check_replacement(&mut self, node: NodeNumber) -> Result<(), Violation> {
-        // The replacement of another member may have given this one a majority.
+        // Replacing another member's data may have put this member back in the majority.
         if !self.cluster.is_rejecting(node) {
             return Ok(());
         }
@@ -97,7 +98,7 @@ impl Run<'_> {
         let Some(leader) = self.serving_leader().filter(|it| it.voters.contains(&member)) else {
             return Ok(());
         };
-        // The node learns its peers' addresses from their messages.
+        // Wait until the node has learned its peers' addresses from their messages.
         self.wait_until(4 * u64::from(self.plan.settings.election_ms) * MILLISECOND, |_| false);
         self.cluster.replace_data(node);
         let is_back = |run: &mut Run<'_>| {

@@ -48,7 +48,7 @@ impl<'a> Run<'a> {
         }
         let healthy_since = self.now();
         let ttl = self.grant_and_renew_lease();
-        // Longer than the lease can live if a new leader extends it by its whole TTL.
+        // Wait longer than the lease can live, even if a new leader extends it by its whole TTL.
         self.wait_until((2 * ttl + 2) * 1_000 * MILLISECOND, |_| false);
         self.check_leases(healthy_since)?;
         self.revoke_leases();
@@ -95,7 +95,7 @@ impl<'a> Run<'a> {
         let rates = self.plan.faults.iter().map(|fault| rate(fault.kind, fault.amount));
         let checks = self.cluster.checks.borrow();
         let conditions = Conditions {
-            ended: &checks.revoked,
+            end_times: &checks.revoked,
             fastest_clock: rates.fold(1.0, f64::max),
             healthy_since,
             leader_transfer: checks.leader_transfers.iter().copied().find(|at| *at > healthy_since),
@@ -138,7 +138,7 @@ impl<'a> Run<'a> {
         let ids: Vec<u64> = lines
             .iter()
             .map(|(node, line)| {
-                self.commands.begin(&mut self.cluster.lab, *node, CommandLine::new(line.clone()))
+                self.commands.start(&mut self.cluster.lab, *node, CommandLine::new(line.clone()))
             })
             .collect();
         self.wait_until(Nanos::MAX / 2, |run| ids.iter().all(|id| run.finished.contains_key(id)));
@@ -212,7 +212,7 @@ impl<'a> Run<'a> {
     /// Compares the state hashes of all members that have applied the same index.
     fn compare_states(&mut self) -> Result<(), Vec<Violation>> {
         let fail = |detail: String| Err(vec![Violation::new(Property::EqualStates, detail)]);
-        let state = match self.cluster.lab.ask(|id| Request::State { id }) {
+        let state = match self.cluster.lab.request(|id| Request::State { id }) {
             Ok(LabResponse::State(state)) => state,
             other => return fail(format!("the state cannot be read: {other:?}")),
         };

@@ -16,7 +16,8 @@ pub(super) struct Entry {
     pub(super) published: u8,
 }
 
-/// All that Raft knows of an entry. The ordering is Raft's "at least as up-to-date".
+/// An entry's term and index, which is all that Raft compares. The ordering is Raft's "at least as
+/// up-to-date".
 #[derive(Clone, Copy, Debug, Default, Eq, Hash, Ord, PartialEq, PartialOrd)]
 pub(super) struct LogId {
     pub(super) term: u8,
@@ -38,7 +39,7 @@ struct LineageEntry {
 }
 
 impl Log {
-    pub(super) fn at(&self, index: u8) -> Option<Entry> {
+    pub(super) fn entry_at(&self, index: u8) -> Option<Entry> {
         (1..=self.len).contains(&index).then(|| self.entries[usize::from(index) - 1])
     }
 
@@ -47,10 +48,10 @@ impl Log {
     }
 
     pub(super) fn id(&self, index: u8) -> LogId {
-        self.at(index).map_or_else(LogId::default, |entry| LogId { term: entry.term, index })
+        self.entry_at(index).map_or_else(LogId::default, |entry| LogId { term: entry.term, index })
     }
 
-    pub(super) fn end(&self) -> LogId {
+    pub(super) fn last_log_id(&self) -> LogId {
         self.id(self.len)
     }
 
@@ -75,7 +76,8 @@ impl Log {
         self.prefix(other.len) == *other
     }
 
-    /// The first index in both logs at which their lineages diverge. Index 1 represents the origin.
+    /// The first index in both logs at which their lineages diverge. Index 1 stands for the
+    /// cluster's random origin.
     pub(super) fn divergence(&self, other: &Log, rules: Rules) -> Option<u8> {
         let mut shared = 1..=self.len.min(other.len);
         shared.find(|index| self.lineage_entry(*index, rules) != other.lineage_entry(*index, rules))
@@ -87,9 +89,9 @@ impl Log {
     }
 
     fn lineage_entry(&self, index: u8, rules: Rules) -> Option<LineageEntry> {
-        let term = self.at(index)?.term;
+        let term = self.entry_at(index)?.term;
         let first = (1..=index).find(|earlier| self.id(*earlier).term == term)?;
-        let random_id = rules.includes(Rule::RandomIds).then_some(self.at(first)?.random_id);
+        let random_id = rules.includes(Rule::RandomIds).then_some(self.entry_at(first)?.random_id);
         Some(LineageEntry { first: self.id(first), random_id })
     }
 }

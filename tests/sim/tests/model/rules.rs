@@ -4,9 +4,11 @@
 /// A rule that release 0.3.0 does not have.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Rule {
-    /// Members compare their applied entries at each contact, before Raft sees the message.
+    /// Members compare their applied entries whenever they exchange a message, before Raft sees the
+    /// message.
     CompareHistories,
-    /// The comparison uses the random ID of each term's first command, not only the term's number.
+    /// The history comparison uses the random ID of each term's first command, not only the term
+    /// number.
     RandomIds,
     /// A follower compares the leader's entries with those that it knows to be committed.
     CheckEntries,
@@ -14,28 +16,33 @@ pub(super) enum Rule {
     /// terms, which Raft assumes to be equal. In `core`, the running digest detects such entries
     /// instead, once they are applied.
     CheckReusedTerms,
-    /// The two entry checks above skip a leader whose term is lower than the follower's.
+    /// `CheckEntries` and `CheckReusedTerms` are skipped for a leader whose term is lower than the
+    /// follower's.
     SkipDeposedLeaders,
-    /// A voter counts for one side only if it has applied the entry at which the sides diverge.
+    /// After a divergence, a voter counts towards one side's majority only if it has applied the
+    /// entry at which the sides diverge.
     CountFromDivergence,
     /// If two diverged members both claim a majority, both must confirm it again.
     RecheckTwoMajorities,
     /// A restarted member adopts the highest term that the other voters report.
     AdoptHighestTerm,
-    /// Rule 8 ignores the reports of diverged members.
+    /// The election restriction after a restart (rule 8) ignores the reports of diverged members.
     IgnoreDivergedReports,
-    /// Rule 8 is lifted only by a commit in the leader's own term. An earlier commit may be
-    /// outdated.
+    /// The election restriction after a restart (rule 8) is lifted only by a commit in the leader's
+    /// own term, because an earlier commit may be outdated.
     AwaitCommitOfTerm,
-    /// A member with an empty log that learns that it has run before rejoins through a repair.
+    /// A member with an empty log that learns that it has run before, and so was wiped, rejoins
+    /// through a repair.
     RepairWiped,
-    /// A member with an empty log also asks the other voters, in case none knows that it has run.
+    /// A member with an empty log also queries the other voters after it starts, in case none of
+    /// them knows that it has run before.
     EmptyMemberAsks,
     /// A repair installs only a state that extends the member's readable history.
     ExtendHistory,
-    /// If the member's history is unreadable, a second member must agree with the state.
+    /// If the member's own history is unreadable, a second peer must confirm the state that the
+    /// repair fetched.
     SecondOpinion,
-    /// A repair keeps the log only if it leads to the fetched state, comparing the random IDs too.
+    /// A repair keeps the log only if it matches the fetched state, including the random IDs.
     /// `core` compares only terms here; its running digest detects the other cases afterwards.
     KeepOnlyMatchingLog,
     /// A repair keeps the files that it replaces.
@@ -65,9 +72,9 @@ pub(super) enum Loss {
     Wipe,
     /// The files are replaced by a copy from any earlier moment.
     Rollback,
-    /// The log is unreadable, and the applied state is not.
+    /// The log is corrupt, but the applied state is intact.
     CorruptLog,
-    /// The applied state is unreadable, and the log is not.
+    /// The applied state is corrupt, but the log is intact.
     CorruptState,
 }
 
@@ -86,7 +93,7 @@ pub(super) struct Bounds {
     /// The maximum length of a log.
     pub(super) entries: u8,
     /// The kinds of loss that may happen, each to any member.
-    pub(super) kinds: &'static [Loss],
+    pub(super) loss_kinds: &'static [Loss],
     pub(super) losses: u8,
     /// The maximum number of restarts with intact files.
     pub(super) restarts: u8,

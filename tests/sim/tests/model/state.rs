@@ -6,11 +6,11 @@ use super::rules::InitialState;
 pub(super) const MEMBERS: [usize; 3] = [0, 1, 2];
 
 /// The member that is neither `one` nor `other`.
-pub(super) fn third(one: usize, other: usize) -> usize {
+pub(super) fn third_member(one: usize, other: usize) -> usize {
     3 - one - other
 }
 
-pub(super) fn others(member: usize) -> [usize; 2] {
+pub(super) fn peers_of(member: usize) -> [usize; 2] {
     [(member + 1) % 3, (member + 2) % 3]
 }
 
@@ -34,21 +34,23 @@ pub(super) struct Divergence {
 
 /// What the other voters have reported to a restarted member (rule 8 of `coracle_core::raft`).
 #[derive(Clone, Copy, Debug, Default, Hash, PartialEq)]
-pub(super) struct Reports {
-    pub(super) longest: LogId,
+pub(super) struct PeerReports {
+    pub(super) longest_log: LogId,
     pub(super) committed: LogId,
 }
 
-/// An election is one step, so a member needs no stored vote: it votes only as it enters a term.
+/// One member of the model. It stores no vote, because an election is a single step, so it votes
+/// only when it enters a term.
 #[derive(Clone, Copy, Debug, Default, Hash, PartialEq)]
 pub(super) struct Member {
     pub(super) role: Role,
     pub(super) term: u8,
     pub(super) log: Log,
-    /// The member applies an entry as soon as it knows it to be committed.
+    /// The commit index, which is also the applied index: the model applies an entry as soon as it
+    /// is known to be committed.
     pub(super) commit: u8,
     pub(super) divergences: [Option<Divergence>; 3],
-    pub(super) reports: Reports,
+    pub(super) reports: PeerReports,
 }
 
 impl Member {
@@ -68,18 +70,19 @@ impl Member {
         self.runs_raft() && !self.is_rejecting()
     }
 
-    pub(super) fn knows_start_of(&self, member: usize) -> bool {
+    pub(super) fn knows_has_started(&self, member: usize) -> bool {
         self.applied().entries().iter().any(|entry| entry.published & (1 << member) != 0)
     }
 }
 
-/// The durability guarantee. It exists only while the conditions under which acknowledged writes
-/// must survive still hold.
+/// The acknowledged writes that must survive. It is tracked only while the preconditions of the
+/// durability guarantee still hold.
 #[derive(Clone, Copy, Debug, Default, Hash, PartialEq)]
-pub(super) struct Guarantee {
+pub(super) struct DurabilityGuarantee {
     pub(super) acknowledged: Log,
-    /// The member that has lost data, until it has the whole log of a current leader again.
-    pub(super) incomplete: Option<u8>,
+    /// The member that has lost data, until it has caught up with the whole log of a current
+    /// leader.
+    pub(super) recovering_member: Option<u8>,
 }
 
 /// Something that happened in a step, and that a property checks.
@@ -99,7 +102,7 @@ pub(super) struct State {
     pub(super) members: [Member; 3],
     pub(super) losses: u8,
     pub(super) restarts: u8,
-    pub(super) guarantee: Option<Guarantee>,
+    pub(super) guarantee: Option<DurabilityGuarantee>,
     /// A member has lost data after divergence was detected, so it may count for both sides in
     /// turn.
     pub(super) has_loss_after_divergence: bool,
@@ -115,7 +118,8 @@ impl State {
             member.term = 1;
             member.commit = 1;
         }
-        let guarantee = Some(Guarantee { acknowledged: member.log, incomplete: None });
+        let guarantee =
+            Some(DurabilityGuarantee { acknowledged: member.log, recovering_member: None });
         let mut state = State { members: [member; 3], guarantee, ..State::default() };
         if matches!(initial_state, InitialState::Bootstrapped) {
             state.members[0].role = Role::Leader;
@@ -123,13 +127,14 @@ impl State {
         state
     }
 
-    /// Clears `reports.longest` on all but the member that lost data, which reduces the state
+    /// Clears `reports.longest_log` on all but the member that lost data, which reduces the state
     /// space. Any member may stop waiting for the longest log, so the field matters only for the
-    /// guarantee.
+    /// durability guarantee.
     pub(super) fn forget_unused_reports(&mut self) {
-        let incomplete = self.guarantee.and_then(|guarantee| guarantee.incomplete).map(usize::from);
+        let incomplete =
+            self.guarantee.and_then(|guarantee| guarantee.recovering_member).map(usize::from);
         for id in MEMBERS.into_iter().filter(|id| Some(*id) != incomplete) {
-            self.members[id].reports.longest = LogId::default();
+            self.members[id].reports.longest_log = LogId::default();
         }
     }
 
@@ -137,7 +142,7 @@ impl State {
         self.events |= u8::from(has_happened) << event as u8;
     }
 
-    pub(super) fn saw(&self, event: Event) -> bool {
+    pub(super) fn has_event(&self, event: Event) -> bool {
         self.events & (1 << event as u8) != 0
     }
 

@@ -2,12 +2,15 @@
 
 use super::log::{Entry, Log};
 use super::rules::{Loss, Rule, Rules};
-use super::state::{Divergence, Event, MEMBERS, Member, Reports, Role, State, others, third};
+use super::state::{
+    Divergence, Event, MEMBERS, Member, PeerReports, Role, State, peers_of, third_member,
+};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) enum Files {
+pub(super) enum DiskState {
     Intact,
-    /// After a rollback, the log has `kept` entries.
+    /// The files have suffered `loss`. For a rollback, `kept` is the number of log entries that
+    /// remain.
     After {
         loss: Loss,
         kept: u8,
@@ -20,7 +23,7 @@ pub(super) enum Action {
     /// The member restarts and queries the others. `reached` says which of them respond in time.
     Start {
         member: usize,
-        files: Files,
+        files: DiskState,
         reached: [bool; 2],
     },
     /// Any request that changes nothing in Raft, such as a pre-vote.
@@ -51,12 +54,12 @@ pub(super) struct Step {
     pub(super) rules: Rules,
     /// Whether acknowledged writes must also survive when a restarted member stops waiting for the
     /// longest log (rule 8).
-    pub(super) guarantees_without_longest_log: bool,
+    pub(super) strict_durability: bool,
     pub(super) state: State,
 }
 
 impl Step {
-    pub(super) fn take(mut self, action: Action) -> State {
+    pub(super) fn apply(mut self, action: Action) -> State {
         self.state.events = 0;
         match action {
             Action::Start { member, files, reached } => self.start(member, files, reached),
@@ -72,20 +75,20 @@ impl Step {
         self.state
     }
 
-    fn start(&mut self, id: usize, files: Files, reached: [bool; 2]) {
+    fn start(&mut self, id: usize, files: DiskState, reached: [bool; 2]) {
         let member = &mut self.state.members[id];
-        member.reports = Reports::default();
-        // An empty data directory does not record that the member was told to rejoin through a
-        // repair.
+        member.reports = PeerReports::default();
+        // A member with an empty log restarts as a follower, because an empty data directory cannot
+        // record that a repair is pending.
         if member.role == Role::Leader || member.log.len == 0 {
             member.role = Role::Follower;
         }
         match files {
-            Files::Intact => self.state.restarts += 1,
-            Files::After { loss, kept } => self.lose(id, loss, kept),
+            DiskState::Intact => self.state.restarts += 1,
+            DiskState::After { loss, kept } => self.apply_data_loss(id, loss, kept),
         }
         let mut has_all_answers = true;
-        for (peer, is_reached) in others(id).into_iter().zip(reached) {
+        for (peer, is_reached) in peers_of(id).into_iter().zip(reached) {
             let answers = is_reached && self.state.members[peer].runs_raft();
             has_all_answers &= answers;
             if answers && self.state.members[id].runs_raft() {
@@ -95,16 +98,18 @@ impl Step {
         let is_unaware = self.state.members[id].runs_raft() && !has_all_answers;
         self.state
             .guarantee
-            .take_if(|guarantee| is_unaware && guarantee.incomplete == Some(id as u8));
+            .take_if(|guarantee| is_unaware && guarantee.recovering_member == Some(id as u8));
     }
 
-    fn lose(&mut self, id: usize, loss: Loss, kept: u8) {
+    fn apply_data_loss(&mut self, id: usize, loss: Loss, kept: u8) {
         let state = &mut self.state;
         state.losses += 1;
         state.has_loss_after_divergence |= state.has_divergence();
-        state.guarantee.take_if(|guarantee| guarantee.incomplete.is_some_and(|it| it != id as u8));
+        state
+            .guarantee
+            .take_if(|guarantee| guarantee.recovering_member.is_some_and(|it| it != id as u8));
         if let Some(guarantee) = &mut state.guarantee {
-            guarantee.incomplete = Some(id as u8);
+            guarantee.recovering_member = Some(id as u8);
         }
         let member = &mut state.members[id];
         match loss {
@@ -112,7 +117,7 @@ impl Step {
             Loss::Rollback => {
                 let log = member.log.prefix(kept);
                 let commit = member.commit.min(kept);
-                *member = Member { log, commit, term: log.end().term, ..Member::default() };
+                *member = Member { log, commit, term: log.last_log_id().term, ..Member::default() };
             }
             Loss::CorruptLog => {
                 member.role = Role::LacksLog;
@@ -137,10 +142,10 @@ impl Step {
         if self.rules.includes(Rule::AdoptHighestTerm) {
             member.term = member.term.max(peer.term);
         }
-        member.reports.longest = member.reports.longest.max(peer.log.end());
+        member.reports.longest_log = member.reports.longest_log.max(peer.log.last_log_id());
         member.reports.committed = member.reports.committed.max(peer.log.id(peer.commit));
         let is_diverged = member.applied().contradicts(&peer.applied());
-        let is_vetoed = member.log.end() < peer.log.id(peer.commit);
+        let is_vetoed = member.log.last_log_id() < peer.log.id(peer.commit);
         self.state.record(Event::ObeyedDivergedCommit, is_diverged && is_vetoed);
     }
 
@@ -168,7 +173,7 @@ impl Step {
     }
 
     fn detect_wipe(&mut self, id: usize, peer: usize) {
-        let knows = self.state.members[peer].knows_start_of(id);
+        let knows = self.state.members[peer].knows_has_started(id);
         let member = &mut self.state.members[id];
         if member.log.len == 0 && knows && self.rules.includes(Rule::RepairWiped) {
             *member = Member { role: Role::LacksLog, ..Member::default() };
@@ -192,7 +197,7 @@ impl Step {
         let shared = self.state.members[id].commit.min(self.state.members[peer].commit);
         let divergences = &mut self.state.members[id].divergences;
         divergences[peer].take_if(|divergence| shared >= divergence.index);
-        if let Some(divergence) = &mut divergences[third(id, peer)] {
+        if let Some(divergence) = &mut divergences[third_member(id, peer)] {
             divergence.has_majority |=
                 shared >= divergence.index || !self.rules.includes(Rule::CountFromDivergence);
         }
@@ -204,24 +209,27 @@ impl Step {
         }
         let first = self.state.members[candidate];
         let second = self.state.members[voter];
-        let end = first.log.end();
-        if end < second.log.end() || end < first.reports.committed.max(second.reports.committed) {
+        let end = first.log.last_log_id();
+        if end < second.log.last_log_id()
+            || end < first.reports.committed.max(second.reports.committed)
+        {
             return;
         }
         // Rule 8 waits for the longest log only for a limited time.
         let gives_up = |id: u8| {
             let id = usize::from(id);
-            (id == candidate || id == voter) && end < self.state.members[id].reports.longest
+            (id == candidate || id == voter) && end < self.state.members[id].reports.longest_log
         };
-        let is_given_up = self.state.guarantee.and_then(|it| it.incomplete).is_some_and(gives_up);
-        if is_given_up && !self.guarantees_without_longest_log {
+        let is_given_up =
+            self.state.guarantee.and_then(|it| it.recovering_member).is_some_and(gives_up);
+        if is_given_up && !self.strict_durability {
             self.state.guarantee = None;
         }
         let term = first.term.max(second.term) + 1;
         self.become_follower(voter, term);
         self.become_follower(candidate, term);
         self.state.members[candidate].role = Role::Leader;
-        self.state.members[candidate].reports = Reports::default();
+        self.state.members[candidate].reports = PeerReports::default();
         self.write(candidate);
     }
 
@@ -230,13 +238,13 @@ impl Step {
         self.state.members[id].role = Role::Follower;
     }
 
-    /// Appends an entry. A member publishes its start through the leader, so it is marked as
-    /// published only after it has accepted a leader.
+    /// Appends an entry. A member announces that it has started through the leader, so the entry
+    /// marks it as `published` only after it has accepted a leader.
     fn write(&mut self, leader: usize) {
         let members = &mut self.state.members;
         let term = members[leader].term;
-        let origin = members[leader].log.at(1);
-        let follows = |id: &usize| origin.is_some() && members[*id].log.at(1) == origin;
+        let origin = members[leader].log.entry_at(1);
+        let follows = |id: &usize| origin.is_some() && members[*id].log.entry_at(1) == origin;
         let known = members[leader].log.entries().last().map_or(0, |entry| entry.published);
         let published =
             MEMBERS.into_iter().filter(follows).fold(known | 1 << leader, |all, id| all | 1 << id);
@@ -256,7 +264,7 @@ impl Step {
         let sent = leader.log.prefix(last);
         let is_deposed = leader.term < follower.term;
         let is_skipped = is_deposed && self.rules.includes(Rule::SkipDeposedLeaders);
-        if let Some(index) = self.contradiction(&sent, &follower).filter(|_| !is_skipped) {
+        if let Some(index) = self.find_conflict(&sent, &follower).filter(|_| !is_skipped) {
             self.record_divergence(from, to, index);
             return false;
         }
@@ -277,16 +285,16 @@ impl Step {
         follower.commit = follower.commit.max(leader.commit.min(last));
         let is_commit_current = leader.log.id(leader.commit).term == leader.term;
         if is_commit_current || !self.rules.includes(Rule::AwaitCommitOfTerm) {
-            follower.reports = Reports::default();
+            follower.reports = PeerReports::default();
         }
-        if sent.end().term == leader.term {
+        if sent.last_log_id().term == leader.term {
             self.state.members[from].commit = leader.commit.max(last);
             self.acknowledge(sent, to);
         }
         true
     }
 
-    fn contradiction(&self, sent: &Log, follower: &Member) -> Option<u8> {
+    fn find_conflict(&self, sent: &Log, follower: &Member) -> Option<u8> {
         let committed = sent.divergence(&follower.applied(), self.rules);
         let reused = sent.reused_term(&follower.log, self.rules);
         let committed = committed.filter(|_| self.rules.includes(Rule::CheckEntries));
@@ -299,19 +307,19 @@ impl Step {
         self.state.record(Event::LostWrite, log.contradicts(&guarantee.acknowledged));
         if log.starts_with(&guarantee.acknowledged) {
             guarantee.acknowledged = log;
-            let is_complete = self.state.members[follower].reports == Reports::default();
-            guarantee.incomplete.take_if(|id| usize::from(*id) == follower && is_complete);
+            let is_complete = self.state.members[follower].reports == PeerReports::default();
+            guarantee.recovering_member.take_if(|id| usize::from(*id) == follower && is_complete);
         }
         self.state.guarantee = Some(guarantee);
     }
 
     fn repair(&mut self, id: usize, from: usize) {
         let member = self.state.members[id];
-        let witness = third(id, from);
+        let witness = third_member(id, from);
         let offered = self.state.members[from].applied();
         let keeps_log = member.role == Role::LacksState
             && offered.len > 0
-            && member.log.id(offered.len) == offered.end()
+            && member.log.id(offered.len) == offered.last_log_id()
             && (self.extends(&member.log, &offered)
                 || !self.rules.includes(Rule::KeepOnlyMatchingLog));
         if !keeps_log && !self.commit_barrier(from, witness) {
@@ -321,7 +329,8 @@ impl Step {
         let state = source.applied();
         let is_confirmed = self.state.members[witness].runs_raft()
             && self.extends(&self.state.members[witness].applied(), &state);
-        // The witness that has acknowledged a barrier has thereby agreed with the state.
+        // If the third member (the witness) has acknowledged the barrier entry, that already
+        // confirms the fetched state.
         let is_trusted = match member.role {
             Role::LacksState => {
                 is_confirmed || !keeps_log || !self.rules.includes(Rule::SecondOpinion)
@@ -352,8 +361,9 @@ impl Step {
         }
     }
 
-    /// The real barrier is a new entry, which also defeats candidates whose votes are in flight. No
-    /// vote is in flight between two steps, so the leader's last entry serves as the barrier.
+    /// Commits the barrier that a repair needs before the member may vote again. In `core` it is a
+    /// new entry, which also defeats candidates whose votes are in flight. In the model no vote is
+    /// in flight between steps, so the leader's last entry suffices.
     fn commit_barrier(&mut self, from: usize, witness: usize) -> bool {
         let source = self.state.members[from];
         source.role == Role::Leader && self.replicate(from, witness, source.log.len)
@@ -366,8 +376,9 @@ impl Step {
     fn record_repair_events(&mut self, id: usize, before: &Member, witness: usize) {
         let history = before.applied();
         let members = self.state.members;
-        let is_gone =
-            |index| members.iter().all(|member| member.log.at(index) != history.at(index));
+        let is_gone = |index| {
+            members.iter().all(|member| member.log.entry_at(index) != history.entry_at(index))
+        };
         let deletes = (1..=history.len).any(is_gone) && !self.rules.includes(Rule::KeepFiles);
         self.state.record(Event::DeletedLastCopy, deletes);
         let is_outvoted = before.role == Role::LacksState
@@ -378,7 +389,7 @@ impl Step {
         if let Some(guarantee) = &mut self.state.guarantee
             && members[id].log.starts_with(&guarantee.acknowledged)
         {
-            guarantee.incomplete.take_if(|incomplete| usize::from(*incomplete) == id);
+            guarantee.recovering_member.take_if(|incomplete| usize::from(*incomplete) == id);
         }
     }
 }

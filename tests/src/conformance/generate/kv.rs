@@ -3,15 +3,15 @@
 use super::super::ranges::prefix_end;
 use super::*;
 
-/// A value longer than `--max-request-bytes` (1.5 MiB) but short enough for the transport.
-const TOO_LARGE: usize = 1_572_864;
-/// A message longer than the transport accepts (`--max-request-bytes` and 512 KiB).
-const ABOVE_TRANSPORT: usize = 2 * 1024 * 1024;
+/// The size of a value that exceeds `--max-request-bytes` (1.5 MiB) but not the transport's limit.
+const OVER_REQUEST_LIMIT_BYTES: usize = 1_572_864;
+/// The size of a message that exceeds the transport's limit (`--max-request-bytes` plus 512 KiB).
+const OVER_TRANSPORT_LIMIT_BYTES: usize = 2 * 1024 * 1024;
 /// A sort order or target that etcd does not define. It is sent only to Coracle.
 pub(super) const UNKNOWN_SORT: i32 = 9;
 
 impl Generator {
-    /// A start and an end in any form that etcd defines.
+    /// A random `key` and `range_end`, in any form that etcd defines.
     pub(super) fn bounds(&mut self) -> (Bytes, Bytes) {
         let start = self.key();
         match self.rng.weighted(&[35, 21, 20, 12, 9, 10]) {
@@ -115,8 +115,8 @@ impl Generator {
             }
             6 => request.key = Bytes::new(),
             7 => request.lease = self.missing_lease_id(),
-            8 => request.value = vec![b'L'; TOO_LARGE].into(),
-            _ => request.value = vec![b'T'; ABOVE_TRANSPORT].into(),
+            8 => request.value = vec![b'L'; OVER_REQUEST_LIMIT_BYTES].into(),
+            _ => request.value = vec![b'T'; OVER_TRANSPORT_LIMIT_BYTES].into(),
         }
         request
     }

@@ -9,7 +9,7 @@ const EXPLICIT_IDS: [i64; 11] = [1, 2, 3, 4, 5, 6, -1, -7, -8, 0x7fff_ffff, i64:
 /// Ids for which no lease is ever granted.
 const MISSING_IDS: [i64; 3] = [99, -99, 0x00ff_ffff_ffff_ffff];
 /// With more leases than this, the generator prefers revoking to granting.
-const MANY_LEASES: usize = 12;
+const SOFT_LEASE_LIMIT: usize = 12;
 /// The longest TTL, in seconds.
 const MAX_TTL: i64 = 9_000_000_000;
 
@@ -21,15 +21,15 @@ impl Generator {
         }
         let index = self.rng.below(model.leases.len());
         let id = model.leases.iter().nth(index).copied().unwrap_or_default();
-        if id >= FIRST_ALIAS && !self.attach_chosen_ids { 0 } else { id }
+        if id >= FIRST_ALIAS && !self.attach_server_lease_ids { 0 } else { id }
     }
 
     pub(super) fn missing_lease_id(&mut self) -> i64 {
         *self.rng.pick(&MISSING_IDS)
     }
 
-    /// In most cases an existing lease, otherwise an unknown one.
-    fn some_lease_id(&mut self, model: &Model) -> i64 {
+    /// A lease id that usually exists, and is otherwise unknown.
+    fn likely_existing_lease_id(&mut self, model: &Model) -> i64 {
         match self.rng.percent(20) || model.leases.is_empty() {
             true => self.missing_lease_id(),
             false => self.lease_id(model),
@@ -56,13 +56,17 @@ impl Generator {
     }
 
     pub(super) fn lease(&mut self, model: &Model) -> Operation {
-        let revoke = if model.leases.len() > MANY_LEASES { 50 } else { 12 };
+        let revoke = if model.leases.len() > SOFT_LEASE_LIMIT { 50 } else { 12 };
         match self.rng.weighted(&[40, revoke, 13, 18, 2, 17]) {
             0 => Operation::LeaseGrant(self.lease_grant(model)),
-            1 => Operation::LeaseRevoke(LeaseRevokeRequest { id: self.some_lease_id(model) }),
-            2 => Operation::LeaseKeepAlive(LeaseKeepAliveRequest { id: self.some_lease_id(model) }),
+            1 => Operation::LeaseRevoke(LeaseRevokeRequest {
+                id: self.likely_existing_lease_id(model),
+            }),
+            2 => Operation::LeaseKeepAlive(LeaseKeepAliveRequest {
+                id: self.likely_existing_lease_id(model),
+            }),
             3 => Operation::LeaseTimeToLive(LeaseTimeToLiveRequest {
-                id: self.some_lease_id(model),
+                id: self.likely_existing_lease_id(model),
                 keys: self.rng.percent(80),
             }),
             4 => Operation::LeaseLeases,

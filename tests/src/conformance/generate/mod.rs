@@ -26,7 +26,7 @@ use super::model::Model;
 use super::operation::{OWN_PEER_URL, Operation};
 use super::rng::Rng;
 
-/// The number of random operations in a round, before it settles.
+/// The number of random operations in a round, before its `Operation::Settle`.
 const ROUND_OPERATIONS: usize = 60;
 /// Member ids that do not exist in the cluster.
 const UNKNOWN_MEMBERS: [u64; 3] = [1, 0xdead_beef, u64::MAX];
@@ -68,9 +68,9 @@ pub struct Generator {
     keys: Vec<Bytes>,
     /// Queued operations, which are returned in order before any random one.
     queue: VecDeque<Operation>,
-    /// Whether keys are attached to leases whose ids the servers choose. These ids differ and are
-    /// part of the stored values, so HashKV can be compared only without them.
-    attach_chosen_ids: bool,
+    /// Whether keys are attached to leases with server-assigned ids. These ids differ between the
+    /// servers and are part of the stored values, so HashKV can be compared only without them.
+    attach_server_lease_ids: bool,
     /// The number of random operations so far in this round.
     random_operations: usize,
 }
@@ -84,12 +84,12 @@ impl Generator {
             rng: Rng::new(seed),
             keys,
             queue: VecDeque::new(),
-            attach_chosen_ids: !hashes_comparable(seed),
+            attach_server_lease_ids: !hashes_comparable(seed),
             random_operations: 0,
         }
     }
 
-    /// The next operation of a sequence whose operations so far led to `model`.
+    /// Generates the next operation; `model` is the state after the operations so far.
     pub fn next(&mut self, model: &Model) -> Operation {
         if let Some(operation) = self.queue.pop_front() {
             return operation;
@@ -100,7 +100,7 @@ impl Generator {
         }
         if self.random_operations > ROUND_OPERATIONS {
             self.random_operations = 0;
-            return self.settled_operations(model);
+            return self.post_settle_operations(model);
         }
         self.random_operations += 1;
         // range, put, delete, txn, lease, watch, cluster, maintenance, alarm window
@@ -111,15 +111,15 @@ impl Generator {
             3 => Operation::Txn(self.txn(model)),
             4 => self.lease(model),
             5 => self.watch_create(model),
-            6 => self.cluster(),
+            6 => self.membership_operation(),
             7 => self.maintenance(model),
             _ => self.alarm_window(model),
         }
     }
 
-    /// Operations after settling, whose results would otherwise depend on events that are not yet
-    /// delivered.
-    fn settled_operations(&mut self, model: &Model) -> Operation {
+    /// Generates the operations that follow `Operation::Settle`, because their results would
+    /// otherwise depend on undelivered events.
+    fn post_settle_operations(&mut self, model: &Model) -> Operation {
         self.queue_watch_control(model);
         for _ in 0..2 {
             let compaction = self.compaction(model);
@@ -161,7 +161,7 @@ impl Generator {
             2 => Bytes::from_static(b"\0\xff\0"),
             3 => {
                 let length = self.rng.below(24);
-                (0..length).map(|_| self.rng.bits() as u8).collect()
+                (0..length).map(|_| self.rng.next_u64() as u8).collect()
             }
             _ => vec![b'x'; self.rng.below(4096)].into(),
         }
@@ -179,7 +179,7 @@ impl Generator {
     }
 
     /// Membership requests that a single member rejects, or that change nothing.
-    fn cluster(&mut self) -> Operation {
+    fn membership_operation(&mut self) -> Operation {
         let id = *self.rng.pick(&UNKNOWN_MEMBERS);
         let peer_urls = vec![match self.rng.below(4) {
             0 => "localhost:2380".to_string(),
@@ -223,7 +223,8 @@ impl Generator {
         }
     }
 
-    /// Some writes while an alarm is active; the last operation disarms it.
+    /// Queues an alarm activation, some writes while the alarm is active, and a request that
+    /// disarms it.
     fn alarm_window(&mut self, model: &Model) -> Operation {
         let alarm = *self.rng.pick(&[AlarmType::Nospace, AlarmType::Corrupt]);
         for _ in 0..8 {

@@ -8,7 +8,7 @@ const MAX_OPS: usize = 128;
 /// The deepest nesting of transactions.
 const MAX_DEPTH: usize = 3;
 
-/// How the operations of one transaction choose their keys.
+/// The state of the transaction being generated: its available keys and nesting depth.
 struct TxnContext {
     /// Keys that no put or delete of the transaction has used yet; `None` if keys may repeat, which
     /// the server rejects.
@@ -24,8 +24,8 @@ impl Generator {
         if self.rng.percent(4) {
             return self.unknown_sort_txn();
         }
-        let mut context = self.context(MAX_DEPTH);
-        let mut request = self.txn_of(model, &mut context);
+        let mut context = self.new_txn_context(MAX_DEPTH);
+        let mut request = self.txn_with_context(model, &mut context);
         if self.rng.percent(30) {
             self.invalidate(&mut request);
         }
@@ -35,11 +35,11 @@ impl Generator {
     /// A transaction without nested ones. Under a NOSPACE alarm, etcd 3.5 accepts the puts of
     /// nested transactions.
     pub(super) fn flat_txn(&mut self, model: &Model) -> TxnRequest {
-        let mut context = self.context(0);
-        self.txn_of(model, &mut context)
+        let mut context = self.new_txn_context(0);
+        self.txn_with_context(model, &mut context)
     }
 
-    fn context(&mut self, depth: usize) -> TxnContext {
+    fn new_txn_context(&mut self, depth: usize) -> TxnContext {
         let unused_keys = (!self.rng.percent(10)).then(|| {
             let mut keys = self.keys.clone();
             self.rng.shuffle(&mut keys);
@@ -48,7 +48,7 @@ impl Generator {
         TxnContext { unused_keys, depth }
     }
 
-    fn txn_of(&mut self, model: &Model, context: &mut TxnContext) -> TxnRequest {
+    fn txn_with_context(&mut self, model: &Model, context: &mut TxnContext) -> TxnRequest {
         let compares = self.rng.weighted(&[20, 45, 20, 10, 5]);
         let compare = (0..compares).map(|_| self.compare(model)).collect();
         let operations = self.rng.below(5);
@@ -66,7 +66,7 @@ impl Generator {
             2 => request_op::Request::RequestDeleteRange(self.delete_in_txn(context)),
             _ => {
                 context.depth -= 1;
-                let txn = self.txn_of(model, context);
+                let txn = self.txn_with_context(model, context);
                 context.depth += 1;
                 request_op::Request::RequestTxn(txn)
             }
@@ -108,8 +108,8 @@ impl Generator {
         if let Some(unused_keys) = &mut context.unused_keys {
             request.key = unused_keys.pop().unwrap_or(request.key);
         }
-        // DIFF-T1: a put with such an option crashes etcd if the same transaction has deleted its
-        // key before.
+        // DIFF-T1: a put with `ignore_value` or `ignore_lease` crashes etcd if the same transaction
+        // has already deleted its key.
         let ignore = if context.unused_keys.is_some() { 4 } else { 0 };
         match self.rng.weighted(&[75, 15, ignore, ignore, 3]) {
             0 => {}
@@ -163,7 +163,8 @@ impl Generator {
             1 => compare::TargetUnion::CreateRevision(revision),
             2 => compare::TargetUnion::ModRevision(revision),
             3 => compare::TargetUnion::Value(self.value()),
-            // Ids that the servers choose differ, so their order cannot be compared.
+            // Server-assigned lease ids differ between the servers, so less-than and greater-than
+            // compares use small fixed ids.
             _ if (1..=2).contains(&result) => compare::TargetUnion::Lease(self.rng.between(0, 6)),
             _ => compare::TargetUnion::Lease(self.lease_id(model)),
         }

@@ -1,5 +1,4 @@
-//! Watch requests: watchers are created in the random part of a round, and the requests that
-//! control them follow after settling.
+//! Watch requests: creation during a round, and control requests after `Operation::Settle`.
 
 use super::*;
 
@@ -72,7 +71,7 @@ impl Generator {
             if watchers.is_empty() {
                 continue;
             }
-            if !model.waits_for_future(stream) && self.rng.percent(60) {
+            if !model.has_future_watcher(stream) && self.rng.percent(60) {
                 self.queue.push_back(Operation::WatchProgress { stream });
             }
             if watchers.len() > MAX_WATCHERS_PER_STREAM || self.rng.percent(10) {

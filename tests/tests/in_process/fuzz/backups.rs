@@ -78,20 +78,20 @@ impl Log {
     fn mutate(&mut self, mutator: &mut Mutator) {
         let index = mutator.below(self.commands.len());
         match (mutator.below(10), self.commands.get_mut(index)) {
-            (0, _) | (_, None) => mutator.list(&mut self.commands),
+            (0, _) | (_, None) => mutator.mutate_list(&mut self.commands),
             (1, _) => mutate_position(mutator, &mut self.span.from),
             (2, _) => mutate_position(mutator, &mut self.span.to),
-            (3, Some(command)) => command.index = mutator.number(command.index),
-            (_, Some(command)) => mutator.protobuf(&mut command.bytes),
+            (3, Some(command)) => command.index = mutator.mutate_number(command.index),
+            (_, Some(command)) => mutator.mutate_protobuf(&mut command.bytes),
         }
     }
 }
 
 fn mutate_position(mutator: &mut Mutator, position: &mut Position) {
     match mutator.below(3) {
-        0 => position.index = mutator.number(position.index),
-        1 => position.revision = mutator.number(position.revision as u64) as i64,
-        _ => position.unix_millis = mutator.number(position.unix_millis),
+        0 => position.index = mutator.mutate_number(position.index),
+        1 => position.revision = mutator.mutate_number(position.revision as u64) as i64,
+        _ => position.unix_millis = mutator.mutate_number(position.unix_millis),
     }
 }
 
@@ -105,7 +105,7 @@ struct Backup {
 }
 
 impl Backup {
-    /// Lets a member write a backup of [`WRITES`].
+    /// Creates a backup by running a member and sending it [`WRITES`].
     fn new() -> Backup {
         let directory = tempfile::tempdir().unwrap();
         let destination = Address::Directory(directory.path().to_owned()).open(&[]).unwrap();
@@ -145,9 +145,9 @@ impl Backup {
         for _ in mutator.mutation_rounds(2) {
             let index = mutator.below(backup.logs.len());
             match (mutator.below(10), backup.logs.get_mut(index)) {
-                (0, _) | (_, None) => mutator.list(&mut backup.logs),
+                (0, _) | (_, None) => mutator.mutate_list(&mut backup.logs),
                 (1, _) => mutate_position(mutator, &mut backup.position),
-                (2..5, _) => mutator.json(&mut backup.marker),
+                (2..5, _) => mutator.mutate_json(&mut backup.marker),
                 (_, Some(log)) => log.mutate(mutator),
             }
         }
@@ -170,7 +170,8 @@ impl Backup {
     }
 }
 
-/// Whether the names and the marker show no problem, as in `backup list` and before a restore.
+/// Whether the file names and the end marker pass the catalogue checks that `backup list` and a
+/// restore run.
 fn is_complete(root: &Path) -> bool {
     let destination = Address::Directory(root.to_owned()).open(&[]).unwrap();
     let Ok(all) = Catalog::read_all_with_data(&*destination) else { return false };
@@ -222,7 +223,7 @@ fn mutated_logs_are_read_or_rejected_in_each_encoding() {
             };
             let mut maybe_corrupt = |mut bytes: Vec<u8>| {
                 if mutator.one_in(3) {
-                    mutator.bytes(&mut bytes);
+                    mutator.mutate_bytes(&mut bytes);
                 }
                 bytes
             };
@@ -245,7 +246,7 @@ fn mutated_logs_are_read_or_rejected_in_each_encoding() {
 
 /// The length must be checked first, because 130 kB of zstd can expand to 4 GB of zeros.
 #[test]
-fn a_command_that_is_longer_than_any_request_is_rejected_before_it_is_read() {
+fn an_oversized_command_is_rejected_before_its_body_is_read() {
     in_subprocess(|| {
         let span = Span { from: Position::default(), to: Position { index: 1, ..<_>::default() } };
         let start = [HEADER.as_bytes(), &1_u64.to_le_bytes(), &u32::MAX.to_le_bytes()].concat();

@@ -1,6 +1,7 @@
 //! Fuzzes clients' X.509 certificate chains, and certificate revocation lists (CRLs).
 //!
-//! Each certificate is signed again after its mutation, so the checks of the whole chain run too.
+//! Each certificate is re-signed after its mutation, so that it gets past signature verification to
+//! the other chain checks.
 
 use std::fs;
 use std::sync::Arc;
@@ -86,18 +87,18 @@ impl SignedCertificate {
     fn mutated(&self, mutator: &mut Mutator) -> Vec<u8> {
         let mut parts =
             Element::parse_all(&Element::parse_all(&self.der).unwrap()[0].content).unwrap();
-        mutator.der(&mut parts[0].content);
+        mutator.mutate_der(&mut parts[0].content);
         // The first byte of a BIT STRING is the number of unused bits.
         parts[2].content = [vec![0], self.issuer.sign(&parts[0].encode()).unwrap()].concat();
         let mut der = sequence(&[&parts[0].encode(), &parts[1].encode(), &parts[2].encode()]);
         if mutator.one_in(10) {
-            mutator.der(&mut der);
+            mutator.mutate_der(&mut der);
         }
         der
     }
 }
 
-/// A server that requires certificates, and the chain of a client that it accepts.
+/// A server that requires client certificates, and a client chain that it accepts.
 struct MtlsFixture {
     pki: Pki,
     acceptor: Acceptor,
@@ -145,7 +146,7 @@ impl MtlsFixture {
         for _ in mutator.mutation_rounds(2) {
             let index = mutator.below(chain.len());
             match mutator.below(10) {
-                0 | 1 => mutator.der(&mut crl),
+                0 | 1 => mutator.mutate_der(&mut crl),
                 2 => chain.extend(vec![chain[index].clone(); mutator.below(40)]),
                 _ => chain[index] = self.chain[index.min(1)].mutated(mutator),
             }

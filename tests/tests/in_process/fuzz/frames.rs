@@ -37,7 +37,7 @@ impl Frame {
 fn exchange(socket: &Path, bytes: &[u8], awaits_hello: bool) -> Vec<u8> {
     let mut stream = UnixStream::connect(socket).unwrap();
     stream.set_read_timeout(Some(DEADLINE)).unwrap();
-    // These fail if the member has closed the connection already.
+    // Errors are ignored: the member may have closed the connection already.
     _ = stream.write_all(bytes);
     let mut response = vec![0; usize::from(awaits_hello)];
     _ = stream.read_exact(&mut response);
@@ -70,9 +70,9 @@ fn mutated(mutator: &mut Mutator, hello: &Hello) -> Vec<u8> {
     for _ in mutator.mutation_rounds(2) {
         let index = mutator.below(frames.len());
         match (mutator.below(6), frames.get_mut(index)) {
-            (0, _) | (_, None) => mutator.list(&mut frames),
+            (0, _) | (_, None) => mutator.mutate_list(&mut frames),
             (1, Some(frame)) => frame.kind = mutator.below(4) as u8,
-            (_, Some(frame)) => mutator.protobuf(&mut frame.payload),
+            (_, Some(frame)) => mutator.mutate_protobuf(&mut frame.payload),
         }
     }
     let mut bytes = Vec::from_iter(frames.iter().flat_map(Frame::encode));
@@ -81,7 +81,7 @@ fn mutated(mutator: &mut Mutator, hello: &Hello) -> Vec<u8> {
         bytes = b"GET /members HTTP/1.1\r\nHost: a\r\nContent-Length: 0\r\n\r\n".to_vec();
     }
     if mutator.one_in(2) {
-        mutator.bytes(&mut bytes);
+        mutator.mutate_bytes(&mut bytes);
     }
     bytes
 }

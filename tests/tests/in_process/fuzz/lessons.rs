@@ -8,10 +8,10 @@ use super::{Cost, Fuzzer, MB, Mutator, in_subprocess, run_with_limit};
 
 const FRONT_MATTER: &str = "---\ntitle: A\nminutes: 1\nabout: B\n---\n\n";
 /// The cost limit for a lesson of the maximum size.
-const LIMIT: Cost = Cost { bytes: 64 * MB, allocations: 2_000_000 };
+const COST_LIMIT: Cost = Cost { bytes: 64 * MB, allocations: 2_000_000 };
 
 /// Each step of the course, as a lesson of its own.
-fn steps() -> Vec<String> {
+fn single_step_lessons() -> Vec<String> {
     let mut paths = Vec::from_iter(fs::read_dir("../www/lessons/en").unwrap().flatten());
     paths.sort_by_key(fs::DirEntry::path);
     let mut steps = Vec::new();
@@ -25,7 +25,7 @@ fn steps() -> Vec<String> {
 #[test]
 fn mutated_lessons_are_read_or_rejected() {
     in_subprocess(|| {
-        let steps = steps();
+        let steps = single_step_lessons();
         let make = |mutator: &mut Mutator| {
             let mut lesson = mutator.pick(&steps).clone();
             for _ in mutator.mutation_rounds(3) {
@@ -34,10 +34,10 @@ fn mutated_lessons_are_read_or_rejected() {
                     Vec::from_iter(lines.iter_mut().filter(|it| it.starts_with("#|")));
                 match mutator.pick_mut(&mut options).filter(|_| mutator.one_in(2)) {
                     Some(option) => {
-                        mutator.text(option);
+                        mutator.mutate_string(option);
                         lesson = lines.concat();
                     }
-                    None => mutator.text(&mut lesson),
+                    None => mutator.mutate_string(&mut lesson),
                 }
             }
             lesson
@@ -53,12 +53,12 @@ fn with_block(language: &str, content: &str) -> String {
 
 #[track_caller]
 fn assert_rejected(lesson: &str, advice: &str) {
-    let problems = run_with_limit(LIMIT, || read(lesson)).unwrap_err();
+    let problems = run_with_limit(COST_LIMIT, || read(lesson)).unwrap_err();
     assert!(problems.iter().any(|it| it.message.contains(advice)), "{:.300}", problems[0].message);
 }
 
 #[test]
-fn yaml_aliases_that_expand_too_far_are_rejected() {
+fn excessive_yaml_alias_expansion_is_rejected() {
     in_subprocess(|| {
         let aliases = "*a,".repeat(10_000);
         for anchor in [format!("[{}]", "1,".repeat(10_000)), "x".repeat(100_000)] {
@@ -90,7 +90,7 @@ fn a_long_node_name_is_not_copied_for_each_command() {
 }
 
 #[test]
-fn a_challenge_whose_moves_expand_too_far_is_rejected() {
+fn excessive_expansion_of_challenge_moves_is_rejected() {
     in_subprocess(|| {
         let choices = Vec::from_iter((0..60).map(|it| it.to_string())).join(",");
         let long_script = format!("{{say: A, for: [{choices}], do: [{}]}}", "a,".repeat(50_000));

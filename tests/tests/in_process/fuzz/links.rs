@@ -1,4 +1,4 @@
-//! Fuzzes links and saved experiments, from decoding the URL to the end of the replay.
+//! Fuzzes share links and saved experiments, from decoding the URL to the end of the replay.
 
 use std::io::{Read, Write};
 use std::mem::ManuallyDrop;
@@ -18,8 +18,8 @@ use super::{Cost, Fuzzer, MB, Mutator, in_subprocess, run_with_limit};
 
 /// The virtual time at which mutated runs end. A real run may be arbitrarily long, and the web UI
 /// shows its progress, so the cost is bounded only per second of virtual time.
-const END: u64 = 600 * MILLISECOND;
-const LIMIT: Cost = Cost { bytes: 128 * MB, allocations: 5_000_000 };
+const END_TIME: u64 = 600 * MILLISECOND;
+const COST_LIMIT: Cost = Cost { bytes: 128 * MB, allocations: 5_000_000 };
 
 /// One action of each kind.
 fn actions() -> Vec<Value> {
@@ -52,20 +52,23 @@ fn actions() -> Vec<Value> {
     actions
 }
 
-/// The inputs to mutate: an experiment on empty disks with all its settings, and a link that
-/// contains a cluster's disks.
-fn originals() -> [Value; 2] {
+/// The seed corpus: an experiment on empty disks with all its settings, and a link that contains a
+/// cluster's disks.
+fn seed_corpus() -> [Value; 2] {
     let mut lab = Laboratory::new(settings(2, 1));
-    let saved = lab.text(|id| Request::Save { id });
+    let saved = lab.request_string(|id| Request::Save { id });
     lab.leader();
     lab.exec("put a 1", None);
-    let boot =
-        BootConfig { settings: settings(2, 1), memory: lab.memory.clone(), disks: lab.images() };
-    let link = Laboratory::boot(boot).text(|id| Request::Link { id, until: None });
+    let boot = BootConfig {
+        settings: settings(2, 1),
+        memory: lab.saved_metadata.clone(),
+        disks: lab.images(),
+    };
+    let link = Laboratory::boot(boot).request_string(|id| Request::Link { id, until: None });
     [saved, link].map(|text| serde_json::from_str(&text).unwrap())
 }
 
-fn pack(bytes: &[u8]) -> Value {
+fn deflate_to_base64(bytes: &[u8]) -> Value {
     let mut encoder = DeflateEncoder::new(Vec::new(), Compression::fast());
     encoder.write_all(bytes).unwrap();
     STANDARD_NO_PAD.encode(encoder.finish().unwrap()).into()
@@ -77,51 +80,52 @@ fn mutate_encoded_field(mutator: &mut Mutator, run: &mut Value) {
     let memory = run["memory"].as_str().and_then(|text| serde_json::from_str(text).ok());
     let packed = run["packed_disks"].as_str().and_then(|text| STANDARD_NO_PAD.decode(text).ok());
     if let Some(mut memory) = memory.filter(|_| mutator.one_in(2)) {
-        mutator.json(&mut memory);
+        mutator.mutate_json(&mut memory);
         run["memory"] = memory.to_string().into();
     } else if let Some(packed) = packed {
         let mut bytes = Vec::new();
         // An earlier mutation may have corrupted the string, in which case only some of the bytes
         // are decoded.
         _ = DeflateDecoder::new(&packed[..]).read_to_end(&mut bytes);
-        mutator.bytes(&mut bytes);
-        run["packed_disks"] = pack(&bytes);
+        mutator.mutate_bytes(&mut bytes);
+        run["packed_disks"] = deflate_to_base64(&bytes);
     } else if let Some(settings) = run.get_mut("settings") {
-        mutator.json(settings);
+        mutator.mutate_json(settings);
     }
 }
 
 fn mutated(mutator: &mut Mutator, originals: &[Value], actions: &[Value]) -> String {
     let mut run = mutator.pick(originals).clone();
-    let timed = (1..=6).map(|index| json!([index * END / 8, mutator.pick(actions)]));
+    let timed = (1..=6).map(|index| json!([index * END_TIME / 8, mutator.pick(actions)]));
     run["actions"] = timed.collect();
-    run["until"] = END.into();
+    run["until"] = END_TIME.into();
     for _ in mutator.mutation_rounds(3) {
         match mutator.below(5) {
-            0 => mutator.json(&mut run),
-            1 | 2 => mutator.json(&mut run["actions"]),
+            0 => mutator.mutate_json(&mut run),
+            1 | 2 => mutator.mutate_json(&mut run["actions"]),
             _ => mutate_encoded_field(mutator, &mut run),
         }
     }
     let mut text = run.to_string();
     if mutator.one_in(8) {
-        mutator.text(&mut text);
+        mutator.mutate_string(&mut text);
     }
     let mut fragment = to_fragment(&text);
     if mutator.one_in(12) {
-        mutator.text(&mut fragment);
+        mutator.mutate_string(&mut fragment);
     }
     fragment
 }
 
-/// Clamps all times in the run to [`END`].
+/// Clamps all times in the run to [`END_TIME`].
 fn clamp_times(text: String) -> String {
     let Ok(mut run) = serde_json::from_str::<Value>(&text) else { return text };
     let count = run["actions"].as_array().map_or(0, Vec::len);
     let times = (0..count).map(|index| format!("/actions/{index}/0")).chain(["/until".to_owned()]);
     for pointer in times {
-        if let Some(time) = run.pointer_mut(&pointer).filter(|time| time.as_u64() > Some(END)) {
-            *time = END.into();
+        if let Some(time) = run.pointer_mut(&pointer).filter(|time| time.as_u64() > Some(END_TIME))
+        {
+            *time = END_TIME.into();
         }
     }
     run.to_string()
@@ -130,7 +134,7 @@ fn clamp_times(text: String) -> String {
 fn load(experiment: String) -> Result<LabResponse, String> {
     // Skip the destructor after a panic, because it could panic again.
     let mut lab = ManuallyDrop::new(Laboratory::with_pictures(settings(1, 1)));
-    let response = lab.ask(|id| Request::Load { id, experiment });
+    let response = lab.request(|id| Request::Load { id, experiment });
     lab.frame();
     drop(ManuallyDrop::into_inner(lab));
     response
@@ -139,9 +143,9 @@ fn load(experiment: String) -> Result<LabResponse, String> {
 #[test]
 fn mutated_links_are_replayed_or_rejected() {
     in_subprocess(|| {
-        let originals = originals();
+        let originals = seed_corpus();
         let actions = actions();
-        Fuzzer { cases: 30, limit: LIMIT }.run(
+        Fuzzer { cases: 30, limit: COST_LIMIT }.run(
             |mutator| mutated(mutator, &originals, &actions),
             |fragment| from_fragment(&fragment).is_some_and(|run| load(clamp_times(run)).is_ok()),
         );
@@ -152,20 +156,23 @@ fn mutated_links_are_replayed_or_rejected() {
 #[track_caller]
 fn load_error(fields: Value) -> String {
     let mut run =
-        json!({ "version": 2, "settings": {}, "actions": [], "until": END, "trace_hash": "" });
+        json!({ "version": 2, "settings": {}, "actions": [], "until": END_TIME, "trace_hash": "" });
     run.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
-    run_with_limit(LIMIT, || load(run.to_string())).unwrap_err()
+    run_with_limit(COST_LIMIT, || load(run.to_string())).unwrap_err()
 }
 
 #[test]
 fn disks_with_millions_of_empty_files_are_rejected() {
     in_subprocess(|| {
-        // Ten million files, eight zeros, and the number of further zeros: three for each file.
+        // A file count of ten million, then a run-length-encoded run of zeros: the marker of eight
+        // zeros, and the number of further zeros (three per empty file).
         let mut packed = Vec::new();
         prost::encoding::encode_varint(10_000_000, &mut packed);
         packed.extend([0; 8]);
         prost::encoding::encode_varint(30_000_000, &mut packed);
-        assert!(load_error(json!({ "packed_disks": pack(&packed) })).contains("corrupt"));
+        assert!(
+            load_error(json!({ "packed_disks": deflate_to_base64(&packed) })).contains("corrupt")
+        );
     });
 }
 
@@ -192,9 +199,10 @@ fn values_that_the_laboratory_never_saves_are_rejected() {
             action(json!({ "burst": [{ "skew_clock": [1, 0] }] })),
             action(json!({ "burst": [exec] })),
             action(exec),
-            // The times are out of order, so the conductor would wait forever for the earlier one.
+            // The actions' times are out of order, so the conductor would wait forever for a time
+            // that has already passed.
             json!({
-                "actions": [[END, { "crash": 1 }], [1, { "restart": 1 }], [2, { "crash": 1 }]]
+                "actions": [[END_TIME, { "crash": 1 }], [1, { "restart": 1 }], [2, { "crash": 1 }]]
             }),
             action(json!({ "input": { "id": u64::MAX, "line": null } })),
             action(json!({ "interrupt": { "id": u64::MAX } })),

@@ -18,12 +18,13 @@ const HEADER_BYTES: usize = 20;
 const LOG_ID_BYTES: usize = 16;
 /// The size of the fields with which a segment's first record begins: the format, and the end
 /// offset of the previous segment.
-const START_BYTES: usize = 8;
+const SEGMENT_START_BYTES: usize = 8;
 
 #[derive(Clone)]
 struct Record {
     kind: u32,
-    /// `None` stands for the record's own offset.
+    /// The offset up to which the segment is recorded as durable; `None` means the record's own
+    /// offset.
     durable_to: Option<u32>,
     payload: Vec<u8>,
 }
@@ -63,7 +64,8 @@ impl Segment {
     }
 }
 
-/// A node that was killed, with several segments and with entries that its database lacks.
+/// A killed node with several WAL segments, which hold entries that were not yet flushed to its
+/// database.
 #[derive(Clone)]
 struct CrashedNode {
     boot: BootConfig,
@@ -83,7 +85,7 @@ impl CrashedNode {
         for line in puts.into_iter().chain(others) {
             assert_eq!(lab.exec(line, None).code, 0, "{line}");
         }
-        let boot = BootConfig { settings, memory: lab.memory.clone(), disks: lab.images() };
+        let boot = BootConfig { settings, memory: lab.saved_metadata.clone(), disks: lab.images() };
         let files = boot.disks[&1].iter();
         let segments = files.filter_map(|(name, bytes)| Segment::parse(name, bytes)).collect();
         CrashedNode { boot, segments }
@@ -98,7 +100,7 @@ impl CrashedNode {
         let mut end = None::<u32>;
         for mut segment in std::mem::take(&mut self.segments) {
             let start = segment.records.first_mut();
-            let field = start.and_then(|start| start.payload.get_mut(4..START_BYTES));
+            let field = start.and_then(|start| start.payload.get_mut(4..SEGMENT_START_BYTES));
             field.zip(end).into_iter().for_each(|(to, end)| to.copy_from_slice(&end.to_le_bytes()));
             let bytes = segment.encode();
             end = Some(bytes.len() as u32);
@@ -107,7 +109,7 @@ impl CrashedNode {
         self
     }
 
-    /// The node's condition a second after its start.
+    /// Boots the node, and returns its `Condition` one second later.
     fn start(self) -> Condition {
         // Skip the destructor after a panic, because it could panic again.
         let mut lab = ManuallyDrop::new(Laboratory::boot(self.boot));
@@ -118,30 +120,32 @@ impl CrashedNode {
     }
 }
 
-/// Changes the protobuf that follows the first `skipped` bytes.
+/// Mutates the protobuf message that follows the first `skipped` bytes of `payload`.
 fn mutate_message(mutator: &mut Mutator, payload: &mut Vec<u8>, skipped: usize) {
     let mut message = payload.split_off(skipped.min(payload.len()));
-    mutator.protobuf(&mut message);
+    mutator.mutate_protobuf(&mut message);
     payload.extend(message);
 }
 
 fn mutate_record(mutator: &mut Mutator, record: &mut Record) {
     let Record { kind, durable_to, payload } = record;
     match mutator.below(10) {
-        0 => *durable_to = Some(mutator.number(500) as u32),
-        1 => mutator.bytes(payload),
+        0 => *durable_to = Some(mutator.mutate_number(500) as u32),
+        1 => mutator.mutate_bytes(payload),
         2 => {
             *kind = mutator.below(9) as u32;
             payload.truncate(LOG_ID_BYTES);
         }
-        _ if *kind == RecordKind::Start as u32 => mutate_message(mutator, payload, START_BYTES),
+        _ if *kind == RecordKind::Start as u32 => {
+            mutate_message(mutator, payload, SEGMENT_START_BYTES)
+        }
         _ if *kind == RecordKind::Vote as u32 => mutate_message(mutator, payload, 0),
         3..7 if *kind == RecordKind::Entry as u32 => {
             mutate_message(mutator, payload, LOG_ID_BYTES + 1)
         }
         _ => {
             if let Some(number) = payload.as_chunks_mut::<8>().0.get_mut(mutator.below(2)) {
-                *number = mutator.number(u64::from_le_bytes(*number)).to_le_bytes();
+                *number = mutator.mutate_number(u64::from_le_bytes(*number)).to_le_bytes();
             }
         }
     }
@@ -155,7 +159,7 @@ fn mutated(mutator: &mut Mutator, mut crashed: CrashedNode) -> CrashedNode {
         let index = if mutator.one_in(3) { mutator.below(count) } else { count - 1 };
         let records = &mut crashed.segments[index].records;
         match mutator.below(6) {
-            0 => mutator.list(records),
+            0 => mutator.mutate_list(records),
             1 if !records.is_empty() => {
                 let mut extra = mutator.pick(records).clone();
                 extra.kind = *mutator.pick(&[
@@ -171,21 +175,21 @@ fn mutated(mutator: &mut Mutator, mut crashed: CrashedNode) -> CrashedNode {
         }
     }
     let mut crashed = crashed.write_segments();
-    // The node uses this file to detect a truncated log. It contains a length, a checksum and a
-    // message.
+    // The node uses `LOG_END_FILE` to detect a truncated log. The file contains a length, a
+    // checksum and a message.
     if mutator.one_in(2)
         && let Some(file) = crashed.disk().remove(LOG_END_FILE)
         && mutator.one_in(4)
     {
         let mut message = file[8..].to_vec();
-        mutator.protobuf(&mut message);
+        mutator.mutate_protobuf(&mut message);
         let header = [message.len() as u32, crc32c(&message)].map(u32::to_le_bytes).concat();
         crashed.disk().insert(LOG_END_FILE.to_owned(), [header, message].concat());
     }
     if mutator.one_in(8) {
         let mut files =
             Vec::from_iter(crashed.disk().iter_mut().filter(|it| it.0.starts_with("wal")));
-        mutator.pick_mut(&mut files).into_iter().for_each(|(_, bytes)| mutator.bytes(bytes));
+        mutator.pick_mut(&mut files).into_iter().for_each(|(_, bytes)| mutator.mutate_bytes(bytes));
     }
     crashed
 }
@@ -201,7 +205,7 @@ fn a_node_with_a_mutated_log_runs_or_stops_with_an_error() {
 }
 
 #[test]
-fn impossible_records_with_valid_checksums_stop_the_node() {
+fn invalid_records_with_valid_checksums_stop_the_node() {
     let record = |kind: RecordKind, term: u64, index: u64| {
         let mut payload = [term, index].map(u64::to_le_bytes).concat();
         // The tag of a no-op entry.

@@ -28,22 +28,22 @@ impl Cost {
     }
 }
 
-struct Meter {
+struct CountingAllocator {
     is_enabled: AtomicBool,
-    case: AtomicU64,
+    case_number: AtomicU64,
     bytes: AtomicIsize,
-    peak: AtomicUsize,
+    peak_bytes: AtomicUsize,
     allocations: AtomicUsize,
     abort_bytes: AtomicUsize,
     abort_allocations: AtomicUsize,
 }
 
 #[global_allocator]
-static METER: Meter = Meter {
+static ALLOCATOR: CountingAllocator = CountingAllocator {
     is_enabled: AtomicBool::new(false),
-    case: AtomicU64::new(0),
+    case_number: AtomicU64::new(0),
     bytes: AtomicIsize::new(0),
-    peak: AtomicUsize::new(0),
+    peak_bytes: AtomicUsize::new(0),
     allocations: AtomicUsize::new(0),
     abort_bytes: AtomicUsize::new(0),
     abort_allocations: AtomicUsize::new(0),
@@ -52,39 +52,45 @@ static METER: Meter = Meter {
 /// Runs `work`, and returns its cost. If the cost far exceeds `limit`, prints `case` and aborts the
 /// process.
 pub(super) fn measure<T>(limit: Cost, case: u64, work: impl FnOnce() -> T) -> (T, Cost) {
-    METER.case.store(case, Relaxed);
-    METER.bytes.store(0, Relaxed);
-    METER.peak.store(0, Relaxed);
-    METER.allocations.store(0, Relaxed);
-    METER.abort_bytes.store(limit.bytes * ABORT_FACTOR, Relaxed);
-    METER.abort_allocations.store(limit.allocations * ABORT_FACTOR, Relaxed);
-    METER.is_enabled.store(true, Relaxed);
+    ALLOCATOR.case_number.store(case, Relaxed);
+    ALLOCATOR.bytes.store(0, Relaxed);
+    ALLOCATOR.peak_bytes.store(0, Relaxed);
+    ALLOCATOR.allocations.store(0, Relaxed);
+    ALLOCATOR.abort_bytes.store(limit.bytes * ABORT_FACTOR, Relaxed);
+    ALLOCATOR.abort_allocations.store(limit.allocations * ABORT_FACTOR, Relaxed);
+    ALLOCATOR.is_enabled.store(true, Relaxed);
     let result = work();
-    METER.is_enabled.store(false, Relaxed);
-    (result, Cost { bytes: METER.peak.load(Relaxed), allocations: METER.allocations.load(Relaxed) })
+    ALLOCATOR.is_enabled.store(false, Relaxed);
+    (
+        result,
+        Cost {
+            bytes: ALLOCATOR.peak_bytes.load(Relaxed),
+            allocations: ALLOCATOR.allocations.load(Relaxed),
+        },
+    )
 }
 
-impl Meter {
+impl CountingAllocator {
     fn add(&self, change: isize) {
         if !self.is_enabled.load(Relaxed) {
             return;
         }
         let bytes = self.bytes.fetch_add(change, Relaxed).saturating_add(change).max(0) as usize;
-        self.peak.fetch_max(bytes, Relaxed);
+        self.peak_bytes.fetch_max(bytes, Relaxed);
         let allocations = self.allocations.fetch_add(usize::from(change > 0), Relaxed);
         if bytes > self.abort_bytes.load(Relaxed)
             || allocations > self.abort_allocations.load(Relaxed)
         {
             self.is_enabled.store(false, Relaxed);
             let cost = Cost { bytes, allocations };
-            eprintln!("CORACLE_CASE={} was ended at {cost:?}", self.case.load(Relaxed));
+            eprintln!("CORACLE_CASE={} was ended at {cost:?}", self.case_number.load(Relaxed));
             std::process::abort();
         }
     }
 }
 
 // SAFETY: each method passes its arguments to the system's allocator, and returns its result.
-unsafe impl GlobalAlloc for Meter {
+unsafe impl GlobalAlloc for CountingAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         self.add(layout.size() as isize);
         unsafe { System.alloc(layout) }
@@ -107,7 +113,7 @@ unsafe impl GlobalAlloc for Meter {
 }
 
 #[test]
-fn the_meter_counts_freed_memory_and_other_threads() {
+fn the_cost_includes_freed_memory_and_other_threads() {
     super::in_subprocess(|| {
         let limit = Cost { bytes: super::MB, allocations: 1_000 };
         let fill = || drop(std::hint::black_box(vec![1_u8; 2 * super::MB]));

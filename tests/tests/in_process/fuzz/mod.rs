@@ -43,18 +43,18 @@ const SUBPROCESS_VARIABLE: &str = "CORACLE_FUZZ_ALONE";
 const REPORT_PREFIX: &str = "fuzz:";
 const MB: usize = 1 << 20;
 
-/// The panics of all threads since the last case. They are collected here because in a server a
-/// panic ends only its own task.
+/// The panics of all threads since the last case. A hook collects them here, because in a server a
+/// panic aborts only its own task and would go unnoticed.
 static PANICS: Mutex<Vec<Failure>> = Mutex::new(Vec::new());
 
 struct Failure {
-    /// Where it failed. Failures are deduplicated by this.
+    /// The location of the failure, by which failures are deduplicated.
     location: String,
-    text: String,
+    message: String,
 }
 
-/// Runs the calling test in its own process, so that the meter does not count other tests, and an
-/// abort or a stack overflow fails only this test.
+/// Runs the calling test in its own process, so that its cost excludes other tests' allocations,
+/// and an abort or a stack overflow fails only this test.
 fn in_subprocess(test: impl FnOnce()) {
     if env::var_os(SUBPROCESS_VARIABLE).is_some() {
         return test();
@@ -82,7 +82,7 @@ fn run_with_limit<T>(limit: Cost, work: impl FnOnce() -> T) -> T {
 struct Fuzzer {
     /// The number of cases in the default run.
     cases: u64,
-    /// The most that one case may cost.
+    /// The maximum memory and allocations for one case.
     limit: Cost,
 }
 
@@ -92,7 +92,7 @@ impl Fuzzer {
     fn run<T>(&self, mut make: impl FnMut(&mut Mutator) -> T, mut decode: impl FnMut(T) -> bool) {
         assert!(decode(make(&mut Mutator::disabled())), "the input is rejected without a mutation");
         let seed = scale::seed().expect("a seed");
-        let only = scale::number("CORACLE_CASE").expect("a case");
+        let only = scale::env_number("CORACLE_CASE").expect("a case");
         let started = Instant::now();
         let should_run = |case: &u64| match only {
             Some(only) => *case == only,
@@ -113,9 +113,12 @@ impl Fuzzer {
             let (result, cost) = meter::measure(self.limit, case, attempt);
             let mut found = std::mem::take(&mut *PANICS.lock());
             if !cost.fits(self.limit) {
-                found.push(Failure { location: "the limit".to_owned(), text: format!("{cost:?}") });
+                found.push(Failure {
+                    location: "the limit".to_owned(),
+                    message: format!("{cost:?}"),
+                });
             }
-            if let Some(Failure { location, text }) = found.into_iter().next() {
+            if let Some(Failure { location, message: text }) = found.into_iter().next() {
                 failures.entry(location).or_insert_with_key(|location| {
                     println!(
                         "{REPORT_PREFIX} CORACLE_CASE={case} fails at {location}: {text:.400}"
@@ -135,7 +138,8 @@ impl Fuzzer {
     }
 }
 
-/// Receives the number of each case, and aborts the process if one hangs without allocating.
+/// Starts a watchdog thread, which receives the number of each case and aborts the process if a
+/// case hangs. This catches hangs that do not allocate.
 fn watchdog() -> mpsc::Sender<u64> {
     let (sender, cases) = mpsc::channel();
     thread::spawn(move || {
@@ -156,8 +160,8 @@ fn watchdog() -> mpsc::Sender<u64> {
 
 fn record_panic(info: &panic::PanicHookInfo<'_>) {
     let location = info.location().map(ToString::to_string).unwrap_or_default();
-    let text = info.payload_as_str().unwrap_or_default().replace('\n', " ");
-    PANICS.lock().push(Failure { location, text });
+    let message = info.payload_as_str().unwrap_or_default().replace('\n', " ");
+    PANICS.lock().push(Failure { location, message });
 }
 
 fn runtime() -> tokio::runtime::Runtime {

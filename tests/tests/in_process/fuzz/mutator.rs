@@ -12,7 +12,7 @@ use serde_json::Value;
 /// Boundary values, at which lengths, indexes and sums tend to overflow.
 const BOUNDARY_VALUES: [u64; 12] =
     [0, 1, 2, 9, 255, 65_535, (1 << 31) - 1, (1 << 32) - 1, 1 << 32, (1 << 63) - 1, 1 << 63, !0];
-/// Pieces of text that have a meaning in JSON, YAML, Markdown or quoted keys.
+/// Tokens that are syntactically significant in JSON, YAML, Markdown or quoted keys.
 const TOKENS: [&str; 24] = [
     "[", "]", "{", "}", "\"", "'", "\\", "\\x", "\\u", ": ", ", ", "- ", "> ", "\n", "\n## a\n",
     "\n```\n", "*a ", "&a ", "!a ", "$1", "-", "null", "é", "\0",
@@ -33,7 +33,7 @@ impl Mutator {
         Mutator { is_disabled: true, ..Mutator::new(0, 0) }
     }
 
-    /// A number below `end`, or 0.
+    /// A random number in `0..end`; 0 if `end` is 0.
     pub(super) fn below(&mut self, end: usize) -> usize {
         (self.random.next_u64() % end.max(1) as u64) as usize
     }
@@ -56,7 +56,7 @@ impl Mutator {
     }
 
     /// A number near `old`, or one of the [`BOUNDARY_VALUES`].
-    pub(super) fn number(&mut self, old: u64) -> u64 {
+    pub(super) fn mutate_number(&mut self, old: u64) -> u64 {
         match self.below(5) {
             0 => old.wrapping_add(1 + self.below(3) as u64),
             1 => old.wrapping_sub(1 + self.below(3) as u64),
@@ -66,7 +66,7 @@ impl Mutator {
     }
 
     /// Removes, duplicates or swaps elements, or truncates the list.
-    pub(super) fn list<T: Clone>(&mut self, items: &mut Vec<T>) {
+    pub(super) fn mutate_list<T: Clone>(&mut self, items: &mut Vec<T>) {
         let one = self.below(items.len());
         let other = self.below(items.len());
         match self.below(4) {
@@ -78,14 +78,14 @@ impl Mutator {
         }
     }
 
-    pub(super) fn bytes(&mut self, bytes: &mut Vec<u8>) {
+    pub(super) fn mutate_bytes(&mut self, bytes: &mut Vec<u8>) {
         let at = self.below(bytes.len());
         let end = bytes.len().min(at + 1 + self.below(16));
         match self.below(7) {
-            _ if bytes.is_empty() => bytes.push(self.number(0) as u8),
+            _ if bytes.is_empty() => bytes.push(self.mutate_number(0) as u8),
             0 | 1 => bytes[at] ^= 1 << self.below(8),
             2 | 3 => {
-                let mut number = self.number(bytes[at].into()).to_le_bytes().to_vec();
+                let mut number = self.mutate_number(bytes[at].into()).to_le_bytes().to_vec();
                 number.truncate(1 << self.below(4));
                 if self.one_in(2) {
                     number.reverse();
@@ -98,17 +98,18 @@ impl Mutator {
         }
     }
 
-    /// How often to repeat an inserted piece: usually once, and sometimes enough for deep nesting.
+    /// How many times to repeat an inserted token: usually once, and sometimes enough for deep
+    /// nesting.
     fn repetitions(&mut self) -> usize {
         if self.one_in(6) { 1 << self.below(12) } else { 1 }
     }
 
-    pub(super) fn text(&mut self, text: &mut String) {
+    pub(super) fn mutate_string(&mut self, text: &mut String) {
         let at = text.floor_char_boundary(self.below(text.len()));
         match self.below(6) {
             0 | 1 => {
                 let digits = find_run(text, at, |character| character.is_ascii_digit());
-                let number = self.number(text[digits.clone()].parse().unwrap_or(0));
+                let number = self.mutate_number(text[digits.clone()].parse().unwrap_or(0));
                 text.replace_range(digits, &number.to_string());
             }
             2 => {
@@ -119,53 +120,60 @@ impl Mutator {
             3 => text.insert_str(at, &self.pick(&TOKENS).repeat(self.repetitions())),
             4 => {
                 let mut lines = Vec::from_iter(text.split_inclusive('\n'));
-                self.list(&mut lines);
+                self.mutate_list(&mut lines);
                 *text = lines.concat();
             }
             _ => {
                 let mut bytes = std::mem::take(text).into_bytes();
-                self.bytes(&mut bytes);
+                self.mutate_bytes(&mut bytes);
                 *text = String::from_utf8_lossy(&bytes).into_owned();
             }
         }
     }
 
-    pub(super) fn json(&mut self, value: &mut Value) {
+    pub(super) fn mutate_json(&mut self, value: &mut Value) {
         match value {
-            Value::Array(items) if self.one_in(6) => self.list(items),
-            Value::Array(items) => self.pick_mut(items).into_iter().for_each(|it| self.json(it)),
+            Value::Array(items) if self.one_in(6) => self.mutate_list(items),
+            Value::Array(items) => {
+                self.pick_mut(items).into_iter().for_each(|it| self.mutate_json(it))
+            }
             Value::Object(fields) => {
                 let Some(name) = fields.keys().nth(self.below(fields.len())).cloned() else {
                     return;
                 };
                 match self.one_in(10) {
                     true => drop(fields.remove(&name)),
-                    false => self.json(&mut fields[&name]),
+                    false => self.mutate_json(&mut fields[&name]),
                 }
             }
-            Value::String(text) => self.text(text),
+            Value::String(text) => self.mutate_string(text),
             Value::Bool(flag) => *flag = !*flag,
             _ if self.one_in(10) => *value = (*self.pick(&[-1.0, 0.5, 1e-300, 1e300])).into(),
-            _ => *value = self.number(value.as_u64().unwrap_or(0)).into(),
+            _ => *value = self.mutate_number(value.as_u64().unwrap_or(0)).into(),
         }
     }
 
-    pub(super) fn protobuf(&mut self, bytes: &mut Vec<u8>) {
+    pub(super) fn mutate_protobuf(&mut self, bytes: &mut Vec<u8>) {
         let Some(mut fields) = Field::parse_all(bytes).filter(|_| !self.one_in(20)) else {
-            return self.bytes(bytes);
+            return self.mutate_bytes(bytes);
         };
         let index = self.below(fields.len());
         match self.below(10) {
-            // A field with the value 0 is absent, so only a new field can change it.
+            // Protobuf omits fields whose value is 0, so they can be mutated only by adding a
+            // field.
             _ if fields.is_empty() || self.one_in(8) => {
                 let key = (1 + self.below(8) as u64) << 3;
-                fields.push(Field { key, number: self.number(0), content: Vec::new() });
+                fields.push(Field { key, number: self.mutate_number(0), content: Vec::new() });
             }
-            0 => self.list(&mut fields),
+            0 => self.mutate_list(&mut fields),
             1 => fields[index].key = fields[index].key & 7 | (1 + self.below(20) as u64) << 3,
             _ => match &mut fields[index] {
-                Field { key, number, .. } if *key & 7 == VARINT => *number = self.number(*number),
-                Field { key, content, .. } if *key & 7 == DELIMITED => self.protobuf(content),
+                Field { key, number, .. } if *key & 7 == VARINT => {
+                    *number = self.mutate_number(*number)
+                }
+                Field { key, content, .. } if *key & 7 == LENGTH_DELIMITED => {
+                    self.mutate_protobuf(content)
+                }
                 Field { content, .. } => content[0] ^= 1 << self.below(8),
             },
         }
@@ -173,9 +181,9 @@ impl Mutator {
         fields.iter().for_each(|field| field.encode(bytes));
     }
 
-    pub(super) fn der(&mut self, bytes: &mut Vec<u8>) {
+    pub(super) fn mutate_der(&mut self, bytes: &mut Vec<u8>) {
         let Some(mut elements) = Element::parse_all(bytes).filter(|_| !self.one_in(30)) else {
-            return self.bytes(bytes);
+            return self.mutate_bytes(bytes);
         };
         // Larger elements are chosen more often, because they contain more values.
         let mut offset = self.below(elements.iter().map(|it| it.content.len() + 8).sum());
@@ -185,9 +193,9 @@ impl Mutator {
         };
         let index = elements.iter().position(is_chosen).unwrap_or(0);
         match self.below(16) {
-            0 => self.list(&mut elements),
+            0 => self.mutate_list(&mut elements),
             1 => elements[index].tag = elements[index].tag & 0xe0 | self.below(31) as u8,
-            _ => self.der(&mut elements[index].content),
+            _ => self.mutate_der(&mut elements[index].content),
         }
         *bytes = elements.iter().flat_map(Element::encode).collect();
     }
@@ -202,7 +210,7 @@ fn find_run(text: &str, at: usize, predicate: fn(char) -> bool) -> Range<usize> 
 
 const VARINT: u64 = 0;
 const FIXED_64: u64 = 1;
-const DELIMITED: u64 = 2;
+const LENGTH_DELIMITED: u64 = 2;
 const FIXED_32: u64 = 5;
 
 /// A protobuf field. The lowest three bits of `key` are the wire type, which determines whether
@@ -221,7 +229,7 @@ impl Field {
         while !bytes.is_empty() {
             let key = decode_varint(&mut bytes).ok()?;
             let number = match key & 7 {
-                VARINT | DELIMITED => decode_varint(&mut bytes).ok()?,
+                VARINT | LENGTH_DELIMITED => decode_varint(&mut bytes).ok()?,
                 FIXED_64 => 8,
                 FIXED_32 => 4,
                 _ => return None,
@@ -236,7 +244,7 @@ impl Field {
         encode_varint(self.key, bytes);
         match self.key & 7 {
             VARINT => encode_varint(self.number, bytes),
-            DELIMITED => encode_varint(self.content.len() as u64, bytes),
+            LENGTH_DELIMITED => encode_varint(self.content.len() as u64, bytes),
             _ => {}
         }
         bytes.extend(&self.content);
@@ -251,7 +259,8 @@ pub(super) struct Element {
 }
 
 impl Element {
-    /// `None` unless the bytes are one or more elements.
+    /// Parses consecutive DER elements; `None` unless the bytes consist of one or more valid
+    /// elements.
     pub(super) fn parse_all(mut bytes: &[u8]) -> Option<Vec<Element>> {
         let mut elements = Vec::new();
         while elements.is_empty() || !bytes.is_empty() {

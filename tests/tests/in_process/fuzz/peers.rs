@@ -1,7 +1,8 @@
 //! Fuzzes the peer requests and responses that a running node handles.
 //!
-//! The inputs of each node in a short cluster run are recorded. A case replays those of one node
-//! with some messages mutated, so each message arrives in the state for which it was sent.
+//! The inputs of each node are recorded during a short cluster run. A fuzz case replays one node's
+//! inputs with some messages mutated, so each message reaches the node in the state for which it
+//! was sent.
 
 use std::collections::BTreeMap;
 use std::mem::ManuallyDrop;
@@ -47,7 +48,7 @@ fn recordings() -> Vec<Vec<StepInput>> {
 }
 
 /// The requests that do not occur in the recordings.
-fn rare_requests() -> Vec<Request> {
+fn unrecorded_requests() -> Vec<Request> {
     vec![
         Request::LeaseKeepAlive(LeaseKeepAliveRequest { id: 1 }),
         Request::LeaseTimeToLive(LeaseTimeToLiveRequest { id: 1, keys: true }),
@@ -84,10 +85,10 @@ fn mutated(mutator: &mut Mutator, mut steps: Vec<StepInput>) -> Vec<StepInput> {
         if mutator.one_in(6)
             && let Ok(original) = PeerRequest::decode(&data[..])
         {
-            let request = Some(mutator.pick(&rare_requests()).clone());
+            let request = Some(mutator.pick(&unrecorded_requests()).clone());
             **data = PeerRequest { request, ..original }.encode_to_vec();
         }
-        mutator.protobuf(data);
+        mutator.mutate_protobuf(data);
     }
     steps
 }
@@ -96,9 +97,9 @@ fn mutated(mutator: &mut Mutator, mut steps: Vec<StepInput>) -> Vec<StepInput> {
 #[derive(Default)]
 struct ReplayResult {
     /// Why the node stopped, if it did.
-    stopped: Option<lab::ExitReason>,
+    exit_reason: Option<lab::ExitReason>,
     highest_term: u64,
-    /// The messages of its error responses.
+    /// The messages of the node's error responses.
     errors: Vec<String>,
 }
 
@@ -108,7 +109,7 @@ fn replay(steps: Vec<StepInput>) -> ReplayResult {
     let mut result = ReplayResult::default();
     for step in steps {
         let output = process.step(step);
-        result.stopped = result.stopped.or(output.status.stopped);
+        result.exit_reason = result.exit_reason.or(output.status.stopped);
         result.highest_term = result.highest_term.max(output.status.term);
         for packet in output.packets {
             if let Body::PeerAnswer { data, .. } = packet.body
@@ -134,7 +135,7 @@ fn a_node_responds_to_mutated_messages_or_stops_with_an_error() {
         let fuzzer = Fuzzer { cases: 40, limit: Cost { bytes: 32 * MB, allocations: 1_000_000 } };
         fuzzer.run(make, |steps| {
             let result = replay(steps);
-            result.stopped.is_none() && result.errors.is_empty()
+            result.exit_reason.is_none() && result.errors.is_empty()
         });
     });
 }
@@ -162,7 +163,7 @@ fn change_append(request: &mut Request, change: fn(&mut pb::AppendEntries)) {
 }
 
 #[test]
-fn requests_that_no_member_sends_are_rejected() {
+fn invalid_peer_requests_are_rejected() {
     let recordings = recordings();
     let check = |error, change| assert!(is_rejected(&recordings, change, error), "{error}");
     check("with a gap", |it| change_append(it, |append| append.entries.swap(0, 1)));
@@ -204,10 +205,10 @@ fn a_response_with_the_maximum_term_is_ignored() {
             }
             *data = message.encode_to_vec();
         }
-        let ReplayResult { stopped, highest_term, .. } = replay(steps);
+        let ReplayResult { exit_reason: stopped, highest_term, .. } = replay(steps);
         assert!(highest_term < 10, "it has entered term {highest_term}");
-        // A node that loses the election lacks the entries that later messages assume it has
-        // acknowledged.
+        // The node may stop: if the mutated responses make it lose the election, it lacks entries
+        // that later recorded messages assume it has acknowledged.
         if let Some(stopped) = stopped {
             assert!(format!("{stopped:?}").contains("has acknowledged entry"), "{stopped:?}");
         }

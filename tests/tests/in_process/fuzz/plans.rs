@@ -14,26 +14,27 @@ use serde_json::json;
 use super::{Cost, Fuzzer, MB, Mutator, in_subprocess};
 
 /// The prefix of a Kubernetes object that is encoded in protobuf.
-const MAGIC: &[u8] = b"k8s\0";
+const K8S_PROTOBUF_MAGIC: &[u8] = b"k8s\0";
 
 fn field(number: u8, content: &[u8]) -> Vec<u8> {
     [&[number << 3 | 2, content.len() as u8], content].concat()
 }
 
-/// An object in JSON and one in protobuf, which own each other, and a plain value.
+/// Three values: two Kubernetes objects, in JSON and in protobuf, whose owner references point to
+/// each other, and a plain value.
 fn values(mutator: &mut Mutator) -> [Vec<u8>; 3] {
     let mut custom = json!({ "metadata": { "uid": "a", "ownerReferences": [{ "uid": "b" }] } });
     let metadata = [field(5, b"b"), field(13, &field(4, b"a"))].concat();
     let mut built_in = field(2, &field(1, &metadata));
     if mutator.one_in(3) {
-        mutator.json(&mut custom);
-        mutator.protobuf(&mut built_in);
+        mutator.mutate_json(&mut custom);
+        mutator.mutate_protobuf(&mut built_in);
     }
     let mut custom = custom.to_string();
     if mutator.one_in(6) {
-        mutator.text(&mut custom);
+        mutator.mutate_string(&mut custom);
     }
-    [custom.into(), [MAGIC, &built_in].concat(), b"plain".to_vec()]
+    [custom.into(), [K8S_PROTOBUF_MAGIC, &built_in].concat(), b"plain".to_vec()]
 }
 
 fn text_plan(mutator: &mut Mutator) -> Vec<u8> {
@@ -46,8 +47,11 @@ fn text_plan(mutator: &mut Mutator) -> Vec<u8> {
     lines.push(r#"delete "b" lease=0 seen=9 created=0 value=-"#.to_owned());
     for _ in mutator.mutation_rounds(2) {
         match mutator.one_in(5) {
-            true => mutator.list(&mut lines),
-            false => mutator.pick_mut(&mut lines).into_iter().for_each(|line| mutator.text(line)),
+            true => mutator.mutate_list(&mut lines),
+            false => mutator
+                .pick_mut(&mut lines)
+                .into_iter()
+                .for_each(|line| mutator.mutate_string(line)),
         }
     }
     let mut plan = "coracle undo 2\n# advice\n".to_owned();
@@ -68,7 +72,10 @@ fn record_plan(mutator: &mut Mutator) -> Vec<u8> {
     records.extend(values(mutator).map(|value| step(value).encode_to_vec()));
     records.push(Vec::new());
     for _ in mutator.mutation_rounds(2) {
-        mutator.pick_mut(&mut records).into_iter().for_each(|record| mutator.protobuf(record));
+        mutator
+            .pick_mut(&mut records)
+            .into_iter()
+            .for_each(|record| mutator.mutate_protobuf(record));
     }
     let mut plan = b"coracle undo 1\n".to_vec();
     for record in records {
@@ -86,7 +93,7 @@ fn mutated_plans_are_read_or_rejected() {
             let mut plan =
                 if mutator.one_in(3) { record_plan(mutator) } else { text_plan(mutator) };
             if mutator.one_in(6) {
-                mutator.bytes(&mut plan);
+                mutator.mutate_bytes(&mut plan);
             }
             fs::write(&file, plan).unwrap();
         };

@@ -22,7 +22,7 @@ use serde_json::Value;
 use super::{AuditedCluster, current_revision, run_documented_query};
 
 const KEYS: [&str; 6] = ["a", "a/1", "a/2", "b", "/п/k", "/р/k"];
-const BOUNDS: [&[u8]; 7] = [b"\0", b"/\xd0", b"/\xd0\xc0", b"a/", b"a0", b"b", b"\xff"];
+const RANGE_BOUNDS: [&[u8]; 7] = [b"\0", b"/\xd0", b"/\xd0\xc0", b"a/", b"a0", b"b", b"\xff"];
 
 async fn write_randomly(cluster: &AuditedCluster, random: &mut StdRng) -> Result<()> {
     let (mut kv, mut leases) =
@@ -30,7 +30,7 @@ async fn write_randomly(cluster: &AuditedCluster, random: &mut StdRng) -> Result
     let long_key = "a/".repeat(300);
     for _ in 0..300 {
         let (key, lease) = (*KEYS.choose(random).context("a key")?, random.random_range(0..3));
-        let mut bound = || BOUNDS.choose(random).copied().unwrap_or_default().into();
+        let mut bound = || RANGE_BOUNDS.choose(random).copied().unwrap_or_default().into();
         let range = DeleteRangeRequest { key: bound(), range_end: bound(), prev_kv: false };
         let both = [Request::RequestDeleteRange(range.clone()), Request::RequestPut(put("other"))];
         let success = both.map(|request| RequestOp { request: Some(request) }).into();
@@ -75,7 +75,7 @@ fn watched_deletions(cluster: &AuditedCluster, last: i64) -> Result<Vec<BTreeSet
 }
 
 /// Drops or alters one audit line in twenty, as a crash, a timeout or a restore would.
-fn with_losses(lines: &[Value], random: &mut StdRng) -> Vec<Value> {
+fn simulate_lost_lines(lines: &[Value], random: &mut StdRng) -> Vec<Value> {
     let mut kept = Vec::new();
     for mut line in lines.iter().cloned() {
         match random.random_range(0..80) {
@@ -124,7 +124,7 @@ async fn the_query_finds_every_watched_deletion_or_reports_a_gap() -> Result<()>
                 "doubts without cause; {context}"
             );
         }
-        lines = with_losses(&complete, &mut random);
+        lines = simulate_lost_lines(&complete, &mut random);
     }
     Ok(())
 }

@@ -73,9 +73,10 @@ impl AuditedCluster {
         parse(&texts.collect::<Result<String, _>>()?)
     }
 
-    /// Runs the manual's query for who deleted `key`. Returns the method of each line that it finds
-    /// or, for other output, the name of the first field.
-    fn who_deleted(&self, key: &str) -> Result<Vec<String>> {
+    /// Runs the manual's "who deleted this key" query for `key`. Returns the method of each
+    /// matching audit line; for any other result, such as a gap, returns the name of its first
+    /// field.
+    fn query_deletions(&self, key: &str) -> Result<Vec<String>> {
         let found = run_documented_query(self.directory.path(), key)?.into_iter().skip(1);
         let name = |line: Value| match line["method"].as_str() {
             Some(method) => Some(method.to_owned()),
@@ -154,7 +155,7 @@ async fn write_over_all_routes(cluster: &AuditedCluster) -> Result<()> {
     eventually_async("the expiry", async || Ok(count("leased", "").await? == 0)).await
 }
 
-async fn each_revision_has_one_line(size: usize) -> Result<()> {
+async fn check_one_line_per_revision(size: usize) -> Result<()> {
     let mut cluster = AuditedCluster::start(size)?;
     write_over_all_routes(&cluster).await?;
     let last = current_revision(cluster.channel(0)?).await?;
@@ -175,19 +176,19 @@ async fn each_revision_has_one_line(size: usize) -> Result<()> {
         ("/п/k", &["DeleteRange"]),
         ("/р/k", &[]),
     ] {
-        assert_eq!(cluster.who_deleted(key)?, methods, "{key}");
+        assert_eq!(cluster.query_deletions(key)?, methods, "{key}");
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs jq"]
-async fn each_revision_has_one_line_and_the_documented_query_finds_deletions() -> Result<()> {
-    each_revision_has_one_line(1).await
+async fn each_revision_is_logged_once_and_the_query_finds_deletions() -> Result<()> {
+    check_one_line_per_revision(1).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn writes_continue_while_the_reader_of_both_logs_is_stalled() -> Result<()> {
+async fn writes_continue_while_the_log_and_audit_log_pipe_is_blocked() -> Result<()> {
     let directory = tempfile::tempdir()?;
     let fifo = directory.path().join("pipe");
     ensure!(Command::new("mkfifo").arg(&fifo).status()?.success());
@@ -272,15 +273,15 @@ mod long {
 
     #[tokio::test(flavor = "multi_thread")]
     #[ignore = "needs jq"]
-    async fn each_revision_has_one_line_on_three_members() -> Result<()> {
-        each_revision_has_one_line(3).await
+    async fn each_revision_is_logged_once_across_three_members() -> Result<()> {
+        check_one_line_per_revision(3).await
     }
 
     #[test]
-    fn a_full_disk_stops_no_write_and_is_reported() -> Result<()> {
+    fn a_full_audit_log_disk_is_reported_and_does_not_block_writes() -> Result<()> {
         let cluster = Cluster::start_with(ServerKind::Coracle, 1, &["--audit-log=/dev/full"])?;
         ctl(&cluster, "put a 1; put b 2")?;
-        // Four lines are dropped: the start, the bootstrap and both puts.
+        // Four audit lines are dropped: those for the startup, the bootstrap and both puts.
         let dropped = "coracle_audit_dropped_lines_total 4";
         eventually(dropped, || {
             Ok(http_get(&cluster.client_address(0), "/metrics")?.contains(dropped))
@@ -318,7 +319,8 @@ mod long {
         let logins =
             (0..40).map(|_| Box::pin(async { auth.clone().authenticate(request()).await }));
         drop(futures_util::future::select_all(logins).await);
-        // This call follows the cancellations on the same connection.
+        // This call uses the same connection, so the server has seen the cancellations by the time
+        // it responds.
         ensure!(auth.authenticate(request()).await.is_err());
 
         let lines = cluster.stop_and_read_logs()?;
@@ -343,7 +345,7 @@ mod long {
     }
 
     #[tokio::test(flavor = "multi_thread")]
-    async fn an_unlogged_revision_has_an_unknown_outcome_or_is_in_a_marked_gap() -> Result<()> {
+    async fn each_write_is_logged_or_marked_unknown_or_within_a_marked_gap() -> Result<()> {
         let (mut cluster, is_done) = (AuditedCluster::start(3)?, Arc::new(AtomicBool::new(false)));
         let mut writers = Vec::new();
         for index in 0..3 {
@@ -385,7 +387,8 @@ mod long {
             BTreeMap::from_iter(lines.iter().filter_map(|line| Some((key_of(line)?, line))));
         let restart = lines.iter().position(|line| line["gap"] == true).context("the mark")?;
         let number = |line: &Value| key_of(line)?.strip_prefix("2/")?.parse::<u64>().ok();
-        // A cancellation is logged shortly after the client has sent its next request.
+        // A cancellation is logged shortly after the client has sent its next request, so the last
+        // lines before the restart may be out of order.
         let last_before = lines[..restart].iter().rev().take(8).filter_map(number).min();
         let gap =
             last_before.unwrap_or(0)..lines[restart..].iter().find_map(number).context("a put")?;

@@ -1,5 +1,4 @@
-//! A mock S3 server with one bucket, which simulates the rejections and faults of providers that
-//! tests cannot use. The `long` module tests against a real server.
+//! A mock S3 server with one bucket, which simulates the errors and faults of cloud providers.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -32,12 +31,12 @@ pub(super) enum BucketAction {
     Truncate(usize),
 }
 
-type Rule = Arc<dyn Fn(&Request) -> BucketAction + Send + Sync>;
+type RequestRule = Arc<dyn Fn(&Request) -> BucketAction + Send + Sync>;
 
 #[derive(Clone)]
 pub(super) struct Bucket {
     objects: Arc<Mutex<BTreeMap<String, Vec<u8>>>>,
-    rule: Arc<Mutex<Rule>>,
+    rule: Arc<Mutex<RequestRule>>,
 }
 
 impl Bucket {
@@ -48,15 +47,15 @@ impl Bucket {
         let mut backup = Backup::new()?;
         let url = format!("http://{}", listener.local_addr()?);
         backup.address = "s3://bucket/of".to_owned();
-        backup.variables = vec![
+        backup.env_vars = vec![
             format!("AWS_ENDPOINT_URL={url}"),
             format!("AWS_METADATA_ENDPOINT={url}"),
             format!("HOME={}", backup.dir.path().display()),
             "NO_PROXY=*".to_owned(),
         ];
         let inherited = std::env::vars().filter(|(name, _)| name.starts_with("AWS_"));
-        backup.variables.splice(..0, inherited.map(|(name, _)| format!("{name}=")));
-        let rule: Rule = Arc::new(|_| BucketAction::Serve);
+        backup.env_vars.splice(..0, inherited.map(|(name, _)| format!("{name}=")));
+        let rule: RequestRule = Arc::new(|_| BucketAction::Serve);
         let bucket = Bucket { objects: Arc::default(), rule: Arc::new(Mutex::new(rule)) };
         let served = bucket.clone();
         thread::spawn(move || {
@@ -73,7 +72,7 @@ impl Bucket {
         *self.rule.lock() = Arc::new(rule);
     }
 
-    pub(super) fn keys(&self, part: &str) -> Vec<String> {
+    pub(super) fn keys_containing(&self, part: &str) -> Vec<String> {
         let objects = self.objects.lock();
         objects.keys().filter(|key| key.contains(part)).cloned().collect()
     }
@@ -123,7 +122,7 @@ impl Bucket {
                 (if offset.is_some() { 206 } else { 200 }, content[from..].to_vec())
             }
             (_, "GET", None) => (404, Vec::new()),
-            // Not implemented, including multi-object delete.
+            // All other operations, including multi-object delete, return 501 Not Implemented.
             _ => (501, Vec::new()),
         };
         let sent = if let BucketAction::Truncate(bytes) = action { bytes } else { usize::MAX };

@@ -12,7 +12,7 @@ const EXPECTED_OUTPUT: &str = "app/a\n3\napp/lock\nheld\nUser: ann\nRoles: reade
 
 pub(super) fn stored_backup(name: &str) -> Result<Backup> {
     let backup = Backup::new()?;
-    unpack(&Path::new("data/backups").join(name), &backup.files()).map(|()| backup)
+    unpack(&Path::new("data/backups").join(name), &backup.files_dir()).map(|()| backup)
 }
 
 /// Restores the backup to a snapshot file; returns its `hashkv` output (hash and revisions).
@@ -27,63 +27,63 @@ fn restored_hash(backup: &Backup, flags: &str) -> Result<String> {
 
 #[test]
 #[ignore = "needs etcd"]
-fn coracle_and_etcd_serve_a_backup_of_format_1() -> Result<()> {
+fn a_format_1_backup_restores_to_coracle_and_etcd() -> Result<()> {
     expect_stored_content(&stored_backup("format-1")?, "")
 }
 
 #[test]
 #[ignore = "needs etcd"]
-fn coracle_and_etcd_serve_a_backup_of_4d8cd792() -> Result<()> {
+fn a_backup_from_release_4d8cd792_restores_to_coracle_and_etcd() -> Result<()> {
     expect_stored_content(&stored_backup("4d8cd792")?, "")
 }
 
 #[test]
 #[ignore = "needs etcd"]
-fn coracle_and_etcd_serve_a_backup_of_57013dc0() -> Result<()> {
+fn a_backup_from_release_57013dc0_restores_to_coracle_and_etcd() -> Result<()> {
     expect_stored_content(&stored_backup("57013dc0")?, "")
 }
 
 #[test]
 #[ignore = "needs etcd"]
-fn coracle_and_etcd_serve_a_backup_of_format_2() -> Result<()> {
-    expect_stored_content(&stored_backup("format-2")?, &encrypted::identity()?)
+fn a_format_2_backup_restores_to_coracle_and_etcd() -> Result<()> {
+    expect_stored_content(&stored_backup("format-2")?, &encrypted::identity_flag()?)
 }
 
 #[test]
 #[ignore = "needs etcd"]
-fn coracle_and_etcd_serve_an_encrypted_backup_of_57013dc0() -> Result<()> {
-    expect_stored_content(&stored_backup("57013dc0-encrypted")?, &encrypted::identity()?)
+fn an_encrypted_backup_from_release_57013dc0_restores() -> Result<()> {
+    expect_stored_content(&stored_backup("57013dc0-encrypted")?, &encrypted::identity_flag()?)
 }
 
 #[test]
 #[ignore = "needs etcd"]
-fn coracle_and_etcd_serve_a_backup_of_eca9a973() -> Result<()> {
+fn a_backup_from_release_eca9a973_restores_to_coracle_and_etcd() -> Result<()> {
     expect_stored_content(&stored_backup("eca9a973")?, "")
 }
 
 #[test]
 #[ignore = "needs etcd"]
-fn coracle_and_etcd_serve_an_encrypted_backup_of_eca9a973() -> Result<()> {
-    expect_stored_content(&stored_backup("eca9a973-encrypted")?, &encrypted::identity()?)
+fn an_encrypted_backup_from_release_eca9a973_restores() -> Result<()> {
+    expect_stored_content(&stored_backup("eca9a973-encrypted")?, &encrypted::identity_flag()?)
 }
 
 #[test]
 #[ignore = "needs etcd"]
-fn coracle_and_etcd_serve_a_backup_of_69dfca8d() -> Result<()> {
+fn a_backup_from_release_69dfca8d_restores_to_coracle_and_etcd() -> Result<()> {
     expect_stored_content(&stored_backup("69dfca8d")?, "")
 }
 
 #[test]
 #[ignore = "needs etcd"]
-fn coracle_and_etcd_serve_an_encrypted_backup_of_69dfca8d() -> Result<()> {
-    expect_stored_content(&stored_backup("69dfca8d-encrypted")?, &encrypted::identity()?)
+fn an_encrypted_backup_from_release_69dfca8d_restores() -> Result<()> {
+    expect_stored_content(&stored_backup("69dfca8d-encrypted")?, &encrypted::identity_flag()?)
 }
 
 fn expect_stored_content(backup: &Backup, flags: &str) -> Result<()> {
     let verified = backup.utl(&format!("verify {flags}"))?;
     assert!(verified.contains("have equal hashes") && verified.contains("matches the cluster's"));
     for kind in [ServerKind::Coracle, ServerKind::Etcd] {
-        let restored = backup.restore(kind, 1, flags)?.started()?;
+        let restored = backup.restore(kind, 1, flags)?.start_and_wait()?;
         assert_eq!(ctl(&restored, QUERIES)?, EXPECTED_OUTPUT, "{kind:?}");
         assert!(ctl(&restored, "lease list")?.starts_with("found 1 leases"));
         assert_eq!(revision(&restored)?, 2_000_000_000);
@@ -91,8 +91,8 @@ fn expect_stored_content(backup: &Backup, flags: &str) -> Result<()> {
     }
     let earlier = backup
         .restore(ServerKind::Coracle, 1, &format!("--rev=6 --keep-revisions {flags}"))?
-        .started()?;
-    let time = undo::time_of(&earlier, 3)?;
+        .start_and_wait()?;
+    let time = undo::revision_timestamp(&earlier, 3)?;
     assert_eq!(
         ctl(&earlier, &format!("get app/a; get app/a --time={time}"))?,
         "app/a\n2\napp/a\n1\n"
@@ -103,11 +103,11 @@ fn expect_stored_content(backup: &Backup, flags: &str) -> Result<()> {
 #[test]
 fn each_missing_or_corrupt_file_is_reported_and_yields_no_wrong_data() -> Result<()> {
     let backup = stored_backup("format-1")?;
-    let (files, intact) = (files_in(&backup.files())?, restored_hash(&backup, "")?);
+    let (files, intact) = (files_in(&backup.files_dir())?, restored_hash(&backup, "")?);
     assert!(files.len() >= 6, "{files:?}");
     for (file, other) in files.iter().zip(files.iter().cycle().skip(1)) {
         let (bytes, name) =
-            (fs::read(file)?, file.strip_prefix(backup.files())?.display().to_string());
+            (fs::read(file)?, file.strip_prefix(backup.files_dir())?.display().to_string());
         let mut flipped = bytes.clone();
         flipped[bytes.len() / 2] ^= 1;
         for corrupt in
@@ -135,7 +135,8 @@ fn each_missing_or_corrupt_file_is_reported_and_yields_no_wrong_data() -> Result
 fn a_member_does_not_start_empty_after_a_killed_restore() -> Result<()> {
     let backup = stored_backup("format-1")?;
     // Replace the snapshots with named pipes, so that the restore hangs when it opens one.
-    for file in files_in(&backup.files())?.iter().filter(|it| it.extension() == Some("db".as_ref()))
+    for file in
+        files_in(&backup.files_dir())?.iter().filter(|it| it.extension() == Some("db".as_ref()))
     {
         fs::remove_file(file)?;
         run(Command::new("mkfifo").arg(file))?;

@@ -10,14 +10,14 @@ struct TwoGenerations {
     bucket: Bucket,
     backup: Backup,
     cluster: Cluster,
-    old: String,
-    new: String,
+    old_generation: String,
+    new_generation: String,
 }
 
 impl TwoGenerations {
     fn new() -> Result<TwoGenerations> {
         let (bucket, backup) = start_bucket()?;
-        let cluster = backup.start(1, &[])?;
+        let cluster = backup.start_cluster(1, &[])?;
         put_and_back_up(&cluster, "old")?;
         put_and_back_up(&cluster, "between")?;
         ctl(&cluster, "backup end")?;
@@ -25,7 +25,7 @@ impl TwoGenerations {
         let name = |generation: &Value| generation["history"].as_str().map(str::to_owned);
         let names = Vec::from_iter(backup.generations()?.iter().filter_map(name));
         let [old, new] = <[String; 2]>::try_from(names).map_err(|all| anyhow!("{all:?}"))?;
-        Ok(TwoGenerations { bucket, backup, cluster, old, new })
+        Ok(TwoGenerations { bucket, backup, cluster, old_generation: old, new_generation: new })
     }
 
     fn deny_downloads(&self, prefix: &str) {
@@ -51,9 +51,9 @@ impl TwoGenerations {
 }
 
 #[test]
-fn the_commands_follow_the_generations_of_one_cluster() -> Result<()> {
+fn list_restore_and_undo_work_across_a_clusters_generations() -> Result<()> {
     let two = TwoGenerations::new()?;
-    let TwoGenerations { backup, cluster, old, new, .. } = &two;
+    let TwoGenerations { backup, cluster, old_generation: old, new_generation: new, .. } = &two;
     assert!(backup.utl("list")?.contains(&format!("continued:  by {new}")));
     let end = two.restore("")?;
     assert!(end.contains("revision 4") && end.contains(new) && !end.contains("Warning"), "{end}");
@@ -63,7 +63,7 @@ fn the_commands_follow_the_generations_of_one_cluster() -> Result<()> {
     }
     ctl(cluster, "compaction 4")?;
     let mut undo = commands::isolated("env");
-    undo.args(&backup.variables).arg(programs::coracle()?).current_dir(cluster.dir());
+    undo.args(&backup.env_vars).arg(programs::coracle()?).current_dir(cluster.dir());
     undo.args(["ctl", "--endpoints", &cluster.endpoints(), "undo", "k", "--rev=2"]);
     run(undo.args(["--from-backup", &backup.address]))?;
     assert!(ctl(cluster, "undo --apply; get k")?.ends_with("k\nold\n"));
@@ -71,10 +71,10 @@ fn the_commands_follow_the_generations_of_one_cluster() -> Result<()> {
 }
 
 #[test]
-fn an_unreadable_generation_is_skipped_only_if_a_readable_one_continues_it() -> Result<()> {
+fn an_unreadable_generation_is_skipped_only_if_it_has_a_successor() -> Result<()> {
     let mut two = TwoGenerations::new()?;
     two.cluster.kill(0)?;
-    let TwoGenerations { backup, old, new, .. } = &two;
+    let TwoGenerations { backup, old_generation: old, new_generation: new, .. } = &two;
     for part in [old.clone(), format!("{old}/snapshot")] {
         two.deny_downloads(&part);
         assert!(backup.utl("list")?.contains(new) && two.restore("")?.contains("revision 4"));
@@ -95,7 +95,7 @@ fn an_unreadable_generation_is_skipped_only_if_a_readable_one_continues_it() -> 
     two.cluster.add_flags(&["--start-from-backup"]);
     two.cluster.restart(0)?;
     eventually("the wait", || Ok(two.cluster.logs().contains("cannot be read")))?;
-    two.deny_downloads(&two.old);
+    two.deny_downloads(&two.old_generation);
     two.cluster.wait_healthy()?;
     assert_eq!(ctl(&two.cluster, "get k")?, "k\nnew\n");
     Ok(())

@@ -27,7 +27,7 @@ use tempfile::TempDir;
 
 /// Flags that keep the Raft log short, so that the backup depends on the backlog that members
 /// retain for it.
-const SHORT_LOG: [&str; 2] = ["--snapshot-count=50", "--snapshot-catchup-entries=5"];
+const SHORT_LOG_FLAGS: [&str; 2] = ["--snapshot-count=50", "--snapshot-catchup-entries=5"];
 
 /// Runs `command` and returns its stdout, or its stderr as the error if it fails.
 fn run(command: &mut Command) -> Result<String> {
@@ -112,7 +112,7 @@ pub(crate) struct Backup {
     dir: TempDir,
     address: String,
     /// Environment variables (`NAME=VALUE`) for the processes that access this destination.
-    variables: Vec<String>,
+    env_vars: Vec<String>,
 }
 
 impl Backup {
@@ -121,12 +121,12 @@ impl Backup {
     pub(crate) fn new() -> Result<Backup> {
         let dir = TempDir::new()?;
         let address = dir.path().join("link").display().to_string();
-        let backup = Backup { dir, address, variables: Vec::new() };
-        fs::create_dir(backup.files())?;
+        let backup = Backup { dir, address, env_vars: Vec::new() };
+        fs::create_dir(backup.files_dir())?;
         backup.set_reachable(true).map(|()| backup)
     }
 
-    fn files(&self) -> PathBuf {
+    fn files_dir(&self) -> PathBuf {
         self.dir.path().join("files")
     }
 
@@ -141,16 +141,16 @@ impl Backup {
     pub(crate) fn attach(&self, cluster: &mut Cluster) {
         let to = format!("ETCD_BACKUP_TO={}", self.address);
         let words = ["env", &to, "ETCD_BACKUP_MAX_LAG=1s"].into_iter();
-        cluster.wrap(&Vec::from_iter(words.chain(self.variables.iter().map(String::as_str))));
+        cluster.set_wrapper(&Vec::from_iter(words.chain(self.env_vars.iter().map(String::as_str))));
     }
 
-    fn start(&self, size: usize, flags: &[&str]) -> Result<Cluster> {
-        self.run(Cluster::new(ServerKind::Coracle, size, "http", flags)?)
+    fn start_cluster(&self, size: usize, flags: &[&str]) -> Result<Cluster> {
+        self.attach_and_start(Cluster::new(ServerKind::Coracle, size, "http", flags)?)
     }
 
-    fn run(&self, mut cluster: Cluster) -> Result<Cluster> {
+    fn attach_and_start(&self, mut cluster: Cluster) -> Result<Cluster> {
         self.attach(&mut cluster);
-        let cluster = cluster.started()?;
+        let cluster = cluster.start_and_wait()?;
         wait_for_backup(&cluster, 0).map(|()| cluster)
     }
 
@@ -161,7 +161,7 @@ impl Backup {
 
     fn command(&self, line: &str) -> Result<Command> {
         let mut command = commands::isolated("env");
-        command.args(&self.variables).arg(programs::coracle()?).current_dir(self.dir.path());
+        command.args(&self.env_vars).arg(programs::coracle()?).current_dir(self.dir.path());
         command.args(["utl", "backup"]).args(line.split_whitespace()).arg(&self.address);
         Ok(command)
     }
@@ -170,8 +170,9 @@ impl Backup {
         Ok(serde_json::from_str(&self.utl("list -w json")?)?)
     }
 
-    /// Returns the first and last revision of each restorable period of the only generation.
-    pub(crate) fn periods(&self) -> Result<Vec<[i64; 2]>> {
+    /// Returns the first and last revision of each restorable range in the backup's only
+    /// generation.
+    pub(crate) fn restorable_ranges(&self) -> Result<Vec<[i64; 2]>> {
         let [generation] =
             <[Value; 1]>::try_from(self.generations()?).map_err(|all| anyhow!("{all:?}"))?;
         let ends = |period: &Value| {

@@ -8,9 +8,9 @@ fn expect_finding(cluster: &Cluster, text: &str) -> Result<()> {
 }
 
 #[test]
-fn the_writer_takes_the_longer_retention_of_another_member() -> Result<()> {
+fn the_writer_uses_the_longest_retention_of_any_member() -> Result<()> {
     let backup = Backup::new()?;
-    let mut cluster = backup.start(3, &["--backup-retention=1h"])?;
+    let mut cluster = backup.start_cluster(3, &["--backup-retention=1h"])?;
     let writer = member_with_metric(&cluster, "coracle_backup_is_writer")?;
     let other = (writer + 1) % 3;
     cluster.kill(other)?;
@@ -20,33 +20,33 @@ fn the_writer_takes_the_longer_retention_of_another_member() -> Result<()> {
     let has_it = |file: &PathBuf| {
         fs::read_to_string(file).is_ok_and(|text| text.contains(r#""retention_millis":7200000"#))
     };
-    eventually("the marker", || Ok(files_in(&backup.files())?.iter().any(has_it)))
+    eventually("the marker", || Ok(files_in(&backup.files_dir())?.iter().any(has_it)))
 }
 
 #[test]
-fn a_lost_file_and_an_empty_encryption_key_are_findings() -> Result<()> {
+fn diagnose_reports_a_lost_file_and_an_empty_encryption_key() -> Result<()> {
     let mut backup = Backup::new()?;
-    let mut cluster = backup.start(1, &["--backup-snapshot-interval=1s"])?;
+    let mut cluster = backup.start_cluster(1, &["--backup-snapshot-interval=1s"])?;
     let snapshots = || {
-        let files = files_in(&backup.files())?.into_iter();
+        let files = files_in(&backup.files_dir())?.into_iter();
         anyhow::Ok(Vec::from_iter(files.filter(|file| file.extension() == Some("db".as_ref()))))
     };
     eventually("snapshots", || Ok(ctl(&cluster, "put k v").and_then(|_| snapshots())?.len() >= 3))?;
     cluster.stop(0)?;
     fs::remove_file(&snapshots()?[0])?;
-    backup.variables.push("ETCD_BACKUP_ENCRYPT_TO=".to_owned());
-    let cluster = backup.run(cluster)?;
+    backup.env_vars.push("ETCD_BACKUP_ENCRYPT_TO=".to_owned());
+    let cluster = backup.attach_and_start(cluster)?;
     expect_finding(&cluster, "has lost files")?;
     assert_eq!(metric(&cluster, 0, "coracle_backup_lost_files")?, 1.0);
     expect_finding(&cluster, "names no key, so the backup continues unencrypted")?;
 
     let mut other = Backup::new()?;
-    other.variables = backup.variables.clone();
+    other.env_vars = backup.env_vars.clone();
     let mut new = Cluster::new(ServerKind::Coracle, 1, "http", &[])?;
     other.attach(&mut new);
-    let new = new.started()?;
+    let new = new.start_and_wait()?;
     ctl(&new, "put k v")?;
     expect_finding(&new, "names no key, so no backup is started")?;
-    assert_eq!(files_in(&other.files())?, [] as [PathBuf; 0]);
+    assert_eq!(files_in(&other.files_dir())?, [] as [PathBuf; 0]);
     Ok(())
 }

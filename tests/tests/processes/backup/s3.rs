@@ -31,14 +31,14 @@ pub(super) fn put_and_back_up(cluster: &Cluster, value: &str) -> Result<()> {
 }
 
 fn restored_value(backup: &Backup) -> Result<String> {
-    ctl(&backup.restore(ServerKind::Coracle, 1, "")?.started()?, "get k --print-value-only")
+    ctl(&backup.restore(ServerKind::Coracle, 1, "")?.start_and_wait()?, "get k --print-value-only")
 }
 
 #[test]
 fn a_host_without_ca_certificates_backs_up_to_a_bucket_with_object_lock() -> Result<()> {
     let (bucket, mut backup) = start_bucket()?;
-    let none = backup.files().display().to_string();
-    backup.variables.extend([format!("SSL_CERT_DIR={none}"), "SSL_CERT_FILE=/dev/null".to_owned()]);
+    let none = backup.files_dir().display().to_string();
+    backup.env_vars.extend([format!("SSL_CERT_DIR={none}"), "SSL_CERT_FILE=/dev/null".to_owned()]);
     bucket.set_rule(|request| match &*request.method {
         "PUT" if !request.head.contains("\nx-amz-checksum-") => BucketAction::Reject {
             status: 400,
@@ -46,35 +46,37 @@ fn a_host_without_ca_certificates_backs_up_to_a_bucket_with_object_lock() -> Res
         },
         _ => BucketAction::Serve,
     });
-    let mut cluster = backup.start(1, &[])?;
-    let first = bucket.keys("/end/");
+    let mut cluster = backup.start_cluster(1, &[])?;
+    let first = bucket.keys_containing("/end/");
     cluster.stop(0)?;
-    let cluster = backup.run(cluster)?;
+    let cluster = backup.attach_and_start(cluster)?;
     put_and_back_up(&cluster, "v")?;
-    eventually("the deletion of a single key", || Ok(!bucket.keys("/end/").contains(&first[0])))?;
+    eventually("the deletion of a single key", || {
+        Ok(!bucket.keys_containing("/end/").contains(&first[0]))
+    })?;
     assert!(!cluster.logs().contains("Object Lock"));
     assert_eq!(restored_value(&backup)?, "v\n");
     Ok(())
 }
 
 #[test]
-fn a_restore_includes_logs_past_an_end_marker_that_cannot_be_overwritten() -> Result<()> {
+fn a_restore_includes_logs_past_a_stale_write_protected_end_marker() -> Result<()> {
     let (bucket, backup) = start_bucket()?;
     // Imitate a provider that does not support checksums.
     bucket.set_rule(|it| if it.head.contains("checksum") { DENIED } else { BucketAction::Serve });
-    let cluster = backup.start(1, &[])?;
+    let cluster = backup.start_cluster(1, &[])?;
     bucket
         .set_rule(|it| if it.method == "PUT" && it.exists { DENIED } else { BucketAction::Serve });
     for revision in 2..=4 {
         ctl(&cluster, &format!("put k {revision}"))?;
-        eventually("the log", || Ok(backup.periods()? == [[1, revision]]))?;
+        eventually("the log", || Ok(backup.restorable_ranges()? == [[1, revision]]))?;
     }
     assert!(metric(&cluster, 0, "coracle_backup_lag_seconds")? > 0.0);
     drop(cluster);
     assert_eq!(restored_value(&backup)?, "4\n");
     // If a log file between the end marker and the last log file is missing, the restore must fail
     // instead of stopping early.
-    let lost = bucket.keys("/log/").into_iter().nth_back(1).context("a log")?;
+    let lost = bucket.keys_containing("/log/").into_iter().nth_back(1).context("a log")?;
     let missing = lost.clone();
     bucket.set_rule(move |request| match request.key == missing {
         true => BucketAction::Reject { status: 404, message: "" },
@@ -101,7 +103,7 @@ fn a_member_reloads_its_aws_profile_and_uses_no_other_credentials() -> Result<()
     save_profile(&backup, "aws_access_key_id=source\naws_secret_access_key=s\nrole_arn=other")?;
     let mut cluster = Cluster::new(ServerKind::Coracle, 1, "http", &[])?;
     backup.attach(&mut cluster);
-    let cluster = cluster.started()?;
+    let cluster = cluster.start_and_wait()?;
     eventually("the cause", || Ok(diagnose(&cluster)?.contains("has role_arn")))?;
     for id in ["first", "renewed"] {
         *valid.lock() = id;
@@ -117,7 +119,7 @@ fn a_member_reloads_its_aws_profile_and_uses_no_other_credentials() -> Result<()
 #[test]
 fn a_restore_prefetches_retries_and_resumes_downloads() -> Result<()> {
     let (bucket, backup) = start_bucket()?;
-    let cluster = backup.start(1, &[])?;
+    let cluster = backup.start_cluster(1, &[])?;
     ["1", "2", "3"].into_iter().try_for_each(|value| put_and_back_up(&cluster, value))?;
     drop(cluster);
     let logs = Arc::new(AtomicUsize::new(0));
@@ -143,7 +145,10 @@ fn a_restore_prefetches_retries_and_resumes_downloads() -> Result<()> {
     assert_eq!(restored_value(&backup)?, "3\n");
     logs.store(0, Ordering::Relaxed);
     backup.utl("verify")?;
-    assert!(logs.load(Ordering::Relaxed) <= bucket.keys("/log/").len() + 1, "logs were read twice");
+    assert!(
+        logs.load(Ordering::Relaxed) <= bucket.keys_containing("/log/").len() + 1,
+        "logs were read twice"
+    );
     Ok(())
 }
 

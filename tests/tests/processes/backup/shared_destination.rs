@@ -11,14 +11,18 @@ use super::*;
 #[test]
 fn each_restore_has_new_revisions_and_its_own_generation() -> Result<()> {
     let backup = Backup::new()?;
-    let original = backup.start(1, &[])?;
+    let original = backup.start_cluster(1, &[])?;
     ctl(&original, "put k 1; put k 2")?;
     wait_for_backup(&original, 0)?;
-    let (time, first) = (undo::time_of(&original, 2)?, backup.generations()?.remove(0));
+    let (time, first) = (undo::revision_timestamp(&original, 2)?, backup.generations()?.remove(0));
     let restore_point =
         format!("--time={time} --history={}", first["history"].as_str().context("an ID")?);
     for (size, raised) in [(3, 2_000_000_000), (1, 4_000_000_000)] {
-        let restored = backup.run(backup.restore(ServerKind::Coracle, size, &restore_point)?)?;
+        let restored = backup.attach_and_start(backup.restore(
+            ServerKind::Coracle,
+            size,
+            &restore_point,
+        )?)?;
         assert_eq!((revision(&restored)?, &ctl(&restored, "get k")?[..]), (raised, "k\n1\n"));
         expect_error(ctl(&restored, "get k --rev=2"), "compacted")?;
         ctl(&restored, "put k 3")?;
@@ -32,18 +36,18 @@ fn each_restore_has_new_revisions_and_its_own_generation() -> Result<()> {
 #[test]
 fn a_generation_behind_a_dangling_symlink_is_reported_as_unreadable() -> Result<()> {
     let backup = files::stored_backup("57013dc0")?;
-    std::os::unix::fs::symlink("absent", backup.files().join("00000000000000aa"))?;
+    std::os::unix::fs::symlink("absent", backup.files_dir().join("00000000000000aa"))?;
     expect_error(backup.utl("restore --snapshot=s"), "00000000000000aa cannot be read").map(drop)
 }
 
 #[test]
 fn a_cloned_disk_forks_the_generation() -> Result<()> {
     let backup = Backup::new()?;
-    let mut original = backup.start(1, &[])?;
+    let mut original = backup.start_cluster(1, &[])?;
     original.stop(0)?;
     let copy = Cluster::new(ServerKind::Coracle, 1, "http", &["--force-new-cluster"])?;
     copy_dir(&original.data_dir(0), &copy.data_dir(0))?;
-    let clusters = [backup.run(original)?, backup.run(copy)?];
+    let clusters = [backup.attach_and_start(original)?, backup.attach_and_start(copy)?];
     for (cluster, value) in clusters.iter().zip(["original", "copy"]) {
         ctl(cluster, &format!("put k {value}"))?;
         wait_for_backup(cluster, 0)?;
@@ -54,7 +58,7 @@ fn a_cloned_disk_forks_the_generation() -> Result<()> {
     let mut found = Vec::new();
     for generation in backup.generations()? {
         let flag = format!("--history={}", generation["history"].as_str().context("an ID")?);
-        let restored = backup.restore(ServerKind::Coracle, 1, &flag)?.started()?;
+        let restored = backup.restore(ServerKind::Coracle, 1, &flag)?.start_and_wait()?;
         found.push(format!(
             "{} {}",
             generation["is_forked"],
@@ -67,9 +71,9 @@ fn a_cloned_disk_forks_the_generation() -> Result<()> {
 }
 
 #[tokio::test]
-async fn files_are_private_and_have_no_tokens_and_a_restore_has_no_alarms() -> Result<()> {
+async fn backup_files_are_private_and_tokens_and_alarms_are_not_restored() -> Result<()> {
     let backup = Backup::new()?;
-    let cluster = backup.start(1, &[])?;
+    let cluster = backup.start_cluster(1, &[])?;
     let post =
         async |path, body| HttpClient::new(&cluster.client_address(0)).post(path, body).await;
     post("/v3/maintenance/alarm", r#"{"action":"ACTIVATE","alarm":"NOSPACE"}"#).await?;
@@ -83,14 +87,14 @@ async fn files_are_private_and_have_no_tokens_and_a_restore_has_no_alarms() -> R
     ctl(&cluster, "--user=root:open-sesame role add last")?;
     wait_for_backup(&cluster, 0)?;
     drop(cluster);
-    for file in files_in(&backup.files())? {
+    for file in files_in(&backup.files_dir())? {
         let text = String::from_utf8_lossy(&fs::read(&file)?).into_owned();
         assert!(!text.contains(token) && !text.contains("open-sesame"), "{file:?}");
         for path in file.ancestors().take(3) {
             assert_eq!(path.metadata()?.permissions().mode() & 0o077, 0, "{path:?}");
         }
     }
-    let restored = backup.restore(ServerKind::Coracle, 1, "")?.started()?;
+    let restored = backup.restore(ServerKind::Coracle, 1, "")?.start_and_wait()?;
     let lines = ["put k v", "get refused", "role get last"]
         .map(|it| format!("--user=root:open-sesame {it}"));
     assert!(ctl(&restored, &lines.join(";"))?.starts_with("OK\nRole last"));
@@ -100,10 +104,12 @@ async fn files_are_private_and_have_no_tokens_and_a_restore_has_no_alarms() -> R
 #[test]
 fn a_restore_point_never_selects_another_clusters_generation() -> Result<()> {
     let backup = Backup::new()?;
-    let (idle, busy) = (backup.start(1, &[])?, backup.start(1, &[])?);
+    let (idle, busy) = (backup.start_cluster(1, &[])?, backup.start_cluster(1, &[])?);
     ctl(&busy, "put k 2; put k 3")?;
     wait_for_backup(&busy, 0)?;
-    for restore_point in ["--rev=2".to_owned(), format!("--time={}", undo::time_of(&busy, 2)?)] {
+    for restore_point in
+        ["--rev=2".to_owned(), format!("--time={}", undo::revision_timestamp(&busy, 2)?)]
+    {
         expect_error(
             backup.utl(&format!("restore --snapshot=s {restore_point}")),
             "with --history",

@@ -15,7 +15,7 @@ fn lagging_cluster(backup: &Backup, size: usize) -> Result<Cluster> {
 }
 
 #[test]
-fn the_remaining_members_upload_writes_committed_after_the_writer_stopped() -> Result<()> {
+fn other_members_upload_writes_committed_after_the_writer_stopped() -> Result<()> {
     let backup = Backup::new()?;
     let mut cluster = lagging_cluster(&backup, 3)?;
     let writer = member_with_metric(&cluster, "coracle_backup_is_writer")?;
@@ -25,7 +25,7 @@ fn the_remaining_members_upload_writes_committed_after_the_writer_stopped() -> R
     ctl(&cluster, "put b 1; put c 1")?;
     let last = revision(&cluster)?;
     (1..3).try_for_each(|step| cluster.stop((writer + step) % 3).map(drop))?;
-    ensure!(backup.periods()? == [[1, last]]);
+    ensure!(backup.restorable_ranges()? == [[1, last]]);
     ensure!(backup.utl("verify")?.contains("intact"));
     ensure!(!cluster.logs().contains("could not back up"), cluster.log_tails());
 
@@ -35,7 +35,7 @@ fn the_remaining_members_upload_writes_committed_after_the_writer_stopped() -> R
     cluster.wait_healthy()?;
     ctl(&cluster, "put d 1")?;
     wait_for_backup(&cluster, 0)?;
-    ensure!(backup.periods()? == [[1, last + 1]]);
+    ensure!(backup.restorable_ranges()? == [[1, last + 1]]);
     Ok(())
 }
 

@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use super::bucket::{Bucket, BucketAction};
 use super::{ctl, expect_error, run};
 
-const SYSTEMCTL: &str = "#!/bin/sh
+const MOCK_SYSTEMCTL_SCRIPT: &str = "#!/bin/sh
 case $1 in
 --version) echo systemd 257 ;;
 show-environment) echo \"OF_MANAGER=\\$'$HOME/a b'\" ;;
@@ -27,7 +27,7 @@ impl MockHost {
     fn new() -> Result<MockHost> {
         let host = MockHost(TempDir::new()?);
         let script = host.0.path().join("systemctl");
-        fs::write(&script, SYSTEMCTL)?;
+        fs::write(&script, MOCK_SYSTEMCTL_SCRIPT)?;
         fs::set_permissions(script, fs::Permissions::from_mode(0o755)).map(|()| Ok(host))?
     }
 
@@ -66,7 +66,7 @@ impl MockHost {
     }
 }
 
-const DRY_RUN: &str = "saved.db --initial-cluster=default=http://localhost:2380 --dry-run";
+const DRY_RUN_ARGS: &str = "saved.db --initial-cluster=default=http://localhost:2380 --dry-run";
 
 #[test]
 fn the_data_directory_is_the_one_that_systemd_would_use() -> Result<()> {
@@ -94,7 +94,7 @@ fn the_data_directory_is_the_one_that_systemd_would_use() -> Result<()> {
         ("coracle serve --data-dir=@/d", "DynamicUser=yes|User=no-such-user", "@/d"),
     ] {
         host.set_unit(command, properties)?;
-        let output = host.restore(DRY_RUN, "")?;
+        let output = host.restore(DRY_RUN_ARGS, "")?;
         ensure!(
             output.contains(&host.expand(&format!(" in {directory}\n"))),
             "{command}: {output}"
@@ -149,7 +149,7 @@ fn an_unresolvable_setting_is_reported_with_a_command_template() -> Result<()> {
 }
 
 #[test]
-fn the_backup_is_read_with_the_units_credentials_unless_the_shell_has_its_own() -> Result<()> {
+fn restore_uses_the_units_credentials_unless_the_shell_sets_them() -> Result<()> {
     let (host, (bucket, backup)) = (MockHost::new()?, Bucket::start()?);
     let head = Arc::new(Mutex::new(String::new()));
     let last = head.clone();
@@ -158,7 +158,7 @@ fn the_backup_is_read_with_the_units_credentials_unless_the_shell_has_its_own() 
         BucketAction::Serve
     });
     let is_address = |it: &&String| it.contains("=http://") || it.starts_with("NO_PROXY");
-    let addresses = Vec::from_iter(backup.variables.iter().filter(is_address).cloned()).join(" ");
+    let addresses = Vec::from_iter(backup.env_vars.iter().filter(is_address).cloned()).join(" ");
     fs::create_dir_all(host.expand("@/service/.aws"))?;
     let profile = "[default]\naws_access_key_id=profile\naws_secret_access_key=x\n";
     fs::write(host.expand("@/service/.aws/credentials"), profile)?;

@@ -9,7 +9,7 @@ use coracle_tests::subprocess::ChildGuard;
 
 use super::*;
 
-pub(super) fn time_of(cluster: &Cluster, revision: i64) -> Result<String> {
+pub(super) fn revision_timestamp(cluster: &Cluster, revision: i64) -> Result<String> {
     let line = ctl(cluster, &format!("revision {revision}"))?;
     Ok(line.split_once(", ").context("a time")?.1.trim().to_owned())
 }
@@ -24,10 +24,10 @@ fn all_members_keep_the_same_timestamps_through_snapshots_and_restarts() -> Resu
     cluster.stop(2)?;
     cluster.wait_healthy()?;
     ctl(&cluster, "put k 2; put k 3; put k 4; put k 5; put k 6; put k 7")?;
-    let time = time_of(&cluster, 3)?;
+    let time = revision_timestamp(&cluster, 3)?;
     cluster.kill(0)?;
     cluster.kill(1)?;
-    let cluster = cluster.started()?;
+    let cluster = cluster.start_and_wait()?;
     for member in 0..3 {
         let responses =
             ctl_at(&cluster, member, &format!("revision --time={time}; get k --time={time}"))?;
@@ -54,7 +54,7 @@ fn an_undo_keeps_later_writes_and_does_not_recreate_locks() -> Result<()> {
              --lease={ending}; put a/changed 1; put a/gone 1; put a/raced 1"
         ),
     )?;
-    let time = time_of(&cluster, 0)?;
+    let time = revision_timestamp(&cluster, 0)?;
     ctl(
         &cluster,
         &format!(
@@ -93,7 +93,7 @@ fn an_undo_keeps_later_writes_and_does_not_recreate_locks() -> Result<()> {
 #[test]
 fn an_interrupted_undo_from_the_backup_is_finished_with_its_plan() -> Result<()> {
     let backup = Backup::new()?;
-    let cluster = backup.start(1, &[])?;
+    let cluster = backup.start_cluster(1, &[])?;
     ctl(&cluster, "put a1 v; put a2 v; del --prefix a; compaction 4")?;
     wait_for_backup(&cluster, 0)?;
     expect_error(ctl(&cluster, "undo --prefix a --rev=3"), "--from-backup")?;
@@ -116,7 +116,7 @@ fn an_interrupted_undo_from_the_backup_is_finished_with_its_plan() -> Result<()>
 }
 
 #[test]
-fn a_retried_undo_keeps_its_plan_until_newer_writes_are_overwritten() -> Result<()> {
+fn a_retried_undo_needs_overwrite_for_keys_with_newer_writes() -> Result<()> {
     let cluster = Cluster::start(ServerKind::Coracle, 1)?;
     ctl(&cluster, "put a 1; put b 1; put c 1; put d 1; put a 2; del b; put c 2; put d 2; put e 2")?;
     ctl(&cluster, "undo a z --rev=5; del a; put b 3; put c 1; put d 3; put e 3; compaction 15")?;
@@ -138,7 +138,7 @@ fn a_retried_undo_keeps_its_plan_until_newer_writes_are_overwritten() -> Result<
 }
 
 #[test]
-fn skipped_values_stay_until_they_are_written() -> Result<()> {
+fn skipped_keys_are_kept_in_a_separate_plan_until_it_is_applied() -> Result<()> {
     let cluster = Cluster::start(ServerKind::Coracle, 1)?;
     let first = ctl(&cluster, "put a 1; put a 2; undo a --rev=2; put a 3; undo --apply")?;
     assert!(first.contains("`undo --apply --overwrite --plan=undo.plan.skipped`"), "{first}");
@@ -183,7 +183,7 @@ fn a_commented_out_line_or_an_oversized_value_does_not_block_other_keys() -> Res
     // The first large value exceeds this limit, and the second also exceeds gRPC's message limit.
     cluster.stop(0)?;
     cluster.add_flags(&["--max-request-bytes=10000"]);
-    let cluster = cluster.started()?;
+    let cluster = cluster.start_and_wait()?;
     let plan = cluster.dir().join("undo.plan");
     assert_eq!(plan.metadata()?.permissions().mode() & 0o777, 0o600);
     let edit = |from, to| fs::write(&plan, fs::read_to_string(&plan)?.replace(from, to));
@@ -196,8 +196,9 @@ fn a_commented_out_line_or_an_oversized_value_does_not_block_other_keys() -> Res
     Ok(())
 }
 
-/// Runs an undo that reverts the key `a` to 1, and calls `interfere` until it has changed the key,
-/// before the undo reads it back. Returns the undo's report and whether it succeeded.
+/// Runs an undo that reverts the key `a` to 1. Before the undo reads the key back to verify it,
+/// calls `interfere` until that has changed the key. Returns the undo's report and whether the undo
+/// succeeded.
 fn undo_with_concurrent_write(
     cluster: &Cluster,
     interfere: impl Fn() -> Result<bool>,
@@ -216,7 +217,7 @@ fn undo_with_concurrent_write(
 }
 
 #[test]
-fn a_key_that_is_deleted_again_is_reported_and_the_plan_is_kept() -> Result<()> {
+fn undo_reports_a_concurrent_delete_and_keeps_its_plan() -> Result<()> {
     let cluster = Cluster::start(ServerKind::Coracle, 1)?;
     let (report, has_succeeded) =
         undo_with_concurrent_write(&cluster, || Ok(ctl(&cluster, "del a")? == "1\n"))?;
@@ -231,7 +232,7 @@ fn a_key_that_is_deleted_again_is_reported_and_the_plan_is_kept() -> Result<()> 
 }
 
 #[test]
-fn the_value_of_a_key_that_is_written_again_is_kept() -> Result<()> {
+fn undo_saves_the_old_value_of_a_concurrently_written_key() -> Result<()> {
     let cluster = Cluster::start(ServerKind::Coracle, 1)?;
     let (report, _) = undo_with_concurrent_write(&cluster, || {
         Ok(ctl(&cluster, "put a 2 --ignore-lease").is_ok())

@@ -1,5 +1,4 @@
-//! Combines the properties in `tests/data/certificates/properties.txt` into descriptions of
-//! certificate chains.
+//! Generates certificate chain test cases from `tests/data/certificates/properties.txt`.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -18,31 +17,31 @@ pub(super) type Fields = BTreeMap<String, String>;
 pub(super) struct ChainCase {
     /// The properties of the certificates, as in `chains.txt`.
     pub(super) text: String,
-    /// Whether Coracle must accept the chain. If `None`, it must agree with etcd.
+    /// Whether Coracle must accept the chain. If `None`, Coracle must agree with etcd.
     pub(super) expected: Option<bool>,
 }
 
-struct Property {
+struct CertProperty {
     name: String,
-    positions: String,
+    chain_positions: String,
     fields: Fields,
 }
 
-pub(super) struct Properties(Vec<Property>);
+pub(super) struct CertProperties(Vec<CertProperty>);
 
-impl Properties {
-    pub(super) fn read() -> Result<Properties> {
-        let mut properties: Vec<Property> = Vec::new();
+impl CertProperties {
+    pub(super) fn read() -> Result<CertProperties> {
+        let mut properties: Vec<CertProperty> = Vec::new();
         for (name, mut rest) in rows("properties.txt")? {
             if !name.is_empty() {
-                let positions;
-                (positions, rest) = first_word(&rest);
-                properties.push(Property { name, positions, fields: Fields::new() });
+                let chain_positions;
+                (chain_positions, rest) = first_word(&rest);
+                properties.push(CertProperty { name, chain_positions, fields: Fields::new() });
             }
             let fields = &mut properties.last_mut().context("a property has a name")?.fields;
             fields.extend(rest.split_terminator("; ").map(first_word));
         }
-        Ok(Properties(properties))
+        Ok(CertProperties(properties))
     }
 
     /// Returns the fields of each certificate in the chain that `text` describes, starting with the
@@ -65,8 +64,11 @@ impl Properties {
     /// Generates test cases: each property at each chain position that it allows, each name under
     /// each name constraint, and random chains.
     pub(super) fn combinations(&self) -> Vec<ChainCase> {
-        let at = |position: char| -> Vec<&Property> {
-            self.0.iter().filter(|one| one.positions.to_lowercase().contains(position)).collect()
+        let at = |position: char| -> Vec<&CertProperty> {
+            self.0
+                .iter()
+                .filter(|one| one.chain_positions.to_lowercase().contains(position))
+                .collect()
         };
         let plain = &self.0[0];
         let mut cases = Vec::new();
@@ -93,10 +95,12 @@ impl Properties {
     }
 }
 
-fn case(chain: &[&Property]) -> ChainCase {
+fn case(chain: &[&CertProperty]) -> ChainCase {
     let positions = if chain.len() == 2 { "RL" } else { "RIL" };
-    let is_marked =
-        chain.iter().zip(positions.chars()).any(|(one, position)| one.positions.contains(position));
+    let is_marked = chain
+        .iter()
+        .zip(positions.chars())
+        .any(|(one, position)| one.chain_positions.contains(position));
     let names: Vec<_> = chain.iter().map(|property| property.name.as_str()).collect();
     ChainCase { text: names.join(" > "), expected: is_marked.then_some(false) }
 }

@@ -40,7 +40,7 @@ const EXTENSIONS: [(&str, &str); 15] = [
 
 pub(super) struct Chain {
     /// The certificates for the trusted CA file, in PEM.
-    pub(super) trusted: String,
+    pub(super) trusted_ca_pem: String,
     /// The certificates that are sent in the handshake, and the leaf's private key.
     pub(super) identity: Arc<SingleCertAndKey>,
 }
@@ -50,7 +50,7 @@ pub(super) struct Issuer {
     dir: TempDir,
     /// Key cache. Chains share keys, because RSA key generation is slow.
     keys: BTreeMap<String, Key>,
-    chains: usize,
+    chain_count: usize,
 }
 
 #[derive(Clone)]
@@ -69,24 +69,25 @@ struct Subject<'a> {
 impl Issuer {
     pub(super) fn new() -> Result<Issuer> {
         let dir = TempDir::with_prefix("coracle-chains-")?;
-        Ok(Issuer { dir, keys: BTreeMap::new(), chains: 0 })
+        Ok(Issuer { dir, keys: BTreeMap::new(), chain_count: 0 })
     }
 
     /// Creates a chain from the fields of its certificates, starting with the root.
     pub(super) fn chain(&mut self, certificates: &[Fields]) -> Result<Chain> {
-        self.chains += 1;
-        let (mut trusted, mut sent, mut above) = (String::new(), Vec::new(), Vec::new());
+        self.chain_count += 1;
+        let (mut trusted_ca_pem, mut sent, mut above) = (String::new(), Vec::new(), Vec::new());
         for fields in certificates {
             let depth = above.len().to_string();
             let field = |name| fields.get(name).unwrap_or(&depth);
-            let (chain, number, more) = (self.chains, field("name-number"), &fields["subject"]);
+            let (chain, number, more) =
+                (self.chain_count, field("name-number"), &fields["subject"]);
             let name = format!("(31((2.5.4.10 0c('{chain}-{number}'))) {more})");
             let subject = Subject { name, key: self.key(fields, field("key-number"))?, fields };
             let der = self.certificate(&subject, above.last().unwrap_or(&subject))?;
             let usual = if above.is_empty() { "trusted" } else { "sent" };
             let uses = fields.get("is").map_or(usual, String::as_str);
             if uses.contains("trusted") {
-                trusted += &pem("CERTIFICATE", &der);
+                trusted_ca_pem += &pem("CERTIFICATE", &der);
             }
             if uses.contains("sent") {
                 sent.push(der.into());
@@ -100,7 +101,7 @@ impl Issuer {
         let key = &above.last().context("a chain has a leaf")?.key.pem;
         let key = PrivateKeyDer::from_pem_slice(key.as_bytes())?;
         let key = aws_lc_rs::default_provider().key_provider.load_private_key(key)?;
-        Ok(Chain { trusted, identity: Arc::new(CertifiedKey::new(sent, key).into()) })
+        Ok(Chain { trusted_ca_pem, identity: Arc::new(CertifiedKey::new(sent, key).into()) })
     }
 
     fn key(&mut self, fields: &Fields, number: &str) -> Result<Key> {

@@ -4,9 +4,9 @@
 //! only if the tables in `tests/data/certificates` say so; the README there lists these cases.
 
 mod cases;
+mod handshake;
 mod issue;
 mod notation;
-mod present;
 
 use std::fs;
 
@@ -15,12 +15,12 @@ use coracle_tests::cluster::ServerKind;
 use coracle_tests::scale::is_long;
 use coracle_tests::tls::pki::Pki;
 
-use self::cases::Properties;
+use self::cases::CertProperties;
+use self::handshake::{CertificateRole, TlsMember, check_acceptance};
 use self::issue::{Chain, Issuer, pem};
-use self::present::{CertificateRole, TlsMember, check_acceptance};
 
 fn create_chains<'a>(texts: impl IntoIterator<Item = &'a str>) -> Result<Vec<Chain>> {
-    let (properties, mut issuer) = (Properties::read()?, Issuer::new()?);
+    let (properties, mut issuer) = (CertProperties::read()?, Issuer::new()?);
     texts.into_iter().map(|text| issuer.chain(&properties.fields(text)?)).collect()
 }
 
@@ -29,7 +29,7 @@ fn create_chains<'a>(texts: impl IntoIterator<Item = &'a str>) -> Result<Vec<Cha
 async fn compare(role: CertificateRole, step: usize) -> Result<()> {
     let step = if is_long() { step } else { step * 11 };
     let mut cases = cases::listed_cases()?;
-    let combinations = Properties::read()?.combinations();
+    let combinations = CertProperties::read()?.combinations();
     ensure!(cases.len() + combinations.len() >= 500);
     cases.extend(combinations.into_iter().step_by(step));
     let chains = create_chains(cases.iter().map(|case| case.text.as_str()))?;
@@ -50,18 +50,19 @@ async fn compare(role: CertificateRole, step: usize) -> Result<()> {
 
 #[tokio::test]
 #[ignore = "needs etcd and openssl"]
-async fn tls_01_chains_of_clients_are_checked_as_by_etcd() -> Result<()> {
+async fn tls_01_client_chain_validation_matches_etcd() -> Result<()> {
     compare(CertificateRole::Client, 1).await
 }
 
 #[tokio::test]
 #[ignore = "needs etcd and openssl"]
-async fn tls_01_chains_of_peers_are_checked_as_by_etcd() -> Result<()> {
+async fn tls_01_peer_chain_validation_matches_etcd() -> Result<()> {
     compare(CertificateRole::Peer, 3).await
 }
 
-/// CRL test cases: the version, the fields after `thisUpdate`, and whether a chain is accepted
-/// without and with the serial number 0x8001. `T` is a placeholder for a timestamp.
+/// CRL test cases: the version, the fields after `thisUpdate`, and whether each of two chains is
+/// accepted: one without the serial number 0x8001 and one with it. `T` is a placeholder for a
+/// timestamp.
 const CRL_CASES: [(&str, &str, [bool; 2]); 12] = [
     ("", "T", [true, true]),
     ("", "T ((02(008001) T))", [true, false]),
@@ -79,7 +80,7 @@ const CRL_CASES: [(&str, &str, [bool; 2]); 12] = [
 
 #[tokio::test]
 #[ignore = "needs etcd and openssl"]
-async fn tls_01_revocation_lists_are_read_as_by_etcd() -> Result<()> {
+async fn tls_01_crl_parsing_matches_etcd() -> Result<()> {
     let pki = Pki::new()?;
     let chains =
         create_chains(["plain > plain", "plain > serial-8001", "plain > serial-8001 > plain"])?;
@@ -94,7 +95,7 @@ async fn tls_01_revocation_lists_are_read_as_by_etcd() -> Result<()> {
                 for content in [pem("X509 CRL", &der).into_bytes(), der] {
                     fs::write(pki.dir().join("crl.der"), content)?;
                     for (chain, expected) in chains.iter().zip([without, with, with]) {
-                        let is_served = member.serves(&pki, chain).await?;
+                        let is_served = member.accepts_chain(&pki, chain).await?;
                         ensure!(is_served == expected, "{kind:?}, {role:?}: {list}");
                     }
                 }
@@ -110,7 +111,7 @@ mod long {
 
     #[tokio::test]
     #[ignore = "needs --long and etcd's tools and openssl"]
-    async fn tls_01_chains_of_servers_are_checked_as_by_etcdctl() -> Result<()> {
+    async fn tls_01_server_chain_validation_matches_etcdctl() -> Result<()> {
         compare(CertificateRole::Server, 7).await
     }
 }

@@ -34,7 +34,7 @@ pub(super) fn encode(text: &str) -> Result<Vec<u8>> {
             let content = bytes.split_off(start);
             bytes.extend(element(tag, &content));
         } else if token.contains('.') {
-            bytes.extend(identifier(token)?);
+            bytes.extend(encode_oid(token)?);
         } else {
             bytes.push(u8::from_str_radix(token, 16).with_context(|| text.to_owned())?);
         }
@@ -52,7 +52,7 @@ pub(super) fn element(tag: u8, content: &[u8]) -> Vec<u8> {
     }
 }
 
-fn identifier(text: &str) -> Result<Vec<u8>> {
+fn encode_oid(text: &str) -> Result<Vec<u8>> {
     let mut arcs = text.split('.').map(str::parse).collect::<Result<Vec<u64>, _>>()?;
     arcs[1] += 40 * arcs[0];
     let mut content = Vec::new();

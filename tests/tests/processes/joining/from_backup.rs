@@ -56,7 +56,7 @@ pub(super) fn generation_dirs(backup: &Path) -> Result<Vec<std::path::PathBuf>> 
 }
 
 #[test]
-fn a_grown_cluster_is_restored_twice_once_all_its_members_are_empty() -> Result<()> {
+fn scaled_up_cluster_is_restored_each_time_all_members_are_wiped() -> Result<()> {
     let all = [0, 1, 2, 3];
     let mut machines = Machines::new(4, 3, &format!("{BACKUP_FLAGS} --former-peers-wait=0s"))?;
     mount_backup_dir(&machines)?;
@@ -80,7 +80,7 @@ fn a_grown_cluster_is_restored_twice_once_all_its_members_are_empty() -> Result<
 }
 
 #[test]
-fn the_first_member_waits_while_another_one_sees_more_of_the_backup() -> Result<()> {
+fn first_member_waits_if_it_lacks_backup_files_that_a_peer_sees() -> Result<()> {
     let all = [0, 1, 2];
     let mut machines = Machines::new(3, 3, &format!("{BACKUP_FLAGS} --former-peers-wait=0s"))?;
     let [backup, empty, older] = ["backup", "empty", "older"].map(|name| machines.path(name));
@@ -112,7 +112,7 @@ fn the_first_member_waits_while_another_one_sees_more_of_the_backup() -> Result<
 }
 
 #[test]
-fn a_member_waits_for_its_mount_for_an_intact_log_and_for_the_key() -> Result<()> {
+fn restore_waits_for_backup_mount_decryption_key_and_log_files() -> Result<()> {
     let flags = format!("--backup-encrypt-to={PUBLIC_KEY} --backup-identity=$D/age.key");
     let mut machines = member_after_disk_loss(&flags)?;
     let backup = machines.path("backup");
@@ -131,8 +131,7 @@ fn a_member_waits_for_its_mount_for_an_intact_log_and_for_the_key() -> Result<()
 }
 
 #[test]
-fn without_the_flag_a_cluster_warns_and_its_backup_does_not_replace_the_earlier_one() -> Result<()>
-{
+fn bootstrap_without_restore_warns_and_keeps_the_earlier_generation() -> Result<()> {
     let mut machines = member_after_disk_loss("")?;
     let earlier = generation_dirs(&machines.path("backup"))?;
     machines.members[0].flags.push("--start-from-backup=false".to_owned());

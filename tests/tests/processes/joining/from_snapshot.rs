@@ -30,12 +30,12 @@ fn send_snapshot(machines: &Machines, bytes: &[u8]) -> Result<String> {
     run(command.stdin(File::open(file)?))
 }
 
-fn has_snapshots_key(machines: &Machines) -> Result<bool> {
+fn has_key_from_snapshot(machines: &Machines) -> Result<bool> {
     Ok(machines.ctl("get a/2")? == "a/2\nzwei\n")
 }
 
 #[test]
-fn three_members_wait_for_a_whole_snapshot_and_use_it_only_once() -> Result<()> {
+fn members_wait_for_a_complete_snapshot_and_restore_it_only_once() -> Result<()> {
     let all = [0, 1, 2];
     let mut machines = Machines::new(3, 3, FLAGS)?;
     machines.start(&all)?;
@@ -54,7 +54,7 @@ fn three_members_wait_for_a_whole_snapshot_and_use_it_only_once() -> Result<()> 
     machines.wipe(&[0])?;
     machines.start(&[0])?;
     machines.expect_voters(&all)?;
-    ensure!(has_snapshots_key(&machines)?);
+    ensure!(has_key_from_snapshot(&machines)?);
 
     machines.members.iter_mut().for_each(|member| member.kill());
     for member in &machines.members {
@@ -73,7 +73,7 @@ fn a_backup_takes_precedence_over_the_snapshot() -> Result<()> {
         send_snapshot(&machines, &snapshot()?)?;
         machines.start(&[0])?;
         machines.expect_voters(&[0])?;
-        ensure!(has_snapshots_key(&machines)? && machines.ctl("get later")? == keys);
+        ensure!(has_key_from_snapshot(&machines)? && machines.ctl("get later")? == keys);
         ensure!(machines.has_logged(0, "has no use for") != keys.is_empty());
         put_and_back_up(&machines, "later")?;
         machines.wipe(&[0])?;

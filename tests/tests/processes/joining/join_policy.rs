@@ -40,9 +40,9 @@ fn new_member(cluster: &Cluster, name: &str, flags: &[&str]) -> Result<Member> {
     )
 }
 
-/// n0 has bootstrapped the cluster alone. n0 and n1 have since lost their disks and been contacted
-/// by n2, which is now stopped and has the only data.
-fn with_stopped_survivor() -> Result<Machines> {
+/// Returns a cluster that n0 bootstrapped alone, in which n0 and n1 have lost their disks. n2 has
+/// contacted both since, is now stopped, and has the only copy of the data.
+fn cluster_with_stopped_survivor() -> Result<Machines> {
     let mut machines = Machines::new(3, 1, "--former-peers-wait=0s")?;
     machines.start(&[0, 1, 2])?;
     machines.expect_voters(&[0, 1, 2])?;
@@ -62,7 +62,7 @@ fn with_stopped_survivor() -> Result<Machines> {
 
 #[test]
 fn a_wiped_member_waits_for_the_stopped_survivor_even_after_a_restart() -> Result<()> {
-    let mut machines = with_stopped_survivor()?;
+    let mut machines = cluster_with_stopped_survivor()?;
     machines.members[2].flags.push("--force-new-cluster".to_owned());
     machines.start(&[2])?;
     machines.expect_voters(&[0, 1, 2])?;
@@ -72,16 +72,16 @@ fn a_wiped_member_waits_for_the_stopped_survivor_even_after_a_restart() -> Resul
 }
 
 #[test]
-fn the_wait_ends_when_the_survivor_is_wiped_too() -> Result<()> {
-    let mut machines = with_stopped_survivor()?;
+fn wiped_member_stops_waiting_when_the_survivor_is_wiped_too() -> Result<()> {
+    let mut machines = cluster_with_stopped_survivor()?;
     machines.wipe(&[2])?;
     machines.start(&[2])?;
     machines.expect_voters(&[0, 1, 2]).map(drop)
 }
 
 #[test]
-fn the_wait_ends_when_the_operator_runs_forget_cluster() -> Result<()> {
-    let mut machines = with_stopped_survivor()?;
+fn wiped_member_stops_waiting_after_forget_cluster() -> Result<()> {
+    let mut machines = cluster_with_stopped_survivor()?;
     machines.members[1].kill();
     machines.run_suggested_command(0, "forget-cluster", &[])?;
     machines.expect_voters(&[0]).map(drop)
@@ -106,7 +106,7 @@ fn without_join_a_wiped_member_waits_until_all_its_former_peers_are_wiped() -> R
 }
 
 #[test]
-fn a_wiped_member_rejoins_its_own_cluster_and_reports_the_other() -> Result<()> {
+fn wiped_member_rejoins_its_own_cluster_and_reports_a_foreign_one() -> Result<()> {
     let mut cluster = Cluster::start_with(ServerKind::Coracle, 3, &[DEFAULT_ELECTION_TIMEOUT])?;
     let mut other = new_member(&cluster, "other", &[])?;
     other.start()?;
@@ -144,7 +144,7 @@ fn diagnose_reports_a_clone_that_ignores_join() -> Result<()> {
 }
 
 #[test]
-fn a_member_with_join_completes_the_majority_after_member_add() -> Result<()> {
+fn joining_member_restores_quorum_after_member_add() -> Result<()> {
     let cluster = Cluster::start(ServerKind::Coracle, 1)?;
     let mut second = new_member(&cluster, "second", &[&format!("--join={}", cluster.endpoint(0))])?;
     let add = ["member", "add", "second", "--peer-urls", &second.peer_url];
@@ -155,7 +155,7 @@ fn a_member_with_join_completes_the_majority_after_member_add() -> Result<()> {
 
 /// Starts a proxy for `url` that, like a service mesh's sidecar, connects upstream only after a
 /// connection's first bytes. Returns the proxy's URL.
-fn sidecar(url: &str) -> Result<String> {
+fn start_sidecar_proxy(url: &str) -> Result<String> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let own = format!("http://{}", listener.local_addr()?);
     let address = url.trim_start_matches("http://").to_owned();
@@ -187,13 +187,16 @@ fn a_cluster_bootstraps_behind_sidecars_unless_a_join_url_is_unknown() -> Result
     let new = |name| Member::new(ServerKind::Coracle, dir.path(), name, &flags);
     let mut members = [new("a")?, new("b")?];
     let list = format!("--initial-cluster={}", initial_cluster(&members));
-    let urls = [sidecar(&members[0].client_url)?, sidecar(&members[1].client_url)?];
+    let urls = [
+        start_sidecar_proxy(&members[0].client_url)?,
+        start_sidecar_proxy(&members[1].client_url)?,
+    ];
     for (member, url) in members.iter_mut().zip(&urls) {
         let join = format!("--join={}", urls.join(","));
         member.flags.extend([list.clone(), join, format!("--advertise-client-urls={url}")]);
         member.is_only_member = false;
     }
-    let unknown = sidecar(&new("c")?.client_url)?;
+    let unknown = start_sidecar_proxy(&new("c")?.client_url)?;
     members[0].flags.push(format!("--join={},{unknown}", urls.join(",")));
     members.iter_mut().try_for_each(Member::start)?;
     expect_logged(&mut members[0], "if it has no member, remove it")?;

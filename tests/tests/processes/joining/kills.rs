@@ -17,14 +17,14 @@ const ALL_MEMBERS: [usize; 3] = [0, 1, 2];
 /// Log lines that mark the steps of a join, a repair and a restore. A member is killed shortly
 /// after one of them, or once it is a voter.
 const JOIN_STEPS: [&str; 4] =
-    [SEARCH_LOG_LINE, "has added this member", "found this member", SERVING_LOG_LINE];
+    [CLUSTER_SEARCH_LOG_LINE, "has added this member", "found this member", SERVING_LOG_LINE];
 const REPAIR_STEPS: [&str; 4] =
-    [SEARCH_LOG_LINE, "found this member", "for a copy", "replaced its log"];
+    [CLUSTER_SEARCH_LOG_LINE, "found this member", "for a copy", "replaced its log"];
 const RESTORE_STEPS: [&str; 2] = ["reading the backup", "restored the end"];
-const SEARCH_LOG_LINE: &str = "looking for the cluster";
+const CLUSTER_SEARCH_LOG_LINE: &str = "looking for the cluster";
 
 #[test]
-fn members_rejoin_after_kills_and_disk_loss_with_every_write() -> Result<()> {
+fn members_rejoin_after_kills_and_disk_loss_without_losing_writes() -> Result<()> {
     let rounds = if scale::is_long() { 100 } else { 4 };
     let mut random = StdRng::seed_from_u64(scale::seed()?);
     let mut machines = Machines::new(3, 3, BACKUP_FLAGS)?;
@@ -34,9 +34,9 @@ fn members_rejoin_after_kills_and_disk_loss_with_every_write() -> Result<()> {
     let admin = machines.admin();
     let is_over = AtomicBool::new(false);
     let acknowledged = thread::scope(|scope| {
-        let writer = scope.spawn(|| write(&admin, &is_over));
+        let writer = scope.spawn(|| write_until_stopped(&admin, &is_over));
         let played = (0..rounds).try_for_each(|round| {
-            lose_a_disk(&mut machines, round % 2 == 1, &mut random).context(round)
+            wipe_and_rejoin(&mut machines, round % 2 == 1, &mut random).context(round)
         });
         is_over.store(true, Ordering::Relaxed);
         played.and(writer.join().expect("the writer does not panic"))
@@ -49,16 +49,16 @@ fn members_rejoin_after_kills_and_disk_loss_with_every_write() -> Result<()> {
     machines.wipe(&ALL_MEMBERS)?;
     machines.start(&ALL_MEMBERS)?;
     for step in RESTORE_STEPS {
-        kill_after(&mut machines, 0, step, &mut random)?;
+        kill_after_step(&mut machines, 0, step, &mut random)?;
     }
-    kill_after(&mut machines, 1, "following the member", &mut random)?;
+    kill_after_step(&mut machines, 1, "following the member", &mut random)?;
     machines.expect_voters(&ALL_MEMBERS)?;
     expect_keys(&machines, &acknowledged)
 }
 
 /// Wipes a random member and checks that it rejoins. If `is_removed`, it is also removed from the
 /// cluster and must join as a new member.
-fn lose_a_disk(machines: &mut Machines, is_removed: bool, random: &mut StdRng) -> Result<()> {
+fn wipe_and_rejoin(machines: &mut Machines, is_removed: bool, random: &mut StdRng) -> Result<()> {
     let index = random.random_range(0..ALL_MEMBERS.len());
     let before = machines.ctl("member list")?;
     machines.wipe(&[index])?;
@@ -68,7 +68,7 @@ fn lose_a_disk(machines: &mut Machines, is_removed: bool, random: &mut StdRng) -
     machines.start(&[index])?;
     for step in if is_removed { JOIN_STEPS } else { REPAIR_STEPS } {
         if random.random_bool(0.6) {
-            kill_after(machines, index, step, random)?;
+            kill_after_step(machines, index, step, random)?;
         }
         if random.random_bool(0.1) {
             machines.wipe(&[index])?;
@@ -81,7 +81,7 @@ fn lose_a_disk(machines: &mut Machines, is_removed: bool, random: &mut StdRng) -
 }
 
 /// Kills the member shortly after it logs `step`, and restarts it immediately.
-fn kill_after(
+fn kill_after_step(
     machines: &mut Machines,
     index: usize,
     step: &str,
@@ -100,7 +100,7 @@ fn kill_after(
 }
 
 /// Puts keys until `is_over` is set; returns the keys whose puts were acknowledged.
-fn write(admin: &AdminClient, is_over: &AtomicBool) -> Result<Vec<String>> {
+fn write_until_stopped(admin: &AdminClient, is_over: &AtomicBool) -> Result<Vec<String>> {
     let mut acknowledged = Vec::new();
     for number in (0..u64::MAX).take_while(|_| !is_over.load(Ordering::Relaxed)) {
         let key = format!("key-{number}");

@@ -87,8 +87,8 @@ impl Machines {
         .with_context(|| self.members[index].log_tail())
     }
 
-    /// Waits until the member logs `wait_for_reason` for waiting. It must pass liveness probes, but
-    /// not be ready or serve clients.
+    /// Waits until the member logs `reason` as its reason for waiting. The member must pass
+    /// liveness probes, but must not be ready or serve clients.
     pub(super) fn expect_waiting(&mut self, index: usize, reason: &str) -> Result<()> {
         self.wait_for_any_log(index, &[reason, SERVING_LOG_LINE])?;
         let member = &self.members[index];
@@ -145,7 +145,7 @@ impl Machines {
         self.start(&[index])
     }
 
-    /// Starts the member, which must exit with an error and log `wait_for_reason`.
+    /// Starts the member, which must exit with an error and log `reason`.
     pub(super) fn expect_start_failure(&mut self, index: usize, reason: &str) -> Result<()> {
         self.start(&[index])?;
         let has_failed = !self.members[index].wait_for_exit()?.success();
@@ -204,8 +204,8 @@ pub(super) struct AdminClient {
 }
 
 impl AdminClient {
-    /// Returns a client of `member` alone that authenticates only by certificate. A password login
-    /// would be retried for a long time.
+    /// Returns a client that connects only to `member` and authenticates only by certificate. A
+    /// failed password login would be retried for a long time.
     pub(super) fn without_password(self, member: &Member) -> AdminClient {
         let flags = self.flags.replace(" --user=root:secret", "");
         AdminClient { flags, endpoints: member.client_url.clone() }

@@ -20,7 +20,7 @@ use rustix::process::Signal;
 use self::machines::Machines;
 
 #[test]
-fn a_cluster_grows_from_one_member_which_rejoins_with_its_id() -> Result<()> {
+fn first_member_rejoins_with_its_id_after_scale_up_and_wipe() -> Result<()> {
     let mut machines = Machines::new(3, 1, "")?;
     machines.start(&[1, 2])?;
     machines.expect_waiting(1, "no member with a majority responds")?;
@@ -38,7 +38,7 @@ fn a_cluster_grows_from_one_member_which_rejoins_with_its_id() -> Result<()> {
     ensure!(machines.has_logged(0, "replaced its log and database"));
     ensure!(machines.ctl("get a")? == "a\n1\n");
 
-    // A member that has data starts without any other member.
+    // A member that has data starts even when all its peers are down.
     machines.members[2].stop()?;
     machines.members[..2].iter_mut().for_each(Member::kill);
     machines.start(&[2])?;
@@ -66,14 +66,15 @@ fn two_wiped_members_do_not_bootstrap_while_the_third_has_data() -> Result<()> {
     let list = machines.expect_voters(&[0, 1, 2])?;
     ensure!(machines.ctl("get a")? == "a\n1\n");
 
-    // The leftover flag must not remove the other members again, even after a power failure.
+    // A leftover `--force-new-cluster` must not remove the other members again, even after a power
+    // failure.
     machines.members.iter_mut().for_each(Member::kill);
     machines.start(&[2])?;
     machines.wait_for_any_log(2, &["ignoring --force-new-cluster"])?;
     machines.start(&[0, 1])?;
     ensure!(machines.expect_voters(&[0, 1, 2])? == list);
 
-    // The flag must not take effect again after a change of address either.
+    // `--force-new-cluster` must not take effect again after a change of peer URL either.
     let moved = "--initial-advertise-peer-urls=https://127.0.0.1:1";
     machines.members[2].kill();
     machines.members[2].flags.push(moved.to_owned());
@@ -116,7 +117,7 @@ fn wrong_flags_leave_the_cluster_unchanged() -> Result<()> {
     Ok(())
 }
 
-/// A joiner leaves such a learner entry in the member list if it is killed before it gets the
+/// A joining member leaves a dead learner in the member list if it is killed before it gets the
 /// response to `member add`.
 #[test]
 fn a_dead_learner_is_reported_and_later_resumes_its_join() -> Result<()> {
@@ -164,7 +165,7 @@ fn health_probes_are_served_during_a_repair() -> Result<()> {
 
 #[test]
 #[ignore = "needs etcd"]
-fn no_learner_is_added_to_a_cluster_of_etcd() -> Result<()> {
+fn join_adds_no_learner_to_an_etcd_cluster() -> Result<()> {
     let etcd = Cluster::start(ServerKind::Etcd, 1)?;
     let join = format!("--join={}", etcd.endpoint(0));
     let mut member = Member::new(ServerKind::Coracle, etcd.dir(), "joiner", &[&join])?;

@@ -30,7 +30,7 @@ fn inspect_old_data(data_dir: &Path) -> Result<String> {
 }
 
 #[test]
-fn a_restore_needs_a_stopped_member_and_its_settings_and_keeps_the_old_data() -> Result<()> {
+fn restore_checks_its_preconditions_and_keeps_the_old_data() -> Result<()> {
     let mut cluster = Cluster::start(ServerKind::Coracle, 1)?;
     ctl(&cluster, "put a good; snapshot save saved.db; put a bad")?;
     let (file, data_dir) = (cluster.dir().join("saved.db"), cluster.data_dir(0));
@@ -80,7 +80,7 @@ fn a_restore_needs_a_stopped_member_and_its_settings_and_keeps_the_old_data() ->
 }
 
 /// Runs `coracle restore`, which must succeed, and returns its stderr followed by its stdout.
-fn warnings_and_output(arguments: &str) -> Result<String> {
+fn restore_with_warnings(arguments: &str) -> Result<String> {
     let mut command = commands::isolated(programs::coracle()?);
     let output = command.env("PATH", "").arg("restore").args(arguments.split(' ')).output()?;
     let text = String::from_utf8([output.stderr, output.stdout].concat())?;
@@ -89,7 +89,7 @@ fn warnings_and_output(arguments: &str) -> Result<String> {
 }
 
 #[test]
-fn errors_about_the_source_name_their_cause() -> Result<()> {
+fn invalid_restore_sources_get_specific_errors() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let file = dir.path().join("saved.db").display().to_string();
     for (start, cause) in [(&b"\x1f\x8b\x08"[..], "gzip -d"), (b"\x28\xb5\x2f\xfd", "zstd -d")] {
@@ -103,7 +103,7 @@ fn errors_about_the_source_name_their_cause() -> Result<()> {
 }
 
 #[test]
-fn a_restore_bumps_the_revision_above_all_known_ones_or_warns() -> Result<()> {
+fn restore_bumps_above_the_highest_known_revision_or_warns() -> Result<()> {
     const WARNING: &str = "nothing shows the cluster";
     let mut cluster = Cluster::start(ServerKind::Coracle, 1)?;
     ctl(&cluster, "put a 1; snapshot save saved.db")?;
@@ -116,7 +116,7 @@ fn a_restore_bumps_the_revision_above_all_known_ones_or_warns() -> Result<()> {
         cluster.initial_cluster()
     );
     let expect = |flags: &str, revision: &str, warning: &str| {
-        let text = warnings_and_output(&format!("{own} --dry-run{flags}"))?;
+        let text = restore_with_warnings(&format!("{own} --dry-run{flags}"))?;
         ensure!(text.contains(&format!("bumped to {revision};")), "{text}");
         ensure!(text.contains(warning) && text.contains("Warning") != warning.is_empty(), "{text}");
         Ok(())
@@ -133,8 +133,8 @@ fn a_restore_bumps_the_revision_above_all_known_ones_or_warns() -> Result<()> {
     fs::remove_dir_all(data_dir.join("member/wal"))?;
     expect(&format!(" --wal-dir={}/member/wal", data_dir.display()), "4000000000", "")?;
     fs::rename(data_dir.join("member"), data_dir.join("old-1"))?;
-    // The `old-1` directory suggests a second restore, whose cluster started at
-    // revision 4000000000.
+    // The `old-1` directory is evidence of an earlier second restore, whose cluster would have
+    // started at revision 4000000000, so the new revision must be higher.
     expect("", "6000000000", WARNING)?;
     fs::remove_dir_all(&data_dir)?;
     expect("", "2000000000", WARNING)?;

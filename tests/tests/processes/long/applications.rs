@@ -16,7 +16,7 @@ use rustix::process::{Pid, Signal, geteuid, kill_process};
 use serde_json::{Value, json};
 
 /// The TTL of Patroni's leader key, in seconds; the smallest value that Patroni allows.
-const TTL: u64 = 20;
+const LEADER_KEY_TTL_SECS: u64 = 20;
 
 fn applications_dir() -> Result<PathBuf> {
     programs::from_environment("CORACLE_APPLICATIONS", "a folder with postgres and kube-apiserver")
@@ -33,7 +33,7 @@ fn spawn(command: &mut Command, log: &Path) -> Result<ChildGuard> {
     Ok(ChildGuard(command.stdout(log.try_clone()?).stderr(log).spawn()?))
 }
 
-fn read(log: &Path) -> String {
+fn read_log(log: &Path) -> String {
     fs::read_to_string(log).unwrap_or_default()
 }
 
@@ -52,7 +52,8 @@ impl Drop for Patroni {
 #[ignore = "needs --long, Patroni and PostgreSQL"]
 fn postgresql_under_patroni_stays_writable() -> Result<()> {
     let mut cluster = Cluster::start(ServerKind::Etcd, 1)?;
-    // Each start raises the term, which Patroni remembers.
+    // Restart etcd a few times to raise the Raft term, because Patroni remembers the highest term
+    // that it has seen.
     (0..3).try_for_each(|_| cluster.migrate_to(ServerKind::Etcd))?;
     let (dir, bin) = (cluster.dir().to_owned(), applications_dir()?);
     let (port, api_port) = (free_port()?, free_port()?);
@@ -61,7 +62,7 @@ fn postgresql_under_patroni_stays_writable() -> Result<()> {
         "name": "first",
         "restapi": { "listen": format!("127.0.0.1:{api_port}") },
         "etcd3": { "host": cluster.client_address(0) },
-        "bootstrap": { "dcs": { "ttl": TTL, "loop_wait": 1, "retry_timeout": 9 } },
+        "bootstrap": { "dcs": { "ttl": LEADER_KEY_TTL_SECS, "loop_wait": 1, "retry_timeout": 9 } },
         "postgresql": {
             "listen": format!("127.0.0.1:{port}"),
             "bin_dir": bin,
@@ -89,17 +90,21 @@ fn postgresql_under_patroni_stays_writable() -> Result<()> {
     let _patroni = Patroni(spawn(&mut command, &log)?);
     let url = format!("postgresql://postgres@127.0.0.1:{port}/postgres");
     let sql = |text: &str| run(Command::new(bin.join("psql")).args([&url, "-c", text]));
-    let leads = || read(&log).matches("the leader with the lock").count();
-    eventually("Patroni leads", || Ok(leads() > 0)).with_context(|| read(&log))?;
+    let leads = || read_log(&log).matches("the leader with the lock").count();
+    eventually("Patroni leads", || Ok(leads() > 0)).with_context(|| read_log(&log))?;
     sql("create table t (n int)")?;
     for kind in [ServerKind::Coracle, ServerKind::Etcd] {
         cluster.migrate_to(kind)?;
         let before = leads();
-        for _ in 0..TTL + 10 {
-            sql("insert into t values (1)").with_context(|| read(&log))?;
+        for _ in 0..LEADER_KEY_TTL_SECS + 10 {
+            sql("insert into t values (1)").with_context(|| read_log(&log))?;
             std::thread::sleep(Duration::from_secs(1));
         }
-        ensure!(leads() > before && !read(&log).contains("demot"), "{kind:?}: {}", read(&log));
+        ensure!(
+            leads() > before && !read_log(&log).contains("demot"),
+            "{kind:?}: {}",
+            read_log(&log)
+        );
     }
     Ok(())
 }
@@ -133,7 +138,7 @@ fn kubernetes_keeps_its_objects_and_watches() -> Result<()> {
         curl
     };
     let wait = |path: &str| {
-        eventually(path, || Ok(run(&mut curl(path)).is_ok())).with_context(|| read(&log))
+        eventually(path, || Ok(run(&mut curl(path)).is_ok())).with_context(|| read_log(&log))
     };
     wait("api/v1/namespaces/default")?;
     wait("readyz")?;
@@ -156,12 +161,12 @@ fn kubernetes_keeps_its_objects_and_watches() -> Result<()> {
             ensure!(serde_json::from_str::<Value>(&found)? == *map, "{kind:?}: {found}");
         }
         eventually("the first watch gets every object once", || {
-            let text = read(&events);
+            let text = read_log(&events);
             let seen = serde_json::Deserializer::from_str(&text).into_iter::<Value>();
             let seen = seen.map_while(Result::ok).map(|event| event["object"].clone());
             Ok(seen.eq(created.iter().cloned()))
         })
-        .with_context(|| format!("{kind:?}: {}", read(&events)))?;
+        .with_context(|| format!("{kind:?}: {}", read_log(&events)))?;
     }
     Ok(())
 }

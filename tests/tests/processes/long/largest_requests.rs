@@ -20,7 +20,7 @@ use tonic::{Code, Status};
 
 use crate::large_data::call;
 
-const LEASE: i64 = 7;
+const LEASE_ID: i64 = 7;
 /// A request size just below `--max-request-bytes`.
 const LARGEST_REQUEST_BYTES: usize = 1_500_000;
 
@@ -38,26 +38,28 @@ fn txn(ops: impl IntoIterator<Item = Op>) -> TxnRequest {
     }
 }
 
-fn put(key: String, bytes: usize) -> PutRequest {
-    PutRequest { key: key.into(), value: vec![1; bytes].into(), lease: LEASE, ..<_>::default() }
+fn put_request(key: String, bytes: usize) -> PutRequest {
+    PutRequest { key: key.into(), value: vec![1; bytes].into(), lease: LEASE_ID, ..<_>::default() }
 }
 
-fn range(key: &'static str, end: &'static str) -> RangeRequest {
+fn range_request(key: &'static str, end: &'static str) -> RangeRequest {
     RangeRequest { key: key.into(), range_end: end.into(), ..<_>::default() }
 }
 
 /// Puts 800 values of 1 MB with the prefix `l`, and 200,000 of 1 kB with the prefix `s`, all with
 /// one lease.
-async fn fill(client: &RawClient) -> Result<()> {
-    call::<()>(client, "Lease/LeaseGrant", LeaseGrantRequest { id: LEASE, ttl: 100_000 }).await?;
+async fn populate_store(client: &RawClient) -> Result<()> {
+    call::<()>(client, "Lease/LeaseGrant", LeaseGrantRequest { id: LEASE_ID, ttl: 100_000 })
+        .await?;
     for number in 0..800 {
-        call::<()>(client, "KV/Put", put(format!("l{number:03}"), 1_000_000)).await?;
+        call::<()>(client, "KV/Put", put_request(format!("l{number:03}"), 1_000_000)).await?;
     }
     for first in (0..200_000).step_by(125) {
         call::<()>(
             client,
             "KV/Txn",
-            txn((first..first + 125).map(|n| Op::RequestPut(put(format!("s{n:06}"), 1_000)))),
+            txn((first..first + 125)
+                .map(|n| Op::RequestPut(put_request(format!("s{n:06}"), 1_000)))),
         )
         .await?;
     }
@@ -65,7 +67,7 @@ async fn fill(client: &RawClient) -> Result<()> {
 }
 
 fn read_cases() -> Vec<RequestCase> {
-    let all = || range("a", "z");
+    let all = || range_request("a", "z");
     let sorted = |sort_target, limit| RangeRequest { sort_target, sort_order: 2, limit, ..all() };
     let (keys, many) =
         (RangeRequest { keys_only: true, ..all() }, |it| txn(vec![Op::RequestRange(it); 128]));
@@ -95,9 +97,9 @@ fn read_cases() -> Vec<RequestCase> {
         case(
             "Lease/LeaseTimeToLive",
             "with keys",
-            LeaseTimeToLiveRequest { id: LEASE, keys: true },
+            LeaseTimeToLiveRequest { id: LEASE_ID, keys: true },
         ),
-        case("Lease/LeaseKeepAlive", "", LeaseKeepAliveRequest { id: LEASE }),
+        case("Lease/LeaseKeepAlive", "", LeaseKeepAliveRequest { id: LEASE_ID }),
     ]
 }
 
@@ -113,7 +115,7 @@ fn with_compares(txn: TxnRequest) -> TxnRequest {
 }
 
 fn write_cases() -> Vec<RequestCase> {
-    let small = || Op::RequestPut(put("put".into(), 1));
+    let small = || Op::RequestPut(put_request("put".into(), 1));
     let reading = |it, times| txn([vec![small()], vec![Op::RequestRange(it); times]].concat());
     let nested = |op: &dyn Fn(usize) -> Op| {
         let inner = |first: usize| Op::RequestTxn(txn((0..40).map(|n| op(first * 40 + n))));
@@ -128,20 +130,24 @@ fn write_cases() -> Vec<RequestCase> {
         case(
             "KV/Put",
             "1.5 MB",
-            PutRequest { prev_kv: true, ..put("l000".into(), LARGEST_REQUEST_BYTES) },
+            PutRequest { prev_kv: true, ..put_request("l000".into(), LARGEST_REQUEST_BYTES) },
         ),
-        case("KV/Txn", "a put and 127 ranges", reading(range("a", "z"), 127)),
-        case("KV/Txn", "a put and 65 MB", reading(range("l", "l065"), 1)),
-        case("KV/Txn", "a put and 250 MB", reading(range("l", "l250"), 1)),
-        case("KV/Txn", "a put and 200,000 values", reading(range("s", "t"), 1)),
+        case("KV/Txn", "a put and 127 ranges", reading(range_request("a", "z"), 127)),
+        case("KV/Txn", "a put and 65 MB", reading(range_request("l", "l065"), 1)),
+        case("KV/Txn", "a put and 250 MB", reading(range_request("l", "l250"), 1)),
+        case("KV/Txn", "a put and 200,000 values", reading(range_request("s", "t"), 1)),
         case("KV/Txn", "a put after comparing all", with_compares(txn([small()]))),
-        case("KV/Txn", "64,000 reads of 1 MB", nested(&|_| Op::RequestRange(range("l001", "")))),
-        case("KV/Txn", "64,000 puts", nested(&|n| Op::RequestPut(put(format!("n{n}"), 0)))),
+        case(
+            "KV/Txn",
+            "64,000 reads of 1 MB",
+            nested(&|_| Op::RequestRange(range_request("l001", ""))),
+        ),
+        case("KV/Txn", "64,000 puts", nested(&|n| Op::RequestPut(put_request(format!("n{n}"), 0)))),
         case("KV/DeleteRange", "all, with values", delete("z", true)),
         case("KV/DeleteRange", "250 MB, with values", delete("l250", true)),
         case("KV/DeleteRange", "65 MB, with values", delete("l065", true)),
         case("KV/DeleteRange", "165,000 keys", delete("s100000", false)),
-        case("Lease/LeaseRevoke", "100,000 keys", LeaseRevokeRequest { id: LEASE }),
+        case("Lease/LeaseRevoke", "100,000 keys", LeaseRevokeRequest { id: LEASE_ID }),
         case("KV/Compact", "all", CompactionRequest { revision: 2_406, physical: true }),
     ]
 }
@@ -188,19 +194,19 @@ async fn send(client: &RawClient, method: &str, request: Vec<u8>) -> Result<Resu
 
 /// Reads a small key in a loop, with its own runtime and connection, and records the worst latency
 /// in `longest_ms`. Returns when a read fails.
-fn read_small(endpoint: String, longest_ms: Arc<AtomicU64>) -> Result<()> {
+fn probe_read_latency(endpoint: String, longest_ms: Arc<AtomicU64>) -> Result<()> {
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
         let client = RawClient::connect(endpoint).await?;
         loop {
             let begun = Instant::now();
-            call::<()>(&client, "KV/Range", range("a", "")).await?;
+            call::<()>(&client, "KV/Range", range_request("a", "")).await?;
             longest_ms.fetch_max(begun.elapsed().as_millis() as u64, Ordering::Relaxed);
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     })
 }
 
-fn peak_megabytes(cluster: &Cluster, index: usize) -> Option<u64> {
+fn peak_memory_mb(cluster: &Cluster, index: usize) -> Option<u64> {
     let status =
         std::fs::read_to_string(format!("/proc/{}/status", cluster.process_id(index)?)).ok()?;
     let kilobytes: u64 = status.split_once("VmHWM:")?.1.split_whitespace().next()?.parse().ok()?;
@@ -211,13 +217,13 @@ fn peak_megabytes(cluster: &Cluster, index: usize) -> Option<u64> {
 #[ignore = "needs --long"]
 async fn no_request_crashes_a_member() -> Result<()> {
     let mut cluster = Cluster::new(ServerKind::Coracle, 3, "http", &["--front-threads=1"])?;
-    cluster.wrap(&["sh", "-c", "ulimit -d 524288 && exec \"$@\"", "sh"]);
-    let mut cluster = cluster.started()?;
+    cluster.set_wrapper(&["sh", "-c", "ulimit -d 524288 && exec \"$@\"", "sh"]);
+    let mut cluster = cluster.start_and_wait()?;
     let client = RawClient::connect(cluster.endpoint(0)).await?;
-    fill(&client).await.with_context(|| cluster.log_tails())?;
+    populate_store(&client).await.with_context(|| cluster.log_tails())?;
     let waits = [0, 1].map(|index| {
         let (endpoint, wait) = (cluster.endpoint(index), Arc::new(AtomicU64::new(0)));
-        (wait.clone(), std::thread::spawn(move || read_small(endpoint, wait)))
+        (wait.clone(), std::thread::spawn(move || probe_read_latency(endpoint, wait)))
     });
     println!("\n| request | outcome | small reads here, elsewhere (ms) | peak memory (MB) |");
     for (method, what, request) in
@@ -234,7 +240,7 @@ async fn no_request_crashes_a_member() -> Result<()> {
         cluster.wait_healthy().with_context(|| format!("{method} {what}"))?;
         ensure!(waits.iter().all(|(_, reader)| !reader.is_finished()), "{method}: a read failed");
         let waits = waits.each_ref().map(|(wait, _)| wait.swap(0, Ordering::Relaxed));
-        let peaks = [0, 1].map(|index| peak_megabytes(&cluster, index).unwrap_or(0));
+        let peaks = [0, 1].map(|index| peak_memory_mb(&cluster, index).unwrap_or(0));
         println!("| {method} {what} | {outcome} | {waits:?} | {peaks:?} |");
     }
     Ok(())

@@ -22,9 +22,9 @@ use tokio::time::{sleep, timeout};
 
 use super::network::{InboundLinks, LinkFault, Network};
 
-/// Number of puts sent to each healthy member, one every [`INTERVAL`].
-const PUTS: u32 = 150;
-const INTERVAL: Duration = Duration::from_millis(100);
+/// Number of puts sent to each healthy member, one every [`PUT_INTERVAL`].
+const PUTS_PER_MEMBER: u32 = 150;
+const PUT_INTERVAL: Duration = Duration::from_millis(100);
 /// The timeout of a put, which equals etcdctl's default command timeout.
 const PUT_TIMEOUT: Duration = Duration::from_secs(5);
 /// A member counts as available if it acknowledges at least one of the last `LAST_PUTS` puts.
@@ -51,7 +51,7 @@ const FAULTS: [(&str, Fault); 8] = [
 
 #[test]
 #[ignore = "needs --long, etcd and strace"]
-fn the_majority_serves_under_every_lasting_fault() -> Result<()> {
+fn majority_stays_available_under_every_permanent_fault() -> Result<()> {
     println!("\n| fault | leader: Coracle | leader: etcd | follower: Coracle | follower: etcd |");
     println!("|---|--:|--:|--:|--:|");
     let mut failed = Vec::new();
@@ -105,10 +105,11 @@ async fn measure_unavailability(
     match fault {
         Fault::Signal(signal) => members[faulty].signal(signal)?,
         Fault::Link(fault) => _ = network.fault.set((faulty, fault)),
-        Fault::Disk(effect) => _tracer = Some(break_disk(process, effect, &dir).await?),
+        Fault::Disk(effect) => _tracer = Some(inject_disk_fault(process, effect, &dir).await?),
     }
     let healthy = members.iter().enumerate().filter(|(index, _)| *index != faulty);
-    let gaps = join_all(healthy.map(|(_, member)| longest_gap(member.client_address()))).await;
+    let gaps =
+        join_all(healthy.map(|(_, member)| longest_write_gap(member.client_address()))).await;
     Ok(gaps.into_iter().try_fold(Duration::ZERO, |longest, gap| Some(longest.max(gap?))))
 }
 
@@ -144,12 +145,12 @@ pub(super) async fn start_behind_relays(
 
 /// Attaches strace to the process to inject a disk fault, which lasts until the returned value is
 /// dropped.
-async fn break_disk(process: u32, effect: &str, dir: &TempDir) -> Result<ChildGuard> {
-    const CALLS: &str = "fsync,fdatasync,pwrite64,fallocate";
+async fn inject_disk_fault(process: u32, effect: &str, dir: &TempDir) -> Result<ChildGuard> {
+    const SYSCALLS: &str = "fsync,fdatasync,pwrite64,fallocate";
     let log = dir.path().join("strace.log");
     let mut strace = Command::new("strace");
     strace.args(["-f", "-o", "/dev/null", "-p", &process.to_string()]);
-    strace.args([format!("--trace={CALLS}"), format!("--inject={CALLS}:{effect}")]);
+    strace.args([format!("--trace={SYSCALLS}"), format!("--inject={SYSCALLS}:{effect}")]);
     let mut tracer = ChildGuard(strace.stderr(File::create(&log)?).spawn()?);
     eventually_async("strace", async || {
         let has_ended = tracer.0.try_wait()?.is_some();
@@ -167,12 +168,13 @@ async fn break_disk(process: u32, effect: &str, dir: &TempDir) -> Result<ChildGu
     Ok(tracer)
 }
 
-async fn longest_gap(address: String) -> Option<Duration> {
+async fn longest_write_gap(address: String) -> Option<Duration> {
     let begun = Instant::now();
-    // Reuse connections: closed ones would fill `/proc/net/tcp`, which the relays search.
+    // Reuse connections: closed ones would pile up in `/proc/net/tcp`, which the relays scan to
+    // identify the connecting member.
     let idle = RefCell::new(Vec::new());
-    let confirmed = join_all((0..PUTS).map(async |number| {
-        sleep(INTERVAL * number).await;
+    let confirmed = join_all((0..PUTS_PER_MEMBER).map(async |number| {
+        sleep(PUT_INTERVAL * number).await;
         let mut client = idle.borrow_mut().pop().unwrap_or_else(|| HttpClient::new(&address));
         put(&mut client).await.then(|| {
             idle.borrow_mut().push(client);

@@ -9,7 +9,7 @@ use std::time::Duration;
 use coracle_tests::relay::{Delivery, Direction, LinkPolicy};
 
 /// The delay of a slow link in each direction. A round trip exceeds the election timeout.
-const DELAY: Duration = Duration::from_millis(600);
+const SLOW_LINK_DELAY: Duration = Duration::from_millis(600);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LinkFault {
@@ -31,7 +31,7 @@ pub(crate) struct Network {
     pub(crate) fault: OnceLock<(usize, LinkFault)>,
 }
 
-/// The links that lead to the peer port of `member`.
+/// The links that carry connections to the peer port of `member`.
 pub(crate) struct InboundLinks {
     pub(crate) network: Arc<Network>,
     pub(crate) member: usize,
@@ -68,7 +68,7 @@ impl LinkPolicy for InboundLinks {
             Delivery::Dropped
         } else if network.has_fault(from, LinkFault::Slow) || network.has_fault(to, LinkFault::Slow)
         {
-            Delivery::Delayed(DELAY)
+            Delivery::Delayed(SLOW_LINK_DELAY)
         } else {
             Delivery::Delayed(Duration::ZERO)
         }

@@ -24,18 +24,18 @@ pub(crate) fn cargo(verb: &str, project: &Path) -> Result<Command> {
 
 #[test]
 #[ignore = "needs --long and protoc"]
-fn rust_etcd_client() -> Result<()> {
+fn etcd_client_crate_works_with_coracle() -> Result<()> {
     let cluster = start()?;
     let mut command = cargo("run", Path::new("clients/rust"))?;
     command.arg("--").arg(cluster.endpoint(0));
     run(&mut command, &cluster)
 }
 
-/// Runs the tests of the crate `concurrency`, together with etcdctl in the same queues
-/// (`crates/concurrency/tests/recipes.rs`).
+/// Runs the tests of the `concurrency` crate (`crates/concurrency/tests/recipes.rs`), in which
+/// etcdctl competes for the same locks and elections.
 #[test]
 #[ignore = "needs --long and protoc"]
-fn rust_concurrency() -> Result<()> {
+fn concurrency_crate_passes_its_recipe_tests() -> Result<()> {
     let etcdctl = from_environment("ETCDCTL35_BIN", "a real etcdctl")?;
     let cluster = start()?;
     let mut command = cargo("test", Path::new("../crates/concurrency"))?;

@@ -13,12 +13,12 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use serde_json::{Value, json};
 
-use super::{NO_FLUSH_FLAGS, fingerprint, wait_for_log};
-use crate::snapshots::{check_state, etcdctl, member};
+use super::{NO_FLUSH_FLAGS, dir_checksums, wait_for_log};
+use crate::snapshots::{check_state, connect_member, etcdctl};
 use crate::takeover::{copy, startup_failure};
 
-const KEYS: usize = 45;
-const LOG: &str = "member/wal/0000000000000000-0000000000000000.wal";
+const KEY_COUNT: usize = 45;
+const ETCD_WAL_FILE: &str = "member/wal/0000000000000000-0000000000000000.wal";
 
 fn newest_snapshot(data: &Path) -> Result<PathBuf> {
     let paths = fs::read_dir(data.join("member/snap"))?.flatten().map(|entry| entry.path());
@@ -26,16 +26,17 @@ fn newest_snapshot(data: &Path) -> Result<PathBuf> {
 }
 
 async fn put_keys(cluster: &Cluster) -> Result<()> {
-    let mut client = member(cluster, 0).await?;
-    for number in 0..KEYS {
+    let mut client = connect_member(cluster, 0).await?;
+    for number in 0..KEY_COUNT {
         client.put(&format!("key{number}"), b"value", 0).await?;
     }
-    // A single etcd 3.5.1 acknowledges its last write before it has logged it.
+    // A single-member etcd 3.5.1 acknowledges a write before it is in the WAL, so add one more
+    // write, which may be lost.
     client.put("last", b"", 0).await.map(drop)
 }
 
 fn has_all_keys(cluster: &Cluster) -> Result<bool> {
-    Ok(etcdctl(cluster, "get key --prefix --print-value-only")? == "value\n".repeat(KEYS))
+    Ok(etcdctl(cluster, "get key --prefix --print-value-only")? == "value\n".repeat(KEY_COUNT))
 }
 
 fn save_data_dir(data: &Path, to: &Path) -> Result<()> {
@@ -59,7 +60,7 @@ async fn fs_01_no_corruption_that_etcd_detects_loses_a_write() -> Result<()> {
     wait_for_log(&cluster, 0, "saved snapshot")?;
     cluster.kill(0)?;
     let (data, saved) = (cluster.data_dir(0), cluster.dir().join("saved"));
-    let files = [data.join(LOG), data.join("member/snap/db"), newest_snapshot(&data)?];
+    let files = [data.join(ETCD_WAL_FILE), data.join("member/snap/db"), newest_snapshot(&data)?];
     save_data_dir(&data, &saved)?;
     let (mut rejected, mut unnoticed) = (0, 0);
     for path in files.iter().cycle().take(if is_long() { 600 } else { 24 }) {
@@ -76,12 +77,12 @@ async fn fs_01_no_corruption_that_etcd_detects_loses_a_write() -> Result<()> {
             fs::remove_dir_all(&data)?;
             copy(&saved, &data)?;
             fs::write(path, &bytes)?;
-            fingerprint(&data)
+            dir_checksums(&data)
         };
         let (before, case) = (prepare(&mut cluster)?, format!("{} at {at}, {how}", path.display()));
         if let Some(log) = startup_failure(&mut cluster, ServerKind::Coracle)? {
             ensure!(
-                log.contains("Nothing was changed") && fingerprint(&data)? == before,
+                log.contains("Nothing was changed") && dir_checksums(&data)? == before,
                 "{case}: {log}"
             );
             rejected += 1;
@@ -100,7 +101,7 @@ async fn fs_01_no_corruption_that_etcd_detects_loses_a_write() -> Result<()> {
 
 #[tokio::test]
 #[ignore = "needs etcd"]
-async fn fs_01_a_received_database_that_was_not_installed_yet_is_used() -> Result<()> {
+async fn fs_01_a_received_but_uninstalled_snapshot_is_imported() -> Result<()> {
     let mut cluster = Cluster::start_with(ServerKind::Etcd, 1, &["--snapshot-count=30"])?;
     let (database, old) = (cluster.data_dir(0).join("member/snap/db"), cluster.dir().join("old"));
     cluster.stop(0)?;
@@ -122,9 +123,9 @@ async fn fs_01_a_received_database_that_was_not_installed_yet_is_used() -> Resul
 
 #[tokio::test]
 #[ignore = "needs etcd"]
-async fn fs_01_entries_that_were_applied_but_not_logged_yet_are_kept() -> Result<()> {
+async fn fs_01_applied_entries_missing_from_the_wal_are_kept() -> Result<()> {
     let mut cluster = Cluster::start(ServerKind::Etcd, 1)?;
-    let log = cluster.data_dir(0).join(LOG);
+    let log = cluster.data_dir(0).join(ETCD_WAL_FILE);
     let old = fs::read(&log)?;
     put_keys(&cluster).await?;
     cluster.stop(0)?;
@@ -134,7 +135,8 @@ async fn fs_01_entries_that_were_applied_but_not_logged_yet_are_kept() -> Result
     Ok(())
 }
 
-/// Returns requests with their gateway paths under `/v3/`. Several resemble the preceding one.
+/// Returns requests with their gateway paths under `/v3/`. Several have an effect similar to that
+/// of the preceding request, which makes it hard to tell whether they were applied.
 fn similar_requests() -> Vec<(&'static str, Value)> {
     let a = json!({ "key": "YQ==", "value": "MQ==" });
     let put_a = json!({ "requestPut": a });
@@ -169,11 +171,11 @@ fn with_applied_index(mut database: Vec<u8>, index: u64) -> Vec<u8> {
 
 #[tokio::test]
 #[ignore = "needs etcd"]
-async fn fs_01_the_last_entry_is_applied_exactly_once_even_if_etcd_skipped_it() -> Result<()> {
+async fn fs_01_last_entry_is_applied_exactly_once_even_if_etcd_skipped_it() -> Result<()> {
     let mut cluster = Cluster::start_with(ServerKind::Etcd, 1, &NO_FLUSH_FLAGS)?;
     let data = cluster.data_dir(0);
     let path = data.join("member/snap/db");
-    let mut client = member(&cluster, 0).await?;
+    let mut client = connect_member(&cluster, 0).await?;
     let mut gateway = HttpClient::new(&cluster.client_address(0));
     let mut databases = Vec::new();
     // A `Hash` request makes etcd flush its backend.

@@ -25,9 +25,9 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::{kill_all, start_as};
-use crate::snapshots::{check_state, etcdctl, member};
+use crate::snapshots::{check_state, connect_member, etcdctl};
 
-const PAUSE: Duration = Duration::from_millis(10);
+const SLEEP_INTERVAL: Duration = Duration::from_millis(10);
 
 #[derive(Default)]
 struct Observations {
@@ -38,7 +38,7 @@ struct Observations {
     revision_regressed: bool,
 }
 
-async fn write(writer: usize, mut client: Member, observed: Arc<Mutex<Observations>>) {
+async fn run_writer(writer: usize, mut client: Member, observed: Arc<Mutex<Observations>>) {
     for key in (0..).map(|number| format!("{writer}/{number}")) {
         let highest = observed.lock().highest_revision;
         if let Ok(revision) = client.put(&key, b"", 0).await {
@@ -47,12 +47,12 @@ async fn write(writer: usize, mut client: Member, observed: Arc<Mutex<Observatio
             observed.highest_revision = observed.highest_revision.max(revision);
             observed.puts.push((key, revision));
         }
-        sleep(PAUSE).await;
+        sleep(SLEEP_INTERVAL).await;
     }
 }
 
 /// Watches all keys. After a failure, resumes from the last event at the next member.
-async fn watch(endpoints: Vec<String>, observed: Arc<Mutex<Observations>>) {
+async fn run_watcher(endpoints: Vec<String>, observed: Arc<Mutex<Observations>>) {
     for endpoint in endpoints.into_iter().cycle() {
         let start_revision = observed.lock().events.last().map_or(1, |(_, revision)| revision + 1);
         let create = WatchCreateRequest {
@@ -78,7 +78,7 @@ async fn watch(endpoints: Vec<String>, observed: Arc<Mutex<Observations>>) {
                 );
             }
         }
-        sleep(PAUSE).await;
+        sleep(SLEEP_INTERVAL).await;
     }
 }
 
@@ -87,7 +87,7 @@ fn switch_servers(cluster: &mut Cluster, kind: ServerKind, random: &mut StdRng) 
     let mut order = [0, 1, 2];
     order.shuffle(random);
     for index in order {
-        std::thread::sleep(PAUSE * random.random_range(0..20) * random.random_range(0..2));
+        std::thread::sleep(SLEEP_INTERVAL * random.random_range(0..20) * random.random_range(0..2));
         cluster.kill(index)?;
     }
     order.shuffle(random);
@@ -98,7 +98,7 @@ fn switch_servers(cluster: &mut Cluster, kind: ServerKind, random: &mut StdRng) 
     start_as(cluster, kind, started)?;
     // Kill the members again during the takeover itself.
     for &index in started.iter().filter(|_| kind == ServerKind::Coracle) {
-        std::thread::sleep(PAUSE * random.random_range(0..40));
+        std::thread::sleep(SLEEP_INTERVAL * random.random_range(0..40));
         cluster.kill(index)?;
         cluster.restart(index)?;
     }
@@ -117,9 +117,16 @@ async fn fs_01_clients_lose_nothing_during_migrations_with_kills() -> Result<()>
     )?;
     let mut writers = JoinSet::new();
     for writer in 0..6 {
-        writers.spawn(write(writer, member(&cluster, writer % 3).await?, observed.clone()));
+        writers.spawn(run_writer(
+            writer,
+            connect_member(&cluster, writer % 3).await?,
+            observed.clone(),
+        ));
     }
-    tokio::spawn(watch((0..3).map(|index| cluster.endpoint(index)).collect(), observed.clone()));
+    tokio::spawn(run_watcher(
+        (0..3).map(|index| cluster.endpoint(index)).collect(),
+        observed.clone(),
+    ));
     for kind in [ServerKind::Coracle, ServerKind::Etcd].repeat(if is_long() { 20 } else { 2 }) {
         let wanted = observed.lock().puts.len() + random.random_range(20..200);
         eventually("more puts", || Ok(observed.lock().puts.len() >= wanted))
@@ -130,7 +137,7 @@ async fn fs_01_clients_lose_nothing_during_migrations_with_kills() -> Result<()>
     kill_all(&mut cluster)?;
     cluster.add_flags(&["--election-timeout=3000"]);
     cluster.migrate_to(ServerKind::Coracle)?;
-    let mut client = member(&cluster, 0).await?;
+    let mut client = connect_member(&cluster, 0).await?;
     let newest = client.put("last", b"", 0).await?;
     let state = client.visible_state(&[newest]).await?;
     check_state(&cluster, &state).await?;
@@ -165,18 +172,22 @@ mod long {
 
     use super::*;
 
-    const KEYS: i64 = 100_000;
+    const KEY_COUNT: i64 = 100_000;
 
     /// Checks that each member has all keys, and makes each flush its backend. etcd 3.5.0 to 3.5.2
     /// can persist the index of an entry before its changes, and then skip that entry after a kill.
     async fn check_and_flush(cluster: &Cluster, kind: ServerKind) -> Result<()> {
         for index in 0..cluster.size() {
-            let mut client = member(cluster, index).await?;
+            let mut client = connect_member(cluster, index).await?;
             let (key, range_end) = ("0".into(), "1".into());
             let all = RangeRequest { key, range_end, count_only: true, ..<_>::default() };
             let read = async || Ok(client.kv.range(all.clone()).await.context("a range"));
             let count = eventually_async("a count", read).await?.into_inner().count;
-            ensure!(count == KEYS, "{kind:?} {index} has {count} keys\n{}", cluster.log_tails());
+            ensure!(
+                count == KEY_COUNT,
+                "{kind:?} {index} has {count} keys\n{}",
+                cluster.log_tails()
+            );
             client.maintenance.hash(HashRequest {}).await?;
         }
         Ok(())
@@ -190,8 +201,8 @@ mod long {
         for size in [1, 3] {
             let mut cluster =
                 Cluster::start_with(ServerKind::Etcd, size, &["--snapshot-count=100"])?;
-            let mut client = member(&cluster, 0).await?;
-            for first in (0..KEYS).step_by(100) {
+            let mut client = connect_member(&cluster, 0).await?;
+            for first in (0..KEY_COUNT).step_by(100) {
                 let put = |number| PutRequest {
                     key: format!("{number:06}").into(),
                     value: vec![1; 10_000].into(),

@@ -12,14 +12,14 @@ use coracle_tests::cluster::{Cluster, ServerKind, http_get};
 use coracle_tests::commands;
 use coracle_tests::http::HttpClient;
 use coracle_tests::programs::EtcdctlRelease;
-use coracle_tests::raw::{RawClient, leader_of};
+use coracle_tests::raw::{RawClient, leader_index};
 use coracle_tests::subprocess::ChildGuard;
 use coracle_tests::wait::eventually;
 use futures_util::future::try_join_all;
 use http::Method;
 use serde_json::json;
 
-use crate::snapshots::{add_users, check_state, etcdctl, member, run};
+use crate::snapshots::{add_users, check_state, connect_member, etcdctl, run};
 use crate::takeover::startup_failure;
 
 /// With these flags, etcd does not flush its backend, so writes exist only in its WAL.
@@ -51,7 +51,7 @@ fn kill_all(cluster: &mut Cluster) -> Result<()> {
 async fn leader_first(cluster: &Cluster) -> Result<[usize; 3]> {
     let clients =
         try_join_all((0..3).map(|index| RawClient::connect(cluster.endpoint(index)))).await?;
-    let leader = leader_of(&clients).await?;
+    let leader = leader_index(&clients).await?;
     Ok([0, 1, 2].map(|offset| (leader + offset) % 3))
 }
 
@@ -60,13 +60,13 @@ fn wait_for_log(cluster: &Cluster, index: usize, text: &str) -> Result<()> {
 }
 
 /// Returns the names and checksums of all files under `dir`.
-fn fingerprint(dir: &Path) -> Result<String> {
+fn dir_checksums(dir: &Path) -> Result<String> {
     run(Command::new("sh").args(["-c", "find . -type f -exec cksum {} + | sort"]).current_dir(dir))
 }
 
 /// Leaves an uncommitted entry in the leader's WAL: kills the followers, runs the command `line`,
 /// waits until the WAL contains `text`, and kills the leader.
-fn leave_uncommitted(
+fn leave_uncommitted_entry(
     cluster: &mut Cluster,
     [leader, b, c]: [usize; 3],
     line: &str,
@@ -82,7 +82,7 @@ fn leave_uncommitted(
 
 #[tokio::test]
 #[ignore = "needs etcd"]
-async fn fs_01_killed_members_keep_their_ids_leases_and_learner_while_one_is_down() -> Result<()> {
+async fn fs_01_ids_leases_and_learner_survive_with_one_member_down() -> Result<()> {
     for etcd in ServerKind::available_etcds() {
         let mut cluster = Cluster::start_with(
             etcd,
@@ -91,7 +91,7 @@ async fn fs_01_killed_members_keep_their_ids_leases_and_learner_while_one_is_dow
         )?;
         let [a, b, down] = leader_first(&cluster).await?;
         cluster.kill(down)?;
-        let mut client = member(&cluster, a).await?;
+        let mut client = connect_member(&cluster, a).await?;
         client.populate().await?;
         let mut add = command(&cluster, a, "member add n4 --learner --peer-urls")?;
         let learner = cluster.join(|url| run(add.arg(url)).map(drop))?;
@@ -108,7 +108,8 @@ async fn fs_01_killed_members_keep_their_ids_leases_and_learner_while_one_is_dow
             cluster.wait_healthy()?;
             for &index in indexes {
                 ensure!(
-                    member(&cluster, index).await?.visible_state(&[newest]).await? == expected,
+                    connect_member(&cluster, index).await?.visible_state(&[newest]).await?
+                        == expected,
                     "{etcd:?}: member {index}"
                 );
                 assert_eq!(etcdctl_at(&cluster, index, "member list")?, members, "{etcd:?}");
@@ -128,7 +129,7 @@ async fn fs_01_killed_members_keep_their_ids_leases_and_learner_while_one_is_dow
 /// majority.
 #[tokio::test]
 #[ignore = "needs etcd"]
-async fn fs_01_a_lagging_member_keeps_its_data_and_divergence_raises_the_alarm() -> Result<()> {
+async fn fs_01_diverged_lagging_member_keeps_its_data_and_raises_an_alarm() -> Result<()> {
     let mut cluster = Cluster::start(ServerKind::Etcd, 3)?;
     let [leader, lagging, other] = leader_first(&cluster).await?;
     etcdctl_at(&cluster, lagging, "put a right-value")?;
@@ -156,7 +157,7 @@ async fn fs_01_a_lagging_member_keeps_its_data_and_divergence_raises_the_alarm()
 async fn fs_01_uncommitted_entries_of_a_deposed_leader_are_discarded() -> Result<()> {
     let mut cluster = Cluster::start_with(ServerKind::Etcd, 3, &NO_FLUSH_FLAGS)?;
     let [deposed, b, c] = leader_first(&cluster).await?;
-    leave_uncommitted(&mut cluster, [deposed, b, c], "put key-lost 1", "key-lost")?;
+    leave_uncommitted_entry(&mut cluster, [deposed, b, c], "put key-lost 1", "key-lost")?;
     start_as(&mut cluster, ServerKind::Etcd, &[b, c])?;
     cluster.wait_healthy()?;
     etcdctl_at(&cluster, b, "put key-kept 1")?;
@@ -183,7 +184,7 @@ async fn fs_01_a_member_that_is_migrated_alone_waits_and_can_roll_back() -> Resu
     let [a, b, early] = leader_first(&cluster).await?;
     for round in 1..=2 {
         cluster.stop(early)?;
-        let before = fingerprint(&cluster.data_dir(early))?;
+        let before = dir_checksums(&cluster.data_dir(early))?;
         start_as(&mut cluster, ServerKind::Coracle, &[early])?;
         let known = cluster.log(early).len();
         eventually("the reason", || {
@@ -191,7 +192,7 @@ async fn fs_01_a_member_that_is_migrated_alone_waits_and_can_roll_back() -> Resu
         })?;
         if round == 1 {
             cluster.stop(early)?;
-            ensure!(fingerprint(&cluster.data_dir(early))? == before);
+            ensure!(dir_checksums(&cluster.data_dir(early))? == before);
         }
         // The kill leaves a prepared import behind, which must not be used later.
         cluster.kill(early)?;
@@ -214,17 +215,17 @@ async fn fs_01_a_member_that_is_migrated_alone_waits_and_can_roll_back() -> Resu
 async fn fs_01_a_pending_membership_change_blocks_the_migration() -> Result<()> {
     let mut cluster = Cluster::start_with(ServerKind::Etcd, 3, &["--strict-reconfig-check=false"])?;
     let roles @ [leader, ..] = leader_first(&cluster).await?;
-    leave_uncommitted(
+    leave_uncommitted_entry(
         &mut cluster,
         roles,
         "member add new --peer-urls=http://127.0.0.77:1",
         "127.0.0.77",
     )?;
-    let before = fingerprint(&cluster.data_dir(leader))?;
+    let before = dir_checksums(&cluster.data_dir(leader))?;
     start_as(&mut cluster, ServerKind::Coracle, &[leader])?;
     ensure!(
         !cluster.wait_for_exit(leader)?.success()
-            && fingerprint(&cluster.data_dir(leader))? == before
+            && dir_checksums(&cluster.data_dir(leader))? == before
     );
     wait_for_log(
         &cluster,
@@ -235,7 +236,7 @@ async fn fs_01_a_pending_membership_change_blocks_the_migration() -> Result<()> 
 
 #[tokio::test]
 #[ignore = "needs etcd"]
-async fn fs_01_replayed_requests_have_etcds_outcome() -> Result<()> {
+async fn fs_01_wal_replay_gives_the_same_results_as_etcd() -> Result<()> {
     let mut cluster = Cluster::start_with(
         ServerKind::Etcd,
         1,
@@ -243,7 +244,7 @@ async fn fs_01_replayed_requests_have_etcds_outcome() -> Result<()> {
     )?;
     let (database, old) = (cluster.data_dir(0).join("member/snap/db"), cluster.dir().join("old"));
     cluster.stop(0)?;
-    // Once this copy is put back, all later writes exist only in the WAL.
+    // Restoring this copy of the database later leaves all subsequent writes only in the WAL.
     std::fs::copy(&database, &old)?;
     cluster.migrate_to(ServerKind::Etcd)?;
     add_users(&cluster)?;
@@ -251,7 +252,7 @@ async fn fs_01_replayed_requests_have_etcds_outcome() -> Result<()> {
         etcdctl(&cluster, &format!("{line} --user=eve:password"))?;
     }
     ensure!(etcdctl(&cluster, "put /other 1 --user=eve:password").is_err());
-    let mut client = member(&cluster, 0).await?;
+    let mut client = connect_member(&cluster, 0).await?;
     let ttl = client.lease.lease_grant(LeaseGrantRequest { id: 7, ttl: 1 }).await?.into_inner().ttl;
     etcdctl(&cluster, "auth disable --user=root:secret")?;
     client.put("last", b"", 0).await?;
@@ -266,7 +267,7 @@ async fn fs_01_replayed_requests_have_etcds_outcome() -> Result<()> {
 
 #[tokio::test]
 #[ignore = "needs etcd"]
-async fn fs_01_a_request_whose_outcome_depends_on_etcds_release_needs_a_restart() -> Result<()> {
+async fn fs_01_version_dependent_wal_entry_must_be_applied_by_etcd_first() -> Result<()> {
     let mut cluster = Cluster::start_with(ServerKind::Etcd, 1, &NO_FLUSH_FLAGS)?;
     add_users(&cluster)?;
     etcdctl(&cluster, "auth enable")?;

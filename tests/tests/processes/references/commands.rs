@@ -57,10 +57,10 @@ struct Flag {
 }
 
 impl Flag {
-    fn row(&self) -> String {
+    fn markdown_row(&self) -> String {
         let value = if self.takes_value { "=…" } else { "" };
         let default = if self.default.is_empty() { "" } else { &format!("`{}`", self.default) };
-        let help = sentence(&self.help).replace('|', "\\|");
+        let help = format_as_sentence(&self.help).replace('|', "\\|");
         format!("| `--{}{value}` | {default} | {help} |\n", self.name)
     }
 }
@@ -85,12 +85,12 @@ impl CommandsPage {
                 for flag in
                     command.flags.iter().filter(|flag| flag.help.contains(CORACLE_ONLY_SUFFIX))
                 {
-                    self.added_flags += &format!("| `{full_name}` {}", flag.row());
+                    self.added_flags += &format!("| `{full_name}` {}", flag.markdown_row());
                 }
             } else if !is_in_etcd && command.commands.is_empty() {
-                // The description of `gateway` says more than that of `gateway start`.
+                // For `gateway start`, use the description of `gateway`, which is more informative.
                 let short = if command.name == "start" { &group.short } else { &command.short };
-                self.add_command(&full_name, &sentence(short), command);
+                self.add_command(&full_name, &format_as_sentence(short), command);
             }
             self.add_group(&full_name, command);
         }
@@ -100,7 +100,7 @@ impl CommandsPage {
         self.index += &format!("| [`{name}`](#coracle-{}) | {summary} |\n", name.replace(' ', "-"));
         self.sections += &format!("\n## coracle {name}\n\n{summary}\n");
         if !command.long.is_empty() {
-            self.sections += &format!("{}\n", sentence(&command.long));
+            self.sections += &format!("{}\n", format_as_sentence(&command.long));
         }
         let flags = if command.flags.is_empty() { "" } else { " [flags]" };
         let arguments = command.usage.trim_start_matches("[options]").trim_start();
@@ -108,26 +108,26 @@ impl CommandsPage {
         self.sections += &format!("\n```text\n{}\n```\n", usage.trim_end());
         if !command.flags.is_empty() {
             self.sections += "\n| flag | default | description |\n|---|---|---|\n";
-            self.sections.extend(command.flags.iter().map(Flag::row));
+            self.sections.extend(command.flags.iter().map(Flag::markdown_row));
         }
     }
 }
 
 /// Formats a help text as one line, with a capital letter and a full stop.
-fn sentence(help: &str) -> String {
+fn format_as_sentence(help: &str) -> String {
     let mut text = help.replace(CORACLE_ONLY_SUFFIX, "").replace('\n', " ");
     text[..1].make_ascii_uppercase();
     format!("{}.", text.trim_end_matches('.'))
 }
 
-fn output(arguments: &[&str]) -> Result<String> {
+fn coracle_stdout(arguments: &[&str]) -> Result<String> {
     let output = commands::isolated(programs::coracle()?).args(arguments).output()?;
     ensure!(output.status.success(), "{arguments:?}: {output:?}");
     Ok(String::from_utf8(output.stdout)?)
 }
 
 fn outline() -> Result<Command> {
-    let programs: Vec<Command> = serde_json::from_str(&output(&["outline"])?)?;
+    let programs: Vec<Command> = serde_json::from_str(&coracle_stdout(&["outline"])?)?;
     programs.into_iter().find(|it| it.name == "coracle").context("the outline of coracle")
 }
 
@@ -141,7 +141,7 @@ fn the_command_reference_matches_the_outline() -> Result<()> {
          ## Flags added to etcd's commands\n\n\
          | command | flag | default | description |\n|---|---|---|---|\n{added_flags}"
     );
-    super::expect_page("commands.md", &text)
+    super::expect_doc_up_to_date("commands.md", &text)
 }
 
 /// The help of `coracle` itself, of `demo` and of `gateway` is not generated from the outline, so
@@ -149,7 +149,7 @@ fn the_command_reference_matches_the_outline() -> Result<()> {
 #[test]
 fn the_outline_matches_the_help() -> Result<()> {
     let listed = |arguments: &[&str], pattern| -> Result<Vec<String>> {
-        let help = output(arguments)?;
+        let help = coracle_stdout(arguments)?;
         Ok(Regex::new(pattern)?.captures_iter(&help).map(|found| found[1].to_owned()).collect())
     };
     let commands = outline()?.commands;

@@ -136,5 +136,5 @@ fn the_metrics_reference_lists_all_coracle_metrics() -> Result<()> {
         }
     }
     check_rules(&page)?;
-    super::expect_page("metrics.md", &text)
+    super::expect_doc_up_to_date("metrics.md", &text)
 }

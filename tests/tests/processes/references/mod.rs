@@ -9,7 +9,7 @@ use std::{env, fs};
 
 use anyhow::{Result, ensure};
 
-fn expect_page(name: &str, generated: &str) -> Result<()> {
+fn expect_doc_up_to_date(name: &str, generated: &str) -> Result<()> {
     let path = Path::new("../docs").join(name);
     if env::var_os("CORACLE_BLESS").is_some() {
         fs::write(&path, generated)?;

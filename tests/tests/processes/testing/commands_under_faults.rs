@@ -121,17 +121,18 @@ mod long {
 
     #[test]
     #[ignore = "needs --long"]
-    fn commands_do_not_exit_while_their_leases_and_events_survive() -> Result<()> {
+    fn commands_keep_running_through_survivable_faults() -> Result<()> {
         in_parallel(&SCRIPTS, |script| {
             let script = script.replace("sleep 1", "sleep 3600");
             run_under_faults(SURVIVABLE_FAULTS, &["sh", "-c", &script])
         })
     }
 
-    /// As in etcdctl, a command exits when its lease has expired or its events are compacted.
+    /// As in etcdctl, a command exits when its lease has expired or its watch revision is
+    /// compacted, so the scripts restart it in a loop.
     #[test]
     #[ignore = "needs --long"]
-    fn commands_that_are_restarted_pass_every_fault() -> Result<()> {
+    fn commands_in_a_restart_loop_tolerate_every_fault() -> Result<()> {
         in_parallel(&SCRIPTS, |script| {
             run_under_faults(
                 "--faults",
@@ -158,7 +159,7 @@ mod long {
                 count += 1;
                 step(&cluster, &mut state, count)?;
             }
-            // After healing, the member applies the requests that it still has queued.
+            // Once the fault is healed, the member processes the requests that it still has queued.
             cluster.fault("heal")?;
             (count + 1..count + 10).try_for_each(|count| step(&cluster, &mut state, count))
         })
@@ -198,7 +199,7 @@ mod long {
 
     #[test]
     #[ignore = "needs --long"]
-    fn a_watch_of_a_quiet_key_fails_over_after_a_compaction() -> Result<()> {
+    fn an_idle_watch_fails_over_after_a_compaction() -> Result<()> {
         let cluster = TestCluster::start(&[])?;
         let majority = |line: &str| cluster.ctl("/direct_endpoints/1", line);
         majority("put key one")?;
@@ -217,7 +218,7 @@ mod long {
 
     #[test]
     #[ignore = "needs --long and protoc"]
-    fn rust_concurrency_passes_every_fault_and_a_minute_with_a_faulty_member() -> Result<()> {
+    fn concurrency_crate_tolerates_every_fault_and_a_faulty_member() -> Result<()> {
         let mut build = cargo("build", Path::new("../crates/concurrency"))?;
         stdout_on_success(build.args(["--example", "worker"]).output()?)?;
         let worker =

@@ -11,7 +11,7 @@ use coracle_tests::http::HttpClient;
 use coracle_tests::subprocess::ChildGuard;
 use serde_json::{Value, json};
 
-use super::{TestCluster, stdout_on_success, text};
+use super::{TestCluster, stdout_on_success, utf8_lossy};
 
 const FIRST_ENDPOINT: &str = "/endpoints/0";
 const DIRECT_ENDPOINT: &str = "/direct_endpoints/1";
@@ -20,7 +20,7 @@ fn address(url: &str) -> &str {
     url.trim_start_matches("http://")
 }
 
-fn states(outcome: &Value) -> Vec<&str> {
+fn member_states(outcome: &Value) -> Vec<&str> {
     let members = outcome["members"].as_array().into_iter().flatten();
     members.filter_map(|member| member["state"].as_str()).collect()
 }
@@ -60,7 +60,7 @@ fn a_crashed_member_refuses_connections_and_a_frozen_one_is_silent() -> Result<(
     cluster.ctl(FIRST_ENDPOINT, "put a 1")?;
     assert_eq!(cluster.fault("move-leader member-1")?["leader"], "member-1");
     let crashed = cluster.fault("crash leader")?;
-    assert_eq!((&crashed["targets"], states(&crashed)[0]), (&json!(["member-1"]), "down"));
+    assert_eq!((&crashed["targets"], member_states(&crashed)[0]), (&json!(["member-1"]), "down"));
     assert!(crashed["leader"].is_string() && crashed["leader"] != "member-1");
     let rejected = TcpStream::connect(address(cluster.field(FIRST_ENDPOINT))).unwrap_err();
     assert_eq!(rejected.kind(), ErrorKind::ConnectionRefused);
@@ -69,7 +69,7 @@ fn a_crashed_member_refuses_connections_and_a_frozen_one_is_silent() -> Result<(
     assert_eq!(cluster.ctl(FIRST_ENDPOINT, "get a --consistency=s")?, "a\n2\n");
 
     let frozen = cluster.fault(&format!("freeze {}", cluster.field(FIRST_ENDPOINT)))?;
-    assert_eq!(states(&frozen), ["frozen", "running", "running"]);
+    assert_eq!(member_states(&frozen), ["frozen", "running", "running"]);
     let mut stream = request_version(cluster.field(FIRST_ENDPOINT))?;
     assert!(is_silent(&mut stream)?);
     cluster.fault("heal member-1")?;
@@ -83,7 +83,10 @@ async fn a_minority_serves_only_stale_reads() -> Result<()> {
     cluster.ctl(FIRST_ENDPOINT, "put a old")?;
     cluster.fault("move-leader member-1")?;
     let split = cluster.fault("partition leader,follower")?;
-    assert_eq!(states(&split), ["partitioned", "partitioned", "running", "running", "running"]);
+    assert_eq!(
+        member_states(&split),
+        ["partitioned", "partitioned", "running", "running", "running"]
+    );
     cluster.ctl("/endpoints/4", "put a new")?;
     assert_eq!(cluster.ctl(FIRST_ENDPOINT, "get a --consistency=s")?, "a\nold\n");
     let mut client = HttpClient::new(address(cluster.field(FIRST_ENDPOINT)));
@@ -91,7 +94,7 @@ async fn a_minority_serves_only_stale_reads() -> Result<()> {
     assert_eq!(status["errors"], json!(["etcdserver: no leader"]));
 
     cluster.fault("isolate member-5 --no-wait")?;
-    assert_eq!(states(&cluster.fault("heal member-1")?)[4], "isolated");
+    assert_eq!(member_states(&cluster.fault("heal member-1")?)[4], "isolated");
     assert_eq!(cluster.ctl(FIRST_ENDPOINT, "get a --consistency=s")?, "a\nnew\n");
     cluster.fault("latency member-1 50ms")?;
     let began = Instant::now();
@@ -101,7 +104,7 @@ async fn a_minority_serves_only_stale_reads() -> Result<()> {
 }
 
 #[tokio::test]
-async fn each_copy_has_its_own_endpoints_and_faults() -> Result<()> {
+async fn each_program_copy_has_its_own_endpoints_and_faults() -> Result<()> {
     let cluster = TestCluster::start(&["--copies=2"])?;
     for copy in 0..2 {
         let endpoint = format!("/copies/{copy}/0");
@@ -131,7 +134,7 @@ async fn each_copy_has_its_own_endpoints_and_faults() -> Result<()> {
 }
 
 #[tokio::test]
-async fn only_a_write_that_changes_the_store_loses_its_response() -> Result<()> {
+async fn lose_response_affects_only_writes_that_change_the_store() -> Result<()> {
     let cluster = TestCluster::start(&["--members=1"])?;
     let mut json = HttpClient::new(address(cluster.field(FIRST_ENDPOINT)));
     cluster.fault("lose-response a")?;
@@ -158,7 +161,7 @@ async fn only_a_write_that_changes_the_store_loses_its_response() -> Result<()> 
 }
 
 #[tokio::test]
-async fn one_lease_of_a_stream_expires_and_a_resumed_watch_is_compacted() -> Result<()> {
+async fn faults_expire_a_single_lease_and_compact_a_resumed_watch() -> Result<()> {
     let cluster = TestCluster::start(&["--members=1"])?;
     let mut json = HttpClient::new(address(cluster.field(FIRST_ENDPOINT)));
     let mut watch = commands::coracle_ctl()?;
@@ -182,7 +185,7 @@ async fn one_lease_of_a_stream_expires_and_a_resumed_watch_is_compacted() -> Res
         renewals.send("{\"ID\": 1}\n{\"ID\": 2}\n").await?;
         let mut is_renewed = false;
         loop {
-            let line = renewals.line().await?.context("the stream has ended")?;
+            let line = renewals.next_json_line().await?.context("the stream has ended")?;
             match (line["result"]["ID"].as_str(), line["result"]["TTL"].as_str()) {
                 (Some("1"), None) => break 'renewing,
                 (Some("1"), Some(_)) => is_renewed = true,
@@ -206,7 +209,7 @@ async fn one_lease_of_a_stream_expires_and_a_resumed_watch_is_compacted() -> Res
 }
 
 #[test]
-fn reset_ends_all_faults_and_leaves_an_empty_store() -> Result<()> {
+fn reset_clears_all_faults_and_empties_the_store() -> Result<()> {
     let cluster = TestCluster::start(&["--member-flag=--quota-backend-bytes=3000000"])?;
     let lease = cluster.ctl(FIRST_ENDPOINT, "lease grant 500")?;
     let lease = lease.split(' ').nth(1).context("no ID")?;
@@ -226,7 +229,7 @@ fn reset_ends_all_faults_and_leaves_an_empty_store() -> Result<()> {
     write!(held, "POST /v3/kv/put HTTP/1.1\r\nHost: x\r\nContent-Length: 19\r\n\r\n{late}")?;
     assert!(is_silent(&mut held)?);
     let reset = cluster.fault("reset")?;
-    assert_eq!(states(&reset), ["running"; 3]);
+    assert_eq!(member_states(&reset), ["running"; 3]);
     assert!(reset["warnings"][0].to_string().contains("has not fired"));
     for endpoint in ["/endpoints/2", DIRECT_ENDPOINT] {
         for line in ["get  --prefix --consistency=s", "alarm list", "user list", "role list"] {
@@ -240,7 +243,7 @@ fn reset_ends_all_faults_and_leaves_an_empty_store() -> Result<()> {
 }
 
 #[test]
-fn reset_interrupts_waiting_faults_and_frees_the_quota() -> Result<()> {
+fn reset_cancels_pending_faults_and_frees_the_quota() -> Result<()> {
     let cluster =
         TestCluster::start(&["--members=1", "--member-flag=--quota-backend-bytes=3000000"])?;
     cluster.ctl(FIRST_ENDPOINT, "lease grant 500")?;
@@ -259,7 +262,7 @@ fn reset_interrupts_waiting_faults_and_frees_the_quota() -> Result<()> {
 }
 
 #[test]
-fn a_fault_waits_only_for_fast_members_and_reports_partitioned_ones() -> Result<()> {
+fn faults_do_not_wait_for_slow_members_and_report_partitions() -> Result<()> {
     let cluster = TestCluster::start(&["--members=5"])?;
     cluster.fault("move-leader member-1")?;
     cluster.fault("latency member-5 2s")?;
@@ -268,7 +271,7 @@ fn a_fault_waits_only_for_fast_members_and_reports_partitioned_ones() -> Result<
     for line in ["heal", "move-leader member-1", "partition member-3"] {
         cluster.fault(line)?;
     }
-    assert_eq!(states(&cluster.fault("heal member-2")?)[2], "partitioned");
+    assert_eq!(member_states(&cluster.fault("heal member-2")?)[2], "partitioned");
     cluster.close()
 }
 
@@ -279,7 +282,7 @@ async fn interception_preserves_keep_alive_order_and_metrics() -> Result<()> {
     let mut renewals = json.post_stream("/v3/lease/keepalive").await?;
     renewals.send(&String::from_iter((1..=500).map(|id| format!("{{\"ID\": {id}}}\n")))).await?;
     for id in 1..=500 {
-        let line = renewals.line().await?.context("the stream has ended")?;
+        let line = renewals.next_json_line().await?.context("the stream has ended")?;
         assert_eq!(line["result"]["ID"], id.to_string());
     }
     for key in 0..12 {
@@ -293,7 +296,7 @@ async fn interception_preserves_keep_alive_order_and_metrics() -> Result<()> {
 }
 
 #[tokio::test]
-async fn an_invalid_request_gets_one_error_and_members_serve_no_fault_route() -> Result<()> {
+async fn invalid_fault_commands_fail_with_a_one_line_error() -> Result<()> {
     let cluster = TestCluster::start(&["--members=1"])?;
     let at_member = format!("status --url={}", cluster.field(FIRST_ENDPOINT));
     for (line, error) in [
@@ -314,7 +317,7 @@ async fn an_invalid_request_gets_one_error_and_members_serve_no_fault_route() ->
         (&at_member, "does not serve faults"),
     ] {
         let output = cluster.fault_command(line)?.output()?;
-        let printed = text(&output.stderr);
+        let printed = utf8_lossy(&output.stderr);
         assert!(!output.status.success() && output.stdout.is_empty(), "{line}");
         assert!(printed.contains(error) && printed.lines().count() == 1, "{line}: {printed}");
     }

@@ -12,7 +12,7 @@ use coracle_tests::wait::eventually;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use tempfile::TempDir;
 
-use super::{coracle_test, is_cleaned_up, processes_in, stdout_on_success, text};
+use super::{coracle_test, is_cleaned_up, processes_in, stdout_on_success, utf8_lossy};
 
 /// A script that leaves behind a read-only directory, a frozen member, and an orphan process that
 /// has no environment and ignores `SIGTERM`.
@@ -21,7 +21,7 @@ const LEFTOVERS_SCRIPT: &str = r#"mkdir -p {dir}/a/b; chmod 500 {dir}/a
     (env -i /bin/sh -c 'trap "" TERM; exec sleep 999' >/dev/null 2>&1 &)"#;
 
 #[test]
-fn a_command_gets_the_endpoints_its_input_and_its_exit_code() -> Result<()> {
+fn endpoints_stdin_and_exit_code_are_passed_through() -> Result<()> {
     let directory = TempDir::new()?;
     let script = r#"read key; coracle ctl put "$key" "$0"
         coracle ctl --endpoints={hosts} get "$key"
@@ -30,14 +30,14 @@ fn a_command_gets_the_endpoints_its_input_and_its_exit_code() -> Result<()> {
     let mut command = coracle_test(directory.path(), &["--members=5", "--", "sh", "-c", script])?;
     command.arg("{{copy}} is {copy}").stdin(fs::File::open(directory.path().join("input"))?);
     let output = command.output()?;
-    assert_eq!(text(&output.stdout), "OK\ngreeting\n{copy} is 1\n5\n", "{output:?}");
-    assert_eq!((output.status.code(), &*text(&output.stderr)), (Some(42), ""));
+    assert_eq!(utf8_lossy(&output.stdout), "OK\ngreeting\n{copy} is 1\n5\n", "{output:?}");
+    assert_eq!((output.status.code(), &*utf8_lossy(&output.stderr)), (Some(42), ""));
     assert!(is_cleaned_up(directory.path())?);
     Ok(())
 }
 
 #[test]
-fn failures_have_the_exit_codes_of_a_shell() -> Result<()> {
+fn failures_use_shell_exit_code_conventions() -> Result<()> {
     let directory = TempDir::new()?;
     for (arguments, code, error) in [
         (&["--", "sh", "-c", "kill -9 $$"][..], 137, ""),
@@ -50,7 +50,7 @@ fn failures_have_the_exit_codes_of_a_shell() -> Result<()> {
     ] {
         let output = coracle_test(directory.path(), &["--members=1"])?.args(arguments).output()?;
         assert_eq!(output.status.code(), Some(code), "{output:?}");
-        assert!(text(&output.stderr).contains(error), "{output:?}");
+        assert!(utf8_lossy(&output.stderr).contains(error), "{output:?}");
         assert!(is_cleaned_up(directory.path())?, "{arguments:?}");
     }
     Ok(())
@@ -72,7 +72,7 @@ fn leftovers_of_a_command_are_removed_except_daemons() -> Result<()> {
 }
 
 #[test]
-fn nothing_is_left_after_a_signal_to_the_launcher_its_group_or_the_supervisor() -> Result<()> {
+fn signal_to_launcher_group_or_supervisor_cleans_up_everything() -> Result<()> {
     enum Target {
         Launcher,
         Group,
@@ -111,7 +111,7 @@ fn nothing_is_left_after_a_signal_to_the_launcher_its_group_or_the_supervisor() 
 }
 
 #[test]
-fn without_a_command_the_description_is_printed_even_if_stdin_is_closed() -> Result<()> {
+fn cluster_description_is_printed_even_if_stdin_is_closed() -> Result<()> {
     let directory = TempDir::new()?;
     let mut command = coracle_test(directory.path(), &["--members=1"])?;
     let printed = stdout_on_success(command.stdin(Stdio::null()).output()?)?;
@@ -121,7 +121,7 @@ fn without_a_command_the_description_is_printed_even_if_stdin_is_closed() -> Res
 }
 
 #[test]
-fn a_signal_reaches_the_command_once_and_an_interrupt_kills_the_launcher() -> Result<()> {
+fn sigterm_is_forwarded_once_and_sigint_kills_the_launcher() -> Result<()> {
     let script = "trap 'echo >>terms' TERM; : >terms; while :; do sleep 0.05 & wait; done";
     let directory = TempDir::new()?;
     let mut command = coracle_test(directory.path(), &["--members=1", "--", "sh", "-c", script])?;
@@ -145,7 +145,7 @@ fn a_signal_reaches_the_command_once_and_an_interrupt_kills_the_launcher() -> Re
 }
 
 #[test]
-fn the_command_keeps_the_callers_limit_and_ignored_signals() -> Result<()> {
+fn command_inherits_the_fd_limit_and_ignored_signals() -> Result<()> {
     let directory = TempDir::new()?;
     let script = r#"ulimit -Sn 500; trap "" HUP
         "$0" test --members=1 -- sh -c 'ulimit -Sn; kill -HUP 0 $PPID; coracle ctl put a 1'"#;

@@ -27,13 +27,18 @@ fn coracle_test(directory: &Path, arguments: &[&str]) -> Result<Command> {
     Ok(command)
 }
 
-fn text(bytes: &[u8]) -> String {
+fn utf8_lossy(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
 fn stdout_on_success(output: Output) -> Result<String> {
-    ensure!(output.status.success(), "{}{}", text(&output.stdout), text(&output.stderr));
-    Ok(text(&output.stdout))
+    ensure!(
+        output.status.success(),
+        "{}{}",
+        utf8_lossy(&output.stdout),
+        utf8_lossy(&output.stderr)
+    );
+    Ok(utf8_lossy(&output.stdout))
 }
 
 /// The live processes whose working directory is `directory`.

@@ -6,13 +6,13 @@ use anyhow::Result;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::{coracle_test, is_cleaned_up, text};
+use super::{coracle_test, is_cleaned_up, utf8_lossy};
 
 #[test]
-fn copies_are_paused_until_their_leases_expire_and_restarted_when_they_exit() -> Result<()> {
+fn pause_holder_expires_the_lease_and_the_exited_copy_is_restarted() -> Result<()> {
     let directory = TempDir::new()?;
-    // When its lease expires the script loses its key, so the run waits until it exits or registers
-    // again.
+    // When the script's lease expires, its key is deleted, so `coracle test` waits until the script
+    // exits or puts the key again.
     let script = r#"echo {copy} {endpoints} {dir} >>starts
         lease=$(coracle ctl lease grant 8 | cut -d' ' -f2)
         coracle ctl lease keep-alive $lease &
@@ -20,7 +20,7 @@ fn copies_are_paused_until_their_leases_expire_and_restarted_when_they_exit() ->
     let flags = ["--faults=move-leader,pause-holder", "--copies=2", "--members=1", "--warm-up=6s"];
     let mut command = coracle_test(directory.path(), &flags)?;
     let output = command.args(["--", "sh", "-c", script]).output()?;
-    let printed = text(&output.stdout);
+    let printed = utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{output:?}");
     for line in [
         "running 2 faults on 2 copies and 1 member\n",
@@ -48,13 +48,13 @@ fn copies_are_paused_until_their_leases_expire_and_restarted_when_they_exit() ->
 }
 
 #[test]
-fn a_watch_from_now_misses_the_key_that_the_test_rewrites() -> Result<()> {
+fn watch_without_a_start_revision_is_reported_as_missed_change() -> Result<()> {
     let directory = TempDir::new()?;
     let script = "coracle ctl put config/a 1 && coracle ctl get --prefix config/ &&
         exec coracle ctl watch --prefix config/";
     let flags = ["--faults=add-latency", "--members=1", "--report=", "--", "sh", "-c", script];
     let output = coracle_test(directory.path(), &flags)?.output()?;
-    let printed = text(&output.stdout);
+    let printed = utf8_lossy(&output.stdout);
     assert_eq!(output.status.code(), Some(1), "{output:?}");
     assert!(
         printed.contains("error[missed-change]: copy 1 missed a change of config/a"),
@@ -74,7 +74,7 @@ fn a_program_that_does_not_work_without_faults_fails_the_run() -> Result<()> {
     ] {
         let flags = ["--faults", "--members=1", "--warm-up=1h", "--", "sh", "-c", script];
         let output = coracle_test(directory.path(), &flags)?.output()?;
-        let printed = text(&[output.stdout, output.stderr].concat());
+        let printed = utf8_lossy(&[output.stdout, output.stderr].concat());
         assert_eq!(output.status.code(), Some(1), "{printed}");
         assert!(printed.contains(reason) && printed.contains("| no configuration"), "{printed}");
     }

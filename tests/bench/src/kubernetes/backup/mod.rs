@@ -30,15 +30,16 @@ const STEADY_PUTS: Workload = Workload {
     connections: 10,
     rate: Some(10_000.0),
     warmup: Duration::ZERO,
-    length: Duration::from_secs(1),
+    duration: Duration::from_secs(1),
     keys: 100_000,
     value_size: 256,
 };
-/// The time after a workload for a member to flush its state.
+/// How long to wait after a workload, so that a member can flush its state.
 const SETTLE_TIME: Duration = Duration::from_millis(200);
 /// The measured workload. Each run covers two uploads, the second of which happens after the
 /// workload.
-const LOAD: Workload = Workload { rate: None, length: Duration::from_millis(7_500), ..STEADY_PUTS };
+const MEASURED_WORKLOAD: Workload =
+    Workload { rate: None, duration: Duration::from_millis(7_500), ..STEADY_PUTS };
 const DEFAULT_GIGABYTES: [f64; 2] = [1.0, 10.0];
 const KEY_FILE: &str = "tests/data/backups/format-2.key";
 
@@ -80,14 +81,18 @@ pub(crate) struct Options {
 pub(crate) fn main(options: &Options) -> Result<()> {
     for part in &options.only {
         let (name, table) = match part {
-            Part::Cost => ("cost", cost(options)?),
+            Part::Cost => ("cost", overhead_table(options)?),
             Part::Size => ("size", size::table(options)?),
-            Part::Restores => ("restores", restores(options)?),
+            Part::Restores => ("restores", restore_table(options)?),
             Part::Distance => ("distance", remote::table(options)?),
         };
         document::print(&table);
         if options.gigabytes == DEFAULT_GIGABYTES {
-            document::write(&options.output, &format!("{}-{name}", report::BACKUP), &table)?;
+            document::write(
+                &options.output,
+                &format!("{}-{name}", report::BACKUP_SECTION_PREFIX),
+                &table,
+            )?;
         }
     }
     options.programs.prepare().map(drop)
@@ -116,7 +121,7 @@ fn compress_and_encrypt_flags() -> Result<Vec<String>> {
     Ok(vec!["--backup-compress".to_owned(), format!("--backup-encrypt-to={key}")])
 }
 
-fn cost(options: &Options) -> Result<String> {
+fn overhead_table(options: &Options) -> Result<String> {
     let to = format!("--backup-to={}/backup", options.programs.dir().display());
     let variants = [
         Variant { name: "none", flags: Vec::new() },
@@ -131,18 +136,19 @@ fn cost(options: &Options) -> Result<String> {
         let cluster =
             Cluster::start_with(&options.programs, System::Coracle, 3, Setup { flags, ..setup() })?;
         load::run(&STEADY_PUTS, &cluster.endpoints(), &[])?;
-        // The first writes are backed up by then, and all clusters have had the same pause.
+        // Wait until the first writes are backed up. The pause is fixed, so that it is the same for
+        // every variant.
         thread::sleep(Duration::from_millis(3_500));
-        let before = process::cpu(&cluster.processes())?;
-        let mut outcome = load::run(&LOAD, &cluster.endpoints(), &[])?;
+        let before = process::cpu(&cluster.process_ids())?;
+        let mut outcome = load::run(&MEASURED_WORKLOAD, &cluster.endpoints(), &[])?;
         thread::sleep(SETTLE_TIME * 5);
         wait_for_backup(&cluster)?;
-        outcome.server_cpu = process::cpu(&cluster.processes())? - before;
+        outcome.server_cpu = process::cpu(&cluster.process_ids())? - before;
         Ok(outcome)
     })
 }
 
-fn restores(options: &Options) -> Result<String> {
+fn restore_table(options: &Options) -> Result<String> {
     let mut text = "| store | restore | per GB | CPU per GB | memory | member's memory |\n\
                     |--:|--:|--:|--:|--:|--:|\n"
         .to_owned();
@@ -155,13 +161,14 @@ fn restores(options: &Options) -> Result<String> {
 /// Restores a snapshot and a log that updates a tenth of its objects, and checks each object.
 fn restore(programs: &Programs, gigabytes: f64) -> Result<String> {
     let (backup, objects) = (programs.prepare()?.join("backup"), object_count_for(gigabytes * 1e9));
-    // A file in place of the directory delays the first snapshot until the store is filled.
+    // Put a regular file at the backup directory's path, so that the first snapshot cannot be
+    // written until the store is filled.
     fs::write(&backup, "")?;
     let flags = vec![
         format!("--backup-to={}", backup.display()),
-        format!("--backup-log-bytes={}", cluster::QUOTA),
+        format!("--backup-log-bytes={}", cluster::QUOTA_BYTES),
     ];
-    let quota = cluster::QUOTA.max((gigabytes * 3e9) as u64);
+    let quota = cluster::QUOTA_BYTES.max((gigabytes * 3e9) as u64);
     let mut store = Store::start(programs, System::Coracle, 1, Setup { flags, quota, ..setup() })?;
     let member = meter::measure(&store.cluster.pids(), SETTLE_TIME, || store.fill(objects))?;
     fs::remove_file(&backup)?;
@@ -171,11 +178,11 @@ fn restore(programs: &Programs, gigabytes: f64) -> Result<String> {
     store.cluster.stop_all(Signal::KILL)?;
     fs::remove_dir_all(store.cluster.data_dir())?;
     evict(&backup)?;
-    let mut command = programs.utility(System::Coracle);
+    let mut command = programs.utl_command(System::Coracle);
     command.args(["backup", "restore", "--name=m0", "--initial-cluster=m0=http://localhost:2380"]);
     command.arg(&backup).arg("--data-dir").arg(store.cluster.data_dir());
     let usage = run_utility(&mut command, &programs.dir().join("restore.log"))?;
-    // The restored member needs no backup of its own.
+    // Block the backup directory again: the restored member does not need to be backed up.
     fs::remove_dir_all(&backup).and_then(|()| fs::write(&backup, ""))?;
     store.cluster.start_all()?;
     store.list(500)?;

@@ -20,7 +20,8 @@ use crate::load::{self, Workload};
 use crate::report::Unit;
 
 const ROUND_TRIP: Duration = Duration::from_millis(50);
-/// With the default flags, a cluster writes at most this many logs in six hours, and in a week.
+/// With the default flags, a cluster writes at most this many backup log files in six hours, and in
+/// a week.
 const LOGS_PER_SIX_HOURS: f64 = 5_400.0;
 const LOGS_PER_WEEK: f64 = 151_200.0;
 const S3_CREDENTIALS: [(&str, &str); 2] =
@@ -42,7 +43,7 @@ pub(super) fn table(options: &Options) -> Result<String> {
         (vec!["restore", &snapshot], LOGS_PER_SIX_HOURS, "six hours"),
         (vec!["verify"], LOGS_PER_WEEK, "a week"),
     ] {
-        let mut command = options.programs.utility(System::Coracle);
+        let mut command = options.programs.utl_command(System::Coracle);
         command.arg("backup").args(&arguments).args(["s3://backups", "--identity", KEY_FILE]);
         command
             .envs(S3_CREDENTIALS)
@@ -61,14 +62,15 @@ pub(super) fn table(options: &Options) -> Result<String> {
     Ok(text)
 }
 
-/// With the smallest `--backup-max-lag`, a member writes about two logs per second.
+/// Writes the backup's log files. With the smallest `--backup-max-lag`, a member writes about two
+/// per second.
 fn write_logs(options: &Options, backup: &Path) -> Result<()> {
     let mut flags = compress_and_encrypt_flags()?;
     flags.extend([format!("--backup-to={}", backup.display()), "--backup-max-lag=1s".to_owned()]);
     let cluster =
         Cluster::start_with(&options.programs, System::Coracle, 1, Setup { flags, ..setup() })?;
-    let length = Duration::from_millis(options.logs * 500);
-    let load = Workload { rate: Some(50.0), clients: 1, connections: 1, length, ..STEADY_PUTS };
+    let duration = Duration::from_millis(options.logs * 500);
+    let load = Workload { rate: Some(50.0), clients: 1, connections: 1, duration, ..STEADY_PUTS };
     load::run(&load, &cluster.endpoints(), &[])?;
     wait_for_backup(&cluster)
 }

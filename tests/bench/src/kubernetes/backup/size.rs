@@ -17,7 +17,7 @@ const MANIFEST: &str = "tests/data/backups/shop.yaml";
 const NAMESPACES: usize = 100;
 /// The number of pods that the manifest creates in each namespace.
 const PODS_PER_NAMESPACE: usize = 10;
-const SNAPSHOT_SECONDS: u64 = 20;
+const SNAPSHOT_INTERVAL_SECONDS: u64 = 20;
 
 pub(super) fn table(options: &Options) -> Result<String> {
     let mut text = "| files | last snapshot | all logs |\n|---|--:|--:|\n".to_owned();
@@ -27,8 +27,8 @@ pub(super) fn table(options: &Options) -> Result<String> {
         let backup = options.programs.prepare()?.join("backup");
         fill(options, &backup, flags)?;
         let generation = fs::read_dir(&backup)?.next().context("a backup generation")??.path();
-        let snapshot = sizes(&generation.join("snapshot"))?.pop().context("a snapshot")?;
-        let logs: u64 = sizes(&generation.join("log"))?.iter().sum();
+        let snapshot = file_sizes(&generation.join("snapshot"))?.pop().context("a snapshot")?;
+        let logs: u64 = file_sizes(&generation.join("log"))?.iter().sum();
         let [snapshot, logs] = [snapshot, logs].map(|bytes| bytes as f64 / 1e6);
         let [snapshot, logs] = [snapshot, logs].map(two_digits);
         text += &format!("| {name} | {snapshot} MB | {logs} MB |\n");
@@ -37,7 +37,7 @@ pub(super) fn table(options: &Options) -> Result<String> {
 }
 
 /// The sizes of the files in `dir`, the oldest first.
-fn sizes(dir: &Path) -> Result<Vec<u64>> {
+fn file_sizes(dir: &Path) -> Result<Vec<u64>> {
     let mut files = fs::read_dir(dir)?.collect::<Result<Vec<_>, _>>()?;
     files.sort_by_key(fs::DirEntry::file_name);
     files.iter().map(|file| Ok(file.metadata()?.len())).collect()
@@ -45,7 +45,7 @@ fn sizes(dir: &Path) -> Result<Vec<u64>> {
 
 fn fill(options: &Options, backup: &Path, mut flags: Vec<String>) -> Result<()> {
     flags.push(format!("--backup-to={}", backup.display()));
-    flags.push(format!("--backup-snapshot-interval={SNAPSHOT_SECONDS}s"));
+    flags.push(format!("--backup-snapshot-interval={SNAPSHOT_INTERVAL_SECONDS}s"));
     let cluster =
         Cluster::start_with(&options.programs, System::Coracle, 1, Setup { flags, ..setup() })?;
     let dir = options.programs.dir();
@@ -89,6 +89,6 @@ fn fill(options: &Options, backup: &Path, mut flags: Vec<String>) -> Result<()> 
     )))?;
     let pods = || run(&mut shell("kubectl get pods -A -o name")).unwrap_or_default();
     wait_until("the pods", || pods().lines().count() >= NAMESPACES * PODS_PER_NAMESPACE)?;
-    thread::sleep(Duration::from_secs(SNAPSHOT_SECONDS + 10));
+    thread::sleep(Duration::from_secs(SNAPSHOT_INTERVAL_SECONDS + 10));
     wait_for_backup(&cluster)
 }

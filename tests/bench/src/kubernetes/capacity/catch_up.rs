@@ -14,7 +14,7 @@ use coracle_api::etcdserverpb::{
 use super::writer::{Keys, Writer, compact};
 use super::{Check, require_disk, with_quota};
 use crate::client::Rpc;
-use crate::cluster::{self, Cluster, Programs, QUOTA, SYSTEMS, System};
+use crate::cluster::{self, Cluster, Programs, QUOTA_BYTES, SYSTEMS, System};
 use crate::kubernetes::store::Target;
 use crate::kubernetes::table::{Metric, Table};
 use crate::load::block_on;
@@ -31,30 +31,31 @@ const GOAL_PUTS_PER_SECOND: f64 = 500.0;
 const GOAL_COMPACTION_INTERVAL: Duration = Duration::from_secs(15);
 const GOAL_OUTAGE: Duration = Duration::from_secs(30);
 const GOAL_ROUND_TRIP: Duration = Duration::from_millis(40);
-/// The member that takes the writes. It stays up.
+/// The member to which the client sends its writes. It is never stopped.
 const INGRESS_MEMBER: usize = 0;
 
 /// Adds the row for a learner that receives a snapshot over a high-latency link.
 pub(super) fn compare(programs: &Programs, table: &mut Table) -> Result<()> {
-    let [etcd, coracle] =
-        SYSTEMS.map(|system| join(programs, system).with_context(|| format!("against {system}")));
+    let [etcd, coracle] = SYSTEMS
+        .map(|system| measure_join(programs, system).with_context(|| format!("against {system}")));
     let metrics = [etcd?, coracle?].map(|time| Metric::new(Unit::Time, time.as_secs_f64()));
     table.add_metric("a learner receives 200 MB over a 100 ms round trip".into(), metrics);
     Ok(())
 }
 
-/// The time from a learner's start until it has the store.
-fn join(programs: &Programs, system: System) -> Result<Duration> {
-    let mut setup = with_quota(QUOTA);
+/// Measures the time from a learner's start until it has caught up.
+fn measure_join(programs: &Programs, system: System) -> Result<Duration> {
+    let mut setup = with_quota(QUOTA_BYTES);
     setup.flags = vec!["--snapshot-count=100".into()];
     let mut cluster =
         Cluster::launch(programs, system, 1, setup, Some(Duration::from_millis(100)))?;
     let endpoint = cluster.endpoints()[0];
     Keys::pods(2_000, VALUE_BYTES).fill(endpoint, 1)?;
-    // Both systems keep 5,000 entries before a snapshot.
+    // Both systems retain the last 5,000 entries before a snapshot, so write more to force a
+    // snapshot transfer.
     Keys::leases(1).fill(endpoint, 6_000)?;
     let revision = cluster::revision(endpoint)?;
-    let learner = cluster.add(|url| {
+    let learner = cluster.add_member(|url| {
         let request = MemberAddRequest { peer_ur_ls: vec![url], is_learner: true };
         Target::plain(endpoint).unary::<MemberAddResponse>(Rpc::MemberAdd, &request).map(drop)
     })?;
@@ -95,8 +96,9 @@ fn snapshots_received(cluster: &Cluster, member: usize) -> usize {
 }
 
 /// Takes down the members of a busy cluster one at a time. The round trip between members is 40 ms.
-pub(super) fn goal(programs: &Programs, fraction: f64) -> Result<Vec<Check>> {
-    // The log is only kept while each database can still grow to its quota.
+pub(super) fn check_goal(programs: &Programs, fraction: f64) -> Result<Vec<Check>> {
+    // A member retains its log only while the disk has enough free space for each database to reach
+    // its quota.
     require_disk(programs, 20e9 + 35e9 * fraction)?;
     let setup = with_quota(16 << 30);
     let mut cluster = Cluster::launch(programs, System::Coracle, 3, setup, Some(GOAL_ROUND_TRIP))?;
@@ -110,7 +112,7 @@ pub(super) fn goal(programs: &Programs, fraction: f64) -> Result<Vec<Check>> {
         writer.run_during(|newest| {
             let interval = GOAL_COMPACTION_INTERVAL.mul_f64(fraction);
             let compactor = |is_done: &_| compact_every(interval, endpoint, newest, is_done);
-            meter::with_background(compactor, || outages(&mut cluster, newest, fraction)).1
+            meter::with_background(compactor, || run_outages(&mut cluster, newest, fraction)).1
         })
     });
     let (written, mut checks) = outcome?;
@@ -128,7 +130,7 @@ pub(super) fn goal(programs: &Programs, fraction: f64) -> Result<Vec<Check>> {
 }
 
 /// Kills a follower, then the leader, and then wipes a follower.
-fn outages(cluster: &mut Cluster, newest: &AtomicI64, fraction: f64) -> Result<Vec<Check>> {
+fn run_outages(cluster: &mut Cluster, newest: &AtomicI64, fraction: f64) -> Result<Vec<Check>> {
     let outage = GOAL_OUTAGE.mul_f64(fraction);
     // A member has caught up when it lags by less than a second of writes.
     let target_revision = || newest.load(Ordering::Relaxed) - GOAL_PUTS_PER_SECOND as i64;
@@ -190,7 +192,8 @@ fn move_leader(cluster: &Cluster, to: usize) -> Result<()> {
 
 fn has_same_data(cluster: &Cluster) -> Result<bool> {
     let hash = |endpoint| {
-        // The linearizable read lets the member apply everything first.
+        // The linearizable read of the revision waits until the member has applied all committed
+        // writes.
         let request = HashKvRequest { revision: cluster::revision(endpoint)? };
         Ok(Target::plain(endpoint).unary::<HashKvResponse>(Rpc::HashKv, &request)?.hash)
     };

@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 
 use super::writer::{Keys, Writer, compact};
 use super::{Check, require_disk, with_quota};
-use crate::cluster::{self, Cluster, Programs, QUOTA, SYSTEMS, SharedPids, System};
+use crate::cluster::{self, Cluster, Programs, QUOTA_BYTES, SYSTEMS, SharedPids, System};
 use crate::kubernetes::store_pair::WRITE_SETTLE_TIME;
 use crate::kubernetes::table::{Metric, Table};
 use crate::meter::{self, Usage};
@@ -19,8 +19,8 @@ use crate::report::{Unit, two_digits};
 /// A node renews its lease this often.
 const RENEWAL_SECONDS: f64 = 10.0;
 /// Renewals of each lease between two compactions.
-const ROUNDS: usize = 30;
-/// Lets a member finish writing the data that a fill has left in memory.
+const RENEWALS_PER_COMPACTION: usize = 30;
+/// How long to wait after filling the store, so that the member can flush its buffered writes.
 const SETTLE_TIME: Duration = Duration::from_secs(2);
 
 const GOAL_OBJECTS: f64 = 10e6;
@@ -37,15 +37,16 @@ struct Cost {
 }
 
 fn measure(pids: &SharedPids, endpoint: SocketAddr, revision: i64) -> Result<Cost> {
-    let before = process::written(&pids.get())?;
+    let before = process::bytes_written(&pids.get())?;
     let usage = meter::measure(pids, WRITE_SETTLE_TIME, || compact(endpoint, revision, true))?;
-    Ok(Cost { usage, written: process::written(&pids.get())? - before })
+    Ok(Cost { usage, written: process::bytes_written(&pids.get())? - before })
 }
 
 /// Adds the rows for the leases of `nodes` nodes, with and without concurrent renewals.
 pub(super) fn compare(programs: &Programs, nodes: usize, table: &mut Table) -> Result<()> {
     let [etcd, coracle] = SYSTEMS.map(|system| {
-        costs(programs, system, Keys::leases(nodes)).with_context(|| format!("against {system}"))
+        measure_costs(programs, system, Keys::leases(nodes))
+            .with_context(|| format!("against {system}"))
     });
     for ((etcd, coracle), load) in etcd?.into_iter().zip(coracle?).zip(["idle", "renewing"]) {
         let mut add = |name: &str, unit, value: fn(&Cost) -> f64| {
@@ -60,13 +61,13 @@ pub(super) fn compare(programs: &Programs, nodes: usize, table: &mut Table) -> R
 }
 
 /// The costs of a compaction without and with renewals.
-fn costs(programs: &Programs, system: System, keys: Keys) -> Result<[Cost; 2]> {
-    let cluster = Cluster::start_with(programs, system, 1, with_quota(QUOTA))?;
+fn measure_costs(programs: &Programs, system: System, keys: Keys) -> Result<[Cost; 2]> {
+    let cluster = Cluster::start_with(programs, system, 1, with_quota(QUOTA_BYTES))?;
     let (pids, endpoint) = (cluster.pids(), cluster.endpoints()[0]);
-    keys.fill(endpoint, ROUNDS + 1)?;
+    keys.fill(endpoint, RENEWALS_PER_COMPACTION + 1)?;
     sleep(SETTLE_TIME);
     let idle = measure(&pids, endpoint, cluster::revision(endpoint)?)?;
-    let revisions = Some(keys.fill(endpoint, ROUNDS)?);
+    let revisions = Some(keys.fill(endpoint, RENEWALS_PER_COMPACTION)?);
     let revision = cluster::revision(endpoint)?;
     let per_second = keys.count as f64 / RENEWAL_SECONDS;
     let (written, renewing) =
@@ -78,20 +79,21 @@ fn costs(programs: &Programs, system: System, keys: Keys) -> Result<[Cost; 2]> {
     Ok([idle, renewing])
 }
 
-/// The results of one compaction in a goal run.
-struct Cycle {
+/// The results of one compaction cycle in a `--goal` run.
+struct CompactionCycle {
     time: f64,
-    /// The bytes written beyond those of the renewals, per byte of removed keys and values.
-    written_per_removed: f64,
+    /// The compaction's write amplification: bytes written, excluding lease renewals, per byte of
+    /// removed keys and values.
+    write_amplification: f64,
 }
 
 /// Runs the load of the largest published clusters on one member.
-pub(super) fn goal(programs: &Programs, fraction: f64) -> Result<Vec<Check>> {
+pub(super) fn check_goal(programs: &Programs, fraction: f64) -> Result<Vec<Check>> {
     require_disk(programs, 50e9 * fraction)?;
     let cluster = Cluster::start_with(programs, System::Coracle, 1, with_quota(64 << 30))?;
     let (pids, endpoint) = (cluster.pids(), cluster.endpoints()[0]);
     let (keys, objects) = (Keys::leases(GOAL_NODES), (GOAL_OBJECTS * fraction) as usize);
-    let rounds = (ROUNDS as f64 * fraction).ceil() as usize;
+    let rounds = (RENEWALS_PER_COMPACTION as f64 * fraction).ceil() as usize;
     let period = Duration::from_secs_f64(rounds as f64 * RENEWAL_SECONDS);
     let per_second = GOAL_NODES as f64 / RENEWAL_SECONDS;
     let memory = || pids.get().into_iter().map(meter::memory_of).sum();
@@ -102,14 +104,16 @@ pub(super) fn goal(programs: &Programs, fraction: f64) -> Result<Vec<Check>> {
         eprintln!("filled in {}", Unit::Time.format(start.elapsed().as_secs_f64()));
         sleep(SETTLE_TIME);
         let cpu = process::cpu(&pids.get())?;
-        let (written, cycles) = Writer { endpoint, keys, per_second, revisions }
-            .run_during(|newest| cycles(&cluster, newest, period, keys.pair_bytes() * rounds))?;
+        let (written, cycles) =
+            Writer { endpoint, keys, per_second, revisions }.run_during(|newest| {
+                run_compaction_cycles(&cluster, newest, period, keys.pair_bytes() * rounds)
+            })?;
         anyhow::Ok((written, cycles, process::cpu(&pids.get())? - cpu))
     });
     let (written, cycles, cpu) = outcome?;
-    let worst = |metric: fn(&Cycle) -> f64| cycles.iter().map(metric).fold(0.0, f64::max);
-    let (time, ratio) = (worst(|cycle| cycle.time), worst(|cycle| cycle.written_per_removed));
-    let (time_limit, longest) = (120.0 * fraction, written.longest.as_secs_f64());
+    let worst = |metric: fn(&CompactionCycle) -> f64| cycles.iter().map(metric).fold(0.0, f64::max);
+    let (time, ratio) = (worst(|cycle| cycle.time), worst(|cycle| cycle.write_amplification));
+    let (time_limit, longest) = (120.0 * fraction, written.max_latency.as_secs_f64());
     written.first_error.iter().for_each(|error| eprintln!("an update failed: {error}"));
     Ok(vec![
         Check::new("updates per second", format!("{:.0}", written.per_second()))
@@ -130,19 +134,19 @@ pub(super) fn goal(programs: &Programs, fraction: f64) -> Result<Vec<Check>> {
 
 /// After each `period`, compacts at the revision from one period earlier. That removes
 /// `bytes_per_node` for each node.
-fn cycles(
+fn run_compaction_cycles(
     cluster: &Cluster,
     newest: &AtomicI64,
     period: Duration,
     bytes_per_node: usize,
-) -> Result<Vec<Cycle>> {
+) -> Result<Vec<CompactionCycle>> {
     let (pids, endpoint, start) = (cluster.pids(), cluster.endpoints()[0], Instant::now());
     let mut revision = newest.load(Ordering::Relaxed);
     let cycle = |number| {
-        let (baseline_start, before) = (Instant::now(), process::written(&pids.get())?);
+        let (baseline_start, before) = (Instant::now(), process::bytes_written(&pids.get())?);
         let due = (start + period * number).max(baseline_start + SETTLE_TIME);
         sleep(due.duration_since(baseline_start));
-        let renewal_rate = (process::written(&pids.get())? - before) as f64
+        let renewal_rate = (process::bytes_written(&pids.get())? - before) as f64
             / baseline_start.elapsed().as_secs_f64();
         let compacted = std::mem::replace(&mut revision, newest.load(Ordering::Relaxed));
         let Cost { usage, written } = measure(&pids, endpoint, compacted)?;
@@ -153,9 +157,9 @@ fn cycles(
             "compaction {number}: {time:.1} s, {:.0} MB written, {memory}",
             compaction_bytes / 1e6
         );
-        Ok(Cycle {
+        Ok(CompactionCycle {
             time,
-            written_per_removed: compaction_bytes / (bytes_per_node * GOAL_NODES) as f64,
+            write_amplification: compaction_bytes / (bytes_per_node * GOAL_NODES) as f64,
         })
     };
     (1..=GOAL_CYCLES).map(cycle).collect()

@@ -31,7 +31,7 @@ pub(crate) struct Options {
 }
 
 impl Options {
-    /// The comparison with etcd.
+    /// The options for the comparison with etcd.
     pub(crate) fn comparison(programs: &Programs, output: &Path) -> Options {
         Options { programs: programs.clone(), goal: None, fraction: 1.0, output: output.into() }
     }
@@ -45,7 +45,7 @@ enum Goal {
     CatchUp,
 }
 
-/// One measured value of a goal, and its target.
+/// One metric of a `--goal` run, and the threshold that it must meet.
 struct Check {
     name: String,
     measured: String,
@@ -94,11 +94,13 @@ pub(crate) fn main(options: &Options) -> Result<()> {
         catch_up::compare(programs, &mut table)?;
         text += &table.to_string();
         document::print(&text);
-        return document::write(output, report::CAPACITY, &text);
+        return document::write(output, report::CAPACITY_SECTION, &text);
     };
     let (part, checks) = match goal {
-        Goal::Leases => (report::LEASES_GOAL, compaction::goal(programs, *fraction)?),
-        Goal::CatchUp => (report::CATCH_UP_GOAL, catch_up::goal(programs, *fraction)?),
+        Goal::Leases => (report::LEASES_GOAL_SECTION, compaction::check_goal(programs, *fraction)?),
+        Goal::CatchUp => {
+            (report::CATCH_UP_GOAL_SECTION, catch_up::check_goal(programs, *fraction)?)
+        }
     };
     text += "\n| | measured | goal |\n|---|--:|--:|\n";
     text.extend(checks.iter().map(Check::row));

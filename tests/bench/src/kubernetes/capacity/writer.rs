@@ -18,16 +18,17 @@ use crate::kubernetes::store::{Target, guarded_put, puts, transact};
 use crate::load::{block_on, connect};
 use crate::meter;
 
-/// The limits of one transaction of a fill.
+/// The maximum number of keys and bytes per transaction when filling the store.
 const BATCH_KEYS: usize = 125;
 const BATCH_BYTES: usize = 1_000_000;
-/// The maximum number of updates in flight, by count and by size. Later ones wait, which counts as
-/// their latency.
+/// The maximum number of updates in flight, by count and by size. Further updates are queued, and
+/// the wait counts towards their latency.
 const MAX_IN_FLIGHT: usize = 2_000;
 const MAX_IN_FLIGHT_BYTES: usize = 20_000_000;
 const CONNECTIONS: usize = 4;
 
-/// Keys of 36 bytes with values of one size. Consecutive numbers give keys that are far apart.
+/// A set of 36-byte keys with fixed-size values. Consecutive indexes are scattered across the key
+/// space.
 #[derive(Clone, Copy)]
 pub(super) struct Keys {
     /// The key prefix, of 28 bytes.
@@ -77,7 +78,7 @@ pub(super) struct Writer {
     pub(super) endpoint: SocketAddr,
     pub(super) keys: Keys,
     pub(super) per_second: f64,
-    /// The keys' revisions, if each update is guarded as in Kubernetes.
+    /// Each key's mod revision, if updates use compare-and-swap as Kubernetes does.
     pub(super) revisions: Option<Vec<i64>>,
 }
 
@@ -88,7 +89,7 @@ pub(super) struct WriterStats {
     pub(super) failed: u64,
     pub(super) first_error: Option<String>,
     /// The maximum latency, measured from each request's scheduled time.
-    pub(super) longest: Duration,
+    pub(super) max_latency: Duration,
     pub(super) elapsed: Duration,
 }
 
@@ -130,7 +131,7 @@ impl Writer {
             let connection = &connections[number % connections.len()];
             let outcome = connection.unary(Rpc::Txn, &request).await.and_then(revision_of);
             let mut written = written.borrow_mut();
-            written.longest = written.longest.max(due(number).elapsed());
+            written.max_latency = written.max_latency.max(due(number).elapsed());
             match outcome {
                 Ok(revision) => {
                     known.inspect(|known| known.set(revision));

@@ -1,5 +1,4 @@
-//! Backup destinations with fault injection: a directory and a real S3 server, each on a small
-//! disk.
+//! Backup destinations with fault injection: a directory and a real S3 server, on small disks.
 
 use std::fs::{self, File};
 use std::path::Path;
@@ -22,8 +21,8 @@ const ENDPOINT: &str = "http://127.0.0.1:8333";
 
 /// Runs `test` in a process with its own network and mount namespaces.
 pub(super) fn in_namespace(test: impl FnOnce() -> Result<()>) -> Result<()> {
-    const INSIDE: &str = "CORACLE_IN_NAMESPACE";
-    if env::var_os(INSIDE).is_some() {
+    const IN_NAMESPACE_ENV_VAR: &str = "CORACLE_IN_NAMESPACE";
+    if env::var_os(IN_NAMESPACE_ENV_VAR).is_some() {
         return run(Command::new("ip").args(["link", "set", "lo", "up"])).and_then(|_| test());
     }
     let mut again = Command::new("unshare");
@@ -33,7 +32,7 @@ pub(super) fn in_namespace(test: impl FnOnce() -> Result<()>) -> Result<()> {
         .arg(thread::current().name().context("the test's name")?);
     again
         .args(["--exact", "--include-ignored", "--nocapture"])
-        .env(INSIDE, "1")
+        .env(IN_NAMESPACE_ENV_VAR, "1")
         .env("NO_PROXY", "*");
     ensure!(again.status()?.success(), "the test has failed in its namespace");
     Ok(())
@@ -57,11 +56,11 @@ impl Destination {
         let mut backup = Backup::new()?;
         run(Command::new("mount")
             .args(["-t", "tmpfs", "-o", "size=1500m", "tmpfs"])
-            .arg(backup.files()))?;
+            .arg(backup.files_dir()))?;
         if is_s3 {
             let [id, secret] = CREDENTIALS;
             backup.address = "s3://backups/of this/cluster".to_owned();
-            backup.variables = vec![
+            backup.env_vars = vec![
                 format!("AWS_ACCESS_KEY_ID={id}"),
                 format!("AWS_SECRET_ACCESS_KEY={secret}"),
                 format!("AWS_ENDPOINT_URL={ENDPOINT}"),
@@ -76,7 +75,7 @@ impl Destination {
         fault: Fault,
         work: impl FnOnce() -> Result<()> + Send,
     ) -> Result<()> {
-        let (backup, ballast) = (&self.backup, self.backup.files().join("ballast"));
+        let (backup, ballast) = (&self.backup, self.backup.files_dir().join("ballast"));
         match (fault, &mut self.server) {
             (Fault::None, _) => work(),
             (Fault::Stopped, None) => backup
@@ -105,7 +104,8 @@ impl Destination {
             (Fault::Full, _) => {
                 fill_disk(&ballast).and_then(|()| work())?;
                 fs::remove_file(ballast)?;
-                // SeaweedFS keeps its volumes read-only until it is restarted.
+                // Restarts the server, because SeaweedFS keeps its volumes read-only after a full
+                // disk until it is restarted.
                 let nothing: fn() -> Result<()> = || Ok(());
                 self.with_fault(Fault::Stopped, nothing)
             }
@@ -127,7 +127,7 @@ pub(super) fn start_server(backup: &Backup, flags: &[&str]) -> Result<ChildGuard
     let log = File::create(backup.dir.path().join("seaweedfs.log"))?;
     let mut command = Command::new("env");
     command
-        .args(&backup.variables)
+        .args(&backup.env_vars)
         .arg(programs::from_environment("CORACLE_SEAWEEDFS", "SeaweedFS")?);
     command.args([
         "server",

@@ -15,7 +15,7 @@ exec unshare --root "$0" "$@""#;
 
 struct Image {
     root: TempDir,
-    variables: Vec<String>,
+    env_vars: Vec<String>,
 }
 
 impl Image {
@@ -24,7 +24,7 @@ impl Image {
     fn command(&self, line: &str) -> Command {
         let mut command = Command::new("unshare");
         command.env_clear().env("PATH", "/usr/local/bin:/usr/bin:/bin");
-        command.envs(self.variables.iter().filter_map(|it| it.split_once('=')));
+        command.envs(self.env_vars.iter().filter_map(|it| it.split_once('=')));
         command
             .args(["--mount", "sh", "-ec", CHROOT_SCRIPT])
             .arg(self.root.path())
@@ -70,13 +70,13 @@ fn back_up_and_restore() -> Result<()> {
     let pki = Pki::new()?;
     let mut server = Backup::new()?;
     let [id, secret] = CREDENTIALS;
-    server.variables =
+    server.env_vars =
         vec![format!("AWS_ACCESS_KEY_ID={id}"), format!("AWS_SECRET_ACCESS_KEY={secret}")];
     let tls =
         pki.expand("-s3.port.https=8443 -s3.cert.file=$D/server.pem -s3.key.file=$D/server.key");
     let _server = start_server(&server, &Vec::from_iter(tls.split(' ')))?;
 
-    let mut image = Image { root: TempDir::new()?, variables: server.variables.clone() };
+    let mut image = Image { root: TempDir::new()?, env_vars: server.env_vars.clone() };
     run(Command::new("cp").arg("-a").arg(files.join(".")).arg(image.root.path()))?;
     fs::copy(pki.dir().join("ca.pem"), image.root.path().join("tmp/ca.pem"))?;
     let key = image.root.path().join("tmp/key");
@@ -84,13 +84,13 @@ fn back_up_and_restore() -> Result<()> {
     run(Command::new(&keygen).arg("-o").arg(&key))?;
     let public = run(Command::new(&keygen).arg("-y").arg(&key))?;
     image
-        .variables
+        .env_vars
         .extend(["AWS_ENDPOINT_URL=https://127.0.0.1:8443", "TZ=Europe/Berlin"].map(Into::into));
     // The binary's built-in Mozilla root CAs have not signed this server's certificate.
     eventually("TLS", || {
         Ok(expect_error(image.run("etcdutl backup list s3://backups"), "UnknownIssuer"))
     })?;
-    image.variables.push("AWS_CA_BUNDLE=/tmp/ca.pem".to_owned());
+    image.env_vars.push("AWS_CA_BUNDLE=/tmp/ca.pem".to_owned());
 
     let member = image.serve("--container")?;
     fill(&image)?;

@@ -8,7 +8,7 @@ use coracle_tests::subprocess::{ChildGuard, free_port};
 
 use crate::backup::*;
 
-const KINDS: &str =
+const RESOURCE_KINDS: &str =
     "deployments,replicasets,statefulsets,controllerrevisions,pods,pvc,secrets,services";
 
 struct Kubernetes {
@@ -65,8 +65,8 @@ impl Kubernetes {
     }
 
     /// The UID of each object in the namespace that is not being deleted.
-    fn objects(&self) -> Result<BTreeMap<String, Value>> {
-        let list = self.run(&format!("kubectl -n shop get {KINDS} -o json"))?;
+    fn object_uids(&self) -> Result<BTreeMap<String, Value>> {
+        let list = self.run(&format!("kubectl -n shop get {RESOURCE_KINDS} -o json"))?;
         let list: Value = serde_json::from_str(&list)?;
         let items = list["items"].as_array().context("a list")?.iter();
         let living = items.filter(|it| it["metadata"]["deletionTimestamp"].is_null());
@@ -90,7 +90,7 @@ impl Kubernetes {
         )?;
         let find = "kubectl -n shop get configmap orphan --ignore-not-found";
         eventually("the collector", || Ok(self.run(find)?.is_empty()))?;
-        // The other controllers give no signal that they have caught up.
+        // Sleeps, because the other controllers give no signal that they have caught up.
         std::thread::sleep(std::time::Duration::from_secs(10));
         Ok(())
     }
@@ -114,20 +114,20 @@ fn undo_restores_a_deleted_namespace_completely() -> Result<()> {
     let manifest = fs::canonicalize("data/backups/shop.yaml")?;
     kubernetes.run("kubectl create namespace shop; kubectl create namespace other")?;
     kubernetes.run(&format!("kubectl -n shop create -f {}", manifest.display()))?;
-    // In key order, these secrets put several transactions between the volume claims and their
-    // owner.
+    // In key order, these secrets lie between the volume claims and their owner, so an undo in key
+    // order would restore them several transactions apart.
     kubernetes.run(
         r#"for n in $(seq 150); do
              echo '{"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "s'$n'"}}'
            done | kubectl -n shop create -f -"#,
     )?;
     let count = |kind: &str| {
-        anyhow::Ok(kubernetes.objects()?.keys().filter(|name| name.contains(kind)).count())
+        anyhow::Ok(kubernetes.object_uids()?.keys().filter(|name| name.contains(kind)).count())
     };
     eventually("the pods", || Ok(count("\"Pod\"")? == 10 && count("PersistentVolumeClaim")? == 8))?;
     kubernetes.wait_for_garbage_collector()?;
-    let expected = kubernetes.objects()?;
-    let before = undo::time_of(&kubernetes.cluster, 0)?;
+    let expected = kubernetes.object_uids()?;
+    let before = undo::revision_timestamp(&kubernetes.cluster, 0)?;
     let steps = format!("before={before}\n{}", documented_steps()?);
 
     kubernetes.delete_namespace()?;
@@ -136,15 +136,15 @@ fn undo_restores_a_deleted_namespace_completely() -> Result<()> {
     println!("{}", kubernetes.run(&steps)?.lines().last().unwrap_or_default());
     let _controllers = kubernetes.start_controllers()?;
     kubernetes.wait_for_garbage_collector()?;
-    assert_eq!(kubernetes.objects()?, expected);
+    assert_eq!(kubernetes.object_uids()?, expected);
     kubernetes.run("kubectl -n other get configmap later")?;
 
-    // If the controllers keep running, only the order of the undo's writes preserves the claims. A
-    // pod may be replaced.
+    // Repeats the undo with the controllers running. Only the order of the undo's writes then keeps
+    // the volume claims from being garbage-collected. A pod may be replaced.
     kubernetes.delete_namespace()?;
     println!("{:?}", kubernetes.run(&steps).map(|it| it.lines().last().map(str::to_owned)));
     kubernetes.wait_for_garbage_collector()?;
-    let found = kubernetes.objects()?;
+    let found = kubernetes.object_uids()?;
     for (name, uid) in expected.iter().filter(|(name, _)| !name.contains("\"Pod\"")) {
         assert_eq!(found.get(name), Some(uid), "{name}");
     }

@@ -18,15 +18,15 @@ use rand::{RngExt, SeedableRng};
 use tokio::runtime::Runtime;
 
 use self::destinations::{CREDENTIALS, Destination, Fault, in_namespace};
-use super::failover::IS_WRITER;
+use super::failover::IS_WRITER_METRIC;
 use super::*;
 
-const RESTORES: usize = 50;
+const RESTORE_COUNT: usize = 50;
 
 /// The revisions acknowledged to clients, each with the time of its acknowledgement.
-type Acknowledged = Arc<Mutex<Vec<(i64, Instant)>>>;
+type AcknowledgedRevisions = Arc<Mutex<Vec<(i64, Instant)>>>;
 
-async fn write_forever(endpoint: String, acknowledged: Acknowledged) {
+async fn write_forever(endpoint: String, acknowledged: AcknowledgedRevisions) {
     let write = async || -> Result<()> {
         let mut member = Member::connect(endpoint.clone()).await?;
         loop {
@@ -82,15 +82,15 @@ fn random_change(cluster: &Cluster, random: &mut StdRng) -> Result<i64> {
     ctl(cluster, "put last v").and_then(|_| revision(cluster))
 }
 
-fn survives_faults(is_s3: bool) -> Result<()> {
+fn check_backup_survives_faults(is_s3: bool) -> Result<()> {
     let (mut destination, mut random) = (Destination::new(is_s3)?, StdRng::seed_from_u64(seed()?));
-    let mut cluster = destination.backup.start(
+    let mut cluster = destination.backup.start_cluster(
         3,
         &[DEFAULT_ELECTION_TIMEOUT, "--snapshot-count=1000", "--backup-snapshot-interval=15s"],
     )?;
     ctl(&cluster, "user add ann:a; role add reader")?;
     let (load, acknowledged, mut restore_points) =
-        (Runtime::new()?, Acknowledged::default(), Vec::new());
+        (Runtime::new()?, AcknowledgedRevisions::default(), Vec::new());
     // Make the snapshots large enough for multipart uploads.
     let mut member = load.block_on(Member::connect(cluster.endpoint(0)))?;
     (0..18).try_for_each(|it| {
@@ -101,7 +101,7 @@ fn survives_faults(is_s3: bool) -> Result<()> {
     });
     for fault in [Fault::None, Fault::Stopped, Fault::Slow, Fault::Full, Fault::None] {
         destination.with_fault(fault, || {
-            for role in ["etcd_server_is_leader", IS_WRITER] {
+            for role in ["etcd_server_is_leader", IS_WRITER_METRIC] {
                 let victim = member_with_metric(&cluster, role)?;
                 cluster.kill(victim)?;
                 for _ in 0..10 {
@@ -127,18 +127,21 @@ fn survives_faults(is_s3: bool) -> Result<()> {
     );
     let backup = &destination.backup;
     println!("{}{}", backup.utl("list")?, backup.utl("verify")?);
-    let [[1, saved]] = backup.periods()?[..] else { anyhow::bail!("the backup has a gap\n{logs}") };
+    let [[1, saved]] = backup.restorable_ranges()?[..] else {
+        anyhow::bail!("the backup has a gap\n{logs}")
+    };
     let lost = acknowledged.lock().iter().find(|(revision, _)| *revision > saved).copied();
     println!(
         "with all disks, {:?} of writes were lost",
         lost.map(|(_, at)| destroyed - at).unwrap_or_default()
     );
     for (number, (revision, expected)) in
-        restore_points.iter().sample(&mut random, RESTORES).into_iter().enumerate()
+        restore_points.iter().sample(&mut random, RESTORE_COUNT).into_iter().enumerate()
     {
         let kind = if number == 0 { ServerKind::Etcd } else { ServerKind::Coracle };
-        let restored =
-            backup.restore(kind, 1, &format!("--rev={revision} --keep-revisions"))?.started()?;
+        let restored = backup
+            .restore(kind, 1, &format!("--rev={revision} --keep-revisions"))?
+            .start_and_wait()?;
         let found = cluster_state(&restored, 0)?;
         assert_eq!(
             (super::revision(&restored)?, &found.1, &found.2),
@@ -153,13 +156,13 @@ fn survives_faults(is_s3: bool) -> Result<()> {
 #[test]
 #[ignore = "needs etcd"]
 fn a_directory_destination_survives_faults() -> Result<()> {
-    in_namespace(|| survives_faults(false))
+    in_namespace(|| check_backup_survives_faults(false))
 }
 
 #[test]
 #[ignore = "needs etcd and SeaweedFS"]
 fn a_bucket_survives_faults() -> Result<()> {
-    in_namespace(|| survives_faults(true))
+    in_namespace(|| check_backup_survives_faults(true))
 }
 
 #[test]
@@ -167,7 +170,7 @@ fn a_bucket_survives_faults() -> Result<()> {
 fn a_member_starts_from_its_bucket_once_the_bucket_is_reachable() -> Result<()> {
     in_namespace(|| {
         let mut destination = Destination::new(true)?;
-        let mut cluster = destination.backup.start(1, &["--start-from-backup"])?;
+        let mut cluster = destination.backup.start_cluster(1, &["--start-from-backup"])?;
         ctl(&cluster, "put a 1")?;
         wait_for_backup(&cluster, 0)?;
         cluster.kill(0)?;

@@ -1,5 +1,4 @@
-//! Tests `coracle restore` on clusters: on stopped members, and by handing the restored data to
-//! members that are waiting to start.
+//! Tests `coracle restore` on a cluster's stopped members, and on members waiting to start.
 
 use std::fs;
 
@@ -39,7 +38,7 @@ fn production_cluster(size: usize) -> Result<(Machines, f64)> {
 }
 
 #[test]
-fn the_printed_command_gives_all_members_the_same_point_in_time() -> Result<()> {
+fn printed_command_restores_all_members_to_the_same_point_in_time() -> Result<()> {
     let (mut machines, revision) = production_cluster(3)?;
     machines.members.iter_mut().try_for_each(|member| member.stop().map(drop))?;
     machines.wipe(&[1])?;
@@ -66,7 +65,7 @@ fn the_printed_command_gives_all_members_the_same_point_in_time() -> Result<()> 
 }
 
 #[test]
-fn a_rehearsal_neither_joins_production_nor_writes_to_its_backup() -> Result<()> {
+fn restore_rehearsal_neither_joins_production_nor_writes_to_its_backup() -> Result<()> {
     let (production, revision) = production_cluster(1)?;
     let (backup, members) = (production.path("backup"), production.ctl("member list")?);
     let mut trial = Machines::new(2, 2, "--start-from-snapshot --former-peers-wait=0s")?;
@@ -100,7 +99,7 @@ fn a_rehearsal_neither_joins_production_nor_writes_to_its_backup() -> Result<()>
 }
 
 #[test]
-fn the_logged_command_restores_a_lost_site_under_other_names() -> Result<()> {
+fn suggested_command_restores_a_lost_cluster_onto_new_members() -> Result<()> {
     let (mut lost, _) = production_cluster(1)?;
     let backup = lost.path("backup");
     let flags = format!("{BACKUP_FLAGS} --former-peers-wait=0s --backup-to={}", backup.display());
@@ -119,7 +118,7 @@ fn the_logged_command_restores_a_lost_site_under_other_names() -> Result<()> {
 }
 
 #[test]
-fn a_member_left_out_of_a_restore_suggests_the_command() -> Result<()> {
+fn unrestored_member_suggests_running_the_same_restore() -> Result<()> {
     let (mut machines, _) = production_cluster(2)?;
     machines.wipe(&[0, 1])?;
     fs::remove_dir_all(machines.path("log"))?;
@@ -176,7 +175,7 @@ fn a_second_restore_bumps_the_revision_above_the_members_backup() -> Result<()> 
 }
 
 #[test]
-fn a_member_with_another_recovery_point_serves_nothing() -> Result<()> {
+fn member_restored_to_a_different_point_rejects_clients() -> Result<()> {
     for size in [2, 3] {
         let (mut machines, revision) = production_cluster(size)?;
         machines.members.iter_mut().try_for_each(|member| member.stop().map(drop))?;
@@ -197,8 +196,8 @@ fn a_member_with_another_recovery_point_serves_nothing() -> Result<()> {
         // Member 0 was restored first, and keeps running until its peers are restored to the same
         // point.
         for index in 1..size {
-            // Two of three members have elected a leader and so reject the printed revision: wipe
-            // them.
+            // In a cluster of three, the other two members have elected a leader, so `coracle
+            // restore` would reject the printed revision on them. Wipe them first.
             if size == 3 {
                 machines.wipe(&[index])?;
             }

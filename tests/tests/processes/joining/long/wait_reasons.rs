@@ -1,5 +1,4 @@
-//! Triggers the wait reasons of a starting member that the shorter tests do not cover, and follows
-//! the steps that each reason suggests.
+//! Tests the rarer reasons why a starting member waits, and the fix that each one suggests.
 
 use std::fs;
 
@@ -16,12 +15,12 @@ use crate::joining::from_backup::{
 };
 use crate::joining::machines::{Machines, VOTER_LOG_LINE};
 
-const NO_PEER_WAIT: &str = "--former-peers-wait=0s";
+const NO_PEER_WAIT_FLAG: &str = "--former-peers-wait=0s";
 const FORCE_NEW_CLUSTER: &str = "--force-new-cluster";
 
 /// Creates `count` machines and starts the first `initial_members` as a cluster.
 fn running_cluster(count: usize, initial_members: usize) -> Result<Machines> {
-    let mut machines = Machines::new(count, initial_members, NO_PEER_WAIT)?;
+    let mut machines = Machines::new(count, initial_members, NO_PEER_WAIT_FLAG)?;
     let all = Vec::from_iter(0..initial_members);
     machines.start(&all)?;
     machines.expect_voters(&all)?;
@@ -35,7 +34,7 @@ fn undo_last_flag(machines: &mut Machines, index: usize) -> Result<()> {
 }
 
 #[test]
-fn a_replacement_names_the_dead_member_and_never_suggests_force() -> Result<()> {
+fn replacement_member_suggests_removing_the_dead_one_not_forcing() -> Result<()> {
     let mut machines = running_cluster(5, 3)?;
     machines.wipe(&[2])?;
     let [first, second, _, new, _] = &machines.members[..] else { unreachable!() };
@@ -92,7 +91,7 @@ fn a_leaderless_cluster_is_not_reported_as_lost() -> Result<()> {
 #[test]
 fn initial_members_report_what_blocks_the_bootstrap() -> Result<()> {
     let mut machines =
-        Machines::new(2, 2, &format!("{NO_PEER_WAIT} --initial-cluster-state=existing"))?;
+        Machines::new(2, 2, &format!("{NO_PEER_WAIT_FLAG} --initial-cluster-state=existing"))?;
     machines.start(&[0])?;
     machines.wait_for_reason(0, "has not confirmed that it is empty")?;
     machines.restart_with(1, "--initial-cluster-token=other")?;
@@ -121,7 +120,7 @@ fn a_member_reports_an_unusable_backup_or_snapshot() -> Result<()> {
     let saved = member_after_disk_loss("")?;
     let source = saved.path("backup").display().to_string();
     let mut machines =
-        Machines::new(2, 2, &format!("{NO_PEER_WAIT} {BACKUP_FLAGS} --start-from-snapshot"))?;
+        Machines::new(2, 2, &format!("{NO_PEER_WAIT_FLAG} {BACKUP_FLAGS} --start-from-snapshot"))?;
     mount_backup_dir(&machines)?;
     fs::create_dir(&machines.members[0].data_dir)?;
     fs::write(machines.members[0].data_dir.join("received-snapshot.db"), "truncated")?;
@@ -165,7 +164,7 @@ struct PlaintextMember(Member);
 
 impl PlaintextMember {
     fn new(cluster: &Cluster, name: &str) -> Result<PlaintextMember> {
-        let flags = [DEFAULT_ELECTION_TIMEOUT, NO_PEER_WAIT];
+        let flags = [DEFAULT_ELECTION_TIMEOUT, NO_PEER_WAIT_FLAG];
         let mut member = Member::new(ServerKind::Coracle, cluster.dir(), name, &flags)?;
         member.health_address = free_address()?.to_string();
         member.flags.push(format!("--listen-metrics-urls=http://{}", member.health_address));
@@ -185,7 +184,7 @@ impl PlaintextMember {
 }
 
 #[test]
-fn a_rehearsal_with_settings_of_production_waits_until_they_are_corrected() -> Result<()> {
+fn restore_rehearsal_waits_while_it_has_production_settings() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let backup_to = format!("--backup-to={}", dir.path().display());
     let mut production =

@@ -25,7 +25,7 @@ async fn compare(clients: &mut [HttpClient; 2], method: Method, path: &str) -> R
 
 #[tokio::test]
 #[ignore = "needs workerd: cargo xtask test edge"]
-async fn health_checks_and_documents_equal_those_of_the_native_server() -> Result<()> {
+async fn health_and_info_endpoints_match_the_native_server() -> Result<()> {
     let store = EdgeStore::start(1, "").await?;
     let native = Cluster::start_with(ServerKind::Coracle, 1, &FLAGS)?;
     let mut clients = [HttpClient::new(&native.client_address(0)), store.client()];
@@ -62,7 +62,7 @@ async fn health_checks_and_documents_equal_those_of_the_native_server() -> Resul
 }
 
 /// Metrics that are missing at the edge: a prefix or suffix of the name, and the reason.
-const NOT_AT_EDGE: [(&str, &str); 15] = [
+const UNAVAILABLE_METRICS: [(&str, &str); 15] = [
     ("coracle_audit_", "the edge has no audit log"),
     ("coracle_dry_run_", "a store at the edge neither joins nor starts from a backup"),
     ("coracle_client_connection", "the platform holds the connections"),
@@ -149,9 +149,9 @@ async fn metrics_equal_those_of_the_native_server() -> Result<()> {
     }
     let is_expected_at_edge = |family: &str| {
         let name = family.split(' ').next().unwrap_or_default();
-        let mut absent = NOT_AT_EDGE.iter();
-        // The platform's clock does advance while a member waits for a peer, so network durations
-        // are measured.
+        let mut absent = UNAVAILABLE_METRICS.iter();
+        // Network duration metrics do exist at the edge, because the platform's clock advances
+        // while a member waits for a peer.
         name.starts_with("etcd_network_")
             || !absent.any(|(part, _)| name.starts_with(part) || name.ends_with(part))
     };

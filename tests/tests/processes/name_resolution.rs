@@ -21,15 +21,15 @@ const IN_NAMESPACE_VAR: &str = "CORACLE_IN_NAMESPACE";
 const POD_RESOLV_CONF: &str = "search demo.svc.test svc.test test\noptions ndots:5";
 const HOST: &str = "m.peers.demo.svc.test";
 /// The servers under test (etcd and Coracle), each with its first peer port.
-const PROGRAMS: [(ServerKind, u16); 2] = [(ServerKind::Etcd, 4000), (ServerKind::Coracle, 5000)];
+const SERVERS: [(ServerKind, u16); 2] = [(ServerKind::Etcd, 4000), (ServerKind::Coracle, 5000)];
 
 type Zone = Vec<(String, RData<'static>)>;
 
-fn ipv4(name: &str) -> (String, RData<'static>) {
+fn a_record(name: &str) -> (String, RData<'static>) {
     (name.to_owned(), RData::A(Ipv4Addr::LOCALHOST.into()))
 }
 
-fn ipv6(name: &str) -> (String, RData<'static>) {
+fn aaaa_record(name: &str) -> (String, RData<'static>) {
     (name.to_owned(), RData::AAAA(Ipv6Addr::LOCALHOST.into()))
 }
 
@@ -117,7 +117,7 @@ fn form_clusters(
          --peer-client-cert-auth",
     );
     let mut members = Vec::new();
-    for (kind, first) in PROGRAMS {
+    for (kind, first) in SERVERS {
         let all =
             Vec::from_iter((first..first + 3).map(|port| format!("n{port}=https://{host}:{port}")))
                 .join(",");
@@ -132,28 +132,33 @@ fn form_clusters(
 
 #[test]
 #[ignore = "needs etcd and unshare"]
-fn names_with_only_ipv6_addresses() -> Result<()> {
-    in_namespace("", vec![ipv6(HOST)], Duration::ZERO, |dir| {
+fn cluster_forms_with_ipv6_only_host_names() -> Result<()> {
+    in_namespace("", vec![aaaa_record(HOST)], Duration::ZERO, |dir| {
         form_clusters(dir, HOST, "0.0.0.0", &[HOST])
     })
 }
 
 #[test]
 #[ignore = "needs etcd and unshare"]
-fn a_machine_without_ipv6_and_a_short_name_with_a_dot() -> Result<()> {
-    in_namespace("search demo.svc.test", vec![ipv6(HOST), ipv4(HOST)], Duration::ZERO, |dir| {
-        fs::write("/proc/sys/net/ipv6/conf/all/disable_ipv6", "1")?;
-        form_clusters(dir, "m.peers", "[::]", &["m.peers"])
-    })
+fn cluster_forms_with_a_dotted_short_name_and_ipv6_disabled() -> Result<()> {
+    in_namespace(
+        "search demo.svc.test",
+        vec![aaaa_record(HOST), a_record(HOST)],
+        Duration::ZERO,
+        |dir| {
+            fs::write("/proc/sys/net/ipv6/conf/all/disable_ipv6", "1")?;
+            form_clusters(dir, "m.peers", "[::]", &["m.peers"])
+        },
+    )
 }
 
 #[tokio::test]
 #[ignore = "needs etcd and unshare"]
-async fn one_address_family_drops_all_packets() -> Result<()> {
-    in_namespace("", vec![ipv6(HOST), ipv4(HOST)], Duration::ZERO, |dir| {
+async fn peers_fall_back_to_ipv4_when_ipv6_drops_packets() -> Result<()> {
+    in_namespace("", vec![aaaa_record(HOST), a_record(HOST)], Duration::ZERO, |dir| {
         // Simulate a firewall: a listener with a full accept queue drops packets.
         let mut firewall = Vec::new();
-        for port in PROGRAMS.into_iter().flat_map(|(_, first)| first..first + 3) {
+        for port in SERVERS.into_iter().flat_map(|(_, first)| first..first + 3) {
             let socket = tokio::net::TcpSocket::new_v6()?;
             socket.bind((Ipv6Addr::LOCALHOST, port).into())?;
             firewall.push((socket.listen(0)?, TcpStream::connect(("::1", port))?));
@@ -164,10 +169,10 @@ async fn one_address_family_drops_all_packets() -> Result<()> {
 
 #[test]
 #[ignore = "needs etcd and unshare"]
-fn a_pod_with_a_short_name_two_reverse_names_and_a_wildcard_certificate() -> Result<()> {
+fn cluster_forms_with_two_ptr_records_and_a_wildcard_certificate() -> Result<()> {
     let reverse =
         |name| ("1.0.0.127.in-addr.arpa".to_owned(), RData::PTR(PTR(Name::new_unchecked(name))));
-    let zone = vec![ipv4(HOST), reverse("m.clients.demo.svc.test"), reverse(HOST)];
+    let zone = vec![a_record(HOST), reverse("m.clients.demo.svc.test"), reverse(HOST)];
     in_namespace(POD_RESOLV_CONF, zone, Duration::ZERO, |dir| {
         form_clusters(dir, "m.peers.demo", "0.0.0.0", &["*.peers.demo", "*.peers.demo.svc.test"])
     })
@@ -175,9 +180,9 @@ fn a_pod_with_a_short_name_two_reverse_names_and_a_wildcard_certificate() -> Res
 
 #[test]
 #[ignore = "needs etcd and unshare"]
-fn a_dns_server_that_responds_after_two_seconds() -> Result<()> {
+fn cluster_forms_with_a_slow_dns_server() -> Result<()> {
     let reverse = ("1.0.0.127.in-addr.arpa".to_owned(), RData::PTR(PTR(Name::new_unchecked(HOST))));
-    in_namespace("", vec![ipv4(HOST), reverse], Duration::from_secs(2), |dir| {
+    in_namespace("", vec![a_record(HOST), reverse], Duration::from_secs(2), |dir| {
         form_clusters(dir, HOST, "0.0.0.0", &[HOST])
     })
 }
@@ -185,14 +190,14 @@ fn a_dns_server_that_responds_after_two_seconds() -> Result<()> {
 #[test]
 #[ignore = "needs etcd and unshare"]
 fn host_aliases_match_in_bootstrap_join_restore_and_srv_records() -> Result<()> {
-    let mut zone = vec![ipv4(HOST)];
-    for (_, port) in PROGRAMS {
+    let mut zone = vec![a_record(HOST)];
+    for (_, port) in SERVERS {
         let record =
             SRV { priority: 0, weight: 0, port: port + 2, target: Name::new_unchecked(HOST) };
         zone.push((format!("_etcd-server._tcp.s{port}.demo.svc.test"), RData::SRV(record)));
     }
     in_namespace(POD_RESOLV_CONF, zone, Duration::ZERO, |dir| {
-        for (kind, port) in PROGRAMS {
+        for (kind, port) in SERVERS {
             let (one, second) =
                 (format!("--initial-cluster=n{port}=http://m.peers:{port}"), port + 1);
             let start = |port, flags: &str| start(kind, dir, port, "http://127.0.0.1", flags);
@@ -227,7 +232,7 @@ fn host_aliases_match_in_bootstrap_join_restore_and_srv_records() -> Result<()> 
 
 #[test]
 #[ignore = "needs unshare"]
-fn ipv6_zone_ids_and_a_wildcard_listener_alongside_an_ipv6_listener() -> Result<()> {
+fn ipv6_zone_ids_and_overlapping_listeners_work() -> Result<()> {
     in_namespace("", Vec::new(), Duration::ZERO, |dir| {
         shell("ip address add fe80::1/64 dev lo nodad", dir)?;
         let urls = "--listen-client-urls=http://0.0.0.0:3000,http://0.0.0.0:3001,http://[::1]:3001";

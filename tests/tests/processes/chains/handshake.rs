@@ -24,8 +24,8 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::issue::Chain;
 
-/// Maximum number of chains that one member trusts. It sends the names of all its CAs in each
-/// handshake, and they must fit in 64 KiB.
+/// The maximum number of chains that one member trusts. The member sends the names of all its CAs
+/// in each handshake, and they must fit in 64 KiB.
 const CHAINS_PER_MEMBER: usize = 400;
 
 /// The TLS role in which the leaf certificate is presented.
@@ -51,7 +51,7 @@ pub(super) async fn check_acceptance(
         };
         for chain in chains {
             results.push(match &member {
-                Some(member) => member.serves(&pki, chain).await?,
+                Some(member) => member.accepts_chain(&pki, chain).await?,
                 None => client_accepts(kind, &pki, chain).await?,
             });
         }
@@ -74,7 +74,7 @@ impl TlsMember {
         chains: &[Chain],
     ) -> Result<TlsMember> {
         let mut trusted = fs::read_to_string(pki.dir().join("ca.pem"))?;
-        trusted.extend(chains.iter().map(|chain| chain.trusted.as_str()));
+        trusted.extend(chains.iter().map(|chain| chain.trusted_ca_pem.as_str()));
         fs::write(pki.dir().join("trusted.pem"), trusted)?;
         let flags = "--cert-file=$D/peer.pem --key-file=$D/peer.key --client-cert-auth \
                      --trusted-ca-file=$D/trusted.pem";
@@ -84,11 +84,11 @@ impl TlsMember {
         }
         let flags = pki.expand(&format!("{flags} --crl-file=$D/crl.der").replace("--", "--peer-"));
         let flags: Vec<_> = flags.split_whitespace().collect();
-        Ok(TlsMember::ForPeers(Cluster::new(kind, 1, "https", &flags)?.started()?))
+        Ok(TlsMember::ForPeers(Cluster::new(kind, 1, "https", &flags)?.start_and_wait()?))
     }
 
     /// Whether the member responds to a request from a client that presents `chain`.
-    pub(super) async fn serves(&self, pki: &Pki, chain: &Chain) -> Result<bool> {
+    pub(super) async fn accepts_chain(&self, pki: &Pki, chain: &Chain) -> Result<bool> {
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(pki.dir().join("ca.pem"))?)?;
         let config = ClientConfig::builder_with_provider(default_provider().into())
@@ -113,7 +113,7 @@ impl TlsMember {
 /// Whether `etcdctl` or `coracle ctl` completes a handshake with a server that presents `chain`.
 async fn client_accepts(kind: ServerKind, pki: &Pki, chain: &Chain) -> Result<bool> {
     let other = fs::read_to_string(pki.dir().join("ca.pem"))?;
-    fs::write(pki.dir().join("trusted.pem"), other + &chain.trusted)?;
+    fs::write(pki.dir().join("trusted.pem"), other + &chain.trusted_ca_pem)?;
     let mut config = ServerConfig::builder_with_provider(default_provider().into())
         .with_safe_default_protocol_versions()?
         .with_no_client_auth()

@@ -11,33 +11,34 @@ use serde_json::{Value, json};
 
 use super::subject::{Output, Subject};
 
-/// A directory that does not exist; transcripts that run in the browser write no files.
-const DIR: &str = "/tmp/page";
+/// A dummy directory that does not exist; transcripts that run in the browser write no files.
+const DUMMY_DIR: &str = "/tmp/page";
 
 /// The laboratory in a browser tab.
-pub struct Page {
-    size: usize,
+pub struct BrowserPage {
+    cluster_size: usize,
     bridge: Child,
     requests: ChildStdin,
     responses: BufReader<ChildStdout>,
-    /// Watch commands run only when their output is requested, because they start in the past.
+    /// Deferred watch commands, by name. They start at a past revision, so they need to run only
+    /// when their output is requested.
     watches: BTreeMap<String, String>,
 }
 
-impl Drop for Page {
+impl Drop for BrowserPage {
     fn drop(&mut self) {
-        // After this line, the script closes the browser and exits.
+        // A `null` request tells the bridge script to close the browser and exit.
         let _ = writeln!(self.requests, "null");
         let _ = self.bridge.wait();
     }
 }
 
-impl Page {
+impl BrowserPage {
     /// Opens the page.
     ///
     /// # Errors
     /// If Node is not installed.
-    pub fn open() -> Result<Page> {
+    pub fn open() -> Result<BrowserPage> {
         let mut bridge = Command::new("node")
             .arg("browser/bridge.mjs")
             .stdin(Stdio::piped())
@@ -47,12 +48,12 @@ impl Page {
         let requests = bridge.stdin.take().context("the bridge's input is a pipe")?;
         let responses = bridge.stdout.take().context("the bridge's output is a pipe")?;
         let responses = BufReader::new(responses);
-        Ok(Page { size: 0, bridge, requests, responses, watches: BTreeMap::new() })
+        Ok(BrowserPage { cluster_size: 0, bridge, requests, responses, watches: BTreeMap::new() })
     }
 
     /// Starts an experiment with a cluster of `size` nodes.
     pub(super) fn start(&mut self, size: usize) -> Result<()> {
-        self.size = size;
+        self.cluster_size = size;
         self.watches.clear();
         self.request(&json!({ "start": size })).map(|_| ())
     }
@@ -76,10 +77,10 @@ impl Page {
     }
 }
 
-impl Subject for &mut Page {
+impl Subject for &mut BrowserPage {
     fn placeholders(&self) -> Vec<(String, String)> {
-        let mut placeholders = vec![(DIR.to_string(), "<tmp>".to_string())];
-        for number in 1..=self.size {
+        let mut placeholders = vec![(DUMMY_DIR.to_string(), "<tmp>".to_string())];
+        for number in 1..=self.cluster_size {
             placeholders.push((format!("node{number}:2379"), format!("<client{number}>")));
             placeholders.push((format!("node{number}:2380"), format!("<peer{number}>")));
             placeholders.push((format!("node{number}"), format!("n{number}")));
@@ -88,7 +89,8 @@ impl Subject for &mut Page {
     }
 
     fn endpoints(&self) -> String {
-        let all: Vec<String> = (1..=self.size).map(|n| format!("http://node{n}:2379")).collect();
+        let all: Vec<String> =
+            (1..=self.cluster_size).map(|n| format!("http://node{n}:2379")).collect();
         all.join(",")
     }
 
@@ -105,7 +107,7 @@ impl Subject for &mut Page {
         Ok(())
     }
 
-    fn show(&mut self, name: &str, count: usize) -> Result<Vec<String>> {
+    fn finish_watch(&mut self, name: &str, count: usize) -> Result<Vec<String>> {
         let arguments = self.watches.remove(name).context("no watch of this name")?;
         let output = self.exec(&arguments, &json!({ "lines": count }))?;
         let mut lines = Output { code: Some(0), ..output }.lines();
