@@ -54,7 +54,7 @@ struct EngineInner {
     /// that arrive before that response were produced at an earlier speed.
     pending_speed: Cell<Option<(u64, Speed)>>,
     is_scripted: Cell<bool>,
-    has_typed: Cell<bool>,
+    has_run_user_command: Cell<bool>,
 }
 
 /// A command whose output is collected.
@@ -90,7 +90,7 @@ impl Engine {
             awaits_replay: Cell::new(run_link::is_run(&url::fragment())),
             pending_speed: Cell::new(None),
             is_scripted: Cell::new(false),
-            has_typed: Cell::new(false),
+            has_run_user_command: Cell::new(false),
         }));
         let started = engine.clone();
         // Deferred until the app has been created, so that it can receive the reports.
@@ -106,7 +106,7 @@ impl Engine {
     pub(crate) fn send(&self, request: Request) {
         self.0.requests_sent.update(|sent| sent + 1);
         match request {
-            Request::Start { .. } | Request::Load { .. } => self.0.has_typed.set(false),
+            Request::Start { .. } | Request::Load { .. } => self.0.has_run_user_command.set(false),
             // The conductor is being replaced, and will not respond to earlier requests.
             Request::TakeOver => self.0.pending_speed.set(None),
             _ => {}
@@ -145,7 +145,7 @@ impl Engine {
         self.0.requests_sent.get()
     }
 
-    /// A fresh id for a request.
+    /// Returns a new request ID.
     pub(crate) fn next_id(&self) -> u64 {
         self.0.last_id.set(self.0.last_id.get() + 1);
         self.0.last_id.get()
@@ -190,12 +190,12 @@ impl Engine {
 
     /// Whether the terminal has run a command in the current experiment. Commands of a script or of
     /// a replay do not count.
-    pub(crate) fn has_typed(&self) -> bool {
-        self.0.has_typed.get()
+    pub(crate) fn has_run_user_command(&self) -> bool {
+        self.0.has_run_user_command.get()
     }
 
-    pub(crate) fn mark_typed(&self) {
-        self.0.has_typed.set(true);
+    pub(crate) fn mark_user_command_run(&self) {
+        self.0.has_run_user_command.set(true);
     }
 
     /// Makes [`Engine::ready`] wait until [`Engine::end_replay`].
@@ -252,7 +252,7 @@ impl Engine {
 
     /// Runs a command to completion, advancing virtual time even if it is paused. Returns its exit
     /// code, standard output and standard error. The command reads `input`, and is interrupted
-    /// after `lines` lines of output.
+    /// after `line_limit` lines of output.
     pub(crate) async fn exec_with(
         &self,
         line: &str,
@@ -338,7 +338,7 @@ impl Engine {
     /// failed.
     fn handle_message(&self, message: &JsValue) {
         let Some(reason) = message.as_string() else {
-            return self.dispatch_reports(reports(&Uint8Array::new(message)));
+            return self.dispatch_reports(decode_reports(&Uint8Array::new(message)));
         };
         let has_begun = matches!(*self.0.readiness.borrow(), Readiness::Resolved(_));
         let end =
@@ -447,7 +447,7 @@ impl Engine {
     }
 }
 
-fn reports(message: &Uint8Array) -> Vec<Report> {
+fn decode_reports(message: &Uint8Array) -> Vec<Report> {
     let read = coracle_lab::decode(&message.to_vec());
     read.unwrap_or_else(|error| vec![Report::Fatal(FatalReason::OtherBuild(error))])
 }

@@ -3,8 +3,8 @@
 //! `web/laboratory` calls [`app::start`]. `web/console` uses [`cluster_view`] and the layers below
 //! it, and so links neither the engine's client nor the lesson engine.
 //!
-//! A module imports only from later rows, and defines all methods of its own types. No type has
-//! more than 40 methods. `xtask/tests/source/layers.rs` enforces this.
+//! A module imports only from later rows of the layer table, and defines all methods of its own
+//! types. No type has more than 40 methods. `xtask/tests/source/layers.rs` enforces this.
 //!
 //! | modules | hold |
 //! |---|---|

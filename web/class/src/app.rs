@@ -3,17 +3,18 @@
 use coracle_lessons::homework::link::Homework;
 use coracle_web::class::{NavItem, nav_links};
 use coracle_web::dom::url;
-use coracle_web::strings::{decide, homework as strings};
+use coracle_web::strings::{homework as strings, node_quiz};
 use coracle_web::widgets::logo;
 use yew::prelude::*;
 
-use crate::decide::{Quiz, parse_round};
+use crate::quiz::{Quiz, parse_round};
 use crate::sheet::TaskSheet;
 use crate::teacher::Teacher;
 
-/// The URL fragment prefixes of the teacher's view, which the fields of a homework link can follow.
-/// `#set` and `#grade` show the same view, but on a phone `#grade` puts the results first.
-pub(crate) const SET_FRAGMENT: &str = "#set";
+/// The URL fragment prefixes of the teacher's view; the parameters of a homework link may follow
+/// them. `#set` (assign homework) and `#grade` show the same view, but on a phone `#grade` puts the
+/// results first.
+pub(crate) const ASSIGN_FRAGMENT: &str = "#set";
 pub(crate) const GRADE_FRAGMENT: &str = "#grade";
 pub(crate) const QUIZ_FRAGMENT: &str = "#node";
 
@@ -21,21 +22,22 @@ pub(crate) const QUIZ_FRAGMENT: &str = "#node";
 pub(crate) fn App() -> Html {
     let update = use_force_update();
     use_effect_with((), |()| {
-        let listener = url::on_fragment(move || update.force_update());
+        let listener = url::on_fragment_change(move || update.force_update());
         move || drop(listener)
     });
-    let fragment = Some(url::fragment()).filter(|it| !it.is_empty()).unwrap_or(SET_FRAGMENT.into());
+    let fragment =
+        Some(url::fragment()).filter(|it| !it.is_empty()).unwrap_or(ASSIGN_FRAGMENT.into());
     let view = fragment.split(['&', '=']).next().unwrap_or_default();
     let sheet = |content: Html| html! { <main class="sheet">{ content }</main> };
     let content = match (view, Homework::from_link(&fragment)) {
         (QUIZ_FRAGMENT, _) => sheet(html! { <Quiz round={parse_round(&fragment)} /> }),
-        (SET_FRAGMENT | GRADE_FRAGMENT, _) => {
+        (ASSIGN_FRAGMENT | GRADE_FRAGMENT, _) => {
             html! { <Teacher is_grading={view == GRADE_FRAGMENT} /> }
         }
         (_, Ok(homework)) => sheet(html! { <TaskSheet key={&*fragment} {homework} /> }),
         (_, Err(link)) => sheet(html! { <p role="alert">{ strings::bad_link(link) }</p> }),
     };
-    let is_teacher = [SET_FRAGMENT, GRADE_FRAGMENT].contains(&view);
+    let is_teacher = [ASSIGN_FRAGMENT, GRADE_FRAGMENT].contains(&view);
     html! {
         <>
             <header class="header">
@@ -44,7 +46,7 @@ pub(crate) fn App() -> Html {
                 { nav_links("./", Some(if is_teacher { NavItem::Teach } else { NavItem::Learn })) }
                 if is_teacher {
                     <a class="button quiet" href="./#teach">{ strings::LECTURE_PLAN }</a>
-                    <a class="button quiet" href={QUIZ_FRAGMENT} title={decide::TITLE}>
+                    <a class="button quiet" href={QUIZ_FRAGMENT} title={node_quiz::TITLE}>
                         { strings::QUIZ }
                     </a>
                 }

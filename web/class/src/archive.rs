@@ -74,7 +74,7 @@ pub(crate) fn unpack(bytes: &[u8]) -> Result<ChosenFiles, BadArchive> {
             return Err(BadArchive::UnpacksTooLarge);
         }
         // A corrupt `.json` file is probably a student's homework, so it must get a row in the
-        // table.
+        // grading table.
         let is_homework = match content {
             Ok(_) | Err(BadFile::NewerFormat) => true,
             Err(BadFile::Corrupt | BadFile::TooLarge) => extension(&path) == "json",

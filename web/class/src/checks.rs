@@ -23,7 +23,7 @@ pub(crate) enum TaskList {
     FromFiles(BTreeSet<String>),
 }
 
-/// The maximum number of columns for unknown tasks, of which files could name any number.
+/// The maximum number of columns for unknown tasks. Submitted files could name any number of them.
 const UNKNOWN_TASKS_MAX: usize = 50;
 
 async fn load_columns(step_keys: &TaskList) -> Vec<Column> {

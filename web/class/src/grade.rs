@@ -24,10 +24,10 @@ const STATUS_ID: &str = "grade-status";
 #[derive(Clone)]
 struct GradingState {
     files: Rc<Vec<SubmittedFile>>,
-    skipped_list: Rc<Vec<SkippedFile>>,
+    skipped_files: Rc<Vec<SkippedFile>>,
     scope: CheckScope,
     selected: Option<SelectedCell>,
-    problems: Vec<String>,
+    errors: Vec<String>,
 }
 
 #[derive(Clone)]
@@ -36,31 +36,31 @@ enum GradingAction {
     Clear,
     SetScope(CheckScope),
     Select(Option<SelectedCell>),
-    SetProblem(Option<&'static str>),
+    SetError(Option<&'static str>),
 }
 
 impl GradingState {
     fn new() -> GradingState {
         GradingState {
             files: Rc::default(),
-            skipped_list: Rc::default(),
+            skipped_files: Rc::default(),
             scope: CheckScope::Replays,
             selected: None,
-            problems: Vec::new(),
+            errors: Vec::new(),
         }
     }
 
-    fn add(&mut self, more: ChosenFiles) {
+    fn add_files(&mut self, more: ChosenFiles) {
         let files = Rc::make_mut(&mut self.files);
         for file in more.files {
             if !files.contains(&file) {
                 files.push(file);
             }
         }
-        self.problems = more.problems;
-        self.problems.extend((files.len() > FILES_MAX).then(|| strings::too_many(FILES_MAX)));
+        self.errors = more.errors;
+        self.errors.extend((files.len() > FILES_MAX).then(|| strings::too_many_files(FILES_MAX)));
         files.truncate(FILES_MAX);
-        let skipped = Rc::make_mut(&mut self.skipped_list);
+        let skipped = Rc::make_mut(&mut self.skipped_files);
         skipped.extend(more.skipped);
         skipped.sort_by(|one, other| one.path.cmp(&other.path));
         skipped.dedup();
@@ -68,7 +68,7 @@ impl GradingState {
         self.selected = None;
     }
 
-    /// The steps named in the progress files.
+    /// The tasks (lesson steps) that the submitted progress files name.
     fn task_list(&self) -> TaskList {
         let read = self.files.iter().flat_map(|file| &file.content);
         let tasks = read.filter(|it| it.homework.is_none()).flat_map(|it| it.tasks.keys());
@@ -82,12 +82,12 @@ impl Reducible for GradingState {
     fn reduce(self: Rc<Self>, change: GradingAction) -> Rc<Self> {
         let mut class = Rc::unwrap_or_clone(self);
         match change {
-            GradingAction::AddFiles(files) => class.add(files),
+            GradingAction::AddFiles(files) => class.add_files(files),
             GradingAction::Clear => class = GradingState::new(),
             GradingAction::SetScope(scope) => class.scope = scope,
             GradingAction::Select(selected) => class.selected = selected,
-            GradingAction::SetProblem(problem) => {
-                class.problems = Vec::from_iter(problem.map(String::from))
+            GradingAction::SetError(problem) => {
+                class.errors = Vec::from_iter(problem.map(String::from))
             }
         }
         class.into()
@@ -120,7 +120,7 @@ pub(crate) fn Grade(props: &Props) -> Html {
         (assignment.cloned(), columns, class.files.clone()),
         |(assignment, columns, files)| {
             let columns = columns.as_deref().cloned().unwrap_or_default();
-            Table::new(assignment.as_ref(), columns, files, &dom::release())
+            Table::new(assignment.as_ref(), columns, files, &dom::release_hash())
         },
     );
     let checks = use_checks(&table, &class.scope);
@@ -128,7 +128,7 @@ pub(crate) fn Grade(props: &Props) -> Html {
     let status =
         strings::status(&table, table.pending_checks(&outcomes).count(), checks.is_running);
     let select = change.reform(GradingAction::Select);
-    let label = html! { <>{ icon(Icon::Plus) }{ strings::CHOOSE }</> };
+    let label = html! { <>{ icon(Icon::Plus) }{ strings::ADD_FILES }</> };
     let choose = file_button(label, true, change.reform(GradingAction::AddFiles));
     let clear = change.reform(|_: MouseEvent| {
         dom::focus(STATUS_ID);
@@ -147,7 +147,7 @@ pub(crate) fn Grade(props: &Props) -> Html {
                 if has_files { { buttons(&table, &checks, &change, choose.clone()) } }
             </header>
             { link_form(assignment, &table, &change) }
-            <>{ for class.problems.iter().map(|it| html! { <p role="alert">{ it }</p> }) }</>
+            <>{ for class.errors.iter().map(|it| html! { <p role="alert">{ it }</p> }) }</>
             if has_files {
                 { check_buttons(&table, &checks, &change) }
                 { marks::table(&table, &outcomes, &select) }
@@ -155,12 +155,12 @@ pub(crate) fn Grade(props: &Props) -> Html {
                 { marks::dialog(&table, &outcomes, class.selected, &select) }
             } else {
                 if let Some(assignment) = assignment { { homework_summary(assignment, &table) } }
-                <div class="drop"><p>{ strings::DROP }</p>{ choose }</div>
+                <div class="drop"><p>{ strings::DROP_ZONE_HINT }</p>{ choose }</div>
             }
-            if !class.skipped_list.is_empty() { { skipped_list(&class.skipped_list) } }
+            if !class.skipped_files.is_empty() { { skipped_list(&class.skipped_files) } }
             <div class="results-notes">
-                { list(strings::MARKS, &strings::MEANINGS) }
-                { list(strings::LIMITS, &strings::NOT_PREVENTED) }
+                { bullet_list(strings::MARKS_HEADING, &strings::MARK_DESCRIPTIONS) }
+                { bullet_list(strings::LIMITATIONS_HEADING, &strings::LIMITATIONS) }
             </div>
         </section>
     }
@@ -171,10 +171,10 @@ fn homework_summary(assignment: &Homework, table: &Table) -> Html {
     let task = |column| html! { <li>{ marks::task_link(column) }</li> };
     html! {
         <section class="card picked">
-            <h3>{ homework::chosen(assignment.tasks.len()) }</h3>
+            <h3>{ homework::selected_count(assignment.tasks.len()) }</h3>
             <ol>{ for table.columns.iter().map(task) }</ol>
             <label class="text-field">
-                { homework::LINK }<input readonly=true value={teacher::link(assignment)} />
+                { homework::LINK }<input readonly=true value={teacher::student_link(assignment)} />
             </label>
             <p class="faint">{ homework::KEEP_LINK }</p>
         </section>
@@ -191,7 +191,7 @@ fn link_form(
     let has = |remark| table.rows.iter().any(|row| row.remarks.contains(&remark));
     let warning = match assignment {
         None => has(Remark::NeedsLink).then_some(strings::NEEDS_LINK),
-        Some(_) if has(Remark::OtherHomework) => Some(strings::OTHER_LINK),
+        Some(_) if has(Remark::OtherHomework) => Some(strings::LINK_MISMATCH),
         Some(_) => return html! {},
     };
     html! {
@@ -199,7 +199,7 @@ fn link_form(
             if let Some(warning) = warning { <b>{ warning }</b> }
             <TextForm label={strings::LINK} button={strings::USE_LINK}
                 onsubmit={change.reform(open_link)} />
-            <p class="faint">{ strings::LINK_ABOUT }</p>
+            <p class="faint">{ strings::LINK_HINT }</p>
         </section>
     }
 }
@@ -208,7 +208,7 @@ fn open_link(link: String) -> GradingAction {
     let read = Homework::from_link(&link).map(|assignment| {
         url::set_fragment(&format!("{GRADE_FRAGMENT}&{}", assignment.to_fragment()))
     });
-    GradingAction::SetProblem(read.err().map(homework::bad_link))
+    GradingAction::SetError(read.err().map(homework::bad_link))
 }
 
 fn buttons(
@@ -223,7 +223,7 @@ fn buttons(
         move |_| {
             let text = csv::write(&strings::spreadsheet(&table, &outcomes.borrow()));
             let saved = dom::download("homework.csv", text.as_bytes());
-            GradingAction::SetProblem(saved.is_err().then_some(homework::NO_DOWNLOAD))
+            GradingAction::SetError(saved.is_err().then_some(homework::DOWNLOAD_BLOCKED))
         }
     });
     let is_checked = table.pending_checks(&checks.outcomes.borrow()).next().is_none();
@@ -262,7 +262,7 @@ fn check_buttons(table: &Table, checks: &CheckProgress, change: &Callback<Gradin
                     <button class="primary" onclick={scope(CheckScope::Code(code.into()))}>
                         { strings::RUN_CODE }
                     </button>
-                    <span class="faint">{ strings::CODE_ABOUT }</span>
+                    <span class="faint">{ strings::RUN_CODE_HINT }</span>
                 }
             }
         </p>
@@ -271,19 +271,19 @@ fn check_buttons(table: &Table, checks: &CheckProgress, change: &Callback<Gradin
 
 fn skipped_list(files: &[SkippedFile]) -> Html {
     /// Longer lists start collapsed.
-    const OPEN_MAX: usize = 20;
+    const EXPANDED_ITEMS_MAX: usize = 20;
     let item = |SkippedFile { path, reason }: &SkippedFile| {
-        html! { <li><bdi>{ path }</bdi>{ ": " }{ strings::skip(*reason) }</li> }
+        html! { <li><bdi>{ path }</bdi>{ ": " }{ strings::skip_reason(*reason) }</li> }
     };
     html! {
-        <details open={files.len() <= OPEN_MAX} data-testid="skipped">
-            <summary>{ strings::skipped(files.len()) }</summary>
+        <details open={files.len() <= EXPANDED_ITEMS_MAX} data-testid="skipped">
+            <summary>{ strings::skipped_count(files.len()) }</summary>
             <ul class="bullets faint">{ for files.iter().map(item) }</ul>
         </details>
     }
 }
 
-fn list(heading: &str, items: &[&str]) -> Html {
+fn bullet_list(heading: &str, items: &[&str]) -> Html {
     html! {
         <section>
             <h3>{ heading }</h3>

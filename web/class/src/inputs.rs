@@ -44,16 +44,16 @@ pub(crate) fn TextForm(props: &Props) -> Html {
     }
 }
 
-/// The files that the user has chosen or dropped in one go.
+/// The files that the user has selected or dropped in one action.
 #[derive(Clone, Default)]
 pub(crate) struct ChosenFiles {
     pub(crate) files: Vec<SubmittedFile>,
     pub(crate) skipped: Vec<SkippedFile>,
     /// An error message for each rejected ZIP.
-    pub(crate) problems: Vec<String>,
+    pub(crate) errors: Vec<String>,
 }
 
-/// A file in a ZIP that is left out of the table.
+/// A file in a ZIP that is left out of the grading table.
 #[derive(Clone, PartialEq)]
 pub(crate) struct SkippedFile {
     pub(crate) path: String,
@@ -63,7 +63,7 @@ pub(crate) struct SkippedFile {
 /// Parses a homework submission or a progress file.
 pub(crate) fn parse(name: &str, text: &str) -> Result<Submission, BadFile> {
     match Submission::from_json(text) {
-        Err(BadFile::NotHomework) => class::as_homework(name, text),
+        Err(BadFile::NotHomework) => class::parse_as_submission(name, text),
         read => read,
     }
 }
@@ -85,8 +85,8 @@ async fn unpack(file: &web_sys::File) -> Result<ChosenFiles, BadArchive> {
 }
 
 /// Reads the files and passes them to `on_files`. Stops only after exceeding [`FILES_MAX`], so that
-/// the receiver can detect the overflow.
-fn read(list: &FileList, on_files: Callback<ChosenFiles>) {
+/// the callback can detect that there were too many.
+fn read_files(list: &FileList, on_files: Callback<ChosenFiles>) {
     let given: Vec<_> = (0..=FILES_MAX as u32).map_while(|index| list.get(index)).collect();
     spawn_local(async move {
         let mut chosen = ChosenFiles::default();
@@ -103,7 +103,7 @@ fn read(list: &FileList, on_files: Callback<ChosenFiles>) {
                         chosen.skipped.extend(inner.skipped);
                         chosen.skipped.truncate(ENTRIES_MAX);
                     }
-                    Err(reason) => chosen.problems.push(grading::rejected_archive(&name, reason)),
+                    Err(reason) => chosen.errors.push(grading::rejected_archive(&name, reason)),
                 }
             }
             if chosen.files.len() > FILES_MAX {
@@ -117,7 +117,7 @@ fn read(list: &FileList, on_files: Callback<ChosenFiles>) {
 pub(crate) fn file_button(label: Html, multiple: bool, on_files: Callback<ChosenFiles>) -> Html {
     let onchange = move |event: Event| {
         let field: HtmlInputElement = event.target_unchecked_into();
-        field.files().inspect(|list| read(list, on_files.clone()));
+        field.files().inspect(|list| read_files(list, on_files.clone()));
         // Reset the input, so that the same file can be chosen again.
         field.set_value("");
     };
@@ -136,7 +136,7 @@ pub(crate) fn on_drop(on_files: Callback<ChosenFiles>) -> [Listener; 2] {
         let list = transfer.and_then(|it| Reflect::get(&it, &"files".into())?.dyn_into());
         if let Some(list) = list.ok().filter(|list: &FileList| list.length() > 0) {
             event.prevent_default();
-            read(&list, on_files.clone());
+            read_files(&list, on_files.clone());
         }
     };
     [

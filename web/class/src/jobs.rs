@@ -13,7 +13,7 @@ use wasm_bindgen::prelude::*;
 
 #[wasm_bindgen]
 extern "C" {
-    /// See `www/class-page.js`.
+    /// Starts a job in a new web worker. Implemented in `www/class-page.js`.
     #[wasm_bindgen(catch, js_name = startJob)]
     fn start_job(job: &str) -> Result<Started, JsValue>;
 
@@ -52,12 +52,12 @@ pub(crate) async fn replay(task: &Task, check: &AnswerCheck) -> Result<ReplayOut
     run(Job::Replay { task: task.clone().into(), variant, answer }).await
 }
 
-pub(crate) async fn find(round: QuizRound) -> Result<QuizCase, String> {
+pub(crate) async fn find_quiz_case(round: QuizRound) -> Result<QuizCase, String> {
     run(Job::Find(round)).await?
 }
 
 /// Executes a job. This runs inside the worker.
-pub(crate) fn work(job: &str) -> serde_json::Result<String> {
+pub(crate) fn execute_job(job: &str) -> serde_json::Result<String> {
     match serde_json::from_str(job)? {
         Job::Replay { task, variant, answer } => {
             serde_json::to_string(&replay::replay(&task, variant, &answer).now_or_never())

@@ -9,20 +9,20 @@
 //! | [`sheet`] | a student's task list and submission |
 //! | [`grade`], [`marks`] | the teacher's grading controls; the grading table |
 //! | [`checks`] | loads tasks, and checks answers one at a time |
-//! | [`decide`], [`arrival`] | "You are the node"; its picture |
+//! | [`quiz`], [`quiz_diagram`] | "You are the node"; its picture |
 //! | [`jobs`] | runs nodes in a worker |
 //! | [`inputs`] | text fields, and chosen or dropped files |
 //! | [`archive`] | extracts submissions from a ZIP |
 
 mod app;
 mod archive;
-mod arrival;
 mod checks;
-mod decide;
 mod grade;
 mod inputs;
 mod jobs;
 mod marks;
+mod quiz;
+mod quiz_diagram;
 mod sheet;
 mod task_picker;
 mod teacher;
@@ -40,5 +40,5 @@ fn main() {
 /// Runs a job for `www/class-worker.js`. The job and its result are JSON.
 #[wasm_bindgen::prelude::wasm_bindgen]
 pub fn work(job: &str) -> Result<String, String> {
-    jobs::work(job).map_err(|error| error.to_string())
+    jobs::execute_job(job).map_err(|error| error.to_string())
 }

@@ -26,7 +26,7 @@ pub(crate) fn table(table: &Table, outcomes: &Outcomes, select: &OnSelect) -> Ht
         html! {
             <th scope="col">
                 { task_link(column) }
-                <small>{ strings::solved(solved.count(), graded().count()) }</small>
+                <small>{ strings::solved_count(solved.count(), graded().count()) }</small>
             </th>
         }
     };
@@ -36,10 +36,10 @@ pub(crate) fn table(table: &Table, outcomes: &Outcomes, select: &OnSelect) -> Ht
             strings::describe_submission(cell, &table.columns[selected.column], outcomes);
         html! {
             <td>
-                <button data-mark={strings::mark(mark)}
+                <button data-mark={strings::csv_mark(mark)}
                     onclick={select.reform(move |_| Some(selected))}>
                     { mark_icon(mark) }
-                    <b class="hidden">{ strings::verdict_of(cell, outcomes) }</b>{ " " }
+                    <b class="hidden">{ strings::cell_label(cell, outcomes) }</b>{ " " }
                     <span>
                         { summary }{ " " }
                         if let Some(flaw) = flaw {
@@ -64,7 +64,7 @@ pub(crate) fn table(table: &Table, outcomes: &Outcomes, select: &OnSelect) -> Ht
             </tr>
         }
     };
-    let legend = |mark| html! { <li>{ mark_icon(mark) }{ strings::verdict(mark) }</li> };
+    let legend = |mark| html! { <li>{ mark_icon(mark) }{ strings::mark_label(mark) }</li> };
     html! {
         <div class="card grades">
             <div class="grades-scroll" tabindex="0">
@@ -78,7 +78,7 @@ pub(crate) fn table(table: &Table, outcomes: &Outcomes, select: &OnSelect) -> Ht
                     <tbody>{ for table.rows.iter().enumerate().map(row) }</tbody>
                 </table>
             </div>
-            <footer><ul>{ for strings::LEGEND.map(legend) }</ul>{ strings::TABLE }</footer>
+            <footer><ul>{ for strings::LEGEND.map(legend) }</ul>{ strings::TABLE_CAPTION }</footer>
         </div>
     }
 }
@@ -89,7 +89,7 @@ fn name_cell(student: &Row, outcomes: &Outcomes) -> Html {
             <bdi>{ &student.name }</bdi>
             if student.is_graded() {
                 <small>
-                    { strings::solved(student.solved_count(outcomes), student.cells.len()) }
+                    { strings::solved_count(student.solved_count(outcomes), student.cells.len()) }
                 </small>
             }
             if student.file != student.name && student.file != file_name(&student.name) {
@@ -147,22 +147,22 @@ fn answer_details(table: &Table, outcomes: &Outcomes, selected: SelectedCell) ->
             <h3><bdi>{ &row.name }</bdi>{ ": " }{ &column.title }</h3>
             <p class="faint">{ &row.file }</p>
             <p>
-                <b>{ strings::verdict_of(cell, outcomes) }{ ": " }</b>
+                <b>{ strings::cell_label(cell, outcomes) }{ ": " }</b>
                 { strings::reason(cell, outcomes) }
             </p>
-            if let Some(prediction) = strings::predicted(cell, column) { <p>{ prediction }</p> }
-            if cell.code_group.is_some() { <p>{ strings::equal_code(&equal) }</p> }
+            if let Some(prediction) = strings::describe_prediction(cell, column) { <p>{ prediction }</p> }
+            if cell.code_group.is_some() { <p>{ strings::identical_code_note(&equal) }</p> }
             if let Some(text) = strings::answer(cell, column, outcomes) { <pre>{ text }</pre> }
-            if let Some(href) = link(cell, column, outcomes) {
+            if let Some(href) = playback_url(cell, column, outcomes) {
                 <p><a {href} target="_blank" data-testid="replay">{ strings::OPEN_RESULT }</a></p>
             }
         </>
     })
 }
 
-/// The URL that plays back an answer. A link that opens the step uses the replayed run rather than
-/// the one in the file.
-fn link(cell: &Cell, column: &Column, outcomes: &Outcomes) -> Option<String> {
+/// The URL that plays back an answer. If the URL also opens the lesson step, it uses the run that
+/// the grader replayed rather than the one in the submitted file.
+fn playback_url(cell: &Cell, column: &Column, outcomes: &Outcomes) -> Option<String> {
     let (lesson, step) = split_step_key(&column.step_key);
     let step = class::link(lesson, step);
     let encode = |text: &str| String::from(js_sys::encode_uri_component(text));

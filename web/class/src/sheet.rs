@@ -42,15 +42,15 @@ pub(crate) fn TaskSheet(Props { homework }: &Props) -> Html {
         let homework = homework.clone();
         let rename = rename.clone();
         move |mut chosen: ChosenFiles| {
-            let file = chosen.files.pop().ok_or(grading::unreadable(BadFile::NotHomework));
-            file.and_then(|file| resume(&homework, file)).map(|name| rename.emit(name)).err()
+            let file = chosen.files.pop().ok_or(grading::bad_file_reason(BadFile::NotHomework));
+            file.and_then(|file| restore_work(&homework, file)).map(|name| rename.emit(name)).err()
         }
     });
     html! {
         <>
             <h2 id={HEADING_ID} tabindex="-1">{ strings::title(homework) }</h2>
             if name.is_empty() {
-                <p>{ strings::NAME_ABOUT }</p>
+                <p>{ strings::NAME_HINT }</p>
                 <TextForm label={strings::NAME} button={strings::BEGIN} onsubmit={&rename} />
             } else {
                 <Tasks homework={homework.clone()} name={(*name).clone()} {on_problem} />
@@ -59,7 +59,7 @@ pub(crate) fn TaskSheet(Props { homework }: &Props) -> Html {
                 { file_button(strings::RESUME.into(), false, on_files) }
                 if !name.is_empty() {
                     <button onclick={rename.reform(|_| String::new())}>
-                        { strings::OTHER_NAME }
+                        { strings::CHANGE_NAME }
                     </button>
                 }
             </p>
@@ -73,13 +73,13 @@ pub(crate) fn TaskSheet(Props { homework }: &Props) -> Html {
     }
 }
 
-/// Restores the work from a saved file, except for tasks already solved in this browser. Returns
-/// the student's name.
-fn resume(homework: &Homework, file: SubmittedFile) -> Result<String, &'static str> {
-    let saved = file.content.map_err(grading::unreadable)?;
+/// Restores the student's work from a saved file, except for tasks already solved in this browser.
+/// Returns the student's name.
+fn restore_work(homework: &Homework, file: SubmittedFile) -> Result<String, &'static str> {
+    let saved = file.content.map_err(grading::bad_file_reason)?;
     let link = Homework::from_link(&saved.homework.unwrap_or_default());
     if !link.is_ok_and(|link| link.seed == homework.seed) {
-        return Err(strings::OTHER_FILE);
+        return Err(strings::ASSIGNMENT_MISMATCH);
     }
     let student = homework.student_id(&saved.name);
     for (step_key, work) in
@@ -88,8 +88,11 @@ fn resume(homework: &Homework, file: SubmittedFile) -> Result<String, &'static s
         let is_solved = class::stored_work(student, step_key).is_some_and(|own| own.solved);
         let draft = class::code_key(student, step_key);
         let code = work.code().filter(|code| match class::stored_code(&draft) {
-            // Ask, because only the student knows which of the two drafts is newer.
-            Some(own) => !is_solved && own != *code && confirm(&strings::replace_code(step_key)),
+            // Ask for confirmation, because only the student knows which of the two drafts is
+            // newer.
+            Some(own) => {
+                !is_solved && own != *code && confirm(&strings::replace_code_prompt(step_key))
+            }
             None => true,
         });
         let is_stored = is_solved || class::store_work(student, step_key, work);
@@ -114,7 +117,7 @@ fn build_submission(homework: &Homework, name: &str) -> Submission {
         let work = match class::stored_code(&draft).filter(|_| !is_solved).map(StudentAnswer::Code)
         {
             None => stored?,
-            answer => TaskWork { answer, release: dom::release(), ..TaskWork::default() },
+            answer => TaskWork { answer, release: dom::release_hash(), ..TaskWork::default() },
         };
         Some((step_key.clone(), work))
     };
@@ -146,7 +149,7 @@ fn Tasks(TasksProps { homework, name, on_problem }: &TasksProps) -> Html {
     let columns = use_columns(TaskList::FromLink(homework.tasks.clone())).unwrap_or_default();
     let work = build_submission(homework, name);
     let own = [SubmittedFile { name: String::new(), content: Ok(work.clone()) }];
-    let table = Table::new(Some(homework), columns.to_vec(), &own, &dom::release());
+    let table = Table::new(Some(homework), columns.to_vec(), &own, &dom::release_hash());
     let checks = use_checks(&table, &CheckScope::Replays);
     if columns.is_empty() {
         return html! { <p role="status">{ strings::LOADING }</p> };
@@ -157,19 +160,19 @@ fn Tasks(TasksProps { homework, name, on_problem }: &TasksProps) -> Html {
         cells.iter().filter(|cell| student_mark(cell, &outcomes) == Grade::Checked).count();
     let laboratory = class::laboratory_url(homework, student);
     let tasks =
-        columns.iter().zip(cells).map(|(column, it)| task(&laboratory, column, it, &outcomes));
+        columns.iter().zip(cells).map(|(column, it)| task_item(&laboratory, column, it, &outcomes));
     let save = on_problem.reform(move |_| {
         let saved = dom::download(&file_name(&work.name), work.to_json().as_bytes());
-        saved.is_err().then_some(strings::NO_DOWNLOAD)
+        saved.is_err().then_some(strings::DOWNLOAD_BLOCKED)
     });
     html! {
         <>
             if !can_store { <p role="alert">{ strings::NOT_STORED }</p> }
-            <p class="verdict-of" role="status">{ strings::solved(name, solved, cells.len()) }</p>
-            <p>{ strings::SHEET_ABOUT }</p>
+            <p class="verdict-of" role="status">{ strings::solved_count(name, solved, cells.len()) }</p>
+            <p>{ strings::TASK_LIST_HINT }</p>
             <ol class="tasks" aria-busy={checks.is_running.to_string()}>{ for tasks }</ol>
             <p><button class="primary" onclick={save}>{ strings::SAVE }</button></p>
-            <p class="faint">{ strings::SAVE_ABOUT }</p>
+            <p class="faint">{ strings::SAVE_HINT }</p>
         </>
     }
 }
@@ -192,9 +195,9 @@ fn student_mark(cell: &Cell, outcomes: &Outcomes) -> Grade {
     }
 }
 
-fn task(laboratory: &str, column: &Column, cell: &Cell, outcomes: &Outcomes) -> Html {
+fn task_item(laboratory: &str, column: &Column, cell: &Cell, outcomes: &Outcomes) -> Html {
     let Some(task) = &column.task else {
-        return html! { <li>{ &column.title }<p role="alert">{ strings::NO_TASK }</p></li> };
+        return html! { <li>{ &column.title }<p role="alert">{ strings::TASK_LOAD_FAILED }</p></li> };
     };
     let (lesson, step) = split_step_key(&column.step_key);
     let mark = student_mark(cell, outcomes);
@@ -202,17 +205,17 @@ fn task(laboratory: &str, column: &Column, cell: &Cell, outcomes: &Outcomes) -> 
         _ if needs_retest(cell) => strings::TEST_AGAIN,
         Grade::Checked => strings::SOLVED,
         Grade::Claimed => strings::CHECKING,
-        Grade::NotDone => strings::OPEN,
+        Grade::NotDone => strings::STATUS_TO_DO,
         Grade::Failed if cell.work.is_failed_attempt() => strings::UNFINISHED,
-        Grade::Failed | Grade::NotCheckable => strings::AGAIN,
+        Grade::Failed | Grade::NotCheckable => strings::STATUS_REDO,
     };
     html! {
         <li>
             <a href={laboratory.to_owned() + &class::link(lesson, step)}>{ &column.title }</a>
-            <span class="task-state" data-mark={grading::mark(mark)}>{ label }</span>
+            <span class="task-state" data-mark={grading::csv_mark(mark)}>{ label }</span>
             <p class="faint">{ strings::kind(task) }</p>
             if needs_retest(cell) {
-                <p>{ strings::OTHER_RELEASE }</p>
+                <p>{ strings::VERSION_MISMATCH }</p>
             } else if mark == Grade::Failed {
                 <p>{ grading::reason(cell, outcomes) }</p>
             }

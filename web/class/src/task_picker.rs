@@ -13,7 +13,7 @@ use coracle_web::strings::{course, homework as strings};
 use yew::prelude::*;
 
 use crate::inputs::TextForm;
-use crate::teacher::link;
+use crate::teacher::student_link;
 
 #[derive(Properties, PartialEq)]
 pub(crate) struct Props {
@@ -24,7 +24,8 @@ pub(crate) struct Props {
 pub(crate) enum PickerMessage {
     LessonsLoaded(Result<Vec<Entry>, String>),
     Title(String),
-    /// Selects all these tasks, or deselects them if no more of them can be added.
+    /// Selects these tasks, or deselects them if none can be added because all are selected or the
+    /// limit is reached.
     Toggle(Vec<String>),
     ToggleExpanded(String),
     Copied(bool),
@@ -33,20 +34,19 @@ pub(crate) enum PickerMessage {
 #[derive(Default)]
 pub(crate) struct TaskPicker {
     lessons: Vec<Entry>,
-    /// The URLs of the teacher's own lessons that have already been requested for the homework
-    /// link.
-    requested: BTreeSet<String>,
+    /// The URLs of the custom lessons in the homework link that have already been requested.
+    requested_urls: BTreeSet<String>,
     /// The lessons that are expanded to list their tasks.
-    expanded: BTreeSet<String>,
+    expanded_lessons: BTreeSet<String>,
     /// The tracks that are initially expanded. The browser handles later toggling.
     open_tracks: BTreeSet<String>,
-    problem: Option<String>,
+    error: Option<String>,
     is_copied: Option<bool>,
 }
 
-async fn load_own_lesson(url: String) -> PickerMessage {
+async fn load_custom_lesson(url: String) -> PickerMessage {
     let lesson = class::lesson(&url).await.map_err(|problems| problems.join(" "));
-    let entry = |lesson| Entry { part: strings::OWN_TRACK.into(), ..Entry::new(&url, &lesson) };
+    let entry = |lesson| Entry { part: strings::CUSTOM_TRACK.into(), ..Entry::new(&url, &lesson) };
     PickerMessage::LessonsLoaded(lesson.map(|lesson| vec![entry(lesson)]))
 }
 
@@ -78,14 +78,14 @@ impl Component for TaskPicker {
     fn create(context: &Context<Self>) -> TaskPicker {
         context.link().send_future(async { PickerMessage::LessonsLoaded(class::course().await) });
         let mut set = TaskPicker::default();
-        set.request_own_lessons(context);
+        set.request_custom_lessons(context);
         set
     }
 
     fn changed(&mut self, context: &Context<Self>, before: &Props) -> bool {
         if context.props().homework != before.homework {
             self.is_copied = None;
-            self.request_own_lessons(context);
+            self.request_custom_lessons(context);
         }
         true
     }
@@ -93,8 +93,8 @@ impl Component for TaskPicker {
     fn update(&mut self, context: &Context<Self>, message: PickerMessage) -> bool {
         let Props { homework, onchange } = context.props();
         match message {
-            PickerMessage::LessonsLoaded(Ok(more)) => self.add(more, homework),
-            PickerMessage::LessonsLoaded(Err(problem)) => self.problem = Some(problem),
+            PickerMessage::LessonsLoaded(Ok(more)) => self.add_lessons(more, homework),
+            PickerMessage::LessonsLoaded(Err(problem)) => self.error = Some(problem),
             PickerMessage::Title(title) => {
                 onchange.emit(Homework { title, ..homework.clone() });
                 // Re-rendering with the old title would move the caret.
@@ -103,8 +103,8 @@ impl Component for TaskPicker {
             PickerMessage::Toggle(step_keys) => {
                 onchange.emit(toggle_tasks(homework.clone(), step_keys))
             }
-            PickerMessage::ToggleExpanded(lesson) if self.expanded.remove(&lesson) => {}
-            PickerMessage::ToggleExpanded(lesson) => drop(self.expanded.insert(lesson)),
+            PickerMessage::ToggleExpanded(lesson) if self.expanded_lessons.remove(&lesson) => {}
+            PickerMessage::ToggleExpanded(lesson) => drop(self.expanded_lessons.insert(lesson)),
             PickerMessage::Copied(is_copied) => self.is_copied = Some(is_copied),
         }
         true
@@ -114,27 +114,27 @@ impl Component for TaskPicker {
         let (scope, homework) = (context.link(), &context.props().homework);
         let oninput =
             scope.callback(|event: InputEvent| PickerMessage::Title(dom::input_value(&event)));
-        let lessons = class::in_order(&self.lessons);
+        let lessons = class::lessons_in_course_order(&self.lessons);
         let tracks = lessons.chunk_by(|one, other| one.part == other.part);
         html! {
-            <section class="picker" aria-label={strings::SET}>
+            <section class="picker" aria-label={strings::SET_HOMEWORK}>
                 <header>
-                    <h2 class="hidden">{ strings::SET }</h2>
+                    <h2 class="hidden">{ strings::SET_HOMEWORK }</h2>
                     <label class="homework-title">
                         <input value={homework.title.clone()} {oninput} aria-label={strings::TITLE}
                             placeholder={strings::UNTITLED} maxlength={NAME_MAX.to_string()} />
                         { icon(Icon::Write) }
                     </label>
-                    <p>{ strings::SET_ABOUT }</p>
+                    <p>{ strings::SET_HOMEWORK_HINT }</p>
                 </header>
                 <div class="picker-list">
-                    <>{ for tracks.map(|lessons| self.track(context, lessons)) }</>
+                    <>{ for tracks.map(|lessons| self.render_track(context, lessons)) }</>
                     <details class="picker-own">
-                        <summary>{ icon(Icon::Plus) }{ strings::ADD_OWN }</summary>
-                        <TextForm label={strings::OWN_LESSON} button={strings::ADD}
-                            onsubmit={scope.callback_future(load_own_lesson)} />
+                        <summary>{ icon(Icon::Plus) }{ strings::ADD_CUSTOM_LESSON }</summary>
+                        <TextForm label={strings::CUSTOM_LESSON_URL} button={strings::ADD}
+                            onsubmit={scope.callback_future(load_custom_lesson)} />
                     </details>
-                    if let Some(problem) = &self.problem { <p role="alert">{ problem }</p> }
+                    if let Some(problem) = &self.error { <p role="alert">{ problem }</p> }
                 </div>
                 { self.footer(context) }
             </section>
@@ -143,20 +143,20 @@ impl Component for TaskPicker {
 }
 
 impl TaskPicker {
-    fn request_own_lessons(&mut self, context: &Context<Self>) {
+    fn request_custom_lessons(&mut self, context: &Context<Self>) {
         for step_key in &context.props().homework.tasks {
             let name = split_step_key(step_key).0;
-            if class::is_external(name) && self.requested.insert(name.to_owned()) {
-                context.link().send_future(load_own_lesson(name.to_owned()));
+            if class::is_external(name) && self.requested_urls.insert(name.to_owned()) {
+                context.link().send_future(load_custom_lesson(name.to_owned()));
             }
         }
     }
 
     /// Adds lessons to the list, and expands the tracks that have chosen tasks, or else the first
     /// track.
-    fn add(&mut self, mut more: Vec<Entry>, homework: &Homework) {
+    fn add_lessons(&mut self, mut more: Vec<Entry>, homework: &Homework) {
         more.retain(|entry| !entry.steps.is_empty());
-        let mut shown = class::in_order(&more);
+        let mut shown = class::lessons_in_course_order(&more);
         match shown.iter().any(|entry| count_chosen(entry, homework) > 0) {
             true => shown.retain(|entry| count_chosen(entry, homework) > 0),
             false => shown.truncate(1),
@@ -164,14 +164,14 @@ impl TaskPicker {
         self.open_tracks.extend(shown.iter().map(|entry| entry.part.clone()));
         let partly =
             shown.iter().find(|it| (1..it.steps.len()).contains(&count_chosen(it, homework)));
-        self.expanded.extend(partly.map(|entry| entry.id.clone()));
-        self.requested.extend(more.iter().map(|entry| entry.id.clone()));
+        self.expanded_lessons.extend(partly.map(|entry| entry.id.clone()));
+        self.requested_urls.extend(more.iter().map(|entry| entry.id.clone()));
         self.lessons.retain(|known| more.iter().all(|new| new.id != known.id));
         self.lessons.extend(more);
-        self.problem = None;
+        self.error = None;
     }
 
-    fn track(&self, context: &Context<Self>, lessons: &[&Entry]) -> Html {
+    fn render_track(&self, context: &Context<Self>, lessons: &[&Entry]) -> Html {
         let homework = &context.props().homework;
         let part = &lessons[0].part;
         let chosen: usize = lessons.iter().map(|entry| count_chosen(entry, homework)).sum();
@@ -180,16 +180,16 @@ impl TaskPicker {
             <details key={&**part} open={self.open_tracks.contains(part)}>
                 <summary>
                     { icon(Icon::Right) }
-                    <b>{ if part.is_empty() { course::OTHERS } else { part } }</b>
-                    if chosen > 0 { <em>{ strings::chosen_in_track(chosen) }</em> }
+                    <b>{ if part.is_empty() { course::OTHER_LESSONS } else { part } }</b>
+                    if chosen > 0 { <em>{ strings::track_selected_count(chosen) }</em> }
                     <small>{ course::minutes(minutes) }</small>
                 </summary>
-                <ul>{ for lessons.iter().map(|entry| self.lesson(context, entry)) }</ul>
+                <ul>{ for lessons.iter().map(|entry| self.render_lesson(context, entry)) }</ul>
             </details>
         }
     }
 
-    fn lesson(&self, context: &Context<Self>, entry: &Entry) -> Html {
+    fn render_lesson(&self, context: &Context<Self>, entry: &Entry) -> Html {
         let (scope, homework) = (context.link(), &context.props().homework);
         let toggle =
             |places: Vec<String>| scope.callback(move |()| PickerMessage::Toggle(places.clone()));
@@ -209,11 +209,11 @@ impl TaskPicker {
             count if count == entry.steps.len() => ("true", Icon::Check),
             _ => ("mixed", Icon::Minus),
         };
-        let (id, is_expanded) = (entry.id.clone(), self.expanded.contains(&entry.id));
+        let (id, is_expanded) = (entry.id.clone(), self.expanded_lessons.contains(&entry.id));
         html! {
             <li key={&*entry.id}>
                 <button role="checkbox" aria-checked={state}
-                    aria-label={strings::all_tasks_of(&entry.title)}
+                    aria-label={strings::select_all_label(&entry.title)}
                     onclick={toggle(step_keys(entry)).reform(|_| ())}>
                     <span class="tick-box">{ icon(sign) }</span>
                 </button>
@@ -231,14 +231,15 @@ impl TaskPicker {
     fn footer(&self, context: &Context<Self>) -> Html {
         let homework = &context.props().homework;
         if homework.tasks.is_empty() {
-            return html! { <footer><p>{ strings::NONE_CHOSEN }</p></footer> };
+            return html! { <footer><p>{ strings::NO_TASKS_SELECTED }</p></footer> };
         }
-        let (link, copied) = (link(homework), link(homework));
+        let (link, copied) = (student_link(homework), student_link(homework));
         let onclick = context.link().callback_future(move |_| {
             let link = copied.clone();
             async move { PickerMessage::Copied(url::copy_to_clipboard(&link).await) }
         });
-        let note = self.is_copied.map(|it| if it { strings::COPIED } else { strings::NOT_COPIED });
+        let note =
+            self.is_copied.map(|it| if it { strings::COPIED } else { strings::COPY_BLOCKED });
         html! {
             <footer>
                 <p role="status">

@@ -5,7 +5,7 @@ use coracle_lessons::homework::link::Homework;
 use coracle_web::dom::{self, url};
 use yew::prelude::*;
 
-use crate::app::{GRADE_FRAGMENT, SET_FRAGMENT};
+use crate::app::{ASSIGN_FRAGMENT, GRADE_FRAGMENT};
 use crate::grade::Grade;
 use crate::task_picker::TaskPicker;
 
@@ -21,7 +21,7 @@ fn homework_from_url() -> Homework {
 }
 
 /// The link that students get.
-pub(crate) fn link(homework: &Homework) -> String {
+pub(crate) fn student_link(homework: &Homework) -> String {
     url::with_fragment(&format!("#{}", homework.to_fragment()))
 }
 
@@ -30,14 +30,14 @@ pub(crate) fn Teacher(&Props { is_grading }: &Props) -> Html {
     let homework = use_state(homework_from_url);
     let setter = homework.setter();
     use_effect_with((), |()| {
-        let listener = url::on_fragment(move || setter.set(homework_from_url()));
+        let listener = url::on_fragment_change(move || setter.set(homework_from_url()));
         move || drop(listener)
     });
     let setter = homework.setter();
     let onchange = Callback::from(move |changed: Homework| {
         url::replace(&format!(
             "{}&{}",
-            if is_grading { GRADE_FRAGMENT } else { SET_FRAGMENT },
+            if is_grading { GRADE_FRAGMENT } else { ASSIGN_FRAGMENT },
             changed.to_fragment()
         ));
         setter.set(changed);

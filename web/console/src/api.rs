@@ -18,8 +18,8 @@ use crate::{browser, strings};
 
 /// The session storage key of the user's token.
 const USER_TOKEN_KEY: &str = "coracle-user-token";
-/// The timeouts of requests: a short one for those that show whether the server is up, a long one
-/// for all others.
+/// Request timeouts: a short one for the status requests that detect whether the server is up, and
+/// a long one for all other requests.
 const STATE_TIMEOUT_MS: u32 = 4_000;
 const REQUEST_TIMEOUT_MS: u32 = 60_000;
 
@@ -79,7 +79,7 @@ struct Inner {
     user_token: RefCell<Option<String>>,
     /// The routes that have a poll in flight.
     polling: RefCell<Vec<&'static str>>,
-    on_token: Callback<()>,
+    on_token_change: Callback<()>,
 }
 
 impl PartialEq for Api {
@@ -89,13 +89,13 @@ impl PartialEq for Api {
 }
 
 impl Api {
-    /// Creates the client. `on_token` is called whenever a token changes.
-    pub(crate) fn new(on_token: Callback<()>) -> Api {
+    /// Creates the client. `on_token_change` is called whenever a token changes.
+    pub(crate) fn new(on_token_change: Callback<()>) -> Api {
         let api = Api(Rc::new(Inner {
-            demo_token: RefCell::new(dom::stored_in_tab(DEMO_TOKEN_HEADER)),
-            user_token: RefCell::new(dom::stored_in_tab(USER_TOKEN_KEY)),
+            demo_token: RefCell::new(dom::stored_in_session(DEMO_TOKEN_HEADER)),
+            user_token: RefCell::new(dom::stored_in_session(USER_TOKEN_KEY)),
             polling: RefCell::default(),
-            on_token,
+            on_token_change,
         }));
         api.take_demo_token();
         api
@@ -105,7 +105,7 @@ impl Api {
     pub(crate) fn take_demo_token(&self) -> bool {
         let fragment = url::fragment();
         let Some(token) = fragment.strip_prefix("#token=") else { return false };
-        dom::store_in_tab(DEMO_TOKEN_HEADER, Some(token));
+        dom::store_in_session(DEMO_TOKEN_HEADER, Some(token));
         self.0.demo_token.replace(Some(token.to_owned()));
         url::replace("");
         true
@@ -116,9 +116,9 @@ impl Api {
     }
 
     pub(crate) fn set_user_token(&self, token: Option<String>) {
-        dom::store_in_tab(USER_TOKEN_KEY, token.as_deref());
+        dom::store_in_session(USER_TOKEN_KEY, token.as_deref());
         self.0.user_token.replace(token);
-        self.0.on_token.emit(());
+        self.0.on_token_change.emit(());
     }
 
     pub(crate) async fn call<R: Route>(&self, request: &R) -> Result<R::Response, Error> {
@@ -155,13 +155,14 @@ impl Api {
         }
         let failure: ErrorResponse =
             serde_json::from_str(&text).map_err(|_| Error::UnexpectedResponse(status))?;
-        // The user may have logged in again since the request was sent.
+        // Clear the token only if it is still the one that was sent: the user may have logged in
+        // again meanwhile.
         if failure.needs_login && token.is_some() && token == *self.0.user_token.borrow() {
             self.set_user_token(None);
         }
         match StoreError::from_wire(failure.code, failure.message.clone()) {
             StoreError::PermissionDenied => {
-                Err(Error::PermissionDenied(strings::permissions::denied(route)))
+                Err(Error::PermissionDenied(strings::permissions::permission_denied_message(route)))
             }
             _ => Err(Error::Failed(failure)),
         }

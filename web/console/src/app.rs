@@ -48,7 +48,8 @@ pub(crate) fn App() -> Html {
         <ContextProvider<ViewControl> context={control}>
             <ContextProvider<ActionSink> context={actions}>
                 <ContextProvider<Api> context={Api::clone(&api)}>
-                    // The key changes with the token, which remounts the page and drops its data.
+                    // The Yew key changes with the token, which remounts `Page` and drops the
+                    // previous user's data.
                     <><Page key={*token_changes.borrow()} /></>
                 </ContextProvider<Api>>
             </ContextProvider<ActionSink>>
@@ -58,11 +59,11 @@ pub(crate) fn App() -> Html {
 
 fn inject_fault(api: &Api, control: ViewControl, action: &Action) {
     control.close_popover();
-    let Some(fault) = live::fault(action) else { return };
+    let Some(fault) = live::demo_fault(action) else { return };
     let api = api.clone();
     spawn_local(async move {
         if let Err(error) = api.call(&fault).await {
-            control.notice(&error.message());
+            control.show_notice(&error.message());
         }
     });
 }
@@ -77,7 +78,7 @@ fn Page() -> Html {
     use_effect_with((), {
         let location = location.setter();
         move |()| {
-            let listener = url::on_fragment(move || {
+            let listener = url::on_fragment_change(move || {
                 // A demo that was restarted on the same port prints a new token.
                 if api.take_demo_token() {
                     dom::reload();
@@ -139,7 +140,7 @@ fn Views(props: &ViewsProps) -> Html {
         use_callback((location.clone(), onnavigate.clone()), |prefix, (location, onnavigate)| {
             onnavigate.emit(Location { prefix, ..location.clone() });
         });
-    let ClusterState { observation, health, backup_lag, error, age } = use_cluster();
+    let ClusterState { observation, health, backup_lag, error, age_secs } = use_cluster();
     let cache = TimelineCache::clone(&use_state(TimelineCache::default));
     let onidentity = onidentity.clone();
     use_effect_with(observation.as_deref().map(ClusterIdentity::new), move |it| {
@@ -184,7 +185,7 @@ fn Views(props: &ViewsProps) -> Html {
     };
     html! {
         <>
-            if let Some(error) = &error { { outage_banner(error, age) } }
+            if let Some(error) = &error { { outage_banner(error, age_secs) } }
             if is_stale && !is_unreachable {
                 <p class="banner is-bad outage" role="alert">{ strings::MAY_BE_STALE }</p>
             }
@@ -199,9 +200,10 @@ struct ClusterState {
     observation: Option<Rc<Observation>>,
     health: Health,
     backup_lag: Rc<BackupLagHistory>,
-    /// The error of the latest poll, if it failed, and the age of the state in seconds.
+    /// The error of the latest poll, if it failed. `age` is the time since the last successful
+    /// poll, in seconds.
     error: Option<Error>,
-    age: Option<u64>,
+    age_secs: Option<u64>,
 }
 
 /// Polls the cluster's state, and passes it to the cluster view.
@@ -222,16 +224,16 @@ fn use_cluster() -> ClusterState {
                     let (lab, live) = lab_state::to_lab_state(&observation);
                     latest.health = health(&observation, &lab);
                     control.show_live(lab, live);
-                    Rc::make_mut(&mut latest.backup_lag).note(&observation);
+                    Rc::make_mut(&mut latest.backup_lag).record(&observation);
                     latest.observation = Some(Rc::new(observation));
                     setter.set(latest.clone());
                 }
                 Err(error) => {
                     let age = ((dom::now() - observed_at) / 1e3).ceil() as u64;
                     setter.set(ClusterState {
-                        health: latest.health.outdated(),
+                        health: latest.health.to_stale(),
                         error: Some(error),
-                        age: latest.observation.is_some().then_some(age),
+                        age_secs: latest.observation.is_some().then_some(age),
                         ..latest.clone()
                     });
                 }
@@ -245,7 +247,8 @@ fn use_cluster() -> ClusterState {
 fn outage_banner(error: &Error, age: Option<u64>) -> Html {
     html! {
         <div class="banner is-bad outage" data-testid="outage">
-            // The age is outside the alert, or screen readers would announce it on every retry.
+            // The age is rendered outside the `alert` element, or screen readers would announce it
+            // on every retry.
             <strong role="alert">{ error.message() }</strong>
             if let Some(age) = age { <span>{ strings::data_age(age) }</span> }
             <span>{ strings::RETRYING }</span>

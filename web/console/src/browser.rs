@@ -171,7 +171,7 @@ impl Download {
         Ok(())
     }
 
-    pub(crate) fn offer(&self, name: &str) -> Result<(), JsValue> {
+    pub(crate) fn save_as(&self, name: &str) -> Result<(), JsValue> {
         dom::download_blob(name, &Blob::new_with_blob_sequence(&self.0)?)
     }
 }

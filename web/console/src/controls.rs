@@ -65,7 +65,7 @@ pub(crate) struct ButtonProps {
     pub(crate) job: Job,
 }
 
-/// A button that runs a job, and shows the job's error after itself.
+/// A button that runs a job. If the job fails, its error is shown next to the button.
 #[component]
 pub(crate) fn Button(props: &ButtonProps) -> Html {
     let JobRunner { start, aria_busy, error_message } = use_job_runner(props.job.clone());

@@ -59,14 +59,14 @@ fn escape(bytes: &[u8], needs_escape: fn(char) -> bool) -> String {
 pub(crate) fn parse(text: &str) -> Option<Vec<u8>> {
     let (mut bytes, mut rest) = (Vec::new(), text.bytes());
     while let Some(byte) = rest.next() {
-        bytes.push(if byte == b'\\' { escaped_byte(&mut rest)? } else { byte });
+        bytes.push(if byte == b'\\' { parse_escape(&mut rest)? } else { byte });
     }
     Some(bytes)
 }
 
 /// Parses text that the user is still typing. Invalid escape sequences are taken literally.
 pub(crate) fn parse_lenient(text: &str) -> Data {
-    unescape(text, b'\\', escaped_byte)
+    unescape(text, b'\\', parse_escape)
 }
 
 /// Replaces each escape sequence with its byte. A sequence is `introducer` followed by input that
@@ -88,17 +88,17 @@ pub(crate) fn unescape(text: &str, introducer: u8, read: fn(&mut Bytes) -> Optio
 }
 
 /// Parses the rest of an escape sequence, after the backslash.
-fn escaped_byte(rest: &mut Bytes) -> Option<u8> {
+fn parse_escape(rest: &mut Bytes) -> Option<u8> {
     match rest.next()? {
         b'\\' => Some(b'\\'),
         b'r' => Some(b'\r'),
-        b'x' => hex_byte(rest),
+        b'x' => parse_hex_byte(rest),
         _ => None,
     }
 }
 
 /// Reads two hexadecimal digits.
-pub(crate) fn hex_byte(digits: &mut Bytes) -> Option<u8> {
+pub(crate) fn parse_hex_byte(digits: &mut Bytes) -> Option<u8> {
     let mut digit = || char::from(digits.next()?).to_digit(16);
     Some((digit()? * 16 + digit()?) as u8)
 }

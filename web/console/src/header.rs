@@ -17,7 +17,7 @@ use super::location::{Location, View};
 use super::poll::use_api;
 use crate::strings;
 
-/// The cluster ID and the releases, as shown in the header.
+/// The cluster ID and the members' release versions, as shown in the header.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct ClusterIdentity {
     cluster_id: u64,
@@ -65,7 +65,7 @@ pub(super) fn Header(props: &Props) -> Html {
         html! {
             <a href={Location::new(view, b"").fragment()} data-testid={format!("to-{}", view.id())}
                 aria-current={(props.view == Some(view)).then_some("page")}>
-                { strings::view(view) }
+                { strings::view_title(view) }
             </a>
         }
     };

@@ -14,8 +14,8 @@ use crate::activity::names::shorten_names;
 use crate::strings;
 use crate::strings::warnings::{has_slow_syncs, is_nearly_full};
 
-/// The number of characters of a name that fit beside a node.
-const NAME_MAX: usize = 9;
+/// The number of characters of a member's name that fit next to its node in the diagram.
+const NAME_CHARS_MAX: usize = 9;
 const NO_DELAY: Network = Network { delay_us: 0, jitter_us: 0, loss_ppm: 0, duplicate_ppm: 0 };
 
 pub(crate) fn to_lab_state(observation: &Observation) -> (Lab, LiveCluster) {
@@ -32,7 +32,7 @@ pub(crate) fn to_lab_state(observation: &Observation) -> (Lab, LiveCluster) {
     };
     let names: Vec<_> =
         observation.members().map(|(member, _)| strings::member_name(member)).collect();
-    let labels = observation.members().zip(shorten_names(&names, NAME_MAX));
+    let labels = observation.members().zip(shorten_names(&names, NAME_CHARS_MAX));
     let labels = labels.map(|((member, trend), short)| label(member, trend, short)).collect();
     (
         lab,
@@ -98,15 +98,16 @@ fn node(observation: &Observation, id: NodeNumber, (member, trend): (&Member, Tr
             terms: report.tail.iter().map(|entry| (entry.term, entry.index + 1)).collect(),
             durable: 0,
         },
-        tail: report.tail.iter().map(entry).collect(),
+        tail: report.tail.iter().map(describe_entry).collect(),
         ..NodeView::default()
     }
 }
 
-fn entry(entry: &Entry) -> String {
+fn describe_entry(entry: &Entry) -> String {
     match &entry.first_write {
         Some(write) => format!("txn {}", entry_label(write)),
-        // Backups and divergence detection write their marks as empty lease checkpoints.
+        // The backup and divergence detection replicate their progress marks as empty lease
+        // checkpoints.
         None if entry.change == (Change::LeaseCheckpoint { leases: 0 }) => {
             strings::PROGRESS_MARK.to_owned()
         }

@@ -8,7 +8,7 @@ use yew::platform::spawn_local;
 use yew::prelude::*;
 
 use crate::api::{Api, Error};
-use crate::poll::{RETRY_MS, use_api};
+use crate::poll::{RETRY_DELAY_MS, use_api};
 use crate::widgets;
 
 /// Spawns `run`, and respawns it whenever `key` changes. The previous task is aborted at its
@@ -73,14 +73,14 @@ where
             if !is_transient {
                 return;
             }
-            dom::sleep(RETRY_MS).await;
+            dom::sleep(RETRY_DELAY_MS).await;
         }
     });
     shown
 }
 
-/// Runs the long-running task `work` once. Returns the latest progress message that it has passed
-/// to its callback, and finally its result or its error.
+/// Runs the long-running task `work` once. Renders the latest progress message that `work` has
+/// passed to its callback and, once it finishes, its result or error.
 #[hook]
 pub(crate) fn use_progress<F>(work: F) -> Html
 where

@@ -5,7 +5,7 @@ use std::fmt::Write;
 use coracle_api::console::{CallerId, Data, Grouping, TimelineEventKind};
 
 use crate::activity::Column;
-use crate::escapes::{hex_byte, unescape};
+use crate::escapes::{parse_hex_byte, unescape};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum View {
@@ -46,7 +46,7 @@ impl View {
     }
 }
 
-/// The tabs of the view "Charts".
+/// The tabs of the "Charts" view.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Tab {
     #[default]
@@ -83,7 +83,7 @@ impl Tab {
     }
 }
 
-/// The tabs of the view "History".
+/// The tabs of the "History" view.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum HistoryTab {
     #[default]
@@ -129,7 +129,7 @@ pub(crate) struct Location {
     pub(crate) tab: Tab,
     pub(crate) kind: Option<TimelineEventKind>,
     /// In "Clients": the filters, the grouping and the sort column.
-    pub(crate) who: CallerId,
+    pub(crate) caller: CallerId,
     pub(crate) lease: Data,
     pub(crate) group: Grouping,
     pub(crate) sort: Option<Column>,
@@ -144,18 +144,18 @@ impl Location {
         Location { view, prefix: prefix.into(), ..Location::default() }
     }
 
-    /// The view "Keys" with `key` selected in its parent folder.
+    /// The location of the "Keys" view, with `key` selected under its parent prefix.
     pub(crate) fn for_key(key: &[u8]) -> Location {
         let end = key.iter().rposition(|byte| *byte == b'/').map_or(0, |slash| slash + 1);
         Location { key: key.into(), ..Location::new(View::Keys, &key[..end]) }
     }
 
-    /// The view "History" for a prefix at a revision.
+    /// The location of the "History" view for a prefix at a revision.
     pub(crate) fn at_revision(prefix: &[u8], revision: i64, history_tab: HistoryTab) -> Location {
         Location { revision: Some(revision), history_tab, ..Location::new(View::History, prefix) }
     }
 
-    /// The preview of an undo that reverts one key to a revision.
+    /// The location of the preview of an undo that reverts one key to a revision.
     pub(crate) fn undo_key(key: &[u8], revision: i64) -> Location {
         Location { key: key.into(), ..Location::at_revision(b"", revision, HistoryTab::Undo) }
     }
@@ -170,7 +170,7 @@ impl Location {
         let bytes = |name: &str| {
             let value = params().find_map(|param| param.strip_prefix(name)?.strip_prefix('='));
             // The browser's `decodeURIComponent` would reject bytes that are not UTF-8.
-            unescape(value.unwrap_or_default(), b'%', hex_byte)
+            unescape(value.unwrap_or_default(), b'%', parse_hex_byte)
         };
         let text = |name| String::from_utf8(bytes(name).0).unwrap_or_default();
         let view = View::ALL.into_iter().find(|view| params().any(|param| param == view.id()));
@@ -183,7 +183,7 @@ impl Location {
             until_ms: text("until").parse().ok(),
             tab: Tab::ALL.into_iter().find(|tab| tab.id() == text("tab")).unwrap_or_default(),
             kind: Some(text("kind")).filter(|name| !name.is_empty()).map(TimelineEventKind::from),
-            who: CallerId {
+            caller: CallerId {
                 user: text("user"),
                 certificate: text("certificate"),
                 address: text("address"),
@@ -220,9 +220,9 @@ impl Location {
         add("until", &decimal_bytes(self.until_ms));
         add("tab", self.tab.id().as_bytes());
         add("kind", self.kind.as_ref().map_or("", TimelineEventKind::name).as_bytes());
-        add("user", self.who.user.as_bytes());
-        add("certificate", self.who.certificate.as_bytes());
-        add("address", self.who.address.as_bytes());
+        add("user", self.caller.user.as_bytes());
+        add("certificate", self.caller.certificate.as_bytes());
+        add("address", self.caller.address.as_bytes());
         add("lease", &self.lease);
         add("group", grouping_id(self.group).as_bytes());
         add("sort", self.sort.map_or("", Column::id).as_bytes());

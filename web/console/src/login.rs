@@ -56,7 +56,8 @@ pub(super) fn Login() -> Html {
             </label>
             { error_message(error.as_deref()) }
             <button class="primary">{ strings::LOG_IN }</button>
-            // A user must be able to heal the faults that prevent login without logging in.
+            // An injected fault can make login impossible, so the demo's "Heal" button must work
+            // without logging in.
             if is_in_demo() { { button("heal", HEAL, move || actions.act(Action::Heal(true))) } }
         </form>
     }

@@ -12,11 +12,12 @@ use yew::prelude::*;
 
 use super::api::{Api, Error};
 
-/// How often a poll checks whether its route is free, and whether the tab is visible again.
+/// How often a waiting poll checks whether its route's in-flight request has finished, and whether
+/// the tab is visible again.
 const BUSY_CHECK_MS: u32 = 20;
 const HIDDEN_CHECK_MS: u32 = 250;
 /// The delay before a failed request is retried.
-pub(super) const RETRY_MS: u32 = 2_000;
+pub(super) const RETRY_DELAY_MS: u32 = 2_000;
 
 #[hook]
 pub(super) fn use_api() -> Api {
@@ -30,15 +31,16 @@ pub(super) struct Poller {
 }
 
 impl Poller {
-    /// Sends a request once its route is free. Returns `None` if the task has been cancelled.
+    /// Sends a request once no other poll of its route is in flight. Returns `None` if the task has
+    /// been cancelled.
     pub(super) async fn call<R: Route>(&self, request: &R) -> Option<Result<R::Response, Error>> {
-        self.reserve(R::NAME).await?;
+        self.reserve_route(R::NAME).await?;
         let result = self.api.call(request).await;
         self.api.release_poll(R::NAME);
         (!self.is_cancelled.get()).then_some(result)
     }
 
-    async fn reserve(&self, route: &'static str) -> Option<()> {
+    async fn reserve_route(&self, route: &'static str) -> Option<()> {
         while !self.is_cancelled.get() {
             match dom::is_hidden() {
                 true => dom::sleep(HIDDEN_CHECK_MS).await,
@@ -148,5 +150,5 @@ pub(super) fn refresh_delay(refresh_after_ms: u64) -> u32 {
 
 /// A [`PollDelay`] that retries a request until it succeeds, and then stops.
 pub(super) fn until_success<R: Route>(_: &R, response: Option<&R::Response>) -> Option<u32> {
-    response.is_none().then_some(RETRY_MS)
+    response.is_none().then_some(RETRY_DELAY_MS)
 }

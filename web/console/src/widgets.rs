@@ -8,7 +8,7 @@ use super::escapes;
 use super::location::Location;
 use crate::strings::{self, keys as text};
 
-pub(super) fn faint(message: &str) -> Html {
+pub(super) fn muted_text(message: &str) -> Html {
     html! { <p class="faint">{ message }</p> }
 }
 
@@ -17,7 +17,8 @@ pub(super) fn status(message: &str) -> Html {
     html! { <p role="status" data-testid="status">{ message }</p> }
 }
 
-/// A box with a heading. The heading can be focused, for use when the content is replaced.
+/// A box with a heading. The heading is focusable, so that it can take the focus when the content
+/// is replaced.
 pub(super) fn section(id: &'static str, title: &'static str, content: Html) -> Html {
     html! {
         <section class="box" aria-label={title} data-testid={id}>
@@ -49,7 +50,7 @@ pub(super) fn error(error: &Error) -> Html {
     }
 }
 
-/// A notice of what is hidden because the user lacks a permission.
+/// A notice that says which content is hidden because the user lacks a permission.
 pub(super) fn permission_notice(message: &str) -> Html {
     html! { <p class="withheld" role="status" data-testid="withheld">{ message }</p> }
 }
@@ -71,7 +72,7 @@ pub(super) fn poll_error(error: Option<&Error>) -> Html {
 pub(super) fn loading(error: Option<&Error>) -> Html {
     match error {
         Some(failure) => self::error(failure),
-        None => faint(strings::LOADING),
+        None => muted_text(strings::LOADING),
     }
 }
 
@@ -104,7 +105,7 @@ pub(super) fn truncated_key_list(items: impl ExactSizeIterator<Item = Html>) -> 
             <ul class="found is-short" tabindex="0">
                 { for items.take(LISTED_MAX).map(|item| html! { <li>{ item }</li> }) }
             </ul>
-            if more > 0 { { faint(&text::more_keys(more as u64)) } }
+            if more > 0 { { muted_text(&text::more_keys(more as u64)) } }
         </div>
     }
 }
@@ -119,9 +120,11 @@ pub(super) fn key_link(key: &[u8]) -> Html {
 
 /// Formats a key for a list. Elides the middle of a long key, since keys differ mostly at the ends.
 pub(super) fn format_key(key: &[u8]) -> String {
-    const END: usize = 100;
-    match key.len() > 3 * END {
-        true => [&key[..END], &key[key.len() - END..]].map(escapes::single_line).join(" … "),
+    const KEPT_BYTES_PER_END: usize = 100;
+    match key.len() > 3 * KEPT_BYTES_PER_END {
+        true => [&key[..KEPT_BYTES_PER_END], &key[key.len() - KEPT_BYTES_PER_END..]]
+            .map(escapes::single_line)
+            .join(" … "),
         false => escapes::single_line(key),
     }
 }

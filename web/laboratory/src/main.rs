@@ -1,6 +1,7 @@
-//! The laboratory's program: the page, and in Web Workers the engine.
+//! The laboratory's entry point: runs the UI on the main thread and the engine in Web Workers.
 //!
-//! Both are one program, because they share much code, and a visitor downloads it only once.
+//! The UI and the engine are one binary, because they share much code, which a visitor then
+//! downloads only once.
 
 fn main() {
     #[cfg(any(target_arch = "wasm32", clippy))]

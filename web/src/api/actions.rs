@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_example_is_an_action() {
+    fn every_example_parses_as_an_action() {
         for (name, example) in ACTIONS {
             let action = parse(name, serde_json::from_str(example).unwrap()).unwrap();
             let written = serde_json::to_value(&action).unwrap();
@@ -75,12 +75,13 @@ mod tests {
         assert!(unknown.contains("crash, restart, pause"), "{unknown}");
         let wrong = parse("cut", json!(3)).unwrap_err();
         assert_eq!(wrong, "cut does not take 3; for example: {cut: [1, 3]}");
-        // The conductor records commands of the terminal as actions, but scripts must use `exec`.
+        // The conductor records terminal commands as actions, but `act` rejects them: scripts must
+        // call `exec`.
         assert!(parse("exec", json!({})).is_err());
     }
 
     #[test]
-    fn messages_are_named_by_decimal_strings() {
+    fn message_ids_are_parsed_from_decimal_strings() {
         assert_eq!(parse("drop_message", json!("17")).unwrap(), Action::DropMessage(17));
     }
 }

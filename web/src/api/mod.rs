@@ -35,7 +35,7 @@ const READ_ONLY_CALLS: [&str; 6] = ["state", "diagram", "holds", "trace_hash", "
 /// Installs `window.coracle`, which exposes the engine to JavaScript.
 pub(crate) fn install(control: &Controller) {
     let api = Object::new();
-    set_ready(&api, &control.engine);
+    set_ready_promise(&api, &control.engine);
     let own = control.clone();
     define_method(&api, "settled", control, move |_, _, _| settled(own.clone()));
     define_method(&api, "state", control, |engine, _, _| state(engine));
@@ -49,9 +49,11 @@ pub(crate) fn install(control: &Controller) {
     define_method(&api, "exec", control, exec);
     define_method(&api, "run", control, |engine, millis, _| run(engine, millis));
     define_method(&api, "trace_hash", control, |engine, _, _| {
-        text(engine, |id| Request::TraceHash { id })
+        request_string(engine, |id| Request::TraceHash { id })
     });
-    define_method(&api, "save", control, |engine, _, _| text(engine, |id| Request::Save { id }));
+    define_method(&api, "save", control, |engine, _, _| {
+        request_string(engine, |id| Request::Save { id })
+    });
     define_method(&api, "link", control, |engine, _, _| async move {
         Ok(engine.link(None).await?.into())
     });
@@ -70,7 +72,7 @@ pub(crate) fn install(control: &Controller) {
     }
 }
 
-fn set_ready(api: &Object, engine: &Engine) {
+fn set_ready_promise(api: &Object, engine: &Engine) {
     let engine = engine.clone();
     let ready = async move { engine.ready().await.map(|()| JsValue::UNDEFINED) };
     set(api, "ready", &promise(Box::pin(ready)));
@@ -82,7 +84,7 @@ pub(crate) fn await_replay(engine: &Engine) {
     engine.begin_replay();
     let api = web_sys::window().and_then(|window| Reflect::get(&window, &"coracle".into()).ok());
     if let Some(api) = api.and_then(|api| api.dyn_into().ok()) {
-        set_ready(&api, engine);
+        set_ready_promise(&api, engine);
     }
 }
 
@@ -112,7 +114,7 @@ fn define_method<F: Future<Output = Reply> + 'static>(
     set(api, name, function.into_js_value().unchecked_ref::<Function>());
 }
 
-/// Runs `work` once the nodes have caught up with the open step.
+/// Runs `work` once the nodes have caught up with the current lesson step.
 fn with_cluster(
     control: Controller,
     is_read_only: bool,
@@ -194,7 +196,7 @@ async fn run(engine: Engine, millis: JsValue) -> Reply {
     Ok(JsValue::UNDEFINED)
 }
 
-async fn text(engine: Engine, make: impl FnOnce(u64) -> Request) -> Reply {
+async fn request_string(engine: Engine, make: impl FnOnce(u64) -> Request) -> Reply {
     match engine.request(make).await? {
         LabResponse::Text(text) => Ok(text.into()),
         _ => Err(UNEXPECTED_RESPONSE.to_owned()),

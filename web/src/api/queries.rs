@@ -38,7 +38,9 @@ pub(super) async fn query(engine: Engine, name: &'static str, options: JsValue) 
         LabResponse::Seen(result) => match *result {
             QueryResult::Events(events) => {
                 let names = MemberNames::new(events.members.clone());
-                to_js(&events.to_json(|record| Some(strings::trace::sentence(record, &names))))
+                to_js(
+                    &events.to_json(|record| Some(strings::trace::describe_record(record, &names))),
+                )
             }
             result => to_js(&result.to_json()),
         },
@@ -75,7 +77,7 @@ pub(super) async fn diagram(engine: Engine, from: JsValue, to: JsValue) -> Reply
         })
     };
     let fault = |it: &Record| {
-        let text = strings::trace::sentence(it, &names);
+        let text = strings::trace::describe_record(it, &names);
         json!({ "time_ms": millis(it.at), "text": text })
     };
     let mut all: Value = serde_json::from_str(&diagram.json).unwrap_or_default();
@@ -87,7 +89,7 @@ pub(super) async fn diagram(engine: Engine, from: JsValue, to: JsValue) -> Reply
 
 pub(super) async fn holds(engine: Engine, condition: JsValue) -> Reply {
     if let Some(function) = condition.dyn_ref::<Function>() {
-        let lab = lab(&engine).await?;
+        let lab = fetch_lab_state(&engine).await?;
         return Ok(eval_predicate(function, &lab).await?.into());
     }
     let condition = from_js(condition)?.to_string();
@@ -104,7 +106,7 @@ pub(super) async fn until(engine: Engine, condition: JsValue, limit: JsValue) ->
         _ => return Err("until's limit is a number of virtual milliseconds".to_owned()),
     };
     if let Some(function) = condition.dyn_ref::<Function>() {
-        return until_function(engine, function, limit_ms).await;
+        return run_until_predicate(engine, function, limit_ms).await;
     }
     let condition = from_js(condition)?.to_string();
     match engine.request(|id| Request::Until { id, condition, limit_ms }).await? {
@@ -113,11 +115,11 @@ pub(super) async fn until(engine: Engine, condition: JsValue, limit: JsValue) ->
     }
 }
 
-async fn until_function(engine: Engine, function: &Function, limit_ms: f64) -> Reply {
+async fn run_until_predicate(engine: Engine, function: &Function, limit_ms: f64) -> Reply {
     engine.send(Request::Speed(Speed::Paused));
     let mut start = None;
     loop {
-        let lab = lab(&engine).await?;
+        let lab = fetch_lab_state(&engine).await?;
         let passed = lab.time - *start.get_or_insert(lab.time);
         let passed_ms = passed as f64 / MILLISECOND as f64;
         if eval_predicate(function, &lab).await? {
@@ -131,7 +133,7 @@ async fn until_function(engine: Engine, function: &Function, limit_ms: f64) -> R
     }
 }
 
-async fn lab(engine: &Engine) -> Result<Lab, String> {
+async fn fetch_lab_state(engine: &Engine) -> Result<Lab, String> {
     match engine.request(|id| Request::State { id }).await? {
         LabResponse::State(lab) => Ok(*lab),
         _ => Err(UNEXPECTED_RESPONSE.to_owned()),

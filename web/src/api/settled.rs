@@ -11,9 +11,9 @@ use crate::control::Controller;
 use crate::dom;
 use crate::state::classroom::ClassroomView;
 
-/// While time is running, every frame triggers requests, so the wait gives up after this many
-/// frames.
-const MOVING_FRAMES_MAX: u32 = 3;
+/// While virtual time is running, every frame triggers requests, so the wait gives up after this
+/// many frames.
+const UNPAUSED_FRAMES_MAX: u32 = 3;
 /// How often to poll whether a lesson is ready, in milliseconds.
 const LESSON_POLL_MS: u32 = 20;
 
@@ -31,7 +31,7 @@ pub(super) async fn settled(control: &Controller) -> Result<(), String> {
         moving_frames += u32::from(time.replace(now) != Some(now) && !is_paused);
         let counts = (sent, control.store.dispatch_count());
         let is_settled = || {
-            moving_frames >= MOVING_FRAMES_MAX
+            moving_frames >= UNPAUSED_FRAMES_MAX
                 || (control.engine.requests_sent(), control.store.dispatch_count()) == counts
         };
         control.store.wake_sleepers();
@@ -52,6 +52,6 @@ fn is_loading(control: &Controller) -> bool {
     let state = control.store.read();
     let is_opening =
         state.classroom.view == ClassroomView::Loading || state.classroom.is_preparing();
-    (is_opening || state.playback.awaits_nodes() || dom::has_calls_in_flight())
-        && state.fatal.is_none()
+    (is_opening || state.playback.has_deferred_action() || dom::has_calls_in_flight())
+        && state.fatal_error.is_none()
 }

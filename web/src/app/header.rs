@@ -47,8 +47,8 @@ pub(crate) fn Header() -> Html {
             if can_switch { { laboratory_toggle(&control, is_laboratory) } }
             if lacks_cluster && !dom::is_embedded() {
                 <a class="button quiet switch" href="./#laboratory" target="_blank"
-                    title={text::OWN_LABORATORY_ABOUT} data-testid="own-laboratory">
-                    { icon(Icon::Tools) }<span>{ text::OWN_LABORATORY }</span>
+                    title={text::NEW_TAB_TOOLTIP} data-testid="own-laboratory">
+                    { icon(Icon::Tools) }<span>{ text::NEW_TAB_LABORATORY }</span>
                 </a>
             }
             if is_laboratory { <Menus /> }

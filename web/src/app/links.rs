@@ -10,7 +10,7 @@ use crate::dom::{self, url};
 use crate::laboratory::figure::{self, QUESTION_PREFIX};
 use crate::laboratory::scenarios::{self, SCENARIO_PREFIX};
 use crate::state::Msg;
-use crate::strings::moments;
+use crate::strings::permalinks;
 
 /// Replays the run or plays the scenario in the URL, if there is one. The visitor's own cluster is
 /// not changed, and is restored when the URL contains neither.
@@ -38,13 +38,14 @@ pub(super) fn open_link(control: &Controller, is_first: bool) {
         }
         return;
     }
-    // A visitor who copies a link and then reloads wants to continue with their own cluster.
+    // On a reload, ignore a link that this tab put in the URL itself (by copying it), and continue
+    // with the visitor's own cluster.
     if is_first && url::is_self_pushed() {
         return control.engine.end_replay();
     }
     let Some(run) = run_link::from_fragment(&fragment) else {
         control.engine.end_replay();
-        return control.notice(moments::BROKEN_LINK);
+        return control.show_notice(permalinks::BROKEN_LINK);
     };
     let settings = Settings { storage: StorageKind::Memory, ..Settings::default() };
     control.engine.send(Request::Start { settings });

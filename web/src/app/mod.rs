@@ -15,7 +15,7 @@ use crate::classroom::goals::GoalBar;
 use crate::classroom::homework::RecordingBanner;
 use crate::cluster_view::{ActionSink, ViewControl};
 use crate::components::banners::Banners;
-use crate::components::consent::ConfirmResetDialog;
+use crate::components::confirm_reset::ConfirmResetDialog;
 use crate::components::help::Help;
 use crate::components::replaying::ReplayBanner;
 use crate::components::terminal::Terminal;
@@ -137,7 +137,7 @@ fn layout_classes(state: &State) -> Vec<&'static str> {
     if state.is_laboratory() {
         return workspace::layout_classes(state);
     }
-    let terminal = state.controls().terminal.then_some("has-terminal");
+    let terminal = state.controls().has_terminal.then_some("has-terminal");
     let view = state.classroom.layout_classes().iter().copied();
     ["page", "is-focused"].into_iter().chain(view).chain(terminal).collect()
 }
@@ -152,7 +152,8 @@ fn use_window_size() {
         dom::set_projector_mode(*is_projected);
         let watch = dom::SizeObserver::new(PAGE_ID, move |_, _| {
             let (before, now) = (control.store.read().window, layout::window_viewport());
-            // An on-screen keyboard must not hide the field that has opened it.
+            // Ignore a resize caused by the on-screen keyboard, because a new layout could hide the
+            // focused field.
             let is_keyboard = now.width == before.width && now.height < before.height;
             if now != before && !(is_keyboard && dom::focus_matches("textarea, input")) {
                 control.dispatch(Msg::WindowResized(now));

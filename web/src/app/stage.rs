@@ -20,7 +20,7 @@ use crate::components::logs::Logs;
 use crate::components::message_panel::MessagePanel;
 use crate::components::node_panel::NodePanel;
 use crate::components::slider::Slider;
-use crate::components::symbol_key::SymbolLegend;
+use crate::components::symbol_legend::SymbolLegend;
 use crate::components::time_bar::SmallTimeBar;
 use crate::components::tooltips::with_tooltips;
 use crate::control::{use_controller, use_slice};
@@ -98,7 +98,7 @@ pub(crate) fn Stage() -> Html {
 }
 
 fn caption(state: &State) -> String {
-    if state.fatal.is_some() {
+    if state.fatal_error.is_some() {
         return text::STOPPED.to_owned();
     }
     if let Some(node) = state.view.lab.nodes.iter().find(|node| node.is_joining) {
@@ -107,23 +107,29 @@ fn caption(state: &State) -> String {
     // At normal speed, a caption about an entry would disappear before it can be read.
     let is_slow = state.now(0.0).rate < 0.1 && !state.view.geometry.plan.is_row;
     let describes_entry = is_slow && state.is_focused() && state.view.shows(Symbol::Commits);
-    let is_drawn = |entry: &logs::Replication| {
+    let is_drawn = |entry: &logs::ReplicationStatus| {
         state.view.shows(Symbol::Indexes) || !raft::is_internal(&entry.label)
     };
-    match logs::replication(&state.view.lab).filter(|entry| describes_entry && is_drawn(entry)) {
+    match logs::replication_status(&state.view.lab)
+        .filter(|entry| describes_entry && is_drawn(entry))
+    {
         _ if state.shows_preparation() => situation::STARTING.to_owned(),
         Some(entry) => raft::replication(&entry),
-        None if state.is_laboratory() => situation::brief(&state.view.lab),
-        None if !state.view.shows(Symbol::Roles) => situation::without_roles(&state.view.lab),
-        None if !state.view.shows(Symbol::Terms) => situation::without_terms(&state.view.lab),
-        None => situation::situation(&state.view.lab),
+        None if state.is_laboratory() => situation::brief_caption(&state.view.lab),
+        None if !state.view.shows(Symbol::Roles) => {
+            situation::caption_without_roles(&state.view.lab)
+        }
+        None if !state.view.shows(Symbol::Terms) => {
+            situation::caption_without_terms(&state.view.lab)
+        }
+        None => situation::status_caption(&state.view.lab),
     }
 }
 
 /// The status indicator before the caption, which shows whether writes succeed.
 fn caption_status(state: &State) -> &'static str {
     match predict_write(&state.view.lab) {
-        _ if state.fatal.is_some() => "bad",
+        _ if state.fatal_error.is_some() => "bad",
         _ if state.shows_preparation() || situation::is_starting(&state.view.lab) => "waiting",
         WritePrediction::Commits { .. } => "good",
         WritePrediction::AwaitsElection => "waiting",
@@ -155,29 +161,29 @@ fn Caption() -> Html {
     }
 }
 
-/// The controls that the step of a lesson needs.
+/// The controls that the current lesson step needs.
 #[component]
 fn StepControls() -> Html {
     let control = use_controller();
     let (controls, delay_us) =
         use_slice((), |state, ()| (state.controls(), state.view.lab.network.delay_us));
-    if !(controls.time || controls.repair || controls.delay) {
+    if !(controls.has_time_controls || controls.has_repair_control || controls.has_delay_control) {
         return html! {};
     }
-    let heal = control.on_act(Action::Heal(true));
+    let heal = control.action_callback(Action::Heal(true));
     let onchange = Callback::from(move |delay| {
         let change = NetworkChange { delay_ms: Some(delay), ..NetworkChange::default() };
         control.cluster.act(Action::Network(change));
     });
     html! {
         <footer class="step-controls">
-            if controls.time { <SmallTimeBar /> }
-            if controls.repair {
+            if controls.has_time_controls { <SmallTimeBar /> }
+            if controls.has_repair_control {
                 <button data-testid="heal" onclick={heal} title={faults::HEAL_HINT}>
                     { icon(Icon::Heal) }{ faults::HEAL }
                 </button>
             }
-            if controls.delay {
+            if controls.has_delay_control {
                 <Slider label={faults::DELAY} unit="ms" id="network-delay" max={1000.0}
                     value={f64::from(delay_us) / 1000.0} {onchange} />
             }
@@ -202,8 +208,8 @@ fn Ring() -> Html {
         let tagged = dom::closest_attribute(&event, "data-message").and_then(|id| id.parse().ok());
         let message = tagged.or_else(|| {
             let state = control.store.read();
-            flights::nearest(
-                &state.dots(),
+            flights::nearest_message(
+                &state.message_dots(),
                 at,
                 hit_radius,
                 state.now(dom::now()),
@@ -227,7 +233,7 @@ fn Ring() -> Html {
 pub(super) fn SelectionPopover() -> Html {
     let (disabled, has_moves, has_details) = use_slice((), |state, ()| {
         (
-            state.fatal.is_some(),
+            state.fatal_error.is_some(),
             state.classroom.only_accepts_moves(),
             state.view.popover == Extent::Details,
         )

@@ -24,8 +24,8 @@ use crate::library::record::{self, SolvedStep};
 use crate::state::Msg;
 use crate::state::classroom::{ClassroomMsg, ClassroomView, OpenLesson};
 use crate::state::playback::pinned::PinMsg;
-use crate::state::typed::commands_after;
-use crate::strings::moments;
+use crate::state::typed_command::commands_after;
+use crate::strings::permalinks;
 
 /// The lesson whose introduction compares etcd with other stores.
 pub(super) const COMPARISON_LESSON: &str = "others";
@@ -61,7 +61,7 @@ impl ClassroomControl {
         Callback::from(move |_| action(&control))
     }
 
-    pub(super) fn on_begin<E>(&self, step: usize) -> Callback<E> {
+    pub(super) fn begin_step_callback<E>(&self, step: usize) -> Callback<E> {
         self.on(move |it| it.begin_step(step, None))
     }
 
@@ -103,7 +103,7 @@ impl ClassroomControl {
         }
         self.navigate(place);
         let control = self.clone();
-        dom::url::on_fragment(move || control.navigate(Route::current()))
+        dom::url::on_fragment_change(move || control.navigate(Route::current()))
     }
 
     fn navigate(&self, place: Route) {
@@ -141,7 +141,7 @@ impl ClassroomControl {
                     // The page was reloaded, and no longer has the file.
                     None => {
                         self.navigate(Route::Course);
-                        self.store.notice(crate::strings::classroom::FILE_GONE);
+                        self.store.show_notice(crate::strings::classroom::FILE_NOT_IN_LINK);
                     }
                 }
             }
@@ -192,7 +192,7 @@ impl ClassroomControl {
         spawn_local(async move {
             match load::course().await {
                 Ok(course) => control.store.dispatch(ClassroomMsg::Course(course)),
-                Err(reason) => control.store.notice(&reason),
+                Err(reason) => control.store.show_notice(&reason),
             }
         });
     }
@@ -239,7 +239,9 @@ impl ClassroomControl {
     pub(super) fn open_file(&self, markdown: String) {
         let control = self.clone();
         spawn_local(async move {
-            control.store.dispatch(ClassroomMsg::File(load::read(&markdown).await.map(Rc::new)));
+            control
+                .store
+                .dispatch(ClassroomMsg::File(load::parse_markdown(&markdown).await.map(Rc::new)));
             match dom::url::fragment() == load::link("", "") {
                 true => control.navigate(Route::current()),
                 false => dom::url::set_fragment(&load::link("", "")),
@@ -256,7 +258,8 @@ impl ClassroomControl {
         }
         let step = lesson.steps.iter().position(|it| it.id == step).unwrap_or(0);
         if self.director.open_lesson().is_none_or(|open| open.name != name) {
-            // A recorded stop starts no cluster, so end any running scenario explicitly.
+            // Showing a story's recorded stop does not start a new cluster, so end any running
+            // scenario explicitly.
             self.store.dispatch(Msg::NewExperiment);
         }
         let is_back =
@@ -268,7 +271,7 @@ impl ClassroomControl {
         let fragment = dom::url::fragment();
         let run = run_link::from_fragment(&fragment);
         if run_link::is_run(&fragment) && run.is_none() {
-            self.store.notice(moments::BROKEN_LINK);
+            self.store.show_notice(permalinks::BROKEN_LINK);
         }
         if task.stop.is_some() && run.is_none() {
             self.store.dispatch(ClassroomMsg::Step(step));
@@ -349,11 +352,13 @@ impl ClassroomControl {
                 return;
             }
             if is_linked {
-                // The replayed run starts with the preparation's commands. Hide them.
+                // The replayed run starts with the step's setup commands. Hide them from the
+                // terminal.
                 let prepared = task.scene.iter().filter(|it| matches!(it, Instruction::Exec(_)));
                 control.store.dispatch(Msg::DropOldestRuns(prepared.count()));
             }
-            // Exercises and discovery steps hide this cluster, and need the CPU for their own.
+            // Pause the cluster in exercises and discovery steps, which hide it and need the CPU
+            // for their own clusters.
             let is_paused = is_linked || task.exercise.is_some() || task.discovery.is_some();
             control.playback.set_speed(if is_paused { Speed::Paused } else { Speed::Rate(1.0) });
             control.store.dispatch(ClassroomMsg::IncidentStart(initial_state));
@@ -460,7 +465,7 @@ impl ClassroomControl {
         let player = self.player();
         for instruction in instructions {
             if let Err(reason) = self.execute(&player, lab, instruction) {
-                self.store.notice(&reason);
+                self.store.show_notice(&reason);
             }
         }
     }
@@ -490,7 +495,7 @@ impl ClassroomControl {
                 }
             }
             Instruction::Run(millis) => self.fast_forward(*millis),
-            // No need to skip ahead: the learner can watch it happen.
+            // Do not fast-forward to the condition: the learner can watch the cluster reach it.
             Instruction::Until(_) => {}
         }
         Ok(())

@@ -10,7 +10,7 @@ use crate::dom;
 use crate::icon::{Icon, icon};
 use crate::library::load::link;
 use crate::state::classroom::{Classroom, ClassroomView};
-use crate::strings::{classroom as strings, ending};
+use crate::strings::{classroom as strings, lesson_end};
 use crate::widgets::dropdown::Dropdown;
 
 #[derive(Clone, PartialEq)]
@@ -32,7 +32,7 @@ struct StepLink {
 
 fn position(classroom: &Classroom) -> Option<LessonPosition> {
     if let ClassroomView::Ending(open) = &classroom.view {
-        return Some(LessonPosition::Ending(open.solved(&classroom.solved_steps)));
+        return Some(LessonPosition::Ending(open.solved_flags(&classroom.solved_steps)));
     }
     let (open, is_story) = (classroom.lesson()?, classroom.is_story());
     let step = |it: &Step| StepLink { title: it.title.clone(), address: link(&open.name, &it.id) };
@@ -66,7 +66,7 @@ fn draw(position: LessonPosition) -> Html {
         LessonPosition::Step { step, steps, is_story: true } => html! {
             <>
                 <span class="position-short">{ strings::short_step(step + 1, steps.len()) }</span>
-                <span>{ strings::stop(step + 1, steps.len()) }</span>
+                <span>{ strings::stop_position(step + 1, steps.len()) }</span>
             </>
         },
         LessonPosition::Step { step, steps, is_story: false } => step_dropdown(step, &steps),
@@ -75,7 +75,7 @@ fn draw(position: LessonPosition) -> Html {
             let part = |it: &bool| if *it { StepProgress::Reached } else { StepProgress::Pending };
             html! {
                 <>
-                    <span>{ ending::solved(&solved) }</span>
+                    <span>{ lesson_end::remaining_steps(&solved) }</span>
                     { progress::segmented_bar(solved.iter().map(part)) }
                 </>
             }

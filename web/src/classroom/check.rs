@@ -20,7 +20,7 @@ use crate::strings::teachers as strings;
 /// The reserved step ID that selects the check in a URL. No step of a lesson can have this ID.
 pub(super) const CHECK_STEP: &str = "_check";
 /// The virtual time before each line of a solution, which simulates a learner's typing.
-const PAUSE_MS: u32 = 1_000;
+const TYPING_PAUSE_MS: u32 = 1_000;
 
 impl ClassroomControl {
     pub(super) fn check_lesson(&self, name: String, lesson: Rc<Lesson>) {
@@ -33,7 +33,7 @@ impl ClassroomControl {
         let control = self.clone();
         spawn_local(async move {
             for step in 0..lesson.steps.len() {
-                let problems = problems(&cluster, &lesson.steps[..=step]).await;
+                let problems = check_last_step(&cluster, &lesson.steps[..=step]).await;
                 if !cluster.is_current() {
                     return;
                 }
@@ -55,14 +55,14 @@ impl ClassroomControl {
 }
 
 /// Checks the last of `steps`, and returns its problems.
-async fn problems(cluster: &ScriptCluster, steps: &[Step]) -> Vec<String> {
+async fn check_last_step(cluster: &ScriptCluster, steps: &[Step]) -> Vec<String> {
     let task = &steps[steps.len() - 1].task;
     let reason = match () {
         () if task.stop.is_some() => play::story::check(cluster, steps).await.err(),
         () if task.goals.is_empty() => play::prepare(cluster, task).await.err(),
-        () => return check(cluster, task, PAUSE_MS).await,
+        () => return check(cluster, task, TYPING_PAUSE_MS).await,
     };
-    reason.iter().map(|it| crate::strings::classroom::not_prepared(it)).collect()
+    reason.iter().map(|it| crate::strings::classroom::preparation_failed(it)).collect()
 }
 
 #[derive(Properties, PartialEq)]
@@ -84,7 +84,9 @@ pub(super) fn CheckResults(props: &Props) -> Html {
             Some([]) if step.task.exercise.is_some() => {
                 html! { <p>{ crate::strings::exercise::NOT_CHECKED }</p> }
             }
-            Some([]) if step.task.goals.is_empty() => html! { <p>{ strings::PREPARED }</p> },
+            Some([]) if step.task.goals.is_empty() => {
+                html! { <p>{ strings::PASSED_WITHOUT_GOAL }</p> }
+            }
             Some([]) => html! { <p>{ strings::PASSED }</p> },
             Some(found) => {
                 found.iter().map(|it| html! { <p class="err">{ "✗ " }{ it }</p> }).collect()
@@ -102,7 +104,7 @@ pub(super) fn CheckResults(props: &Props) -> Html {
         <article data-testid="check" data-state={if *is_running { "running" } else { "ended" }}>
             <p class="lesson-nav"><a href={link(name, "")}>{ "← " }{ &lesson.title }</a></p>
             <h2 id={HEADING_ID} tabindex="-1">{ strings::CHECK }</h2>
-            <p>{ strings::CHECK_ABOUT }</p>
+            <p>{ strings::CHECK_DESCRIPTION }</p>
             <p class="verdict-of" role="status">
                 { strings::check_status(problems.len(), faulty, lesson.steps.len(), *is_running) }
             </p>

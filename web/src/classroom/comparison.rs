@@ -5,7 +5,7 @@ use coracle_lessons::lesson::Step;
 use yew::prelude::*;
 
 use super::actions::HEADING_ID;
-use super::text::texts;
+use super::text::render_texts;
 use crate::library::load::link;
 use crate::state::classroom::OpenLesson;
 use crate::strings::classroom as strings;
@@ -28,7 +28,7 @@ pub(super) fn Comparison(props: &Props) -> Html {
             </nav>
             <h2 id={HEADING_ID} tabindex="-1">{ strings::COMPARISON }</h2>
             <div class="lesson-text">
-                { texts(&open.lesson.intro, open) }
+                { render_texts(&open.lesson.intro, open) }
                 <ul>{ for open.lesson.steps.iter().map(step) }</ul>
             </div>
         </article>

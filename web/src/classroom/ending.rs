@@ -4,12 +4,12 @@ use coracle_lessons::lesson::{Entry, Prediction, Step, Text};
 use yew::prelude::*;
 
 use super::actions::HEADING_ID;
-use super::course::{cards, in_order};
+use super::course::{cards, lessons_in_course_order};
 use super::lesson::Props;
-use super::prediction::mark;
+use super::prediction::correctness_icon;
 use super::predictions::Predictions;
 use super::sketches::sketch;
-use super::text::texts;
+use super::text::render_texts;
 use crate::components::progress::{self, StepProgress};
 use crate::control::use_slice;
 use crate::dom;
@@ -17,7 +17,7 @@ use crate::icon::{Icon, icon};
 use crate::library::load::link;
 use crate::library::record::SolvedStep;
 use crate::state::classroom::OpenLesson;
-use crate::strings::{classroom, ending as strings};
+use crate::strings::{classroom, lesson_end};
 
 /// The reserved step ID that selects a lesson's ending in a URL. No step of a lesson can have this
 /// ID.
@@ -29,26 +29,26 @@ pub(super) fn Ending(Props { open }: &Props) -> Html {
         (state.classroom.course.clone(), state.classroom.solved_steps.clone())
     });
     let lesson = &open.lesson;
-    let is_complete = !open.solved(&done).contains(&false);
+    let is_complete = !open.solved_flags(&done).contains(&false);
     let has_predictions = lesson.steps.iter().any(|step| step.task.predict.is_some());
     // An embedded lesson belongs to an external course, which has its own order and keeps the
     // score.
     let has_course = !dom::is_embedded();
-    let lessons = in_order(&course);
+    let lessons = lessons_in_course_order(&course);
     let next = lessons.iter().skip_while(|entry| entry.id != open.name).nth(1);
     html! {
         <article class="lesson wide-step ending" data-testid="ending">
             <div class="wide-body">
                 <div class="lesson-pane">
                     <p class="ending-state">
-                        if is_complete { { progress::mark(StepProgress::Reached) } }
-                        { if is_complete { strings::COMPLETE } else { strings::INCOMPLETE } }
+                        if is_complete { { progress::step_marker(StepProgress::Reached) } }
+                        { if is_complete { lesson_end::COMPLETE } else { lesson_end::INCOMPLETE } }
                     </p>
                     <h2 id={HEADING_ID} tabindex="-1">{ &lesson.title }</h2>
                     { takeaways(open) }
                 </div>
                 <div class="wide-scene">
-                    { if has_predictions { predictions(open, &done) } else { steps(open, &done) } }
+                    { if has_predictions { predictions(open, &done) } else { step_list(open, &done) } }
                     if let Some(next) = next.filter(|_| has_course) { { next_lesson(next) } }
                 </div>
             </div>
@@ -57,7 +57,7 @@ pub(super) fn Ending(Props { open }: &Props) -> Html {
                     { icon(Icon::Back) }{ classroom::BACK }
                 </a>
                 <a class="button quiet" href={link(&open.name, &lesson.steps[0].id)}>
-                    { icon(Icon::Restart) }{ strings::AGAIN }
+                    { icon(Icon::Restart) }{ lesson_end::START_AGAIN }
                 </a>
                 if has_course {
                     <a class="button quiet next" href="#course">{ classroom::ALL_LESSONS }</a>
@@ -70,7 +70,7 @@ pub(super) fn Ending(Props { open }: &Props) -> Html {
 fn takeaways(open: &OpenLesson) -> Html {
     let lesson = &open.lesson;
     if lesson.takeaways.is_empty() {
-        return html! { <p class="lead">{ cards::with_code(&lesson.about) }</p> };
+        return html! { <p class="lead">{ cards::render_inline_code(&lesson.about) }</p> };
     }
     let item = |(place, text): (usize, &Vec<Text>)| {
         let (claim, reason) = split_sentence(text);
@@ -78,13 +78,13 @@ fn takeaways(open: &OpenLesson) -> Html {
         html! {
             <li>
                 <span class="takeaway-sketch" aria-hidden="true">{ sign }</span>
-                <p><b>{ texts(&claim, open) }</b>{ texts(&reason, open) }</p>
+                <p><b>{ render_texts(&claim, open) }</b>{ render_texts(&reason, open) }</p>
             </li>
         }
     };
     html! {
         <>
-            <h3>{ strings::LEARNED }</h3>
+            <h3>{ lesson_end::SUMMARY_HEADING }</h3>
             <ol class="takeaways" data-testid="takeaways">
                 { for lesson.takeaways.iter().enumerate().map(item) }
             </ol>
@@ -105,7 +105,7 @@ fn split_sentence(text: &[Text]) -> (Vec<Text>, Vec<Text>) {
     (text.to_vec(), Vec::new())
 }
 
-/// The learner's prediction for one step, as far as the ending may reveal it.
+/// The learner's prediction for one step, as shown on the lesson's ending page.
 #[derive(Clone, Copy, PartialEq)]
 enum PredictionAnswer {
     /// The step is not solved, so its outcome stays hidden.
@@ -115,7 +115,7 @@ enum PredictionAnswer {
 }
 
 fn predictions(open: &OpenLesson, done: &[SolvedStep]) -> Html {
-    let stored = Predictions::stored().choices;
+    let stored = Predictions::load().choices;
     let (mut rows, mut made, mut right) = (Vec::new(), 0, 0);
     for step in &open.lesson.steps {
         let Some(prediction) = &step.task.predict else { continue };
@@ -130,18 +130,18 @@ fn predictions(open: &OpenLesson, done: &[SolvedStep]) -> Html {
         };
         made += usize::from(matches!(answer, PredictionAnswer::Chosen(_)));
         right += usize::from(answer == PredictionAnswer::Chosen(prediction.right));
-        rows.push(row(open, step, prediction, answer));
+        rows.push(prediction_row(open, step, prediction, answer));
     }
     html! {
         <section class="card recap" data-testid="predictions">
             <header>
-                <h3>{ strings::PREDICTIONS }</h3>
-                if made > 0 { <span>{ strings::score(right, made) }</span> }
+                <h3>{ lesson_end::PREDICTIONS }</h3>
+                if made > 0 { <span>{ lesson_end::score(right, made) }</span> }
             </header>
             <table>
                 <thead>
                     <tr>
-                        { for strings::COLUMNS.map(|it| html! { <th scope="col">{ it }</th> }) }
+                        { for lesson_end::COLUMNS.map(|it| html! { <th scope="col">{ it }</th> }) }
                     </tr>
                 </thead>
                 <tbody>{ for rows }</tbody>
@@ -150,33 +150,38 @@ fn predictions(open: &OpenLesson, done: &[SolvedStep]) -> Html {
     }
 }
 
-fn row(open: &OpenLesson, step: &Step, prediction: &Prediction, answer: PredictionAnswer) -> Html {
+fn prediction_row(
+    open: &OpenLesson,
+    step: &Step,
+    prediction: &Prediction,
+    answer: PredictionAnswer,
+) -> Html {
     let Prediction { question, choices, right, why } = prediction;
     let is_right = answer == PredictionAnswer::Chosen(*right);
     let to_step = |label: &str| html! { <a href={link(&open.name, &step.id)}>{ label }</a> };
-    let [_, predicted, happened] = strings::COLUMNS;
+    let [_, predicted, happened] = lesson_end::COLUMNS;
     html! {
         <tr>
-            <th scope="row">{ texts(question, open) }</th>
+            <th scope="row">{ render_texts(question, open) }</th>
             if answer == PredictionAnswer::Unsolved {
                 <td colspan="2" class="is-absent">
-                    { strings::UNSOLVED }{ " " }{ to_step(strings::TRY) }
+                    { lesson_end::UNSOLVED }{ " " }{ to_step(lesson_end::TRY_STEP) }
                 </td>
             } else {
                 if let PredictionAnswer::Chosen(choice) = answer {
                     <td data-label={predicted}>
                         <span class="outcome-row">
-                            { mark(choice == *right) }<span>{ texts(&choices[choice], open) }</span>
+                            { correctness_icon(choice == *right) }<span>{ render_texts(&choices[choice], open) }</span>
                         </span>
                     </td>
                 } else {
-                    <td class="is-absent">{ strings::SKIPPED }</td>
+                    <td class="is-absent">{ lesson_end::NO_PREDICTION }</td>
                 }
                 <td data-label={happened}>
                     // A correct prediction is already shown in the previous column.
-                    if !is_right || why.is_empty() { <b>{ texts(&choices[*right], open) }</b> }
-                    { texts(why, open) }
-                    if !is_right { { " " }{ to_step(strings::REVISIT) } }
+                    if !is_right || why.is_empty() { <b>{ render_texts(&choices[*right], open) }</b> }
+                    { render_texts(why, open) }
+                    if !is_right { { " " }{ to_step(lesson_end::REVISIT) } }
                 </td>
             }
         </tr>
@@ -184,13 +189,13 @@ fn row(open: &OpenLesson, step: &Step, prediction: &Prediction, answer: Predicti
 }
 
 /// The list of steps, shown instead of the predictions in a lesson that has none.
-fn steps(open: &OpenLesson, done: &[SolvedStep]) -> Html {
+fn step_list(open: &OpenLesson, done: &[SolvedStep]) -> Html {
     let item = |step: &Step| {
         let is_solved = open.has_solved(step, done);
         html! {
             <li>
                 if step.task.is_solvable() {
-                    { progress::mark(
+                    { progress::step_marker(
                         if is_solved { StepProgress::Reached } else { StepProgress::Pending }
                     ) }
                 }
@@ -200,7 +205,7 @@ fn steps(open: &OpenLesson, done: &[SolvedStep]) -> Html {
     };
     html! {
         <section class="card recap">
-            <header><h3>{ strings::STEPS }</h3></header>
+            <header><h3>{ lesson_end::STEPS }</h3></header>
             <ol>{ for open.lesson.steps.iter().map(item) }</ol>
         </section>
     }
@@ -210,12 +215,12 @@ fn next_lesson(entry: &Entry) -> Html {
     html! {
         <section class="next-lesson" data-testid="next-lesson">
             <div>
-                <p class="label">{ strings::next(entry.minutes) }</p>
+                <p class="label">{ lesson_end::next(entry.minutes) }</p>
                 <h3>{ &entry.title }</h3>
-                <p>{ cards::with_code(&entry.about) }</p>
+                <p>{ cards::render_inline_code(&entry.about) }</p>
             </div>
             <a class="button primary" href={link(&entry.id, "")}>
-                { strings::START_NEXT }{ icon(Icon::Forward) }
+                { lesson_end::START_NEXT }{ icon(Icon::Forward) }
             </a>
         </section>
     }

@@ -7,7 +7,7 @@ use super::actions::{HEADING_ID, PANE_ID, use_classroom};
 use super::homework;
 use super::lesson::{Props, StepFooter, check_link, hints};
 use super::pane::ScrollHint;
-use super::text::texts;
+use super::text::render_texts;
 use crate::control::use_slice;
 use crate::dom::{self, layout};
 use crate::exercise::Workbench;
@@ -52,7 +52,7 @@ pub(super) fn ExerciseStep(Props { open }: &Props) -> Html {
             student.map_or_else(|| open.step_key(), |it| homework::code_key(it, &open.step_key()))
         }
     };
-    let reference = (!lesson.intro.is_empty()).then(|| texts(&lesson.intro, open));
+    let reference = (!lesson.intro.is_empty()).then(|| render_texts(&lesson.intro, open));
     let footer = {
         let open = open.clone();
         Callback::from(move |buttons: Html| {
@@ -65,12 +65,12 @@ pub(super) fn ExerciseStep(Props { open }: &Props) -> Html {
             <div id={PANE_ID} class="lesson-pane" tabindex="0">
                 <h2 id={HEADING_ID} tabindex="-1">{ &step.title }</h2>
                 <p class="lesson-links">{ check_link(open) }</p>
-                <div class="lesson-text">{ texts(&step.text, open) }</div>
+                <div class="lesson-text">{ render_texts(&step.text, open) }</div>
                 { hints(open) }
                 if is_done {
                     <div class="lesson-text lesson-after is-revealed" data-testid="lesson-after">
                         <h3>{ strings::SOLVED }</h3>
-                        { texts(&step.after, open) }
+                        { render_texts(&step.after, open) }
                     </div>
                 }
             </div>

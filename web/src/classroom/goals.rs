@@ -5,7 +5,7 @@ use coracle_lessons::play::goals::StuckReason;
 use yew::prelude::*;
 
 use super::actions::{ClassroomControl, use_classroom};
-use super::text::texts;
+use super::text::render_texts;
 use crate::components::progress::{self, StepProgress};
 use crate::control::use_slice;
 use crate::state::classroom::{ClassroomMsg, OpenLesson};
@@ -20,7 +20,7 @@ pub(crate) fn GoalBar() -> Html {
     html! {
         <section class="goal-bar" data-testid="goal-bar" aria-label={open.step().title.clone()}>
             { goals(&control, &open) }
-            <div>{ super::moves::buttons(&control, &open) }</div>
+            <div>{ super::moves::move_buttons(&control, &open) }</div>
         </section>
     }
 }
@@ -37,10 +37,10 @@ pub(super) fn goals(control: &ClassroomControl, open: &OpenLesson) -> Html {
         html! {
             <li {class} data-testid="goal">
                 <span class="goal-number">
-                    if is_reached { { progress::mark(StepProgress::Reached) } }
+                    if is_reached { { progress::step_marker(StepProgress::Reached) } }
                     { strings::goal(index + 1, count) }{ " " }
                 </span>
-                <span>{ texts(&goal.say, open) }</span>
+                <span>{ render_texts(&goal.say, open) }</span>
             </li>
         }
     };
@@ -50,24 +50,26 @@ pub(super) fn goals(control: &ClassroomControl, open: &OpenLesson) -> Html {
             if let Some(stuck) = open.progress.stuck {
                 { stuck_notice(control, open, stuck) }
             } else {
-                { advice(open, current) }
+                { attempt_feedback(open, current) }
             }
             if open.pauses_time() { { time_paused_notice(control) } }
-            { super::moves::score(control, open) }
+            { super::moves::score_panel(control, open) }
         </div>
     }
 }
 
 /// Feedback on the latest attempt: what it did, and what is still missing for goal number `goal`.
-fn advice(open: &OpenLesson, goal: usize) -> Html {
+fn attempt_feedback(open: &OpenLesson, goal: usize) -> Html {
     let (task, progress) = (open.task(), &open.progress);
     let advice = progress.advice.and_then(|index| task.advice.get(index));
     let goal = goal.checked_sub(1).and_then(|index| task.goals.get(index));
     let missing = match (advice, &progress.mismatch_reason, goal) {
-        (Some(advice), ..) => texts(&advice.say, open),
+        (Some(advice), ..) => render_texts(&advice.say, open),
         _ if progress.attempt_description.is_none() || task.challenge.is_some() => return html! {},
         (_, Some(sentence), _) => sentence.clone().into(),
-        (.., Some(goal)) => html! { <>{ strings::STILL_OPEN }{ texts(&goal.say, open) }</> },
+        (.., Some(goal)) => {
+            html! { <>{ strings::REMAINING_GOALS }{ render_texts(&goal.say, open) }</> }
+        }
         _ => return html! {},
     };
     html! {
@@ -80,13 +82,13 @@ fn advice(open: &OpenLesson, goal: usize) -> Html {
 
 fn stuck_notice(control: &ClassroomControl, open: &OpenLesson, stuck: StuckReason) -> Html {
     let reason = match stuck {
-        StuckReason::Condition(index) => texts(&open.task().stuck[index].say, open),
+        StuckReason::Condition(index) => render_texts(&open.task().stuck[index].say, open),
         StuckReason::DisksLost => strings::DISKS_LOST.into(),
     };
-    let onclick = control.on_begin(open.step);
+    let onclick = control.begin_step_callback(open.step);
     html! {
         <p class="advice" data-testid="advice" data-stuck="true">
-            <strong>{ strings::STUCK }</strong>{ reason }{ " " }
+            <strong>{ strings::STEP_UNSOLVABLE }</strong>{ reason }{ " " }
             <button class="link-button" data-testid="go-back" {onclick}>
                 { strings::RESTART_STUCK_STEP }
             </button>

@@ -18,7 +18,7 @@ use crate::state::State;
 use crate::state::classroom::OpenLesson;
 use crate::strings::homework as strings;
 
-/// The page for homework and for "You are the node".
+/// The HTML page that hosts homework and the classroom game "You are the node".
 pub(super) const CLASS_PAGE: &str = "class.html";
 const URL_PARAMETER: &str = "homework";
 const KEY_PREFIX: &str = "coracle-homework ";
@@ -122,7 +122,7 @@ pub fn store_work(student: StudentId, step_key: &str, work: &TaskWork) -> bool {
 /// Whether the student has solved this step. Code that passed in another release must be tested
 /// again.
 pub(super) fn has_solved(student: StudentId, step_key: &str) -> bool {
-    let is_current = |work: &TaskWork| work.code().is_none() || work.release == dom::release();
+    let is_current = |work: &TaskWork| work.code().is_none() || work.release == dom::release_hash();
     stored_work(student, step_key).is_some_and(|work| work.solved && is_current(&work))
 }
 
@@ -164,13 +164,13 @@ pub(crate) fn RecordingBanner() -> Html {
             if homework.tasks.contains(&step_key) =>
         {
             is_recorded = true;
-            strings::recorded(&homework, &name).into()
+            strings::recorded_notice(&homework, &name).into()
         }
         (HomeworkOrigin::NoStudent(homework), _) => {
-            warning(strings::not_recorded(&homework), &homework, strings::ENTER_NAME)
+            warning(strings::not_recorded_notice(&homework), &homework, strings::ENTER_NAME)
         }
         (_, Some(started)) => {
-            warning(strings::not_recorded(&started), &started, strings::FROM_LIST)
+            warning(strings::not_recorded_notice(&started), &started, strings::OPEN_FROM_LIST)
         }
         (HomeworkOrigin::WithStudent { homework, .. }, None) => {
             strings::not_in_homework(&homework).into()
@@ -186,10 +186,11 @@ pub(crate) fn RecordingBanner() -> Html {
     }
 }
 
-/// The answer to submit for a step: the moves of a challenge, or else the run in `link`.
+/// The answer to submit for a step: the learner's moves in a challenge, or otherwise the recorded
+/// run in `link`.
 pub(super) fn submission(open: &OpenLesson, link: &str) -> Option<StudentAnswer> {
     if open.task().challenge.is_some() {
-        let moves = open.script_state.moves.iter().take(open.script_state.played);
+        let moves = open.script_state.moves.iter().take(open.script_state.played_moves);
         return Some(StudentAnswer::Moves(moves.cloned().collect()));
     }
     Some(StudentAnswer::Run(link[link.find('#')?..].split('&').next()?.to_owned()))
@@ -210,7 +211,7 @@ impl AttemptProgress {
     /// `None` unless the student is working on a step with goals.
     fn from_state(state: &State) -> Option<AttemptProgress> {
         let open = state.classroom.lesson().filter(|it| it.has_goals() && !it.is_done())?;
-        let moves = open.script_state.played;
+        let moves = open.script_state.played_moves;
         state.is_step_prepared().then(|| AttemptProgress {
             attempt: state.classroom.attempt,
             actions: state.action_count,
@@ -229,7 +230,7 @@ impl ClassroomControl {
         self.update_work(open, |work| {
             work.record_prediction(open.choice, true);
             if let Some(submission) = submission {
-                work.record_solution(submission, dom::release());
+                work.record_solution(submission, dom::release_hash());
             }
         });
     }
@@ -255,13 +256,14 @@ impl ClassroomControl {
         let control = self.clone();
         spawn_local(async move {
             let Ok(link) = control.engine.link(None).await else { return };
-            // Moves that follow a shown solution or a link are not the student's own.
+            // Moves made after viewing the solution or opening a linked run are not the student's
+            // own work.
             let is_own = control.store.get(|state| {
                 state.classroom.attempt == progress.attempt
                     && state.classroom.lesson().is_some_and(OpenLesson::earns_credit)
             });
             let Some(answer) = submission(&open, &link).filter(|_| is_own) else { return };
-            control.update_work(&open, |work| work.record_attempt(answer, dom::release()));
+            control.update_work(&open, |work| work.record_attempt(answer, dom::release_hash()));
         });
     }
 
@@ -272,7 +274,7 @@ impl ClassroomControl {
         let mut work = stored_work(student, &step_key).unwrap_or(first);
         change(&mut work);
         if !store_work(student, &step_key, &work) {
-            self.store.notice(strings::NOT_STORED);
+            self.store.show_notice(strings::NOT_STORED);
         }
     }
 }

@@ -1,5 +1,6 @@
-//! Incident steps, whose cause is hidden: the applications shown instead of the cluster, the
-//! attempt's seed, and afterwards the cluster as the learner found it.
+//! Incident steps, in which the learner diagnoses a hidden fault. This module picks the attempt's
+//! seed, shows the applications instead of the cluster, and shows the initial cluster after the
+//! repair.
 
 use std::rc::Rc;
 
@@ -17,7 +18,7 @@ use crate::strings::{classroom, incident as strings, pictures};
 
 /// How many of an application's latest lines are shown, and their maximum length.
 const LINES_SHOWN: usize = 3;
-const LINE_MAX: usize = 120;
+const LINE_LENGTH_MAX: usize = 120;
 
 /// The seed for an attempt. In order of preference: the linked run's, the student's homework
 /// variant, the one in the URL, or a random one.
@@ -33,7 +34,7 @@ pub(super) fn seed(open: &OpenLesson, run: Option<&str>) -> u64 {
     given.unwrap_or_else(|| 1 + (js_sys::Math::random() * VARIANT_COUNT as f64) as u64)
 }
 
-/// What an operator sees first: whether the applications work, and their latest output.
+/// The operator's initial view of an incident: each application's status and latest output.
 #[component]
 pub(crate) fn Applications() -> Html {
     let clients = use_slice((), |state, ()| {
@@ -44,12 +45,12 @@ pub(crate) fn Applications() -> Html {
     let card = |client: &ClientView| {
         let is_good = client.status == ClientStatus::Served && client.condition == Condition::Up;
         let lines = client.lines.iter().skip(client.lines.len().saturating_sub(LINES_SHOWN));
-        let lines = lines.map(|line| pictures::clipped(line, LINE_MAX));
+        let lines = lines.map(|line| pictures::ellipsize(line, LINE_LENGTH_MAX));
         html! {
             <div class={classes!("card", "application", (!is_good).then_some("is-bad"))}
                 data-testid="application">
                 <p aria-live="polite">
-                    <b>{ pictures::short(client.name.as_bytes()) }</b>
+                    <b>{ pictures::abbreviate(client.name.as_bytes()) }</b>
                     { " " }{ classroom::client_status(client) }
                 </p>
                 { for lines.map(|line| html! { <code>{ line }</code> }) }

@@ -14,10 +14,10 @@ use super::incident::VariantLink;
 use super::pane::{COMPACT_CLASSES, ScrollHint, use_compactness, use_pane_width};
 use super::reading::use_mark_as_read;
 use super::terms::GlossaryTerms;
-use super::text::{texts, with_glossary};
+use super::text::{render_texts, render_with_glossary};
 use super::{moves, prediction};
 use crate::components::clients::Clients;
-use crate::components::symbol_key::SymbolLegend;
+use crate::components::symbol_legend::SymbolLegend;
 use crate::control::use_slice;
 use crate::dom::{self, layout};
 use crate::icon::{Icon, icon};
@@ -69,7 +69,7 @@ pub(super) fn Lesson(props: &Props) -> Html {
     let has_intro = open.step == 0 && !lesson.intro.is_empty();
     let intro = has_intro.then(|| intro(open, compactness > 0, &terms));
     let [question_text, experiment_text] =
-        [question, experiment].map(|it| with_glossary(it, open, &terms));
+        [question, experiment].map(|it| render_with_glossary(it, open, &terms));
     let end = match is_done || !open.has_goals() {
         true => explanation(&control, open, &terms),
         false => html! { <>{ hints(open) }{ no_credit_notice(&control, open) }</> },
@@ -79,7 +79,7 @@ pub(super) fn Lesson(props: &Props) -> Html {
     html! {
         <article class={classes!("lesson", &COMPACT_CLASSES[..compactness])} data-testid="lesson"
             data-step={step.id.clone()}
-            data-state={if is_done { "done" } else { state(open) }}>
+            data-state={if is_done { "done" } else { status_name(open) }}>
             <div id={PANE_ID} class="lesson-pane" tabindex={(!has_controls).then_some("0")}>
                 <h2 id={HEADING_ID} tabindex="-1">{ &step.title }</h2>
                 <p class="lesson-links">{ check_link(open) }<VariantLink /></p>
@@ -87,7 +87,7 @@ pub(super) fn Lesson(props: &Props) -> Html {
                 <div class="lesson-text">{ question_text }</div>
                 if !is_done { { prediction::question(&control, open) } }
                 <div class="lesson-text">{ experiment_text }</div>
-                if is_shown { { moves::buttons(&control, open) } }
+                if is_shown { { moves::move_buttons(&control, open) } }
                 // The text of a step without explicit pictures may refer to this list of clients.
                 if open.cluster == ClusterStatus::Ready && open.task().show.is_empty() {
                     <Clients />
@@ -97,7 +97,7 @@ pub(super) fn Lesson(props: &Props) -> Html {
                 { terms.keyboard_hint() }
             </div>
             <ScrollHint />
-            { cluster(&control, open) }
+            { cluster_status_notice(&control, open) }
             if open.has_goals() && is_shown { { goals(&control, open) } }
             <StepFooter open={open.clone()} {is_done} />
         </article>
@@ -119,22 +119,22 @@ fn intro(open: &OpenLesson, is_folded: bool, terms: &GlossaryTerms) -> Html {
         if open.name == COMPARISON_LESSON && !dom::is_embedded() {
             <p><a href="#compare">{ strings::COMPARISON_LINK }</a></p>
         } else if is_folded {
-            <details><summary>{ strings::INTRO }</summary>{ frame(texts(intro, open)) }</details>
+            <details><summary>{ strings::INTRO }</summary>{ frame(render_texts(intro, open)) }</details>
         } else {
-            { frame(with_glossary(intro, open, terms)) }
+            { frame(render_with_glossary(intro, open, terms)) }
         }
     }
 }
 
 /// The result of the prediction, followed by the step's explanation.
 fn explanation(control: &ClassroomControl, open: &OpenLesson, terms: &GlossaryTerms) -> Html {
-    let text = with_glossary(&open.step().after, open, terms);
+    let text = render_with_glossary(&open.step().after, open, terms);
     if !open.has_goals() {
         return html! { <div class="lesson-text">{ text }</div> };
     }
     html! {
         <div class="lesson-text lesson-after is-revealed" data-testid="lesson-after">
-            { prediction::result(open, no_credit_notice(control, open)) }
+            { prediction::result_section(open, no_credit_notice(control, open)) }
             { text }
         </div>
     }
@@ -145,9 +145,10 @@ fn no_credit_notice(control: &ClassroomControl, open: &OpenLesson) -> Html {
     if open.earns_credit() {
         return html! {};
     }
-    // Within the explanation, scroll to the heading above this text instead.
+    // In a finished step, this notice is part of the explanation, whose heading is scrolled into
+    // view instead.
     let class = classes!("hint", (!open.is_done()).then_some("is-revealed"));
-    let onclick = control.on_begin(open.step);
+    let onclick = control.begin_step_callback(open.step);
     html! {
         <p {class} data-testid="no-credit">
             { if open.is_linked {
@@ -162,7 +163,7 @@ fn no_credit_notice(control: &ClassroomControl, open: &OpenLesson) -> Html {
     }
 }
 
-pub(super) fn state(open: &OpenLesson) -> &'static str {
+pub(super) fn status_name(open: &OpenLesson) -> &'static str {
     match open.cluster {
         ClusterStatus::Ready if open.script_state.phase == ScriptPhase::Playing => "moving",
         ClusterStatus::Preparing => "preparing",
@@ -171,15 +172,15 @@ pub(super) fn state(open: &OpenLesson) -> &'static str {
     }
 }
 
-pub(super) fn cluster(control: &ClassroomControl, open: &OpenLesson) -> Html {
+pub(super) fn cluster_status_notice(control: &ClassroomControl, open: &OpenLesson) -> Html {
     let text = match &open.cluster {
         ClusterStatus::Ready => return html! {},
         ClusterStatus::Preparing => {
             return html! { <p class="faint" role="status">{ strings::PREPARING }</p> };
         }
-        ClusterStatus::Failed(reason) => strings::not_prepared(reason),
+        ClusterStatus::Failed(reason) => strings::preparation_failed(reason),
     };
-    let onclick = control.on_begin(open.step);
+    let onclick = control.begin_step_callback(open.step);
     html! {
         <p role="alert">{ text }{ " " }<button {onclick}>{ strings::RESTART_STEP }</button></p>
     }
@@ -188,7 +189,8 @@ pub(super) fn cluster(control: &ClassroomControl, open: &OpenLesson) -> Html {
 /// The hints that the learner has requested, followed by the solution.
 pub(super) fn hints(open: &OpenLesson) -> Html {
     let task = open.task();
-    let hint = |hint: &Vec<_>| html! { <p class="hint is-revealed">{ texts(hint, open) }</p> };
+    let hint =
+        |hint: &Vec<_>| html! { <p class="hint is-revealed">{ render_texts(hint, open) }</p> };
     let label = |it| open.player.placeholders.expand(&strings::instruction(it));
     let lines = task.solution.iter().map(|it| (label(it), vec![it.clone()]));
     // An instruction that only waits needs no button.
@@ -233,8 +235,7 @@ pub(super) struct StepFooterProps {
     pub(super) children: Html,
 }
 
-/// The navigation below a step: back, restart, hint, and on to the next step or the lesson's
-/// ending.
+/// The navigation buttons below a step: back, restart, hint, and next (step or lesson ending).
 #[component]
 pub(super) fn StepFooter(props: &StepFooterProps) -> Html {
     let control = use_classroom();
@@ -245,7 +246,7 @@ pub(super) fn StepFooter(props: &StepFooterProps) -> Html {
             link(&open.name, open.lesson.steps.get(step).map_or(ENDING_STEP, |step| &step.id));
         Callback::from(move |_| dom::url::set_fragment(&address))
     };
-    let again = control.on_begin(open.step);
+    let again = control.begin_step_callback(open.step);
     let is_over = is_done || !open.task().is_solvable() && open.task().discovery.is_none();
     let has_cluster = open.task().exercise.is_none() && open.task().discovery.is_none();
     let hint = Callback::from(move |_| control.store.dispatch(ClassroomMsg::Hint));

@@ -76,7 +76,7 @@ pub(crate) fn Classroom() -> Html {
         ClassroomView::Closed => return html! {},
         ClassroomView::Tour => html! { <TourPanel /> },
         ClassroomView::Course => html! { <Course /> },
-        ClassroomView::Teach => html! { <course::teach::Teach /> },
+        ClassroomView::Teach => html! { <course::teach::TeachersPage /> },
         ClassroomView::Comparison(open) => html! { <Comparison open={(**open).clone()} /> },
         ClassroomView::Server => html! { <ServerInstructions /> },
         ClassroomView::Loading => html! { <p class="faint" role="status">{ strings::LOADING }</p> },
@@ -91,8 +91,8 @@ pub(crate) fn Classroom() -> Html {
         }
         ClassroomView::Ending(open) => html! { <ending::Ending open={(**open).clone()} /> },
         ClassroomView::Lesson(open) => {
-            // Undo starts a new attempt. Keep the key stable, so that the Undo button keeps the
-            // focus.
+            // Undo starts a new attempt. Keep the component's key stable across it, so that the
+            // Undo button is not recreated and keeps the focus.
             let key =
                 if open.task().challenge.is_some() { open.step_key() } else { attempt.to_string() };
             html! { <Lesson {key} open={(**open).clone()} /> }

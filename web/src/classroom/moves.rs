@@ -7,19 +7,19 @@ use coracle_lessons::script::Instruction;
 use yew::prelude::*;
 
 use super::actions::{ClassroomControl, use_classroom};
-use super::text::texts;
+use super::text::render_texts;
 use crate::cluster_view::Selection;
 use crate::control::use_slice;
 use crate::library::load::link;
 use crate::state::classroom::{ClusterStatus, OpenLesson, ScriptPhase, ScriptState};
-use crate::strings::directed as strings;
+use crate::strings::stories;
 
-fn label(it: &Move) -> String {
+fn move_label(it: &Move) -> String {
     format!("{} {}", it.say, it.choice).trim().to_owned()
 }
 
-/// The nodes and clients that the script of a move names by their numbers.
-fn targets(it: &Move) -> Vec<NodeNumber> {
+/// The numbers of the nodes and clients that a move's script refers to.
+fn target_nodes(it: &Move) -> Vec<NodeNumber> {
     let of = |instruction: &Instruction| match instruction {
         Instruction::Exec(command) => command.node.clone().unwrap_or_default(),
         // In scripts, node numbers are quoted strings, and other numbers are not.
@@ -43,8 +43,8 @@ pub(crate) fn SelectionMoves(props: &Props) -> Html {
     let moves = use_slice(props.selection.clone(), |state, selection| {
         let rules = state.classroom.lesson().and_then(|open| open.task().challenge.as_ref());
         let applies = |it: &&Move| match *selection {
-            Selection::Node(one) | Selection::Client(one) => targets(it).contains(&one),
-            Selection::Link(a, b) => [a, b].iter().all(|end| targets(it).contains(end)),
+            Selection::Node(one) | Selection::Client(one) => target_nodes(it).contains(&one),
+            Selection::Link(a, b) => [a, b].iter().all(|end| target_nodes(it).contains(end)),
             _ => false,
         };
         rules.iter().flat_map(|rules| &rules.moves).filter(applies).cloned().collect::<Vec<_>>()
@@ -56,24 +56,24 @@ pub(crate) fn SelectionMoves(props: &Props) -> Html {
             control.store.view_control().close_popover();
             control.director.make_move(&name);
         });
-        html! { <button data-testid={format!("pick-{}", it.name)} {onclick}>{ label(it) }</button> }
+        html! { <button data-testid={format!("pick-{}", it.name)} {onclick}>{ move_label(it) }</button> }
     };
     html! {
         <div class="picks">
             { for moves.iter().map(button) }
-            if moves.is_empty() { <p>{ strings::NO_MOVES }</p> }
+            if moves.is_empty() { <p>{ stories::NO_MOVES }</p> }
         </div>
     }
 }
 
-pub(super) fn buttons(control: &ClassroomControl, open: &OpenLesson) -> Html {
+pub(super) fn move_buttons(control: &ClassroomControl, open: &OpenLesson) -> Html {
     let Some(rules) = &open.task().challenge else { return html! {} };
     let button = |it: &Move| {
         let (control, name) = (control.clone(), it.name.clone());
         let onclick = Callback::from(move |_| control.director.make_move(&name));
         // Use `aria-disabled`, because a disabled button would lose the focus.
         html! {
-            <button data-testid={format!("move-{}", it.name)} aria-label={label(it)} {onclick}
+            <button data-testid={format!("move-{}", it.name)} aria-label={move_label(it)} {onclick}
                 aria-disabled={open.is_over().to_string()}>
                 { if it.choice.is_empty() { &it.say } else { &it.choice } }
             </button>
@@ -94,13 +94,13 @@ pub(super) fn buttons(control: &ClassroomControl, open: &OpenLesson) -> Html {
         .moves
         .iter()
         .filter_map(|name| rules.moves.iter().find(|it| it.name == *name));
-    let made: Vec<String> = made.map(label).collect();
+    let made: Vec<String> = made.map(move_label).collect();
     html! {
         <>
             <ul class="moves">{ for rows.map(row) }</ul>
             <p class="faint" data-testid="moves-made">
                 { if made.is_empty() {
-                    strings::move_instructions(rules.turn_ms)
+                    stories::move_instructions(rules.turn_ms)
                 } else {
                     made.join(" → ")
                 } }
@@ -108,14 +108,14 @@ pub(super) fn buttons(control: &ClassroomControl, open: &OpenLesson) -> Html {
             if open.script_state.is_rule_enabled && open.script_state.phase == ScriptPhase::Stopped
                 && !open.is_done() {
                 <p class="hint is-revealed" data-testid="rule-why" role="status">
-                    <strong>{ strings::FAILS_WITH_RULE }</strong>{ texts(&rules.rule_on, open) }
+                    <strong>{ stories::FAILS_WITH_RULE }</strong>{ render_texts(&rules.rule_on, open) }
                 </p>
             }
         </>
     }
 }
 
-pub(super) fn score(control: &ClassroomControl, open: &OpenLesson) -> Html {
+pub(super) fn score_panel(control: &ClassroomControl, open: &OpenLesson) -> Html {
     let Some(rules) = &open.task().challenge else { return html! {} };
     let ScriptState { ref moves, is_rule_enabled, .. } = open.script_state;
     let replay =
@@ -128,24 +128,24 @@ pub(super) fn score(control: &ClassroomControl, open: &OpenLesson) -> Html {
         };
     let best = move_names(&open.task().solution);
     let href = format!("{}&moves={}", link(&open.name, &open.step().id), moves.join(","));
-    let switch = if is_rule_enabled { strings::RULE_OFF } else { strings::RULE_ON };
-    let begun = open.script_state.played + usize::from(open.cluster == ClusterStatus::Ready);
+    let switch = if is_rule_enabled { stories::DISABLE_RULE } else { stories::REPLAY_WITH_RULE };
+    let begun = open.script_state.played_moves + usize::from(open.cluster == ClusterStatus::Ready);
     let waiting = moves.len().saturating_sub(begun);
     let undo = control.on(move |it| it.director.undo());
     html! {
         <p class="score">
             <b data-testid="score">
-                { strings::score(moves.len(), best.len(), open.is_done()) }
-                if waiting > 0 { <strong>{ strings::queued_moves(waiting) }</strong> }
+                { stories::score(moves.len(), best.len(), open.is_done()) }
+                if waiting > 0 { <strong>{ stories::queued_moves(waiting) }</strong> }
             </b>
-            <button data-testid="undo" onclick={undo}>{ strings::UNDO }</button>
-            if open.is_done() { <a {href} data-testid="solution-link">{ strings::LINK }</a> }
-            if is_rule_enabled { <span>{ strings::HAS_RULE }</span> }
+            <button data-testid="undo" onclick={undo}>{ stories::UNDO }</button>
+            if open.is_done() { <a {href} data-testid="solution-link">{ stories::SOLUTION_LINK }</a> }
+            if is_rule_enabled { <span>{ stories::RULE_ENABLED }</span> }
             if is_rule_enabled || open.is_done() && !rules.rule_off.is_empty() {
                 { replay("rule", switch, moves, !is_rule_enabled, !is_rule_enabled) }
             }
             if open.is_solution_shown() {
-                { replay("play-solution", strings::PLAY_SOLUTION, &best, false, true) }
+                { replay("play-solution", stories::PLAY_SOLUTION, &best, false, true) }
             }
         </p>
     }

@@ -1,4 +1,4 @@
-//! Fits the text of a step into its pane, and shows when it has to be scrolled.
+//! Fits a step's text into the lesson pane, and shows a scroll hint if it overflows.
 
 use yew::prelude::*;
 
@@ -13,7 +13,7 @@ pub(super) const COMPACT_CLASSES: [&str; 2] = ["is-folded", "is-dense"];
 
 /// The maximum width of a scroll bar, in `rem`. A denser layout can remove the bar, which widens
 /// the pane.
-const SCROLL_BAR_MAX: f64 = 1.5;
+const SCROLL_BAR_WIDTH_MAX: f64 = 1.5;
 
 /// A scroll button at the bottom of the pane, shown while more text follows. Phones hide their
 /// scroll bars.
@@ -23,7 +23,9 @@ pub(super) fn ScrollHint() -> Html {
     let has_more = use_state_eq(|| false);
     let update = {
         let setter = has_more.setter();
-        move || setter.set(dom::element(PANE_ID).is_some_and(|pane| !dom::is_at_end(&pane)))
+        move || {
+            setter.set(dom::element(PANE_ID).is_some_and(|pane| !dom::is_scrolled_to_end(&pane)))
+        }
     };
     // Re-render when the learner's progress changes the text. Terminal output can also resize the
     // pane.
@@ -44,7 +46,7 @@ pub(super) fn ScrollHint() -> Html {
     html! {
         <div class="more-below">
             if *has_more {
-                <button data-testid="more-below" aria-label={strings::MORE} title={strings::MORE}
+                <button data-testid="more-below" aria-label={strings::SCROLL_DOWN} title={strings::SCROLL_DOWN}
                     {onclick}>
                     { icon(Icon::Down) }
                 </button>
@@ -53,8 +55,8 @@ pub(super) fn ScrollHint() -> Html {
     }
 }
 
-/// The width of the lesson pane in `rem`, so that projector mode changes it too. The component
-/// re-renders when it changes.
+/// The width of the lesson pane. It is in `rem`, so that it also reflects projector mode's larger
+/// font. The component re-renders when the width changes.
 #[hook]
 pub(super) fn use_pane_width() -> f64 {
     let width = use_state_eq(|| 0.0);
@@ -74,7 +76,7 @@ pub(super) fn use_pane_width() -> f64 {
 #[hook]
 pub(super) fn use_compactness(is_untouched: bool, width: f64) -> usize {
     let found = use_state_eq(|| Compactness { width, count: 0 });
-    let is_outdated = is_untouched && (found.width - width).abs() > SCROLL_BAR_MAX;
+    let is_outdated = is_untouched && (found.width - width).abs() > SCROLL_BAR_WIDTH_MAX;
     let count = if is_outdated { 0 } else { found.count };
     use_effect_with((count, is_untouched, width), {
         let setter = found.setter();

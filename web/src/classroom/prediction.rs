@@ -4,7 +4,7 @@ use coracle_lessons::lesson::Prediction;
 use yew::prelude::*;
 
 use super::actions::ClassroomControl;
-use super::text::texts;
+use super::text::render_texts;
 use crate::icon::{Icon, icon};
 use crate::state::classroom::{ClassroomMsg, OpenLesson};
 use crate::strings::classroom as strings;
@@ -17,47 +17,47 @@ pub(super) fn question(control: &ClassroomControl, open: &OpenLesson) -> Html {
             <label class="choice">
                 <input type="radio" name="prediction" checked={open.choice == Some(number)}
                     {onchange} data-testid="choice" />
-                <span>{ texts(text, open) }</span>
+                <span>{ render_texts(text, open) }</span>
             </label>
         }
     };
     html! {
         <fieldset class="prediction">
             <legend>
-                <span class="label">{ strings::PREDICT }</span>{ texts(question, open) }
+                <span class="label">{ strings::PREDICT }</span>{ render_texts(question, open) }
             </legend>
             { for choices.iter().enumerate().map(choice) }
         </fieldset>
     }
 }
 
-/// Shows the learner's prediction instead of the question, from when it is final until the outcome
-/// is known.
+/// Shows the learner's prediction in place of the question, once it is locked in and until the
+/// outcome is revealed.
 pub(super) fn reminder(open: &OpenLesson) -> Html {
     let Some((prediction, choice)) = open.task().predict.as_ref().zip(open.choice) else {
         return html! {};
     };
     html! {
         <div class="outcome" data-testid="predicted">
-            <p class="label">{ strings::PREDICTED }</p>
+            <p class="label">{ strings::PREDICTION_LABEL }</p>
             <p>
-                { texts(&prediction.question, open) }{ " " }
-                <b>{ texts(&prediction.choices[choice], open) }</b>
+                { render_texts(&prediction.question, open) }{ " " }
+                <b>{ render_texts(&prediction.choices[choice], open) }</b>
             </p>
         </div>
     }
 }
 
 /// The outcome and a `remark` on it, followed by the heading of the explanation.
-pub(super) fn result(open: &OpenLesson, remark: Html) -> Html {
+pub(super) fn result_section(open: &OpenLesson, remark: Html) -> Html {
     match open.task().predict {
         Some(_) => html! {
             <>
-                <h3>{ strings::WHAT_YOU_SAW }</h3>{ outcome(open) }{ remark }
-                <h3>{ strings::WHY }</h3>
+                <h3>{ strings::OBSERVATION_HEADING }</h3>{ outcome(open) }{ remark }
+                <h3>{ strings::EXPLANATION_HEADING }</h3>
             </>
         },
-        None => html! { <><h3>{ strings::WHAT_YOU_SAW_AND_WHY }</h3>{ remark }</> },
+        None => html! { <><h3>{ strings::COMBINED_HEADING }</h3>{ remark }</> },
     }
 }
 
@@ -69,26 +69,26 @@ fn outcome(open: &OpenLesson) -> Html {
     let row = |label: &str, choice: usize| {
         html! {
             <p class="outcome-row">
-                { mark(choice == *right) }
-                <span><b>{ label }</b>{ " " }{ texts(&choices[choice], open) }</span>
+                { correctness_icon(choice == *right) }
+                <span><b>{ label }</b>{ " " }{ render_texts(&choices[choice], open) }</span>
             </p>
         }
     };
     html! {
         <div class="outcome" data-testid="outcome">
-            <p class="outcome-question">{ texts(question, open) }</p>
+            <p class="outcome-question">{ render_texts(question, open) }</p>
             if let Some(choice) = open.choice {
-                { row(strings::predicted(choice == *right), choice) }
+                { row(strings::prediction_heading(choice == *right), choice) }
             }
-            if open.choice != Some(*right) { { row(strings::HAPPENED, *right) } }
+            if open.choice != Some(*right) { { row(strings::OUTCOME_LABEL, *right) } }
         </div>
     }
 }
 
-pub(super) fn mark(is_right: bool) -> Html {
+pub(super) fn correctness_icon(is_right: bool) -> Html {
     html! {
         <span class={classes!("mark", if is_right { "is-reached" } else { "is-missed" })} role="img"
-            aria-label={if is_right { strings::RIGHT } else { strings::WRONG }}>
+            aria-label={if is_right { strings::PREDICTION_RIGHT } else { strings::PREDICTION_WRONG }}>
             { icon(if is_right { Icon::Check } else { Icon::Close }) }
         </span>
     }

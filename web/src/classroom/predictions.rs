@@ -1,4 +1,4 @@
-//! Stores the learner's predictions for the end of each lesson.
+//! Stores the learner's predictions, which each lesson's ending page lists.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use crate::dom;
 use crate::state::classroom::OpenLesson;
 
 const STORAGE_KEY: &str = "coracle-predictions";
-const FORMAT: u32 = 1;
+const FORMAT_VERSION: u32 = 1;
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Predictions {
@@ -19,13 +19,14 @@ pub(super) struct Predictions {
 }
 
 impl Predictions {
-    pub(super) fn stored() -> Predictions {
-        Predictions::read(&dom::stored(STORAGE_KEY).unwrap_or_default())
+    pub(super) fn load() -> Predictions {
+        Predictions::parse(&dom::stored(STORAGE_KEY).unwrap_or_default())
     }
 
-    fn read(text: &str) -> Predictions {
-        let known = serde_json::from_str(text).ok().filter(|it: &Predictions| it.format == FORMAT);
-        known.unwrap_or(Predictions { format: FORMAT, choices: BTreeMap::new() })
+    fn parse(text: &str) -> Predictions {
+        let known =
+            serde_json::from_str(text).ok().filter(|it: &Predictions| it.format == FORMAT_VERSION);
+        known.unwrap_or(Predictions { format: FORMAT_VERSION, choices: BTreeMap::new() })
     }
 
     fn add(&mut self, step_key: String, choice: Option<usize>) {
@@ -40,7 +41,7 @@ pub(super) fn record(open: &OpenLesson) {
     if open.task().predict.is_none() {
         return;
     }
-    let mut all = Predictions::stored();
+    let mut all = Predictions::load();
     all.add(open.step_key(), open.choice);
     if let Ok(text) = serde_json::to_string(&all) {
         dom::store(STORAGE_KEY, &text);
@@ -53,13 +54,13 @@ mod tests {
 
     #[test]
     fn the_latest_choice_is_kept_and_other_formats_are_ignored() {
-        let mut all = Predictions::read(r#"{"format": 1, "choices": {"a/b": 0}}"#);
+        let mut all = Predictions::parse(r#"{"format": 1, "choices": {"a/b": 0}}"#);
         all.add("a/b".into(), Some(2));
         all.add("a/b".into(), None);
         all.add("a/c".into(), None);
         assert_eq!(all.choices, [("a/b".into(), Some(2)), ("a/c".into(), None)].into());
         for other in [r#"{"format": 2, "choices": {"a/b": 0}}"#, "[", ""] {
-            assert!(Predictions::read(other).choices.is_empty(), "{other}");
+            assert!(Predictions::parse(other).choices.is_empty(), "{other}");
         }
     }
 }

@@ -7,7 +7,7 @@ use crate::dom;
 use crate::library::load::is_external;
 use crate::state::classroom::OpenLesson;
 
-/// The storage key for the names of these lessons, one per line.
+/// The storage key for the names of the lessons that have been read, one per line.
 const READ_LESSONS_KEY: &str = "coracle-read";
 
 pub(super) fn read_lessons() -> Vec<String> {

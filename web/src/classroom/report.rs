@@ -10,24 +10,24 @@ use crate::control::use_slice;
 use crate::dom;
 use crate::library::record::{self, SolvedStep};
 use crate::state::classroom::{ClassroomMsg, ProgressFile};
-use crate::strings::labels::experiment::NO_DOWNLOAD;
+use crate::strings::labels::experiment::DOWNLOAD_BLOCKED;
 use crate::strings::teachers as strings;
 
-const HEADING: &str = "report-heading";
+const REPORT_HEADING_ID: &str = "report-heading";
 
 impl ClassroomControl {
     /// Adds steps to the visitor's own progress, and stores it.
     pub(super) fn save_solved(&self, solved: Vec<SolvedStep>) {
-        let mut own = self.own_progress();
+        let mut own = self.merged_progress();
         record::merge(&mut own, solved);
         if !record::store(&own) {
-            self.store.notice(strings::NOT_STORED);
+            self.store.show_notice(strings::NOT_STORED);
         }
         self.store.dispatch(ClassroomMsg::SolvedSteps(own));
     }
 
     /// The visitor's progress, including steps that another tab has stored.
-    fn own_progress(&self) -> Vec<SolvedStep> {
+    fn merged_progress(&self) -> Vec<SolvedStep> {
         let mut own = self.store.read().classroom.solved_steps.to_vec();
         record::merge(&mut own, record::stored());
         own
@@ -38,17 +38,17 @@ impl ClassroomControl {
     }
 
     fn export(&self) {
-        let file = record::to_file(&self.own_progress(), &dom::url::with_fragment(""));
+        let file = record::to_file(&self.merged_progress(), &dom::url::with_fragment(""));
         if dom::download("coracle-progress.json", file.as_bytes()).is_err() {
-            self.store.notice(NO_DOWNLOAD);
+            self.store.show_notice(DOWNLOAD_BLOCKED);
         }
     }
 
-    async fn open_report(self, event: Event) {
-        let Some((file, size)) = dom::chosen_name_and_size(&event) else { return };
+    async fn open_progress_file(self, event: Event) {
+        let Some((file, size)) = dom::selected_file_name_and_size(&event) else { return };
         let steps = match size > FILE_BYTES_MAX {
             true => Err(BadFile::TooLarge),
-            false => record::from_file(&dom::chosen_file(event).await.unwrap_or_default()),
+            false => record::from_file(&dom::read_selected_file(event).await.unwrap_or_default()),
         };
         self.show_report(Some(ProgressFile { file, steps }));
     }
@@ -58,7 +58,8 @@ impl ClassroomControl {
 pub(super) fn buttons(control: &ClassroomControl, has_progress: bool) -> Html {
     let (exporter, importer) = (control.clone(), control.clone());
     let export = Callback::from(move |_| exporter.export());
-    let import = Callback::from(move |event| spawn_local(importer.clone().open_report(event)));
+    let import =
+        Callback::from(move |event| spawn_local(importer.clone().open_progress_file(event)));
     html! {
         <>
             if has_progress {
@@ -77,23 +78,23 @@ pub(super) fn buttons(control: &ClassroomControl, has_progress: bool) -> Html {
 pub(super) fn ProgressFilePanel() -> Html {
     let control = use_classroom();
     let report = use_slice((), |state, ()| state.classroom.progress_file.clone());
-    use_effect_with(report.clone(), |_| dom::focus(HEADING));
+    use_effect_with(report.clone(), |_| dom::focus(REPORT_HEADING_ID));
     let Some(report) = report else { return html! {} };
     let adopt = {
         let (control, report) = (control.clone(), report.clone());
         Callback::from(move |_| {
             control.show_report(None);
-            control.store.notice(strings::ADDED_TO_PROGRESS);
+            control.store.show_notice(strings::ADDED_TO_PROGRESS);
             control.save_solved(report.steps.clone().unwrap_or_default());
         })
     };
     let close = Callback::from(move |_| control.show_report(None));
     html! {
-        <section class="report" data-testid="report" aria-labelledby={HEADING}>
-            <h3 id={HEADING} tabindex="-1">{ &report.file }</h3>
+        <section class="report" data-testid="report" aria-labelledby={REPORT_HEADING_ID}>
+            <h3 id={REPORT_HEADING_ID} tabindex="-1">{ &report.file }</h3>
             { match &report.steps {
                 Ok(steps) => html! { <p>{ strings::solved_steps(steps.len()) }</p> },
-                Err(reason) => html! { <p role="alert">{ strings::unreadable(*reason) }</p> },
+                Err(reason) => html! { <p role="alert">{ strings::bad_file_reason(*reason) }</p> },
             } }
             <p class="actions">
                 if report.steps.is_ok() {
@@ -101,7 +102,7 @@ pub(super) fn ProgressFilePanel() -> Html {
                         { strings::ADD_TO_PROGRESS }
                     </button>
                 }
-                <a class="button" href={format!("{CLASS_PAGE}#grade")}>{ strings::TO_GRADING }</a>
+                <a class="button" href={format!("{CLASS_PAGE}#grade")}>{ strings::GRADING_LINK }</a>
                 <button onclick={close} data-testid="close-report">{ strings::CLOSE }</button>
             </p>
         </section>

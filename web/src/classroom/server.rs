@@ -16,9 +16,9 @@ pub(super) fn ServerInstructions() -> Html {
             <p>{ strings::ABOUT }</p>
             <ol class="commands">{ for strings::STEPS.iter().map(step) }</ol>
             if let Some(href) = crate::dom::manual_url("index.html") {
-                <p>{ strings::MORE }<a {href}>{ strings::MANUAL }</a>{ "." }</p>
+                <p>{ strings::MANUAL_LINK_PREFIX }<a {href}>{ strings::MANUAL }</a>{ "." }</p>
             } else {
-                <p>{ strings::MORE }{ strings::MANUAL_IN_SOURCE }</p>
+                <p>{ strings::MANUAL_LINK_PREFIX }{ strings::MANUAL_IN_SOURCE }</p>
             }
         </>
     }

@@ -21,16 +21,16 @@ pub(super) fn sketch(sketch: Sketch) -> Html {
         ],
         Sketch::Terms => {
             vec![
-                term(22, "term-2", "t2"),
-                path(SOFT, "M40 42h15m-4-4l4 4-4 4"),
-                term(74, "term-3", "t3"),
+                term_badge(22, "term-2", "t2"),
+                path(MUTED_CLASS, "M40 42h15m-4-4l4 4-4 4"),
+                term_badge(74, "term-3", "t3"),
             ]
         }
         Sketch::Logs => vec![logs(["330", "330", "330"])],
-        Sketch::Commit => vec![logs(["33o", "33", "3"]), path(INK, "M59.5 15v54")],
+        Sketch::Commit => vec![logs(["33o", "33", "3"]), path(INK_CLASS, "M59.5 15v54")],
         Sketch::Conflict => vec![logs(["300", "300", "3xx"])],
         Sketch::Partition => vec![
-            path(SOFT, "M24 26v32"),
+            path(MUTED_CLASS, "M24 26v32"),
             path("sketch-cut", "M54 12L44 72"),
             leader(24, 26),
             node(24, 58, 9),
@@ -38,11 +38,11 @@ pub(super) fn sketch(sketch: Sketch) -> Html {
         ],
         Sketch::Crash => vec![path("sketch-cut", "M48 23a19 19 0 1 1-.01 0"), cross(62, 27)],
         Sketch::Member => vec![
-            path(SOFT, "M24 26v32l44-16z"),
+            path(MUTED_CLASS, "M24 26v32l44-16z"),
             leader(24, 26),
             node(24, 58, 9),
             node(68, 42, 13),
-            path(ACCENT, "M62 42h12M68 36v12"),
+            path(ACCENT_CLASS, "M62 42h12M68 36v12"),
         ],
         Sketch::Disk => vec![path(
             "sketch-solid",
@@ -60,37 +60,37 @@ fn api_sketch(sketch: Sketch) -> Vec<Html> {
             bar("drawn-key", 14, 22, 30),
             bar("drawn-chosen", 47, 22, 35),
             bar("drawn-key", 30, 38, 52),
-            path(SOFT, "M14 62h68m-4-4l4 4-4 4M30 59v6M46 59v6M62 59v6"),
+            path(MUTED_CLASS, "M14 62h68m-4-4l4 4-4 4M30 59v6M46 59v6M62 59v6"),
         ],
         Sketch::Lease => vec![
             node(48, 45, 20),
             path("sketch-wedge", "M48 45V29a16 16 0 1 1-16 16z"),
-            path(INK, "M42 18h12M48 18v7"),
+            path(INK_CLASS, "M42 18h12M48 18v7"),
         ],
         Sketch::Watch => vec![
             path("sketch-solid", "M18 42s11-18 30-18 30 18 30 18-11 18-30 18-30-18-30-18z"),
             path("sketch-wedge", "M48 33a9 9 0 1 1-.01 0"),
         ],
         Sketch::Transaction => vec![
-            path(SOFT, "M36 42h8V28h12M44 42v14h12"),
+            path(MUTED_CLASS, "M36 42h8V28h12M44 42v14h12"),
             path("sketch-solid", "M24 29l13 13-13 13-13-13z"),
             bar("drawn-chosen", 56, 22, 28),
             bar("drawn-key", 56, 50, 28),
         ],
         Sketch::Lock => vec![
             path("sketch-solid", "M31 38h34v27H31z"),
-            path(INK, "M38 38v-8a10 10 0 0 1 20 0v8"),
-            path(ACCENT, "M48 47v9"),
+            path(INK_CLASS, "M38 38v-8a10 10 0 0 1 20 0v8"),
+            path(ACCENT_CLASS, "M48 47v9"),
         ],
         Sketch::Request => vec![
             path("sketch-solid", "M10 33h20v18H10z"),
-            path(ACCENT, "M36 37h22m-4-4l4 4-4 4"),
-            path(SOFT, "M58 48H36m4-4l-4 4 4 4"),
+            path(ACCENT_CLASS, "M36 37h22m-4-4l4 4-4 4"),
+            path(MUTED_CLASS, "M58 48H36m4-4l-4 4 4 4"),
             node(75, 42, 11),
         ],
         Sketch::Retry => vec![
-            path(ACCENT, "M29 38a19.5 19.5 0 0 1 36-5m1-10v10H56"),
-            path(SOFT, "M67 46a19.5 19.5 0 0 1-36 5m-1 10V51h10"),
+            path(ACCENT_CLASS, "M29 38a19.5 19.5 0 0 1 36-5m1-10v10H56"),
+            path(MUTED_CLASS, "M67 46a19.5 19.5 0 0 1-36 5m-1 10V51h10"),
         ],
         _ => vec![
             bar("drawn-key", 14, 20, 34),
@@ -103,9 +103,9 @@ fn api_sketch(sketch: Sketch) -> Vec<Html> {
     }
 }
 
-const INK: &str = "sketch-ink";
-const SOFT: &str = "sketch-soft";
-const ACCENT: &str = "sketch-accent";
+const INK_CLASS: &str = "sketch-ink";
+const MUTED_CLASS: &str = "sketch-soft";
+const ACCENT_CLASS: &str = "sketch-accent";
 
 fn translate(x: u32, y: u32) -> String {
     format!("translate({x} {y})")
@@ -139,7 +139,7 @@ fn label(x: u32, y: u32, text: &'static str) -> Html {
     html! { <text transform={translate(x, y)}>{ text }</text> }
 }
 
-fn term(x: u32, class: &'static str, text: &'static str) -> Html {
+fn term_badge(x: u32, class: &'static str, text: &'static str) -> Html {
     html! {
         <g class={classes!("sketch-term", class)} transform={translate(x, 42)}>
             <rect x="-13" y="-10" width="26" height="20" rx="10" /><text>{ text }</text>

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 
 use yew::prelude::*;
 
-use crate::components::tooltips::mark;
+use crate::components::tooltips::glossary_term;
 use crate::strings::glossary::{self, TextSegment};
 use crate::strings::teachers as strings;
 
@@ -20,7 +20,7 @@ impl GlossaryTerms {
             TextSegment::Plain(text) => html! { { text } },
             TextSegment::Term(word) => {
                 self.0.borrow_mut().extend(glossary::entry(word).map(|(term, _)| term));
-                mark(word)
+                glossary_term(word)
             }
         };
         glossary::split_filtered(text, &is_new).into_iter().map(piece).collect()

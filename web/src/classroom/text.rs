@@ -13,20 +13,24 @@ use crate::state::classroom::OpenLesson;
 use crate::strings::teachers as strings;
 
 /// Renders formatted text. Node names in braces are replaced with node numbers.
-pub(super) fn texts(texts: &[Text], open: &OpenLesson) -> Html {
-    convert(texts, open, None)
+pub(super) fn render_texts(texts: &[Text], open: &OpenLesson) -> Html {
+    render_elements(texts, open, None)
 }
 
 /// Renders formatted text, and highlights the first occurrence of each glossary term.
-pub(super) fn with_glossary(texts: &[Text], open: &OpenLesson, terms: &GlossaryTerms) -> Html {
-    convert(texts, open, Some(terms))
+pub(super) fn render_with_glossary(
+    texts: &[Text],
+    open: &OpenLesson,
+    terms: &GlossaryTerms,
+) -> Html {
+    render_elements(texts, open, Some(terms))
 }
 
-fn convert(texts: &[Text], open: &OpenLesson, terms: Option<&GlossaryTerms>) -> Html {
-    texts.iter().map(|it| text(it, open, terms)).collect()
+fn render_elements(texts: &[Text], open: &OpenLesson, terms: Option<&GlossaryTerms>) -> Html {
+    texts.iter().map(|it| render_element(it, open, terms)).collect()
 }
 
-fn text(text: &Text, open: &OpenLesson, terms: Option<&GlossaryTerms>) -> Html {
+fn render_element(text: &Text, open: &OpenLesson, terms: Option<&GlossaryTerms>) -> Html {
     match text {
         Text::Plain(text) => match (expand_placeholders(text, open), terms) {
             (text, Some(terms)) => terms.highlight(&text),
@@ -47,7 +51,7 @@ fn text(text: &Text, open: &OpenLesson, terms: Option<&GlossaryTerms>) -> Html {
                 ("code", [Text::Plain(code)]) => {
                     with_unbroken_flags(&expand_placeholders(code, open))
                 }
-                _ => convert(children, open, terms),
+                _ => render_elements(children, open, terms),
             };
             match known {
                 // A wide table can be scrolled. It must be focusable for scrolling with the
@@ -66,7 +70,7 @@ fn text(text: &Text, open: &OpenLesson, terms: Option<&GlossaryTerms>) -> Html {
             let is_here = address.starts_with('#');
             let target = (!is_here).then_some("_blank");
             let rel = (!is_here).then_some("noopener noreferrer");
-            html! { <a href={address.clone()} {target} {rel}>{ texts(children, open) }</a> }
+            html! { <a href={address.clone()} {target} {rel}>{ render_texts(children, open) }</a> }
         }
         // Safe: an `img` never runs scripts, not even those in an SVG.
         Text::Image(address, description) => match load::image_url(&open.name, address) {

@@ -20,7 +20,7 @@ use crate::state::command::CommandLine;
 use crate::state::display::needs_repair;
 use crate::state::runs::CommandRuns;
 use crate::strings::labels::faults::HEAL;
-use crate::strings::pictures::short;
+use crate::strings::pictures::abbreviate;
 use crate::strings::tour as strings;
 
 const GREETING_COMMAND: &str = "put greeting hello";
@@ -37,15 +37,20 @@ enum TourAction {
 
 /// The tour's next action, if one is due. With `may_write`, the tour writes automatically instead
 /// of waiting for the visitor.
-fn next(tour: &TourStep, lab: &Lab, runs: &CommandRuns, may_write: bool) -> Option<TourAction> {
+fn next_action(
+    tour: &TourStep,
+    lab: &Lab,
+    runs: &CommandRuns,
+    may_write: bool,
+) -> Option<TourAction> {
     let now = leader(lab);
     let go = |tour| Some(TourAction::GoTo(tour));
     match tour.clone() {
         TourStep::Electing => {
-            go(TourStep::Elected { leader: now?, at: lab.time, after: runs.newest_id() })
+            go(TourStep::Elected { leader: now?, at: lab.time, after_command: runs.newest_id() })
         }
-        TourStep::Elected { leader, at, after } => {
-            let puts = runs.all().into_iter().filter(|run| run.id > after);
+        TourStep::Elected { leader, at, after_command } => {
+            let puts = runs.all().into_iter().filter(|run| run.id > after_command);
             match puts.filter_map(|run| Some((run.id, written_key(&run.line)?))).next_back() {
                 Some((command, key)) => go(TourStep::Writing { command, key }),
                 None if now != Some(leader) => go(TourStep::Electing),
@@ -54,7 +59,7 @@ fn next(tour: &TourStep, lab: &Lab, runs: &CommandRuns, may_write: bool) -> Opti
                 }
             }
         }
-        TourStep::Writing { command, key } => match runs.get(command).map(|run| run.code) {
+        TourStep::Writing { command, key } => match runs.get(command).map(|run| run.exit_code) {
             Some(None) => None,
             Some(Some(0)) => go(TourStep::Written { leader: now?, key }),
             _ => go(TourStep::Electing),
@@ -71,8 +76,10 @@ fn next(tour: &TourStep, lab: &Lab, runs: &CommandRuns, may_write: bool) -> Opti
         TourStep::Reading { command, key } => match runs.get(command) {
             Some(run) if run.is_running() => None,
             // The visitor has deleted the key.
-            Some(run) if run.code == Some(0) && run.output.is_empty() => go(TourStep::Electing),
-            Some(run) if run.code == Some(0) => go(TourStep::Done { leader: now?, key }),
+            Some(run) if run.exit_code == Some(0) && run.output.is_empty() => {
+                go(TourStep::Electing)
+            }
+            Some(run) if run.exit_code == Some(0) => go(TourStep::Done { leader: now?, key }),
             _ => go(TourStep::Electing),
         },
         TourStep::Done { .. } => None,
@@ -97,10 +104,12 @@ impl ClassroomControl {
             let may_write = is_untouched && !state.view.has_data() && !self.engine.is_scripted();
             match &state.classroom.tour {
                 tour @ (TourStep::Electing | TourStep::Elected { .. }) => {
-                    next(tour, &state.view.lab, &state.runs, may_write)
+                    next_action(tour, &state.view.lab, &state.runs, may_write)
                 }
-                _ if !self.engine.has_typed() => Some(TourAction::GoTo(TourStep::Electing)),
-                tour => next(tour, &state.view.lab, &state.runs, may_write),
+                _ if !self.engine.has_run_user_command() => {
+                    Some(TourAction::GoTo(TourStep::Electing))
+                }
+                tour => next_action(tour, &state.view.lab, &state.runs, may_write),
             }
         };
         match next {
@@ -130,16 +139,16 @@ pub(super) fn TourPanel() -> Html {
     let reached = tour.steps_done();
     let shown = match &tour {
         TourStep::Done { leader, key } => {
-            TourStep::Done { leader: *leader, key: short(key.as_bytes()) }
+            TourStep::Done { leader: *leader, key: abbreviate(key.as_bytes()) }
         }
         tour => tour.clone(),
     };
     let now =
         if needs_repair { strings::NEEDS_REPAIR.to_owned() } else { strings::step_text(&shown) };
-    // At the end, the last step stays open and says what has happened.
+    // When the tour is finished, its last step stays expanded and shows the result.
     let open = reached.min(strings::STEPS.len() - 1);
     let step = |(number, name): (usize, &&'static str)| {
-        let mark = progress::mark(StepProgress::for_step(number, reached));
+        let mark = progress::step_marker(StepProgress::for_step(number, reached));
         match number == open {
             // Reuse the sentence's element, so that screen readers announce its changes.
             true => html! {
@@ -148,7 +157,7 @@ pub(super) fn TourPanel() -> Html {
                     <div>
                         <b>{ *name }</b>
                         <p class="tour-now" role="status">{ &now }</p>
-                        { action(&control, &tour, needs_repair) }
+                        { action_button(&control, &tour, needs_repair) }
                     </div>
                 </li>
             },
@@ -163,12 +172,12 @@ pub(super) fn TourPanel() -> Html {
             <ol class="tour-steps">{ for strings::STEPS.iter().enumerate().map(step) }</ol>
             <div class="entrances">
                 <a class="button primary" href="#lesson=raft" data-testid="to-story">
-                    <span><small>{ strings::ABOVE_STORY }</small>{ strings::STORY }</span>
+                    <span><small>{ strings::STORY_LINK_CAPTION }</small>{ strings::STORY }</span>
                     { icon(Icon::Forward) }
                 </a>
                 <a class="button" href="#course" data-testid="to-course">
                     <span>
-                        <small>{ strings::above_course(lessons) }</small>{ strings::COURSE }
+                        <small>{ strings::course_link_caption(lessons) }</small>{ strings::COURSE }
                     </span>
                     { icon(Icon::Forward) }
                 </a>
@@ -178,7 +187,7 @@ pub(super) fn TourPanel() -> Html {
 }
 
 /// The button for the tour's current step, or the follow-up links at the end.
-fn action(control: &ClassroomControl, tour: &TourStep, needs_repair: bool) -> Html {
+fn action_button(control: &ClassroomControl, tour: &TourStep, needs_repair: bool) -> Html {
     let button =
         |id: &'static str, class: &'static str, label: Html, act: fn(&ClassroomControl)| {
             html! { <button {class} data-testid={id} onclick={control.on(act)}>{ label }</button> }
@@ -195,7 +204,7 @@ fn action(control: &ClassroomControl, tour: &TourStep, needs_repair: bool) -> Ht
             <p class="tour-ways">
                 <a href="#laboratory">{ strings::LABORATORY }</a>
                 <a href="#server">{ strings::SERVER }</a>
-                { button("tour-again", "link-button", strings::AGAIN.into(), |it| {
+                { button("tour-again", "link-button", strings::RESTART_TOUR.into(), |it| {
                     it.cluster.act(Action::Heal(true));
                     it.store.dispatch(ClassroomMsg::Tour(TourStep::Electing));
                 }) }
@@ -226,19 +235,22 @@ mod tests {
     #[test]
     fn writes_automatically_only_if_allowed_and_accepts_a_typed_write() {
         let (tour, mut runs) =
-            (TourStep::Elected { leader: 1, at: 0, after: 0 }, CommandRuns::default());
-        assert_eq!(next(&tour, &lab(1, AUTO_WRITE_DELAY), &runs, true), None);
-        assert_eq!(next(&tour, &lab(1, 2 * AUTO_WRITE_DELAY), &runs, false), None);
+            (TourStep::Elected { leader: 1, at: 0, after_command: 0 }, CommandRuns::default());
+        assert_eq!(next_action(&tour, &lab(1, AUTO_WRITE_DELAY), &runs, true), None);
+        assert_eq!(next_action(&tour, &lab(1, 2 * AUTO_WRITE_DELAY), &runs, false), None);
         assert_eq!(
-            next(&tour, &lab(1, 2 * AUTO_WRITE_DELAY), &runs, true),
+            next_action(&tour, &lab(1, 2 * AUTO_WRITE_DELAY), &runs, true),
             Some(TourAction::Write)
         );
         runs.begin(4, "put 'my key' 1".into(), None);
         let writing = TourStep::Writing { command: 4, key: "my key".into() };
-        assert_eq!(next(&tour, &lab(1, 0), &runs, false), Some(TourAction::GoTo(writing.clone())));
-        runs.end(4, 1);
         assert_eq!(
-            next(&writing, &lab(1, 0), &runs, false),
+            next_action(&tour, &lab(1, 0), &runs, false),
+            Some(TourAction::GoTo(writing.clone()))
+        );
+        runs.record_exit(4, 1);
+        assert_eq!(
+            next_action(&writing, &lab(1, 0), &runs, false),
             Some(TourAction::GoTo(TourStep::Electing))
         );
     }
@@ -249,10 +261,10 @@ mod tests {
             (TourStep::Written { leader: 1, key: "a".into() }, CommandRuns::default());
         let mut lab = lab(1, 0);
         lab.nodes[2].condition = Condition::Down;
-        assert_eq!(next(&tour, &lab, &runs, false), None);
+        assert_eq!(next_action(&tour, &lab, &runs, false), None);
         lab.nodes[0].condition = Condition::Down;
         assert_eq!(
-            next(&tour, &lab, &runs, false),
+            next_action(&tour, &lab, &runs, false),
             Some(TourAction::GoTo(TourStep::Failover { key: "a".into() }))
         );
     }

@@ -27,7 +27,7 @@ impl ClusterView {
     }
 
     /// The node that is selected with the keyboard.
-    pub(crate) fn keyboard_node(&self) -> Option<&NodeView> {
+    pub(crate) fn keyboard_selected_node(&self) -> Option<&NodeView> {
         match self.selection {
             Some(Selection::Node(node)) if self.is_keyboard_selection => self.node(node),
             _ => None,
@@ -47,7 +47,8 @@ impl ClusterView {
 
     /// The groups of nodes in a network partition.
     pub(crate) fn groups(&self) -> Vec<Vec<NodeNumber>> {
-        // A real member cannot know whether its unreachable peers still reach each other.
+        // Show no groups for a real cluster: a member cannot know whether its unreachable peers
+        // still reach each other.
         if self.is_read_only() { Vec::new() } else { groups::groups(&self.ring(), &self.lab.links) }
     }
 

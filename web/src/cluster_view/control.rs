@@ -6,7 +6,7 @@ use std::rc::Rc;
 use coracle_lab::protocol::Action;
 use yew::prelude::*;
 
-use super::components::popover::{self, POPOVER};
+use super::components::popover::{self, POPOVER_ID};
 use super::shortcuts::Shortcut;
 use super::subscribers::{Subscribers, use_subscription};
 use super::{ClusterView, PopoverMode, Selection, ViewMsg};
@@ -14,10 +14,12 @@ use crate::dom::{self, layout};
 
 /// How long a notice stays on screen.
 const NOTICE_MS: u32 = 7_000;
-/// The element that gets the focus when the keyboard opens details that have no popover.
-pub(crate) const DETAILS: &str = "details";
+/// The ID of the element that is focused when the keyboard opens the details of a selection that
+/// has no popover.
+pub(crate) const DETAILS_ID: &str = "details";
 
-/// Holds the view: on its own in the console, and as part of the whole state on the site.
+/// A store that holds the [`ClusterView`]. The console's store holds nothing else; the site's also
+/// holds the rest of its state.
 pub(crate) trait ViewStore {
     fn view(&self) -> Ref<'_, ClusterView>;
     /// Applies the message, and notifies the subscribers.
@@ -49,7 +51,7 @@ impl ViewControl {
         Callback::from(move |_| control.dispatch(msg.clone()))
     }
 
-    pub fn notice(&self, sentence: &str) {
+    pub fn show_notice(&self, sentence: &str) {
         self.dispatch(ViewMsg::Notice(sentence.into()));
         self.expire_notice();
     }
@@ -64,7 +66,7 @@ impl ViewControl {
 
     /// Closes the popover. If it has the focus, the focus returns to the selected element.
     pub fn close_popover(&self) {
-        self.return_focus(&format!("#{POPOVER} *, #panel-inspect"));
+        self.return_focus(&format!("#{POPOVER_ID} *, #panel-inspect"));
         self.dispatch(ViewMsg::Popover(PopoverMode::Closed));
     }
 
@@ -91,13 +93,15 @@ impl ViewControl {
     fn focus_actions(&self) {
         let has_popover = self.read().popover != PopoverMode::Closed;
         dom::after_rendering(move || {
-            dom::focus(if has_popover { "panel-inspect" } else { DETAILS })
+            dom::focus(if has_popover { "panel-inspect" } else { DETAILS_ID })
         });
     }
 
     /// Takes the focus out of the popover and the details, and closes the menus.
     pub(crate) fn blur_actions(&self) {
-        if !self.return_focus(&format!("#{POPOVER} *, #panel-inspect, #{DETAILS}, #{DETAILS} *")) {
+        if !self.return_focus(&format!(
+            "#{POPOVER_ID} *, #panel-inspect, #{DETAILS_ID}, #{DETAILS_ID} *"
+        )) {
             dom::blur();
         }
         dom::close_details();

@@ -39,8 +39,8 @@ pub struct MemberLabel {
     pub is_unknown: bool,
 }
 
-/// The demo's fault for an action, if it has one.
-pub fn fault(action: &Action) -> Option<Fault> {
+/// The fault that the demo cluster injects for an action, if it supports the action.
+pub fn demo_fault(action: &Action) -> Option<Fault> {
     Some(match *action {
         Action::Crash(node) => Fault::Crash(node),
         Action::Restart(node) => Fault::Restart(node),
@@ -65,10 +65,10 @@ impl ClusterView {
         self.live.as_ref()?.labels.get(usize::from(node).checked_sub(1)?)
     }
 
-    /// The two ends of a link, by their names in a real cluster and otherwise by their numbers.
-    pub(crate) fn link_ends(&self, a: NodeNumber, b: NodeNumber) -> String {
+    /// Formats a link's two endpoints: by name in a real cluster, and otherwise by node number.
+    pub(crate) fn format_link_endpoints(&self, a: NodeNumber, b: NodeNumber) -> String {
         match self.label(a).zip(self.label(b)) {
-            Some((one, other)) => strings::panels::both_ends(&one.name, &other.name),
+            Some((one, other)) => strings::panels::join_ends(&one.name, &other.name),
             None => strings::nodes(&[a, b]),
         }
     }
@@ -77,7 +77,8 @@ impl ClusterView {
         self.live.as_ref()?.round_trips.iter().find(|it| it.0 == link).map(|it| it.1.clone())
     }
 
-    /// The nodes between which the state of the links is unknown.
+    /// The members of a real cluster that have not reported their status. The state of the links
+    /// between them is unknown.
     pub(crate) fn unknown_nodes(&self) -> Vec<NodeNumber> {
         let is_unknown = |node: &NodeNumber| self.label(*node).is_some_and(|it| it.is_unknown);
         if self.is_read_only() {
@@ -101,7 +102,7 @@ impl ViewStore for LiveStore {
     }
 
     fn change_view(&self, msg: ViewMsg) {
-        self.view.borrow_mut().change(msg);
+        self.view.borrow_mut().apply_msg(msg);
         self.view.borrow_mut().set_presentation(Presentation::default());
         self.subscribers.notify();
     }
@@ -112,7 +113,7 @@ impl ViewStore for LiveStore {
 }
 
 impl ViewControl {
-    /// The view of a real cluster.
+    /// Creates the control for the console's view of a real cluster.
     pub fn live() -> ViewControl {
         let control = ViewControl(Rc::new(LiveStore::default()));
         control.dispatch(ViewMsg::Theme(dom::stored_theme()));
@@ -126,10 +127,10 @@ impl ViewControl {
     /// Handles a key press in the console, where only the demo has actions. Returns whether the key
     /// was handled.
     pub fn handle_live_key(&self, key: &str, actions: &ActionSink) -> bool {
-        let command = shortcuts::shortcut(key, self.read().keyboard_node());
+        let command = shortcuts::shortcut(key, self.read().keyboard_selected_node());
         match command {
             Some(Shortcut::Act(action)) if !self.read().is_read_only() => {
-                fault(&action).map(|_| actions.act(action)).is_some()
+                demo_fault(&action).map(|_| actions.act(action)).is_some()
             }
             command => command.is_some_and(|command| self.select_by_key(&command)),
         }

@@ -15,7 +15,8 @@ use crate::strings::{self, raft};
 pub(crate) struct LogSheet {
     /// The log indexes that the table can show. A narrow table drops the oldest ones.
     pub(crate) indexes: Range<u64>,
-    /// The index of the first entry worth showing, even if it is too old to be in the table.
+    /// The index of the first entry that is relevant to the reader, even if it is too old to be in
+    /// the table.
     pub(crate) first_relevant: u64,
     /// Whether the bootstrap entries, those before `first_relevant`, are collapsed into one column.
     pub(crate) has_bootstrap: bool,
@@ -45,7 +46,7 @@ pub(crate) struct LogRow {
     /// One slot for each index in the table.
     pub(crate) slots: Vec<LogSlot>,
     /// A snapshot replaces the entries before this index.
-    pub(crate) snapshot: u64,
+    pub(crate) snapshot_end: u64,
     /// The index after the node's last entry. `None` for a real member that has not reported its
     /// status.
     pub(crate) end: Option<u64>,
@@ -66,11 +67,11 @@ impl LogSheet {
 
 impl ClusterView {
     /// The uncommitted entries for which leaders show their replica counts.
-    pub(crate) fn pending(&self) -> Vec<PendingEntry> {
+    pub(crate) fn pending_entries(&self) -> Vec<PendingEntry> {
         if self.live.is_some() || !self.shows(Symbol::Commits) {
             return Vec::new();
         }
-        let mut pending = logs::pending(&self.lab);
+        let mut pending = logs::pending_entries(&self.lab);
         pending.retain(|it| self.shows(Symbol::Indexes) || !raft::is_internal(&it.label));
         pending
     }
@@ -78,13 +79,14 @@ impl ClusterView {
     pub(crate) fn log_sheet(&self) -> LogSheet {
         let lab = &self.lab;
         let is_selectable = self.is_laboratory();
-        let all = logs::columns(lab);
+        let all = logs::visible_indexes(lab);
         let oldest =
             if is_selectable { all.start } else { all.end.saturating_sub(LOG_TAIL_ENTRIES) };
         let mut first = oldest.max(all.start).max(lab.set_up).min(all.end);
         let mut first_relevant = lab.set_up;
         if !self.shows(Symbol::Indexes) {
-            // The reader knows only about client writes, so start the table at one of those.
+            // Until log indexes are introduced, the reader knows only about client writes, so start
+            // the table at the first write.
             let is_write = |index: &u64| {
                 lab.nodes.iter().any(|node| !raft::is_internal(&logs::label(node, *index)))
             };
@@ -96,7 +98,7 @@ impl ClusterView {
             first_relevant = if first > oldest { first } else { first_relevant };
         }
         let members = lab.nodes.iter().filter(|node| node.condition != Condition::Removed);
-        // A story introduces the indexes together with the bootstrap entries.
+        // A story shows the indexes as soon as it has introduced terms or commits.
         let is_introduced = [Symbol::Terms, Symbol::Commits].into_iter().any(|it| self.shows(it));
         let has_indexes =
             self.shows(Symbol::Indexes) || self.presentation.is_narrated && is_introduced;
@@ -106,7 +108,7 @@ impl ClusterView {
             first_relevant,
             has_bootstrap: has_indexes && first_relevant > 0 && first <= first_relevant,
             commit: commits.max().unwrap_or(lab.highest_commit),
-            pending: self.pending().into_iter().next(),
+            pending: self.pending_entries().into_iter().next(),
             rows: members.map(|node| self.log_row(node, first..all.end)).collect(),
             symbols: self.symbols().to_vec(),
             has_indexes,
@@ -132,7 +134,7 @@ impl ClusterView {
             name: self.label(node.id).map(|label| label.short_name.clone()),
             slots: logs::slots(&self.lab, node, indexes),
             // A real member reports only the end of its log.
-            snapshot: if is_live { 0 } else { node.log.first },
+            snapshot_end: if is_live { 0 } else { node.log.first },
             end: (!is_live || node.condition == Condition::Up).then(|| node.log.next_index()),
             commit: node.commit,
             progress: followers.iter().find(|it| it.node == node.id).copied(),
@@ -165,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn bootstrap_entries_are_collapsed_and_all_rows_have_the_same_columns() {
+    fn bootstrap_entries_are_collapsed_and_rows_share_columns() {
         let sheet = view(&Symbol::ALL, &["new leader", "a=1"]).log_sheet();
         assert_eq!((sheet.indexes, sheet.has_bootstrap), (10..12, true));
         assert_eq!(sheet.rows[0].slots[1].label, "a=1");
@@ -173,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn without_indexes_the_table_starts_at_a_write_and_keeps_later_no_op_entries() {
+    fn table_without_indexes_starts_at_a_write_and_keeps_later_no_ops() {
         let indexes = |labels| view(&[Symbol::Logs], labels).log_sheet().indexes;
         assert!(indexes(&["new leader"]).is_empty());
         assert_eq!(indexes(&["new leader", "a=1", "new leader", "a=2"]), 11..14);

@@ -26,7 +26,7 @@ use std::rc::Rc;
 use coracle_lab::protocol::{Flight, Lab, NodeNumber};
 
 pub use self::control::{ActionSink, ViewControl, use_actions, use_view, use_view_control};
-pub(crate) use self::control::{DETAILS, ViewStore};
+pub(crate) use self::control::{DETAILS_ID, ViewStore};
 use self::layout::geometry::{Geometry, LayoutPlan};
 use self::live::LiveCluster;
 use self::notices::Notice;
@@ -97,7 +97,7 @@ pub(crate) enum ViewMsg {
 }
 
 impl ClusterView {
-    pub(crate) fn change(&mut self, msg: ViewMsg) {
+    pub(crate) fn apply_msg(&mut self, msg: ViewMsg) {
         match msg {
             ViewMsg::Live(picture) => (self.lab, self.live) = (picture.0, Some(picture.1)),
             ViewMsg::Select(selection) => self.select(selection, false),
@@ -105,8 +105,8 @@ impl ClusterView {
             ViewMsg::Popover(extent) => self.popover = extent,
             ViewMsg::Resized(room) => self.viewport = room,
             ViewMsg::Theme(theme) => self.theme = theme,
-            ViewMsg::Notice(text) => self.notice(text, true),
-            ViewMsg::Warning(text) => self.notice(text, false),
+            ViewMsg::Notice(text) => self.push_notice(text, true),
+            ViewMsg::Warning(text) => self.push_notice(text, false),
             ViewMsg::DismissNotice(number) => self.notices.retain(|notice| notice.number != number),
         }
     }
@@ -125,7 +125,7 @@ impl ClusterView {
             nodes: self.ring(),
             clients: self.lab.clients.iter().map(|client| client.id).collect(),
             is_row: presentation.is_row,
-            call_space: presentation.call_space,
+            request_space: presentation.request_space,
             groups: self.groups(),
             is_live: self.live.is_some(),
         };

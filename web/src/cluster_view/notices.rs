@@ -1,10 +1,10 @@
-//! The latest notices to the visitor, which are shown as banners.
+//! The most recent notifications for the visitor, which are shown as banners.
 
 use super::ClusterView;
 
 const NOTICES_MAX: usize = 3;
 
-/// A message that the visitor can close.
+/// A notification that the visitor can dismiss.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Notice {
     pub(crate) number: u64,
@@ -14,7 +14,7 @@ pub(crate) struct Notice {
 }
 
 impl ClusterView {
-    pub(crate) fn notice(&mut self, text: String, expires: bool) {
+    pub(crate) fn push_notice(&mut self, text: String, expires: bool) {
         self.last_notice_id += 1;
         self.notices.retain(|notice| notice.text != text);
         self.notices.push(Notice { number: self.last_notice_id, text, expires });

@@ -12,18 +12,19 @@ use super::layout::geometry;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Presentation {
     pub(crate) context: ViewContext,
-    /// The symbols to draw. `None` means all of them.
+    /// The Raft concepts (terms, indexes, commits and so on) to draw. `None` means all of them.
     pub(crate) symbols: Option<Vec<Symbol>>,
     pub(crate) focus: Focus,
     pub(crate) click_prompt: ClickPrompt,
-    /// Whether the nodes are only a small row below other pictures.
+    /// Whether the nodes are drawn as a compact row below other pictures, instead of as a ring.
     pub(crate) is_row: bool,
-    pub(crate) call_space: geometry::CallSpace,
-    /// Whether a text introduces the symbols one by one, so that unexplained details are omitted.
+    pub(crate) request_space: geometry::RequestSpace,
+    /// Whether a story introduces the symbols one by one. If so, details that it has not yet
+    /// explained are hidden.
     pub(crate) is_narrated: bool,
     /// Whether the log table has columns for the Raft paper's variables.
     pub(crate) has_variables: bool,
-    /// The IDs of the less common actions that a node's menu shows without "More".
+    /// The IDs of the less common actions that a node's menu shows before "More" is expanded.
     pub(crate) featured_actions: Vec<&'static str>,
     pub(crate) terminal: TerminalDisplay,
 }
@@ -47,7 +48,7 @@ pub(crate) enum ClickPrompt {
     None,
 }
 
-/// The terminal as a client in the picture.
+/// The display state of the terminal, which is drawn as a client in the picture.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct TerminalDisplay {
     pub(crate) is_shown: bool,

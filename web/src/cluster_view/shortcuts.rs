@@ -30,8 +30,9 @@ pub(crate) enum Shortcut {
     StartTyping,
 }
 
-/// The shortcut for `key`, given the `node` selected with the keyboard. A clicked node does not
-/// count: a visitor who then types `del /a` wants the terminal, not to wipe a disk.
+/// The shortcut for `key`, given the `node` selected with the keyboard. A node selected by mouse is
+/// ignored, so that typing `del /a` after a click goes to the terminal instead of wiping the node's
+/// disk.
 pub(crate) fn shortcut(key: &str, node: Option<&NodeView>) -> Option<Shortcut> {
     Some(match key {
         " " => Shortcut::TogglePause,

@@ -12,7 +12,8 @@ use crate::strings::{classroom, engine};
 #[component]
 pub(crate) fn Banners() -> Html {
     let control = use_controller();
-    let (fatal, note) = use_slice((), |state, ()| (state.fatal.clone(), state.storage.clone()));
+    let (fatal, note) =
+        use_slice((), |state, ()| (state.fatal_error.clone(), state.storage.clone()));
     let is_elsewhere = note == Some(StorageReason::OtherTab);
     html! {
         <>
@@ -23,7 +24,7 @@ pub(crate) fn Banners() -> Html {
                     <p>{ text::STOPPED }</p>
                 </div>
             }
-            if is_elsewhere { { take_over(&control) } }
+            if is_elsewhere { { take_over_button(&control) } }
             <Notices />
         </>
     }
@@ -34,9 +35,9 @@ pub(crate) struct ViolationsProps {
     pub(crate) is_in_picture: bool,
 }
 
-/// Lists the violated guarantees. Some lessons deliberately break the rules on which they depend,
-/// and show the violations as part of the picture. A violation is a bug only while all those rules
-/// hold.
+/// Lists the violated Raft guarantees. Some lessons deliberately break one of Raft's rules, and
+/// show the resulting violations in the picture. A violation is a bug only if no rule has been
+/// broken.
 #[component]
 pub(crate) fn Violations(props: &ViolationsProps) -> Html {
     let (violations, is_expected, is_in_picture) = use_slice((), |state, ()| {
@@ -58,7 +59,7 @@ pub(crate) fn Violations(props: &ViolationsProps) -> Html {
 }
 
 /// Offers to take over the disks from another tab.
-fn take_over(control: &Controller) -> Html {
+fn take_over_button(control: &Controller) -> Html {
     let onclick = control.on(move |it| it.cluster.take_over_disks());
     html! {
         <div class="banner" data-testid="take-over-banner">

@@ -95,7 +95,7 @@ fn ClientItem(Props { client, is_selected }: &Props) -> Html {
     }
 }
 
-/// The nodes to which the client's link is cut.
+/// The nodes from which the client is disconnected.
 fn cut_links(state: &State, client: NodeNumber) -> Vec<NodeNumber> {
     let mut nodes = state.view.ring();
     nodes.retain(|node| {

@@ -19,10 +19,10 @@ pub(crate) fn Help() -> Html {
     let item = |text: &'static str| html! { <li>{ text }</li> };
     html! {
         <Dialog id="help" title={text::TITLE} {is_open} {onclose}>
-            <h3>{ legend::IDEAS_TITLE }</h3>
-            <ul class="bullets">{ for legend::IDEAS.map(item) }</ul>
+            <h3>{ legend::TIPS_TITLE }</h3>
+            <ul class="bullets">{ for legend::TIPS.map(item) }</ul>
             <h3>{ legend::TITLE }</h3>
-            <ul class="bullets">{ for legend::SENTENCES.map(item) }</ul>
+            <ul class="bullets">{ for legend::ITEMS.map(item) }</ul>
             <h3>{ text::SHORTCUTS }</h3>
             <dl class="keys">{ for text::ALL.iter().map(row) }</dl>
             <p class="faint">{ text::SHORTCUTS_NOTE }</p>

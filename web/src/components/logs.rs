@@ -15,12 +15,12 @@ pub(crate) fn Logs() -> Html {
     let is_explored = use_state_eq(|| false);
     let looks = use_slice(*is_explored, |state, is_explored| {
         if *is_explored && state.is_laboratory() {
-            queries(&state.view.log_sheet())
+            log_queries(&state.view.log_sheet())
         } else {
             Vec::new()
         }
     });
-    let commands = commands(&use_queries(looks.clone(), !looks.is_empty()));
+    let commands = entry_commands(&use_queries(looks.clone(), !looks.is_empty()));
     let explains = use_slice((), |state, ()| {
         state.is_focused() && state.classroom.explains_no_op() && !state.shows_preparation()
     });
@@ -28,8 +28,8 @@ pub(crate) fn Logs() -> Html {
     html! { <LogTable {commands} {onexplain} onexplore={move |()| is_explored.set(true)} /> }
 }
 
-/// The queries for the entries of all columns.
-fn queries(sheet: &LogSheet) -> Vec<Query> {
+/// One query per node for the log entries in the table's index range.
+fn log_queries(sheet: &LogSheet) -> Vec<Query> {
     let from = sheet.indexes.start.max(1);
     let limit = sheet.indexes.end.saturating_sub(from).max(1) as u32;
     sheet
@@ -39,7 +39,7 @@ fn queries(sheet: &LogSheet) -> Vec<Query> {
         .collect()
 }
 
-fn commands(results: &QueryResults) -> EntryCommands {
+fn entry_commands(results: &QueryResults) -> EntryCommands {
     let logs = results.iter().filter_map(|(_, result)| match result {
         Ok(QueryResult::Log(log)) => Some(log),
         _ => None,

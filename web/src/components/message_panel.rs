@@ -4,7 +4,7 @@ use coracle_lab::protocol::{Action, Flight, MILLISECOND, PacketId};
 use coracle_lab::queries::{Query, QueryResult};
 use yew::prelude::*;
 
-use crate::cluster_view::{DETAILS, Selection};
+use crate::cluster_view::{DETAILS_ID, Selection};
 use crate::control::{use_controller, use_queries, use_slice};
 use crate::dom;
 use crate::state::State;
@@ -38,7 +38,7 @@ pub(crate) fn MessagePanel(props: &Props) -> Html {
     let delay = |test_id: &'static str, label: &'static str, millis| {
         html! {
             <button data-testid={test_id} aria-label={format!("{} {label}", text::DELAY)}
-                onclick={control.on_act(Action::DelayMessage(id, millis))}>{ label }</button>
+                onclick={control.action_callback(Action::DelayMessage(id, millis))}>{ label }</button>
         }
     };
     let delays = html! {
@@ -48,10 +48,10 @@ pub(crate) fn MessagePanel(props: &Props) -> Html {
     let inspect = control.on(move |it| {
         it.view.close_popover();
         it.change_workspace(WorkspaceMsg::Details(details.clone()));
-        dom::after_rendering(|| dom::focus(DETAILS));
+        dom::after_rendering(|| dom::focus(DETAILS_ID));
     });
     let resume = control.on(|it| it.playback.toggle_pause());
-    let drop = control.on_act(Action::DropMessage(id));
+    let drop = control.action_callback(Action::DropMessage(id));
     let deliver = control.on(move |it| it.playback.deliver(id));
     html! {
         <div class="options" data-testid="message-panel" data-id={id.to_string()}>
@@ -93,7 +93,7 @@ pub(crate) fn MessageFields(props: &Props) -> Html {
     html! {
         <div class="inspect" data-testid="message-fields">
             <h2>{ panels::message_label(&props.flight) }</h2>
-            <p>{ strings::kind(message.kind).1 }</p>
+            <p>{ strings::describe_message_kind(message.kind).1 }</p>
             if let Some(reason) = reason { <p data-testid="message-reason">{ reason }</p> }
             <dl class="facts">{ for messages::fields(&props.flight).iter().map(field) }</dl>
         </div>

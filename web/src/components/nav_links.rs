@@ -26,7 +26,7 @@ pub fn nav_links(site: &str, current: Option<NavItem>) -> Html {
             <a href="questions/index.html" title={strings::QUESTIONS.1}>{ strings::QUESTIONS.0 }</a>
             { item(NavItem::Experiment, "#laboratory", strings::EXPERIMENT) }
             { item(NavItem::Teach, "#teach", strings::TEACH) }
-            { item(NavItem::Serve, "#server", strings::SERVE) }
+            { item(NavItem::Serve, "#server", strings::RUN_SERVER) }
             if dom::is_in_demo() {
                 <a href="./?console" title={strings::CONSOLE.1} data-testid="to-console">
                     { strings::CONSOLE.0 }

@@ -8,7 +8,7 @@ use yew::prelude::*;
 use super::tooltips::with_tooltips;
 use crate::cluster_view::cluster::drawn_role;
 use crate::cluster_view::components::node_menu::{
-    MenuItem, Props, fault_actions, role_actions, view,
+    MenuItem, Props, fault_actions, menu_state, role_actions,
 };
 use crate::cluster_view::use_view;
 use crate::control::{Controller, use_controller, use_slice};
@@ -16,7 +16,8 @@ use crate::state::State;
 use crate::strings::labels::node as text;
 use crate::strings::{self, panels};
 
-/// At or above this fsync latency, the slow-disk button undoes the fault instead.
+/// At or above this fsync latency, the disk counts as slow, and the button offers to restore its
+/// normal speed.
 const SLOW_DISK_US: u32 = 50_000;
 
 #[component]
@@ -25,9 +26,10 @@ pub(crate) fn NodePanel(props: &Props) -> Html {
     let is_full_panel = use_slice((), |state, ()| state.is_laboratory());
     let unreachable = use_slice(props.node, isolated_from);
     let successor = use_slice(props.node, transferee);
-    let Some((view, in_menu)) = use_view(props.node, view) else { return html! {} };
+    let Some((view, in_menu)) = use_view(props.node, menu_state) else { return html! {} };
     let node = view.id;
-    let item = |it: MenuItem| button(it.id, it.texts, control.on_act(it.action));
+    let item =
+        |it: MenuItem| button(it.id, it.label_and_tooltip, control.action_callback(it.action));
     let reconnect = {
         let others = unreachable.clone();
         control.on(move |it| {
@@ -40,13 +42,13 @@ pub(crate) fn NodePanel(props: &Props) -> Html {
         }
         _ => item(it),
     });
-    let transfer = successor.map(|to| control.on_act(Action::Transfer(to)));
+    let transfer = successor.map(|to| control.action_callback(Action::Transfer(to)));
     let role = html! {
         <>
-            { for transfer.map(|onclick| button("transfer-away", text::TRANSFER_AWAY, onclick)) }
+            { for transfer.map(|onclick| button("transfer-away", text::TRANSFER_FROM_LEADER, onclick)) }
             { for role_actions(&view, |id| is_full_panel || !in_menu.contains(&id))
                 .into_iter().map(item) }
-            { button("remove", text::REMOVE, control.on_act(Action::RemoveNode(node))) }
+            { button("remove", text::REMOVE, control.action_callback(Action::RemoveNode(node))) }
         </>
     };
     let class = format!("is-{} is-{}", drawn_role(&view, true).name(), view.condition.name());
@@ -59,20 +61,20 @@ pub(crate) fn NodePanel(props: &Props) -> Html {
                 <small>{ strings::role_or_condition(&view) }</small>
                 <code title={text::MEMBER}>{ format!("{:x}", view.member) }</code>
             </h2>
-            { variables(&view) }
+            { raft_variables(&view) }
             if is_unusual {
                 <p>{ with_tooltips(&panels::describe_node(&view)) }</p>
             } else if view.role == Role::Leader {
-                { progress(&view.followers) }
+                { follower_progress(&view.followers) }
             } else {
                 { leader_and_votes(&view) }
             }
             <div class="faults">
                 <h3>{ text::FAULTS }</h3>
-                if is_full_panel { { row(text::PROCESS, process.collect()) } }
-                { row(text::DISK, disk_buttons(&control, &view)) }
-                { row(text::CLOCK, clock_buttons(&control, &view)) }
-                { row(text::ROLE, role) }
+                if is_full_panel { { button_row(text::PROCESS, process.collect()) } }
+                { button_row(text::DISK, disk_buttons(&control, &view)) }
+                { button_row(text::CLOCK, clock_buttons(&control, &view)) }
+                { button_row(text::ROLE, role) }
             </div>
         </div>
     }
@@ -89,7 +91,7 @@ fn transferee(state: &State, leader: &NodeNumber) -> Option<NodeNumber> {
     followers.max_by_key(|it| it.matched).map(|it| it.node)
 }
 
-/// All other nodes if this node is isolated from them, and otherwise none.
+/// Returns all other nodes if this node is isolated from them, and otherwise an empty list.
 fn isolated_from(state: &State, node: &NodeNumber) -> Vec<NodeNumber> {
     let mut others = state.view.ring();
     others.retain(|other| other != node);
@@ -106,7 +108,7 @@ fn button(id: &str, words: (&'static str, &'static str), onclick: Callback<Mouse
     html! { <button data-testid={format!("action-{id}")} {title} {onclick}>{ label }</button> }
 }
 
-fn row(name: &'static str, buttons: Html) -> Html {
+fn button_row(name: &'static str, buttons: Html) -> Html {
     html! { <><span>{ name }</span><div role="group" aria-label={name}>{ buttons }</div></> }
 }
 
@@ -119,12 +121,15 @@ fn disk_buttons(control: &Controller, view: &NodeView) -> Html {
             false => ("fast-disk", text::FAST_DISK, Action::SlowDisk(node, 0.5)),
         },
         ("fill-disk", fill, Action::FillDisk(node, !view.disk_full)),
-        ("lose-disk", text::LOSE_DISK, Action::LoseDisk(node)),
-        ("tear-log", text::TEAR_LOG, Action::TearLog(node)),
+        ("lose-disk", text::WIPE_DISK, Action::LoseDisk(node)),
+        ("tear-log", text::TORN_WRITE, Action::TearLog(node)),
         ("corrupt-log", text::CORRUPT_LOG, Action::CorruptLog(node)),
         ("damage-disk", text::SELF_HEAL, Action::DamageDisk(node)),
     ];
-    actions.into_iter().map(|(id, words, it)| button(id, words, control.on_act(it))).collect()
+    actions
+        .into_iter()
+        .map(|(id, words, it)| button(id, words, control.action_callback(it)))
+        .collect()
 }
 
 fn clock_buttons(control: &Controller, view: &NodeView) -> Html {
@@ -133,7 +138,7 @@ fn clock_buttons(control: &Controller, view: &NodeView) -> Html {
         html! {
             <button class={classes!("segment", is_chosen.then_some("is-chosen"))}
                 data-testid={format!("action-clock-{id}")} aria-pressed={is_chosen.to_string()}
-                onclick={control.on_act(Action::SkewClock(view.id, rate))}>
+                onclick={control.action_callback(Action::SkewClock(view.id, rate))}>
                 { format!("{rate}×") }
             </button>
         }
@@ -142,22 +147,22 @@ fn clock_buttons(control: &Controller, view: &NodeView) -> Html {
     html! { <div class="segments">{ for rates.map(choice) }</div> }
 }
 
-fn variable(name: &'static str, value: String) -> Html {
+fn variable_row(name: &'static str, value: String) -> Html {
     html! { <div><dt>{ with_tooltips(name) }</dt><dd>{ value }</dd></div> }
 }
 
-fn or_none(node: Option<NodeNumber>) -> String {
+fn format_optional_node(node: Option<NodeNumber>) -> String {
     node.map_or_else(|| text::NONE.to_owned(), |node| node.to_string())
 }
 
 /// The variables of the Raft paper.
-fn variables(view: &NodeView) -> Html {
+fn raft_variables(view: &NodeView) -> Html {
     html! {
         <dl class="variables">
-            { variable(text::TERM, view.term.to_string()) }
-            { variable(text::VOTED_FOR, or_none(view.voted_for)) }
-            { variable(text::COMMITTED, view.commit.to_string()) }
-            { variable(text::APPLIED, view.applied.to_string()) }
+            { variable_row(text::TERM, view.term.to_string()) }
+            { variable_row(text::VOTED_FOR, format_optional_node(view.voted_for)) }
+            { variable_row(text::COMMITTED, view.commit.to_string()) }
+            { variable_row(text::APPLIED, view.applied.to_string()) }
         </dl>
     }
 }
@@ -166,13 +171,13 @@ fn leader_and_votes(view: &NodeView) -> Html {
     let votes: Vec<_> = view.votes.iter().map(ToString::to_string).collect();
     html! {
         <dl class="variables is-secondary">
-            { variable(text::LEADER, or_none(view.leader)) }
-            if !votes.is_empty() { { variable(text::VOTES_FROM, votes.join(", ")) } }
+            { variable_row(text::LEADER, format_optional_node(view.leader)) }
+            if !votes.is_empty() { { variable_row(text::VOTES_RECEIVED, votes.join(", ")) } }
         </dl>
     }
 }
 
-fn progress(followers: &[FollowerView]) -> Html {
+fn follower_progress(followers: &[FollowerView]) -> Html {
     let name = |it: &FollowerView| match followers.len() {
         ..=4 => strings::node_capitalized(it.node),
         _ => it.node.to_string(),
@@ -190,8 +195,8 @@ fn progress(followers: &[FollowerView]) -> Html {
         if !followers.is_empty() {
             <table class="followers">
                 <tr><td />{ for followers.iter().map(heading) }</tr>
-                { row(text::NEXT, |it| it.next) }
-                { row(text::MATCHED, |it| it.matched) }
+                { row(text::NEXT_INDEX, |it| it.next) }
+                { row(text::MATCH_INDEX, |it| it.matched) }
             </table>
         }
     }

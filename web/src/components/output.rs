@@ -46,7 +46,7 @@ pub(crate) fn Output(props: &Props) -> Html {
                 </button>
                 { "\n" }
             }
-            if let Some(code) = run.code.filter(|code| *code != 0) {
+            if let Some(code) = run.exit_code.filter(|code| *code != 0) {
                 <span class="code">{ strings::exit_code(code) }</span>
             }
         </>

@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 use yew::prelude::*;
 
 use crate::icon::{Icon, icon};
-use crate::strings::classroom::{NOT_REACHED, REACHED};
+use crate::strings::classroom::{GOAL_NOT_REACHED, GOAL_REACHED};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum StepProgress {
@@ -33,8 +33,8 @@ impl StepProgress {
     }
 }
 
-/// A bar with one segment per step. It is hidden from screen readers, so adjacent text must say the
-/// same.
+/// A bar with one segment per step. It is hidden from screen readers, so adjacent text must also
+/// state the progress.
 pub(crate) fn bar(current: usize, steps: usize) -> Html {
     segmented_bar((0..steps).map(|step| StepProgress::for_step(step, current)))
 }
@@ -44,11 +44,11 @@ pub(crate) fn segmented_bar(steps: impl Iterator<Item = StepProgress>) -> Html {
     html! { <span class="progress-bar" aria-hidden="true">{ for steps.map(part) }</span> }
 }
 
-pub(crate) fn mark(progress: StepProgress) -> Html {
+pub(crate) fn step_marker(progress: StepProgress) -> Html {
     let is_reached = progress == StepProgress::Reached;
     html! {
         <span class={classes!("mark", progress.class())} role="img"
-            aria-label={if is_reached { REACHED } else { NOT_REACHED }}>
+            aria-label={if is_reached { GOAL_REACHED } else { GOAL_NOT_REACHED }}>
             if is_reached { { icon(Icon::Check) } }
         </span>
     }

@@ -102,14 +102,14 @@ pub(crate) fn Terminal() -> Html {
 fn examples() -> Html {
     html! {
         <p class="faint terminal-empty">
-            { text::TRY }
+            { text::EXAMPLES_PREFIX }
             { for text::EXAMPLES.iter().enumerate().map(|(index, example)| html! {
                 <>
                     if index > 0 { { ", " } }
                     <code>{ *example }</code>
                 </>
             }) }
-            { text::KEYS }
+            { text::EXAMPLES_SUFFIX }
         </p>
     }
 }
@@ -133,7 +133,8 @@ fn Prompt(props: &PromptProps) -> Html {
     let line = use_state(String::new);
     let node = use_slice((), |state, ()| state.target_node());
     let history = use_mut_ref(CommandHistory::default);
-    let reader = use_slice((), |state, ()| stdin_reader(&state.runs.all()).map(|reader| reader.id));
+    let stdin_reader_id =
+        use_slice((), |state, ()| stdin_reader(&state.runs.all()).map(|reader| reader.id));
     let onchange = {
         let control = control.clone();
         Callback::from(move |node| control.change_workspace(WorkspaceMsg::Target(node)))
@@ -144,7 +145,7 @@ fn Prompt(props: &PromptProps) -> Html {
         completions: props.choices.clone(),
         history,
         node,
-        reader,
+        stdin_reader_id,
     });
     let oninput = {
         let (line, editor) = (line.clone(), editor.clone());
@@ -170,8 +171,8 @@ fn Prompt(props: &PromptProps) -> Html {
     let nodes = use_slice((), |state, ()| state.view.ring());
     let select = node_select(NodeSelect {
         id: "terminal-node",
-        label: labels::WHICH_NODE,
-        none: labels::ANY_NODE,
+        label: labels::TARGET_NODE_LABEL,
+        none_label: labels::ANY_NODE,
         nodes: &nodes,
         node,
         onchange,
@@ -179,7 +180,7 @@ fn Prompt(props: &PromptProps) -> Html {
     html! {
         <div class="terminal-prompt">
             <span class="prompt" aria-hidden="true">
-                { if reader.is_some() { "input>" } else { "etcdctl" } }
+                { if stdin_reader_id.is_some() { "input>" } else { "etcdctl" } }
             </span>
             // A `textarea`, because an `input` would replace pasted line breaks with spaces.
             <textarea id={TERMINAL_INPUT} data-testid="terminal-input" value={(*line).clone()}
@@ -187,7 +188,7 @@ fn Prompt(props: &PromptProps) -> Html {
                 rows="1" wrap="off" aria-multiline="false"
                 {onkeydown} autocomplete="off" autocapitalize="off" spellcheck="false"
                 aria-label={text::COMMAND_LINE} autocorrect="off" enterkeyhint="send"
-                placeholder={reader.is_none().then_some(text::PLACEHOLDER)} />
+                placeholder={stdin_reader_id.is_none().then_some(text::PLACEHOLDER)} />
             { select }
         </div>
     }
@@ -201,14 +202,14 @@ struct LineEditor {
     history: Rc<RefCell<CommandHistory>>,
     node: Option<NodeNumber>,
     /// The command that waits for input, if there is one.
-    reader: Option<u64>,
+    stdin_reader_id: Option<u64>,
 }
 
 impl LineEditor {
     /// Submits `text`, and returns what remains in the command line.
     fn submit(&self, text: String) -> String {
         if self.control.store.read().classroom.is_preparing() {
-            self.control.notice(strings::classroom::NOT_READY);
+            self.control.show_notice(strings::classroom::NOT_READY);
             return text;
         }
         self.queue.enter(&text, self.node);
@@ -236,8 +237,8 @@ impl LineEditor {
                 interrupt_last(&self.control);
                 Some(String::new())
             }
-            "d" if is_control => self.reader.map(|id| {
-                self.control.driver.input(id, None);
+            "d" if is_control => self.stdin_reader_id.map(|id| {
+                self.control.driver.send_input(id, None);
                 String::new()
             }),
             "l" if is_control => {
@@ -251,7 +252,7 @@ impl LineEditor {
 
 impl CommandHistory {
     fn push(&mut self, line: &str) {
-        // The command line cannot show a text with several lines.
+        // Skip blank and multi-line input, because the command line cannot show multiple lines.
         let is_line = !line.trim().is_empty() && !line.contains('\n');
         if is_line && self.lines.last().map(String::as_str) != Some(line) {
             self.lines.push(line.into());

@@ -25,18 +25,21 @@ const WATCH_HEAD_START: Nanos = 200_000_000;
 pub(super) struct StdinReader {
     pub(super) id: u64,
     /// For a transaction, how many of its input sections are complete.
-    parts: Option<usize>,
+    completed_sections: Option<usize>,
 }
 
 /// The newest running command that reads its standard input.
 pub(super) fn stdin_reader(runs: &[Rc<CommandRun>]) -> Option<StdinReader> {
     let reads = |run: &Rc<CommandRun>| match CommandKind::classify(&run.line) {
         CommandKind::Transaction => {
-            let parts = complete_parts(run);
-            (parts < TRANSACTION_PARTS).then_some(StdinReader { id: run.id, parts: Some(parts) })
+            let parts = completed_sections(run);
+            (parts < TRANSACTION_PARTS)
+                .then_some(StdinReader { id: run.id, completed_sections: Some(parts) })
         }
-        CommandKind::InteractiveWatch => Some(StdinReader { id: run.id, parts: None }),
-        CommandKind::Other => awaits_value(run).then_some(StdinReader { id: run.id, parts: None }),
+        CommandKind::InteractiveWatch => Some(StdinReader { id: run.id, completed_sections: None }),
+        CommandKind::Other => {
+            awaits_value(run).then_some(StdinReader { id: run.id, completed_sections: None })
+        }
         CommandKind::LongRunning => None,
     };
     runs.iter().rev().filter(|run| run.is_running()).find_map(reads)
@@ -52,18 +55,19 @@ pub(super) fn awaits_value(run: &CommandRun) -> bool {
 }
 
 /// How many of a transaction's input sections have been terminated by an empty line.
-fn complete_parts(run: &CommandRun) -> usize {
+fn completed_sections(run: &CommandRun) -> usize {
     let typed = run.output.iter().filter(|(source, _)| *source == OutputSource::Stdin);
     let lines = typed.flat_map(|(_, data)| data.split_inclusive(|byte| *byte == b'\n'));
     lines.filter(|line| line.trim_ascii().is_empty()).count()
 }
 
-/// Whether `line` is a write that was meant for a transaction that failed while it was being typed.
+/// Whether `line` is a `put` or `del` that was meant as input for a `txn` command that has already
+/// failed.
 fn is_stray_write(runs: &[Rc<CommandRun>], line: &str) -> bool {
     let has_failed = |run: &Rc<CommandRun>| {
         matches!(CommandKind::classify(&run.line), CommandKind::Transaction)
-            && run.code.is_some_and(|code| code != 0 && code != EXIT_INTERRUPTED)
-            && complete_parts(run) < TRANSACTION_PARTS
+            && run.exit_code.is_some_and(|code| code != 0 && code != EXIT_INTERRUPTED)
+            && completed_sections(run) < TRANSACTION_PARTS
     };
     matches!(line.split_whitespace().next(), Some("put" | "del"))
         && runs.last().is_some_and(has_failed)
@@ -72,7 +76,7 @@ fn is_stray_write(runs: &[Rc<CommandRun>], line: &str) -> bool {
 #[derive(Clone)]
 struct QueuedCommand {
     command: ShellCommand,
-    next: Sequencing,
+    sequencing: Sequencing,
     node: Option<NodeNumber>,
 }
 
@@ -91,7 +95,7 @@ pub(super) struct CommandQueue {
     shared: Rc<RefCell<QueueState>>,
     shell: Shell,
     /// Receives the number of waiting commands.
-    count: UseStateSetter<usize>,
+    set_waiting_count: UseStateSetter<usize>,
 }
 
 impl PartialEq for CommandQueue {
@@ -101,8 +105,16 @@ impl PartialEq for CommandQueue {
 }
 
 impl CommandQueue {
-    pub(super) fn new(control: Controller, count: UseStateSetter<usize>) -> CommandQueue {
-        CommandQueue { shell: Shell::new(control.clone()), control, shared: Rc::default(), count }
+    pub(super) fn new(
+        control: Controller,
+        set_waiting_count: UseStateSetter<usize>,
+    ) -> CommandQueue {
+        CommandQueue {
+            shell: Shell::new(control.clone()),
+            control,
+            shared: Rc::default(),
+            set_waiting_count,
+        }
     }
 
     /// Passes `entered` to the command that is waiting for input, if any, and runs the remainder as
@@ -112,19 +124,19 @@ impl CommandQueue {
         let mut rest = lines.as_str();
         let reader = stdin_reader(&self.control.store.read().runs.all());
         let reader = reader.filter(|reader| !self.replaces_mistaken_put(reader.id, entered));
-        if let Some(StdinReader { id, parts }) = reader {
-            let input = match parts {
+        if let Some(StdinReader { id, completed_sections }) = reader {
+            let input = match completed_sections {
                 Some(parts) => shell::take_transaction(&mut rest, parts),
                 None => std::mem::take(&mut rest).lines().map(str::to_owned).collect(),
             };
-            input.into_iter().for_each(|line| self.control.driver.input(id, Some(line)));
+            input.into_iter().for_each(|line| self.control.driver.send_input(id, Some(line)));
         }
         let rest = rest.strip_suffix('\n').unwrap_or(rest);
         let runs = self.control.store.read().runs.all();
         if is_stray_write(&runs, rest) {
             return self.shell.print_rejection(
                 rest,
-                &text::rejected(text::STRAY_WRITE),
+                &text::rejected(text::WRITE_AFTER_FAILED_TXN),
                 EXIT_BAD_ARGS,
             );
         }
@@ -141,8 +153,9 @@ impl CommandQueue {
         }
     }
 
-    /// Interrupts a pending `put x=1` if `entered` is another `put`: that is the correction that
-    /// the hint suggests, not the value. Returns whether it did.
+    /// Interrupts a mistyped `put x=1` that is waiting for its value on stdin, if `entered` is
+    /// another `put`. That line is the correction that the hint suggests, not the value. Returns
+    /// whether the command was interrupted.
     fn replaces_mistaken_put(&self, id: u64, entered: &str) -> bool {
         let waiting =
             self.control.store.read().runs.get(id).and_then(|run| PutCommand::parse(&run.line));
@@ -159,7 +172,7 @@ impl CommandQueue {
         let mut shared = self.shared.borrow_mut();
         shared.waiting.clear();
         shared.epoch += 1;
-        self.count.set(0);
+        self.set_waiting_count.set(0);
     }
 
     fn add(
@@ -182,10 +195,13 @@ impl CommandQueue {
             }
             _ => {}
         }
-        let waiting =
-            script.into_iter().map(|(command, next)| QueuedCommand { command, next, node });
+        let waiting = script.into_iter().map(|(command, sequencing)| QueuedCommand {
+            command,
+            sequencing,
+            node,
+        });
         self.shared.borrow_mut().waiting.extend(waiting);
-        self.count.set(self.shared.borrow().waiting.len());
+        self.set_waiting_count.set(self.shared.borrow().waiting.len());
         if before == 0 {
             spawn_local(self.clone().run(after));
         }
@@ -200,15 +216,15 @@ impl CommandQueue {
                 let state = self.control.store.read();
                 let run =
                     last.and_then(|(id, ..)| state.runs.get(id)).map(|run| run.with_pipeline());
-                (run, state.view.lab.time, state.attempt != attempt || state.fatal.is_some())
+                (run, state.view.lab.time, state.attempt != attempt || state.fatal_error.is_some())
             };
-            let code = run.as_ref().map_or(Some(0), |run| run.code);
+            let code = run.as_ref().map_or(Some(0), |run| run.exit_code);
             let (next, since) = last.map_or((Sequencing::AfterExit, 0), |(_, next, at)| (next, at));
             if is_over || code == Some(EXIT_INTERRUPTED) {
                 return self.cancel();
             }
             if next == Sequencing::IfSucceeded && code.is_some_and(|code| code != 0) {
-                self.control.notice(text::NOT_CONTINUED);
+                self.control.show_notice(text::CHAIN_ABORTED);
                 return self.cancel();
             }
             let is_due = code.is_some()
@@ -226,9 +242,9 @@ impl CommandQueue {
             }
             let Ok(id) = started else { return self.cancel() };
             self.shared.borrow_mut().waiting.pop_front();
-            last = id.map(|id| (id, first.next, time));
+            last = id.map(|id| (id, first.sequencing, time));
             let left = self.shared.borrow().waiting.len();
-            self.count.set(left);
+            self.set_waiting_count.set(left);
             if left == 0 {
                 return;
             }

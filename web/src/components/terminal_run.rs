@@ -5,8 +5,8 @@ use std::rc::Rc;
 use coracle_lab::shell::{CommandKind, PutCommand};
 use yew::prelude::*;
 
+use super::command_trace::WaitReason;
 use super::output::Output;
-use super::steps::WaitReason;
 use super::terminal_queue::awaits_value;
 use crate::cluster_view::Selection;
 use crate::control::{Controller, use_controller, use_slice};
@@ -16,7 +16,7 @@ use crate::strings::labels::terminal as text;
 use crate::strings::{self, steps};
 
 /// In the laboratory, single-line output up to this size is shown on the same line as its command.
-const BRIEF_BYTES_MAX: usize = 32;
+const INLINE_OUTPUT_BYTES_MAX: usize = 32;
 
 #[derive(Properties, PartialEq)]
 pub(super) struct Props {
@@ -33,19 +33,19 @@ pub(super) fn RunView(props: &Props) -> Html {
     let is_concealed = use_slice((), |state, ()| state.classroom.is_incident_hidden());
     let is_running = run.is_running();
     let is_brief = matches!(&run.output[..], [(_, data)]
-        if data.len() <= BRIEF_BYTES_MAX && !data.trim_ascii_end().contains(&b'\n'));
+        if data.len() <= INLINE_OUTPUT_BYTES_MAX && !data.trim_ascii_end().contains(&b'\n'));
     let line = strings::command_line(&run.line);
     let follow = control.on(move |it| it.view.open_actions(Selection::Command(id)));
     html! {
-        <div class={classes!("run", (is_brief && run.code == Some(0)).then_some("is-brief"))}
-            data-testid="run" data-id={id.to_string()} data-code={run.code.map(|it| it.to_string())}
+        <div class={classes!("run", (is_brief && run.exit_code == Some(0)).then_some("is-brief"))}
+            data-testid="run" data-id={id.to_string()} data-code={run.exit_code.map(|it| it.to_string())}
             data-state={if is_running { "running" } else { "ended" }}>
             <div class="run-line">
                 if is_laboratory {
                     <button class="run-command" data-testid="follow" title={steps::FOLLOW_HINT}
                         onclick={follow}>{ line }</button>
                     if let Some(node) = run.node {
-                        <span class="run-node">{ text::at_node(node, run.revisions_behind) }</span>
+                        <span class="run-node">{ text::target_node_label(node, run.revisions_behind) }</span>
                     }
                     if is_running
                         && is_present
@@ -70,16 +70,16 @@ pub(super) fn RunView(props: &Props) -> Html {
             if let Some(IsolatedNode { node, isolation }) =
                 run.failure_cause().filter(|_| !is_concealed)
             {
-                <p class="run-hint" data-testid="run-cause">{ steps::isolated(node, isolation) }</p>
+                <p class="run-hint" data-testid="run-cause">{ steps::isolation_reason(node, isolation) }</p>
             }
-            { hint(&control, run) }
+            { put_hint(&control, run) }
         </div>
     }
 }
 
 /// A hint for a `put` that is waiting for its value, or has taken `=` as its value. The hint is not
 /// part of the output that goals and scripts see.
-fn hint(control: &Controller, run: &CommandRun) -> Html {
+fn put_hint(control: &Controller, run: &CommandRun) -> Html {
     let is_waiting = awaits_value(run);
     let put =
         (is_waiting || run.line.contains(" =")).then(|| PutCommand::parse(&run.line)).flatten();
@@ -96,7 +96,7 @@ fn hint(control: &Controller, run: &CommandRun) -> Html {
         });
         Some(html! {
             <>
-                { text::SPACE_NOT_EQUALS }
+                { text::KEY_VALUE_SYNTAX_HINT }
                 <button class="link-button" data-testid="put-instead" {onclick}>
                     <code>{ shown }</code>
                 </button>
@@ -108,7 +108,7 @@ fn hint(control: &Controller, run: &CommandRun) -> Html {
         if is_waiting || correction.is_some() {
             <p class="run-hint" data-testid="put-hint">
                 { for correction }
-                if is_waiting { { text::WAITS_FOR_VALUE } }
+                if is_waiting { { text::AWAITING_STDIN } }
             </p>
         }
     }

@@ -38,8 +38,9 @@ impl Shell {
         shell::split_script(text, &self.variables.borrow())
     }
 
-    /// Starts a command, and returns its ID if it has one. Errors are printed in the terminal; a
-    /// plain assignment is echoed only if it `is_sole_member`.
+    /// Starts a command, and returns its ID if it has one. Errors are printed in the terminal. A
+    /// plain variable assignment is echoed only if `is_sole_member`, that is, if it is the only
+    /// command entered.
     pub(super) async fn start(
         &self,
         command: &ShellCommand,
@@ -84,8 +85,8 @@ impl Shell {
                 self.print(&line, String::new(), 0)
             }
             _ => {
-                // A command that names one endpoint, as in a runbook, expects a single result in
-                // its pipe.
+                // A piped command that names one endpoint, as in a runbook, must produce a single
+                // result, so send it to one running node.
                 let needs_node = command.targets_one_node && !filters.is_empty();
                 self.control.cluster.exec(
                     &line,
@@ -94,9 +95,9 @@ impl Shell {
                 )
             }
         };
-        // `put` reads its value up to the end of the input.
+        // Close stdin, because `put` reads its value until EOF.
         if command.input.is_some() && CommandKind::classify(&line) == CommandKind::Other {
-            self.control.driver.input(id, None);
+            self.control.driver.send_input(id, None);
         }
         if !filters.is_empty() {
             let piped =
@@ -154,11 +155,12 @@ impl Shell {
                 self.control.store.sleep(POLL_MS).await;
             };
             let whole = run.with_pipeline();
-            // A failure with output is accepted, because `grep -c` prints 0 and fails.
-            let has_failed = whole.code != Some(0) && whole.stdout().is_empty();
+            // Accept a non-zero exit code if there is output, because `grep -c` prints 0 and exits
+            // with an error.
+            let has_failed = whole.exit_code != Some(0) && whole.stdout().is_empty();
             if run.is_truncated
                 || has_failed
-                || !matches!(run.code, Some(0 | EXIT_INTERRUPTED) | None)
+                || !matches!(run.exit_code, Some(0 | EXIT_INTERRUPTED) | None)
             {
                 return Err(if run.is_truncated {
                     text::TOO_LONG
@@ -189,11 +191,11 @@ impl Shell {
                 });
                 piped.stdout = filtered.stdout;
                 piped.stderr = filtered.stderr;
-                piped.code = filtered.code;
+                piped.exit_code = filtered.code;
                 self.control.dispatch(Msg::PipeOutput(id, piped.clone()));
                 known = Some(now);
             }
-            if piped.code.is_some() {
+            if piped.exit_code.is_some() {
                 // The pipeline has exited, so interrupt its source, as when `head` ends a watch.
                 return self.control.engine.send(coracle_lab::protocol::Request::Interrupt { id });
             }
@@ -201,7 +203,7 @@ impl Shell {
         }
     }
 
-    /// Echoes the first line of input that is not executed, with the reason as its output.
+    /// Echoes rejected input in the terminal, with the reason for the rejection as its output.
     pub(super) fn print_rejection(&self, entered: &str, sentence: &str, code: i32) {
         if !self.control.driver.reject_if_rewound() {
             self.print(entered.trim(), format!("{sentence}\n"), code);

@@ -30,7 +30,7 @@ pub(crate) fn SmallTimeBar() -> Html {
     let class =
         classes!("time", is_paused.then_some("is-paused"), has_speeds.then_some("has-speeds"));
     html! {
-        <div {class} role="group" aria-label={text::ALL}>
+        <div {class} role="group" aria-label={text::CONTROLS_LABEL}>
             if is_paused {
                 <button class="square" data-testid="step-message" title={text::STEP_MESSAGE}
                     aria-label={text::STEP_MESSAGE}
@@ -38,8 +38,8 @@ pub(crate) fn SmallTimeBar() -> Html {
                     { icon(Icon::StepMessage) }
                 </button>
             }
-            { pause(&control, speed) }
-            { speeds(&control, resume) }
+            { pause_button(&control, speed) }
+            { speed_buttons(&control, resume) }
             if is_slow { <span class="slow-note">{ text::SLOW_MOTION }</span> }
         </div>
     }
@@ -54,7 +54,7 @@ fn mentions_speed(texts: &[Text]) -> bool {
     })
 }
 
-pub(crate) fn pause(control: &Controller, speed: Speed) -> Html {
+pub(crate) fn pause_button(control: &Controller, speed: Speed) -> Html {
     let is_paused = speed == Speed::Paused;
     let (sign, label) =
         if is_paused { (Icon::Play, text::PLAY) } else { (Icon::Pause, text::PAUSE) };
@@ -68,7 +68,7 @@ pub(crate) fn pause(control: &Controller, speed: Speed) -> Html {
 }
 
 /// The speed buttons. `chosen` stays highlighted while time is paused.
-fn speeds(control: &Controller, chosen: Speed) -> Html {
+fn speed_buttons(control: &Controller, chosen: Speed) -> Html {
     let choice = |(of, text, id): &(Speed, &'static str, &'static str)| {
         let (control, of) = (control.clone(), *of);
         let onclick = Callback::from(move |_| {

@@ -3,7 +3,7 @@
 use yew::prelude::*;
 
 use crate::dom::tooltip::{self, TooltipAnchor};
-use crate::strings::glossary::{TextSegment, meaning, split};
+use crate::strings::glossary::{TextSegment, definition, split};
 
 /// The attribute that marks a glossary term.
 const TERM_ATTRIBUTE: &str = "data-word";
@@ -12,7 +12,7 @@ const TOOLTIP_ID: &str = "explanation";
 
 /// Renders a text with tooltips on its glossary terms, which are also tab stops.
 pub(crate) fn with_tooltips(text: &str) -> Html {
-    pieces(text, |word| {
+    render_segments(text, |word| {
         html! {
             <button type="button" class="word" data-word={word.to_owned()}
                 aria-describedby={TOOLTIP_ID}>
@@ -22,18 +22,18 @@ pub(crate) fn with_tooltips(text: &str) -> Html {
     })
 }
 
-/// Renders a text with tooltips on its glossary terms, but without tab stops, for views with many
-/// texts.
+/// Renders a text with tooltips on its glossary terms, but without tab stops, for views that would
+/// otherwise have too many.
 pub(crate) fn with_hover_tips(text: &str) -> Html {
-    pieces(text, mark)
+    render_segments(text, glossary_term)
 }
 
 /// Renders one glossary term, whose tooltip opens on hover or touch.
-pub(crate) fn mark(word: &str) -> Html {
+pub(crate) fn glossary_term(word: &str) -> Html {
     html! { <span data-word={word.to_owned()}>{ word }</span> }
 }
 
-fn pieces(text: &str, word: impl Fn(&str) -> Html) -> Html {
+fn render_segments(text: &str, word: impl Fn(&str) -> Html) -> Html {
     let piece = |piece: TextSegment| match piece {
         TextSegment::Plain(text) => html! { { text } },
         TextSegment::Term(text) => word(text),
@@ -48,11 +48,12 @@ pub(crate) fn GlossaryTooltip() -> Html {
     use_effect_with((), {
         let mark = mark.clone();
         move |()| {
-            let listeners = tooltip::on_anchor(TERM_ATTRIBUTE, move |marked| mark.set(marked));
+            let listeners =
+                tooltip::on_anchor_change(TERM_ATTRIBUTE, move |marked| mark.set(marked));
             move || drop(listeners)
         }
     });
-    let meaning = mark.as_ref().and_then(|mark| meaning(&mark.word));
+    let meaning = mark.as_ref().and_then(|mark| definition(&mark.term));
     let style = mark.as_ref().map(TooltipAnchor::style);
     html! {
         <p id={TOOLTIP_ID} class="explanation" role="tooltip" data-testid="explanation" {style}

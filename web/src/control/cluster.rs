@@ -13,8 +13,8 @@ use crate::dom::{self, url};
 use crate::state::classroom::ClassroomMsg;
 use crate::state::presets::{Preset, RunningPreset};
 use crate::state::{ExperimentStart, Msg, PlaybackMsg};
-use crate::strings::labels::experiment::NO_DOWNLOAD;
-use crate::strings::{moments, situation};
+use crate::strings::labels::experiment::DOWNLOAD_BLOCKED;
+use crate::strings::{permalinks, situation};
 
 #[derive(Clone)]
 pub(crate) struct ClusterControl {
@@ -31,7 +31,7 @@ impl ClusterControl {
         ClusterControl { store, engine, driver, director, playback }
     }
 
-    /// Applies an action of the visitor. A story may defer it, and a challenge may reject it.
+    /// Applies one of the visitor's actions. A story may defer it, and a challenge may reject it.
     pub(crate) fn act(&self, action: Action) {
         let later = action.clone();
         if self.director.defer_if_behind(self, |it| it.act(later))
@@ -40,9 +40,9 @@ impl ClusterControl {
             return self.store.view_control().close_popover();
         }
         if matches!(action, Action::Heal(_)) {
-            let beyond_repair = situation::lost_disks(&self.store.read().view.lab);
+            let beyond_repair = situation::lost_disks_warning(&self.store.read().view.lab);
             if let Some(sentence) = beyond_repair {
-                self.store.notice(&sentence);
+                self.store.show_notice(&sentence);
             }
         }
         // Keep a message's popover open: it has the button that resumes time.
@@ -109,11 +109,11 @@ impl ClusterControl {
             match response {
                 Ok(LabResponse::Text(text)) => {
                     if dom::download(&format!("coracle-{seed}.json"), text.as_bytes()).is_err() {
-                        control.store.notice(NO_DOWNLOAD);
+                        control.store.show_notice(DOWNLOAD_BLOCKED);
                     }
                 }
                 Ok(_) => {}
-                Err(sentence) => control.store.notice(&sentence),
+                Err(sentence) => control.store.show_notice(&sentence),
             }
         });
     }
@@ -141,14 +141,19 @@ impl ClusterControl {
             let state = self.store.read();
             state.playback.is_rewound().then_some(state.view.lab.time)
         };
-        let copied = if until.is_some() { moments::COPIED_IN_PAST } else { moments::COPIED };
+        let copied =
+            if until.is_some() { permalinks::COPIED_WHILE_REWOUND } else { permalinks::COPIED };
         let control = self.clone();
         spawn_local(async move {
             // The UI already shows any error.
             if let Ok(link) = control.engine.link(until).await {
                 url::push(&link);
                 let is_copied = url::copy_to_clipboard(&link).await;
-                control.store.notice(if is_copied { copied } else { moments::IN_ADDRESS_BAR });
+                control.store.show_notice(if is_copied {
+                    copied
+                } else {
+                    permalinks::COPY_FROM_ADDRESS_BAR
+                });
             }
         });
     }
@@ -172,7 +177,7 @@ impl ClusterControl {
         if self.store.read().running_preset.as_ref() == Some(&playing) {
             return;
         }
-        let is_over = playing.is_over();
+        let is_over = playing.is_finished();
         self.store.dispatch(Msg::RunningPreset(Some(playing).filter(|_| !is_over)));
         for action in actions {
             self.act(action);

@@ -14,8 +14,8 @@ use crate::state::operation::Operation;
 use crate::state::playback::speed;
 use crate::state::workspace::{self, SidePanelContent};
 use crate::state::{Msg, PlaybackMsg};
-use crate::strings::engine::DISKS_GONE;
-use crate::strings::labels::experiment::NO_DOWNLOAD;
+use crate::strings::engine::DISKS_EVICTED;
+use crate::strings::labels::experiment::DOWNLOAD_BLOCKED;
 use crate::strings::labels::keys as text;
 
 /// A storage key that is set once a cluster has saved its disks, so that their loss can be
@@ -56,13 +56,13 @@ impl Controller {
                     && dom::stored(HAS_DISKS_KEY).is_some_and(|it| it == "1")
                 {
                     dom::store(HAS_DISKS_KEY, "");
-                    reported.dispatch(ViewMsg::Warning(DISKS_GONE.into()));
+                    reported.dispatch(ViewMsg::Warning(DISKS_EVICTED.into()));
                 }
                 if let Report::File { name, data, .. } = report
-                    && !reported.read().classroom.plays_script()
+                    && !reported.read().classroom.is_running_script()
                     && dom::download(name, data).is_err()
                 {
-                    reported.dispatch(ViewMsg::Notice(NO_DOWNLOAD.into()));
+                    reported.dispatch(ViewMsg::Notice(DOWNLOAD_BLOCKED.into()));
                 }
             }
             let now = dom::now();
@@ -94,8 +94,8 @@ impl Controller {
         self.store.dispatch(msg);
     }
 
-    pub(crate) fn notice(&self, sentence: &str) {
-        self.view.notice(sentence);
+    pub(crate) fn show_notice(&self, sentence: &str) {
+        self.view.show_notice(sentence);
     }
 
     pub(crate) fn change_workspace(&self, change: workspace::WorkspaceMsg) {
@@ -108,7 +108,7 @@ impl Controller {
         Callback::from(move |_| action(&control))
     }
 
-    pub(crate) fn on_act<E>(&self, action: Action) -> Callback<E> {
+    pub(crate) fn action_callback<E>(&self, action: Action) -> Callback<E> {
         self.on(move |control| control.cluster.act(action.clone()))
     }
 
@@ -127,7 +127,7 @@ impl Controller {
         if self.store.read().classroom.is_exercise() {
             return false;
         }
-        // The course has no picture either, but `x` still toggles projector mode.
+        // The course overview shows no cluster either, but `x` still toggles projector mode there.
         if self.store.read().classroom.hides_cluster() && key != "x" {
             return false;
         }
@@ -136,7 +136,7 @@ impl Controller {
         }
         let command = match self.store.read() {
             state if state.classroom.is_incident_hidden() => shortcuts::incident_shortcut(key),
-            state => shortcuts::shortcut(key, state.view.keyboard_node()),
+            state => shortcuts::shortcut(key, state.view.keyboard_selected_node()),
         };
         let Some(command) = command else { return false };
         // Leave the key unconsumed, so that the browser types it into the newly focused terminal.
@@ -154,8 +154,8 @@ impl Controller {
             Shortcut::StepEvent => self.playback.step(StepUnit::Event),
             Shortcut::StepMessage => self.playback.step(StepUnit::Message),
             Shortcut::StepBack => self.playback.step_recorded(true),
-            Shortcut::Faster => self.playback.set_speed(speed::adjacent(present, true)),
-            Shortcut::Slower => self.playback.set_speed(speed::adjacent(present, false)),
+            Shortcut::Faster => self.playback.set_speed(speed::adjacent_speed(present, true)),
+            Shortcut::Slower => self.playback.set_speed(speed::adjacent_speed(present, false)),
             Shortcut::CopyLink => self.cluster.copy_link(),
             Shortcut::Help => self.dispatch(Msg::Help(true)),
             Shortcut::Escape if self.store.read().is_help_open => {
@@ -178,7 +178,7 @@ impl Controller {
                 self.open_form(Operation::Put);
             }
             Shortcut::Act(action) => self.cluster.act(action),
-            Shortcut::NoNode => self.notice(text::NO_NODE),
+            Shortcut::NoNode => self.show_notice(text::NO_NODE),
         }
     }
 
@@ -186,7 +186,8 @@ impl Controller {
     pub(crate) fn focus_terminal(&self) {
         self.dispatch(Msg::ShowTerminal);
         self.view.close_popover();
-        // Unhide it directly: Yew renders later, and a hidden field cannot be focused.
+        // Unhide the terminal directly in the DOM: Yew renders later, and a hidden field cannot be
+        // focused.
         if let Some(page) = layout::find(".page:not(.has-terminal)") {
             page.set_class_name(&format!("{} has-terminal", page.class_name()));
         }

@@ -1,4 +1,4 @@
-//! Directs the cluster in stories and challenges, where time passes only during a script.
+//! Drives the cluster in stories and challenges, where time advances only while a script runs.
 //!
 //! Before continuing, the director compares the run with the one that its last script produced. If
 //! anything else has changed the cluster, it replays all scripts on a new cluster.
@@ -20,7 +20,7 @@ use crate::client::Engine;
 use crate::state::PlaybackMsg;
 use crate::state::classroom::{ClassroomMsg, OpenLesson, ScriptPhase, ScriptState};
 use crate::state::playback::pinned::{PinMsg, SavedTurn};
-use crate::strings::directed as strings;
+use crate::strings::stories;
 
 /// The wall-clock duration of a challenge's turn, in milliseconds.
 const TURN_MS: f64 = 1_500.0;
@@ -56,9 +56,9 @@ impl Director {
     pub(crate) fn replay(&self, moves: Vec<String>, is_rule_enabled: bool, is_shown: bool) {
         self.store.dispatch(ClassroomMsg::RestartChallenge);
         self.store.dispatch(PinMsg::ClearTurns);
-        let played = if is_shown { 0 } else { moves.len() };
+        let played_moves = if is_shown { 0 } else { moves.len() };
         self.update_script(|it| {
-            *it = ScriptState { moves, played, is_rule_enabled, ..ScriptState::default() }
+            *it = ScriptState { moves, played_moves, is_rule_enabled, ..ScriptState::default() }
         });
         self.play_moves();
     }
@@ -72,25 +72,27 @@ impl Director {
             return;
         }
         // The move has not started yet, so it only needs to be dequeued.
-        if moves.len() > script_state.played {
+        if moves.len() > script_state.played_moves {
             return self.update_script(|it| it.moves = moves);
         }
-        let played = moves.len();
+        let played_moves = moves.len();
         let turn = self
             .store
             .read()
             .playback
             .saved_turns
-            .get(&played)
+            .get(&played_moves)
             .filter(|_| !is_rule_enabled)
             .cloned();
         self.store.dispatch(ClassroomMsg::RestartChallenge);
-        self.update_script(|it| *it = ScriptState { moves, played, ..ScriptState::default() });
+        self.update_script(|it| {
+            *it = ScriptState { moves, played_moves, ..ScriptState::default() }
+        });
         if is_rule_enabled {
             self.store.dispatch(PinMsg::ClearTurns);
         }
-        if let Some(SavedTurn { still, progress }) = turn {
-            self.store.dispatch(PinMsg::ShowState(still.into()));
+        if let Some(SavedTurn { keyframe, progress }) = turn {
+            self.store.dispatch(PinMsg::ShowState(keyframe.into()));
             self.store.dispatch(ClassroomMsg::Progress(progress.into()));
         }
         self.play_moves();
@@ -99,10 +101,10 @@ impl Director {
     pub(crate) fn make_move(&self, name: &str) {
         let Some(open) = self.open_lesson() else { return };
         if open.is_over() {
-            return self.store.notice(strings::ATTEMPT_OVER);
+            return self.store.show_notice(stories::ATTEMPT_OVER);
         }
         if open.script_state.moves.len() == challenge::MOVES_MAX {
-            return self.store.notice(strings::TOO_MANY_MOVES);
+            return self.store.show_notice(stories::TOO_MANY_MOVES);
         }
         self.store.dispatch(PlaybackMsg::Rewind(None));
         self.update_script(|it| it.moves.push(name.to_owned()));
@@ -118,9 +120,9 @@ impl Director {
         spawn_local(async move { cluster.finish(cluster.play_moves().await).await });
     }
 
-    /// Returns whether the visitor may change the cluster or its time. A story allows it, and lets
-    /// time run freely from then on. A challenge rejects it, but makes the move that consists of
-    /// this action, if there is one.
+    /// Returns whether the visitor may change the cluster or its time. A story allows the change,
+    /// and lets time run freely from then on. A challenge rejects it, but if `action` matches one
+    /// of the challenge's moves, plays that move instead.
     pub(crate) fn permits_change(&self, action: Option<&Action>) -> bool {
         let Some(open) =
             self.open_lesson().filter(|it| it.script_state.phase != ScriptPhase::Interactive)
@@ -129,8 +131,8 @@ impl Director {
         };
         let Some(rules) = &open.task().challenge else {
             self.store.dispatch(ClassroomMsg::AbandonCluster);
-            // An empty run cancels the current animation, which would otherwise pause time when it
-            // ends.
+            // A zero-length `Run` request cancels the current animation, which would otherwise
+            // pause time when it ends.
             self.engine.send(Request::Run { id: self.engine.next_id(), millis: 0.0 });
             self.store.dispatch(PlaybackMsg::Rewind(None));
             self.driver.set_speed(Speed::Rate(1.0));
@@ -145,14 +147,14 @@ impl Director {
         };
         match rules.moves.iter().find(matches_action) {
             Some(found) => self.make_move(&found.name),
-            None => self.store.notice(strings::ONLY_MOVES),
+            None => self.store.show_notice(stories::ONLY_MOVES_ALLOWED),
         }
         false
     }
 }
 
 impl ScriptCluster {
-    /// The open step. Fails if the visitor has moved on.
+    /// The open lesson. Fails if the visitor has since left the step for which this script runs.
     pub(crate) fn open_lesson(&self) -> Result<OpenLesson, String> {
         self.director.open_lesson().filter(|_| self.is_current()).ok_or_else(String::new)
     }
@@ -172,8 +174,8 @@ impl ScriptCluster {
 
     /// Saves the current state for "Undo".
     async fn save_turn(&self, moves: usize, progress: &Progress) -> Result<(), String> {
-        let still = Keyframe { lab: self.state().await?, call: LatestCall::query(self).await };
-        let turn = Box::new(SavedTurn { still, progress: progress.clone() });
+        let keyframe = Keyframe { lab: self.state().await?, call: LatestCall::query(self).await };
+        let turn = Box::new(SavedTurn { keyframe, progress: progress.clone() });
         self.open_lesson()?;
         self.director.store.dispatch(PinMsg::SaveTurn { moves, turn });
         Ok(())
@@ -181,13 +183,13 @@ impl ScriptCluster {
 
     /// Replays the moves played so far on a new cluster, at full speed.
     async fn replay_moves(&self, open: &OpenLesson) -> Result<(ScriptPlayer, Progress), String> {
-        let ScriptState { ref moves, played, is_rule_enabled, .. } = open.script_state;
+        let ScriptState { ref moves, played_moves, is_rule_enabled, .. } = open.script_state;
         let mut game = challenge::prepare(self, open.task(), is_rule_enabled).await?;
-        for (number, name) in moves[..played].iter().enumerate() {
+        for (number, name) in moves[..played_moves].iter().enumerate() {
             self.save_turn(number, &game.1).await?;
             challenge::play_move(self, open.task(), &mut game, name).await?;
         }
-        self.save_turn(played, &game.1).await?;
+        self.save_turn(played_moves, &game.1).await?;
         self.unpin().await?;
         self.report_prepared(Ok(game.0.clone()));
         Ok(game)
@@ -195,7 +197,7 @@ impl ScriptCluster {
 
     async fn play_moves(&self) -> Result<(), String> {
         let (director, open) = (&self.director, self.open_lesson()?);
-        let ScriptState { mut played, ref fingerprint, .. } = open.script_state;
+        let ScriptState { mut played_moves, ref fingerprint, .. } = open.script_state;
         let mut game = (open.player.clone(), open.progress.clone());
         if fingerprint.is_empty() || *fingerprint != self.fingerprint().await? {
             game = self.replay_moves(&open).await?;
@@ -204,10 +206,11 @@ impl ScriptCluster {
         loop {
             self.open_lesson()?;
             director.store.dispatch(ClassroomMsg::Progress(game.1.clone().into()));
-            director.update_script(|it| it.played = played);
+            director.update_script(|it| it.played_moves = played_moves);
             let now = self.open_lesson()?;
-            let Some(name) = now.script_state.moves.get(played).filter(|_| !now.is_over()) else {
-                director.update_script(|it| it.moves.truncate(played));
+            let Some(name) = now.script_state.moves.get(played_moves).filter(|_| !now.is_over())
+            else {
+                director.update_script(|it| it.moves.truncate(played_moves));
                 if now.is_done() && now.earns_credit() {
                     director.store.dispatch(ClassroomMsg::ChallengeWon(Some(now.into())));
                 }
@@ -215,10 +218,10 @@ impl ScriptCluster {
             };
             let rejection = challenge::play_move(self, open.task(), &mut game, name).await?;
             if let Some(reason) = rejection {
-                director.store.notice(&strings::no_effect(&reason));
+                director.store.show_notice(&stories::no_effect(&reason));
             }
-            played += 1;
-            self.save_turn(played, &game.1).await?;
+            played_moves += 1;
+            self.save_turn(played_moves, &game.1).await?;
         }
     }
 
@@ -236,7 +239,7 @@ impl ScriptCluster {
             self.report_prepared(Err(reason));
         } else if open.script_state.skipped_stops > 0 {
             go_to_step(&open, open.step + open.script_state.skipped_stops);
-        } else if open.script_state.played < open.script_state.moves.len() {
+        } else if open.script_state.played_moves < open.script_state.moves.len() {
             director.play_moves();
         }
     }

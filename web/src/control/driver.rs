@@ -17,22 +17,23 @@ pub(crate) struct EngineDriver {
 impl EngineDriver {
     /// Sends a request to the engine, unless it has stopped or the view is rewound.
     pub(super) fn send(&self, request: Request) {
-        if self.store.read().fatal.is_some() {
-            self.store.notice(STOPPED);
+        if self.store.read().fatal_error.is_some() {
+            self.store.show_notice(STOPPED);
         } else if !self.reject_if_rewound() {
             self.engine.send(request);
         }
     }
 
     /// Returns whether changes must be rejected because the view is rewound, and shows a notice if
-    /// so. If the view only shows an incident's cause, it returns to the present instead.
+    /// so. If the view was rewound only to show an incident's cause, returns it to the present and
+    /// allows the change.
     pub(crate) fn reject_if_rewound(&self) -> bool {
         if self.store.read().shows_incident_cause() {
             self.store.dispatch(PlaybackMsg::Rewind(None));
         }
         let is_past = self.store.read().playback.is_rewound();
         if is_past {
-            self.store.notice(timeline::PAST_IS_READ_ONLY);
+            self.store.show_notice(timeline::PAST_IS_READ_ONLY);
         }
         is_past
     }
@@ -51,7 +52,7 @@ impl EngineDriver {
         let line = line.trim();
         let line = line.strip_prefix("etcdctl ").unwrap_or(line).to_string();
         self.store.dispatch(Msg::CommandStarted { id, line: line.clone(), node });
-        self.engine.mark_typed();
+        self.engine.mark_user_command_run();
         if self.store.read().playback.pinned.is_none() {
             self.store.view_control().close_popover();
         }
@@ -60,13 +61,13 @@ impl EngineDriver {
         }
         self.engine.send(Request::Exec { id, line, node, input: None, advance: false });
         for line in typed {
-            self.input(id, Some(line.clone()));
+            self.send_input(id, Some(line.clone()));
         }
         id
     }
 
-    /// Sends a line, or the end of the input, to a running command.
-    pub(crate) fn input(&self, id: u64, line: Option<String>) {
+    /// Sends a line of standard input to a running command, or EOF for `None`.
+    pub(crate) fn send_input(&self, id: u64, line: Option<String>) {
         if self.reject_if_rewound() {
             return;
         }

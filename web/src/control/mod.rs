@@ -1,5 +1,5 @@
-//! How the site's components read the state, and act on it and on the engine. Each part of
-//! [`Controller`] uses only those in later rows.
+//! The site's controller layer, through which components read the state and send actions. Each part
+//! of [`Controller`] uses only the modules in later rows of this table.
 //!
 //! | module | holds |
 //! |---|---|

@@ -73,16 +73,16 @@ impl PlaybackControl {
     /// Shows the state at a position on the timeline. It never replays the run, which would take
     /// seconds.
     pub(crate) fn seek(&self, time: Nanos) {
-        /// The largest acceptable distance to a locally recorded state. After a run at full speed,
-        /// they are further apart.
-        const GAP_MAX: Nanos = 250_000_000;
+        /// The maximum distance in virtual time to a locally recorded state for that state to be
+        /// shown. After a run at full speed, recorded states are further apart than this.
+        const SEEK_TOLERANCE: Nanos = 250_000_000;
         self.pause();
         let show = move |store: &Store, moment| {
             store.dispatch_all([moment, PlaybackMsg::SeekTime(time)].map(Msg::from));
         };
         let snapshot = self.store.read().playback.rewind_buffer.at(time);
-        // In a short run, that gap could contain a whole election.
-        let gap = GAP_MAX.min(self.store.read().current_lab().time / 100);
+        // Reduce the tolerance in a short run, where it could span a whole election.
+        let gap = SEEK_TOLERANCE.min(self.store.read().current_lab().time / 100);
         if snapshot.is_some_and(|it| time.abs_diff(it.lab.time) <= gap) {
             return show(&self.store, PlaybackMsg::Rewind(Some(time)));
         }
@@ -138,7 +138,7 @@ impl PlaybackControl {
         }
     }
 
-    /// Advances time until a message has arrived, and its receiver has had time for two syncs.
+    /// Advances time until a message has arrived and its receiver has had time for two fsyncs.
     pub(crate) fn deliver(&self, message: u64) {
         let left = {
             let state = self.store.read();
@@ -155,7 +155,7 @@ impl PlaybackControl {
     /// Resumes time once the popover of the message that paused it has closed. Called before each
     /// repaint, because many actions close the popover.
     pub(crate) fn resume_after_message(&self) {
-        let speed = self.store.read().speed_after_message();
+        let speed = self.store.read().auto_resume_speed();
         if let Some(speed) = speed {
             self.set_speed(speed);
         }
@@ -182,7 +182,7 @@ impl PlaybackControl {
             Some(id) => self.select_message(id),
             None => {
                 self.pause();
-                self.store.notice(text::NO_MESSAGE);
+                self.store.show_notice(text::NO_MESSAGE);
             }
         }
     }

@@ -15,8 +15,8 @@ const POLL_INTERVAL_MS: u32 = 200;
 /// Queries with their results, which are all from the same virtual time.
 pub(crate) type QueryResults = Rc<Vec<(Query, Result<QueryResult, String>)>>;
 
-/// Sends queries to the engine; with `is_live`, again after each change of the cluster. Returns an
-/// empty list until the first results arrive.
+/// Sends queries to the engine. If `is_live`, resends them after each change of the cluster.
+/// Returns an empty list until the first results arrive.
 #[hook]
 pub(crate) fn use_queries(queries: Vec<Query>, is_live: bool) -> QueryResults {
     let control = use_controller();

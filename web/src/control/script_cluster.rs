@@ -15,11 +15,11 @@ use futures_util::future::{Either, select};
 
 use super::Director;
 use crate::client::Engine;
-use crate::state::typed::{TypedCommand, commands_after};
+use crate::state::typed_command::{TypedCommand, commands_after};
 use crate::state::{Msg, PlaybackMsg};
 
 /// The slowest playback rate, at which a 40 ms message takes about a second.
-const RATE_MIN: f64 = 0.04;
+const PLAYBACK_RATE_MIN: f64 = 0.04;
 
 /// How fast a script is played.
 #[derive(Clone, Copy, PartialEq)]
@@ -33,15 +33,15 @@ pub(crate) enum Pace {
 
 #[derive(Clone, Copy, PartialEq)]
 pub(crate) enum ScriptKind {
-    /// The preparation of a step, which the caller has already begun.
+    /// The setup script of a step that the caller has already begun.
     Step,
-    /// A story, a challenge or a check, which may start its cluster again.
+    /// The script of a story, a challenge or a lesson check, which may restart its cluster.
     Directed,
     Scenario,
 }
 
-/// The cluster as a script sees it. Its calls fail once the visitor has moved on to another step or
-/// experiment, so that an unfinished script cannot change the new cluster.
+/// A script's handle to the cluster. Its calls fail once the visitor has switched to another step
+/// or experiment, so that an unfinished script cannot change the new cluster.
 pub(crate) struct ScriptCluster {
     pub(crate) director: Director,
     kind: ScriptKind,
@@ -52,19 +52,19 @@ pub(crate) struct ScriptCluster {
     pub(crate) deadline: Cell<Option<Nanos>>,
 }
 
-fn attempt(director: &Director, script: ScriptKind) -> u32 {
+fn current_attempt(director: &Director, script: ScriptKind) -> u32 {
     let state = director.store.read();
     if script == ScriptKind::Scenario { state.attempt } else { state.classroom.attempt }
 }
 
 impl ScriptCluster {
     pub(crate) fn new(director: &Director, kind: ScriptKind) -> ScriptCluster {
-        let (attempt, director) = (attempt(director, kind), director.clone());
+        let (attempt, director) = (current_attempt(director, kind), director.clone());
         ScriptCluster { director, kind, attempt, pace: Pace::Full.into(), deadline: None.into() }
     }
 
     pub(crate) fn is_current(&self) -> bool {
-        self.attempt == attempt(&self.director, self.kind)
+        self.attempt == current_attempt(&self.director, self.kind)
     }
 
     pub(crate) fn engine(&self) -> Result<&Engine, String> {
@@ -96,7 +96,7 @@ impl ScriptCluster {
         let Some(rate) = rate.filter(|_| !is_skipped) else {
             return self.fast_forward(millis).await;
         };
-        self.play_at(millis, Speed::Rate(rate.max(RATE_MIN))).await
+        self.play_at(millis, Speed::Rate(rate.max(PLAYBACK_RATE_MIN))).await
     }
 
     /// Plays `millis` of virtual time at `rate` times the visitor's speed, and waits while the
@@ -116,7 +116,8 @@ impl ScriptCluster {
             if let Either::Left((result, _)) = select(&mut run, store.next_change()).await {
                 return result;
             }
-            // The driver sends pauses. Sending one again here would cancel a single step.
+            // `EngineDriver` already sends pause requests. Repeating one here would cancel a single
+            // step.
             if mem::replace(&mut shown, speed()) != shown && shown != Speed::Paused {
                 self.engine()?.send(Request::ShowSpeed(shown));
             }

@@ -1,7 +1,7 @@
-//! Opens the stops of a story.
+//! Opens and plays a story's stops, which are its steps.
 //!
 //! A story with a recording is played from that recording, while its nodes stay paused. They catch
-//! up only when the reader or a script needs them. Other stories are played by their nodes.
+//! up only when the reader or a script needs them. A story without a recording runs on live nodes.
 
 use coracle_lab::protocol::{Nanos, Request, Settings, Speed, StorageKind};
 use coracle_lessons::lesson::Step;
@@ -17,11 +17,11 @@ use crate::state::guide::GuideMsg;
 use crate::state::playback::clip::{ClipCommand, ClipPlayer};
 use crate::state::playback::pinned::PinMsg;
 use crate::state::{Msg, PlaybackMsg};
-use crate::strings::directed as strings;
+use crate::strings::stories;
 
 /// The wall-clock duration of a stop's animation in a story without a recording, in milliseconds.
 const ANIMATION_MS: f64 = 3_000.0;
-const DEFERRED_MAX: usize = 100;
+const DEFERRED_ACTIONS_MAX: usize = 100;
 
 impl Director {
     /// Plays the open stop. A recorded stop jumps to its end if the reader `has_seen_it`.
@@ -39,7 +39,8 @@ impl Director {
         };
         self.engine.send(Request::Speed(Speed::Paused));
         if !self.store.read().has_frame {
-            // `coracle.ready` waits for a cluster, and a single node starts fastest.
+            // Start a single-node cluster: `coracle.ready` needs some cluster to resolve, and one
+            // node starts fastest.
             let settings =
                 Settings { nodes: 1, storage: StorageKind::Memory, ..Settings::default() };
             self.engine.send(Request::Start { settings });
@@ -49,13 +50,13 @@ impl Director {
         let playback = ClipPlayer::new(recording, open.step, self.store.read().view.symbols());
         self.store.dispatch(PinMsg::ShowStop(playback.into()));
         if !has_seen_it && !self.store.read().playback.prefers_reduced_motion {
-            self.control_stop(ClipCommand::Play);
+            self.control_recording(ClipCommand::Play);
         }
     }
 
     /// Plays, pauses or seeks the recording. If the live nodes have taken over, switches back to
     /// the recording first.
-    pub(crate) fn control_stop(&self, control: ClipCommand) {
+    pub(crate) fn control_recording(&self, control: ClipCommand) {
         let is_live = self.store.read().playback.clip().is_none();
         if let Some(open) = self.open_lesson().filter(|_| is_live) {
             let part = self.store.read().playback.stop_position;
@@ -92,8 +93,8 @@ impl Director {
         turns
     }
 
-    /// If a story's nodes lag behind its picture, defers `action` until they have caught up, and
-    /// returns true. The action is dropped if the reader moves to another stop.
+    /// If a story's nodes lag behind the displayed recording, defers `action` until they have
+    /// caught up, and returns true. The action is dropped if the reader moves to another stop.
     pub(crate) fn defer_if_behind<C: Clone + 'static>(
         &self,
         caller: &C,
@@ -113,11 +114,11 @@ impl Director {
     }
 
     fn defer(&self, action: DeferredAction) {
-        if self.deferred.borrow().len() == DEFERRED_MAX {
-            return self.store.notice(strings::QUEUE_FULL);
+        if self.deferred.borrow().len() == DEFERRED_ACTIONS_MAX {
+            return self.store.show_notice(stories::QUEUE_FULL);
         }
         self.deferred.borrow_mut().push(action);
-        self.store.dispatch(PinMsg::AwaitNodes);
+        self.store.dispatch(PinMsg::AwaitEngine);
         let cluster = ScriptCluster::new(self, ScriptKind::Directed);
         spawn_local(async move {
             let director = &cluster.director;
@@ -132,8 +133,8 @@ impl Director {
     pub(crate) async fn catch_up_for_script(&self, is_read_only: bool) {
         while self.store.read().playback.clip().is_some() {
             if !is_read_only {
-                self.control_stop(ClipCommand::Seek(1.0));
-                self.store.dispatch(PinMsg::AwaitNodes);
+                self.control_recording(ClipCommand::Seek(1.0));
+                self.store.dispatch(PinMsg::AwaitEngine);
             }
             if ScriptCluster::new(self, ScriptKind::Directed).catch_up().await.is_ok() {
                 return;
@@ -146,7 +147,9 @@ impl Director {
     pub(crate) fn catch_up_for_laboratory(&self) {
         let is_needed = {
             let state = self.store.read();
-            !state.is_focused() && state.playback.clip().is_some() && !state.playback.awaits_nodes()
+            !state.is_focused()
+                && state.playback.clip().is_some()
+                && !state.playback.has_deferred_action()
         };
         if is_needed {
             self.store.dispatch(PinMsg::Clip(ClipCommand::Seek(1.0)));
@@ -179,7 +182,7 @@ impl ScriptCluster {
         {
             let _ = director.store.next_change().await;
         }
-        let is_awaited = director.store.read().playback.awaits_nodes();
+        let is_awaited = director.store.read().playback.has_deferred_action();
         let until = match director.store.read().playback.clip() {
             Some(playback) => {
                 (is_awaited && playback.fraction_played() < 1.0).then(|| playback.time())

@@ -45,8 +45,8 @@ impl Store {
         ViewControl(Rc::new(self.clone()))
     }
 
-    pub(crate) fn notice(&self, sentence: &str) {
-        self.view_control().notice(sentence);
+    pub(crate) fn show_notice(&self, sentence: &str) {
+        self.view_control().show_notice(sentence);
     }
 
     /// Changes the state, and calls all subscribers.
@@ -55,7 +55,7 @@ impl Store {
         self.dispatch_all([msg.into()]);
     }
 
-    /// The number of calls of [`Store::dispatch`]. The engine's reports are not among them.
+    /// The number of calls to [`Store::dispatch`], excluding the engine's reports.
     pub(crate) fn dispatch_count(&self) -> u64 {
         self.0.dispatch_count.get()
     }

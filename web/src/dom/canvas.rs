@@ -40,7 +40,7 @@ impl Canvas {
     }
 
     /// Whether the canvas is still attached to the document.
-    pub(crate) fn is_shown(&self) -> bool {
+    pub(crate) fn is_attached(&self) -> bool {
         self.element.is_connected()
     }
 
@@ -69,7 +69,7 @@ impl Canvas {
     }
 
     /// Draws the trail behind a moving message.
-    pub(crate) fn trail(&self, from: Point, to: Point, color: &str) {
+    pub(crate) fn draw_trail(&self, from: Point, to: Point, color: &str) {
         let context = &self.context;
         self.set_transform(Point::default(), 1.0);
         context.set_stroke_style_str(color);

@@ -95,7 +95,7 @@ pub(crate) fn scroll_into_view(pane: &str, shown: &Element) {
     const MARGIN: f64 = 8.0;
     let Some(pane) = element(pane) else { return };
     let (outer, inner) = (rect(&pane), rect(shown));
-    // Allow for a step's question, which can be a sticky heading at the top of the pane.
+    // Leave space for a step's question, which can be a sticky heading at the top of the pane.
     let style = |heading: &Element| window().get_computed_style(heading).ok().flatten();
     let position = |heading: &Element| style(heading)?.get_property_value("position").ok();
     let heading = pane.query_selector("h2").ok().flatten();

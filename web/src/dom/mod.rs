@@ -79,8 +79,8 @@ pub fn focus_element(element: &Element) {
     let _ = element.unchecked_ref::<HtmlElement>().focus();
 }
 
-/// Opens a dialog over the page, or closes it.
-pub(crate) fn open_dialog(id: &str, is_open: bool) {
+/// Opens or closes a modal dialog.
+pub(crate) fn set_dialog_open(id: &str, is_open: bool) {
     let dialog = element(id).and_then(|element| element.dyn_into::<HtmlDialogElement>().ok());
     match dialog.filter(|dialog| dialog.open() != is_open) {
         // This cannot fail, because the dialog is in the page and closed.
@@ -137,14 +137,15 @@ pub(crate) fn scroll_to_end(element: &Element) {
     element.set_scroll_top(element.scroll_height());
 }
 
-/// Whether text is selected. Clicks and Ctrl-C then refer to it.
+/// Whether text is selected. If so, clicks and Ctrl-C are left to the browser, for selecting and
+/// copying.
 pub(crate) fn has_selection() -> bool {
     let selection = window().get_selection().ok().flatten();
     selection.is_some_and(|selection| !selection.is_collapsed())
 }
 
 /// Whether the end of a scrolling element is visible.
-pub(crate) fn is_at_end(element: &Element) -> bool {
+pub(crate) fn is_scrolled_to_end(element: &Element) -> bool {
     element.scroll_height() - element.scroll_top() - element.client_height() < 24
 }
 
@@ -188,7 +189,7 @@ pub fn is_checked(event: &Event) -> bool {
 
 /// The pointer's position relative to the element with this id, and whether it is a touch, which is
 /// less precise.
-pub(crate) fn pointer(event: &PointerEvent, id: &str) -> (Point, bool) {
+pub(crate) fn pointer_position(event: &PointerEvent, id: &str) -> (Point, bool) {
     (mouse_position(event, id), event.pointer_type() == "touch")
 }
 
@@ -246,15 +247,15 @@ pub(crate) fn is_dark() -> bool {
 
 /// The root attribute that enables projector mode, in which the style sheets enlarge everything.
 /// `?projector` sets it.
-const PROJECTOR: &str = "data-projector";
+const PROJECTOR_ATTRIBUTE: &str = "data-projector";
 
 pub(crate) fn is_projector_mode() -> bool {
-    root().has_attribute(PROJECTOR)
+    root().has_attribute(PROJECTOR_ATTRIBUTE)
 }
 
 pub(crate) fn set_projector_mode(is_projected: bool) {
     // Fails only for invalid names.
-    let _ = root().toggle_attribute_with_force(PROJECTOR, is_projected);
+    let _ = root().toggle_attribute_with_force(PROJECTOR_ATTRIBUTE, is_projected);
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -266,11 +267,12 @@ pub enum Theme {
     Dark,
 }
 
-const THEME: &str = "coracle-theme";
+const THEME_STORAGE_KEY: &str = "coracle-theme";
 
 pub fn stored_theme() -> Theme {
     let storage = window().local_storage().ok().flatten();
-    match storage.and_then(|storage| storage.get_item(THEME).ok().flatten()).as_deref() {
+    match storage.and_then(|storage| storage.get_item(THEME_STORAGE_KEY).ok().flatten()).as_deref()
+    {
         Some("light") => Theme::Light,
         Some("dark") => Theme::Dark,
         _ => Theme::Auto,
@@ -291,8 +293,8 @@ pub fn apply_theme(theme: Theme) {
     if let Ok(Some(storage)) = window().local_storage() {
         // If the storage is full or not permitted, the choice is not stored.
         let _ = match name {
-            Some(name) => storage.set_item(THEME, name),
-            None => storage.remove_item(THEME),
+            Some(name) => storage.set_item(THEME_STORAGE_KEY, name),
+            None => storage.remove_item(THEME_STORAGE_KEY),
         };
     }
 }
@@ -313,14 +315,14 @@ pub fn download_blob(name: &str, blob: &Blob) -> Result<(), JsValue> {
 }
 
 /// The name of the selected file, and its size in bytes.
-pub(crate) fn chosen_name_and_size(event: &Event) -> Option<(String, usize)> {
+pub(crate) fn selected_file_name_and_size(event: &Event) -> Option<(String, usize)> {
     let field: HtmlInputElement = event.target()?.dyn_into().ok()?;
     let file = field.files()?.get(0)?;
     Some((file.name(), file.size() as usize))
 }
 
 /// The text of the selected file.
-pub(crate) async fn chosen_file(event: Event) -> Option<String> {
+pub(crate) async fn read_selected_file(event: Event) -> Option<String> {
     let field: HtmlInputElement = event.target()?.dyn_into().ok()?;
     let file = field.files()?.get(0)?;
     let text = JsFuture::from(file.text()).await.ok()?;
@@ -331,7 +333,7 @@ pub(crate) async fn chosen_file(event: Event) -> Option<String> {
 
 /// Calls back once, after this number of milliseconds.
 pub(crate) fn set_timeout(millis: u32, callback: impl FnOnce() + 'static) {
-    // Not gloo's `Timeout`, which leaks its callback unless the handle is kept.
+    // Avoids gloo's `Timeout`, which leaks its callback unless the handle is kept.
     spawn_local(async move {
         sleep(millis).await;
         callback();
@@ -422,7 +424,7 @@ pub fn on_key(callback: impl Fn(&str) -> bool + 'static) -> (Listener, Listener)
             is_pointed.set(false);
         }
         // Space presses a button that was reached with the keyboard, but not one that was clicked.
-        if key == " " && is_pointed.get() && focus_matches(BUTTONS) {
+        if key == " " && is_pointed.get() && focus_matches(BUTTON_SELECTOR) {
             blur();
         }
         let has_modifier = event.ctrl_key() || event.alt_key() || event.meta_key();
@@ -439,20 +441,20 @@ pub fn on_key(callback: impl Fn(&str) -> bool + 'static) -> (Listener, Listener)
 /// Calls back on a horizontal swipe, with whether it went left. Drags that start on a node or on
 /// the slider are ignored, because they cut a link or move the slider.
 pub(crate) fn on_swipe(callback: impl Fn(bool) + 'static) -> [Listener; 2] {
-    const DISTANCE: f64 = 50.0;
+    const SWIPE_DISTANCE_MIN: f64 = 50.0;
     let shared = Rc::new((Cell::new(None), callback));
     ["pointerdown", "pointerup"].map(|name| {
         let shared = shared.clone();
         Listener::new(document().into(), name, move |event| {
             let Ok(event) = event.dyn_into::<PointerEvent>() else { return };
-            let (at, is_touch) = pointer(&event, "app");
+            let (at, is_touch) = pointer_position(&event, "app");
             if name == "pointerdown" {
                 let is_dragged = ["data-node", "data-scrubs"]
                     .iter()
                     .any(|it| closest_attribute(&event, it).is_some());
                 shared.0.set((is_touch && !is_dragged).then_some(at));
             } else if let Some(start) = shared.0.take()
-                && (at.x - start.x).abs() > DISTANCE.max((at.y - start.y).abs())
+                && (at.x - start.x).abs() > SWIPE_DISTANCE_MIN.max((at.y - start.y).abs())
             {
                 shared.1(at.x < start.x);
             }
@@ -461,13 +463,17 @@ pub(crate) fn on_swipe(callback: impl Fn(bool) + 'static) -> [Listener; 2] {
 }
 
 /// The selector for elements that accept typed text.
-const TEXT_FIELDS: &str =
+const TEXT_FIELD_SELECTOR: &str =
     "input:not([type=range], [type=checkbox], [type=radio]), textarea, select";
 /// The selector for elements that the Space key activates.
-const BUTTONS: &str = "button, summary, input:is([type=checkbox], [type=range], [type=radio])";
+const BUTTON_SELECTOR: &str =
+    "button, summary, input:is([type=checkbox], [type=range], [type=radio])";
 
 /// Calls back on a click or a focus change outside the element with this id.
-pub(crate) fn on_outside(id: String, callback: impl Fn() + Clone + 'static) -> [Listener; 2] {
+pub(crate) fn on_outside_interaction(
+    id: String,
+    callback: impl Fn() + Clone + 'static,
+) -> [Listener; 2] {
     ["pointerdown", "focusin"].map(|name| {
         let (selector, callback) = (format!("#{id}"), callback.clone());
         Listener::new(document().into(), name, move |event| {
@@ -494,10 +500,10 @@ pub fn focus_matches(selector: &str) -> bool {
 fn is_handled_by_focused(key: &str) -> bool {
     match key {
         "Escape" => false,
-        "Enter" => focus_matches(&format!("a, {BUTTONS}, {TEXT_FIELDS}")),
-        " " => focus_matches(&format!("{BUTTONS}, {TEXT_FIELDS}")),
+        "Enter" => focus_matches(&format!("a, {BUTTON_SELECTOR}, {TEXT_FIELD_SELECTOR}")),
+        " " => focus_matches(&format!("{BUTTON_SELECTOR}, {TEXT_FIELD_SELECTOR}")),
         _ if key.starts_with("Arrow") && focus_matches("input[type=radio], [data-scrubs]") => true,
-        _ => focus_matches(TEXT_FIELDS),
+        _ => focus_matches(TEXT_FIELD_SELECTOR),
     }
 }
 

@@ -30,8 +30,8 @@ fn probe() -> oneshot::Receiver<()> {
 pub(crate) async fn rendered() {
     loop {
         let _ = probe().await;
-        // An idle scheduler runs in the next microtask. One that has interrupted long work
-        // continues only after a timer.
+        // Probe again to check that Yew's scheduler is idle: an idle scheduler runs the probe in
+        // the next microtask, but one that has yielded during long work resumes only after a timer.
         let mut second = probe();
         let _ = JsFuture::from(Promise::resolve(&JsValue::NULL)).await;
         if second.try_recv() == Ok(Some(())) {
@@ -53,8 +53,8 @@ pub(crate) fn animation_frame() -> JsFuture {
     JsFuture::from(Promise::new(&mut |resolve, _| _ = window().request_animation_frame(&resolve)))
 }
 
-/// Waits until after the next repaint. Returns early if the page is not visible, because it then
-/// gets none.
+/// Waits until after the next repaint. Returns early if the page is not visible, because the
+/// browser does not repaint it then.
 pub(crate) async fn painted() {
     let mut frame = animation_frame();
     while !is_out_of_sight() {

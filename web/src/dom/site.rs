@@ -27,11 +27,11 @@ pub(crate) fn is_embedded() -> bool {
 
 /// Whether this tab has opened the console of `coracle demo`.
 pub fn is_in_demo() -> bool {
-    stored_in_tab(DEMO_TOKEN_HEADER).is_some()
+    stored_in_session(DEMO_TOKEN_HEADER).is_some()
 }
 
 /// The hash of the site's files (`xtask/src/offline.rs`).
-pub fn release() -> String {
+pub fn release_hash() -> String {
     let element = root().query_selector("meta[name=coracle-release]").ok().flatten();
     element.and_then(|element| element.get_attribute("content")).unwrap_or_default()
 }
@@ -71,7 +71,9 @@ pub(crate) async fn fetch(address: &str) -> Result<String, String> {
 
 /// Converts a lesson from Markdown to JSON. The error is a message for the visitor.
 pub(crate) async fn read_lesson(markdown: &str) -> Result<String, String> {
-    call(READ_LESSON_FN, markdown, "").await.map_err(|_| text::NO_PARSER.to_owned())
+    call_boot_function(READ_LESSON_FN, markdown, "")
+        .await
+        .map_err(|_| text::PARSER_LOAD_FAILED.to_owned())
 }
 
 /// Defines the custom element `space-time` of `www/diagram.js`. The error is a message for the
@@ -104,11 +106,13 @@ pub(crate) async fn filter(
 /// Loads a script of the site, and calls its default export. The error is a message for the
 /// visitor.
 async fn call_script(name: &str, argument: &str) -> Result<String, String> {
-    call("callScript", name, argument).await.map_err(|_| text::unreachable(&format!("{name}.js")))
+    call_boot_function("callScript", name, argument)
+        .await
+        .map_err(|_| text::unreachable(&format!("{name}.js")))
 }
 
 /// Calls a function of `www/boot.js`.
-async fn call(name: &str, first: &str, second: &str) -> Result<String, JsValue> {
+async fn call_boot_function(name: &str, first: &str, second: &str) -> Result<String, JsValue> {
     let function: Function = Reflect::get(&window(), &name.into())?.dyn_into()?;
     let promise: Promise =
         function.call2(&JsValue::NULL, &first.into(), &second.into())?.dyn_into()?;
@@ -145,12 +149,12 @@ pub fn store(name: &str, text: &str) -> bool {
 }
 
 /// The value of a key in this tab's session storage.
-pub fn stored_in_tab(name: &str) -> Option<String> {
+pub fn stored_in_session(name: &str) -> Option<String> {
     window().session_storage().ok()??.get_item(name).ok()?
 }
 
 /// Sets or removes a key in session storage, if the browser permits it.
-pub fn store_in_tab(name: &str, text: Option<&str>) {
+pub fn store_in_session(name: &str, text: Option<&str>) {
     if let Ok(Some(storage)) = window().session_storage() {
         let _ = match text {
             Some(text) => storage.set_item(name, text),

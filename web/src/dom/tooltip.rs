@@ -9,16 +9,16 @@ use web_sys::{Element, Event, KeyboardEvent};
 use super::{Listener, document, window};
 
 /// The width of a tooltip in pixels.
-const WIDTH: f64 = 290.0;
+const TOOLTIP_WIDTH: f64 = 290.0;
 
 /// The element that a tooltip points at: its glossary term, and its position in the window.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct TooltipAnchor {
-    pub(crate) word: String,
+    pub(crate) term: String,
     left: f64,
     top: f64,
     bottom: f64,
-    height: f64,
+    window_height: f64,
     is_in_stage: bool,
 }
 
@@ -26,17 +26,17 @@ impl TooltipAnchor {
     /// The tooltip's CSS position: below the element, or above it in the lower half of the window.
     /// For a term above the picture, it is at the top of the window, where it covers no node.
     pub(crate) fn style(&self) -> String {
-        let TooltipAnchor { left, top, bottom, height, .. } = self;
-        match *bottom > height / 2.0 {
+        let TooltipAnchor { left, top, bottom, window_height, .. } = self;
+        match *bottom > window_height / 2.0 {
             _ if self.is_in_stage => format!("left:{left}px;top:4px"),
-            true => format!("left:{left}px;bottom:{}px", height - top + 6.0),
+            true => format!("left:{left}px;bottom:{}px", window_height - top + 6.0),
             false => format!("left:{left}px;top:{}px", bottom + 6.0),
         }
     }
 }
 
 /// Calls back with the selected element, and with `None` when it is no longer selected.
-pub(crate) fn on_anchor(
+pub(crate) fn on_anchor_change(
     attribute: &'static str,
     callback: impl Fn(Option<TooltipAnchor>) + 'static,
 ) -> Vec<Listener> {
@@ -47,7 +47,7 @@ pub(crate) fn on_anchor(
     let listen = |name: &'static str| {
         let (callback, is_hovered) = (callback.clone(), is_hovered.clone());
         Listener::new(document().into(), name, move |event| {
-            let mark = anchor(&event, attribute);
+            let mark = anchor_for_event(&event, attribute);
             let is_over = name == "mouseover";
             if !is_over || mark.is_some() || is_hovered.get() {
                 is_hovered.set(is_over && mark.is_some());
@@ -64,19 +64,19 @@ pub(crate) fn on_anchor(
     listeners
 }
 
-fn anchor(event: &Event, attribute: &str) -> Option<TooltipAnchor> {
+fn anchor_for_event(event: &Event, attribute: &str) -> Option<TooltipAnchor> {
     let target: Element = event.target()?.dyn_into().ok()?;
     let element = target.closest(&format!("[{attribute}]")).ok()??;
     let size = |size: Result<wasm_bindgen::JsValue, _>| size.ok().and_then(|size| size.as_f64());
     let width = size(window().inner_width())?;
-    let height = size(window().inner_height())?;
+    let window_height = size(window().inner_height())?;
     let place = element.get_bounding_client_rect();
     Some(TooltipAnchor {
-        word: element.get_attribute(attribute)?,
-        left: place.left().min(width - WIDTH).max(8.0),
+        term: element.get_attribute(attribute)?,
+        left: place.left().min(width - TOOLTIP_WIDTH).max(8.0),
         top: place.top(),
         bottom: place.bottom(),
-        height,
+        window_height,
         is_in_stage: element.closest(".stage").is_ok_and(|stage| stage.is_some()),
     })
 }

@@ -78,7 +78,7 @@ pub async fn copy_to_clipboard(text: &str) -> bool {
 }
 
 /// Calls back after every change of the fragment.
-pub fn on_fragment(callback: impl Fn() + 'static) -> Listener {
+pub fn on_fragment_change(callback: impl Fn() + 'static) -> Listener {
     Listener::new(window().into(), "hashchange", move |_| callback())
 }
 

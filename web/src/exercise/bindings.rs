@@ -62,5 +62,5 @@ extern "C" {
 /// Loads the exercises' JavaScript module. The error is a message for the visitor.
 pub(super) async fn load() -> Result<Tools, String> {
     let tools = call_script("exercises").await;
-    tools.map(JsCast::unchecked_into).map_err(|_| strings::NOT_LOADED.to_owned())
+    tools.map(JsCast::unchecked_into).map_err(|_| strings::LOAD_FAILED.to_owned())
 }

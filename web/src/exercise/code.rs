@@ -8,7 +8,7 @@ fn storage_key(step_key: &str) -> String {
     format!("coracle-code {step_key}")
 }
 
-/// The code as the student left it. `None` if the student has not edited it.
+/// The student's last saved code. `None` if the student has not edited it.
 pub fn stored_code(step_key: &str) -> Option<String> {
     dom::stored(&storage_key(step_key))
 }

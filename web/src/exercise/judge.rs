@@ -1,4 +1,4 @@
-//! Judges a solution in a worker of its own.
+//! Tests a student's solution in a dedicated Web Worker.
 
 use coracle_lessons::exercise::{Exercise, Failure, Verdict};
 use wasm_bindgen::closure::Closure;
@@ -14,8 +14,8 @@ impl Drop for SearchGuard {
     }
 }
 
-/// Runs `code` until a run fails or all have passed. `on_progress` receives the number of passed
-/// runs. Dropping the future terminates the worker.
+/// Runs `code` repeatedly, until a run fails or all runs have passed. `on_progress` receives the
+/// number of passed runs. Dropping the future terminates the worker.
 ///
 /// The code may be untrusted, so call this only after a click. An error says why the judge could
 /// not run; it says nothing about the code.

@@ -1,4 +1,4 @@
-//! The picture of a verdict's run, with its legend and the buttons that select an event.
+//! The diagram of an exercise's test run, with its legend and the buttons that select an event.
 
 use coracle_lessons::exercise::Verdict;
 use wasm_bindgen::closure::Closure;
@@ -9,7 +9,7 @@ use crate::dom;
 use crate::icon::{Icon, icon};
 use crate::strings::exercise as strings;
 
-const AREA: &str = "exercise-diagram";
+const DIAGRAM_AREA_ID: &str = "exercise-diagram";
 
 pub(super) struct Replay {
     /// The code that was tested. The student may have edited it since.
@@ -50,19 +50,19 @@ impl Replay {
     pub(super) fn view(&self, is_hidden: bool, step: &Callback<i32>) -> Html {
         html! {
             <div class="card exercise-run" hidden={is_hidden}>
-                <div id={AREA} class="run-area" />
+                <div id={DIAGRAM_AREA_ID} class="run-area" />
                 <footer>
-                    <span class="label">{ strings::shown_run(&self.verdict) }</span>
+                    <span class="label">{ strings::diagram_run_label(&self.verdict) }</span>
                     <span class="run-legend" aria-hidden="true">
                         <i class="is-request" />{ strings::REQUEST }
                         <i class="is-answer" />{ strings::RESPONSE }
                         <i class="is-call" />{ strings::CALL }
                     </span>
                     <button class="quiet" onclick={step.reform(|_| -1)}>
-                        { icon(Icon::Up) }{ strings::EARLIER }
+                        { icon(Icon::Up) }{ strings::EARLIER_EVENT }
                     </button>
                     <button class="quiet" onclick={step.reform(|_| 1)}>
-                        { icon(Icon::Down) }{ strings::LATER }
+                        { icon(Icon::Down) }{ strings::LATER_EVENT }
                     </button>
                 </footer>
             </div>
@@ -72,7 +72,9 @@ impl Replay {
     /// Draws into the elements of [`Replay::view`]. `select` receives the line of each event that
     /// is selected.
     pub(super) fn draw(&mut self, tools: &Tools, select: Callback<Option<u32>>) {
-        let Some(area) = dom::element(AREA).filter(|_| self.mounted.is_none()) else { return };
+        let Some(area) = dom::element(DIAGRAM_AREA_ID).filter(|_| self.mounted.is_none()) else {
+            return;
+        };
         let on_select = Closure::new(move |line| select.emit(line));
         let diagram = tools.draw(&area, &self.verdict.diagram, &on_select);
         self.mounted = Some(MountedDiagram { diagram, _on_select: on_select });

@@ -52,13 +52,13 @@ enum TestState {
 }
 
 struct RunningTest {
-    passed: u32,
-    search: AbortHandle,
+    passed_runs: u32,
+    abort_handle: AbortHandle,
 }
 
 impl Drop for RunningTest {
     fn drop(&mut self) {
-        self.search.abort();
+        self.abort_handle.abort();
     }
 }
 
@@ -84,7 +84,7 @@ pub(crate) struct Workbench {
     is_stored: bool,
     test: TestState,
     marked_line: Option<u32>,
-    /// Whether the reference is shown even though there is a run to show.
+    /// Whether the API reference is shown even though a test run's diagram is available.
     wants_reference: bool,
 }
 
@@ -131,7 +131,9 @@ impl Component for Workbench {
                 *test = TestState::Running(start_test(context, self.code.clone()))
             }
             (Message::Stop, test) => *test = TestState::None,
-            (Message::Progress(passed), TestState::Running(running)) => running.passed = passed,
+            (Message::Progress(passed), TestState::Running(running)) => {
+                running.passed_runs = passed
+            }
             (Message::Judged { result: Err(reason), .. }, test) => {
                 *test = TestState::JudgeFailed(reason)
             }
@@ -171,7 +173,7 @@ impl Component for Workbench {
                 <div id={SCENE_ID} class="exercise-scene">
                     if is_loaded {
                         { self.verdict(&context.props().exercise) }
-                        { self.card(context) }
+                        { self.diagram_or_reference(context) }
                     }
                 </div>
             </>
@@ -215,7 +217,7 @@ impl Workbench {
         let class = classes!("exercise-test", (!context.props().is_done).then_some("primary"));
         html! {
             <>
-                <button class="quiet" data-testid="exercise-reset" title={strings::RESET_ABOUT}
+                <button class="quiet" data-testid="exercise-reset" title={strings::RESET_TOOLTIP}
                     onclick={link.callback(|_| Message::Reset)}>
                     { icon(Icon::Restart) }<span>{ strings::RESET }</span>
                 </button>
@@ -247,22 +249,22 @@ impl Workbench {
                 <p class="exercise-verdict" role="status" data-testid="exercise-verdict"
                     data-state={state}>
                     { text }
-                    if is_edited { <small>{ strings::EDITED }</small> }
+                    if is_edited { <small>{ strings::EDITED_SINCE_TEST }</small> }
                     if !self.is_stored { <strong>{ strings::NOT_STORED }</strong> }
                 </p>
-                if let TestState::Running(RunningTest { passed, .. }) = self.test {
+                if let TestState::Running(RunningTest { passed_runs, .. }) = self.test {
                     <p class="exercise-progress faint">
-                        <progress max={TEST_RUNS.to_string()} value={passed.to_string()}
-                            aria-label={strings::TESTING} />
-                        { strings::run(passed + 1) }
+                        <progress max={TEST_RUNS.to_string()} value={passed_runs.to_string()}
+                            aria-label={strings::PROGRESS_LABEL} />
+                        { strings::run_label(passed_runs + 1) }
                     </p>
                 }
             </>
         }
     }
 
-    /// The diagram of the test run, or else the reference.
-    fn card(&self, context: &Context<Self>) -> Html {
+    /// The diagram of the test run, or otherwise the API reference.
+    fn diagram_or_reference(&self, context: &Context<Self>) -> Html {
         let link = context.link();
         let replay = match &self.test {
             TestState::Judged(replay) if replay.has_run() => Some(replay),
@@ -315,12 +317,12 @@ fn verdict_text(verdict: &Verdict) -> Html {
 fn start_test(context: &Context<Workbench>, code: String) -> RunningTest {
     let exercise = context.props().exercise.clone();
     let progress = context.link().callback(Message::Progress);
-    let (work, search) = abortable(async move {
+    let (work, abort_handle) = abortable(async move {
         let result = judge(&exercise, &code, move |passed| progress.emit(passed)).await;
         Message::Judged { code, result }
     });
     context.link().send_future_batch(async { work.await.ok() });
-    RunningTest { passed: 0, search }
+    RunningTest { passed_runs: 0, abort_handle }
 }
 
 /// Scrolls to the verdict and its diagram, which are below the editor in a narrow window.

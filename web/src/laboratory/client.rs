@@ -16,8 +16,8 @@ use crate::state::command::CommandLine;
 use crate::state::workspace::{RequestDraft, WorkspaceMsg};
 use crate::strings::labels::client as text;
 use crate::strings::panels;
-use crate::strings::pictures::clipped;
-use crate::widgets::dropdown::{Dropdown, dropdown_label, heading, option, remark};
+use crate::strings::pictures::ellipsize;
+use crate::widgets::dropdown::{Dropdown, dropdown_label, heading, hint, option};
 
 /// The node that receives the next request: the selected one or, with "Any node", one that can
 /// serve it. The command records the node, so that a replay uses the same one.
@@ -86,7 +86,7 @@ pub(crate) fn ClientBar() -> Html {
     let request = |group: &super::forms::FormGroup| {
         let first = group.operations[0];
         let onclick = control.on(move |it| it.open_form(first));
-        option(&format!("request-{}", first.id()), group.name, remark(group.about), onclick)
+        option(&format!("request-{}", first.id()), group.name, hint(group.description), onclick)
     };
     let more = html! { <>{ icon(Icon::More) }{ dropdown_label(text::MORE) }</> };
     html! {
@@ -118,7 +118,7 @@ fn ReadButton() -> Html {
                 onclick={control.on(move |it| read(it, Some(node)))}>{ node }</button>
         }
     };
-    let latest = remark(text::LATEST);
+    let latest = hint(text::LATEST);
     let linearizable = control.on(|it| read(it, None));
     html! {
         <div class="joined read">
@@ -144,10 +144,10 @@ pub(crate) fn ActionBar() -> Html {
         use_slice((), |state, ()| state.is_compact().then(|| state.workspace.draft.clone()));
     let Some(RequestDraft { key, value }) = draft else { return html! {} };
     html! {
-        <section class="action-bar" aria-label={text::FREQUENT}>
+        <section class="action-bar" aria-label={text::FREQUENT_ACTIONS}>
             <NeedsCluster>
                 <button class="primary" data-testid="write" onclick={control.on(write)}>
-                    { text::WRITE }<code>{ clipped(&format!("{key}={value}"), 5) }</code>
+                    { text::WRITE }<code>{ ellipsize(&format!("{key}={value}"), 5) }</code>
                 </button>
                 <ReadButton />
                 <PartitionAndHeal />

@@ -15,8 +15,9 @@ use crate::strings::timeline;
 use crate::widgets::dropdown::{Dropdown, checkbox, dropdown_label};
 
 const LIST_ID: &str = "feed-lines";
-/// How many lines are shown, apart from faults. Older ones are kept for a narrower filter.
-const SHOWN_MAX: usize = 250;
+/// The maximum number of lines shown, not counting faults. Older lines are retained, so that a
+/// narrower filter can show them.
+const VISIBLE_LINES_MAX: usize = 250;
 
 #[derive(Properties, PartialEq)]
 pub(super) struct Props {
@@ -71,7 +72,7 @@ fn FeedLines(props: &LinesProps) -> Html {
                 !state.playback.is_rewound() || line.at <= state.view.lab.time
             };
             let shown = |(number, line): (usize, Rc<FeedLine>)| {
-                (number < SHOWN_MAX || line.topic == FeedTopic::Fault).then_some(line)
+                (number < VISIBLE_LINES_MAX || line.topic == FeedTopic::Fault).then_some(line)
             };
             let lines = || state.feed.lines(filter).into_iter().rev().filter(is_due).enumerate();
             (!is_reading).then(|| lines().filter_map(shown).collect::<Vec<_>>())
@@ -122,8 +123,8 @@ fn header(filter: &FeedFilter, choose: &Callback<FeedFilter>, nodes: &[NodeNumbe
     let before = filter.clone();
     let select = node_select(NodeSelect {
         id: "feed-node",
-        label: text::WHICH_NODE,
-        none: text::ALL_NODES,
+        label: text::NODE_FILTER_LABEL,
+        none_label: text::ALL_NODES,
         nodes,
         node: filter.node,
         onchange: choose.reform(move |node| FeedFilter { node, ..before.clone() }),

@@ -1,5 +1,5 @@
-//! The laboratory as the figure embedded in a question's page. That page shows the steps' texts,
-//! and selects a step through this frame's URL (`www/question.js`).
+//! Runs the laboratory as an interactive figure, embedded in a question's page. That page shows the
+//! steps' texts, and selects a step through this frame's URL (`www/question.js`).
 
 use std::rc::Rc;
 
@@ -20,8 +20,8 @@ use crate::state::runs::CommandRun;
 use crate::state::{Msg, State, workspace};
 use crate::strings::scenarios as text;
 
-/// The prefix of a figure's URL fragment. `NAME&step=NUMBER` plays a step, and `CELL_ID_PREFIX`
-/// alone gives the reader control of the cluster.
+/// The prefix of a figure's URL fragment. After it, a question's name with `&step=NUMBER` plays
+/// that step, and the name alone gives the reader control of the cluster.
 pub(crate) const QUESTION_PREFIX: &str = "#question=";
 const QUESTIONS_DIR: &str = "questions";
 
@@ -42,11 +42,11 @@ pub(crate) async fn open(control: Controller, fragment: String) {
     let story = match story {
         _ if url::fragment() != fragment => return,
         Ok(story) => story,
-        Err(reason) => return control.notice(&reason),
+        Err(reason) => return control.show_notice(&reason),
     };
     let stop = number.parse::<usize>().ok().and_then(|number| number.checked_sub(1));
     let Some(stop) = stop.filter(|stop| *stop < story.steps.len()) else {
-        return control.notice(text::NO_STEP);
+        return control.show_notice(text::NO_STEP);
     };
     let tab = Tab::for_pictures(&story.steps[stop].task.show);
     let continues = story.steps[stop].task.stop.as_ref().is_some_and(|it| !it.is_first);
@@ -112,8 +112,8 @@ fn figure_state(state: &State, (): &()) -> Option<FigureState> {
     Some(FigureState { phase: guide.phase, stop, runs, clients: clients.collect() })
 }
 
-/// The latest output of the story's clients and commands. The question's page reads the progress
-/// from the attributes.
+/// The latest output of the story's clients and commands. The embedding page reads the story's
+/// progress from this element's attributes.
 #[component]
 pub(crate) fn FigureOutput() -> Html {
     let Some(FigureState { phase, stop, runs, clients }) = use_slice((), figure_state) else {

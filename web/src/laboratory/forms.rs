@@ -1,4 +1,4 @@
-//! One form for each operation.
+//! The laboratory's request forms, one for each etcd operation.
 
 use yew::prelude::*;
 
@@ -11,18 +11,22 @@ use crate::{dom, strings};
 /// A group of forms that share a menu entry and the side panel.
 pub(super) struct FormGroup {
     pub(super) name: &'static str,
-    pub(super) about: &'static str,
+    pub(super) description: &'static str,
     pub(super) operations: &'static [Operation],
 }
 
 pub(super) const GROUPS: [FormGroup; 5] = [
-    FormGroup { name: label::PUT_OR_GET, about: "", operations: &[Operation::Put, Operation::Get] },
-    FormGroup { name: label::DELETE, about: "", operations: &[Operation::Delete] },
-    FormGroup { name: label::TXN, about: "", operations: &[Operation::Txn] },
-    FormGroup { name: label::WATCH, about: "", operations: &[Operation::Watch] },
+    FormGroup {
+        name: label::PUT_OR_GET,
+        description: "",
+        operations: &[Operation::Put, Operation::Get],
+    },
+    FormGroup { name: label::DELETE, description: "", operations: &[Operation::Delete] },
+    FormGroup { name: label::TXN, description: "", operations: &[Operation::Txn] },
+    FormGroup { name: label::WATCH, description: "", operations: &[Operation::Watch] },
     FormGroup {
         name: label::LEASES,
-        about: label::ABOUT_LEASES,
+        description: label::LEASES_HINT,
         operations: &[Operation::Lease, Operation::KeepAlive, Operation::Revoke],
     },
 ];
@@ -71,7 +75,7 @@ fn Form(props: &Props) -> Html {
     let operation = props.operation;
     let node = use_slice((), |state, ()| state.target_node());
     let values = use_state(|| {
-        let preset = |field: &FormField| (field.name, field.preset.to_string());
+        let preset = |field: &FormField| (field.name, field.default_value.to_string());
         FormValues(operation.fields().iter().map(preset).collect())
     });
     let last = use_state(|| None::<u64>);
@@ -115,7 +119,7 @@ fn Form(props: &Props) -> Html {
             if let Some(run) = run {
                 <pre class="output" data-testid={format!("{id}-output")}
                     data-state={if is_running { "running" } else { "ended" }}
-                    data-code={run.code.map(|code| code.to_string())}><Output {run} /></pre>
+                    data-code={run.exit_code.map(|code| code.to_string())}><Output {run} /></pre>
             }
         </form>
     }

@@ -18,7 +18,7 @@ use crate::state::runs::CommandRun;
 use crate::state::{Msg, State};
 use crate::strings::{self, scenarios as text};
 
-/// What the panel shows.
+/// The data that the scenario guide panel renders.
 #[derive(Clone, PartialEq)]
 struct GuidePanelState {
     guide: ScenarioGuide,
@@ -27,7 +27,7 @@ struct GuidePanelState {
     outputs: Vec<Rc<CommandRun>>,
 }
 
-fn panel(state: &State, (): &()) -> Option<GuidePanelState> {
+fn panel_state(state: &State, (): &()) -> Option<GuidePanelState> {
     let guide = ScenarioGuide {
         is_collapsed: !state.shows_guide(),
         ..state.guide.clone().filter(|it| !it.is_figure)?
@@ -43,10 +43,10 @@ fn panel(state: &State, (): &()) -> Option<GuidePanelState> {
 #[component]
 pub(crate) fn GuidePanel() -> Html {
     let control = use_controller();
-    let Some(shown) = use_slice((), panel) else { return html! {} };
+    let Some(shown) = use_slice((), panel_state) else { return html! {} };
     let (guide, stop, count) = (&shown.guide, shown.stop, shown.guide.story.steps.len());
     let unfold = control.on(move |it| {
-        revisit(it, stop);
+        revisit_stop(it, stop);
         dom::after_rendering(|| dom::focus("guide-next"));
     });
     html! {
@@ -55,7 +55,7 @@ pub(crate) fn GuidePanel() -> Html {
             aria-label={guide.story.title.clone()}>
             <div class="guide-head">
                 <b>{ text::heading(&guide.story.title) }</b>
-                <span>{ text::stop(count.min(stop + 1), count) }</span>
+                <span>{ text::stop_position(count.min(stop + 1), count) }</span>
                 { progress::bar(stop, count) }
                 if guide.is_collapsed {
                     <button class="link-button" data-testid="guide-resume" onclick={unfold}>
@@ -107,7 +107,7 @@ fn stop_text(panel: &GuidePanelState) -> Html {
     }
 }
 
-fn revisit(control: &Controller, stop: usize) {
+fn revisit_stop(control: &Controller, stop: usize) {
     control.playback.pause();
     control.dispatch(Msg::Guide(GuideMsg::Revisit(stop)));
 }
@@ -121,13 +121,13 @@ fn navigation(control: &Controller, panel: &GuidePanelState) -> Html {
     let has_back = stop > 0 && phase == GuidePhase::Stopped;
     let back = control.on(move |it| {
         if has_back {
-            revisit(it, stop - 1);
+            revisit_stop(it, stop - 1);
         }
     });
     let next = control.on(move |it| match phase {
         GuidePhase::Playing => {}
         _ if is_over => play(it, ScenarioGuide { stop_states: Vec::new(), ..guide.clone() }),
-        _ if stop + 1 < guide.stop_states.len() => revisit(it, stop + 1),
+        _ if stop + 1 < guide.stop_states.len() => revisit_stop(it, stop + 1),
         _ => play(it, guide.clone()),
     });
     let try_it = control.on(|it| {
@@ -142,12 +142,12 @@ fn navigation(control: &Controller, panel: &GuidePanelState) -> Html {
                 { icon(Icon::Back) }{ text::BACK }
             </button>
             <button class="quiet" data-testid="guide-try" disabled={phase == GuidePhase::Playing}
-                onclick={try_it}>{ text::TRY }</button>
+                onclick={try_it}>{ text::TRY_IT_YOURSELF }</button>
             <button class="quiet" data-testid="guide-close"
                 onclick={|_| dom::url::set_fragment("laboratory")}>{ text::CLOSE }</button>
             <button id="guide-next" class="primary" data-testid="guide-next" onclick={next}
                 aria-disabled={(phase == GuidePhase::Playing).to_string()}>
-                { if is_over { text::AGAIN } else { text::NEXT } }
+                { if is_over { text::PLAY_AGAIN } else { text::NEXT } }
                 { icon(if is_over { Icon::Restart } else { Icon::Forward }) }
             </button>
         </nav>

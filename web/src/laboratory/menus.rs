@@ -5,7 +5,7 @@ use yew::platform::spawn_local;
 use yew::prelude::*;
 
 use super::NeedsCluster;
-use super::scenarios::{SCENARIO_PREFIX, list};
+use super::scenarios::{SCENARIO_PREFIX, load_scenario_list};
 use super::settings::Settings;
 use crate::control::{use_controller, use_slice};
 use crate::dom;
@@ -14,7 +14,7 @@ use crate::state::ExperimentStart;
 use crate::state::presets::Preset;
 use crate::strings::labels::{experiment, header as text};
 use crate::strings::scenarios;
-use crate::widgets::dropdown::{Dropdown, dropdown_label, heading, option, remark, shortcut};
+use crate::widgets::dropdown::{Dropdown, dropdown_label, heading, hint, option, shortcut};
 
 #[component]
 pub(crate) fn Menus() -> Html {
@@ -28,10 +28,10 @@ pub(crate) fn Menus() -> Html {
             <NeedsCluster>
                 <Dropdown id="scenarios" label={dropdown_label(text::SCENARIOS)}
                     button={if is_playing { "quiet is-chosen" } else { "quiet" }}>
-                    <Scenarios />
+                    <ScenariosMenu />
                 </Dropdown>
                 <Dropdown key={attempt} id="share" label={share} name={text::SHARE}>
-                    <Share />
+                    <ShareMenu />
                 </Dropdown>
             </NeedsCluster>
             <Dropdown id="settings" label={icon(Icon::More)} name={text::SETTINGS}>
@@ -42,14 +42,14 @@ pub(crate) fn Menus() -> Html {
 }
 
 #[component]
-fn Scenarios() -> Html {
+fn ScenariosMenu() -> Html {
     let control = use_controller();
     let guided = use_slice((), |state, ()| state.guide.as_ref().map(|guide| guide.name.clone()));
     let all = use_slice((), |state, ()| state.scenarios.clone());
     use_effect_with((), {
         let control = control.clone();
         // If the list fails to load, the menu shows only the presets.
-        move |()| spawn_local(async move { _ = list(&control).await })
+        move |()| spawn_local(async move { _ = load_scenario_list(&control).await })
     });
     let playing = use_slice((), |state, ()| state.running_preset.as_ref().map(|it| it.preset));
     let link = |scenario: &Entry| {
@@ -63,7 +63,7 @@ fn Scenarios() -> Html {
         }
     };
     let button = |preset: Preset| {
-        let (name, about) = preset.texts();
+        let (name, about) = preset.name_and_description();
         let is_playing = playing == Some(preset);
         html! {
             <button class="option" data-testid={format!("preset-{}", preset.id())} title={about}
@@ -72,7 +72,7 @@ fn Scenarios() -> Html {
                 })}
                 aria-pressed={is_playing.to_string()}>
                 <span>{ name }</span>
-                if is_playing { { remark(scenarios::STOP) } }
+                if is_playing { { hint(scenarios::STOP) } }
             </button>
         }
     };
@@ -86,7 +86,7 @@ fn Scenarios() -> Html {
 }
 
 #[component]
-fn Share() -> Html {
+fn ShareMenu() -> Html {
     let control = use_controller();
     let copy = control.on(|it| it.cluster.copy_link());
     let onchange = {
@@ -94,9 +94,9 @@ fn Share() -> Html {
         Callback::from(move |event: Event| {
             let control = control.clone();
             spawn_local(async move {
-                match dom::chosen_file(event).await {
+                match dom::read_selected_file(event).await {
                     Some(text) => control.cluster.confirm_and_start(ExperimentStart::Saved(text)),
-                    None => control.notice(experiment::UNREADABLE),
+                    None => control.show_notice(experiment::UNREADABLE),
                 }
             });
         })

@@ -11,7 +11,7 @@ use crate::strings::labels::stage as text;
 use crate::strings::{self, panels};
 
 /// The maximum number of buttons.
-const SHOWN_MAX: usize = 24;
+const BUTTONS_MAX: usize = 24;
 
 #[component]
 pub(super) fn MessageList() -> Html {
@@ -29,7 +29,7 @@ pub(super) fn MessageList() -> Html {
     });
     let count = flights.as_ref().map_or(text::PAUSE_TO_LIST.to_owned(), |it| it.len().to_string());
     let flights = flights.unwrap_or_default();
-    let more = flights.len().saturating_sub(SHOWN_MAX);
+    let more = flights.len().saturating_sub(BUTTONS_MAX);
     let button = |flight: &Flight| {
         let (control, id) = (control.clone(), flight.id);
         let onclick = Callback::from(move |_| control.playback.select_message(id));
@@ -38,7 +38,7 @@ pub(super) fn MessageList() -> Html {
             "{}→{} {}",
             endpoint_name(*from),
             endpoint_name(*to),
-            strings::kind(message.kind).0
+            strings::describe_message_kind(message.kind).0
         );
         // The label starts with the visible text, so that voice control can select the button.
         let label = format!("{way}: {}", panels::message_label(flight));
@@ -55,8 +55,8 @@ pub(super) fn MessageList() -> Html {
     html! {
         <div class="messages" role="group" aria-label={text::MESSAGES}>
             <p class="option"><span>{ text::MESSAGES }</span><small>{ count }</small></p>
-            { for flights.iter().take(SHOWN_MAX).map(button) }
-            if more > 0 { <span class="faint">{ strings::and_more(more) }</span> }
+            { for flights.iter().take(BUTTONS_MAX).map(button) }
+            if more > 0 { <span class="faint">{ strings::overflow_label(more) }</span> }
         </div>
     }
 }

@@ -37,6 +37,6 @@ use crate::control::use_slice;
 #[component]
 pub(crate) fn NeedsCluster(props: &ChildrenProps) -> Html {
     let disabled =
-        use_slice((), |state, ()| state.fatal.is_some() || state.playback.clip().is_some());
+        use_slice((), |state, ()| state.fatal_error.is_some() || state.playback.clip().is_some());
     html! { <fieldset class="controls" {disabled}>{ props.children.clone() }</fieldset> }
 }

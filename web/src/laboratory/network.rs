@@ -29,7 +29,7 @@ pub(crate) fn NetworkBar() -> Html {
                 <div class="joined node-count">
                     <button data-testid="remove-node" aria-label={text::REMOVE_NODE}
                         title={text::REMOVE_NODE} disabled={count < 2}
-                        onclick={control.on(remove_last)}>{ icon(Icon::Minus) }</button>
+                        onclick={control.on(remove_last_node)}>{ icon(Icon::Minus) }</button>
                     <span>{ panels::node_count(count) }</span>
                     <Dropdown id="add" class="opens-up" label={icon(Icon::Plus)} button=""
                         name={text::ADD} disabled={count >= MAX_NODES.into()}>
@@ -41,7 +41,7 @@ pub(crate) fn NetworkBar() -> Html {
     }
 }
 
-pub(super) fn remove_last(control: &Controller) {
+pub(super) fn remove_last_node(control: &Controller) {
     let last = control.store.read().view.ring().pop();
     last.into_iter().for_each(|node| control.cluster.act(Action::RemoveNode(node)));
 }
@@ -52,8 +52,8 @@ pub(super) fn AddNode() -> Html {
     let [voter, learner] = [Action::AddNode(true), Action::AddLearner(true)];
     html! {
         <>
-            { option("add-node", text::ADD_NODE, shortcut("N"), control.on_act(voter)) }
-            { option("add-learner", text::ADD_LEARNER, html! {}, control.on_act(learner)) }
+            { option("add-node", text::ADD_NODE, shortcut("N"), control.action_callback(voter)) }
+            { option("add-learner", text::ADD_LEARNER, html! {}, control.action_callback(learner)) }
         </>
     }
 }
@@ -69,7 +69,7 @@ pub(super) fn PartitionAndHeal() -> Html {
                 <Partitions />
             </Dropdown>
             <button data-testid="heal-network" title={text::HEAL_NETWORK_HINT}
-                onclick={control.on_act(Action::HealNetwork(true))}>
+                onclick={control.action_callback(Action::HealNetwork(true))}>
                 { icon(Icon::Heal) }{ text::HEAL_NETWORK }
             </button>
         </>
@@ -87,7 +87,7 @@ fn Partitions() -> Html {
     let chosen = use_state(Vec::<NodeNumber>::new);
     let partition = |group: &[NodeNumber]| {
         let (group, rest) = nodes.iter().partition(|node| group.contains(node));
-        control.on_act(Action::Partition(vec![rest, group]))
+        control.action_callback(Action::Partition(vec![rest, group]))
     };
     let toggle = |node: &NodeNumber| {
         let is_chosen = chosen.contains(node);
@@ -109,7 +109,8 @@ fn Partitions() -> Html {
     let without = partition(&neighbours(&voters, first + voters.len() - size, size));
     html! {
         <>
-            // Two voters have no minority.
+            // Offer this partition only if a minority exists, which is not the case with two
+            // voters.
             if leader.is_some() && size > 0 {
                 { option("partition-leader", text::LEADER_IN_MINORITY, html! {}, with_leader) }
                 { option("partition-followers", text::LEADER_IN_MAJORITY, html! {}, without) }
@@ -120,11 +121,11 @@ fn Partitions() -> Html {
                 { for nodes.iter().map(toggle) }
                 <button data-testid="partition-chosen" onclick={partition(&chosen)}
                     disabled={chosen.is_empty() || chosen.len() == nodes.len()}>
-                    { text::SEPARATE }
+                    { text::APPLY_PARTITION }
                 </button>
             </div>
             <hr />
-            <p class="options-note">{ text::DRAW }</p>
+            <p class="options-note">{ text::DRAW_HINT }</p>
         </>
     }
 }
@@ -159,7 +160,7 @@ pub(super) fn NetworkOptions() -> Html {
                 value={percent(network.duplicate_ppm)} onchange={change(|value| NetworkChange {
                     duplicate: Some(value / 100.0), ..NetworkChange::default() })} />
             <hr />
-            { option("heal", text::HEAL, shortcut("H"), control.on_act(Action::Heal(true))) }
+            { option("heal", text::HEAL, shortcut("H"), control.action_callback(Action::Heal(true))) }
         </>
     }
 }

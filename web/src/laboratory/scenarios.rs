@@ -19,7 +19,7 @@ use crate::strings::scenarios::NO_SCENARIO;
 pub(crate) const SCENARIO_PREFIX: &str = "#scenario=";
 
 /// Loads the list of scenarios once.
-pub(super) async fn list(control: &Controller) -> Result<Rc<Vec<Entry>>, String> {
+pub(super) async fn load_scenario_list(control: &Controller) -> Result<Rc<Vec<Entry>>, String> {
     if control.store.read().scenarios.is_empty() {
         control.dispatch(Msg::Guide(GuideMsg::ScenariosLoaded(
             load::fetch_json(SCENARIOS_DIR, "index").await?,
@@ -32,7 +32,7 @@ pub(super) async fn list(control: &Controller) -> Result<Rc<Vec<Entry>>, String>
 /// cluster.
 pub(crate) async fn open(control: Controller, name: String) {
     let loading = async {
-        list(&control).await?.iter().find(|it| it.id == name).ok_or(NO_SCENARIO)?;
+        load_scenario_list(&control).await?.iter().find(|it| it.id == name).ok_or(NO_SCENARIO)?;
         load::fetch_json::<Lesson>(SCENARIOS_DIR, &name).await
     };
     match loading.await {
@@ -52,14 +52,14 @@ pub(crate) async fn open(control: Controller, name: String) {
             };
             play(&control, guide);
         }
-        Err(reason) => control.notice(&reason),
+        Err(reason) => control.show_notice(&reason),
     }
 }
 
 /// Plays the scenario to the first stop that `guide` has not reached yet.
 pub(super) fn play(control: &Controller, guide: ScenarioGuide) {
-    // Restart if the visitor has let time pass: the next text assumes the cluster as it was at the
-    // stop.
+    // Restart the cluster if the visitor has let time pass, because the next stop's text assumes
+    // the state at the current stop.
     let restarts =
         guide.stop_states.is_empty() || guide.has_left_stop(control.store.read().current_lab());
     play_from(control, guide, restarts);

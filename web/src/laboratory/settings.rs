@@ -1,10 +1,10 @@
-//! The Settings menu: the next experiment, the appearance, and a compact window's overflow.
+//! The Settings menu: the next experiment, appearance, and controls that a small window omits.
 
 use coracle_lab::protocol::{MAX_NODES, NodeNumber, StorageKind, StorageReason};
 use yew::prelude::*;
 
 use super::NeedsCluster;
-use super::network::{AddNode, NetworkOptions, remove_last};
+use super::network::{AddNode, NetworkOptions, remove_last_node};
 use super::time_bar::SpeedOptions;
 use crate::cluster_view::ViewMsg;
 use crate::components::nav_links::NavLinks;
@@ -28,9 +28,9 @@ pub(super) fn Settings() -> Html {
         Callback::from(move |theme| control.dispatch(ViewMsg::Theme(theme)))
     };
     let project = control.on(move |it| it.dispatch(Msg::ProjectorMode(!is_projected)));
-    let projector = if is_projected { header::END_PROJECTOR } else { header::PROJECTOR };
+    let projector = if is_projected { header::EXIT_PROJECTOR } else { header::PROJECTOR };
     let help = control.on(|it| it.dispatch(Msg::Help(true)));
-    let remove = option("remove-node", faults::REMOVE_NODE, html! {}, control.on(remove_last));
+    let remove = option("remove-node", faults::REMOVE_NODE, html! {}, control.on(remove_last_node));
     let back = control.on(|it| it.playback.step_recorded(true));
     html! {
         <>
@@ -44,7 +44,7 @@ pub(super) fn Settings() -> Html {
                 <ExperimentSettings />
             </NeedsCluster>
             <hr />
-            { select("theme", header::THEME, themes.to_vec(), theme, set_theme) }
+            { select_field("theme", header::THEME, themes.to_vec(), theme, set_theme) }
             { option("projector", projector, shortcut("X"), project) }
             { option("help-button", header::HELP, shortcut("?"), help) }
         </>
@@ -91,8 +91,8 @@ fn ExperimentSettings() -> Html {
                 <span>{ text::SEED }</span>
                 <input data-testid="seed-input" value={(*seed).clone()} {oninput} />
             </label>
-            { select("node-count", text::NODES, counts, *nodes, nodes.setter().to_callback()) }
-            { select("storage-kind", text::DISKS, kinds, storage, choose) }
+            { select_field("node-count", text::NODES, counts, *nodes, nodes.setter().to_callback()) }
+            { select_field("storage-kind", text::DISKS, kinds, storage, choose) }
             if let Some(reason) = reason {
                 <p class="options-note" data-testid="storage"
                     data-kind={if kind == StorageKind::Browser { "browser" } else { "memory" }}>
@@ -103,7 +103,7 @@ fn ExperimentSettings() -> Html {
     }
 }
 
-fn select<T: Copy + PartialEq + 'static>(
+fn select_field<T: Copy + PartialEq + 'static>(
     id: &'static str,
     label: &'static str,
     choices: Vec<(T, impl ToString)>,
@@ -144,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seed_is_a_number_or_a_word() {
+    fn seed_is_parsed_as_a_number_or_hashed_from_text() {
         assert_eq!(parse_seed(" 42 "), 42);
         assert_eq!(parse_seed("coracle"), parse_seed("coracle "));
         assert_ne!(parse_seed("coracle"), parse_seed("Coracle"));

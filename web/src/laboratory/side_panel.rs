@@ -5,11 +5,11 @@ use yew::prelude::*;
 use super::NeedsCluster;
 use super::feed::FeedPanel;
 use super::forms::Forms;
-use crate::cluster_view::{DETAILS, Selection};
+use crate::cluster_view::{DETAILS_ID, Selection};
 use crate::components::clients::ClientDetails;
+use crate::components::command_trace::CommandPanel;
 use crate::components::message_panel::MessageFields;
 use crate::components::node_panel::NodePanel;
-use crate::components::steps::CommandPanel;
 use crate::control::{use_controller, use_slice};
 use crate::dom;
 use crate::icon::{Icon, icon};
@@ -22,8 +22,8 @@ pub(crate) fn SidePanel() -> Html {
     let (is_open, is_compact) =
         use_slice((), |state, ()| (state.has_side_panel(), state.is_compact()));
     let details = use_slice((), |state, ()| state.details().cloned());
-    // Restore the focus when the focused button disappears, through its own action or with the
-    // panel.
+    // Restore the focus when the focused button is removed, either by its own action or because the
+    // panel closes.
     let subject = use_slice((), |state, ()| match state.details() {
         Some(SidePanelContent::Selected(Selection::Node(node))) => {
             state.view.node(*node).map(|it| (it.role, it.condition.clone()))
@@ -33,7 +33,7 @@ pub(crate) fn SidePanel() -> Html {
     let was_open = use_mut_ref(|| false);
     use_effect_with((details.is_some(), subject), move |&(has_details, _)| {
         if was_open.replace(has_details) && dom::focus_matches("body") {
-            dom::focus(if has_details { DETAILS } else { "events" });
+            dom::focus(if has_details { DETAILS_ID } else { "events" });
         }
     });
     if !is_open {
@@ -52,7 +52,7 @@ pub(crate) fn SidePanel() -> Html {
     html! {
         <section class="side-panel" data-testid="side-panel" aria-label={text::TITLE}>
             if let Some(details) = details {
-                <div id={DETAILS} class="details" tabindex="-1">
+                <div id={DETAILS_ID} class="details" tabindex="-1">
                     <NeedsCluster>{ content(details) }</NeedsCluster>
                 </div>
             }

@@ -31,7 +31,7 @@ pub(super) fn KeysPanel() -> Html {
     // `None` for the newest revision.
     let revision = use_state_eq(|| None::<i64>);
     let result = use_queries(queries(&nodes, *revision), true);
-    let table = table(&stores(&result));
+    let table = table(&keys_by_node(&result));
     let onchange = {
         let revision = revision.clone();
         Callback::from(move |event: InputEvent| {
@@ -92,9 +92,9 @@ fn KeysTable(props: &Props) -> Html {
     if table.rows.is_empty() {
         return html! { <p class="faint" data-testid="key-about">{ text::EMPTY }</p> };
     }
-    let shown = picked.filter(|place| find(table, *place).is_some());
+    let shown = picked.filter(|place| cell_at(table, *place).is_some());
     let tab_stop = shown.unwrap_or((0, 0));
-    let about = shown.and_then(|place| find(table, place)).map(|(node, name, cell)| {
+    let about = shown.and_then(|place| cell_at(table, place)).map(|(node, name, cell)| {
         let id = match cell {
             KeyCell::Key { key: Some(key), .. } => key.lease,
             _ => 0,
@@ -153,7 +153,7 @@ fn key_cell(place: CellPosition, tab_stop: CellPosition, of: &KeyCell) -> Html {
     }
 }
 
-fn find(table: &KeyTable, (row, column): CellPosition) -> Option<(NodeNumber, &[u8], &KeyCell)> {
+fn cell_at(table: &KeyTable, (row, column): CellPosition) -> Option<(NodeNumber, &[u8], &KeyCell)> {
     let (name, cells) = table.rows.get(row as usize)?;
     Some((*table.nodes.get(column as usize)?, name, cells.get(column as usize)?))
 }
@@ -173,11 +173,11 @@ fn queries(nodes: &[(NodeNumber, i64)], chosen: Option<i64>) -> Vec<Query> {
     nodes.iter().map(keys).chain([leases]).collect()
 }
 
-fn stores(result: &QueryResults) -> Vec<(NodeNumber, Option<&Keys>)> {
-    result.iter().filter_map(store).collect()
+fn keys_by_node(result: &QueryResults) -> Vec<(NodeNumber, Option<&Keys>)> {
+    result.iter().filter_map(node_keys).collect()
 }
 
-fn store(entry: &(Query, Result<QueryResult, String>)) -> Option<(NodeNumber, Option<&Keys>)> {
+fn node_keys(entry: &(Query, Result<QueryResult, String>)) -> Option<(NodeNumber, Option<&Keys>)> {
     let (Query::Keys(KeysQuery { node: Some(node), .. }), result) = entry else { return None };
     let keys = match result {
         Ok(QueryResult::Keys(keys)) => Some(keys),

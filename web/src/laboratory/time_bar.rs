@@ -5,8 +5,8 @@ use yew::prelude::*;
 
 use super::NeedsCluster;
 use super::messages::MessageList;
-use super::timeline::{TIMELINE_SLIDER, Timeline};
-use crate::components::time_bar::pause;
+use super::timeline::{TIMELINE_SLIDER_ID, Timeline};
+use crate::components::time_bar::pause_button;
 use crate::control::{Controller, use_controller, use_slice};
 use crate::dom;
 use crate::icon::{Icon, icon};
@@ -16,7 +16,7 @@ use crate::state::workspace::WorkspaceMsg;
 use crate::state::{PlaybackMsg, classroom};
 use crate::strings::labels::{feed, time as text};
 use crate::strings::timeline as past;
-use crate::widgets::dropdown::{Dropdown, checkbox, dropdown_label, option, remark, shortcut};
+use crate::widgets::dropdown::{Dropdown, checkbox, dropdown_label, hint, option, shortcut};
 
 #[component]
 pub(crate) fn TimeBar() -> Html {
@@ -36,11 +36,11 @@ pub(crate) fn TimeBar() -> Html {
     let forward = control.on(|it| it.playback.step(StepUnit::Event));
     let events = control.on(move |it| it.change_workspace(WorkspaceMsg::SidePanel(!has_panel)));
     html! {
-        <section class="time-bar" aria-label={text::ALL}>
+        <section class="time-bar" aria-label={text::CONTROLS_LABEL}>
             <NeedsCluster>
                 <div class="joined">
                     if !is_compact { { step("step-back", Icon::StepBack, text::STEP_BACK, back) } }
-                    { pause(&control, speed) }
+                    { pause_button(&control, speed) }
                     { step("step-event", Icon::StepEvent, text::STEP_EVENT, forward) }
                 </div>
                 if !is_compact {
@@ -83,14 +83,14 @@ fn Clock() -> Html {
     let leave = |action: fn(&Controller)| {
         control.on(move |it| {
             action(it);
-            dom::after_rendering(|| dom::focus(TIMELINE_SLIDER));
+            dom::after_rendering(|| dom::focus(TIMELINE_SLIDER_ID));
         })
     };
     let now = leave(|it| it.dispatch(PlaybackMsg::Rewind(None)));
     let continue_here = leave(|it| it.playback.continue_from_here());
     html! {
         <div class="clock">
-            // Screen readers do not announce a running timer.
+            // The `timer` role keeps screen readers from announcing every tick of the clock.
             <span role="timer" title={text::CLOCK} id={CLOCK_ID} data-testid="clock">
                 { "0:00.000" }
             </span>
@@ -98,9 +98,9 @@ fn Clock() -> Html {
                 <small data-testid="time-status">{ status }</small>
             } else {
                 <Dropdown id="past" class="opens-up" button="link-button"
-                    label={dropdown_label(past::PAST)}>
+                    label={dropdown_label(past::IN_THE_PAST)}>
                     { option("to-now", past::NOW, html! {}, now) }
-                    { option("continue-here", past::CONTINUE, remark(past::DISCARDS),
+                    { option("continue-here", past::CONTINUE, hint(past::CONTINUE_WARNING),
                         continue_here) }
                 </Dropdown>
             }

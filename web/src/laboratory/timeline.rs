@@ -15,7 +15,7 @@ use crate::state::PlaybackMsg;
 use crate::state::playback::marks::{self, MarkKind, PlacedMark, TimelineMark};
 use crate::strings::timeline as text;
 
-pub(super) const TIMELINE_SLIDER: &str = "timeline-range";
+pub(super) const TIMELINE_SLIDER_ID: &str = "timeline-range";
 const TRACK_ID: &str = "timeline-track";
 /// The number of intervals between the tick labels below the track.
 const TICK_INTERVALS: u64 = 3;
@@ -80,7 +80,7 @@ pub(super) fn Timeline() -> Html {
             <div class="timeline-scale" aria-hidden="true">
                 { for (0..=TICK_INTERVALS).map(tick) }
             </div>
-            <input type="range" id={TIMELINE_SLIDER} data-testid={TIMELINE_SLIDER}
+            <input type="range" id={TIMELINE_SLIDER_ID} data-testid={TIMELINE_SLIDER_ID}
                 aria-label={text::TITLE}
                 aria-valuetext={text::seconds(at)} min="0" max={end.to_string()}
                 step={step_for(end).to_string()} value={at.to_string()} {oninput}
@@ -106,7 +106,7 @@ fn Marks(props: &MarksProps) -> Html {
             move || drop(watch)
         }
     });
-    let draw = |PlacedMark { mark, label }: PlacedMark| {
+    let draw = |PlacedMark { mark, label_offset }: PlacedMark| {
         let (kind, colour) = match mark.kind {
             MarkKind::Write => ("write", None),
             MarkKind::Repair => ("repair", None),
@@ -116,7 +116,7 @@ fn Marks(props: &MarksProps) -> Html {
         html! {
             <span class={classes!("timeline-mark", colour)} data-testid="mark" data-kind={kind}
                 style={format!("left:{:.2}%", mark.at as f64 / props.span as f64 * 100.0)}>
-                if let Some(shift) = label {
+                if let Some(shift) = label_offset {
                     <span style={format!("left:{shift:.2}rem")}>{ &mark.label }</span>
                 }
             </span>

@@ -12,7 +12,7 @@ use crate::pictures::ConceptDiagrams;
 use crate::pictures::diagram::Diagram;
 use crate::state::workspace::WorkspaceMsg;
 use crate::strings::views::{self as text, ViewEntry};
-use crate::widgets::dropdown::{Dropdown, dropdown_label, option, remark};
+use crate::widgets::dropdown::{Dropdown, dropdown_label, hint, option};
 
 #[component]
 pub(crate) fn Views() -> Html {
@@ -27,21 +27,21 @@ pub(crate) fn Views() -> Html {
     let button = |view: &ViewEntry| {
         html! {
             <button class="tab" data-testid={format!("view-{}", view.id)}
-                onclick={open(&control, view.tab)} aria-pressed={is_open(view).to_string()}>
+                onclick={open_tab_callback(&control, view.tab)} aria-pressed={is_open(view).to_string()}>
                 { view.name }
             </button>
         }
     };
     let item = |view: &ViewEntry| {
         let id = format!("view-{}", view.id);
-        option(&id, view.name, remark(view.about), open(&control, view.tab))
+        option(&id, view.name, hint(view.description), open_tab_callback(&control, view.tab))
     };
     let other = rest.iter().find(|view| is_open(view));
     let label = other.filter(|_| !is_compact).map_or(text::MORE, |view| view.name);
     let segment = |of: Tab, id: &'static str, name: &'static str| {
         html! {
             <button class={classes!("segment", (tab == of).then_some("is-chosen"))} data-testid={id}
-                onclick={open(&control, of)} aria-pressed={(tab == of).to_string()}>
+                onclick={open_tab_callback(&control, of)} aria-pressed={(tab == of).to_string()}>
                 { name }
             </button>
         }
@@ -61,16 +61,16 @@ pub(crate) fn Views() -> Html {
                     { segment(key_order, "keys-in-order", text::IN_ORDER) }
                 </div>
             }
-            <div class="view-body">{ body(tab) }</div>
+            <div class="view-body">{ tab_content(tab) }</div>
         </section>
     }
 }
 
-fn open(control: &Controller, tab: Tab) -> Callback<MouseEvent> {
+fn open_tab_callback(control: &Controller, tab: Tab) -> Callback<MouseEvent> {
     control.on(move |it| it.change_workspace(WorkspaceMsg::Tab(tab)))
 }
 
-fn body(tab: Tab) -> Html {
+fn tab_content(tab: Tab) -> Html {
     match tab {
         Tab::Logs => html! { <Logs /> },
         Tab::Keys => html! { <KeysPanel /> },

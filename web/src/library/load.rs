@@ -102,12 +102,12 @@ pub async fn course() -> Result<Vec<Entry>, String> {
 /// errors.
 pub async fn lesson(name: &str) -> Result<Lesson, Vec<String>> {
     match name.contains("://") {
-        true => read(&dom::fetch(name).await.map_err(|reason| vec![reason])?).await,
+        true => parse_markdown(&dom::fetch(name).await.map_err(|reason| vec![reason])?).await,
         false => fetch_json(LESSONS_DIR, name).await.map_err(|reason| vec![reason]),
     }
 }
 
-/// Loads the recording of a built-in story. Without one, the nodes play the story.
+/// Loads the recording of a built-in story. A story without a recording runs on live nodes.
 pub(crate) async fn recording(name: &str, lesson: &Lesson) -> Option<Recording> {
     if is_external(name) || !can_be_recorded(lesson) {
         return None;
@@ -125,7 +125,7 @@ enum ParseResult {
 }
 
 /// Parses a lesson from Markdown.
-pub(crate) async fn read(markdown: &str) -> Result<Lesson, Vec<String>> {
+pub(crate) async fn parse_markdown(markdown: &str) -> Result<Lesson, Vec<String>> {
     let result = dom::read_lesson(markdown).await.map_err(|reason| vec![reason])?;
     match serde_json::from_str(&result) {
         Ok(ParseResult::Lesson(lesson)) => Ok(lesson),

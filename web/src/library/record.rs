@@ -1,5 +1,4 @@
-//! The record of solved steps: in the browser's storage, and as a file for another browser or a
-//! teacher.
+//! Persists the solved steps in browser storage, and exports and imports them as a file.
 
 use coracle_lessons::homework::file::{BadFile, StudentAnswer, Submission, TaskWork};
 use coracle_lessons::homework::split_step_key;
@@ -16,13 +15,13 @@ const RUNS_KEY: &str = "coracle-solutions";
 /// The field that identifies a progress file and its format version.
 const FORMAT_FIELD: &str = "coracle_progress";
 
-/// A longer run is not kept. Most have less than a kilobyte.
+/// The maximum size of one stored run; a longer run is dropped. Most runs are under a kilobyte.
 const RUN_BYTES_MAX: usize = 64 * 1024;
 const STEP_KEY_BYTES_MAX: usize = 2_000;
 const STEPS_MAX: usize = 2_000;
 /// The limit for all runs together. Browsers store about 5 MB per site, and an exported file has
 /// each step's name twice in addition to its run.
-const RUNS_BYTES_MAX: usize = 1024 * 1024;
+const TOTAL_RUN_BYTES_MAX: usize = 1024 * 1024;
 
 /// A step that a learner has solved without its solution being shown.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -88,7 +87,7 @@ pub(crate) fn store(record: &[SolvedStep]) -> bool {
     let mut kept = &lines[..];
     loop {
         let runs = kept.join("\n");
-        if runs.len() <= RUNS_BYTES_MAX && dom::store(RUNS_KEY, &runs) || kept.is_empty() {
+        if runs.len() <= TOTAL_RUN_BYTES_MAX && dom::store(RUNS_KEY, &runs) || kept.is_empty() {
             return is_stored;
         }
         kept = &kept[kept.len().div_ceil(8)..];
@@ -130,7 +129,7 @@ pub(crate) fn from_file(file: &str) -> Result<Vec<SolvedStep>, BadFile> {
 
 /// Reads a progress file as a submission for the grading table. It contains neither a student's
 /// name nor a release hash.
-pub fn as_homework(name: &str, file: &str) -> Result<Submission, BadFile> {
+pub fn parse_as_submission(name: &str, file: &str) -> Result<Submission, BadFile> {
     let task = |SolvedStep { step_key, run }| {
         let answer = (!run.is_empty()).then(|| StudentAnswer::Run(format!("#run={run}")));
         (step_key, TaskWork { solved: true, answer, ..TaskWork::default() })

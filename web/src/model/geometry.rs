@@ -16,8 +16,8 @@ impl Point {
         (other.y - self.y).atan2(other.x - self.x)
     }
 
-    /// The point at this distance in a direction, which is in radians.
-    pub(crate) fn ahead(self, heading: f64, distance: f64) -> Point {
+    /// The point at `distance` from this one in the direction `heading`, which is in radians.
+    pub(crate) fn moved_towards(self, heading: f64, distance: f64) -> Point {
         Point { x: self.x + distance * heading.cos(), y: self.y + distance * heading.sin() }
     }
 

@@ -6,7 +6,7 @@ use coracle_core::trace::Role;
 use coracle_lab::outlook;
 use coracle_lab::protocol::{Condition, Lab, NodeNumber, NodeView};
 
-/// The number of visible indexes.
+/// The maximum number of log indexes that the log table shows.
 const COLUMNS_MAX: u64 = 40;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,8 +16,8 @@ pub(crate) struct LogEntry {
     pub(crate) state: EntryState,
 }
 
-/// The state of an entry according to its node. Whether it will be overwritten follows from the
-/// other logs.
+/// The state of an entry as its node sees it. `Overwritten` is derived from the other nodes' logs
+/// instead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum EntryState {
     Applied,
@@ -29,8 +29,8 @@ pub(crate) enum EntryState {
     Overwritten,
 }
 
-/// The newest indexes of all logs.
-pub(crate) fn columns(lab: &Lab) -> Range<u64> {
+/// The range of log indexes to show: the newest ones across all nodes' logs.
+pub(crate) fn visible_indexes(lab: &Lab) -> Range<u64> {
     let nodes = || lab.nodes.iter().filter(|node| node.condition != Condition::Removed);
     let end = nodes().map(|node| node.log.next_index()).max().unwrap_or(0);
     // Show at most one column for the entries that all nodes have replaced with snapshots.
@@ -41,8 +41,8 @@ pub(crate) fn columns(lab: &Lab) -> Range<u64> {
 /// The entries of a node from an index on.
 fn entries(node: &NodeView, nodes: &[&NodeView], first: u64) -> Vec<LogEntry> {
     let mut is_overwritten = false;
-    // Mark doomed entries only while there is a leader, so as not to reveal who can win an
-    // election.
+    // Mark entries as overwritten only while there is a leader, so as not to reveal which node can
+    // win an election.
     let has_leader = nodes.iter().any(|node| node.role == Role::Leader);
     let entry = |index: u64| {
         let term = node.log.term(index)?;
@@ -101,14 +101,14 @@ pub(crate) struct PendingEntry {
 }
 
 /// The pending entry of each node that considers itself the leader, newest term first.
-pub(crate) fn pending(lab: &Lab) -> Vec<PendingEntry> {
+pub(crate) fn pending_entries(lab: &Lab) -> Vec<PendingEntry> {
     let leads = |node: &&NodeView| node.role == Role::Leader;
     let mut leaders: Vec<&NodeView> = lab.nodes.iter().filter(leads).collect();
     leaders.sort_by_key(|leader| std::cmp::Reverse(leader.term));
-    leaders.into_iter().filter_map(|leader| pending_at(lab, leader)).collect()
+    leaders.into_iter().filter_map(|leader| pending_entry(lab, leader)).collect()
 }
 
-fn pending_at(lab: &Lab, leader: &NodeView) -> Option<PendingEntry> {
+fn pending_entry(lab: &Lab, leader: &NodeView) -> Option<PendingEntry> {
     let index = (leader.commit + 1).max(lab.set_up);
     let term = leader.log.term(index)?;
     let has_stored = |node: &&NodeView| match node.id == leader.id {
@@ -128,7 +128,7 @@ fn pending_at(lab: &Lab, leader: &NodeView) -> Option<PendingEntry> {
 }
 
 /// The replication state of the leader's newest entry, until all nodes know that it is committed.
-pub(crate) struct Replication {
+pub(crate) struct ReplicationStatus {
     pub(crate) leader: NodeNumber,
     pub(crate) label: String,
     /// Whether a majority of the logs contain the entry, synced or not.
@@ -138,7 +138,7 @@ pub(crate) struct Replication {
 
 /// The replication state of the leader's newest entry. `None` if all followers know that it is
 /// committed, or if it cannot be committed.
-pub(crate) fn replication(lab: &Lab) -> Option<Replication> {
+pub(crate) fn replication_status(lab: &Lab) -> Option<ReplicationStatus> {
     let outlook::WritePrediction::Commits { leader, .. } = outlook::predict_write(lab) else {
         return None;
     };
@@ -148,7 +148,7 @@ pub(crate) fn replication(lab: &Lab) -> Option<Replication> {
     let has_it = |node: &&&NodeView| node.log.term(index) == Some(view.term);
     let holders: Vec<_> = voters.nodes.iter().filter(has_it).collect();
     let is_known = holders.iter().all(|it| it.commit >= index || it.condition != Condition::Up);
-    (!is_known).then(|| Replication {
+    (!is_known).then(|| ReplicationStatus {
         leader,
         label: label(view, index),
         is_on_majority: holders.len() >= voters.majority(),
@@ -179,7 +179,7 @@ mod tests {
             EntryState::Uncommitted => 'w',
             EntryState::Overwritten => 'o',
         };
-        let slots = slots(lab, &lab.nodes[row], columns(lab));
+        let slots = slots(lab, &lab.nodes[row], visible_indexes(lab));
         slots.iter().filter_map(|slot| slot.entry).map(letter).collect()
     }
 
@@ -189,14 +189,14 @@ mod tests {
         let leader = NodeView { role: Role::Leader, ..node(2, 0, &[(1, 6), (2, 8)], 6) };
         let behind = node(3, 0, &[(1, 6)], 4);
         let lab = Lab { nodes: vec![old_leader, leader, behind], ..Lab::default() };
-        assert_eq!(columns(&lab), 0..9);
+        assert_eq!(visible_indexes(&lab), 0..9);
         assert_eq!(states(&lab, 0), "aaaaawooo");
         assert_eq!(states(&lab, 1), "aaaaaccw");
         assert_eq!(states(&lab, 2), "aaaaaw");
     }
 
     #[test]
-    fn a_row_has_labels_for_its_entries_and_empty_slots_for_missing_ones() {
+    fn row_labels_its_entries_and_has_empty_slots_for_missing_ones() {
         let labels = ["a", "b", "c"].map(String::from).to_vec();
         let leader = NodeView { tail: labels, ..node(1, 0, &[(1, 20)], 18) };
         let lab = Lab { nodes: vec![leader, node(2, 0, &[(1, 19)], 18)], ..Lab::default() };
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_counts_the_synced_copies_of_its_voters_for_its_oldest_pending_entry() {
+    fn oldest_pending_entry_counts_only_synced_replicas_on_voters() {
         let member = |id: NodeNumber| NodeView { member: id.into(), ..node(id, 0, &[(2, 9)], 6) };
         let follower = |node, matched| FollowerView { node, next: matched + 1, matched };
         let leader = NodeView {
@@ -224,13 +224,13 @@ mod tests {
         };
         let nodes = vec![leader, member(2), member(3), member(4)];
         let mut lab = Lab { nodes, ..Lab::default() };
-        let [entry] = &pending(&lab)[..] else { panic!("one leader") };
+        let [entry] = &pending_entries(&lab)[..] else { panic!("one leader") };
         assert_eq!((entry.index, entry.replicas, entry.voters), (7, 1, 3));
         assert!(entry.is_of_earlier_term);
         lab.nodes[0].log.durable = 8;
-        assert_eq!(pending(&lab)[0].replicas, 2);
+        assert_eq!(pending_entries(&lab)[0].replicas, 2);
         lab.nodes[0].commit = 8;
-        assert_eq!(pending(&lab), []);
+        assert_eq!(pending_entries(&lab), []);
     }
 
     #[test]
@@ -238,8 +238,8 @@ mod tests {
         let purged = node(1, 100, &[(3, 104)], 103);
         let whole = node(2, 90, &[(2, 100), (3, 103)], 102);
         let lab = Lab { nodes: vec![purged, whole], ..Lab::default() };
-        assert_eq!(columns(&lab), 89..104);
+        assert_eq!(visible_indexes(&lab), 89..104);
         assert_eq!((states(&lab, 0).len(), states(&lab, 1).len()), (4, 13));
-        assert_eq!(columns(&Lab::default()), 0..0);
+        assert_eq!(visible_indexes(&Lab::default()), 0..0);
     }
 }

@@ -33,7 +33,7 @@ impl Tab {
     }
 }
 
-/// Who makes a node campaign before its election timeout.
+/// What triggered a node to campaign before its election timeout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CampaignTrigger {
     Visitor,

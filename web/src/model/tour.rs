@@ -7,11 +7,12 @@ use coracle_lessons::symbol::Symbol;
 pub(crate) enum TourStep {
     #[default]
     Electing,
-    /// A leader is elected. Only commands with an ID above `after` count as the visitor's write.
+    /// A leader is elected. Only commands with an ID above `after_command` count as the visitor's
+    /// write.
     Elected {
         leader: NodeNumber,
         at: Nanos,
-        after: u64,
+        after_command: u64,
     },
     Writing {
         command: u64,

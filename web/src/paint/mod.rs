@@ -10,8 +10,8 @@ use yew::platform::spawn_local;
 use self::tags::MessageTag;
 use crate::cluster_view::Selection;
 use crate::cluster_view::components::node::{ARC_LENGTH, arc_id};
-use crate::cluster_view::components::popover::{POPOVER, PopoverPlacer};
-use crate::cluster_view::components::ring::CANVAS;
+use crate::cluster_view::components::popover::{POPOVER_ID, PopoverPlacer};
+use crate::cluster_view::components::ring::MESSAGE_CANVAS_ID;
 use crate::cluster_view::layout::geometry::Geometry;
 use crate::control::Controller;
 use crate::dom::canvas::{Canvas, Shape, ShapeStyle};
@@ -30,21 +30,24 @@ const FAST_FORWARD_FRAME_MS: f64 = 95.0;
 /// The interval between repaints while nothing moves, in milliseconds. They pick up changes of the
 /// system's colours and the screen's resolution, which are not part of the state.
 const IDLE_FRAME_MS: u32 = 500;
-/// The most that a recording advances per repaint, so that it pauses while its tab is hidden.
+/// The maximum time by which a recording advances per repaint, so that it does not jump ahead after
+/// its tab was hidden.
 const ADVANCE_MS_MAX: f64 = 100.0;
 /// A message on the canvas.
 #[derive(PartialEq)]
 struct MessageSprite {
-    placed: DotPosition,
+    position: DotPosition,
     is_heartbeat: bool,
     is_response: bool,
-    is_picked: bool,
-    /// The start of the message's path, unless an end is a terminal outside the picture.
+    is_selected: bool,
+    /// The start of the message's path. `None` if its sender or receiver is the terminal and the
+    /// terminal is not drawn.
     start: Option<Point>,
     /// Whether a label represents the message. The canvas then draws only its trail.
     has_tag: bool,
-    /// Whether it is a heartbeat that is hidden while labelled messages are visible.
-    is_pulse: bool,
+    /// Whether the message is an unselected heartbeat, which is hidden while labelled messages are
+    /// visible.
+    is_hideable_heartbeat: bool,
 }
 
 /// The resolved values of CSS variables, which a canvas cannot reference by name.
@@ -64,7 +67,7 @@ struct Painter {
     is_dark: Option<bool>,
     /// What the canvas currently shows, or `None` to force a redraw.
     last_drawn: Option<Vec<MessageSprite>>,
-    /// The number of visible tags.
+    /// The number of visible message labels.
     visible_tags: usize,
     placer: PopoverPlacer,
     /// The time of the last repaint, in wall-clock milliseconds.
@@ -123,9 +126,9 @@ impl Painter {
             dot.position(now, &state.view.geometry) != dot.position(soon, &state.view.geometry)
         };
         // A popover follows its element when the page scrolls.
-        let has_popover = dom::element(POPOVER).is_some();
+        let has_popover = dom::element(POPOVER_ID).is_some();
         let is_advancing = is_fast_forward || now.time != soon.time;
-        is_advancing || has_popover || state.dots().into_iter().any(moves)
+        is_advancing || has_popover || state.message_dots().into_iter().any(moves)
     }
 
     fn paint(&mut self, state: &State, real: f64) {
@@ -135,8 +138,8 @@ impl Painter {
         dom::set_text(CLOCK_ID, &clock[..clock.len() - hidden]);
         self.read_colors();
         paint_timer_arcs(state, now);
-        if self.canvas.as_ref().is_none_or(|canvas| !canvas.is_shown()) {
-            self.canvas = Canvas::find(CANVAS);
+        if self.canvas.as_ref().is_none_or(|canvas| !canvas.is_attached()) {
+            self.canvas = Canvas::find(MESSAGE_CANVAS_ID);
         }
         self.paint_messages(state, now, &state.view.geometry);
     }
@@ -164,14 +167,15 @@ impl Painter {
         let mut sprites = Vec::new();
         let mut tagged: Vec<MessageTag> = Vec::new();
         let texts = tags::obstacles(state);
-        for dot in state.dots().into_iter().rev() {
+        for dot in state.message_dots().into_iter().rev() {
             let flight = &dot.flight;
             let Some(placed) = dot.position(now, ring) else { continue };
             let Some((start, _)) = ring.message_path(flight.from, flight.to) else { continue };
             let tag = MessageTag::new(state, flight, placed, now, &tagged, &texts);
             let is_heartbeat = flight.message.kind == MessageKind::Heartbeat;
             let has_tag = tag.is_some() && !is_heartbeat;
-            // A crashed node already has a cross, so draw none for each message that it misses.
+            // A crashed node is already marked with a cross, so do not draw another for each
+            // message that is lost on its way there.
             let is_down =
                 state.view.node(flight.to).is_some_and(|it| it.condition == Condition::Down);
             if placed.is_lost && is_down && tag.is_none() {
@@ -179,19 +183,20 @@ impl Painter {
             }
             let label = tag.as_ref().filter(|_| has_tag);
             sprites.push(MessageSprite {
-                placed: DotPosition { at: label.map_or(placed.at, |label| label.at), ..placed },
+                position: DotPosition { at: label.map_or(placed.at, |label| label.at), ..placed },
                 is_heartbeat,
                 is_response: flight.message.answer,
-                is_picked: picked == Some(flight.id),
+                is_selected: picked == Some(flight.id),
                 start: ring.position(flight.from).and(ring.position(flight.to)).map(|_| start),
                 has_tag,
-                is_pulse: is_heartbeat && picked != Some(flight.id),
+                is_hideable_heartbeat: is_heartbeat && picked != Some(flight.id),
             });
             tagged.extend(tag);
         }
         // Hide heartbeats while they would distract from a vote or an entry.
         let is_calm = !sprites.iter().any(|sprite| sprite.has_tag);
-        sprites.retain(|sprite| !sprite.is_pulse || is_calm && !sprite.placed.is_lost);
+        sprites
+            .retain(|sprite| !sprite.is_hideable_heartbeat || is_calm && !sprite.position.is_lost);
         tags::show(&tagged, self.visible_tags, ring);
         self.visible_tags = tagged.len();
         self.draw(sprites, ring);
@@ -209,15 +214,15 @@ impl Painter {
         let Colors { heartbeat, message, background, lost } = &self.colors;
         let Some((dot, cross)) = self.dot.as_ref().zip(self.cross.as_ref()) else { return };
         for sprite in self.last_drawn.insert(sprites) {
-            let DotPosition { at, alpha, is_lost, .. } = sprite.placed;
+            let DotPosition { at, alpha, is_lost, .. } = sprite.position;
             let color = if sprite.is_heartbeat { heartbeat } else { message };
             let ink = ShapeStyle { color, background, is_filled: !sprite.is_response, alpha };
             if let Some(start) = sprite.start.filter(|_| sprite.has_tag) {
-                canvas.trail(start, at, heartbeat);
+                canvas.draw_trail(start, at, heartbeat);
             }
             if is_lost {
                 canvas.draw(cross, at, size * 1.5, &ShapeStyle { color: lost, ..ink });
-            } else if sprite.is_picked {
+            } else if sprite.is_selected {
                 canvas.draw(dot, at, size * 1.7, &ink);
             } else if !sprite.has_tag {
                 canvas.draw(dot, at, size, &ink);

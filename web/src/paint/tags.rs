@@ -5,7 +5,7 @@ use coracle_lab::protocol::{CLIENT, Flight, LinkView, MessageKind};
 use coracle_lessons::symbol::Symbol;
 
 use crate::cluster_view::components::node::term_class;
-use crate::cluster_view::components::ring::{TAGS, TAGS_MAX};
+use crate::cluster_view::components::ring::{MESSAGE_LABELS_ID, MESSAGE_LABELS_MAX};
 use crate::cluster_view::layout::geometry::{CHAR_WIDTH, Geometry};
 use crate::model::{Point, Rect};
 use crate::state::State;
@@ -13,8 +13,8 @@ use crate::state::playback::flights::{self, DotPosition, FrameTime};
 use crate::strings::raft;
 use crate::{dom, shapes};
 
-/// How far a label can be from its message.
-const DISTANCE_MAX: u32 = 140;
+/// The maximum distance between a label and its message.
+const LABEL_DISTANCE_MAX: u32 = 140;
 /// The space reserved for a message's dot.
 const DOT_SIZE: f64 = 14.0;
 /// The margin that a label keeps from the start of its path, and from the end, where its arrow is.
@@ -48,9 +48,13 @@ impl<'a> MessageTag<'a> {
     ) -> Option<MessageTag<'a>> {
         let has_lane =
             |tag: &MessageTag| tag.flight.from == flight.from && tag.flight.to == flight.to;
-        // In a recording, a lost message stays where it was lost.
+        // In a recording, a lost message stays visible at the point where it was lost.
         let is_gone = placed.is_lost && state.playback.clip().is_none();
-        if newer.len() == TAGS_MAX || newer.iter().any(has_lane) || is_gone || now.rate > 1.0 {
+        if newer.len() == MESSAGE_LABELS_MAX
+            || newer.iter().any(has_lane)
+            || is_gone
+            || now.rate > 1.0
+        {
             return None;
         }
         let is_heartbeat = flight.message.kind == MessageKind::Heartbeat;
@@ -61,15 +65,15 @@ impl<'a> MessageTag<'a> {
             true => raft::HEARTBEAT.to_owned(),
             false => raft::message_tag(flight, &state.view.lab, has_names)?,
         };
-        // The laboratory's ring has no terminal, so say that these messages are from or to the
-        // client.
+        // The laboratory's ring does not draw the terminal, so label these messages as from or to
+        // the client.
         let label = match state.is_laboratory() {
-            true if flight.from == CLIENT => raft::from_client(&label),
-            true if flight.to == CLIENT => raft::to_client(&label),
+            true if flight.from == CLIENT => raft::client_request_label(&label),
+            true if flight.to == CLIENT => raft::client_response_label(&label),
             _ => label,
         };
-        let label = if placed.is_lost { raft::lost(&label) } else { label };
-        let (width, height) = size(&label);
+        let label = if placed.is_lost { raft::lost_label(&label) } else { label };
+        let (width, height) = label_size(&label);
         let is_entry = is_append && !flight.message.answer;
         let mut others: Vec<Rect> = newer.iter().map(|tag| tag.area).collect();
         others.extend(obstacles);
@@ -89,7 +93,7 @@ impl<'a> MessageTag<'a> {
                 .or(middle)?
         };
         let wanted = Rect::centred(at, width, height);
-        let area = state.view.geometry.free_area_near(wanted, DISTANCE_MAX, &others)?;
+        let area = state.view.geometry.free_area_near(wanted, LABEL_DISTANCE_MAX, &others)?;
         let style = match state.view.node(flight.from) {
             _ if placed.is_lost => "is-lost".to_owned(),
             Some(leader) if is_entry => {
@@ -103,15 +107,16 @@ impl<'a> MessageTag<'a> {
     }
 }
 
-/// The bounding boxes of the ring's transient labels: leaders' tallies and link labels.
+/// The bounding boxes of the ring's transient labels: leaders' replica counts and link labels.
 pub(crate) fn obstacles(state: &State) -> Vec<Rect> {
     let ring = &state.view.geometry;
     let label = |link: &LinkView| {
-        let text = link.own.and_then(|own| raft::link(own.delay_us, own.loss_ppm))?;
+        let text = link.own.and_then(|own| raft::link_quality_label(own.delay_us, own.loss_ppm))?;
         let middle = ring.position(link.from)?.lerp(ring.position(link.to)?, 0.5);
         Some(Rect::centred(middle, text.len() as f64 * CHAR_WIDTH, 12.0))
     };
-    let tallies = state.view.pending().into_iter().filter_map(|entry| ring.tally(entry.leader));
+    let tallies =
+        state.view.pending_entries().into_iter().filter_map(|entry| ring.tally_area(entry.leader));
     tallies.chain(state.view.lab.links.iter().filter_map(label)).collect()
 }
 
@@ -143,18 +148,19 @@ fn position_on_path(
         let area = Rect::centred(*at, size.0 + 2.0 * MARGIN_BEHIND, size.1 + 2.0 * MARGIN_BEHIND);
         ring.free_area_near(area, 0, others).is_some()
     };
-    places.map(|way| start.ahead(heading, way)).find(is_clear)
+    places.map(|way| start.moved_towards(heading, way)).find(is_clear)
 }
 
 /// The size of a label in `www/styles/ring.css`, which uses a monospace font.
-fn size(label: &str) -> Size {
+fn label_size(label: &str) -> Size {
     let letters = label.lines().map(|line| line.chars().count()).max().unwrap_or(0);
     (letters as f64 * 7.25 + 16.0, label.lines().count() as f64 * 14.0 + 6.0)
 }
 
-/// Shows the labels, and hides any that are left over from the `before` labels of the last repaint.
+/// Shows the labels, and hides any that are left over from the last repaint, which showed `before`
+/// labels.
 pub(crate) fn show(tags: &[MessageTag], before: usize, ring: &Geometry) {
-    let first = dom::element(TAGS).and_then(|tags| tags.first_element_child());
+    let first = dom::element(MESSAGE_LABELS_ID).and_then(|tags| tags.first_element_child());
     let elements = std::iter::successors(first, web_sys::Element::next_element_sibling);
     for (number, element) in elements.take(before.max(tags.len())).enumerate() {
         let Some(MessageTag { flight, label, class, area, .. }) = tags.get(number) else {

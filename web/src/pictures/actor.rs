@@ -1,4 +1,4 @@
-//! A client or a command of the terminal in a picture. A click on a client opens its actions.
+//! Draws a client or a terminal command in a picture. Clicking a client opens its actions.
 
 use coracle_lab::protocol::{ClientView, Condition, NodeNumber};
 use coracle_lab::queries::activity::RequestOrigin;
@@ -17,7 +17,7 @@ pub(super) fn for_origin(scene: &Scene, origin: RequestOrigin) -> Html {
     match (scene.client(origin), scene.command(origin)) {
         (Some(view), _) => client(view),
         (None, Some(typed)) => {
-            let (id, line) = (typed.id, text::short(typed.line.as_bytes()));
+            let (id, line) = (typed.id, text::abbreviate(typed.line.as_bytes()));
             html! { <CommandActor {id} {line} is_running={typed.code.is_none()} /> }
         }
         (None, None) => group("actor is-ended", [span("actor-name", text::FORMER_CLIENT)]),
@@ -31,7 +31,7 @@ pub(super) fn is_running(scene: &Scene, origin: RequestOrigin) -> bool {
 }
 
 pub(super) fn client(view: &ClientView) -> Html {
-    let (name, doing) = (text::short(view.name.as_bytes()), classroom::client_status(view));
+    let (name, doing) = (text::abbreviate(view.name.as_bytes()), classroom::client_status(view));
     html! { <ClientActor id={view.id} {name} {doing} condition={view.condition.name()} /> }
 }
 
@@ -87,7 +87,7 @@ fn CommandActor(props: &CommandProps) -> Html {
                     { STOP }
                 </button>
             } else {
-                { span("actor-state", text::ENDED) }
+                { span("actor-state", text::EXITED) }
             }
         </div>
     }

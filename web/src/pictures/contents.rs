@@ -13,21 +13,23 @@ use crate::state::contents::StoreContents;
 use crate::state::{Msg, State};
 
 /// The polling interval, in wall-clock milliseconds.
-const INTERVAL_MS: u32 = 100;
+const POLL_INTERVAL_MS: u32 = 100;
 /// The maximum number of comparisons of a transaction that are shown.
 pub(super) const COMPARISONS_MAX: usize = 6;
 
-/// A cache key for the store's content: if it is unchanged, so is the store.
+/// A cache key for the store's contents: while it is unchanged, the store need not be queried
+/// again.
 #[derive(Clone, Default, PartialEq)]
 struct StoreVersion {
     attempt: u32,
     nodes: Vec<(u64, u64, bool)>,
-    /// Counted because a defragmentation changes the store without a log entry.
-    ended_commands: usize,
+    /// The number of finished commands. It is part of the key because a defragmentation changes the
+    /// store without a log entry.
+    finished_commands: usize,
     range_start: Vec<u8>,
 }
 
-/// A cache key for all query results: if it is unchanged, so are they.
+/// A cache key for all query results: while it is unchanged, the results are still valid.
 #[derive(Clone, PartialEq)]
 struct ContentsVersion {
     time: Nanos,
@@ -39,7 +41,7 @@ struct ContentsVersion {
 fn version(state: &State) -> Option<ContentsVersion> {
     let needs_store = state.pictures().iter().any(super::is_concept_diagram);
     let newest_command = state.runs.newest_id();
-    if !state.has_frame || state.fatal.is_some() || state.classroom.is_preparing() {
+    if !state.has_frame || state.fatal_error.is_some() || state.classroom.is_preparing() {
         return None;
     }
     let lab = state.current_lab();
@@ -50,7 +52,7 @@ fn version(state: &State) -> Option<ContentsVersion> {
         StoreVersion {
             attempt: state.attempt,
             nodes: nodes.collect(),
-            ended_commands: state.runs.all().iter().filter(|run| !run.is_running()).count(),
+            finished_commands: state.runs.all().iter().filter(|run| !run.is_running()).count(),
             range_start: range.map(|range| range.key.clone()).unwrap_or_default(),
         }
     });
@@ -71,7 +73,7 @@ pub(crate) fn start_polling(control: Controller) {
     spawn_local(async move {
         let mut known: Option<ContentsVersion> = None;
         loop {
-            control.store.sleep(INTERVAL_MS).await;
+            control.store.sleep(POLL_INTERVAL_MS).await;
             let (wanted, attempt, before) = {
                 let state = control.store.read();
                 (version(&state), state.attempt, state.contents.clone())
@@ -132,8 +134,8 @@ fn has_only_stale_nodes(state: &State) -> bool {
     applied(true) > applied(false)
 }
 
-/// Reads the keys that the latest transaction has compared, at the revision that it saw. A response
-/// says only whether all comparisons held.
+/// Reads the keys that the latest transaction compared, at the revision that it saw. This is needed
+/// because its response says only whether all comparisons succeeded.
 async fn query_compared_keys(
     control: &Controller,
     contents: &StoreContents,

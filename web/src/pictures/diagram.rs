@@ -17,7 +17,7 @@ pub(crate) fn Diagram() -> Html {
         let (lab, open) = (state.current_lab(), state.classroom.lesson());
         let time = if lab.is_paused() { lab.time } else { lab.time / (20 * MILLISECOND) };
         let version = format!("{} {time} {}", state.attempt, state.action_count);
-        // A reading step also shows its preparation.
+        // In a step without goals, the diagram also shows the events of the step's setup script.
         let since = match open {
             Some(open) if open.task().challenge.is_some() => open.player.ready_at,
             Some(open) if open.has_goals() => open.player.ready_at + MILLISECOND,
@@ -33,7 +33,7 @@ pub(crate) fn Diagram() -> Html {
         move |()| {
             spawn_local(async move {
                 if let Err(sentence) = dom::define_diagram().await {
-                    control.notice(&sentence);
+                    control.show_notice(&sentence);
                 }
             })
         }

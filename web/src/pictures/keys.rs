@@ -1,4 +1,4 @@
-//! The keys in their order, with the range that the terminal's latest request covers.
+//! Draws the keys in sorted order, and the range that the terminal's latest request covers.
 
 use coracle_lab::protocol::Method;
 use coracle_lab::queries::activity::{Call, KeyRange};
@@ -61,7 +61,7 @@ fn rows(scene: &Scene, call: Option<&Call>) -> Vec<KeyRow> {
     for key in &scene.store.keys {
         match (key.at(scene.store.revision), key.versions.last()) {
             (Some(now), _) => {
-                rows.push((key.key.clone(), KeyContent::Value(text::short(&now.value))))
+                rows.push((key.key.clone(), KeyContent::Value(text::abbreviate(&now.value))))
             }
             (None, Some(version)) if is_deleted(&key.key, version.last) => {
                 rows.push((key.key.clone(), KeyContent::Deleted));
@@ -81,7 +81,7 @@ fn range_box(range: &KeyRange, rows: &[KeyRow]) -> Html {
     let (from, to) = strings::range_bounds(range);
     let mut parts = vec![span("range-end", from)];
     parts.extend(rows.iter().map(|it| row(it, prefix)));
-    parts.extend(rows.is_empty().then(|| span("note", strings::NOTHING_HERE)));
+    parts.extend(rows.is_empty().then(|| span("note", strings::EMPTY_RANGE)));
     parts.extend(to.map(|to| span("range-end", to)));
     group("range", parts)
 }

@@ -22,13 +22,13 @@ struct KubeObject<'a> {
     key: &'a Key,
 }
 
-fn object(key: &Key) -> Option<KubeObject<'_>> {
+fn parse_object(key: &Key) -> Option<KubeObject<'_>> {
     let mut parts = str::from_utf8(&key.key).ok()?.strip_prefix("/registry/")?.splitn(3, '/');
     Some(KubeObject { kind: parts.next()?, namespace: parts.next()?, name: parts.next()?, key })
 }
 
 pub(super) fn draw(scene: &Scene) -> RenderedPicture {
-    let objects: Vec<KubeObject> = scene.store.current_keys().filter_map(object).collect();
+    let objects: Vec<KubeObject> = scene.store.current_keys().filter_map(parse_object).collect();
     let mut names: Vec<&str> = Vec::new();
     for object in &objects {
         if names.len() < NAMESPACES_MAX && !names.contains(&object.namespace) {
@@ -38,12 +38,12 @@ pub(super) fn draw(scene: &Scene) -> RenderedPicture {
     let Some(first) = names.first() else {
         return (strings::NONE.to_owned(), namespace(scene, &objects, "", true));
     };
-    let pods = of_kind(&objects, first, "pods").count();
+    let pods = objects_of_kind(&objects, first, "pods").count();
     let caption = strings::caption(first, desired_pods(&objects, first), pods);
     (caption, names.iter().map(|name| namespace(scene, &objects, name, name == first)).collect())
 }
 
-fn of_kind<'a>(
+fn objects_of_kind<'a>(
     objects: &'a [KubeObject],
     namespace: &'a str,
     kind: &'a str,
@@ -54,13 +54,13 @@ fn of_kind<'a>(
 /// The desired number of pods in a namespace. `None` if a deployment has no valid replica count.
 fn desired_pods(objects: &[KubeObject], namespace: &str) -> Option<usize> {
     let mut counts =
-        of_kind(objects, namespace, "deployments").map(|it| parse_replicas(&it.key.value));
+        objects_of_kind(objects, namespace, "deployments").map(|it| parse_replicas(&it.key.value));
     counts.try_fold(0, |sum: usize, count| Some(sum.saturating_add(count?)))
 }
 
 fn namespace(scene: &Scene, objects: &[KubeObject], name: &str, has_controllers: bool) -> Html {
     let cards = |kind, title| -> Vec<Html> {
-        of_kind(objects, name, kind).take(OBJECTS_MAX).map(|it| card(title, it)).collect()
+        objects_of_kind(objects, name, kind).take(OBJECTS_MAX).map(|it| card(title, it)).collect()
     };
     let controllers = |is_wanted: fn(&Program) -> bool| -> Vec<Html> {
         let is_shown = |client: &&ClientView| has_controllers && is_wanted(&client.does);
@@ -90,28 +90,28 @@ fn namespace(scene: &Scene, objects: &[KubeObject], name: &str, has_controllers:
 fn card(kind: &str, object: &KubeObject) -> Html {
     let count = parse_replicas(&object.key.value);
     let parts = [
-        span("card-title", format!("{kind} {}", text::short(object.name.as_bytes()))),
+        span("card-title", format!("{kind} {}", text::abbreviate(object.name.as_bytes()))),
         span(if count.is_some() { "large" } else { "problem" }, strings::replica_count(count)),
-        span("code-line", text::short(&object.key.value)),
+        span("code-line", text::abbreviate(&object.key.value)),
         span("note", format!("resourceVersion {}", object.key.mod_revision)),
     ];
     group("card object", parts)
 }
 
 fn pods(objects: &[KubeObject], namespace: &str) -> Html {
-    let existing: Vec<_> = of_kind(objects, namespace, "pods").collect();
+    let existing: Vec<_> = objects_of_kind(objects, namespace, "pods").collect();
     let count = desired_pods(objects, namespace).unwrap_or(0).max(existing.len());
     let pod = |number: usize| match existing.get(number) {
         Some(pod) => {
-            let name = span("key", text::short(pod.name.as_bytes()));
-            group("pod", [name, span("note", text::short(&pod.key.value))])
+            let name = span("key", text::abbreviate(pod.name.as_bytes()));
+            group("pod", [name, span("note", text::abbreviate(&pod.key.value))])
         }
         None => {
             group("pod is-missing", [span("key", strings::POD), span("note", strings::MISSING)])
         }
     };
     let mut pods: Vec<Html> = (0..count.min(PODS_MAX)).map(pod).collect();
-    pods.extend((count > PODS_MAX).then(|| span("note", text::and_more(count - PODS_MAX))));
+    pods.extend((count > PODS_MAX).then(|| span("note", text::overflow_label(count - PODS_MAX))));
     pods.extend(pods.is_empty().then(|| span("placeholder", strings::NO_PODS)));
     group("pods", pods)
 }
@@ -121,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn replicas_are_a_number_or_a_field() {
+    fn replicas_are_parsed_from_a_bare_number_or_a_field() {
         assert_eq!(parse_replicas(b"4"), Some(4));
         assert_eq!(parse_replicas(b"image=v1 replicas=5"), Some(5));
         assert_eq!(parse_replicas(b"oops"), None);

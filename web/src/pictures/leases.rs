@@ -1,4 +1,4 @@
-//! Leases: the client that renews each, its remaining time, and its keys.
+//! Draws the leases, each with the client that renews it, its remaining TTL, and its keys.
 
 use coracle_lab::protocol::{ClientView, Program};
 use coracle_lab::queries::Lease;
@@ -27,7 +27,7 @@ pub(super) fn draw(scene: &Scene) -> RenderedPicture {
         }
     }
     let caption = match shown.first() {
-        _ if scene.leases.len() > 1 => strings::several_caption(scene.leases.len()),
+        _ if scene.leases.len() > 1 => strings::multiple_leases_caption(scene.leases.len()),
         Some((Some(lease), used)) => strings::live_caption(lease, is_renewed(scene, *used)),
         Some((None, _)) => strings::EXPIRED.to_owned(),
         None => strings::NONE.to_owned(),
@@ -37,7 +37,7 @@ pub(super) fn draw(scene: &Scene) -> RenderedPicture {
         rows.push(placeholder(scene));
     }
     let hidden = scene.leases.len() - newest.len();
-    rows.extend((hidden > 0).then(|| span("note", text::and_more(hidden))));
+    rows.extend((hidden > 0).then(|| span("note", text::overflow_label(hidden))));
     let is_missing = |client: &&ClientView| {
         let has_row =
             shown.iter().any(|(_, it)| it.is_some_and(|it| it.origin.client == client.id));
@@ -66,14 +66,14 @@ fn row(scene: &Scene, lease: Option<&Lease>, used: Option<&LeaseActivity>) -> Ht
     let part = left.map_or(1.0, |left| left / 1e3 / ttl.max(1) as f64);
     let card = [
         span("card-title", strings::title(ttl)),
-        span("large", strings::left(lease.is_some(), left, scene.is_past)),
+        span("large", strings::remaining_ttl(lease.is_some(), left, scene.is_rewound)),
         group("meter", [bar("meter-part", part)]),
         span("note", format!("{id:016x}")),
     ];
     let card = group(classes!("card", "lease", lease.is_none().then_some("is-ended")), card);
     let keys = match lease {
-        Some(lease) => keys(scene, lease),
-        None => deleted_keys(scene, id),
+        Some(lease) => attached_key_rows(scene, lease),
+        None => deleted_key_rows(scene, id),
     };
     group(
         "flow",
@@ -81,39 +81,39 @@ fn row(scene: &Scene, lease: Option<&Lease>, used: Option<&LeaseActivity>) -> Ht
     )
 }
 
-fn key(class: &'static str, name: &[u8], value: impl Into<String>) -> Html {
-    group(classes!("key-row", class), [span("key", text::short(name)), span("value", value)])
+fn key_row(class: &'static str, name: &[u8], value: impl Into<String>) -> Html {
+    group(classes!("key-row", class), [span("key", text::abbreviate(name)), span("value", value)])
 }
 
-fn keys(scene: &Scene, lease: &Lease) -> Vec<Html> {
+fn attached_key_rows(scene: &Scene, lease: &Lease) -> Vec<Html> {
     let row = |name: &String| {
         let found = scene.store.current_keys().find(|key| key.key == name.as_bytes());
-        key(
+        key_row(
             "has-lease",
             name.as_bytes(),
-            found.map(|it| text::short(&it.value)).unwrap_or_default(),
+            found.map(|it| text::abbreviate(&it.value)).unwrap_or_default(),
         )
     };
     let mut rows: Vec<Html> = lease.keys.iter().take(KEYS_MAX).map(row).collect();
     let hidden = lease.keys.len() - rows.len();
     rows.extend((hidden > 0).then(|| span("note", text::more_keys(hidden as u64))));
-    rows.extend(expected_rows(scene));
+    rows.extend(expected_key_rows(scene));
     rows.extend(rows.is_empty().then(|| span("placeholder", strings::NO_KEYS)));
     rows
 }
 
-fn deleted_keys(scene: &Scene, id: i64) -> Vec<Html> {
+fn deleted_key_rows(scene: &Scene, id: i64) -> Vec<Html> {
     let keys = scene.store.keys.iter();
     let held = keys.filter(|key| key.versions.last().is_some_and(|it| it.of.lease == id));
     let mut rows: Vec<Html> =
-        held.take(KEYS_MAX).map(|it| key("is-deleted", &it.key, text::DELETED)).collect();
+        held.take(KEYS_MAX).map(|it| key_row("is-deleted", &it.key, text::DELETED)).collect();
     rows.extend(rows.is_empty().then(|| span("placeholder", strings::NO_KEYS)));
     rows
 }
 
-fn expected_rows(scene: &Scene) -> Vec<Html> {
+fn expected_key_rows(scene: &Scene) -> Vec<Html> {
     let keys = scene.expected_keys();
-    keys.iter().take(KEYS_MAX).map(|name| key("is-expected", name, text::NOT_WRITTEN)).collect()
+    keys.iter().take(KEYS_MAX).map(|name| key_row("is-expected", name, text::NOT_WRITTEN)).collect()
 }
 
 /// The placeholder for a lease and its keys, shown until one is granted.
@@ -123,7 +123,7 @@ fn placeholder(scene: &Scene) -> Html {
         span("large", strings::NOT_GRANTED),
         group("meter", []),
     ];
-    let mut keys = expected_rows(scene);
+    let mut keys = expected_key_rows(scene);
     keys.extend(keys.is_empty().then(|| span("placeholder", strings::NO_KEYS)));
     let parts = [
         span("placeholder", strings::NO_CLIENT),

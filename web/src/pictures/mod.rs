@@ -70,7 +70,7 @@ pub(crate) fn ConceptDiagrams() -> Html {
     let is_loading = scene.store.revision == 0 && !scene.is_stale;
     html! {
         <div id={AREA_ID} class="ideas" aria-busy={is_loading.to_string()}>
-            if scene.is_stale { <p class="ideas-note">{ text::stale_note(scene.is_past) }</p> }
+            if scene.is_stale { <p class="ideas-note">{ text::stale_note(scene.is_rewound) }</p> }
             <div class="figures">{ for pictures.iter().filter_map(|it| figure(*it, &scene)) }</div>
             if !others.is_empty() {
                 <div class="other-clients">{ for others.into_iter().map(actor::client) }</div>
@@ -79,7 +79,7 @@ pub(crate) fn ConceptDiagrams() -> Html {
     }
 }
 
-/// The picture that shows the clients with this program.
+/// The picture in which clients that run this program are shown.
 fn picture_for(program: &Program) -> Picture {
     match program {
         Program::Watch { .. } | Program::WatchOnly { .. } => Picture::Watchers,

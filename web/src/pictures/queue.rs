@@ -1,5 +1,5 @@
-//! Locks and elections as queues. A waiter is a key `NAME/LEASE` attached to that lease, and its
-//! create revision is both its rank and its fencing token.
+//! Draws locks and elections as queues of waiters. A waiter is a key `NAME/LEASE` attached to that
+//! lease, and its create revision is both its queue position and its fencing token.
 
 use coracle_lab::protocol::{ClientStatus, ClientView, Condition, Program};
 use coracle_lab::queries::Key;
@@ -14,7 +14,7 @@ use crate::strings::pictures::{self as text, queue as strings};
 const QUEUES_MAX: usize = 2;
 const WAITERS_MAX: usize = 4;
 
-/// The name of the lock or election in whose queue this key is, if any.
+/// The name of the lock or election for which this key is a waiter, if any.
 fn queue_of(key: &Key) -> Option<&[u8]> {
     key.key.strip_suffix(format!("/{:x}", key.lease).as_bytes()).filter(|_| key.lease != 0)
 }
@@ -72,23 +72,23 @@ fn queue(scene: &Scene, name: &[u8]) -> Html {
     if cards.is_empty() {
         cards.extend(last_departed(scene, name).map(|key| {
             let token = span("large", strings::token(key.create_revision));
-            group("card place is-ended detail", [token, span("note", strings::GONE)])
+            group("card place is-ended detail", [token, span("note", strings::LEFT_QUEUE)])
         }));
     }
     for (rank, key) in places.iter().take(WAITERS_MAX).enumerate() {
         let before = rank.checked_sub(1).map(|rank| places[rank].create_revision);
         let mut parts = vec![
-            span("card-title", strings::rank(before, &key.value)),
+            span("card-title", strings::waiter_title(before, &key.value)),
             span("large", strings::token(key.create_revision)),
         ];
         let origin = owner(scene, key);
         parts.extend(origin.map(|origin| actor::for_origin(scene, origin)));
-        parts.push(span("note detail", text::short(&key.key)));
+        parts.push(span("note detail", text::abbreviate(&key.key)));
         parts.extend(origin.and_then(|origin| scene.client(origin)).and_then(last_line));
         cards.push(group(classes!("card", "place", (rank == 0).then_some("is-head")), parts));
     }
     let hidden = places.len().saturating_sub(WAITERS_MAX);
-    cards.extend((hidden > 0).then(|| span("note", text::and_more(hidden))));
+    cards.extend((hidden > 0).then(|| span("note", text::overflow_label(hidden))));
     group("queue-of", [span("card-title detail", strings::title(name)), group("queue", cards)])
 }
 
@@ -99,8 +99,8 @@ fn last_departed<'a>(scene: &'a Scene, name: &[u8]) -> Option<&'a Key> {
     gone.max_by_key(|version| version.last).map(|version| &version.of)
 }
 
-/// The card of a client that is not in the queue. After a pause, it may not know that its lease has
-/// expired.
+/// The card of a client that is not in the queue. A client that was paused may not know yet that
+/// its lease has expired.
 fn unqueued_client(client: &ClientView) -> Html {
     let is_first = matches!(client.status, ClientStatus::Holding | ClientStatus::Leading);
     let is_mistaken = is_first && client.condition != Condition::Down;

@@ -13,7 +13,7 @@ use crate::strings::pictures::{self as text, revisions as strings};
 /// The maximum number of keys that are shown.
 const ROWS_MAX: usize = 5;
 /// The minimum and maximum number of columns.
-const COLUMNS: (i64, i64) = (6, 11);
+const COLUMN_COUNT_RANGE: (i64, i64) = (6, 11);
 /// The maximum number of compacted revisions that have a column.
 const COMPACTED_COLUMNS_MAX: i64 = 4;
 
@@ -41,7 +41,7 @@ struct LatestRead<'a> {
     error: Option<&'a str>,
 }
 
-fn read(scene: &Scene) -> Option<LatestRead<'_>> {
+fn latest_read(scene: &Scene) -> Option<LatestRead<'_>> {
     let call = scene.latest_kv_call().filter(|call| call.method == Method::Range)?;
     let reply = call.reply.as_ref()?;
     let revision = if call.revision > 0 { call.revision } else { reply.revision };
@@ -53,10 +53,11 @@ pub(super) fn draw(scene: &Scene) -> RenderedPicture {
     let store = &*scene.store;
     let (newest, known) = (store.revision.max(1), store.first.max(1));
     let compacted = if known == store.compact_revision { COMPACTED_COLUMNS_MAX } else { 0 };
-    let first = (known - compacted).max(newest + 2 - COLUMNS.1).max(1);
-    let axis = RevisionAxis { first, last: (newest + 1).max(first + COLUMNS.0 - 1), newest };
-    let read = read(scene);
-    let (keys, hidden) = keys(scene);
+    let first = (known - compacted).max(newest + 2 - COLUMN_COUNT_RANGE.1).max(1);
+    let axis =
+        RevisionAxis { first, last: (newest + 1).max(first + COLUMN_COUNT_RANGE.0 - 1), newest };
+    let read = latest_read(scene);
+    let (keys, hidden) = recent_keys(scene);
     let rows = format!("2/{}", 2 * keys.len().max(1) + 3);
 
     let mut cells = Vec::new();
@@ -75,22 +76,22 @@ pub(super) fn draw(scene: &Scene) -> RenderedPicture {
     }
     let foot = 2 * keys.len().max(1) + 3;
     let mut flags: Vec<_> =
-        watchers::shown(scene).into_iter().filter_map(watcher_marker(scene)).collect();
+        watchers::visible_watchers(scene).into_iter().filter_map(watcher_marker(scene)).collect();
     flags.extend(read.as_ref().map(|read| {
         let class = if read.error.is_some() { "is-refused" } else { "is-read" };
-        (class, read.revision, strings::read_at(read.revision))
+        (class, read.revision, strings::read_marker(read.revision))
     }));
     for (number, (class, at, label)) in flags.into_iter().enumerate() {
         let row = foot + number;
         cells.push(axis.cell(classes!("marker", class), (at, at), &format!("2/{row}"), html! {}));
-        // The label extends to the side that has room.
+        // Extend the marker's label towards the side of the axis that has more space.
         let is_late = at > axis.first.midpoint(axis.last);
         let columns = if is_late { (axis.first, at) } else { (at, axis.last) };
         let class = classes!("flag", class, is_late.then_some("is-late"));
         cells.push(axis.cell(class, columns, &row.to_string(), label.into()));
     }
     for (number, key) in keys.iter().enumerate() {
-        cells.extend(track(axis, key, 2 * number + 3, read.as_ref()));
+        cells.extend(key_rows(axis, key, 2 * number + 3, read.as_ref()));
     }
     if keys.is_empty() {
         cells.push(axis.cell("placeholder".into(), (first, axis.last), "4", strings::NONE.into()));
@@ -109,7 +110,7 @@ pub(super) fn draw(scene: &Scene) -> RenderedPicture {
 }
 
 /// The most recently changed keys, sorted, and the number of keys omitted.
-fn keys(scene: &Scene) -> (Vec<KeyHistory>, usize) {
+fn recent_keys(scene: &Scene) -> (Vec<KeyHistory>, usize) {
     let store = &*scene.store;
     let range = scene.latest_kv_call().and_then(|call| call.range.as_ref());
     let mut keys = store.keys.clone();
@@ -146,18 +147,24 @@ fn watcher_marker(scene: &Scene) -> impl Fn(&Watcher) -> Option<(&'static str, i
     }
 }
 
-/// A value in a bar. Its font shrinks to the width of the bar.
+/// Renders a value inside a version's bar. Its font shrinks to fit the bar's width.
 fn value(bytes: &[u8]) -> Html {
     let value = text::value(bytes);
     let style = format!("--letters:{}", value.chars().count());
     html! { <span class="value" {style}>{ value }</span> }
 }
 
-/// The name of a key in one row, and its versions in the next one.
-fn track(axis: RevisionAxis, key: &KeyHistory, row: usize, read: Option<&LatestRead>) -> Vec<Html> {
+/// Renders one key as two grid rows: its name, and the bars of its versions.
+fn key_rows(
+    axis: RevisionAxis,
+    key: &KeyHistory,
+    row: usize,
+    read: Option<&LatestRead>,
+) -> Vec<Html> {
     let whole = (axis.first, axis.last);
     let facts = strings::key_fields(key.at(axis.newest), key.versions.is_empty());
-    let name = group("track-label", [span("key", text::short(&key.key)), span("facts-of", facts)]);
+    let name =
+        group("track-label", [span("key", text::abbreviate(&key.key)), span("facts-of", facts)]);
     let mut cells = vec![axis.cell("track-name".into(), whole, &row.to_string(), name)];
     let row = (row + 1).to_string();
     cells.push(axis.cell("track".into(), whole, &row, html! {}));

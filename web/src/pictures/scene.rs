@@ -1,5 +1,6 @@
-//! The pictures' data at the displayed time: the engine's query results, excluding the step's
-//! preparation and later events, and what the step's buttons will do.
+//! The data from which the pictures are drawn, as of the displayed time. It holds the engine's
+//! query results, without the step's setup and any later events, and the commands of the step's
+//! buttons.
 
 use std::rc::Rc;
 
@@ -21,13 +22,13 @@ pub(super) struct Scene {
     pub(super) compared_keys: Vec<(Vec<u8>, i64, Option<Key>)>,
     pub(super) clients: Vec<ClientView>,
     /// The nodes that have crashed.
-    pub(super) down: Vec<NodeNumber>,
+    pub(super) crashed_nodes: Vec<NodeNumber>,
     pub(super) commands: Vec<TerminalCommand>,
     /// The commands of the step's buttons.
     pub(super) button_commands: Vec<ButtonCommand>,
     /// The keys that the step's buttons put and that have existed in the store.
     written_keys: Vec<Vec<u8>>,
-    pub(super) is_past: bool,
+    pub(super) is_rewound: bool,
     /// Whether `store` is stale, rather than the state at the displayed time.
     pub(super) is_stale: bool,
 }
@@ -55,11 +56,11 @@ impl Scene {
             id: run.id,
             line: run.line.clone(),
             purpose: run.purpose.clone(),
-            code: run.code,
+            code: run.exit_code,
         };
         let down = state.view.lab.nodes.iter().filter(|node| node.condition == Condition::Down);
         let mut scene = Scene {
-            down: down.map(|node| node.id).collect(),
+            crashed_nodes: down.map(|node| node.id).collect(),
             store: contents.history.clone(),
             activity: contents.activity.clone(),
             leases: contents.leases.clone(),
@@ -72,13 +73,13 @@ impl Scene {
                 .map(|open| button_commands(open.step()))
                 .unwrap_or_default(),
             written_keys: contents.written_keys.clone(),
-            is_past: state.playback.is_rewound(),
+            is_rewound: state.playback.is_rewound(),
             is_stale: contents.is_stale,
         };
         let since = state.classroom.prepared_at();
         scene.activity.calls.retain(|call| call.origin.at >= since);
         scene.activity.transactions.retain(|it| it.origin.at >= since);
-        if scene.is_past {
+        if scene.is_rewound {
             let revision = state.view.lab.nodes.iter().map(|node| node.revision).max().unwrap_or(1);
             scene.rewind(state.view.lab.time, revision);
         }
@@ -145,13 +146,13 @@ impl Scene {
 
     /// The keys that the step's buttons put, and that have not existed in the store yet.
     pub(super) fn expected_keys(&self) -> Vec<Vec<u8>> {
-        let mut keys = put_keys(&self.button_commands);
+        let mut keys = keys_put_by_buttons(&self.button_commands);
         keys.retain(|key| !self.written_keys.contains(key) && !has_existed(&self.store, key));
         keys
     }
 }
 
-fn put_keys(button_commands: &[ButtonCommand]) -> Vec<Vec<u8>> {
+fn keys_put_by_buttons(button_commands: &[ButtonCommand]) -> Vec<Vec<u8>> {
     let lines = button_commands
         .iter()
         .flat_map(|it| [&it.command.line].into_iter().chain(&it.command.input));
@@ -170,7 +171,7 @@ fn has_existed(store: &StoreHistory, key: &[u8]) -> bool {
 /// result.
 pub(super) fn written_keys(state: &State, store: &StoreHistory) -> Vec<Vec<u8>> {
     let Some(open) = state.classroom.lesson() else { return Vec::new() };
-    let mut keys = put_keys(&button_commands(open.step()));
+    let mut keys = keys_put_by_buttons(&button_commands(open.step()));
     keys.retain(|key| state.contents.written_keys.contains(key) || has_existed(store, key));
     keys
 }

@@ -1,4 +1,4 @@
-//! The size of a node's database against its quota, the alarm, and a saved snapshot.
+//! Draws a node's database size relative to its quota, the `NOSPACE` alarm, and a saved snapshot.
 
 use coracle_lab::shell::CommandPurpose;
 use yew::prelude::*;
@@ -16,7 +16,7 @@ pub(super) fn draw(scene: &Scene) -> RenderedPicture {
         span("card-title", strings::DATABASE),
         span("large", strings::size(store.size, quota)),
         group("meter", [bar("meter-part", part(store.size_in_use)), bar("meter-free", part(free))]),
-        span("note", strings::parts(store.size_in_use, free)),
+        span("note", strings::usage_breakdown(store.size_in_use, free)),
     ];
     parts.extend(store.is_full.then(|| span("problem", strings::ALARM)));
     let database = group(classes!("card", "database", store.is_full.then_some("is-full")), parts);
@@ -29,7 +29,7 @@ pub(super) fn draw(scene: &Scene) -> RenderedPicture {
     });
     let snapshot = match saved {
         Some(file) => {
-            let file = span("large", text::short(file.as_bytes()));
+            let file = span("large", text::abbreviate(file.as_bytes()));
             Some(group(
                 "card",
                 [span("card-title", strings::SNAPSHOT), file, span("note", strings::SAVED)],

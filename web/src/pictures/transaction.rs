@@ -15,7 +15,7 @@ use crate::strings::pictures::{self as text, transaction as strings};
 
 /// The maximum number of operations in a branch, and of earlier transactions, that are shown.
 const OPERATIONS_MAX: usize = 4;
-const EARLIER_MAX: usize = 3;
+const EARLIER_TXNS_MAX: usize = 3;
 
 /// A transaction as it is drawn.
 #[derive(Default)]
@@ -37,7 +37,7 @@ pub(super) fn draw(scene: &Scene) -> RenderedPicture {
     let error = transaction.reply.as_ref().filter(|reply| reply.is_error);
     let results = all.iter().filter(|it| it.origin.command.is_some());
     let results: Vec<_> = results.filter_map(|it| it.reply.as_ref()).collect();
-    let latest = &results[results.len().saturating_sub(EARLIER_MAX)..];
+    let latest = &results[results.len().saturating_sub(EARLIER_TXNS_MAX)..];
     let outline = outline(scene, transaction);
     let content = html! {
         <>
@@ -69,12 +69,13 @@ fn outline(scene: &Scene, transaction: &Transaction) -> TxnOutline {
             scene.compared_keys.iter().find(|(key, revision, _)| (key, *revision) == wanted);
         match observed.filter(|_| has_response) {
             Some((_, _, key)) => {
-                let actual = field(key.as_ref(), &comparison.operand);
-                let holds = actual.as_ref().is_some_and(|actual| holds(comparison, actual));
+                let actual = compared_field(key.as_ref(), &comparison.operand);
+                let holds =
+                    actual.as_ref().is_some_and(|actual| comparison_holds(comparison, actual));
                 (
                     strings::comparison(comparison),
                     Some(holds),
-                    strings::actual(actual.as_ref(), key.is_some()),
+                    strings::actual_value(actual.as_ref(), key.is_some()),
                 )
             }
             // The actual value is unknown: the revision may have been compacted by now.
@@ -88,9 +89,9 @@ fn outline(scene: &Scene, transaction: &Transaction) -> TxnOutline {
     }
 }
 
-/// The compared field of a key. As in etcd, the numbers of a missing key are 0, and every
-/// comparison of its value fails.
-fn field(key: Option<&Key>, of: &Operand) -> Option<Operand> {
+/// The field of a key that a comparison reads. As in etcd, a missing key has version, revisions and
+/// lease 0, and every comparison of its value fails.
+fn compared_field(key: Option<&Key>, of: &Operand) -> Option<Operand> {
     let number = |field: fn(&Key) -> i64| key.map_or(0, field);
     Some(match of {
         Operand::Value(_) => Operand::Value(key?.value.clone()),
@@ -101,7 +102,7 @@ fn field(key: Option<&Key>, of: &Operand) -> Option<Operand> {
     })
 }
 
-fn holds(comparison: &Comparison, actual: &Operand) -> bool {
+fn comparison_holds(comparison: &Comparison, actual: &Operand) -> bool {
     let order = actual.cmp(&comparison.operand);
     match comparison.operator {
         Operator::Equal => order == Ordering::Equal,
@@ -129,7 +130,7 @@ fn chart(outline: &TxnOutline) -> Html {
         let is_taken = outline.succeeded.map(|succeeded| succeeded == is_success);
         let mut parts = vec![span("card-title", strings::branch(is_success, is_taken))];
         parts.extend(operations.iter().take(OPERATIONS_MAX).map(|line| code(line)));
-        parts.extend(operations.is_empty().then(|| span("note", strings::NOTHING)));
+        parts.extend(operations.is_empty().then(|| span("note", strings::EMPTY_BRANCH)));
         parts.extend(overflow_note(operations.len(), OPERATIONS_MAX));
         let state = is_taken.map(|is_taken| if is_taken { "is-taken" } else { "is-skipped" });
         group(classes!("card", "branch", state, (!is_success).then_some("is-failure")), parts)
@@ -139,7 +140,7 @@ fn chart(outline: &TxnOutline) -> Html {
 }
 
 fn overflow_note(count: usize, shown: usize) -> Option<Html> {
-    (count > shown).then(|| span("note", text::and_more(count - shown)))
+    (count > shown).then(|| span("note", text::overflow_label(count - shown)))
 }
 
 #[cfg(test)]
@@ -150,8 +151,10 @@ mod tests {
     fn comparisons_follow_the_rules_of_etcd() {
         let key = Key { value: b"b".into(), mod_revision: 10, ..Key::default() };
         let result = |key: Option<&Key>, operator, operand: Operand| {
-            let actual = field(key, &operand);
-            actual.is_some_and(|it| holds(&Comparison { key: Vec::new(), operator, operand }, &it))
+            let actual = compared_field(key, &operand);
+            actual.is_some_and(|it| {
+                comparison_holds(&Comparison { key: Vec::new(), operator, operand }, &it)
+            })
         };
         assert!(result(Some(&key), Operator::Greater, Operand::Mod(9)));
         assert!(result(Some(&key), Operator::Less, Operand::Value(b"c".into())));

@@ -1,4 +1,4 @@
-//! Watchers, each with the events that have reached it.
+//! Draws the watchers, each with the events that it has received.
 
 use coracle_lab::protocol::{ClientView, Condition};
 use coracle_lab::queries::activity::{WatchEvent, Watcher};
@@ -12,11 +12,11 @@ use crate::strings::pictures::{self as text, watchers as strings};
 /// The maximum number of watchers that are shown, and of events across all of them.
 const WATCHERS_MAX: usize = 3;
 const EVENTS_MAX: usize = 8;
-/// The number of a watcher's events that remain if the picture omits details.
+/// The maximum number of events per watcher when the picture is too small for details.
 const BRIEF_EVENTS_MAX: usize = 4;
 
 /// The latest watchers. Locks and controllers also watch, but have pictures of their own.
-pub(super) fn shown(scene: &Scene) -> Vec<&Watcher> {
+pub(super) fn visible_watchers(scene: &Scene) -> Vec<&Watcher> {
     let is_wanted = |watcher: &&Watcher| match scene.client(watcher.origin) {
         Some(client) => client.does.is_watcher(),
         None => scene
@@ -38,16 +38,16 @@ pub(super) fn is_open(scene: &Scene, watcher: &Watcher) -> bool {
 }
 
 pub(super) fn draw(scene: &Scene) -> RenderedPicture {
-    let shown = shown(scene);
+    let shown = visible_watchers(scene);
     let caption = strings::caption(&shown);
     let limit = EVENTS_MAX / shown.len().max(1);
     let mut cards: Vec<Html> = shown.iter().map(|watcher| card(scene, watcher, limit)).collect();
     if cards.is_empty() {
         let offered = scene.button_command(CommandPurpose::Watch);
         let line =
-            offered.map(|command| span("actor-command", text::short(command.line.as_bytes())));
+            offered.map(|command| span("actor-command", text::abbreviate(command.line.as_bytes())));
         let title = line.unwrap_or_else(|| span("card-title", strings::WATCHER));
-        let parts = [title, span("placeholder", strings::EVENTS_HERE)];
+        let parts = [title, span("placeholder", strings::EVENTS_PLACEHOLDER)];
         cards.push(group("card watcher is-expected", parts));
     }
     let is_missing = |client: &&ClientView| {
@@ -65,7 +65,7 @@ fn card(scene: &Scene, watcher: &Watcher, limit: usize) -> Html {
     WatchEvent::trim(&mut brief, BRIEF_EVENTS_MAX);
     let mut parts = vec![
         actor::for_origin(scene, watcher.origin),
-        span("note detail", strings::about(watcher)),
+        span("note detail", strings::description(watcher)),
     ];
     let omitted = watcher.count - latest.len() as u64;
     parts.extend((omitted > 0).then(|| span("note detail", strings::omitted(omitted))));
@@ -74,10 +74,10 @@ fn card(scene: &Scene, watcher: &Watcher, limit: usize) -> Html {
     let is_open = is_open(scene, watcher);
     if watcher.compacted > 0 {
         parts.push(span("problem", strings::compacted(watcher.compacted)));
-    } else if is_open && scene.down.contains(&watcher.origin.node) {
+    } else if is_open && scene.crashed_nodes.contains(&watcher.origin.node) {
         parts.push(span("problem", strings::disconnected(watcher.origin.node)));
     } else if latest.is_empty() && is_open {
-        parts.push(span("placeholder", strings::WAITS));
+        parts.push(span("placeholder", strings::WAITING));
     }
     group(classes!("card", "watcher", (!is_open).then_some("is-ended")), parts)
 }
@@ -88,8 +88,8 @@ fn event(event: &WatchEvent, is_detail: bool) -> Html {
         <li class={classes!("event", class, is_detail.then_some("detail"))}>
             { span("number", event.revision.to_string()) }
             { span("kind", kind) }
-            { span("key", text::short(event.key.as_bytes())) }
-            { for event.value.iter().map(|it| span("value", text::short(it.as_bytes()))) }
+            { span("key", text::abbreviate(event.key.as_bytes())) }
+            { for event.value.iter().map(|it| span("value", text::abbreviate(it.as_bytes()))) }
         </li>
     }
 }

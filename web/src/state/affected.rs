@@ -1,5 +1,4 @@
-//! Determines the nodes that an action affects, because the trace attributes every action to the
-//! visitor.
+//! Finds the nodes that an action affects, since the trace attributes all actions to the visitor.
 
 use std::collections::VecDeque;
 

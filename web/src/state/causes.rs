@@ -9,7 +9,7 @@ use coracle_lab::protocol::{Action, MILLISECOND, Nanos, NodeNumber, Record, Trac
 use crate::model::CampaignTrigger;
 use crate::strings::{MemberNames, trace};
 
-/// How many of the most recent elections have their votes remembered.
+/// The number of recent elections whose votes are retained.
 const ELECTIONS_MAX: usize = 20;
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -124,7 +124,7 @@ impl RoleChangeCauses {
 mod tests {
     use super::*;
 
-    fn explained(records: &[(NodeNumber, TraceEventKind)]) -> Vec<String> {
+    fn explanations(records: &[(NodeNumber, TraceEventKind)]) -> Vec<String> {
         let names = MemberNames::new(vec![(0xa1, 1), (0xb2, 2), (0xc3, 3)]);
         let mut causes = RoleChangeCauses::default();
         let explain = |(node, what): &(NodeNumber, TraceEventKind)| {
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn an_election_names_its_cause_and_its_votes() {
+    fn election_is_explained_with_its_cause_and_its_votes() {
         let records = [
             (0, TraceEventKind::Acted(Action::Elect(2))),
             (2, voted(3, 0xb2)),
@@ -155,7 +155,7 @@ mod tests {
             "Node 2 campaigns in term 3 at your request.",
             "Node 2 is elected leader of term 3 by nodes 2 and 3.",
         ];
-        assert_eq!(explained(&records), expected);
+        assert_eq!(explanations(&records), expected);
     }
 
     #[test]
@@ -168,7 +168,7 @@ mod tests {
         ];
         let expected =
             ["Node 1 steps down: it has seen term 3.", "Node 3 enters term 3, with no leader yet."];
-        assert_eq!(explained(&records), expected);
+        assert_eq!(explanations(&records), expected);
     }
 
     #[test]
@@ -179,6 +179,6 @@ mod tests {
             (1, TraceEventKind::Node(started)),
             (1, role(Role::Follower, 2, None)),
         ];
-        assert_eq!(explained(&records), [""; 0]);
+        assert_eq!(explanations(&records), [""; 0]);
     }
 }

@@ -11,7 +11,7 @@ use coracle_lessons::play::goals::Progress;
 use coracle_lessons::play::{NodeFacts, ScriptPlayer};
 
 use super::runs::CommandRuns;
-use super::typed::commands_after;
+use super::typed_command::commands_after;
 use crate::library::record::SolvedStep;
 use crate::model::{NavItem, TourStep};
 
@@ -27,7 +27,8 @@ pub(crate) enum ClassroomView {
     Course,
     /// The links for teachers.
     Teach,
-    /// The introduction of the lesson about other stores, which compares them.
+    /// The table that compares etcd with other stores, from the introduction of the lesson about
+    /// them.
     Comparison(Box<OpenLesson>),
     /// How to run the native server.
     Server,
@@ -65,9 +66,10 @@ pub(crate) struct Classroom {
     /// The virtual time of the last query for goal conditions, and whether its results have
     /// arrived.
     last_query: (Nanos, bool),
-    /// The cluster as the learner found it, in an incident.
+    /// In an incident, the cluster's state when the learner started the step.
     pub(crate) incident_start: Option<Rc<Lab>>,
-    /// A challenge that the learner has won, kept until it has been credited.
+    /// A challenge that the learner has won, kept until the win is recorded in the learner's
+    /// progress.
     pub(crate) won_challenge: Option<Box<OpenLesson>>,
     /// For each lesson name, the step in which the log table has explained a no-op entry.
     no_op_steps: BTreeMap<String, usize>,
@@ -89,7 +91,8 @@ pub(crate) struct OpenLesson {
     unpaused_goals: Vec<usize>,
     /// The learner's prediction.
     pub(crate) choice: Option<usize>,
-    /// The number of hints shown. One more than the step has means that the solution is shown.
+    /// The number of hints shown. A value one above the step's number of hints means that the
+    /// solution is shown too.
     pub(crate) hints_shown: usize,
     /// Whether the step continues the run of a link or of a saved experiment.
     pub(crate) is_linked: bool,
@@ -122,9 +125,9 @@ pub(crate) struct ScriptState {
     pub(crate) fingerprint: String,
     /// How many times the reader has pressed "Next" during the current animation.
     pub(crate) skipped_stops: usize,
-    /// The chosen moves, and how many of them are played.
+    /// The moves that the learner has chosen, and how many of them have been played.
     pub(crate) moves: Vec<String>,
-    pub(crate) played: usize,
+    pub(crate) played_moves: usize,
     /// Whether the step has started a new cluster.
     pub(crate) has_restarted: bool,
     /// Whether the nodes are catching up with a recorded stop.
@@ -165,7 +168,8 @@ pub(crate) enum ClassroomMsg {
     View(ClassroomView),
     Tour(TourStep),
     File(Result<Rc<Lesson>, Vec<String>>),
-    /// The last step's cluster is abandoned.
+    /// Abandons the previous step's cluster, so that its running script and late responses are
+    /// ignored.
     AbandonCluster,
     Course(Vec<Entry>),
     SolvedSteps(Vec<SolvedStep>),
@@ -203,7 +207,7 @@ pub(crate) enum ClassroomMsg {
 }
 
 impl Classroom {
-    pub(crate) fn change(&mut self, change: ClassroomMsg, newest_run: u64) {
+    pub(crate) fn apply_msg(&mut self, change: ClassroomMsg, newest_run: u64) {
         match change {
             ClassroomMsg::View(view) => self.view = view,
             ClassroomMsg::Tour(tour) => self.tour = tour,
@@ -276,13 +280,13 @@ impl Classroom {
 
     /// The CSS classes that lay out the page for the current view.
     pub(crate) fn layout_classes(&self) -> &'static [&'static str] {
-        const WIDE_STEP: &[&str] = &["has-classroom", "has-lesson", "has-wide-step"];
+        const WIDE_STEP_CLASSES: &[&str] = &["has-classroom", "has-lesson", "has-wide-step"];
         match self.view {
             _ if self.is_story() => &["has-classroom", "has-lesson", "has-story"],
             _ if self.is_exercise() => &["has-classroom", "has-lesson", "has-exercise"],
             ClassroomView::Closed => &[],
-            ClassroomView::Ending(_) => WIDE_STEP,
-            _ if self.is_discovery() => WIDE_STEP,
+            ClassroomView::Ending(_) => WIDE_STEP_CLASSES,
+            _ if self.is_discovery() => WIDE_STEP_CLASSES,
             ClassroomView::Tour => &["has-classroom", "has-tour"],
             ClassroomView::Course | ClassroomView::Teach => &["has-classroom", "has-course"],
             ClassroomView::Server | ClassroomView::LoadFailed(_) => {
@@ -326,18 +330,19 @@ impl Classroom {
         }
     }
 
-    /// Whether the commands are those of a preparation or a check, and not the learner's.
-    pub(crate) fn plays_script(&self) -> bool {
+    /// Whether the running commands come from a step's setup script or a lesson check, not from the
+    /// learner.
+    pub(crate) fn is_running_script(&self) -> bool {
         self.is_preparing() || matches!(self.view, ClassroomView::LessonCheck(_))
     }
 
-    /// Whether the view fills the window, and the cluster runs unseen.
+    /// Whether the view fills the window, so that the cluster is hidden although it keeps running.
     pub(crate) fn hides_cluster(&self) -> bool {
         matches!(self.view, ClassroomView::Course | ClassroomView::Teach | ClassroomView::Ending(_))
             || self.is_discovery()
     }
 
-    /// Whether a lesson is open whose cluster the learner may see.
+    /// Whether a lesson is open whose cluster the learner may open in the laboratory.
     pub(crate) fn offers_laboratory(&self) -> bool {
         let is_unused = self.is_exercise() || self.is_discovery();
         self.lesson().is_some() && !self.is_incident_hidden() && !is_unused
@@ -362,7 +367,7 @@ impl Classroom {
         })
     }
 
-    /// The time before which calls belong to the preparation of a step.
+    /// The virtual time at which the step's setup finished. Earlier requests belong to the setup.
     pub(crate) fn prepared_at(&self) -> Nanos {
         self.lesson().map_or(0, |open| open.player.ready_at)
     }
@@ -389,7 +394,7 @@ impl Classroom {
         self.is_story() && self.phase() == ScriptPhase::Interactive
     }
 
-    /// Whether only the moves of a challenge change the cluster.
+    /// Whether a challenge is open, in which only its predefined moves can change the cluster.
     pub(crate) fn only_accepts_moves(&self) -> bool {
         self.is_directed() && !self.is_story() && self.phase() != ScriptPhase::Interactive
     }
@@ -465,8 +470,8 @@ impl OpenLesson {
         format!("{}/{}", self.name, step.id)
     }
 
-    /// For each step that counts towards progress, whether it is in `solved_steps`.
-    pub(crate) fn solved(&self, done: &[SolvedStep]) -> Vec<bool> {
+    /// For each step that counts towards progress, whether it is in `done`.
+    pub(crate) fn solved_flags(&self, done: &[SolvedStep]) -> Vec<bool> {
         let counted = self.lesson.steps.iter().filter(|step| step.task.is_solvable());
         counted.map(|step| self.has_solved(step, done)).collect()
     }
@@ -481,7 +486,7 @@ impl OpenLesson {
         self.has_goals() && self.progress.is_done(self.task())
     }
 
-    /// Whether a challenge takes no more moves.
+    /// Whether a challenge has ended and accepts no more moves.
     pub(crate) fn is_over(&self) -> bool {
         self.is_done() || self.progress.stuck.is_some()
     }
@@ -539,7 +544,7 @@ mod tests {
         let steps = vec![Step { id: "one".into(), ..Step::default() }, Step::default()];
         let lesson = Rc::new(Lesson { steps, ..Lesson::default() });
         let mut classroom = Classroom::default();
-        classroom.change(
+        classroom.apply_msg(
             ClassroomMsg::View(ClassroomView::Lesson(
                 OpenLesson::new("keys".into(), lesson, 0).into(),
             )),
@@ -551,22 +556,22 @@ mod tests {
     #[test]
     fn a_stale_preparation_result_is_ignored() {
         let mut classroom = classroom();
-        classroom.change(ClassroomMsg::Step(0), 7);
+        classroom.apply_msg(ClassroomMsg::Step(0), 7);
         let attempt = classroom.attempt;
-        classroom.change(ClassroomMsg::Step(1), 9);
+        classroom.apply_msg(ClassroomMsg::Step(1), 9);
         classroom
-            .change(ClassroomMsg::Prepared { attempt, result: Ok(ScriptPlayer::default()) }, 9);
+            .apply_msg(ClassroomMsg::Prepared { attempt, result: Ok(ScriptPlayer::default()) }, 9);
         let open = classroom.lesson().unwrap();
         assert_eq!((&open.cluster, open.first_run), (&ClusterStatus::Preparing, 9));
     }
 
     #[test]
-    fn a_shown_solution_or_a_link_earns_no_credit_until_the_step_begins_again() {
+    fn shown_solution_or_linked_run_earns_no_credit_until_restart() {
         let mut classroom = classroom();
         for change in [ClassroomMsg::Hint, ClassroomMsg::RunFromLink] {
-            classroom.change(change, 0);
+            classroom.apply_msg(change, 0);
             assert!(!classroom.lesson().unwrap().earns_credit());
-            classroom.change(ClassroomMsg::Step(0), 0);
+            classroom.apply_msg(ClassroomMsg::Step(0), 0);
             assert!(classroom.lesson().unwrap().earns_credit());
         }
     }

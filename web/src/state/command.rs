@@ -1,4 +1,4 @@
-//! Command lines of etcdctl: built from the fields of a form, and completed with the Tab key.
+//! Builds etcdctl command lines from form fields, and implements tab completion.
 
 use std::fmt::Write;
 
@@ -19,7 +19,7 @@ impl CommandLine {
         self
     }
 
-    pub(crate) fn switch(mut self, name: &str, on: bool) -> CommandLine {
+    pub(crate) fn bool_flag(mut self, name: &str, on: bool) -> CommandLine {
         if on {
             // Writing to a string cannot fail.
             let _ = write!(self.flags, " --{name}");
@@ -59,7 +59,7 @@ pub(crate) fn quote(value: &str) -> String {
     quote_always(value)
 }
 
-/// A value in double quotes, which keys and values of transactions need.
+/// Always double-quotes a value, as the keys and values in a transaction's input require.
 pub(crate) fn quote_always(value: &str) -> String {
     let mut quoted = String::from('"');
     for letter in value.chars() {
@@ -83,7 +83,7 @@ pub(crate) fn quote_always(value: &str) -> String {
 /// does not use.
 const GLOBAL_FLAGS: [&str; 6] =
     ["command-timeout", "endpoints", "hex", "password", "user", "write-out"];
-const FORMATS: [&str; 5] = ["fields", "json", "protobuf", "simple", "table"];
+const OUTPUT_FORMATS: [&str; 5] = ["fields", "json", "protobuf", "simple", "table"];
 
 /// Tab-completes the last word of a line. If several candidates match, returns the line extended by
 /// their common prefix, and the candidates.
@@ -119,7 +119,7 @@ fn candidates(before: &str, word: &str) -> Vec<String> {
         .find(|flag| word.starts_with(**flag))
     {
         let values: &[&str] = match *flag {
-            "--write-out=" => &FORMATS,
+            "--write-out=" => &OUTPUT_FORMATS,
             "--consistency=" => &["l", "s"],
             "--order=" => &["ASCEND", "DESCEND"],
             _ => &["CREATE", "KEY", "MODIFY", "VALUE", "VERSION"],
@@ -127,7 +127,7 @@ fn candidates(before: &str, word: &str) -> Vec<String> {
         return values.iter().map(|value| format!("{flag}{value}")).collect();
     }
     if matches!(words.last(), Some(&"-w")) {
-        return FORMATS.iter().map(|format| (*format).into()).collect();
+        return OUTPUT_FORMATS.iter().map(|format| (*format).into()).collect();
     }
     let root = coracle_ctl::outline();
     let (mut command, mut has_arguments) = (&root, false);
@@ -163,7 +163,7 @@ mod tests {
             CommandLine::new("put").flag("lease", "").argument("a key").argument("say \"hi\"\n");
         assert_eq!(line.finish(), r#"put "a key" "say \"hi\"\n""#);
         assert_eq!(CommandLine::new("put").argument("k").argument("").finish(), "put k \"\"");
-        let line = CommandLine::new("put").switch("prev-kv", true).argument("-k").argument("v");
+        let line = CommandLine::new("put").bool_flag("prev-kv", true).argument("-k").argument("v");
         assert_eq!(line.finish(), "put --prev-kv -- -k v");
     }
 
@@ -178,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn tab_offers_all_possible_words() {
+    fn tab_lists_all_matching_candidates() {
         let (line, choices) = complete("lease ");
         assert_eq!(line, "lease ");
         assert_eq!(choices, ["grant", "keep-alive", "list", "revoke", "timetolive"]);

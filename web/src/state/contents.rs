@@ -15,8 +15,8 @@ pub(crate) struct StoreContents {
     /// The keys that the latest transaction compared: each key, the revision, and its fields at
     /// that revision if it existed.
     pub(crate) compared_keys: Vec<(Vec<u8>, i64, Option<Key>)>,
-    /// The keys that the step's buttons put and that have existed in the store. `history` forgets a
-    /// deleted key after a few revisions.
+    /// The keys that the step's buttons put and that have existed in the store. They are tracked
+    /// separately because `history` drops a deleted key after a few revisions.
     pub(crate) written_keys: Vec<Vec<u8>>,
     /// Whether `history` is only the last known state, because no node with the latest data is
     /// running.

@@ -25,10 +25,10 @@ pub(crate) struct DisplayOptions {
 /// Which controls a step shows, in addition to the actions in the picture.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct VisibleControls {
-    pub(crate) terminal: bool,
-    pub(crate) time: bool,
-    pub(crate) repair: bool,
-    pub(crate) delay: bool,
+    pub(crate) has_terminal: bool,
+    pub(crate) has_time_controls: bool,
+    pub(crate) has_repair_control: bool,
+    pub(crate) has_delay_control: bool,
 }
 
 /// Whether the solution of a step uses an action with this name.
@@ -44,11 +44,11 @@ pub(crate) fn solution_uses(task: &Task, action: &str) -> bool {
 fn controls_of(task: &Task) -> VisibleControls {
     let is_command = |it: &Instruction| matches!(it, Instruction::Exec(_) | Instruction::Stop(_));
     VisibleControls {
-        terminal: task.solution.iter().any(is_command),
-        // A solution with anything but commands needs the time controls.
-        time: !task.solution.iter().all(is_command),
-        repair: solution_uses(task, "heal"),
-        delay: solution_uses(task, "network"),
+        has_terminal: task.solution.iter().any(is_command),
+        // Show the time controls if the solution contains any instruction other than a command.
+        has_time_controls: !task.solution.iter().all(is_command),
+        has_repair_control: solution_uses(task, "heal"),
+        has_delay_control: solution_uses(task, "network"),
     }
 }
 
@@ -129,13 +129,18 @@ impl State {
         };
         // The tour's own commands are shown in the picture.
         let has_commands = self.runs.newest_id() > 0 && self.classroom.view != ClassroomView::Tour;
-        controls.terminal |= self.display.has_terminal || has_commands;
-        // The controls must not depend on the solution of an incident.
+        controls.has_terminal |= self.display.has_terminal || has_commands;
+        // In an incident, always show the same controls, so that they do not reveal the solution.
         if self.classroom.is_incident_hidden() {
-            controls = VisibleControls { terminal: true, time: true, ..VisibleControls::default() };
+            controls = VisibleControls {
+                has_terminal: true,
+                has_time_controls: true,
+                ..VisibleControls::default()
+            };
         }
-        // Keys, scripts and a click on a message can also change the speed.
-        controls.time |= is_ready && self.playback.speed != Speed::Rate(1.0);
+        // Show the time controls whenever the speed is not normal: shortcuts, scripts and a click
+        // on a message can also change it.
+        controls.has_time_controls |= is_ready && self.playback.speed != Speed::Rate(1.0);
         controls
     }
 
@@ -181,17 +186,21 @@ mod tests {
     }
 
     #[test]
-    fn the_solution_selects_controls_and_pictures() {
+    fn controls_and_pictures_are_inferred_from_the_solution() {
         let mut task = Task { solution: vec![exec("watch a"), exec("get a")], ..Task::default() };
         assert_eq!(
             controls_of(&task),
-            VisibleControls { terminal: true, ..VisibleControls::default() }
+            VisibleControls { has_terminal: true, ..VisibleControls::default() }
         );
         assert_eq!(pictures_of(&task), [Picture::Cluster, Picture::Watchers]);
         task.solution = vec![Instruction::Act(r#"{"heal":true}"#.into())];
         assert_eq!(
             controls_of(&task),
-            VisibleControls { time: true, repair: true, ..VisibleControls::default() }
+            VisibleControls {
+                has_time_controls: true,
+                has_repair_control: true,
+                ..VisibleControls::default()
+            }
         );
         task.show = vec![Picture::Keys];
         assert_eq!(pictures_of(&task), [Picture::Keys]);

@@ -1,4 +1,4 @@
-//! Starting another experiment, and the state that is discarded then.
+//! Starts a new experiment, and discards the previous experiment's state.
 
 use std::rc::Rc;
 
@@ -24,13 +24,14 @@ impl State {
         self.runs.cancel_running();
         self.clear_run_data();
         self.classroom.incident_start = None;
-        // Keep the selection in a pinned view: the visitor may be choosing an action in it.
+        // Keep the selection while the view is pinned to a saved state: the visitor may be choosing
+        // an action for it.
         self.view.selection.take_if(|_| self.playback.pinned.is_none());
         self.workspace.details = None;
         self.running_preset = None;
         self.guide = None;
         self.attempt += 1;
-        self.fatal = None;
+        self.fatal_error = None;
         self.pending_start = None;
         // Drop the persistent warnings, which are about the previously loaded experiment.
         self.view.notices.retain(|notice| notice.expires);
@@ -39,7 +40,8 @@ impl State {
     pub(super) fn reset(&mut self) {
         let old = std::mem::take(self);
         self.view.lab = old.current_lab().clone();
-        (self.has_frame, self.storage, self.fatal) = (old.has_frame, old.storage, old.fatal);
+        (self.has_frame, self.storage, self.fatal_error) =
+            (old.has_frame, old.storage, old.fatal_error);
         // Bump the counters, so that tasks that are still running see that they are stale.
         (self.attempt, self.classroom.attempt) = (old.attempt + 1, old.classroom.attempt + 1);
         self.view.last_notice_id = old.view.last_notice_id;

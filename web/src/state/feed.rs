@@ -1,4 +1,4 @@
-//! The event feed: the latest lines of the trace in plain words.
+//! The event feed: the latest trace records, as readable sentences.
 //!
 //! Frequent lines (messages, log, disk), faults and the rest (elections, clients) have separate
 //! buffers, so that one kind cannot evict another. Consecutive heartbeats are merged into one line
@@ -17,9 +17,9 @@ use super::causes::RoleChangeCauses;
 use crate::strings::labels::feed as text;
 use crate::strings::{MemberNames, trace};
 
-const NOTABLE_MAX: usize = 600;
-const NOISE_MAX: usize = 400;
-const FAULTS_MAX: usize = 100;
+const NOTABLE_LINES_MAX: usize = 600;
+const NOISE_LINES_MAX: usize = 400;
+const FAULT_LINES_MAX: usize = 100;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum FeedTopic {
@@ -72,7 +72,8 @@ impl FeedTopic {
         matches!(self, FeedTopic::Log | FeedTopic::Disk | FeedTopic::Message | FeedTopic::Heartbeat)
     }
 
-    /// The topic of a record, or `None` if another record says the same.
+    /// The topic of a record, or `None` if the record gets no line, for example because another
+    /// record reports the same event.
     fn for_event(what: &TraceEventKind) -> Option<FeedTopic> {
         Some(match what {
             TraceEventKind::Sent { message, .. } if message.kind == MessageKind::Heartbeat => {
@@ -90,8 +91,8 @@ impl FeedTopic {
                 FeedTopic::Fault
             }
             TraceEventKind::Node(event) => match event {
-                // Treat these as noise: a new node is not in a cluster yet, and other events
-                // describe role changes better.
+                // File these events under the noisy log topic: a learner without a leader is a new
+                // node that has not joined yet, and a committed vote duplicates the role change.
                 Event::Role { role: Role::Learner, leader: None, .. }
                 | Event::Voted { committed: true, .. } => FeedTopic::Log,
                 Event::Started { .. }
@@ -118,15 +119,15 @@ impl FeedTopic {
                 Event::Note(Note::LeasesPassedOn { .. }) => FeedTopic::Client,
                 // These events are not shown as lines.
                 Event::Note(_) => return None,
-                // The arc shows this timer. It changes with every heartbeat, which would flood the
-                // feed.
+                // The arc around the node already shows the election timer. It is reset by every
+                // heartbeat, which would flood the feed.
                 Event::ElectionTimeout { .. } => return None,
             },
         })
     }
 
-    /// The topic of an applied entry: client and operator entries are separated from Raft's
-    /// internal ones.
+    /// The topic of an applied entry. Client and operator entries get a different topic from Raft's
+    /// internal entries.
     fn for_change(change: &Change) -> FeedTopic {
         match change {
             Change::Blank
@@ -218,7 +219,8 @@ impl EventFeed {
         self.names.update(&frame.lab);
         let names = self.names.clone();
         if frame.omitted > 0 {
-            // Reset the causes, because the omitted records may be what explains later ones.
+            // Reset the tracked causes, because the dropped records may have been needed to explain
+            // later ones.
             self.causes = RoleChangeCauses::default();
             let at = frame.records.first().map_or(frame.lab.time, |record| record.at);
             let text = trace::omitted(frame.omitted);
@@ -245,7 +247,7 @@ impl EventFeed {
         if topic == FeedTopic::Heartbeat {
             return self.add_heartbeat(record);
         }
-        let text = explained.unwrap_or_else(|| trace::sentence(record, names));
+        let text = explained.unwrap_or_else(|| trace::describe_record(record, names));
         let affected = AffectedNodes::by_event(&record.what, &self.routes);
         let line = FeedLine { affected, ..FeedLine::new(record.at, record.node, topic, text) };
         self.push(line, topic.is_noise() && !is_log_rewrite(record));
@@ -269,9 +271,9 @@ impl EventFeed {
     fn push(&mut self, line: FeedLine, is_noise: bool) {
         self.version += 1;
         let (lines, max) = match is_noise {
-            true => (&mut self.noise, NOISE_MAX),
-            false if line.topic == FeedTopic::Fault => (&mut self.faults, FAULTS_MAX),
-            false => (&mut self.notable, NOTABLE_MAX),
+            true => (&mut self.noise, NOISE_LINES_MAX),
+            false if line.topic == FeedTopic::Fault => (&mut self.faults, FAULT_LINES_MAX),
+            false => (&mut self.notable, NOTABLE_LINES_MAX),
         };
         lines.push_back(Rc::new(FeedLine { number: self.version, ..line }));
         if lines.len() > max {
@@ -347,11 +349,11 @@ mod tests {
         ingest(&mut feed, (0..5000).map(|_| record(1, sent(MessageKind::Append))).collect());
         assert_eq!(feed.lines(&FeedFilter::default()).len(), 1);
         let all = FeedFilter { topics: FeedTopic::ALL.to_vec(), node: None };
-        assert_eq!(feed.lines(&all).len(), NOISE_MAX + 1);
+        assert_eq!(feed.lines(&all).len(), NOISE_LINES_MAX + 1);
     }
 
     #[test]
-    fn an_election_has_one_line() {
+    fn election_lists_only_the_campaign_and_its_result() {
         let lab = Lab {
             nodes: vec![NodeView { id: 1, member: 7, ..NodeView::default() }],
             ..Lab::default()
@@ -375,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn a_candidate_has_a_reason_only_after_its_timeout() {
+    fn campaign_is_attributed_to_a_timeout_only_after_it_expires() {
         let mut feed = EventFeed::default();
         let campaigns = |at| {
             let role = Event::Role { role: Role::Candidate, term: 2, leader: None };
@@ -397,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn the_events_of_a_node_include_its_faults() {
+    fn node_filter_includes_faults_that_affect_the_node() {
         let mut feed = EventFeed::default();
         let partition = Action::Partition(vec![vec![1], vec![2, 3]]);
         let actions = [Action::Crash(1), Action::Cut(1, 3), partition, Action::DropMessage(1)];
@@ -409,10 +411,10 @@ mod tests {
     }
 
     #[test]
-    fn elections_do_not_displace_the_fault_that_causes_them() {
+    fn election_lines_do_not_evict_fault_lines() {
         let mut feed = EventFeed::default();
         ingest(&mut feed, vec![record(0, TraceEventKind::Acted(Action::Crash(1)))]);
-        ingest(&mut feed, (0..2 * NOTABLE_MAX).map(|_| elected(2)).collect());
+        ingest(&mut feed, (0..2 * NOTABLE_LINES_MAX).map(|_| elected(2)).collect());
         assert_eq!(feed.lines(&FeedFilter::default())[0].topic, FeedTopic::Fault);
     }
 

@@ -10,7 +10,7 @@
 //! | [`display`], [`workspace`] | the pictures and controls; the open parts of the laboratory |
 //! | [`experiment`] | starting another experiment |
 //! | [`feed`], [`causes`] | the lines of the event feed; why a node's role changes |
-//! | [`runs`], [`typed`] | commands and their output; their adapter for goal checks |
+//! | [`runs`], [`typed_command`] | commands and their output; their adapter for goal checks |
 //! | [`command`], [`operation`] | builds and completes command lines; the forms' fields |
 //! | [`contents`] | the store's content for the pictures |
 //! | [`presets`], [`guide`] | faults for the visitor's own cluster; the open scenario |
@@ -35,7 +35,7 @@ mod symbols;
 #[cfg(test)]
 mod tests;
 mod time;
-pub(crate) mod typed;
+pub(crate) mod typed_command;
 pub(crate) mod workspace;
 
 use std::rc::Rc;
@@ -71,7 +71,7 @@ pub(crate) struct State {
     pub(crate) contents: Rc<StoreContents>,
     pub(crate) workspace: Workspace,
     pub(crate) storage: Option<StorageReason>,
-    pub(crate) fatal: Option<String>,
+    pub(crate) fatal_error: Option<String>,
     /// The size of the browser window.
     pub(crate) window: Viewport,
     /// Whether projector mode is on, which enlarges everything for a lecture hall.
@@ -85,12 +85,14 @@ pub(crate) struct State {
     pub(crate) scenarios: Rc<Vec<Entry>>,
     /// How many experiments have started. Used to discard late responses from an earlier one.
     pub(crate) attempt: u32,
-    /// The number of commands and faults of the visitor or a script in this experiment.
+    /// The number of commands run and faults injected in this experiment, by the visitor or a
+    /// script.
     pub(crate) action_count: usize,
-    /// How many of the `actions` belong to the open step's preparation.
+    /// How many of the actions in `action_count` belong to the open step's setup.
     prepared_actions: usize,
     /// Whether an action has disabled a rule of Raft, or made a node lose data that it had synced.
     pub(crate) has_broken_rule: bool,
-    /// Whether the run is from a link, and not from the visitor's own disks.
+    /// Whether the run is replayed from a link, rather than loaded from the visitor's own saved
+    /// disks.
     pub(crate) is_linked: bool,
 }

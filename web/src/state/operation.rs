@@ -43,63 +43,68 @@ pub(crate) enum FieldKind {
 pub(crate) struct FormField {
     pub(crate) name: &'static str,
     pub(crate) label: &'static str,
-    pub(crate) preset: &'static str,
+    pub(crate) default_value: &'static str,
     pub(crate) kind: FieldKind,
 }
 
-const fn text(name: &'static str, label: &'static str, preset: &'static str) -> FormField {
-    FormField { name, label, preset, kind: FieldKind::Text }
+const fn text_field(
+    name: &'static str,
+    label: &'static str,
+    default_value: &'static str,
+) -> FormField {
+    FormField { name, label, default_value, kind: FieldKind::Text }
 }
 
 const fn checkbox(name: &'static str, label: &'static str) -> FormField {
-    FormField { name, label, preset: "", kind: FieldKind::Checkbox }
+    FormField { name, label, default_value: "", kind: FieldKind::Checkbox }
 }
 
-const PUT: [FormField; 4] = [
-    text("key", label::KEY, "greeting"),
-    text("value", label::VALUE, "hello"),
-    text("lease", label::LEASE, ""),
+const PUT_FIELDS: [FormField; 4] = [
+    text_field("key", label::KEY, "greeting"),
+    text_field("value", label::VALUE, "hello"),
+    text_field("lease", label::LEASE, ""),
     checkbox("prev", label::PREVIOUS),
 ];
-const GET: [FormField; 4] = [
-    text("key", label::KEY, "greeting"),
+const GET_FIELDS: [FormField; 4] = [
+    text_field("key", label::KEY, "greeting"),
     FormField {
         name: "consistency",
         label: label::CONSISTENCY,
-        preset: "",
+        default_value: "",
         kind: FieldKind::Choice(&[("", label::LINEARIZABLE), ("s", label::SERIALIZABLE)]),
     },
-    text("rev", label::AT_REVISION, ""),
+    text_field("rev", label::AT_REVISION, ""),
     checkbox("prefix", label::PREFIX),
 ];
-const DELETE: [FormField; 3] = [
-    text("key", label::KEY, "greeting"),
+const DELETE_FIELDS: [FormField; 3] = [
+    text_field("key", label::KEY, "greeting"),
     checkbox("prefix", label::PREFIX),
     checkbox("prev", label::PREVIOUS),
 ];
-const TXN: [FormField; 6] = [
-    text("key", label::TXN_IF, "greeting"),
+const TXN_FIELDS: [FormField; 6] = [
+    text_field("key", label::TXN_IF, "greeting"),
     FormField {
         name: "target",
         label: label::TXN_HAS,
-        preset: "",
+        default_value: "",
         kind: FieldKind::Choice(&[
             ("", label::TXN_VALUE),
             ("version", label::TXN_VERSION),
             ("mod", label::TXN_REVISION),
         ]),
     },
-    text("value", label::TXN_EQUAL, "hello"),
-    text("then-key", label::TXN_THEN, "greeting"),
-    text("then-value", label::TXN_THEN_VALUE, "goodbye"),
-    text("else-key", label::TXN_ELSE, "greeting"),
+    text_field("value", label::TXN_EQUAL, "hello"),
+    text_field("then-key", label::TXN_THEN, "greeting"),
+    text_field("then-value", label::TXN_THEN_VALUE, "goodbye"),
+    text_field("else-key", label::TXN_ELSE, "greeting"),
 ];
-const LEASE: [FormField; 1] = [text("ttl", label::SECONDS, "10")];
-const KEEP_ALIVE: [FormField; 2] = [text("lease", label::LEASE, ""), checkbox("once", label::ONCE)];
-const REVOKE: [FormField; 1] = [text("lease", label::LEASE, "")];
-const WATCH: [FormField; 4] = [
-    text("key", label::KEY, "greeting"),
-    text("rev", label::FROM_REVISION, ""),
+const LEASE_FIELDS: [FormField; 1] = [text_field("ttl", label::SECONDS, "10")];
+const KEEP_ALIVE_FIELDS: [FormField; 2] =
+    [text_field("lease", label::LEASE, ""), checkbox("once", label::ONCE)];
+const REVOKE_FIELDS: [FormField; 1] = [text_field("lease", label::LEASE, "")];
+const WATCH_FIELDS: [FormField; 4] = [
+    text_field("key", label::KEY, "greeting"),
+    text_field("rev", label::FROM_REVISION, ""),
     checkbox("prefix", label::PREFIX),
     checkbox("prev", label::PREVIOUS),
 ];
@@ -138,14 +143,14 @@ impl Operation {
 
     pub(crate) fn fields(self) -> &'static [FormField] {
         match self {
-            Operation::Put => &PUT,
-            Operation::Get => &GET,
-            Operation::Delete => &DELETE,
-            Operation::Txn => &TXN,
-            Operation::Lease => &LEASE,
-            Operation::KeepAlive => &KEEP_ALIVE,
-            Operation::Revoke => &REVOKE,
-            Operation::Watch => &WATCH,
+            Operation::Put => &PUT_FIELDS,
+            Operation::Get => &GET_FIELDS,
+            Operation::Delete => &DELETE_FIELDS,
+            Operation::Txn => &TXN_FIELDS,
+            Operation::Lease => &LEASE_FIELDS,
+            Operation::KeepAlive => &KEEP_ALIVE_FIELDS,
+            Operation::Revoke => &REVOKE_FIELDS,
+            Operation::Watch => &WATCH_FIELDS,
         }
     }
 
@@ -155,27 +160,27 @@ impl Operation {
         let is = |name: &str| !of(name).is_empty();
         let line = match self {
             Operation::Put => CommandLine::new("put")
-                .switch("prev-kv", is("prev"))
+                .bool_flag("prev-kv", is("prev"))
                 .flag("lease", of("lease"))
                 .argument(of("key"))
                 .argument(of("value")),
             Operation::Get => CommandLine::new("get")
                 .flag("consistency", of("consistency"))
                 .flag("rev", of("rev"))
-                .switch("prefix", is("prefix"))
+                .bool_flag("prefix", is("prefix"))
                 .argument(of("key")),
             Operation::Delete => CommandLine::new("del")
-                .switch("prefix", is("prefix"))
-                .switch("prev-kv", is("prev"))
+                .bool_flag("prefix", is("prefix"))
+                .bool_flag("prev-kv", is("prev"))
                 .argument(of("key")),
             Operation::Watch => CommandLine::new("watch")
                 .flag("rev", of("rev"))
-                .switch("prefix", is("prefix"))
-                .switch("prev-kv", is("prev"))
+                .bool_flag("prefix", is("prefix"))
+                .bool_flag("prev-kv", is("prev"))
                 .argument(of("key")),
             Operation::Lease => CommandLine::new("lease grant").argument(of("ttl")),
             Operation::KeepAlive => CommandLine::new("lease keep-alive")
-                .switch("once", is("once"))
+                .bool_flag("once", is("once"))
                 .argument(of("lease")),
             Operation::Revoke => CommandLine::new("lease revoke").argument(of("lease")),
             Operation::Txn => CommandLine::new("txn"),
@@ -216,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn forms_build_commands_of_etcdctl() {
+    fn forms_build_etcdctl_commands() {
         let get = values(&[("key", "a b"), ("consistency", "s"), ("rev", "3"), ("prefix", "yes")]);
         let (line, typed) = Operation::Get.to_command(&get);
         assert_eq!(line, "get --consistency=s --rev=3 --prefix \"a b\"");
@@ -228,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn a_transaction_becomes_the_commands_input() {
+    fn txn_form_is_passed_as_standard_input() {
         let txn = values(&[("key", "k"), ("value", "a"), ("then-key", "k"), ("then-value", "b")]);
         let (line, typed) = Operation::Txn.to_command(&txn);
         assert_eq!(line, "txn");

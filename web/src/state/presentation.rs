@@ -51,15 +51,15 @@ pub(super) fn presentation(state: &State) -> Presentation {
             _ => ClickPrompt::None,
         },
         is_row: !pictures.contains(&Picture::Cluster),
-        call_space: match () {
-            () if state.is_laboratory() => geometry::CallSpace::Omitted,
+        request_space: match () {
+            () if state.is_laboratory() => geometry::RequestSpace::Omitted,
             () if classroom.view == ClassroomView::Tour || classroom.is_story() => {
-                geometry::CallSpace::Needed
+                geometry::RequestSpace::Needed
             }
-            () => geometry::CallSpace::IfItFits,
+            () => geometry::RequestSpace::IfItFits,
         },
         is_narrated: classroom.is_story(),
-        // The variables use the Raft paper's names, which a story has not explained.
+        // Stories hide the node variables, because they do not introduce the Raft paper's names.
         has_variables: pictures.contains(&Picture::Logs) && !classroom.is_story()
             || state.figure().is_some_and(asks_for_logs),
         featured_actions: ["elect", "transfer"].into_iter().filter(is_used).collect(),
@@ -90,11 +90,12 @@ fn focus(state: &State) -> Focus {
 }
 
 fn terminal(state: &State) -> TerminalDisplay {
-    let (classroom, has_terminal) = (&state.classroom, state.controls().terminal);
+    let (classroom, has_terminal) = (&state.classroom, state.controls().has_terminal);
     let latest = latest_call(state);
     let may_write =
         has_terminal || classroom.is_directed() || classroom.view == ClassroomView::Tour;
-    // A story draws the reader's terminal in its first stop, and later only when there is a call.
+    // A story shows the reader's terminal in its first stop, and in later stops only if it has sent
+    // a request.
     let needs_call = classroom.is_story() && classroom.lesson().is_some_and(|open| open.step > 0);
     let is_wanted = may_write && (latest.is_some() || !needs_call);
     TerminalDisplay {
@@ -108,7 +109,7 @@ fn terminal(state: &State) -> TerminalDisplay {
 /// The terminal's latest call at the displayed time.
 fn latest_call(state: &State) -> Option<LatestCall> {
     if let Some(pinned) = &state.playback.pinned {
-        return pinned.call.clone();
+        return pinned.latest_call.clone();
     }
     let until = if state.playback.is_rewound() { state.view.lab.time } else { u64::MAX };
     let period = state.classroom.prepared_at()..=until;

@@ -9,11 +9,11 @@ use crate::cluster_view::cluster::leader;
 use crate::strings::labels::scenarios;
 
 /// How many times the leader is disconnected.
-const FLAPS: u32 = 4;
-const ISOLATED_FOR: Nanos = 2_500 * MILLISECOND;
-const CONNECTED_FOR: Nanos = 2_000 * MILLISECOND;
+const FLAP_COUNT: u32 = 4;
+const ISOLATED_DURATION: Nanos = 2_500 * MILLISECOND;
+const CONNECTED_DURATION: Nanos = 2_000 * MILLISECOND;
 /// How long a node is down in a rolling restart, and how long it is given to recover.
-const DOWN_FOR: Nanos = 700 * MILLISECOND;
+const DOWNTIME: Nanos = 700 * MILLISECOND;
 const RECOVERY_TIME: Nanos = 1_500 * MILLISECOND;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,7 +21,7 @@ pub(crate) enum Preset {
     /// Partitions the leader into a minority. It cannot commit entries, and the majority elects
     /// another leader.
     LeaderInMinority,
-    /// The leader keeps the majority.
+    /// Partitions the cluster with the leader on the majority side.
     LeaderInMajority,
     FlappingLeader,
     RollingRestart,
@@ -36,7 +36,7 @@ impl Preset {
     ];
 
     /// The name and the description.
-    pub(crate) fn texts(self) -> (&'static str, &'static str) {
+    pub(crate) fn name_and_description(self) -> (&'static str, &'static str) {
         match self {
             Preset::LeaderInMinority => scenarios::MINORITY,
             Preset::LeaderInMajority => scenarios::MAJORITY,
@@ -62,7 +62,7 @@ pub(crate) struct RunningPreset {
     pub(crate) preset: Preset,
     /// The next step, and its earliest time.
     next: PresetStep,
-    at: Nanos,
+    next_at: Nanos,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -79,32 +79,33 @@ impl RunningPreset {
     pub(crate) fn new(preset: Preset, lab: &Lab) -> RunningPreset {
         let next = match preset {
             Preset::LeaderInMinority | Preset::LeaderInMajority => PresetStep::Partition,
-            Preset::FlappingLeader => PresetStep::IsolateLeader { remaining: FLAPS },
-            // The leader is last, so that leadership changes only once.
+            Preset::FlappingLeader => PresetStep::IsolateLeader { remaining: FLAP_COUNT },
+            // Restart the leader last, so that leadership changes only once.
             Preset::RollingRestart => {
                 let leader = leader(lab);
-                let mut remaining = up(lab);
+                let mut remaining = running_nodes(lab);
                 remaining.retain(|node| Some(*node) != leader);
                 remaining.extend(leader);
                 remaining.reverse();
                 PresetStep::Crash { remaining }
             }
         };
-        RunningPreset { preset, next, at: lab.time }
+        RunningPreset { preset, next, next_at: lab.time }
     }
 
-    pub(crate) fn is_over(&self) -> bool {
+    pub(crate) fn is_finished(&self) -> bool {
         self.next == PresetStep::End
     }
 
     /// Advances the preset, and returns the actions to execute now.
     pub(crate) fn advance(&mut self, lab: &Lab) -> Vec<Action> {
-        if lab.time < self.at {
+        if lab.time < self.next_at {
             return Vec::new();
         }
         match self.next.clone() {
             PresetStep::Partition => {
-                let Some(groups) = groups(lab, self.preset == Preset::LeaderInMajority) else {
+                let Some(groups) = partition_groups(lab, self.preset == Preset::LeaderInMajority)
+                else {
                     return Vec::new();
                 };
                 self.next = PresetStep::End;
@@ -118,12 +119,15 @@ impl RunningPreset {
                 let Some(node) = leader(lab) else { return Vec::new() };
                 self.schedule(
                     PresetStep::Reconnect { node, remaining: remaining - 1 },
-                    lab.time + ISOLATED_FOR,
+                    lab.time + ISOLATED_DURATION,
                 );
                 vec![Action::Isolate(node)]
             }
             PresetStep::Reconnect { node, remaining } => {
-                self.schedule(PresetStep::IsolateLeader { remaining }, lab.time + CONNECTED_FOR);
+                self.schedule(
+                    PresetStep::IsolateLeader { remaining },
+                    lab.time + CONNECTED_DURATION,
+                );
                 let others = lab.nodes.iter().filter(|other| other.id != node);
                 others.map(|other| Action::Mend(node, other.id)).collect()
             }
@@ -133,7 +137,7 @@ impl RunningPreset {
                     self.next = PresetStep::End;
                     return Vec::new();
                 };
-                self.schedule(PresetStep::Restart { node, remaining }, lab.time + DOWN_FOR);
+                self.schedule(PresetStep::Restart { node, remaining }, lab.time + DOWNTIME);
                 vec![Action::Crash(node)]
             }
             PresetStep::Restart { node, remaining } => {
@@ -146,17 +150,17 @@ impl RunningPreset {
 
     fn schedule(&mut self, next: PresetStep, at: Nanos) {
         self.next = next;
-        self.at = at;
+        self.next_at = at;
     }
 }
 
-fn up(lab: &Lab) -> Vec<NodeNumber> {
+fn running_nodes(lab: &Lab) -> Vec<NodeNumber> {
     let up = lab.nodes.iter().filter(|node| node.condition == Condition::Up);
     up.map(|node| node.id).collect()
 }
 
 /// Divides the nodes into two groups. The leader's group is a majority, or the largest minority.
-fn groups(lab: &Lab, leader_in_majority: bool) -> Option<Vec<Vec<NodeNumber>>> {
+fn partition_groups(lab: &Lab, leader_in_majority: bool) -> Option<Vec<Vec<NodeNumber>>> {
     let leader = leader(lab)?;
     let present = lab.nodes.iter().filter(|node| node.condition != Condition::Removed);
     let mut others: Vec<_> = present.map(|node| node.id).filter(|node| *node != leader).collect();
@@ -190,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn partitions_follow_the_leader() {
+    fn partition_groups_depend_on_current_leader() {
         let five = lab(5, 4, 0);
         let acts = RunningPreset::new(Preset::LeaderInMinority, &five).advance(&five);
         assert_eq!(acts, [Action::Partition(vec![vec![4, 5], vec![1, 2, 3]])]);
@@ -201,19 +205,22 @@ mod tests {
     #[test]
     fn a_partition_waits_for_a_leader() {
         let mut running = RunningPreset::new(Preset::LeaderInMinority, &lab(3, 0, 0));
-        assert!(running.advance(&lab(3, 0, 1)).is_empty() && !running.is_over());
+        assert!(running.advance(&lab(3, 0, 1)).is_empty() && !running.is_finished());
         assert_eq!(running.advance(&lab(3, 1, 2)).len(), 1);
-        assert!(running.is_over());
+        assert!(running.is_finished());
     }
 
     #[test]
     fn flapping_isolates_the_current_leader() {
         let mut running = RunningPreset::new(Preset::FlappingLeader, &lab(3, 1, 0));
         assert_eq!(running.advance(&lab(3, 1, 0)), [Action::Isolate(1)]);
-        assert!(running.advance(&lab(3, 2, ISOLATED_FOR / 2)).is_empty());
-        let mended = running.advance(&lab(3, 2, ISOLATED_FOR));
+        assert!(running.advance(&lab(3, 2, ISOLATED_DURATION / 2)).is_empty());
+        let mended = running.advance(&lab(3, 2, ISOLATED_DURATION));
         assert_eq!(mended, [Action::Mend(1, 2), Action::Mend(1, 3)]);
-        assert_eq!(running.advance(&lab(3, 2, ISOLATED_FOR + CONNECTED_FOR)), [Action::Isolate(2)]);
+        assert_eq!(
+            running.advance(&lab(3, 2, ISOLATED_DURATION + CONNECTED_DURATION)),
+            [Action::Isolate(2)]
+        );
     }
 
     #[test]
@@ -228,6 +235,6 @@ mod tests {
             _ => Action::Restart(*node),
         });
         assert_eq!(acts, order.collect::<Vec<_>>());
-        assert!(running.is_over());
+        assert!(running.is_finished());
     }
 }

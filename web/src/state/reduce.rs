@@ -27,7 +27,7 @@ pub(crate) enum Msg {
     /// A pipeline's output, which the terminal shows instead of the command's own.
     PipeOutput(u64, runs::PipeOutput),
     SelectMessage(PacketId),
-    /// The selection of a message has paused time.
+    /// Time was paused because the visitor selected a message.
     PausedForMessage,
     /// Shows the cluster of a lesson in the laboratory, or returns to the lesson.
     InLaboratory(bool),
@@ -50,17 +50,17 @@ pub(crate) enum Msg {
         text: String,
     },
     ClearRuns,
-    /// Removes this number of the oldest commands.
+    /// Removes this many of the oldest commands from the terminal.
     DropOldestRuns(usize),
     RunningPreset(Option<RunningPreset>),
     Guide(GuideMsg),
-    /// A new experiment was requested, so the data of the current one is not needed.
+    /// A new experiment was requested, so the current one's data can be discarded.
     NewExperiment,
     /// Discards all state that does not come from the engine.
     Reset,
     /// Shows an incident's initial cluster state, if there is one, as a rewound view.
     RevealIncident,
-    /// The current run comes from a link.
+    /// Records that the current run was loaded from a shared link.
     RunFromLink,
 }
 
@@ -90,14 +90,14 @@ impl From<ClassroomMsg> for Msg {
 
 impl State {
     pub(crate) fn reduce(&mut self, msg: Msg) {
-        self.change(msg);
+        self.apply_message(msg);
         self.view.set_presentation(presentation(self));
     }
 
-    fn change(&mut self, msg: Msg) {
+    fn apply_message(&mut self, msg: Msg) {
         match msg {
             Msg::View(msg) => self.change_view(msg),
-            Msg::Playback(msg) => self.playback.change(&mut self.view.lab, msg),
+            Msg::Playback(msg) => self.playback.apply(&mut self.view.lab, msg),
             Msg::Classroom(change) => self.change_classroom(change),
             Msg::EngineReport(report, real) => self.apply_report(report, real),
             Msg::PipeOutput(id, piped) => self.runs.pipe(id, piped),
@@ -125,7 +125,7 @@ impl State {
             Msg::ClearRuns => self.runs.clear(),
             Msg::DropOldestRuns(count) => self.runs.drop_oldest(count),
             Msg::RunningPreset(playing) => self.running_preset = playing,
-            Msg::Guide(msg) => self.change_guide(msg),
+            Msg::Guide(msg) => self.apply_guide_msg(msg),
             Msg::Reset => self.reset(),
             Msg::NewExperiment => self.start_experiment(),
             Msg::RevealIncident => {
@@ -141,7 +141,7 @@ impl State {
     /// in a popover.
     fn change_view(&mut self, msg: ViewMsg) {
         let selects = matches!(msg, ViewMsg::Select(_) | ViewMsg::SelectByKey(_));
-        self.view.change(msg);
+        self.view.apply_msg(msg);
         // Links, messages and a challenge's moves use a popover on the ring.
         let is_for_side_panel = match self.view.selection {
             Some(Selection::Node(_) | Selection::Client(_)) => !self.classroom.only_accepts_moves(),
@@ -173,6 +173,6 @@ impl State {
             self.view.selection = None;
             self.playback.choose_speed(Speed::Rate(1.0));
         }
-        self.classroom.change(change, self.runs.newest_id());
+        self.classroom.apply_msg(change, self.runs.newest_id());
     }
 }

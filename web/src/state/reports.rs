@@ -9,7 +9,7 @@ use super::classroom::{ClusterStatus, ScriptPhase};
 use super::runs::OutputSource;
 use super::{State, feed};
 use crate::cluster_view::Selection;
-use crate::strings::{engine, moments, raft};
+use crate::strings::{engine, permalinks, raft};
 
 impl State {
     pub(super) fn apply_report(&mut self, report: Report, real: f64) {
@@ -20,7 +20,7 @@ impl State {
             Report::Output { id, stream, data } => self.runs.push(id, stream.into(), &data),
             Report::Packet { id, node, at, body } => self.runs.record_packet(id, node, at, &body),
             Report::Exit { id, code } => {
-                self.runs.end(id, code);
+                self.runs.record_exit(id, code);
                 // At full speed, the last frame is too stale to compute the lag.
                 if !self.playback.is_fast_forward
                     && self.view.lab.speed != Speed::Paused
@@ -29,36 +29,36 @@ impl State {
                     self.runs.record_lag(id, &self.view.lab);
                 }
             }
-            Report::Done { result: Err(sentence), .. } => self.view.notice(sentence, true),
+            Report::Done { result: Err(sentence), .. } => self.view.push_notice(sentence, true),
             Report::Done { result: Ok(LabResponse::OtherCourse(course)), .. } => {
                 match course.outcome {
                     ReplayOutcome::Same => {}
                     ReplayOutcome::ProbablySame => {
-                        self.view.notice(moments::OLDER_RELEASE.to_owned(), true)
+                        self.view.push_notice(permalinks::OLDER_RELEASE.to_owned(), true)
                     }
                     // Keep this notice until it is closed: a replay can take long, and the visitor
                     // may be away when it ends.
                     ReplayOutcome::Changed => {
-                        self.view.notice(moments::replay_diverged(course.left_out), false)
+                        self.view.push_notice(permalinks::replay_diverged(course.left_out), false)
                     }
-                    ReplayOutcome::Doubtful => self.view.notice(course.to_string(), false),
+                    ReplayOutcome::Doubtful => self.view.push_notice(course.to_string(), false),
                 }
             }
             Report::Done { result: Ok(_), .. } => {}
             Report::Storage(reason) => {
                 if reason == StorageReason::Lost {
                     self.view.notices.clear();
-                    self.view.notice(engine::storage(&reason), false);
+                    self.view.push_notice(engine::storage(&reason), false);
                 }
                 self.storage = Some(reason);
             }
-            Report::Fatal(end) => self.fatal = Some(engine::stop_reason(&end)),
+            Report::Fatal(end) => self.fatal_error = Some(engine::stop_reason(&end)),
             // The controller has already offered the download, and the command prints a message.
             Report::File { .. } => {}
         }
     }
 
-    /// Whether the frames of the open step's preparation have all arrived.
+    /// Whether all frames from the setup script of the current lesson step have arrived.
     pub(crate) fn is_step_prepared(&self) -> bool {
         self.classroom.lesson().is_some_and(|open| {
             open.cluster == ClusterStatus::Ready && self.current_lab().time >= open.player.ready_at
@@ -91,7 +91,7 @@ impl State {
             if matches!(what, TraceEventKind::Failed(_))
                 && self.view.node(*node).is_some_and(|it| it.is_joining)
             {
-                self.view.notice(raft::not_joined(*node), false);
+                self.view.push_notice(raft::join_failed(*node), false);
             }
         }
         if !is_prepared {
@@ -105,10 +105,10 @@ impl State {
         };
         flights.ingest(&frame, real);
         if self.classroom.is_story() && self.classroom.phase() != ScriptPhase::Interactive {
-            flights.draw_exactly();
+            flights.use_exact_positions();
         }
-        // Drop a preparation's finished messages, or they would all be drawn at once when the step
-        // starts.
+        // Drop the messages that finished during the step's setup, or they would all be drawn at
+        // once when the step starts.
         if self.classroom.is_preparing() {
             flights.remove_finished();
         }
@@ -121,8 +121,8 @@ impl State {
             return;
         }
         let mut slow_rate = frame.slow_rate;
-        // A frame's speed is never older than the UI's latest choice, because `Engine` overwrites
-        // it.
+        // The frame's speed cannot be stale, because `Engine` overwrites it with the UI's latest
+        // choice.
         match frame.lab.speed {
             speed if speed == self.playback.speed => {}
             speed if !self.is_scenario_playing() => self.playback.choose_speed(speed),

@@ -12,7 +12,7 @@ use crate::strings::labels::terminal::CANCELLED;
 
 /// The maximum number of stored commands.
 const RUNS_MAX: usize = 100;
-/// The maximum size of a stored output, because a watch can run without end.
+/// The maximum size of a command's stored output, because a watch can print indefinitely.
 const OUTPUT_BYTES_MAX: usize = 128 * 1024;
 /// The maximum number of output checkpoints kept for a long-running command.
 const CHECKPOINTS_MAX: usize = 500;
@@ -31,14 +31,14 @@ pub(crate) struct CommandRun {
     /// The output and the input, in order.
     pub(crate) output: Vec<(OutputSource, Vec<u8>)>,
     pub(crate) is_truncated: bool,
-    pub(crate) code: Option<i32>,
+    pub(crate) exit_code: Option<i32>,
     /// The command's requests and responses. They are recorded only in a lesson.
     pub(crate) transcript: Rc<Transcript>,
-    pub(crate) piped: Option<PipeOutput>,
+    pub(crate) pipe_output: Option<PipeOutput>,
     /// For a serializable read, how many revisions its node lagged behind the most up-to-date node.
     pub(crate) revisions_behind: u64,
-    /// How the command's node was isolated, if it was while the command ran.
-    isolated: Option<IsolatedNode>,
+    /// The node's isolation, if it was isolated while the command ran.
+    isolated_node: Option<IsolatedNode>,
     /// The total number of bytes printed, including those that were truncated.
     bytes_printed: usize,
     /// The command's progress over virtual time, oldest first, for rewinding.
@@ -57,7 +57,7 @@ pub(crate) struct PipeOutput {
     pub(crate) filters: String,
     pub(crate) stdout: String,
     pub(crate) stderr: String,
-    pub(crate) code: Option<i32>,
+    pub(crate) exit_code: Option<i32>,
 }
 
 /// A command's output length and exit code at one virtual time.
@@ -65,7 +65,7 @@ pub(crate) struct PipeOutput {
 struct OutputCheckpoint {
     at: Nanos,
     bytes_printed: usize,
-    code: Option<i32>,
+    exit_code: Option<i32>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -108,13 +108,13 @@ impl CommandRun {
     /// Records the command's progress at the virtual time `at`.
     fn checkpoint(&mut self, at: Nanos) {
         let checkpoint =
-            OutputCheckpoint { at, bytes_printed: self.bytes_printed, code: self.code };
+            OutputCheckpoint { at, bytes_printed: self.bytes_printed, exit_code: self.exit_code };
         match self.checkpoints.last_mut() {
             Some(last) if last.at == at => *last = checkpoint,
             _ => self.checkpoints.push(checkpoint),
         }
         if self.checkpoints.len() > CHECKPOINTS_MAX {
-            // Thin out the older half, but keep the first checkpoint.
+            // Downsample the older half of the checkpoints, but keep the first.
             let mut number = 0;
             self.checkpoints.retain(|_| {
                 number += 1;
@@ -126,7 +126,7 @@ impl CommandRun {
     /// The command as it was at an earlier time, or `None` if it had not started.
     fn at(&self, time: Nanos) -> Option<CommandRun> {
         let after = self.checkpoints.partition_point(|checkpoint| checkpoint.at <= time);
-        let OutputCheckpoint { bytes_printed, code, .. } =
+        let OutputCheckpoint { bytes_printed, exit_code, .. } =
             *self.checkpoints.get(after.checked_sub(1)?)?;
         let kept: usize = self.output.iter().map(|(_, bytes)| bytes.len()).sum();
         let mut left = bytes_printed.saturating_sub(self.bytes_printed - kept);
@@ -138,13 +138,14 @@ impl CommandRun {
                 output.push((*source, bytes[..shown].to_vec()));
             }
         }
-        Some(CommandRun { output, code, ..self.clone() })
+        Some(CommandRun { output, exit_code, ..self.clone() })
     }
 
     /// The command with its pipeline's output and exit code instead of its own. Goals see the
     /// unpiped command.
     pub(crate) fn with_pipeline(self: &Rc<CommandRun>) -> Rc<CommandRun> {
-        let Some(PipeOutput { filters, stdout, stderr, code }) = self.piped.clone() else {
+        let Some(PipeOutput { filters, stdout, stderr, exit_code }) = self.pipe_output.clone()
+        else {
             return self.clone();
         };
         let mut output = self.output.clone();
@@ -154,7 +155,7 @@ impl CommandRun {
         Rc::new(CommandRun {
             line: format!("{} | {filters}", self.line),
             output,
-            code,
+            exit_code,
             ..CommandRun::clone(self)
         })
     }
@@ -166,14 +167,15 @@ impl CommandRun {
 
     /// The isolation that explains why the command has failed.
     pub(crate) fn failure_cause(&self) -> Option<IsolatedNode> {
-        let isolated = self.isolated.filter(|_| self.code.is_some_and(|code| code != 0))?;
+        let isolated =
+            self.isolated_node.filter(|_| self.exit_code.is_some_and(|code| code != 0))?;
         let errors = self.output.iter().filter(|(source, _)| *source == OutputSource::Stderr);
         let errors: String = errors.map(|(_, data)| String::from_utf8_lossy(data)).collect();
         ISOLATION_ERRORS.iter().any(|part| errors.contains(part)).then_some(isolated)
     }
 
     pub(crate) fn is_running(&self) -> bool {
-        self.code.is_none()
+        self.exit_code.is_none()
     }
 }
 
@@ -194,11 +196,11 @@ impl CommandRuns {
             node,
             output: Vec::new(),
             is_truncated: false,
-            code: None,
+            exit_code: None,
             transcript: Rc::default(),
-            piped: None,
+            pipe_output: None,
             revisions_behind: 0,
-            isolated: None,
+            isolated_node: None,
             bytes_printed: 0,
             checkpoints: Vec::new(),
         }));
@@ -223,13 +225,13 @@ impl CommandRuns {
 
     pub(crate) fn pipe(&mut self, id: u64, piped: PipeOutput) {
         if let Some(run) = self.find(id) {
-            run.piped = Some(piped);
+            run.pipe_output = Some(piped);
         }
     }
 
-    pub(crate) fn end(&mut self, id: u64, code: i32) {
+    pub(crate) fn record_exit(&mut self, id: u64, code: i32) {
         if let Some(run) = self.find(id) {
-            run.code = Some(code);
+            run.exit_code = Some(code);
             Rc::make_mut(&mut run.transcript).record_exit(code);
         }
     }
@@ -237,7 +239,7 @@ impl CommandRuns {
     /// Records the lag of the node that has just served a command, if that was a serializable read.
     pub(crate) fn record_lag(&mut self, id: u64, lab: &Lab) {
         let run = self.find(id).filter(|run| run.purpose == CommandPurpose::SerializableRead);
-        let Some(run) = run.filter(|run| run.code == Some(0)) else { return };
+        let Some(run) = run.filter(|run| run.exit_code == Some(0)) else { return };
         let newest = lab.nodes.iter().map(|node| node.revision).max().unwrap_or(0);
         let own = lab.nodes.iter().find(|node| Some(node.id) == run.node);
         run.revisions_behind = own.map_or(0, |node| newest.abs_diff(node.revision));
@@ -248,10 +250,10 @@ impl CommandRuns {
     pub(crate) fn record_isolation(&mut self, lab: &Lab) {
         let has_run =
             |run: &&mut Rc<CommandRun>| run.is_running() || self.changed.contains(&run.id);
-        for run in self.all.iter_mut().filter(has_run).filter(|run| run.isolated.is_none()) {
+        for run in self.all.iter_mut().filter(has_run).filter(|run| run.isolated_node.is_none()) {
             let Some(node) = run.node.or_else(|| Some(default_node(lab)?.id)) else { continue };
             if let Some(how) = isolation(lab, node) {
-                Rc::make_mut(run).isolated = Some(IsolatedNode { node, isolation: how });
+                Rc::make_mut(run).isolated_node = Some(IsolatedNode { node, isolation: how });
             }
         }
     }
@@ -261,7 +263,7 @@ impl CommandRuns {
         for run in self.all.iter_mut().filter(|run| run.is_running()) {
             let run = Rc::make_mut(run);
             run.push(OutputSource::Stderr, CANCELLED.as_bytes());
-            run.code = Some(130);
+            run.exit_code = Some(130);
         }
     }
 
@@ -324,17 +326,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn output_keeps_its_order_and_adjacent_pieces_are_joined() {
+    fn output_keeps_order_and_merges_adjacent_chunks() {
         let mut runs = CommandRuns::default();
         runs.begin(7, "get a".into(), Some(1));
         runs.push(7, OutputSource::Stdout, "ü".as_bytes().split_at(1).0);
         runs.push(7, OutputSource::Stdout, "ü".as_bytes().split_at(1).1);
         runs.push(7, OutputSource::Stderr, b"no");
-        runs.end(7, 1);
+        runs.record_exit(7, 1);
         let run = runs.get(7).unwrap();
         assert_eq!(run.output[0], (OutputSource::Stdout, "ü".as_bytes().to_vec()));
         assert_eq!(run.output.len(), 2);
-        assert_eq!(run.code, Some(1));
+        assert_eq!(run.exit_code, Some(1));
     }
 
     #[test]
@@ -345,12 +347,12 @@ mod tests {
         runs.push(1, OutputSource::Stdout, b"one\n");
         runs.checkpoint(20);
         runs.push(1, OutputSource::Stdout, b"two\n");
-        runs.end(1, 130);
+        runs.record_exit(1, 130);
         runs.checkpoint(30);
         let at = |runs: &CommandRuns, time| {
             let run = runs.at(time).first().cloned()?;
             let bytes: Vec<u8> = run.output.iter().flat_map(|(_, it)| it.clone()).collect();
-            Some((String::from_utf8(bytes).unwrap(), run.code))
+            Some((String::from_utf8(bytes).unwrap(), run.exit_code))
         };
         let text = |text: &str| text.to_owned();
         assert_eq!(at(&runs, 9), None);
@@ -362,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn a_watch_that_never_ends_is_bounded() {
+    fn output_of_endless_watch_is_bounded() {
         let mut runs = CommandRuns::default();
         runs.begin(1, "watch a".into(), None);
         for _ in 0..300 {
@@ -375,12 +377,12 @@ mod tests {
     }
 
     #[test]
-    fn ended_commands_are_removed_before_running_ones() {
+    fn finished_commands_are_evicted_before_running_ones() {
         let mut runs = CommandRuns::default();
         runs.begin(0, "watch a".into(), None);
         for id in 1..=150 {
             runs.begin(id, "get a".into(), None);
-            runs.end(id, 0);
+            runs.record_exit(id, 0);
         }
         assert_eq!(runs.all().len(), RUNS_MAX);
         assert!(runs.get(0).is_some());

@@ -1,4 +1,4 @@
-//! Which messages the cluster picture draws, and whether it shows a step's preparation.
+//! Decides which messages the cluster picture draws, and whether a step is still being set up.
 
 use coracle_lab::protocol::{CLIENT, Flight, Lab, MessageKind, NodeNumber};
 use coracle_lessons::symbol::Symbol;
@@ -10,7 +10,8 @@ use crate::cluster_view::Selection;
 use crate::strings::raft;
 
 impl State {
-    /// Whether the nodes in the picture are not yet in the state that the text describes.
+    /// Whether the lesson step is still being set up, so that the picture does not match its text
+    /// yet.
     pub(crate) fn shows_preparation(&self) -> bool {
         let classroom = &self.classroom;
         let has_restarted = classroom.lesson().is_some_and(|open| open.script_state.has_restarted);
@@ -20,15 +21,15 @@ impl State {
     }
 
     /// The messages to draw, oldest first.
-    pub(crate) fn dots(&self) -> Vec<&MessageDot> {
+    pub(crate) fn message_dots(&self) -> Vec<&MessageDot> {
         // A recording's messages are already filtered.
         let is_recorded = self.playback.clip().is_some();
         let mut dots: Vec<&MessageDot> =
             self.playback.flights.dots(self.playback.shows_heartbeats || is_recorded).collect();
         if !is_recorded {
             let symbols = self.view.symbols();
-            // Filter out the preparation's messages: its last frame can arrive after it has
-            // finished.
+            // Filter out the messages from the step's setup, whose last frame can arrive after the
+            // setup has finished.
             dots.retain(|dot| dot.flight.arrives > self.classroom.prepared_at());
             let selected = match &self.view.selection {
                 Some(Selection::Message(flight)) => Some(flight.id),

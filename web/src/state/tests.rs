@@ -12,7 +12,7 @@ fn frame(time: u64, speed: Speed) -> Msg {
 }
 
 #[test]
-fn time_advances_slightly_between_frames() {
+fn displayed_time_is_extrapolated_between_frames() {
     let mut state = State::default();
     state.reduce(PlaybackMsg::Speed(Speed::Rate(0.5)).into());
     state.reduce(frame(MILLISECOND, Speed::Rate(0.5)));
@@ -23,7 +23,7 @@ fn time_advances_slightly_between_frames() {
 }
 
 #[test]
-fn a_pause_remembers_the_speed() {
+fn pause_saves_speed_for_resume() {
     let mut state = State::default();
     state.reduce(PlaybackMsg::Speed(Speed::Rate(0.1)).into());
     state.reduce(PlaybackMsg::Speed(Speed::Paused).into());
@@ -64,7 +64,7 @@ fn failures_are_shown() {
 }
 
 #[test]
-fn only_a_warning_about_another_outcome_remains_until_it_is_closed() {
+fn replay_divergence_warning_stays_until_dismissed() {
     use coracle_lab::protocol::{ReplayDivergence, ReplayOutcome};
     for (outcome, expires) in [
         (ReplayOutcome::Same, None),

@@ -37,7 +37,7 @@ impl State {
 
     /// The speed at which to resume, if selecting a message paused time and its popover is now
     /// closed.
-    pub(crate) fn speed_after_message(&self) -> Option<Speed> {
+    pub(crate) fn auto_resume_speed(&self) -> Option<Speed> {
         let is_open = self.view.popover != PopoverMode::Closed
             && matches!(self.view.selection, Some(Selection::Message(_)));
         (self.playback.is_paused_for_message && !is_open && !self.playback.is_rewound())
@@ -49,7 +49,7 @@ impl State {
         self.playback.stashed_present.as_ref().map_or(&self.view.lab, |(lab, _)| lab)
     }
 
-    /// Whether the picture shows the cause of an incident that is solved.
+    /// Whether the view is rewound to a solved incident's initial state, to reveal its cause.
     pub(crate) fn shows_incident_cause(&self) -> bool {
         self.playback.is_rewound() && self.classroom.incident_start.is_some() && self.is_focused()
     }

@@ -1,4 +1,4 @@
-//! The open parts of the laboratory, and how they share the window.
+//! The laboratory's workspace: its open panels and tabs, and their layout in the window.
 
 use coracle_lab::protocol::NodeNumber;
 use coracle_lessons::lesson::Picture;
@@ -13,10 +13,11 @@ const WIDTH_MIN_REM: f64 = 60.0;
 const HEIGHT_MIN_REM: f64 = 30.0;
 /// A window shorter than this gets thinner bars.
 const SHORT_HEIGHT_REM: f64 = 41.0;
-/// The height that the ring needs in addition to the log table's rows, with the client panel
-/// expanded to its minimum height. `www/styles/laboratory.css` defines the parts.
+/// The height that the layout with the ring needs apart from the log table's rows, with the client
+/// panel expanded to its minimum height. `www/styles/laboratory.css` defines the individual
+/// heights.
 const EXTRA_HEIGHT_REM: f64 = 13.8;
-const ROW_MIN: f64 = 1.875;
+const ROW_HEIGHT_MIN_REM: f64 = 1.875;
 
 /// What the side panel shows above the events.
 #[derive(Clone, Debug, PartialEq)]
@@ -42,8 +43,8 @@ impl Default for RequestDraft {
 pub(crate) struct Workspace {
     tab: Tab,
     pub(crate) details: Option<SidePanelContent>,
-    /// Whether the side panel stays open without details.
-    has_events: bool,
+    /// Whether the side panel stays open to show the event feed, even if it has no details to show.
+    shows_events: bool,
     pub(crate) draft: RequestDraft,
     /// The node that gets the visitor's requests.
     target: Option<NodeNumber>,
@@ -71,9 +72,9 @@ impl State {
                 }
             }
             WorkspaceMsg::Details(details) => self.workspace.details = details,
-            WorkspaceMsg::SidePanel(true) => self.workspace.has_events = true,
+            WorkspaceMsg::SidePanel(true) => self.workspace.shows_events = true,
             WorkspaceMsg::SidePanel(false) => {
-                (self.workspace.has_events, self.workspace.details) = (false, None);
+                (self.workspace.shows_events, self.workspace.details) = (false, None);
                 self.view.selection = None;
             }
             WorkspaceMsg::Draft(draft) => self.workspace.draft = draft,
@@ -93,7 +94,7 @@ impl State {
         }
     }
 
-    /// The details, unless their node or client has been removed.
+    /// The side panel's content, unless the selected node or client has been removed.
     pub(crate) fn details(&self) -> Option<&SidePanelContent> {
         self.workspace.details.as_ref().filter(|details| match details {
             SidePanelContent::Selected(Selection::Client(id)) => {
@@ -105,7 +106,7 @@ impl State {
     }
 
     pub(crate) fn has_side_panel(&self) -> bool {
-        self.details().is_some() || self.workspace.has_events && !self.is_compact()
+        self.details().is_some() || self.workspace.shows_events && !self.is_compact()
     }
 
     pub(crate) fn target_node(&self) -> Option<NodeNumber> {
@@ -139,7 +140,7 @@ fn is_client_collapsed(state: &State) -> bool {
     let is_crowded = match state.tab() {
         Tab::Logs => {
             state.view.viewport.height
-                < (EXTRA_HEIGHT_REM + rows * ROW_MIN) * state.view.viewport.rem
+                < (EXTRA_HEIGHT_REM + rows * ROW_HEIGHT_MIN_REM) * state.view.viewport.rem
         }
         tab => tab == Tab::Picture(Picture::Diagram),
     };

@@ -4,11 +4,12 @@ use coracle_lab::protocol::{Action, FIRST_CLIENT, NetworkChange, NodeNumber, Pro
 
 use super::{command_line, join_list, node, nodes};
 
-pub(crate) fn sentence(action: &Action) -> String {
+pub(crate) fn describe_action(action: &Action) -> String {
     client_action(action).unwrap_or_else(|| cluster_action(action))
 }
 
-/// Describes an action on a client, which has no disk. `None` if the action is not on a client.
+/// Describes an action that targets a client rather than a node, or returns `None` for any other
+/// action.
 fn client_action(action: &Action) -> Option<String> {
     let (client, sentence) = match action {
         Action::Crash(n) => (n, format!("You crash client {n}.")),
@@ -56,12 +57,12 @@ fn cluster_action(action: &Action) -> String {
         }
         Action::Mend(a, b) => format!("You repair the link between {}.", link_ends(*a, *b)),
         Action::Link(a, b, change) => {
-            format!("The link between {} now has {}.", link_ends(*a, *b), network(change))
+            format!("The link between {} now has {}.", link_ends(*a, *b), network_change(change))
         }
         Action::Partition(partition) => {
-            format!("You partition the network into groups: {}.", groups(partition))
+            format!("You partition the network into groups: {}.", partition_groups(partition))
         }
-        Action::Network(change) => format!("The network now has {}.", network(change)),
+        Action::Network(change) => format!("The network now has {}.", network_change(change)),
         Action::Heal(_) => "You repair everything.".into(),
         Action::HealNetwork(_) => "You heal the network.".into(),
         Action::AddNode(_) => {
@@ -72,7 +73,7 @@ fn cluster_action(action: &Action) -> String {
         }
         Action::Promote(n) => format!("You promote node {n} to a voter."),
         Action::RemoveNode(n) => format!("You remove node {n} from the cluster."),
-        Action::AddClient(setup) => format!("You start {}.", client(&setup.does)),
+        Action::AddClient(setup) => format!("You start {}.", client_program(&setup.does)),
         Action::RemoveClient(n) => format!("You remove client {n}."),
         Action::DropMessage(_) => "You drop a message.".into(),
         Action::DelayMessage(_, ms) => format!("You delay a message by {ms} ms."),
@@ -143,7 +144,7 @@ fn command(action: &Action) -> String {
     }
 }
 
-pub(super) fn network(change: &NetworkChange) -> String {
+pub(super) fn network_change(change: &NetworkChange) -> String {
     let percent = |chance: f64| format!("{} %", (chance * 1000.0).round() / 10.0);
     let parts = [
         change.delay_ms.map(|ms| format!("a delay of {ms} ms")),
@@ -155,7 +156,7 @@ pub(super) fn network(change: &NetworkChange) -> String {
     if parts.is_empty() { "its usual behaviour".into() } else { join_list(&parts) }
 }
 
-pub(super) fn groups(groups: &[Vec<NodeNumber>]) -> String {
+pub(super) fn partition_groups(groups: &[Vec<NodeNumber>]) -> String {
     let group = |group: &Vec<NodeNumber>| {
         let names: Vec<_> = group.iter().map(ToString::to_string).collect();
         join_list(&names)
@@ -164,7 +165,7 @@ pub(super) fn groups(groups: &[Vec<NodeNumber>]) -> String {
 }
 
 /// Describes the program of a new client.
-fn client(does: &Program) -> String {
+fn client_program(does: &Program) -> String {
     match does {
         Program::Watch { .. } => "a client that watches keys".into(),
         Program::Register { key, .. } => format!("a client that registers {key}"),

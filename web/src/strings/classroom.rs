@@ -19,47 +19,47 @@ pub const LEARN: (&str, &str) = ("Learn", "Hands-on lessons on a real cluster");
 pub(crate) const QUESTIONS: (&str, &str) = ("Questions", "Short answers about Raft and etcd");
 pub const EXPERIMENT: (&str, &str) = ("Experiment", "The laboratory: a cluster of your own");
 pub(crate) const TEACH: (&str, &str) = ("Teach", "A lecture, homework and grading");
-pub(crate) const SERVE: (&str, &str) = ("Run a server", "The same store as a native server");
+pub(crate) const RUN_SERVER: (&str, &str) = ("Run a server", "The same store as a native server");
 pub(crate) const CONSOLE: (&str, &str) = ("Console", "The real members started by the demo");
 pub(crate) const COMPARISON_LINK: &str = "See the full comparison";
 pub(crate) const COMPARISON: &str = "etcd, ZooKeeper and Consul";
 pub(crate) const OPEN_FILE: &str = "Open a lesson file";
-pub(crate) const FILE_GONE: &str =
+pub(crate) const FILE_NOT_IN_LINK: &str =
     "The lesson file is not in this link. Choose “Open a lesson file” at the bottom of this page.";
-pub(crate) const UNREADABLE: &str = "The file could not be read.";
+pub(crate) const FILE_UNREADABLE: &str = "The file could not be read.";
 
 pub(crate) const STEPS: &str = "Steps";
 pub(crate) const NOT_READY: &str = "The cluster is not ready yet. Press Enter again in a moment.";
 pub(crate) const PREPARING: &str = "Preparing the cluster…";
 pub(crate) const PREDICT: &str = "Predict first ";
-pub(crate) const PREDICTED: &str = "You predicted";
-pub(crate) const RIGHT: &str = "right";
-pub(crate) const WRONG: &str = "wrong";
-pub(crate) const HAPPENED: &str = "What happened:";
+pub(crate) const PREDICTION_LABEL: &str = "You predicted";
+pub(crate) const PREDICTION_RIGHT: &str = "right";
+pub(crate) const PREDICTION_WRONG: &str = "wrong";
+pub(crate) const OUTCOME_LABEL: &str = "What happened:";
 pub(crate) const CLIENTS: &str = "The cluster's clients";
-pub(crate) const REACHED: &str = "reached";
-pub(crate) const NOT_REACHED: &str = "not reached yet";
-pub(crate) const STILL_OPEN: &str = "Still to do: ";
-pub(crate) const STUCK: &str = "This step can no longer be solved. ";
+pub(crate) const GOAL_REACHED: &str = "reached";
+pub(crate) const GOAL_NOT_REACHED: &str = "not reached yet";
+pub(crate) const REMAINING_GOALS: &str = "Still to do: ";
+pub(crate) const STEP_UNSOLVABLE: &str = "This step can no longer be solved. ";
 pub(crate) const DISKS_LOST: &str = "A majority of the nodes have lost their disks.";
 pub(crate) const RESTART_STUCK_STEP: &str = "Restart the step";
 pub(crate) const TIME_PAUSED: &str = "Time is paused until your next move.";
 pub(crate) const LET_TIME_RUN: &str = "Let it run";
-pub(crate) const WHAT_YOU_SAW: &str = "What you saw";
+pub(crate) const OBSERVATION_HEADING: &str = "What you saw";
 /// The heading of a step's explanation, which also covers what the picture does not show.
-pub(crate) const WHY: &str = "Why";
-pub(crate) const WHAT_YOU_SAW_AND_WHY: &str = "What you saw, and why";
+pub(crate) const EXPLANATION_HEADING: &str = "Why";
+pub(crate) const COMBINED_HEADING: &str = "What you saw, and why";
 pub(crate) const HINT: &str = "Hint";
 pub(crate) const SOLUTION: &str = "Show me how";
 pub(crate) const NEXT: &str = "Next";
-pub(crate) const MORE: &str = "Scroll down";
+pub(crate) const SCROLL_DOWN: &str = "Scroll down";
 pub(crate) const BACK: &str = "Back";
 pub(crate) const FINISH: &str = "Finish";
 pub(crate) const INTRO: &str = "About this lesson";
 pub(crate) const RESET: &str = "Reset";
 pub(crate) const RESTART_STEP: &str = "Restart this step";
 
-pub(crate) const NO_PARSER: &str = "The lesson parser could not be loaded.";
+pub(crate) const PARSER_LOAD_FAILED: &str = "The lesson parser could not be loaded.";
 
 pub(crate) fn unreachable(address: &str) -> String {
     format!("{address} could not be loaded. You may be offline, or its site may not allow it.")
@@ -69,7 +69,7 @@ pub(crate) fn not_found(address: &str) -> String {
     format!("{address} was not found.")
 }
 
-pub(crate) fn not_prepared(reason: &str) -> String {
+pub(crate) fn preparation_failed(reason: &str) -> String {
     format!("The cluster could not be prepared: {reason}.")
 }
 
@@ -93,7 +93,8 @@ pub(crate) mod server {
         ("Start a single-member server:", "target/release/coracle serve --data-dir=data"),
         ("In another terminal, write a key:", "target/release/coracle ctl put greeting hello"),
     ];
-    pub(crate) const MORE: &str = "For packages, clusters, backups and migrating from etcd, see ";
+    pub(crate) const MANUAL_LINK_PREFIX: &str =
+        "For packages, clusters, backups and migrating from etcd, see ";
     pub(crate) const MANUAL: &str = "the manual";
     pub(crate) const MANUAL_IN_SOURCE: &str = "docs/README.md in the source code.";
 }
@@ -107,7 +108,7 @@ pub(crate) fn short_step(number: usize, count: usize) -> String {
 }
 
 /// The position of a stop in a story.
-pub(crate) fn stop(number: usize, count: usize) -> String {
+pub(crate) fn stop_position(number: usize, count: usize) -> String {
     format!("{number} of {count}")
 }
 
@@ -115,12 +116,12 @@ pub(crate) fn goal(number: usize, count: usize) -> String {
     if count == 1 { "Goal".to_owned() } else { format!("Goal {number} of {count}") }
 }
 
-pub(crate) fn predicted(is_right: bool) -> &'static str {
+pub(crate) fn prediction_heading(is_right: bool) -> &'static str {
     if is_right { "You predicted correctly:" } else { "You predicted:" }
 }
 
 /// Says which node receives a command.
-pub(crate) fn at_node(node: &str) -> String {
+pub(crate) fn target_node_label(node: &str) -> String {
     match node {
         "leader" => "at the leader".into(),
         "old-leader" => "at the old leader".into(),
@@ -130,7 +131,7 @@ pub(crate) fn at_node(node: &str) -> String {
     }
 }
 
-/// The label of a button for a line of a solution.
+/// The label of the button that runs one instruction of a step's solution.
 pub(crate) fn instruction(instruction: &Instruction) -> String {
     match instruction {
         Instruction::Exec(command) => command.line.clone(),
@@ -185,7 +186,7 @@ fn node_label(node: &Value) -> String {
     }
 }
 
-/// What a client is doing, as far as it knows.
+/// Describes a client's status from the client's own point of view.
 pub(crate) fn client_status(client: &ClientView) -> &'static str {
     match (&client.condition, client.status) {
         (Condition::Paused, _) => "paused",

@@ -1,6 +1,6 @@
 //! The strings for the course.
 
-use super::{decide, plural};
+use super::{node_quiz, plural};
 use crate::icon::Icon;
 
 pub(crate) const TITLE: &str = "Learn Raft and etcd on a real cluster.";
@@ -9,7 +9,7 @@ pub(crate) const ABOUT: &str =
 pub(crate) const START: &str = "Start here";
 pub(crate) const PLAY: &str = "Play the story";
 pub(crate) const DONE: &str = "Done";
-pub const OTHERS: &str = "Other lessons";
+pub const OTHER_LESSONS: &str = "Other lessons";
 pub(crate) const FILES: &str = "Your files";
 pub(crate) const ABOUT_FILES: &str = "Your progress stays in this browser.";
 
@@ -19,11 +19,11 @@ pub(crate) enum Track {
     Raft,
     Use,
     Run,
-    Further,
+    GoFurther,
 }
 
 impl Track {
-    pub(crate) const ALL: [Track; 4] = [Track::Raft, Track::Use, Track::Run, Track::Further];
+    pub(crate) const ALL: [Track; 4] = [Track::Raft, Track::Use, Track::Run, Track::GoFurther];
 
     /// The track's name, which is also the `part` in the front matter of its lessons.
     pub(crate) fn name(self) -> &'static str {
@@ -31,43 +31,43 @@ impl Track {
             Track::Raft => "How Raft works",
             Track::Use => "Use etcd",
             Track::Run => "Run it",
-            Track::Further => "Go further",
+            Track::GoFurther => "Go further",
         }
     }
 
-    pub(crate) fn about(self) -> &'static str {
+    pub(crate) fn description(self) -> &'static str {
         match self {
             Track::Raft => "Elections, logs and commits, including the paper's hardest cases.",
             Track::Use => "Keys, leases, watches and locks, with the real commands.",
             Track::Run => "Size a cluster, and repair one that has failed.",
-            Track::Further => "Test yourself, write code, and compare.",
+            Track::GoFurther => "Test yourself, write code, and compare.",
         }
     }
 }
 
-/// A card that leads to something other than a lesson.
+/// A card that links to something other than a lesson.
 pub(crate) struct LinkCard {
     pub(crate) icon: Option<Icon>,
     pub(crate) title: &'static str,
     pub(crate) address: &'static str,
-    pub(crate) about: &'static str,
+    pub(crate) description: &'static str,
     /// A note shown where a lesson's card has its duration. It can be empty.
     pub(crate) note: &'static str,
 }
 
-pub(crate) const PRACTICE: [LinkCard; 2] = [
+pub(crate) const PRACTICE_CARDS: [LinkCard; 2] = [
     LinkCard {
         icon: None,
-        title: decide::TITLE,
+        title: node_quiz::TITLE,
         address: "class.html#node=vote",
-        about: decide::ABOUT,
+        description: node_quiz::ABOUT,
         note: "Practice",
     },
     LinkCard {
         icon: None,
         title: "The laboratory",
         address: "#laboratory",
-        about: "A cluster of your own, with fault injection, a terminal and a space-time diagram.",
+        description: "A cluster of your own, with fault injection, a terminal and a space-time diagram.",
         note: "Free play",
     },
 ];
@@ -80,13 +80,13 @@ pub(crate) fn steps(solved: usize, steps: usize) -> String {
     if solved == 0 { plural(steps as u64, "step") } else { format!("{solved} of {steps} steps") }
 }
 
-/// The line below the name of a track.
-pub(crate) fn totals(lessons: usize, minutes: u32, finished: usize) -> String {
+/// The summary below a track's name: its lesson count, duration and completed lessons.
+pub(crate) fn track_summary(lessons: usize, minutes: u32, finished: usize) -> String {
     let done = if finished > 0 { format!(" · {finished} done") } else { String::new() };
     format!("{} · {minutes} min{done}", plural(lessons as u64, "lesson"))
 }
 
-pub(crate) fn finished(finished: usize, lessons: usize) -> String {
+pub(crate) fn lessons_completed(finished: usize, lessons: usize) -> String {
     format!("{finished} of {lessons} lessons done")
 }
 

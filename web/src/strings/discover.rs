@@ -1,4 +1,4 @@
-//! The strings for discovery steps.
+//! The strings for the interactive discovery steps on election timeouts and majorities.
 
 use coracle_lessons::discover::election::SPLIT_VOTES_GOAL;
 use coracle_lessons::discover::majorities::CLUSTER_SIZES;
@@ -36,9 +36,9 @@ pub(crate) mod timeouts {
     pub(crate) const STARTING: &str = "Starting the first cluster…";
     pub(crate) const X_AXIS: &str = "Time to elect a leader (ms)";
     pub(crate) const Y_AXIS: &str = "Elections finished";
-    pub(crate) const PICK: &str = "Elections, from the fastest to the slowest";
+    pub(crate) const ELECTION_PICKER_LABEL: &str = "Elections, from the fastest to the slowest";
     pub(crate) const REPLAY: &str = "Replay";
-    pub(crate) const REPLAY_ABOUT: &str =
+    pub(crate) const REPLAY_TOOLTIP: &str =
         "Opens the laboratory in a new tab, paused just before this election";
     pub(crate) const CANDIDATE: &str = "candidate";
     pub(crate) const LEADER: &str = "leader";
@@ -47,7 +47,7 @@ pub(crate) mod timeouts {
         format!("{millis} ms")
     }
 
-    pub(crate) fn range(spread_ms: u32) -> String {
+    pub(crate) fn timeout_range(spread_ms: u32) -> String {
         let longest = SHORTEST_TIMEOUT_MS + spread_ms;
         match spread_ms {
             0 => format!("Every timeout is {SHORTEST_TIMEOUT_MS} ms"),
@@ -62,7 +62,7 @@ pub(crate) mod timeouts {
         }
     }
 
-    pub(crate) fn failed(reason: &str) -> String {
+    pub(crate) fn election_failed(reason: &str) -> String {
         format!("An election could not be run ({reason}). Move the slider to try again.")
     }
 
@@ -74,15 +74,15 @@ pub(crate) mod timeouts {
         format!("{count} with no split vote")
     }
 
-    pub(crate) fn split(count: usize) -> String {
+    pub(crate) fn with_split_vote(count: usize) -> String {
         format!("{count} with {}", if count == 1 { "a split vote" } else { "split votes" })
     }
 
-    pub(crate) fn earlier(spread_ms: u32, has_leaders: bool) -> String {
+    pub(crate) fn earlier_series_label(spread_ms: u32, has_leaders: bool) -> String {
         format!("earlier: {spread_ms} ms{}", if has_leaders { "" } else { ", never a leader" })
     }
 
-    pub(crate) fn run(seed: u64) -> String {
+    pub(crate) fn run_label(seed: u64) -> String {
         format!("Run {seed}")
     }
 
@@ -103,7 +103,7 @@ pub(crate) mod timeouts {
     }
 
     pub(crate) fn aria_label(election: &Election) -> String {
-        format!("{}: {}", run(election.seed), result(election))
+        format!("{}: {}", run_label(election.seed), result(election))
     }
 
     /// A line of an election's history.
@@ -114,10 +114,11 @@ pub(crate) mod timeouts {
         pub(crate) text: String,
     }
 
-    /// At most four lines: the crash, the first round, all rounds in between, and the last one.
-    pub(crate) fn terms(election: &Election) -> Vec<TermLine> {
+    /// Summarises an election in at most four lines: the crash, the first round, all rounds in
+    /// between, and the last round.
+    pub(crate) fn term_lines(election: &Election) -> Vec<TermLine> {
         let line = |term, text| TermLine { term, name: format!("Term {term}"), text };
-        let of_round = |round: &ElectionRound| line(round.term, sentence(election, round));
+        let of_round = |round: &ElectionRound| line(round.term, describe_round(election, round));
         let crash = line(election.first_term, format!("Node {FIRST_LEADER}, the leader, crashes."));
         let mut lines = vec![crash];
         match &election.rounds[..] {
@@ -133,7 +134,7 @@ pub(crate) mod timeouts {
         lines
     }
 
-    fn sentence(election: &Election, round: &ElectionRound) -> String {
+    fn describe_round(election: &Election, round: &ElectionRound) -> String {
         let mut candidates: Vec<NodeNumber> = round.campaigns().map(|it| it.voter).collect();
         candidates.sort_unstable();
         let who = capitalize(nodes(&candidates));
@@ -165,10 +166,10 @@ pub(crate) mod majorities {
     pub(crate) const CLUSTER: &str = "Cluster";
     pub(crate) const SIZE: &str = "Group size";
     pub(crate) const HOW_TO_PICK: &str = "Pick the nodes of each group, and try to share none.";
-    pub(crate) const FINDINGS: &str = "Your best attempts";
-    pub(crate) const FINDINGS_ABOUT: &str = "The smallest overlap for each size.";
+    pub(crate) const BEST_ATTEMPTS: &str = "Your best attempts";
+    pub(crate) const BEST_ATTEMPTS_CAPTION: &str = "The smallest overlap for each size.";
 
-    pub(crate) fn cluster(count: NodeNumber) -> String {
+    pub(crate) fn node_count(count: NodeNumber) -> String {
         plural(count.into(), "node")
     }
 
@@ -176,27 +177,27 @@ pub(crate) mod majorities {
         format!("Two groups of {}, out of {} nodes", puzzle.group_size, puzzle.cluster_size)
     }
 
-    pub(crate) fn letter(side: GroupId) -> &'static str {
+    pub(crate) fn group_letter(side: GroupId) -> &'static str {
         if side == GroupId::A { "A" } else { "B" }
     }
 
     pub(crate) fn group(side: GroupId) -> String {
-        format!("Group {}", letter(side))
+        format!("Group {}", group_letter(side))
     }
 
-    pub(crate) fn picked(puzzle: &Puzzle, side: GroupId) -> String {
+    pub(crate) fn selection_count(puzzle: &Puzzle, side: GroupId) -> String {
         format!(" {} of {}", puzzle.group(side).len(), puzzle.group_size)
     }
 
     pub(crate) fn toggle_label(side: GroupId, node: NodeNumber) -> String {
-        format!("Node {node} in group {}", letter(side))
+        format!("Node {node} in group {}", group_letter(side))
     }
 
     pub(crate) fn overlap(puzzle: &Puzzle) -> String {
         let shared = Vec::from_iter(puzzle.overlap());
         match shared.len() {
             _ if !puzzle.is_full() => {
-                format!("Pick {} for each group.", cluster(puzzle.group_size))
+                format!("Pick {} for each group.", node_count(puzzle.group_size))
             }
             0 => "No overlap: each group could elect its own leader in the same term.".to_owned(),
             1 => format!("Node {} is in both groups, but can vote for only one leader.", shared[0]),
@@ -206,7 +207,7 @@ pub(crate) mod majorities {
         }
     }
 
-    pub(crate) fn groups_of(size: NodeNumber) -> String {
+    pub(crate) fn group_size_label(size: NodeNumber) -> String {
         format!("Groups of {size}")
     }
 
@@ -218,7 +219,7 @@ pub(crate) mod majorities {
         }
     }
 
-    pub(crate) fn claim(size: NodeNumber) -> String {
+    pub(crate) fn submit_answer_label(size: NodeNumber) -> String {
         format!("My answer: groups of {size}")
     }
 

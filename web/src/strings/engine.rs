@@ -52,5 +52,5 @@ pub(crate) fn stop_reason(end: &FatalReason) -> String {
     }
 }
 
-pub(crate) const DISKS_GONE: &str =
+pub(crate) const DISKS_EVICTED: &str =
     "The browser has removed the disks saved on your last visit, so this is a new cluster.";

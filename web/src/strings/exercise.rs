@@ -8,20 +8,21 @@ pub(crate) const LOADING: &str = "Loading the editor…";
 pub(crate) const TEST: &str = "Test my code";
 pub(crate) const SHORTCUT: &str = "In the editor: Ctrl+Enter, or ⌘+Enter";
 pub(crate) const STOP: &str = "Stop";
-pub(crate) const TESTING: &str = "Passed runs";
+pub(crate) const PROGRESS_LABEL: &str = "Passed runs";
 pub(crate) const RESET: &str = "Reset";
-pub(crate) const RESET_ABOUT: &str = "Restores the starter code. You can undo this in the editor.";
-pub(crate) const EDITED: &str = "You have changed the code since this test.";
+pub(crate) const RESET_TOOLTIP: &str =
+    "Restores the starter code. You can undo this in the editor.";
+pub(crate) const EDITED_SINCE_TEST: &str = "You have changed the code since this test.";
 pub(crate) const NOT_STORED: &str = "Your code is not saved: it is too long, or the browser \
      blocks storage. Copy it before you leave.";
 pub(crate) const REQUEST: &str = "request";
 pub(crate) const RESPONSE: &str = "response";
 pub(crate) const CALL: &str = "one call";
-pub(crate) const EARLIER: &str = "Earlier event";
-pub(crate) const LATER: &str = "Later";
+pub(crate) const EARLIER_EVENT: &str = "Earlier event";
+pub(crate) const LATER_EVENT: &str = "Later";
 pub(crate) const NOT_CHECKED: &str =
     "This check does not run code. Open the exercise, and test its starter code and your solution.";
-pub(crate) const NOT_LOADED: &str = "The editor and the checker could not be loaded. They need a \
+pub(crate) const LOAD_FAILED: &str = "The editor and the checker could not be loaded. They need a \
                                      network connection the first time, and the demo builds them \
                                      last. Reload the page to try again.";
 pub(crate) const TIMED_OUT: &str =
@@ -31,7 +32,7 @@ pub(crate) fn checker_failed(reason: Option<String>) -> String {
     format!("The checker could not run: {}. Reload the page.", reason.unwrap_or_default())
 }
 
-/// What a test will do.
+/// Describes how the student's code will be tested: the number of runs and the injected faults.
 pub(crate) fn test_plan(faults: &[Fault]) -> String {
     let name = |fault: &Fault| match fault {
         Fault::LostAnswers => "lost responses to writes",
@@ -53,13 +54,13 @@ pub(crate) fn test_plan(faults: &[Fault]) -> String {
     )
 }
 
-pub(crate) fn run(number: u32) -> String {
+pub(crate) fn run_label(number: u32) -> String {
     format!("Run {number} of {TEST_RUNS}")
 }
 
 /// The label of the run that a verdict's diagram shows.
-pub(crate) fn shown_run(verdict: &Verdict) -> String {
-    run(if verdict.failure.is_some() { verdict.runs } else { 1 })
+pub(crate) fn diagram_run_label(verdict: &Verdict) -> String {
+    run_label(if verdict.failure.is_some() { verdict.runs } else { 1 })
 }
 
 pub(crate) fn verdict(verdict: &Verdict) -> String {
@@ -69,7 +70,7 @@ pub(crate) fn verdict(verdict: &Verdict) -> String {
              faults are possible.",
             verdict.runs
         ),
-        // Name the line only if there is no diagram to show it.
+        // Include the source line number only if there is no diagram to show it.
         Some(Failure { sentence, line: Some(line) }) if verdict.diagram.is_empty() => {
             format!("Line {line}: {sentence}")
         }

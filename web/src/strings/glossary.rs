@@ -1,4 +1,4 @@
-//! The glossary's terms and definitions, and finding those terms in a text.
+//! The glossary's terms and definitions, and a search for those terms in UI text.
 
 /// Each term in all its forms, canonical form first, with its definition.
 const TERMS: &[(&[&str], &str)] = &[
@@ -206,8 +206,8 @@ pub(crate) fn all() -> impl Iterator<Item = (&'static str, &'static str)> {
     TERMS.iter().map(|(forms, meaning)| (forms[0], *meaning))
 }
 
-/// The meaning of a word in any of its forms.
-pub(crate) fn meaning(word: &str) -> Option<&'static str> {
+/// The definition of a glossary term, given any of its forms.
+pub(crate) fn definition(word: &str) -> Option<&'static str> {
     entry(word).map(|(_, meaning)| meaning)
 }
 
@@ -217,7 +217,7 @@ pub(crate) fn entry(word: &str) -> Option<(&'static str, &'static str)> {
     TERMS.iter().find(|(forms, _)| has(forms)).map(|(forms, meaning)| (forms[0], *meaning))
 }
 
-/// A piece of a text.
+/// A segment of a string that has been split at glossary terms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TextSegment<'a> {
     Plain(&'a str),
@@ -231,7 +231,8 @@ pub(crate) fn split(text: &str) -> Vec<TextSegment<'_>> {
     split_filtered(text, &|word| word != "node")
 }
 
-/// Splits a text at the first occurrence of each glossary term whose canonical form `is_active`.
+/// Splits `text` at the first occurrence of each glossary term whose canonical form satisfies
+/// `is_wanted`.
 pub(crate) fn split_filtered<'a>(
     text: &'a str,
     is_wanted: &dyn Fn(&str) -> bool,
@@ -239,10 +240,11 @@ pub(crate) fn split_filtered<'a>(
     let mut found: Vec<(usize, usize)> = Vec::new();
     let lower = text.to_ascii_lowercase();
     for (forms, _) in TERMS.iter().filter(|(forms, _)| is_wanted(forms[0])) {
-        let places = forms.iter().filter_map(|form| find(&lower, &form.to_ascii_lowercase()));
+        let places =
+            forms.iter().filter_map(|form| find_whole_word(&lower, &form.to_ascii_lowercase()));
         found.extend(places.min_by_key(sort_key));
     }
-    // If words overlap, the one that begins first is used, or the longer one.
+    // If matches overlap, prefer the one that starts first, and then the longer one.
     found.sort_unstable_by_key(sort_key);
     let mut pieces = Vec::new();
     let mut done = 0;
@@ -262,15 +264,15 @@ pub(crate) fn split_filtered<'a>(
     pieces
 }
 
-/// The key for sorting ranges by their beginnings, with longer ranges first.
+/// The sort key that orders ranges by start, and then longest first.
 fn sort_key((start, end): &(usize, usize)) -> (usize, usize) {
     (*start, usize::MAX - end)
 }
 
-/// Finds a word in a text, but not a part of another word. Returns the range of its bytes.
-fn find(text: &str, word: &str) -> Option<(usize, usize)> {
+/// The byte range of the first whole-word match of `word` in `text`.
+fn find_whole_word(text: &str, word: &str) -> Option<(usize, usize)> {
     let is_part = |character: char| character.is_alphanumeric() || character == '-';
-    // "Watch" is etcd's term only as a noun.
+    // "Watch" is a glossary term only as a noun, so skip its uses as a verb.
     let is_verb = |start: usize| {
         let before = text[..start].split_whitespace().next_back().unwrap_or_default();
         word == "watch"
@@ -291,7 +293,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whole_words_are_found_once() {
+    fn matches_first_whole_word_occurrence_only() {
         let words = |text| {
             let words = split(text).into_iter().filter_map(|piece| match piece {
                 TextSegment::Term(word) => Some(word),
@@ -324,10 +326,10 @@ mod tests {
     }
 
     #[test]
-    fn every_form_of_a_word_has_its_meaning() {
+    fn every_form_of_a_term_resolves_to_its_definition() {
         for (forms, expected) in TERMS {
             for form in *forms {
-                assert_eq!(meaning(form), Some(*expected), "{form}");
+                assert_eq!(definition(form), Some(*expected), "{form}");
                 assert_eq!(split_filtered(form, &|_| true), [TextSegment::Term(form)]);
             }
         }

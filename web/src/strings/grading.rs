@@ -10,28 +10,28 @@ use super::{plural, submission};
 pub const GRADE: &str = "Grade";
 pub const LINK: &str = "The link you gave your class";
 pub const USE_LINK: &str = "Use this link";
-pub const LINK_ABOUT: &str = "The tasks and variants come from your link, never from a student's \
+pub const LINK_HINT: &str = "The tasks and variants come from your link, never from a student's \
                               file. Files saved with “Export progress” need no link.";
-pub const DROP: &str = "Drop the students' files here, or a ZIP exported from Moodle or Canvas. \
+pub const DROP_ZONE_HINT: &str = "Drop the students' files here, or a ZIP exported from Moodle or Canvas. \
                         They stay on your computer.";
 pub const RESULTS: &str = "Results";
-pub const CHOOSE: &str = "Add files";
+pub const ADD_FILES: &str = "Add files";
 pub const CANCEL: &str = "Cancel";
 pub const CONTINUE: &str = "Continue the replays";
 pub const RUN_CODE: &str = "Run the students' code";
-pub const CODE_ABOUT: &str = "Code runs only after this click, in an interpreter with no access \
+pub const RUN_CODE_HINT: &str = "Code runs only after this click, in an interpreter with no access \
                               to the network or this site's storage.";
 pub const CSV: &str = "Export CSV";
 pub const CLEAR: &str = "Remove all files";
-pub const TABLE: &str = "Click an answer to see its replay.";
+pub const TABLE_CAPTION: &str = "Click an answer to see its replay.";
 pub const NAME: &str = "Student";
 pub const NEEDS_LINK: &str = "Homework files are not graded until you enter the homework's link.";
-pub const OTHER_LINK: &str =
+pub const LINK_MISMATCH: &str =
     "Some files were made with another link. Is this the one you gave out?";
 pub const ANSWER: &str = "The answer";
 pub const OPEN_RESULT: &str = "Open the result in a new tab";
-pub const MARKS: &str = "What the marks mean";
-pub const MEANINGS: [&str; 4] = [
+pub const MARKS_HEADING: &str = "What the marks mean";
+pub const MARK_DESCRIPTIONS: [&str; 4] = [
     "Solved: the answer was replayed on your set-up and solves the task. The CSV file calls this \
      “checked”.",
     "Failed: the answer does not solve the task, or the student did not finish it unaided.",
@@ -40,8 +40,8 @@ pub const MEANINGS: [&str; 4] = [
     "Not checkable: the answer cannot be judged here. Ask the student to solve the task again on \
      this site.",
 ];
-pub const LIMITS: &str = "What this cannot prevent";
-pub const NOT_PREVENTED: [&str; 4] = [
+pub const LIMITATIONS_HEADING: &str = "What this cannot prevent";
+pub const LIMITATIONS: [&str; 4] = [
     "A correct answer can come from a friend, an AI model, “Show me how” or the project's source.",
     "A student can edit the name and the predictions, and can turn “failed” into “unverified” or \
      “not checkable”. Give credit only for “solved”.",
@@ -50,7 +50,7 @@ pub const NOT_PREVENTED: [&str; 4] = [
     "Code is tested on a fixed set of runs and may still fail on others.",
 ];
 
-pub fn too_many(limit: usize) -> String {
+pub fn too_many_files(limit: usize) -> String {
     format!("The table holds at most {limit} files. The rest were skipped.")
 }
 
@@ -66,11 +66,11 @@ pub fn rejected_archive(name: &str, archive: BadArchive) -> String {
     format!("{name} was rejected because it {reason}. Add only the homework files from it.")
 }
 
-pub fn skipped(count: usize) -> String {
+pub fn skipped_count(count: usize) -> String {
     format!("{} skipped", plural(count as u64, "file"))
 }
 
-pub fn skip(reason: SkipReason) -> &'static str {
+pub fn skip_reason(reason: SkipReason) -> &'static str {
     match reason {
         SkipReason::NotHomework => "not a homework file",
         SkipReason::NestedArchive => "a ZIP inside the ZIP; unpack the outer one, and add this one",
@@ -94,7 +94,7 @@ pub fn status(table: &Table, open: usize, is_running: bool) -> String {
     }
 }
 
-pub fn solved(solved: usize, all: usize) -> String {
+pub fn solved_count(solved: usize, all: usize) -> String {
     format!("{solved} of {all} solved")
 }
 
@@ -102,26 +102,26 @@ pub const LEGEND: [Grade; 5] =
     [Grade::Checked, Grade::Failed, Grade::Claimed, Grade::NotCheckable, Grade::NotDone];
 
 /// The name of a mark in the UI.
-pub fn verdict(mark: Grade) -> &'static str {
+pub fn mark_label(mark: Grade) -> &'static str {
     match mark {
         Grade::Checked => "solved",
         Grade::Claimed => "unverified",
         Grade::NotDone => "not attempted",
-        Grade::Failed | Grade::NotCheckable => self::mark(mark),
+        Grade::Failed | Grade::NotCheckable => self::csv_mark(mark),
     }
 }
 
-/// The name of a cell's mark. Code that never passed counts as an attempt, even before it is run
-/// here.
-pub fn verdict_of(cell: &Cell, outcomes: &Outcomes) -> &'static str {
+/// The label of a cell's mark. Submitted code that never passed is shown as "unfinished" rather
+/// than "not attempted", even before the grader has run it.
+pub fn cell_label(cell: &Cell, outcomes: &Outcomes) -> &'static str {
     match cell.grade(outcomes) {
         Grade::NotDone if cell.check.is_some() || cell.work.prediction.is_some() => "unfinished",
-        mark => verdict(mark),
+        mark => mark_label(mark),
     }
 }
 
 /// The name of a mark in the CSV file, which teachers' spreadsheets depend on.
-pub fn mark(mark: Grade) -> &'static str {
+pub fn csv_mark(mark: Grade) -> &'static str {
     match mark {
         Grade::Checked => "checked",
         Grade::Failed => "failed",
@@ -131,7 +131,7 @@ pub fn mark(mark: Grade) -> &'static str {
     }
 }
 
-pub fn unreadable(file: BadFile) -> &'static str {
+pub fn bad_file_reason(file: BadFile) -> &'static str {
     match file {
         BadFile::NotHomework => "This is not a homework file.",
         BadFile::Corrupt => "The file is corrupt.",
@@ -142,7 +142,7 @@ pub fn unreadable(file: BadFile) -> &'static str {
 
 pub fn remarks(row: &Row) -> String {
     let remark = |remark: &Remark| match remark {
-        Remark::Unreadable(file) => unreadable(*file),
+        Remark::Unreadable(file) => bad_file_reason(*file),
         Remark::ProgressFile => "A progress file, without a name.",
         Remark::NeedsLink => "Not graded: the homework's link is missing.",
         Remark::OtherHomework => "Made with another link.",
@@ -196,7 +196,8 @@ pub fn reason(cell: &Cell, outcomes: &Outcomes) -> String {
     }
 }
 
-/// What the student did, and the first goal that this missed or another reason for the mark.
+/// Describes what the student did, together with the first goal that the submission missed or
+/// another reason for its mark.
 pub fn describe_submission(
     cell: &Cell,
     column: &Column,
@@ -242,7 +243,7 @@ pub fn summary(cell: &Cell, outcomes: &Outcomes) -> String {
 }
 
 /// Describes the student's prediction.
-pub fn predicted(cell: &Cell, column: &Column) -> Option<String> {
+pub fn describe_prediction(cell: &Cell, column: &Column) -> Option<String> {
     let question = column.task.as_ref()?.predict.as_ref()?;
     let choice = plain_text(question.choices.get(cell.work.prediction?)?);
     Some(format!(
@@ -252,7 +253,7 @@ pub fn predicted(cell: &Cell, column: &Column) -> Option<String> {
     ))
 }
 
-pub fn equal_code(names: &[&str]) -> String {
+pub fn identical_code_note(names: &[&str]) -> String {
     format!("Identical code, apart from spacing and comments: {}.", names.join(", "))
 }
 
@@ -261,10 +262,10 @@ pub fn answer(cell: &Cell, column: &Column, outcomes: &Outcomes) -> Option<Strin
     let lines: Vec<String> = match cell.work.answer.as_ref()? {
         StudentAnswer::Code(code) => vec![code.clone()],
         StudentAnswer::Moves(moves) => {
-            moves.iter().map(|name| submission::label(name, column.task.as_ref())).collect()
+            moves.iter().map(|name| submission::move_label(name, column.task.as_ref())).collect()
         }
         StudentAnswer::Run(_) => {
-            cell.outcome(outcomes)?.actions.iter().map(submission::line).collect()
+            cell.outcome(outcomes)?.actions.iter().map(submission::action_line).collect()
         }
     };
     let text = lines.join("\n");
@@ -281,7 +282,7 @@ pub fn spreadsheet(table: &Table, outcomes: &Outcomes) -> Vec<Vec<String>> {
     let number = |number: Option<usize>| number.map(|it| it.to_string()).unwrap_or_default();
     let cell = |cell: &Cell| {
         [
-            mark(cell.grade(outcomes)).to_owned(),
+            csv_mark(cell.grade(outcomes)).to_owned(),
             prediction(cell).unwrap_or_default().to_owned(),
             number(cell.move_count(outcomes)),
             number(cell.code_group),

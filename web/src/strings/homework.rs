@@ -7,52 +7,54 @@ pub const LECTURE_PLAN: &str = "Lecture plan";
 pub const QUIZ: &str = "Raft quiz";
 pub const LOADING: &str = "Loading the tasks…";
 
-pub const SET: &str = "Set homework";
-pub const SET_ABOUT: &str = "Choose the tasks, then send your class the link.";
+pub const SET_HOMEWORK: &str = "Set homework";
+pub const SET_HOMEWORK_HINT: &str = "Choose the tasks, then send your class the link.";
 pub const UNTITLED: &str = "Homework";
-pub const OWN_TRACK: &str = "Your own lessons";
-pub const ADD_OWN: &str = "Add your own lesson";
+pub const CUSTOM_TRACK: &str = "Your own lessons";
+pub const ADD_CUSTOM_LESSON: &str = "Add your own lesson";
 pub const TITLE: &str = "Title";
-pub const NONE_CHOSEN: &str = "Tick a whole lesson, or open it to choose single tasks.";
+pub const NO_TASKS_SELECTED: &str = "Tick a whole lesson, or open it to choose single tasks.";
 pub const LINK: &str = "Link for students";
 pub const KEEP_LINK: &str = "Keep this link: you need it for grading.";
 pub const COPY: &str = "Copy link";
 pub const COPIED: &str = "Link copied.";
-pub const NOT_COPIED: &str = "Your browser blocked copying. Select the link and copy it yourself.";
+pub const COPY_BLOCKED: &str =
+    "Your browser blocked copying. Select the link and copy it yourself.";
 pub const PREVIEW: &str = "Preview";
-pub const OWN_LESSON: &str = "Address of your own lesson";
+pub const CUSTOM_LESSON_URL: &str = "Address of your own lesson";
 pub const ADD: &str = "Add";
 
 pub const NAME: &str = "Your name";
-pub const NAME_ABOUT: &str = "Enter your full name before you begin. It selects your variant \
+pub const NAME_HINT: &str = "Enter your full name before you begin. It selects your variant \
                               of any incident. This browser stores each name's work separately.";
 pub const BEGIN: &str = "Begin";
-pub const OTHER_NAME: &str = "Use another name";
-pub const SHEET_ABOUT: &str = "Open each task from this list. This browser keeps your \
+pub const CHANGE_NAME: &str = "Use another name";
+pub const TASK_LIST_HINT: &str = "Open each task from this list. This browser keeps your \
                                attempts and your code, so you can come back later with the same \
                                link.";
 pub const SAVE: &str = "Save the file to hand in";
-pub const SAVE_ABOUT: &str = "The file contains your name, predictions, commands, moves and code. \
+pub const SAVE_HINT: &str = "The file contains your name, predictions, commands, moves and code. \
                               Send it to your teacher yourself: this page sends nothing.";
 pub const RESUME: &str = "Continue from a saved file";
-pub const OTHER_FILE: &str = "This file belongs to a different assignment.";
+pub const ASSIGNMENT_MISMATCH: &str = "This file belongs to a different assignment.";
 pub const FOR_TEACHER: &str = "For the teacher: grade this homework";
 pub const SOLVED: &str = "✓ solved";
 pub const CHECKING: &str = "checking…";
-pub const OPEN: &str = "to do";
+pub const STATUS_TO_DO: &str = "to do";
 pub const UNFINISHED: &str = "unfinished";
-pub const AGAIN: &str = "do it again";
+pub const STATUS_REDO: &str = "do it again";
 pub const TEST_AGAIN: &str = "test it again";
-pub const OTHER_RELEASE: &str = "Your code passed on another version of this site, and your \
+pub const VERSION_MISMATCH: &str = "Your code passed on another version of this site, and your \
                                  teacher's tests may be stricter. Open the task, and choose \
                                  “Test my code”.";
-pub const NO_TASK: &str = "This task cannot be loaded. Reload the page, or tell your teacher.";
-pub const NO_DOWNLOAD: &str = "Your browser blocked the download.";
+pub const TASK_LOAD_FAILED: &str =
+    "This task cannot be loaded. Reload the page, or tell your teacher.";
+pub const DOWNLOAD_BLOCKED: &str = "Your browser blocked the download.";
 pub const NOT_STORED: &str = "This browser cannot store your homework. Free up some storage or \
                               use another browser, and then solve the task.";
 pub(crate) const BACK: &str = "Back to homework";
 pub(crate) const ENTER_NAME: &str = "Enter your name first.";
-pub(crate) const FROM_LIST: &str = "Open the task from your list.";
+pub(crate) const OPEN_FROM_LIST: &str = "Open the task from your list.";
 pub(crate) const UNKNOWN_ADDRESS: &str = "Your work here is not recorded as homework because this \
     address comes from another browser. Open your teacher's link, and choose the task there.";
 
@@ -60,11 +62,11 @@ pub fn title(homework: &Homework) -> &str {
     if homework.title.is_empty() { UNTITLED } else { &homework.title }
 }
 
-pub(crate) fn recorded(homework: &Homework, name: &str) -> String {
+pub(crate) fn recorded_notice(homework: &Homework, name: &str) -> String {
     format!("“{}”: your work is recorded for {name}.", title(homework))
 }
 
-pub(crate) fn not_recorded(homework: &Homework) -> String {
+pub(crate) fn not_recorded_notice(homework: &Homework) -> String {
     format!("Your work here is not recorded for “{}”.", title(homework))
 }
 
@@ -72,7 +74,7 @@ pub(crate) fn not_in_homework(homework: &Homework) -> String {
     format!("This step does not count: it is not part of “{}”.", title(homework))
 }
 
-pub fn chosen(count: usize) -> String {
+pub fn selected_count(count: usize) -> String {
     let limit = if count == TASKS_MAX { ", the maximum for one link" } else { "" };
     format!("{} chosen{limit}", super::plural(count as u64, "task"))
 }
@@ -81,19 +83,19 @@ pub fn tasks(count: usize) -> String {
     super::plural(count as u64, "task")
 }
 
-pub fn chosen_in_track(count: usize) -> String {
+pub fn track_selected_count(count: usize) -> String {
     format!("{count} chosen")
 }
 
-pub fn all_tasks_of(lesson: &str) -> String {
+pub fn select_all_label(lesson: &str) -> String {
     format!("All tasks of “{lesson}”")
 }
 
-pub fn solved(name: &str, solved: usize, count: usize) -> String {
+pub fn solved_count(name: &str, solved: usize, count: usize) -> String {
     format!("{name}: {solved} of {count} solved.")
 }
 
-pub fn replace_code(place: &str) -> String {
+pub fn replace_code_prompt(place: &str) -> String {
     format!("This browser has different code for {place}. Replace it with the code in the file?")
 }
 

@@ -2,14 +2,14 @@
 
 /// The option that sends a command to any node.
 pub(crate) const ANY_NODE: &str = "Any node";
-pub(crate) const WHICH_NODE: &str = "The node that receives the command";
+pub(crate) const TARGET_NODE_LABEL: &str = "The node that receives the command";
 pub(crate) const CLOSE: &str = "Close";
 
 pub(crate) mod header {
     pub(crate) const LABORATORY: &str = "Laboratory";
     pub(crate) const OPEN_LABORATORY: &str = "Open in the laboratory";
-    pub(crate) const OWN_LABORATORY: &str = "Open the laboratory";
-    pub(crate) const OWN_LABORATORY_ABOUT: &str = "Opens your own cluster in a new tab";
+    pub(crate) const NEW_TAB_LABORATORY: &str = "Open the laboratory";
+    pub(crate) const NEW_TAB_TOOLTIP: &str = "Opens your own cluster in a new tab";
     pub(crate) const BACK_TO_LESSON: &str = "Back to the lesson";
     pub(crate) const UNSAVED: &str = "Not saved";
     pub(crate) const SCENARIOS: &str = "Scenarios";
@@ -23,7 +23,7 @@ pub(crate) mod header {
     pub(crate) const THEME_LIGHT: &str = "Theme: light";
     pub(crate) const THEME_DARK: &str = "Theme: dark";
     pub(crate) const PROJECTOR: &str = "Projector mode";
-    pub(crate) const END_PROJECTOR: &str = "Leave projector mode";
+    pub(crate) const EXIT_PROJECTOR: &str = "Leave projector mode";
     pub(crate) const HELP: &str = super::keys::TITLE;
     pub(crate) const SKIP: &str = "Skip to the terminal";
 }
@@ -42,7 +42,7 @@ pub(crate) mod side_panel {
 }
 
 pub(crate) mod time {
-    pub(crate) const ALL: &str = "Time";
+    pub(crate) const CONTROLS_LABEL: &str = "Time";
     pub(crate) const PLAY: &str = "Play (Space)";
     pub(crate) const PAUSE: &str = "Pause (Space)";
     pub(crate) const STEP_BACK: &str = "Previous event";
@@ -73,12 +73,12 @@ pub(crate) mod experiment {
     pub(crate) const SAVE: &str = "Save to a file";
     pub(crate) const LOAD: &str = "Open a file";
     pub(crate) const UNREADABLE: &str = "The file could not be read.";
-    pub(crate) const NO_DOWNLOAD: &str = "Your browser blocked the download.";
+    pub(crate) const DOWNLOAD_BLOCKED: &str = "Your browser blocked the download.";
 }
 
-pub(crate) mod consent {
+pub(crate) mod confirm_delete {
     pub(crate) const TITLE: &str = "Delete the data?";
-    pub(crate) const WHY: &str = "A new experiment starts with empty disks, so everything in the \
+    pub(crate) const EXPLANATION: &str = "A new experiment starts with empty disks, so everything in the \
                                   cluster is deleted. Save this experiment first if you want to \
                                   come back to it.";
     pub(crate) const YES: &str = "Delete it and continue";
@@ -95,8 +95,8 @@ pub mod stage {
 }
 
 pub(crate) mod legend {
-    pub(crate) const IDEAS_TITLE: &str = "Break something";
-    pub(crate) const IDEAS: [&str; 5] = [
+    pub(crate) const TIPS_TITLE: &str = "Break something";
+    pub(crate) const TIPS: [&str; 5] = [
         "Click a node to crash it, pause it or corrupt its disk.",
         "Draw a line across the ring to partition the network.",
         "Click a link to cut it or slow it down. Dragging from one node to another cuts their \
@@ -105,7 +105,7 @@ pub(crate) mod legend {
         "Drag the timeline to go back, and share a link to that moment.",
     ];
     pub(crate) const TITLE: &str = "Legend";
-    pub(crate) const SENTENCES: [&str; 5] = [
+    pub(crate) const ITEMS: [&str; 5] = [
         "The leader is filled, a candidate has a heavy outline, and a learner a dotted one. Each \
          node shows the last write that it has applied.",
         "The arc around a node is its election timer: it fills up while the leader is silent. \
@@ -133,14 +133,14 @@ pub(crate) mod node {
         ("Campaign", "Starts an election without waiting for the timeout (e)");
     pub(crate) const TRANSFER: (&str, &str) =
         ("Make leader", "The leader transfers its leadership to this node (l)");
-    pub(crate) const TRANSFER_AWAY: (&str, &str) =
+    pub(crate) const TRANSFER_FROM_LEADER: (&str, &str) =
         ("Transfer leadership", "To the voter with the most entries");
     pub(crate) const PROMOTE: (&str, &str) = ("Promote", "The learner becomes a voter (v)");
     pub(crate) const REMOVE: (&str, &str) = ("Remove", "Removes it from the cluster (Delete)");
     pub(crate) const MORE: &str = "More";
-    pub(crate) const LOSE_DISK: (&str, &str) =
+    pub(crate) const WIPE_DISK: (&str, &str) =
         ("Wipe", "Deletes all its data; it rejoins as a new member (d)");
-    pub(crate) const TEAR_LOG: (&str, &str) = (
+    pub(crate) const TORN_WRITE: (&str, &str) = (
         "Torn write",
         "The last record of the log is only partly written, as after a power failure",
     );
@@ -162,14 +162,14 @@ pub(crate) mod node {
     pub(crate) const VOTED_FOR: &str = "votedFor";
     pub(crate) const COMMITTED: &str = "commitIndex";
     pub(crate) const APPLIED: &str = "lastApplied";
-    pub(crate) const NEXT: &str = "nextIndex";
-    pub(crate) const MATCHED: &str = "matchIndex";
+    pub(crate) const NEXT_INDEX: &str = "nextIndex";
+    pub(crate) const MATCH_INDEX: &str = "matchIndex";
     pub(crate) const LEADER: &str = "known leader";
-    pub(crate) const VOTES_FROM: &str = "votes received";
+    pub(crate) const VOTES_RECEIVED: &str = "votes received";
     pub(crate) const MEMBER: &str = "Member ID";
 
     /// The short descriptions in a node's menu.
-    pub(crate) mod short {
+    pub(crate) mod menu_hints {
         pub(crate) const CRASH: &str = "Stops it at once";
         pub(crate) const RESTART: &str = "With the data on its disk";
         pub(crate) const PAUSE: &str = "Freezes the process";
@@ -208,9 +208,9 @@ pub mod faults {
     pub(crate) const LEADER_IN_MINORITY: &str = "Leader in the minority";
     pub(crate) const LEADER_IN_MAJORITY: &str = "Leader in the majority";
     pub(crate) const CHOOSE_GROUP: &str = "Choose the nodes on one side";
-    pub(crate) const SEPARATE: &str = "Apply";
-    pub(crate) const DRAW: &str = "You can also draw a line across the ring.";
-    pub(crate) const DRAW_ACROSS: &str =
+    pub(crate) const APPLY_PARTITION: &str = "Apply";
+    pub(crate) const DRAW_HINT: &str = "You can also draw a line across the ring.";
+    pub(crate) const DRAW_ACROSS_HINT: &str =
         "To partition the network, draw a line all the way across the ring.";
     pub(crate) const NETWORK: &str = "Network";
     pub(crate) const ADD: &str = "Add a node";
@@ -244,7 +244,7 @@ pub(crate) mod client {
     pub(crate) const REPAIR: &str = "Reconnect";
     pub(crate) const REMOVE: &str = "Remove";
     pub(crate) const OPERATION: &str = "Operation";
-    pub(crate) const FREQUENT: &str = "Frequent actions";
+    pub(crate) const FREQUENT_ACTIONS: &str = "Frequent actions";
     pub(crate) const KEY_FIELD: &str = "key";
     pub(crate) const VALUE_FIELD: &str = "value";
     pub(crate) const WRITE: &str = "Write";
@@ -257,7 +257,7 @@ pub(crate) mod client {
     pub(crate) const MORE: &str = "More requests";
     pub(crate) const PUT_OR_GET: &str = "Put or get, with options";
     pub(crate) const LEASES: &str = "Lease";
-    pub(crate) const ABOUT_LEASES: &str = "Grant, renew, revoke";
+    pub(crate) const LEASES_HINT: &str = "Grant, renew, revoke";
     pub(crate) const RUN: &str = "Run";
     pub(crate) const STOP: &str = "Stop (Ctrl-C)";
     pub(crate) const PUT: &str = "Put";
@@ -296,9 +296,9 @@ pub(crate) mod terminal {
     pub(crate) const PLACEHOLDER: &str = "Type any command";
     pub(crate) const TITLE: &str = "Terminal";
     pub(crate) const COMMAND_LINE: &str = "Command line";
-    /// The texts before and after the examples.
-    pub(crate) const TRY: &str = "Type an etcdctl command, such as ";
-    pub(crate) const KEYS: &str = ". Tab completes it, and ↑ recalls the last one.";
+    /// The hint text that goes before and after the example commands.
+    pub(crate) const EXAMPLES_PREFIX: &str = "Type an etcdctl command, such as ";
+    pub(crate) const EXAMPLES_SUFFIX: &str = ". Tab completes it, and ↑ recalls the last one.";
     pub(crate) const EXAMPLES: [&str; 3] =
         ["put greeting hello", "get greeting", "endpoint status --cluster -w table"];
     pub(crate) const PAUSED: &str = "Time is paused, so this command waits. Press ▶ to continue.";
@@ -309,7 +309,7 @@ pub(crate) mod terminal {
     pub(crate) const CANCELLED: &str =
         "This command was cancelled because a new experiment started.\n";
     pub(crate) const NO_COMMAND: &str = "Nothing was run: this is not an etcdctl command.";
-    pub(crate) const STRAY_WRITE: &str = "the transaction above failed, so this write would run \
+    pub(crate) const WRITE_AFTER_FAILED_TXN: &str = "the transaction above failed, so this write would run \
         without its conditions. Type txn to start over, or repeat the line to run it alone";
     pub(crate) const SUBSTITUTION_FAILED: &str =
         "the command in $(…) failed, so this one was not run.";
@@ -317,15 +317,15 @@ pub(crate) mod terminal {
         "this text is too long for a pipe or a variable. Select less, for example with --limit.";
     pub(crate) const QUEUE_FULL: &str =
         "Error: too many commands are waiting. Paste these again later, or press Ctrl-C.";
-    pub(crate) const NOT_CONTINUED: &str =
+    pub(crate) const CHAIN_ABORTED: &str =
         "The command before && failed, so the remaining commands were not run.";
 
-    pub(crate) const WAITS_FOR_VALUE: &str = "This put is waiting for its value on standard \
+    pub(crate) const AWAITING_STDIN: &str = "This put is waiting for its value on standard \
         input: type the value, then press Enter and Ctrl-D.";
-    pub(crate) const SPACE_NOT_EQUALS: &str =
+    pub(crate) const KEY_VALUE_SYNTAX_HINT: &str =
         "Separate the key and the value with a space, not \"=\": ";
 
-    pub(crate) fn at_node(node: u8, revisions_behind: u64) -> String {
+    pub(crate) fn target_node_label(node: u8, revisions_behind: u64) -> String {
         match revisions_behind {
             0 => format!("at node {node}"),
             1 => format!("at node {node}, 1 revision behind"),
@@ -350,7 +350,7 @@ pub(crate) mod feed {
     pub(crate) const NEWEST: &str = "Newest ↑";
     pub(crate) const FILTER: &str = "Filter";
     pub(crate) const EMPTY: &str = "No events yet.";
-    pub(crate) const WHICH_NODE: &str = "Filter events by node";
+    pub(crate) const NODE_FILTER_LABEL: &str = "Filter events by node";
     pub(crate) const ALL_NODES: &str = "All nodes";
     pub(crate) const ELECTIONS: &str = "Elections";
     pub(crate) const FAULTS: &str = "Faults";

@@ -11,14 +11,14 @@ pub(crate) const COMMITTED: &str = "committed";
 pub(crate) const NOT_COMMITTED: &str = "pending";
 pub(crate) const SNAPSHOT: &str = "snapshot";
 pub(crate) const NO_OP: &str = "no-op";
-pub(crate) const ABOUT_NO_OP: &str =
+pub(crate) const NO_OP_DESCRIPTION: &str =
     "A new leader first appends a no-op entry. It changes no keys.";
 pub(crate) const EMPTY_LOG: &str = "empty log";
 pub(crate) const LOST: &str = "can no longer be committed";
 /// Shown instead of the log of a real member that does not respond.
 pub(crate) const NO_REPORT: &str = "no report";
 
-pub(crate) const ABOUT_BOOTSTRAP: &str =
+pub(crate) const BOOTSTRAP_DESCRIPTION: &str =
     "These entries bootstrapped the cluster: they list its members and change no keys.";
 
 /// The index range of the bootstrap entries, which ends before `end`.
@@ -26,8 +26,8 @@ pub(crate) fn bootstrap_range(end: u64) -> String {
     format!("0–{}", end - 1)
 }
 
-/// The remark in a row whose last entry is before the first column.
-pub(crate) fn log_ends(last: Option<u64>) -> String {
+/// The note shown in a node's row if its log ends before the table's first visible column.
+pub(crate) fn log_end_note(last: Option<u64>) -> String {
     match last {
         Some(index) => format!("ends at index {index}"),
         None => "ends before these entries".to_owned(),

@@ -1,5 +1,4 @@
-//! Raft's messages with the field names of the paper's Figure 2, and explanations of their
-//! responses.
+//! Raft messages with the field names of the paper's Figure 2, and the reasons for replies.
 
 use coracle_lab::protocol::{AppendResult, Flight, LogId, MessageKind, RaftMessage};
 use coracle_lab::queries::diagram::Exchange;
@@ -50,7 +49,7 @@ pub(crate) fn fields(flight: &Flight) -> Vec<(String, String)> {
 pub(crate) fn reason(exchange: &Exchange, names: &MemberNames) -> Option<String> {
     let (request, response) = (&exchange.request, exchange.answer.as_ref()?);
     if let Some(rejection) = &exchange.refusal {
-        return Some(trace::sentence(rejection, names));
+        return Some(trace::describe_record(rejection, names));
     }
     let (who, is_pre_vote) =
         (node_capitalized(request.to), request.message.kind == MessageKind::PreVote);

@@ -11,11 +11,11 @@
 //! | [`teachers`] | credit, progress files, the lesson check |
 //! | [`homework`], [`grading`] | setting and doing homework; the grading table |
 //! | [`submission`] | what a student did, in a sentence |
-//! | [`discover`], [`ending`] | discovery steps; the end of a lesson |
-//! | [`decide`] | "You are the node" |
+//! | [`discover`], [`lesson_end`] | discovery steps; the end of a lesson |
+//! | [`node_quiz`] | "You are the node" |
 //! | [`glossary`] | glossary terms and their definitions |
 //! | [`logs`] | the log table |
-//! | [`moments`] | links to a point in a run, and replays |
+//! | [`permalinks`] | links to a point in a run, and replays |
 //! | [`notes`] | the reasons of events |
 //! | [`steps`] | the steps of a command in the cluster |
 //! | [`stores`] | the comparison of the keys |
@@ -30,17 +30,14 @@
 //! | [`incident`] | the texts around incidents |
 //! | this file | names of nodes, roles and messages |
 //!
-//! Other texts are elsewhere: the console's in `web/console/src/strings`, the lessons in
-//! `www/lessons`, and those that are visible before the program runs in `www/index.html`.
+//! Other strings live elsewhere: the console's in `web/console/src/strings`, the lessons in
+//! `www/lessons`, and those shown before the WebAssembly loads in `www/index.html`.
 //! `www/diagram.js`, `www/filters.js` and `window.coracle` contain their own.
 
 pub(crate) mod actions;
 pub mod classroom;
 pub mod course;
-pub mod decide;
-pub(crate) mod directed;
 pub(crate) mod discover;
-pub(crate) mod ending;
 pub(crate) mod engine;
 pub(crate) mod exercise;
 pub(crate) mod glossary;
@@ -48,18 +45,21 @@ pub mod grading;
 pub mod homework;
 pub(crate) mod incident;
 pub mod labels;
+pub(crate) mod lesson_end;
 pub(crate) mod live;
 pub(crate) mod logs;
 pub(crate) mod messages;
-pub(crate) mod moments;
+pub mod node_quiz;
 mod notes;
 pub mod panels;
+pub(crate) mod permalinks;
 pub(crate) mod pictures;
 pub(crate) mod raft;
 pub(crate) mod scenarios;
 pub mod situation;
 pub(crate) mod steps;
 pub(crate) mod stores;
+pub(crate) mod stories;
 mod submission;
 pub(crate) mod symbols;
 pub(crate) mod teach;
@@ -80,7 +80,7 @@ const LINE_MAX: usize = 500;
 const COMMAND_MAX: usize = 200;
 /// The maximum number of members remembered, including removed ones.
 const MEMBERS_MAX: usize = 100;
-/// A line is not shortened if it would lose fewer characters than this.
+/// A line is not truncated if fewer characters than this would be omitted.
 const OMITTED_CHARS_MIN: usize = 40;
 
 /// Maps member IDs to node numbers.
@@ -88,7 +88,7 @@ const OMITTED_CHARS_MIN: usize = 40;
 pub(crate) struct MemberNames(Vec<(u64, NodeNumber)>);
 
 impl MemberNames {
-    /// `members` contains the node of each member id.
+    /// Creates the map from pairs of member ID and node number.
     pub(crate) fn new(members: Vec<(u64, NodeNumber)>) -> MemberNames {
         MemberNames(members)
     }
@@ -143,7 +143,7 @@ pub fn node_capitalized(number: NodeNumber) -> String {
     }
 }
 
-/// `node 1`, `nodes 1 and 2`, `nodes 1, 2 and 3`.
+/// Formats a list of nodes: `node 1`, `nodes 1 and 2`, `nodes 1, 2 and 3`.
 pub(crate) fn nodes(numbers: &[NodeNumber]) -> String {
     let names: Vec<_> = numbers.iter().map(ToString::to_string).collect();
     format!("{} {}", if numbers.len() == 1 { "node" } else { "nodes" }, join_list(&names))
@@ -213,12 +213,12 @@ fn truncate(line: &str, max: usize) -> String {
     }
 }
 
-pub fn and_more(count: usize) -> String {
+pub fn overflow_label(count: usize) -> String {
     format!("and {count} more")
 }
 
 /// The name and the purpose of a kind of message.
-pub(crate) fn kind(kind: MessageKind) -> (&'static str, &'static str) {
+pub(crate) fn describe_message_kind(kind: MessageKind) -> (&'static str, &'static str) {
     match kind {
         MessageKind::Heartbeat => {
             ("Heartbeat", "An empty AppendEntries, which says that the leader is alive.")
@@ -251,16 +251,16 @@ pub(crate) fn kind(kind: MessageKind) -> (&'static str, &'static str) {
 
 /// Quotes and escapes a key or a value, and truncates it if it is long.
 fn quoted_bytes(text: &[u8]) -> String {
-    const SHORT: usize = 40;
+    const CHARS_MAX: usize = 40;
     let text = String::from_utf8_lossy(text);
     let mut quoted = String::from('"');
-    for character in text.chars().take(SHORT) {
+    for character in text.chars().take(CHARS_MAX) {
         match character.is_control() || matches!(character, '"' | '\\') {
             true => quoted.extend(character.escape_default()),
             false => quoted.push(character),
         }
     }
-    quoted.push_str(if text.chars().nth(SHORT).is_some() { "…\"" } else { "\"" });
+    quoted.push_str(if text.chars().nth(CHARS_MAX).is_some() { "…\"" } else { "\"" });
     quoted
 }
 

@@ -5,7 +5,7 @@ use coracle_core::trace::{Note, VoteRejection};
 use super::{MemberNames, plural};
 
 /// The sentence for a note. `who` is the name of a node at the beginning of a sentence.
-pub(super) fn sentence(who: &str, note: &Note, names: &MemberNames) -> String {
+pub(super) fn describe_note(who: &str, note: &Note, names: &MemberNames) -> String {
     match note {
         Note::VoteRefused { candidate, term, pre_vote, why } => {
             let candidate = names.member(*candidate);
@@ -22,7 +22,8 @@ pub(super) fn sentence(who: &str, note: &Note, names: &MemberNames) -> String {
         ),
         Note::SelfHealing { text } => format!("{who} {text}."),
         Note::AskedToLead => format!("{who} is told to take over as leader."),
-        // These notes are used only for the logs, the steps of requests and the simulator.
+        // These notes have no sentence: only the log table, a request's step list and the simulator
+        // use them.
         Note::LogOpened { .. }
         | Note::Logged { .. }
         | Note::LogDurable { .. }
@@ -70,7 +71,7 @@ mod tests {
         let names = MemberNames::new(vec![(7, 1), (8, 2)]);
         let rejected = |why| {
             let note = Note::VoteRefused { candidate: 7, term: 3, pre_vote: false, why };
-            sentence("Node 3", &note, &names)
+            describe_note("Node 3", &note, &names)
         };
         assert_eq!(
             rejected(VoteRejection::OlderLog { theirs: (2, 5), ours: (2, 7) }),

@@ -5,7 +5,7 @@ use coracle_lab::protocol::{
     Condition, ElectionStall, Flight, LinkView, Message, NodeNumber, NodeView,
 };
 
-use super::{kind, node, plural};
+use super::{describe_message_kind, node, plural};
 
 /// At or above this fsync latency, the description says that the disk is slow.
 const SLOW_DISK_US: u32 = 5_000;
@@ -100,11 +100,11 @@ fn describe_direction(direction: LinkView) -> String {
 }
 
 /// The heading of a link's panel. `ends` names both ends, such as `nodes 1 and 2`.
-pub fn link(ends: &str) -> String {
+pub fn link_heading(ends: &str) -> String {
     format!("Between {ends}")
 }
 
-pub fn both_ends(one: &str, other: &str) -> String {
+pub fn join_ends(one: &str, other: &str) -> String {
     format!("{one} and {other}")
 }
 
@@ -141,9 +141,9 @@ pub(crate) fn link_condition(there: LinkView, back: LinkView) -> &'static str {
     }
 }
 
-/// A message in a few words: `Vote`, `Vote reply`.
+/// A message's short name, such as `Vote` or `Vote reply`.
 pub(crate) fn message(message: &Message) -> String {
-    let (name, _) = kind(message.kind);
+    let (name, _) = describe_message_kind(message.kind);
     if message.answer { format!("{name} reply") } else { name.into() }
 }
 

@@ -2,12 +2,12 @@
 
 use coracle_lessons::lesson::Picture;
 
-pub(crate) use super::and_more;
+pub(crate) use super::overflow_label;
 use super::plural;
 
 pub(crate) const DELETED: &str = "deleted";
 pub(crate) const NOT_WRITTEN: &str = "not written yet";
-pub(crate) const ENDED: &str = "has exited";
+pub(crate) const EXITED: &str = "has exited";
 pub(crate) const FORMER_CLIENT: &str = "an earlier command";
 /// The maximum number of characters of a key or a value.
 const SHORT_CHARS_MAX: usize = 44;
@@ -18,27 +18,27 @@ pub(crate) fn id(picture: Picture) -> String {
 }
 
 /// Truncates a key or a value, and makes its control characters visible.
-pub(crate) fn short(bytes: &[u8]) -> String {
-    clipped(&String::from_utf8_lossy(bytes), SHORT_CHARS_MAX)
+pub(crate) fn abbreviate(bytes: &[u8]) -> String {
+    ellipsize(&String::from_utf8_lossy(bytes), SHORT_CHARS_MAX)
 }
 
 /// Splits a key after its prefix. A long key is elided in the middle, because keys often differ
 /// only at their ends.
 pub(crate) fn split_key(key: &[u8], prefix: &[u8]) -> (String, String) {
-    const HEAD: usize = SHORT_CHARS_MAX / 2 - 1;
+    const HEAD_CHARS: usize = SHORT_CHARS_MAX / 2 - 1;
     let mut letters: Vec<char> =
-        clipped(&String::from_utf8_lossy(key), usize::MAX).chars().collect();
+        ellipsize(&String::from_utf8_lossy(key), usize::MAX).chars().collect();
     let mut marked = String::from_utf8_lossy(prefix).chars().count().min(letters.len());
     if let Some(excess) = letters.len().checked_sub(SHORT_CHARS_MAX).filter(|excess| *excess > 0) {
-        letters.drain(HEAD..HEAD + excess);
-        letters[HEAD] = '…';
-        marked = marked.min(HEAD + 1).max(marked.saturating_sub(excess));
+        letters.drain(HEAD_CHARS..HEAD_CHARS + excess);
+        letters[HEAD_CHARS] = '…';
+        marked = marked.min(HEAD_CHARS + 1).max(marked.saturating_sub(excess));
     }
     (letters[..marked].iter().collect(), letters[marked..].iter().collect())
 }
 
 /// Truncates a text to at most `max` characters, with an ellipsis.
-pub(crate) fn clipped(text: &str, max: usize) -> String {
+pub(crate) fn ellipsize(text: &str, max: usize) -> String {
     let visible = |letter: char| if letter.is_control() { '·' } else { letter };
     match text.chars().nth(max) {
         Some(_) => text.chars().take(max.saturating_sub(1)).map(visible).chain(['…']).collect(),
@@ -47,7 +47,7 @@ pub(crate) fn clipped(text: &str, max: usize) -> String {
 }
 
 pub(crate) fn value(bytes: &[u8]) -> String {
-    if bytes.is_empty() { "\"\"".to_owned() } else { short(bytes) }
+    if bytes.is_empty() { "\"\"".to_owned() } else { abbreviate(bytes) }
 }
 
 pub(crate) fn more_keys(count: u64) -> String {
@@ -66,10 +66,10 @@ pub(crate) mod keys {
     use coracle_lab::queries::activity::{Call, KeyRange};
     use coracle_lab::queries::history::StoreHistory;
 
-    use super::{plural, short};
+    use super::{abbreviate, plural};
 
     pub(crate) const NONE: &str = "Keys appear here, in sorted order.";
-    pub(crate) const NOTHING_HERE: &str = "no keys here";
+    pub(crate) const EMPTY_RANGE: &str = "no keys here";
 
     /// The caption of the keys picture. `covered` is the number of keys in the call's range, or
     /// `None` if the picture has only part of the store.
@@ -104,7 +104,7 @@ pub(crate) mod keys {
 
     /// The labels of the beginning and the end of a range.
     pub(crate) fn range_bounds(range: &KeyRange) -> (String, Option<String>) {
-        let key = short(&range.key);
+        let key = abbreviate(&range.key);
         let from = if range.key == [0] {
             "from the first key".into()
         } else {
@@ -113,7 +113,7 @@ pub(crate) mod keys {
         match range.end.as_slice() {
             [] => (format!("only “{key}”"), None),
             [0] => (from, Some("to the last key".into())),
-            end => (from, Some(format!("up to “{}”, exclusive", short(end)))),
+            end => (from, Some(format!("up to “{}”, exclusive", abbreviate(end)))),
         }
     }
 }
@@ -122,7 +122,7 @@ pub(crate) mod revisions {
     use coracle_lab::queries::Key;
     use coracle_lab::queries::history::{KeyHistory, KeyVersion, StoreHistory};
 
-    use super::{DELETED, NOT_WRITTEN, short, value};
+    use super::{DELETED, NOT_WRITTEN, abbreviate, value};
 
     pub(crate) const NONE: &str = "Each write adds a bar at its revision.";
     pub(crate) const AXIS: &str = "revision";
@@ -145,7 +145,7 @@ pub(crate) mod revisions {
         format!("The store is at revision {}.{more}", store.revision.max(1))
     }
 
-    pub(crate) fn read_at(revision: i64) -> String {
+    pub(crate) fn read_marker(revision: i64) -> String {
         format!("read at {revision}")
     }
 
@@ -178,7 +178,7 @@ pub(crate) mod revisions {
                 .map(version)
                 .chain([key_fields(key.at(newest), key.versions.is_empty())])
                 .collect();
-            format!(" {}: {}.", short(&key.key), versions.join(", "))
+            format!(" {}: {}.", abbreviate(&key.key), versions.join(", "))
         };
         format!("Keys over revisions.{}", keys.iter().map(key).collect::<String>())
     }
@@ -197,7 +197,7 @@ pub(crate) mod leases {
     pub(crate) const NO_KEYS: &str = "no keys";
     pub(crate) const HOLDS: &str = "holds";
 
-    pub(crate) fn several_caption(count: usize) -> String {
+    pub(crate) fn multiple_leases_caption(count: usize) -> String {
         format!("There are {count} leases. When one expires, its keys are deleted.")
     }
 
@@ -223,7 +223,7 @@ pub(crate) mod leases {
         format!("Lease of {ttl} s")
     }
 
-    pub(crate) fn left(exists: bool, millis: Option<f64>, is_past: bool) -> String {
+    pub(crate) fn remaining_ttl(exists: bool, millis: Option<f64>, is_past: bool) -> String {
         match millis {
             _ if !exists => "ended".to_owned(),
             Some(millis) => format!("{} s left", seconds(millis)),
@@ -241,11 +241,11 @@ pub(crate) mod watchers {
     use coracle_lab::protocol::NodeNumber;
     use coracle_lab::queries::activity::Watcher;
 
-    use super::{plural, short};
+    use super::{abbreviate, plural};
 
     pub(crate) const WATCHER: &str = "Watcher";
-    pub(crate) const EVENTS_HERE: &str = "Its events appear here.";
-    pub(crate) const WAITS: &str = "waiting for a change";
+    pub(crate) const EVENTS_PLACEHOLDER: &str = "Its events appear here.";
+    pub(crate) const WAITING: &str = "waiting for a change";
 
     pub(crate) fn caption(watchers: &[&Watcher]) -> String {
         let Some(last) = watchers.last() else { return "No client is watching yet.".to_owned() };
@@ -256,8 +256,8 @@ pub(crate) mod watchers {
         }
     }
 
-    pub(crate) fn about(watcher: &Watcher) -> String {
-        let key = short(&watcher.range.key);
+    pub(crate) fn description(watcher: &Watcher) -> String {
+        let key = abbreviate(&watcher.range.key);
         let keys = match watcher.range.end.as_slice() {
             [] => key,
             [0] if watcher.range.key == [0] => "all keys".to_owned(),
@@ -287,13 +287,13 @@ pub(crate) mod watchers {
 pub(crate) mod transaction {
     use coracle_lab::queries::activity::{Comparison, Operand, Operator, Reply};
 
-    use super::short;
+    use super::abbreviate;
 
     pub(crate) const NONE: &str = "No transaction has run yet.";
     pub(crate) const NOT_RUN: &str = "This transaction has not run yet.";
     pub(crate) const IF: &str = "If";
     pub(crate) const NO_COMPARISON: &str = "no comparison: always true";
-    pub(crate) const NOTHING: &str = "nothing";
+    pub(crate) const EMPTY_BRANCH: &str = "nothing";
     pub(crate) const TRUE: &str = "✓ true";
     pub(crate) const FALSE: &str = "✗ false";
 
@@ -313,7 +313,7 @@ pub(crate) mod transaction {
 
     fn operand(operand: &Operand) -> (&'static str, String) {
         match operand {
-            Operand::Value(value) => ("value", short(value)),
+            Operand::Value(value) => ("value", abbreviate(value)),
             Operand::Version(number) => ("version", number.to_string()),
             Operand::Create(number) => ("create", number.to_string()),
             Operand::Mod(number) => ("mod", number.to_string()),
@@ -321,7 +321,7 @@ pub(crate) mod transaction {
         }
     }
 
-    /// A comparison as it is typed.
+    /// Formats a comparison in etcdctl's syntax.
     pub(crate) fn comparison(comparison: &Comparison) -> String {
         let operator = match comparison.operator {
             Operator::Equal => "=",
@@ -330,11 +330,11 @@ pub(crate) mod transaction {
             Operator::Greater => ">",
         };
         let (field, wanted) = operand(&comparison.operand);
-        format!("{field}(\"{}\") {operator} \"{wanted}\"", short(&comparison.key))
+        format!("{field}(\"{}\") {operator} \"{wanted}\"", abbreviate(&comparison.key))
     }
 
-    /// The actual value that a comparison saw.
-    pub(crate) fn actual(field: Option<&Operand>, exists: bool) -> String {
+    /// Describes the actual value against which a comparison was evaluated.
+    pub(crate) fn actual_value(field: Option<&Operand>, exists: bool) -> String {
         match field.filter(|_| exists).map(operand) {
             Some((field, value)) => format!("{field} was {value}"),
             None => "the key did not exist".to_owned(),
@@ -353,23 +353,23 @@ pub(crate) mod transaction {
 pub(crate) mod queue {
     use coracle_lab::queries::Key;
 
-    use super::short;
+    use super::abbreviate;
 
     pub(crate) const NONE: &str =
         "The queue is empty. The first key in it holds the lock or wins the election.";
     pub(crate) const PLACEHOLDERS: [&str; 3] =
         ["First: its turn", "Second: waiting", "Third: waiting"];
     pub(crate) const NO_TOKEN: &str = "free";
-    pub(crate) const GONE: &str = "has left the queue";
+    pub(crate) const LEFT_QUEUE: &str = "has left the queue";
     pub(crate) const NOT_QUEUED: &str = "Not in the queue";
     pub(crate) const STALE_HOLDER: &str = "still believes it is first";
 
     pub(crate) fn caption(name: &[u8], waiters: &[&Key]) -> String {
         let Some(head) = waiters.first() else { return NONE.to_owned() };
-        let (name, token) = (short(name), head.create_revision);
+        let (name, token) = (abbreviate(name), head.create_revision);
         let head = match head.value.is_empty() {
             true => format!("Token {token} holds the lock “{name}”."),
-            false => format!("{} leads “{name}”, with token {token}.", short(&head.value)),
+            false => format!("{} leads “{name}”, with token {token}.", abbreviate(&head.value)),
         };
         match waiters.len() - 1 {
             0 => head,
@@ -379,17 +379,17 @@ pub(crate) mod queue {
     }
 
     pub(crate) fn title(name: &[u8]) -> String {
-        format!("Keys under {}/, by create revision", short(name))
+        format!("Keys under {}/, by create revision", abbreviate(name))
     }
 
     /// The title of a waiter's card. `before` is the fencing token of the waiter ahead of it. Only
     /// the keys of an election have values.
-    pub(crate) fn rank(before: Option<i64>, value: &[u8]) -> String {
+    pub(crate) fn waiter_title(before: Option<i64>, value: &[u8]) -> String {
         match (before, value) {
             (None, []) => "Holds the lock".to_owned(),
-            (None, value) => format!("{} leads", short(value)),
+            (None, value) => format!("{} leads", abbreviate(value)),
             (Some(token), []) => format!("Waits for token {token}"),
-            (Some(token), value) => format!("{} waits for token {token}", short(value)),
+            (Some(token), value) => format!("{} waits for token {token}", abbreviate(value)),
         }
     }
 
@@ -399,7 +399,7 @@ pub(crate) mod queue {
 }
 
 pub(crate) mod kubernetes {
-    use super::{plural, short};
+    use super::{abbreviate, plural};
 
     pub(crate) const NONE: &str = "There are no keys of the form /registry/KIND/NAMESPACE/NAME.";
     pub(crate) const DESIRED: &str = "desired";
@@ -411,7 +411,7 @@ pub(crate) mod kubernetes {
     pub(crate) const MISSING: &str = "missing";
 
     pub(crate) fn caption(namespace: &str, wanted: Option<usize>, pods: usize) -> String {
-        let (namespace, has) = (short(namespace.as_bytes()), plural(pods as u64, "pod"));
+        let (namespace, has) = (abbreviate(namespace.as_bytes()), plural(pods as u64, "pod"));
         match wanted {
             Some(wanted) if wanted == pods => {
                 format!("Namespace {namespace} has its desired {has}.")
@@ -422,12 +422,12 @@ pub(crate) mod kubernetes {
     }
 
     pub(crate) fn namespace(name: &str) -> String {
-        format!("Namespace {}", short(name.as_bytes()))
+        format!("Namespace {}", abbreviate(name.as_bytes()))
     }
 
     /// The key prefix of a namespace's pods.
     pub(crate) fn pod_prefix(namespace: &str) -> String {
-        format!("/registry/pods/{}/", short(namespace.as_bytes()))
+        format!("/registry/pods/{}/", abbreviate(namespace.as_bytes()))
     }
 
     pub(crate) fn replica_count(count: Option<usize>) -> String {
@@ -461,7 +461,7 @@ pub(crate) mod storage {
         format!("{} of {}", bytes(size), bytes(quota))
     }
 
-    pub(crate) fn parts(used: u64, free: u64) -> String {
+    pub(crate) fn usage_breakdown(used: u64, free: u64) -> String {
         format!("{} hold keys and their history; a defrag can free {}", bytes(used), bytes(free))
     }
 }

@@ -8,22 +8,22 @@ use coracle_lab::protocol::{
 use coracle_lab::queries::activity::Call;
 
 use super::logs::NO_OP;
-use super::pictures::clipped;
+use super::pictures::ellipsize;
 use super::plural;
-use crate::model::logs::{PendingEntry, Replication};
+use crate::model::logs::{PendingEntry, ReplicationStatus};
 
 pub(crate) const YOU: &str = "you";
 pub(crate) const HEARTBEAT: &str = "heartbeat";
-pub(crate) const TIMER_RUNS: &str = "timer running";
+pub(crate) const TIMER_RUNNING: &str = "timer running";
 pub(crate) const PARTITION: &str = "partition";
-/// The value of a node whose store has never had a key.
+/// Shown as a node's value if its store has never had a key.
 pub(crate) const EMPTY: &str = "empty";
 /// The label of the no-op entry with which a leader begins its term.
 pub(crate) const NEW_LEADER: &str = "new leader";
 /// The label of a message that carries only bootstrap entries.
 pub(crate) const BOOTSTRAP: &str = "set-up";
 /// The maximum number of characters of a message's label.
-const TAG_MAX: usize = 24;
+const TAG_CHARS_MAX: usize = 24;
 
 /// Whether an entry with this label is internal, rather than a client's write.
 pub(crate) fn is_internal(label: &str) -> bool {
@@ -33,7 +33,7 @@ pub(crate) fn is_internal(label: &str) -> bool {
 
 /// Shortens an entry's label. If even `key=…` is too long, the start of the key is elided, since
 /// keys differ mostly at their ends.
-pub(crate) fn entry(label: &str, letters: usize) -> String {
+pub(crate) fn shorten_entry_label(label: &str, letters: usize) -> String {
     let excess = label.chars().count().saturating_sub(letters);
     match label.split_once('=').filter(|_| excess > 0) {
         Some((key, value))
@@ -60,9 +60,10 @@ pub(crate) fn group_size(size: usize, nodes: usize) -> String {
 }
 
 /// The caption while an entry is being replicated.
-pub(crate) fn replication(entry: &Replication) -> String {
-    let Replication { leader, ref label, is_on_majority, is_committed } = *entry;
-    let label = if is_internal(label) { "its first entry".into() } else { clipped(label, TAG_MAX) };
+pub(crate) fn replication(entry: &ReplicationStatus) -> String {
+    let ReplicationStatus { leader, ref label, is_on_majority, is_committed } = *entry;
+    let label =
+        if is_internal(label) { "its first entry".into() } else { ellipsize(label, TAG_CHARS_MAX) };
     match () {
         () if is_committed => format!("A majority has replied: node {leader} commits {label}."),
         () if is_on_majority => {
@@ -96,12 +97,12 @@ pub(crate) fn earlier_term(term: u64) -> String {
     format!("earlier term, {}", short_term(term))
 }
 
-/// The label of the entry in a leader's tally.
-pub(crate) fn pending(pending: &PendingEntry, letters: usize) -> String {
+/// The label of the pending entry whose acknowledgements the leader is counting.
+pub(crate) fn pending_entry_label(pending: &PendingEntry, letters: usize) -> String {
     match pending.label.as_str() {
         NEW_LEADER => NO_OP.to_owned(),
         "" => format!("#{}", pending.index),
-        label => clipped(&entry(label, letters), letters),
+        label => ellipsize(&shorten_entry_label(label, letters), letters),
     }
 }
 
@@ -117,7 +118,7 @@ pub(crate) fn last_write(write: &LastWrite, letters: usize) -> String {
     if let Some(text) = fitting {
         return text.clone();
     }
-    // Successive values often differ only at their ends.
+    // Elide the middle of the value, because successive values often differ only at the end.
     let value: Vec<char> = choices[2].chars().collect();
     let (head, tail) = ((letters - 1) / 3, letters - 1 - (letters - 1) / 3);
     match value.len().checked_sub(tail).filter(|_| value.len() > letters) {
@@ -146,8 +147,8 @@ pub(crate) fn votes(count: usize, voters: usize) -> String {
     format!("{}, needs {}", plural(count as u64, "vote"), voters / 2 + 1)
 }
 
-/// The label of a message. Heartbeats and other routine messages have none. `has_published_member`
-/// selects the names of the Raft paper.
+/// The label of a message. Heartbeats and other routine messages have none. `has_names` selects the
+/// RPC names of the Raft paper.
 pub(crate) fn message_tag(flight: &Flight, lab: &Lab, has_names: bool) -> Option<String> {
     let message = &flight.message;
     let requester = if message.answer { flight.to } else { flight.from };
@@ -162,7 +163,10 @@ pub(crate) fn message_tag(flight: &Flight, lab: &Lab, has_names: bool) -> Option
             let is_named = has_names && message.kind == MessageKind::Append;
             let name = if is_named { "AppendEntries\n" } else { "" };
             let label = if flight.label == NEW_LEADER { NO_OP } else { &flight.label };
-            return Some(name.to_owned() + &clipped(&entry(label, TAG_MAX), TAG_MAX));
+            return Some(
+                name.to_owned()
+                    + &ellipsize(&shorten_entry_label(label, TAG_CHARS_MAX), TAG_CHARS_MAX),
+            );
         }
         (MessageKind::Append, true) if is_stored => "stored",
         (MessageKind::Append, true) => "rejected",
@@ -186,21 +190,21 @@ pub(crate) fn message_tag(flight: &Flight, lab: &Lab, has_names: bool) -> Option
     Some(fixed.to_owned())
 }
 
-pub(crate) fn from_client(label: &str) -> String {
+pub(crate) fn client_request_label(label: &str) -> String {
     format!("from client\n{label}")
 }
 
-pub(crate) fn to_client(label: &str) -> String {
+pub(crate) fn client_response_label(label: &str) -> String {
     format!("to client\n{label}")
 }
 
-pub(crate) fn lost(label: &str) -> String {
+pub(crate) fn lost_label(label: &str) -> String {
     format!("{label} lost")
 }
 
 /// Three lines for the terminal's call: the request, the response, and the responding node with the
 /// latency.
-pub(crate) fn call(call: &Call, is_running: bool) -> [String; 3] {
+pub(crate) fn call_lines(call: &Call, is_running: bool) -> [String; 3] {
     let node = call.origin.node;
     let (response, source) = match &call.reply {
         Some(reply) if !reply.is_error => {
@@ -215,7 +219,7 @@ pub(crate) fn call(call: &Call, is_running: bool) -> [String; 3] {
 }
 
 /// The label of a link that is slow or loses messages.
-pub(crate) fn link(delay_us: u32, loss_ppm: u32) -> Option<String> {
+pub(crate) fn link_quality_label(delay_us: u32, loss_ppm: u32) -> Option<String> {
     let delay = match delay_us {
         ..50_000 => None,
         2_000_000.. if delay_us.is_multiple_of(1_000_000) => {
@@ -234,7 +238,7 @@ pub(crate) fn joining(node: NodeNumber) -> String {
     )
 }
 
-pub(crate) fn not_joined(node: NodeNumber) -> String {
+pub(crate) fn join_failed(node: NodeNumber) -> String {
     format!(
         "Node {node} was not added because a member was unreachable. Repair the cluster, and add \
          it again."
@@ -259,9 +263,9 @@ mod tests {
 
     #[test]
     fn a_long_entry_keeps_the_end_of_its_key_and_its_value() {
-        assert_eq!(entry("a=1", 10), "a=1");
-        assert_eq!(entry("/registry/pods/web-1=up", 12), "…ds/web-1=up");
-        assert_eq!(clipped(&entry("/paid=yes", 7), 7), "/paid=…");
-        assert_eq!(clipped(&entry("a=0123456789", 8), 8), "a=01234…");
+        assert_eq!(shorten_entry_label("a=1", 10), "a=1");
+        assert_eq!(shorten_entry_label("/registry/pods/web-1=up", 12), "…ds/web-1=up");
+        assert_eq!(ellipsize(&shorten_entry_label("/paid=yes", 7), 7), "/paid=…");
+        assert_eq!(ellipsize(&shorten_entry_label("a=0123456789", 8), 8), "a=01234…");
     }
 }

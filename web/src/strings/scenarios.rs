@@ -9,8 +9,8 @@ pub(crate) const STOP_NOT_REACHED: &str = "The cluster did not reach the next st
      changed something that it needs: start the scenario again.";
 pub(crate) const BACK: &str = "Back";
 pub(crate) const NEXT: &str = "Next";
-pub(crate) const AGAIN: &str = "Again";
-pub(crate) const TRY: &str = "Try it yourself";
+pub(crate) const PLAY_AGAIN: &str = "Again";
+pub(crate) const TRY_IT_YOURSELF: &str = "Try it yourself";
 pub(crate) const RESUME: &str = "Back to the scenario";
 pub(crate) const CLOSE: &str = "Exit";
 pub(crate) const NO_SCENARIO: &str = "There is no such scenario. Choose one under Scenarios.";
@@ -20,7 +20,7 @@ pub(crate) fn heading(title: &str) -> String {
 }
 
 /// The position of a stop in the scenario, such as "2 of 5".
-pub(crate) fn stop(number: usize, all: usize) -> String {
+pub(crate) fn stop_position(number: usize, all: usize) -> String {
     format!("{number} of {all}")
 }
 

@@ -10,17 +10,17 @@ use super::{capitalize, join_list, nodes};
 pub(crate) const STARTING: &str = "The nodes are starting.";
 
 /// Describes the state of the whole cluster in a few short sentences.
-pub fn situation(lab: &Lab) -> String {
+pub fn status_caption(lab: &Lab) -> String {
     describe(lab, CaptionStyle::Full, NodeNaming::Numbers)
 }
 
 /// The caption for a real cluster. `names` are the members' names, in the order of the nodes.
-pub fn for_members(lab: &Lab, names: &[String]) -> String {
+pub fn members_caption(lab: &Lab, names: &[String]) -> String {
     describe(lab, CaptionStyle::Full, NodeNaming::Members(names))
 }
 
 /// A shorter caption for the laboratory, whose picture shows the rest.
-pub(crate) fn brief(lab: &Lab) -> String {
+pub(crate) fn brief_caption(lab: &Lab) -> String {
     describe(lab, CaptionStyle::Brief, NodeNaming::Numbers)
 }
 
@@ -62,25 +62,26 @@ impl NodeNaming<'_> {
     }
 }
 
-/// Splits a caption after the sentence that says whether writes work, if it begins with one.
+/// Splits a caption after its first sentence, if that sentence states whether the cluster accepts
+/// writes.
 pub fn split_verdict(caption: &str) -> (&str, &str) {
     let has_verdict = ["Writes ", "Puts "].iter().any(|start| caption.starts_with(start));
     caption.split_at(caption.find('.').filter(|_| has_verdict).map_or(0, |end| end + 1))
 }
 
-/// Like [`situation`], for a picture without terms.
-pub(crate) fn without_terms(lab: &Lab) -> String {
+/// Like [`status_caption`], for a picture that does not show Raft terms.
+pub(crate) fn caption_without_terms(lab: &Lab) -> String {
     describe(lab, CaptionStyle::WithoutTerms, NodeNaming::Numbers)
 }
 
-/// The caption for a picture without roles.
-pub(crate) fn without_roles(lab: &Lab) -> String {
+/// The caption for a picture that does not show the nodes' Raft roles.
+pub(crate) fn caption_without_roles(lab: &Lab) -> String {
     let running = lab.nodes.iter().filter(|node| node.condition == Condition::Up).count();
     let result = match predict_write(lab) {
         _ if is_starting(lab) => return STARTING.into(),
         WritePrediction::Commits { .. } => "Writes work.".into(),
-        WritePrediction::Uncertain { risk, .. } => uncertain_caption(risk),
-        WritePrediction::Rejected { rejection, .. } => rejected(rejection).into(),
+        WritePrediction::Uncertain { risk, .. } => write_risk_caption(risk),
+        WritePrediction::Rejected { rejection, .. } => rejection_caption(rejection).into(),
         WritePrediction::AwaitsElection => "Writes are briefly delayed.".into(),
         WritePrediction::NoQuorum { .. } => "Writes cannot succeed.".into(),
     };
@@ -113,14 +114,20 @@ fn describe(lab: &Lab, style: CaptionStyle, naming: NodeNaming) -> String {
                 None => "Writes work.".to_owned(),
             };
             let named = named(leader).unwrap_or_default();
-            let reach =
-                describe_reach(reachable, voters.count, &naming.voters(lab, &voters), is_brief);
+            let reach = describe_reachability(
+                reachable,
+                voters.count,
+                &naming.voters(lab, &voters),
+                is_brief,
+            );
             let comma = if is_brief { "" } else { "," };
             (Some(leader), format!("{verdict} {named}{comma} and {reach}."))
         }
-        WritePrediction::Uncertain { leader, risk } => with_leader(leader, uncertain_caption(risk)),
+        WritePrediction::Uncertain { leader, risk } => {
+            with_leader(leader, write_risk_caption(risk))
+        }
         WritePrediction::Rejected { leader, rejection } => {
-            with_leader(leader, rejected(rejection).into())
+            with_leader(leader, rejection_caption(rejection).into())
         }
         WritePrediction::AwaitsElection => (None, election_caption(lab, is_brief, naming)),
         WritePrediction::NoQuorum { reachable } => {
@@ -133,7 +140,7 @@ fn describe(lab: &Lab, style: CaptionStyle, naming: NodeNaming) -> String {
     };
     let mistaken: Vec<_> = lab.nodes.iter().filter(believes).map(|node| node.id).collect();
     let belief = match mistaken.as_slice() {
-        [] if leader.is_none() => return truth + &stepped_down(lab, naming),
+        [] if leader.is_none() => return truth + &stepped_down_caption(lab, naming),
         [] => return truth,
         [_] if is_brief => "still thinks it leads",
         [_] => "still thinks it leads, but it cannot commit anything",
@@ -143,7 +150,7 @@ fn describe(lab: &Lab, style: CaptionStyle, naming: NodeNaming) -> String {
 }
 
 /// Explains why a former leader does not campaign, although the cluster has no leader.
-fn stepped_down(lab: &Lab, naming: NodeNaming) -> String {
+fn stepped_down_caption(lab: &Lab, naming: NodeNaming) -> String {
     let former = lab.nodes.iter().find(|node| node.stall == Some(ElectionStall::SteppedDown));
     former.map_or_else(String::new, |node| {
         format!(
@@ -169,8 +176,8 @@ pub(crate) fn is_starting(lab: &Lab) -> bool {
     is_awaited && is_blocked(lab) && (is_unknown || !is_blocked(&soon))
 }
 
-/// The voters through which writes succeed, if some running voter is not among the `reachable`
-/// ones.
+/// The voters through which writes succeed, or `None` if all running voters are reachable.
+/// `reached` is the number of reachable voters.
 fn reachable_voters(lab: &Lab, reached: usize) -> Option<Vec<NodeNumber>> {
     let mut running = voters(lab).nodes;
     running.retain(|node| node.condition == Condition::Up);
@@ -178,7 +185,8 @@ fn reachable_voters(lab: &Lab, reached: usize) -> Option<Vec<NodeNumber>> {
         return None;
     }
     running.into_iter().find_map(|target| {
-        // `outlook` predicts a write to the first node, so move this one to the front.
+        // `predict_write` predicts the outcome of a write to the first node, so move `target` to
+        // the front.
         let mut lab = lab.clone();
         let place = lab.nodes.iter().position(|node| node.id == target.id)?;
         lab.nodes[..=place].rotate_right(1);
@@ -189,7 +197,7 @@ fn reachable_voters(lab: &Lab, reached: usize) -> Option<Vec<NodeNumber>> {
     })
 }
 
-fn describe_reach(reached: usize, count: usize, nodes: &str, is_brief: bool) -> String {
+fn describe_reachability(reached: usize, count: usize, nodes: &str, is_brief: bool) -> String {
     match count {
         1 => "decides alone".into(),
         _ if reached == count => format!("reaches all {count} {nodes}"),
@@ -198,7 +206,7 @@ fn describe_reach(reached: usize, count: usize, nodes: &str, is_brief: bool) -> 
     }
 }
 
-fn uncertain_caption(trouble: WriteRisk) -> String {
+fn write_risk_caption(trouble: WriteRisk) -> String {
     let reason = match trouble {
         WriteRisk::PacketLoss => "Messages are being lost",
         WriteRisk::SlowLink => "Messages are too slow for the timeouts",
@@ -211,7 +219,7 @@ fn uncertain_caption(trouble: WriteRisk) -> String {
     format!("Writes may fail. {reason}.")
 }
 
-fn rejected(rejection: PutRejection) -> &'static str {
+fn rejection_caption(rejection: PutRejection) -> &'static str {
     match rejection {
         PutRejection::NoSpace => "Puts are rejected. The database is out of space (NOSPACE).",
         PutRejection::Corrupt => "Writes are rejected. The CORRUPT alarm is raised.",
@@ -237,7 +245,7 @@ fn election_caption(lab: &Lab, is_brief: bool, naming: NodeNaming) -> String {
 
 fn blocked_caption(voters: &Voters, reached: usize, nodes: &str) -> String {
     let (count, majority) = (voters.count, voters.majority());
-    if let Some(sentence) = quorum_lost(voters) {
+    if let Some(sentence) = quorum_loss_warning(voters) {
         return format!("Writes cannot succeed. {sentence}");
     }
     let crashed = voters.nodes.iter().filter(|node| node.condition == Condition::Down).count();
@@ -257,22 +265,22 @@ fn blocked_caption(voters: &Voters, reached: usize, nodes: &str) -> String {
 }
 
 /// A warning about nodes that have lost their disks, which a repair cannot restore.
-pub(crate) fn lost_disks(lab: &Lab) -> Option<String> {
+pub(crate) fn lost_disks_warning(lab: &Lab) -> Option<String> {
     let lost: Vec<_> = lab.nodes.iter().filter(|node| node.disk_lost).map(|node| node.id).collect();
     if lost.is_empty() {
         return None;
     }
-    let election_caption = || {
+    let lost_disk_warning = || {
         format!(
             "The data on the disk of {} is lost. A wiped node rejoins as a new member once a \
              majority accepts it.",
             nodes(&lost)
         )
     };
-    Some(quorum_lost(&voters(lab)).unwrap_or_else(election_caption))
+    Some(quorum_loss_warning(&voters(lab)).unwrap_or_else(lost_disk_warning))
 }
 
-fn quorum_lost(voters: &Voters) -> Option<String> {
+fn quorum_loss_warning(voters: &Voters) -> Option<String> {
     let lost = voters.nodes.iter().filter(|node| node.disk_lost).count();
     (lost >= voters.majority()).then(|| {
         format!(

@@ -1,4 +1,4 @@
-//! Compares the caption's promise that writes work with real puts in clusters with faults.
+//! Checks the caption's "Writes work" claim against real puts under injected faults.
 
 use coracle_core::platform::SplitMix64;
 use coracle_lab::protocol::{Action, HungFiles, NetworkChange, NodeNumber, Settings};
@@ -6,9 +6,9 @@ use coracle_sim::laboratory::{Laboratory, settings};
 
 use super::*;
 
-const PROMISE: &str = "Writes work";
+const WRITES_WORK: &str = "Writes work";
 
-/// The faults of one kind and strength, for a cluster with this leader and these followers.
+/// Builds the fault actions of one kind and severity, given the cluster's leader and followers.
 type FaultFactory = Box<dyn Fn(NodeNumber, &[NodeNumber]) -> Vec<Action>>;
 
 /// The sampling interval: by default, a sweep runs only every third case.
@@ -49,7 +49,8 @@ fn fault_matrix() -> Vec<(String, FaultFactory)> {
     on_nodes.push(Box::new(|leader, node| Action::BlockCalls(node, leader)));
     on_nodes.push(Box::new(|leader, node| Action::Bandwidth(leader, node, 20)));
     for make in on_nodes.into_iter().map(std::rc::Rc::new) {
-        // Index ranges into the list of the leader followed by its followers.
+        // Each range selects the nodes to affect: index 0 is the leader, and the rest are its
+        // followers.
         for places in [0..1, 1..2, 1..9, 0..9] {
             let (name, make) = (format!("{:?} on {places:?}", make(0, 0)), make.clone());
             let faults = move |leader, followers: &[NodeNumber]| {
@@ -83,16 +84,16 @@ fn put(lab: &mut Laboratory, round: usize) -> (String, bool) {
         }
         _ => None,
     };
-    (situation(&state), lab.exec("put key value", node).code == 0)
+    (status_caption(&state), lab.exec("put key value", node).code == 0)
 }
 
 /// Runs several puts, and returns those that failed although the caption said that writes work.
-fn broken_promises(lab: &mut Laboratory, name: &str, counts: &mut [[u32; 2]; 2]) -> Vec<String> {
+fn mispredicted_puts(lab: &mut Laboratory, name: &str, counts: &mut [[u32; 2]; 2]) -> Vec<String> {
     let mut broken = Vec::new();
     for (round, pause) in [0, 0, 700, 3_000].into_iter().enumerate() {
         lab.run(pause);
         let (caption, succeeded) = put(lab, round);
-        let is_promised = caption.contains(PROMISE);
+        let is_promised = caption.contains(WRITES_WORK);
         counts[usize::from(is_promised)][usize::from(succeeded)] += 1;
         if is_promised && !succeeded {
             broken.push(format!("{name}, put {round}: {caption}"));
@@ -102,7 +103,7 @@ fn broken_promises(lab: &mut Laboratory, name: &str, counts: &mut [[u32; 2]; 2])
 }
 
 #[test]
-fn puts_succeed_if_the_caption_says_so() {
+fn puts_succeed_when_caption_reports_writable() {
     let (mut broken, mut counts) = (Vec::new(), [[0; 2]; 2]);
     let interval = sample_interval();
     for (seed, (name, faults)) in (1..).zip(fault_matrix()) {
@@ -114,12 +115,12 @@ fn puts_succeed_if_the_caption_says_so() {
             let mut lab = Laboratory::new(Settings { heartbeat_ms, election_ms, ..usual });
             let leader = lab.leader();
             inject(&mut lab, &faults, leader);
-            broken.extend(broken_promises(&mut lab, &format!("{nodes}: {name}"), &mut counts));
+            broken.extend(mispredicted_puts(&mut lab, &format!("{nodes}: {name}"), &mut counts));
             lab.act(Action::Heal(true));
             let (delay_ms, jitter_ms, loss) = (Some(10.0), Some(4.0), Some(0.0));
             lab.act(Action::Network(NetworkChange { delay_ms, jitter_ms, loss, duplicate: None }));
             let name = format!("{nodes}: healed {name}");
-            broken.extend(broken_promises(&mut lab, &name, &mut counts));
+            broken.extend(mispredicted_puts(&mut lab, &name, &mut counts));
         }
     }
     assert!(broken.is_empty(), "{broken:#?}");
@@ -128,7 +129,7 @@ fn puts_succeed_if_the_caption_says_so() {
 }
 
 #[test]
-fn puts_succeed_if_the_caption_says_so_with_several_faults_and_other_timeouts() {
+fn writable_caption_holds_with_combined_faults_and_timeouts() {
     let (grid, mut random) = (fault_matrix(), SplitMix64(1));
     let mut below = |limit: usize| (random.next_u64() % limit as u64) as usize;
     let (mut broken, mut counts) = (Vec::new(), [[0; 2]; 2]);
@@ -144,7 +145,7 @@ fn puts_succeed_if_the_caption_says_so_with_several_faults_and_other_timeouts() 
             inject(&mut lab, faults, leader);
             names = format!("{names}, {name}");
         }
-        broken.extend(broken_promises(&mut lab, &names, &mut counts));
+        broken.extend(mispredicted_puts(&mut lab, &names, &mut counts));
     }
     assert!(broken.is_empty(), "{broken:#?}");
     let has_both = counts[0][0] > 40 / interval && counts[1][1] > 40 / interval;
@@ -152,7 +153,7 @@ fn puts_succeed_if_the_caption_says_so_with_several_faults_and_other_timeouts() 
 }
 
 #[test]
-fn the_caption_promises_writes_despite_mild_faults() {
+fn caption_reports_writable_under_mild_faults() {
     let delay = NetworkChange { delay_ms: Some(400.0), ..NetworkChange::default() };
     let duplicates = NetworkChange { duplicate: Some(0.5), ..NetworkChange::default() };
     let faults: [fn(NodeNumber) -> Action; 3] = [
@@ -191,5 +192,5 @@ fn the_caption_says_when_the_quota_rejects_puts() {
         lab.run(500);
     }
     let (caption, succeeded) = put(&mut lab, 0);
-    assert!(caption.contains(PROMISE) && succeeded, "{caption}");
+    assert!(caption.contains(WRITES_WORK) && succeeded, "{caption}");
 }

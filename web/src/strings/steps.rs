@@ -1,4 +1,4 @@
-//! Sentences for the steps of a command in the cluster.
+//! The strings that describe each step of a command's path through the cluster.
 
 use coracle_lab::outlook::Isolation;
 use coracle_lab::protocol::NodeNumber;
@@ -21,7 +21,7 @@ pub(crate) fn elapsed(step: &RequestStep, request: &RequestTrace) -> String {
     format!("{:.1} ms", step.at_ms - request.begun_ms)
 }
 
-pub(crate) fn step(step: &RequestStep) -> String {
+pub(crate) fn describe_step(step: &RequestStep) -> String {
     let RequestStep { other, number, .. } = step;
     let who = node_capitalized(step.node);
     let other = other.map_or_else(|| "another node".into(), node);
@@ -83,7 +83,7 @@ pub(crate) fn brief_wait_reason(request: &RequestTrace) -> Option<String> {
 }
 
 /// Why a request to an isolated node has failed.
-pub(crate) fn isolated(target: NodeNumber, how: Isolation) -> String {
+pub(crate) fn isolation_reason(target: NodeNumber, how: Isolation) -> String {
     let who = node_capitalized(target);
     match how {
         Isolation::Minority { reachable, voters } => {
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_names_the_responding_node_or_the_missing_voters() {
+    fn command_status_names_responder_or_missing_voters() {
         let completed =
             request(&[(100.0, RequestStepKind::Sent), (134.2, RequestStepKind::Received)], &[]);
         assert_eq!(wait_reason(&completed), None);

@@ -1,4 +1,4 @@
-//! The strings for the panel that compares the keys.
+//! The strings for the panel that compares the key-value stores of all nodes.
 
 use coracle_lab::protocol::NodeNumber;
 use coracle_lab::queries::{Key, Lease, QueryError};
@@ -15,7 +15,8 @@ pub(crate) const TRUNCATED: &str = "There are more keys than are shown here.";
 pub(crate) const KEY: &str = "Key";
 pub(crate) const REVISION: &str = "At revision";
 pub(crate) const NEWEST: &str = "newest";
-/// The content of a cell if the node does not have the key, and if the node does not respond.
+/// The placeholders for a cell whose node does not have the key, and for one whose node does not
+/// respond.
 pub(crate) const NO_KEY: &str = "–";
 pub(crate) const UNKNOWN: &str = "?";
 
@@ -41,7 +42,7 @@ fn cell_text(text: &[u8]) -> String {
     super::truncate(&String::from_utf8_lossy(text), 100)
 }
 
-/// Describes a key of a node.
+/// Describes the state of one key on one node.
 pub(crate) fn describe(
     at: NodeNumber,
     name: &[u8],

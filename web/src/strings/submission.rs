@@ -1,16 +1,16 @@
-//! Describes what a student did. It reports only facts from the replay, and never guesses at
-//! reasons.
+//! Describes a student's submission, using only facts from its replay.
 
 use coracle_lab::protocol::{Action, NodeNumber};
 use coracle_lessons::homework::replay::{NewLeader, ReplayOutcome, ReplayVerdict, StudentAction};
 use coracle_lessons::lesson::{Move, Task};
 
-use super::pictures::clipped;
+use super::pictures::ellipsize;
 use super::{actions, capitalize, join_list, node, nodes, plural};
 
-/// A sentence names at most this many actions, and truncates commands to this many characters.
+/// The maximum number of actions that a summary lists, and the maximum characters of each command
+/// in it.
 const ACTIONS_NAMED_MAX: usize = 3;
-const COMMAND_MAX: usize = 28;
+const COMMAND_CHARS_MAX: usize = 28;
 
 /// The actions of a run in one sentence. If a single action solved the task, a second sentence
 /// names the new leader.
@@ -21,7 +21,7 @@ pub(super) fn describe_run(outcome: &ReplayOutcome) -> String {
         count <= ACTIONS_NAMED_MAX
             && verbs.is_some_and(|(one, next)| one.0 == next.0 && one.1 != next.1)
     };
-    let phrases: Vec<String> = outcome.actions.chunk_by(shares_verb).map(joint_phrase).collect();
+    let phrases: Vec<String> = outcome.actions.chunk_by(shares_verb).map(grouped_phrase).collect();
     let did = match &phrases[..] {
         [] => "Took no action".to_owned(),
         [first, second] => capitalize(format!("{first}, then {second}")),
@@ -45,17 +45,19 @@ fn verb_and_node(action: &Action) -> Option<(&'static str, NodeNumber)> {
 }
 
 /// The phrase for one action, or for several with the same verb.
-fn joint_phrase(actions: &[StudentAction]) -> String {
+fn grouped_phrase(actions: &[StudentAction]) -> String {
     let (verbs, numbers): (Vec<_>, Vec<_>) =
         actions.iter().filter_map(|taken| verb_and_node(&taken.action)).unzip();
     match verbs[..] {
         [verb, _, ..] => format!("{verb} {}", nodes(&numbers)),
-        _ => phrase(&actions[0], true),
+        _ => action_phrase(&actions[0], true),
     }
 }
 
 pub(super) fn describe_moves(moves: &[String], task: Option<&Task>) -> String {
-    let labels = moves.iter().map(|name| format!("“{}”", clipped(&label(name, task), COMMAND_MAX)));
+    let labels = moves
+        .iter()
+        .map(|name| format!("“{}”", ellipsize(&move_label(name, task), COMMAND_CHARS_MAX)));
     match moves.len() {
         0 => "Made no move.".to_owned(),
         _ => format!(
@@ -66,15 +68,15 @@ pub(super) fn describe_moves(moves: &[String], task: Option<&Task>) -> String {
 }
 
 /// The label of a move's button, or the move's name if the task has no such move.
-pub(super) fn label(name: &str, task: Option<&Task>) -> String {
+pub(super) fn move_label(name: &str, task: Option<&Task>) -> String {
     let moves = task.and_then(|task| task.challenge.as_ref()).map_or(&[][..], |it| &it.moves);
     let label = |Move { say, choice, .. }: &Move| format!("{say} {choice}").trim().to_owned();
     moves.iter().find(|it| it.name == name).map_or_else(|| name.to_owned(), label)
 }
 
 /// Describes an action in full, as a line of a list.
-pub(super) fn line(taken: &StudentAction) -> String {
-    capitalize(phrase(taken, false))
+pub(super) fn action_line(taken: &StudentAction) -> String {
+    capitalize(action_phrase(taken, false))
 }
 
 fn truncated_list(mut phrases: Vec<String>, more: fn(u64) -> String) -> String {
@@ -85,8 +87,8 @@ fn truncated_list(mut phrases: Vec<String>, more: fn(u64) -> String) -> String {
     join_list(&phrases)
 }
 
-fn phrase(StudentAction { action, leader }: &StudentAction, is_brief: bool) -> String {
-    let command_max = if is_brief { COMMAND_MAX } else { usize::MAX };
+fn action_phrase(StudentAction { action, leader }: &StudentAction, is_brief: bool) -> String {
+    let command_max = if is_brief { COMMAND_CHARS_MAX } else { usize::MAX };
     let who = |number: &NodeNumber| match Some(*number) == *leader {
         true if is_brief => "the leader".to_owned(),
         true => format!("{} (the leader)", node(*number)),
@@ -97,7 +99,7 @@ fn phrase(StudentAction { action, leader }: &StudentAction, is_brief: bool) -> S
     match action {
         Action::Exec { line, node: target, .. } => {
             let place = target.map(|it| format!(" on {}", node(it))).unwrap_or_default();
-            format!("ran “{}”{place}", clipped(line, command_max))
+            format!("ran “{}”{place}", ellipsize(line, command_max))
         }
         Action::Crash(n) => format!("crashed {}", who(n)),
         Action::Restart(n) => format!("restarted {}", who(n)),
@@ -120,9 +122,13 @@ fn phrase(StudentAction { action, leader }: &StudentAction, is_brief: bool) -> S
         Action::Cut(a, b) => format!("cut {}", link(a, b)),
         Action::CutOneWay(a, b) => format!("cut the link from {} to {}", node(*a), node(*b)),
         Action::Mend(a, b) => format!("repaired {}", link(a, b)),
-        Action::Link(a, b, change) => format!("gave {} {}", link(a, b), actions::network(change)),
-        Action::Network(change) => format!("gave the network {}", actions::network(change)),
-        Action::Partition(groups) => format!("partitioned the nodes ({})", actions::groups(groups)),
+        Action::Link(a, b, change) => {
+            format!("gave {} {}", link(a, b), actions::network_change(change))
+        }
+        Action::Network(change) => format!("gave the network {}", actions::network_change(change)),
+        Action::Partition(groups) => {
+            format!("partitioned the nodes ({})", actions::partition_groups(groups))
+        }
         Action::Heal(_) => "repaired everything".to_owned(),
         Action::HealNetwork(_) => "healed the network".to_owned(),
         Action::AddNode(_) | Action::AddVoter(_) => "added a node".to_owned(),
@@ -130,8 +136,9 @@ fn phrase(StudentAction { action, leader }: &StudentAction, is_brief: bool) -> S
         Action::AddClient(_) => "started a client".to_owned(),
         Action::DropMessage(_) => "dropped a message".to_owned(),
         Action::DelayMessage(_, ms) => format!("delayed a message by {ms} ms"),
-        // The laboratory's controls cannot produce the remaining actions.
-        other => format!("scripted “{}”", actions::sentence(other).trim_end_matches('.')),
+        // The remaining actions can only come from a script, because the laboratory has no controls
+        // for them.
+        other => format!("scripted “{}”", actions::describe_action(other).trim_end_matches('.')),
     }
 }
 
@@ -146,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_is_a_short_sentence_however_many_actions_it_has() {
+    fn run_summary_stays_short_with_many_actions() {
         let won = Some(NewLeader { node: 1, term: 2 });
         assert_eq!(sentence(&[], None), "Took no action.");
         assert_eq!(sentence(&[Action::Crash(3)], won), "Crashed the leader. Node 1 won term 2.");

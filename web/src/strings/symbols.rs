@@ -1,9 +1,9 @@
-//! Explains a symbol below the picture, in the first step of a lesson that draws it.
+//! The legend text for each symbol, shown in the first lesson step that draws the symbol.
 
 use coracle_lessons::symbol::Symbol;
 
 /// The legend's sentence for a symbol. `None` for symbols whose labels explain them.
-pub(crate) fn sentence(symbol: Symbol) -> Option<&'static str> {
+pub(crate) fn legend_text(symbol: Symbol) -> Option<&'static str> {
     Some(match symbol {
         Symbol::Roles => "Crown: the leader.",
         Symbol::Timers => "Full arc: an election starts.",

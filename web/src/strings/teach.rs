@@ -1,11 +1,11 @@
-//! The texts of the view for teachers. `docs/teaching.md` has the same lecture plan.
+//! The strings of the teachers' view. `docs/teaching.md` has the same lecture plan.
 
 use super::course::LinkCard;
 use super::{grading, homework};
 use crate::icon::Icon;
 
 pub(crate) const FOR_TEACHERS: &str = "For teachers";
-pub(crate) const ONLY_A_LINK: &str = "All your class needs is a link.";
+pub(crate) const TAGLINE: &str = "All your class needs is a link.";
 pub(crate) const GUIDE: &str = "The teacher’s guide";
 
 pub(crate) const TITLE: &str = "Teach Raft on a real cluster.";
@@ -19,51 +19,52 @@ pub(crate) const LECTURE: LinkCard = LinkCard {
     icon: Some(Icon::Projector),
     title: "Give a lecture",
     address: "#teach",
-    about: "A 90-minute plan, with pictures large enough for a projector.",
+    description: "A 90-minute plan, with pictures large enough for a projector.",
     note: "",
 };
 pub(crate) const HOMEWORK: LinkCard = LinkCard {
     icon: Some(Icon::List),
-    title: homework::SET,
+    title: homework::SET_HOMEWORK,
     address: "class.html",
-    about: "Pick steps, challenges and exercises, then send your class the link.",
+    description: "Pick steps, challenges and exercises, then send your class the link.",
     note: "",
 };
 pub(crate) const GRADE: LinkCard = LinkCard {
     icon: Some(Icon::Table),
     title: grading::GRADE,
     address: "class.html#grade",
-    about: "Replay every submission in your browser, and export the results as CSV.",
+    description: "Replay every submission in your browser, and export the results as CSV.",
     note: "",
 };
 
 pub(crate) const WRITE_LESSON: &str = "Write your own lesson";
 
-pub(crate) const AFTER: &str = "After the lecture";
-pub(crate) const ABOUT_AFTER: &str = "Each student hands in one file. Nothing is sent to a server.";
+pub(crate) const AFTER_LECTURE_HEADING: &str = "After the lecture";
+pub(crate) const AFTER_LECTURE_INTRO: &str =
+    "Each student hands in one file. Nothing is sent to a server.";
 
-pub(crate) const SHOW: &str = "More demonstrations";
-pub(crate) const ABOUT_SHOW: &str = "Press x to enlarge any lesson for a projector.";
+pub(crate) const DEMOS_HEADING: &str = "More demonstrations";
+pub(crate) const DEMOS_INTRO: &str = "Press x to enlarge any lesson for a projector.";
 pub(crate) const DEMONSTRATIONS: [LinkCard; 3] = [
     LinkCard {
         icon: None,
         title: "A split vote",
         address: "?projector#scenario=split-vote",
-        about: "A guided scenario that pauses to explain each event.",
+        description: "A guided scenario that pauses to explain each event.",
         note: "",
     },
     LinkCard {
         icon: None,
         title: "The laboratory",
         address: "?projector#laboratory",
-        about: "Write, read, partition and heal. It keeps your cluster between visits.",
+        description: "Write, read, partition and heal. It keeps your cluster between visits.",
         note: "",
     },
     LinkCard {
         icon: None,
         title: "Compare stores",
         address: "#compare",
-        about: "The differences between etcd, ZooKeeper and Consul in one table.",
+        description: "The differences between etcd, ZooKeeper and Consul in one table.",
         note: "",
     },
 ];
@@ -77,7 +78,7 @@ pub(crate) struct LectureActivity {
     pub(crate) task: &'static str,
 }
 
-pub(crate) const ABOUT_PLAN: &str =
+pub(crate) const PLAN_INTRO: &str =
     "It takes 90 minutes and needs one laptop or phone per pair of students.";
 pub(crate) const PLAN: [LectureActivity; 11] = [
     LectureActivity {

@@ -1,4 +1,4 @@
-//! The strings for credit, progress files, and the lesson check.
+//! The strings for earning credit for a step, for progress files, and for validating a lesson.
 
 use coracle_lessons::homework::file::BadFile;
 
@@ -14,31 +14,32 @@ pub(crate) const IMPORT: &str = "Open a progress file";
 pub(crate) const ADD_TO_PROGRESS: &str = "Add to my progress";
 pub(crate) const ADDED_TO_PROGRESS: &str = "The steps in the file were added to your progress.";
 pub(crate) const CLOSE: &str = "Close";
-pub(crate) const TO_GRADING: &str = "Check students’ files";
+pub(crate) const GRADING_LINK: &str = "Check students’ files";
 pub(crate) const NOT_STORED: &str = "This browser cannot store your progress. To keep it, choose \
                                      “Export progress” in the list of lessons before you leave.";
-const NO_RECORD: &str = "This is not a progress file. Choose a file saved with “Export progress”.";
-const NEWER_RECORD: &str =
+const NOT_A_PROGRESS_FILE: &str =
+    "This is not a progress file. Choose a file saved with “Export progress”.";
+const FILE_FROM_NEWER_VERSION: &str =
     "This file was saved by a newer version of the site. Open it in that version.";
-const CORRUPT_RECORD: &str = "A step in this file is corrupt. Export your progress again.";
+const CORRUPT_FILE: &str = "A step in this file is corrupt. Export your progress again.";
 const TOO_LARGE: &str =
     "This file is too large to be a progress file. Choose a file saved with “Export progress”.";
 
 pub(crate) const CHECK: &str = "Check this lesson";
-pub(crate) const CHECK_ABOUT: &str = "The check plays each step's solution and its typical \
+pub(crate) const CHECK_DESCRIPTION: &str = "The check plays each step's solution and its typical \
     mistake. The solution must reach the goals, and the mistake must not.";
 pub(crate) const CANCEL: &str = "Cancel";
 pub(crate) const PASSED: &str = "✓ The solution reaches the goals, and the mistake does not.";
-pub(crate) const PREPARED: &str = "✓ The step has no goal. Its cluster can be prepared.";
+pub(crate) const PASSED_WITHOUT_GOAL: &str = "✓ The step has no goal. Its cluster can be prepared.";
 pub(crate) const NOT_CHECKED: &str = "Not checked.";
 
 pub(crate) const GLOSSARY_HINT: &str = "Press ? for the meanings of the underlined words.";
 
-pub(crate) fn unreadable(file: BadFile) -> &'static str {
+pub(crate) fn bad_file_reason(file: BadFile) -> &'static str {
     match file {
-        BadFile::NotHomework => NO_RECORD,
-        BadFile::NewerFormat => NEWER_RECORD,
-        BadFile::Corrupt => CORRUPT_RECORD,
+        BadFile::NotHomework => NOT_A_PROGRESS_FILE,
+        BadFile::NewerFormat => FILE_FROM_NEWER_VERSION,
+        BadFile::Corrupt => CORRUPT_FILE,
         BadFile::TooLarge => TOO_LARGE,
     }
 }
@@ -48,7 +49,7 @@ pub(crate) fn solved_steps(count: usize) -> String {
     format!("This file claims {steps}. Nothing was checked. Your own progress is unchanged.")
 }
 
-/// The state of a check of `count` steps.
+/// The status line of a lesson check that covers `count` steps.
 pub(crate) fn check_status(done: usize, faulty: usize, count: usize, is_running: bool) -> String {
     match () {
         () if is_running => format!("Checking step {} of {count}…", done + 1),

@@ -6,8 +6,8 @@ use coracle_lab::protocol::{
     TraceEventKind,
 };
 
-use super::situation::situation;
-use super::trace::sentence;
+use super::situation::status_caption;
+use super::trace::describe_record;
 use super::*;
 
 fn names() -> MemberNames {
@@ -15,7 +15,7 @@ fn names() -> MemberNames {
 }
 
 fn describe(node: NodeNumber, what: TraceEventKind) -> String {
-    sentence(&Record { at: 0, node, what }, &names())
+    describe_record(&Record { at: 0, node, what }, &names())
 }
 
 #[test]
@@ -33,7 +33,7 @@ fn an_election_is_described_in_sentences() {
 }
 
 #[test]
-fn changes_contain_their_key_and_revision() {
+fn applied_change_description_has_key_and_revision() {
     let applied = |change| {
         describe(3, TraceEventKind::Node(Event::Applied { index: 7, term: 1, revision: 4, change }))
     };
@@ -82,13 +82,13 @@ fn actions_of_the_visitor_are_described() {
     );
     let groups = vec![vec![1, 2, 4], vec![3]];
     assert_eq!(
-        actions::sentence(&Action::Partition(groups)),
+        actions::describe_action(&Action::Partition(groups)),
         "You partition the network into groups: 1, 2 and 4 | 3."
     );
 }
 
-/// Node 1 leads term 2, and 2 and 3 follow.
-fn elected() -> Lab {
+/// A cluster in which node 1 is the leader of term 2, and nodes 2 and 3 are followers.
+fn cluster_with_leader() -> Lab {
     let node = |id: NodeNumber| NodeView {
         id,
         member: id.into(),
@@ -108,47 +108,51 @@ fn elected() -> Lab {
     }
 }
 
-fn cut(lab: &mut Lab, a: NodeNumber, b: NodeNumber) {
+fn cut_link(lab: &mut Lab, a: NodeNumber, b: NodeNumber) {
     let way = |from, to| LinkView { from, to, cut: true, own: None };
     lab.links.extend([way(a, b), way(b, a)]);
 }
 
 #[test]
 fn the_caption_says_whether_writes_work() {
-    let mut lab = elected();
+    let mut lab = cluster_with_leader();
     assert_eq!(
-        situation(&lab),
+        status_caption(&lab),
         "Writes work. Node 1 is the leader of term 2, and reaches all 3 nodes."
     );
-    cut(&mut lab, 1, 3);
+    cut_link(&mut lab, 1, 3);
     assert_eq!(
-        situation(&lab),
+        status_caption(&lab),
         "Writes work through nodes 1 and 2. Node 1 is the leader of term 2, and reaches 2 of 3 \
          nodes, a majority."
     );
     let mut crashed = lab.clone();
     crashed.nodes[2].condition = Condition::Down;
-    assert!(situation(&crashed).starts_with("Writes work. "));
-    assert!(situation(&crashed).ends_with("2 of 3 nodes, a majority."));
+    assert!(status_caption(&crashed).starts_with("Writes work. "));
+    assert!(status_caption(&crashed).ends_with("2 of 3 nodes, a majority."));
     crashed.nodes[1].condition = Condition::Down;
-    assert!(situation(&crashed).starts_with("Writes cannot succeed. Only 1 of 3 nodes is up."));
+    assert!(
+        status_caption(&crashed).starts_with("Writes cannot succeed. Only 1 of 3 nodes is up.")
+    );
     lab.nodes[1].condition = Condition::Down;
     assert_eq!(
-        situation(&lab),
+        status_caption(&lab),
         "Writes cannot succeed. 2 of 3 nodes have to reach each other, and each is isolated. \
          Node 1 still thinks it leads, but it cannot commit anything."
     );
     lab.nodes[1].disk_lost = true;
     lab.nodes[2].disk_lost = true;
-    assert!(situation(&lab).starts_with("Writes cannot succeed. The disks of 2 of 3 voting nodes"));
+    assert!(
+        status_caption(&lab).starts_with("Writes cannot succeed. The disks of 2 of 3 voting nodes")
+    );
 }
 
 #[test]
 fn the_caption_says_why_writes_may_fail() {
     let after = |change: fn(&mut Lab)| {
-        let mut lab = elected();
+        let mut lab = cluster_with_leader();
         change(&mut lab);
-        situation(&lab).replace(" Node 1 is the leader of term 2.", "")
+        status_caption(&lab).replace(" Node 1 is the leader of term 2.", "")
     };
     assert_eq!(
         after(|lab| lab.network.loss_ppm = 900_000),
@@ -182,16 +186,16 @@ fn the_caption_says_why_writes_may_fail() {
 
 #[test]
 fn the_caption_names_stale_leaders() {
-    let mut lab = elected();
-    cut(&mut lab, 1, 2);
-    cut(&mut lab, 1, 3);
-    let waits = situation(&lab);
+    let mut lab = cluster_with_leader();
+    cut_link(&mut lab, 1, 2);
+    cut_link(&mut lab, 1, 3);
+    let waits = status_caption(&lab);
     assert!(waits.starts_with("Writes wait for an election. No leader reaches a majority."));
     assert!(waits.ends_with("Node 1 still thinks it leads, but it cannot commit anything."));
     lab.nodes[2] = NodeView { role: Role::Leader, term: 3, ..lab.nodes[2].clone() };
     lab.nodes[1].term = 3;
     assert_eq!(
-        situation(&lab),
+        status_caption(&lab),
         "Writes work through nodes 2 and 3. Node 3 is the leader of term 3, and reaches 2 of 3 \
          nodes, a majority. Node 1 still thinks it leads, but it cannot commit anything."
     );
@@ -222,24 +226,26 @@ fn long_values_are_truncated_and_short_ones_are_not() {
 
 #[test]
 fn the_caption_explains_a_split_vote() {
-    let mut lab = elected();
+    let mut lab = cluster_with_leader();
     for node in &mut lab.nodes[..2] {
         node.role = Role::Candidate;
     }
-    assert!(situation(&lab).contains("Nodes 1 and 2 campaign at once, which may split the vote"));
+    assert!(
+        status_caption(&lab).contains("Nodes 1 and 2 campaign at once, which may split the vote")
+    );
     lab.nodes[1].role = Role::Follower;
-    assert!(situation(&lab).ends_with("Node 1 is asking for votes."));
+    assert!(status_caption(&lab).ends_with("Node 1 is asking for votes."));
 }
 
 #[test]
-fn the_caption_waits_for_nodes_that_are_starting() {
-    let mut lab = elected();
+fn caption_reports_starting_nodes_not_quorum_loss() {
+    let mut lab = cluster_with_leader();
     lab.nodes[1].condition = Condition::Starting;
-    assert!(situation(&lab).contains("Node 1 is the leader"));
+    assert!(status_caption(&lab).contains("Node 1 is the leader"));
     lab.nodes[2].condition = Condition::Starting;
-    assert_eq!(situation(&lab), "The nodes are starting.");
+    assert_eq!(status_caption(&lab), "The nodes are starting.");
     lab.nodes[2].condition = Condition::Down;
-    assert_eq!(situation(&lab), "The nodes are starting.");
+    assert_eq!(status_caption(&lab), "The nodes are starting.");
     lab.nodes[1].condition = Condition::Down;
-    assert!(situation(&lab).starts_with("Writes cannot succeed"));
+    assert!(status_caption(&lab).starts_with("Writes cannot succeed"));
 }

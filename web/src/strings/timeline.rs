@@ -3,10 +3,10 @@
 use coracle_lab::protocol::{Action, MILLISECOND, Nanos};
 
 pub(crate) const TITLE: &str = "Timeline";
-pub(crate) const PAST: &str = "In the past";
+pub(crate) const IN_THE_PAST: &str = "In the past";
 pub(crate) const NOW: &str = "Back to now";
 pub(crate) const CONTINUE: &str = "Continue from here";
-pub(crate) const DISCARDS: &str = "Discards the rest";
+pub(crate) const CONTINUE_WARNING: &str = "Discards the rest";
 /// The notice shown when a visitor tries to change the cluster while it is rewound.
 pub(crate) const PAST_IS_READ_ONLY: &str = "You cannot change the past. Open \"In the past\" below \
      the clock, and choose \"Continue from here\" or \"Back to now\".";
@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_clock_counts_milliseconds() {
+    fn clock_format_includes_milliseconds() {
         assert_eq!(format_clock(0), "0:00.000");
         assert_eq!(format_clock(61_234_567_000), "1:01.234");
     }

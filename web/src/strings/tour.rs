@@ -15,7 +15,7 @@ pub(crate) const STEPS: [&str; 4] = [
 pub(crate) const WRITE: &str = "Write greeting = hello";
 pub(crate) const NEEDS_REPAIR: &str =
     "A node or a link is down. The rest of the tour needs a majority to survive the crash.";
-pub(crate) const AGAIN: &str = "Take the tour again";
+pub(crate) const RESTART_TOUR: &str = "Take the tour again";
 pub(crate) const LABORATORY: &str = "Open the laboratory";
 pub(crate) const SERVER: &str = "Run the server";
 
@@ -53,10 +53,10 @@ pub(crate) fn step_text(tour: &TourStep) -> String {
 }
 
 pub(crate) const STORY: &str = "Raft in ten minutes";
-pub(crate) const ABOVE_STORY: &str = "New to Raft? Start here";
+pub(crate) const STORY_LINK_CAPTION: &str = "New to Raft? Start here";
 pub(crate) const COURSE: &str = "The course";
 
-/// The line above the link to the course. The number is 0 until the list has loaded.
-pub(crate) fn above_course(lessons: usize) -> String {
+/// The caption above the link to the course. `lessons` is 0 until the lesson list has loaded.
+pub(crate) fn course_link_caption(lessons: usize) -> String {
     if lessons == 0 { "All lessons".to_owned() } else { format!("{lessons} lessons") }
 }

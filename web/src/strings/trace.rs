@@ -6,11 +6,11 @@ use coracle_lab::protocol::{LossReason, Message, MessageKind, NodeNumber, Record
 use super::{MemberNames, actions, node, node_capitalized, nodes, notes, plural, quoted_bytes};
 use crate::model::CampaignTrigger;
 
-/// How many fields of a message its sentence contains. The message's panel shows all of them.
+/// The maximum number of fields in a message's description. The message's panel shows all of them.
 const FIELDS_MAX: usize = 4;
 
-/// The sentence for a record.
-pub(crate) fn sentence(record: &Record, names: &MemberNames) -> String {
+/// Describes a trace record in one sentence.
+pub(crate) fn describe_record(record: &Record, names: &MemberNames) -> String {
     match &record.what {
         TraceEventKind::Node(happened) => event(&node_capitalized(record.node), happened, names),
         TraceEventKind::Sent { to, message, .. } => {
@@ -33,7 +33,7 @@ pub(crate) fn sentence(record: &Record, names: &MemberNames) -> String {
             };
             format!("A message from {} to {} {why}.", node(record.node), node(*to))
         }
-        TraceEventKind::Acted(action) => actions::sentence(action),
+        TraceEventKind::Acted(action) => actions::describe_action(action),
         TraceEventKind::Failed(sentence) => format!("That failed: {sentence}"),
         TraceEventKind::Violation(sentence) => {
             format!("A guarantee was violated: {sentence}")
@@ -41,12 +41,13 @@ pub(crate) fn sentence(record: &Record, names: &MemberNames) -> String {
     }
 }
 
-/// A node campaigns because its election timeout of `millis` has expired.
+/// Describes a node that campaigns because its election timeout of `millis` has expired.
 pub(crate) fn campaigns_on_timeout(who: NodeNumber, term: u64, millis: u64) -> String {
     format!("{} times out after {millis} ms and campaigns in term {term}.", node_capitalized(who))
 }
 
-/// A node campaigns before its election timeout, at the visitor's or the leader's request.
+/// Describes a node that campaigns before its election timeout, at the visitor's or the leader's
+/// request.
 pub(crate) fn campaigns_on_request(who: NodeNumber, term: u64, trigger: CampaignTrigger) -> String {
     let why = match trigger {
         CampaignTrigger::Visitor => "at your request",
@@ -55,13 +56,14 @@ pub(crate) fn campaigns_on_request(who: NodeNumber, term: u64, trigger: Campaign
     format!("{} campaigns in term {term} {why}.", node_capitalized(who))
 }
 
-/// A node is elected by `voters`, which include itself.
+/// Describes a node's election by `voters`, which include the node itself.
 pub(crate) fn elected(who: NodeNumber, term: u64, voters: &[NodeNumber]) -> String {
     let who = node_capitalized(who);
     format!("{who} is elected leader of term {term} by {}.", nodes(voters))
 }
 
-/// A leader steps down because it has seen a higher term, and perhaps that term's leader.
+/// Describes a leader that steps down on seeing a higher term. `leader` is that term's leader, if
+/// known.
 pub(crate) fn steps_down_for_term(
     who: NodeNumber,
     term: u64,
@@ -78,7 +80,7 @@ pub(crate) fn steps_down_for_term(
     }
 }
 
-/// A leader steps down within its term, because it has lost its quorum.
+/// Describes a leader that steps down within its term, because it has lost its quorum.
 pub(crate) fn steps_down(who: NodeNumber) -> String {
     format!("{} steps down: it has lost its quorum.", node_capitalized(who))
 }
@@ -92,7 +94,7 @@ pub(crate) fn omitted(count: u64) -> String {
     format!("Too much happened at once: {} omitted.", plural(count, "event"))
 }
 
-/// The line for consecutive heartbeats. `first` sent the first of them.
+/// The summary line for consecutive heartbeats. `first` is the sender of the first one.
 pub(crate) fn heartbeats(first: NodeNumber, count: u32) -> String {
     match count {
         1 => format!("{} sends a heartbeat.", node_capitalized(first)),
@@ -186,12 +188,12 @@ fn event(who: &str, event: &Event, names: &MemberNames) -> String {
         Event::Read { serializable: false, revision } => {
             format!("{who} serves a linearizable read at revision {revision}.")
         }
-        Event::Note(note) => notes::sentence(who, note, names),
-        _ => other_event(who, event),
+        Event::Note(note) => notes::describe_note(who, note, names),
+        _ => describe_other_event(who, event),
     }
 }
 
-fn other_event(who: &str, event: &Event) -> String {
+fn describe_other_event(who: &str, event: &Event) -> String {
     match event {
         Event::LeaseExpired { id } => {
             format!("{who} finds that lease {id:x} has expired.")

@@ -17,11 +17,16 @@ pub(crate) struct ViewEntry {
     pub(crate) id: &'static str,
     pub(crate) name: &'static str,
     /// A description shown after the name in a menu.
-    pub(crate) about: &'static str,
+    pub(crate) description: &'static str,
 }
 
-const fn view(tab: Tab, id: &'static str, name: &'static str, about: &'static str) -> ViewEntry {
-    ViewEntry { tab, id, name, about }
+const fn view(
+    tab: Tab,
+    id: &'static str,
+    name: &'static str,
+    description: &'static str,
+) -> ViewEntry {
+    ViewEntry { tab, id, name, description }
 }
 
 pub(crate) const WIDE_TABS: [ViewEntry; 4] = [

@@ -21,7 +21,7 @@ pub(crate) struct Props {
     #[prop_or_default]
     pub(crate) style: Option<AttrValue>,
     pub(crate) onpick: Callback<CellPosition>,
-    /// The next cell in the direction of an arrow key.
+    /// Returns the neighbouring cell in the direction of an arrow key.
     pub(crate) beside: Callback<(CellPosition, ArrowKey), Option<CellPosition>>,
     pub(crate) children: Html,
 }

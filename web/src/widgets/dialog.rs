@@ -1,4 +1,4 @@
-//! A dialog over the page. The browser keeps the focus in it, and restores it afterwards.
+//! A modal dialog. The browser traps the focus while it is open, and restores it on close.
 
 use yew::prelude::*;
 
@@ -18,7 +18,7 @@ pub struct Props {
 #[component]
 pub fn Dialog(props: &Props) -> Html {
     let Props { id, title, is_open, ref onclose, ref children } = *props;
-    use_effect_with(is_open, move |is_open| dom::open_dialog(id, *is_open));
+    use_effect_with(is_open, move |is_open| dom::set_dialog_open(id, *is_open));
     let close = onclose.reform(|_: MouseEvent| ());
     let on_backdrop_click = {
         let onclose = onclose.clone();

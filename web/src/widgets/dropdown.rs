@@ -35,7 +35,8 @@ pub(crate) fn Dropdown(props: &Props) -> Html {
     use_effect_with(*is_open, {
         let (setter, frame) = (is_open.setter(), frame.clone());
         move |is_open| {
-            let listeners = is_open.then(|| dom::on_outside(frame, move || setter.set(false)));
+            let listeners =
+                is_open.then(|| dom::on_outside_interaction(frame, move || setter.set(false)));
             move || drop(listeners)
         }
     });
@@ -97,7 +98,7 @@ pub(crate) fn shortcut(key: &'static str) -> Html {
     html! { <kbd aria-hidden="true">{ key }</kbd> }
 }
 
-pub(crate) fn remark(text: &'static str) -> Html {
+pub(crate) fn hint(text: &'static str) -> Html {
     html! { <small>{ text }</small> }
 }
 

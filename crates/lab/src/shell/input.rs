@@ -10,7 +10,7 @@ pub const TRANSACTION_PARTS: usize = 3;
 const PART_PROMPTS: [&str; TRANSACTION_PARTS] =
     ["compares:", "success requests", "failure requests"];
 
-/// Removes the lines of a transaction from `text`, and returns them. The first `complete_parts`
+/// Removes the lines of a transaction from `text`, and returns them. The first `completed_sections`
 /// parts have already been read. The result may still be an incomplete transaction.
 pub fn take_transaction(text: &mut &str, mut complete_parts: usize) -> Vec<String> {
     let mut lines = Vec::new();

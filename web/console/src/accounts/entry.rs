@@ -29,7 +29,7 @@ pub(super) struct NewProps {
     pub(super) manager: AccountManager,
 }
 
-/// The properties of a form that changes the user or the role `name`.
+/// The properties of a form that edits the user or role called `name`.
 #[derive(Properties, PartialEq)]
 pub(super) struct ChangeProps {
     pub(super) manager: AccountManager,
@@ -55,9 +55,9 @@ impl AccountManager {
     pub(super) fn remove_button(&self, what: &str, request: AdminRequest) -> Html {
         let (id, label, success_message) = match request {
             AdminRequest::DeleteUser { .. } | AdminRequest::DeleteRole { .. } => {
-                ("delete", text::DELETE, text::deleted(what))
+                ("delete", text::DELETE, text::deleted_message(what))
             }
-            _ => ("revoke", text::REVOKE, text::revoked(what)),
+            _ => ("revoke", text::REVOKE, text::revoked_message(what)),
         };
         let description = format!("{label} {what}");
         let change =

@@ -1,4 +1,4 @@
-//! The view "Users": users with their roles, and roles with their permissions.
+//! The "Users" view: users with their roles, and roles with their permissions.
 
 mod entry;
 mod roles;
@@ -17,14 +17,14 @@ use crate::strings::accounts as text;
 use crate::{browser, widgets};
 
 /// The ID of the `datalist` that suggests role names.
-const ROLE_NAMES: &str = "role-names";
+const ROLE_DATALIST_ID: &str = "role-names";
 
 #[derive(Properties, PartialEq)]
 pub(crate) struct Props {
     pub(crate) session: Rc<Session>,
 }
 
-/// The user's latest change.
+/// The most recent change that the user has made to the accounts.
 #[derive(Clone, Default, PartialEq)]
 struct LastChange {
     /// The number of changes so far.
@@ -71,16 +71,16 @@ pub(crate) fn AccountsView(Props { session }: &Props) -> Html {
         };
     let lists = loaded.render(|LoadedAccounts { accounts, .. }| {
         html! {
-            // Changing the key closes and clears all forms.
+            // Changing the Yew key remounts the content, which closes and clears all forms.
             <div class="stack" key={last_change.count}>
-                if !accounts.is_admin { { widgets::faint(text::OWN_PERMISSIONS) } }
-                if !session.can_write { { widgets::faint(text::READ_ONLY) } }
-                if accounts.has_more { { widgets::faint(text::HAS_MORE) } }
+                if !accounts.is_admin { { widgets::muted_text(text::OWN_PERMISSIONS_NOTE) } }
+                if !session.can_write { { widgets::muted_text(text::READ_ONLY) } }
+                if accounts.has_more { { widgets::muted_text(text::LIST_TRUNCATED) } }
                 <div class="accounts">
                     { section(accounts, "list-users", text::USERS, users::list) }
                     { section(accounts, "list-roles", text::ROLES, roles::list) }
                 </div>
-                { role_names(accounts) }
+                { role_datalist(accounts) }
             </div>
         }
     });
@@ -99,9 +99,9 @@ pub(crate) fn AccountsView(Props { session }: &Props) -> Html {
     }
 }
 
-fn role_names(accounts: &Accounts) -> Html {
-    let names = accounts.roles.iter().map(|(name, _)| name.as_str()).chain([roles::ROOT]);
+fn role_datalist(accounts: &Accounts) -> Html {
+    let names = accounts.roles.iter().map(|(name, _)| name.as_str()).chain([roles::ROOT_ROLE]);
     let option = |name: &str| html! { <option value={name.to_owned()} /> };
     let options = BTreeSet::from_iter(names).into_iter().map(option);
-    html! { <datalist id={ROLE_NAMES}>{ for options }</datalist> }
+    html! { <datalist id={ROLE_DATALIST_ID}>{ for options }</datalist> }
 }

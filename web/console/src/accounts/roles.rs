@@ -11,14 +11,14 @@ use crate::strings::{self, accounts as text};
 use crate::{escapes, widgets};
 
 /// The role that has full access, regardless of its permissions.
-pub(super) const ROOT: &str = "root";
+pub(super) const ROOT_ROLE: &str = "root";
 
 pub(super) fn list(accounts: &Accounts, manager: Option<&AccountManager>) -> Html {
     let entries = accounts.roles.iter().map(|(role, grants)| entry(role, grants, manager));
     html! {
         <>
             if accounts.roles.is_empty() {
-                { widgets::faint(strings::NONE) }
+                { widgets::muted_text(strings::NONE) }
             } else {
                 <ul>{ for entries }</ul>
             }
@@ -36,18 +36,18 @@ fn entry(role: &str, grants: &[Grant], manager: Option<&AccountManager>) -> Html
             <div class="actions"><span>{ text::permission(grant) }</span>{ remove_button }</div>
         }
     };
-    let form = manager.filter(|_| role != ROOT).map(|manager| FormToggle {
+    let form = manager.filter(|_| role != ROOT_ROLE).map(|manager| FormToggle {
         label: text::GRANT_PERMISSION,
         form: html! { <GrantPermission manager={manager.clone()} name={role.to_owned()} /> },
     });
     let deletion = AdminRequest::DeleteRole { role: role.into() };
-    let remove_button = manager.map(|it| it.remove_button(&text::role(role), deletion));
+    let remove_button = manager.map(|it| it.remove_button(&text::describe_role(role), deletion));
     html! {
         <Entry key={role} name={role.to_owned()} forms={Vec::from_iter(form)} {remove_button}>
-            if role == ROOT {
-                { widgets::faint(text::FULL_ACCESS) }
+            if role == ROOT_ROLE {
+                { widgets::muted_text(text::FULL_ACCESS) }
             } else if grants.is_empty() {
-                { widgets::faint(text::NO_PERMISSION) }
+                { widgets::muted_text(text::NO_PERMISSION) }
             } else {
                 { for grants.iter().map(row) }
             }
@@ -63,7 +63,7 @@ fn NewRole(NewProps { manager }: &NewProps) -> Html {
         let role = input_text(&name);
         Change {
             confirmation: None,
-            success_message: text::added(&role),
+            success_message: text::added_message(&role),
             request: AdminRequest::AddRole { role },
         }
     });
@@ -83,8 +83,8 @@ impl Scope {
 
     fn label(self) -> &'static str {
         match self {
-            Scope::Prefix => text::THE_PREFIX,
-            Scope::Key => text::THE_KEY,
+            Scope::Prefix => text::SCOPE_PREFIX,
+            Scope::Key => text::SCOPE_KEY,
             Scope::AllKeys => text::ALL_KEYS,
         }
     }
@@ -115,7 +115,7 @@ fn GrantPermission(ChangeProps { manager, name }: &ChangeProps) -> Html {
             <label class="entry-field">{ text::ACCESS }
                 <select ref={&access}>{ options(&text::ACCESS_LEVELS) }</select>
             </label>
-            <label class="entry-field">{ text::TO }
+            <label class="entry-field">{ text::SCOPE_LABEL }
                 <select ref={scope_select} {onchange}>
                     { options(&Scope::ALL.map(Scope::label)) }
                 </select>
@@ -150,7 +150,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_permission_is_described_as_it_was_granted() {
+    fn permission_description_matches_the_granted_scope() {
         let range = Grant { access: 0, key: Data(b"a".into()), range_end: Data(b"c".into()) };
         for (grant, expected) in [
             (Scope::Prefix.grant(0, b"a\xff"), "read the prefix a\\xff"),

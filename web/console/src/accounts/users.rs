@@ -3,7 +3,7 @@
 use coracle_api::console::{Accounts, AdminRequest};
 use yew::prelude::*;
 
-use super::ROLE_NAMES;
+use super::ROLE_DATALIST_ID;
 use super::entry::{AccountManager, Change, ChangeProps, Entry, FormToggle, NewProps};
 use crate::browser::input_text;
 use crate::controls::{Field, Form};
@@ -15,7 +15,7 @@ pub(super) fn list(accounts: &Accounts, manager: Option<&AccountManager>) -> Htm
     html! {
         <>
             if accounts.users.is_empty() {
-                { widgets::faint(strings::NONE) }
+                { widgets::muted_text(strings::NONE) }
             } else {
                 <ul>{ for entries }</ul>
             }
@@ -29,7 +29,7 @@ fn entry(user: &str, roles: &[String], manager: Option<&AccountManager>) -> Html
         let request = AdminRequest::RevokeRole { user: user.into(), role: role.clone() };
         let remove_button =
             manager.map(|it| it.remove_button(&text::role_of_user(role, user), request));
-        html! { <div class="actions">{ text::has_role(role) }{ remove_button }</div> }
+        html! { <div class="actions">{ text::has_role_label(role) }{ remove_button }</div> }
     };
     let mut forms = Vec::new();
     if let Some(manager) = manager {
@@ -39,10 +39,10 @@ fn entry(user: &str, roles: &[String], manager: Option<&AccountManager>) -> Html
         forms.push(FormToggle { label: text::CHANGE_PASSWORD, form });
     }
     let deletion = AdminRequest::DeleteUser { user: user.into() };
-    let remove_button = manager.map(|it| it.remove_button(&text::user(user), deletion));
+    let remove_button = manager.map(|it| it.remove_button(&text::describe_user(user), deletion));
     html! {
         <Entry key={user} name={user.to_owned()} {forms} {remove_button}>
-            if roles.is_empty() { { widgets::faint(text::NO_ROLE) } }
+            if roles.is_empty() { { widgets::muted_text(text::NO_ROLE) } }
             { for roles.iter().map(row) }
         </Entry>
     }
@@ -63,7 +63,7 @@ fn NewUser(NewProps { manager }: &NewProps) -> Html {
         let password = input_text(&password);
         Change {
             confirmation: password.is_empty().then(|| text::CONFIRM_NO_PASSWORD.into()),
-            success_message: text::added(&user),
+            success_message: text::added_message(&user),
             request: AdminRequest::AddUser { user, password },
         }
     });
@@ -73,7 +73,7 @@ fn NewUser(NewProps { manager }: &NewProps) -> Html {
 #[component]
 fn GrantRole(ChangeProps { manager, name }: &ChangeProps) -> Html {
     let role = use_node_ref();
-    let field = html! { <Field label={text::ROLE} input={role.clone()} list={ROLE_NAMES} /> };
+    let field = html! { <Field label={text::ROLE} input={role.clone()} list={ROLE_DATALIST_ID} /> };
     let user = name.clone();
     let job = manager.job(move || Change {
         request: AdminRequest::GrantRole { user: user.clone(), role: input_text(&role) },
@@ -93,7 +93,7 @@ fn SetPassword(ChangeProps { manager, name }: &ChangeProps) -> Html {
         confirmation: None,
         success_message: text::PASSWORD_IS_SET.into(),
     });
-    html! { <Form id="set-password" label={text::SET} {job} autofocus=true>{ field }</Form> }
+    html! { <Form id="set-password" label={text::SET_BUTTON} {job} autofocus=true>{ field }</Form> }
 }
 
 fn password_field(label: &str, input: &NodeRef, required: bool) -> Html {

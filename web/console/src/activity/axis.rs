@@ -7,10 +7,11 @@ use crate::browser;
 /// The candidate intervals between labels, in minutes, and the maximum number of intervals.
 const LABEL_INTERVALS: [u64; 9] = [1, 2, 5, 10, 15, 30, 60, 120, 240];
 const INTERVALS_MAX: u64 = 8;
-/// Members update the current step once per second, so a step this old has data from all of them.
-const SETTLED_MS: u64 = 2_000;
+/// Members update the current time step once per second, so a step at least this old has data from
+/// all of them.
+const SETTLE_TIME_MS: u64 = 2_000;
 /// The selected time's label hides other labels within this percentage of the width.
-const NEAR_PERCENT: f64 = 6.0;
+const LABEL_GAP_MIN_PERCENT: f64 = 6.0;
 
 /// A time axis, in milliseconds. Its length and its step are both nonzero.
 #[derive(Clone, Copy)]
@@ -26,10 +27,10 @@ impl Axis {
         time / self.step * self.step
     }
 
-    /// The start of the last step that is drawn. The sum for a later step could be missing a
-    /// member.
+    /// The start of the last step that is drawn. Totals for later steps could still lack some
+    /// member's data.
     pub(super) fn last_step(self) -> u64 {
-        self.step_start(self.until.saturating_sub(SETTLED_MS))
+        self.step_start(self.until.saturating_sub(SETTLE_TIME_MS))
     }
 
     /// The start of the step at `fraction` of the width, from 0 to 1.
@@ -42,7 +43,7 @@ impl Axis {
     }
 
     /// The distance of a time from the left edge, in percent.
-    pub(super) fn percent(self, time: u64) -> f64 {
+    pub(super) fn x_percent(self, time: u64) -> f64 {
         let offset = time.clamp(self.from, self.until) - self.from;
         offset as f64 * 100.0 / (self.until - self.from) as f64
     }
@@ -50,7 +51,7 @@ impl Axis {
     /// The distance from the left edge, in percent, of the middle of the step that starts at
     /// `time`.
     pub(super) fn center_percent(self, time: u64) -> f64 {
-        self.percent(time + self.step / 2)
+        self.x_percent(time + self.step / 2)
     }
 
     /// Renders ticks at round times, with labels except near the `selected` step.
@@ -60,16 +61,17 @@ impl Axis {
         let interval =
             intervals.find(|interval| interval * INTERVALS_MAX >= length).unwrap_or(length);
         let times = (self.from.next_multiple_of(interval)..=self.until).step_by(interval as usize);
-        let is_clear =
-            |time: &u64| (self.percent(*time) - self.center_percent(selected)).abs() > NEAR_PERCENT;
+        let is_clear = |time: &u64| {
+            (self.x_percent(*time) - self.center_percent(selected)).abs() > LABEL_GAP_MIN_PERCENT
+        };
         let label = |time| {
             html! {
-                <time style={left_style(self.percent(time))}>
+                <time style={left_style(self.x_percent(time))}>
                     { browser::format_hour_minute(time) }
                 </time>
             }
         };
-        let tick = |time| html! { <i style={left_style(self.percent(time))} /> };
+        let tick = |time| html! { <i style={left_style(self.x_percent(time))} /> };
         let labels = times.clone().filter(is_clear).map(label);
         times.map(tick).chain(labels).collect()
     }

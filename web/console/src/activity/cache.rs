@@ -1,5 +1,4 @@
-//! Caches the samples and events that the page has fetched, because a member that stops responding
-//! can no longer serve its own history.
+//! Caches fetched samples and events, so that an unresponsive member's history can still be shown.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -7,7 +6,7 @@ use std::rc::Rc;
 
 use coracle_api::console::{GetTimeline, MemberResponses, Sample, Timeline, TimelineEvent};
 
-use super::{DAY, responses};
+use super::{DAY_SECS, responses};
 
 /// The cached timelines, by member ID. Clones share the cache.
 #[derive(Clone, Default)]
@@ -19,7 +18,7 @@ impl PartialEq for TimelineCache {
     }
 }
 
-/// The parts of one member's last day that have been fetched.
+/// The fetched parts of one member's activity history, which covers the last 24 hours.
 #[derive(Default)]
 struct MemberHistory {
     /// Keyed by step length, and then by start time.
@@ -47,7 +46,9 @@ impl TimelineCache {
         for member in &mut all.members {
             let history = members.entry(member.id.clone()).or_default();
             match &member.answer {
-                Some(timeline) => history.insert(timeline, all.now_ms.saturating_sub(DAY * 1_000)),
+                Some(timeline) => {
+                    history.insert(timeline, all.now_ms.saturating_sub(DAY_SECS * 1_000))
+                }
                 None if member.error.is_some() => {
                     member.answer = history.timeline(from, until, step_ms)
                 }
@@ -85,7 +86,7 @@ impl MemberHistory {
     fn sample(&self, at_ms: u64, step_ms: u64) -> Option<Sample> {
         let end_ms = at_ms + step_ms;
         self.samples.iter().find_map(|(length_ms, samples)| {
-            // A coarser sample is reused for each step that its measured duration overlaps.
+            // A sample that is longer than a step is reused for every step that it overlaps.
             let earlier = samples.range(..at_ms).next_back().filter(|_| *length_ms > step_ms);
             let covering = earlier.filter(|(start, it)| *start + it.millis.min(*length_ms) > at_ms);
             let mut parts = samples.range(at_ms..end_ms).chain(covering).map(|(_, sample)| sample);
@@ -102,9 +103,9 @@ mod tests {
 
     use super::*;
 
-    /// Member `a` always responds. Member `b` responds if `b_starts` has the start times of its
-    /// samples, which are 5 s long.
-    fn fetch(
+    /// Simulates a poll and returns the merged response of member `b`. Member `a` always responds.
+    /// Member `b` responds only if `b_starts` is set, with 5 s samples that start at those times.
+    fn simulate_poll(
         cache: &TimelineCache,
         step_ms: u64,
         b_starts: Option<&[u64]>,
@@ -125,21 +126,21 @@ mod tests {
         cache.merge(&GetTimeline { seconds: 60, until_ms: None }, &response).members.remove(1)
     }
 
-    fn counts(member: MemberResponse<Timeline>) -> Vec<(u64, u64)> {
+    fn request_counts(member: MemberResponse<Timeline>) -> Vec<(u64, u64)> {
         member.answer.unwrap().samples.iter().map(|it| (it.at_ms, it.others)).collect()
     }
 
     #[test]
-    fn the_history_of_an_unresponsive_member_is_served_from_the_cache_at_any_step() {
+    fn unresponsive_member_is_served_from_the_cache_at_any_resolution() {
         let cache = TimelineCache::default();
-        assert_eq!(fetch(&cache, 5_000, None).answer, None, "nothing was fetched yet");
-        fetch(&cache, 5_000, Some(&[0, 5_000]));
-        fetch(&cache, 5_000, Some(&[5_000, 10_000]));
-        let unresponsive = fetch(&cache, 5_000, None);
+        assert_eq!(simulate_poll(&cache, 5_000, None).answer, None, "nothing was fetched yet");
+        simulate_poll(&cache, 5_000, Some(&[0, 5_000]));
+        simulate_poll(&cache, 5_000, Some(&[5_000, 10_000]));
+        let unresponsive = simulate_poll(&cache, 5_000, None);
         assert!(unresponsive.error.is_some());
-        assert_eq!(counts(unresponsive), [(0, 1), (5_000, 1), (10_000, 1)]);
-        assert_eq!(counts(fetch(&cache, 10_000, None)), [(0, 2), (10_000, 1)]);
-        let finer = counts(fetch(&cache, 2_500, None));
+        assert_eq!(request_counts(unresponsive), [(0, 1), (5_000, 1), (10_000, 1)]);
+        assert_eq!(request_counts(simulate_poll(&cache, 10_000, None)), [(0, 2), (10_000, 1)]);
+        let finer = request_counts(simulate_poll(&cache, 2_500, None));
         assert_eq!((finer.len(), finer.last()), (6, Some(&(12_500, 1))));
     }
 }

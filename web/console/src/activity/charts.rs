@@ -1,4 +1,4 @@
-//! The view "Charts": the members' activity history and events on a shared time axis.
+//! The "Charts" view: the members' activity history and events on a shared time axis.
 
 use std::rc::Rc;
 
@@ -12,8 +12,8 @@ use super::events::{self, EventList};
 use super::plot::{Chart, Size};
 use super::series::{self, Metric};
 use super::{
-    DAY, MINUTE, TimelineCache, markers, missing_members, period_links, responses, seconds,
-    with_poll_status,
+    DAY_SECS, MINUTE_SECS, TimelineCache, markers, missing_members, period_links, responses,
+    selected_period_secs, with_poll_status,
 };
 use crate::location::{Location, Tab, View};
 use crate::poll::{Exchange, use_sticky_poll};
@@ -21,8 +21,8 @@ use crate::strings::activity::{NOW, format_time};
 use crate::strings::charts as text;
 use crate::{browser, widgets};
 
-const PERIODS: [u64; 5] = [180, 900, 3_600, 21_600, DAY];
-const DEFAULT_SECONDS: u64 = 900;
+const PERIOD_OPTIONS_SECS: [u64; 5] = [180, 900, 3_600, 21_600, DAY_SECS];
+const DEFAULT_PERIOD_SECS: u64 = 900;
 const POLL_INTERVAL_MS: u32 = 5_000;
 
 #[derive(Properties, PartialEq)]
@@ -35,8 +35,10 @@ pub(crate) struct Props {
 #[component]
 pub(crate) fn Charts(props: &Props) -> Html {
     let location = &props.location;
-    let request =
-        GetTimeline { seconds: seconds(location, DEFAULT_SECONDS), until_ms: location.until_ms };
+    let request = GetTimeline {
+        seconds: selected_period_secs(location, DEFAULT_PERIOD_SECS),
+        until_ms: location.until_ms,
+    };
     let polled = use_sticky_poll(request, POLL_INTERVAL_MS);
     let content = polled.value.as_deref().map(|exchange| match ChartData::new(exchange, props) {
         Some(data) => html! { <Dashboard data={Rc::new(data)} /> },
@@ -55,7 +57,8 @@ struct ChartData {
     is_restricted: bool,
     missing_members: Html,
     markers: Html,
-    /// The horizontal position of threshold labels, in percent. It avoids the markers' lines.
+    /// The horizontal position of threshold labels, in percent, chosen to avoid the event markers'
+    /// lines.
     limit_label_x: f64,
 }
 
@@ -134,7 +137,7 @@ fn Dashboard(DashboardProps { data }: &DashboardProps) -> Html {
     });
     let in_steps = |time: u64| (time / axis.step).to_string();
     let time_label = format_time(selected);
-    let label_chars = data.rows.iter().map(|row| row.chart.longest_label()).max().unwrap_or(0);
+    let label_chars = data.rows.iter().map(|row| row.chart.longest_label_len()).max().unwrap_or(0);
     let style = format!("--letters:{label_chars};--clearing:{:.1}%", data.limit_label_x);
     let cursor_style = left_style(axis.center_percent(selected));
     html! {
@@ -167,7 +170,7 @@ fn Dashboard(DashboardProps { data }: &DashboardProps) -> Html {
 }
 
 fn row(Row { metric, chart }: &Row, selected: u64, time_label: &str) -> Html {
-    let heading = text::metric(*metric);
+    let heading = text::metric_heading(*metric);
     html! {
         <div class="board-row" data-testid="chart">
             <div class="plot-legend" data-testid="legend">
@@ -181,12 +184,12 @@ fn row(Row { metric, chart }: &Row, selected: u64, time_label: &str) -> Html {
 }
 
 impl ChartData {
-    fn seconds(&self) -> u64 {
+    fn period_secs(&self) -> u64 {
         (self.axis.until - self.axis.from) / 1_000
     }
 
     /// The location of the same charts for a different period.
-    fn period(&self, end_ms: u64, seconds: u64) -> Location {
+    fn location_for_period(&self, end_ms: u64, seconds: u64) -> Location {
         let until_ms = (end_ms < self.now_ms).then_some(end_ms);
         Location { until_ms, seconds: Some(seconds), ..self.location.clone() }
     }
@@ -198,27 +201,27 @@ fn toolbar(data: &ChartData) -> Html {
     let tab = |tab| {
         widgets::tab_link(
             &Location { tab, ..location.clone() },
-            text::tab(tab),
+            text::tab_title(tab),
             tab == location.tab,
         )
     };
     let step = |class: &'static str, label: &'static str, end_ms: Option<u64>| {
         let class = classes!("button", "square", class);
-        let target = end_ms.map(|end_ms| data.period(end_ms, data.seconds()));
+        let target = end_ms.map(|end_ms| data.location_for_period(end_ms, data.period_secs()));
         html! {
             <a {class} role="link" aria-label={label} title={label}
                 aria-disabled={target.is_none().then_some("true")}
                 href={target.as_ref().map(Location::fragment)}>{ icon(Icon::Right) }</a>
         }
     };
-    let earlier = (axis.from + DAY * 1_000 > *now_ms).then_some(axis.until - half);
+    let earlier = (axis.from + DAY_SECS * 1_000 > *now_ms).then_some(axis.until - half);
     let later = (axis.until < *now_ms).then_some(axis.until + half);
     html! {
         <div class="actions">
             <nav class="pills" aria-label={text::TABS}>{ for Tab::ALL.map(tab) }</nav>
             <div class="actions">
                 { step("is-earlier", text::EARLIER, earlier) }
-                { period_links(location, &PERIODS, data.seconds()) }
+                { period_links(location, &PERIOD_OPTIONS_SECS, data.period_secs()) }
                 { step("is-later", text::LATER, later) }
             </div>
         </div>
@@ -228,7 +231,7 @@ fn toolbar(data: &ChartData) -> Html {
 fn footer(data: &ChartData, selected: u64) -> Html {
     let ChartData { now_ms, axis, .. } = *data;
     let clients = Location {
-        seconds: Some((axis.step / 1_000).max(MINUTE)),
+        seconds: Some((axis.step / 1_000).max(MINUTE_SECS)),
         until_ms: Some(selected + axis.step),
         ..Location::new(View::Clients, b"")
     };
@@ -236,14 +239,14 @@ fn footer(data: &ChartData, selected: u64) -> Html {
     let changes = Location { time, ..Location::new(View::History, b"") };
     html! {
         <footer>
-            <span>{ text::HINT }</span>
+            <span>{ text::HOVER_HINT }</span>
             { widgets::arrow_link(&clients, text::CLIENTS_AT_TIME) }
             { widgets::arrow_link(&changes, text::CHANGES_AT_TIME) }
-            if let Some(zoom) = PERIODS.into_iter().rfind(|period| *period < data.seconds()) {
-                { widgets::arrow_link(&data.period(selected + zoom * 500, zoom), text::ZOOM_IN) }
+            if let Some(zoom) = PERIOD_OPTIONS_SECS.into_iter().rfind(|period| *period < data.period_secs()) {
+                { widgets::arrow_link(&data.location_for_period(selected + zoom * 500, zoom), text::ZOOM_IN) }
             }
             if axis.until < now_ms {
-                { widgets::arrow_link(&data.period(now_ms, data.seconds()), NOW) }
+                { widgets::arrow_link(&data.location_for_period(now_ms, data.period_secs()), NOW) }
             }
         </footer>
     }

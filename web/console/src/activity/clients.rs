@@ -1,19 +1,22 @@
-//! The view "Clients": who reads and writes which prefixes, and who holds watches and leases.
+//! The "Clients" view: who reads and writes which prefixes, and who holds watches and leases.
 
 use coracle_api::console::{CallerId, Data, GetClients, Grouping, RequestCounts};
 use yew::prelude::*;
 
 use super::connected::ConnectedCallers;
-use super::holders::{caller_link, leases, watches};
-use super::ranking::{Column, ranking};
-use super::{DAY, MINUTE, missing_members, period_links, responses, seconds, with_poll_status};
+use super::holders::{caller_link, leases_table, watches_table};
+use super::ranking::{Column, ranking_table};
+use super::{
+    DAY_SECS, MINUTE_SECS, missing_members, period_links, responses, selected_period_secs,
+    with_poll_status,
+};
 use crate::controls::{BytesInput, use_bytes_input};
 use crate::location::{GROUPINGS, Location, View};
 use crate::poll::{Exchange, use_sticky_poll};
 use crate::strings::activity as text;
 use crate::widgets;
 
-const PERIODS: [u64; 4] = [MINUTE, 900, 3_600, DAY];
+const PERIOD_OPTIONS_SECS: [u64; 4] = [MINUTE_SECS, 900, 3_600, DAY_SECS];
 const POLL_INTERVAL_MS: u32 = 2_000;
 
 #[derive(Properties, PartialEq)]
@@ -27,10 +30,10 @@ pub(crate) struct Props {
 #[component]
 pub(crate) fn ClientsView(Props { location, can_write, onnavigate }: &Props) -> Html {
     let request = GetClients {
-        seconds: seconds(location, MINUTE),
+        seconds: selected_period_secs(location, MINUTE_SECS),
         until_ms: location.until_ms,
         prefix: location.prefix.clone(),
-        who: location.who.clone(),
+        who: location.caller.clone(),
         group: location.group,
         lease: String::from_utf8_lossy(&location.lease).trim().to_ascii_lowercase(),
     };
@@ -52,19 +55,19 @@ pub(crate) fn ClientsView(Props { location, can_write, onnavigate }: &Props) -> 
         }
         html! {
             <div class="activity">
-                { filter_bar(location, exchange, search(text::PREFIX, prefix)) }
-                { callers(location, exchange) }
-                { prefixes(location, exchange) }
+                { filter_bar(location, exchange, search_field(text::PREFIX, prefix)) }
+                { callers_table(location, exchange) }
+                { prefixes_table(location, exchange) }
                 { connected }
-                { watches(location, all) }
-                { leases(location, all, search(text::LEASE_ID, lease)) }
+                { watches_table(location, all) }
+                { leases_table(location, all, search_field(text::LEASE_ID, lease)) }
             </div>
         }
     });
     with_poll_status(&polled, content)
 }
 
-fn search(label: &'static str, BytesInput { value, oninput }: BytesInput) -> Html {
+fn search_field(label: &'static str, BytesInput { value, oninput }: BytesInput) -> Html {
     html! {
         <input type="search" aria-label={label} placeholder={label} {value} {oninput}
             autocapitalize="off" autocomplete="off" spellcheck="false" />
@@ -78,11 +81,11 @@ fn filter_bar(
 ) -> Html {
     let from_ms = responses(response).map(|it| it.from_ms).min().unwrap_or_default();
     let until_ms = responses(response).map(|it| it.until_ms).max().unwrap_or_default();
-    let all_callers = Location { who: CallerId::default(), ..location.clone() };
+    let all_callers = Location { caller: CallerId::default(), ..location.clone() };
     html! {
         <section class="box is-wide" aria-label={text::FILTERS} data-testid="counted">
             <div class="actions">
-                { period_links(location, &PERIODS, request.seconds) }
+                { period_links(location, &PERIOD_OPTIONS_SECS, request.seconds) }
                 { search }
                 if request.until_ms.is_some() {
                     { widgets::link(&Location { until_ms: None, ..location.clone() }, text::NOW) }
@@ -94,18 +97,21 @@ fn filter_bar(
             </div>
             <p class="faint">
                 { text::counted_period(from_ms, until_ms) }
-                if response.is_restricted { { text::RESTRICTED } }
-                if responses(response).any(|it| it.is_estimate) { <b>{ text::ESTIMATED }</b> }
+                if response.is_restricted { { text::RESTRICTED_NOTE } }
+                if responses(response).any(|it| it.is_estimate) { <b>{ text::ESTIMATED_NOTE }</b> }
             </p>
             { missing_members(response) }
         </section>
     }
 }
 
-fn callers(location: &Location, Exchange { request, response }: &Exchange<GetClients>) -> Html {
+fn callers_table(
+    location: &Location,
+    Exchange { request, response }: &Exchange<GetClients>,
+) -> Html {
     let choice = |group| {
         let target = Location { group, ..location.clone() };
-        widgets::tab_link(&target, text::grouping(group), group == request.group)
+        widgets::tab_link(&target, text::grouping_label(group), group == request.group)
     };
     let name = |who: &CallerId, counts: &RequestCounts| {
         html! {
@@ -123,13 +129,16 @@ fn callers(location: &Location, Exchange { request, response }: &Exchange<GetCli
     let content = html! {
         <>
             <nav class="pills" aria-label={text::GROUPING}>{ for GROUPINGS.map(choice) }</nav>
-            { ranking(location, text::CALLER, &Column::ALL, rows, name) }
+            { ranking_table(location, text::CALLER, &Column::ALL, rows, name) }
         </>
     };
     widgets::section("callers", text::CALLERS, content)
 }
 
-fn prefixes(location: &Location, Exchange { request, response }: &Exchange<GetClients>) -> Html {
+fn prefixes_table(
+    location: &Location,
+    Exchange { request, response }: &Exchange<GetClients>,
+) -> Html {
     let parent = &request.prefix;
     let link = |prefix: &[u8], label: Html| {
         widgets::link(&Location { prefix: prefix.into(), ..location.clone() }, label)
@@ -137,7 +146,7 @@ fn prefixes(location: &Location, Exchange { request, response }: &Exchange<GetCl
     let mut path = Vec::new();
     let mut start = 0;
     for (end, byte) in (1..).zip(parent.iter()) {
-        // A leading slash belongs to the folder name that follows it.
+        // A leading slash is part of the first path segment, not a segment of its own.
         if (*byte == b'/' && end > start + 1) || end == parent.len() {
             path.push(link(&parent[..end], widgets::key(&parent[start..end])));
             start = end;
@@ -145,7 +154,7 @@ fn prefixes(location: &Location, Exchange { request, response }: &Exchange<GetCl
     }
     let name = |prefix: &Data, _: &RequestCounts| match prefix == parent {
         true if parent.is_empty() => text::NO_PREFIX.into(),
-        true => text::OWN_PREFIX.into(),
+        true => text::CURRENT_PREFIX.into(),
         false => link(prefix, widgets::key(prefix)),
     };
     let columns: Vec<_> = Column::ALL.into_iter().filter(|it| *it != Column::Others).collect();
@@ -156,7 +165,7 @@ fn prefixes(location: &Location, Exchange { request, response }: &Exchange<GetCl
                 <div class="folders">{ link(b"", text::ALL_PREFIXES.into()) }<>{ for path }</></div>
                 { widgets::link(&Location::new(View::Keys, parent), text::SHOW_KEYS) }
             </div>
-            { ranking(location, text::PREFIX, &columns, rows, name) }
+            { ranking_table(location, text::PREFIX, &columns, rows, name) }
         </>
     };
     widgets::section("prefixes", text::PREFIXES, content)

@@ -16,7 +16,7 @@ use crate::strings::{self, activity, callers as text};
 use crate::{browser, widgets};
 
 const POLL_INTERVAL_MS: u32 = 2_000;
-const LISTED_MAX: usize = 50;
+const ROWS_MAX: usize = 50;
 
 #[derive(Properties, PartialEq)]
 pub(super) struct Props {
@@ -26,7 +26,7 @@ pub(super) struct Props {
 
 #[component]
 pub(super) fn ConnectedCallers(Props { location, can_write }: &Props) -> Html {
-    let polled = use_sticky_poll(GetCallers { who: location.who.clone() }, POLL_INTERVAL_MS);
+    let polled = use_sticky_poll(GetCallers { who: location.caller.clone() }, POLL_INTERVAL_MS);
     let outcome = use_state(|| None::<String>);
     let onoutcome = use_callback(outcome.setter(), |text, outcome| outcome.set(Some(text)));
     let content = polled.value.as_deref().map(|exchange| {
@@ -34,8 +34,8 @@ pub(super) fn ConnectedCallers(Props { location, can_write }: &Props) -> Html {
         table(location, &exchange.response, may_disconnect.then_some(&onoutcome))
     });
     html! {
-        <section class="box is-wide" aria-label={text::CONNECTED} data-testid="connected">
-            <h2>{ text::CONNECTED }</h2>
+        <section class="box is-wide" aria-label={text::CONNECTED_CALLERS_TITLE} data-testid="connected">
+            <h2>{ text::CONNECTED_CALLERS_TITLE }</h2>
             { widgets::poll_error(polled.error.as_ref()) }
             if let Some(outcome) = &*outcome { { widgets::status(outcome) } }
             { content.unwrap_or_else(|| widgets::loading(None)) }
@@ -43,7 +43,8 @@ pub(super) fn ConnectedCallers(Props { location, can_write }: &Props) -> Html {
     }
 }
 
-/// If `onoutcome` is set, each row has a "Disconnect" button.
+/// Renders the table of connected callers. If `onoutcome` is set, each row has a "Disconnect"
+/// button.
 fn table(
     location: &Location,
     all: &MemberResponses<Callers>,
@@ -54,23 +55,23 @@ fn table(
         states.extend(member.answer.iter().flat_map(|it| &it.callers).map(|state| (member, state)));
     }
     states.sort_by_key(|&(_, it)| (Reverse(it.connections + it.watchers + it.leases), &it.who));
-    let hidden = states.len().saturating_sub(LISTED_MAX) as u64;
+    let hidden = states.len().saturating_sub(ROWS_MAX) as u64;
     let omitted = responses(all).map(|it| it.omitted).sum::<u64>() + hidden;
     let mut columns = vec![activity::CALLER];
     columns.extend(text::COUNT_COLUMNS);
     columns.extend(onoutcome.map(|_| text::ACTION));
     let rows =
-        states.iter().take(LISTED_MAX).map(|(member, it)| row(location, member, it, onoutcome));
+        states.iter().take(ROWS_MAX).map(|(member, it)| row(location, member, it, onoutcome));
     let usage: Vec<_> = all.members.iter().map(text::connection_usage).collect();
     html! {
         <>
             if states.is_empty() {
-                { widgets::faint(strings::NONE) }
+                { widgets::muted_text(strings::NONE) }
             } else {
                 { widgets::table("held", &columns, rows) }
             }
-            if omitted > 0 { { widgets::faint(&text::omitted(omitted)) } }
-            { widgets::faint(&usage.join(" ")) }
+            if omitted > 0 { { widgets::muted_text(&text::omitted_rows_note(omitted)) } }
+            { widgets::muted_text(&usage.join(" ")) }
         </>
     }
 }
@@ -94,12 +95,12 @@ fn row(
                 if !state.rule.is_empty() { <small {class}>{ text::describe_limit(state) }</small> }
             </th>
             { for text::COUNT_COLUMNS.into_iter().zip(counts).map(cell) }
-            if let Some(onoutcome) = onoutcome { <td>{ button(&state.who, onoutcome) }</td> }
+            if let Some(onoutcome) = onoutcome { <td>{ disconnect_button(&state.who, onoutcome) }</td> }
         </tr>
     }
 }
 
-fn button(who: &CallerId, onoutcome: &Callback<String>) -> Html {
+fn disconnect_button(who: &CallerId, onoutcome: &Callback<String>) -> Html {
     let request = Disconnect { who: who.clone() };
     let onoutcome = onoutcome.clone();
     let job = job(async move |api| {
@@ -110,6 +111,6 @@ fn button(who: &CallerId, onoutcome: &Callback<String>) -> Html {
         }
         Ok(())
     });
-    let description = text::disconnect(who);
+    let description = text::disconnect_label(who);
     html! { <Button id="disconnect" label={text::DISCONNECT} {description} {job} /> }
 }

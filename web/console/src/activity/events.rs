@@ -9,13 +9,13 @@ use yew::prelude::*;
 
 use crate::location::{HistoryTab, Location, View};
 use crate::strings::activity::format_time;
-use crate::strings::keys::keys;
+use crate::strings::keys::key_count;
 use crate::strings::{charts as text, escape_hidden};
 use crate::widgets;
 
 /// Reports of the same text from different members within this window count as one event.
 const DEDUP_WINDOW_MS: u64 = 60_000;
-const LISTED_MAX: usize = 200;
+const EVENTS_MAX: usize = 200;
 
 /// The latest event with a given text, and the members that have reported it.
 struct ReportedEvent<'a> {
@@ -34,7 +34,8 @@ pub(crate) fn merge_events(all: &MemberResponses<Timeline>) -> Vec<TimelineEvent
     let mut known = BTreeMap::<_, ReportedEvent>::new();
     let mut events = Vec::new();
     for (member, event) in reports {
-        // An election's text includes its term, so equal texts are duplicates however far apart.
+        // An election event's text includes its term, so equal texts are duplicates however far
+        // apart in time they are.
         if let Some(same) = known.get_mut(&event.text)
             && (event.kind == TimelineEventKind::Election
                 || event.at_ms - same.at_ms < DEDUP_WINDOW_MS)
@@ -94,7 +95,7 @@ pub(super) fn EventList(Props { events, location, is_restricted, onselect }: &Pr
         let message = event
             .deletion
             .as_ref()
-            .map_or_else(|| escape_hidden(&event.text.to_string()).into(), deletion);
+            .map_or_else(|| escape_hidden(&event.text.to_string()).into(), render_deletion);
         html! {
             <li>
                 <button onclick={onselect.reform(move |_| at_ms)}>{ format_time(at_ms) }</button>
@@ -106,37 +107,37 @@ pub(super) fn EventList(Props { events, location, is_restricted, onselect }: &Pr
     let shown = filter_by_kind(events, location);
     let content = html! {
         <>
-            <nav class="pills" aria-label={text::KINDS}>
+            <nav class="pills" aria-label={text::EVENT_TYPES}>
                 { filter(None) }<>{ for kinds.into_values().map(Some).map(filter) }</>
             </nav>
-            <ol class="occurrences">{ for shown.iter().take(LISTED_MAX).map(item) }</ol>
-            if shown.is_empty() { { widgets::faint(text::NO_EVENTS) } }
+            <ol class="occurrences">{ for shown.iter().take(EVENTS_MAX).map(item) }</ol>
+            if shown.is_empty() { { widgets::muted_text(text::NO_EVENTS) } }
             if *is_restricted { { widgets::permission_notice(text::DELETIONS_HIDDEN) } }
-            if shown.len() > LISTED_MAX { { widgets::faint(&text::latest_events(LISTED_MAX)) } }
+            if shown.len() > EVENTS_MAX { { widgets::muted_text(&text::latest_events(EVENTS_MAX)) } }
         </>
     };
     widgets::section("events", text::EVENTS, content)
 }
 
 /// The location that shows the keys as they were before a deletion.
-pub(crate) fn before(deletion: &Deletion) -> Location {
+pub(crate) fn location_before_deletion(deletion: &Deletion) -> Location {
     match deletion.revision {
         0 => Location::new(View::History, &deletion.prefix),
         revision => Location::at_revision(&deletion.prefix, revision - 1, HistoryTab::Keys),
     }
 }
 
-fn deletion(deletion: &Deletion) -> Html {
+fn render_deletion(deletion: &Deletion) -> Html {
     let prefix = &deletion.prefix;
     html! {
         <>
-            { keys(deletion.keys) }
+            { key_count(deletion.keys) }
             if !prefix.is_empty() {
                 { text::UNDER_PREFIX }
                 { widgets::link(&Location::new(View::Keys, prefix), widgets::key(prefix)) }
             }
-            { text::were_deleted(deletion) }
-            { widgets::link(&before(deletion), text::SHOW_DELETED) }
+            { text::deletion_suffix(deletion) }
+            { widgets::link(&location_before_deletion(deletion), text::SHOW_DELETED) }
         </>
     }
 }

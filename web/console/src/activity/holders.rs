@@ -14,14 +14,14 @@ use crate::{escapes, widgets};
 pub(super) fn caller_link(location: &Location, who: &CallerId) -> Html {
     let pick = |new: &String, old: &String| if new.is_empty() { old.clone() } else { new.clone() };
     let filter = CallerId {
-        user: pick(&who.user, &location.who.user),
-        certificate: pick(&who.certificate, &location.who.certificate),
-        address: pick(&who.address, &location.who.address),
+        user: pick(&who.user, &location.caller.user),
+        certificate: pick(&who.certificate, &location.caller.certificate),
+        address: pick(&who.address, &location.caller.address),
     };
-    widgets::link(&Location { who: filter, ..location.clone() }, strings::format_caller(who))
+    widgets::link(&Location { caller: filter, ..location.clone() }, strings::format_caller(who))
 }
 
-pub(super) fn watches(location: &Location, all: &MemberResponses<Clients>) -> Html {
+pub(super) fn watches_table(location: &Location, all: &MemberResponses<Clients>) -> Html {
     let mut held = with_member_names(all, |clients| &clients.watches);
     held.sort_by_key(|(_, watch)| Reverse((watch.behind_seconds, watch.sent_bytes)));
     let rows = held.iter().map(|(member, watch)| {
@@ -34,23 +34,31 @@ pub(super) fn watches(location: &Location, all: &MemberResponses<Clients>) -> Ht
                         { widgets::key(&watch.key) }if watch.is_range { { "…" } }
                     }
                 </th>
-                { holder(location, &watch.who, watch.port, member) }
-                <td data-label={text::SENT}>
+                { render_holder(location, &watch.who, watch.port, member) }
+                <td data-label={text::SENT_COLUMN}>
                     { strings::format_size(watch.sent_bytes) }
                     if watch.behind_seconds > 0 {
-                        <small class="is-bad">{ text::behind(watch.behind_seconds) }</small>
+                        <small class="is-bad">{ text::lag_duration_label(watch.behind_seconds) }</small>
                     }
                 </td>
             </tr>
         }
     });
     let has_more = responses(all).any(|it| it.has_more_watches);
-    let list =
-        table("held-watches", [text::KEYS, text::HOLDER, text::SENT], rows.collect(), has_more);
+    let list = table(
+        "held-watches",
+        [text::KEYS, text::HOLDER, text::SENT_COLUMN],
+        rows.collect(),
+        has_more,
+    );
     widgets::section("watches", text::WATCHES, list)
 }
 
-pub(super) fn leases(location: &Location, all: &MemberResponses<Clients>, search: Html) -> Html {
+pub(super) fn leases_table(
+    location: &Location,
+    all: &MemberResponses<Clients>,
+    search: Html,
+) -> Html {
     let mut held = with_member_names(all, |clients| &clients.leases);
     // If a client has switched members, both report its lease. Keep the latest renewal.
     held.sort_by_key(|&(_, lease)| (&lease.id, Reverse(lease.at_ms)));
@@ -62,14 +70,18 @@ pub(super) fn leases(location: &Location, all: &MemberResponses<Clients>, search
                     <span class="bytes">{ &lease.id }</span>
                     if let Some(key) = &lease.key { <small>{ escapes::single_line(key) }</small> }
                 </th>
-                { holder(location, &lease.who, lease.port, member) }
-                <td data-label={text::RENEWED}>{ text::format_time(lease.at_ms) }</td>
+                { render_holder(location, &lease.who, lease.port, member) }
+                <td data-label={text::RENEWED_COLUMN}>{ text::format_time(lease.at_ms) }</td>
             </tr>
         }
     });
     let has_more = responses(all).any(|it| it.has_more_leases);
-    let list =
-        table("held-leases", [text::LEASE, text::HOLDER, text::RENEWED], rows.collect(), has_more);
+    let list = table(
+        "held-leases",
+        [text::LEASE, text::HOLDER, text::RENEWED_COLUMN],
+        rows.collect(),
+        has_more,
+    );
     let content = html! { <><div class="actions">{ search }</div>{ list }</> };
     widgets::section("holders", text::LEASES, content)
 }
@@ -86,7 +98,7 @@ fn with_member_names<T>(
     held
 }
 
-fn holder(location: &Location, who: &CallerId, port: u16, member: &str) -> Html {
+fn render_holder(location: &Location, who: &CallerId, port: u16, member: &str) -> Html {
     html! {
         <td data-label={text::HOLDER}>
             { caller_link(location, who) }<small>{ text::via_member(port, member) }</small>
@@ -98,11 +110,11 @@ fn table(id: &'static str, columns: [&'static str; 3], rows: Vec<Html>, has_more
     html! {
         <>
             if rows.is_empty() {
-                { widgets::faint(strings::NONE) }
+                { widgets::muted_text(strings::NONE) }
             } else {
                 { widgets::table(id, &columns, rows.into_iter()) }
             }
-            if has_more { { widgets::faint(text::INCOMPLETE) } }
+            if has_more { { widgets::muted_text(text::LIST_TRUNCATED) } }
         </>
     }
 }

@@ -41,19 +41,19 @@ use crate::strings::activity as text;
 use crate::widgets;
 
 /// The shortest and the longest period, in seconds.
-const MINUTE: u64 = 60;
-pub(crate) const DAY: u64 = 86_400;
+const MINUTE_SECS: u64 = 60;
+pub(crate) const DAY_SECS: u64 = 86_400;
 
 /// The length of the period selected in the URL, in seconds.
-fn seconds(location: &Location, default: u64) -> u64 {
-    location.seconds.unwrap_or(default).clamp(MINUTE, DAY)
+fn selected_period_secs(location: &Location, default: u64) -> u64 {
+    location.seconds.unwrap_or(default).clamp(MINUTE_SECS, DAY_SECS)
 }
 
 /// Links that select each of the given period lengths, in seconds.
 fn period_links(location: &Location, all: &[u64], current: u64) -> Html {
     let link = |&seconds: &u64| {
         let target = Location { seconds: Some(seconds), ..location.clone() };
-        widgets::tab_link(&target, &text::period(seconds), seconds == current)
+        widgets::tab_link(&target, &text::period_label(seconds), seconds == current)
     };
     html! { <nav class="pills" aria-label={text::PERIOD}>{ for all.iter().map(link) }</nav> }
 }
@@ -76,10 +76,10 @@ pub(crate) fn responses<T>(all: &MemberResponses<T>) -> impl Iterator<Item = &T>
 fn missing_members<T>(all: &MemberResponses<T>) -> Html {
     let line = |member: &MemberResponse<T>| match member.error {
         Some(_) if member.answer.is_some() => {
-            widgets::faint(&text::not_responding_cached(&name(member)))
+            widgets::muted_text(&text::not_responding_cached(&name(member)))
         }
-        Some(_) => widgets::faint(&text::not_responding(&name(member))),
-        None => widgets::faint(&text::history_disabled(&name(member))),
+        Some(_) => widgets::muted_text(&text::not_responding(&name(member))),
+        None => widgets::muted_text(&text::history_disabled(&name(member))),
     };
     let lines = all.members.iter().filter(|it| it.answer.is_none() || it.error.is_some()).map(line);
     html! { <div class="missing" data-testid="missing">{ for lines }</div> }

@@ -1,4 +1,4 @@
-//! Shortens members' names for the ring and the charts, and keeps them distinguishable.
+//! Abbreviates member names for the cluster diagram and the charts, keeping them distinct.
 
 /// Truncates the names to `max_chars` characters plus ellipses, if any of them is longer. Keeps the
 /// part that distinguishes them, which is the middle in names like `etcd-prod-1.example.com`.
@@ -34,21 +34,30 @@ pub(crate) fn shorten_names(names: &[String], max_chars: usize) -> Vec<String> {
 mod tests {
     use super::*;
 
-    fn short(names: &[&str]) -> String {
+    fn shorten_and_join(names: &[&str]) -> String {
         shorten_names(&names.iter().map(|it| (*it).to_owned()).collect::<Vec<_>>(), 8).join(" ")
     }
 
     #[test]
     fn long_names_keep_the_part_in_which_they_differ() {
-        assert_eq!(short(&["member-1", "member-2"]), "member-1 member-2");
-        assert_eq!(short(&["etcd-prod-1", "etcd-prod-12"]), "…d-prod-1 …-prod-12");
-        assert_eq!(short(&["ip-10-0-1-17.eu", "ip-10-0-1-28.eu"]), "…0-0-1-17… …0-0-1-28…");
-        assert_eq!(short(&["amsterdam-etcd", "berlin-etcd", "m"]), "amsterda… berlin-e… m");
+        assert_eq!(shorten_and_join(&["member-1", "member-2"]), "member-1 member-2");
+        assert_eq!(shorten_and_join(&["etcd-prod-1", "etcd-prod-12"]), "…d-prod-1 …-prod-12");
+        assert_eq!(
+            shorten_and_join(&["ip-10-0-1-17.eu", "ip-10-0-1-28.eu"]),
+            "…0-0-1-17… …0-0-1-28…"
+        );
+        assert_eq!(
+            shorten_and_join(&["amsterdam-etcd", "berlin-etcd", "m"]),
+            "amsterda… berlin-e… m"
+        );
     }
 
     #[test]
     fn colliding_short_names_get_a_number() {
         let names = ["a-long-zone-1", "a-long-zone-2", "b-long-zone-1", "b-long-zone-2"];
-        assert_eq!(short(&names), "…g-zone-1 (1) …g-zone-2 (2) …g-zone-1 (3) …g-zone-2 (4)");
+        assert_eq!(
+            shorten_and_join(&names),
+            "…g-zone-1 (1) …g-zone-2 (2) …g-zone-1 (3) …g-zone-2 (4)"
+        );
     }
 }

@@ -57,7 +57,7 @@ impl Chart {
     pub(crate) fn render(&self, selected: Option<u64>) -> Html {
         let dot = |(index, line): (usize, &Series)| {
             let time = selected?;
-            let y = self.scale.percent(*line.values.get(&time)?);
+            let y = self.scale.y_percent(*line.values.get(&time)?);
             let style = format!("left:{:.2}%;top:{y:.1}%", self.axis.center_percent(time));
             Some(html! { <i class={classes!("plot-dot", series_class(index))} {style} /> })
         };
@@ -73,7 +73,7 @@ impl Chart {
     }
 
     /// The number of characters in the longest series label.
-    pub(super) fn longest_label(&self) -> usize {
+    pub(super) fn longest_label_len(&self) -> usize {
         self.plot.lines.iter().map(|line| line.label.chars().count()).max().unwrap_or(0)
     }
 
@@ -101,7 +101,7 @@ impl Chart {
     }
 
     fn paths(&self) -> Html {
-        let gridline = |value: f64| format!("M0 {:.1}h100", self.scale.percent(value));
+        let gridline = |value: f64| format!("M0 {:.1}h100", self.scale.y_percent(value));
         let limit = self.plot.limit.as_ref().map(|it| it.value).filter(|it| *it <= self.scale.top);
         let ticks = self.scale.ticks.iter().copied().filter(|tick| Some(*tick) != limit);
         let line = |(index, line): (usize, &Series)| {
@@ -126,7 +126,7 @@ impl Chart {
         let mut path = String::new();
         for (&time, &value) in &line.values {
             let x = self.axis.center_percent(time);
-            let y = self.scale.percent(value);
+            let y = self.scale.y_percent(value);
             let has_value =
                 |time: Option<u64>| time.is_some_and(|it| line.values.contains_key(&it));
             _ = match has_value(time.checked_sub(self.axis.step)) {
@@ -148,7 +148,7 @@ impl Chart {
         let tick = |&tick: &f64| {
             positioned(
                 "plot-tick",
-                self.scale.percent(tick),
+                self.scale.y_percent(tick),
                 &self.plot.unit.label(tick, self.scale.top),
             )
         };
@@ -157,26 +157,31 @@ impl Chart {
             let (time, value) = line.values.last_key_value()?;
             let ends_early = line.missing_reason == Some(MissingReason::NoResponse);
             let left = if ends_early { self.axis.center_percent(*time) } else { 100.0 };
-            Some(LabelPosition { index, left, percent: self.scale.percent(*value) })
+            Some(LabelPosition {
+                index,
+                left_percent: left,
+                top_percent: self.scale.y_percent(*value),
+            })
         };
-        let name = |LabelPosition { index, left, percent }: &LabelPosition| {
-            let line = &self.plot.lines[*index];
-            html! {
-                <span class={classes!("plot-name", series_class(*index))} title={line.name.clone()}
-                    style={format!("left:{left:.1}%;top:{percent:.1}%")}>{ &line.label }</span>
-            }
-        };
+        let name =
+            |LabelPosition { index, left_percent: left, top_percent: percent }: &LabelPosition| {
+                let line = &self.plot.lines[*index];
+                html! {
+                    <span class={classes!("plot-name", series_class(*index))} title={line.name.clone()}
+                        style={format!("left:{left:.1}%;top:{percent:.1}%")}>{ &line.label }</span>
+                }
+            };
         // Series that are always zero get no label, as it would push other labels off their lines.
         let lines = self.plot.lines.iter().enumerate();
         let named = lines.filter(|(_, line)| size == Size::Large && line.max_value() > 0.0);
         let mut positions: Vec<_> = named.filter_map(end).collect();
-        positions.sort_by(|one, other| one.percent.total_cmp(&other.percent));
+        positions.sort_by(|one, other| one.top_percent.total_cmp(&other.top_percent));
         spread_labels(&mut positions);
         html! {
             <>
                 <>{ for self.scale.ticks.iter().map(tick) }</>
                 if let Some(limit) = limit {
-                    { positioned("plot-limit-name", self.scale.percent(limit.value), &limit.label) }
+                    { positioned("plot-limit-name", self.scale.y_percent(limit.value), &limit.label) }
                 }
                 <>{ for positions.iter().map(name) }</>
             </>
@@ -189,8 +194,8 @@ impl Chart {
 struct LabelPosition {
     /// The index of the series.
     index: usize,
-    left: f64,
-    percent: f64,
+    left_percent: f64,
+    top_percent: f64,
 }
 
 /// Spreads out labels, sorted from top to bottom, so that they fit the chart without overlapping.
@@ -198,13 +203,13 @@ fn spread_labels(positions: &mut [LabelPosition]) {
     let gap = LABEL_HEIGHT_PERCENT.min(100.0 / positions.len() as f64);
     let mut highest = 0.0;
     for end in positions.iter_mut() {
-        end.percent = end.percent.max(highest);
-        highest = end.percent + gap;
+        end.top_percent = end.top_percent.max(highest);
+        highest = end.top_percent + gap;
     }
     let mut lowest = 100.0;
     for end in positions.iter_mut().rev() {
-        end.percent = end.percent.min(lowest);
-        lowest = end.percent - gap;
+        end.top_percent = end.top_percent.min(lowest);
+        lowest = end.top_percent - gap;
     }
 }
 
@@ -240,9 +245,12 @@ mod tests {
 
     #[test]
     fn labels_of_lines_that_end_close_together_do_not_overlap() {
-        let mut positions =
-            [5.0, 99.0, 100.0].map(|percent| LabelPosition { percent, ..LabelPosition::default() });
+        let mut positions = [5.0, 99.0, 100.0]
+            .map(|top_percent| LabelPosition { top_percent, ..LabelPosition::default() });
         spread_labels(&mut positions);
-        assert_eq!(positions.map(|end| end.percent), [5.0, 100.0 - LABEL_HEIGHT_PERCENT, 100.0]);
+        assert_eq!(
+            positions.map(|end| end.top_percent),
+            [5.0, 100.0 - LABEL_HEIGHT_PERCENT, 100.0]
+        );
     }
 }

@@ -56,7 +56,7 @@ impl Column {
 
 /// Renders the table, summing the members' rows that have the same key. `name` renders the first
 /// cell of a row.
-pub(super) fn ranking<'a, K: Ord + 'a>(
+pub(super) fn ranking_table<'a, K: Ord + 'a>(
     location: &Location,
     title: &str,
     columns: &[Column],
@@ -68,14 +68,14 @@ pub(super) fn ranking<'a, K: Ord + 'a>(
         sums.entry(key).or_default().add(counts);
     }
     if sums.is_empty() {
-        return widgets::faint(strings::NONE);
+        return widgets::muted_text(strings::NONE);
     }
     let sort = location.sort.filter(|column| columns.contains(column)).unwrap_or(Column::Writes);
     let mut sums = Vec::from_iter(sums);
     sums.sort_by_key(|(_, counts)| Reverse((sort.value(counts), counts.read_bytes)));
     let headers = columns.iter().map(|&column| {
         let target = Location { sort: Some(column), ..location.clone() };
-        let link = widgets::tab_link(&target, text::column(column), column == sort);
+        let link = widgets::tab_link(&target, text::column_title(column), column == sort);
         html! { <th scope="col">{ link }</th> }
     });
     let rows = sums.iter().map(|(key, counts)| {
@@ -96,13 +96,13 @@ fn cell(column: Column, counts: &RequestCounts) -> Html {
         _ => strings::format_count(column.value(counts)),
     };
     html! {
-        <td data-label={text::column(column)}>
+        <td data-label={text::column_title(column)}>
             { amount }
             if column == Column::Writes && counts.deleted_keys > 0 {
                 <small>{ text::deleted_keys(counts.deleted_keys) }</small>
             }
             if column == Column::Reads && counts.lists > 0 {
-                <small class="is-bad">{ text::large_lists(counts.lists) }</small>
+                <small class="is-bad">{ text::large_list_count(counts.lists) }</small>
             }
         </td>
     }

@@ -48,14 +48,14 @@ impl Unit {
     }
 }
 
-/// A limit above this multiple of the largest value is not shown, because it would flatten the
-/// lines to nearly zero.
+/// A limit line, such as the quota, is hidden if it exceeds this multiple of the largest value,
+/// because it would flatten the data series to nearly zero.
 const LIMIT_FACTOR_MAX: f64 = 20.0;
 
 /// A value axis that starts at zero.
 pub(super) struct Scale {
     pub(super) top: f64,
-    /// From zero to `top`.
+    /// The tick values, from zero to `top`.
     pub(super) ticks: Vec<f64>,
 }
 
@@ -86,7 +86,7 @@ impl Scale {
     }
 
     /// The distance of a value from the top edge, in percent.
-    pub(super) fn percent(&self, value: f64) -> f64 {
+    pub(super) fn y_percent(&self, value: f64) -> f64 {
         100.0 - value / self.top * 100.0
     }
 }
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn ticks_are_round_multiples_from_zero_and_the_top_one_has_the_unit() {
+    fn ticks_are_round_numbers_and_only_the_top_label_has_a_unit() {
         assert_eq!(labels(Unit::Millis, 176.0, None, 4), "0, 50, 100, 150, 200 ms");
         assert_eq!(labels(Unit::Millis, 1_400.0, None, 4), "0, 500 ms, 1, 1.5 s");
         assert_eq!(labels(Unit::PerSecond, 1_284.0, None, 2), "0, 1,000, 2,000/s");

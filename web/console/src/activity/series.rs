@@ -13,12 +13,14 @@ use crate::strings::warnings::SLOW_SYNC_MS;
 
 type Member = MemberResponse<Timeline>;
 
-/// The maximum number of links in a chart. Five members have ten, which would be unreadable.
+/// The maximum number of peer links in a chart. Five members have ten links, which would be
+/// unreadable.
 const LINKS_MAX: usize = 5;
 
-/// The maximum length of a member's name in the label of its own series, and of a link's series.
-const NAME_MAX: usize = 12;
-const LINK_END_MAX: usize = 6;
+/// The maximum length of a member's name in the label of a per-member series, and in that of a
+/// per-link series.
+const MEMBER_NAME_CHARS_MAX: usize = 12;
+const LINK_NAME_CHARS_MAX: usize = 6;
 
 /// The metric that a chart shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -104,17 +106,20 @@ impl Series {
 pub(crate) fn plot(metric: Metric, members: &[Member], quota: Option<u64>) -> Plot {
     let plain = |unit, lines| Plot { unit, lines, limit: None, missing_members: Vec::new() };
     let per_member = |unit, value: fn(&Sample) -> Option<f64>| {
-        let lines = members.iter().zip(labels(members, NAME_MAX));
+        let lines = members.iter().zip(member_labels(members, MEMBER_NAME_CHARS_MAX));
         plain(
             unit,
             lines.map(|(member, label)| member_series(metric, member, label, value)).collect(),
         )
     };
-    let combined = |unit, lines| Plot { missing_members: missing(members), ..plain(unit, lines) };
+    let combined =
+        |unit, lines| Plot { missing_members: find_missing_members(members), ..plain(unit, lines) };
     let quota = quota.map(|bytes| Limit { value: bytes as f64, label: text::QUOTA.to_owned() });
     match metric {
         Metric::Requests => per_member(Unit::PerSecond, request_rate),
-        Metric::AllRequests => combined(Unit::PerSecond, vec![total_rate(members, "", requests)]),
+        Metric::AllRequests => {
+            combined(Unit::PerSecond, vec![total_rate(members, "", request_count)])
+        }
         Metric::RequestsByKind => combined(Unit::PerSecond, rates_by_kind(members)),
         Metric::Traffic => {
             let read = total_rate(members, text::READ, |it| it.read_bytes);
@@ -123,14 +128,14 @@ pub(crate) fn plot(metric: Metric, members: &[Member], quota: Option<u64>) -> Pl
         }
         Metric::Written => per_member(Unit::BytesPerSecond, |it| per_second(it, it.written_bytes)),
         Metric::P99Latency => per_member(Unit::Millis, Sample::p99_ms),
-        Metric::WriteLatency => per_member(Unit::Millis, |it| mean(it.writes())),
-        Metric::ReadLatency => per_member(Unit::Millis, |it| mean(it.reads)),
+        Metric::WriteLatency => per_member(Unit::Millis, |it| mean_latency_ms(it.writes())),
+        Metric::ReadLatency => per_member(Unit::Millis, |it| mean_latency_ms(it.reads)),
         Metric::MaxLatency => {
             per_member(Unit::Millis, |it| (it.longest_us > 0).then(|| it.longest_us as f64 / 1e3))
         }
         Metric::SyncLatency => {
             let limit = Limit { value: SLOW_SYNC_MS, label: text::threshold_label(SLOW_SYNC_MS) };
-            Plot { limit: Some(limit), ..per_member(Unit::Millis, |it| mean(it.syncs)) }
+            Plot { limit: Some(limit), ..per_member(Unit::Millis, |it| mean_latency_ms(it.syncs)) }
         }
         Metric::RoundTrip => plain(Unit::Millis, slowest_links(members)),
         Metric::Lag => per_member(Unit::Count, |it| Some(it.lag as f64)),
@@ -147,11 +152,11 @@ pub(crate) fn plot(metric: Metric, members: &[Member], quota: Option<u64>) -> Pl
     }
 }
 
-fn labels(members: &[Member], max_chars: usize) -> Vec<String> {
+fn member_labels(members: &[Member], max_chars: usize) -> Vec<String> {
     shorten_names(&members.iter().map(name).collect::<Vec<_>>(), max_chars)
 }
 
-fn missing(members: &[Member]) -> Vec<MissingMember> {
+fn find_missing_members(members: &[Member]) -> Vec<MissingMember> {
     let start = |member: &Member| samples(member).next().map(|it| it.at_ms);
     let first = members.iter().filter_map(start).min().unwrap_or(0);
     let one = |member: &Member| {
@@ -189,19 +194,19 @@ pub(crate) fn lacks_p99(sample: &Sample) -> bool {
     sample.durations.is_empty() && sample.reads.plus(sample.writes()).count > 0
 }
 
-fn requests(sample: &Sample) -> u64 {
+fn request_count(sample: &Sample) -> u64 {
     sample.reads.plus(sample.writes()).count.saturating_add(sample.others)
 }
 
 pub(crate) fn request_rate(sample: &Sample) -> Option<f64> {
-    per_second(sample, requests(sample))
+    per_second(sample, request_count(sample))
 }
 
 pub(crate) fn samples(member: &Member) -> impl Iterator<Item = &Sample> {
     member.answer.iter().flat_map(|timeline| &timeline.samples)
 }
 
-fn mean(timing: Timing) -> Option<f64> {
+fn mean_latency_ms(timing: Timing) -> Option<f64> {
     (timing.count > 0).then(|| timing.mean_ms())
 }
 
@@ -244,7 +249,7 @@ fn largest_size(members: &[Member]) -> Series {
 /// long as the same links are shown.
 fn slowest_links(members: &[Member]) -> Vec<Series> {
     let mut links = Vec::new();
-    let ends: Vec<_> = members.iter().zip(labels(members, LINK_END_MAX)).collect();
+    let ends: Vec<_> = members.iter().zip(member_labels(members, LINK_NAME_CHARS_MAX)).collect();
     for (index, (one, from)) in ends.iter().enumerate() {
         let link = |(other, to): &(&Member, String)| round_trip(one, other, format!("{from}–{to}"));
         links.extend(ends[index + 1..].iter().map(link));
@@ -262,7 +267,7 @@ fn round_trip(one: &Member, other: &Member, label: String) -> Series {
     for (from, to) in [(one, other), (other, one)] {
         for sample in samples(from) {
             let trips = sample.round_trips.iter().find(|(peer, _)| *peer == to.id);
-            if let Some(took) = trips.and_then(|(_, timing)| mean(*timing)) {
+            if let Some(took) = trips.and_then(|(_, timing)| mean_latency_ms(*timing)) {
                 let min = values.entry(sample.at_ms).or_insert(took);
                 *min = took.min(*min);
             }
@@ -284,7 +289,7 @@ mod tests {
         MemberResponse { id: id.into(), answer, ..MemberResponse::default() }
     }
 
-    fn find(metric: Metric, members: &[Member], name: &str) -> Series {
+    fn find_series(metric: Metric, members: &[Member], name: &str) -> Series {
         plot(metric, members, None)
             .lines
             .into_iter()
@@ -295,7 +300,7 @@ mod tests {
     #[test]
     fn rates_are_summed_and_a_link_uses_the_lower_round_trip_time() {
         let members = [member("a", "b", 30_000), member("b", "a", 90_000)];
-        let value = |metric, name| find(metric, &members, name).values.get(&0).copied();
+        let value = |metric, name| find_series(metric, &members, name).values.get(&0).copied();
         assert_eq!(value(Metric::RequestsByKind, "put"), Some(4.0));
         assert_eq!(value(Metric::RoundTrip, "a–b"), Some(3.0));
         assert_eq!(value(Metric::WriteLatency, "b"), Some(9.0));
@@ -316,7 +321,7 @@ mod tests {
             (Metric::Memory, "a", Some(MissingReason::NotRecorded)),
             (Metric::ReadLatency, "a", None),
         ] {
-            let member_series = find(metric, &members, name);
+            let member_series = find_series(metric, &members, name);
             assert_eq!(
                 (member_series.missing_reason, member_series.values.len()),
                 (missing_reason, 0),
@@ -347,6 +352,6 @@ mod tests {
         let mut members = ["a", "b", "c", "d", "e"].map(|id| member(id, "a", 1_000));
         members[4] = member("e", "d", 900_000);
         assert_eq!(plot(Metric::RoundTrip, &members, None).lines.len(), LINKS_MAX);
-        assert_eq!(find(Metric::RoundTrip, &members, "d–e").max_value(), 90.0);
+        assert_eq!(find_series(Metric::RoundTrip, &members, "d–e").max_value(), 90.0);
     }
 }

@@ -38,7 +38,7 @@ pub(super) fn ApplyPlan(props: &Props) -> Html {
         let mut outcome = Outcome::default();
         let mut done = 0;
         for batch in batches(&steps, |it| it.key.len() + it.value.len()) {
-            match plan.source.write(&api, batch).await {
+            match plan.source.write_batch(&api, batch).await {
                 Ok(skipped) => outcome.skipped.extend(skipped),
                 Err(error) => {
                     outcome.error = Some(error);
@@ -49,8 +49,8 @@ pub(super) fn ApplyPlan(props: &Props) -> Html {
             report.set(text::write_progress(done, steps.len()));
         }
         report.set(match outcome.error {
-            Some(_) => text::stopped(done),
-            None => text::done(done.saturating_sub(outcome.skipped.len())),
+            Some(_) => text::stopped_message(done),
+            None => text::done_message(done.saturating_sub(outcome.skipped.len())),
         });
         finish.set(Some(outcome));
     });
@@ -60,11 +60,11 @@ pub(super) fn ApplyPlan(props: &Props) -> Html {
             if let Some(Outcome { skipped, error }) = &*outcome {
                 if let Some(error) = error { { widgets::error(error) } }
                 if !skipped.is_empty() {
-                    { widgets::faint(&text::skipped(skipped.len())) }
+                    { widgets::muted_text(&text::skipped_message(skipped.len())) }
                     { widgets::truncated_key_list(skipped.iter().map(|key| widgets::key(key))) }
                 }
             } else {
-                { widgets::faint(text::LEAVING_CANCELS) }
+                { widgets::muted_text(text::NAVIGATION_WARNING) }
             }
         </>
     }

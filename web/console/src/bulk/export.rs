@@ -65,11 +65,11 @@ async fn export(api: &Api, mut request: Export, report: &Callback<String>) -> Re
     let revision = request.revision;
     file.prepend(&format!(r#"{{"header":{{"revision":{revision}}},"count":{keys},"kvs":["#));
     file.append("\n]}\n")?;
-    file.offer(&file_name(&request.prefix, revision))?;
+    file.save_as(&file_name(&request.prefix, revision))?;
     Ok(html! {
         <>
-            { widgets::status(&text::exported(keys, revision)) }
-            { widgets::faint(text::HAS_SECRETS) }
+            { widgets::status(&text::export_summary(keys, revision)) }
+            { widgets::muted_text(text::SECRETS_WARNING) }
         </>
     })
 }

@@ -19,7 +19,7 @@ use crate::api::{Api, Error};
 use crate::browser;
 use crate::load::use_progress;
 use crate::strings::bulk as text;
-use crate::widgets::{self, faint};
+use crate::widgets::{self, muted_text};
 
 #[derive(Properties, PartialEq)]
 pub(crate) struct Props {
@@ -55,7 +55,7 @@ async fn preview(api: &Api, file: &File, report: &Callback<String>) -> Result<Ht
     for (entry, stored) in entries.into_iter().zip(compared).filter(|(_, it)| !it.is_equal) {
         let effect = match stored.mod_revision {
             0 => Effect::Create,
-            _ if entry.value.is_empty() => Effect::Empty,
+            _ if entry.value.is_empty() => Effect::ClearValue,
             _ => Effect::Change,
         };
         leased += usize::from(entry.is_leased && effect == Effect::Create);
@@ -69,13 +69,13 @@ async fn preview(api: &Api, file: &File, report: &Callback<String>) -> Result<Ht
     let changed = steps.len();
     Ok(html! {
         <Preview plan={Rc::new(Plan { source: Source::File, steps })} can_write=true>
-            { faint(&text::file_summary(&file.name(), count, count - changed - too_large.len())) }
+            { muted_text(&text::file_summary(&file.name(), count, count - changed - too_large.len())) }
             if !too_large.is_empty() {
                 { widgets::error_message(Some(&text::too_large(too_large.len(), max_bytes))) }
                 { widgets::truncated_key_list(too_large.iter().map(|it| widgets::key(&it.key))) }
             }
-            if has_only_keys && changed > 0 { { faint(text::KEYS_ONLY_HINT) } }
-            if leased > 0 { { faint(&text::leases_dropped(leased)) } }
+            if has_only_keys && changed > 0 { { muted_text(text::KEYS_ONLY_HINT) } }
+            if leased > 0 { { muted_text(&text::leases_dropped(leased)) } }
         </Preview>
     })
 }
@@ -129,7 +129,7 @@ fn parse(json: &str) -> Result<Vec<Entry>, String> {
         let value = BASE64_STANDARD.decode(&raw.value).ok();
         let (key, value) = key.zip(value).ok_or_else(|| text::not_base64(number))?;
         if !keys.insert(raw.key) {
-            return Err(text::repeated_key(number));
+            return Err(text::duplicate_key(number));
         }
         let has_lease = !raw.lease.is_null() && raw.lease != 0 && raw.lease != "0";
         entries.push(Entry {

@@ -4,7 +4,8 @@ use coracle_api::console::{Data, Edit, EditKeys, Undo};
 
 use crate::api::{Api, Error};
 
-/// The maximum numbers of keys and bytes per request. In base64, these bytes take 256 KiB.
+/// The maximum number of keys and of bytes per request. The byte limit amounts to 256 KiB in
+/// base64.
 const BATCH_KEYS_MAX: usize = 128;
 const BATCH_BYTES_MAX: usize = 192 << 10;
 
@@ -35,18 +36,18 @@ pub(super) struct Step {
 pub(super) enum Effect {
     Create,
     Change,
-    Empty,
+    ClearValue,
     Delete,
 }
 
 impl Effect {
     pub(super) const ALL: [Effect; 4] =
-        [Effect::Create, Effect::Change, Effect::Empty, Effect::Delete];
+        [Effect::Create, Effect::Change, Effect::ClearValue, Effect::Delete];
 }
 
 impl Source {
     /// Writes one batch. Returns the keys that the member skipped.
-    pub(super) async fn write(self, api: &Api, batch: &[&Step]) -> Result<Vec<Data>, Error> {
+    pub(super) async fn write_batch(self, api: &Api, batch: &[&Step]) -> Result<Vec<Data>, Error> {
         match self {
             Source::File => {
                 let edits = batch.iter().map(|step| Edit {

@@ -44,7 +44,7 @@ pub(super) fn Preview(Props { plan, can_write, children }: &Props) -> Html {
         if steps.is_empty() {
             continue;
         }
-        let label = text::effect(verb(effect), steps.len());
+        let label = text::effect_summary(effect_label(effect), steps.len());
         let is_selected = selected.contains(&effect);
         let selected = selected.clone();
         let choose = move |is_selected: bool| {
@@ -54,12 +54,12 @@ pub(super) fn Preview(Props { plan, can_write, children }: &Props) -> Html {
         groups.push(html! {
             <div class="stack">
                 { checkbox(&label, is_selected, choose) }
-                { widgets::truncated_key_list(steps.iter().map(|step| item(plan.source, step))) }
+                { widgets::truncated_key_list(steps.iter().map(|step| step_item(plan.source, step))) }
             </div>
         });
         selected_labels.extend(is_selected.then_some(label));
     }
-    let label = if plan.source == Source::File { text::IMPORT } else { text::BRING_BACK };
+    let label = if plan.source == Source::File { text::IMPORT } else { text::UNDO };
     let setter = stage.setter();
     let onclick = move |_| setter.set(Stage::Applying);
     let cancel = move || stage.set(Stage::Cancelled);
@@ -74,7 +74,7 @@ pub(super) fn Preview(Props { plan, can_write, children }: &Props) -> Html {
                     { widgets::button("cancel-plan", text::CANCEL, cancel) }
                 </div>
             } else {
-                { widgets::faint(text::READ_ONLY) }
+                { widgets::muted_text(text::READ_ONLY) }
             }
             { for groups }
             { children.clone() }
@@ -82,16 +82,16 @@ pub(super) fn Preview(Props { plan, can_write, children }: &Props) -> Html {
     }
 }
 
-fn verb(effect: Effect) -> &'static str {
+fn effect_label(effect: Effect) -> &'static str {
     match effect {
         Effect::Create => text::CREATE,
         Effect::Change => text::CHANGE,
-        Effect::Empty => text::EMPTY,
+        Effect::ClearValue => text::CLEAR_VALUE,
         Effect::Delete => text::DELETE,
     }
 }
 
-fn item(source: Source, step: &Step) -> Html {
+fn step_item(source: Source, step: &Step) -> Html {
     let to = match source {
         Source::File => DiffSide::Value(step.value.clone()),
         Source::Revision(revision) => DiffSide::AtRevision(revision),

@@ -15,7 +15,7 @@ use crate::widgets;
 /// The maximum number of keys in a preview, and of bytes in their names. Previews are held in
 /// memory.
 const KEYS_MAX: usize = 200_000;
-const NAME_BYTES_MAX: usize = 64 << 20;
+const KEY_BYTES_MAX: usize = 64 << 20;
 
 #[derive(Clone, Properties, PartialEq)]
 pub(crate) struct Props {
@@ -28,11 +28,11 @@ pub(crate) fn UndoPreview(props: &Props) -> Html {
     let Props { target, can_write } = props.clone();
     use_progress(async move |api, report| {
         let source = Source::Revision(target.revision);
-        Ok(preview(source, compare(&api, target, &report).await?, can_write))
+        Ok(preview(source, fetch_undo_steps(&api, target, &report).await?, can_write))
     })
 }
 
-async fn compare(
+async fn fetch_undo_steps(
     api: &Api,
     mut request: PlanUndo,
     report: &Callback<String>,
@@ -44,7 +44,7 @@ async fn compare(
         let page = api.call(&request).await?;
         bytes += page.steps.iter().map(|step| step.key.len()).sum::<usize>();
         undo_steps.extend(page.steps);
-        if undo_steps.len() > KEYS_MAX || bytes > NAME_BYTES_MAX {
+        if undo_steps.len() > KEYS_MAX || bytes > KEY_BYTES_MAX {
             return Err(Error::ClientSide(text::TOO_MANY_KEYS.into()));
         }
         report.emit(text::compare_progress(undo_steps.len()));
@@ -77,7 +77,7 @@ fn preview(source: Source, undo_steps: Vec<UndoStep>, can_write: bool) -> Html {
     html! {
         <Preview plan={Rc::new(Plan { source, steps })} {can_write}>
             if !skipped.is_empty() {
-                { widgets::faint(&text::effect(text::SKIP, skipped.len())) }
+                { widgets::muted_text(&text::effect_summary(text::SKIP, skipped.len())) }
                 { widgets::truncated_key_list(skipped.iter().map(skip_reason)) }
             }
         </Preview>

@@ -12,9 +12,10 @@ use crate::strings::keys::more_keys;
 use crate::values::{Diff, DiffSide};
 use crate::{browser, widgets};
 
-/// The number of revisions per page, and how many on the first page are after the selected one.
+/// The number of revisions per page, and how many of those on the first page are newer than the
+/// selected revision.
 const PAGE_SIZE: usize = 30;
-const FIRST_PAGE_LATER: usize = 10;
+const FIRST_PAGE_NEWER_COUNT: usize = 10;
 
 #[derive(Properties, PartialEq)]
 pub(super) struct Props {
@@ -25,54 +26,56 @@ pub(super) struct Props {
     pub(super) label: Option<String>,
 }
 
-/// Identifies a page: it has `later` changes after `revision`, and the rest at or before it.
+/// Identifies a page of changes: `newer_count` of them are after `revision`, and the rest are at or
+/// before it.
 #[derive(Clone, Copy, PartialEq)]
-struct Position {
+struct PageCursor {
     revision: i64,
-    later: usize,
+    newer_count: usize,
 }
 
 struct Page {
     revision: i64,
     /// The changes after `revision`, and those at or before it, both newest first.
-    after: Vec<PastChange>,
-    before: Vec<PastChange>,
-    later_page: Option<Position>,
-    earlier_page: Option<Position>,
+    newer_changes: Vec<PastChange>,
+    older_changes: Vec<PastChange>,
+    later_page: Option<PageCursor>,
+    earlier_page: Option<PageCursor>,
     compact_revision: i64,
 }
 
-async fn load(api: &Api, prefix: &Data, position: Position) -> Result<Page, Error> {
-    let Position { revision, later } = position;
-    let earlier = PAGE_SIZE - later;
+async fn load(api: &Api, prefix: &Data, position: PageCursor) -> Result<Page, Error> {
+    let PageCursor { revision, newer_count } = position;
+    let earlier = PAGE_SIZE - newer_count;
     // Fetch one extra change on each side to find out whether there are more pages.
     let request = GetPastChanges {
         prefix: prefix.clone(),
         revision: Some(revision),
         time: None,
         earlier: earlier + 1,
-        later: later + 1,
+        later: newer_count + 1,
     };
     let past = api.call(&request).await?;
-    let (mut after, mut before): (Vec<_>, Vec<_>) =
+    let (mut newer_changes, mut older_changes): (Vec<_>, Vec<_>) =
         past.changes.into_iter().partition(|change| change.revision > revision);
-    let earlier_page = before.get(earlier).map(|it| Position { revision: it.revision, later: 0 });
-    before.truncate(earlier);
-    let later_page = (after.len() > later).then(|| {
-        after.remove(0);
-        let newest = after.first().or(before.first());
-        Position { revision: newest.map_or(revision, |it| it.revision), later: PAGE_SIZE }
+    let earlier_page =
+        older_changes.get(earlier).map(|it| PageCursor { revision: it.revision, newer_count: 0 });
+    older_changes.truncate(earlier);
+    let later_page = (newer_changes.len() > newer_count).then(|| {
+        newer_changes.remove(0);
+        let newest = newer_changes.first().or(older_changes.first());
+        PageCursor { revision: newest.map_or(revision, |it| it.revision), newer_count: PAGE_SIZE }
     });
     let compact_revision = past.compact_revision;
-    Ok(Page { revision, after, before, later_page, earlier_page, compact_revision })
+    Ok(Page { revision, newer_changes, older_changes, later_page, earlier_page, compact_revision })
 }
 
 #[component]
 pub(super) fn ChangesAround(Props { prefix, revision, label }: &Props) -> Html {
     let selected_page = use_state(|| None);
     let list = use_node_ref();
-    let position =
-        selected_page.unwrap_or(Position { revision: *revision, later: FIRST_PAGE_LATER });
+    let position = selected_page
+        .unwrap_or(PageCursor { revision: *revision, newer_count: FIRST_PAGE_NEWER_COUNT });
     let loaded = use_load((prefix.clone(), position), async |api, (prefix, position)| {
         load(api, prefix, *position).await
     });
@@ -80,7 +83,7 @@ pub(super) fn ChangesAround(Props { prefix, revision, label }: &Props) -> Html {
     use_effect_with(loaded.count, move |_| {
         focused.iter().for_each(|list| browser::focus_within(list, "summary"));
     });
-    let page_button = |id, label, position: Position| {
+    let page_button = |id, label, position: PageCursor| {
         let selected_page = selected_page.setter();
         let button = widgets::button(id, label, move || selected_page.set(Some(position)));
         html! { <div class="actions">{ button }</div> }
@@ -92,20 +95,20 @@ pub(super) fn ChangesAround(Props { prefix, revision, label }: &Props) -> Html {
                 if let Some(later) = page.later_page {
                     { page_button("later", text::LATER, later) }
                 }
-                if page.after.is_empty() && page.before.is_empty() {
-                    { widgets::faint(text::NO_CHANGES) }
+                if page.newer_changes.is_empty() && page.older_changes.is_empty() {
+                    { widgets::muted_text(text::NO_CHANGES) }
                 }
                 <ul key={loaded.count} class="past" data-testid="past-changes" ref={list}>
-                    { for page.after.iter().map(entry) }
+                    { for page.newer_changes.iter().map(entry) }
                     if let Some(label) = label {
                         <li class="chosen">{ text::selected_label(label) }</li>
                     }
-                    { for page.before.iter().map(entry) }
+                    { for page.older_changes.iter().map(entry) }
                 </ul>
                 if let Some(earlier) = page.earlier_page {
                     { page_button("earlier", text::EARLIER, earlier) }
                 } else if page.compact_revision > 0 {
-                    { widgets::faint(&text::compacted_up_to(page.compact_revision)) }
+                    { widgets::muted_text(&text::compacted_up_to(page.compact_revision)) }
                 }
             </>
         }
@@ -124,11 +127,12 @@ fn entry(change: &PastChange) -> Html {
             { widgets::key(&change.prefix) }
         </>
     };
-    let content = only.map_or_else(|| several_keys(change), |key| one_key(key, change.revision));
+    let content = only
+        .map_or_else(|| multi_key_details(change), |key| single_key_details(key, change.revision));
     html! { <li><Details {summary}>{ content }</Details></li> }
 }
 
-fn one_key(key: &Data, revision: i64) -> Html {
+fn single_key_details(key: &Data, revision: i64) -> Html {
     let current = Location { key: key.clone(), ..Location::new(View::Keys, b"") };
     html! {
         <>
@@ -142,12 +146,12 @@ fn one_key(key: &Data, revision: i64) -> Html {
     }
 }
 
-fn several_keys(change: &PastChange) -> Html {
+fn multi_key_details(change: &PastChange) -> Html {
     let before =
         |history_tab| Location::at_revision(&change.prefix, change.revision - 1, history_tab);
     let more = (change.puts + change.deletions).saturating_sub(change.keys.len() as u64);
     let item = |key: &Data| {
-        html! { <Details summary={widgets::key(key)}>{ one_key(key, change.revision) }</Details> }
+        html! { <Details summary={widgets::key(key)}>{ single_key_details(key, change.revision) }</Details> }
     };
     html! {
         <>
@@ -156,7 +160,7 @@ fn several_keys(change: &PastChange) -> Html {
                 { widgets::link(&before(HistoryTab::Undo), text::UNDO_KEYS) }
             </div>
             <div>{ for change.keys.iter().map(item) }</div>
-            if more > 0 { { widgets::faint(&more_keys(more)) } }
+            if more > 0 { { widgets::muted_text(&more_keys(more)) } }
         </>
     }
 }

@@ -8,7 +8,7 @@ use crate::poll::{refresh_delay, use_poll};
 use crate::strings::history as text;
 use crate::widgets;
 
-const RETRY_MS: u32 = 3_000;
+const RETRY_DELAY_MS: u32 = 3_000;
 
 #[derive(Properties, PartialEq)]
 pub(crate) struct Props {
@@ -21,7 +21,7 @@ pub(crate) struct Props {
 #[component]
 pub(crate) fn DeletedKeys(props: &Props) -> Html {
     let polled = use_poll(GetDeletions { prefix: props.prefix.clone() }, 0, |_, found| {
-        Some(found.map_or(RETRY_MS, |found| refresh_delay(found.refresh_after_ms)))
+        Some(found.map_or(RETRY_DELAY_MS, |found| refresh_delay(found.refresh_after_ms)))
     });
     let Some(found) = polled.value.filter(|it| !it.changes.is_empty()) else { return html! {} };
     let list = html! { <ul class="deletions">{ for found.changes.iter().map(item) }</ul> };
@@ -31,19 +31,20 @@ pub(crate) fn DeletedKeys(props: &Props) -> Html {
 fn item(change: &PastChange) -> Html {
     let before =
         |history_tab| Location::at_revision(&change.prefix, change.revision - 1, history_tab);
-    // Without a common prefix, the previous keys would be the whole store, and an undo would revert
-    // every later change in it. Link to the list of changes, which names the deleted keys.
+    // If the deleted keys have no common prefix, "previous keys" would list the whole store, and an
+    // undo would revert every later change in it. In that case, link to the list of changes
+    // instead, which names the deleted keys.
     let has_prefix = !matches!(&*change.prefix, b"" | b"/");
     html! {
         <li key={before(HistoryTab::Undo).fragment()}>
             <div class="actions">
                 <span>
-                    { text::deleted(change) }<small>{ text::revision_range(change) }</small>
+                    { text::deletion_summary(change) }<small>{ text::revision_range(change) }</small>
                 </span>
                 <div class="actions">
                     if has_prefix {
                         { widgets::link(&before(HistoryTab::Keys), text::SHOW_DELETED) }
-                        { widgets::link(&before(HistoryTab::Undo), text::BRING_BACK) }
+                        { widgets::link(&before(HistoryTab::Undo), text::UNDO) }
                     } else {
                         { widgets::link(&before(HistoryTab::Changes), text::SHOW_DELETED) }
                     }

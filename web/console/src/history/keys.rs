@@ -36,7 +36,7 @@ pub(super) fn KeysAtRevision(Props { prefix, revision, point_in_time }: &Props) 
     html! {
         <>
             <div class="actions">
-                { text::keys_at(point_in_time) }
+                { text::keys_at_title(point_in_time) }
                 { widgets::button("export", text::EXPORT, move || exports.set(count + 1)) }
             </div>
             if count > 0 { <Exporter key={count} prefix={prefix.clone()} {revision} /> }

@@ -1,4 +1,4 @@
-//! The view "History": the changes around a point in time, the keys at that time, and undo.
+//! The "History" view: the changes around a point in time, the keys at that time, and undo.
 //!
 //! The URL holds the entire selection, so other views can link to a point in time.
 //!
@@ -92,7 +92,8 @@ impl Fields {
         browser::set_text(&self.revision, &revision.unwrap_or_default());
     }
 
-    /// Reads the form. If the user has edited the name of a single key, it is treated as a prefix.
+    /// Reads the form into a location. If the form showed a single key and the user has edited that
+    /// name, the new name is treated as a prefix.
     fn read(&self, shown: &Location) -> Location {
         let name = escapes::parse_lenient(&browser::input_text(&self.prefix));
         let next = Location {

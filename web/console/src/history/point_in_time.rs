@@ -50,7 +50,7 @@ pub(super) fn PointInTime(Props { location, can_write }: &Props) -> Html {
             <div class="actions shows">
                 { tab(HistoryTab::Changes, text::CHANGES) }
                 { tab(HistoryTab::Keys, text::KEYS_AT_REVISION) }
-                { tab(HistoryTab::Undo, text::BRING_BACK) }
+                { tab(HistoryTab::Undo, text::UNDO) }
             </div>
             if let Some(warning) = &warning { <p class="warning">{ warning }</p> }
             if warning.is_none() || location.history_tab == HistoryTab::Changes {
@@ -66,7 +66,7 @@ fn oldest_changes(location: &Location, error: &Error) -> Html {
     html! {
         <>
             <p class="warning">{ reason }</p>
-            { widgets::faint(text::OLDEST_CHANGES) }
+            { widgets::muted_text(text::OLDEST_CHANGES) }
             <ChangesAround prefix={location.key_or_prefix().clone()} revision=1 />
         </>
     }
@@ -84,13 +84,13 @@ fn content(location: &Location, past: &PastChanges, can_write: bool) -> Html {
             html! { <ChangesAround {prefix} {revision} {label} /> }
         }
         HistoryTab::Keys => html! { <KeysAtRevision {prefix} {revision} {point_in_time} /> },
-        HistoryTab::Undo if !is_selected => widgets::faint(text::SELECT_TIME_HINT),
+        HistoryTab::Undo if !is_selected => widgets::muted_text(text::SELECT_TIME_HINT),
         HistoryTab::Undo => {
             let target =
                 PlanUndo { prefix, is_key: !location.key.is_empty(), revision, from: None };
             html! {
                 <>
-                    <p>{ text::undo(&target, &point_in_time) }</p><UndoPreview {target}
+                    <p>{ text::undo_heading(&target, &point_in_time) }</p><UndoPreview {target}
                         {can_write} />
                 </>
             }

@@ -1,4 +1,4 @@
-//! The key browser: the keys and folders under a prefix, next to the selected key.
+//! The key browser: the keys and sub-prefixes under a prefix, next to the selected key.
 
 use coracle_api::console::{Data, KeyListItem, ListKeys};
 use coracle_web::dom::url;
@@ -26,10 +26,10 @@ pub(crate) struct Props {
 #[component]
 pub(crate) fn KeyBrowser(props: &Props) -> Html {
     let Props { location, can_write, onprefix } = props;
-    let is_creating = use_state_eq(has_new_key);
+    let is_creating = use_state_eq(has_unsaved_new_key);
     use_effect_with(location.key.clone(), {
         let is_creating = is_creating.setter();
-        move |_| is_creating.set(has_new_key())
+        move |_| is_creating.set(has_unsaved_new_key())
     });
     let create = {
         let is_creating = is_creating.clone();
@@ -48,7 +48,7 @@ pub(crate) fn KeyBrowser(props: &Props) -> Html {
             <section class="box key-list" aria-label={text::KEYS}>
                 <div class="tools">
                     <PrefixField prefix={location.prefix.clone()} {onprefix} />
-                    if *can_write { { widgets::button("new-key", text::NEW, create) } }
+                    if *can_write { { widgets::button("new-key", text::NEW_KEY, create) } }
                 </div>
                 <Toolbar key={escapes::single_line(&location.prefix)}
                     prefix={location.prefix.clone()}
@@ -60,7 +60,7 @@ pub(crate) fn KeyBrowser(props: &Props) -> Html {
             </section>
             <section class="box key-view" aria-label={text::KEY}>
                 if *is_creating {
-                    <h2>{ text::NEW }</h2>
+                    <h2>{ text::NEW_KEY }</h2>
                     <Editor name={location.prefix.clone()} {onclose} />
                 } else if is_open {
                     <a class="back" href={Location::new(View::Keys, &location.prefix).fragment()}>
@@ -79,7 +79,7 @@ pub(crate) fn KeyBrowser(props: &Props) -> Html {
     }
 }
 
-fn has_new_key() -> bool {
+fn has_unsaved_new_key() -> bool {
     unsaved::get().is_some_and(|it| it.base.is_none())
 }
 
@@ -98,7 +98,7 @@ fn List(ListProps { location }: &ListProps) -> Html {
             <div class="tools">
                 { breadcrumbs(&location.prefix) }
                 if let Some(list) = &polled.value {
-                    <span class="faint" data-testid="key-count">{ text::keys(list.count) }</span>
+                    <span class="faint" data-testid="key-count">{ text::key_count(list.count) }</span>
                 }
                 <a href={Location::new(View::Changes, &location.prefix).fragment()}>
                     { text::FOLLOW }
@@ -122,7 +122,7 @@ fn List(ListProps { location }: &ListProps) -> Html {
     }
 }
 
-/// Breadcrumb links to the folders that contain the prefix.
+/// Breadcrumb links to each parent of the prefix.
 fn breadcrumbs(prefix: &[u8]) -> Html {
     let mut end = 0;
     let folder = |name: &[u8]| {
@@ -133,7 +133,7 @@ fn breadcrumbs(prefix: &[u8]) -> Html {
     let names = prefix.split_inclusive(|byte| *byte == b'/').filter(|name| name.ends_with(b"/"));
     html! {
         <nav class="folders" aria-label={text::BREADCRUMBS}>
-            <a href={Location::new(View::Keys, b"").fragment()}>{ text::ALL }</a>
+            <a href={Location::new(View::Keys, b"").fragment()}>{ text::ALL_KEYS }</a>
             { for names.map(folder) }
         </nav>
     }
@@ -142,7 +142,7 @@ fn breadcrumbs(prefix: &[u8]) -> Html {
 fn item(item: &KeyListItem, location: &Location) -> Html {
     let (name, target, preview, amount) = match item {
         KeyListItem::Folder { prefix, count } => {
-            (prefix, Location::new(View::Keys, prefix), String::new(), text::keys(*count))
+            (prefix, Location::new(View::Keys, prefix), String::new(), text::key_count(*count))
         }
         KeyListItem::Key(kv) => {
             let target = Location { key: kv.key.clone(), ..location.clone() };

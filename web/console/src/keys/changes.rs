@@ -1,4 +1,4 @@
-//! The view "Changes": a live feed of the changes to the keys under a prefix.
+//! The "Changes" view: a live feed of the changes to the keys under a prefix.
 
 use std::collections::VecDeque;
 
@@ -17,9 +17,10 @@ const POLL_INTERVAL_MS: u32 = 500;
 
 #[derive(Default)]
 struct Feed {
-    /// Newest first, each with its sequence number. `None` marks a gap.
+    /// The events, newest first, each with its sequence number. `None` marks a gap where events
+    /// were missed.
     rows: VecDeque<(u64, Option<Event>)>,
-    /// The revision up to which changes are known.
+    /// The latest revision that the feed has received.
     revision: Option<i64>,
     error: Option<Error>,
 }
@@ -110,7 +111,7 @@ fn row((number, event): &(u64, Option<Event>)) -> Html {
                 <td>{ widgets::key_link(&kv.key) }</td>
                 <td class="bytes preview">{ escapes::preview(&kv.value) }</td>
             } else {
-                <td colspan="4" class="gap" data-testid="gap">{ text::GAP }</td>
+                <td colspan="4" class="gap" data-testid="gap">{ text::FEED_GAP_NOTE }</td>
             }
         </tr>
     }

@@ -9,7 +9,7 @@ use serde::de::IgnoredAny;
 use yew::platform::spawn_local;
 use yew::prelude::*;
 
-use super::unsaved::{self, Unsaved};
+use super::unsaved::{self, UnsavedEdit};
 use crate::poll::use_api;
 use crate::strings::keys as text;
 use crate::values::Value;
@@ -58,14 +58,15 @@ impl Draft {
         }
     }
 
-    /// The conflicting value to show. It no longer applies once the user has typed a different key.
-    fn conflicting(&self) -> Option<&Option<Rc<KeyValue>>> {
+    /// The concurrently written value to show, if the last save conflicted. The conflict no longer
+    /// applies once the user has typed a different key.
+    fn conflicting_value(&self) -> Option<&Option<Rc<KeyValue>>> {
         let (key, conflicting) = self.conflict.as_ref()?;
         (escapes::parse(&self.key)? == key.0).then_some(conflicting)
     }
 
     fn save_label(&self) -> &'static str {
-        match self.conflicting() {
+        match self.conflicting_value() {
             None => text::SAVE,
             Some(None) => text::CREATE_AGAIN,
             Some(Some(_)) => text::OVERWRITE,
@@ -79,8 +80,8 @@ impl Draft {
     /// Returns whether to save. Asks for confirmation if the edit replaces a JSON object or array
     /// with invalid JSON.
     fn confirm_save(&self, base: Option<&KeyValue>) -> bool {
-        let replaced = self.conflicting().map_or(base, Option::as_deref);
-        let (Some(old), Ok(Edit { value: Some(new), .. })) = (replaced, self.edit()) else {
+        let replaced = self.conflicting_value().map_or(base, Option::as_deref);
+        let (Some(old), Ok(Edit { value: Some(new), .. })) = (replaced, self.to_edit()) else {
             return true;
         };
         let check = |bytes: &[u8]| serde_json::from_slice::<IgnoredAny>(bytes);
@@ -92,7 +93,7 @@ impl Draft {
         }
     }
 
-    fn edit(&self) -> Result<Edit, &'static str> {
+    fn to_edit(&self) -> Result<Edit, &'static str> {
         let key = escapes::parse(&self.key).ok_or(text::BAD_ESCAPE)?;
         if key.is_empty() {
             return Err(text::EMPTY_KEY);
@@ -101,7 +102,7 @@ impl Draft {
             true => escapes::parse(&self.value).ok_or(text::BAD_ESCAPE)?,
             false => self.value.clone().into_bytes(),
         };
-        let mod_revision = match self.conflicting() {
+        let mod_revision = match self.conflicting_value() {
             Some(conflicting) => conflicting.as_ref().map_or(0, |kv| kv.mod_revision),
             None => self.mod_revision,
         };
@@ -118,10 +119,10 @@ fn use_draft(name: &Data, base: &Option<Rc<KeyValue>>) -> Rc<RefCell<Draft>> {
     });
     let draft = Rc::clone(&*draft);
     let is_dirty = draft.borrow().is_dirty();
-    // The form renders once more after its draft is discarded. The memo keeps that render from
-    // restoring the draft.
+    // The form renders once more after its draft is discarded. `use_memo` keeps that render from
+    // storing the draft as unsaved again.
     use_memo(is_dirty, |_| {
-        unsaved::set(is_dirty.then(|| Unsaved { base: base.clone(), draft: draft.clone() }));
+        unsaved::set(is_dirty.then(|| UnsavedEdit { base: base.clone(), draft: draft.clone() }));
     });
     draft
 }
@@ -147,7 +148,7 @@ pub(super) fn Editor(Props { name, base, onclose }: &Props) -> Html {
             if !draft.borrow().confirm_save(base.as_deref()) {
                 return;
             }
-            let edit = draft.borrow().edit();
+            let edit = draft.borrow().to_edit();
             draft.borrow_mut().error = edit.as_ref().err().map(ToString::to_string);
             draft.borrow_mut().is_saving = edit.is_ok();
             update.force_update();
@@ -185,8 +186,8 @@ pub(super) fn Editor(Props { name, base, onclose }: &Props) -> Html {
                     value={draft.value.clone()} autocapitalize="off" spellcheck="false"
                     oninput={input(|it| &mut it.value)} />
             </label>
-            if draft.is_escaped { <p class="faint">{ text::ESCAPED }</p> }
-            if let Some(conflicting) = draft.conflicting() { { conflict(conflicting.as_ref()) } }
+            if draft.is_escaped { <p class="faint">{ text::ESCAPING_HINT }</p> }
+            if let Some(conflicting) = draft.conflicting_value() { { conflict_notice(conflicting.as_ref()) } }
             { widgets::error_message(draft.error.as_deref()) }
             <div class="actions">
                 <button class="primary" data-testid="save" disabled={draft.is_saving}>
@@ -198,14 +199,14 @@ pub(super) fn Editor(Props { name, base, onclose }: &Props) -> Html {
     }
 }
 
-fn conflict(conflicting: Option<&Rc<KeyValue>>) -> Html {
+fn conflict_notice(conflicting: Option<&Rc<KeyValue>>) -> Html {
     html! {
         <div class="warning" data-testid="conflict">
             if let Some(kv) = conflicting {
-                <p role="alert">{ text::conflict(kv.mod_revision) }</p>
+                <p role="alert">{ text::conflict_message(kv.mod_revision) }</p>
                 <Value {kv} />
             } else {
-                <p role="alert">{ text::DELETED_MEANWHILE }</p>
+                <p role="alert">{ text::CONCURRENTLY_DELETED }</p>
             }
         </div>
     }
@@ -227,12 +228,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_conflict_permits_overwriting_only_the_key_that_it_shows() {
+    fn overwrite_after_a_conflict_applies_only_to_the_conflicting_key() {
         let conflicting = KeyValue { mod_revision: 7, ..KeyValue::default() };
         let mut draft = Draft::new(b"a", None);
         draft.conflict = Some((Data(b"a".into()), Some(Rc::new(conflicting))));
-        assert_eq!(draft.edit().unwrap().mod_revision, 7);
+        assert_eq!(draft.to_edit().unwrap().mod_revision, 7);
         draft.key.push('b');
-        assert_eq!(draft.edit().unwrap().mod_revision, 0);
+        assert_eq!(draft.to_edit().unwrap().mod_revision, 0);
     }
 }

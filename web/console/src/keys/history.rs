@@ -15,14 +15,14 @@ use crate::widgets;
 #[derive(Properties, PartialEq)]
 pub(super) struct Props {
     pub(super) name: Data,
-    /// The first page. It has at least one version.
+    /// The first page of the key's history. It has at least one version.
     pub(super) latest: Rc<KeyHistory>,
 }
 
 #[component]
 pub(super) fn KeyHistoryView(Props { name, latest }: &Props) -> Html {
     let cursors = use_state(Vec::new);
-    let selected = use_state(|| None::<[Endpoint; 2]>);
+    let selected = use_state(|| None::<[DiffEndpoint; 2]>);
     let older = use_poll(
         GetHistory { key: name.clone(), before: cursors.last().copied() },
         0,
@@ -30,11 +30,11 @@ pub(super) fn KeyHistoryView(Props { name, latest }: &Props) -> Html {
     );
     let page = if cursors.is_empty() { Some(latest.clone()) } else { older.value };
     let compacted = latest.compact_revision;
-    let endpoint = |revision: i64| Endpoint { revision, read_at: revision.max(compacted) };
+    let endpoint = |revision: i64| DiffEndpoint { revision, read_at: revision.max(compacted) };
     let listed =
         |index: usize| latest.versions.get(index).map(|version| endpoint(version.revision));
     // Until the user selects revisions, show the diff of the latest change.
-    let endpoints = selected.or(listed(1).zip(listed(0)).map(<[Endpoint; 2]>::from));
+    let endpoints = selected.or(listed(1).zip(listed(0)).map(<[DiffEndpoint; 2]>::from));
     let radio = |side: usize, revision: i64| {
         let (selected, mut next) =
             (selected.setter(), endpoints.unwrap_or([endpoint(revision); 2]));
@@ -72,7 +72,7 @@ pub(super) fn KeyHistoryView(Props { name, latest }: &Props) -> Html {
                     { widgets::loading(older.error.as_ref()) }
                 }
                 { widgets::pager(&cursors, next.map(|version| version.revision)) }
-                if compacted > 0 { <p class="faint">{ text::compacted(compacted) }</p> }
+                if compacted > 0 { <p class="faint">{ text::compacted_note(compacted) }</p> }
             </div>
             if let Some(endpoints) = endpoints { { revision_diff(name, endpoints) } }
         </div>
@@ -81,14 +81,14 @@ pub(super) fn KeyHistoryView(Props { name, latest }: &Props) -> Html {
 
 /// One side of a diff.
 #[derive(Clone, Copy, PartialEq)]
-struct Endpoint {
+struct DiffEndpoint {
     revision: i64,
     /// The revision to read at. The last change before a compaction can be read only at the
     /// compaction's revision.
     read_at: i64,
 }
 
-fn revision_diff(key: &Data, [from, to]: [Endpoint; 2]) -> Html {
+fn revision_diff(key: &Data, [from, to]: [DiffEndpoint; 2]) -> Html {
     let undo = Location::undo_key(key, from.read_at);
     html! {
         <div class="region">

@@ -32,7 +32,7 @@ pub(super) fn NewLease() -> Html {
                         ref={ttl} />
                 </label>
             </Form>
-            if let Some(lease) = &*granted { { widgets::status(&text::granted(lease)) } }
+            if let Some(lease) = &*granted { { widgets::status(&text::lease_granted_message(lease)) } }
         </div>
     }
 }
@@ -74,7 +74,8 @@ pub(super) fn LeaseActions(Props { lease, keys }: &Props) -> Html {
         let is_attaching = is_attaching.setter();
         move || {
             is_attaching.set(true);
-            // The form may be open already.
+            // Focus the field explicitly, because autofocus has no effect if the form is already
+            // open.
             browser::focus(&input);
         }
     };

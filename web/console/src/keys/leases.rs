@@ -1,7 +1,7 @@
 //! The leases, with their remaining time and their keys.
 
 use coracle_api::console::{Lease, ListLeases};
-use coracle_web::strings::and_more;
+use coracle_web::strings::overflow_label;
 use yew::prelude::*;
 
 use super::POLL_INTERVAL_MS;
@@ -25,7 +25,7 @@ pub(crate) fn Leases(props: &Props) -> Html {
     html! {
         <section class="box" aria-label={text::LEASES}>
             if let Some(list) = &polled.value {
-                <h2>{ text::leases(list.count) }</h2>
+                <h2>{ text::lease_count(list.count) }</h2>
                 { widgets::poll_error(polled.error.as_ref()) }
                 if list.count > 0 {
                     { widgets::table("leases", &text::LEASE_COLUMNS, list.leases.iter().map(row)) }
@@ -49,9 +49,10 @@ fn row(lease: &Lease, can_write: bool) -> Html {
             <th scope="row" class="bytes">{ &id }</th>
             <td>{ text::time_left(lease) }{ widgets::meter(percent as u64, false) }</td>
             <td>
-                // Always a single child, so that adding a key does not remount the open form.
+                // Render the keys as a single child, so that adding a key does not shift and
+                // remount the open form.
                 { keys.collect::<Html>() }
-                if more > 0 { <small>{ and_more(more) }</small> }
+                if more > 0 { <small>{ overflow_label(more) }</small> }
                 if can_write { <LeaseActions lease={id} keys={lease.key_count} /> }
             </td>
         </tr>

@@ -1,12 +1,12 @@
 //! The locks and elections, with their holders and waiters.
 
 use coracle_api::console::{Contender, Data, ListLocks, Lock};
-use coracle_web::strings::and_more;
+use coracle_web::strings::overflow_label;
 use yew::prelude::*;
 
 use crate::controls::{BytesInput, use_bytes_input};
 use crate::location::{Location, View};
-use crate::poll::{RETRY_MS, refresh_delay, use_poll};
+use crate::poll::{RETRY_DELAY_MS, refresh_delay, use_poll};
 use crate::strings::{self, callers as text};
 use crate::{escapes, widgets};
 
@@ -19,7 +19,7 @@ pub(crate) struct Props {
 #[component]
 pub(crate) fn LockList(Props { prefix, onprefix }: &Props) -> Html {
     let polled = use_poll(ListLocks { prefix: prefix.clone() }, 0, |_, found| {
-        Some(found.map_or(RETRY_MS, |found| refresh_delay(found.refresh_after_ms)))
+        Some(found.map_or(RETRY_DELAY_MS, |found| refresh_delay(found.refresh_after_ms)))
     });
     let BytesInput { value, oninput } = use_bytes_input(prefix, onprefix);
     let content = html! {
@@ -31,11 +31,11 @@ pub(crate) fn LockList(Props { prefix, onprefix }: &Props) -> Html {
             if let Some(found) = &polled.value {
                 { widgets::poll_error(polled.error.as_ref()) }
                 if found.locks.is_empty() {
-                    { widgets::faint(strings::NONE) }
+                    { widgets::muted_text(strings::NONE) }
                 } else {
                     { widgets::table("locks", &text::LOCK_COLUMNS, found.locks.iter().map(row)) }
                 }
-                if found.has_more { { widgets::faint(text::MORE_LOCKS) } }
+                if found.has_more { { widgets::muted_text(text::MORE_LOCKS) } }
             } else {
                 { widgets::loading(polled.error.as_ref()) }
             }
@@ -50,20 +50,20 @@ fn row(lock: &Lock) -> Html {
     html! {
         <tr>
             <th scope="row">{ widgets::link(&keys, widgets::key(&lock.name)) }</th>
-            <td>{ contender(&lock.holder) }</td>
+            <td>{ render_contender(&lock.holder) }</td>
             <td>
-                if lock.waiters.is_empty() { { widgets::faint(strings::NONE) } }
-                { for lock.waiters.iter().map(contender) }
-                if more > 0 { <small>{ and_more(more) }</small> }
+                if lock.waiters.is_empty() { { widgets::muted_text(strings::NONE) } }
+                { for lock.waiters.iter().map(render_contender) }
+                if more > 0 { <small>{ overflow_label(more) }</small> }
             </td>
         </tr>
     }
 }
 
-fn contender(contender: &Contender) -> Html {
+fn render_contender(contender: &Contender) -> Html {
     let caller = match &contender.who {
         Some(who) => {
-            let requests = Location { who: who.clone(), ..Location::new(View::Clients, b"") };
+            let requests = Location { caller: who.clone(), ..Location::new(View::Clients, b"") };
             widgets::link(&requests, strings::format_caller(who))
         }
         None if contender.lease.is_none() => widgets::key_link(&contender.key),

@@ -11,7 +11,7 @@ use crate::strings::keys as text;
 use crate::{browser, escapes, widgets};
 
 /// A page is complete once the responses so far contain at least this many keys.
-const PAGE_KEYS: usize = 100;
+const PAGE_KEYS_MIN: usize = 100;
 
 #[derive(Properties, PartialEq)]
 pub(crate) struct Props {
@@ -25,17 +25,17 @@ struct Page {
     /// The start key of each page from the second to this one.
     cursors: Vec<Data>,
     keys: Vec<Data>,
-    next: Option<Data>,
+    next_cursor: Option<Data>,
 }
 
 async fn load(api: &Api, search: &Search, cursors: Vec<Data>) -> Result<Page, Error> {
-    let next = cursors.last().cloned();
-    let mut page = Page { search: search.clone(), next, cursors, keys: Vec::new() };
+    let next_cursor = cursors.last().cloned();
+    let mut page = Page { search: search.clone(), next_cursor, cursors, keys: Vec::new() };
     loop {
-        let found = api.call(&Search { from: page.next, ..search.clone() }).await?;
+        let found = api.call(&Search { from: page.next_cursor, ..search.clone() }).await?;
         page.keys.extend(found.kvs.into_iter().map(|kv| kv.key));
-        page.next = found.next;
-        if page.next.is_none() || page.keys.len() >= PAGE_KEYS {
+        page.next_cursor = found.next;
+        if page.next_cursor.is_none() || page.keys.len() >= PAGE_KEYS_MIN {
             return Ok(page);
         }
     }
@@ -67,8 +67,8 @@ pub(crate) fn SearchResults(Props { search, item }: &Props) -> Html {
     };
     let row =
         |key: &Data| html! { <li key={escapes::single_line(key)}>{ item.emit(key.clone()) }</li> };
-    loaded.render(|Page { cursors, keys, next, .. }| {
-        let number = (next.is_some() || !cursors.is_empty()).then_some(cursors.len() + 1);
+    loaded.render(|Page { cursors, keys, next_cursor, .. }| {
+        let number = (next_cursor.is_some() || !cursors.is_empty()).then_some(cursors.len() + 1);
         html! {
             <>
                 { widgets::status(&text::result_count(keys.len() as u64, number)) }
@@ -79,7 +79,7 @@ pub(crate) fn SearchResults(Props { search, item }: &Props) -> Html {
                     if let Some((_, earlier)) = cursors.split_last() {
                         { button_to("previous-found", text::PREVIOUS, earlier.to_vec()) }
                     }
-                    if let Some(next) = next.clone() {
+                    if let Some(next) = next_cursor.clone() {
                         { button_to("next-found", text::NEXT, [&cursors[..], &[next]].concat()) }
                     }
                 </div>

@@ -26,7 +26,7 @@ enum Transfer {
 pub(super) fn Toolbar(Props { prefix, can_write }: &Props) -> Html {
     let query = use_state_eq(Data::default);
     let transfer = use_state(|| None);
-    // Each transfer gets a new Yew key, which unmounts and so cancels the previous one.
+    // Each export or import gets a new Yew key, which unmounts the previous one and so cancels it.
     let transfers = use_state(|| 0_u32);
     let file_field = use_node_ref();
     let key = *transfers;

@@ -1,6 +1,6 @@
 //! Stores the unsaved edit, and asks for confirmation before discarding it.
 //!
-//! It is stored outside the components, because they are all remounted when a token expires.
+//! The edit is stored outside the components, because they are all remounted when a token expires.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -12,23 +12,23 @@ use crate::browser;
 use crate::strings::keys as text;
 
 #[derive(Clone)]
-pub(super) struct Unsaved {
+pub(super) struct UnsavedEdit {
     /// The key-value pair being edited, or `None` for a new key.
     pub(super) base: Option<Rc<KeyValue>>,
     pub(super) draft: Rc<RefCell<Draft>>,
 }
 
 thread_local! {
-    static UNSAVED: RefCell<Option<Unsaved>> = const { RefCell::new(None) };
-    static USER: RefCell<Option<String>> = const { RefCell::new(None) };
+    static UNSAVED_EDIT: RefCell<Option<UnsavedEdit>> = const { RefCell::new(None) };
+    static CURRENT_USER: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
-pub(super) fn get() -> Option<Unsaved> {
-    UNSAVED.with_borrow(Clone::clone)
+pub(super) fn get() -> Option<UnsavedEdit> {
+    UNSAVED_EDIT.with_borrow(Clone::clone)
 }
 
-pub(super) fn set(unsaved: Option<Unsaved>) {
-    UNSAVED.set(unsaved);
+pub(super) fn set(unsaved: Option<UnsavedEdit>) {
+    UNSAVED_EDIT.set(unsaved);
 }
 
 pub(crate) fn exists() -> bool {
@@ -46,7 +46,7 @@ pub(crate) fn confirm_discard() -> bool {
 /// Records the current user. Discards another user's edit, which may contain a value that this user
 /// must not read.
 pub(crate) fn set_current_user(user: &str) {
-    if USER.replace(Some(user.to_owned())).is_some_and(|earlier| earlier != user) {
+    if CURRENT_USER.replace(Some(user.to_owned())).is_some_and(|earlier| earlier != user) {
         set(None);
     }
 }

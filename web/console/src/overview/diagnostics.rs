@@ -32,7 +32,7 @@ pub(super) fn slow_requests(observation: &Observation) -> Html {
         };
         html! {
             <tr>
-                <td>{ text::ago(observation.cluster.now_ms.saturating_sub(request.at_ms)) }</td>
+                <td>{ text::time_ago(observation.cluster.now_ms.saturating_sub(request.at_ms)) }</td>
                 <td>
                     { &request.method }{ " " }
                     if let Some(key) = &request.key {
@@ -51,19 +51,19 @@ pub(super) fn slow_requests(observation: &Observation) -> Html {
     let rows = all.iter().take(SLOW_REQUESTS_MAX).map(row);
     let content = html! {
         if all.is_empty() {
-            { widgets::faint(text::NO_SLOW_REQUESTS) }
+            { widgets::muted_text(text::NO_SLOW_REQUESTS) }
         } else {
             { widgets::table("slow", &text::SLOW_COLUMNS, rows) }
             if observation.cluster.is_restricted {
-                { widgets::permission_notice(permissions::SLOW_REQUESTS) }
+                { widgets::permission_notice(permissions::SLOW_REQUESTS_RESTRICTED) }
             }
         }
     };
     widgets::section("slow-requests", text::SLOW_REQUESTS, content)
 }
 
-/// Lists self-healing events. Repairs of corruption are sorted first, so that they stay in the
-/// list.
+/// Lists self-healing events. Corruption repairs are sorted first, so that truncating the list does
+/// not drop them.
 pub(super) fn self_healing(observation: &Observation) -> Html {
     let mut all = Vec::new();
     for (member, report) in observation.reports() {
@@ -73,7 +73,7 @@ pub(super) fn self_healing(observation: &Observation) -> Html {
     let row = |(member, event): &(&Member, &SelfHealingEvent)| {
         html! {
             <tr>
-                <td>{ text::ago(observation.cluster.now_ms.saturating_sub(event.at_ms)) }</td>
+                <td>{ text::time_ago(observation.cluster.now_ms.saturating_sub(event.at_ms)) }</td>
                 <td>{ strings::member_name(member) }{ " " }{ event.text.to_string() }</td>
             </tr>
         }

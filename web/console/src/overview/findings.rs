@@ -14,7 +14,8 @@ use crate::strings::warnings::{AdviceLayout, DetailsView, Severity, Warning, war
 use crate::strings::{overview as text, permissions};
 use crate::widgets;
 
-/// All findings. Their commands use `coracle`, because `etcdctl` and the like may not be installed.
+/// Returns all findings. Their suggested commands use `coracle`, because `etcdctl` and the like may
+/// not be installed.
 pub(crate) fn all_findings(observation: &Observation) -> Vec<Warning> {
     let mut all = warnings(observation);
     for line in all.iter_mut().flat_map(|finding| &mut finding.commands) {
@@ -33,25 +34,26 @@ pub(crate) struct FindingGroup<'a> {
 /// The findings that the overview always shows, and those that are collapsed until clicked.
 pub(crate) struct GroupedFindings<'a> {
     /// The most severe group. Its `others` also includes the critical findings of other kinds.
-    pub(crate) shown: Option<FindingGroup<'a>>,
+    pub(crate) visible: Option<FindingGroup<'a>>,
     pub(crate) collapsed: Vec<FindingGroup<'a>>,
 }
 
 /// Groups the findings by kind. `all` must be sorted by severity, most severe first.
 pub(crate) fn group_findings(all: &[Warning]) -> GroupedFindings<'_> {
     let worst = all.first().filter(|first| first.severity != Severity::Note);
-    let mut shown = worst.map(|first| FindingGroup { first, others: Vec::new() });
+    let mut visible = worst.map(|first| FindingGroup { first, others: Vec::new() });
     let mut collapsed = Vec::<FindingGroup>::new();
-    for finding in &all[usize::from(shown.is_some())..] {
+    for finding in &all[usize::from(visible.is_some())..] {
         let is_same_kind = |group: &FindingGroup| group.first.kind == finding.kind;
-        let worst =
-            shown.as_mut().filter(|it| is_same_kind(it) || finding.severity == Severity::Critical);
+        let worst = visible
+            .as_mut()
+            .filter(|it| is_same_kind(it) || finding.severity == Severity::Critical);
         match worst.or_else(|| collapsed.iter_mut().find(|group| is_same_kind(group))) {
             Some(group) => group.others.push(finding),
             None => collapsed.push(FindingGroup { first: finding, others: Vec::new() }),
         }
     }
-    GroupedFindings { shown, collapsed }
+    GroupedFindings { visible, collapsed }
 }
 
 #[derive(Properties, PartialEq)]
@@ -67,7 +69,7 @@ pub(super) struct Props {
 pub(super) fn Findings(Props { health, all, is_unreachable, is_restricted }: &Props) -> Html {
     let control = use_view_control();
     let is_open = use_state(|| false);
-    let GroupedFindings { shown, collapsed } = group_findings(all);
+    let GroupedFindings { visible, collapsed } = group_findings(all);
     let notes = collapsed.iter().filter(|group| group.first.severity == Severity::Note).count();
     let warnings = collapsed.len() - notes;
     let onclick = {
@@ -80,7 +82,7 @@ pub(super) fn Findings(Props { health, all, is_unreachable, is_restricted }: &Pr
                 <p data-testid="situation" aria-live="polite">
                     <b>{ &health.verdict }</b>{ " " }{ &health.reason }
                 </p>
-                if shown.is_none() && !is_unreachable {
+                if visible.is_none() && !is_unreachable {
                     <span class="all-well" data-testid="no-warnings">{ text::NO_WARNINGS }</span>
                 }
                 if !collapsed.is_empty() {
@@ -91,8 +93,8 @@ pub(super) fn Findings(Props { health, all, is_unreachable, is_restricted }: &Pr
                     </button>
                 }
             </div>
-            if *is_restricted { { widgets::permission_notice(permissions::FINDINGS) } }
-            if let Some(group) = &shown { { card(&control, group, true) } }
+            if *is_restricted { { widgets::permission_notice(permissions::FINDINGS_RESTRICTED) } }
+            if let Some(group) = &visible { { card(&control, group, true) } }
             if *is_open { <>{ for collapsed.iter().map(|group| card(&control, group, false)) }</> }
         </section>
     }
@@ -176,7 +178,7 @@ fn highlight_flags(text: &str) -> Html {
 
 /// The link to the view that has a finding's details.
 fn details_link(finding: &Warning, class: &'static str) -> Html {
-    // Notes cover the last hour.
+    // Findings of severity `Note` cover the last hour, so link to that period.
     let seconds = (finding.severity == Severity::Note).then_some(3_600);
     let recent = |view| Location { seconds, ..Location::new(view, b"") };
     let tab = match finding.kind {
@@ -206,8 +208,8 @@ fn commands(control: &ViewControl, finding: &Warning) -> Html {
     }
 }
 
-/// A command with a copy button. A command that contains a revision may change too often for the
-/// user to select its text.
+/// Renders a command with a copy button. The button is needed because a command that contains a
+/// revision may change too often for the user to select its text.
 fn command(control: &ViewControl, line: &str, is_irreversible: bool) -> Html {
     let control = control.clone();
     let copied = line.to_owned();
@@ -216,7 +218,7 @@ fn command(control: &ViewControl, line: &str, is_irreversible: bool) -> Html {
         let copied = copied.clone();
         spawn_local(async move {
             let is_copied = dom::url::copy_to_clipboard(&copied).await;
-            control.notice(if is_copied { text::COPIED } else { text::NOT_COPIED });
+            control.show_notice(if is_copied { text::COPIED } else { text::NOT_COPIED });
         });
     };
     html! {

@@ -1,4 +1,4 @@
-//! The members as a ring and as a table, and the cluster-wide totals.
+//! Renders the members as a ring diagram and as a table, and the cluster-wide totals.
 
 use coracle_api::console::{Member, Report};
 use coracle_core::trace::Role;
@@ -30,7 +30,7 @@ pub(super) fn members(observation: &Observation, actions: &ActionSink) -> Html {
                         { icon(Icon::Heal) }{ HEAL }
                     </button>
                 } else if let Some(local) = observation.member(observation.cluster.viewpoint) {
-                    <small>{ text::serves_page(&strings::member_name(local)) }</small>
+                    <small>{ text::serving_member_note(&strings::member_name(local)) }</small>
                 }
             </header>
             <div class="members-body">
@@ -87,7 +87,7 @@ fn highlight_if(value: String, is_bad: bool) -> Html {
 fn cells(report: &Report, trend: Trend, problem: Option<String>) -> Html {
     let placeholder = |reason: &str| html! { <small>{ reason }</small> };
     let disk = &report.disk;
-    let log = match trend.lag.map(text::behind).or(problem) {
+    let log = match trend.lag.map(text::entry_lag_label).or(problem) {
         Some(problem) => highlight_if(problem, true),
         None if report.refuses_clients => highlight_if(text::DIVERGED.to_owned(), true),
         None if report.leader.is_some() => text::UP_TO_DATE.into(),
@@ -145,7 +145,7 @@ fn totals(observation: &Observation) -> Html {
                 if reporting < all { { text::partial_suffix(reporting, all) } }
             </span>
             <span>{ highlight_if(text::alarms(&alarms), !alarms.is_empty()) }</span>
-            <span>{ highlight_if(text::expiry(left), left.is_some_and(|left| left <= 0)) }</span>
+            <span>{ highlight_if(text::certificate_expiry(left), left.is_some_and(|left| left <= 0)) }</span>
         </footer>
     }
 }

@@ -1,18 +1,18 @@
-//! The overview: the console's start page, and the lists at its bottom.
+//! The overview, which is the console's start page.
 //!
 //! | module | holds |
 //! |---|---|
 //! | [`findings`] | the health summary and the findings |
 //! | [`stats`], [`trends`] | the four statistics, and their cards with charts |
 //! | [`members`], [`panels`] | the ring and the table, and the popover of a member or a link |
-//! | [`recent`] | the latest events |
+//! | [`recent_events`] | the latest events |
 //! | [`diagnostics`], [`usage`] | slow requests and self-healing events; the largest prefixes |
 
 mod diagnostics;
 pub(crate) mod findings;
 mod members;
 mod panels;
-mod recent;
+mod recent_events;
 pub(crate) mod stats;
 mod trends;
 mod usage;
@@ -31,7 +31,7 @@ use self::findings::Findings;
 pub(crate) use self::trends::BackupLagHistory;
 use self::trends::HistoryCharts;
 use self::usage::Prefixes;
-use crate::activity::{DAY, TimelineCache};
+use crate::activity::{DAY_SECS, TimelineCache};
 use crate::api::Error;
 use crate::history::DeletedKeys;
 use crate::poll::use_poll;
@@ -59,7 +59,8 @@ pub(super) fn Overview(
     Props { observation, health, backup_lag, cache, is_unreachable, session }: &Props,
 ) -> Html {
     let actions = use_actions();
-    let slowest = stats::slowest(observation).map(|(member, _)| strings::member_name(member));
+    let slowest =
+        stats::slowest_member(observation).map(|(member, _)| strings::member_name(member));
     let activity = use_activity_panels(cache, quota(observation), slowest);
     use_popover();
     let content = {
@@ -77,7 +78,7 @@ pub(super) fn Overview(
                 <div class="present">
                     { members::members(observation, &actions) }
                     <div id="panel-inspect" tabindex="-1"><Popover {content} /></div>
-                    { recent::card(activity.events.clone()) }
+                    { recent_events::card(activity.events.clone()) }
                 </div>
             </div>
             <div class="columns">
@@ -106,7 +107,7 @@ struct ActivityPanels {
     events: Html,
 }
 
-/// A response that is compared by pointer, because it is large.
+/// A timeline response that is compared by pointer, because it is too large to compare by value.
 struct TimelineRef(Option<Rc<MemberResponses<Timeline>>>);
 
 impl PartialEq for TimelineRef {
@@ -122,28 +123,29 @@ fn use_activity_panels(
     slowest: Option<String>,
 ) -> Rc<ActivityPanels> {
     let last = |seconds| GetTimeline { seconds, until_ms: None };
-    let hour = use_poll(last(trends::SECONDS), 0, |_, _| Some(HOUR_POLL_MS));
-    let day = use_poll(last(DAY), 0, |_, found| Some(found.map_or(HOUR_POLL_MS, |_| DAY_POLL_MS)));
+    let hour = use_poll(last(trends::CHART_PERIOD_SECS), 0, |_, _| Some(HOUR_POLL_MS));
+    let day =
+        use_poll(last(DAY_SECS), 0, |_, found| Some(found.map_or(HOUR_POLL_MS, |_| DAY_POLL_MS)));
     let inputs = (TimelineRef(hour.value), TimelineRef(day.value), hour.error, quota, slowest);
     use_memo(inputs, |(TimelineRef(hour), TimelineRef(day), error, quota, slowest)| match hour {
         Some(hour) => {
-            let hour = cache.merge(&last(trends::SECONDS), hour);
-            let day = day.as_ref().map(|day| cache.merge(&last(DAY), day));
+            let hour = cache.merge(&last(trends::CHART_PERIOD_SECS), hour);
+            let day = day.as_ref().map(|day| cache.merge(&last(DAY_SECS), day));
             let charts = HistoryCharts::new(&hour, *quota, slowest.as_deref());
-            ActivityPanels { charts, events: recent::list(&hour, day.as_ref()) }
+            ActivityPanels { charts, events: recent_events::list(&hour, day.as_ref()) }
         }
         None => {
             let message =
                 error.as_ref().map_or_else(|| strings::LOADING.to_owned(), Error::message);
             ActivityPanels {
                 charts: HistoryCharts::placeholder(&message),
-                events: widgets::faint(&message),
+                events: widgets::muted_text(&message),
             }
         }
     })
 }
 
-/// Forwards key presses to the ring, and keeps its popover positioned.
+/// Forwards key presses to the ring diagram, and keeps its popover positioned.
 #[hook]
 fn use_popover() {
     let (control, actions) = (use_view_control(), use_actions());

@@ -1,4 +1,4 @@
-//! The content of the popover for a real member or link.
+//! The content of the popover for the selected member or link.
 
 use coracle_api::console::{Data, Edit, EditResult, Member};
 use coracle_ctl::findings::leadership::cannot_reach;
@@ -40,10 +40,10 @@ pub(super) fn panel(observation: &Observation, selection: &Selection, can_write:
                     text::no_connection(&strings::member_name(from), &strings::member_name(to))
                 })
                 .collect();
-            let ends = panels::both_ends(&strings::member_name(one), &strings::member_name(other));
+            let ends = panels::join_ends(&strings::member_name(one), &strings::member_name(other));
             html! {
                 <div class="inspect" data-testid="link-panel">
-                    <h2>{ panels::link(&ends) }</h2>
+                    <h2>{ panels::link_heading(&ends) }</h2>
                     <p>if missing.is_empty() { { text::CONNECTED } }{ missing.join(" ") }</p>
                     if let Some(rtt) = observation.round_trip(one, other) {
                         <p>{ text::round_trip(rtt.median_ms) }</p>
@@ -63,7 +63,7 @@ fn properties(member: &Member) -> Html {
         (text::CLIENT_URLS, Some(member.client_urls.join(" "))),
         (text::PEER_URLS, Some(member.peer_urls.join(" "))),
         (text::RELEASE, report.map(|it| it.release.clone())),
-        (text::LOG, report.map(|it| text::log(it.last_index, it.committed))),
+        (text::LOG, report.map(|it| text::log_summary(it.last_index, it.committed))),
         (text::APPLIED, report.map(|it| strings::format_count(it.applied))),
         (text::QUOTA, report.and_then(|it| it.disk.quota).map(strings::format_size)),
         (text::IN_USE, report.map(|it| strings::format_size(it.disk.size_in_use))),
@@ -85,7 +85,7 @@ struct TryWriteProps {
 #[component]
 fn TryWrite(props: &TryWriteProps) -> Html {
     let (api, node) = (use_api(), props.node);
-    // The outcome's name, for style sheets and tests, and its message.
+    // The write's outcome: an identifier for style sheets and tests, and a message for the user.
     let outcome = use_state(|| ("none", String::new()));
     let onclick = {
         let (outcome, value) = (outcome.clone(), text::test_write_value(&props.name));

@@ -13,11 +13,11 @@ pub(crate) struct Stat {
     /// `None` if the value is unknown, in which case `note` gives the reason.
     pub(crate) value: Option<String>,
     pub(crate) note: String,
-    pub(crate) is_bad: bool,
+    pub(crate) is_warning: bool,
 }
 
 fn unavailable(reason: &str) -> Stat {
-    Stat { value: None, note: reason.to_owned(), is_bad: false }
+    Stat { value: None, note: reason.to_owned(), is_warning: false }
 }
 
 /// The sample of the last ten seconds from each member that reports one.
@@ -31,7 +31,7 @@ fn partial_note(observation: &Observation, counted: usize) -> Option<String> {
     (counted < all).then(|| text::partial_note(counted, all))
 }
 
-pub(crate) fn requests(observation: &Observation) -> Stat {
+pub(crate) fn request_rate_stat(observation: &Observation) -> Stat {
     let rates: Vec<_> =
         samples(observation).filter_map(|(_, sample)| request_rate(sample)).collect();
     if rates.is_empty() {
@@ -44,8 +44,9 @@ pub(crate) fn requests(observation: &Observation) -> Stat {
     let failed = samples(observation).map(|(_, sample)| sample.failed).sum();
     Stat {
         value: Some(format_number(rates.iter().sum())),
-        note: partial_note(observation, rates.len()).unwrap_or_else(|| text::failed(failed)),
-        is_bad: false,
+        note: partial_note(observation, rates.len())
+            .unwrap_or_else(|| text::failed_requests_note(failed)),
+        is_warning: false,
     }
 }
 
@@ -55,15 +56,15 @@ fn no_sample_reason(observation: &Observation) -> &'static str {
 }
 
 /// The member with the highest p99 latency, and that latency in milliseconds.
-pub(super) fn slowest(observation: &Observation) -> Option<(&Member, f64)> {
+pub(super) fn slowest_member(observation: &Observation) -> Option<(&Member, f64)> {
     let times =
         samples(observation).filter_map(|(member, sample)| Some((member, sample.p99_ms()?)));
     times.max_by(|one, other| one.1.total_cmp(&other.1))
 }
 
-pub(crate) fn request_latency(observation: &Observation) -> Stat {
+pub(crate) fn request_latency_stat(observation: &Observation) -> Stat {
     let counted = samples(observation).filter(|(_, sample)| !lacks_p99(sample)).count();
-    let Some((slowest, millis)) = slowest(observation) else {
+    let Some((slowest, millis)) = slowest_member(observation) else {
         let is_idle = counted > 0 && counted == samples(observation).count();
         return unavailable(if is_idle {
             text::NO_REQUESTS
@@ -72,14 +73,14 @@ pub(crate) fn request_latency(observation: &Observation) -> Stat {
         });
     };
     let note = partial_note(observation, counted).unwrap_or_else(|| match counted {
-        1 => text::LAST_SECONDS.to_owned(),
-        _ => text::slowest(&strings::member_name(slowest)),
+        1 => text::LAST_10_SECONDS.to_owned(),
+        _ => text::slowest_member_note(&strings::member_name(slowest)),
     });
-    Stat { value: Some(strings::format_millis(millis)), note, is_bad: false }
+    Stat { value: Some(strings::format_millis(millis)), note, is_warning: false }
 }
 
 /// The database size of the member that is closest to its quota.
-pub(crate) fn size(observation: &Observation) -> Stat {
+pub(crate) fn db_size_stat(observation: &Observation) -> Stat {
     let reports = observation.reports().map(|(_, report)| report);
     let Some(fullest) = reports.max_by_key(|it| (percent_of_quota(it), it.disk.size)) else {
         return unavailable(text::NO_REPORTS);
@@ -87,18 +88,18 @@ pub(crate) fn size(observation: &Observation) -> Stat {
     Stat {
         value: Some(strings::format_size(fullest.disk.size)),
         note: text::quota_usage(percent_of_quota(fullest)),
-        is_bad: is_nearly_full(fullest),
+        is_warning: is_nearly_full(fullest),
     }
 }
 
-pub(crate) fn backup(observation: &Observation) -> Stat {
+pub(crate) fn backup_lag_stat(observation: &Observation) -> Stat {
     let Some(backup) = newest_backup(observation) else {
         let is_certain = partial_note(observation, observation.reports().count()).is_none();
         return unavailable(if is_certain { text::NO_BACKUP } else { text::NO_KNOWN_BACKUP });
     };
     Stat {
         value: Some(text::backup_lag(backup.lag_ms)),
-        note: text::backed_up(backup.revision),
-        is_bad: backup.lag_ms > backup.max_lag_ms,
+        note: text::backup_revision_note(backup.revision),
+        is_warning: backup.lag_ms > backup.max_lag_ms,
     }
 }

@@ -19,7 +19,7 @@ use crate::strings::warnings::newest_backup;
 use crate::widgets;
 
 /// The period that the charts cover. It is shorter if the cluster has less history.
-pub(super) const SECONDS: u64 = 3_600;
+pub(super) const CHART_PERIOD_SECS: u64 = 3_600;
 const PERIOD_MIN_MS: u64 = 120_000;
 /// The step and the maximum period of the backup lag chart.
 const LAG_STEP_MS: u64 = 3_000;
@@ -36,7 +36,7 @@ pub(crate) struct BackupLagHistory {
 }
 
 impl BackupLagHistory {
-    pub(crate) fn note(&mut self, observation: &Observation) {
+    pub(crate) fn record(&mut self, observation: &Observation) {
         let Some(backup) = newest_backup(observation) else { return };
         let step = observation.cluster.now_ms / LAG_STEP_MS * LAG_STEP_MS;
         self.values.retain(|time, _| step.abs_diff(*time) < LAG_WINDOW_MS);
@@ -46,8 +46,8 @@ impl BackupLagHistory {
         self.add(step, backup.lag_ms as f64);
     }
 
-    /// Adds a sample, and interpolates the steps since the previous one. A busy page misses steps,
-    /// which would otherwise break the line into dots.
+    /// Adds a sample, and interpolates the steps since the previous one. A busy browser tab misses
+    /// steps, which would otherwise break the line into dots.
     fn add(&mut self, step: u64, lag: f64) {
         if let Some((&last, &before)) = self.values.last_key_value()
             && (last..=last + INTERPOLATE_MAX_MS).contains(&step)
@@ -64,7 +64,7 @@ impl BackupLagHistory {
     fn chart(&self, observation: &Observation) -> Html {
         let first = self.values.first_key_value().map(|(time, _)| *time);
         let Some((backup, from)) = newest_backup(observation).zip(first) else {
-            return empty(html! { <>{ text::BACKUP_HINT }<code>{ "--backup-to" }</code></> });
+            return empty_chart(html! { <>{ text::BACKUP_HINT }<code>{ "--backup-to" }</code></> });
         };
         let until = observation.cluster.now_ms.max(from + 2 * LAG_STEP_MS);
         let plot = Plot {
@@ -76,8 +76,8 @@ impl BackupLagHistory {
             }),
             missing_members: Vec::new(),
         };
-        let start =
-            format_hour_minute(from) + if from == self.opened_ms { text::PAGE_OPENED } else { "" };
+        let start = format_hour_minute(from)
+            + if from == self.opened_ms { text::PAGE_OPENED_SUFFIX } else { "" };
         let end = match until - from {
             length @ ..60_000 => text::seconds_later(length / 1_000),
             _ => format_hour_minute(until),
@@ -90,15 +90,15 @@ impl BackupLagHistory {
 /// The charts of the members' activity history. They are updated less often than the statistics.
 pub(super) struct HistoryCharts {
     requests: Html,
-    time: Html,
+    latency: Html,
     size: Html,
 }
 
 impl HistoryCharts {
     /// Shows `message` in place of each chart.
     pub(super) fn placeholder(message: &str) -> HistoryCharts {
-        let chart = empty(message.into());
-        HistoryCharts { requests: chart.clone(), time: chart.clone(), size: chart }
+        let chart = empty_chart(message.into());
+        HistoryCharts { requests: chart.clone(), latency: chart.clone(), size: chart }
     }
 
     pub(super) fn new(
@@ -109,9 +109,10 @@ impl HistoryCharts {
         let Some(step) = responses(all).map(|it| it.step_ms).max().filter(|step| *step > 0) else {
             return HistoryCharts::placeholder(text::NO_HISTORY);
         };
-        let until = all.now_ms.max(SECONDS * 1_000);
+        let until = all.now_ms.max(CHART_PERIOD_SECS * 1_000);
         let first = all.members.iter().flat_map(series::samples).map(|it| it.at_ms).min();
-        let from = first.unwrap_or(until).clamp(until - SECONDS * 1_000, until - PERIOD_MIN_MS);
+        let from =
+            first.unwrap_or(until).clamp(until - CHART_PERIOD_SECS * 1_000, until - PERIOD_MIN_MS);
         let times = [from, from.midpoint(until), until].map(format_hour_minute);
         let plot = |metric| series::plot(metric, &all.members, quota);
         let render = |plot| chart(plot, Axis { from, until, step }, &times);
@@ -119,7 +120,7 @@ impl HistoryCharts {
         let legend = highlight_slowest(&mut time.lines, slowest);
         HistoryCharts {
             requests: render(plot(Metric::AllRequests)),
-            time: html! { <>{ legend }{ render(time) }</> },
+            latency: html! { <>{ legend }{ render(time) }</> },
             size: render(plot(Metric::LargestSize)),
         }
     }
@@ -135,7 +136,7 @@ fn highlight_slowest(lines: &mut Vec<Series>, slowest: Option<&str>) -> Html {
         if let Some((highlighted, others)) = lines.split_last() {
             <p class="figure-legend" aria-hidden="true">
                 <b>{ &highlighted.name }</b>
-                if !others.is_empty() { <span>{ text::OTHERS }</span> }
+                if !others.is_empty() { <span>{ text::OTHER_MEMBERS }</span> }
             </p>
         }
     }
@@ -152,7 +153,7 @@ fn chart(plot: Plot, axis: Axis, times: &[String]) -> Html {
     }
 }
 
-fn empty(message: Html) -> Html {
+fn empty_chart(message: Html) -> Html {
     html! { <div class="figure-empty"><p>{ message }</p></div> }
 }
 
@@ -168,21 +169,21 @@ pub(super) fn cards(
     let lag_chart = backup_lag.chart(observation);
     html! {
         <div class="figure-cards">
-            { card("requests", requests, stats::requests(observation), &charts.requests) }
-            { card("time", time, stats::request_latency(observation), &charts.time) }
-            { card("size", link(Tab::Store, text::SIZE), stats::size(observation), &charts.size) }
-            { card("backup", text::BACKUP.into(), stats::backup(observation), &lag_chart) }
+            { card("requests", requests, stats::request_rate_stat(observation), &charts.requests) }
+            { card("time", time, stats::request_latency_stat(observation), &charts.latency) }
+            { card("size", link(Tab::Store, text::SIZE), stats::db_size_stat(observation), &charts.size) }
+            { card("backup", text::BACKUP.into(), stats::backup_lag_stat(observation), &lag_chart) }
         </div>
     }
 }
 
-fn card(id: &str, title: Html, Stat { value, note, is_bad }: Stat, chart: &Html) -> Html {
+fn card(id: &str, title: Html, Stat { value, note, is_warning }: Stat, chart: &Html) -> Html {
     html! {
         <div class="box figure" data-testid={format!("figure-{id}")}>
             <h2>{ title }</h2>
             <p class="figure-value">
                 if let Some(value) = value {
-                    <b class={classes!(is_bad.then_some("is-bad"))}>{ value }</b>{ " " }
+                    <b class={classes!(is_warning.then_some("is-bad"))}>{ value }</b>{ " " }
                     <small title={note.clone()}>{ note }</small>
                 } else {
                     <span>{ note }</span>

@@ -10,14 +10,14 @@ use crate::{escapes, widgets};
 
 /// The length of each list.
 const PREFIXES_MAX: usize = 5;
-/// The delay after a failure, and the minimum delay after a response.
-const RETRY_MS: u32 = 5_000;
+/// The delay before a failed request is retried, and the minimum delay between polls.
+const RETRY_DELAY_MS: u32 = 5_000;
 const POLL_MIN_MS: u32 = 1_000;
 
 fn poll_delay(request: &GetUsage, usage: Option<&Usage>) -> Option<u32> {
     let requested = |usage: &Usage| refresh_delay(usage.refresh_after_ms);
     // An exact count is expensive, so it is requested only on a click, and not polled.
-    (!request.is_exact).then(|| usage.map_or(RETRY_MS, requested).max(POLL_MIN_MS))
+    (!request.is_exact).then(|| usage.map_or(RETRY_DELAY_MS, requested).max(POLL_MIN_MS))
 }
 
 #[component]
@@ -54,7 +54,7 @@ pub(super) fn Prefixes() -> Html {
 
 fn lists(usage: &Usage) -> Html {
     if usage.by_bytes.is_empty() {
-        return widgets::faint(text::NO_KEYS);
+        return widgets::muted_text(text::NO_KEYS);
     }
     let approx = if usage.is_estimate { "≈ " } else { "" };
     let bytes = usage.by_bytes.iter().map(|it| {
@@ -76,7 +76,7 @@ fn row(prefix: &PrefixStats, amount: String, part: u64, whole: u64) -> Html {
         true => text::NO_PREFIX.to_owned(),
         false => escapes::single_line(&prefix.prefix),
     };
-    let title = format!("{name}: {}", keys::keys(prefix.keys));
+    let title = format!("{name}: {}", keys::key_count(prefix.keys));
     html! {
         <li>
             <a class="bytes" href={Location::new(View::Keys, &prefix.prefix).fragment()} {title}>

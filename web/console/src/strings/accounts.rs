@@ -1,4 +1,4 @@
-//! The strings of the view "Users".
+//! The strings of the "Users" view.
 
 use coracle_api::console::Grant;
 use coracle_ctl::prefix_range;
@@ -9,11 +9,12 @@ use crate::widgets;
 
 /// Indexed by [`Grant::access`].
 pub(crate) const ACCESS_LEVELS: [&str; 3] = ["read", "write", "read and write"];
-pub(crate) const OWN_PERMISSIONS: &str =
+pub(crate) const OWN_PERMISSIONS_NOTE: &str =
     "These are your own permissions. Only the root role can see and change everyone's.";
 pub(crate) const READ_ONLY: &str =
     "This console is read-only. Start it with --console-write to allow changes.";
-pub(crate) const HAS_MORE: &str = "Only the first 100 names are listed. Search to find others.";
+pub(crate) const LIST_TRUNCATED: &str =
+    "Only the first 100 names are listed. Search to find others.";
 pub(crate) const USERS: &str = "Users";
 pub(crate) const ROLES: &str = "Roles";
 pub(crate) const AUTH_DISABLED: &str = "Authentication is disabled, so every client has full \
@@ -33,24 +34,24 @@ pub(crate) const GRANTED_ROLE: &str = "Granted the role.";
 pub(crate) const GRANT: &str = "Grant";
 pub(crate) const NEW_PASSWORD: &str = "New password";
 pub(crate) const PASSWORD_IS_SET: &str = "Password set.";
-pub(crate) const SET: &str = "Set";
+pub(crate) const SET_BUTTON: &str = "Set";
 pub(crate) const GRANT_PERMISSION: &str = "Grant a permission";
 pub(crate) const FULL_ACCESS: &str = "has full access";
 pub(crate) const NO_PERMISSION: &str = "has no permissions";
 pub(crate) const ADD_ROLE: &str = "Add role";
-pub(crate) const THE_PREFIX: &str = "the prefix";
-pub(crate) const THE_KEY: &str = "the key";
+pub(crate) const SCOPE_PREFIX: &str = "the prefix";
+pub(crate) const SCOPE_KEY: &str = "the key";
 pub(crate) const ALL_KEYS: &str = "all keys";
 pub(crate) const ACCESS: &str = "Access";
-pub(crate) const TO: &str = "To";
+pub(crate) const SCOPE_LABEL: &str = "To";
 pub(crate) const PREFIX_OR_KEY: &str = "Prefix or key";
 pub(crate) const GRANTED_PERMISSION: &str = "Granted the permission.";
 
-pub(crate) fn user(user: &str) -> String {
+pub(crate) fn describe_user(user: &str) -> String {
     escape_hidden(&format!("the user {user}"))
 }
 
-pub(crate) fn role(role: &str) -> String {
+pub(crate) fn describe_role(role: &str) -> String {
     escape_hidden(&format!("the role {role}"))
 }
 
@@ -58,19 +59,19 @@ pub(crate) fn role_of_user(role: &str, user: &str) -> String {
     escape_hidden(&format!("the role {role} of {user}"))
 }
 
-pub(crate) fn has_role(role: &str) -> String {
+pub(crate) fn has_role_label(role: &str) -> String {
     escape_hidden(&format!("has the role {role}"))
 }
 
-pub(crate) fn added(name: &str) -> String {
+pub(crate) fn added_message(name: &str) -> String {
     escape_hidden(&format!("Added {name}."))
 }
 
-pub(crate) fn deleted(what: &str) -> String {
+pub(crate) fn deleted_message(what: &str) -> String {
     format!("Deleted {what}.")
 }
 
-pub(crate) fn revoked(what: &str) -> String {
+pub(crate) fn revoked_message(what: &str) -> String {
     format!("Revoked {what}.")
 }
 

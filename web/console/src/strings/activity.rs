@@ -1,8 +1,8 @@
-//! The strings of the view "Clients", including those that it shares with "Charts".
+//! The strings of the "Clients" view, including those that it shares with "Charts".
 
 use coracle_api::console::{CallerId, Grouping};
 
-use super::{counted, format_caller, format_count, format_size};
+use super::{count_with_noun, format_caller, format_count, format_size};
 use crate::activity::Column;
 use crate::browser::{format_local_time, unix_seconds};
 
@@ -13,30 +13,31 @@ pub(crate) const PREFIX: &str = "Prefix";
 pub(crate) const LEASE_ID: &str = "Lease ID";
 pub(crate) const FILTERS: &str = "What is counted";
 pub(crate) const ALL_CALLERS: &str = "All callers";
-pub(crate) const RESTRICTED: &str =
+pub(crate) const RESTRICTED_NOTE: &str =
     " You see only your own requests; the root role sees everyone's.";
-pub(crate) const ESTIMATED: &str =
+pub(crate) const ESTIMATED_NOTE: &str =
     " Estimated: small rows were combined, so the others may be too low.";
 pub(crate) const GROUPING: &str = "Grouping";
 pub(crate) const CALLER: &str = "Caller";
 pub(crate) const CALLERS: &str = "Callers";
 pub(crate) const NO_PREFIX: &str = "(all keys, or no prefix)";
-pub(crate) const OWN_PREFIX: &str = "(this prefix itself)";
+pub(crate) const CURRENT_PREFIX: &str = "(this prefix itself)";
 pub(crate) const ALL_PREFIXES: &str = "All";
 pub(crate) const SHOW_KEYS: &str = "Show the keys";
 pub(crate) const PREFIXES: &str = "Prefixes";
 pub(crate) const KEYS: &str = "Keys";
 pub(crate) const ALL_KEYS: &str = "(all keys)";
-pub(crate) const SENT: &str = "Sent on its stream";
+pub(crate) const SENT_COLUMN: &str = "Sent on its stream";
 pub(crate) const HOLDER: &str = "Holder";
 pub(crate) const WATCHES: &str = "Current watches";
-pub(crate) const RENEWED: &str = "Renewed";
+pub(crate) const RENEWED_COLUMN: &str = "Renewed";
 pub(crate) const LEASE: &str = "Lease and one of its keys";
 pub(crate) const LEASES: &str = "Current leases";
-pub(crate) const INCOMPLETE: &str =
+pub(crate) const LIST_TRUNCATED: &str =
     "This list is incomplete. Choose a caller or a prefix to see others.";
 
-/// Formats a rate or a count for a chart. Values below 10 get one decimal place, unless it is zero.
+/// Formats a rate or a count for a chart. Values below 10 get one decimal place, unless that digit
+/// is zero.
 pub(crate) fn format_number(value: f64) -> String {
     match value < 10.0 {
         true => format!("{value:.1}").trim_end_matches(".0").to_owned(),
@@ -59,11 +60,11 @@ pub(crate) fn format_time(at_ms: u64) -> String {
     }
 }
 
-pub(crate) fn period(seconds: u64) -> String {
+pub(crate) fn period_label(seconds: u64) -> String {
     match seconds {
         ..3_600 => format!("{} min", seconds / 60),
-        3_600..86_400 => counted(seconds / 3_600, "hour"),
-        _ => counted(seconds / 86_400, "day"),
+        3_600..86_400 => count_with_noun(seconds / 3_600, "hour"),
+        _ => count_with_noun(seconds / 86_400, "day"),
     }
 }
 
@@ -91,7 +92,7 @@ pub(crate) fn counted_period(from_ms: u64, until_ms: u64) -> String {
     )
 }
 
-pub(crate) fn grouping(group: Grouping) -> &'static str {
+pub(crate) fn grouping_label(group: Grouping) -> &'static str {
     match group {
         Grouping::Each => "each",
         Grouping::User => "by user",
@@ -108,7 +109,7 @@ pub(crate) fn other_callers(group: Grouping) -> &'static str {
     }
 }
 
-pub(crate) fn column(column: Column) -> &'static str {
+pub(crate) fn column_title(column: Column) -> &'static str {
     match column {
         Column::Writes => "Writes",
         Column::WrittenBytes => "Written",
@@ -124,14 +125,14 @@ pub(crate) fn last_port(port: u16) -> String {
 }
 
 pub(crate) fn deleted_keys(number: u64) -> String {
-    format!("{} deleted", counted(number, "key"))
+    format!("{} deleted", count_with_noun(number, "key"))
 }
 
-pub(crate) fn large_lists(number: u64) -> String {
-    counted(number, "large list")
+pub(crate) fn large_list_count(number: u64) -> String {
+    count_with_noun(number, "large list")
 }
 
-pub(crate) fn behind(seconds: u64) -> String {
+pub(crate) fn lag_duration_label(seconds: u64) -> String {
     format!("behind for {} s", format_count(seconds))
 }
 

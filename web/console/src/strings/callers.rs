@@ -4,9 +4,9 @@ use coracle_api::console::{CallerId, Callers, Contender, MemberResponse};
 pub(crate) use coracle_ctl::findings::display::{describe_disconnect, describe_limit};
 use coracle_ctl::findings::display::{describe_missing, format_lock_duration, responder_name};
 
-use super::{counted, format_caller, format_count};
+use super::{count_with_noun, format_caller, format_count};
 
-pub(crate) const CONNECTED: &str = "What callers currently hold";
+pub(crate) const CONNECTED_CALLERS_TITLE: &str = "What callers currently hold";
 pub(crate) const COUNT_COLUMNS: [&str; 4] = ["Connections", "Watchers", "Leases", "Waiting calls"];
 pub(crate) const ACTION: &str = "Action";
 pub(crate) const DISCONNECT: &str = "Disconnect";
@@ -23,16 +23,16 @@ pub(crate) fn connection_usage(member: &MemberResponse<Callers>) -> String {
     format!("{} has {open} of {places} possible connections.", responder_name(member))
 }
 
-pub(crate) fn omitted(number: u64) -> String {
-    format!("Omitted: {}. Choose a caller to see its row.", counted(number, "smaller row"))
+pub(crate) fn omitted_rows_note(number: u64) -> String {
+    format!("Omitted: {}. Choose a caller to see its row.", count_with_noun(number, "smaller row"))
 }
 
-pub(crate) fn disconnect(who: &CallerId) -> String {
+pub(crate) fn disconnect_label(who: &CallerId) -> String {
     format!("{DISCONNECT} {}", format_caller(who))
 }
 
 pub(crate) fn confirm_disconnect(who: &CallerId) -> String {
-    // An empty name in the filter matches every caller.
+    // An empty user name in the filter matches every user, so the prompt must say so.
     let all = if who.user.is_empty() { ", for all of its users" } else { "" };
     format!(
         "Close the connections and watches of {} on all members{all}? It keeps its leases and can \

@@ -3,7 +3,7 @@
 use coracle_api::console::{Deletion, TimelineEvent, TimelineEventKind};
 use coracle_ctl::findings::display::join_list;
 
-use super::{counted, escape_hidden, format_caller};
+use super::{count_with_noun, escape_hidden, format_caller};
 use crate::activity::series::{Metric, MissingMember, MissingReason, Series};
 use crate::browser::format_hour_minute;
 use crate::escapes;
@@ -12,7 +12,7 @@ use crate::location::Tab;
 pub(crate) const CHARTS: &str = "Charts";
 pub(crate) const TABS: &str = "Chart groups";
 pub(crate) const SLIDER: &str = "Selected time";
-pub(crate) const HINT: &str = "Hover over a chart to see the values at that time.";
+pub(crate) const HOVER_HINT: &str = "Hover over a chart to see the values at that time.";
 pub(crate) const CLIENTS_AT_TIME: &str = "Clients at this time";
 pub(crate) const CHANGES_AT_TIME: &str = "Changes at this time";
 pub(crate) const ZOOM_IN: &str = "Zoom in";
@@ -28,14 +28,14 @@ pub(crate) const WRITTEN: &str = "written";
 pub(crate) const QUOTA: &str = "quota";
 pub(crate) const NOT_RECORDED: &str = "not recorded";
 pub(crate) const ALL_KINDS: &str = "all";
-pub(crate) const KINDS: &str = "Event types";
+pub(crate) const EVENT_TYPES: &str = "Event types";
 pub(crate) const NO_EVENTS: &str = "None in this period.";
 pub(crate) const EVENTS: &str = "Events";
 pub(crate) const UNDER_PREFIX: &str = " under ";
 pub(crate) const SHOW_DELETED: &str = "Show them or bring them back";
 pub(crate) const DELETIONS_HIDDEN: &str = "Only the root role sees deletions here.";
 
-pub(crate) fn tab(tab: Tab) -> &'static str {
+pub(crate) fn tab_title(tab: Tab) -> &'static str {
     match tab {
         Tab::Overview => "Overview",
         Tab::Requests => "Requests",
@@ -53,7 +53,7 @@ pub(crate) struct Heading {
     pub(crate) detail: String,
 }
 
-pub(crate) fn metric(metric: Metric) -> Heading {
+pub(crate) fn metric_heading(metric: Metric) -> Heading {
     let (title, detail) = match metric {
         Metric::Requests | Metric::AllRequests => ("Requests", "per second"),
         Metric::RequestsByKind => ("Requests by type", "all members"),
@@ -115,22 +115,22 @@ pub(crate) fn latest_events(number: usize) -> String {
 }
 
 /// The end of a deletion's description, after the number of keys and their prefix.
-pub(crate) fn were_deleted(Deletion { who, revision, .. }: &Deletion) -> String {
+pub(crate) fn deletion_suffix(Deletion { who, revision, .. }: &Deletion) -> String {
     match revision {
         0 => format!(" were deleted by {}. ", format_caller(who)),
         _ => format!(" were deleted in revision {revision} by {}. ", format_caller(who)),
     }
 }
 
-/// Splits an event's text into title and detail at its first clause or prepositional phrase. Text
-/// without one is all title.
+/// Splits an event's text into title and detail at its first clause or prepositional phrase. If
+/// there is none, the whole text is the title.
 pub(crate) fn headline(event: &TimelineEvent) -> Heading {
     if let Some(Deletion { keys, prefix, who, .. }) = &event.deletion {
         let detail = match prefix.is_empty() {
             true => format!("by {}", format_caller(who)),
             false => format!("under {}", escapes::single_line(prefix)),
         };
-        return Heading { title: format!("{} deleted", counted(*keys, "key")), detail };
+        return Heading { title: format!("{} deleted", count_with_noun(*keys, "key")), detail };
     }
     let text = escape_hidden(&event.text.to_string());
     let separators =
@@ -141,7 +141,7 @@ pub(crate) fn headline(event: &TimelineEvent) -> Heading {
 }
 
 /// The label of an event above the charts.
-pub(crate) fn marker(event: &TimelineEvent) -> String {
+pub(crate) fn marker_label(event: &TimelineEvent) -> String {
     match event.kind {
         TimelineEventKind::Compaction => "Compacted".to_owned(),
         _ => headline(event).title,

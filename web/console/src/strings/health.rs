@@ -9,11 +9,11 @@ use coracle_ctl::findings::leadership::{
 use coracle_ctl::findings::observation::Observation;
 use coracle_lab::outlook::{WritePrediction, predict_write};
 use coracle_lab::protocol::{Condition, Lab, NodeView};
-use coracle_web::strings::situation::{for_members, split_verdict};
+use coracle_web::strings::situation::{members_caption, split_verdict};
 
 use super::{member_name, member_names};
 
-const MAY_FAIL: &str = "Writes may fail.";
+const WRITES_MAY_FAIL: &str = "Writes may fail.";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Health {
@@ -31,8 +31,9 @@ impl Health {
         format!("{} {}", self.verdict, self.reason)
     }
 
-    /// The summary to show once the server has stopped responding. It quotes this one.
-    pub(crate) fn outdated(&self) -> Health {
+    /// The summary to show once the server has stopped responding. It quotes `self` as the last
+    /// known state.
+    pub(crate) fn to_stale(&self) -> Health {
         let reason = format!("The last report was: {}", self.text());
         Health::new("The current state is unknown.", reason)
     }
@@ -50,14 +51,14 @@ pub(crate) fn health(observation: &Observation, lab: &Lab) -> Health {
         let reason = format!("{} {verb} reads and writes. ", member_names(&rejecting));
         return Health::new(
             "The members' data has diverged.",
-            reason + &verdict(observation).text(),
+            reason + &health_from_reports(observation).text(),
         );
     }
     // Like the laboratory, the demo knows the state of all processes and links.
     if observation.is_demo() && observation.cluster.members.iter().all(is_known) {
         let names: Vec<String> = observation.cluster.members.iter().map(member_name).collect();
         let describe_isolated = describe_isolated(lab, &names);
-        let text = for_members(lab, &names)
+        let text = members_caption(lab, &names)
             + &if describe_isolated.is_empty() {
                 describe_lagging(observation)
             } else {
@@ -66,7 +67,7 @@ pub(crate) fn health(observation: &Observation, lab: &Lab) -> Health {
         let (verdict, reason) = split_verdict(&text);
         return Health::new(verdict, reason.trim_start());
     }
-    let mut health = verdict(observation);
+    let mut health = health_from_reports(observation);
     let unresponsive: Vec<_> =
         observation.cluster.members.iter().filter(|it| it.error.is_some()).collect();
     if !unresponsive.is_empty() {
@@ -86,7 +87,8 @@ fn describe_lagging(observation: &Observation) -> String {
     }
 }
 
-/// Describes the running nodes whose links are all cut, provided that the others have a quorum.
+/// Describes the running nodes that are isolated from all peers, provided that the remaining nodes
+/// have a quorum.
 fn describe_isolated(lab: &Lab, names: &[String]) -> String {
     if matches!(predict_write(lab), WritePrediction::NoQuorum { .. }) {
         return String::new();
@@ -99,11 +101,11 @@ fn describe_isolated(lab: &Lab, names: &[String]) -> String {
     isolated.map(|(_, name)| format!(" {name} is isolated: writes through it fail.")).collect()
 }
 
-fn verdict(observation: &Observation) -> Health {
+fn health_from_reports(observation: &Observation) -> Health {
     let count = voters(observation).count();
     match leader_status(observation) {
         LeaderStatus::NoQuorum(reached) if observation.is_demo() => Health::new(
-            MAY_FAIL,
+            WRITES_MAY_FAIL,
             format!(
                 "Only {reached} of {count} voting members are reachable, which is not a quorum."
             ),
@@ -119,7 +121,7 @@ fn verdict(observation: &Observation) -> Health {
             Health::new("Writes wait for an election.", "No member reports a leader.")
         }
         LeaderStatus::Unconfirmed(leader) => Health::new(
-            MAY_FAIL,
+            WRITES_MAY_FAIL,
             format!(
                 "{} was the last known leader, but no majority confirms it now.",
                 member_name(leader)
@@ -152,7 +154,7 @@ fn health_with_leader(observation: &Observation, leader: &Member, followers: usi
             return with_problem("Puts are rejected.", "The database is out of space (NOSPACE)");
         }
         _ if is_stalled(leader) || followers.saturating_sub(stalled) <= count / 2 => {
-            return with_problem(MAY_FAIL, "A disk is stalled");
+            return with_problem(WRITES_MAY_FAIL, "A disk is stalled");
         }
         1 => "is the only voting member".into(),
         _ if followers == count => format!("reaches all {count} voting members"),

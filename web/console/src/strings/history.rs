@@ -1,9 +1,9 @@
-//! The strings of the view "History".
+//! The strings of the "History" view.
 
 use coracle_api::console::{PastChange, PastChanges, PlanUndo};
 use yew::{Html, html};
 
-use super::keys::keys;
+use super::keys::key_count;
 use crate::browser::format_local_time;
 use crate::widgets::key;
 
@@ -17,7 +17,7 @@ pub(crate) const COMPACTED: &str = "That point in time has been compacted. If th
                                     --from-backup=DIRECTORY";
 pub(crate) const CHANGES: &str = "Changes";
 pub(crate) const KEYS_AT_REVISION: &str = "Keys as they were";
-pub(crate) const BRING_BACK: &str = "Bring back…";
+pub(crate) const UNDO: &str = "Bring back…";
 pub(crate) const OLDEST_CHANGES: &str = "These are the oldest changes that the cluster keeps.";
 pub(crate) const SELECT_TIME_HINT: &str = "Choose the time or the revision to go back to.";
 pub(crate) const EXPORT: &str = "Export";
@@ -53,7 +53,7 @@ pub(crate) fn selected_label(point_in_time: &str) -> String {
     format!("Selected: {point_in_time}")
 }
 
-pub(crate) fn keys_at(point_in_time: &str) -> String {
+pub(crate) fn keys_at_title(point_in_time: &str) -> String {
     format!("The keys at {point_in_time}.")
 }
 
@@ -61,7 +61,7 @@ pub(crate) fn compacted_up_to(revision: i64) -> String {
     format!("Changes up to revision {revision} are compacted.")
 }
 
-pub(crate) fn undo(target: &PlanUndo, point_in_time: &str) -> Html {
+pub(crate) fn undo_heading(target: &PlanUndo, point_in_time: &str) -> Html {
     let what = match target.is_key {
         true => "the key ",
         false if target.prefix.is_empty() => ALL_KEYS,
@@ -83,16 +83,18 @@ pub(crate) fn change_summary(change: &PastChange, is_single: bool) -> String {
     match (change.puts, change.deletions) {
         (_, 0) if is_single => "put".into(),
         (0, _) if is_single => "deleted".into(),
-        (puts, 0) => format!("put {}", keys(puts)),
-        (0, deletions) => format!("deleted {}", keys(deletions)),
-        (puts, deletions) => format!("put {} and deleted {}", keys(puts), keys(deletions)),
+        (puts, 0) => format!("put {}", key_count(puts)),
+        (0, deletions) => format!("deleted {}", key_count(deletions)),
+        (puts, deletions) => {
+            format!("put {} and deleted {}", key_count(puts), key_count(deletions))
+        }
     }
 }
 
-pub(crate) fn deleted(change: &PastChange) -> Html {
+pub(crate) fn deletion_summary(change: &PastChange) -> Html {
     html! {
         <>
-            { keys(change.deletions) }
+            { key_count(change.deletions) }
             if !change.prefix.is_empty() { { WITH_PREFIX }{ key(&change.prefix) } }
             { " were deleted" }
         </>

@@ -1,8 +1,8 @@
-//! The strings of the views "Keys", "Changes" and "Leases".
+//! The strings of the "Keys", "Changes" and "Leases" views.
 
 use coracle_api::console::{KeyValue, Lease};
 
-use super::{counted, format_seconds, format_size};
+use super::{count_with_noun, format_seconds, format_size};
 
 pub(crate) const KEYS: &str = "Keys";
 pub(crate) const KEY: &str = "Key";
@@ -10,7 +10,7 @@ pub(crate) const VALUE: &str = "Value";
 pub(crate) const PREFIX: &str = "Prefix";
 pub(crate) const PREFIX_HINT: &str = "Type a key prefix";
 pub(crate) const BREADCRUMBS: &str = "Path of the prefix";
-pub(crate) const ALL: &str = "All keys";
+pub(crate) const ALL_KEYS: &str = "All keys";
 pub(crate) const NO_KEYS: &str = "No keys that you can read have this prefix.";
 pub(crate) const PREVIOUS: &str = "Previous page";
 pub(crate) const NEXT: &str = "Next page";
@@ -22,18 +22,18 @@ pub(crate) const READ_ONLY: &str =
     "This console is read-only. Start it with --console-write to allow edits.";
 pub(crate) const BACK: &str = "Back to the list";
 pub(crate) const NO_KEY: &str = "This key does not currently exist.";
-pub(crate) const ESCAPED: &str = "Not plain text: \\xNN is a byte, \\r a carriage return, and \\\\ \
+pub(crate) const ESCAPING_HINT: &str = "Not plain text: \\xNN is a byte, \\r a carriage return, and \\\\ \
                                   a backslash.";
 pub(crate) const BAD_ESCAPE: &str = "A backslash must start one of \\\\, \\r or \\xNN.";
 pub(crate) const EMPTY_KEY: &str = "The key must not be empty.";
-pub(crate) const NEW: &str = "New key";
+pub(crate) const NEW_KEY: &str = "New key";
 pub(crate) const EDIT: &str = "Edit";
 pub(crate) const SAVE: &str = "Save";
 pub(crate) const OVERWRITE: &str = "Replace it with my text";
 pub(crate) const CREATE_AGAIN: &str = "Create it again";
 pub(crate) const CANCEL: &str = "Cancel";
 pub(crate) const DELETE: &str = "Delete";
-pub(crate) const DELETED_MEANWHILE: &str =
+pub(crate) const CONCURRENTLY_DELETED: &str =
     "Nothing was saved: the key was deleted in the meantime.";
 pub(crate) const NOT_DELETED: &str = "Nothing was deleted: the key changed in the meantime.";
 pub(crate) const HISTORY: &str = "History";
@@ -43,7 +43,7 @@ pub(crate) const PUT: &str = "put";
 pub(crate) const CHANGES: &str = "Changes";
 pub(crate) const CHANGE_COLUMNS: [&str; 4] = ["Revision", "Change", "Key", "Value"];
 pub(crate) const NO_CHANGES: &str = "Waiting for changes. The newest one appears first.";
-pub(crate) const GAP: &str =
+pub(crate) const FEED_GAP_NOTE: &str =
     "Changes are missing here: there were too many, or they were compacted.";
 pub(crate) const PAUSE: &str = "Pause";
 pub(crate) const RESUME: &str = "Continue";
@@ -62,32 +62,32 @@ pub(crate) const REVOKE: &str = "Revoke";
 pub(crate) const ATTACH: &str = "Attach";
 pub(crate) const ATTACHED_KEY: &str = "Key to attach";
 
-pub(crate) fn keys(number: u64) -> String {
-    counted(number, "key")
+pub(crate) fn key_count(number: u64) -> String {
+    count_with_noun(number, "key")
 }
 
 pub(crate) fn more_keys(number: u64) -> String {
-    format!("and {}", counted(number, "more key"))
+    format!("and {}", count_with_noun(number, "more key"))
 }
 
 /// The number of search results. `page` is `None` if there is only one page.
 pub(crate) fn result_count(number: u64, page: Option<usize>) -> String {
     match page {
-        Some(page) => format!("{} on page {page}.", keys(number)),
-        None => format!("{} found.", keys(number)),
+        Some(page) => format!("{} on page {page}.", key_count(number)),
+        None => format!("{} found.", key_count(number)),
     }
 }
 
-pub(crate) fn leases(number: u64) -> String {
-    counted(number, "lease")
+pub(crate) fn lease_count(number: u64) -> String {
+    count_with_noun(number, "lease")
 }
 
-pub(crate) fn granted(lease: &str) -> String {
+pub(crate) fn lease_granted_message(lease: &str) -> String {
     format!("Granted lease {lease}.")
 }
 
 pub(crate) fn confirm_revocation(lease: &str, number: u64) -> String {
-    format!("Revoke lease {lease}? This deletes its {}.", keys(number))
+    format!("Revoke lease {lease}? This deletes its {}.", key_count(number))
 }
 
 pub(crate) fn diff_title(from: i64, to: i64) -> String {
@@ -112,7 +112,7 @@ pub(crate) fn confirm_invalid_json(reason: &str) -> String {
     format!("The stored value is valid JSON, but your text is not: {reason}. Save it anyway?")
 }
 
-pub(crate) fn conflict(revision: i64) -> String {
+pub(crate) fn conflict_message(revision: i64) -> String {
     format!("Nothing was saved: revision {revision} changed this key to:")
 }
 
@@ -125,7 +125,7 @@ pub(crate) fn failed_edit(reason: &str, is_uncertain: bool) -> String {
     format!("The change {outcome}: {reason}")
 }
 
-pub(crate) fn compacted(revision: i64) -> String {
+pub(crate) fn compacted_note(revision: i64) -> String {
     format!("The history before revision {revision} is compacted.")
 }
 

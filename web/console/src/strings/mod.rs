@@ -55,7 +55,7 @@ pub(crate) const MAY_BE_STALE: &str =
 pub(crate) const USER: &str = "User";
 pub(crate) const PASSWORD: &str = "Password";
 
-pub(crate) fn view(view: View) -> &'static str {
+pub(crate) fn view_title(view: View) -> &'static str {
     match view {
         View::Overview => "Cluster",
         View::Charts => "Charts",
@@ -69,7 +69,7 @@ pub(crate) fn view(view: View) -> &'static str {
 }
 
 /// Formats a count with its noun, such as `1 key` or `1,200 keys`.
-pub(crate) fn counted(number: u64, noun: &str) -> String {
+pub(crate) fn count_with_noun(number: u64, noun: &str) -> String {
     format!("{} {noun}{}", format_count(number), if number == 1 { "" } else { "s" })
 }
 
@@ -96,7 +96,8 @@ pub(crate) fn is_removed(member: &Member) -> bool {
     member.process == Some(ProcessState::Removed)
 }
 
-/// A member's role or problem in a few words, and whether it is a problem.
+/// Describes a member's role or problem in a few words. The flag is true if the member is
+/// unhealthy.
 pub(crate) fn status(member: &Member, trend: Trend) -> (String, bool) {
     let problem = match (&member.process, &member.report) {
         (Some(ProcessState::Removed), _) => return ("removed".into(), false),

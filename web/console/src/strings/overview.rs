@@ -3,7 +3,7 @@
 use coracle_api::console::{Disk, ProcessState, Usage};
 use coracle_ctl::findings::observation::Trend;
 
-use super::{counted, format_count, format_millis, format_seconds};
+use super::{count_with_noun, format_count, format_millis, format_seconds};
 
 pub(crate) const WARNINGS: &str = "Warnings";
 pub(crate) const NO_WARNINGS: &str = "No warnings";
@@ -17,19 +17,19 @@ pub(crate) const COPIED: &str = "Copied.";
 pub(crate) const NOT_COPIED: &str = "Your browser blocked copying. Select the text instead.";
 pub(crate) const REQUESTS: &str = "Requests per second";
 pub(crate) const REQUEST_LATENCY: &str = "Request latency, p99";
-pub(crate) const OTHERS: &str = "others";
+pub(crate) const OTHER_MEMBERS: &str = "others";
 pub(crate) const SIZE: &str = "Database size";
 pub(crate) const BACKUP: &str = "Oldest write not backed up";
 pub(crate) const NOT_MEASURED_YET: &str = "Not measured yet";
 pub(crate) const NOT_RECORDED: &str = "Not recorded";
 pub(crate) const NO_REPORTS: &str = "No member is reporting";
 pub(crate) const NO_REQUESTS: &str = "No requests in 10 s";
-pub(crate) const LAST_SECONDS: &str = "in the last 10 s";
+pub(crate) const LAST_10_SECONDS: &str = "in the last 10 s";
 pub(crate) const NO_BACKUP: &str = "No backup";
 pub(crate) const NO_KNOWN_BACKUP: &str = "No backup reported";
 pub(crate) const BACKUP_HINT: &str = "Members keep a continuous backup if they run with ";
 pub(crate) const MAX_LAG_LABEL: &str = "allowed";
-pub(crate) const PAGE_OPENED: &str = ", page opened";
+pub(crate) const PAGE_OPENED_SUFFIX: &str = ", page opened";
 pub(crate) const NO_HISTORY: &str = "No responding member keeps an activity history.";
 pub(crate) const EVENTS: &str = "Recent events";
 pub(crate) const ALL_EVENTS: &str = "All";
@@ -82,11 +82,11 @@ pub(crate) const LEADER_CHANGES: &str = "leader changes";
 
 /// The label of the button that expands the collapsed groups of warnings and notes.
 pub(crate) fn expand_label(warnings: usize, notes: usize) -> String {
-    let notes_text = counted(notes as u64, "note");
+    let notes_text = count_with_noun(notes as u64, "note");
     match (warnings as u64, notes) {
         (0, _) => notes_text,
-        (warnings, 0) => counted(warnings, "more warning"),
-        (warnings, _) => format!("{}, {notes_text}", counted(warnings, "more warning")),
+        (warnings, 0) => count_with_noun(warnings, "more warning"),
+        (warnings, _) => format!("{}, {notes_text}", count_with_noun(warnings, "more warning")),
     }
 }
 
@@ -103,14 +103,14 @@ pub(crate) fn seconds_later(seconds: u64) -> String {
     format!("{seconds} s later")
 }
 
-pub(crate) fn failed(requests: u64) -> String {
+pub(crate) fn failed_requests_note(requests: u64) -> String {
     match requests {
         0 => "none failed".into(),
         _ => format!("{} failed in 10 s", format_count(requests)),
     }
 }
 
-pub(crate) fn slowest(member: &str) -> String {
+pub(crate) fn slowest_member_note(member: &str) -> String {
     format!("on {member}, the slowest")
 }
 
@@ -123,14 +123,14 @@ pub(crate) fn backup_lag(lag_ms: u64) -> String {
     }
 }
 
-pub(crate) fn backed_up(revision: i64) -> String {
+pub(crate) fn backup_revision_note(revision: i64) -> String {
     match revision {
         0 => "no snapshot yet".into(),
         _ => format!("saved to revision {}", format_count(revision.unsigned_abs())),
     }
 }
 
-pub(crate) fn serves_page(member: &str) -> String {
+pub(crate) fn serving_member_note(member: &str) -> String {
     format!("{member} serves this page")
 }
 
@@ -138,7 +138,7 @@ pub(crate) fn alarms(names: &[&str]) -> String {
     if names.is_empty() { "No alarms".into() } else { format!("Alarm {}", names.join(", ")) }
 }
 
-pub(crate) fn behind(entries: u64) -> String {
+pub(crate) fn entry_lag_label(entries: u64) -> String {
     format!("{} behind", format_count(entries))
 }
 
@@ -163,7 +163,7 @@ pub(crate) fn quota_usage(percent: Option<u64>) -> String {
 }
 
 /// Describes certificate expiry, given the seconds until the first certificate expires.
-pub(crate) fn expiry(seconds: Option<i64>) -> String {
+pub(crate) fn certificate_expiry(seconds: Option<i64>) -> String {
     match seconds {
         None => "No certificates".into(),
         Some(..=0) => "A certificate has expired".into(),
@@ -171,7 +171,7 @@ pub(crate) fn expiry(seconds: Option<i64>) -> String {
     }
 }
 
-pub(crate) fn ago(millis: u64) -> String {
+pub(crate) fn time_ago(millis: u64) -> String {
     format!("{} ago", format_seconds(millis / 1_000))
 }
 
@@ -192,7 +192,7 @@ pub(crate) fn process_id(process: &ProcessState) -> Option<String> {
     }
 }
 
-pub(crate) fn log(last: u64, committed: u64) -> String {
+pub(crate) fn log_summary(last: u64, committed: u64) -> String {
     format!("{} entries, {} committed", format_count(last), format_count(committed))
 }
 

@@ -5,13 +5,14 @@ use coracle_api::console::{
     ListAccounts, ListKeys, ListLeases, PlanUndo, Route, Search, Undo,
 };
 
-pub(crate) const SLOW_REQUESTS: &str =
+pub(crate) const SLOW_REQUESTS_RESTRICTED: &str =
     "Only the root role sees the keys and callers of slow requests.";
-pub(crate) const FINDINGS: &str = "Without the root role, you see no findings about other \
+pub(crate) const FINDINGS_RESTRICTED: &str = "Without the root role, you see no findings about other \
                                    callers, no deletions, and only the keys that you can read.";
 
-/// The message that replaces etcd's "permission denied" in the response to a route.
-pub(crate) fn denied(route: &str) -> &'static str {
+/// The message that replaces etcd's generic "permission denied" when a request to `route` is
+/// rejected.
+pub(crate) fn permission_denied_message(route: &str) -> &'static str {
     match route {
         GetKey::NAME | GetHistory::NAME => {
             "You cannot see this key: none of your roles can read it. “Users” lists your \

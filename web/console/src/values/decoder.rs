@@ -41,7 +41,8 @@ extern "C" {
     #[wasm_bindgen(method, getter = hasManagedFields)]
     pub(super) fn has_managed_fields(this: &Decoded) -> bool;
 
-    /// Requires `has_tree`. `revision` becomes the `resourceVersion` of a Kubernetes object.
+    /// Formats the value's tree as lines. Requires `has_tree`. `revision` becomes the
+    /// `resourceVersion` of a Kubernetes object.
     #[wasm_bindgen(method)]
     pub(super) fn formatted(
         this: &Decoded,

@@ -10,7 +10,7 @@ use super::toggles::{DisplayOptions, use_toggles};
 use crate::api::{Api, Error};
 use crate::load::use_load;
 use crate::strings::values as text;
-use crate::widgets::{self, faint};
+use crate::widgets::{self, muted_text};
 
 #[derive(Clone, PartialEq)]
 pub(crate) enum DiffSide {
@@ -90,15 +90,15 @@ pub(crate) fn Diff(props: &Props) -> Html {
 fn content(shown: &LoadedDiff, options: DisplayOptions) -> Result<Html, Error> {
     let sides = shown.visible_sides();
     Ok(if shown.is_equal {
-        faint(text::IDENTICAL)
+        muted_text(text::IDENTICAL)
     } else if sides.is_empty() {
-        faint(text::EMPTY)
+        muted_text(text::EMPTY)
     } else if !options.is_raw && sides.iter().all(|it| it.has_tree()) {
         changed_fields(shown, options)?
     } else if !options.is_raw && sides.iter().any(|it| it.is_encrypted()) {
-        faint(text::ENCRYPTED)
+        muted_text(text::ENCRYPTED)
     } else if !options.shows_secrets && sides.iter().any(|it| it.has_secrets()) {
-        faint(text::HIDDEN_DIFF)
+        muted_text(text::HIDDEN_DIFF)
     } else {
         listing(ListingKind::Diff, shown.old.changed_lines(&shown.new)?.read())
     })
@@ -108,9 +108,10 @@ fn changed_fields(
     LoadedDiff { old, new, .. }: &LoadedDiff,
     options: DisplayOptions,
 ) -> Result<Html, Error> {
-    let mut lines = old.changed_fields(new, options.shows_secrets, options.shows_managed)?;
+    let mut lines = old.changed_fields(new, options.shows_secrets, options.shows_managed_fields)?;
     if lines.is_none() {
-        // The change may be in the hidden managed fields only.
+        // If no visible field differs, the change may be only in the hidden Kubernetes
+        // `managedFields`, so diff again with them included.
         lines = old.changed_fields(new, options.shows_secrets, true)?;
     }
     let note = match old.annotations() == new.annotations() {
@@ -120,7 +121,7 @@ fn changed_fields(
     Ok(html! {
         <>
             if let Some(lines) = lines { { listing(ListingKind::Diff, lines.read()) } }
-            if let Some(note) = note { { faint(note) } }
+            if let Some(note) = note { { muted_text(note) } }
         </>
     })
 }

@@ -6,8 +6,8 @@ use std::rc::Rc;
 use serde::Deserialize;
 
 /// How much is rendered initially, and after each click on "Show more".
-const FIRST_PAGE: Budget = Budget { tokens: 10_000, bytes: 50_000 };
-const NEXT_PAGE: Budget = Budget { tokens: 60_000, bytes: 2_000_000 };
+const FIRST_PAGE_BUDGET: Budget = Budget { tokens: 10_000, bytes: 50_000 };
+const NEXT_PAGE_BUDGET: Budget = Budget { tokens: 60_000, bytes: 2_000_000 };
 /// The bytes of context kept on each side of the changed part of a long line.
 const CONTEXT_BYTES: usize = 200;
 
@@ -93,9 +93,9 @@ impl Line {
 
 pub(super) struct Pages {
     /// The pages that have been read. Their lines include the line feeds.
-    pub(super) shown: Vec<Rc<Vec<Line>>>,
+    pub(super) loaded: Vec<Rc<Vec<Line>>>,
     /// The remaining tokens of the last line, in reverse order.
-    unfinished: Vec<Token>,
+    pending_tokens: Vec<Token>,
     source: Peekable<Box<dyn Iterator<Item = Line>>>,
 }
 
@@ -103,41 +103,44 @@ impl Pages {
     /// Reads the first page.
     pub(super) fn new(source: Box<dyn Iterator<Item = Line>>) -> Pages {
         let mut pages =
-            Pages { shown: Vec::new(), unfinished: Vec::new(), source: source.peekable() };
+            Pages { loaded: Vec::new(), pending_tokens: Vec::new(), source: source.peekable() };
         pages.read_page();
         pages
     }
 
     pub(super) fn has_more(&mut self) -> bool {
-        !self.unfinished.is_empty() || self.source.peek().is_some()
+        !self.pending_tokens.is_empty() || self.source.peek().is_some()
     }
 
     pub(super) fn read_page(&mut self) {
-        let mut left = if self.shown.is_empty() { FIRST_PAGE } else { NEXT_PAGE };
-        // Each line is a single DOM element, so an unfinished line moves to the new page.
-        let previous = self.shown.last_mut().filter(|_| !self.unfinished.is_empty());
+        let mut left = if self.loaded.is_empty() { FIRST_PAGE_BUDGET } else { NEXT_PAGE_BUDGET };
+        // Each line is a single DOM element, so a line that was split at the page boundary moves to
+        // the new page.
+        let previous = self.loaded.last_mut().filter(|_| !self.pending_tokens.is_empty());
         let mut page = Vec::from_iter(previous.and_then(|page| Rc::make_mut(page).pop()));
         while left.tokens > 0 && left.bytes > 0 {
             left.tokens -= 1;
-            if let Some((line, Token { kind, text })) = page.last_mut().zip(self.unfinished.pop()) {
+            if let Some((line, Token { kind, text })) =
+                page.last_mut().zip(self.pending_tokens.pop())
+            {
                 let (piece, rest) = text.split_at(text.ceil_char_boundary(left.bytes));
                 left.bytes = left.bytes.saturating_sub(piece.len());
                 line.push(kind, piece);
                 if !rest.is_empty() {
-                    self.unfinished.push(Token { kind, text: rest.to_owned() });
+                    self.pending_tokens.push(Token { kind, text: rest.to_owned() });
                 }
             } else if let Some(mut line) = self.source.next() {
                 line.trim_around_change();
                 if line.change.is_some() || self.source.peek().is_some() {
                     line.push(TokenKind::Plain, "\n");
                 }
-                self.unfinished.extend(line.tokens.drain(..).rev());
+                self.pending_tokens.extend(line.tokens.drain(..).rev());
                 page.push(line);
             } else {
                 break;
             }
         }
-        self.shown.push(Rc::new(page));
+        self.loaded.push(Rc::new(page));
     }
 }
 
@@ -145,35 +148,35 @@ impl Pages {
 mod tests {
     use super::*;
 
-    fn texts(pages: &Pages) -> Vec<String> {
-        let lines = pages.shown.iter().flat_map(|page| page.iter());
+    fn line_strings(pages: &Pages) -> Vec<String> {
+        let lines = pages.loaded.iter().flat_map(|page| page.iter());
         lines.map(|line| line.tokens.iter().map(|it| it.text.as_str()).collect()).collect()
     }
 
     #[test]
     fn a_long_line_is_split_at_a_char_boundary_and_continues_on_the_next_page() {
-        let long = "€".repeat(FIRST_PAGE.bytes);
+        let long = "€".repeat(FIRST_PAGE_BUDGET.bytes);
         let mut pages =
             Pages::new(Box::new([long.clone(), "end".into()].map(Line::plain).into_iter()));
-        assert_eq!(texts(&pages), ["€".repeat(FIRST_PAGE.bytes.div_ceil(3))]);
+        assert_eq!(line_strings(&pages), ["€".repeat(FIRST_PAGE_BUDGET.bytes.div_ceil(3))]);
         assert!(pages.has_more());
         pages.read_page();
-        assert_eq!(texts(&pages), [long + "\n", "end".into()]);
+        assert_eq!(line_strings(&pages), [long + "\n", "end".into()]);
         assert!(!pages.has_more());
     }
 
     #[test]
-    fn only_the_first_of_many_lines_are_read() {
+    fn lines_beyond_the_first_page_are_read_lazily() {
         let pages = Pages::new(Box::new(std::iter::repeat(Line::plain(String::new()))));
-        assert_eq!(texts(&pages).len(), FIRST_PAGE.tokens / 2);
+        assert_eq!(line_strings(&pages).len(), FIRST_PAGE_BUDGET.tokens / 2);
     }
 
     #[test]
     fn the_changed_part_of_a_long_line_is_on_the_first_page() {
-        let equal = Token { kind: TokenKind::String, text: "a".repeat(FIRST_PAGE.bytes) };
+        let equal = Token { kind: TokenKind::String, text: "a".repeat(FIRST_PAGE_BUDGET.bytes) };
         let tokens = vec![equal.clone(), Token { kind: TokenKind::Mark, text: "!".into() }, equal];
         let pages =
             Pages::new(Box::new([Line { tokens, change: Some(Change::Inserted) }].into_iter()));
-        assert_eq!(texts(&pages), [format!("… {0}!{0} …\n", "a".repeat(CONTEXT_BYTES))]);
+        assert_eq!(line_strings(&pages), [format!("… {0}!{0} …\n", "a".repeat(CONTEXT_BYTES))]);
     }
 }

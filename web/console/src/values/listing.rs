@@ -15,7 +15,8 @@ pub(super) enum ListingKind {
     Diff,
 }
 
-/// Each call restarts at the first page, so callers memoize the result.
+/// Renders a paginated listing of `lines`. Each call restarts at the first page, so callers memoise
+/// the result.
 pub(super) fn listing(frame: ListingKind, lines: impl Iterator<Item = Line> + 'static) -> Html {
     html! { <Listing {frame} pages={Rc::new(RefCell::new(Pages::new(Box::new(lines))))} /> }
 }
@@ -49,7 +50,7 @@ fn Listing(props: &Props) -> Html {
     };
     let mut pages = props.pages.borrow_mut();
     let rendered =
-        pages.shown.iter().enumerate().map(|(key, lines)| html! { <Page {key} {lines} /> });
+        pages.loaded.iter().enumerate().map(|(key, lines)| html! { <Page {key} {lines} /> });
     let frame = match props.frame {
         ListingKind::Value => html! {
             <pre class="key-value" data-testid="value" tabindex="0" ref={element}>
@@ -84,11 +85,11 @@ struct PageProps {
 /// A separate component, so that adding a page does not re-render the earlier ones.
 #[component]
 fn Page(props: &PageProps) -> Html {
-    props.lines.iter().map(line).collect()
+    props.lines.iter().map(render_line).collect()
 }
 
-fn line(line: &Line) -> Html {
-    let tokens = line.tokens.iter().map(token);
+fn render_line(line: &Line) -> Html {
+    let tokens = line.tokens.iter().map(render_token);
     match line.change {
         None => html! { <span>{ for tokens }</span> },
         Some(Change::Inserted) => html! { <ins>{ for tokens }</ins> },
@@ -96,7 +97,7 @@ fn line(line: &Line) -> Html {
     }
 }
 
-fn token(Token { kind, text }: &Token) -> Html {
+fn render_token(Token { kind, text }: &Token) -> Html {
     match kind {
         TokenKind::Plain => html! { { text } },
         TokenKind::Mark => html! { <mark>{ text }</mark> },

@@ -14,7 +14,7 @@ use crate::widgets;
 pub(super) struct DisplayOptions {
     /// Whether secrets are shown.
     pub(super) shows_secrets: bool,
-    pub(super) shows_managed: bool,
+    pub(super) shows_managed_fields: bool,
     pub(super) is_raw: bool,
 }
 
@@ -24,7 +24,8 @@ pub(super) struct Toggles {
     update: UseForceUpdateHandle,
 }
 
-/// Changing `version` resets all toggles, so that a new value's secrets start out masked.
+/// Returns the state of the display toggles. Changing `version` resets them all, so that a new
+/// value's secrets start out masked.
 #[hook]
 pub(super) fn use_toggles(version: u32) -> Toggles {
     Toggles { options: use_memo(version, |_| Cell::default()), update: use_force_update() }
@@ -37,17 +38,17 @@ impl Toggles {
 
     /// Renders the toggles that apply to at least one of the values.
     pub(super) fn render(&self, values: &[&Decoded]) -> Html {
-        let DisplayOptions { shows_secrets, shows_managed, is_raw } = self.options();
+        let DisplayOptions { shows_secrets, shows_managed_fields, is_raw } = self.options();
         let label = if shows_secrets { text::HIDE_SECRETS } else { text::SHOW_SECRETS };
         let reveal = self.setter(|it| &mut it.shows_secrets);
-        let show_managed = self.setter(|it| &mut it.shows_managed);
+        let show_managed = self.setter(|it| &mut it.shows_managed_fields);
         html! {
             <>
                 if values.iter().any(|it| it.has_secrets()) {
                     { widgets::button("reveal", label, move || reveal(!shows_secrets)) }
                 }
                 if values.iter().any(|it| it.has_managed_fields()) {
-                    { checkbox(text::MANAGED, shows_managed, show_managed) }
+                    { checkbox(text::MANAGED_FIELDS, shows_managed_fields, show_managed) }
                 }
                 if values.iter().any(|it| it.has_tree() || it.is_encrypted()) {
                     { checkbox(text::AS_STORED, is_raw, self.setter(|it| &mut it.is_raw)) }

@@ -13,7 +13,7 @@ use super::listing::{ListingKind, listing};
 use super::toggles::{DisplayOptions, use_toggles};
 use crate::controls::{Button, job};
 use crate::load::use_load;
-use crate::strings::keys::ESCAPED;
+use crate::strings::keys::ESCAPING_HINT;
 use crate::strings::values as text;
 
 #[derive(Properties, PartialEq)]
@@ -33,7 +33,7 @@ pub(crate) fn Value(props: &Props) -> Html {
     });
     let toggles = use_toggles(loaded.count);
     let content = use_memo((loaded.count, toggles.options()), |(_, options)| {
-        loaded.render(|shown| content(shown, *options))
+        loaded.render(|shown| render_value(shown, *options))
     });
     html! {
         <div class="region">
@@ -41,7 +41,7 @@ pub(crate) fn Value(props: &Props) -> Html {
                 <div class="actions switches">
                     <span class="faint" data-testid="format">{ shown.decoded.format() }</span>
                     { toggles.render(&[&shown.decoded]) }
-                    { download(shown.kv.clone()) }
+                    { download_button(shown.kv.clone()) }
                 </div>
             }
             { Html::clone(&content) }
@@ -49,14 +49,14 @@ pub(crate) fn Value(props: &Props) -> Html {
     }
 }
 
-fn download(kv: Rc<KeyValue>) -> Html {
+fn download_button(kv: Rc<KeyValue>) -> Html {
     let name = format!("value-{}.bin", kv.mod_revision);
     let job = job(async move |_| Ok(dom::download(&name, &kv.value)?));
     html! { <Button id="download" label={text::DOWNLOAD} {job} /> }
 }
 
-fn content(LoadedValue { kv, decoded }: &LoadedValue, options: DisplayOptions) -> Html {
-    let DisplayOptions { shows_secrets, shows_managed, is_raw } = options;
+fn render_value(LoadedValue { kv, decoded }: &LoadedValue, options: DisplayOptions) -> Html {
+    let DisplayOptions { shows_secrets, shows_managed_fields, is_raw } = options;
     let note = |message: &str| html! { <p class="faint" data-testid="value">{ message }</p> };
     if decoded.is_empty() {
         return note(text::EMPTY);
@@ -64,7 +64,7 @@ fn content(LoadedValue { kv, decoded }: &LoadedValue, options: DisplayOptions) -
     if decoded.has_tree() && !is_raw {
         return listing(
             ListingKind::Value,
-            decoded.formatted(shows_secrets, shows_managed, kv.mod_revision).read(),
+            decoded.formatted(shows_secrets, shows_managed_fields, kv.mod_revision).read(),
         );
     }
     if decoded.is_encrypted() && !is_raw {
@@ -76,7 +76,7 @@ fn content(LoadedValue { kv, decoded }: &LoadedValue, options: DisplayOptions) -
     html! {
         <>
             { listing(ListingKind::Value, once(Line::plain(decoded.text(decoded.is_plain())))) }
-            if !decoded.is_plain() { <p class="faint">{ ESCAPED }</p> }
+            if !decoded.is_plain() { <p class="faint">{ ESCAPING_HINT }</p> }
         </>
     }
 }

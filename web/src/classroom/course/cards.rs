@@ -54,11 +54,11 @@ impl<'a> LessonProgress<'a> {
         html! {
             <li class={classes!("card", is_current.then_some("is-current"))}>
                 <a href={self.link()} data-testid="lesson-link">{ &entry.title }</a>
-                <p>{ with_code(&entry.about) }</p>
+                <p>{ render_inline_code(&entry.about) }</p>
                 <p class="course-facts">
                     <span>{ strings::minutes(entry.minutes) }{ " " }</span>
                     if self.is_finished() {
-                        <b>{ strings::DONE }</b>{ progress::mark(StepProgress::Reached) }
+                        <b>{ strings::DONE }</b>{ progress::step_marker(StepProgress::Reached) }
                     } else if !self.solved.is_empty() {
                         { strings::steps(count, self.solved.len()) }
                         <span class="progress-bar">{ for self.solved.iter().map(part) }</span>
@@ -69,18 +69,18 @@ impl<'a> LessonProgress<'a> {
     }
 }
 
-pub(super) fn link(link: &LinkCard) -> Html {
+pub(super) fn link_card(link: &LinkCard) -> Html {
     html! {
         <li class="card">
             <a href={link.address}>{ for link.icon.map(icon) }{ link.title }</a>
-            <p>{ link.about }</p>
+            <p>{ link.description }</p>
             if !link.note.is_empty() { <p class="course-facts"><span>{ link.note }</span></p> }
         </li>
     }
 }
 
 /// Renders text in which backticks enclose code.
-pub(crate) fn with_code(text: &str) -> Html {
+pub(crate) fn render_inline_code(text: &str) -> Html {
     let piece = |(number, piece): (usize, &str)| match number % 2 {
         0 => html! { { piece } },
         _ => html! { <code>{ piece }</code> },

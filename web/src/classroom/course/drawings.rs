@@ -6,7 +6,7 @@ use crate::shapes::{CROSS, CROWN};
 use crate::strings::course::Track;
 
 /// Draws a leader that sends an entry to two followers.
-pub(super) fn story() -> Html {
+pub(super) fn story_drawing() -> Html {
     let follower = |x: u32, number: u32, arc: &'static str| {
         html! {
             <g transform={format!("translate({x} 200)")}>
@@ -38,12 +38,12 @@ pub(super) fn story() -> Html {
     }
 }
 
-pub(super) fn track(track: Track) -> Html {
+pub(super) fn track_drawing(track: Track) -> Html {
     let content = match track {
-        Track::Raft => logs(),
-        Track::Use => keys(),
-        Track::Run => nodes(),
-        Track::Further => html! {
+        Track::Raft => logs_drawing(),
+        Track::Use => keys_drawing(),
+        Track::Run => nodes_drawing(),
+        Track::GoFurther => html! {
             <>
                 <path class="drawn-link" d="M0 4h104M0 23h104M0 42h104" />
                 <path class="drawn-line" d="M10 4l16 19 16 19 18-19L76 4" />
@@ -62,7 +62,7 @@ fn bar(class: &'static str, x: u32, row: u32, width: u32) -> Html {
     }
 }
 
-fn logs() -> Html {
+fn logs_drawing() -> Html {
     let row = |row: u32| {
         html! {
             <>
@@ -75,7 +75,7 @@ fn logs() -> Html {
     html! { <>{ for (0..3).map(row) }<path class="drawn-line" d="M77.5 0v46" /></> }
 }
 
-fn keys() -> Html {
+fn keys_drawing() -> Html {
     html! {
         <>
             { bar("drawn-key", 0, 0, 44) }{ bar("drawn-value", 48, 0, 34) }
@@ -85,7 +85,7 @@ fn keys() -> Html {
     }
 }
 
-fn nodes() -> Html {
+fn nodes_drawing() -> Html {
     html! {
         <g transform="translate(0 26)">
             <path class="drawn-link" d="M16 0h66" />

@@ -42,7 +42,7 @@ pub(super) fn Course() -> Html {
     let finished = all.iter().filter(|lesson| lesson.is_finished()).count();
     let track = |name: &str| {
         let is_in = |it: &&LessonProgress| it.entry.part == name && it.entry.id != FIRST_LESSON;
-        track(name, &all.iter().filter(is_in).collect::<Vec<_>>(), current)
+        track_section(name, &all.iter().filter(is_in).collect::<Vec<_>>(), current)
     };
     html! {
         <div class="course-page">
@@ -52,7 +52,7 @@ pub(super) fn Course() -> Html {
                     <p class="lead">{ strings::ABOUT }</p>
                     <p class="hero-progress">
                         if finished > 0 || !done.is_empty() {
-                            { strings::finished(finished, all.len()) }
+                            { strings::lessons_completed(finished, all.len()) }
                         }
                         if let Some(lesson) = current {
                             <a href={lesson.link()} data-testid="continue">
@@ -65,7 +65,7 @@ pub(super) fn Course() -> Html {
                 { for all.iter().find(|lesson| lesson.entry.id == FIRST_LESSON)
                     .map(first_lesson_card) }
             </div>
-            { for parts(&course).into_iter().map(track) }
+            { for part_names(&course).into_iter().map(track) }
             { teach::teachers_section() }
             <FileControls />
         </div>
@@ -87,19 +87,23 @@ fn first_lesson_card(lesson: &LessonProgress) -> Html {
                     <span class="faint">{ strings::minutes(entry.minutes) }</span>
                     if lesson.is_finished() {
                         <span class="course-facts">
-                            <b>{ strings::DONE }</b>{ progress::mark(StepProgress::Reached) }
+                            <b>{ strings::DONE }</b>{ progress::step_marker(StepProgress::Reached) }
                         </span>
                     }
                 </p>
             </div>
-            { drawings::story() }
+            { drawings::story_drawing() }
         </div>
     }
 }
 
 /// Renders the lessons of one part of the course. A part that is not a built-in track has only a
 /// heading.
-fn track(name: &str, lessons: &[&LessonProgress], current: Option<&LessonProgress>) -> Html {
+fn track_section(
+    name: &str,
+    lessons: &[&LessonProgress],
+    current: Option<&LessonProgress>,
+) -> Html {
     if lessons.is_empty() {
         return html! {};
     }
@@ -112,15 +116,15 @@ fn track(name: &str, lessons: &[&LessonProgress], current: Option<&LessonProgres
     html! {
         <section class="course-track">
             <div>
-                { for known.map(drawings::track) }
-                <h3>{ if name.is_empty() { strings::OTHERS } else { name } }</h3>
-                if let Some(track) = known { <p>{ track.about() }</p> }
-                <p class="faint">{ strings::totals(lessons.len(), minutes, finished) }</p>
+                { for known.map(drawings::track_drawing) }
+                <h3>{ if name.is_empty() { strings::OTHER_LESSONS } else { name } }</h3>
+                if let Some(track) = known { <p>{ track.description() }</p> }
+                <p class="faint">{ strings::track_summary(lessons.len(), minutes, finished) }</p>
             </div>
             <ol class="course">
                 { for lessons.iter().map(card) }
-                if known == Some(Track::Further) {
-                    { for strings::PRACTICE.iter().map(cards::link) }
+                if known == Some(Track::GoFurther) {
+                    { for strings::PRACTICE_CARDS.iter().map(cards::link_card) }
                 }
             </ol>
         </section>
@@ -128,7 +132,7 @@ fn track(name: &str, lessons: &[&LessonProgress], current: Option<&LessonProgres
 }
 
 /// The names of the course's parts: the built-in tracks first, then any others.
-fn parts(course: &[Entry]) -> Vec<&str> {
+fn part_names(course: &[Entry]) -> Vec<&str> {
     let mut names = Track::ALL.map(Track::name).to_vec();
     for entry in course {
         if !names.contains(&entry.part.as_str()) {
@@ -139,15 +143,15 @@ fn parts(course: &[Entry]) -> Vec<&str> {
 }
 
 /// The lessons in the order in which the course lists them.
-pub fn in_order(course: &[Entry]) -> Vec<&Entry> {
-    let parts = parts(course);
+pub fn lessons_in_course_order(course: &[Entry]) -> Vec<&Entry> {
+    let parts = part_names(course);
     let mut lessons: Vec<&Entry> = course.iter().collect();
     lessons
         .sort_by_key(|it| (it.id != FIRST_LESSON, parts.iter().position(|part| *part == it.part)));
     lessons
 }
 
-/// Opens a lesson from a file, and exports and imports progress.
+/// The buttons that open a lesson from a file, and that export and import progress.
 #[component]
 fn FileControls() -> Html {
     let control = use_classroom();
@@ -156,9 +160,9 @@ fn FileControls() -> Html {
     let open = Callback::from(move |event: Event| {
         let control = control.clone();
         spawn_local(async move {
-            match dom::chosen_file(event).await {
+            match dom::read_selected_file(event).await {
                 Some(text) => control.open_file(text),
-                None => control.store.notice(classroom::UNREADABLE),
+                None => control.store.show_notice(classroom::FILE_UNREADABLE),
             }
         });
     });

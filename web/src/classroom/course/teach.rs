@@ -13,19 +13,19 @@ pub(super) fn teachers_section() -> Html {
         <section class="course-track is-for-teachers">
             <div>
                 <h3>{ strings::FOR_TEACHERS }</h3>
-                <p>{ strings::ONLY_A_LINK }</p>
+                <p>{ strings::TAGLINE }</p>
                 <a href="#teach">{ strings::GUIDE }{ icon(Icon::Forward) }</a>
             </div>
             <ul class="course">
                 { for [strings::LECTURE, strings::HOMEWORK, strings::GRADE].iter()
-                    .map(cards::link) }
+                    .map(cards::link_card) }
             </ul>
         </section>
     }
 }
 
 #[component]
-pub(crate) fn Teach() -> Html {
+pub(crate) fn TeachersPage() -> Html {
     let section = |title: &'static str, about: &'static str, content: Html| {
         html! {
             <section class="course-track">
@@ -49,7 +49,7 @@ pub(crate) fn Teach() -> Html {
     let plan =
         html! { <ol class="card lecture-plan">{ for strings::PLAN.iter().map(activity) }</ol> };
     let links =
-        |links: &[_]| html! { <ul class="course">{ for links.iter().map(cards::link) }</ul> };
+        |links: &[_]| html! { <ul class="course">{ for links.iter().map(cards::link_card) }</ul> };
     html! {
         <div class="course-page" data-testid="teach">
             <div class="hero">
@@ -62,9 +62,9 @@ pub(crate) fn Teach() -> Html {
                     </p>
                 </div>
             </div>
-            { section(strings::LECTURE.title, strings::ABOUT_PLAN, plan) }
-            { section(strings::SHOW, strings::ABOUT_SHOW, links(&strings::DEMONSTRATIONS)) }
-            { section(strings::AFTER, strings::ABOUT_AFTER,
+            { section(strings::LECTURE.title, strings::PLAN_INTRO, plan) }
+            { section(strings::DEMOS_HEADING, strings::DEMOS_INTRO, links(&strings::DEMONSTRATIONS)) }
+            { section(strings::AFTER_LECTURE_HEADING, strings::AFTER_LECTURE_INTRO,
                 links(&[strings::HOMEWORK, strings::GRADE])) }
         </div>
     }

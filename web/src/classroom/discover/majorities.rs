@@ -13,9 +13,9 @@ use crate::strings::discover::majorities as strings;
 
 #[derive(Clone, PartialEq)]
 struct Puzzles {
-    all: [Puzzle; CLUSTER_SIZES.len()],
+    by_cluster: [Puzzle; CLUSTER_SIZES.len()],
     /// The index of the cluster that is shown.
-    shown: usize,
+    shown_index: usize,
 }
 
 #[derive(Clone, Copy)]
@@ -30,25 +30,26 @@ impl Reducible for Puzzles {
     type Action = PuzzleMsg;
 
     fn reduce(mut self: Rc<Self>, change: PuzzleMsg) -> Rc<Self> {
-        let Puzzles { all, shown } = Rc::make_mut(&mut self);
+        let Puzzles { by_cluster, shown_index } = Rc::make_mut(&mut self);
         match change {
-            PuzzleMsg::Show(cluster) => *shown = cluster,
-            PuzzleMsg::Resize(size) => all[*shown].resize(size),
-            PuzzleMsg::Toggle(side, node) => all[*shown].toggle(side, node),
-            PuzzleMsg::Answer => all[*shown].submit(),
+            PuzzleMsg::Show(cluster) => *shown_index = cluster,
+            PuzzleMsg::Resize(size) => by_cluster[*shown_index].resize(size),
+            PuzzleMsg::Toggle(side, node) => by_cluster[*shown_index].toggle(side, node),
+            PuzzleMsg::Answer => by_cluster[*shown_index].submit(),
         }
         self
     }
 }
 
-/// Makes the click handler for a change.
+/// Creates a click handler that dispatches the given message.
 type ClickHandler<'a> = &'a dyn Fn(PuzzleMsg) -> Callback<MouseEvent>;
 
 #[component]
 pub(super) fn Majorities(props: &ExperimentProps) -> Html {
-    let puzzles = use_reducer(|| Puzzles { all: CLUSTER_SIZES.map(Puzzle::new), shown: 0 });
-    let puzzle = &puzzles.all[puzzles.shown];
-    let solved = (puzzle.verdict == Some(Verdict::Right)).then_some(puzzles.shown);
+    let puzzles =
+        use_reducer(|| Puzzles { by_cluster: CLUSTER_SIZES.map(Puzzle::new), shown_index: 0 });
+    let puzzle = &puzzles.by_cluster[puzzles.shown_index];
+    let solved = (puzzle.verdict == Some(Verdict::Right)).then_some(puzzles.shown_index);
     use_effect_with((solved, props.on_goal.clone()), |(solved, on_goal)| {
         solved.iter().for_each(|goal| on_goal.emit(*goal));
     });
@@ -64,7 +65,12 @@ pub(super) fn Majorities(props: &ExperimentProps) -> Html {
     };
     let clusters = CLUSTER_SIZES.iter().enumerate().map(|(place, nodes)| {
         let id = format!("cluster-{nodes}");
-        segment(strings::cluster(*nodes), id, place == puzzles.shown, PuzzleMsg::Show(place))
+        segment(
+            strings::node_count(*nodes),
+            id,
+            place == puzzles.shown_index,
+            PuzzleMsg::Show(place),
+        )
     });
     let sizes = (1..=puzzle.cluster_size).map(|size| {
         segment(
@@ -90,23 +96,23 @@ pub(super) fn Majorities(props: &ExperimentProps) -> Html {
             <section class="card experiment-card">
                 <h3>{ strings::heading(puzzle) }</h3>
                 <p>{ strings::HOW_TO_PICK }</p>
-                { groups(puzzle, &on) }
+                { group_picker(puzzle, &on) }
                 <p class="overlap" role="status" data-testid="overlap">
                     { strings::overlap(puzzle) }
                 </p>
             </section>
             <section class="card experiment-card">
-                <h3>{ strings::FINDINGS }</h3>
-                <p>{ strings::FINDINGS_ABOUT }</p>
-                { findings(puzzle) }
-                { answer(&puzzles, &on) }
+                <h3>{ strings::BEST_ATTEMPTS }</h3>
+                <p>{ strings::BEST_ATTEMPTS_CAPTION }</p>
+                { smallest_overlaps(puzzle) }
+                { answer_controls(&puzzles, &on) }
             </section>
         </div>
     }
 }
 
 /// The nodes in a row, with the toggle buttons for group A above them and for group B below.
-fn groups(puzzle: &Puzzle, on: ClickHandler) -> Html {
+fn group_picker(puzzle: &Puzzle, on: ClickHandler) -> Html {
     let shared = puzzle.overlap();
     let seats = |side: GroupId| {
         let seat = |node: NodeNumber| {
@@ -114,7 +120,7 @@ fn groups(puzzle: &Puzzle, on: ClickHandler) -> Html {
             html! {
                 <button aria-pressed={is_in.to_string()}
                     aria-label={strings::toggle_label(side, node)}
-                    data-testid={format!("seat-{}{node}", strings::letter(side))}
+                    data-testid={format!("seat-{}{node}", strings::group_letter(side))}
                     onclick={on(PuzzleMsg::Toggle(side, node))}>
                     { icon(if is_in { Icon::Check } else { Icon::Plus }) }
                 </button>
@@ -122,7 +128,7 @@ fn groups(puzzle: &Puzzle, on: ClickHandler) -> Html {
         };
         html! {
             <div class={classes!("seats", if side == GroupId::A { "is-a" } else { "is-b" })}>
-                <b>{ strings::group(side) }<small>{ strings::picked(puzzle, side) }</small></b>
+                <b>{ strings::group(side) }<small>{ strings::selection_count(puzzle, side) }</small></b>
                 { for (1..=puzzle.cluster_size).map(seat) }
             </div>
         }
@@ -146,12 +152,12 @@ fn groups(puzzle: &Puzzle, on: ClickHandler) -> Html {
     }
 }
 
-fn findings(puzzle: &Puzzle) -> Html {
+fn smallest_overlaps(puzzle: &Puzzle) -> Html {
     let row = |size: NodeNumber| {
         let fewest = puzzle.min_overlap_by_size.get(&size).copied();
         html! {
             <li class={classes!(fewest.is_none().then_some("is-absent"))}>
-                <b>{ strings::groups_of(size) }</b>{ " " }
+                <b>{ strings::group_size_label(size) }</b>{ " " }
                 <span>{ strings::smallest_overlap(fewest) }</span>
             </li>
         }
@@ -159,20 +165,21 @@ fn findings(puzzle: &Puzzle) -> Html {
     html! { <ol class="overlaps" data-testid="findings">{ for (1..=puzzle.cluster_size).map(row) }</ol> }
 }
 
-fn answer(puzzles: &Puzzles, on: ClickHandler) -> Html {
-    let puzzle = &puzzles.all[puzzles.shown];
-    let next =
-        CLUSTER_SIZES.get(puzzles.shown + 1).filter(|_| puzzle.verdict == Some(Verdict::Right));
+fn answer_controls(puzzles: &Puzzles, on: ClickHandler) -> Html {
+    let puzzle = &puzzles.by_cluster[puzzles.shown_index];
+    let next = CLUSTER_SIZES
+        .get(puzzles.shown_index + 1)
+        .filter(|_| puzzle.verdict == Some(Verdict::Right));
     let (label, change) = match next {
-        Some(nodes) => (strings::try_cluster(*nodes), PuzzleMsg::Show(puzzles.shown + 1)),
-        None => (strings::claim(puzzle.group_size), PuzzleMsg::Answer),
+        Some(nodes) => (strings::try_cluster(*nodes), PuzzleMsg::Show(puzzles.shown_index + 1)),
+        None => (strings::submit_answer_label(puzzle.group_size), PuzzleMsg::Answer),
     };
     html! {
         <div class="claim">
             <div role="status" data-testid="verdict">
                 if let Some(verdict) = puzzle.verdict {
                     <p class="outcome-row">
-                        { prediction::mark(verdict == Verdict::Right) }
+                        { prediction::correctness_icon(verdict == Verdict::Right) }
                         <span>{ strings::verdict(puzzle, verdict) }</span>
                     </p>
                 }

@@ -1,4 +1,4 @@
-//! Discovery steps: the learner varies one parameter of an experiment until a rule emerges.
+//! Discovery steps: the learner varies one parameter of an experiment to find the underlying rule.
 //!
 //! | module | holds |
 //! |---|---|
@@ -20,9 +20,9 @@ use self::majorities::Majorities;
 use self::timeouts::Timeouts;
 pub use self::trials::run_trial;
 use super::actions::{HEADING_ID, PANE_ID, use_classroom};
-use super::lesson::{Props, StepFooter, hints, state};
+use super::lesson::{Props, StepFooter, hints, status_name};
 use super::pane::ScrollHint;
-use super::text::texts;
+use super::text::render_texts;
 use super::{prediction, predictions};
 use crate::components::progress::{self, StepProgress};
 use crate::dom::layout;
@@ -77,16 +77,16 @@ pub(super) fn DiscoveryStep(Props { open }: &Props) -> Html {
     };
     html! {
         <article class="lesson wide-step discovery" data-testid="lesson" data-step={step.id.clone()}
-            data-state={if is_done { "done" } else { state(open) }}>
+            data-state={if is_done { "done" } else { status_name(open) }}>
             <div class="wide-body">
                 <div id={PANE_ID} class="lesson-pane" tabindex="0">
                     <h2 id={HEADING_ID} tabindex="-1">{ &step.title }</h2>
-                    <div class="lesson-text">{ texts(&step.text, open) }</div>
+                    <div class="lesson-text">{ render_texts(&step.text, open) }</div>
                     if is_done {
                         <div class="lesson-text lesson-after is-revealed"
                             data-testid="lesson-after">
-                            { prediction::result(open, Html::default()) }
-                            { texts(&step.after, open) }
+                            { prediction::result_section(open, Html::default()) }
+                            { render_texts(&step.after, open) }
                         </div>
                     } else if is_committed {
                         { prediction::reminder(open) }{ hints(open) }
@@ -97,7 +97,7 @@ pub(super) fn DiscoveryStep(Props { open }: &Props) -> Html {
                 <>{ experiment }</>
             </div>
             <ScrollHint />
-            { goals(strings::goals(discovery), reached.0) }
+            { goal_list(strings::goals(discovery), reached.0) }
             <StepFooter open={open.clone()} {is_done} />
         </article>
     }
@@ -116,7 +116,7 @@ fn spread_apart(positions: &mut [f64], gap: f64, (mut least, mut most): (f64, f6
     }
 }
 
-fn goals(sentences: [String; 2], reached: GoalsReached) -> Html {
+fn goal_list(sentences: [String; 2], reached: GoalsReached) -> Html {
     let current = reached.iter().position(|it| !it).unwrap_or(reached.len() - 1);
     let goal = |(index, text): (usize, &String)| {
         let progress = match reached[index] {
@@ -125,7 +125,7 @@ fn goals(sentences: [String; 2], reached: GoalsReached) -> Html {
             false => StepProgress::Pending,
         };
         let class = classes!(progress.class(), (index == current).then_some("is-current"));
-        html! { <li {class} data-testid="goal">{ progress::mark(progress) }{ text }</li> }
+        html! { <li {class} data-testid="goal">{ progress::step_marker(progress) }{ text }</li> }
     };
     html! {
         <div class="goals" role="status">

@@ -16,15 +16,15 @@ use crate::dom::{self, layout};
 use crate::strings::discover::timeouts as strings;
 
 const AREA_ID: &str = "elections-plot";
-const TICKS: u32 = 4;
+const AXIS_TICK_COUNT: u32 = 4;
 /// The height of one election's bar, and of a label, in percent.
 const BAR_HEIGHT: f64 = 100.0 / TRIALS as f64;
 const LABEL_HEIGHT: f64 = 8.0;
 /// The approximate width of a label's character, and the minimum length of the line from the
 /// selected election to its label, in percent.
 const CHAR_WIDTH: f64 = 2.0;
-const POINTER_MIN: f64 = 8.0;
-const PICKED: &str = "is-picked";
+const POINTER_LENGTH_MIN: f64 = 8.0;
+const SELECTED_CLASS: &str = "is-picked";
 
 struct PlotLabel {
     class: &'static str,
@@ -43,14 +43,14 @@ fn y(rank: usize) -> f64 {
     100.0 - (rank as f64 + 0.5) * BAR_HEIGHT
 }
 
-fn sorted(elections: &[Rc<Election>]) -> Vec<&Election> {
+fn sorted_elections(elections: &[Rc<Election>]) -> Vec<&Election> {
     let mut sorted: Vec<&Election> = elections.iter().map(Rc::as_ref).collect();
     sorted.sort_by(|one, other| one.duration_ms().total_cmp(&other.duration_ms()));
     sorted
 }
 
 pub(super) fn draw(trials: &Trials, on_pick: &Callback<u64>) -> Html {
-    let bars = sorted(trials.current());
+    let bars = sorted_elections(trials.current());
     let shown =
         trials.selected_election().and_then(|it| bars.iter().position(|bar| bar.seed == it.seed));
     let path = |is_wanted: &dyn Fn(usize) -> bool| {
@@ -70,18 +70,21 @@ pub(super) fn draw(trials: &Trials, on_pick: &Callback<u64>) -> Html {
         html! { <path class={classes!("cdf-earlier", (place > 0).then_some("is-older"))}
         d={curve(elections)} /> }
     };
-    let grid: String = (1..=TICKS).map(|tick| format!("M{} 0v100", 100 * tick / TICKS)).collect();
+    let grid: String = (1..=AXIS_TICK_COUNT)
+        .map(|tick| format!("M{} 0v100", 100 * tick / AXIS_TICK_COUNT))
+        .collect();
     let labels = labels(trials, &bars, shown);
-    let pointer = shown.zip(labels.iter().find(|it| it.class == PICKED)).map(|(rank, label)| {
-        format!("M{:.2} {:.2}L{:.2} {:.2}", x(bars[rank]), y(rank), label.x.min(100.0), label.y)
-    });
+    let pointer =
+        shown.zip(labels.iter().find(|it| it.class == SELECTED_CLASS)).map(|(rank, label)| {
+            format!("M{:.2} {:.2}L{:.2} {:.2}", x(bars[rank]), y(rank), label.x.min(100.0), label.y)
+        });
     let (onclick, onkeydown) =
         pick_handlers(bars.iter().map(|it| it.seed).collect(), shown, on_pick);
     html! {
         <div class="cdf">
             <span class="cdf-title" aria-hidden="true">{ strings::Y_AXIS }</span>
             <div id={AREA_ID} class="cdf-area" role="slider" tabindex="0" data-scrubs=""
-                aria-label={strings::PICK} aria-orientation="vertical" aria-valuemin="1"
+                aria-label={strings::ELECTION_PICKER_LABEL} aria-orientation="vertical" aria-valuemin="1"
                 aria-valuemax={bars.len().max(1).to_string()}
                 aria-valuenow={(shown.unwrap_or(0) + 1).to_string()}
                 aria-valuetext={shown.map(|rank| strings::aria_label(bars[rank]))}
@@ -91,12 +94,12 @@ pub(super) fn draw(trials: &Trials, on_pick: &Callback<u64>) -> Html {
                     <path class="cdf-clean" d={path(&|rank| !is_split(rank))} />
                     <path class="cdf-split" d={path(&is_split)} />
                     <path class="cdf-picked" d={path(&|rank| Some(rank) == shown)} />
-                    <>{ for trials.earlier().enumerate().map(curve) }</>
+                    <>{ for trials.previous_curves().enumerate().map(curve) }</>
                     <path class="cdf-pointer" d={pointer} />
                 </svg>
                 <div aria-hidden="true">
                     { ticks() }
-                    if let Some(rank) = shown { <i style={place(x(bars[rank]), y(rank))} /> }
+                    if let Some(rank) = shown { <i style={position_style(x(bars[rank]), y(rank))} /> }
                     <>{ for labels.into_iter().map(label) }</>
                 </div>
             </div>
@@ -137,30 +140,30 @@ fn pick_handlers(
 /// The SVG path of the cumulative distribution: the fraction of finished elections over time.
 fn curve(elections: &[Rc<Election>]) -> String {
     let step = 100.0 / elections.len() as f64;
-    let finished = sorted(elections).into_iter().filter(|it| it.winner.is_some());
+    let finished = sorted_elections(elections).into_iter().filter(|it| it.winner.is_some());
     let steps: String = finished.map(|it| format!("H{:.2}v-{step:.2}", x(it))).collect();
     format!("M0 100{steps}H100")
 }
 
-fn place(x: f64, y: f64) -> String {
+fn position_style(x: f64, y: f64) -> String {
     format!("left:{x:.1}%;top:{y:.1}%")
 }
 
 fn ticks() -> Html {
     let tick = |tick: u32| {
-        let percent = 100 * tick / TICKS;
+        let percent = 100 * tick / AXIS_TICK_COUNT;
         html! {
             <>
-                <span class="cdf-y" style={place(0.0, (100 - percent).into())}>
+                <span class="cdf-y" style={position_style(0.0, (100 - percent).into())}>
                     { format!("{percent}%") }
                 </span>
-                <span class="cdf-x" style={place(percent.into(), 100.0)}>
-                    { TRIAL_TIMEOUT_MS * tick / TICKS }
+                <span class="cdf-x" style={position_style(percent.into(), 100.0)}>
+                    { TRIAL_TIMEOUT_MS * tick / AXIS_TICK_COUNT }
                 </span>
             </>
         }
     };
-    (0..=TICKS).map(tick).collect()
+    (0..=AXIS_TICK_COUNT).map(tick).collect()
 }
 
 /// Renders a label. It starts at its position, unless it would cross the right edge.
@@ -175,26 +178,28 @@ fn label(PlotLabel { class, text, x, y }: PlotLabel) -> Html {
 fn labels(trials: &Trials, bars: &[&Election], shown: Option<usize>) -> Vec<PlotLabel> {
     let mut labels = Vec::new();
     let mut add = |class, text, y| labels.push(PlotLabel { class, text, x: 0.0, y });
-    let split = trials.with_split_votes();
+    let split = trials.count_with_split_votes();
     let clean = bars.len() - split;
     if clean > 0 {
-        // The curves of earlier, slower spreads leave the most space near the top of this group.
+        // Put the label near the top of the bars without a split vote, where the curves of
+        // previous, slower spreads leave the most space.
         add("is-clean", strings::without_split_vote(clean), y(clean * 7 / 8));
     }
     if split > 0 {
-        add("is-split", strings::split(split), y(clean + split / 2));
+        add("is-split", strings::with_split_vote(split), y(clean + split / 2));
     }
     if let Some(rank) = shown {
-        add(PICKED, strings::run(bars[rank].seed), y(rank));
+        add(SELECTED_CLASS, strings::run_label(bars[rank].seed), y(rank));
     }
-    for (place, (spread_ms, elections)) in trials.earlier().enumerate() {
+    for (place, (spread_ms, elections)) in trials.previous_curves().enumerate() {
         let finished = elections.iter().filter(|it| it.winner.is_some()).count();
-        // A curve only rises, so it never crosses a label above its end.
+        // Put the curve's label just above its end. A cumulative curve only rises, so it cannot
+        // cross the label there.
         let y = 100.0 - 100.0 * finished as f64 / elections.len() as f64 - LABEL_HEIGHT / 2.0;
         let class = if place == 0 { "is-earlier" } else { "is-earlier is-older" };
         labels.push(PlotLabel {
             class,
-            text: strings::earlier(spread_ms, finished > 0),
+            text: strings::earlier_series_label(spread_ms, finished > 0),
             x: 100.0,
             y,
         });
@@ -202,13 +207,15 @@ fn labels(trials: &Trials, bars: &[&Election], shown: Option<usize>) -> Vec<Plot
     labels.sort_by(|one, other| one.y.total_cmp(&other.y));
     let mut heights: Vec<f64> = labels.iter().map(|label| label.y).collect();
     spread_apart(&mut heights, LABEL_HEIGHT, (-LABEL_HEIGHT / 2.0, 100.0 - LABEL_HEIGHT / 2.0));
-    let curves: Vec<_> = trials.earlier().map(|(_, elections)| sorted(elections)).collect();
+    let curves: Vec<_> =
+        trials.previous_curves().map(|(_, elections)| sorted_elections(elections)).collect();
     for (label, height) in labels.iter_mut().zip(heights) {
         // Move each label past the longest bar in its row, and then past the curves.
         let beside = (0..bars.len()).rfind(|rank| y(*rank) >= height - LABEL_HEIGHT / 2.0);
         let least = beside.map_or(0.0, |rank| x(bars[rank]));
-        let least = if label.class == PICKED { least + POINTER_MIN } else { least };
-        let crossings = curves.iter().filter_map(|curve| crossing(curve, height)).collect();
+        let least = if label.class == SELECTED_CLASS { least + POINTER_LENGTH_MIN } else { least };
+        let crossings =
+            curves.iter().filter_map(|curve| curve_crossing_range(curve, height)).collect();
         let width = CHAR_WIDTH * label.text.chars().count() as f64;
         (label.x, label.y) = (label.x.max(first_gap(least, width, crossings)), height);
     }
@@ -216,7 +223,7 @@ fn labels(trials: &Trials, bars: &[&Election], shown: Option<usize>) -> Vec<Plot
 }
 
 /// The x range in which the curve of the sorted `elections` crosses a label's row.
-fn crossing(elections: &[&Election], height: f64) -> Option<(f64, f64)> {
+fn curve_crossing_range(elections: &[&Election], height: f64) -> Option<(f64, f64)> {
     let reaches = |height: f64| {
         let rank = ((100.0 - height) / 100.0 * elections.len() as f64) as usize;
         elections.get(rank).map(|election| x(election))

@@ -10,9 +10,9 @@ use crate::dom;
 use crate::dom::jobs::WorkerJobs;
 use crate::strings::discover::timeouts as strings;
 
-const STEP_MS: u32 = 5;
+const SLIDER_STEP_MS: u32 = 5;
 const TICK_INTERVAL_MS: usize = 25;
-/// The first goal is reached once this many elections without randomness are on screen.
+/// The first goal is reached once this many elections with non-randomised timeouts are on screen.
 const FIRST_GOAL_TRIALS: usize = TRIALS / 10;
 
 #[component]
@@ -29,7 +29,7 @@ pub(super) fn Timeouts(props: &ExperimentProps) -> Html {
     });
     let reached = [
         trials.spread_ms == 0 && trials.current().len() >= FIRST_GOAL_TRIALS,
-        trials.is_complete() && trials.with_split_votes() < SPLIT_VOTES_GOAL,
+        trials.is_complete() && trials.count_with_split_votes() < SPLIT_VOTES_GOAL,
     ];
     use_effect_with((reached, props.on_goal.clone()), |(reached, on_goal)| {
         (0..reached.len()).filter(|goal| reached[*goal]).for_each(|goal| on_goal.emit(goal));
@@ -45,12 +45,12 @@ pub(super) fn Timeouts(props: &ExperimentProps) -> Html {
                 data-count={count.to_string()}>
                 <h3>{ strings::heading(count, trials.spread_ms) }</h3>
                 if let Some(reason) = &trials.error {
-                    <p role="alert">{ strings::failed(reason) }</p>
+                    <p role="alert">{ strings::election_failed(reason) }</p>
                 } else {
                     <p>{ strings::HOW_TO_READ }</p>
                 }
                 <p class="hidden" role="status">
-                    if trials.is_complete() { { strings::summary(trials.with_split_votes()) } }
+                    if trials.is_complete() { { strings::summary(trials.count_with_split_votes()) } }
                 </p>
                 { plot::draw(&trials, &change.reform(TrialsMsg::Pick)) }
             </section>
@@ -91,11 +91,11 @@ fn SpreadSlider(props: &SpreadSliderProps) -> Html {
     let mark = |millis: u32| html! { <span style={at(millis)}>{ millis }</span> };
     html! {
         <section class="card experiment-card knob">
-            <div><h3>{ strings::RANDOMNESS }</h3><p>{ strings::range(shown) }</p></div>
+            <div><h3>{ strings::RANDOMNESS }</h3><p>{ strings::timeout_range(shown) }</p></div>
             <div class="knob-track" style={at(shown)}>
                 <b aria-hidden="true">{ strings::millis(shown) }</b>
                 <input type="range" min="0" max={SPREAD_MAX_MS.to_string()}
-                    step={STEP_MS.to_string()} value={shown.to_string()} {oninput} {onchange}
+                    step={SLIDER_STEP_MS.to_string()} value={shown.to_string()} {oninput} {onchange}
                     aria-label={strings::RANDOMNESS} aria-valuetext={strings::millis(shown)}
                     data-testid="spread" data-scrubs="" />
                 <p aria-hidden="true">{ for marks.map(mark) }</p>

@@ -7,11 +7,11 @@ use coracle_lessons::discover::election::{Election, TRIALS, Trial};
 use futures_util::FutureExt;
 use yew::prelude::*;
 
-/// The initial spread. It produces elections with and without split votes, and gives away neither
-/// goal.
+/// The initial spread of the election timeouts. It produces elections with and without split votes,
+/// and reveals the answer to neither goal.
 const FIRST_SPREAD_MS: u32 = 20;
 /// The number of earlier spreads whose curves stay in the plot.
-const EARLIER_MAX: usize = 2;
+const PREVIOUS_CURVES_MAX: usize = 2;
 
 /// Runs a trial in a worker. The job is a [`Trial`] in JSON, and the result is an [`Election`] in
 /// JSON or the text of an error.
@@ -30,7 +30,7 @@ pub(super) struct Trials {
     /// The previously selected spreads, most recent first.
     previous_spreads: Vec<u32>,
     /// The seed of the election that the learner has picked.
-    picked: Option<u64>,
+    selected_seed: Option<u64>,
     pub(super) error: Option<String>,
 }
 
@@ -50,7 +50,7 @@ impl Default for Trials {
             spread_ms: FIRST_SPREAD_MS,
             results: BTreeMap::new(),
             previous_spreads: Vec::new(),
-            picked: None,
+            selected_seed: None,
             error: None,
         }
     }
@@ -69,7 +69,7 @@ impl Trials {
         self.current().len() == TRIALS
     }
 
-    pub(super) fn with_split_votes(&self) -> usize {
+    pub(super) fn count_with_split_votes(&self) -> usize {
         self.current().iter().filter(|it| it.split_votes() > 0).count()
     }
 
@@ -81,29 +81,29 @@ impl Trials {
     }
 
     /// The most recent previous spreads that have enough elections for a curve.
-    pub(super) fn earlier(&self) -> impl Iterator<Item = (u32, &[Rc<Election>])> {
+    pub(super) fn previous_curves(&self) -> impl Iterator<Item = (u32, &[Rc<Election>])> {
         let all = self
             .previous_spreads
             .iter()
             .map(|spread_ms| (*spread_ms, self.elections_at(*spread_ms)));
-        all.filter(|(_, elections)| elections.len() >= TRIALS / 10).take(EARLIER_MAX)
+        all.filter(|(_, elections)| elections.len() >= TRIALS / 10).take(PREVIOUS_CURVES_MAX)
     }
 
     /// The election to show in detail. The default is the first one with a split vote, preferably
     /// with only one, which is the easiest to follow.
     pub(super) fn selected_election(&self) -> Option<&Rc<Election>> {
         let all = self.current();
-        let picked = all.iter().find(|it| Some(it.seed) == self.picked);
+        let picked = all.iter().find(|it| Some(it.seed) == self.selected_seed);
         let split = all.iter().filter(|it| it.split_votes() > 0);
         picked.or_else(|| split.min_by_key(|it| it.rounds.len())).or(all.first())
     }
 
-    fn change(&mut self, change: TrialsMsg) {
+    fn apply(&mut self, change: TrialsMsg) {
         match change {
             TrialsMsg::Spread(spread_ms) => {
                 self.previous_spreads.insert(0, self.spread_ms);
                 self.previous_spreads.retain(|it| *it != spread_ms);
-                (self.spread_ms, self.picked, self.error) = (spread_ms, None, None);
+                (self.spread_ms, self.selected_seed, self.error) = (spread_ms, None, None);
             }
             TrialsMsg::Result { spread_ms, text } => {
                 match serde_json::from_str::<Election>(&text) {
@@ -118,7 +118,7 @@ impl Trials {
                     Err(_) => self.error = Some(text),
                 }
             }
-            TrialsMsg::Pick(seed) => self.picked = Some(seed),
+            TrialsMsg::Pick(seed) => self.selected_seed = Some(seed),
         }
     }
 }
@@ -127,7 +127,7 @@ impl Reducible for Trials {
     type Action = TrialsMsg;
 
     fn reduce(mut self: Rc<Self>, change: TrialsMsg) -> Rc<Self> {
-        Rc::make_mut(&mut self).change(change);
+        Rc::make_mut(&mut self).apply(change);
         self
     }
 }
@@ -143,26 +143,25 @@ mod tests {
     }
 
     #[test]
-    fn a_spread_resumes_with_the_same_seeds_and_stays_as_an_earlier_curve() {
+    fn previous_spread_keeps_its_curve_and_resumes_with_the_same_seeds() {
         let mut trials = Trials::default();
         for seed in [1, 2, 2, 4].into_iter().chain(3..=10) {
-            trials.change(result(FIRST_SPREAD_MS, seed));
+            trials.apply(result(FIRST_SPREAD_MS, seed));
         }
-        trials.change(TrialsMsg::Spread(0));
+        trials.apply(TrialsMsg::Spread(0));
         assert_eq!((trials.current().len(), trials.jobs().count()), (0, TRIALS));
-        assert_eq!(trials.earlier().map(|it| it.0).collect::<Vec<_>>(), [FIRST_SPREAD_MS]);
-        trials.change(TrialsMsg::Spread(FIRST_SPREAD_MS));
+        assert_eq!(trials.previous_curves().map(|it| it.0).collect::<Vec<_>>(), [FIRST_SPREAD_MS]);
+        trials.apply(TrialsMsg::Spread(FIRST_SPREAD_MS));
         assert_eq!(trials.jobs().next().unwrap(), r#"{"spread_ms":20,"seed":11}"#);
-        assert_eq!(trials.earlier().count(), 0);
+        assert_eq!(trials.previous_curves().count(), 0);
     }
 
     #[test]
     fn an_error_of_the_worker_is_shown_until_the_slider_moves() {
         let mut trials = Trials::default();
-        trials
-            .change(TrialsMsg::Result { spread_ms: FIRST_SPREAD_MS, text: run_trial("no trial") });
+        trials.apply(TrialsMsg::Result { spread_ms: FIRST_SPREAD_MS, text: run_trial("no trial") });
         assert!(trials.error.is_some());
-        trials.change(TrialsMsg::Spread(5));
+        trials.apply(TrialsMsg::Spread(5));
         assert_eq!(trials.error, None);
     }
 }

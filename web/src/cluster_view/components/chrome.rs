@@ -1,4 +1,4 @@
-//! The notices, and the button that changes the theme.
+//! Shared UI chrome: notifications and the theme toggle.
 
 use yew::prelude::*;
 

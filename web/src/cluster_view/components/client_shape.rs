@@ -1,4 +1,4 @@
-//! A client in the picture.
+//! Draws a client in the cluster diagram.
 
 use coracle_lab::protocol::{ClientView, Condition};
 use yew::prelude::*;
@@ -8,8 +8,8 @@ use crate::cluster_view::layout::geometry::ClientSlot;
 use crate::cluster_view::{Selection, use_view, use_view_control};
 use crate::strings::classroom;
 
-/// Longer names are shortened in the picture. The panel shows the whole name.
-const NAME_MAX: usize = 12;
+/// The maximum length of a client's name in the diagram. The panel shows the whole name.
+const NAME_CHARS_MAX: usize = 12;
 /// The distance of the badge from the centre.
 const BADGE_OFFSET: f64 = 20.0;
 
@@ -37,7 +37,7 @@ pub(crate) fn ClientShape(props: &Props) -> Html {
             control.open_actions(Selection::Client(client));
         }
     });
-    let name = shortened(&if is_focused { view.name.clone() } else { name_with_number(&view) });
+    let name = truncate_name(&if is_focused { view.name.clone() } else { name_with_number(&view) });
     let doing = classroom::client_status(&view);
     let mut class = classes!("client", "is-program", format!("is-{}", view.condition.name()));
     class.extend(is_selected.then_some("is-selected"));
@@ -49,9 +49,9 @@ pub(crate) fn ClientShape(props: &Props) -> Html {
             <rect x="-16" y="-16" width="32" height="32" rx="8" />
             <path d="M0 -10a4 4 0 1 1 -.01 0M-9 10a9 7 0 0 1 18 0" />
             if view.condition != Condition::Up { { badge(&view.condition, BADGE_OFFSET) } }
-            <text x={geometry.inset(at.x, &name).to_string()} y="27">{ &name }{ " " }</text>
+            <text x={geometry.text_shift_to_fit(at.x, &name).to_string()} y="27">{ &name }{ " " }</text>
             if has_details {
-                <text x={geometry.inset(at.x, doing).to_string()} y="42">{ doing }{ " " }</text>
+                <text x={geometry.text_shift_to_fit(at.x, doing).to_string()} y="42">{ doing }{ " " }</text>
             }
         </g>
     }
@@ -66,9 +66,9 @@ fn name_with_number(view: &ClientView) -> String {
     }
 }
 
-fn shortened(name: &str) -> String {
-    match name.chars().count() > NAME_MAX {
-        true => name.chars().take(NAME_MAX - 1).chain(['…']).collect(),
+fn truncate_name(name: &str) -> String {
+    match name.chars().count() > NAME_CHARS_MAX {
+        true => name.chars().take(NAME_CHARS_MAX - 1).chain(['…']).collect(),
         false => name.to_owned(),
     }
 }
@@ -79,7 +79,7 @@ mod tests {
 
     #[test]
     fn long_names_are_shortened() {
-        assert_eq!(shortened("ada"), "ada");
-        assert_eq!(shortened("a very long name"), "a very long…");
+        assert_eq!(truncate_name("ada"), "ada");
+        assert_eq!(truncate_name("a very long name"), "a very long…");
     }
 }

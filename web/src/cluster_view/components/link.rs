@@ -1,4 +1,4 @@
-//! A link between two nodes. It can be cut in one or both directions, or have its own settings.
+//! Draws the network link between two nodes, which may be cut (one way or both), slow or lossy.
 
 use std::f64::consts::FRAC_PI_2;
 
@@ -18,7 +18,8 @@ pub(crate) struct Props {
     pub(crate) b: NodeNumber,
     pub(crate) start: Point,
     pub(crate) end: Point,
-    /// Where the link crosses a partition line, which then replaces its cut mark.
+    /// The point where the link crosses a partition line, if any. The line is then drawn instead of
+    /// the link's cut mark.
     pub(crate) crossing: Option<Point>,
     /// The link's end points at nodes that are leaders.
     pub(crate) leaders: Vec<Point>,
@@ -62,9 +63,9 @@ pub(crate) fn LinkShape(props: &Props) -> Html {
             Some(text) => rtt_label_position(&state.geometry, *start, *end, text),
             None => Some(start.lerp(*end, 0.5)),
         });
-    let quality = measured.or_else(|| raft::link(network.delay_us, network.loss_ppm));
+    let quality = measured.or_else(|| raft::link_quality_label(network.delay_us, network.loss_ppm));
     let quality = quality.filter(|_| condition == "whole");
-    let ends = use_view((a, b), |state, (a, b)| state.link_ends(*a, *b));
+    let ends = use_view((a, b), |state, (a, b)| state.format_link_endpoints(*a, *b));
     let label = panels::link_label(&ends, there, back, quality.as_deref());
     html! {
         <g {class} role="button" tabindex="0" aria-label={label} data-link={format!("{a}-{b}")}
@@ -111,7 +112,7 @@ fn rtt_label_position(ring: &Geometry, start: Point, end: Point, text: &str) -> 
     let distance = 6.0 + half_width * heading.cos().abs() + 7.0 * heading.sin().abs();
     let remoteness =
         |at: &Point| ring.node_slots.iter().map(|seat| seat.at.distance(*at)).sum::<f64>();
-    let sides = [distance, -distance].map(|distance| middle.ahead(heading, distance));
+    let sides = [distance, -distance].map(|distance| middle.moved_towards(heading, distance));
     let outer =
         sides.into_iter().max_by(|one, other| remoteness(one).total_cmp(&remoteness(other)));
     outer.filter(|_| ring.node_slots.len() <= 3)

@@ -21,7 +21,7 @@ pub fn LinkPanel(props: &Props) -> Html {
     let (there, back) = use_view((a, b), |state, (a, b)| {
         (state.directed_link(*a, *b), state.directed_link(*b, *a))
     });
-    let ends = use_view((a, b), |state, (a, b)| state.link_ends(*a, *b));
+    let ends = use_view((a, b), |state, (a, b)| state.format_link_endpoints(*a, *b));
     let is_live = use_view((), |state, ()| state.live.is_some());
     let button = |id: &'static str, label: String, name: String, action: Action| {
         html! {
@@ -49,7 +49,7 @@ pub fn LinkPanel(props: &Props) -> Html {
     let is_changed = there.cut || back.cut || there.own.is_some() || back.own.is_some();
     html! {
         <div class="options" data-testid="link-panel">
-            <h2 class="options-heading">{ panels::link(&ends) }</h2>
+            <h2 class="options-heading">{ panels::link_heading(&ends) }</h2>
             if is_live {
                 <p class="options-note">{ live::describe_relay(there) }</p>
             } else if is_changed {

@@ -11,9 +11,9 @@ use coracle_lessons::symbol::{FocusPart, Symbol};
 use yew::prelude::*;
 
 use super::node_label::{NodeLabels, NodeNote, NoteKind};
-use super::tally::TWO_LINES_MIN;
+use super::tally::TWO_LINE_HEIGHT_MIN;
 use crate::cluster_view::cluster::drawn_role;
-use crate::cluster_view::layout::geometry::{CallSpace, Geometry, NodeSlot};
+use crate::cluster_view::layout::geometry::{Geometry, NodeSlot, RequestSpace};
 use crate::cluster_view::live::MemberLabel;
 use crate::cluster_view::{ClusterView, Selection, use_view, use_view_control};
 use crate::model::logs::PendingEntry;
@@ -25,13 +25,13 @@ pub(crate) const ARC_LENGTH: f64 = 1000.0;
 /// The number of colours for terms. They repeat.
 const TERM_COLORS: u64 = 4;
 /// Below this node radius, the word "term" is abbreviated.
-const FULL_TERM_RADIUS: f64 = 30.0;
+const FULL_TERM_RADIUS_MIN: f64 = 30.0;
 /// Below this radius, a node is too small to show its last write.
-const VALUE_RADIUS: f64 = 20.0;
-/// The badge of a real member whose state is unknown.
-const QUESTION_MARK: &str = "M-.55 -.5A.55 .55 0 1 1 0 .05V.3M0 .95V1";
-const SERVER: &str = "M-1 -.9H1V.9H-1zM-1 0H1M-.55 -.45h.2M-.55 .45h.2";
-const ALERT: &str = "M0 -.9V.25M0 .8V.85";
+const LAST_WRITE_RADIUS_MIN: f64 = 20.0;
+/// The SVG path of the badge for a real member whose state is unknown.
+const QUESTION_MARK_PATH: &str = "M-.55 -.5A.55 .55 0 1 1 0 .05V.3M0 .95V1";
+const SERVER_ICON_PATH: &str = "M-1 -.9H1V.9H-1zM-1 0H1M-.55 -.45h.2M-.55 .45h.2";
+const ALERT_ICON_PATH: &str = "M0 -.9V.25M0 .8V.85";
 
 #[derive(Properties, PartialEq)]
 pub(crate) struct Props {
@@ -55,12 +55,13 @@ struct NodeDisplay {
     is_prompted: bool,
     symbols: Vec<Symbol>,
     is_timer_focused: bool,
-    /// Whether to show why the election timer is stalled. A story has not introduced those reasons.
+    /// Whether to show why the election timer is stalled. Stories hide the reason, because they do
+    /// not explain it.
     shows_stalls: bool,
-    pending: Option<PendingEntry>,
+    pending_entry: Option<PendingEntry>,
     geometry: Rc<Geometry>,
-    /// The label of a real member. `None` in the laboratory.
-    live: Option<MemberLabel>,
+    /// The label of a real cluster member, as shown in the console. `None` in the laboratory.
+    member_label: Option<MemberLabel>,
 }
 
 impl NodeDisplay {
@@ -68,14 +69,14 @@ impl NodeDisplay {
         self.symbols.contains(&symbol)
     }
 
-    fn texts(&self) -> NodeLabels {
+    fn node_labels(&self) -> NodeLabels {
         let view = &self.view;
         let is_running = matches!(view.condition, Condition::Up | Condition::Paused);
         let has_full_term = self.geometry.plan.is_row
-            || self.geometry.radius >= FULL_TERM_RADIUS
-                && self.geometry.plan.call_space != CallSpace::Omitted;
+            || self.geometry.radius >= FULL_TERM_RADIUS_MIN
+                && self.geometry.plan.request_space != RequestSpace::Omitted;
         let term = if has_full_term { panels::term } else { raft::short_term };
-        if let Some(MemberLabel { short_name, is_unhealthy, .. }) = &self.live {
+        if let Some(MemberLabel { short_name, is_unhealthy, .. }) = &self.member_label {
             let name = Some(short_name.clone());
             return match is_unhealthy {
                 true => {
@@ -99,7 +100,10 @@ impl NodeDisplay {
         let radius = self.geometry.radius;
         let has_writes = [Symbol::Logs, Symbol::Revisions].iter().any(|it| self.shows(*it));
         let is_running = matches!(self.view.condition, Condition::Up | Condition::Paused);
-        if !(has_writes && is_running) || radius < VALUE_RADIUS || self.live.is_some() {
+        if !(has_writes && is_running)
+            || radius < LAST_WRITE_RADIUS_MIN
+            || self.member_label.is_some()
+        {
             return None;
         }
         match &self.view.last_write {
@@ -111,11 +115,11 @@ impl NodeDisplay {
     /// The part of a leader's replica count that does not fit into its box, or all of it if there
     /// is no box.
     fn tally_overflow(&self) -> Option<String> {
-        let entry = self.pending.as_ref()?;
-        match (self.geometry.tally(entry.leader), entry.is_of_earlier_term) {
+        let entry = self.pending_entry.as_ref()?;
+        match (self.geometry.tally_area(entry.leader), entry.is_of_earlier_term) {
             (None, false) => Some(raft::brief_replica_count(entry)),
             (None, true) => Some(raft::earlier_term_replicas(entry)),
-            (Some(area), true) if area.height < TWO_LINES_MIN => {
+            (Some(area), true) if area.height < TWO_LINE_HEIGHT_MIN => {
                 Some(raft::earlier_term(entry.term))
             }
             (Some(_), _) => None,
@@ -138,13 +142,13 @@ impl NodeDisplay {
                 note(NoteKind::Info, raft::stall_reason(stall).to_owned())
             }
             () if self.shows(Symbol::Revisions) => note(NoteKind::Info, panels::revision(view)),
-            () if self.is_timer_focused => note(NoteKind::Info, raft::TIMER_RUNS.to_owned()),
+            () if self.is_timer_focused => note(NoteKind::Info, raft::TIMER_RUNNING.to_owned()),
             () => None,
         }
     }
 }
 
-fn display(state: &ClusterView, node: &NodeNumber) -> NodeDisplay {
+fn node_display(state: &ClusterView, node: &NodeNumber) -> NodeDisplay {
     let Some(view) = state.node(*node) else { return NodeDisplay::default() };
     NodeDisplay {
         view: NodeView { election: None, ..view.clone() },
@@ -156,9 +160,9 @@ fn display(state: &ClusterView, node: &NodeNumber) -> NodeDisplay {
             && view.election.is_some()
             && view.condition == Condition::Up,
         shows_stalls: state.shows(Symbol::Timers) && !state.presentation.is_narrated,
-        pending: state.pending().into_iter().find(|entry| entry.leader == *node),
+        pending_entry: state.pending_entries().into_iter().find(|entry| entry.leader == *node),
         geometry: state.geometry.clone(),
-        live: state.label(*node).cloned(),
+        member_label: state.label(*node).cloned(),
     }
 }
 
@@ -166,7 +170,7 @@ fn display(state: &ClusterView, node: &NodeNumber) -> NodeDisplay {
 pub(crate) fn NodeShape(props: &Props) -> Html {
     let control = use_view_control();
     let NodeSlot { node, at, .. } = props.seat;
-    let face = use_view(node, display);
+    let face = use_view(node, node_display);
     let view = &face.view;
     let role = drawn_role(view, face.shows(Symbol::Roles));
     let condition = view.condition.name();
@@ -184,21 +188,21 @@ pub(crate) fn NodeShape(props: &Props) -> Html {
             control.open_actions(Selection::Node(node));
         }
     });
-    let texts = face.texts();
+    let texts = face.node_labels();
     let radius = face.geometry.radius;
     let timer = face.geometry.timer_radius().to_string();
     let is_leader = role == Role::Leader;
     let has_timer = face.shows(Symbol::Timers) && view.condition != Condition::Down && !is_leader;
     let value = face.last_write();
     let term = is_leader.then(|| raft::short_term(view.term));
-    let spoken = match &face.live {
+    let spoken = match &face.member_label {
         Some(label) => member_aria_label(label, term.as_deref()),
         None => texts.aria_label(node, value.as_deref(), face.geometry.labels),
     };
-    let badge = match &face.live {
-        Some(label) if label.is_unknown => badge_shape(QUESTION_MARK, radius),
+    let badge = match &face.member_label {
+        Some(label) if label.is_unknown => badge_shape(QUESTION_MARK_PATH, radius),
         Some(label) if label.has_warning && view.condition == Condition::Up => {
-            badge_shape(ALERT, radius)
+            badge_shape(ALERT_ICON_PATH, radius)
         }
         _ => badge(&view.condition, radius),
     };
@@ -220,11 +224,11 @@ pub(crate) fn NodeShape(props: &Props) -> Html {
             <circle class="node-body" r={radius.to_string()} />
             if let Some(value) = value {
                 { number_and_value(view, value, radius, is_leader) }
-            } else if face.live.is_none() {
+            } else if face.member_label.is_none() {
                 { number(node, radius, is_leader) }
             }
             { texts.draw(&face.geometry, props.seat) }
-            if face.live.is_some() { { member_icon(term, radius) } }
+            if face.member_label.is_some() { { member_icon(term, radius) } }
             { badge }
         </g>
     }
@@ -253,7 +257,7 @@ fn member_icon(term: Option<String>, radius: f64) -> Html {
                     { term }
                 </text>
             } else {
-                <path class="node-server" d={SERVER}
+                <path class="node-server" d={SERVER_ICON_PATH}
                     transform={format!("scale({})", radius * 0.4)} />
             }
         </g>
@@ -297,7 +301,7 @@ pub(super) fn badge(condition: &Condition, radius: f64) -> Html {
         Condition::Up | Condition::Removed => return html! {},
         Condition::Down => shapes::CROSS,
         Condition::Paused => "M-.5 -.8V.8M.5 -.8V.8",
-        Condition::Stopped(_) => ALERT,
+        Condition::Stopped(_) => ALERT_ICON_PATH,
         Condition::Starting => "M.7 -.5A.85 .85 0 1 0 .85 .2",
     };
     badge_shape(path, radius)

@@ -4,7 +4,7 @@ use coracle_lab::protocol::NodeNumber;
 use yew::prelude::*;
 
 use crate::cluster_view::layout::geometry::{
-    CHAR_WIDTH, Geometry, LabelDetail, LabelSide, NodeSlot, ROLE_LINE,
+    CHAR_WIDTH, Geometry, LabelDetail, LabelSide, NodeSlot, ROLE_LINE_HEIGHT,
 };
 use crate::model::Point;
 use crate::strings;
@@ -73,8 +73,8 @@ impl NodeLabels {
     pub(super) fn draw(&self, ring: &Geometry, slot: NodeSlot) -> Html {
         let area = ring.label_box(slot.side);
         let Point { x, y } = area.centre();
-        let note = |y: f64| self.note.as_ref().map(|it| note(it, ring, slot, Point { x, y }));
-        let first = area.y + ROLE_LINE / 2.0;
+        let note = |y: f64| self.note.as_ref().map(|it| draw_note(it, ring, slot, Point { x, y }));
+        let first = area.y + ROLE_LINE_HEIGHT / 2.0;
         match (ring.labels, slot.side) {
             (LabelDetail::None, _) => html! {},
             _ if ring.plan.is_live => {
@@ -82,10 +82,10 @@ impl NodeLabels {
             }
             (LabelDetail::Brief, _) if self.has_urgent_note() => html! { { for note(y) } },
             (LabelDetail::Brief, _) => {
-                html! { { for self.term.iter().map(|it| term(it, Point { x, y })) } }
+                html! { { for self.term.iter().map(|it| draw_term(it, Point { x, y })) } }
             }
             (LabelDetail::Full, LabelSide::Above) => {
-                let last = area.bottom() - ROLE_LINE / 2.0;
+                let last = area.bottom() - ROLE_LINE_HEIGHT / 2.0;
                 html! { <>{ self.role_and_term(Point { x, y: last }) }{ for note(first - 3.0) }</> }
             }
             (LabelDetail::Full, LabelSide::Below | LabelSide::UpperRight) => {
@@ -93,15 +93,15 @@ impl NodeLabels {
                 html! { <>{ line }{ for note(area.bottom() - 6.0) }</> }
             }
             (LabelDetail::Full, LabelSide::Left | LabelSide::Right) => {
-                // Without a term, the role is level with the node.
+                // Without a term, the role is vertically centred on the node.
                 let lines = if self.term.is_some() { 1.0 } else { 0.5 };
-                let name_at = Point { x, y: first + (1.0 - lines) * ROLE_LINE };
-                let term_at = Point { x, y: first + ROLE_LINE };
+                let name_at = Point { x, y: first + (1.0 - lines) * ROLE_LINE_HEIGHT };
+                let term_at = Point { x, y: first + ROLE_LINE_HEIGHT };
                 html! {
                     <>
-                        { for self.name.iter().map(|it| name(it, name_at, "middle")) }
-                        { for self.term.iter().map(|it| term(it, term_at)) }
-                        { for note(first + (lines + 0.9) * ROLE_LINE + (1.0 - lines) * 2.0) }
+                        { for self.name.iter().map(|it| draw_name(it, name_at, "middle")) }
+                        { for self.term.iter().map(|it| draw_term(it, term_at)) }
+                        { for note(first + (lines + 0.9) * ROLE_LINE_HEIGHT + (1.0 - lines) * 2.0) }
                     </>
                 }
             }
@@ -115,16 +115,16 @@ impl NodeLabels {
             (Some(role), Some(text)) => {
                 let end = x + (role.chars().count() as f64 * 6.5 - GAP - term_width(text)) / 2.0;
                 let badge = Point { x: end + GAP + term_width(text) / 2.0, y };
-                html! { <>{ name(role, Point { x: end, y }, "end") }{ term(text, badge) }</> }
+                html! { <>{ draw_name(role, Point { x: end, y }, "end") }{ draw_term(text, badge) }</> }
             }
-            (Some(role), None) => name(role, centre, "middle"),
-            (None, Some(text)) => term(text, centre),
+            (Some(role), None) => draw_name(role, centre, "middle"),
+            (None, Some(text)) => draw_term(text, centre),
             (None, None) => html! {},
         }
     }
 }
 
-fn name(text: &str, at: Point, anchor: &str) -> Html {
+fn draw_name(text: &str, at: Point, anchor: &str) -> Html {
     html! {
         <text class="node-role" x={at.x.to_string()} y={at.y.to_string()}
             style={format!("text-anchor:{anchor}")}>{ text }{ " " }</text>
@@ -135,7 +135,7 @@ fn term_width(text: &str) -> f64 {
     text.chars().count() as f64 * CHAR_WIDTH + 14.0
 }
 
-fn term(text: &str, at: Point) -> Html {
+fn draw_term(text: &str, at: Point) -> Html {
     let width = term_width(text);
     html! {
         <g class="node-term" transform={format!("translate({} {})", at.x, at.y)}>
@@ -146,7 +146,7 @@ fn term(text: &str, at: Point) -> Html {
     }
 }
 
-fn note(note: &NodeNote, ring: &Geometry, slot: NodeSlot, at: Point) -> Html {
+fn draw_note(note: &NodeNote, ring: &Geometry, slot: NodeSlot, at: Point) -> Html {
     let kind = match note.kind {
         NoteKind::Info => "node-facts",
         NoteKind::Fault => "node-troubles",
@@ -161,7 +161,7 @@ fn note(note: &NodeNote, ring: &Geometry, slot: NodeSlot, at: Point) -> Html {
         LabelSide::UpperRight if excess > 0.0 => at.x + excess + 6.0,
         LabelSide::Above | LabelSide::Below | LabelSide::UpperRight => at.x,
     };
-    let x = x + ring.inset(slot.at.x + x, &note.text);
+    let x = x + ring.text_shift_to_fit(slot.at.x + x, &note.text);
     html! {
         <text class={classes!("node-note", kind)} x={x.to_string()} y={at.y.to_string()}
             data-testid={(note.kind == NoteKind::Votes).then_some("votes")}>

@@ -16,8 +16,8 @@ pub struct Props {
     pub node: NodeNumber,
 }
 
-/// The node's state, and the IDs of the role actions that its menu shows without "More".
-pub(crate) fn view(
+/// The node's state, and the IDs of the role actions that its menu shows before "More" is expanded.
+pub(crate) fn menu_state(
     state: &ClusterView,
     node: &NodeNumber,
 ) -> Option<(NodeView, Vec<&'static str>)> {
@@ -32,7 +32,7 @@ pub(crate) struct MenuItem {
     pub(crate) id: &'static str,
     icon: Icon,
     /// The action's label and tooltip.
-    pub(crate) texts: (&'static str, &'static str),
+    pub(crate) label_and_tooltip: (&'static str, &'static str),
     /// A short description of the action.
     description: &'static str,
     key: &'static str,
@@ -46,19 +46,20 @@ pub fn NodeActions(props: &Props) -> Html {
         use_view((), |state, ()| (state.popover == PopoverMode::Details, state.live.is_some()));
     // Shortcuts apply only to a node that was selected with the keyboard.
     let has_keys = use_view((), |state, ()| state.is_keyboard_selection);
-    let Some((view, wanted)) = use_view(props.node, view) else { return html! {} };
+    let Some((view, wanted)) = use_view(props.node, menu_state) else { return html! {} };
     let mut items = fault_actions(&view);
     items.extend(role_actions(&view, |id| !is_live && wanted.contains(&id)));
-    let item = |MenuItem { id, icon: sign, texts, description, key, action }: MenuItem| {
-        let onclick = actions.on(action);
-        html! {
-            <button data-testid={format!("action-{id}")} title={texts.1} {onclick}>
-                { icon(sign) }<span>{ texts.0 }</span>
-                if has_keys { <kbd aria-hidden="true">{ key }</kbd> }
-                if !has_details { <small>{ description }</small> }
-            </button>
-        }
-    };
+    let item =
+        |MenuItem { id, icon: sign, label_and_tooltip, description, key, action }: MenuItem| {
+            let onclick = actions.on(action);
+            html! {
+                <button data-testid={format!("action-{id}")} title={label_and_tooltip.1} {onclick}>
+                    { icon(sign) }<span>{ label_and_tooltip.0 }</span>
+                    if has_keys { <kbd aria-hidden="true">{ key }</kbd> }
+                    if !has_details { <small>{ description }</small> }
+                </button>
+            }
+        };
     let extent = if has_details { PopoverMode::Actions } else { PopoverMode::Details };
     let onclick = control.on(ViewMsg::Popover(extent));
     html! {
@@ -83,44 +84,46 @@ fn is_down(view: &NodeView) -> bool {
 
 /// The actions that crash, pause or isolate a node, and those that restart or resume it.
 pub(crate) fn fault_actions(view: &NodeView) -> Vec<MenuItem> {
-    use text::short;
+    use text::menu_hints;
     let node = view.id;
-    let item = |id, icon, texts, description, key, action| MenuItem {
+    let item = |id, icon, label_and_tooltip, description, key, action| MenuItem {
         id,
         icon,
-        texts,
+        label_and_tooltip,
         description,
         key,
         action,
     };
     let restart = Action::Restart(node);
     let mut items = vec![match is_down(view) {
-        true => item("restart", Icon::Power, text::RESTART, short::RESTART, "C", restart),
-        false => item("crash", Icon::Power, text::CRASH, short::CRASH, "C", Action::Crash(node)),
+        true => item("restart", Icon::Power, text::RESTART, menu_hints::RESTART, "C", restart),
+        false => {
+            item("crash", Icon::Power, text::CRASH, menu_hints::CRASH, "C", Action::Crash(node))
+        }
     }];
     if view.condition == Condition::Paused {
         let resume = Action::Resume(node);
-        items.push(item("resume", Icon::Play, text::RESUME, short::RESUME, "P", resume));
+        items.push(item("resume", Icon::Play, text::RESUME, menu_hints::RESUME, "P", resume));
     } else if !is_down(view) {
         let pause = Action::Pause(node);
-        items.push(item("pause", Icon::Pause, text::PAUSE, short::PAUSE, "P", pause));
+        items.push(item("pause", Icon::Pause, text::PAUSE, menu_hints::PAUSE, "P", pause));
     }
     let isolate = Action::Isolate(node);
-    items.push(item("isolate", Icon::Cut, text::ISOLATE, short::ISOLATE, "I", isolate));
+    items.push(item("isolate", Icon::Cut, text::ISOLATE, menu_hints::ISOLATE, "I", isolate));
     items
 }
 
-/// The actions that change a node's role, filtered by `is_active` on their IDs.
+/// The actions that change a node's role, filtered by `is_wanted` on their IDs.
 pub(crate) fn role_actions(
     view: &NodeView,
     is_wanted: impl Fn(&'static str) -> bool,
 ) -> Vec<MenuItem> {
-    use text::short;
+    use text::menu_hints;
     let node = view.id;
-    let item = |id, texts, description, key, action| MenuItem {
+    let item = |id, label_and_tooltip, description, key, action| MenuItem {
         id,
         icon: Icon::Crown,
-        texts,
+        label_and_tooltip,
         description,
         key,
         action,
@@ -128,11 +131,12 @@ pub(crate) fn role_actions(
     let mut items = Vec::new();
     if !is_down(view) && view.role != Role::Leader {
         let transfer = Action::Transfer(node);
-        items.push(item("elect", text::ELECT, short::ELECT, "E", Action::Elect(node)));
-        items.push(item("transfer", text::TRANSFER, short::TRANSFER, "L", transfer));
+        items.push(item("elect", text::ELECT, menu_hints::ELECT, "E", Action::Elect(node)));
+        items.push(item("transfer", text::TRANSFER, menu_hints::TRANSFER, "L", transfer));
     }
     if view.role == Role::Learner {
-        let promote = item("promote", text::PROMOTE, short::PROMOTE, "V", Action::Promote(node));
+        let promote =
+            item("promote", text::PROMOTE, menu_hints::PROMOTE, "V", Action::Promote(node));
         items.push(MenuItem { icon: Icon::Check, ..promote });
     }
     items.retain(|item| is_wanted(item.id));

@@ -1,13 +1,13 @@
-//! A partitioned network: each group on a shaded area, and the line between two groups.
+//! Draws a network partition: a shaded area behind each group of nodes, and the dividing line.
 
 use coracle_core::trace::Role;
 use coracle_lab::protocol::{Condition, NodeNumber};
 use yew::prelude::*;
 
 use super::terminal_shape::call_line;
-use crate::cluster_view::layout::cut::{self, PartitionLine, line_boxes};
 use crate::cluster_view::layout::geometry::{Geometry, LabelDetail};
 use crate::cluster_view::layout::groups;
+use crate::cluster_view::layout::partition_line::{self, PartitionLine, line_boxes};
 use crate::cluster_view::use_view;
 use crate::model::{Point, Rect};
 use crate::strings::raft as text;
@@ -34,7 +34,7 @@ pub(crate) fn PartitionOverlay() -> Html {
     // write.
     let tallies = use_view((), |state, ()| {
         let leaders = state.lab.nodes.iter().filter(|node| node.role == Role::Leader);
-        leaders.filter_map(|node| state.geometry.tally(node.id)).collect::<Vec<_>>()
+        leaders.filter_map(|node| state.geometry.tally_area(node.id)).collect::<Vec<_>>()
     });
     let lines = lines.flat_map(|(start, end)| line_boxes(start, end, 20.0));
     let occupied: Vec<Rect> = lines.chain(name).chain(tallies).collect();
@@ -79,10 +79,11 @@ fn group_label(
     occupied: &[Rect],
 ) -> Html {
     let count = ring.node_slots.len();
-    let middle = cut::centroid(ring, group);
+    let middle = partition_line::centroid(ring, group);
     let is_above = middle.y < cut.start.lerp(cut.end, 0.5).y;
     let outwards = cut.start.lerp(cut.end, 0.5).heading(middle);
-    // A single node's own label is on its outer side, so put the group's label above or below that.
+    // A lone node's label is on its outer side, so offset the group's label to avoid overlapping
+    // it.
     let wanted = match group {
         [_] if outwards.cos().abs() < 0.3 => {
             Point { x: middle.x + ring.shade_radius + 70.0, ..middle }
@@ -91,7 +92,7 @@ fn group_label(
             let rise = if is_above { -20.0 } else { ring.shade_radius + 30.0 };
             Point { x: middle.x + 36.0 * outwards.cos().signum(), y: middle.y - rise }
         }
-        _ => middle.ahead(outwards, ring.shade_radius + 70.0),
+        _ => middle.moved_towards(outwards, ring.shade_radius + 70.0),
     };
     let ends = group.first().zip(group.last());
     let shade = ends.and_then(|(first, last)| ring.position(*first).zip(ring.position(*last)));

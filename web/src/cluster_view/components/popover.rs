@@ -2,7 +2,7 @@
 
 use yew::prelude::*;
 
-use super::ring::STAGE_AREA;
+use super::ring::STAGE_AREA_ID;
 use crate::cluster_view::layout::placement;
 use crate::cluster_view::{
     ClusterView, PopoverMode as Extent, Selection, use_view, use_view_control,
@@ -12,7 +12,7 @@ use crate::icon::{Icon, icon};
 use crate::model::{Point, Rect};
 use crate::strings::labels::{CLOSE, stage as text};
 
-pub(crate) const POPOVER: &str = "popover";
+pub(crate) const POPOVER_ID: &str = "popover";
 /// The CSS classes of elements that the popover should not cover, each with a cost per covered
 /// pixel. The stage has a negative cost, so that the popover stays within it.
 const OBSTACLES: [(&str, f64); 8] = [
@@ -46,7 +46,7 @@ pub fn Popover(&Props { ref content, disabled }: &Props) -> Html {
     let Some(content) = selection.map(|it| content.emit(it)) else { return html! {} };
     let onclick = Callback::from(move |_| control.close_popover());
     html! {
-        <div id={POPOVER} class="popover" data-testid="popover" role="group"
+        <div id={POPOVER_ID} class="popover" data-testid="popover" role="group"
             aria-label={text::ACTIONS}>
             <fieldset class="popover-content" {disabled}>{ content }</fieldset>
             <button class="popover-close" data-testid="popover-close" aria-label={CLOSE} {onclick}>
@@ -68,7 +68,7 @@ pub(crate) fn selector(selection: &Selection) -> Option<String> {
 
 fn anchor(state: &ClusterView, message: Option<Point>) -> Option<Rect> {
     let selection = state.selection.as_ref()?;
-    let (area, ring) = (layout::rect(&dom::element(STAGE_AREA)?), &state.geometry);
+    let (area, ring) = (layout::rect(&dom::element(STAGE_AREA_ID)?), &state.geometry);
     let (at, radius) = match selection {
         Selection::Node(node) => (ring.position(*node)?, ring.radius + 12.0),
         Selection::Link(a, b) => (ring.position(*a)?.lerp(ring.position(*b)?, 0.5), 8.0),
@@ -97,7 +97,7 @@ impl PopoverPlacer {
     /// Moves the popover next to the selected element. `message` is the position of the selected
     /// message, if it is in flight.
     pub fn update(&mut self, state: &ClusterView, message: Option<Point>) {
-        let Some(popover) = dom::element(POPOVER) else { return self.0 = None };
+        let Some(popover) = dom::element(POPOVER_ID) else { return self.0 = None };
         let Some(anchor) = anchor(state, message) else { return };
         let own = layout::rect(&popover);
         let size = (own.width.round(), own.height.round());

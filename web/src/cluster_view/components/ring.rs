@@ -21,17 +21,17 @@ use crate::cluster_view::{
 };
 use crate::dom;
 use crate::model::{Point, Viewport};
-use crate::strings::labels::faults::DRAW_ACROSS;
+use crate::strings::labels::faults::DRAW_ACROSS_HINT;
 
-pub(super) const STAGE_AREA: &str = "stage-area";
-pub(crate) const CANVAS: &str = "message-canvas";
-/// The container for message labels, and the number of label elements in it.
-pub(crate) const TAGS: &str = "message-tags";
-pub(crate) const TAGS_MAX: usize = 16;
-const DRAG_LINE: &str = "rubber";
-/// A pointer that moves less than this is clicking, not dragging.
-const DRAG_MIN: f64 = 12.0;
-/// The maximum distance between a click and a dot, for a mouse and for a finger.
+pub(super) const STAGE_AREA_ID: &str = "stage-area";
+pub(crate) const MESSAGE_CANVAS_ID: &str = "message-canvas";
+/// The element ID of the container for message labels, and the number of label elements in it.
+pub(crate) const MESSAGE_LABELS_ID: &str = "message-tags";
+pub(crate) const MESSAGE_LABELS_MAX: usize = 16;
+const DRAG_LINE_ID: &str = "rubber";
+/// The minimum pointer movement for a drag. A shorter movement is a click.
+const DRAG_DISTANCE_MIN: f64 = 12.0;
+/// The maximum distance at which a click hits a message's dot, for mouse and for touch input.
 const HIT_RADIUS: (f64, f64) = (12.0, 24.0);
 
 /// The minimum distance between two points of a stroke, and the maximum number of points.
@@ -45,7 +45,7 @@ struct Drag {
     from: Option<NodeNumber>,
     /// The path of the pointer. It is empty unless a drag is in progress.
     points: Vec<Point>,
-    is_moved: bool,
+    has_moved: bool,
     is_touch: bool,
 }
 
@@ -79,7 +79,7 @@ pub fn RingArea(props: &Props) -> Html {
                     rem: dom::layout::rem(),
                 }));
             };
-            let watch = dom::SizeObserver::new(STAGE_AREA, on_resize);
+            let watch = dom::SizeObserver::new(STAGE_AREA_ID, on_resize);
             move || drop(watch)
         }
     });
@@ -111,37 +111,37 @@ pub fn RingArea(props: &Props) -> Html {
     let click = {
         let (control, drag, intercept) = (control.clone(), drag.clone(), props.intercept.clone());
         Callback::from(move |event: MouseEvent| {
-            let Drag { is_moved, is_touch, .. } = drag.take();
-            if !is_moved {
+            let Drag { has_moved, is_touch, .. } = drag.take();
+            if !has_moved {
                 handle_click(&control, &intercept, &event, is_touch);
             }
         })
     };
     html! {
-        <div id={STAGE_AREA} class="stage-area" onpointerdown={down} onpointermove={moved}
+        <div id={STAGE_AREA_ID} class="stage-area" onpointerdown={down} onpointermove={moved}
             onpointerup={up} onpointercancel={cancel} onclick={click}>
             <Ring />
-            <canvas id={CANVAS} data-testid="message-canvas" aria-hidden="true" />
-            <div id={TAGS} class="tags" aria-hidden="true" style={format!("--zoom:{zoom}")}>
-                { for (0..TAGS_MAX).map(|_| html! { <span /> }) }
+            <canvas id={MESSAGE_CANVAS_ID} data-testid="message-canvas" aria-hidden="true" />
+            <div id={MESSAGE_LABELS_ID} class="tags" aria-hidden="true" style={format!("--zoom:{zoom}")}>
+                { for (0..MESSAGE_LABELS_MAX).map(|_| html! { <span /> }) }
             </div>
         </div>
     }
 }
 
 fn start_drag(control: &ViewControl, event: &PointerEvent) -> Drag {
-    let (start, is_touch) = dom::pointer(event, STAGE_AREA);
+    let (start, is_touch) = dom::pointer_position(event, STAGE_AREA_ID);
     let state = control.read();
     let start = state.geometry.unzoomed(start);
     let from = state.geometry.node_at(start).filter(|_| !state.is_read_only());
     if from.is_some() {
-        dom::capture_pointer(event, STAGE_AREA);
+        dom::capture_pointer(event, STAGE_AREA_ID);
     }
     // In a lesson, touch gestures scroll or switch stops instead of drawing.
     let may_draw =
         state.is_laboratory() || state.is_focused() && !is_touch && !state.geometry.plan.is_row;
     let is_drag = (from.is_some() || may_draw) && event.button() == 0;
-    Drag { from, points: Vec::from_iter(is_drag.then_some(start)), is_moved: false, is_touch }
+    Drag { from, points: Vec::from_iter(is_drag.then_some(start)), has_moved: false, is_touch }
 }
 
 fn update_drag(control: &ViewControl, drag: &mut Drag, event: &PointerEvent) {
@@ -151,14 +151,14 @@ fn update_drag(control: &ViewControl, drag: &mut Drag, event: &PointerEvent) {
         return drag.points.clear();
     }
     let ring = control.read().geometry.clone();
-    let point = ring.unzoomed(dom::pointer(event, STAGE_AREA).0);
+    let point = ring.unzoomed(dom::pointer_position(event, STAGE_AREA_ID).0);
     if point.distance(last) >= POINT_SPACING && drag.points.len() < POINTS_MAX {
         drag.points.push(point);
     }
-    drag.is_moved |= point.distance(start) > DRAG_MIN;
-    if drag.is_moved {
+    drag.has_moved |= point.distance(start) > DRAG_DISTANCE_MIN;
+    if drag.has_moved {
         // Capturing the pointer any earlier would steal clicks from links.
-        dom::capture_pointer(event, STAGE_AREA);
+        dom::capture_pointer(event, STAGE_AREA_ID);
         match drag.from.and_then(|node| ring.position(node)) {
             Some(centre) => draw_drag_line(&[centre, point]),
             None => draw_drag_line(&drag.points),
@@ -168,7 +168,7 @@ fn update_drag(control: &ViewControl, drag: &mut Drag, event: &PointerEvent) {
 
 /// Draws the line of a drag, or removes it if `points` is empty.
 fn draw_drag_line(points: &[Point]) {
-    let Some(line) = dom::element(DRAG_LINE) else { return };
+    let Some(line) = dom::element(DRAG_LINE_ID) else { return };
     let points: Vec<_> = points.iter().map(|it| format!("{:.0},{:.0}", it.x, it.y)).collect();
     dom::set_attribute(&line, "points", &points.join(" "));
 }
@@ -176,16 +176,16 @@ fn draw_drag_line(points: &[Point]) {
 fn end_drag(control: &ViewControl, actions: &ActionSink, drag: &mut Drag, event: &PointerEvent) {
     let mut points = std::mem::take(&mut drag.points);
     draw_drag_line(&[]);
-    if points.is_empty() || !drag.is_moved {
+    if points.is_empty() || !drag.has_moved {
         return;
     }
     let ring = control.read().geometry.clone();
-    let point = ring.unzoomed(dom::pointer(event, STAGE_AREA).0);
+    let point = ring.unzoomed(dom::pointer_position(event, STAGE_AREA_ID).0);
     points.push(point);
     let Some(from) = drag.from else {
         return match stroke::groups(&ring, &points) {
             Some(groups) => actions.act(Action::Partition(groups)),
-            None => control.notice(DRAW_ACROSS),
+            None => control.show_notice(DRAW_ACROSS_HINT),
         };
     };
     if let Some(to) = ring.node_at(point).filter(|to| *to != from) {
@@ -203,7 +203,7 @@ fn handle_click(
 ) {
     let hit_radius = if is_touch { HIT_RADIUS.1 } else { HIT_RADIUS.0 };
     let ring = control.read().geometry.clone();
-    let at = ring.unzoomed(dom::mouse_position(event, STAGE_AREA));
+    let at = ring.unzoomed(dom::mouse_position(event, STAGE_AREA_ID));
     if let Some(node) = ring.node_at(at) {
         control.select(Some(Selection::Node(node)));
     } else if !page.emit(StageClick { event: event.clone(), at, hit_radius }) {
@@ -252,7 +252,7 @@ fn Ring() -> Html {
         let (start, end) = (ring.position(a)?, ring.position(b)?);
         let rim = (ring.timer_radius() + 3.0) / start.distance(end).max(1.0);
         let (start, end) = (start.lerp(end, rim), end.lerp(start, rim));
-        let crossing = ring.crossing(start, end).map(|part| start.lerp(end, part));
+        let crossing = ring.partition_crossing(start, end).map(|part| start.lerp(end, part));
         let ends = [(a, start), (b, end)].into_iter();
         let leaders: Vec<_> = ends.filter(|it| leaders.contains(&it.0)).map(|it| it.1).collect();
         let is_idle = down.contains(&a) || down.contains(&b);
@@ -272,7 +272,7 @@ fn Ring() -> Html {
             <TerminalShape />
             <PartitionOverlay />
             <g class="links">{ for links }</g>
-            <polyline id={DRAG_LINE} class="rubber" />
+            <polyline id={DRAG_LINE_ID} class="rubber" />
             <g>{ for clients }</g>
             <g>{ for shapes }</g>
             <Tallies />

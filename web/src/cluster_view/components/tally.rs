@@ -10,7 +10,7 @@ use crate::model::logs::PendingEntry;
 use crate::strings::raft as text;
 
 /// The minimum box height for two lines. A smaller box shows only the count.
-pub(super) const TWO_LINES_MIN: f64 = 40.0;
+pub(super) const TWO_LINE_HEIGHT_MIN: f64 = 40.0;
 const PADDING: f64 = 10.0;
 /// The width of a character of the entry's label, and the spacing of the dots.
 const CHAR_WIDTH: f64 = 7.3;
@@ -20,15 +20,17 @@ const DOTS_MAX: usize = 5;
 
 #[component]
 pub(super) fn Tallies() -> Html {
-    let (pending, ring) = use_view((), |state, ()| (state.pending(), state.geometry.clone()));
+    let (pending, ring) =
+        use_view((), |state, ()| (state.pending_entries(), state.geometry.clone()));
     let has_terms = use_view((), |state, ()| state.shows(Symbol::Terms));
-    let placed = |entry: &PendingEntry| Some(tally(entry, ring.tally(entry.leader)?, has_terms));
+    let placed =
+        |entry: &PendingEntry| Some(tally(entry, ring.tally_area(entry.leader)?, has_terms));
     pending.iter().filter_map(placed).collect()
 }
 
 fn tally(entry: &PendingEntry, area: Rect, has_terms: bool) -> Html {
     let Rect { x, y, width, height } = area;
-    let has_entry = height >= TWO_LINES_MIN;
+    let has_entry = height >= TWO_LINE_HEIGHT_MIN;
     // No dots for an entry from an earlier term: they would suggest that a majority commits it.
     let has_dots = has_entry && entry.voters <= DOTS_MAX && !entry.is_of_earlier_term;
     let dots = if has_dots { entry.voters } else { 0 };
@@ -51,7 +53,7 @@ fn tally(entry: &PendingEntry, area: Rect, has_terms: bool) -> Html {
                 if entry.is_of_earlier_term {
                     { line("tally-term", 14.0, text::earlier_term(entry.term)) }
                 } else {
-                    { line("tally-entry", 14.0, text::pending(entry, letters)) }
+                    { line("tally-entry", 14.0, text::pending_entry_label(entry, letters)) }
                 }
                 { for (0..dots).map(dot) }
                 { line("", height - 14.0, text::replica_count(entry)) }

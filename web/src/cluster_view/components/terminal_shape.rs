@@ -1,5 +1,4 @@
-//! The terminal as a client in the picture: its latest request, the node that received it, and the
-//! response.
+//! Draws the terminal as a client: its latest request, the receiving node, and the response.
 
 use coracle_lab::protocol::CLIENT;
 use yew::prelude::*;
@@ -7,7 +6,7 @@ use yew::prelude::*;
 use crate::cluster_view::presentation::TerminalDisplay;
 use crate::cluster_view::{ClusterView, use_view};
 use crate::model::Point;
-use crate::strings::pictures::clipped;
+use crate::strings::pictures::ellipsize;
 use crate::strings::raft as text;
 
 /// The width of a character of the labels.
@@ -27,12 +26,12 @@ pub(crate) fn TerminalShape() -> Html {
     let Some(stand) = ring.client_slot(CLIENT).filter(|_| is_shown) else { return html! {} };
     let letters = (stand.area.width / CHAR_WIDTH) as usize;
     let line = call.as_ref().and_then(|it| ring.message_path(CLIENT, it.origin.node));
-    let line = line.map(|(from, to)| arrow(from, to.ahead(to.heading(from), 4.0)));
+    let line = line.map(|(from, to)| arrow(from, to.moved_towards(to.heading(from), 4.0)));
     let is_error = call
         .as_ref()
         .is_some_and(|it| it.reply.as_ref().map_or(!is_running, |reply| reply.is_error));
-    let lines = call.map(|it| text::call(&it, is_running)).unwrap_or_default();
-    let [request, response, source] = lines.map(|line| clipped(&line, letters));
+    let lines = call.map(|it| text::call_lines(&it, is_running)).unwrap_or_default();
+    let [request, response, source] = lines.map(|line| ellipsize(&line, letters));
     html! {
         <>
             if let Some(d) = line { <path class="call-line" {d} /> }
@@ -59,7 +58,7 @@ pub(crate) fn TerminalShape() -> Html {
 
 /// The SVG path of an arrow.
 fn arrow(from: Point, to: Point) -> String {
-    let [left, right] = [-0.6, 0.6].map(|turn| to.ahead(to.heading(from) + turn, 7.0));
+    let [left, right] = [-0.6, 0.6].map(|turn| to.moved_towards(to.heading(from) + turn, 7.0));
     let point = |point: Point| format!("{} {}", point.x, point.y);
     format!("M{}L{}M{}L{}L{}", point(from), point(to), point(left), point(to), point(right))
 }

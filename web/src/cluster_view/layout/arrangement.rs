@@ -8,10 +8,10 @@ use std::f64::consts::{PI, TAU};
 
 use coracle_lab::protocol::{CLIENT, NodeNumber};
 
-use super::cut;
 use super::geometry::{
-    CallSpace, ClientSlot, Geometry, LabelDetail, LabelSide, LayoutPlan, NodeSlot, SMALL_RADIUS,
+    ClientSlot, Geometry, LabelDetail, LabelSide, LayoutPlan, NodeSlot, RequestSpace, SMALL_RADIUS,
 };
+use super::partition_line;
 use crate::model::{Point, Rect, Viewport};
 
 /// The candidate layouts, best first: a node's radius, and the level of detail of its labels.
@@ -35,14 +35,14 @@ const NATURAL_HEIGHT: f64 = 400.0;
 /// The height of a row of nodes.
 const ROW_HEIGHT: f64 = 46.0;
 const MARGIN: f64 = 2.0;
-/// The largest distance between two neighbours, in radii of a node.
-const SPREAD_MAX: f64 = 8.0;
+/// The maximum distance between two adjacent nodes, in node radii.
+const NODE_SPACING_MAX: f64 = 8.0;
 /// At or above this width, a single node has the terminal to its left.
 const SIDE_BY_SIDE_WIDTH: f64 = 330.0;
 
-/// The width and height of a leader's tally, with two lines and with one.
-const TALLY: (f64, f64) = (118.0, 46.0);
-const SMALL_TALLY: (f64, f64) = (100.0, 24.0);
+/// The width and height of a leader's replica count box, with two lines of text and with one.
+const TALLY_SIZE: (f64, f64) = (118.0, 46.0);
+const SMALL_TALLY_SIZE: (f64, f64) = (100.0, 24.0);
 
 /// The box of a client, around the centre of its icon.
 struct ClientSize {
@@ -50,23 +50,23 @@ struct ClientSize {
     has_details: bool,
 }
 
-const fn size(width: f64, above: f64, below: f64, has_details: bool) -> ClientSize {
+const fn client_size(width: f64, above: f64, below: f64, has_details: bool) -> ClientSize {
     ClientSize {
         area: Rect { x: -width / 2.0, y: -above, width, height: above + below },
         has_details,
     }
 }
 
-/// The candidate sizes for clients. The terminal shows its call above it; a program shows its name
-/// and status below it.
+/// The candidate sizes for clients. The terminal shows its latest request above its icon; a
+/// simulated client program shows its name and status below its icon.
 const TERMINAL_SIZES: [ClientSize; 4] = [
-    size(200.0, 68.0, 18.0, true),
-    size(150.0, 68.0, 18.0, true),
-    size(112.0, 68.0, 18.0, true),
-    size(46.0, 14.0, 14.0, false),
+    client_size(200.0, 68.0, 18.0, true),
+    client_size(150.0, 68.0, 18.0, true),
+    client_size(112.0, 68.0, 18.0, true),
+    client_size(46.0, 14.0, 14.0, false),
 ];
 const PROGRAM_SIZES: [ClientSize; 2] =
-    [size(92.0, 18.0, 50.0, true), size(48.0, 17.0, 35.0, false)];
+    [client_size(92.0, 18.0, 50.0, true), client_size(48.0, 17.0, 35.0, false)];
 
 /// Where the labels go: all around the ring; above and below the nodes, which needs less width; or
 /// left and right of them, which needs less height.
@@ -89,30 +89,31 @@ impl Geometry {
             Geometry { plan, zoom, width: width / zoom, height: height / zoom, ..Self::default() };
         let mut ring = match empty.plan.nodes[..] {
             _ if empty.plan.is_row => return empty.row_layout(),
-            [node] => empty.single_node(node),
-            _ => empty.best_ring(),
+            [node] => empty.single_node_layout(node),
+            _ => empty.best_ring_layout(),
         };
-        ring.partition_line = cut::partition_line(&ring, &ring.plan.groups);
+        ring.partition_line = partition_line::partition_line(&ring, &ring.plan.groups);
         if !ring.plan.is_live {
             ring.place_tallies();
         }
         ring
     }
 
-    /// Finds free space for a tally next to each node, preferably outside the ring and clockwise.
+    /// Finds free space for the replica count box next to each node, preferably outside the ring
+    /// and clockwise.
     fn place_tallies(&mut self) {
-        let mut occupied = self.occupied();
+        let mut occupied = self.occupied_areas();
         occupied.extend(
             self.partition_line
                 .into_iter()
-                .flat_map(|cut| cut::line_boxes(cut.start, cut.end, 14.0)),
+                .flat_map(|cut| partition_line::line_boxes(cut.start, cut.end, 14.0)),
         );
         occupied.extend(self.partition_line.and_then(|cut| cut.label_area));
         let solid = occupied.len();
         for (one, next) in self.node_slots.iter().zip(self.node_slots.iter().cycle().skip(1)) {
-            occupied.extend(cut::line_boxes(one.at, next.at, 6.0));
+            occupied.extend(partition_line::line_boxes(one.at, next.at, 6.0));
         }
-        let centre = cut::centroid(self, &self.plan.nodes);
+        let centre = partition_line::centroid(self, &self.plan.nodes);
         let place = |slot: &NodeSlot, (width, height): (f64, f64), is_outside: bool| {
             let turns = [4, 3, 5, 2, -4, -3, -5, -2, 1, -1, 0, 6, -6, 7, -7, 8];
             let (turns, occupied) = if is_outside {
@@ -126,22 +127,23 @@ impl Geometry {
                     let heading = centre.heading(at) + f64::from(turn) * TAU / 16.0;
                     let edge = f64::min(width / heading.cos().abs(), height / heading.sin().abs());
                     let distance = rim + gap + edge / 2.0;
-                    Rect::centred(at.ahead(heading, distance), width, height)
+                    Rect::centred(at.moved_towards(heading, distance), width, height)
                 })
             };
             let mut areas = [18.0, 8.0, 32.0].into_iter().flat_map(around);
             areas.find(|area| self.is_free(*area, occupied))
         };
-        // As a last resort, a large ring has space inside, over its links.
-        let choices = [(TALLY, true), (SMALL_TALLY, true), (SMALL_TALLY, !self.is_crowded())];
+        // As a last resort, place the box inside a large ring, where it covers links.
+        let choices =
+            [(TALLY_SIZE, true), (SMALL_TALLY_SIZE, true), (SMALL_TALLY_SIZE, !self.is_crowded())];
         let best =
             |slot| choices.iter().find_map(|(size, is_outside)| place(slot, *size, *is_outside));
         let areas: Vec<_> = self.node_slots.iter().map(best).collect();
-        self.node_slots.iter_mut().zip(areas).for_each(|(slot, area)| slot.tally = area);
+        self.node_slots.iter_mut().zip(areas).for_each(|(slot, area)| slot.tally_area = area);
     }
 
     fn has_terminal(&self) -> bool {
-        !self.plan.is_live && self.plan.call_space != CallSpace::Omitted
+        !self.plan.is_live && self.plan.request_space != RequestSpace::Omitted
     }
 
     fn row_layout(mut self) -> Geometry {
@@ -156,7 +158,7 @@ impl Geometry {
         self
     }
 
-    fn single_node(mut self, node: NodeNumber) -> Geometry {
+    fn single_node_layout(mut self, node: NodeNumber) -> Geometry {
         self.radius = (self.width.min(self.height) / 6.0).clamp(14.0, 38.0);
         self.labels = if self.height >= 120.0 { LabelDetail::Full } else { LabelDetail::Brief };
         let is_pair = self.width >= SIDE_BY_SIDE_WIDTH && self.has_terminal();
@@ -171,22 +173,24 @@ impl Geometry {
         self
     }
 
-    fn best_ring(self) -> Geometry {
+    fn best_ring_layout(self) -> Geometry {
         let mut ring = Geometry::default();
-        // Many large nodes would crowd the picture.
+        // Skip the largest node sizes if there are many nodes, because they would crowd the
+        // picture.
         let largest = match self.plan.nodes.len() {
-            // The ring of real members is small, and their labels are above and below the nodes.
+            // The console draws a small ring, with the members' labels above and below the nodes.
             ..=3 if self.plan.is_live => 3,
             4 | 5 if self.plan.is_live => 4,
             _ if self.plan.is_live => 6,
             ..=4 => 0,
-            5 | 6 if self.plan.call_space == CallSpace::Omitted => 1,
+            5 | 6 if self.plan.request_space == RequestSpace::Omitted => 1,
             5 | 6 => 2,
             _ => 3,
         };
         for (radius, labels) in SIZES.into_iter().skip(largest) {
             for sides in [LabelSides::Around, LabelSides::AboveBelow, LabelSides::LeftRight] {
-                // With more nodes, links would cross these labels.
+                // With more than six nodes, links would cross labels that are placed above and
+                // below the nodes.
                 if sides == LabelSides::AboveBelow
                     && (self.has_terminal() || self.plan.nodes.len() > 6)
                 {
@@ -206,13 +210,13 @@ impl Geometry {
         let count = self.plan.nodes.len();
         let slot = |(index, node): (usize, &NodeNumber)| {
             let at = direction(index, count);
-            NodeSlot { node: *node, at, side: self.label_side(at, sides), tally: None }
+            NodeSlot { node: *node, at, side: self.label_side(at, sides), tally_area: None }
         };
         self.node_slots = self.plan.nodes.iter().enumerate().map(slot).collect();
-        // A message with a label needs room between two nodes.
+        // Leave enough space between two nodes for a labelled message.
         let radii = match (count <= 3 && !self.plan.is_live, self.radius > SMALL_RADIUS) {
-            _ if self.plan.call_space == CallSpace::Omitted && self.is_crowded() => 3.4,
-            _ if self.plan.call_space == CallSpace::Omitted => 4.2,
+            _ if self.plan.request_space == RequestSpace::Omitted && self.is_crowded() => 3.4,
+            _ if self.plan.request_space == RequestSpace::Omitted => 4.2,
             (true, true) => 6.0,
             (true, false) | (false, true) => 4.6,
             (false, false)
@@ -225,11 +229,11 @@ impl Geometry {
         // Without labels above and below, a large ring would touch the adjacent elements on the
         // page.
         let is_bare = sides == LabelSides::LeftRight && self.radius > SMALL_RADIUS;
-        let distance = self.scale_to_fit(if is_bare { radii + 0.8 } else { SPREAD_MAX });
+        let distance = self.scale_to_fit(if is_bare { radii + 0.8 } else { NODE_SPACING_MAX });
         let shade = if self.is_crowded() && sides == LabelSides::Around { 12.0 } else { 9.0 };
         self.shade_radius = (self.radius + shade).min(distance / 2.0 - 3.0);
 
-        let occupied = self.occupied();
+        let occupied = self.occupied_areas();
         let is_clear = (0..occupied.len()).all(|at| self.is_free(occupied[at], &occupied[..at]));
         let first = self.node_slots.first().map_or_else(Point::default, |slot| slot.at);
         let has_clients = self.place_clients(Point { x: first.x - 190.0, y: first.y });
@@ -245,7 +249,8 @@ impl Geometry {
                 self.labels != LabelDetail::Full || count <= 3 || direction.y.abs() > 0.7
             }
             LabelSides::AboveBelow => true,
-            // In a large ring, the links of these nodes are nearly horizontal.
+            // In a large ring, the top and bottom nodes have nearly horizontal links, which would
+            // cross a label at their side.
             LabelSides::LeftRight => count > 5 && direction.y.abs() > 0.95,
         };
         match is_upright {
@@ -294,7 +299,7 @@ impl Geometry {
         if self.plan.is_live {
             return true;
         }
-        let mut occupied = self.occupied();
+        let mut occupied = self.occupied_areas();
         for (one, next) in self.node_slots.iter().zip(self.node_slots.iter().cycle().skip(1)) {
             let on_link = |part| Rect::centred(one.at.lerp(next.at, part), 8.0, 8.0);
             occupied.push(Rect::centred(
@@ -315,8 +320,9 @@ impl Geometry {
             // `min_by` picks the first of equally good positions.
             let best = spots.min_by(|one, other| covered(one).total_cmp(&covered(other)));
             let Some(slot) = best else { continue };
-            let lacks_call =
-                client == CLIENT && self.plan.call_space == CallSpace::Needed && !slot.has_details;
+            let lacks_call = client == CLIENT
+                && self.plan.request_space == RequestSpace::Needed
+                && !slot.has_details;
             fits &= self.is_free(slot.area, &occupied) && !lacks_call;
             occupied.push(slot.area);
             self.client_slots.push(slot);
@@ -356,7 +362,7 @@ fn direction(index: usize, count: usize) -> Point {
         4 => -0.375,
         _ => -0.25,
     };
-    Point::default().ahead((start + index as f64 / count as f64) * TAU, 1.0)
+    Point::default().moved_towards((start + index as f64 / count as f64) * TAU, 1.0)
 }
 
 /// A node projected onto one axis: its direction, and the bounds of its shape and label relative to
@@ -367,7 +373,7 @@ struct AxisExtent {
     high: f64,
 }
 
-/// The largest radius of the ring at which all nodes fit into `viewport`.
+/// The largest radius of the ring at which all nodes fit into the length `room` along one axis.
 fn max_radius(extents: &[AxisExtent], room: f64) -> f64 {
     let limit = |first: &AxisExtent, last: &AxisExtent| {
         let apart = last.direction - first.direction;
@@ -377,7 +383,8 @@ fn max_radius(extents: &[AxisExtent], room: f64) -> f64 {
     limits.fold(f64::MAX, f64::min)
 }
 
-/// The coordinate of the ring's centre that centres the picture in `viewport`.
+/// The coordinate of the ring's centre that centres the picture within the length `room` along one
+/// axis.
 fn centre(extents: &[AxisExtent], radius: f64, room: f64) -> f64 {
     let low = extents.iter().map(|it| it.direction * radius + it.low).fold(0.0, f64::min);
     let high = extents.iter().map(|it| it.direction * radius + it.high).fold(0.0, f64::max);
@@ -389,7 +396,7 @@ mod tests {
     use super::super::geometry::ring;
     use super::*;
 
-    fn assert_apart(ring: &Geometry, gap: f64) {
+    fn assert_min_node_gap(ring: &Geometry, gap: f64) {
         for (index, NodeSlot { at: one, .. }) in ring.node_slots.iter().enumerate() {
             assert!(one.x > ring.radius && one.x + ring.radius < ring.width, "{:?}", ring.plan);
             assert!(one.y > ring.radius && one.y + ring.radius < ring.height, "{:?}", ring.plan);
@@ -401,31 +408,31 @@ mod tests {
 
     #[test]
     fn nine_nodes_fit_a_phone_without_touching() {
-        assert_apart(&ring((340.0, 340.0), 9, &[]), 0.0);
-        assert_apart(&ring((150.0, 170.0), 9, &[]), 0.0);
+        assert_min_node_gap(&ring((340.0, 340.0), 9, &[]), 0.0);
+        assert_min_node_gap(&ring((150.0, 170.0), 9, &[]), 0.0);
     }
 
     #[test]
     fn nodes_do_not_touch_on_a_phone_in_landscape_format() {
         for (size, count) in [((640.0, 200.0), 3), ((800.0, 230.0), 5), ((800.0, 230.0), 9)] {
-            assert_apart(&ring(size, count, &[]), 8.0);
+            assert_min_node_gap(&ring(size, count, &[]), 8.0);
         }
     }
 
     #[test]
-    fn up_to_five_nodes_have_all_labels_on_a_phone_and_nine_on_a_laptop() {
+    fn full_labels_fit_five_nodes_on_a_phone_and_nine_on_a_laptop() {
         let phones = (1..=5).map(|count| ((366.0, 260.0), count));
         for (size, count) in phones.chain((1..=9).map(|count| ((540.0, 490.0), count))) {
             let ring = ring(size, count, &[]);
-            assert_apart(&ring, 8.0);
+            assert_min_node_gap(&ring, 8.0);
             assert_eq!(ring.labels, LabelDetail::Full, "{count} in {size:?}");
         }
     }
 
     #[test]
-    fn five_nodes_have_their_terms_beside_the_logs_of_a_phone() {
+    fn five_nodes_get_brief_labels_in_a_small_viewport() {
         let ring = ring((150.0, 176.0), 5, &[]);
-        assert_apart(&ring, 8.0);
+        assert_min_node_gap(&ring, 8.0);
         assert_eq!(ring.labels, LabelDetail::Brief);
     }
 
@@ -439,7 +446,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_are_beside_the_nodes() {
+    fn clients_do_not_overlap_nodes() {
         let clients = [11, 12, 13, 14, 15];
         for size in [(360.0, 330.0), (550.0, 330.0), (1000.0, 600.0)] {
             let ring = ring(size, 3, &clients);

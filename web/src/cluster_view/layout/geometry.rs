@@ -5,14 +5,14 @@ use std::f64::consts::TAU;
 
 use coracle_lab::protocol::{CLIENT, NodeNumber};
 
-use super::cut::PartitionLine;
+use super::partition_line::PartitionLine;
 use crate::model::{Point, Rect, Viewport};
 
 /// The average width of a character in a 12 px label.
 pub(crate) const CHAR_WIDTH: f64 = 6.2;
 /// The height of a label's line for the role and the term, and of its line for the note.
-pub(crate) const ROLE_LINE: f64 = 20.0;
-pub(crate) const NOTE_LINE: f64 = 15.0;
+pub(crate) const ROLE_LINE_HEIGHT: f64 = 20.0;
+pub(crate) const NOTE_LINE_HEIGHT: f64 = 15.0;
 /// Nodes up to this radius get less padding.
 pub(super) const SMALL_RADIUS: f64 = 20.0;
 /// How far a real member's label is shifted outwards, away from the link to the top node.
@@ -25,9 +25,9 @@ pub(crate) struct LayoutPlan {
     pub(crate) nodes: Vec<NodeNumber>,
     /// The clients other than the terminal.
     pub(crate) clients: Vec<NodeNumber>,
-    /// Whether the nodes are only a small row below other pictures.
+    /// Whether the nodes are drawn as a compact row below other pictures, instead of as a ring.
     pub(crate) is_row: bool,
-    pub(crate) call_space: CallSpace,
+    pub(crate) request_space: RequestSpace,
     /// The groups of a partitioned network.
     pub(crate) groups: Vec<Vec<NodeNumber>>,
     /// Whether the nodes are real members, which are shown with a table and without a terminal.
@@ -36,12 +36,12 @@ pub(crate) struct LayoutPlan {
 
 /// Whether the layout reserves space for the terminal's latest request and response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum CallSpace {
-    /// Always, because no terminal panel shows them.
+pub(crate) enum RequestSpace {
+    /// Always reserve the space, because no terminal panel shows the request and the response.
     Needed,
     #[default]
     IfItFits,
-    /// Never, because the laboratory shows its client next to the picture.
+    /// Never reserve the space, because the laboratory shows its client next to the picture.
     Omitted,
 }
 
@@ -50,13 +50,13 @@ pub(crate) enum CallSpace {
 pub(crate) enum LabelDetail {
     /// The role, the term and a note.
     Full,
-    /// A fault, or else the votes, or else the term.
+    /// Only one item: a fault if there is one, otherwise the votes, otherwise the term.
     Brief,
     #[default]
     None,
 }
 
-/// Where a node has its label.
+/// The position of a node's label relative to the node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum LabelSide {
     Above,
@@ -75,8 +75,8 @@ pub(crate) struct NodeSlot {
     pub(crate) node: NodeNumber,
     pub(crate) at: Point,
     pub(crate) side: LabelSide,
-    /// The area reserved for the node's tally, used while it is the leader.
-    pub(crate) tally: Option<Rect>,
+    /// The area reserved for the node's replica count box, which is shown while it is the leader.
+    pub(crate) tally_area: Option<Rect>,
 }
 
 /// A client's position in the layout.
@@ -116,7 +116,7 @@ impl Geometry {
         self.plan.nodes.len() > 5
     }
 
-    /// The radius of a node's timer.
+    /// The radius of the election timer's arc around a node.
     pub(crate) fn timer_radius(&self) -> f64 {
         self.radius + if self.radius > SMALL_RADIUS { 6.0 } else { 4.0 }
     }
@@ -128,21 +128,21 @@ impl Geometry {
             // A real member's label has one line, because the table next to the ring shows the
             // rest.
             LabelDetail::Full if self.plan.is_live && self.plan.nodes.len() > 3 => {
-                (66.0, ROLE_LINE)
+                (66.0, ROLE_LINE_HEIGHT)
             }
-            LabelDetail::Full if self.plan.is_live => (80.0, ROLE_LINE),
-            LabelDetail::Full if is_beside => (70.0, 2.0 * ROLE_LINE + NOTE_LINE),
-            LabelDetail::Full => (98.0, ROLE_LINE + NOTE_LINE),
-            LabelDetail::Brief if self.plan.is_live => (64.0, ROLE_LINE),
-            LabelDetail::Brief => (30.0, ROLE_LINE),
+            LabelDetail::Full if self.plan.is_live => (80.0, ROLE_LINE_HEIGHT),
+            LabelDetail::Full if is_beside => (70.0, 2.0 * ROLE_LINE_HEIGHT + NOTE_LINE_HEIGHT),
+            LabelDetail::Full => (98.0, ROLE_LINE_HEIGHT + NOTE_LINE_HEIGHT),
+            LabelDetail::Brief if self.plan.is_live => (64.0, ROLE_LINE_HEIGHT),
+            LabelDetail::Brief => (30.0, ROLE_LINE_HEIGHT),
             LabelDetail::None => (0.0, 0.0),
         };
         // A label's box at the side is wider than most of its text, so it needs less padding.
         let padding = if is_beside { 6.0 } else { 10.0 };
         let has_padding = self.radius > SMALL_RADIUS && !self.plan.is_live;
         let gap = self.timer_radius() + if has_padding { padding } else { 1.0 };
-        // The role and the term are level with the node, and the note is below them.
-        let y = if self.labels == LabelDetail::Full { NOTE_LINE / 2.0 } else { 0.0 };
+        // The role and the term are vertically centred on the node, and the note is below them.
+        let y = if self.labels == LabelDetail::Full { NOTE_LINE_HEIGHT / 2.0 } else { 0.0 };
         let centre = match side {
             LabelSide::Above => Point { x: 0.0, y: -gap - height / 2.0 },
             LabelSide::Below => Point { x: 0.0, y: gap + height / 2.0 },
@@ -162,7 +162,7 @@ impl Geometry {
     }
 
     /// The bounding boxes of all nodes, labels and clients.
-    pub(super) fn occupied(&self) -> Vec<Rect> {
+    pub(super) fn occupied_areas(&self) -> Vec<Rect> {
         let size = 2.0 * self.radius;
         let boxes = |it: &NodeSlot| {
             [Rect::centred(it.at, size, size), self.label_box(it.side).translated(it.at)]
@@ -181,7 +181,7 @@ impl Geometry {
     }
 
     /// How far a text that is centred at `x` must move to the right to be inside the picture.
-    pub(crate) fn inset(&self, x: f64, text: &str) -> f64 {
+    pub(crate) fn text_shift_to_fit(&self, x: f64, text: &str) -> f64 {
         let half = text.chars().count() as f64 * CHAR_WIDTH / 2.0 + 5.0;
         x.min(self.width - half).max(half) - x
     }
@@ -191,8 +191,8 @@ impl Geometry {
         Point { x: point.x / self.zoom, y: point.y / self.zoom }
     }
 
-    pub(crate) fn tally(&self, node: NodeNumber) -> Option<Rect> {
-        self.node_slots.iter().find(|slot| slot.node == node)?.tally
+    pub(crate) fn tally_area(&self, node: NodeNumber) -> Option<Rect> {
+        self.node_slots.iter().find(|slot| slot.node == node)?.tally_area
     }
 
     pub(crate) fn client_slot(&self, client: NodeNumber) -> Option<ClientSlot> {
@@ -218,12 +218,12 @@ impl Geometry {
             Some(_) => 20.0,
             None => self.timer_radius() + 3.0,
         };
-        Some((start.ahead(heading, rim(from)), end.ahead(heading, -rim(to))))
+        Some((start.moved_towards(heading, rim(from)), end.moved_towards(heading, -rim(to))))
     }
 
-    /// The fraction of the way from `start` to `end` at which it crosses the partition line, if it
-    /// does.
-    pub(crate) fn crossing(&self, start: Point, end: Point) -> Option<f64> {
+    /// The fraction of the segment from `start` to `end` at which it crosses the partition line, if
+    /// it does.
+    pub(crate) fn partition_crossing(&self, start: Point, end: Point) -> Option<f64> {
         let cut = self.partition_line?;
         let [before, after] = [start, end].map(|point| point.offset_from(cut.start, cut.end));
         (before * after < 0.0).then(|| before / (before - after))
@@ -237,11 +237,11 @@ impl Geometry {
         distance: u32,
         others: &[Rect],
     ) -> Option<Rect> {
-        let mut occupied = self.occupied();
+        let mut occupied = self.occupied_areas();
         occupied.extend(others);
         let around = |by: u32| {
             let heading = |turn: u32| f64::from(turn) * TAU / 16.0;
-            (0..16).map(move |turn| Point::default().ahead(heading(turn), f64::from(by)))
+            (0..16).map(move |turn| Point::default().moved_towards(heading(turn), f64::from(by)))
         };
         let shifts = (0..=distance).step_by(5).flat_map(around);
         shifts.map(|by| wanted.translated(by)).find(|it| self.is_free(*it, &occupied))
@@ -267,7 +267,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_first_node_is_at_the_top_and_is_found_there() {
+    fn first_node_is_at_the_top_and_passes_the_hit_test() {
         let ring = ring((800.0, 600.0), 3, &[]);
         let first = ring.position(1).unwrap();
         assert!((first.x - ring.width / 2.0).abs() < 1e-6);

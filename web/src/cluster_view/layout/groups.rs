@@ -39,7 +39,7 @@ pub(crate) fn are_contiguous(nodes: &[NodeNumber], groups: &[Vec<NodeNumber>]) -
 mod tests {
     use super::*;
 
-    fn cut(pairs: &[(NodeNumber, NodeNumber)]) -> Vec<LinkView> {
+    fn cut_links(pairs: &[(NodeNumber, NodeNumber)]) -> Vec<LinkView> {
         let ways = pairs.iter().flat_map(|(a, b)| [(*a, *b), (*b, *a)]);
         ways.map(|(from, to)| LinkView { from, to, cut: true, own: None }).collect()
     }
@@ -49,13 +49,13 @@ mod tests {
         let nodes = [1, 2, 3, 4];
         let whole: [Vec<NodeNumber>; 0] = [];
         assert_eq!(groups(&nodes, &[]), whole);
-        assert_eq!(groups(&nodes, &cut(&[(1, 2)])), whole);
-        let halves = cut(&[(1, 3), (1, 4), (2, 3), (2, 4)]);
+        assert_eq!(groups(&nodes, &cut_links(&[(1, 2)])), whole);
+        let halves = cut_links(&[(1, 3), (1, 4), (2, 3), (2, 4)]);
         assert_eq!(groups(&nodes, &halves), [[1, 2], [3, 4]]);
         assert_eq!(groups(&nodes, &halves[1..]), whole, "one way is left");
-        let alone = cut(&[(4, 1), (4, 2), (4, 3)]);
+        let alone = cut_links(&[(4, 1), (4, 2), (4, 3)]);
         assert_eq!(groups(&nodes, &alone), [vec![1, 2, 3], vec![4]]);
-        assert_eq!(groups(&[1, 2], &cut(&[(1, 2)])), [[1], [2]]);
+        assert_eq!(groups(&[1, 2], &cut_links(&[(1, 2)])), [[1], [2]]);
     }
 
     #[test]

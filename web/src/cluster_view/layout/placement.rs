@@ -4,10 +4,10 @@
 use crate::model::{Point, Rect};
 
 /// The distance from the anchor, and from the edges of the window.
-const GAP: f64 = 10.0;
-const EDGE: f64 = 12.0;
+const ANCHOR_GAP: f64 = 10.0;
+const WINDOW_MARGIN: f64 = 12.0;
 /// How far the popover may shift up or down to avoid an obstacle.
-const SHIFT: f64 = 24.0;
+const VERTICAL_SHIFT_MAX: f64 = 24.0;
 
 /// Returns the popover's top left corner. Each obstacle has a weight: the cost of covering one
 /// pixel of it.
@@ -17,8 +17,8 @@ pub(crate) fn place_popover(
     window: (f64, f64),
     obstacles: &[(Rect, f64)],
 ) -> Point {
-    let (left, right) = (anchor.x - GAP - width, anchor.right() + GAP);
-    let (above, below) = (anchor.y - GAP - height, anchor.bottom() + GAP);
+    let (left, right) = (anchor.x - ANCHOR_GAP - width, anchor.right() + ANCHOR_GAP);
+    let (above, below) = (anchor.y - ANCHOR_GAP - height, anchor.bottom() + ANCHOR_GAP);
     let middle = anchor.y + (anchor.height - height) / 2.0;
     let centre = anchor.x + (anchor.width - width) / 2.0;
     let corners = [
@@ -30,14 +30,14 @@ pub(crate) fn place_popover(
         (anchor.right() - width, above),
         (anchor.x, below),
         (anchor.right() - width, below),
-        (right, middle - SHIFT),
-        (left, middle - SHIFT),
-        (right, middle + SHIFT),
-        (left, middle + SHIFT),
+        (right, middle - VERTICAL_SHIFT_MAX),
+        (left, middle - VERTICAL_SHIFT_MAX),
+        (right, middle + VERTICAL_SHIFT_MAX),
+        (left, middle + VERTICAL_SHIFT_MAX),
     ];
     let inside = |(x, y): (f64, f64)| {
-        let x = x.min(window.0 - width - EDGE).max(EDGE);
-        Rect { x, y: y.min(window.1 - height - EDGE).max(EDGE), width, height }
+        let x = x.min(window.0 - width - WINDOW_MARGIN).max(WINDOW_MARGIN);
+        Rect { x, y: y.min(window.1 - height - WINDOW_MARGIN).max(WINDOW_MARGIN), width, height }
     };
     let cost = |place: &Rect| {
         let covered = obstacles.iter().map(|(other, weight)| other.overlap(*place) * weight);

@@ -5,16 +5,16 @@ use coracle_lab::protocol::NodeNumber;
 use super::geometry::{Geometry, NodeSlot};
 use crate::model::Point;
 
-/// How far a stroke is extended: further than any picture is wide.
+/// The length by which a stroke is extended. It exceeds the width of any picture.
 const EXTENSION_LENGTH: f64 = 10_000.0;
 
 /// Returns the two groups that the stroke separates. It may also enclose one of them. A stroke that
 /// ends too early is extended, if it has crossed most links between the groups.
 pub(crate) fn groups(ring: &Geometry, stroke: &[Point]) -> Option<Vec<Vec<NodeNumber>>> {
     let (first, last) = (*stroke.first()?, *stroke.last()?);
-    let before = first.ahead(last.heading(first), EXTENSION_LENGTH);
+    let before = first.moved_towards(last.heading(first), EXTENSION_LENGTH);
     let extended =
-        [&[before], stroke, &[last.ahead(first.heading(last), EXTENSION_LENGTH)]].concat();
+        [&[before], stroke, &[last.moved_towards(first.heading(last), EXTENSION_LENGTH)]].concat();
     split_groups(ring, stroke, stroke, 1.0).or_else(|| split_groups(ring, &extended, stroke, 0.51))
 }
 
@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_or_a_loop_partitions_the_ring_and_a_short_stroke_does_not() {
+    fn line_or_loop_partitions_the_ring_but_short_stroke_does_not() {
         let ring = ring((540.0, 490.0), 5, &[]);
         let between = |a, b| ring.position(a).unwrap().lerp(ring.position(b).unwrap(), 0.5);
         let (top, bottom) = (between(1, 5), between(3, 4));
@@ -66,7 +66,7 @@ mod tests {
 
         let node = ring.position(3).unwrap();
         let around: Vec<_> =
-            (0..=12).map(|it| node.ahead(f64::from(it) * TAU / 12.0, 60.0)).collect();
+            (0..=12).map(|it| node.moved_towards(f64::from(it) * TAU / 12.0, 60.0)).collect();
         assert_eq!(groups(&ring, &around), Some(vec![vec![1, 2, 4, 5], vec![3]]));
     }
 }

@@ -13,7 +13,7 @@ use coracle_lessons::play::ScriptPlayer;
 use super::{State, workspace};
 use crate::model::Tab;
 
-/// How much virtual time a stop's text remains valid for.
+/// How long, in virtual time, a stop's text stays on screen after the stop is reached.
 const STOP_TEXT_LIFETIME: Nanos = 200_000_000;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -82,7 +82,8 @@ impl State {
     pub(crate) fn visible_stop(&self) -> Option<usize> {
         let guide = self.guide.as_ref().filter(|guide| guide.phase == GuidePhase::Stopped)?;
         let (time, is_past) = (self.view.lab.time, self.playback.is_rewound());
-        // In the present, the last frame before a stop may still be in flight.
+        // Unless rewound, always use the last stop: the frame that reaches it may still be in
+        // flight, so the displayed time can be earlier.
         let stop =
             guide.stop_states.iter().rposition(|stop_state| !is_past || stop_state.time <= time)?;
         (time <= guide.stop_states[stop].time + STOP_TEXT_LIFETIME).then_some(stop)
@@ -107,7 +108,7 @@ impl State {
         self.guide.as_ref().filter(|_| self.shows_guide())?.story.steps.get(self.visible_stop()?)
     }
 
-    pub(super) fn change_guide(&mut self, msg: GuideMsg) {
+    pub(super) fn apply_guide_msg(&mut self, msg: GuideMsg) {
         match msg {
             GuideMsg::ScenariosLoaded(scenarios) => return self.scenarios = Rc::new(scenarios),
             GuideMsg::Set(guide) => self.guide = guide.map(|it| *it),

@@ -24,7 +24,8 @@ use crate::strings::{MemberNames, exit_code, trace};
 /// An upper bound on the number of events between two stops.
 const EVENTS_MAX: u32 = 5_000;
 
-/// Lists the events between the stops, so that a reader of the texts can check what they claim.
+/// Lists the events between the stops, so that a reviewer of the golden files can verify each
+/// stop's text.
 #[derive(Default)]
 struct Narrator {
     /// The number of the last event that was listed.
@@ -62,7 +63,7 @@ impl Narrator {
         self.names.update(lab);
         let names = &self.names;
         let mut told: Vec<_> = fresh.map(|line| (line.at, line.text.clone())).collect();
-        told.extend(of_logs.iter().map(|it| (it.at, trace::sentence(it, names))));
+        told.extend(of_logs.iter().map(|it| (it.at, trace::describe_record(it, names))));
         told.sort_by_key(|(at, _)| *at);
         told
     }
@@ -76,10 +77,10 @@ fn explains_candidacy(record: &Record) -> bool {
 }
 
 /// A stop's text, with code between backticks.
-fn source(text: &Text) -> String {
+fn to_markdown(text: &Text) -> String {
     match text {
         Text::Element(tag, parts) if tag == "code" => format!("`{}`", plain_text(parts)),
-        Text::Element(_, parts) => parts.iter().map(source).collect(),
+        Text::Element(_, parts) => parts.iter().map(to_markdown).collect(),
         text => plain_text(std::slice::from_ref(text)),
     }
 }
@@ -92,7 +93,7 @@ async fn transcript(scenario: &Lesson) -> Result<String, String> {
     let mut text = format!("{}\n{}\n", scenario.title, scenario.about);
     for (number, step) in (1..).zip(&scenario.steps) {
         story::play(&local, &mut player, &step.task).await?;
-        let told: String = step.text.iter().map(source).collect();
+        let told: String = step.text.iter().map(to_markdown).collect();
         let _ = write!(text, "\n{number}. {}\n{told}\n", step.title);
         for (at, event) in narrator.events(&local).await? {
             let _ = writeln!(text, "  {}  {event}", format_clock(at));

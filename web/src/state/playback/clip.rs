@@ -1,4 +1,4 @@
-//! Plays the recording of a story's stop. Time is slow only while a message is drawn.
+//! Plays the recording of a story's stop, in slow motion only while a message is visible.
 
 use std::rc::Rc;
 
@@ -8,21 +8,22 @@ use coracle_lessons::symbol::Symbol;
 
 use crate::state::symbols::is_drawn;
 
-/// The wall-clock milliseconds for which a message travels, and for which a heartbeat does.
+/// The wall-clock duration of a message's animation, and of a heartbeat's, in milliseconds.
 const MESSAGE_MS: f64 = 1_300.0;
 const HEARTBEAT_MS: f64 = 800.0;
-/// The maximum total wall-clock milliseconds for all periods without a message. They take longer if
-/// timers are drawn, because those move during them.
-const QUIET_MS: f64 = 700.0;
-const TIMERS_MS: f64 = 2_500.0;
+/// The maximum total wall-clock duration of all periods without a message, in milliseconds. The
+/// second limit applies if election timers are drawn, because they move during those periods.
+const IDLE_MS_MAX: f64 = 700.0;
+const IDLE_WITH_TIMERS_MS_MAX: f64 = 2_500.0;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct ClipPlayer {
     recording: Rc<Recording>,
     stop: usize,
-    /// The messages that the stop's symbols permit.
+    /// The messages to draw: those whose kinds are among the stop's symbols.
     flights: Vec<Flight>,
-    /// The playback position at the start of the clip, and after each of its virtual milliseconds.
+    /// Maps virtual time to playback position: the position at the start of the clip, and after
+    /// each virtual millisecond.
     time_map: Vec<f64>,
     /// The playback position, in wall-clock milliseconds from the start.
     position: f64,
@@ -47,7 +48,8 @@ impl ClipPlayer {
         let is_wanted =
             |it: &&Flight| is_drawn(it, &clip.keyframe_at(it.sent + MILLISECOND).lab, symbols);
         let flights: Vec<Flight> = clip.flights.iter().filter(is_wanted).cloned().collect();
-        let quiet_ms = if symbols.contains(&Symbol::Timers) { TIMERS_MS } else { QUIET_MS };
+        let quiet_ms =
+            if symbols.contains(&Symbol::Timers) { IDLE_WITH_TIMERS_MS_MAX } else { IDLE_MS_MAX };
         let marks = time_map(clip, &flights, quiet_ms);
         let position = marks[marks.len() - 1];
         ClipPlayer { recording, stop, flights, time_map: marks, position, is_playing: false }
@@ -87,7 +89,7 @@ impl ClipPlayer {
         clip.start + ((whole as f64 + rest) * MILLISECOND as f64) as Nanos
     }
 
-    pub(super) fn still(&self) -> Keyframe {
+    pub(super) fn current_keyframe(&self) -> Keyframe {
         let mut still = self.recording.clips[self.stop].keyframe_at(self.time()).clone();
         still.lab.time = self.time();
         still

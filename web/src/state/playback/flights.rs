@@ -1,5 +1,4 @@
-//! The messages on the canvas: those in flight, and briefly those that have just arrived or were
-//! lost.
+//! The messages animated on the canvas: those in flight, just delivered or just lost.
 //!
 //! The position of a dot depends on virtual time. If a message arrives too fast to be seen, its dot
 //! takes [`VISIBLE_MS_MIN`] of wall-clock time instead, and remains visible after the arrival.
@@ -19,9 +18,9 @@ pub(crate) const VISIBLE_MS_MIN: f64 = 320.0;
 /// milliseconds.
 const PULSE_MS: f64 = 900.0;
 const PULSE_EVERY_MS: f64 = 1_600.0;
-/// How long a lost message's cross fades, in wall-clock milliseconds.
+/// How long the cross that marks a lost message takes to fade out, in wall-clock milliseconds.
 const FADE_MS: f64 = 900.0;
-/// The maximum number of dots. More would not be readable, and would take time.
+/// The maximum number of message dots. More would be unreadable and slow to render.
 const DOTS_MAX: usize = 400;
 /// The fraction of its path at which a lost message stops, unless it crosses a partition line.
 const LOST_FRACTION: f64 = 0.5;
@@ -45,10 +44,10 @@ pub(crate) struct MessageDot {
     lost_at: Option<Nanos>,
     /// When the UI learned of the message, and when it arrived or was lost, in wall-clock
     /// milliseconds.
-    seen_ms: f64,
-    ended_ms: Option<f64>,
+    received_ms: f64,
+    finished_ms: Option<f64>,
     /// Whether the message was sent in slow motion.
-    is_slow: bool,
+    is_slow_motion: bool,
     /// Whether the message is part of a round of heartbeats that is drawn at any speed.
     is_pulse: bool,
     /// Whether the message's link was cut in the last frame.
@@ -62,7 +61,7 @@ pub(crate) struct DotPosition {
     /// The fraction of its path that the message has travelled, from 0 to 1.
     pub(crate) fraction: f64,
     pub(crate) alpha: f64,
-    /// Draw the cross of a lost message.
+    /// Whether to draw the cross that marks a lost message.
     pub(crate) is_lost: bool,
 }
 
@@ -72,16 +71,16 @@ impl MessageDot {
         MessageDot {
             flight,
             lost_at: None,
-            seen_ms: 0.0,
-            ended_ms: None,
-            is_slow: false,
+            received_ms: 0.0,
+            finished_ms: None,
+            is_slow_motion: false,
             is_pulse: false,
             is_cut: false,
         }
     }
 
     fn is_in_pulse(&self, real: f64) -> bool {
-        self.is_pulse && real - self.seen_ms < PULSE_EVERY_MS
+        self.is_pulse && real - self.received_ms < PULSE_EVERY_MS
     }
 
     fn progress(&self, time: Nanos) -> f64 {
@@ -105,11 +104,12 @@ impl MessageDot {
         let duration_ms = self.flight.arrives.saturating_sub(self.flight.sent) as f64
             / MILLISECOND as f64
             / now.rate.max(1e-9);
-        let stretched = ((now.wall_ms - self.seen_ms) / VISIBLE_MS_MIN).max(0.0);
-        // A message that has arrived in slow motion must not travel again at the normal speed.
-        let is_stretched = duration_ms < VISIBLE_MS_MIN && !self.is_slow;
+        let stretched = ((now.wall_ms - self.received_ms) / VISIBLE_MS_MIN).max(0.0);
+        // Do not stretch a message sent in slow motion, or it would be animated again when normal
+        // speed resumes.
+        let is_stretched = duration_ms < VISIBLE_MS_MIN && !self.is_slow_motion;
         if is_stretched && is_heartbeat(&self.flight) {
-            let fraction = (now.wall_ms - self.seen_ms) / PULSE_MS;
+            let fraction = (now.wall_ms - self.received_ms) / PULSE_MS;
             return (self.is_pulse && fraction < last).then(|| seen(fraction.max(0.0)));
         }
         if let Some(lost) = self.lost_at.or_else(|| {
@@ -120,7 +120,7 @@ impl MessageDot {
             if is_stretched && stretched < fraction {
                 return Some(seen(stretched));
             }
-            let since = now.wall_ms - self.ended_ms.unwrap_or(now.wall_ms);
+            let since = now.wall_ms - self.finished_ms.unwrap_or(now.wall_ms);
             let alpha = 1.0 - (since / FADE_MS).clamp(0.0, 1.0);
             return Some(DotPosition { alpha, is_lost: true, ..seen(fraction) });
         }
@@ -136,17 +136,17 @@ impl MessageDot {
 pub(crate) struct InFlightMessages(BTreeMap<PacketId, MessageDot>);
 
 impl InFlightMessages {
-    /// Adds the messages of a frame that arrived at the wall-clock time `wall_ms`, in milliseconds.
+    /// Adds the messages of a frame that arrived at the wall-clock time `real`, in milliseconds.
     pub(crate) fn ingest(&mut self, frame: &Frame, real: f64) {
         for flight in &frame.sent {
-            let is_slow = frame.slow_rate.is_some_and(|rate| {
+            let is_slow_motion = frame.slow_rate.is_some_and(|rate| {
                 (flight.arrives - flight.sent) as f64 / rate >= VISIBLE_MS_MIN * MILLISECOND as f64
             });
             let pulse = self.pulse_start(flight, real);
-            let seen_ms = pulse.unwrap_or(real);
+            let received_ms = pulse.unwrap_or(real);
             let dot = MessageDot {
-                seen_ms,
-                is_slow,
+                received_ms,
+                is_slow_motion,
                 is_pulse: pulse.is_some(),
                 ..MessageDot::new(flight)
             };
@@ -167,22 +167,22 @@ impl InFlightMessages {
             // flight.
             let is_its_link = |it: &LinkView| (it.from, it.to) == (dot.flight.from, dot.flight.to);
             let is_cut = frame.lab.links.iter().any(|link| link.cut && is_its_link(link));
-            if dot.ended_ms.is_none() && is_cut != dot.is_cut {
+            if dot.finished_ms.is_none() && is_cut != dot.is_cut {
                 (dot.is_cut, dot.flight.lost) = (is_cut, is_cut);
             }
-            if dot.ended_ms.is_none() && !dot.is_in_flight(frame.lab.time) {
-                dot.ended_ms = Some(real);
+            if dot.finished_ms.is_none() && !dot.is_in_flight(frame.lab.time) {
+                dot.finished_ms = Some(real);
             }
         }
         self.0.retain(|_, dot| {
-            dot.is_in_pulse(real) || dot.ended_ms.is_none_or(|ended| real - ended < FADE_MS)
+            dot.is_in_pulse(real) || dot.finished_ms.is_none_or(|ended| real - ended < FADE_MS)
         });
         while self.0.len() > DOTS_MAX {
             self.0.pop_first();
         }
     }
 
-    /// The start time of the drawn round of heartbeats, if this message belongs to it.
+    /// When the current pulse (the drawn round of heartbeats) started, if `flight` belongs to it.
     fn pulse_start(&self, flight: &Flight, real: f64) -> Option<f64> {
         if !is_heartbeat(flight) || flight.message.answer {
             return None;
@@ -190,12 +190,12 @@ impl InFlightMessages {
         let is_of_round =
             |dot: &&MessageDot| dot.is_in_pulse(real) && dot.flight.from == flight.from;
         let mut round = self.0.values().filter(is_of_round).peekable();
-        let start = round.peek().map_or(real, |dot| dot.seen_ms);
+        let start = round.peek().map_or(real, |dot| dot.received_ms);
         round.all(|dot| dot.flight.to != flight.to).then_some(start)
     }
 
     /// Motionless dots for the messages of a recorded state.
-    pub(crate) fn frozen(flights: &[Flight]) -> InFlightMessages {
+    pub(crate) fn from_recorded(flights: &[Flight]) -> InFlightMessages {
         InFlightMessages(
             flights.iter().map(|flight| (flight.id, MessageDot::new(flight))).collect(),
         )
@@ -203,14 +203,14 @@ impl InFlightMessages {
 
     /// Removes the messages that have already arrived or were lost.
     pub(crate) fn remove_finished(&mut self) {
-        self.0.retain(|_, dot| dot.ended_ms.is_none());
+        self.0.retain(|_, dot| dot.finished_ms.is_none());
     }
 
     /// Draws all messages at their true positions, however fast time runs, and omits the nodes'
     /// probes.
-    pub(crate) fn draw_exactly(&mut self) {
+    pub(crate) fn use_exact_positions(&mut self) {
         self.0.retain(|_, dot| !dot.flight.message.is_probe());
-        self.0.values_mut().for_each(|dot| dot.is_slow = true);
+        self.0.values_mut().for_each(|dot| dot.is_slow_motion = true);
     }
 
     pub(crate) fn clear(&mut self) {
@@ -226,7 +226,7 @@ impl InFlightMessages {
         Some(self.0.get(&id)?.position(now, ring)?.at)
     }
 
-    /// All dots. Heartbeats can be omitted.
+    /// All message dots. Heartbeats are included only if `heartbeats` is set.
     pub(crate) fn dots(&self, heartbeats: bool) -> impl DoubleEndedIterator<Item = &MessageDot> {
         let wanted = move |dot: &&MessageDot| heartbeats || !is_heartbeat(&dot.flight);
         self.0.values().filter(wanted)
@@ -241,22 +241,24 @@ impl InFlightMessages {
     }
 }
 
-/// The message with the dot closest to a point, within a distance that depends on the pointer.
-pub(crate) fn nearest(
+/// Hit test: the message whose dot is closest to `point`, within a radius that depends on the
+/// pointer type.
+pub(crate) fn nearest_message(
     dots: &[&MessageDot],
     point: Point,
-    travel_fraction: f64,
+    hit_radius: f64,
     now: FrameTime,
     ring: &Geometry,
 ) -> Option<PacketId> {
-    // While time runs, heartbeats cover a leader's links, which could then not be clicked.
+    // Ignore heartbeats unless time is paused: they cover the leader's links and would intercept
+    // clicks on them.
     let clickable = dots.iter().filter(|dot| now.rate == 0.0 || !is_heartbeat(&dot.flight));
     let near = clickable.filter_map(|dot| {
         let placed = dot.position(now, ring).filter(|placed| !placed.is_lost)?;
         Some((dot.flight.id, placed.at.distance(point)))
     });
     let nearest = near.min_by(|one, other| one.1.total_cmp(&other.1));
-    nearest.filter(|(_, distance)| *distance <= travel_fraction).map(|(id, _)| id)
+    nearest.filter(|(_, distance)| *distance <= hit_radius).map(|(id, _)| id)
 }
 
 /// The fraction of its path that a message travels before it arrives or is lost.
@@ -265,7 +267,7 @@ pub(crate) fn travel_fraction(flight: &Flight, ring: &Geometry) -> f64 {
         return 1.0;
     }
     let lane = ring.message_path(flight.from, flight.to);
-    lane.and_then(|(start, end)| ring.crossing(start, end)).unwrap_or(LOST_FRACTION)
+    lane.and_then(|(start, end)| ring.partition_crossing(start, end)).unwrap_or(LOST_FRACTION)
 }
 
 fn is_heartbeat(flight: &Flight) -> bool {
@@ -293,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_dot_follows_virtual_time() {
+    fn slow_message_position_follows_virtual_time() {
         let mut flights = InFlightMessages::default();
         flights.ingest(&frame(0, vec![flight(1, MessageKind::Vote, false)]), 0.0);
         let now = FrameTime {
@@ -306,11 +308,11 @@ mod tests {
         let (start, end) = ring().message_path(1, 2).unwrap();
         assert!((placed.at.x - (start.x + end.x) / 2.0).abs() < 1e-6);
         let dots: Vec<&MessageDot> = flights.dots(true).collect();
-        assert_eq!(nearest(&dots, placed.at, 5.0, now, &ring()), Some(1));
+        assert_eq!(nearest_message(&dots, placed.at, 5.0, now, &ring()), Some(1));
     }
 
     #[test]
-    fn ten_heartbeats_a_second_are_one_pulse_at_a_time() {
+    fn heartbeat_animation_is_throttled_to_one_pulse() {
         let mut flights = InFlightMessages::default();
         let mut drawn = Vec::new();
         for id in 0..30 {
@@ -329,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fast_dot_remains_visible_for_a_moment() {
+    fn fast_message_stays_visible_for_minimum_time() {
         let mut flights = InFlightMessages::default();
         flights.ingest(&frame(0, vec![flight(1, MessageKind::Vote, false)]), 0.0);
         let time = 100 * MILLISECOND;
@@ -354,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_message_ends_in_a_cross_half_way() {
+    fn lost_message_is_drawn_as_cross_at_midpoint() {
         let mut flights = InFlightMessages::default();
         flights.ingest(&frame(0, vec![flight(1, MessageKind::Append, true)]), 0.0);
         flights.ingest(&frame(10 * MILLISECOND, vec![]), 1000.0);
@@ -370,7 +372,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_stops_a_message_in_flight_and_a_repair_lets_it_arrive() {
+    fn in_flight_message_is_lost_only_while_link_is_cut() {
         let mut flights = InFlightMessages::default();
         flights.ingest(&frame(0, vec![flight(1, MessageKind::Append, false)]), 0.0);
         let mut cut = frame(MILLISECOND, vec![]);

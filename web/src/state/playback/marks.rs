@@ -1,5 +1,4 @@
-//! The marks on the timeline: elections, faults and writes. They are kept longer than the event
-//! feed's lines.
+//! The timeline's marks for elections, faults and writes, retained longer than the event feed.
 
 use std::rc::Rc;
 
@@ -7,7 +6,7 @@ use coracle_core::trace::{Change, Event, Role};
 use coracle_lab::protocol::{Frame, Lab, Nanos, Record, TraceEventKind};
 
 use crate::model::logs;
-use crate::strings::pictures::clipped;
+use crate::strings::pictures::ellipsize;
 use crate::strings::{raft, timeline as text};
 
 const MARKS_MAX: usize = 2_000;
@@ -16,7 +15,7 @@ const LABEL_CHARS_MAX: usize = 10;
 /// two labels, in `rem`.
 const MARK_SPACING: f64 = 0.35;
 const CHAR_WIDTH: f64 = 0.46;
-const GAP: f64 = 0.5;
+const LABEL_GAP: f64 = 0.5;
 
 /// The kind of a timeline mark. Where marks collide, the later variant wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -45,16 +44,16 @@ pub(crate) struct TimelineMarks {
 impl TimelineMarks {
     pub(crate) fn ingest(&mut self, frame: &Frame) {
         for record in &frame.records {
-            if let Some(mark) = self.mark(record, &frame.lab) {
+            if let Some(mark) = self.mark_for_record(record, &frame.lab) {
                 self.push(mark);
             }
         }
-        // A restore lowers the revision.
+        // Restoring a snapshot can lower the cluster's revision.
         let highest = frame.lab.nodes.iter().map(|node| node.revision).max();
         self.revision = self.revision.min(highest.unwrap_or(0));
     }
 
-    fn mark(&mut self, record: &Record, lab: &Lab) -> Option<TimelineMark> {
+    fn mark_for_record(&mut self, record: &Record, lab: &Lab) -> Option<TimelineMark> {
         let mark = |kind, label| Some(TimelineMark { at: record.at, kind, label });
         match &record.what {
             TraceEventKind::Node(Event::Role { role: Role::Leader, term, .. }) => {
@@ -72,7 +71,7 @@ impl TimelineMarks {
                 };
                 mark(
                     MarkKind::Write,
-                    clipped(&raft::entry(&label, LABEL_CHARS_MAX), LABEL_CHARS_MAX),
+                    ellipsize(&raft::shorten_entry_label(&label, LABEL_CHARS_MAX), LABEL_CHARS_MAX),
                 )
             }
             TraceEventKind::Acted(action) => {
@@ -89,7 +88,8 @@ impl TimelineMarks {
         let all = Rc::make_mut(&mut self.all);
         all.push(mark);
         if all.len() > MARKS_MAX {
-            // Drops every second write, or every second mark if there are few writes.
+            // Downsample: drop every second write mark, or every second mark of any kind if there
+            // are few writes.
             let has_writes =
                 all.iter().filter(|it| it.kind == MarkKind::Write).count() > MARKS_MAX / 4;
             let mut is_odd = false;
@@ -102,20 +102,20 @@ impl TimelineMarks {
     }
 }
 
-/// A mark that fits on the track.
+/// A mark that the layout has placed on the timeline's track.
 #[derive(Debug, PartialEq)]
 pub(crate) struct PlacedMark<'a> {
     pub(crate) mark: &'a TimelineMark,
     /// The offset of the label's centre from the mark in `rem`, if the label fits.
-    pub(crate) label: Option<f64>,
+    pub(crate) label_offset: Option<f64>,
 }
 
 /// Selects the marks and labels that fit without collisions on a track that is `width` `rem` wide.
 pub(crate) fn lay_out(marks: &[TimelineMark], span: Nanos, width: f64) -> Vec<PlacedMark<'_>> {
     let x = |mark: &TimelineMark| mark.at as f64 / span as f64 * width;
     let half = |mark: &TimelineMark| {
-        let pill = if matches!(mark.kind, MarkKind::Election { .. }) { GAP } else { 0.0 };
-        (mark.label.chars().count() as f64 * CHAR_WIDTH + pill + GAP) / 2.0
+        let pill = if matches!(mark.kind, MarkKind::Election { .. }) { LABEL_GAP } else { 0.0 };
+        (mark.label.chars().count() as f64 * CHAR_WIDTH + pill + LABEL_GAP) / 2.0
     };
     let mut marks: Vec<&TimelineMark> = marks.iter().collect();
     marks.sort_by_key(|mark| std::cmp::Reverse(mark.kind));
@@ -126,13 +126,13 @@ pub(crate) fn lay_out(marks: &[TimelineMark], span: Nanos, width: f64) -> Vec<Pl
             let is_clear = |shift: &f64| {
                 placed.iter().all(|other| {
                     let apart = |by: f64| (x(other.mark) + by - x(mark) - shift).abs();
-                    other.label.is_none_or(|by| apart(by) >= half(mark) + half(other.mark))
+                    other.label_offset.is_none_or(|by| apart(by) >= half(mark) + half(other.mark))
                 })
             };
             // A label can shift sideways as long as it stays above its mark.
-            let aside = half(mark) - GAP / 2.0;
+            let aside = half(mark) - LABEL_GAP / 2.0;
             let shifts = [0.0, -0.5, 0.5, -1.0, 1.0].map(|part| part * aside);
-            placed.push(PlacedMark { mark, label: shifts.into_iter().find(is_clear) });
+            placed.push(PlacedMark { mark, label_offset: shifts.into_iter().find(is_clear) });
         }
     }
     placed
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn an_election_outlasts_many_writes() {
+    fn downsampling_keeps_election_marks() {
         let mut marks = TimelineMarks::default();
         marks.push(mark(0, MarkKind::Write, "x=0"));
         marks.push(mark(1, MarkKind::Election { term: 2 }, "t2"));
@@ -157,11 +157,14 @@ mod tests {
     }
 
     #[test]
-    fn a_nearby_fault_hides_a_writes_label_and_then_its_mark() {
+    fn fault_mark_hides_overlapping_write_label_and_mark() {
         let shown = |write_at| {
             let marks =
                 [mark(write_at, MarkKind::Write, "x=1"), mark(100, MarkKind::Fault, "Crash")];
-            lay_out(&marks, 480, 48.0).iter().map(|it| it.label.is_some()).collect::<Vec<_>>()
+            lay_out(&marks, 480, 48.0)
+                .iter()
+                .map(|it| it.label_offset.is_some())
+                .collect::<Vec<_>>()
         };
         assert_eq!(shown(50), [true, true]);
         assert_eq!(shown(94), [true, false]);

@@ -34,8 +34,8 @@ pub(crate) struct Playback {
     /// The time that the visitor has selected on the timeline. The displayed state can be earlier.
     pub(crate) seek_time: Option<Nanos>,
     pub(crate) pinned: Option<PinnedState>,
-    /// The last playback position in a recorded stop, from 0 to 1. It is kept after the nodes have
-    /// taken over.
+    /// The last playback position in the clip of a story's stop, from 0 to 1. It is kept after the
+    /// view switches to the live cluster.
     pub(crate) stop_position: f64,
     /// The recording of the lesson that was loaded last.
     pub(crate) recording: Option<Rc<Recording>>,
@@ -46,13 +46,13 @@ pub(crate) struct Playback {
     pub(crate) speed: Speed,
     /// The speed before the pause.
     pub(crate) resume_speed: Speed,
-    /// Whether time ran until the visitor selected a message, in a lesson or the tour.
+    /// Whether selecting a message paused the running simulation, in a lesson or the tour.
     pub(crate) is_paused_for_message: bool,
     /// The rate of time while slow motion replaces `speed`.
     pub(crate) slow_rate: Option<f64>,
     /// Whether time is paused because a lesson is waiting for the learner.
     pub(crate) is_waiting: bool,
-    /// Whether time runs too fast to follow, and the cluster needs the CPU.
+    /// Whether the simulation is fast-forwarding: too fast to follow, and CPU-bound.
     pub(crate) is_fast_forward: bool,
     pub(crate) wants_slow_motion: bool,
     pub(crate) prefers_reduced_motion: bool,
@@ -104,7 +104,7 @@ pub(crate) enum PlaybackMsg {
 
 impl Playback {
     /// Applies a playback message. `shown` is the cluster state in the view.
-    pub(super) fn change(&mut self, shown: &mut Lab, msg: PlaybackMsg) {
+    pub(super) fn apply(&mut self, shown: &mut Lab, msg: PlaybackMsg) {
         match msg {
             PlaybackMsg::Speed(speed) => self.choose_speed(speed),
             PlaybackMsg::Rewind(time) => self.rewind(shown, time),
@@ -151,7 +151,7 @@ impl Playback {
     pub(crate) fn show_state(&mut self, shown: &mut Lab, lab: Lab, flights: &[Flight]) {
         self.seek_time = None;
         let lab = mem::replace(shown, lab);
-        let flights = mem::replace(&mut self.flights, InFlightMessages::frozen(flights));
+        let flights = mem::replace(&mut self.flights, InFlightMessages::from_recorded(flights));
         self.stashed_present.get_or_insert((lab, flights));
     }
 }

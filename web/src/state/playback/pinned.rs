@@ -12,7 +12,7 @@ use super::clip::{ClipCommand, ClipPlayer};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct PinnedState {
-    pub(crate) call: Option<LatestCall>,
+    pub(crate) latest_call: Option<LatestCall>,
     playback: Option<ClipPlayer>,
     has_deferred_action: bool,
 }
@@ -20,7 +20,7 @@ pub(crate) struct PinnedState {
 /// The saved state of a challenge after a number of moves.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct SavedTurn {
-    pub(crate) still: Keyframe,
+    pub(crate) keyframe: Keyframe,
     pub(crate) progress: Progress,
 }
 
@@ -38,7 +38,7 @@ pub(crate) enum PinMsg {
     /// Discards the saved turns.
     ClearTurns,
     ShowState(Box<Keyframe>),
-    AwaitNodes,
+    AwaitEngine,
     /// Unpins the view, so that it shows the engine's state again.
     Unpin,
 }
@@ -49,7 +49,7 @@ impl Playback {
     }
 
     /// Whether an action of the visitor is deferred until the engine has reached the pinned state.
-    pub(crate) fn awaits_nodes(&self) -> bool {
+    pub(crate) fn has_deferred_action(&self) -> bool {
         self.pinned.as_ref().is_some_and(|pinned| pinned.has_deferred_action)
     }
 
@@ -67,7 +67,7 @@ impl Playback {
             PinMsg::SaveTurn { moves, turn } => drop(self.saved_turns.insert(moves, *turn)),
             PinMsg::ClearTurns => self.saved_turns.clear(),
             PinMsg::ShowState(still) => self.pin_state(shown, *still, &[], None),
-            PinMsg::AwaitNodes => {
+            PinMsg::AwaitEngine => {
                 self.apply_pin(shown, PinMsg::Clip(ClipCommand::Pause));
                 self.pinned.iter_mut().for_each(|pinned| pinned.has_deferred_action = true);
             }
@@ -83,7 +83,7 @@ impl Playback {
 
     fn show_playback(&mut self, shown: &mut Lab, playback: ClipPlayer) {
         self.stop_position = playback.fraction_played();
-        self.pin_state(shown, playback.still(), &playback.flights(), Some(playback));
+        self.pin_state(shown, playback.current_keyframe(), &playback.flights(), Some(playback));
     }
 
     fn pin_state(
@@ -95,6 +95,7 @@ impl Playback {
     ) {
         still.lab.speed = Speed::Paused;
         self.show_state(shown, still.lab, flights);
-        self.pinned = Some(PinnedState { call: still.call, playback, has_deferred_action: false });
+        self.pinned =
+            Some(PinnedState { latest_call: still.call, playback, has_deferred_action: false });
     }
 }

@@ -36,7 +36,8 @@ impl RewindBuffer {
         if let Some(last) = self.0.back() {
             let passed = lab.time.saturating_sub(last.lab.time);
             if passed == 0 {
-                // Time is paused. The last state at this time replaces the earlier ones.
+                // The time has not advanced, so this state replaces the earlier one with the same
+                // timestamp.
                 is_event |= last.is_event;
                 self.0.pop_back();
             } else if !is_event && passed < SAMPLE_INTERVAL {
@@ -45,12 +46,12 @@ impl RewindBuffer {
         }
         self.0.push_back(Rc::new(RecordedState { lab: lab.clone(), flights: flights(), is_event }));
         if self.0.len() > STATES_MAX {
-            self.thin_out();
+            self.downsample();
         }
     }
 
     /// Removes every second state of the older half, preferring those without an event.
-    fn thin_out(&mut self) {
+    fn downsample(&mut self) {
         let half = self.0.len() / 2;
         let has_quiet = self.0.iter().take(half).any(|state| !state.is_event);
         let mut number = 0;
@@ -99,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn events_and_states_between_them_are_found() {
+    fn looks_up_states_and_adjacent_events_by_time() {
         let mut buffer = RewindBuffer::default();
         assert_eq!(at(&buffer, 5), None);
         for (millis, is_event) in [(10, false), (20, false), (35, true), (50, false), (135, false)]
@@ -119,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_run_stays_within_the_limit_and_keeps_its_beginning() {
+    fn buffer_is_bounded_and_keeps_first_state() {
         let mut buffer = RewindBuffer::default();
         for tenth in 0..20_000 {
             record(&mut buffer, tenth * 100, tenth % 50 == 0);

@@ -16,7 +16,7 @@ pub(crate) const SPEEDS: [(Speed, &str, &str); 8] = [
     (Speed::Full, FULL_SPEED, "full"),
 ];
 
-/// The index of a speed, or of the normal one if it is not in the list.
+/// The index of `speed` in `SPEEDS`, or that of the normal speed if it is not listed.
 pub(crate) fn position(speed: Speed) -> usize {
     SPEEDS.iter().position(|(other, ..)| *other == speed).unwrap_or(4)
 }
@@ -30,7 +30,7 @@ pub(crate) fn label(speed: Speed) -> String {
 }
 
 /// The next higher or lower speed.
-pub(crate) fn adjacent(speed: Speed, up: bool) -> Speed {
+pub(crate) fn adjacent_speed(speed: Speed, up: bool) -> Speed {
     let at = position(speed);
     let next = if up { (at + 1).min(SPEEDS.len() - 1) } else { at.saturating_sub(1) };
     SPEEDS[next].0
@@ -41,9 +41,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_speed_does_not_exceed_its_limits() {
-        assert_eq!(adjacent(Speed::Rate(1.0), true), Speed::Rate(2.0));
-        assert_eq!(adjacent(Speed::Full, true), Speed::Full);
-        assert_eq!(adjacent(Speed::Rate(0.001), false), Speed::Rate(0.001));
+    fn stepping_clamps_at_slowest_and_fastest_speed() {
+        assert_eq!(adjacent_speed(Speed::Rate(1.0), true), Speed::Rate(2.0));
+        assert_eq!(adjacent_speed(Speed::Full, true), Speed::Full);
+        assert_eq!(adjacent_speed(Speed::Rate(0.001), false), Speed::Rate(0.001));
     }
 }

@@ -8,11 +8,12 @@ use crate::strings::raft;
 
 /// The width of a character of an entry.
 const CHAR_WIDTH: f64 = 0.6;
-/// A table that is narrower than this, in `rem`, has no space for the roles.
-const NARROW_REM: f64 = 24.0;
-const NARROW_SELECTABLE_REM: f64 = 30.0;
+/// The width in `rem` below which the table omits the nodes' roles.
+const NARROW_WIDTH_REM: f64 = 24.0;
+const NARROW_SELECTABLE_WIDTH_REM: f64 = 30.0;
 const BOOTSTRAP_WIDTH: f64 = 4.7;
-/// The longest label that widens a column. Beyond that, the table prefers more columns.
+/// The maximum label length, in characters, for which a column is widened. Longer labels are
+/// truncated, so that more columns fit.
 const LABEL_CHARS_MAX: usize = 14;
 
 /// The width available for the table, in `em` and in `rem`.
@@ -32,16 +33,16 @@ pub(super) enum RaftVariable {
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Columns {
     /// The index of the first column.
-    pub(super) first: u64,
+    pub(super) first_index: u64,
     /// The number of columns for entries. The last ones can be unused.
     pub(super) count: u64,
     /// How many entry columns are visible without scrolling.
-    pub(super) visible: u64,
+    pub(super) visible_count: u64,
     pub(super) variables: Vec<RaftVariable>,
     /// Whether a column for the bootstrap entries precedes the first entry column.
     pub(super) has_bootstrap: bool,
     pub(super) bootstrap_width: f64,
-    pub(super) head_width: f64,
+    pub(super) row_header_width: f64,
     pub(super) entry_width: f64,
     pub(super) variable_width: f64,
     /// The number of characters of a label that fit into an entry.
@@ -62,15 +63,15 @@ impl Columns {
     }
 
     fn compute(sheet: &LogSheet, available: TableWidth, wants_roles: bool) -> Columns {
-        let is_narrow =
-            available.rem < if sheet.is_selectable { NARROW_SELECTABLE_REM } else { NARROW_REM };
-        let variables = variables(sheet, is_narrow);
+        let is_narrow = available.rem
+            < if sheet.is_selectable { NARROW_SELECTABLE_WIDTH_REM } else { NARROW_WIDTH_REM };
+        let variables = shown_variables(sheet, is_narrow);
         let has_status = sheet.rows.iter().any(|row| !row.status.is_empty());
         // The role labels do not scale with the entries' font size.
         let small = (available.em / available.rem.max(1.0) * 0.875).min(1.0);
         let names = sheet.rows.iter().filter_map(|row| Some(row.name.as_ref()?.chars().count()));
         let longest_name = names.max();
-        let head_width = match is_narrow {
+        let row_header_width = match is_narrow {
             _ if let Some(letters) = longest_name => (1.0 + CHAR_WIDTH * letters as f64).max(3.0),
             true if sheet.is_selectable => 2.6,
             true => 1.9,
@@ -80,15 +81,15 @@ impl Columns {
         };
         let variable_width = match variables.len() {
             _ if is_narrow => 2.9,
-            // The variables' names then wrap onto two lines.
+            // At this column width, the variables' names wrap onto two lines.
             2.. if available.em < 56.0 => 4.2,
             _ => 6.6,
         };
-        let free = available.em - head_width - variable_width * variables.len() as f64 - 0.1;
+        let free = available.em - row_header_width - variable_width * variables.len() as f64 - 0.1;
 
         let term = if sheet.shows(Symbol::Terms) { term_width(sheet) } else { 0.0 };
         let padding = match is_narrow {
-            true if available.rem < NARROW_REM => 1.0,
+            true if available.rem < NARROW_WIDTH_REM => 1.0,
             true => 1.7,
             false => 2.1,
         };
@@ -97,30 +98,31 @@ impl Columns {
         let wanted = needed.max(padding + term + CHAR_WIDTH * if is_narrow { 5.0 } else { 5.5 });
         let least = if sheet.shows(Symbol::Indexes) { 3 } else { 2 };
         let fitting = |free: f64| ((free / wanted) as u64).clamp(least, LOG_TAIL_ENTRIES);
-        // The bootstrap column is the oldest, so it is the first to be dropped.
+        // The bootstrap column holds the oldest entries, so it is dropped first when space is
+        // short.
         let length = sheet.indexes.end - sheet.indexes.start;
         let bootstrap_width = if is_narrow { BOOTSTRAP_WIDTH - 0.7 } else { BOOTSTRAP_WIDTH };
         let rest = free - bootstrap_width;
         let has_room = length.max(1) as f64 * wanted <= rest && length <= LOG_TAIL_ENTRIES;
         let has_bootstrap = sheet.has_bootstrap && (has_room || sheet.is_selectable);
         let free = if has_bootstrap && has_room { rest } else { free };
-        let visible = match has_bootstrap && has_room {
+        let visible_count = match has_bootstrap && has_room {
             true => fitting(free).min((free / wanted) as u64),
             false => fitting(free),
         };
-        let entry_width = (free / visible as f64).max(2.5);
+        let entry_width = (free / visible_count as f64).max(2.5);
         let is_stacked = term > 0.0 && entry_width < needed - 0.1;
         let label_width = entry_width - if is_stacked { 1.0 } else { padding + term };
 
-        let shown = if sheet.is_selectable { length } else { length.min(visible) };
+        let shown = if sheet.is_selectable { length } else { length.min(visible_count) };
         Columns {
-            first: sheet.indexes.end - shown,
-            count: shown.max(visible),
-            visible,
+            first_index: sheet.indexes.end - shown,
+            count: shown.max(visible_count),
+            visible_count,
             variables,
             has_bootstrap,
             bootstrap_width,
-            head_width,
+            row_header_width,
             entry_width,
             variable_width,
             label_chars: ((label_width + 0.05) / CHAR_WIDTH).max(2.0) as usize,
@@ -133,13 +135,13 @@ impl Columns {
     pub(super) fn width(&self) -> f64 {
         let variables = self.variable_width * self.variables.len() as f64;
         let set_up = if self.has_bootstrap { self.bootstrap_width } else { 0.0 };
-        self.head_width + set_up + self.entry_width * self.count as f64 + variables
+        self.row_header_width + set_up + self.entry_width * self.count as f64 + variables
     }
 }
 
 /// The Raft variables that get a column. Only a leader has `nextIndex` and `matchIndex`. In a
 /// narrow table, the filled entries show `commitIndex`.
-fn variables(sheet: &LogSheet, is_narrow: bool) -> Vec<RaftVariable> {
+fn shown_variables(sheet: &LogSheet, is_narrow: bool) -> Vec<RaftVariable> {
     let has_leader = sheet.rows.iter().any(|row| row.progress.is_some());
     let is_shown = |variable: &RaftVariable| match variable {
         RaftVariable::Commit => sheet.has_variables && !is_narrow,
@@ -157,7 +159,7 @@ fn term_width(sheet: &LogSheet) -> f64 {
     0.65 + CHAR_WIDTH * highest.to_string().len() as f64
 }
 
-/// The number of characters of the longest write among the newest entries.
+/// The length in characters of the longest label among the newest entries.
 fn longest_label(sheet: &LogSheet) -> usize {
     let slots =
         sheet.rows.iter().flat_map(|row| row.slots.iter().rev().take(LOG_TAIL_ENTRIES as usize));
@@ -178,9 +180,9 @@ mod tests {
             LogSheet { indexes: 20..27, symbols: Symbol::ALL.to_vec(), ..LogSheet::default() };
         let phone = TableWidth { em: 18.0, rem: 13.5 };
         let columns = Columns::new(&sheet, phone);
-        assert_eq!((columns.first, columns.count), (24, 3));
+        assert_eq!((columns.first_index, columns.count), (24, 3));
         assert!(columns.width() <= phone.em);
-        assert_eq!(Columns::new(&sheet, TableWidth { em: 80.0, rem: 65.0 }).first, 20);
+        assert_eq!(Columns::new(&sheet, TableWidth { em: 80.0, rem: 65.0 }).first_index, 20);
         assert_eq!(Columns::new(&LogSheet { is_selectable: true, ..sheet }, phone).count, 7);
     }
 }

@@ -24,7 +24,7 @@ use crate::icon::{Icon, icon};
 use crate::strings::{logs as text, raft};
 use crate::widgets::cells::{CellPosition, CellTable};
 
-const AREA: &str = "log-area";
+const LOG_AREA_ID: &str = "log-area";
 
 /// The commands in log entries, keyed by index and term.
 pub type EntryCommands = BTreeMap<(u64, u64), String>;
@@ -56,7 +56,8 @@ pub fn LogTable(Props { commands, onexplore, onexplain }: &Props) -> Html {
         || sheet.rows.iter().find_map(|row| selection::nearest_cell(&sheet, row, u64::MAX));
     let tab_stop = picked.filter(|_| about.is_some()).or_else(newest);
 
-    let content = content(&RowContext { sheet: &sheet, columns: &columns, commands, tab_stop });
+    let content =
+        render_table(&RowContext { sheet: &sheet, columns: &columns, commands, tab_stop });
     let style = format!("width:{:.2}em", columns.width());
     let onpick = onexplore.reform(move |place| picked.set(Some(place)));
     let onpointerdown = onpick.reform(move |_: PointerEvent| tab_stop.unwrap_or_default());
@@ -73,7 +74,7 @@ pub fn LogTable(Props { commands, onexplore, onexplain }: &Props) -> Html {
     html! {
         <div {class} data-testid="picture-logs" style={format!("--nodes:{}", sheet.rows.len())}>
             { header(&sheet, has_note) }
-            <div id={AREA} class="log-area" {onpointerdown}>
+            <div id={LOG_AREA_ID} class="log-area" {onpointerdown}>
                 if sheet.is_selectable {
                     <CellTable name={selection::CELL_ID_PREFIX} class="logs" {style}
                         label={text::TABLE_LABEL} {onpick} {beside}>{ content }</CellTable>
@@ -95,15 +96,16 @@ fn use_table_width() -> TableWidth {
     use_effect_with((), {
         let setter = room.setter();
         move |()| {
-            let watch = dom::SizeObserver::new(AREA, move |width, _| {
-                let em = dom::element(AREA).map_or(layout::rem(), |it| layout::font_size(&it));
+            let watch = dom::SizeObserver::new(LOG_AREA_ID, move |width, _| {
+                let em =
+                    dom::element(LOG_AREA_ID).map_or(layout::rem(), |it| layout::font_size(&it));
                 setter.set(TableWidth { em: width / em, rem: width / layout::rem() });
             });
             move || drop(watch)
         }
     });
     // An overflowing table must be focusable, so that the keyboard can scroll it.
-    use_effect(|| layout::focusable_if_overflowing(AREA));
+    use_effect(|| layout::focusable_if_overflowing(LOG_AREA_ID));
     *room
 }
 
@@ -111,7 +113,8 @@ fn use_table_width() -> TableWidth {
 #[hook]
 fn use_no_op_note(sheet: &LogSheet, columns: &Columns, on_explain: Option<Callback<()>>) -> bool {
     let mut slots = sheet.rows.iter().flat_map(|row| &row.slots);
-    let is_visible = slots.any(|it| it.index >= columns.first && it.label == raft::NEW_LEADER);
+    let is_visible =
+        slots.any(|it| it.index >= columns.first_index && it.label == raft::NEW_LEADER);
     let on_explain = on_explain.filter(|_| is_visible);
     let has_note = on_explain.is_some();
     use_effect_with(has_note, move |_| {
@@ -124,7 +127,7 @@ fn header(sheet: &LogSheet, has_note: bool) -> Html {
     html! {
         <div class="log-head">
             <b>{ text::TITLE }</b>
-            if has_note { <p data-testid="empty-entry-note">{ text::ABOUT_NO_OP }</p> }
+            if has_note { <p data-testid="empty-entry-note">{ text::NO_OP_DESCRIPTION }</p> }
             if sheet.shows(Symbol::Commits) {
                 <ul class="log-legend">
                     <li>{ text::COMMITTED }</li><li>{ text::NOT_COMMITTED }</li>
@@ -134,10 +137,10 @@ fn header(sheet: &LogSheet, has_note: bool) -> Html {
     }
 }
 
-fn content(table: &RowContext) -> Html {
+fn render_table(table: &RowContext) -> Html {
     let RowContext { sheet, columns, .. } = *table;
     let column = |width: f64| html! { <col style={format!("width:{width:.2}em")} /> };
-    let index = |column: u64| match columns.first + column {
+    let index = |column: u64| match columns.first_index + column {
         index if index < sheet.indexes.end => html! { <th scope="col">{ index }</th> },
         _ => html! { <td /> },
     };
@@ -153,7 +156,7 @@ fn content(table: &RowContext) -> Html {
     html! {
         <>
             <colgroup>
-                { column(columns.head_width) }
+                { column(columns.row_header_width) }
                 if columns.has_bootstrap { { column(columns.bootstrap_width) } }
                 { for (0..columns.count).map(|_| column(columns.entry_width)) }
                 { for columns.variables.iter().map(|_| column(columns.variable_width)) }
@@ -180,7 +183,7 @@ fn footer(table: &RowContext) -> Html {
     let flag = html! { <span class="log-flag">{ icon(Icon::Check) }{ text::COMMITTED }</span> };
     let cell = |column: u64| {
         let ends_commit = table.commit_line() == Some(column + 1);
-        let pending = sheet.pending.as_ref().filter(|it| it.index == columns.first + column);
+        let pending = sheet.pending.as_ref().filter(|it| it.index == columns.first_index + column);
         html! {
             <td class={classes!(ends_commit.then_some("ends-commit"))}>
                 if ends_commit {

@@ -13,16 +13,16 @@ use crate::cluster_view::components::node::term_class;
 use crate::cluster_view::log_sheet::{LogRow, LogSheet};
 use crate::icon::{Icon, icon};
 use crate::model::logs::{EntryState, LogEntry, LogSlot};
-use crate::strings::pictures::clipped;
+use crate::strings::pictures::ellipsize;
 use crate::strings::{logs as text, raft};
 use crate::widgets::cells::{CellPosition, cell};
 
-/// What all rows have in common.
+/// The data shared by all rows of the log table.
 pub(super) struct RowContext<'a> {
     pub(super) sheet: &'a LogSheet,
     pub(super) columns: &'a Columns,
     pub(super) commands: &'a EntryCommands,
-    /// The table's only tab stop.
+    /// The only cell that the Tab key can focus (roving tabindex).
     pub(super) tab_stop: Option<CellPosition>,
 }
 
@@ -32,7 +32,10 @@ impl RowContext<'_> {
         let RowContext { sheet, columns, .. } = self;
         let has_entries = columns.has_bootstrap || !sheet.indexes.is_empty();
         let has_line = sheet.shows(Symbol::Commits) && has_entries && sheet.commit > 0;
-        (sheet.commit + 1).min(sheet.indexes.end).checked_sub(columns.first).filter(|_| has_line)
+        (sheet.commit + 1)
+            .min(sheet.indexes.end)
+            .checked_sub(columns.first_index)
+            .filter(|_| has_line)
     }
 
     pub(super) fn row(&self, row: &LogRow) -> Html {
@@ -73,26 +76,30 @@ impl RowContext<'_> {
     }
 
     fn entries(&self, row: &LogRow) -> Html {
-        let Columns { first, count, visible, .. } = *self.columns;
-        let has_dropped = first > self.sheet.first_relevant;
-        // A scrolling table shows its newest columns, so put the remark there.
-        let hidden = count.saturating_sub(visible);
+        let Columns { first_index, count, visible_count, .. } = *self.columns;
+        let has_dropped = first_index > self.sheet.first_relevant;
+        // A scrolling table initially shows its newest columns, so put the row's explanatory note
+        // in those.
+        let hidden = count.saturating_sub(visible_count);
         let remark_after = |filled: u64, text: String, columns: u64| {
             let end = count.min(hidden + columns);
             html! {
                 <>
                     { for (filled..hidden).map(|column| self.empty_cell(column)) }
-                    { self.remark(hidden..end, "log-remark", text) }
+                    { self.note_cell(hidden..end, "log-remark", text) }
                     { for (end..count).map(|column| self.empty_cell(column)) }
                 </>
             }
         };
         let remark = |text, columns| remark_after(0, text, columns);
-        let ends = |end: u64| text::log_ends(self.sheet.shows(Symbol::Indexes).then(|| end - 1));
+        let ends =
+            |end: u64| text::log_end_note(self.sheet.shows(Symbol::Indexes).then(|| end - 1));
         match row.end {
             None => return remark(text::NO_REPORT.to_owned(), count),
             Some(end)
-                if self.columns.has_bootstrap && hidden == 0 && (1..=first).contains(&end) =>
+                if self.columns.has_bootstrap
+                    && hidden == 0
+                    && (1..=first_index).contains(&end) =>
             {
                 return (0..count).map(|column| self.empty_cell(column)).collect();
             }
@@ -102,11 +109,11 @@ impl RowContext<'_> {
                     if self.columns.is_narrow { 2 } else { 1 },
                 );
             }
-            Some(end) if end <= first && has_dropped => return remark(ends(end), count),
+            Some(end) if end <= first_index && has_dropped => return remark(ends(end), count),
             Some(_) => {}
         }
-        let replaced = row.snapshot.saturating_sub(first).min(count);
-        let slots = row.slots.iter().filter(|slot| slot.index >= first + replaced);
+        let replaced = row.snapshot_end.saturating_sub(first_index).min(count);
+        let slots = row.slots.iter().filter(|slot| slot.index >= first_index + replaced);
         let slots: Vec<&LogSlot> = slots.filter(|slot| Some(slot.index) < row.end).collect();
         let unused = count - replaced - slots.len() as u64;
         let is_lost =
@@ -117,12 +124,12 @@ impl RowContext<'_> {
             && slots.last().is_some_and(is_lost);
         html! {
             <>
-                if replaced > 0 { { self.snapshot(row, replaced) } }
-                <>{ for slots.iter().map(|slot| self.slot(row, slot)) }</>
-                if let Some(end) = row.end.filter(|_| hidden > 0 && unused >= visible) {
+                if replaced > 0 { { self.snapshot_cell(row, replaced) } }
+                <>{ for slots.iter().map(|slot| self.slot_cell(row, slot)) }</>
+                if let Some(end) = row.end.filter(|_| hidden > 0 && unused >= visible_count) {
                     { remark_after(count - unused, ends(end), count) }
                 } else if has_remark {
-                    { self.remark(count - unused..count, "log-remark is-bad", text::LOST.into()) }
+                    { self.note_cell(count - unused..count, "log-remark is-bad", text::LOST.into()) }
                 } else {
                     { for (count - unused..count).map(|column| self.empty_cell(column)) }
                 }
@@ -140,21 +147,21 @@ impl RowContext<'_> {
             )}>
                 if has_some {
                     <span class="entry is-internal" data-state="set-up"
-                        title={text::ABOUT_BOOTSTRAP}>
+                        title={text::BOOTSTRAP_DESCRIPTION}>
                         <span class="entry-label">{ raft::BOOTSTRAP }</span>
                     </span>
                 } else {
-                    { missing() }
+                    { missing_entry() }
                 }
             </td>
         }
     }
 
     fn empty_cell(&self, column: u64) -> Html {
-        self.spanning_cell(column..column + 1, "", missing())
+        self.spanning_cell(column..column + 1, "", missing_entry())
     }
 
-    fn remark(&self, columns: Range<u64>, class: &'static str, text: String) -> Html {
+    fn note_cell(&self, columns: Range<u64>, class: &'static str, text: String) -> Html {
         self.spanning_cell(columns, class, html! { <span>{ text }</span> })
     }
 
@@ -170,7 +177,7 @@ impl RowContext<'_> {
         }
     }
 
-    fn snapshot(&self, row: &LogRow, columns: u64) -> Html {
+    fn snapshot_cell(&self, row: &LogRow, columns: u64) -> Html {
         let content = html! {
             <span class="entry is-internal">
                 <span class="entry-label">{ text::SNAPSHOT }</span>
@@ -179,12 +186,12 @@ impl RowContext<'_> {
         self.spanning_cell(
             0..columns,
             "is-snapshot",
-            self.selectable(row, row.snapshot - 1, content),
+            self.make_selectable(row, row.snapshot_end - 1, content),
         )
     }
 
-    fn slot(&self, row: &LogRow, slot: &LogSlot) -> Html {
-        let has_bar = self.commit_line() == Some(slot.index + 1 - self.columns.first);
+    fn slot_cell(&self, row: &LogRow, slot: &LogSlot) -> Html {
+        let has_bar = self.commit_line() == Some(slot.index + 1 - self.columns.first_index);
         let fate = slot.entry.map(|entry| match entry.state {
             EntryState::Applied => "is-applied",
             EntryState::Committed => "is-committed",
@@ -194,15 +201,15 @@ impl RowContext<'_> {
         html! {
             <td key={slot.index} class={classes!(fate, has_bar.then_some("ends-commit"))}>
                 if let Some(entry) = slot.entry {
-                    { self.selectable(row, slot.index, self.entry(entry, &slot.label)) }
+                    { self.make_selectable(row, slot.index, self.entry(entry, &slot.label)) }
                 } else {
-                    { missing() }
+                    { missing_entry() }
                 }
             </td>
         }
     }
 
-    fn selectable(&self, row: &LogRow, index: u64, content: Html) -> Html {
+    fn make_selectable(&self, row: &LogRow, index: u64, content: Html) -> Html {
         let place = (u64::from(row.node), index);
         match self.sheet.is_selectable {
             true => cell(CELL_ID_PREFIX, place, self.tab_stop == Some(place), content),
@@ -219,7 +226,8 @@ impl RowContext<'_> {
             EntryState::Uncommitted => "uncommitted",
             EntryState::Overwritten => "overwritten",
         };
-        // A node's view labels only its newest entries.
+        // `NodeView` has labels only for the newest entries, so look up the command of an older
+        // entry.
         let command = self.commands.get(&(entry.index, entry.term)).filter(|_| label.is_empty());
         let label = command.map_or(label, String::as_str);
         let is_internal = raft::is_internal(label);
@@ -227,7 +235,7 @@ impl RowContext<'_> {
         let shown = match label {
             raft::NEW_LEADER => text::NO_OP.to_owned(),
             _ if is_internal => label.to_owned(),
-            _ => clipped(&raft::entry(label, letters), letters),
+            _ => ellipsize(&raft::shorten_entry_label(label, letters), letters),
         };
         let class = classes!(
             "entry",
@@ -249,6 +257,6 @@ impl RowContext<'_> {
 }
 
 /// The placeholder for an entry that the node does not have.
-fn missing() -> Html {
+fn missing_entry() -> Html {
     html! { <span class="entry is-missing" data-state="missing" /> }
 }

@@ -22,15 +22,14 @@ pub(super) fn describe(
             let command = commands.get(&(entry.index, entry.term)).unwrap_or(&slot.label);
             Some(text::describe_entry(row.node, &entry, command))
         }
-        None => {
-            (index + 1 == row.snapshot).then(|| text::describe_snapshot(row.node, row.snapshot))
-        }
+        None => (index + 1 == row.snapshot_end)
+            .then(|| text::describe_snapshot(row.node, row.snapshot_end)),
     }
 }
 
 /// The cell of a row that is closest to an index, if the row has one.
 pub(super) fn nearest_cell(sheet: &LogSheet, row: &LogRow, index: u64) -> Option<CellPosition> {
-    let first = row.snapshot.saturating_sub(1).max(sheet.indexes.start);
+    let first = row.snapshot_end.saturating_sub(1).max(sheet.indexes.start);
     let last = row.end?.checked_sub(1).filter(|last| *last >= first)?;
     Some((row.node.into(), index.clamp(first, last)))
 }

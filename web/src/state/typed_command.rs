@@ -30,7 +30,7 @@ impl ExecutedCommand for TypedCommand {
     }
 
     fn exit_code(&self) -> Option<i32> {
-        self.0.code
+        self.0.exit_code
     }
 
     fn transcript(&self) -> &Transcript {

@@ -50,13 +50,14 @@ pub(crate) fn partition_line(ring: &Geometry, groups: &[Vec<NodeNumber>]) -> Opt
     if clearance < ring.timer_radius() + 2.0 || ring.plan.is_row {
         return None;
     }
-    let foot = centre.ahead(across, last + clearance);
+    let foot = centre.moved_towards(across, last + clearance);
     let half = centre.distance(ring.node_slots.first()?.at) + ring.radius;
-    // The line ends before a label, and before the edge of the picture.
+    // Stop the line before it reaches a node's label or the edge of the picture.
     let labels: Vec<_> =
         ring.node_slots.iter().map(|it| ring.label_box(it.side).translated(it.at)).collect();
     let end = |heading: f64| {
-        let points = (0..=20).map(|step| foot.ahead(heading, half * f64::from(step) / 20.0));
+        let points =
+            (0..=20).map(|step| foot.moved_towards(heading, half * f64::from(step) / 20.0));
         let is_free = |point: &Point| ring.is_free(Rect::centred(*point, 14.0, 14.0), &labels);
         points.take_while(is_free).last().unwrap_or(foot)
     };
@@ -96,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn no_line_separates_mixed_groups_or_three() {
+    fn no_line_for_interleaved_groups_or_three_groups() {
         let ring = ring((540.0, 490.0), 5, &[]);
         assert_eq!(partition_line(&ring, &[vec![1, 3], vec![2, 4, 5]]), None);
         assert_eq!(partition_line(&ring, &[vec![1], vec![2], vec![3, 4, 5]]), None);

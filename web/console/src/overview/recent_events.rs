@@ -5,15 +5,15 @@ use coracle_web::icon::{Icon, icon};
 use yew::prelude::*;
 
 use super::trends;
-use crate::activity::{DAY, events, responses};
+use crate::activity::{DAY_SECS, events, responses};
 use crate::location::{HistoryTab, Location, View};
 use crate::strings::charts::{DELETIONS_HIDDEN, headline};
-use crate::strings::history::{BRING_BACK, SHOW_DELETED};
+use crate::strings::history::{SHOW_DELETED, UNDO};
 use crate::strings::overview as text;
 use crate::{browser, widgets};
 
 /// The maximum number of events. The style sheet hides those that do not fit.
-const LISTED_MAX: usize = 6;
+const EVENTS_MAX: usize = 6;
 
 /// Lists the latest events. `day` is refreshed less often than `hour`, so it supplies only the
 /// events older than an hour.
@@ -22,17 +22,17 @@ pub(super) fn list(
     day: Option<&MemberResponses<Timeline>>,
 ) -> Html {
     let mut all = events::merge_events(hour);
-    let start_ms = hour.now_ms.saturating_sub(trends::SECONDS * 1_000);
+    let start_ms = hour.now_ms.saturating_sub(trends::CHART_PERIOD_SECS * 1_000);
     all.extend(day.into_iter().flat_map(events::merge_events).filter(|it| it.at_ms < start_ms));
     let no_events = if day.is_some() { text::NO_EVENTS_IN_DAY } else { text::NO_EVENTS_IN_HOUR };
     html! {
         <>
             if responses(hour).next().is_none() {
-                { widgets::faint(text::NO_HISTORY) }
+                { widgets::muted_text(text::NO_HISTORY) }
             } else if all.is_empty() {
-                { widgets::faint(no_events) }
+                { widgets::muted_text(no_events) }
             }
-            <ol>{ for all.iter().take(LISTED_MAX).map(item) }</ol>
+            <ol>{ for all.iter().take(EVENTS_MAX).map(item) }</ol>
             if hour.is_restricted { { widgets::permission_notice(DELETIONS_HIDDEN) } }
         </>
     }
@@ -41,12 +41,11 @@ pub(super) fn list(
 fn item(event: &TimelineEvent) -> Html {
     let heading = headline(event);
     let link = event.deletion.as_ref().map(|deletion| {
-        let before = events::before(deletion);
-        // Without a common prefix, an undo would revert every later change in the store.
+        let before = events::location_before_deletion(deletion);
+        // Offer an undo only if the deleted keys have a common prefix; otherwise it would revert
+        // every later change in the store.
         match before.revision.is_some() && !matches!(&*deletion.prefix, b"" | b"/") {
-            true => {
-                widgets::link(&Location { history_tab: HistoryTab::Undo, ..before }, BRING_BACK)
-            }
+            true => widgets::link(&Location { history_tab: HistoryTab::Undo, ..before }, UNDO),
             false => widgets::link(
                 &Location { history_tab: HistoryTab::Changes, ..before },
                 SHOW_DELETED,
@@ -66,7 +65,7 @@ fn item(event: &TimelineEvent) -> Html {
 }
 
 pub(super) fn card(list: Html) -> Html {
-    let all = Location { seconds: Some(DAY), ..Location::new(View::Charts, b"") };
+    let all = Location { seconds: Some(DAY_SECS), ..Location::new(View::Charts, b"") };
     let below = |id: &'static str, label: &'static str| {
         let onclick = move |_| browser::scroll_to_section(id);
         html! { <button class="onward" {onclick}>{ label }{ icon(Icon::Down) }</button> }

@@ -1,4 +1,4 @@
-//! The strings for "You are the node". Variables have their names in the Raft paper's Figure 2.
+//! The strings for the "You are the node" quiz, with variable names from Raft's Figure 2.
 
 use coracle_lab::protocol::FollowerView;
 use coracle_lessons::decide::{
@@ -11,12 +11,12 @@ pub const TITLE: &str = "You are the node";
 pub const ABOUT: &str = "Decide as a Raft node would, then see what the real node did.";
 pub const QUESTIONS: &str = "Questions";
 pub const SEARCHING: &str = "Running five real nodes with faults until a message arrives for you…";
-pub const STOPPED: &str = "A real cluster has been paused just as this message reaches you.";
+pub const CLUSTER_PAUSED: &str = "A real cluster has been paused just as this message reaches you.";
 pub const INDEX: &str = "Index";
 pub const OWN_LOG: &str = "Your log";
-pub const LOG_AFTER: &str = "Your log afterwards";
+pub const RESULTING_LOG: &str = "Your log afterwards";
 pub const LAST_ENTRY: &str = "The candidate's last entry";
-pub const SENT: &str = "In the message";
+pub const SENT_ENTRIES: &str = "In the message";
 pub const NEXT: &str = "Another situation";
 pub const OPEN_IN_LABORATORY: &str = "Open this moment in the laboratory";
 pub const PAPER: &str = "The Raft paper";
@@ -33,7 +33,7 @@ fn field(name: &'static str, value: impl ToString) -> Field {
     Field { name, value: value.to_string() }
 }
 
-pub fn subject(question: Question) -> &'static str {
+pub fn question_topic(question: Question) -> &'static str {
     match question {
         Question::Vote => "Votes",
         Question::Append => "Entries",
@@ -62,11 +62,11 @@ pub fn score(right: usize, answered: usize) -> String {
     format!("{right} of {answered} right")
 }
 
-pub fn not_found(reason: &str) -> String {
+pub fn no_situation_found(reason: &str) -> String {
     format!("The cluster did not produce a situation: {reason}.")
 }
 
-pub fn own_role(situation: &Situation) -> String {
+pub fn role_heading(situation: &Situation) -> String {
     format!("You: node {}, a {}", situation.node.id, situation.node.role.name())
 }
 
@@ -107,7 +107,7 @@ pub fn fields(situation: &Situation) -> Vec<Field> {
     }
 }
 
-pub fn follower(follower: &FollowerView) -> String {
+pub fn follower_match_index(follower: &FollowerView) -> String {
     format!("Node {}: matchIndex\u{a0}{}", follower.node, follower.matched)
 }
 

@@ -2,20 +2,20 @@
 
 pub(crate) const COMPLETE: &str = "Lesson complete";
 pub(crate) const INCOMPLETE: &str = "End of the lesson, with steps left to solve";
-pub(crate) const LEARNED: &str = "What you learned";
-pub(crate) const AGAIN: &str = "Start again";
+pub(crate) const SUMMARY_HEADING: &str = "What you learned";
+pub(crate) const START_AGAIN: &str = "Start again";
 pub(crate) const PREDICTIONS: &str = "Your predictions";
 pub(crate) const COLUMNS: [&str; 3] = ["Question", "You predicted", "What happened"];
 pub(crate) const UNSOLVED: &str = "Not solved yet.";
-pub(crate) const TRY: &str = "Try this step";
-pub(crate) const SKIPPED: &str = "No prediction";
+pub(crate) const TRY_STEP: &str = "Try this step";
+pub(crate) const NO_PREDICTION: &str = "No prediction";
 pub(crate) const REVISIT: &str = "Revisit";
 pub(crate) const STEPS: &str = "In this lesson";
 pub(crate) const START_NEXT: &str = "Start the next lesson";
 
-/// Says how many steps are left. It gives no total, because discovery steps have predictions but do
-/// not count towards progress.
-pub(crate) fn solved(steps: &[bool]) -> String {
+/// Formats the number of unsolved steps. The total is omitted, because discovery steps have
+/// predictions but do not count towards progress.
+pub(crate) fn remaining_steps(steps: &[bool]) -> String {
     match steps.iter().filter(|is_solved| !**is_solved).count() {
         0 => "All done".to_owned(),
         left => format!("{} left", super::plural(left as u64, "step")),

@@ -11,7 +11,7 @@ use crate::strings::symbols;
 #[component]
 pub(crate) fn SymbolLegend() -> Html {
     let new = use_slice((), |state, ()| new_symbols(state));
-    let sentences: Vec<&str> = new.into_iter().filter_map(symbols::sentence).collect();
+    let sentences: Vec<&str> = new.into_iter().filter_map(symbols::legend_text).collect();
     html! {
         if !sentences.is_empty() {
             <p class="symbol-key" data-testid="symbol-key">{ sentences.join(" ") }</p>
@@ -19,8 +19,8 @@ pub(crate) fn SymbolLegend() -> Html {
     }
 }
 
-/// The symbols that the open step adds to those of the lesson's earlier steps. A story explains
-/// them in its own sentences.
+/// The symbols that the open step uses for the first time in its lesson. Empty for a story, which
+/// explains them in its text.
 fn new_symbols(state: &State) -> Vec<Symbol> {
     let has_key =
         state.is_focused() && !state.classroom.is_story() && !state.view.geometry.plan.is_row;

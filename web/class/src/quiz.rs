@@ -2,17 +2,17 @@
 
 use coracle_lessons::decide::{Decision, Question, QuizCase, QuizRound};
 use coracle_web::dom::{self, url};
-use coracle_web::strings::decide as strings;
+use coracle_web::strings::node_quiz;
 use yew::prelude::*;
 
 use crate::app::QUIZ_FRAGMENT;
-use crate::{arrival, jobs};
+use crate::{jobs, quiz_diagram};
 
 /// The ID of the element that receives focus: first the question, then the answer.
 const FOCUS_ID: &str = "decide-focus";
 const RAFT_PAPER_URL: &str = "https://raft.github.io/raft.pdf";
 
-fn link(question: Question) -> String {
+fn question_link(question: Question) -> String {
     let name = match question {
         Question::Vote => "vote",
         Question::Append => "append",
@@ -23,7 +23,7 @@ fn link(question: Question) -> String {
 
 /// Parses a fragment such as `#node=vote&seed=7&after=2`. A missing seed is chosen at random.
 pub(crate) fn parse_round(fragment: &str) -> QuizRound {
-    let question = Question::ALL.into_iter().find(|it| fragment.starts_with(&link(*it)));
+    let question = Question::ALL.into_iter().find(|it| fragment.starts_with(&question_link(*it)));
     let field = |name| fragment.split('&').find_map(|part| part.strip_prefix(name)?.parse().ok());
     QuizRound {
         question: question.unwrap_or(Question::Vote),
@@ -34,12 +34,12 @@ pub(crate) fn parse_round(fragment: &str) -> QuizRound {
 
 fn round_fragment(QuizRound { question, seed, number }: QuizRound) -> String {
     let after = if number == 0 { String::new() } else { format!("&after={number}") };
-    format!("{}&seed={seed}{after}", link(question))
+    format!("{}&seed={seed}{after}", question_link(question))
 }
 
 #[derive(Clone, Copy, Default)]
 struct Score {
-    right: usize,
+    correct: usize,
     answered: usize,
 }
 
@@ -51,22 +51,22 @@ pub(crate) struct Props {
 #[component]
 pub(crate) fn Quiz(&Props { round }: &Props) -> Html {
     let score = use_state(Score::default);
-    let Score { right, answered } = *score;
+    let Score { correct, answered } = *score;
     let on_answer = move |is_right: bool| {
-        score.set(Score { right: right + usize::from(is_right), answered: answered + 1 });
+        score.set(Score { correct: correct + usize::from(is_right), answered: answered + 1 });
     };
     let tab = |question: Question| {
         let current = (question == round.question).then_some("page");
-        html! { <a href={link(question)} aria-current={current}>{ strings::subject(question) }</a> }
+        html! { <a href={question_link(question)} aria-current={current}>{ node_quiz::question_topic(question) }</a> }
     };
     html! {
         <>
             <div class="decide-head">
-                <h2>{ strings::TITLE }</h2>
-                <nav class="ways" aria-label={strings::QUESTIONS}>
+                <h2>{ node_quiz::TITLE }</h2>
+                <nav class="ways" aria-label={node_quiz::QUESTIONS}>
                     { for Question::ALL.map(tab) }
                 </nav>
-                if answered > 0 { <p data-testid="score">{ strings::score(right, answered) }</p> }
+                if answered > 0 { <p data-testid="score">{ node_quiz::score(correct, answered) }</p> }
             </div>
             <QuizQuestion key={round_fragment(round)} {round} {on_answer} />
         </>
@@ -89,16 +89,16 @@ fn QuizQuestion(props: &QuizQuestionProps) -> Html {
     let setter = found.setter();
     use_effect_with(round, move |_| {
         url::replace(&round_fragment(round));
-        jobs::spawn(async move { setter.set(Some(jobs::find(round).await)) })
+        jobs::spawn(async move { setter.set(Some(jobs::find_quiz_case(round).await)) })
     });
     use_effect_with((found.is_some(), *chosen), |_| dom::focus(FOCUS_ID));
     let following = QuizRound { number: round.number.wrapping_add(1), ..round };
     let onclick = move |_| url::set_fragment(&round_fragment(following));
-    let next = html! { <button class="primary" {onclick}>{ strings::NEXT }</button> };
+    let next = html! { <button class="primary" {onclick}>{ node_quiz::NEXT }</button> };
     let case = match &*found {
-        None => return html! { <p role="status">{ strings::SEARCHING }</p> },
+        None => return html! { <p role="status">{ node_quiz::SEARCHING }</p> },
         Some(Err(reason)) => {
-            return html! { <p role="alert">{ strings::not_found(reason) }{ " " }{ next }</p> };
+            return html! { <p role="alert">{ node_quiz::no_situation_found(reason) }{ " " }{ next }</p> };
         }
         Some(Ok(case)) => case,
     };
@@ -112,24 +112,24 @@ fn QuizQuestion(props: &QuizQuestionProps) -> Html {
                 on_answer.emit(is_right);
             }
         };
-        html! { <button {onclick}>{ strings::choice(question, decision) }</button> }
+        html! { <button {onclick}>{ node_quiz::choice(question, decision) }</button> }
     };
     html! {
         <>
-            <p class="faint">{ strings::STOPPED }</p>
-            { arrival::cards(&case.situation) }
-            { arrival::logs(&case.situation, chosen.map(|_| case)) }
+            <p class="faint">{ node_quiz::CLUSTER_PAUSED }</p>
+            { quiz_diagram::render_cards(&case.situation) }
+            { quiz_diagram::render_logs(&case.situation, chosen.map(|_| case)) }
             if let Some(chosen) = *chosen {
-                { answer(question, case, chosen) }
+                { render_answer(question, case, chosen) }
                 <p class="actions">
                     { next }
                     <a class="button" href={format!("./{}", case.run)} target="_blank">
-                        { strings::OPEN_IN_LABORATORY }
+                        { node_quiz::OPEN_IN_LABORATORY }
                     </a>
-                    <a class="button" href={RAFT_PAPER_URL} target="_blank">{ strings::PAPER }</a>
+                    <a class="button" href={RAFT_PAPER_URL} target="_blank">{ node_quiz::PAPER }</a>
                 </p>
             } else {
-                <h3 id={FOCUS_ID} tabindex="-1">{ strings::question(question) }</h3>
+                <h3 id={FOCUS_ID} tabindex="-1">{ node_quiz::question(question) }</h3>
                 <p class="actions decisions">
                     { for case.situation.choices().into_iter().map(choice) }
                 </p>
@@ -144,19 +144,19 @@ fn follows_paper(case: &QuizCase) -> bool {
     case.decision == case.situation.paper_decision()
 }
 
-fn answer(question: Question, case: &QuizCase, chosen: Decision) -> Html {
+fn render_answer(question: Question, case: &QuizCase, chosen: Decision) -> Html {
     let situation = &case.situation;
     html! {
         <div id={FOCUS_ID} class="node-answer" tabindex="-1"
             data-right={(chosen == case.decision).to_string()}>
-            <h3>{ strings::verdict(question, case, chosen) }</h3>
+            <h3>{ node_quiz::verdict(question, case, chosen) }</h3>
             if follows_paper(case) {
                 <p>
-                    <b>{ strings::paper_reference(situation.rule()) }</b>{ " " }
-                    { strings::reason(situation) }
+                    <b>{ node_quiz::paper_reference(situation.rule()) }</b>{ " " }
+                    { node_quiz::reason(situation) }
                 </p>
             } else {
-                <p>{ strings::DEVIATES_FROM_PAPER }</p>
+                <p>{ node_quiz::DEVIATES_FROM_PAPER }</p>
             }
         </div>
     }

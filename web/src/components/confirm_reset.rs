@@ -4,7 +4,7 @@ use yew::prelude::*;
 
 use crate::control::{use_controller, use_slice};
 use crate::state::Msg;
-use crate::strings::labels::consent as text;
+use crate::strings::labels::confirm_delete as text;
 use crate::widgets::dialog::Dialog;
 
 #[component]
@@ -20,7 +20,7 @@ pub(crate) fn ConfirmResetDialog() -> Html {
     });
     html! {
         <Dialog id="consent" title={text::TITLE} {is_open} {onclose}>
-            <p>{ text::WHY }</p>
+            <p>{ text::EXPLANATION }</p>
             <div class="actions">
                 <button class="primary" data-testid="consent-yes" {onclick}>{ text::YES }</button>
             </div>

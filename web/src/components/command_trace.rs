@@ -23,7 +23,7 @@ pub(crate) fn CommandPanel(props: &Props) -> Html {
         let runs = state.runs.all();
         runs.iter().find(|run| run.id == *command).map(|run| run.line.clone())
     });
-    let requests = requests(&use_queries(vec![requests_query(command)], true));
+    let requests = request_traces(&use_queries(vec![requests_query(command)], true));
     html! {
         <div class="inspect" data-testid="command-panel">
             <h2>{ text::TITLE }</h2>
@@ -42,7 +42,7 @@ fn request_view(request: &RequestTrace) -> Html {
         html! {
             <li>
                 <time>{ text::elapsed(step, request) }</time>
-                <span>{ with_hover_tips(&text::step(step)) }</span>
+                <span>{ with_hover_tips(&text::describe_step(step)) }</span>
             </li>
         }
     };
@@ -61,7 +61,7 @@ fn request_view(request: &RequestTrace) -> Html {
 /// What a running command is waiting for, in a few words.
 #[component]
 pub(crate) fn WaitReason(props: &Props) -> Html {
-    let requests = requests(&use_queries(vec![requests_query(props.command)], true));
+    let requests = request_traces(&use_queries(vec![requests_query(props.command)], true));
     html! {
         if let Some(reason) = requests.last().and_then(text::brief_wait_reason) {
             <span class="run-status" data-testid="run-status">{ reason }</span>
@@ -77,7 +77,7 @@ fn requests_query(command: u64) -> Query {
     })
 }
 
-fn requests(results: &QueryResults) -> Vec<RequestTrace> {
+fn request_traces(results: &QueryResults) -> Vec<RequestTrace> {
     match results.first() {
         Some((_, Ok(QueryResult::Requests(requests)))) => requests.clone(),
         _ => Vec::new(),
