@@ -84,7 +84,7 @@ pub(crate) struct Options {
 /// Installs and builds what is needed, and runs `coracle-bench`.
 pub(crate) fn bench(options: &Options) -> Result<()> {
     if options.www {
-        return laboratory(&options.beside);
+        return bench_laboratory(&options.beside);
     }
     println!("Measures Coracle and etcd under the same loads on this machine.");
     let mut steps = Steps::default();
@@ -161,7 +161,7 @@ fn absolute_executable(program: &Path) -> Result<PathBuf> {
 }
 
 /// Benchmarks the current site and those of `revisions` in a browser (`tests/browser/bench.mjs`).
-fn laboratory(revisions: &[String]) -> Result<()> {
+fn bench_laboratory(revisions: &[String]) -> Result<()> {
     println!("Measures the published form of the laboratory in a browser on this machine.");
     let mut steps = Steps::default();
     let commits = revisions.iter().map(|revision| released::short_hash(revision));

@@ -19,7 +19,7 @@ use crate::{build, file_server, paths, setup};
 
 /// The native test that saves an experiment for the browser to replay, and the file it writes.
 const EXPERIMENT_TEST: &str = "an_experiment_is_saved_for_the_browser_tests";
-const EXPERIMENT: &str = "native-experiment.json";
+const EXPERIMENT_FILE: &str = "native-experiment.json";
 
 /// A locally served site and the browser that tests it.
 pub(crate) struct BrowserFixture {
@@ -39,10 +39,10 @@ impl BrowserFixture {
     pub(crate) fn set_environment(&self, command: &mut Command) {
         self.browser.set_environment(command);
         command.env("CORACLE_URL", format!("http://{}/", self.address));
-        command.env("CORACLE_EXPERIMENT", paths::target().join(EXPERIMENT));
+        command.env("CORACLE_EXPERIMENT", paths::target().join(EXPERIMENT_FILE));
     }
 
-    /// Records the tour of the front page for the README.
+    /// Records the front page's tour as an animation for the README.
     pub(crate) fn record_animation(&self) -> Result<()> {
         setup::image_codecs()?;
         let mut command = Command::new("node");
@@ -57,7 +57,7 @@ impl BrowserFixture {
         is_long: bool,
     ) -> Result<()> {
         let mut save = cargo();
-        save.env("CORACLE_EXPERIMENT", paths::target().join(EXPERIMENT));
+        save.env("CORACLE_EXPERIMENT", paths::target().join(EXPERIMENT_FILE));
         run(save.args(["test", "--workspace", "--test", "in_process", EXPERIMENT_TEST]))?;
         let firefox = is_long.then(setup::other_browsers).transpose()?;
         let applications = is_long.then(setup::applications).transpose()?;

@@ -30,9 +30,9 @@ fn binary(name: &str, flags: &[&str]) -> Result<PathBuf> {
     Ok(path)
 }
 
-/// The flags with which `cargo build` compiles the server as `cargo test` does. With examples,
-/// Cargo also applies the features that dev-dependencies enable. Otherwise it would compile the
-/// crates that these affect again, and with them the server.
+/// The flags that make `cargo build` compile the server as `cargo test` does. `--examples` makes
+/// Cargo apply the features that dev-dependencies enable; without it, the affected crates and the
+/// server would be recompiled.
 pub(crate) const TEST_BUILD_FLAGS: [&str; 2] = ["--profile=test", "--examples"];
 
 /// Builds the server-dependent binary `name` with the tests' profile and features; returns its
@@ -41,23 +41,24 @@ pub(crate) fn test_binary(name: &str) -> Result<PathBuf> {
     binary(name, &TEST_BUILD_FLAGS)
 }
 
-/// Builds the simulator with the test profile; returns its path. It omits [`TEST_BUILD_FLAGS`],
-/// which would also build the server and change the features of none of the simulator's
+/// Builds the simulator with the test profile; returns its path. [`TEST_BUILD_FLAGS`] is not used,
+/// because it would also build the server, and it does not affect the features of the simulator's
 /// dependencies.
 pub(crate) fn simulator() -> Result<PathBuf> {
     binary("coracle-sim", &["--profile=test"])
 }
 
-/// Runs `work` and builds the two native tools that process the site's files, as far as possible on
-/// CPU time that `work` leaves idle. They are built once per process, because the demo uses them
-/// while the server builds, when another Cargo command would block on that build's lock.
+/// Runs `work` while building the site's two native tools in the background, on otherwise idle CPU
+/// time. They are built only once per process: the demo uses them during the server's build, when a
+/// second Cargo command would block on the build lock.
 pub(crate) fn with_site_tools(work: impl FnOnce() -> Result<()>) -> Result<()> {
     if SITE_TOOLS_BUILT.load(Ordering::Relaxed) {
         return work();
     }
     let (mut command, _) = command(BINDGEN);
     command.args(["--bin", lessons::PACKAGE]);
-    // These enable the feature `play`, with which the lesson reader would need a native core.
+    // Exclude the packages that enable the `play` feature, which would make the lesson reader
+    // depend on a native build of core.
     for package in ["coracle-web", "coracle-laboratory", "coracle-class", "coracle-console"] {
         command.args(["--exclude", package]);
     }

@@ -130,10 +130,10 @@ enum Part {
     Native,
 }
 
-/// The parts after this one run only by name or with `--long`.
+/// The last part that runs by default. Later parts run only if named, or with `--long`.
 const LAST_DEFAULT: Part = Part::Sim;
 /// Maps a Rust test to its part by the first matching name prefix. All other tests are in `unit`.
-const PREFIXES: [(&str, Part); 18] = [
+const TEST_NAME_PREFIXES: [(&str, Part); 18] = [
     ("source::", Part::Source),
     ("processes::rolling::", Part::Upgrade),
     ("processes::conformance::long::sequences_1", Part::Conformance1),
@@ -161,7 +161,7 @@ const WHEEL_TESTS: [(&str, &str); 3] = [
 ];
 /// Tests in a module with this name need `--long`.
 const LONG_MODULE: &str = "::long::";
-const SKIPPED_BY_DEFAULT: &str = "\
+const SKIPPED_PARTS_NOTICE: &str = "\
 Left out, and run by `cargo xtask test --rest`: the lints, the upgrades, the traces in WebAssembly,
 the comparisons with etcd and its clients, the tests under systemd, and the other tests of the edge,
 browser and simulator.";
@@ -171,7 +171,7 @@ impl Part {
         self.to_possible_value().expect("no part is skipped")
     }
 
-    /// Whether some of its tests or checks are in `subset`.
+    /// Whether any of this part's tests or checks belong to `subset`.
     fn is_in(self, subset: Subset) -> bool {
         match self {
             Part::Lint | Part::Machines | Part::Upgrade | Part::Traces => subset != Subset::Default,
@@ -194,13 +194,15 @@ impl Part {
         }
     }
 
-    /// Whether it runs tests of the binary `processes`.
+    /// Whether this part runs tests from the `processes` test binary.
     fn has_process_tests(self) -> bool {
-        PREFIXES.iter().any(|(prefix, part)| *part == self && prefix.starts_with("processes::"))
+        TEST_NAME_PREFIXES
+            .iter()
+            .any(|(prefix, part)| *part == self && prefix.starts_with("processes::"))
     }
 
     /// The part's system prerequisites. Parts that run as root install more later, without sudo.
-    fn needs(self, subset: Subset, is_long: bool) -> Vec<Prerequisite> {
+    fn prerequisites(self, subset: Subset, is_long: bool) -> Vec<Prerequisite> {
         let mut needs = Vec::from(setup::PROCESS_TOOLS);
         if self.has_process_tests() || matches!(self, Part::Edge | Part::Browser) {
             needs.extend([Prerequisite::Npm, Prerequisite::Python]);
@@ -234,7 +236,7 @@ impl Part {
     }
 
     fn for_test(test: &str) -> Part {
-        let found = PREFIXES.iter().find(|(prefix, _)| test.starts_with(prefix));
+        let found = TEST_NAME_PREFIXES.iter().find(|(prefix, _)| test.starts_with(prefix));
         found.map_or(Part::Unit, |(_, part)| *part)
     }
 }
@@ -270,7 +272,7 @@ pub(crate) fn test(options: &Options) -> Result<()> {
     let is_long = options.long
         || options.parts.iter().any(|it| (Part::Conformance1..Part::Native).contains(it));
     let timeout = Duration::from_mins(match is_long {
-        // Each of its tests builds everything twice: for the demo, and for the tests.
+        // Each Debian test builds everything twice: once for the demo, and once for the tests.
         true if options.selects(Part::Debian) => 120,
         true => 60,
         false => 15,
@@ -304,7 +306,7 @@ pub(crate) fn test(options: &Options) -> Result<()> {
         println!("\n`cargo xtask test` took {first} s of the {all} s of `--all`.");
     }
     if options.subsets() == [Subset::Default] {
-        println!("\n{SKIPPED_BY_DEFAULT}");
+        println!("\n{SKIPPED_PARTS_NOTICE}");
     }
     if !options.long {
         not_run.push("the tests that need --long".to_owned());
@@ -321,7 +323,7 @@ fn check_prerequisites(options: &Options, parts: &[Part]) -> Result<OptionalPrer
     let (mut needs, mut has_optional) = (Vec::new(), false);
     for &subset in options.subsets() {
         for part in parts.iter().filter(|part| part.is_in(subset)) {
-            needs.extend(part.needs(subset, options.long));
+            needs.extend(part.prerequisites(subset, options.long));
             has_optional |= subset != Subset::Default && part.has_process_tests();
         }
     }
@@ -402,15 +404,15 @@ impl PartContext<'_> {
             | Part::Conformance1
             | Part::Conformance2
             | Part::Conformance3
-            | Part::Conformance4 => self.processes()?,
-            Part::Machines => self.machines()?,
-            Part::PowerCuts => self.power_cuts()?,
-            Part::Debian => self.stock_debian()?,
-            Part::Upgrade => self.upgrade()?,
+            | Part::Conformance4 => self.queue_process_tests()?,
+            Part::Machines => self.queue_machine_tests()?,
+            Part::PowerCuts => self.queue_power_loss_tests()?,
+            Part::Debian => self.queue_stock_debian_tests()?,
+            Part::Upgrade => self.queue_upgrade_tests()?,
             Part::Edge => self.queue_npm_tests(self.process_tests("edge")?)?,
             Part::Traces => self.check("traces", sim::compare_with_wasm),
-            Part::Browser => self.browser()?,
-            Part::Sim => self.queue(self.selected(sim::tests(self.is_long)?), &[]),
+            Part::Browser => self.queue_browser_tests()?,
+            Part::Sim => self.queue(self.filter_selected(sim::tests(self.is_long)?), &[]),
             Part::Fuzz => self.check("fuzz", || fuzz::fuzz(&fuzz::Options::default())),
             Part::Bugs => self.check("bugs", sim::find_bugs),
             Part::Library => {
@@ -426,9 +428,12 @@ impl PartContext<'_> {
                 self.queue(self.process_tests("processes")?, &variables);
             }
             Part::Containers => {
-                let directory = dist::containers_with(&build::test_binary("coracle")?)?;
-                self.containers(&directory, &["image", "values", "changes", "members", "manual"])?;
-                self.containers(&directory, &["snapshot", "takeover", "upgrade"])?;
+                let directory = dist::pack_test_containers(&build::test_binary("coracle")?)?;
+                self.queue_container_tests(
+                    &directory,
+                    &["image", "values", "changes", "members", "manual"],
+                )?;
+                self.queue_container_tests(&directory, &["snapshot", "takeover", "upgrade"])?;
             }
             Part::Dist => {
                 // Run the queued tests first, because this part replaces the binary and the site
@@ -443,9 +448,9 @@ impl PartContext<'_> {
                 });
                 self.check("install", install);
                 self.packaged_binary_tests()?;
-                self.wheel_tests(|| Ok(wheel::path(&paths::target().join("dist"))))?;
+                self.queue_wheel_tests(|| Ok(wheel::path(&paths::target().join("dist"))))?;
                 // The packaged binary resolves host names with a different C library.
-                self.containers(&paths::target().join("dist"), &["image", "manual"])?;
+                self.queue_container_tests(&paths::target().join("dist"), &["image", "manual"])?;
             }
             Part::Native => unreachable!("it only selects other parts"),
         }
@@ -470,21 +475,21 @@ impl PartContext<'_> {
         Ok(())
     }
 
-    fn processes(&mut self) -> Result<()> {
+    fn queue_process_tests(&mut self) -> Result<()> {
         let protoc = self.is_long.then(setup::protoc).transpose()?;
         let variables = Vec::from_iter(protoc.map(|path| ("CORACLE_PROTOC", path.into())));
         self.queue(self.process_tests("processes")?, &variables);
         if self.part == Part::Processes {
-            self.wheel_tests(|| wheel::for_tests(&build::test_binary("coracle")?))?;
+            self.queue_wheel_tests(|| wheel::pack_for_tests(&build::test_binary("coracle")?))?;
             if self.is_long {
-                self.go_clients()?;
+                self.queue_go_client_tests()?;
             }
         }
         Ok(())
     }
 
     /// Queues the tests of the Python wheel, and of the examples in docs/testing.md.
-    fn wheel_tests(&mut self, wheel: impl FnOnce() -> Result<PathBuf>) -> Result<()> {
+    fn queue_wheel_tests(&mut self, wheel: impl FnOnce() -> Result<PathBuf>) -> Result<()> {
         let part = self.part.value();
         let directory = paths::root().join("tests/clients/testing");
         let mut tests = Vec::from(WHEEL_TESTS.map(|(name, file)| {
@@ -501,7 +506,7 @@ impl PartContext<'_> {
         }));
         let has_go = self.is_long && self.part == Part::Processes;
         tests.retain(|test| has_go || !test.name.contains(LONG_MODULE));
-        let tests = self.selected(tests);
+        let tests = self.filter_selected(tests);
         if tests.is_empty() {
             return Ok(());
         }
@@ -513,7 +518,7 @@ impl PartContext<'_> {
 
     /// Queues the tests that use etcd's Go client: the recipes of docs/clients.md,
     /// `tests/clients/faults` and `tests/clients/findings`.
-    fn go_clients(&mut self) -> Result<()> {
+    fn queue_go_client_tests(&mut self) -> Result<()> {
         let directory = paths::root().join("tests/clients");
         let node = |file: &str| {
             let mut command = Command::new("node");
@@ -537,7 +542,7 @@ impl PartContext<'_> {
                 needs_only_rust: false,
             }
         });
-        let tests = self.with_binaries(self.selected(tests.into()))?;
+        let tests = self.with_binaries(self.filter_selected(tests.into()))?;
         if !tests.is_empty() {
             self.queue(tests, &[("CORACLE_RECIPES_PYTHON", setup::recipes_python()?.into())]);
         }
@@ -555,14 +560,15 @@ impl PartContext<'_> {
         let variables = [
             ("CORACLE_BIN", binary.into()),
             ("CORACLE_SEAWEEDFS", setup::seaweedfs()?.into()),
-            ("CORACLE_DECODERS", setup::decoders()?.into()),
+            ("CORACLE_DECODERS", setup::backup_decoders()?.into()),
         ];
-        self.queue(self.with_binaries(self.selected(tests))?, &variables);
+        self.queue(self.with_binaries(self.filter_selected(tests))?, &variables);
         Ok(())
     }
 
-    /// Queues these files of `tests/containers` for the image and the chart in `directory`.
-    fn containers(&mut self, directory: &Path, files: &[&str]) -> Result<()> {
+    /// Queues the test `files` in `tests/containers`, to run against the image and the chart in
+    /// `directory`.
+    fn queue_container_tests(&mut self, directory: &Path, files: &[&str]) -> Result<()> {
         let mut tests = Vec::new();
         for file in files {
             let mut command = Command::new(paths::root().join("tests/containers/run"));
@@ -576,13 +582,13 @@ impl PartContext<'_> {
                 needs_only_rust: false,
             });
         }
-        for test in self.selected(tests) {
+        for test in self.filter_selected(tests) {
             let mut variables = vec![("PATH", setup::container_tools()?)];
             if test.name.ends_with("takeover") {
-                let binary = released::binary(released::LAST_WITHOUT_CHART)?;
+                let binary = released::binary(released::LAST_RELEASE_WITHOUT_CHART)?;
                 variables.push(("CORACLE_RELEASED_BIN", binary.into()));
             } else if test.name.ends_with("upgrade") {
-                let binary = released::binary(released::FIRST_WITH_CHART)?;
+                let binary = released::binary(released::FIRST_RELEASE_WITH_CHART)?;
                 variables.push(("CORACLE_RELEASED_BIN", binary.into()));
             } else if test.name.ends_with("snapshot") {
                 variables.push(("ETCD_BIN", setup::etcd()?.into()));
@@ -592,10 +598,10 @@ impl PartContext<'_> {
         Ok(())
     }
 
-    fn machines(&mut self) -> Result<()> {
+    fn queue_machine_tests(&mut self) -> Result<()> {
         let mut tests = machines::tests();
         tests.retain(|test| self.is_long || !test.name.contains(LONG_MODULE));
-        let mut tests = self.selected(tests);
+        let mut tests = self.filter_selected(tests);
         if tests.is_empty() {
             return Ok(());
         }
@@ -606,23 +612,23 @@ impl PartContext<'_> {
         let variables = [
             (
                 "CORACLE_DEB",
-                package::for_tests(&build::test_binary("coracle")?, &directory)?.into(),
+                package::debian_for_tests(&build::test_binary("coracle")?, &directory)?.into(),
             ),
-            ("CORACLE_SYSTEM", machines::system()?.into()),
+            ("CORACLE_SYSTEM", machines::root_file_system()?.into()),
         ];
         self.queue(tests, &variables);
         Ok(())
     }
 
-    fn stock_debian(&mut self) -> Result<()> {
-        let mut tests = self.selected(stock_debian::tests());
+    fn queue_stock_debian_tests(&mut self) -> Result<()> {
+        let mut tests = self.filter_selected(stock_debian::tests());
         tests.iter_mut().try_for_each(stock_debian::provision)?;
         self.queue(tests, &[]);
         Ok(())
     }
 
-    fn power_cuts(&mut self) -> Result<()> {
-        let tests = self.selected(machines::power_cuts());
+    fn queue_power_loss_tests(&mut self) -> Result<()> {
+        let tests = self.filter_selected(machines::power_loss_tests());
         if !tests.is_empty() {
             let variables = [
                 ("CORACLE_BIN", build::test_binary("coracle")?.into()),
@@ -633,26 +639,27 @@ impl PartContext<'_> {
         Ok(())
     }
 
-    fn upgrade(&mut self) -> Result<()> {
+    fn queue_upgrade_tests(&mut self) -> Result<()> {
         let count = if self.is_long { released::COMMITS.len() } else { 1 };
         for commit in &released::COMMITS[..count] {
             let mut tests = self.all_rust_tests(Some("processes"))?;
             tests.iter_mut().for_each(|test| test.name += &format!("::{commit}"));
-            let tests = self.with_binaries(self.selected(tests))?;
+            let tests = self.with_binaries(self.filter_selected(tests))?;
             if !tests.is_empty() {
                 self.queue(tests, &[("CORACLE_RELEASED_BIN", released::binary(commit)?.into())]);
             }
         }
         let mut npm_tests = Vec::new();
-        for commit in released::with_npm_package(self.is_long) {
+        for commit in released::npm_tested_releases(self.is_long) {
             for mut test in self.all_rust_tests(Some("edge"))? {
                 test.name += &format!("::{commit}");
                 test.command.env("CORACLE_RELEASED_COMMIT", commit);
                 npm_tests.push(test);
             }
         }
-        let mut npm_tests = self.with_binaries(self.selected(npm_tests))?;
-        // The tests of 0.2.0, which only `--long` runs, renew short leases in real time.
+        let mut npm_tests = self.with_binaries(self.filter_selected(npm_tests))?;
+        // Run these tests exclusively: those for release 0.2.0, which only `--long` includes, renew
+        // short leases in real time.
         if self.is_long {
             npm_tests.iter_mut().for_each(|test| test.load = Load::Exclusive);
         }
@@ -665,7 +672,7 @@ impl PartContext<'_> {
         }
         let browser = setup::browser(self.wasm_build())?;
         tests.iter_mut().for_each(|test| browser.set_environment(&mut test.command));
-        setup::package_environments(self.is_long)?;
+        setup::npm_test_environments(self.is_long)?;
         for test in tests.iter_mut().filter(|test| test.name.contains("wrangler")) {
             test.command.env("CORACLE_WRANGLER", setup::wrangler()?);
         }
@@ -679,10 +686,11 @@ impl PartContext<'_> {
         Ok(())
     }
 
-    fn browser(&mut self) -> Result<()> {
+    fn queue_browser_tests(&mut self) -> Result<()> {
         let mut tests = browser::tests(self.only)?;
         tests.retain(|test| self.subset.contains(&test.name, test.needs_only_rust));
-        // Its long test expects no warning, but the console warns about a busy CPU.
+        // Run the long `browser::activity` test exclusively: it expects no warnings, and the
+        // console warns about high CPU load.
         for test in tests.iter_mut().filter(|it| self.is_long && it.name == "browser::activity") {
             test.load = Load::Exclusive;
         }
@@ -722,7 +730,7 @@ impl PartContext<'_> {
     }
 
     /// Keeps the tests that the subset and `--only` select.
-    fn selected(&self, mut tests: Vec<Test>) -> Vec<Test> {
+    fn filter_selected(&self, mut tests: Vec<Test>) -> Vec<Test> {
         tests.retain(|test| self.subset.contains(&test.name, test.needs_only_rust));
         let is_name = |text: &&String| tests.iter().any(|test| test.name == **text);
         let (names, texts): (Vec<_>, Vec<_>) = self.only.iter().partition(is_name);
@@ -746,7 +754,7 @@ impl PartContext<'_> {
     }
 
     fn rust_tests(&self, binary: Option<&str>) -> Result<Vec<Test>> {
-        Ok(self.selected(self.all_rust_tests(binary)?))
+        Ok(self.filter_selected(self.all_rust_tests(binary)?))
     }
 
     fn process_tests(&self, binary: &str) -> Result<Vec<Test>> {
@@ -766,11 +774,14 @@ impl PartContext<'_> {
                 Part::Lasting | Part::Backups | Part::Limits | Part::Applications | Part::Dist
             ) || (self.is_long
                 && test.name.starts_with("processes::chaos::"));
-            // Each of these saturates 2 cores. Four at once would exceed the timeout.
+            // Each conformance part saturates 2 cores, so running all four at once would exceed the
+            // timeout.
             let is_heavy = (Part::Conformance1..=Part::Conformance4).contains(&self.part);
-            // Alongside other tests, its 60 members get too little CPU time to keep their leaders.
+            // This test's 60 members would be starved of CPU alongside other tests, and lose their
+            // leaders.
             let is_heavy = is_heavy || test.name.contains("::twenty_parallel_runs_");
-            // These run several clusters, and clients that lose their leases if they are starved.
+            // The recipe tests run several clusters, and their clients lose their leases if starved
+            // of CPU.
             let is_heavy = is_heavy || test.name.contains("::recipes_with_");
             test.load =
                 if is_timing_sensitive || is_heavy { Load::Exclusive } else { Load::IoBound };

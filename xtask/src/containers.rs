@@ -18,7 +18,8 @@ use crate::run::run;
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
 const PEM_COLUMNS: usize = 64;
-/// Tells the program that it runs in the image (`crates/tools/src/utl/image.rs`).
+/// A marker file from which Coracle detects that it runs in the container image
+/// (`crates/tools/src/utl/image.rs`).
 const MARKER: &str = "etc/coracle-image";
 const MARKER_TEXT: &str = "With this file, Coracle stores its data in a volume at /var/lib/etcd.\n";
 /// The chart's file name prefix. Helm's usual name, `coracle-VERSION.tgz`, is taken by the npm
@@ -148,7 +149,7 @@ impl Blob {
 fn chart(dist: &Path) -> Result<PathBuf> {
     let archive = dist.join(format!("{CHART_PREFIX}{VERSION}.tgz"));
     let mut command = tar(&archive, &paths::root().join("xtask/packaging"));
-    // The chart's `rules.yaml` is a link to Prometheus' rules.
+    // Dereference symlinks, because the chart's `rules.yaml` links to the Prometheus rules.
     run(command.args(["--gzip", "--dereference", "--transform=s/^chart/coracle/", "chart"]))?;
     Ok(archive)
 }

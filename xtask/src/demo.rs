@@ -33,7 +33,7 @@ pub(crate) struct Options {
     flags: Vec<String>,
 }
 
-/// Returns only if the demo cannot start.
+/// Builds and execs the demo. Returns only if it cannot be started.
 pub(crate) fn demo(options: &Options) -> Result<()> {
     println!("Coracle: a cluster in a browser tab, and then three members on this machine.");
     println!("\n==> Checking the prerequisites");
@@ -44,7 +44,8 @@ pub(crate) fn demo(options: &Options) -> Result<()> {
 
     println!("\n==> Building the page (some minutes the first time)");
     let compiled = www::compile_laboratory();
-    // The server's build starts here, because writing the site leaves a core idle.
+    // Start the server's build now, because the next step, writing the site's files, leaves a core
+    // idle.
     let server = ServerBuild::start()?;
     // The members run even if the site fails to build.
     let site = compiled.and_then(|compiled| serve_laboratory(&compiled));
@@ -79,9 +80,10 @@ struct ServerBuild {
 impl ServerBuild {
     fn start() -> Result<ServerBuild> {
         let (mut command, binary) = build::command("coracle");
-        // The generators enable a parser in `prost-reflect` that the server does not use.
+        // Exclude the generators, which enable a `prost-reflect` parser that the server does not
+        // need.
         command.args(["--exclude", "coracle-generate"]);
-        // The library for S3 would take another minute.
+        // Disable the default features, because compiling the S3 library would take another minute.
         command.arg("--no-default-features");
         let log = paths::target().join("demo-build.log");
         Ok(ServerBuild { cargo: BackgroundProcess::start(command, &log)?, binary, log })
@@ -99,8 +101,8 @@ impl ServerBuild {
 fn private_copy(binary: &Path) -> Result<PathBuf> {
     let directory = paths::target().join("demo-bin");
     fs::create_dir_all(&directory)?;
-    // Another demo may be running the previous copy, which can then be replaced by a rename but not
-    // opened for writing.
+    // Copy and then rename: another demo may be running the previous binary, which therefore cannot
+    // be opened for writing.
     let temporary = directory.join(format!("coracle.{}", std::process::id()));
     fs::copy(binary, &temporary).with_context(|| format!("cannot copy {}", binary.display()))?;
     let copy = directory.join("coracle");
@@ -108,7 +110,7 @@ fn private_copy(binary: &Path) -> Result<PathBuf> {
     Ok(copy)
 }
 
-/// The laboratory, which this process serves.
+/// The laboratory's site, served by this process.
 struct Site {
     directory: PathBuf,
     address: SocketAddr,

@@ -123,11 +123,11 @@ impl Part {
 /// Builds the selected parts into `target/dist`.
 pub(crate) fn dist(options: &Options) -> Result<()> {
     if let Some(binary) = &options.containers_with {
-        println!("\n    {}", paths::display(&containers_with(binary)?));
+        println!("\n    {}", paths::display(&pack_test_containers(binary)?));
         return Ok(());
     }
     if let Some(binary) = &options.wheel_with {
-        println!("\n    {}", paths::display(&wheel::for_tests(binary)?));
+        println!("\n    {}", paths::display(&wheel::pack_for_tests(binary)?));
         return Ok(());
     }
     ensure!(
@@ -136,8 +136,8 @@ pub(crate) fn dist(options: &Options) -> Result<()> {
     );
     let mut steps = Steps::default();
     let results = if options.binary {
-        let target = target_step(options, &mut steps)?;
-        vec![build_steps(options, &mut steps, target, None)?]
+        let target = select_target(options, &mut steps)?;
+        vec![build_with_optional_pgo(options, &mut steps, target, None)?]
     } else {
         build_parts(options, &mut steps)?
     };
@@ -155,7 +155,7 @@ fn build_parts(options: &Options, steps: &mut Steps) -> Result<Vec<PathBuf>> {
     let mut packages = Vec::new();
     if options.selects(Part::Site) {
         steps.step("zip", "the program that packs the site", || {
-            setup::programs(&[("zip", "zip")])
+            setup::require_programs(&[("zip", "zip")])
         })?;
     }
     if options.selects(Part::Server) {
@@ -180,10 +180,10 @@ fn build_parts(options: &Options, steps: &mut Steps) -> Result<Vec<PathBuf>> {
 }
 
 fn server(options: &Options, steps: &mut Steps, page: &Path, dist: &Path) -> Result<Vec<PathBuf>> {
-    let target = target_step(options, steps)?;
-    let binary = build_steps(options, steps, target, Some(page))?;
+    let target = select_target(options, steps)?;
+    let binary = build_with_optional_pgo(options, steps, target, Some(page))?;
     steps.step("lay out", "binary, links, Dockerfile, units, manifests", || {
-        lay_out(&binary, dist)
+        stage_files(&binary, dist)
     })?;
     steps.step("manual", "manual pages and completions", || man_pages(dist))?;
     let notices =
@@ -235,9 +235,9 @@ fn npm(dist: &Path) -> Result<PathBuf> {
 
 /// Packs an image for tests, with `binary` and without licences. Returns a directory with the
 /// image, the chart and the manifests, named as in `target/dist`.
-pub(crate) fn containers_with(binary: &Path) -> Result<PathBuf> {
+pub(crate) fn pack_test_containers(binary: &Path) -> Result<PathBuf> {
     let directory = paths::target().join("containers");
-    lay_out(binary, &directory)?;
+    stage_files(binary, &directory)?;
     containers::pack(&directory)?;
     Ok(directory)
 }
@@ -247,7 +247,7 @@ pub(crate) fn binary() -> Result<PathBuf> {
     build(static_target()?, None, &[])
 }
 
-fn target_step(options: &Options, steps: &mut Steps) -> Result<&'static str> {
+fn select_target(options: &Options, steps: &mut Steps) -> Result<&'static str> {
     steps.step("target", "a C library for static linking", || {
         if options.glibc { Ok(GLIBC) } else { static_target() }
     })
@@ -271,7 +271,7 @@ fn static_target() -> Result<&'static str> {
     Ok(MUSL)
 }
 
-fn build_steps(
+fn build_with_optional_pgo(
     options: &Options,
     steps: &mut Steps,
     target: &str,
@@ -292,8 +292,8 @@ fn build(target: &str, page: Option<&Path>, flags: &[String]) -> Result<PathBuf>
     let triple = format!("{ARCH}-{target}");
     let mut command = cargo();
     command.args(["build", "--profile=dist", "-p", "coracle-server", "--target", &triple]);
-    // Otherwise cargo keeps this profile's build scripts in `target/dist`, where `lay_out` deletes
-    // them.
+    // Use a separate target directory. Otherwise Cargo would put this profile's build scripts in
+    // `target/dist`, where `stage_files` deletes them.
     let builds = paths::target().join("static");
     command.arg("--target-dir").arg(&builds);
     if let Some(page) = page {
@@ -314,7 +314,7 @@ fn build(target: &str, page: Option<&Path>, flags: &[String]) -> Result<PathBuf>
     Ok(binary)
 }
 
-fn lay_out(binary: &Path, dist: &Path) -> Result<()> {
+fn stage_files(binary: &Path, dist: &Path) -> Result<()> {
     Part::Server.clear(dist)?;
     let programs = dist.join("root/usr/local/bin");
     fs::create_dir_all(&programs)?;
@@ -414,7 +414,7 @@ mod tests {
     fn image_and_packages_contain_the_binary_and_its_etcd_symlinks() {
         let dist = std::env::temp_dir().join(format!("coracle-dist-{}", std::process::id()));
         // Any program with `--version` is sufficient.
-        lay_out(Path::new("/bin/true"), &dist).unwrap();
+        stage_files(Path::new("/bin/true"), &dist).unwrap();
         let root = dist.join("root");
         let mode = fs::metadata(root.join("tmp")).unwrap().permissions().mode();
         assert_eq!(mode & 0o7777, 0o1777);

@@ -94,7 +94,7 @@ pub(crate) fn edge(options: &Options) -> Result<()> {
 
 /// Builds the directory that is deployed, and returns its path.
 pub(crate) fn build(build: Build) -> Result<PathBuf> {
-    // A quick build must not replace the directory that is deployed.
+    // Quick builds use a separate directory, so that they do not overwrite the deployable one.
     let (compiled, directory) = match build {
         Build::Quick => (wasm::compile_quick(&["--lib"])?, "edge/quick"),
         Build::Published => (wasm::compile("edge", &[PACKAGE], &["--lib"])?, "edge"),
@@ -102,7 +102,8 @@ pub(crate) fn build(build: Build) -> Result<PathBuf> {
     let (compiled, directory) =
         (compiled.join("coracle_edge.wasm"), paths::target().join(directory));
     let (work, app) = (directory.join("work"), directory.join("app"));
-    // All scripts in this directory become part of the package.
+    // Start from an empty work directory, because every script in it is included in the npm
+    // package.
     if work.exists() {
         fs::remove_dir_all(&work)?;
     }
@@ -156,7 +157,8 @@ pub(crate) fn package(app: &Path) -> Result<PathBuf> {
     Ok(work.join(name.trim()))
 }
 
-/// Prints the module's size, the store's performance, and that of the runtime's raw writes.
+/// Prints the module's size, the store's performance, and the runtime's raw write performance as a
+/// baseline.
 fn measure(program: &Path, app: &Path, address: SocketAddr, members: u8) -> Result<()> {
     let sources = paths::root().join("edge/js");
     let directory = paths::target().join("edge/measure");
@@ -207,7 +209,7 @@ struct Server(Child);
 
 impl Drop for Server {
     fn drop(&mut self) {
-        // Fails if the process has already exited.
+        // Ignore the error, which means that the process has already exited.
         let _ = self.0.kill();
         let _ = self.0.wait();
     }

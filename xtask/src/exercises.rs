@@ -1,9 +1,9 @@
 //! Bundles the scripts of the programming exercises with their editor and their interpreter.
 //!
-//! The demo builds these files after it has computed the release ID, and browsers load them only
-//! for an exercise. They are therefore in a directory named after a hash of their sources, and the
-//! release contains a small loader script with that hash. A tab never loads the checker of another
-//! release.
+//! The demo builds these files after it has computed the release ID, and browsers load them on
+//! demand. They are therefore in a directory named after a hash of their sources, and the release
+//! contains a small loader script with that hash. This ensures that a tab never loads the checker
+//! of another release.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -30,10 +30,10 @@ const SOURCES: [&str; 6] = [
 /// The script that `web/src/exercise/bindings.rs` loads.
 const LOADER: &str = "exercises.js";
 /// The file in which [`write_loader`] stores the hash for [`files`].
-const VERSION: &str = "exercises.version";
+const VERSION_FILE: &str = "exercises.version";
 const INTERPRETER: &str = "@jitl/quickjs-wasmfile-release-sync/dist/emscripten-module.wasm";
 /// The names of the bundles, and their sources.
-const ENTRIES: [&str; 5] = [
+const ENTRY_POINTS: [&str; 5] = [
     "page=page.js",
     "style=style.css",
     "worker=worker.js",
@@ -62,7 +62,7 @@ pub(crate) fn write_loader(
     let script = format!("export default () => import(\"./{DIRECTORY}/{version}/page.js\");\n");
     let export = format!("export const folder = \"./{DIRECTORY}/{version}/\";\n");
     fs::write(work.join(LOADER), script + &export)?;
-    fs::write(work.join(VERSION), version)?;
+    fs::write(work.join(VERSION_FILE), version)?;
     Ok((work.join(LOADER), LOADER.into()))
 }
 
@@ -76,12 +76,12 @@ pub(crate) fn files(
     let built = work.join(DIRECTORY);
     let mut bundle = Command::new(setup::esbuild()?);
     bundle.current_dir(paths::root().join("www").join(DIRECTORY)).env("NODE_PATH", &modules);
-    bundle.args(ENTRIES).args(["--bundle", "--format=esm", "--minify", "--log-level=warning"]);
+    bundle.args(ENTRY_POINTS).args(["--bundle", "--format=esm", "--minify", "--log-level=warning"]);
     bundle.args(["--external:*/checker.js", "--external:*/search.js"]);
     run(bundle.arg(format!("--outdir={}", built.display())))?;
     fs::copy(modules.join(INTERPRETER), built.join("interpreter.wasm"))?;
     fs::write(built.join(package_docs::NOTICES), notices(&modules)?)?;
-    let directory = Path::new(DIRECTORY).join(fs::read_to_string(work.join(VERSION))?);
+    let directory = Path::new(DIRECTORY).join(fs::read_to_string(work.join(VERSION_FILE))?);
     let bundled = files_below(&built, Path::new(""))?.into_iter().map(|it| (built.join(&it), it));
     Ok(bundled.chain(programs).map(|(from, name)| (from, directory.join(name))).collect())
 }

@@ -27,7 +27,7 @@ pub(crate) fn serve(directory: &Path, port: u16) -> Result<SocketAddr> {
     thread::spawn(move || {
         for stream in listener.incoming().flatten() {
             let directory = directory.clone();
-            // Errors of a browser that disconnects are ignored.
+            // Ignore I/O errors, such as a browser disconnecting.
             thread::spawn(move || handle_connection(stream, &directory));
         }
     });

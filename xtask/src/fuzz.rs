@@ -21,12 +21,12 @@ const FLAGS: [&str; 7] = [
     "-Cdebug-assertions",
     "-Ccodegen-units=1",
 ];
-const SECONDS: u32 = 60;
+const DEFAULT_SECONDS: u32 = 60;
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
     /// How long to fuzz.
-    #[arg(long, default_value_t = SECONDS, value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, default_value_t = DEFAULT_SECONDS, value_parser = clap::value_parser!(u32).range(1..))]
     seconds: u32,
     /// Replay only the input in this file, saved by an earlier failure.
     #[arg(long, value_name = "FILE", conflicts_with = "seconds")]
@@ -35,7 +35,7 @@ pub(crate) struct Options {
 
 impl Default for Options {
     fn default() -> Options {
-        Options { seconds: SECONDS, input: None }
+        Options { seconds: DEFAULT_SECONDS, input: None }
     }
 }
 
@@ -48,7 +48,8 @@ pub(crate) fn fuzz(options: &Options) -> Result<()> {
     let mut command = cargo();
     command.env("RUSTFLAGS", FLAGS.join(" "));
     command.args(["run", "--release", "--locked", "--manifest-path=crates/http2/fuzz/Cargo.toml"]);
-    // With an explicit target, the flags do not apply to build scripts, which have no libFuzzer.
+    // An explicit `--target` keeps the instrumentation flags from applying to build scripts, which
+    // do not link libFuzzer.
     command.args(["--target=host-tuple", "--target-dir"]).arg(&directory);
     command.env_remove("CARGO_BUILD_BUILD_DIR");
     command.args(["--", "-timeout=10", "-verbosity=0", "-print_final_stats=1"]);

@@ -13,7 +13,7 @@ use crate::{offline, paths, www};
 pub(crate) const PACKAGE: &str = "coracle-lessons";
 /// The base name of the lesson reader's files in the site. `www/boot.js` loads them.
 const NAME: &str = "lessons";
-/// The list of lessons for learning platforms.
+/// The SCORM manifest, which lists the lessons for learning management systems.
 const MANIFEST: &str = "imsmanifest.xml";
 /// The directory of `www` with the course.
 const COURSE: &str = "lessons";
@@ -50,7 +50,7 @@ fn convert(collection: &str, work: &Path) -> Result<Vec<(PathBuf, PathBuf)>> {
         for file in fs::read_dir(language.path())? {
             let file = file?;
             let site_path = match file.file_name() {
-                // Learning platforms look for it here.
+                // Learning management systems expect the manifest at the site's root.
                 name if name == MANIFEST && collection == COURSE => PathBuf::from(MANIFEST),
                 name if name == MANIFEST => continue,
                 name => Path::new(collection).join(language.file_name()).join(name),

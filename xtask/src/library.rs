@@ -30,7 +30,7 @@ pub(crate) fn check_histogram_patch() -> Result<()> {
         paths::root().join("crates/base2histogram")
     );
     fs::write(project.join("Cargo.toml"), manifest)?;
-    // Cargo only warns about an unused patch.
+    // Check that the patch was applied, because Cargo only warns about an unused one.
     let tree = capture(cargo().current_dir(&project).args(["tree", "--invert=base2histogram"]))?;
     ensure!(tree.contains("crates/base2histogram"), "openraft does not use the patch: {tree}");
     run(cargo().current_dir(&project).arg("check"))

@@ -34,7 +34,8 @@ pub(crate) fn run_doctests(is_long: bool) -> Result<()> {
     // Every doctest's name contains this, and no other test's name does.
     const FILTER: &str = "(line";
     let mut command = cargo();
-    // `--doc` ignores `doctest = false`, and selecting packages would change their features.
+    // Only `--doc` overrides `doctest = false`. Use `--workspace`, because selecting individual
+    // packages would change their features.
     command.args(["test", "--workspace", "--no-fail-fast"]).args(is_long.then_some("--doc"));
     let output = capture(command.args(["--", FILTER]))?;
     let results = Vec::from_iter(output.lines().filter(|line| line.contains(FILTER)));
@@ -55,7 +56,8 @@ fn list(artifact: &Value) -> Result<Vec<Test>> {
     let test = |name: &str| {
         let mut command = Command::new(program);
         command.current_dir(&package).env("CARGO_MANIFEST_DIR", &package);
-        // An error's backtrace would push its message out of the output tail shown for a failure.
+        // Disable error backtraces, which would push the error message out of the output tail shown
+        // for a failure.
         command.env("RUST_LIB_BACKTRACE", "0");
         command.args([name, "--exact", "--include-ignored", "--nocapture"]);
         let needs_only_rust = !test_names(&ignored).any(|other| other == name);

@@ -60,7 +60,7 @@ pub(crate) fn tests() -> Vec<Test> {
     Vec::from(SYSTEMD_TESTS.map(|(name, selection)| test(name, &[selection], Load::IoBound)))
 }
 
-pub(crate) fn power_cuts() -> Vec<Test> {
+pub(crate) fn power_loss_tests() -> Vec<Test> {
     vec![test("power-cuts::ext4", &["test_power_cuts"], Load::Exclusive)]
 }
 
@@ -76,7 +76,7 @@ fn script() -> Command {
 }
 
 /// The root file system of a test machine, including systemd-nspawn. `/debs` has etcd's packages.
-pub(crate) fn system() -> Result<PathBuf> {
+pub(crate) fn root_file_system() -> Result<PathBuf> {
     let download = "--customize-hook=mkdir \"$1/debs\" && \
                     chroot \"$1\" sh -c 'cd /debs && apt-get download etcd-server etcd-client'";
     let packages = "--include=systemd-sysv,systemd-container,openssh-server,openssl,curl,adduser";
@@ -87,7 +87,7 @@ pub(crate) fn system() -> Result<PathBuf> {
 /// The unpacked packages of QEMU, and of its guest's kernel and shell.
 pub(crate) fn emulator() -> Result<PathBuf> {
     let packages = "--include=qemu-system-x86,linux-image-cloud-amd64,busybox-static";
-    setup::programs(&[("mke2fs", "e2fsprogs")])?;
+    setup::require_programs(&[("mke2fs", "e2fsprogs")])?;
     bootstrap("emulator", DEBIAN, &["--variant=extract", packages], &[])
 }
 
@@ -105,7 +105,8 @@ pub(crate) fn bootstrap(
     if fs::read_to_string(directory.join("recipe")).is_ok_and(|recorded| recorded == recipe) {
         return Ok(root);
     }
-    // An interrupted run may have left /proc or /dev mounted there.
+    // Use `--one-file-system`, because an interrupted run may have left /proc or /dev mounted in
+    // the directory.
     capture(Command::new("rm").args(["-rf", "--one-file-system"]).arg(&directory))?;
     fs::create_dir_all(&directory)?;
     let mut make = Command::new("mmdebstrap");

@@ -16,7 +16,8 @@ use crate::{file_server, paths, setup};
 
 /// The manual's directory in the site, and in `target`.
 const DIRECTORY: &str = "manual";
-/// The front page links to the manual only if this element names a directory.
+/// The attributes of the unfilled `<meta>` element. The front page links to the manual only if its
+/// `content` names a directory.
 const EMPTY_MANUAL_META: &str = r#"name="coracle-manual" content="""#;
 
 #[derive(clap::Args)]
@@ -69,7 +70,8 @@ pub(crate) fn assemble_site(page: &Path, manual: &Path, site: &Path) -> Result<(
     }
     run(Command::new("cp").arg("-R").arg(page).arg(site))?;
     run(Command::new("cp").arg("-R").arg(manual).arg(site.join(DIRECTORY)))?;
-    // The service worker accepts an edited page, because it compares only the release ID.
+    // Editing the page does not invalidate it for the service worker, which compares only the
+    // release ID.
     let front = site.join("index.html");
     let text = fs::read_to_string(&front)?;
     ensure!(text.contains(EMPTY_MANUAL_META), "index.html needs <meta {EMPTY_MANUAL_META}>");
@@ -82,7 +84,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_copy_of_the_page_gets_the_manual() -> Result<()> {
+    fn assemble_site_adds_manual_without_changing_source() -> Result<()> {
         let work = tempfile::tempdir()?;
         let [page, manual, site] = ["page", "built", "site"].map(|name| work.path().join(name));
         for directory in [&page, &manual, &site] {

@@ -16,7 +16,7 @@ const SITEMAP: &str = "sitemap.xml";
 const EMPTY_RELEASE_META: &str = r#"name="coracle-release" content="""#;
 /// The placeholder for the size of the WebAssembly module, whose download progress the page shows.
 const PROGRAM_BYTES: &str = "PROGRAM_BYTES";
-/// How many bytes of a hash are listed.
+/// The number of bytes to which the listed hashes are truncated.
 const HASH_BYTES: usize = 8;
 
 /// Takes the laboratory's files, each with its path in the site. Returns them with the release ID
@@ -53,7 +53,7 @@ pub(crate) fn stamp_release(
             hashes.insert(site_path.display().to_string(), release.clone());
         }
     }
-    // Only other sites read these files.
+    // Do not cache the preview image and the sitemap, which only crawlers and other sites fetch.
     hashes.remove(PREVIEW);
     hashes.remove(SITEMAP);
     let list = work.join(FILE_LIST);

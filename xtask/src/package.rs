@@ -32,7 +32,7 @@ pub(crate) fn package(dist: &Path) -> Result<[PathBuf; 2]> {
     let name = format!("{NAME}-{VERSION}-linux-{ARCHITECTURE}");
     let archive = dist.join(format!("{name}.tar.gz"));
     let top = work.join(&name);
-    lay_out(dist, &top)?;
+    stage_files(dist, &top)?;
     copy("coracle.service", &top)?;
     copy("coracle.env", &top)?;
     copy("compaction.env", &top)?;
@@ -43,7 +43,7 @@ pub(crate) fn package(dist: &Path) -> Result<[PathBuf; 2]> {
 
 /// Builds the Debian package in `directory` with `binary`, without licences and without
 /// compression.
-pub(crate) fn for_tests(binary: &Path, directory: &Path) -> Result<PathBuf> {
+pub(crate) fn debian_for_tests(binary: &Path, directory: &Path) -> Result<PathBuf> {
     if directory.exists() {
         fs::remove_dir_all(directory)?;
     }
@@ -63,7 +63,7 @@ pub(crate) fn for_tests(binary: &Path, directory: &Path) -> Result<PathBuf> {
 fn debian(dist: &Path, extension: &str) -> Result<PathBuf> {
     let work = dist.join("work");
     let root = work.join("data");
-    lay_out(dist, &root.join("usr"))?;
+    stage_files(dist, &root.join("usr"))?;
     move_conflicting_files(&root.join("usr"))?;
     let unit = fs::read_to_string(paths::root().join("xtask/packaging/coracle.service"))?;
     write(&root.join("usr/lib/systemd/system/coracle.service"), &packaged_unit(&unit))?;
@@ -98,7 +98,8 @@ fn move_conflicting_files(usr: &Path) -> Result<()> {
                 share.join("coracle/names").join(name).join(directory.strip_prefix(&share)?);
             fs::create_dir_all(&staging)?;
             for entry in fs::read_dir(directory)?.collect::<Result<Vec<_>, _>>()? {
-                // Such as `etcdctl-put.1` and `_etcdctl`.
+                // Match this program's man pages and completions, such as `etcdctl-put.1` and
+                // `_etcdctl`.
                 let file = entry.file_name().to_string_lossy().into_owned();
                 if file.trim_start_matches('_').split(['-', '.']).next() == Some(name) {
                     fs::rename(entry.path(), staging.join(file))?;
@@ -110,9 +111,9 @@ fn move_conflicting_files(usr: &Path) -> Result<()> {
 }
 
 /// Copies the binaries, man pages, completions and documentation to `top`, laid out as in `/usr`.
-fn lay_out(dist: &Path, top: &Path) -> Result<()> {
+fn stage_files(dist: &Path, top: &Path) -> Result<()> {
     fs::create_dir_all(top.join("share/man"))?;
-    // `-a` keeps the links.
+    // `cp -a` preserves the symlinks.
     let programs = dist.join("root/usr/local/bin");
     run(Command::new("cp").arg("-a").arg(&programs).arg(top.join("bin")))?;
     run(Command::new("cp").arg("-r").arg(dist.join("man")).arg(top.join("share/man/man1")))?;
@@ -226,7 +227,7 @@ getent passwd coracle
 
 /// Installs the package in a minimal Debian system and runs [`SMOKE_TEST`] there. Needs root.
 pub(crate) fn smoke_test(package: &Path) -> Result<()> {
-    setup::programs(&[("mmdebstrap", "mmdebstrap")])?;
+    setup::require_programs(&[("mmdebstrap", "mmdebstrap")])?;
     let root = paths::target().join("debian");
     if root.exists() {
         fs::remove_dir_all(&root)?;

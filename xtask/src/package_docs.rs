@@ -141,7 +141,7 @@ fn files(directory: &Path) -> Result<Vec<PathBuf>> {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn only_dead_links_lose_their_target() {
+    fn replaces_only_dead_links_with_plain_text() {
         let kept = "[a](a.md#x) [b](#y) [c](https://c) `[d](d)`";
         assert_eq!(
             super::without_links(&format!("[`e`](../e.rs) {kept}"), |file| file != "a.md"),

@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_copied_checkout_is_its_own_root() {
+    fn finds_root_of_copied_checkout() {
         let copy = env::temp_dir().join(format!("coracle-copy-{}", std::process::id()));
         let source = copy.join("xtask/src");
         fs::create_dir_all(&source).unwrap();

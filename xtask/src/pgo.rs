@@ -15,10 +15,11 @@ const WORKLOADS: [&[&str]; 2] = [
     &["compare", "--rounds=1", "--seconds=2", "--keys=20000"],
     &["kubernetes", "--objects=5000", "--only=objects,large,three,front"],
 ];
-/// The mangled name of `replication::pipeline`, a module that only a running leader executes.
-/// A single function could be inlined before the instrumentation.
+/// The mangled name of `replication::pipeline`, a module that only a running leader executes. A
+/// module is matched rather than a function, which could be inlined before instrumentation.
 const SERVER_MODULE: &str = "11replication8pipeline";
-/// The counters' continuous mode (`%c`) does not support value profiling. Both builds must agree.
+/// Disables value profiling, which continuous mode (`%c`) does not support. The instrumented and
+/// the optimised build must both use this flag.
 const NO_VALUE_PROFILE: &str = "-Cllvm-args=-disable-vp";
 
 /// Returns the compiler flags that apply the profile. `build` compiles the binary with more flags.
@@ -31,7 +32,7 @@ pub(crate) fn train(build: impl FnOnce(&[String]) -> Result<PathBuf>) -> Result<
     }
     let counters = directory.join("counters");
     fs::create_dir_all(&counters)?;
-    // The benchmark writes its tables into an existing page.
+    // Copy the results document, because the benchmark only updates the tables of an existing one.
     let report = directory.join("report.md");
     fs::copy(paths::root().join("docs/results/benchmarks.md"), &report)?;
     // A member is terminated by a signal, so it would never write its counters at exit. With this
@@ -55,7 +56,8 @@ pub(crate) fn train(build: impl FnOnce(&[String]) -> Result<PathBuf>) -> Result<
     Ok(vec![format!("-Cprofile-use={}", profile.display()), NO_VALUE_PROFILE.to_owned()])
 }
 
-/// With a profile that lacks the server's counts, the compiler would optimise the server for size.
+/// Checks that the profile has counts for the server's code. Otherwise the compiler would treat it
+/// as cold and optimise it for size.
 fn check_server_ran(profdata: &Path, profile: &Path) -> Result<()> {
     let covered = capture(Command::new(profdata).args(["show", "--covered"]).arg(profile))?;
     ensure!(

@@ -12,7 +12,7 @@ const ETCD34_TEST_MARKER: &str = "_etcd_3_4_";
 /// The tests that create a user namespace, which Ubuntu 24.04 and most containers forbid.
 const NAMESPACE_TESTS: [&str; 2] = ["processes::name_resolution::", "processes::from_etcd::"];
 
-/// The optional prerequisites of the tests with real members.
+/// The optional prerequisites of the tests that start real members.
 #[derive(Default)]
 pub(crate) struct OptionalPrerequisites {
     /// `None` if the run does not use etcd 3.4.

@@ -16,13 +16,13 @@ pub(crate) const COMMITS: [&str; 7] =
     ["69dfca8d", "eca9a973", "57013dc0", "4d8cd792", "3637d15", "0387762", "0040950"];
 
 /// The release whose StatefulSet `tests/containers/test_takeover.py` starts.
-pub(crate) const LAST_WITHOUT_CHART: &str = "4d8cd792";
+pub(crate) const LAST_RELEASE_WITHOUT_CHART: &str = "4d8cd792";
 /// The release whose chart `tests/containers/test_upgrade.py` installs.
-pub(crate) const FIRST_WITH_CHART: &str = "57013dc0";
+pub(crate) const FIRST_RELEASE_WITH_CHART: &str = "57013dc0";
 
 /// The releases whose npm package tests are run: the two newest, or in a long run all but the two
 /// oldest, which have no npm package.
-pub(crate) fn with_npm_package(is_long: bool) -> &'static [&'static str] {
+pub(crate) fn npm_tested_releases(is_long: bool) -> &'static [&'static str] {
     &COMMITS[..if is_long { COMMITS.len() - 2 } else { 2 }]
 }
 
@@ -38,7 +38,8 @@ pub(crate) fn binary(commit: &str) -> Result<PathBuf> {
     unpack(paths::root(), commit, &source)?;
     adapt_manifest(&source.join("Cargo.toml"), commit)?;
     let (mut build, _) = build::command("coracle");
-    // Older releases have other versions of the optimised dependencies, and cannot share them.
+    // Only the newest release can reuse the test profile's optimised dependencies; older releases
+    // need other versions of them.
     if commit == COMMITS[0] {
         build.args(build::TEST_BUILD_FLAGS);
     }
@@ -127,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_clone_without_the_commit_says_how_to_get_it() {
+    fn missing_commit_error_explains_how_to_fetch_it() {
         let directory =
             std::env::temp_dir().join(format!("coracle-released-{}", std::process::id()));
         fs::create_dir_all(&directory).unwrap();

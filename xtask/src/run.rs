@@ -69,8 +69,8 @@ fn wait_or_kill(command: &Command, child: &mut Child, timeout: Duration) -> Resu
     }
 }
 
-/// Kills the members and browsers that a process has started. They are not in a process group of
-/// their own, because Ctrl-C would not reach them there.
+/// Kills a process's descendants, such as members and browsers. They do not get their own process
+/// group, because Ctrl-C would then not reach them.
 fn kill_descendants(process: &str) {
     // `pgrep` fails if there are no children, and `kill` if one has exited in the meantime.
     for child in capture(Command::new("pgrep").args(["-P", process])).unwrap_or_default().lines() {
@@ -143,7 +143,8 @@ impl BackgroundProcess {
 impl Drop for BackgroundProcess {
     fn drop(&mut self) {
         if matches!(self.child.try_wait(), Ok(None)) {
-            // Stop it first, so that it cannot spawn a child that `kill_descendants` would miss.
+            // Send SIGSTOP first, so that the process cannot spawn a child that `kill_descendants`
+            // would miss.
             let process = self.child.id().to_string();
             _ = capture(Command::new("kill").args(["-STOP", &process]));
             kill_descendants(&process);
@@ -192,7 +193,7 @@ fn command_line(command: &Command) -> String {
 /// The steps of a command in order, each with its duration.
 #[derive(Default)]
 pub(crate) struct Steps {
-    done: Vec<(String, Duration)>,
+    durations: Vec<(String, Duration)>,
 }
 
 impl Steps {
@@ -206,15 +207,15 @@ impl Steps {
         println!("\n==> {name}: {purpose}");
         let start = Instant::now();
         let result = work();
-        self.done.push((name.to_owned(), start.elapsed()));
+        self.durations.push((name.to_owned(), start.elapsed()));
         result.with_context(|| format!("step `{name}` failed"))
     }
 
     /// Prints the summary.
     pub(crate) fn print(&self) {
         println!("\nSteps:");
-        let total: Duration = self.done.iter().map(|(_, duration)| *duration).sum();
-        for (name, duration) in &self.done {
+        let total: Duration = self.durations.iter().map(|(_, duration)| *duration).sum();
+        for (name, duration) in &self.durations {
             println!("  {:>7.1} s  {name}", duration.as_secs_f64());
         }
         println!("  {:>7.1} s  in all", total.as_secs_f64());
@@ -276,6 +277,6 @@ mod tests {
         let mut steps = Steps::default();
         let error = steps.step("lint", "because", || run(&mut Command::new("false"))).unwrap_err();
         assert_eq!(error.to_string(), "step `lint` failed");
-        assert_eq!(steps.done.len(), 1);
+        assert_eq!(steps.durations.len(), 1);
     }
 }

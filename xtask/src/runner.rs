@@ -25,7 +25,7 @@ pub(crate) struct Test {
     pub(crate) command: Command,
     pub(crate) load: Load,
     pub(crate) format: Format,
-    /// Whether a plain `cargo test --workspace` runs it too.
+    /// Whether a plain `cargo test --workspace` also runs this test.
     pub(crate) needs_only_rust: bool,
 }
 
@@ -60,11 +60,11 @@ struct Outcome {
 
 /// The queued tests, and the results so far.
 pub(crate) struct Runner {
-    /// Each test, with the command that runs its part.
+    /// The queued tests, each with the command that reruns its part of the test suite.
     queued: Vec<(Test, String)>,
     /// The directory for the output of each test.
     logs: PathBuf,
-    /// A test that takes longer counts as hung, and is killed.
+    /// The time after which a test is considered hung and is killed.
     timeout: Duration,
     durations: Vec<(Duration, String)>,
     passed: usize,
@@ -208,7 +208,7 @@ impl Test {
             Format::Tap => parse_tap(&self.name, &output),
             _ => Vec::new(),
         };
-        // A file can also fail outside its tests.
+        // A test file can fail even though none of its individual tests did.
         let is_unexplained = failure.is_some() && outcomes.iter().all(|it| it.failure.is_none());
         if self.format != Format::Tap || is_unexplained {
             outcomes.push(Outcome { name: self.name, duration, failure });

@@ -24,7 +24,7 @@ pub(crate) use self::apt::{install as apt, is_root};
 use self::chromium::Chromium;
 pub(crate) use self::etcd34::Etcd34;
 pub(crate) use self::npm::{node, search_path};
-pub(crate) use self::system::{CheckResult, Missing, Prerequisite, require};
+pub(crate) use self::system::{CheckResult, MissingPrerequisite, Prerequisite, require};
 pub(crate) use self::version::Version;
 use crate::wasm::Build;
 use crate::{paths, run};
@@ -44,9 +44,9 @@ const PYTHON_PACKAGES: [&str; 5] = [
 ];
 /// The client of the Python recipes in docs/clients.md. It needs a newer protobuf than `etcd3`.
 const RECIPES_CLIENT: [&str; 2] = ["etcd-sdk-python==0.0.7", "protobuf==7.37.1"];
-/// Packs the Python wheel.
+/// The PyPI package that builds the Python wheel.
 const WHEEL: &str = "wheel==0.48.0";
-/// The wheel's plugin is tested with these.
+/// The pytest packages with which the wheel's pytest plugin is tested.
 const PYTEST: [&str; 2] = ["pytest==9.2.0", "pytest-xdist==3.9.0"];
 /// npm packages: etcd's client, and programs that optimise WebAssembly, control a browser and check
 /// accessibility.
@@ -63,7 +63,7 @@ const NODE_TYPES: &str = "@types/node@26.6.12";
 const WORKERS_TYPES: &str = "@cloudflare/workers-types@5.20261217.1";
 const BIOME: &str = "@biomejs/biome@2.6.11";
 const RUFF: &str = "ruff==0.17.8";
-/// Bundles the scripts of the edge and of the exercises.
+/// The bundler for the scripts of the edge and of the exercises.
 const ESBUILD: &str = "esbuild@0.28.2";
 /// The editor (CodeMirror) and the interpreter (QuickJS) of the programming exercises. The site
 /// contains them, so all their dependencies are pinned too.
@@ -108,13 +108,14 @@ const THEME_LIBRARIES: [&str; 6] = [
 ];
 /// The runtime for Durable Objects, for local use.
 const WORKERD: &str = "workerd@1.20261211.1";
-/// Replaces Node's globals with a browser's, as applications' tests do.
+/// An npm package that replaces Node's globals with a browser's, as applications often do in their
+/// tests.
 const HAPPY_DOM: &str = "@happy-dom/global-registrator@21.0.4";
 /// Other runtimes for the npm package.
 const RUNTIMES: [&str; 2] = ["bun@1.5.0", "deno@2.9.6"];
 /// The oldest release line of Node that the npm package supports.
 const OLDEST_NODE: &str = "20.20.2";
-/// The tools with which users develop Workers.
+/// The Cloudflare tools with which users develop Workers.
 const WRANGLER: [&str; 3] =
     ["wrangler@4.173.1", "vitest@5.1.2", "@cloudflare/vitest-plugin@1.11.3"];
 /// Applications that store their state in etcd, from conda-forge and from PyPI.
@@ -131,7 +132,7 @@ const CONTAINER_TOOLS: [&str; 3] = ["kubernetes-helm=4.2", "skopeo=1.22", "docke
 /// The tools with which xtask kills its child processes and tests send signals.
 pub(crate) const PROCESS_TOOLS: [Prerequisite; 2] =
     [Prerequisite::program("pgrep", "procps"), Prerequisite::program("kill", "procps")];
-/// The programs that tests name in their `ignore` attributes.
+/// The external programs that ignored tests need, as named in their `#[ignore]` attributes.
 pub(crate) const TEST_PROGRAMS: [Prerequisite; 6] = [
     Prerequisite::program("curl", "curl"),
     Prerequisite::program("ip", "iproute2"),
@@ -148,7 +149,7 @@ pub(crate) const PROTOC: [Prerequisite; 2] = [
         package: "libprotobuf-dev",
     },
 ];
-/// Go, and etcd's client for it.
+/// The Go toolchain and etcd's Go client.
 pub(crate) const GO: [Prerequisite; 2] = [
     Prerequisite::program("go", "golang-go"),
     Prerequisite::File {
@@ -163,7 +164,7 @@ pub(crate) const OTHER_BROWSERS: [Prerequisite; 4] = [
     Prerequisite::program("xvfb-run", "xvfb"),
     Prerequisite::program("xauth", "xauth"),
 ];
-/// libFuzzer is written in C++.
+/// A C++ compiler, needed to build libFuzzer.
 pub(crate) const CPP_COMPILER: Prerequisite = Prerequisite::program("c++", "g++");
 
 /// The paths of etcd 3.5.1 and of its clients for Python and Node.
@@ -249,12 +250,12 @@ pub(crate) fn applications() -> Result<PathBuf> {
 
 /// Installs an S3 server; returns its path.
 pub(crate) fn seaweedfs() -> Result<PathBuf> {
-    programs(&[("curl", "curl")])?;
+    require_programs(&[("curl", "curl")])?;
     Ok(conda::install("seaweedfs", &[SEAWEEDFS])?.join("weed"))
 }
 
 /// Installs `age` and `zstd`; returns their directory.
-pub(crate) fn decoders() -> Result<PathBuf> {
+pub(crate) fn backup_decoders() -> Result<PathBuf> {
     conda::install("decoders", &DECODERS)
 }
 
@@ -265,14 +266,14 @@ pub(crate) fn kubernetes() -> Result<PathBuf> {
 
 /// Installs what `tests/containers` needs; returns a `PATH` with these programs.
 pub(crate) fn container_tools() -> Result<OsString> {
-    programs(&[
+    require_programs(&[
         ("curl", "curl"),
         ("ip", "iproute2"),
         ("dnsmasq", "dnsmasq-base"),
         ("python3", "python3"),
     ])?;
     let tools = conda::install("containers", &CONTAINER_TOOLS)?;
-    let mut directories = vec![tools, kubernetes()?, decoders()?];
+    let mut directories = vec![tools, kubernetes()?, backup_decoders()?];
     directories.extend(env::split_paths(&env::var_os("PATH").unwrap_or_default()));
     Ok(env::join_paths(directories)?)
 }
@@ -280,7 +281,7 @@ pub(crate) fn container_tools() -> Result<OsString> {
 /// Installs the program that checks and tests Prometheus' rules; returns its path.
 pub(crate) fn promtool() -> Result<PathBuf> {
     require(&[Prerequisite::Promtool])?;
-    // Newer distribution releases have it in a separate package.
+    // Newer distribution releases ship `promtool` as a separate package.
     let listed = run::capture(Command::new("apt-cache").args(["pkgnames", "promtool"]));
     let is_separate = listed.is_ok_and(|name| !name.is_empty());
     let [likely, other] =
@@ -291,7 +292,7 @@ pub(crate) fn promtool() -> Result<PathBuf> {
 
 /// Installs `h2load`, the load generator of nghttp2.
 pub(crate) fn h2load() -> Result<PathBuf> {
-    programs(&[("h2load", "nghttp2-client")])?;
+    require_programs(&[("h2load", "nghttp2-client")])?;
     find_installed("h2load")
 }
 
@@ -299,8 +300,8 @@ fn find_installed(name: &str) -> Result<PathBuf> {
     paths::program(name).with_context(|| format!("`{name}` is not on PATH after its installation"))
 }
 
-/// Requires programs, each given with its Debian package.
-pub(crate) fn programs(wanted: &[(&'static str, &'static str)]) -> Result<()> {
+/// Ensures that the programs are installed. Each is given with its Debian package.
+pub(crate) fn require_programs(wanted: &[(&'static str, &'static str)]) -> Result<()> {
     require(&Vec::from_iter(
         wanted.iter().map(|(name, package)| Prerequisite::program(name, package)),
     ))
@@ -314,7 +315,8 @@ pub(crate) fn mkdocs() -> Result<Command> {
     let libraries = npm::install("mkdocs-libraries", &THEME_LIBRARIES)?;
     let mut command = Command::new(python);
     command.args(["-m", "mkdocs"]).env("CORACLE_THEME_LIBRARIES", libraries);
-    // The theme announces its successor on every run, which does not affect the pinned versions.
+    // Suppress the theme's notice about MkDocs 2, which is printed on every run and does not affect
+    // the pinned versions.
     command.env("NO_MKDOCS_2_WARNING", "1");
     Ok(command)
 }
@@ -348,7 +350,7 @@ pub(crate) fn workerd() -> Result<PathBuf> {
 }
 
 /// Installs the environments in which the npm package is tested besides the pinned Node.
-pub(crate) fn package_environments(is_long: bool) -> Result<()> {
+pub(crate) fn npm_test_environments(is_long: bool) -> Result<()> {
     node_package(HAPPY_DOM)?;
     if is_long {
         node_packages(&[&RUNTIMES[..], &[&npm::node_package(OLDEST_NODE)]].concat())?;
@@ -356,7 +358,7 @@ pub(crate) fn package_environments(is_long: bool) -> Result<()> {
     Ok(())
 }
 
-/// Chromium, and the package that controls it.
+/// The paths of Chromium and of the npm package that drives it.
 pub(crate) struct Browser {
     chromium: PathBuf,
     node_modules: PathBuf,
@@ -366,7 +368,7 @@ impl Browser {
     /// Sets the environment variables through which scripts find the browser.
     pub(crate) fn set_environment(&self, command: &mut Command) {
         command
-            .env(chromium::VARIABLE, &self.chromium)
+            .env(chromium::CHROMIUM_ENV_VAR, &self.chromium)
             .env("CORACLE_NODE_MODULES", &self.node_modules);
     }
 }

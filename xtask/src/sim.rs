@@ -17,8 +17,8 @@ use crate::{paths, wasm};
 
 /// The simulator's profile in `Cargo.toml`.
 const PROFILE: &str = "sim";
-/// The number of seeds in each of [`tests`].
-const BATCH: u64 = 5;
+/// The number of seeds that each test from [`tests`] runs.
+const SEEDS_PER_TEST: u64 = 5;
 
 #[derive(clap::Args, Default)]
 pub(crate) struct Options {
@@ -68,7 +68,7 @@ pub(crate) fn sim(options: &Options) -> Result<()> {
         return bugs::score(options, bugs::ScoreTable::Update);
     }
     let mut command = match &options.bug {
-        Some(name) => bugs::simulator_with(name)?,
+        Some(name) => bugs::simulator_with_bug(name)?,
         None => Command::new(build(&mut cargo(), &paths::target())?),
     };
     command.current_dir(paths::root());
@@ -106,11 +106,11 @@ pub(crate) fn tests(is_long: bool) -> Result<Vec<Test>> {
     let test = |seed: u64| {
         let mut command = Command::new(&simulator);
         command.current_dir(paths::root()).arg("--jobs=1");
-        command.args([format!("--seed={seed}"), format!("--seeds={BATCH}")]);
-        let name = format!("sim::seeds_{seed}_to_{}", seed + BATCH - 1);
+        command.args([format!("--seed={seed}"), format!("--seeds={SEEDS_PER_TEST}")]);
+        let name = format!("sim::seeds_{seed}_to_{}", seed + SEEDS_PER_TEST - 1);
         Test { name, command, load: Load::CpuBound, format: Format::Plain, needs_only_rust: false }
     };
-    Ok((0..count / BATCH).map(|batch| test(first + batch * BATCH)).collect())
+    Ok((0..count / SEEDS_PER_TEST).map(|batch| test(first + batch * SEEDS_PER_TEST)).collect())
 }
 
 fn first_seed() -> u64 {
@@ -120,14 +120,14 @@ fn first_seed() -> u64 {
         "HEAD^{tree}",
     ]));
     // The fallback when there is no Git repository, for example in a source archive.
-    const DEFAULT: u64 = 1;
-    tree.ok().and_then(|hash| u64::from_str_radix(hash.get(..8)?, 16).ok()).unwrap_or(DEFAULT)
+    const DEFAULT_SEED: u64 = 1;
+    tree.ok().and_then(|hash| u64::from_str_radix(hash.get(..8)?, 16).ok()).unwrap_or(DEFAULT_SEED)
 }
 
 /// Runs some seeds natively and as WebAssembly, and compares their traces.
 pub(crate) fn compare_with_wasm() -> Result<()> {
-    const FIRST: &str = "1";
-    const SEEDS: &str = "8";
+    const FIRST_SEED: &str = "1";
+    const SEED_COUNT: &str = "8";
     const MINUTES: &str = "0.5";
     let compiled = wasm::compile_quick(&["--lib"])?.join("coracle_sim.wasm");
     let work = paths::target().join("sim-wasm");
@@ -139,9 +139,18 @@ pub(crate) fn compare_with_wasm() -> Result<()> {
     let mut as_wasm = Command::new("node");
     as_wasm.arg(paths::root().join("tests/sim/js/traces.mjs"));
     as_wasm.arg(work.join("simulator.mjs")).arg(work.join("simulator_bg.wasm"));
-    let as_wasm = capture(as_wasm.args([FIRST, SEEDS, MINUTES]))?;
+    let as_wasm = capture(as_wasm.args([FIRST_SEED, SEED_COUNT, MINUTES]))?;
     let mut natively = Command::new(simulator()?);
-    natively.args(["--traces", "--jobs", "1", "--no-shrink", "--seed", FIRST, "--seeds", SEEDS]);
+    natively.args([
+        "--traces",
+        "--jobs",
+        "1",
+        "--no-shrink",
+        "--seed",
+        FIRST_SEED,
+        "--seeds",
+        SEED_COUNT,
+    ]);
     let natively = capture(natively.args(["--minutes", MINUTES]))?;
     let traces = |text: &str| -> Vec<String> {
         text.lines().filter(|line| line.starts_with("seed ")).map(str::to_owned).collect()

@@ -24,19 +24,22 @@ pub(crate) fn tests() -> Vec<Test> {
     Vec::from(RELEASES.map(test))
 }
 
-/// Bootstraps the test's system. The browser and etcdctl that use its demo stay on this machine.
+/// Bootstraps the test's Debian system. The browser and etcdctl, which connect to the demo inside
+/// it, run on the host.
 pub(crate) fn provision(Test { name, command, .. }: &mut Test) -> Result<()> {
     let release = name.trim_start_matches(PREFIX);
     let options = ["--variant=minbase", "--dpkgopt=force-unsafe-io", PACKAGES];
     let system = machines::bootstrap(release, release, &options, &mirrors(release))?;
-    command.env("CORACLE_STOCK_SYSTEM", system).env("CORACLE_SYSTEM", machines::system()?);
+    command
+        .env("CORACLE_STOCK_SYSTEM", system)
+        .env("CORACLE_SYSTEM", machines::root_file_system()?);
     command.env("CORACLE_STOCK_WORK", paths::target().join("stock").join(release));
     setup::browser(Build::Quick)?.set_environment(command);
     setup::test_tools()?.set_environment(command);
     Ok(())
 }
 
-/// The release's package sources on this machine's Debian mirrors, or none for Debian's defaults.
+/// The apt sources for `release` on this machine's Debian mirrors. Empty means Debian's defaults.
 fn mirrors(release: &str) -> Vec<String> {
     let source = |label: &str, suite: &str| {
         let mut targets = Command::new("apt-get");

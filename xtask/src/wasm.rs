@@ -14,13 +14,13 @@ use std::time::Duration;
 
 use anyhow::Result;
 
-use crate::setup::{CheckResult, Missing, Prerequisite, Version};
+use crate::setup::{CheckResult, MissingPrerequisite, Prerequisite, Version};
 use crate::{build, paths, run, setup};
 
 /// The target of all commands in this module.
 const TARGET: &str = "wasm32-unknown-unknown";
 /// The oldest compiler that builds the workspace.
-const RUST: &str = env!("CARGO_PKG_RUST_VERSION");
+const MIN_RUST_VERSION: &str = env!("CARGO_PKG_RUST_VERSION");
 
 /// Builds the standard library from its source code, without backtraces, which this target lacks.
 const BUILD_STD: [&str; 2] = ["-Zbuild-std=std,panic_abort", "-Zbuild-std-features="];
@@ -68,8 +68,8 @@ pub(crate) fn quick_command(targets: &[&str]) -> Result<Command> {
 pub(crate) fn compile(profile: &str, packages: &[&str], targets: &[&str]) -> Result<PathBuf> {
     let toolchain = ensure_toolchain()?;
     let mut command = toolchain.build(profile, packages, targets);
-    // Every module is then processed by the site's tools. Build them now, because the workspace's
-    // crates compile sequentially and leave a core idle.
+    // Build the site's tools, which post-process every module, in parallel: the workspace's crates
+    // compile sequentially and leave a core idle.
     build::with_site_tools(|| run::run(&mut command))?;
     Ok(toolchain.target_dir().join(TARGET).join(profile))
 }
@@ -104,8 +104,10 @@ pub(crate) fn check() -> CheckResult {
             Err(error) => println!("    {error:#}; Debian's compiler can replace it"),
         }
     }
-    Err(Missing {
-        description: format!("Rust {RUST} for WebAssembly (`rustup target add {TARGET}`)"),
+    Err(MissingPrerequisite {
+        description: format!(
+            "Rust {MIN_RUST_VERSION} for WebAssembly (`rustup target add {TARGET}`)"
+        ),
         packages: DEBIAN_PACKAGES.to_vec(),
         is_in_ubuntu: false,
     })
@@ -130,7 +132,7 @@ fn debian_version() -> Option<Version> {
         && (source.exists() || alternative.exists());
     let version =
         is_complete.then(|| Version::from_command(Command::new(DEBIAN_RUSTC).arg("--version")));
-    version.flatten().filter(|version| version.is_at_least(RUST))
+    version.flatten().filter(|version| version.is_at_least(MIN_RUST_VERSION))
 }
 
 impl Toolchain {
@@ -164,8 +166,8 @@ impl Toolchain {
                 command.current_dir(paths::root());
                 for (name, _) in env::vars_os() {
                     let text = name.to_string_lossy();
-                    // Remove the variables in which the outer Cargo and rustup pass their compiler,
-                    // its libraries and this package. Registry settings must be kept.
+                    // Remove the variables with which the outer Cargo and rustup specify their
+                    // compiler, its libraries and this package. Registry settings must be kept.
                     let leftover = text.starts_with("CARGO_PKG_")
                         || text.starts_with("CARGO_MANIFEST_")
                         || text.starts_with("RUST");

@@ -14,8 +14,8 @@ use crate::{paths, setup};
 
 const PACKAGE: &str = "pytest_coracle";
 const VERSION: &str = env!("CARGO_PKG_VERSION");
-/// A static binary runs with either C library. These are the oldest tags that exist for both x86-64
-/// and ARM, in the sorted order that they have in the file's name.
+/// The wheel's platform tags; a static binary runs on both glibc and musl. These are the oldest
+/// tags that exist for both x86-64 and ARM, sorted as in the wheel's file name.
 const PLATFORMS: [&str; 3] = ["manylinux2014", "manylinux_2_17", "musllinux_1_1"];
 
 /// The path of the wheel in `directory`.
@@ -25,7 +25,7 @@ pub(crate) fn path(directory: &Path) -> PathBuf {
 }
 
 /// Packs a wheel for tests into `target/wheel`, with `binary` and without third-party licences.
-pub(crate) fn for_tests(binary: &Path) -> Result<PathBuf> {
+pub(crate) fn pack_for_tests(binary: &Path) -> Result<PathBuf> {
     let directory = paths::target().join("wheel");
     fs::create_dir_all(&directory)?;
     let stripped = directory.join("coracle");
@@ -42,12 +42,12 @@ pub(crate) fn pack(binary: &Path, notices: &[PathBuf], directory: &Path) -> Resu
     }
     for entry in fs::read_dir(sources.join(PACKAGE))? {
         let file = entry?.path();
-        // This omits `__pycache__`.
+        // Copy only files, which skips the `__pycache__` directory.
         if file.is_file() {
             copy_into(&file, &work.join(PACKAGE))?;
         }
     }
-    // Installers put these files on `PATH`.
+    // Installers put the files in `.data/scripts` on `PATH`.
     copy_into(binary, &work.join(format!("{PACKAGE}-{VERSION}.data/scripts")))?;
     let info = work.join(format!("{PACKAGE}-{VERSION}.dist-info"));
     copy_into(&sources.join("dist-info/entry_points.txt"), &info)?;

@@ -26,20 +26,20 @@ struct Program {
 
 const LABORATORY: Program = Program { package: "coracle-laboratory", site_path: "coracle" };
 const CONSOLE: Program = Program { package: "coracle-console", site_path: "console" };
-/// Parses YAML for the console.
+/// The program that parses YAML for the console.
 const YAML: Program = Program { package: "coracle-yaml", site_path: "values/coracle-yaml" };
-/// Grades programming exercises. Its path is relative to the exercises' directory.
+/// The program that grades programming exercises. Its path is relative to the exercises' directory.
 const CHECKER: Program = Program { package: "coracle-exercises", site_path: "checker" };
-/// Homework and "You are the node". It is also in the exercises' versioned directory, so that it
-/// always matches its release.
-const CLASS: Program = Program { package: "coracle-class", site_path: "class" };
+/// The program for homework and the "You are the node" quiz. It is also in the exercises' versioned
+/// directory, so that it always matches its release.
+const CLASS_APP: Program = Program { package: "coracle-class", site_path: "class" };
 const PACKAGES: [&str; 6] = [
     LABORATORY.package,
     lessons::PACKAGE,
     CONSOLE.package,
     YAML.package,
     CHECKER.package,
-    CLASS.package,
+    CLASS_APP.package,
 ];
 
 /// The files and directories of `www` that only the console loads.
@@ -119,7 +119,7 @@ pub(crate) fn build(build: Build) -> Result<PathBuf> {
     // wasm-bindgen is mostly single-threaded, so run it in parallel. The steps below reuse the
     // results.
     thread::scope(|scope| {
-        let (compiled, programs) = (&compiled, [LABORATORY, CONSOLE, CLASS]);
+        let (compiled, programs) = (&compiled, [LABORATORY, CONSOLE, CLASS_APP]);
         let threads =
             programs.map(|it| scope.spawn(move || run_bindgen(compiled, build, it.package)));
         threads
@@ -151,7 +151,12 @@ pub(crate) fn publish_laboratory(compiled: &Path) -> Result<PathBuf> {
 
 /// The command that compiles the programs for [`add_console`] and [`add_exercises`].
 pub(crate) fn compile_remaining_command() -> Result<Command> {
-    wasm::quick_command(&targets(&[CONSOLE.package, YAML.package, CHECKER.package, CLASS.package]))
+    wasm::quick_command(&targets(&[
+        CONSOLE.package,
+        YAML.package,
+        CHECKER.package,
+        CLASS_APP.package,
+    ]))
 }
 
 /// Completes the site of [`publish_laboratory`]. It changes no file that an open laboratory uses.
@@ -162,7 +167,7 @@ pub(crate) fn add_console(dist: &Path) -> Result<()> {
 
 /// Adds the exercises to the site of [`publish_laboratory`], in place of those of earlier builds.
 pub(crate) fn add_exercises(dist: &Path) -> Result<()> {
-    let compiled = compile(Build::Quick, &[CHECKER.package, CLASS.package])?;
+    let compiled = compile(Build::Quick, &[CHECKER.package, CLASS_APP.package])?;
     let files = exercise_files(Build::Quick, &compiled)?;
     let earlier = dist.join(exercises::DIRECTORY);
     if earlier.exists() {
@@ -205,7 +210,8 @@ fn laboratory_files(
     offline::stamp_release(files, &work)
 }
 
-/// The console's files. Browsers do not cache them for offline use, because it needs a server.
+/// The console's files. Browsers do not cache them for offline use, because the console needs a
+/// server.
 fn console_files(build: Build, compiled: &Path) -> Result<Vec<(PathBuf, PathBuf)>> {
     let mut files = static_files()?;
     files.retain(|(_, site_path)| is_for_console(site_path));
@@ -215,7 +221,7 @@ fn console_files(build: Build, compiled: &Path) -> Result<Vec<(PathBuf, PathBuf)
 }
 
 fn exercise_files(build: Build, compiled: &Path) -> Result<Vec<(PathBuf, PathBuf)>> {
-    let programs = [CHECKER.files(build, compiled)?, CLASS.files(build, compiled)?];
+    let programs = [CHECKER.files(build, compiled)?, CLASS_APP.files(build, compiled)?];
     exercises::files(programs.concat(), &work_dir(build)?)
 }
 
@@ -232,7 +238,7 @@ fn work_dir(build: Build) -> Result<PathBuf> {
 }
 
 impl Program {
-    /// Its script and its module, each with its path in the site.
+    /// The program's script and WebAssembly module, each with its path in the site.
     fn files(&self, build: Build, compiled: &Path) -> Result<[(PathBuf, PathBuf); 2]> {
         let Program { package, site_path } = self;
         let (glue, mut module) = run_bindgen(compiled, build, package)?;
@@ -254,7 +260,8 @@ fn run_bindgen(compiled: &Path, build: Build, name: &str) -> Result<(PathBuf, Pa
     let glue = work.join(format!("{name}.js"));
     let module = work.join(format!("{name}_bg.wasm"));
     if !is_newer(&module, &input)? {
-        // `wasm-opt` sorts the functions by their names, and then removes the names.
+        // Keep the function names in a published build: `wasm-opt` sorts the functions by name, and
+        // then strips the names.
         let names = (build == Build::Published).then_some("--names");
         run(bindgen()?.arg(input).arg(work).arg(name).args(names))?;
     }

@@ -28,8 +28,8 @@ fn main() -> Result<()> {
     let mut bindgen = Bindgen::new();
     match instances {
         true => bindgen.no_modules(true)?,
-        // Function names make up two thirds of the site's quick build. A panic still reports its
-        // file and line without them.
+        // Strip the function names, which make up two thirds of the site's quick build. A panic
+        // still reports its file and line without them.
         false => bindgen.web(true)?.demangle(false).remove_name_section(option != "--names"),
     };
     bindgen
@@ -44,8 +44,8 @@ fn main() -> Result<()> {
     if instances {
         let glue = directory.join(format!("{name}.js"));
         let script = fs::read_to_string(&glue)?;
-        // The host discards whole instances. A finalizer would run their destructors later, and
-        // those would access the storage of the instances that replaced them.
+        // Disable `FinalizationRegistry`: the host discards whole instances, and finalizers would
+        // later run their destructors against the storage of the replacement instances.
         let start = "export function load(host) {\nconst FinalizationRegistry = undefined;";
         fs::write(&glue, format!("{start}\n{script}\nreturn wasm_bindgen;\n}}\n"))?;
     }

@@ -12,7 +12,7 @@ use crate::{paths, run};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Distribution {
     Debian,
-    /// It has most of Debian's packages, but its browsers are snaps.
+    /// Ubuntu has most of Debian's packages, but ships its browsers as snaps.
     Ubuntu,
     Other,
 }
@@ -47,8 +47,9 @@ pub(crate) fn is_root() -> bool {
 
 /// Installs the packages. It runs `sudo` once, so that sudo asks for a password at most once.
 pub(crate) fn install(packages: &[&str]) -> Result<()> {
-    // The installation can succeed although one package source is unreachable. It must not remove
-    // a conflicting package: Debian's `rustc-web` would replace Debian's `rustup`.
+    // Ignore a failed update, because the installation can succeed although one package source is
+    // unreachable. `--no-remove` protects conflicting packages: Debian's `rustc-web` would replace
+    // Debian's `rustup`.
     const SCRIPT: &str = "export DEBIAN_FRONTEND=noninteractive; apt-get -qq update; \
         exec apt-get -qq -o DPkg::Lock::Timeout=300 install \
         --no-install-recommends --no-remove \"$@\"";
@@ -95,7 +96,8 @@ fn download(package: &str, work: &Path) -> Result<PathBuf> {
         run::capture(command.current_dir(work).arg("-qq").args(options).args(arguments))
     };
     if apt_get(&[], &["download", package]).is_err() {
-        // The system's package lists are missing or old, and only root can update them.
+        // The system's package lists are missing or stale, and only root can update them, so fetch
+        // a private copy.
         fs::create_dir_all(work.join("lists/partial"))?;
         let lists = format!("-oDir::State::Lists={}/lists", work.display());
         let cache = format!("-oDir::Cache={}/lists", work.display());

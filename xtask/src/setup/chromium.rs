@@ -8,15 +8,15 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use super::system::{CheckResult, Missing};
+use super::system::{CheckResult, MissingPrerequisite};
 use super::version::Version;
 use crate::paths;
 use crate::wasm::Build;
 
 /// The variable with which the user selects a browser. It also passes the browser to the tests.
-pub(super) const VARIABLE: &str = "CORACLE_CHROMIUM";
+pub(super) const CHROMIUM_ENV_VAR: &str = "CORACLE_CHROMIUM";
 /// The first release with `Array.fromAsync`, which the tests use.
-const MINIMUM: &str = "121";
+const MIN_VERSION: &str = "121";
 /// Headless Chromium, which needs a third less CPU time.
 const HEADLESS_SHELL: &str = "chromium-headless-shell";
 const BROWSERS: [&str; 5] = [
@@ -42,27 +42,28 @@ impl Chromium {
         ensure!(!is_snap(&path), "a snap cannot read the tests' files");
         let version = Version::from_command(Command::new(&path).arg("--version"));
         let version = version.context("it does not print its version")?;
-        ensure!(version.is_at_least(MINIMUM), "its version is {version}");
+        ensure!(version.is_at_least(MIN_VERSION), "its version is {version}");
         Ok(Chromium { path, version })
     }
 
     pub(super) fn find(build: Build) -> Result<Chromium> {
         if let Some(name) = from_environment() {
             return Chromium::probe(&name)
-                .with_context(|| format!("{VARIABLE} is {}", name.display()));
+                .with_context(|| format!("{CHROMIUM_ENV_VAR} is {}", name.display()));
         }
         let names = (build == Build::Quick).then_some(HEADLESS_SHELL).into_iter().chain(BROWSERS);
         let mut usable = names.filter_map(|name| Chromium::probe(Path::new(name)).ok());
-        usable.next().with_context(|| format!("set {VARIABLE} if it is not on PATH"))
+        usable.next().with_context(|| format!("set {CHROMIUM_ENV_VAR} if it is not on PATH"))
     }
 }
 
 fn from_environment() -> Option<PathBuf> {
-    env::var_os(VARIABLE).filter(|name| !name.is_empty()).map(PathBuf::from)
+    env::var_os(CHROMIUM_ENV_VAR).filter(|name| !name.is_empty()).map(PathBuf::from)
 }
 
-/// A snap has a private `/tmp`, and cannot read hidden directories in the home directory. Its
-/// command is a link to `snap`, or a short script that runs such a link.
+/// Whether `program` is a snap: a symlink to `snap`, or a short script that runs one. Snaps are
+/// unusable here, because they have a private `/tmp` and cannot read hidden directories in the home
+/// directory.
 fn is_snap(program: &Path) -> bool {
     let mut start = Vec::new();
     _ = File::open(program).and_then(|file| file.take(8192).read_to_end(&mut start));
@@ -75,11 +76,14 @@ pub(super) fn check(build: Build) -> CheckResult {
         Ok(Chromium { path, version }) => Ok(format!("{} {version}", path.display())),
         Err(error) => {
             let description =
-                format!("Chromium or Chrome {MINIMUM} or later, not as a snap ({error:#})");
+                format!("Chromium or Chrome {MIN_VERSION} or later, not as a snap ({error:#})");
             let package = if build == Build::Quick { HEADLESS_SHELL } else { "chromium" };
             Err(match from_environment() {
-                Some(_) => Missing::new(description, &[]),
-                None => Missing { is_in_ubuntu: false, ..Missing::new(description, &[package]) },
+                Some(_) => MissingPrerequisite::new(description, &[]),
+                None => MissingPrerequisite {
+                    is_in_ubuntu: false,
+                    ..MissingPrerequisite::new(description, &[package])
+                },
             })
         }
     }

@@ -22,7 +22,7 @@ pub(super) fn install(name: &str, packages: &[&str]) -> Result<PathBuf> {
     Ok(prefix.join("bin"))
 }
 
-/// Each installed package has a record named `NAME-VERSION-BUILD.json`.
+/// Whether `package` is installed, according to conda's `NAME-VERSION-BUILD.json` records.
 fn is_installed(prefix: &Path, package: &str) -> bool {
     let start = package.replace('=', "-");
     let mut records = fs::read_dir(prefix.join("conda-meta")).into_iter().flatten().flatten();

@@ -9,8 +9,8 @@ use anyhow::{Context, Result, ensure};
 use super::apt::{self, Distribution};
 use super::version::Version;
 
-const SERVER: &str = "ETCD34_BIN";
-const CLIENT: &str = "ETCDCTL34_BIN";
+const SERVER_ENV_VAR: &str = "ETCD34_BIN";
+const CLIENT_ENV_VAR: &str = "ETCDCTL34_BIN";
 
 pub(crate) enum Etcd34 {
     Found { server: PathBuf, client: PathBuf },
@@ -21,13 +21,14 @@ impl Etcd34 {
     /// Takes the binaries from the environment variables, or else from the distribution's packages.
     /// A failed download is an error, so that it cannot silently reduce test coverage.
     pub(crate) fn find() -> Result<Etcd34> {
-        let is_chosen = env::var_os(SERVER).is_some() || env::var_os(CLIENT).is_some();
+        let is_chosen =
+            env::var_os(SERVER_ENV_VAR).is_some() || env::var_os(CLIENT_ENV_VAR).is_some();
         let [server, client] = if is_chosen {
             let chosen = |name| -> Result<PathBuf> {
                 let path = env::var_os(name).with_context(|| format!("set {name} too"))?;
                 Ok(std::path::absolute(path)?)
             };
-            [chosen(SERVER)?, chosen(CLIENT)?]
+            [chosen(SERVER_ENV_VAR)?, chosen(CLIENT_ENV_VAR)?]
         } else if Distribution::current() == Distribution::Other {
             return Ok(Etcd34::absent("there is no Debian package"));
         } else {
@@ -41,7 +42,7 @@ impl Etcd34 {
             if !version.is_in_series("3.4") {
                 ensure!(
                     !is_chosen,
-                    "{SERVER} and {CLIENT} must be etcd 3.4, but {shown} is {version}"
+                    "{SERVER_ENV_VAR} and {CLIENT_ENV_VAR} must be etcd 3.4, but {shown} is {version}"
                 );
                 return Ok(Etcd34::absent(&format!("this distribution has {version}")));
             }
@@ -52,17 +53,19 @@ impl Etcd34 {
 
     fn absent(cause: &str) -> Etcd34 {
         println!("    etcd 3.4 will not be tested: {cause}");
-        Etcd34::Absent { reason: format!("{cause}; set {SERVER} and {CLIENT}") }
+        Etcd34::Absent { reason: format!("{cause}; set {SERVER_ENV_VAR} and {CLIENT_ENV_VAR}") }
     }
 
-    /// Tells a test where the programs are, or that it must omit its cases with etcd 3.4.
+    /// Sets the environment variables that give a test the binaries' paths, or make it skip its
+    /// etcd 3.4 cases.
     pub(crate) fn set_environment(&self, command: &mut Command) {
-        const WITHOUT: &str = "CORACLE_WITHOUT_ETCD34";
+        const SKIP_ENV_VAR: &str = "CORACLE_WITHOUT_ETCD34";
         match self {
-            Etcd34::Found { server, client } => {
-                command.env(SERVER, server).env(CLIENT, client).env_remove(WITHOUT)
-            }
-            Etcd34::Absent { .. } => command.env(WITHOUT, "1"),
+            Etcd34::Found { server, client } => command
+                .env(SERVER_ENV_VAR, server)
+                .env(CLIENT_ENV_VAR, client)
+                .env_remove(SKIP_ENV_VAR),
+            Etcd34::Absent { .. } => command.env(SKIP_ENV_VAR, "1"),
         };
     }
 }

@@ -11,24 +11,24 @@ use std::{env, fs};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-use super::system::{CheckResult, Missing, Prerequisite, require};
+use super::system::{CheckResult, MissingPrerequisite, Prerequisite, require};
 use super::version::Version;
 use super::{NODE, NPM};
 use crate::{paths, run};
 
-/// Older releases have another format for their lock files.
-const NPM_MINIMUM: &str = "7";
+/// The minimum npm version. Older releases use a different lock file format.
+const MIN_NPM_VERSION: &str = "7";
 
-fn runtime() -> PathBuf {
+fn runtime_dir() -> PathBuf {
     paths::cache().join("nodejs")
 }
 
-fn runtime_programs() -> PathBuf {
-    runtime().join("node_modules/.bin")
+fn runtime_bin_dir() -> PathBuf {
+    runtime_dir().join("node_modules/.bin")
 }
 
-/// The package with this release of Node for this platform. The package `node` would install it
-/// with a script, which npm's settings can forbid.
+/// The platform-specific npm package for this Node version. The generic `node` package is avoided,
+/// because it needs an install script, which npm's settings can disable.
 pub(super) fn node_package(version: &str) -> String {
     let platform = match (env::consts::OS, env::consts::ARCH) {
         ("macos", "aarch64") => "bin-darwin-arm64",
@@ -39,7 +39,8 @@ pub(super) fn node_package(version: &str) -> String {
     format!("node-{platform}@{version}")
 }
 
-/// Debian's npm runs only with Debian's Node, so npm is pinned too.
+/// The packages of the pinned Node and npm. npm must be pinned too, because Debian's npm runs only
+/// with Debian's Node.
 fn runtime_packages() -> [String; 2] {
     [node_package(NODE), NPM.to_owned()]
 }
@@ -48,14 +49,14 @@ fn runtime_packages() -> [String; 2] {
 /// directories, which an unprivileged user's `PATH` lacks.
 pub(crate) fn search_path() -> Result<OsString> {
     let given = env::var_os("PATH").unwrap_or_default();
-    let directories = [runtime_programs()].into_iter().chain(env::split_paths(&given));
+    let directories = [runtime_bin_dir()].into_iter().chain(env::split_paths(&given));
     let directories = directories.chain(["/usr/sbin", "/sbin"].map(PathBuf::from));
     env::join_paths(directories).context("the path of this clone must not contain a colon")
 }
 
 /// The system's npm, with the system's Node.
 fn system_npm() -> Command {
-    let (path, ours) = (env::var_os("PATH").unwrap_or_default(), runtime_programs());
+    let (path, ours) = (env::var_os("PATH").unwrap_or_default(), runtime_bin_dir());
     let others = env::split_paths(&path).filter(|directory| *directory != ours);
     let mut npm = Command::new("npm");
     npm.env("PATH", env::join_paths(others).unwrap_or_default());
@@ -63,25 +64,25 @@ fn system_npm() -> Command {
 }
 
 pub(super) fn check() -> CheckResult {
-    if runtime_packages().iter().all(|package| is_installed(&runtime(), package)) {
-        return Ok(format!("Node {NODE} in {}", paths::display(&runtime())));
+    if runtime_packages().iter().all(|package| is_installed(&runtime_dir(), package)) {
+        return Ok(format!("Node {NODE} in {}", paths::display(&runtime_dir())));
     }
     match Version::from_command(system_npm().arg("--version")) {
-        Some(version) if version.is_at_least(NPM_MINIMUM) => Ok(format!("npm {version}")),
-        _ => Err(Missing::new(format!("npm {NPM_MINIMUM} or later"), &["npm"])),
+        Some(version) if version.is_at_least(MIN_NPM_VERSION) => Ok(format!("npm {version}")),
+        _ => Err(MissingPrerequisite::new(format!("npm {MIN_NPM_VERSION} or later"), &["npm"])),
     }
 }
 
 /// Installs the pinned Node.
 pub(crate) fn node() -> Result<()> {
     require(&[Prerequisite::Npm])?;
-    install_with(system_npm(), &runtime(), &runtime_packages().each_ref().map(String::as_str))?;
+    install_with(system_npm(), &runtime_dir(), &runtime_packages().each_ref().map(String::as_str))?;
     let version = run::capture(Command::new("node").arg("--version"))
         .with_context(|| format!("Node {NODE} does not run here; it needs glibc 2.28 or macOS"))?;
     ensure!(
         version == format!("v{NODE}"),
         "`node` is {version} instead of v{NODE}; delete {}",
-        paths::display(&runtime())
+        paths::display(&runtime_dir())
     );
     Ok(())
 }

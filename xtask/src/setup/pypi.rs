@@ -5,14 +5,15 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
-use super::system::{CheckResult, Missing, Prerequisite, require};
+use super::system::{CheckResult, MissingPrerequisite, Prerequisite, require};
 use super::version::Version;
 use crate::{paths, run};
 
 /// The oldest Python that `etcd3gw` and `oslotest` support.
-const MINIMUM: &str = "3.10";
-/// Fails unless all its arguments, each `name==version` or `name[extras]==version`, are installed.
-const HAS_VERSIONS: &str = "\
+const MIN_PYTHON_VERSION: &str = "3.10";
+/// A Python script that fails unless all its arguments, each `name==version` or
+/// `name[extras]==version`, are installed.
+const VERSION_CHECK_SCRIPT: &str = "\
 import sys
 from importlib.metadata import version
 pins = (argument.split('==') for argument in sys.argv[1:])
@@ -22,9 +23,9 @@ pub(super) fn check() -> CheckResult {
     // Debian has `ensurepip`, which `venv` needs, in a separate package.
     let script = "import ensurepip, platform, venv; print(platform.python_version())";
     match Version::from_command(Command::new("python3").args(["-c", script])) {
-        Some(version) if version.is_at_least(MINIMUM) => Ok(format!("Python {version}")),
-        _ => Err(Missing::new(
-            format!("Python {MINIMUM} or later, with its module venv"),
+        Some(version) if version.is_at_least(MIN_PYTHON_VERSION) => Ok(format!("Python {version}")),
+        _ => Err(MissingPrerequisite::new(
+            format!("Python {MIN_PYTHON_VERSION} or later, with its module venv"),
             &["python3", "python3-venv"],
         )),
     }
@@ -36,11 +37,12 @@ pub(super) fn install(name: &str, packages: &[&str]) -> Result<PathBuf> {
     let python = environment.join("bin/python");
     let succeeds = |arguments: &[&str]| run::capture(Command::new(&python).args(arguments)).is_ok();
     let _lock = super::lock(&environment)?;
-    if succeeds(&[&["-c", HAS_VERSIONS], packages].concat()) {
+    if succeeds(&[&["-c", VERSION_CHECK_SCRIPT], packages].concat()) {
         return Ok(python);
     }
     require(&[Prerequisite::Python])?;
-    // This also replaces an environment whose Python has been upgraded or removed.
+    // Create the virtual environment if pip does not run in it. This also replaces one whose Python
+    // has been upgraded or removed.
     if !succeeds(&["-m", "pip", "--version"]) {
         run::run(Command::new("python3").args(["-m", "venv", "--clear"]).arg(&environment))?;
     }

@@ -1,8 +1,8 @@
 //! Checks a command's system prerequisites, and installs all missing ones at once.
 //!
-//! `demo` and `test` pass all their prerequisites to [`require`] before they build. The code that
-//! uses a program requires it again, which covers the other commands and costs nothing the second
-//! time.
+//! `demo` and `test` pass all their prerequisites to [`require`] before they build. Code that uses
+//! a program calls [`require`] again, which covers the other commands. Results are cached, so the
+//! second check is free.
 
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
@@ -22,7 +22,8 @@ pub(crate) enum Prerequisite {
         name: &'static str,
         package: &'static str,
     },
-    /// A file at Debian's path. Other distributions have it elsewhere, and are not checked.
+    /// A file at its Debian path. It is not checked on other distributions, which install it
+    /// elsewhere.
     File {
         path: &'static str,
         package: &'static str,
@@ -38,24 +39,32 @@ pub(crate) enum Prerequisite {
 }
 
 /// A prerequisite that the system lacks.
-pub(crate) struct Missing {
+pub(crate) struct MissingPrerequisite {
     /// What to install, for a user of any distribution.
     pub(crate) description: String,
-    /// The packages that provide it in Debian, if a package can.
+    /// The Debian packages that provide the prerequisite. Empty if there are none.
     pub(crate) packages: Vec<&'static str>,
     /// Whether Ubuntu has the same packages.
     pub(crate) is_in_ubuntu: bool,
 }
 
 /// On success, describes the program that was found, with its version if that matters.
-pub(crate) type CheckResult = Result<String, Missing>;
+pub(crate) type CheckResult = Result<String, MissingPrerequisite>;
 
-impl Missing {
-    pub(super) fn new(description: impl Into<String>, packages: &[&'static str]) -> Missing {
-        Missing { description: description.into(), packages: packages.to_vec(), is_in_ubuntu: true }
+impl MissingPrerequisite {
+    pub(super) fn new(
+        description: impl Into<String>,
+        packages: &[&'static str],
+    ) -> MissingPrerequisite {
+        MissingPrerequisite {
+            description: description.into(),
+            packages: packages.to_vec(),
+            is_in_ubuntu: true,
+        }
     }
 
-    /// Whether the distribution has `packages`. For other distributions, Debian's names are a hint.
+    /// Whether `packages` can be suggested on `distribution`. On distributions not based on Debian,
+    /// the Debian names are only a hint.
     fn has_packages(&self, distribution: Distribution) -> bool {
         !self.packages.is_empty() && (self.is_in_ubuntu || distribution != Distribution::Ubuntu)
     }
@@ -71,13 +80,13 @@ impl Prerequisite {
         match self {
             Prerequisite::Program { name, package } => match paths::program(name) {
                 Some(path) => Ok(path.display().to_string()),
-                None => Err(Missing::new(name, &[package])),
+                None => Err(MissingPrerequisite::new(name, &[package])),
             },
             Prerequisite::File { path, .. } if Path::new(path).exists() => Ok(path.to_owned()),
             Prerequisite::File { package, .. } if !has_apt() => {
                 Ok(format!("{package} is not checked"))
             }
-            Prerequisite::File { path, package } => Err(Missing::new(path, &[package])),
+            Prerequisite::File { path, package } => Err(MissingPrerequisite::new(path, &[package])),
             Prerequisite::Npm => npm::check(),
             Prerequisite::Python => pypi::check(),
             Prerequisite::Wasm => wasm::check(),
@@ -90,18 +99,20 @@ impl Prerequisite {
 
 /// The prerequisites that this process has already checked.
 struct CheckCache {
-    met: Vec<Prerequisite>,
-    /// These have been reported, and are not installed again: the demo continues without them.
-    unmet: Vec<Prerequisite>,
+    satisfied: Vec<Prerequisite>,
+    /// The prerequisites already reported as missing. Their installation is not retried: the demo
+    /// continues without them.
+    unsatisfied: Vec<Prerequisite>,
 }
 
-static CHECKED: Mutex<CheckCache> = Mutex::new(CheckCache { met: Vec::new(), unmet: Vec::new() });
+static CHECK_CACHE: Mutex<CheckCache> =
+    Mutex::new(CheckCache { satisfied: Vec::new(), unsatisfied: Vec::new() });
 
 /// Installs the missing prerequisites. If it cannot, the error lists all of them.
 pub(crate) fn require(needs: &[Prerequisite]) -> Result<()> {
-    let mut checked = CHECKED.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut checked = CHECK_CACHE.lock().unwrap_or_else(PoisonError::into_inner);
     ensure!(
-        !needs.iter().any(|need| checked.unmet.contains(need)),
+        !needs.iter().any(|need| checked.unsatisfied.contains(need)),
         "a prerequisite is missing; see the list above"
     );
     let missing = checked.check(needs);
@@ -119,7 +130,7 @@ pub(crate) fn require(needs: &[Prerequisite]) -> Result<()> {
     if let Err(error) = apt::install(&packages(&missing, distribution)) {
         bail!(report(&format!("{error:#}"), &missing, distribution));
     }
-    checked.unmet.retain(|need| !needs.contains(need));
+    checked.unsatisfied.retain(|need| !needs.contains(need));
     let missing = checked.check(needs);
     ensure!(
         missing.is_empty(),
@@ -134,20 +145,20 @@ pub(crate) fn require(needs: &[Prerequisite]) -> Result<()> {
 
 impl CheckCache {
     /// Checks the prerequisites not yet checked, prints those found, and returns the missing ones.
-    fn check(&mut self, needs: &[Prerequisite]) -> Vec<Missing> {
+    fn check(&mut self, needs: &[Prerequisite]) -> Vec<MissingPrerequisite> {
         let mut all_missing = Vec::new();
         for &need in needs {
-            if self.met.contains(&need) || self.unmet.contains(&need) {
+            if self.satisfied.contains(&need) || self.unsatisfied.contains(&need) {
                 continue;
             }
             match need.check() {
                 Ok(found) => {
                     println!("    {found}");
-                    self.met.push(need);
+                    self.satisfied.push(need);
                 }
                 Err(missing) => {
                     all_missing.push(missing);
-                    self.unmet.push(need);
+                    self.unsatisfied.push(need);
                 }
             }
         }
@@ -155,7 +166,7 @@ impl CheckCache {
     }
 }
 
-fn packages(missing: &[Missing], distribution: Distribution) -> Vec<&'static str> {
+fn packages(missing: &[MissingPrerequisite], distribution: Distribution) -> Vec<&'static str> {
     let available = missing.iter().filter(|it| it.has_packages(distribution));
     let mut packages = Vec::from_iter(available.flat_map(|it| it.packages.iter().copied()));
     packages.sort_unstable();
@@ -163,9 +174,9 @@ fn packages(missing: &[Missing], distribution: Distribution) -> Vec<&'static str
     packages
 }
 
-fn report(cause: &str, missing: &[Missing], distribution: Distribution) -> String {
+fn report(cause: &str, missing: &[MissingPrerequisite], distribution: Distribution) -> String {
     let mut text = format!("{cause}. Install the following, and run this command again:");
-    for Missing { description, .. } in missing {
+    for MissingPrerequisite { description, .. } in missing {
         text += &format!("\n  - {description}");
     }
     let packages = packages(missing, distribution).join(" ");
@@ -182,10 +193,13 @@ mod tests {
 
     #[test]
     fn one_report_lists_all_missing_prerequisites_and_their_packages() {
-        let mut checked = CheckCache { met: Vec::new(), unmet: Vec::new() };
+        let mut checked = CheckCache { satisfied: Vec::new(), unsatisfied: Vec::new() };
         let [one, two] = ["absent-1", "absent-2"].map(|name| Prerequisite::program(name, "absent"));
         let mut missing = checked.check(&[one, Prerequisite::program("sh", "dash"), two, one]);
-        missing.push(Missing { is_in_ubuntu: false, ..Missing::new("a browser", &["chromium"]) });
+        missing.push(MissingPrerequisite {
+            is_in_ubuntu: false,
+            ..MissingPrerequisite::new("a browser", &["chromium"])
+        });
         let list = "why. Install the following, and run this command again:\n  \
                     - absent-1\n  - absent-2\n  - a browser\n";
         for (distribution, advice) in [

@@ -24,7 +24,7 @@ impl Version {
         self.0 >= numbers(minimum)
     }
 
-    /// Whether it belongs to a release line such as `3.4`.
+    /// Whether this version belongs to a release series such as `3.4`.
     pub(super) fn is_in_series(&self, line: &str) -> bool {
         self.0.starts_with(&numbers(line))
     }

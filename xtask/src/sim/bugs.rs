@@ -4,7 +4,8 @@
 //! All patches are applied to one copy of the source, so one build contains all bugs. A bug is
 //! active only if the environment variable [`BUG_VARIABLE`] is set to its name.
 //!
-//! A patch begins with a sentence that describes its bug. These lines may follow:
+//! A patch begins with a sentence that describes its bug, optionally followed by these header
+//! lines:
 //!
 //! | line | meaning |
 //! |---|---|
@@ -26,23 +27,24 @@ use crate::paths;
 use crate::run::{capture, cargo_in_copy};
 
 /// The patch that adds the run-time switch for the bugs. It is not a bug itself.
-const BASE: &str = "base";
-/// The environment variable that the switch reads.
+const BASE_PATCH: &str = "base";
+/// The environment variable that selects the active bug.
 const BUG_VARIABLE: &str = "CORACLE_BUG";
-/// How many runs search for each bug by default.
-const RUNS: u64 = 500;
-/// The page with the table of results, between the lines [`BEGIN`] and [`END`].
-const PAGE: &str = "tests/sim/bugs/README.md";
-const BEGIN: &str = "<!-- bugs: written by `cargo xtask sim --bugs` -->";
-const END: &str = "<!-- end of bugs -->";
+/// The default number of simulator runs in the search for each bug.
+const DEFAULT_RUNS: u64 = 500;
+/// The Markdown file with the table of results, between the lines [`BEGIN_MARKER`] and
+/// [`END_MARKER`].
+const RESULTS_FILE: &str = "tests/sim/bugs/README.md";
+const BEGIN_MARKER: &str = "<!-- bugs: written by `cargo xtask sim --bugs` -->";
+const END_MARKER: &str = "<!-- end of bugs -->";
 
 /// A bug's metadata, from the header of its patch.
 #[derive(Debug, Default, PartialEq)]
 struct Bug {
     description: String,
-    needs: Vec<String>,
+    required_faults: Vec<String>,
     /// If the bug is harmless, why it violates no property.
-    harmless: Option<String>,
+    harmless_reason: Option<String>,
 }
 
 /// All bugs, by their names.
@@ -61,7 +63,7 @@ struct SearchResult {
     runs: u64,
 }
 
-/// Whether a search writes its scores into [`PAGE`].
+/// Whether a search writes its scores into [`RESULTS_FILE`].
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum ScoreTable {
     Update,
@@ -75,8 +77,8 @@ impl Bug {
         let needs = field("Needs: ").into_iter().flat_map(|names| names.split(','));
         Bug {
             description: head().next().unwrap_or_default().to_owned(),
-            needs: needs.map(|name| name.trim().to_owned()).collect(),
-            harmless: field("Harmless: ").map(str::to_owned),
+            required_faults: needs.map(|name| name.trim().to_owned()).collect(),
+            harmless_reason: field("Harmless: ").map(str::to_owned),
         }
     }
 
@@ -84,13 +86,13 @@ impl Bug {
         let mut command = Command::new(simulator);
         command
             .env(BUG_VARIABLE, name)
-            .args(self.needs.iter().map(|need| format!("--with={need}")));
+            .args(self.required_faults.iter().map(|need| format!("--with={need}")));
         command
     }
 }
 
 /// The command that runs the simulator with the bug `name`.
-pub(super) fn simulator_with(name: &str) -> Result<Command> {
+pub(super) fn simulator_with_bug(name: &str) -> Result<Command> {
     let bugs = read_bugs(Some(name))?;
     Ok(bugs[name].command(&build(&bugs)?, name))
 }
@@ -98,12 +100,12 @@ pub(super) fn simulator_with(name: &str) -> Result<Command> {
 /// Searches for each bug, by default with one job per CPU. Fails if a bug is missed.
 pub(super) fn score(options: &Options, page: ScoreTable) -> Result<()> {
     let bugs = read_bugs(options.bug.as_deref())?;
-    let path = paths::root().join(PAGE);
+    let path = paths::root().join(RESULTS_FILE);
     let search = Search {
         simulator: build(&bugs)?,
-        runs: options.seeds.unwrap_or(RUNS),
+        runs: options.seeds.unwrap_or(DEFAULT_RUNS),
         previous_scores: parse_scores(&fs::read_to_string(&path)?),
-        passing: Mutex::default(),
+        passing_seeds: Mutex::default(),
     };
     let is_wanted = |name: &String| options.bug.as_ref().is_none_or(|only| only == name);
     let waiting = Mutex::new(bugs.iter().filter(|(name, _)| is_wanted(name)));
@@ -130,7 +132,7 @@ pub(super) fn score(options: &Options, page: ScoreTable) -> Result<()> {
     println!("{} The search took {} s.", summary(&scores), start.elapsed().as_secs());
     let missed = scores.iter().filter(|(_, score)| **score == Score::Missed);
     let missed: Vec<&str> = missed.map(|(name, _)| name.as_str()).collect();
-    ensure!(missed.is_empty(), "the simulator misses {}; see {PAGE}", missed.join(", "));
+    ensure!(missed.is_empty(), "the simulator misses {}; see {RESULTS_FILE}", missed.join(", "));
     Ok(())
 }
 
@@ -139,14 +141,14 @@ struct Search {
     runs: u64,
     /// The scores of the last search.
     previous_scores: BTreeMap<String, Score>,
-    /// The seeds that have passed without a bug.
-    passing: Mutex<BTreeSet<u64>>,
+    /// The seeds that are known to pass with no bug enabled.
+    passing_seeds: Mutex<BTreeSet<u64>>,
 }
 
 impl Search {
     /// Tries the seed that found the bug last time, and then the seeds from 1 on.
     fn score(&self, name: &str, bug: &Bug) -> Result<Score> {
-        if let Some(why) = &bug.harmless {
+        if let Some(why) = &bug.harmless_reason {
             println!("{name}: harmless: {why}");
             return Ok(Score::Harmless);
         }
@@ -170,7 +172,7 @@ impl Search {
     }
 
     fn ensure_passes_without_bug(&self, seed: u64) -> Result<()> {
-        if self.passing.lock().expect("no panic").insert(seed) {
+        if self.passing_seeds.lock().expect("no panic").insert(seed) {
             let without_bug = run(Bug::default().command(&self.simulator, ""), seed, 1)?;
             ensure!(without_bug.score == Score::Missed, "seed {seed} also fails without a bug");
         }
@@ -216,7 +218,10 @@ fn parse_scores(page: &str) -> BTreeMap<String, Score> {
         };
         Some((name.to_owned(), score))
     };
-    let table = page.lines().skip_while(|line| *line != BEGIN).take_while(|line| *line != END);
+    let table = page
+        .lines()
+        .skip_while(|line| *line != BEGIN_MARKER)
+        .take_while(|line| *line != END_MARKER);
     table.filter_map(row).collect()
 }
 
@@ -229,23 +234,25 @@ fn summary(scores: &BTreeMap<String, Score>) -> String {
 
 /// Returns `page` with the rows of the bugs in `new` updated.
 fn with_scores(page: &str, bugs: &Bugs, new: &BTreeMap<String, Score>) -> Result<String> {
-    let (before, rest) = page.split_once(BEGIN).context("the page has no place for the table")?;
-    let (_, after) = rest.split_once(END).context("the table has no end")?;
+    let (before, rest) =
+        page.split_once(BEGIN_MARKER).context("the page has no place for the table")?;
+    let (_, after) = rest.split_once(END_MARKER).context("the table has no end")?;
     let mut scores = parse_scores(page);
     scores.extend(new.clone());
     scores.retain(|name, _| bugs.contains_key(name));
     let mut table = "| Bug | What it does | Needs | Seed | Found by |\n".to_owned();
     table += "|---|---|---|--:|---|\n";
     for (name, score) in &scores {
-        let Bug { description, needs, .. } = &bugs[name];
+        let Bug { description, required_faults, .. } = &bugs[name];
         let result = match score {
             Score::Found { seed, property } => format!("{seed} | {property}"),
             Score::Missed => format!(" | {MISSED}"),
             Score::Harmless => format!(" | {HARMLESS}"),
         };
-        table += &format!("| `{name}` | {description} | {} | {result} |\n", needs.join(", "));
+        table +=
+            &format!("| `{name}` | {description} | {} | {result} |\n", required_faults.join(", "));
     }
-    Ok(format!("{before}{BEGIN}\n{}\n\n{table}{END}{after}", summary(&scores)))
+    Ok(format!("{before}{BEGIN_MARKER}\n{}\n\n{table}{END_MARKER}{after}", summary(&scores)))
 }
 
 fn patch_dir() -> PathBuf {
@@ -258,7 +265,7 @@ fn read_bugs(required: Option<&str>) -> Result<Bugs> {
     for entry in fs::read_dir(patch_dir())? {
         let file = entry?.file_name();
         let name = file.to_str().and_then(|file| file.strip_suffix(".patch"));
-        if let Some(name) = name.filter(|name| *name != BASE) {
+        if let Some(name) = name.filter(|name| *name != BASE_PATCH) {
             bugs.insert(name.to_owned(), Bug::parse(&fs::read_to_string(patch_dir().join(&file))?));
         }
     }
@@ -277,9 +284,10 @@ fn build(bugs: &Bugs) -> Result<PathBuf> {
         fs::remove_dir_all(&fresh)?;
     }
     mirror(paths::root(), &fresh)?;
-    for name in [BASE].into_iter().chain(bugs.keys().map(String::as_str)) {
+    for name in [BASE_PATCH].into_iter().chain(bugs.keys().map(String::as_str)) {
         let mut git = Command::new("git");
-        // Within a repository, git would skip the paths of a patch without an error.
+        // Hide the enclosing repository from git, which would otherwise silently skip the patch's
+        // paths.
         git.current_dir(&fresh).env("GIT_CEILING_DIRECTORIES", &target);
         capture(git.arg("apply").arg(patch_dir().join(format!("{name}.patch"))))?;
     }
@@ -293,13 +301,13 @@ fn build(bugs: &Bugs) -> Result<PathBuf> {
 /// Makes `to` a mirror of `from`, except for builds and downloads. Unchanged files are not
 /// rewritten.
 fn mirror(from: &Path, to: &Path) -> Result<()> {
-    const SKIPPED: [&str; 4] = [".git", ".cache", "target", "node_modules"];
+    const EXCLUDED_DIRS: [&str; 4] = [".git", ".cache", "target", "node_modules"];
     fs::create_dir_all(to)?;
     let mut names = BTreeSet::new();
     for entry in fs::read_dir(from)? {
         let entry = entry?;
         let (name, path, kind) = (entry.file_name(), entry.path(), entry.file_type()?);
-        if SKIPPED.iter().any(|skipped| name == *skipped) || path == paths::target() {
+        if EXCLUDED_DIRS.iter().any(|skipped| name == *skipped) || path == paths::target() {
             continue;
         }
         let copy = to.join(&name);
@@ -330,13 +338,13 @@ mod tests {
     #[test]
     fn a_patch_header_is_parsed() {
         let bug = Bug::parse("Fails.\nNeeds: crash, torn-logs\n\ndiff --git\nHarmless: no\n");
-        assert_eq!((&*bug.description, bug.harmless), ("Fails.", None));
-        assert_eq!(bug.needs, ["crash", "torn-logs"]);
-        assert_eq!(Bug::parse("Waits.\nHarmless: It ends.\n").harmless.unwrap(), "It ends.");
+        assert_eq!((&*bug.description, bug.harmless_reason), ("Fails.", None));
+        assert_eq!(bug.required_faults, ["crash", "torn-logs"]);
+        assert_eq!(Bug::parse("Waits.\nHarmless: It ends.\n").harmless_reason.unwrap(), "It ends.");
     }
 
     #[test]
-    fn a_search_counts_only_if_the_simulator_finished() {
+    fn output_of_unfinished_simulator_is_rejected() {
         let failure = "\nSeed 8 breaks leases, never early: c: d\n";
         assert!(parse_output(failure).is_none());
         let result = parse_output(&format!("{failure}\n3 seeds ran, of those")).unwrap();
@@ -348,7 +356,9 @@ mod tests {
     #[test]
     fn new_scores_keep_the_other_rows_and_update_the_summary() {
         let bugs = Bugs::from(["a", "b", "c"].map(|name| (name.to_owned(), Bug::parse("Fails."))));
-        let page = format!("before\n{BEGIN}\n| `a` | Fails. | | 7 | watches |\n{END}\nafter\n");
+        let page = format!(
+            "before\n{BEGIN_MARKER}\n| `a` | Fails. | | 7 | watches |\n{END_MARKER}\nafter\n"
+        );
         let new = [("b".to_owned(), Score::Missed), ("c".to_owned(), Score::Harmless)];
         let page = with_scores(&page, &bugs, &new.into()).unwrap();
         assert!(page.contains("Bugs: 3. Found: 1. Harmless: 1. Missed: 1."), "{page}");

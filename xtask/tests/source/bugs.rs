@@ -45,7 +45,8 @@ fn conflicts(patches: &[(String, String)]) -> String {
     failures
 }
 
-/// `page` is the text of the README with the scores.
+/// Checks that a bug's patch has a description, a run-time switch and a row in `page`, the text of
+/// the README with the scores.
 fn check_bug(name: &str, patch: &str, page: &str) -> Result<()> {
     let description = patch.lines().next().unwrap_or_default();
     ensure!(description.ends_with('.'), "{name}.patch must begin with a sentence");

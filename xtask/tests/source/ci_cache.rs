@@ -11,8 +11,8 @@ use tempfile::TempDir;
 
 use crate::root;
 
-/// xtask depends on `itoa`, so it is already downloaded. The path dependency `old` has the same
-/// package name.
+/// The test project's manifest. xtask depends on `itoa`, so it is already downloaded. The path
+/// dependency `old` has the same package name.
 const MANIFEST: &str = r#"
 [package]
 name = "my-app"
@@ -30,7 +30,7 @@ struct Project {
     directory: TempDir,
 }
 
-struct Run {
+struct RunResult {
     has_passed: bool,
     output: String,
 }
@@ -67,16 +67,16 @@ impl Project {
         command
     }
 
-    fn check(&self) -> Run {
-        Run::execute(self.script().args([env!("CARGO"), "check", "--offline"]))
+    fn check(&self) -> RunResult {
+        RunResult::execute(self.script().args([env!("CARGO"), "check", "--offline"]))
     }
 }
 
-impl Run {
-    fn execute(command: &mut Command) -> Run {
+impl RunResult {
+    fn execute(command: &mut Command) -> RunResult {
         let output = command.output().expect("bash starts");
         let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("UTF-8");
-        Run { has_passed: output.status.success(), output: text }
+        RunResult { has_passed: output.status.success(), output: text }
     }
 
     #[track_caller]
@@ -99,7 +99,7 @@ fn libraries(cache: &Path) -> Vec<PathBuf> {
 }
 
 #[test]
-fn dependencies_are_reused_but_a_broken_file_with_an_old_mtime_fails() {
+fn caches_dependencies_but_rebuilds_sources_with_old_mtime() {
     let project = Project::new();
     project.check().expect(true, &["cold (there is none yet)", "Checking itoa v1", "saved"]);
     assert_eq!(libraries(&project.cache()).len(), 1, "only the dependency is kept");
@@ -123,7 +123,7 @@ fn a_corrupt_or_unfinished_cache_is_discarded() {
     project.check().expect(true, &["cold (it was corrupt", "saved"]);
 
     let killed = format!("'{}' check --offline && kill -KILL $PPID", env!("CARGO"));
-    Run::execute(project.script().args(["sh", "-c", &killed])).expect(false, &["warm"]);
+    RunResult::execute(project.script().args(["sh", "-c", &killed])).expect(false, &["warm"]);
     project.write("src/lib.rs", "compile_error!(\"broken\");");
     project.check().expect(false, &["cold (the previous run did not finish)", "error: broken"]);
 }
@@ -132,8 +132,9 @@ fn a_corrupt_or_unfinished_cache_is_discarded() {
 fn a_symlinked_cache_or_one_with_future_mtimes_is_discarded() {
     let project = Project::new();
     let build = project.cache().join("build");
-    let run =
-        || Run::execute(project.script().args(["sh", "-c", ": > \"$CARGO_BUILD_BUILD_DIR/a\""]));
+    let run = || {
+        RunResult::execute(project.script().args(["sh", "-c", ": > \"$CARGO_BUILD_BUILD_DIR/a\""]))
+    };
     project.check().expect(true, &["saved"]);
     let elsewhere = project.directory.path().join("elsewhere");
     fs::rename(&build, &elsewhere).unwrap();
@@ -150,7 +151,7 @@ fn a_cache_above_its_limit_is_discarded() {
     let project = Project::new();
     let mut script = project.script();
     script.env("CORACLE_CI_CACHE_MIB", "0").args([env!("CARGO"), "check", "--offline"]);
-    Run::execute(&mut script).expect(true, &["exceed the limit of 0 MiB"]);
+    RunResult::execute(&mut script).expect(true, &["exceed the limit of 0 MiB"]);
     assert!(!project.cache().join("build").exists());
 }
 
@@ -160,7 +161,7 @@ fn a_cache_that_is_locked_or_not_a_directory_is_not_used() {
     let run = || {
         let mut script = project.script();
         script.env("CARGO_BUILD_BUILD_DIR", "of another clone");
-        Run::execute(script.args(["sh", "-c", "test -z \"$CARGO_BUILD_BUILD_DIR\""]))
+        RunResult::execute(script.args(["sh", "-c", "test -z \"$CARGO_BUILD_BUILD_DIR\""]))
     };
     project.write("a cache/coracle-ci", "a file");
     run().expect(true, &["is not a writable directory"]);

@@ -27,13 +27,13 @@ struct Requirement {
     /// The tests or files that cover the requirement.
     tests: Vec<String>,
     /// Reasons why the requirement is met differently, or not completely.
-    differs: Vec<String>,
-    not_done: Vec<String>,
+    differences: Vec<String>,
+    gaps: Vec<String>,
 }
 
 impl Requirement {
     fn status(&self) -> &'static str {
-        match (self.tests.is_empty(), self.differs.is_empty(), self.not_done.is_empty()) {
+        match (self.tests.is_empty(), self.differences.is_empty(), self.gaps.is_empty()) {
             (_, _, false) if self.tests.is_empty() => "not done",
             (_, _, false) => "in part",
             (_, false, true) => "differs",
@@ -45,7 +45,7 @@ impl Requirement {
 fn check_coverage(requirements: &[Requirement]) -> Result<()> {
     let uncovered: Vec<&str> = requirements
         .iter()
-        .filter(|one| one.tests.is_empty() && one.differs.is_empty() && one.not_done.is_empty())
+        .filter(|one| one.tests.is_empty() && one.differences.is_empty() && one.gaps.is_empty())
         .map(|one| one.label.as_str())
         .collect();
     ensure!(
@@ -115,9 +115,9 @@ fn parse(text: &str) -> Result<Vec<Requirement>> {
                 check_test_reference(reference)?;
                 last.tests.push(reference.to_owned());
             } else if let Some(reason) = note.strip_prefix("differs: ") {
-                last.differs.push(reason.to_owned());
+                last.differences.push(reason.to_owned());
             } else if let Some(reason) = note.strip_prefix("not done: ") {
-                last.not_done.push(reason.to_owned());
+                last.gaps.push(reason.to_owned());
             } else {
                 bail!("{}: what is `{note}`?", last.label);
             }
@@ -129,8 +129,8 @@ fn parse(text: &str) -> Result<Vec<Requirement>> {
                 title: title.to_owned(),
                 section: section.clone(),
                 tests: Vec::new(),
-                differs: Vec::new(),
-                not_done: Vec::new(),
+                differences: Vec::new(),
+                gaps: Vec::new(),
             });
         }
     }
@@ -240,7 +240,7 @@ fn render(requirements: &[Requirement]) -> String {
             let _ =
                 write!(text, "\n## {section}\n\n| label | requirement | status |\n|---|---|---|\n");
         }
-        let reasons = requirement.differs.iter().chain(&requirement.not_done);
+        let reasons = requirement.differences.iter().chain(&requirement.gaps);
         let status = std::iter::once(requirement.status().to_owned()).chain(reasons.cloned());
         let _ = writeln!(
             text,

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::packages;
 
 /// The names of a package's dependencies and targets, and the version of `etcd-client`.
-fn outline(package: &Value) -> BTreeSet<String> {
+fn manifest_summary(package: &Value) -> BTreeSet<String> {
     let list = |key| package[key].as_array().into_iter().flatten();
     let client = list("dependencies").filter(|it| it["name"] == "etcd-client").map(|it| &it["req"]);
     let names = list("dependencies").chain(list("targets")).map(|it| &it["name"]);
@@ -20,14 +20,17 @@ fn the_linted_copy_has_the_same_dependencies_and_targets() -> Result<()> {
     let workspace = packages(".")?;
     let copy = workspace.iter().find(|it| it["name"] == "coracle-concurrency-lint");
     let original = &packages("crates/concurrency")?[0];
-    assert_eq!(outline(copy.context("the workspace has no such member")?), outline(original));
+    assert_eq!(
+        manifest_summary(copy.context("the workspace has no such member")?),
+        manifest_summary(original)
+    );
     Ok(())
 }
 
 #[test]
-fn a_copy_with_another_client_version_or_target_differs() {
+fn detects_different_client_version_or_target() {
     let package = |version: &str, target: &str| {
-        outline(&json!({
+        manifest_summary(&json!({
             "dependencies": [{ "name": "etcd-client", "req": version }],
             "targets": [{ "name": target }],
         }))

@@ -48,10 +48,10 @@ fn markdown() -> String {
         )
     };
     table("Accepted with a warning", &mut FLAGS.iter().filter(is_old));
-    text + &gates()
+    text + &feature_gates_markdown()
 }
 
-fn gates() -> String {
+fn feature_gates_markdown() -> String {
     let mut text = String::from(
         "\n## Feature gates\n\nSet them as `--feature-gates=A=true,B=false`. `AllAlpha` and \
          `AllBeta` set the remaining gates of that stage.\n\n\
@@ -82,7 +82,8 @@ fn the_flags_page_is_up_to_date() {
 /// Finds flag names in the configuration code that do not exist, and would read as empty values.
 /// `Values::get` asserts the name too, but only on code paths that a test reaches.
 fn unknown_flags(sources: &[Source]) -> Vec<String> {
-    // Options of `--auth-token`, and keys that only the configuration file has.
+    // Known names that are not flags: the options of `--auth-token`, and keys that only the
+    // configuration file has.
     let others = "priv-key pub-key sign-method config-file allowed-cn allowed-hostname crl-file \
                   client-transport-security peer-transport-security discovery-config \
                   socket-options";

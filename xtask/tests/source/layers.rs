@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 
 use crate::text::{SOURCES, is_function};
 
-/// The highest layer first. A module imports only from later rows; its crate's `lib.rs` describes
-/// them.
+/// A crate's layers, highest first. A module may import only from later rows. The crate's `lib.rs`
+/// describes the layers.
 type Layers = [&'static [&'static str]];
 
-const SERVER: &Layers = &[
+const SERVER_LAYERS: &Layers = &[
     &["commands"],
     &["demo", "testing"],
     &["embed", "local_cluster", "proxy"],
@@ -23,7 +23,7 @@ const SERVER: &Layers = &[
     &["scheduling", "secrets", "security", "discovery"],
     &["config", "system", "proto", "join_policy"],
 ];
-const WEB: &Layers = &[
+const WEB_LAYERS: &Layers = &[
     &["app", "class"],
     &["api"],
     &["classroom", "laboratory"],
@@ -38,8 +38,8 @@ const WEB: &Layers = &[
     &["strings"],
     &["model", "icon", "shapes"],
 ];
-/// Described in `core/src/node/mod.rs`, which defines `Node`.
-const NODE: &Layers = &[
+/// The node's layers, described in `core/src/node/mod.rs`, which defines `Node`.
+const NODE_LAYERS: &Layers = &[
     &["start", "api"],
     &["Node"],
     &["service"],
@@ -55,7 +55,7 @@ const NODE: &Layers = &[
     &["failure"],
     &["config", "version"],
 ];
-/// The crate's root, and the files of the server's binary.
+/// The modules that belong to no layer: the crate's root, and the files of the server's binary.
 const EXEMPT_MODULES: [&str; 4] = ["lib", "main", "allocator", "memory_functions"];
 /// The maximum number of methods of one type, across all its `impl` blocks, including trait impls.
 const METHODS_MAX: usize = 40;
@@ -67,7 +67,7 @@ struct Source {
 }
 
 impl Source {
-    /// The module directly under `src`.
+    /// The name of the top-level module, directly under `src`, that contains this file.
     fn module(&self) -> &str {
         self.path.split('/').next().unwrap_or_default()
     }
@@ -190,7 +190,7 @@ fn console_import_violations(sources: &[Source]) -> Vec<String> {
     for Source { path, text } in sources {
         for rest in text.split("coracle_web::").skip(1) {
             let name = rest.split(|it| !is_identifier_char(it)).next().unwrap_or_default();
-            if layer_of(WEB, name) < layer_of(WEB, "cluster_view") {
+            if layer_of(WEB_LAYERS, name) < layer_of(WEB_LAYERS, "cluster_view") {
                 violations.push(format!("{path}: `coracle_web::{name}` is above the cluster view"));
             }
         }
@@ -201,9 +201,9 @@ fn console_import_violations(sources: &[Source]) -> Vec<String> {
 #[test]
 fn modules_import_only_from_lower_layers() {
     let violations = [
-        import_violations(SERVER, &sources("server/src")),
-        import_violations(WEB, &sources("web/src")),
-        import_violations(NODE, &node_as_crate(sources("core/src/node"))),
+        import_violations(SERVER_LAYERS, &sources("server/src")),
+        import_violations(WEB_LAYERS, &sources("web/src")),
+        import_violations(NODE_LAYERS, &node_as_crate(sources("core/src/node"))),
         console_import_violations(&sources("web/console/src")),
     ];
     assert!(violations.concat().is_empty(), "\n{}", violations.concat().join("\n"));
@@ -224,8 +224,8 @@ fn each_rule_fails_on_a_bad_example() {
         file("laboratory/menus", "use super::super::classroom;"),
         file("new", ""),
     ];
-    assert_eq!(import_violations(WEB, &upward).len(), 3);
-    let sideways = import_violations(SERVER, &[file("rpc/kv", "use crate::console::Page;")]);
+    assert_eq!(import_violations(WEB_LAYERS, &upward).len(), 3);
+    let sideways = import_violations(SERVER_LAYERS, &[file("rpc/kv", "use crate::console::Page;")]);
     assert_eq!(sideways, ["rpc/kv: `crate::console` is no module of a lower layer"]);
     let node = node_as_crate([
         file("task/role", "use crate::node::leader::state::Leadership;\nuse crate::raft::Role;"),
@@ -233,7 +233,7 @@ fn each_rule_fails_on_a_bad_example() {
         file("space/mod", "use super::repair::Source;"),
         file("host/report", "use crate::node::NodeConfig;"),
     ]);
-    assert_eq!(import_violations(NODE, &node).len(), 3);
+    assert_eq!(import_violations(NODE_LAYERS, &node).len(), 3);
     let console = file("app", "use coracle_web::control::A;\nuse coracle_web::cluster_view::B;");
     assert_eq!(console_import_violations(&[console]).len(), 1);
 

@@ -1,4 +1,4 @@
-//! Checks that Coracle can be distributed under Apache-2.0, and that its crates say so.
+//! Checks that Coracle can be distributed under Apache-2.0, and that its crates declare it.
 
 use std::collections::BTreeSet;
 use std::fs;

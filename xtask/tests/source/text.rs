@@ -38,8 +38,8 @@ impl Source {
         self.text.lines().enumerate().map(|(index, line)| (index + 1, line))
     }
 
-    /// The lines before the inline module of unit tests, without comments. Other test-only items
-    /// do not end the code, because more of it may follow them.
+    /// The lines before the inline unit test module, without comments. Other `#[cfg(test)]` items
+    /// do not stop the scan, because production code may follow them.
     pub(crate) fn code(&self) -> impl Iterator<Item = (usize, &str)> {
         let begins_tests = |number: usize| {
             let item = self.text.lines().skip(number).find(|line| !line.starts_with("#["));
@@ -55,7 +55,8 @@ impl Source {
     }
 }
 
-/// rustfmt puts a space before a trailing comment, which distinguishes it from a URL.
+/// Strips a trailing comment. rustfmt puts a space before its `//`, which distinguishes it from a
+/// URL.
 pub(crate) fn without_comment(line: &str) -> &str {
     if line.starts_with("//") { "" } else { line.split(" //").next().unwrap_or_default() }
 }
@@ -94,7 +95,7 @@ fn read_sources() -> Vec<Source> {
 }
 
 #[test]
-fn only_an_inline_test_module_ends_the_code() {
+fn code_scan_stops_only_at_inline_test_module() {
     let last = |text: &str| Source::new("a.rs", text).code().last().map(|(number, _)| number);
     assert_eq!(last("a\n#[cfg(test)]\nmod tests {\nb"), Some(1));
     assert_eq!(last("a\n#[cfg(test)]\n#[expect(deprecated)]\nmod tests {\nb"), Some(1));
@@ -103,7 +104,7 @@ fn only_an_inline_test_module_ends_the_code() {
 }
 
 #[test]
-fn a_url_is_not_a_comment() {
+fn comment_stripping_preserves_urls() {
     assert_eq!(without_comment("get(\"http://a\", b); // c"), "get(\"http://a\", b);");
     assert_eq!(without_comment("//! a"), "");
 }

@@ -4,8 +4,8 @@
 //! A rule is a function from sources to violations. Its test shows that it rejects bad examples,
 //! and then lists its violations in the repository. Generated code is exempt.
 //!
-//! Strings count as code. Some forbidden words are therefore joined from two parts here; otherwise
-//! this file would break its own rules.
+//! The rules also match string literals, so this file builds some forbidden words from two parts to
+//! avoid violating its own rules.
 
 use crate::text::{SOURCES, Source, is_function, without_comment};
 
@@ -20,7 +20,8 @@ const FUNCTION_LINES_MAX: usize = 78;
 fn enforce(reason: &str, rule: impl Fn(&[Source]) -> Vec<String>, bad_examples: &[(&str, &str)]) {
     assert!(!bad_examples.is_empty(), "a rule needs a bad example");
     for (directory, text) in bad_examples {
-        // A rule for a directory that has been renamed would check nothing.
+        // Check that the directory exists, because a rule for a renamed directory would pass
+        // vacuously.
         assert!(SOURCES.iter().any(|source| source.is_in(directory)), "{directory} has moved");
         let example = Source::new(&format!("{directory}/example.rs"), text);
         assert!(!rule(&[example]).is_empty(), "the rule accepts this in {directory}:\n{text}");
@@ -131,9 +132,9 @@ fn functions_are_not_too_long() {
 fn a_function_is_measured_from_its_signature_to_its_closing_brace() {
     let lengths = |text: &str| function_lengths(&Source::new("a.rs", text));
     assert_eq!(lengths("fn a() {}\nfn b(\n    c: C,\n) {\n    {\n    }\n}"), [(2, 6)]);
-    // A declaration has no body, however it is wrapped.
+    // A declaration without a body is ignored, however it is wrapped.
     assert_eq!(lengths("fn a()\n    -> A;\nfn b(\n) -> B;\nfn c() {\n}"), [(5, 2)]);
-    // A string may continue in any column.
+    // A multi-line string literal may continue at any indentation without ending the function.
     assert_eq!(lengths("fn a() {\n    let b = \"\n\";\n}"), [(1, 4)]);
 }
 
@@ -246,8 +247,9 @@ fn core_does_not_depend_on_a_platform() {
         "rand::",
         "println!",
     ];
-    // The step executor implements openraft's RNG trait, seeded by the host, and a workaround draws
-    // from that RNG. The checksum has target-specific code, but the same result on every target.
+    // Exceptions: the step executor implements openraft's RNG trait, seeded by the host, and a
+    // workaround draws from that RNG. The checksum has target-specific code, but the same result on
+    // every target.
     let exceptions = [
         "core/src/platform/step/runtime.rs",
         "core/src/raft/workarounds.rs",
@@ -344,7 +346,7 @@ fn the_timeline_does_not_depend_on_raft() {
 }
 
 #[test]
-fn the_node_has_one_clock() {
+fn node_reads_time_only_from_platform_clock() {
     let node = |source: &Source| source.is_in("core/src") && !source.is_in("core/src/platform");
     enforce(
         "the node reads the time from platform::Clock",

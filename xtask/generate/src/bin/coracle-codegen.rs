@@ -27,10 +27,11 @@ const GRPC_PROTOS: [&str; 3] = [
     "grpc/reflection/v1alpha/reflection.proto",
 ];
 const GRPC_DESCRIPTORS: &str = "grpc.bin";
-/// The two versions of reflection have the same messages, so one of them suffices.
+/// The generated message files. gRPC reflection v1 and v1alpha have the same messages, so only v1
+/// is needed.
 const GRPC_MESSAGES: [&str; 2] = ["grpc.health.v1.rs", "grpc.reflection.v1.rs"];
 const PEER_MESSAGES: &str = "coraclepb.rs";
-const CLIENTS: [&str; 3] = ["etcdserverpb.rs", "v3lockpb.rs", "v3electionpb.rs"];
+const CLIENT_FILES: [&str; 3] = ["etcdserverpb.rs", "v3lockpb.rs", "v3electionpb.rs"];
 
 fn main() -> Result<()> {
     let check = env::args().any(|argument| argument == "--check");
@@ -49,9 +50,9 @@ fn main() -> Result<()> {
         .context("a .proto file does not parse")?;
 
     let mut config = prost_build::Config::new();
-    // Keys and values are slices of the received frame instead of copies.
+    // Generate `Bytes` fields, so that keys and values are zero-copy slices of the received frame.
     config.bytes(["."]).out_dir(&messages);
-    // Messages between members are copied often, and these fields are large.
+    // Box these large fields, because peer messages are copied often.
     for field in ["PeerRequest.past", "PeerResponse.past", "Past.sender"] {
         config.boxed(format!(".coraclepb.{field}"));
     }
@@ -70,7 +71,7 @@ fn main() -> Result<()> {
 
     sync(&messages, &root.join("crates/api/src/generated"), check, |name| name != PEER_MESSAGES)?;
     sync(&messages, &root.join("core/src/api/generated"), check, |name| name == PEER_MESSAGES)?;
-    sync(&services, &root.join("tests/src/generated"), check, |name| CLIENTS.contains(&name))?;
+    sync(&services, &root.join("tests/src/generated"), check, |name| CLIENT_FILES.contains(&name))?;
     let is_etcd_proto = |name: &&str| *name != "peer.proto";
     let etcd = file_descriptors(&proto, PROTOS.iter().copied().filter(is_etcd_proto))?;
     fs::write(descriptions.join(DESCRIPTORS), etcd)?;
@@ -80,7 +81,7 @@ fn main() -> Result<()> {
     fs::create_dir_all(&grpc)?;
     let proto = scratch.join("proto");
     for name in GRPC_PROTOS {
-        // The older version of reflection differs only in its package.
+        // Derive reflection v1alpha from v1, since they differ only in the package name.
         let source = root.join("server/proto").join(name.replace("v1alpha", "v1"));
         let (text, copy) = (fs::read_to_string(source)?, proto.join(name));
         fs::create_dir_all(copy.parent().context("the file is in a directory")?)?;

@@ -75,7 +75,7 @@ fn command(outline: Outline) -> Command {
         command = command.long_about(outline.long);
     }
     if !outline.usage.is_empty() && outline.commands.is_empty() {
-        // Arguments are shown as in etcd's usage line.
+        // Show the positional arguments as etcd's usage line does.
         let usage = outline.usage.trim_start_matches("[options]").trim_start().to_owned();
         command = command.arg(Arg::new("arguments").value_name(usage).num_args(0..));
     }
