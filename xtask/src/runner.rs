@@ -34,7 +34,8 @@ pub(crate) struct Test {
 pub(crate) enum Load {
     /// The test keeps a core busy. One runs per core.
     CpuBound,
-    /// The test mostly waits for other processes. Two run per core, alongside the CPU-bound ones.
+    /// The test mostly waits for other processes. Two run per core alongside the CPU-bound ones,
+    /// and three once those are done.
     IoBound,
     /// The test measures recovery time, or needs all cores for a long time. It runs alone after all
     /// others, and its output is shown.
@@ -113,12 +114,16 @@ impl Runner {
     }
 
     /// Runs the queued tests of each listed [`Load`] concurrently, with the given number of
-    /// workers.
+    /// workers. A worker that finds no more CPU-bound tests continues with I/O-bound ones.
     fn run_concurrently(&mut self, loads: &[(Load, usize)]) {
         let queued = Mutex::new(std::mem::take(&mut self.queued));
         let next = |load| {
             let mut queued = queued.lock().unwrap_or_else(PoisonError::into_inner);
-            let index = queued.iter().position(|(test, _)| test.load == load)?;
+            let first = |load| queued.iter().position(|(test, _)| test.load == load);
+            let index = match load {
+                Load::CpuBound => first(load).or_else(|| first(Load::IoBound)),
+                Load::IoBound | Load::Exclusive => first(load),
+            }?;
             Some(queued.remove(index))
         };
         let (logs, timeout) = (&self.logs.clone(), self.timeout);
@@ -274,6 +279,22 @@ mod tests {
         let (passed, rerun_commands) = run(Duration::MAX, &scripts);
         assert_eq!(passed, 1);
         assert_eq!(rerun_commands, ["CORACLE_SEED=7 part --only 'a'", "part --only 'b'"]);
+    }
+
+    #[test]
+    fn a_cpu_worker_continues_with_io_bound_tests_but_not_exclusive_ones() {
+        let logs = tempfile::tempdir().unwrap();
+        let mut runner = Runner::new(logs.path().to_owned(), Duration::MAX);
+        for (name, load) in
+            [("exclusive", Load::Exclusive), ("io", Load::IoBound), ("cpu", Load::CpuBound)]
+        {
+            let (name, command, format) = (name.to_owned(), Command::new("true"), Format::Plain);
+            runner.add(Test { name, command, load, format, needs_only_rust: false }, "part");
+        }
+        runner.run_concurrently(&[(Load::CpuBound, 1)]);
+        let order: Vec<&str> = runner.durations.iter().map(|(_, name)| name.as_str()).collect();
+        assert_eq!(order, ["cpu", "io"]);
+        assert!(runner.is_queued("exclusive"));
     }
 
     #[test]
