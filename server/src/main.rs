@@ -277,7 +277,9 @@ fn run(config: Config) -> Result<ExitCode> {
             sd_notify::notify_ready();
             let exit_cause = tokio::select! {
                 reason = server.stopped() => ExitCause::Node(reason),
-                signal = next_shutdown_signal(&mut terminate, &mut interrupt) => ExitCause::Signal(signal),
+                signal = next_shutdown_signal(&mut terminate, &mut interrupt) => {
+                    ExitCause::Signal(signal)
+                }
             };
             match exit_cause {
                 ExitCause::Node(StopReason::Damaged(_)) => {

@@ -1,6 +1,6 @@
 // Controls a page for another program, which sends requests as lines of JSON and receives the
 // answers in the same way. That program plays etcdctl's transcripts
-// (`tests/src/transcript/page.rs`).
+// (`tests/src/transcript/browser.rs`).
 import { createInterface } from "node:readline";
 import { ELECTION_MS, browser, lab, leader, open } from "./harness.mjs";
 

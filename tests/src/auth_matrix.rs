@@ -234,7 +234,8 @@ fn lease_and_cluster_rows(peer_url: &str) -> Vec<Row> {
         Admin new: MaintenanceClient hash HashRequest {};
         Admin new: MaintenanceClient hash_kv HashKvRequest { revision: 0 };
         Admin new: MaintenanceClient move_leader MoveLeaderRequest { target_id: 1 };
-        Admin new: MaintenanceClient downgrade DowngradeRequest { action: 0, version: string("3.6") };
+        Admin new: MaintenanceClient downgrade
+            DowngradeRequest { action: 0, version: string("3.6") };
     };
     let (add, update) = (used_urls.clone(), used_urls);
     rows.push(row("ClusterClient.member_add", Admin, true, move |channel, token| {
@@ -451,6 +452,7 @@ pub fn console_rows(address: &str) -> Vec<Row> {
     let edits = |key| console::EditKeys { edits: vec![edit(key, Some(data("v")))] };
     let undo = |key| console::Undo { revision: 1, keys: vec![(data(key), 0)] };
     let lease = |id: i64| format!("{id:x}");
+    let absent_caller = console::CallerId { user: string("absent"), ..Default::default() };
     vec![
         route(address, Nothing, console::GetSession {}),
         route(
@@ -462,13 +464,7 @@ pub fn console_rows(address: &str) -> Vec<Row> {
         route(address, User, console::GetTimeline::default()),
         route(address, User, console::GetClients::default()),
         route(address, User, console::GetCallers::default()),
-        route(
-            address,
-            Admin,
-            console::Disconnect {
-                who: console::CallerId { user: string("absent"), ..Default::default() },
-            },
-        ),
+        route(address, Admin, console::Disconnect { who: absent_caller }),
         route(address, User, console::GetUsage::default()),
         route(address, User, console::ListKeys::default()),
         route(address, User, console::GetChanges::default()),

@@ -26,7 +26,11 @@ const DEFAULT_SECONDS: u32 = 60;
 #[derive(clap::Args)]
 pub(crate) struct Options {
     /// How long to fuzz.
-    #[arg(long, default_value_t = DEFAULT_SECONDS, value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(
+        long,
+        default_value_t = DEFAULT_SECONDS,
+        value_parser = clap::value_parser!(u32).range(1..)
+    )]
     seconds: u32,
     /// Replay only the input in this file, saved by an earlier failure.
     #[arg(long, value_name = "FILE", conflicts_with = "seconds")]

@@ -132,7 +132,7 @@ const CONTAINER_TOOLS: [&str; 3] = ["kubernetes-helm=4.2", "skopeo=1.22", "docke
 /// The tools with which xtask kills its child processes and tests send signals.
 pub(crate) const PROCESS_TOOLS: [Prerequisite; 2] =
     [Prerequisite::program("pgrep", "procps"), Prerequisite::program("kill", "procps")];
-/// The external programs that ignored tests need, as named in their `#[ignore]` attributes.
+/// The external programs that ignored tests need, as named in their `ignore` attributes.
 pub(crate) const TEST_PROGRAMS: [Prerequisite; 6] = [
     Prerequisite::program("curl", "curl"),
     Prerequisite::program("ip", "iproute2"),

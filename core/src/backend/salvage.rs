@@ -213,8 +213,8 @@ struct Collector<'a, 'b> {
     /// The number of leaves with invalid offsets.
     torn_leaves: u64,
     has_locators: bool,
-    /// Whether to salvage all entries from pages outside the trees, rather than only replacements
-    /// for corrupt ones. Some of them may have been compacted since.
+    /// Whether to salvage all entries on orphaned pages, rather than only replacements for corrupt
+    /// entries. Such pages may hold revisions that are already compacted.
     includes_orphans: bool,
 }
 

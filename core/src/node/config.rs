@@ -197,7 +197,8 @@ pub struct Limits {
     /// Maximum memory for one response, in bytes. A read that needs more is rejected, and a watcher
     /// is cancelled.
     pub max_response_bytes: usize,
-    /// See [`limits::BUFFERED_READ_BYTES`]. `None` for a host that measures requests itself.
+    /// See [`limits::BUFFERED_READ_BYTES`]. `None` disables the check, for a host that enforces its
+    /// own limit.
     pub buffered_read_bytes: Option<usize>,
     /// See [`limits::SNAPSHOT_LOG_BYTES`].
     pub snapshot_log_bytes: u64,

@@ -40,6 +40,7 @@ pub(super) struct Timeouts {
     pub resend: Duration,
     /// The longest round trip that a leader tolerates without stepping down (rule 9).
     pub longest_round_trip: Duration,
+    /// A leader steps down after this long without a quorum.
     pub quorum_loss: Duration,
     /// A leader transfers leadership if its log makes no progress for this long (rule 10).
     pub log_stall: Duration,

@@ -16,8 +16,8 @@ use crate::responses::{
     CONTENT_TYPE_OPTIONS, NO_SNIFF, Query, TEXT_PLAIN, error, method_not_allowed, ok_response,
 };
 
-const CANNOT_COMMIT_REASON: &str = "reads work, but writes have not been committed for three election \
-                             timeouts; check the members' disks and the links between them";
+const CANNOT_COMMIT_REASON: &str = "reads work, but writes have not been committed for three \
+    election timeouts; check the members' disks and the links between them";
 
 /// Whether `path` is a health check.
 pub fn is_health_path(path: &str) -> bool {

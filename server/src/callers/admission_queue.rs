@@ -35,7 +35,7 @@ const MAX_QUEUED_LOGIN_BYTES: u64 = 64 << 20;
 pub(super) enum WorkKind {
     /// Writes, whose capacity is shared by bytes.
     Write,
-    /// Logins, whose capacity is shared by count.
+    /// Logins. Fair queuing charges the same cost for each.
     Login,
 }
 

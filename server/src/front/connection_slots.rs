@@ -181,10 +181,16 @@ impl GatedListener {
                 permit = descriptors::acquire_slot(&CLIENT_SLOTS),
                     if has_newcomers || has_others =>
                 {
-                    let first = if has_newcomers { &mut self.parked_newcomers } else { &mut self.parked_regular };
+                    let first = if has_newcomers {
+                        &mut self.parked_newcomers
+                    } else {
+                        &mut self.parked_regular
+                    };
                     Some(AdmittedConnection::client(first.pop()?, permit))
                 }
-                () = sleep_until(self.next_reserve_retry), if has_newcomers => self.retry_reserve()?,
+                () = sleep_until(self.next_reserve_retry), if has_newcomers => {
+                    self.retry_reserve()?
+                }
                 stream = self.listener.accept() => self.admit(stream?).await,
             };
             if let Some(admitted) = admitted {

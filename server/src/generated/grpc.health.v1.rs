@@ -27,7 +27,7 @@ pub mod health_check_response {
         Unknown = 0,
         Serving = 1,
         NotServing = 2,
-        /// Only of a watch.
+        /// Used only by the `Watch` method.
         ServiceUnknown = 3,
     }
     impl ServingStatus {

@@ -14,14 +14,14 @@ pub mod server_reflection_request {
     pub enum MessageRequest {
         #[prost(string, tag = "3")]
         FileByFilename(::prost::alloc::string::String),
-        /// With its package: a service, a method, a message, a field, an enum.
+        /// The fully qualified name of a service, method, message, field or enum.
         #[prost(string, tag = "4")]
         FileContainingSymbol(::prost::alloc::string::String),
         #[prost(message, tag = "5")]
         FileContainingExtension(super::ExtensionRequest),
         #[prost(string, tag = "6")]
         AllExtensionNumbersOfType(::prost::alloc::string::String),
-        /// What it says does not matter.
+        /// The content of the string is ignored.
         #[prost(string, tag = "7")]
         ListServices(::prost::alloc::string::String),
     }
@@ -60,7 +60,7 @@ pub mod server_reflection_response {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FileDescriptorResponse {
-    /// Each a google.protobuf.FileDescriptorProto.
+    /// Each entry is a serialized google.protobuf.FileDescriptorProto.
     #[prost(bytes = "bytes", repeated, tag = "1")]
     pub file_descriptor_proto: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
@@ -83,7 +83,7 @@ pub struct ServiceResponse {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ErrorResponse {
-    /// A code of gRPC's.
+    /// A gRPC status code.
     #[prost(int32, tag = "1")]
     pub error_code: i32,
     #[prost(string, tag = "2")]

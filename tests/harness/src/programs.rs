@@ -13,7 +13,7 @@
 //! | `CORACLE_NODE_MODULES` | a `node_modules` directory that contains `etcd3` |
 //! | `CORACLE_PROTOC` | the protobuf compiler for building the crate `etcd-client` |
 //!
-//! Tests that need a program other than Coracle are marked `#[ignore]` with a reason. If such a
+//! Tests that need a program other than Coracle are marked as ignored, with a reason. If such a
 //! test is run without the program, it fails with an error that names the program.
 
 use std::path::{Path, PathBuf};

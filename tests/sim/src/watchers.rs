@@ -44,7 +44,7 @@ struct Watcher {
     earlier_logs: Vec<WatchLog>,
     /// The running command and its node.
     command: Option<(u64, NodeNumber)>,
-    /// When the watcher starts its next command.
+    /// When the watcher next opens its watch.
     reconnect_at: Nanos,
     /// The first revision that the watcher has not received yet.
     next_revision: i64,

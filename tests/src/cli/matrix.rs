@@ -58,8 +58,8 @@ const PER_FORMAT_LINES: [(&str, Option<Reply>); 45] = [
 ];
 
 /// The standard input of the `txn` command.
-const TXN_INPUT: &str = "mod(\"a\") > \"0\"\nversion(\"nothing\") = \"0\"\n\nput t1 \"with a space\"\n\
-                   get a\ndel t2\n\nget b\n\n";
+const TXN_INPUT: &str = "mod(\"a\") > \"0\"\nversion(\"nothing\") = \"0\"\n\n\
+    put t1 \"with a space\"\nget a\ndel t2\n\nget b\n\n";
 
 /// Command lines that run only once, because the output format does not matter: invalid usage, and
 /// tests of flag values and environment variables.

@@ -74,7 +74,10 @@ async fn fill_concurrently(members: u8, names: &[&str]) -> Result<()> {
         );
         let delete = format!("/store/{name}/v3/kv/deleterange");
         for first in (0..keys).step_by(KEYS_PER_TXN) {
-            let range = json!({ "key": LONG_KEY_SIZES.key(first), "range_end": LONG_KEY_SIZES.key(first + KEYS_PER_TXN) });
+            let range = json!({
+                "key": LONG_KEY_SIZES.key(first),
+                "range_end": LONG_KEY_SIZES.key(first + KEYS_PER_TXN),
+            });
             post_ok(&mut store.client(), &delete, range).await?;
         }
         assert_eq!(count_keys(&store, name).await?, 0);

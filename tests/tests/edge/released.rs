@@ -166,7 +166,10 @@ async fn an_overfull_released_store_keeps_its_keys_and_can_be_emptied() -> Resul
     let put = async || store.client().post("/v3/kv/put", r#"{"key":"YQ=="}"#).await;
     ensure!(put().await?.text().contains("delete some, and compact"), "the store is not full");
     // The store does not have enough memory for all the tombstones in addition to its history.
-    let batch = |first| json!({ "key": sizes.key(first), "range_end": sizes.key(first + DELETE_BATCH_SIZE) });
+    let batch = |first| {
+        let end = first + DELETE_BATCH_SIZE;
+        json!({ "key": sizes.key(first), "range_end": sizes.key(end) })
+    };
     let mut batches = (0..KEYS).step_by(DELETE_BATCH_SIZE).peekable();
     let rejection = loop {
         let range = batch(*batches.peek().context("no deletion was rejected")?).to_string();

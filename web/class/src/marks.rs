@@ -150,7 +150,9 @@ fn answer_details(table: &Table, outcomes: &Outcomes, selected: SelectedCell) ->
                 <b>{ strings::cell_label(cell, outcomes) }{ ": " }</b>
                 { strings::reason(cell, outcomes) }
             </p>
-            if let Some(prediction) = strings::describe_prediction(cell, column) { <p>{ prediction }</p> }
+            if let Some(prediction) = strings::describe_prediction(cell, column) {
+                <p>{ prediction }</p>
+            }
             if cell.code_group.is_some() { <p>{ strings::identical_code_note(&equal) }</p> }
             if let Some(text) = strings::answer(cell, column, outcomes) { <pre>{ text }</pre> }
             if let Some(href) = playback_url(cell, column, outcomes) {

@@ -57,7 +57,11 @@ pub(crate) fn Quiz(&Props { round }: &Props) -> Html {
     };
     let tab = |question: Question| {
         let current = (question == round.question).then_some("page");
-        html! { <a href={question_link(question)} aria-current={current}>{ node_quiz::question_topic(question) }</a> }
+        html! {
+            <a href={question_link(question)} aria-current={current}>
+                { node_quiz::question_topic(question) }
+            </a>
+        }
     };
     html! {
         <>
@@ -66,7 +70,9 @@ pub(crate) fn Quiz(&Props { round }: &Props) -> Html {
                 <nav class="ways" aria-label={node_quiz::QUESTIONS}>
                     { for Question::ALL.map(tab) }
                 </nav>
-                if answered > 0 { <p data-testid="score">{ node_quiz::score(correct, answered) }</p> }
+                if answered > 0 {
+                    <p data-testid="score">{ node_quiz::score(correct, answered) }</p>
+                }
             </div>
             <QuizQuestion key={round_fragment(round)} {round} {on_answer} />
         </>
@@ -98,7 +104,9 @@ fn QuizQuestion(props: &QuizQuestionProps) -> Html {
     let case = match &*found {
         None => return html! { <p role="status">{ node_quiz::SEARCHING }</p> },
         Some(Err(reason)) => {
-            return html! { <p role="alert">{ node_quiz::no_situation_found(reason) }{ " " }{ next }</p> };
+            return html! {
+                <p role="alert">{ node_quiz::no_situation_found(reason) }{ " " }{ next }</p>
+            };
         }
         Some(Ok(case)) => case,
     };

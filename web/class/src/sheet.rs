@@ -168,7 +168,9 @@ fn Tasks(TasksProps { homework, name, on_problem }: &TasksProps) -> Html {
     html! {
         <>
             if !can_store { <p role="alert">{ strings::NOT_STORED }</p> }
-            <p class="verdict-of" role="status">{ strings::solved_count(name, solved, cells.len()) }</p>
+            <p class="verdict-of" role="status">
+                { strings::solved_count(name, solved, cells.len()) }
+            </p>
             <p>{ strings::TASK_LIST_HINT }</p>
             <ol class="tasks" aria-busy={checks.is_running.to_string()}>{ for tasks }</ol>
             <p><button class="primary" onclick={save}>{ strings::SAVE }</button></p>
@@ -197,7 +199,9 @@ fn student_mark(cell: &Cell, outcomes: &Outcomes) -> Grade {
 
 fn task_item(laboratory: &str, column: &Column, cell: &Cell, outcomes: &Outcomes) -> Html {
     let Some(task) = &column.task else {
-        return html! { <li>{ &column.title }<p role="alert">{ strings::TASK_LOAD_FAILED }</p></li> };
+        return html! {
+            <li>{ &column.title }<p role="alert">{ strings::TASK_LOAD_FAILED }</p></li>
+        };
     };
     let (lesson, step) = split_step_key(&column.step_key);
     let mark = student_mark(cell, outcomes);

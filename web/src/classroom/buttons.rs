@@ -53,7 +53,9 @@ fn button(
             <button class="run-button" data-testid="run-button" {onclick} {disabled}>
                 { icon(Icon::Play) }
                 if is_command { <code>{ label }</code> } else { { label } }
-                if let Some(node) = node { <span class="faint">{ strings::target_node_label(&node) }</span> }
+                if let Some(node) = node {
+                    <span class="faint">{ strings::target_node_label(&node) }</span>
+                }
             </button>
             if !input.is_empty() { <pre class="run-input">{ input.trim_end() }</pre> }
         </li>

@@ -48,7 +48,11 @@ pub(super) fn Ending(Props { open }: &Props) -> Html {
                     { takeaways(open) }
                 </div>
                 <div class="wide-scene">
-                    { if has_predictions { predictions(open, &done) } else { step_list(open, &done) } }
+                    { if has_predictions {
+                        predictions(open, &done)
+                    } else {
+                        step_list(open, &done)
+                    } }
                     if let Some(next) = next.filter(|_| has_course) { { next_lesson(next) } }
                 </div>
             </div>
@@ -171,7 +175,8 @@ fn prediction_row(
                 if let PredictionAnswer::Chosen(choice) = answer {
                     <td data-label={predicted}>
                         <span class="outcome-row">
-                            { correctness_icon(choice == *right) }<span>{ render_texts(&choices[choice], open) }</span>
+                            { correctness_icon(choice == *right) }
+                            <span>{ render_texts(&choices[choice], open) }</span>
                         </span>
                     </td>
                 } else {
@@ -179,7 +184,9 @@ fn prediction_row(
                 }
                 <td data-label={happened}>
                     // A correct prediction is already shown in the previous column.
-                    if !is_right || why.is_empty() { <b>{ render_texts(&choices[*right], open) }</b> }
+                    if !is_right || why.is_empty() {
+                        <b>{ render_texts(&choices[*right], open) }</b>
+                    }
                     { render_texts(why, open) }
                     if !is_right { { " " }{ to_step(lesson_end::REVISIT) } }
                 </td>

@@ -119,7 +119,10 @@ fn intro(open: &OpenLesson, is_folded: bool, terms: &GlossaryTerms) -> Html {
         if open.name == COMPARISON_LESSON && !dom::is_embedded() {
             <p><a href="#compare">{ strings::COMPARISON_LINK }</a></p>
         } else if is_folded {
-            <details><summary>{ strings::INTRO }</summary>{ frame(render_texts(intro, open)) }</details>
+            <details>
+                <summary>{ strings::INTRO }</summary>
+                { frame(render_texts(intro, open)) }
+            </details>
         } else {
             { frame(render_with_glossary(intro, open, terms)) }
         }

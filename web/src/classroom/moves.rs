@@ -56,7 +56,11 @@ pub(crate) fn SelectionMoves(props: &Props) -> Html {
             control.store.view_control().close_popover();
             control.director.make_move(&name);
         });
-        html! { <button data-testid={format!("pick-{}", it.name)} {onclick}>{ move_label(it) }</button> }
+        html! {
+            <button data-testid={format!("pick-{}", it.name)} {onclick}>
+                { move_label(it) }
+            </button>
+        }
     };
     html! {
         <div class="picks">
@@ -108,7 +112,8 @@ pub(super) fn move_buttons(control: &ClassroomControl, open: &OpenLesson) -> Htm
             if open.script_state.is_rule_enabled && open.script_state.phase == ScriptPhase::Stopped
                 && !open.is_done() {
                 <p class="hint is-revealed" data-testid="rule-why" role="status">
-                    <strong>{ stories::FAILS_WITH_RULE }</strong>{ render_texts(&rules.rule_on, open) }
+                    <strong>{ stories::FAILS_WITH_RULE }</strong>
+                    { render_texts(&rules.rule_on, open) }
                 </p>
             }
         </>
@@ -139,7 +144,9 @@ pub(super) fn score_panel(control: &ClassroomControl, open: &OpenLesson) -> Html
                 if waiting > 0 { <strong>{ stories::queued_moves(waiting) }</strong> }
             </b>
             <button data-testid="undo" onclick={undo}>{ stories::UNDO }</button>
-            if open.is_done() { <a {href} data-testid="solution-link">{ stories::SOLUTION_LINK }</a> }
+            if open.is_done() {
+                <a {href} data-testid="solution-link">{ stories::SOLUTION_LINK }</a>
+            }
             if is_rule_enabled { <span>{ stories::RULE_ENABLED }</span> }
             if is_rule_enabled || open.is_done() && !rules.rule_off.is_empty() {
                 { replay("rule", switch, moves, !is_rule_enabled, !is_rule_enabled) }

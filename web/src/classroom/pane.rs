@@ -46,8 +46,8 @@ pub(super) fn ScrollHint() -> Html {
     html! {
         <div class="more-below">
             if *has_more {
-                <button data-testid="more-below" aria-label={strings::SCROLL_DOWN} title={strings::SCROLL_DOWN}
-                    {onclick}>
+                <button data-testid="more-below" aria-label={strings::SCROLL_DOWN}
+                    title={strings::SCROLL_DOWN} {onclick}>
                     { icon(Icon::Down) }
                 </button>
             }

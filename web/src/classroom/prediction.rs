@@ -88,7 +88,9 @@ fn outcome(open: &OpenLesson) -> Html {
 pub(super) fn correctness_icon(is_right: bool) -> Html {
     html! {
         <span class={classes!("mark", if is_right { "is-reached" } else { "is-missed" })} role="img"
-            aria-label={if is_right { strings::PREDICTION_RIGHT } else { strings::PREDICTION_WRONG }}>
+            aria-label={
+                if is_right { strings::PREDICTION_RIGHT } else { strings::PREDICTION_WRONG }
+            }>
             { icon(if is_right { Icon::Check } else { Icon::Close }) }
         </span>
     }

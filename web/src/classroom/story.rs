@@ -59,7 +59,9 @@ pub(super) fn Story(props: &Props) -> Html {
                 if open.step == 0 { { render_texts(&open.lesson.intro, open) } }
                 <h2 id={HEADING_ID} tabindex="-1">{ &step.title }</h2>
                 { render_texts(&step.text, open) }{ render_texts(&step.after, open) }
-                if matches!(open.cluster, ClusterStatus::Failed(_)) { { cluster_status_notice(&control, open) } }
+                if matches!(open.cluster, ClusterStatus::Failed(_)) {
+                    { cluster_status_notice(&control, open) }
+                }
             </div>
             <p class="story-note" role="status">{ note }{ " " }{ check_link(open) }</p>
             <nav aria-label={classroom::STEPS}>
@@ -115,7 +117,8 @@ fn stop_dropdown(open: &OpenLesson) -> Html {
         go_to_step(&shown, dom::input_value(&event).parse().unwrap_or(shown.step));
     });
     html! {
-        <select data-testid="stops" aria-label={stories::GO_TO_STOP} title={stories::GO_TO_STOP} {onchange}>
+        <select data-testid="stops" aria-label={stories::GO_TO_STOP}
+            title={stories::GO_TO_STOP} {onchange}>
             { for (0..steps.len()).map(option) }
         </select>
     }

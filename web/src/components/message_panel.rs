@@ -38,7 +38,9 @@ pub(crate) fn MessagePanel(props: &Props) -> Html {
     let delay = |test_id: &'static str, label: &'static str, millis| {
         html! {
             <button data-testid={test_id} aria-label={format!("{} {label}", text::DELAY)}
-                onclick={control.action_callback(Action::DelayMessage(id, millis))}>{ label }</button>
+                onclick={control.action_callback(Action::DelayMessage(id, millis))}>
+                { label }
+            </button>
         }
     };
     let delays = html! {

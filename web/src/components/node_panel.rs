@@ -45,7 +45,8 @@ pub(crate) fn NodePanel(props: &Props) -> Html {
     let transfer = successor.map(|to| control.action_callback(Action::Transfer(to)));
     let role = html! {
         <>
-            { for transfer.map(|onclick| button("transfer-away", text::TRANSFER_FROM_LEADER, onclick)) }
+            { for transfer.map(|onclick|
+                button("transfer-away", text::TRANSFER_FROM_LEADER, onclick)) }
             { for role_actions(&view, |id| is_full_panel || !in_menu.contains(&id))
                 .into_iter().map(item) }
             { button("remove", text::REMOVE, control.action_callback(Action::RemoveNode(node))) }

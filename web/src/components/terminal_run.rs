@@ -38,14 +38,17 @@ pub(super) fn RunView(props: &Props) -> Html {
     let follow = control.on(move |it| it.view.open_actions(Selection::Command(id)));
     html! {
         <div class={classes!("run", (is_brief && run.exit_code == Some(0)).then_some("is-brief"))}
-            data-testid="run" data-id={id.to_string()} data-code={run.exit_code.map(|it| it.to_string())}
+            data-testid="run" data-id={id.to_string()}
+            data-code={run.exit_code.map(|it| it.to_string())}
             data-state={if is_running { "running" } else { "ended" }}>
             <div class="run-line">
                 if is_laboratory {
                     <button class="run-command" data-testid="follow" title={steps::FOLLOW_HINT}
                         onclick={follow}>{ line }</button>
                     if let Some(node) = run.node {
-                        <span class="run-node">{ text::target_node_label(node, run.revisions_behind) }</span>
+                        <span class="run-node">
+                            { text::target_node_label(node, run.revisions_behind) }
+                        </span>
                     }
                     if is_running
                         && is_present
@@ -70,7 +73,9 @@ pub(super) fn RunView(props: &Props) -> Html {
             if let Some(IsolatedNode { node, isolation }) =
                 run.failure_cause().filter(|_| !is_concealed)
             {
-                <p class="run-hint" data-testid="run-cause">{ steps::isolation_reason(node, isolation) }</p>
+                <p class="run-hint" data-testid="run-cause">
+                    { steps::isolation_reason(node, isolation) }
+                </p>
             }
             { put_hint(&control, run) }
         </div>

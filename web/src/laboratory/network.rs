@@ -160,7 +160,8 @@ pub(super) fn NetworkOptions() -> Html {
                 value={percent(network.duplicate_ppm)} onchange={change(|value| NetworkChange {
                     duplicate: Some(value / 100.0), ..NetworkChange::default() })} />
             <hr />
-            { option("heal", text::HEAL, shortcut("H"), control.action_callback(Action::Heal(true))) }
+            { option("heal", text::HEAL, shortcut("H"),
+                control.action_callback(Action::Heal(true))) }
         </>
     }
 }

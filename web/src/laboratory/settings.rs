@@ -91,7 +91,8 @@ fn ExperimentSettings() -> Html {
                 <span>{ text::SEED }</span>
                 <input data-testid="seed-input" value={(*seed).clone()} {oninput} />
             </label>
-            { select_field("node-count", text::NODES, counts, *nodes, nodes.setter().to_callback()) }
+            { select_field("node-count", text::NODES, counts, *nodes,
+                nodes.setter().to_callback()) }
             { select_field("storage-kind", text::DISKS, kinds, storage, choose) }
             if let Some(reason) = reason {
                 <p class="options-note" data-testid="storage"

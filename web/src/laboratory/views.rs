@@ -27,7 +27,8 @@ pub(crate) fn Views() -> Html {
     let button = |view: &ViewEntry| {
         html! {
             <button class="tab" data-testid={format!("view-{}", view.id)}
-                onclick={open_tab_callback(&control, view.tab)} aria-pressed={is_open(view).to_string()}>
+                onclick={open_tab_callback(&control, view.tab)}
+                aria-pressed={is_open(view).to_string()}>
                 { view.name }
             </button>
         }

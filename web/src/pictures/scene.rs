@@ -144,7 +144,7 @@ impl Scene {
         self.button_commands.iter().find(|it| it.purpose == purpose).map(|it| &it.command)
     }
 
-    /// The keys that the step's buttons put, and that have not existed in the store yet.
+    /// The keys that the step's buttons would write, and that have never been in the store.
     pub(super) fn expected_keys(&self) -> Vec<Vec<u8>> {
         let mut keys = keys_put_by_buttons(&self.button_commands);
         keys.retain(|key| !self.written_keys.contains(key) && !has_existed(&self.store, key));

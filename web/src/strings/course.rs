@@ -67,7 +67,8 @@ pub(crate) const PRACTICE_CARDS: [LinkCard; 2] = [
         icon: None,
         title: "The laboratory",
         address: "#laboratory",
-        description: "A cluster of your own, with fault injection, a terminal and a space-time diagram.",
+        description: "A cluster of your own, with fault injection, a terminal and a \
+                      space-time diagram.",
         note: "Free play",
     },
 ];

@@ -49,8 +49,8 @@ pub(crate) fn test_plan(faults: &[Fault]) -> String {
         _ => faults.iter().map(name).collect::<Vec<_>>().join(", "),
     };
     format!(
-        "A test has {TEST_RUNS} runs. In each, two or three copies of your code use three real nodes at \
-         the same time. Faults: {faults}."
+        "A test has {TEST_RUNS} runs. In each, two or three copies of your code use three real \
+         nodes at the same time. Faults: {faults}."
     )
 }
 

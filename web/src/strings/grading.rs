@@ -12,8 +12,8 @@ pub const LINK: &str = "The link you gave your class";
 pub const USE_LINK: &str = "Use this link";
 pub const LINK_HINT: &str = "The tasks and variants come from your link, never from a student's \
                               file. Files saved with “Export progress” need no link.";
-pub const DROP_ZONE_HINT: &str = "Drop the students' files here, or a ZIP exported from Moodle or Canvas. \
-                        They stay on your computer.";
+pub const DROP_ZONE_HINT: &str = "Drop the students' files here, or a ZIP exported from Moodle or \
+                                  Canvas. They stay on your computer.";
 pub const RESULTS: &str = "Results";
 pub const ADD_FILES: &str = "Add files";
 pub const CANCEL: &str = "Cancel";
@@ -107,7 +107,7 @@ pub fn mark_label(mark: Grade) -> &'static str {
         Grade::Checked => "solved",
         Grade::Claimed => "unverified",
         Grade::NotDone => "not attempted",
-        Grade::Failed | Grade::NotCheckable => self::csv_mark(mark),
+        Grade::Failed | Grade::NotCheckable => csv_mark(mark),
     }
 }
 

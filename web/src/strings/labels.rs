@@ -78,9 +78,8 @@ pub(crate) mod experiment {
 
 pub(crate) mod confirm_delete {
     pub(crate) const TITLE: &str = "Delete the data?";
-    pub(crate) const EXPLANATION: &str = "A new experiment starts with empty disks, so everything in the \
-                                  cluster is deleted. Save this experiment first if you want to \
-                                  come back to it.";
+    pub(crate) const EXPLANATION: &str = "A new experiment starts with empty disks, so everything \
+        in the cluster is deleted. Save this experiment first if you want to come back to it.";
     pub(crate) const YES: &str = "Delete it and continue";
 }
 
@@ -309,8 +308,9 @@ pub(crate) mod terminal {
     pub(crate) const CANCELLED: &str =
         "This command was cancelled because a new experiment started.\n";
     pub(crate) const NO_COMMAND: &str = "Nothing was run: this is not an etcdctl command.";
-    pub(crate) const WRITE_AFTER_FAILED_TXN: &str = "the transaction above failed, so this write would run \
-        without its conditions. Type txn to start over, or repeat the line to run it alone";
+    pub(crate) const WRITE_AFTER_FAILED_TXN: &str = "the transaction above failed, so this write \
+        would run without its conditions. Type txn to start over, or repeat the line to run it \
+        alone";
     pub(crate) const SUBSTITUTION_FAILED: &str =
         "the command in $(…) failed, so this one was not run.";
     pub(crate) const TOO_LONG: &str =

@@ -42,7 +42,8 @@ impl Etcd34 {
             if !version.is_in_series("3.4") {
                 ensure!(
                     !is_chosen,
-                    "{SERVER_ENV_VAR} and {CLIENT_ENV_VAR} must be etcd 3.4, but {shown} is {version}"
+                    "{SERVER_ENV_VAR} and {CLIENT_ENV_VAR} must be etcd 3.4, \
+                     but {shown} is {version}"
                 );
                 return Ok(Etcd34::absent(&format!("this distribution has {version}")));
             }

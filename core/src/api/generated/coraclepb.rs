@@ -5,21 +5,23 @@ pub struct Command {
     /// Identifies the proposal, so that the proposing member recognises its own entry.
     #[prost(uint64, tag = "1")]
     pub id: u64,
-    /// The caller on whose behalf it was proposed; absent for a client without credentials.
+    /// The caller on whose behalf the command was proposed; absent for a client without credentials.
     #[prost(message, optional, tag = "50")]
     pub asker: ::core::option::Option<Asker>,
-    /// Older releases ignore the following fields, so the result of a command must not depend on them.
     /// When the leader appended the command, in Unix milliseconds; 0 if it records no timestamps.
+    /// Older releases ignore this field and the following ones, so the result of a command must not
+    /// depend on them.
     #[prost(uint64, tag = "51")]
     pub unix_millis: u64,
     /// An encoded BackupMark, on a command that changes nothing else.
     #[prost(bytes = "bytes", tag = "52")]
     pub backup_mark: ::prost::bytes::Bytes,
-    /// On a command that changes nothing else.
+    /// A hash checkpoint, on a command that changes nothing else.
     #[prost(message, optional, tag = "53")]
     pub comparison_mark: ::core::option::Option<ComparisonMark>,
-    /// The ID becomes the cluster's origin if this is its first command. If an older release has
-    /// proposed that command, a mark gives the origin, and members that join later must wait for it.
+    /// If set, and this is the cluster's first command, its ID becomes the cluster's origin. If an
+    /// older release proposed the first command, a hash checkpoint sets the origin instead, and
+    /// members that join later must wait for that checkpoint.
     #[prost(bool, tag = "54")]
     pub offers_origin: bool,
     #[prost(
@@ -62,7 +64,7 @@ pub mod command {
         ProtocolSet(super::ProtocolSet),
         #[prost(message, tag = "20")]
         Auth(super::AuthCommand),
-        /// Numbered as in etcd's own entries.
+        /// The field numbers match those of etcd's own log entries.
         #[prost(message, tag = "1300")]
         ClusterVersionSet(super::ClusterVersionSet),
         #[prost(message, tag = "1302")]
@@ -79,7 +81,7 @@ pub struct ComparisonMark {
     #[prost(uint64, tag = "2")]
     pub unix_millis: u64,
 }
-/// The state after one command.
+/// A position in the log, with the revision and time after the command there was applied.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Position {
     #[prost(uint64, tag = "1")]
@@ -89,14 +91,15 @@ pub struct Position {
     pub command: u64,
     #[prost(int64, tag = "3")]
     pub revision: i64,
-    /// The latest time of this and all earlier commands.
+    /// The highest timestamp of this and all earlier commands.
     #[prost(uint64, tag = "4")]
     pub unix_millis: u64,
 }
 /// Which member writes the continuous backup, and its progress.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BackupMark {
-    /// A mark replaces only one with a lower number, so one of two simultaneous claims fails.
+    /// A mark replaces only a mark with a lower sequence number, so if two members claim the backup
+    /// concurrently, one of them fails.
     #[prost(uint64, tag = "1")]
     pub sequence: u64,
     /// The random ID of the generation, under which this cluster's files are stored.
@@ -110,17 +113,18 @@ pub struct BackupMark {
     /// The first entry that members keep in their logs for the backup.
     #[prost(uint64, tag = "5")]
     pub keep_from: u64,
-    /// An operator has ended the backup, and no member has started a new generation.
+    /// Set if an operator has ended the backup, and no member has started a new generation.
     #[prost(bool, tag = "6")]
     pub is_ended: bool,
-    /// The generation's encoding. 0.3.0 drops these fields, but cannot continue such a generation.
+    /// Whether the generation is compressed. Release 0.3.0 drops this field and the following ones,
+    /// but cannot continue a compressed or encrypted generation.
     #[prost(bool, tag = "7")]
     pub is_compressed: bool,
     /// A checksum of the public keys; 0 without encryption.
     #[prost(uint64, tag = "8")]
     pub keys: u64,
-    /// With `is_ended`: the ended generation, to which `keys` belongs. 0 if there was none, or
-    /// if an older release has ended it.
+    /// If `is_ended` is set, the ID of the ended generation, to which `keys` belongs. 0 if there was
+    /// none, or if an older release ended it.
     #[prost(uint64, tag = "9")]
     pub ended_history: u64,
 }
@@ -132,7 +136,8 @@ pub struct Asker {
     /// The auth revision at which the user was identified. Permissions must not have changed since.
     #[prost(uint64, tag = "2")]
     pub auth_revision: u64,
-    /// The cluster itself, for example when a lease expires. No permissions are needed.
+    /// Set if the cluster itself made the request, for example on lease expiry. No permissions are
+    /// needed.
     #[prost(bool, tag = "3")]
     pub internal: bool,
 }
@@ -191,12 +196,12 @@ pub struct Authenticate {
 pub struct MemberAdd {
     #[prost(message, optional, tag = "1")]
     pub member: ::core::option::Option<super::etcdserverpb::Member>,
-    /// The highest allowed number of learners with this one: the proposer's --max-learners, which
-    /// all members apply. If it is absent, there is no limit.
+    /// The maximum number of learners, including the new member: the proposer's --max-learners, which
+    /// all members enforce. If absent, there is no limit.
     #[prost(uint64, optional, tag = "2")]
     pub max_learners: ::core::option::Option<u64>,
 }
-/// A member that started tells the cluster its name and client URLs.
+/// Publishes a member's name and client URLs to the cluster after the member starts.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MemberPublish {
     #[prost(uint64, tag = "1")]
@@ -212,7 +217,7 @@ pub struct ClusterVersionSet {
     #[prost(string, tag = "1")]
     pub version: ::prost::alloc::string::String,
 }
-/// All members know this protocol, so entries after this one may use it.
+/// Sets the cluster's protocol version once all members support it. Later entries may use it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ProtocolSet {
     #[prost(uint32, tag = "1")]
@@ -286,7 +291,7 @@ pub struct Blank {}
 /// The first frame that each side sends on a connection between members.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Hello {
-    /// The protocol of the sender's cluster, which the receiver must know.
+    /// The protocol version of the sender's cluster, which the receiver must support.
     #[prost(uint32, tag = "1")]
     pub protocol: u32,
     /// 0 if the connecting process does not know its cluster yet.
@@ -296,10 +301,11 @@ pub struct Hello {
     pub from: u64,
     #[prost(uint64, tag = "4")]
     pub to: u64,
-    /// The sender's release of Coracle: "0.1.0". Empty from commit 0040950.
+    /// The sender's Coracle release, such as "0.1.0". Builds of commit 0040950 leave it empty.
     #[prost(string, tag = "5")]
     pub release: ::prost::alloc::string::String,
-    /// The newest protocol that the sender knows. 0 from commit 0040950, which knows 1.
+    /// The newest protocol version that the sender supports. Builds of commit 0040950 send 0, and
+    /// support version 1.
     #[prost(uint32, tag = "6")]
     pub newest_protocol: u32,
     /// Set by the connecting side if it also serves requests on this connection.
@@ -311,10 +317,10 @@ pub struct Hello {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PeerRequest {
-    /// The caller of a forwarded request about a lease.
+    /// The caller of a forwarded lease request.
     #[prost(message, optional, tag = "50")]
     pub asker: ::core::option::Option<Asker>,
-    /// Absent from older releases.
+    /// The sender's lineage summary. Older releases omit it.
     #[prost(message, optional, boxed, tag = "51")]
     pub past: ::core::option::Option<::prost::alloc::boxed::Box<Past>>,
     #[prost(
@@ -369,7 +375,7 @@ pub mod peer_request {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PeerResponse {
-    /// Present only if the request had this field.
+    /// The responder's lineage summary. Present only if the request carried one.
     #[prost(message, optional, boxed, tag = "51")]
     pub past: ::core::option::Option<::prost::alloc::boxed::Box<Past>>,
     #[prost(
@@ -446,7 +452,8 @@ pub struct Past {
     pub earlier_digest: ::core::option::Option<Digest>,
     #[prost(message, optional, tag = "8")]
     pub stored: ::core::option::Option<StoredHash>,
-    /// A random number that changes when the sender's data is replaced; initially 0.
+    /// Identifies the sender's copy of the data: a random number that changes when the data is
+    /// replaced; initially 0.
     #[prost(fixed64, tag = "9")]
     pub copy: u64,
     /// Whether the sender's member table shows that the receiver has run before.
@@ -474,8 +481,8 @@ pub struct TermStart {
     /// Whether the term may have earlier entries, which an older release or etcd has applied.
     #[prost(bool, tag = "3")]
     pub is_partial: bool,
-    /// The index and the random ID of the term's first command; 0 until it has one. If machines
-    /// were rolled back, two leaders can use the same term, but not the same ID.
+    /// The index and the random ID of the term's first command; 0 until it has one. After machines are
+    /// rolled back, two leaders can use the same term, but their command IDs differ.
     #[prost(uint64, tag = "4")]
     pub command_index: u64,
     #[prost(fixed64, tag = "5")]
@@ -501,7 +508,7 @@ pub struct StoredHash {
     pub compact_revision: i64,
     #[prost(fixed32, tag = "3")]
     pub keys: u32,
-    /// The revision, leases, users, roles and members.
+    /// The hash of the remaining state: the revision, leases, users, roles and members.
     #[prost(fixed64, tag = "4")]
     pub others: u64,
 }
@@ -531,13 +538,13 @@ pub mod finding {
     )]
     #[repr(i32)]
     pub enum Kind {
-        /// They have committed different entries at `index`.
+        /// The two members have committed different entries at `index`.
         Entries = 0,
-        /// Their clusters were bootstrapped separately.
+        /// The two members' clusters were bootstrapped separately.
         Origin = 1,
-        /// The entries up to `index` have changed their data differently.
+        /// Applying the entries up to `index` made different changes on the two members.
         Changes = 2,
-        /// Their stored data was different at `index`.
+        /// The two members' stored data differed at `index`.
         Stored = 3,
     }
     impl Kind {
@@ -602,7 +609,7 @@ pub struct AppendEntries {
     pub entries: ::prost::alloc::vec::Vec<Entry>,
     #[prost(message, optional, tag = "4")]
     pub leader_commit: ::core::option::Option<LogId>,
-    /// How long ago a quorum last responded to the leader. Without one, it is no longer the leader.
+    /// How long ago a quorum last responded to the leader. A leader that loses its quorum steps down.
     #[prost(uint64, tag = "5")]
     pub quorum_silence_millis: u64,
     /// Asks the receiver to check whether it can call the leader, because another member cannot.
@@ -611,10 +618,11 @@ pub struct AppendEntries {
     /// The previous entry is in a message that was still unacknowledged, and may arrive later.
     #[prost(bool, tag = "7")]
     pub pipelined: bool,
-    /// The leader has had entries for several election timeouts without committing any.
+    /// Set if the leader has had pending entries for several election timeouts without committing any.
     #[prost(bool, tag = "8")]
     pub cannot_commit: bool,
-    /// The first entry that some member may lack. The receiver keeps it if it has room.
+    /// The first entry that some member may lack. The receiver retains its log from there, space
+    /// permitting.
     #[prost(uint64, optional, tag = "9")]
     pub keep_from: ::core::option::Option<u64>,
 }
@@ -629,7 +637,7 @@ pub struct AppendEntriesResponse {
     /// Whether the receiver's own requests do not reach the leader.
     #[prost(bool, tag = "5")]
     pub cannot_call_leader: bool,
-    /// For this long the receiver elects no other leader, even if it restarts.
+    /// The leader lease: for this long the receiver votes for no other leader, even if it restarts.
     #[prost(uint64, tag = "6")]
     pub lease_millis: u64,
 }
@@ -686,7 +694,8 @@ pub struct VoteRequest {
     pub last_log_id: ::core::option::Option<LogId>,
     #[prost(bool, tag = "3")]
     pub leadership_transfer: bool,
-    /// The sender has detected that the leader's process has exited. The receiver may detect it soon.
+    /// Set if the sender has detected that the leader's process exited, which the receiver may not
+    /// have detected yet.
     #[prost(bool, tag = "4")]
     pub leader_ended: bool,
 }
@@ -720,7 +729,7 @@ pub struct SnapshotChunk {
     pub last_log_id: ::core::option::Option<LogId>,
     #[prost(message, optional, tag = "7")]
     pub membership: ::core::option::Option<Membership>,
-    /// Whether the chunk was sent before without a response.
+    /// Whether this is a retransmission of a chunk that got no response.
     #[prost(bool, tag = "8")]
     pub again: bool,
 }
@@ -762,7 +771,7 @@ pub struct ProposeResult {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadIndex {
-    /// The term in which the sender followed the receiver after its reads had begun, or 0.
+    /// The term in which the sender was the receiver's follower after its pending reads began, or 0.
     #[prost(uint64, tag = "1")]
     pub term: u64,
 }
@@ -791,26 +800,27 @@ pub struct Members {}
 /// (`--join`). Older releases treat it as no response.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Newcomer {
-    /// Random. The process recognises itself by it.
+    /// A random number that lets the process detect that it has contacted itself.
     #[prost(fixed64, tag = "1")]
     pub nonce: u64,
     #[prost(string, tag = "2")]
     pub name: ::prost::alloc::string::String,
-    /// The cluster ID that follows from its `--initial-cluster`; 0 if it only joins.
+    /// The cluster ID derived from the process's `--initial-cluster`; 0 if it only joins.
     #[prost(fixed64, tag = "3")]
     pub founders: u64,
     #[prost(bool, tag = "4")]
     pub starts_from_backup: bool,
-    /// It has lost only its database, and so does not count as empty.
+    /// Set if the process has lost its database but still has its log, and so does not count as empty.
     #[prost(bool, tag = "5")]
     pub has_log: bool,
-    /// With `starts_from_backup`: the backup in its destination. Absent until that can be read.
+    /// If `starts_from_backup` is set, the backup found in the process's destination. Absent until the
+    /// destination is readable.
     #[prost(message, optional, tag = "6")]
     pub backup: ::core::option::Option<FoundBackup>,
-    /// Nothing serves clients at these URLs, whatever accepts connections there.
+    /// The process's client URLs. They do not serve clients yet, even if they accept connections.
     #[prost(string, repeated, tag = "7")]
     pub client_urls: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The members that may still have the data of this one's former cluster, described for the log.
+    /// Descriptions, for log messages, of the former peers that may still have the cluster's data.
     #[prost(string, repeated, tag = "8")]
     pub awaited: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(bool, tag = "9")]
@@ -832,16 +842,17 @@ pub struct MembersResponse {
     pub members: ::prost::alloc::vec::Vec<super::etcdserverpb::Member>,
     #[prost(uint64, repeated, tag = "3")]
     pub removed: ::prost::alloc::vec::Vec<u64>,
-    /// The release of etcd whose behaviour the responding member has: "3.7.0".
+    /// The etcd release that the responding member is compatible with, such as "3.7.0".
     #[prost(string, tag = "4")]
     pub server_version: ::prost::alloc::string::String,
-    /// The cluster's version as that member knows it; empty until it is determined.
+    /// The cluster version known to the responding member; empty until it is determined.
     #[prost(string, tag = "5")]
     pub cluster_version: ::prost::alloc::string::String,
     /// How long ago the responding member started, in milliseconds.
     #[prost(uint64, tag = "6")]
     pub up_millis: u64,
-    /// The newest protocol that the responding member knows. 0 from commit 0040950, which knows 1.
+    /// The newest protocol version that the responding member supports. Builds of commit 0040950 send
+    /// 0, and support version 1.
     #[prost(uint32, tag = "7")]
     pub newest_protocol: u32,
     /// Whether the responding member accepts messages above 64 MiB.
@@ -862,7 +873,8 @@ pub struct MeasureLinks {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReportRequest {
-    /// JSON that asks for something other than the report. Older releases send their report anyway.
+    /// An optional JSON query for something other than the report. Older releases ignore it and send
+    /// their report.
     #[prost(bytes = "bytes", tag = "1")]
     pub question: ::prost::bytes::Bytes,
 }
@@ -871,7 +883,7 @@ pub struct ReportRequest {
 pub struct LinkTimes {
     #[prost(uint64, tag = "1")]
     pub empty_micros: u64,
-    /// With the requested number of bytes.
+    /// The time for a ping padded to the requested number of bytes.
     #[prost(uint64, tag = "2")]
     pub padded_micros: u64,
 }
@@ -884,7 +896,7 @@ pub struct FetchValues {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FetchedValues {
-    /// In the order of the request; empty for one that this member lacks.
+    /// The values in request order; empty for any that the responding member lacks.
     #[prost(bytes = "bytes", repeated, tag = "1")]
     pub values: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
@@ -894,11 +906,11 @@ pub struct FetchState {
     /// A random number for each transfer.
     #[prost(uint64, tag = "1")]
     pub transfer: u64,
-    /// Counts from 0.
+    /// The chunk's index, from 0.
     #[prost(uint64, tag = "2")]
     pub chunk: u64,
-    /// The state must contain this entry. If it is absent, the sender has lost its log, and the state
-    /// must contain an entry that is proposed after the request for chunk 0 has arrived.
+    /// The index of an entry that the state must include. If absent, the sender has lost its log, and
+    /// the state must include an entry proposed after the request for chunk 0 arrived.
     #[prost(uint64, optional, tag = "3")]
     pub oldest: ::core::option::Option<u64>,
     /// Asks for about this many bytes instead of the usual size of a chunk. Older releases ignore it.
@@ -909,7 +921,7 @@ pub struct FetchState {
 pub struct FetchedState {
     #[prost(message, optional, tag = "1")]
     pub applied: ::core::option::Option<LogId>,
-    /// As in a Raft snapshot; empty after its end.
+    /// A chunk in the format of a Raft snapshot; empty at the end of the transfer.
     #[prost(bytes = "bytes", tag = "2")]
     pub data: ::prost::bytes::Bytes,
 }
@@ -918,7 +930,7 @@ pub struct Space {
     /// Whether the member is well below its quota.
     #[prost(bool, tag = "1")]
     pub has_room: bool,
-    /// Whether it is defragmenting, or is asking its peers for permission to.
+    /// Whether the member is defragmenting, or is checking with its peers before it starts.
     #[prost(bool, tag = "2")]
     pub defragments: bool,
 }
@@ -939,16 +951,18 @@ pub struct AppliedState {
     pub last_applied: ::core::option::Option<LogId>,
     #[prost(message, optional, tag = "2")]
     pub membership: ::core::option::Option<Membership>,
-    /// The last applied entry that was durable in the log of a member when this was written.
+    /// The last applied entry that was durable in the member's log when this record was written.
     #[prost(uint64, tag = "3")]
     pub logged: u64,
-    /// That member. Another one may read this, because Raft snapshots contain it.
+    /// The member that `logged` refers to. Other members may read this record, because Raft snapshots
+    /// contain it.
     #[prost(uint64, tag = "4")]
     pub logged_by: u64,
     /// The last command that a backup contains. An older release drops this when it applies an entry.
     #[prost(message, optional, tag = "5")]
     pub position: ::core::option::Option<Position>,
-    /// Also dropped by an older release, so its absence shows that the stored `Lineage` is outdated.
+    /// An older release drops this field too, so its absence means that the stored `Lineage` is
+    /// outdated.
     #[prost(message, optional, tag = "6")]
     pub lineage: ::core::option::Option<LineageEnd>,
 }

@@ -234,8 +234,10 @@ impl OpenedStorage {
         self,
         config: Arc<NodeConfig>,
         platform: Arc<dyn Platform>,
-        ClusterComponents { consensus, divergence, transport, lost_cluster: former_cluster }: ClusterComponents,
+        parts: ClusterComponents,
     ) -> Handles {
+        let ClusterComponents { consensus, divergence, transport, lost_cluster: former_cluster } =
+            parts;
         let leader_state = Arc::new(LeaderState::default());
         let space = self.space_reclaimer(&config, &platform, &leader_state, &transport);
         let OpenedStorage {

@@ -118,8 +118,11 @@ impl ElectionTimer {
     pub(in crate::raft) fn record_leader_contact(&mut self, id: u64, term: u64, now: Duration) {
         // Ignore a late message from an earlier leader, which must not cancel this member's promise
         // to the current one.
-        if !matches!(self.last_supported, SupportedMember::Leader { term: known, .. } if known > term)
-        {
+        let is_late = matches!(
+            self.last_supported,
+            SupportedMember::Leader { term: known, .. } if known > term
+        );
+        if !is_late {
             self.last_supported = SupportedMember::Leader { id, term, at: now };
             self.futile_campaigns = 0;
             self.reset(now);

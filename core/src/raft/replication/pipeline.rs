@@ -64,7 +64,7 @@ enum MessageKind {
     /// A message with the log's last entries, sent instead of openraft's first message to avoid its
     /// binary search ([`Peer::build_tail_append`]).
     ///
-    /// [`Peer::build_tail_append`]: crate::raft::network::Peer::tail_instead_of
+    /// [`Peer::build_tail_append`]: crate::raft::network::Peer::build_tail_append
     Tail,
 }
 

@@ -7,8 +7,8 @@ use anyhow::{Result, bail};
 use super::Stream;
 use crate::destination::Reader;
 
-const NO_CODECS_ERROR: &str = "this binary was built without compression and encryption of backups; use a \
-                      package or `cargo build --release`";
+const NO_CODECS_ERROR: &str = "this binary was built without compression and encryption of \
+    backups; use a package or `cargo build --release`";
 
 pub(super) fn compress(_: Stream<'_>) -> Result<Stream<'_>> {
     bail!(NO_CODECS_ERROR)

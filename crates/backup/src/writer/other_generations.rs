@@ -152,11 +152,8 @@ impl OtherGenerations {
                 }
                 Some(Some(end)) => {
                     let is_idle = first_index == Some(end.position.index);
-                    classify(
-                        writer,
-                        GenerationPair { own, own_marker, other, other_marker: &end },
-                        is_idle,
-                    )
+                    let pair = GenerationPair { own, own_marker, other, other_marker: &end };
+                    classify(writer, pair, is_idle)
                 }
                 None if is_unrelated => Verdict::Orphan,
                 Some(None) if is_unrelated && !has_snapshots()?.is_empty() => Verdict::Orphan,

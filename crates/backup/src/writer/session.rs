@@ -74,8 +74,8 @@ impl WriterSession {
         self.stored_marker.is_some()
     }
 
-    /// The log index before which files may be deleted now, given that those before `oldest` have
-    /// expired.
+    /// Returns the deletion cutoff: files below this log index may be deleted now. Files below
+    /// `oldest` have expired.
     ///
     /// Readers report a deleted snapshot as missing while the stored marker lists it, so the marker
     /// is replaced first. The exception is a full destination, which needs the deletions before it

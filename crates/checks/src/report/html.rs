@@ -19,7 +19,8 @@ const LOGO: &str = "<svg viewBox=\"0 0 32 32\" aria-hidden=\"true\"><path fill=\
     stroke-width=\"1.6\" d=\"M11 11q1 7 5 11.5M21 11q-1 7-5 11.5\"/><path fill=\"none\" \
     stroke=\"#4aa8b8\" stroke-width=\"2\" stroke-linecap=\"round\" \
     d=\"M2 28q3.5-3 7 0t7 0 7 0 7 0\"/></svg>";
-const CHECKMARK_ICON: &str = "<span class=\"mark done\"><svg viewBox=\"0 0 16 16\" aria-hidden=\"true\">\
+const CHECKMARK_ICON: &str = "<span class=\"mark done\">\
+    <svg viewBox=\"0 0 16 16\" aria-hidden=\"true\">\
     <path d=\"M3 8.5l3.2 3L13 4.5\"/></svg></span>";
 
 /// A font to embed, in WOFF2 format.

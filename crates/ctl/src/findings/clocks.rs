@@ -9,9 +9,9 @@ use super::warnings::{Warning, warning};
 
 /// The tolerated clock skew, as in etcd.
 const MAX_SKEW_MS: u64 = 1_000;
-const CLOCK_SKEW_ADVICE: &str = "Check time synchronization, for example with timedatectl. Leases and \
-                      elections do not depend on wall-clock time, but certificates, JWTs, logs and \
-                      revision timestamps do.";
+const CLOCK_SKEW_ADVICE: &str = "Check time synchronization, for example with timedatectl. Leases \
+    and elections do not depend on wall-clock time, but certificates, JWTs, logs and revision \
+    timestamps do.";
 
 /// Each member's clock offset, as measured by the member that has measurements for the most peers.
 fn clock_offsets(observation: &Observation) -> BTreeMap<u64, i64> {

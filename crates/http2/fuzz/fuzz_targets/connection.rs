@@ -226,6 +226,6 @@ fuzz_target!(|input: &[u8]| {
     while run.write(usize::MAX) > 0 {}
     assert!(run.written.is_empty(), "the output ends within a frame");
     if run.knows_windows && !run.has_failed {
-        assert!(run.keys.iter().all(|key| run.server.waiting(*key) == 0), "data is left behind");
+        assert!(run.keys.iter().all(|key| run.server.queued_bytes(*key) == 0), "data is left behind");
     }
 });

@@ -40,7 +40,9 @@ fn connections_begin_with_the_preface_and_settings() {
 #[test]
 fn connection_errors_close_the_connection() {
     use Reason::*;
-    let open = || (HEADERS, END_HEADERS, 1, REQUEST_HEADER_BLOCK.to_vec());
+    let headers = |flags, stream| (HEADERS, flags, stream, REQUEST_HEADER_BLOCK.to_vec());
+    let setting = |id, value| (SETTINGS, 0, 0, encode_setting(id, value));
+    let open = || headers(END_HEADERS, 1);
     let data = |length| (DATA, 0, 1, vec![0; length]);
     for (rule, frames, reason) in [
         ("4.2 a frame is too large", vec![open(), data(20_001)], FrameSizeError),
@@ -51,22 +53,14 @@ fn connection_errors_close_the_connection() {
         ),
         (
             "4.3 another frame within a block",
-            vec![(HEADERS, 0, 1, REQUEST_HEADER_BLOCK.to_vec()), (PING, 0, 0, vec![0; 8])],
+            vec![headers(0, 1), (PING, 0, 0, vec![0; 8])],
             ProtocolError,
         ),
         ("5.1 data for an idle stream", vec![data(1)], ProtocolError),
         ("5.1 a reset of an idle stream", vec![(RST_STREAM, 0, 1, vec![0; 4])], ProtocolError),
         ("5.1 a window of an idle stream", vec![(WINDOW_UPDATE, 0, 1, vec![1; 4])], ProtocolError),
-        (
-            "5.1.1 an even number",
-            vec![(HEADERS, NO_BODY_FLAGS, 2, REQUEST_HEADER_BLOCK.to_vec())],
-            ProtocolError,
-        ),
-        (
-            "5.1.1 a lower number",
-            vec![(HEADERS, NO_BODY_FLAGS, 3, REQUEST_HEADER_BLOCK.to_vec()), open()],
-            ProtocolError,
-        ),
+        ("5.1.1 an even number", vec![headers(NO_BODY_FLAGS, 2)], ProtocolError),
+        ("5.1.1 a lower number", vec![headers(NO_BODY_FLAGS, 3), open()], ProtocolError),
         ("6.1 data for the connection", vec![(DATA, 0, 0, vec![1])], ProtocolError),
         ("6.1 too much padding", vec![open(), (DATA, PADDED, 1, vec![2, 0])], ProtocolError),
         (
@@ -74,11 +68,7 @@ fn connection_errors_close_the_connection() {
             vec![(HEADERS, NO_BODY_FLAGS | PADDED, 1, vec![9; 3])],
             ProtocolError,
         ),
-        (
-            "6.2 headers for the connection",
-            vec![(HEADERS, NO_BODY_FLAGS, 0, REQUEST_HEADER_BLOCK.to_vec())],
-            ProtocolError,
-        ),
+        ("6.2 headers for the connection", vec![headers(NO_BODY_FLAGS, 0)], ProtocolError),
         ("6.3 a priority of the connection", vec![(PRIORITY, 0, 0, vec![0; 5])], ProtocolError),
         ("6.3 a priority of another size", vec![(PRIORITY, 0, 1, vec![0; 4])], FrameSizeError),
         ("6.4 a reset of the connection", vec![(RST_STREAM, 0, 0, vec![0; 4])], ProtocolError),
@@ -86,18 +76,10 @@ fn connection_errors_close_the_connection() {
         ("6.5 settings of a stream", vec![(SETTINGS, 0, 1, vec![])], ProtocolError),
         ("6.5 an answer with content", vec![(SETTINGS, ACK, 0, vec![0; 6])], FrameSizeError),
         ("6.5 part of a setting", vec![(SETTINGS, 0, 0, vec![0; 7])], FrameSizeError),
-        (
-            "6.5.2 a push that is no yes or no",
-            vec![(SETTINGS, 0, 0, encode_setting(2, 2))],
-            ProtocolError,
-        ),
-        (
-            "6.5.2 a large window",
-            vec![(SETTINGS, 0, 0, encode_setting(4, 1 << 31))],
-            FlowControlError,
-        ),
-        ("6.5.2 a small frame", vec![(SETTINGS, 0, 0, encode_setting(5, 16_383))], ProtocolError),
-        ("6.5.2 a large frame", vec![(SETTINGS, 0, 0, encode_setting(5, 1 << 24))], ProtocolError),
+        ("6.5.2 a push that is no yes or no", vec![setting(2, 2)], ProtocolError),
+        ("6.5.2 a large window", vec![setting(4, 1 << 31)], FlowControlError),
+        ("6.5.2 a small frame", vec![setting(5, 16_383)], ProtocolError),
+        ("6.5.2 a large frame", vec![setting(5, 1 << 24)], ProtocolError),
         ("6.6 a push", vec![(PUSH_PROMISE, END_HEADERS, 1, vec![0; 9])], ProtocolError),
         ("6.7 a ping of a stream", vec![(PING, 0, 1, vec![0; 8])], ProtocolError),
         ("6.7 a ping of another size", vec![(PING, 0, 0, vec![0; 7])], FrameSizeError),
@@ -111,20 +93,13 @@ fn connection_errors_close_the_connection() {
         ),
         (
             "6.9.2 a stream's window overflows",
-            vec![
-                open(),
-                (WINDOW_UPDATE, 0, 1, vec![127; 4]),
-                (SETTINGS, 0, 0, encode_setting(4, 1 << 30)),
-            ],
+            vec![open(), (WINDOW_UPDATE, 0, 1, vec![127; 4]), setting(4, 1 << 30)],
             FlowControlError,
         ),
         ("6.10 no block to continue", vec![(CONTINUATION, 0, 1, vec![])], ProtocolError),
         (
             "6.10 another stream's block",
-            vec![
-                (HEADERS, 0, 1, REQUEST_HEADER_BLOCK.to_vec()),
-                (CONTINUATION, END_HEADERS, 3, vec![]),
-            ],
+            vec![headers(0, 1), (CONTINUATION, END_HEADERS, 3, vec![])],
             ProtocolError,
         ),
     ] {

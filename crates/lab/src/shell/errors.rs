@@ -3,19 +3,18 @@
 
 use super::COMMANDS_MAX;
 
-pub(super) const UNSUPPORTED_PIPE: &str = "this terminal supports pipes (|) only into grep, egrep, head, \
-                               tail, wc, cut and awk. If the | is part of a value, put the value \
-                               in single quotes.";
+pub(super) const UNSUPPORTED_PIPE: &str = "this terminal supports pipes (|) only into grep, egrep, \
+    head, tail, wc, cut and awk. If the | is part of a value, put the value in single quotes.";
 pub(super) const UNSUPPORTED_OR_OPERATOR: &str =
     "this terminal does not support ||. Run the commands one at a time.";
-pub(super) const UNSUPPORTED_REDIRECTION: &str = "this terminal has no files to redirect to or from (> and \
-    <). Remove the redirection. If the character is part of a value, put the value in single \
-    quotes.";
-pub(super) const INVALID_SUBSTITUTION: &str = "a $(…) or `…` is not closed, or contains a command that \
-    this terminal does not have. If it is part of a value, put the value in single quotes.";
+pub(super) const UNSUPPORTED_REDIRECTION: &str = "this terminal has no files to redirect to or \
+    from (> and <). Remove the redirection. If the character is part of a value, put the value in \
+    single quotes.";
+pub(super) const INVALID_SUBSTITUTION: &str = "a $(…) or `…` is not closed, or contains a command \
+    that this terminal does not have. If it is part of a value, put the value in single quotes.";
 pub(super) const NESTING_TOO_DEEP: &str = "$(…) is nested too deeply. Use variables.";
-pub(super) const UNSUPPORTED_V2_API: &str = "ETCDCTL_API=2 selects etcd's old API, which is not available. \
-                                  Use the v3 commands, such as put and get.";
+pub(super) const UNSUPPORTED_V2_API: &str = "ETCDCTL_API=2 selects etcd's old API, which is not \
+    available. Use the v3 commands, such as put and get.";
 pub(super) const TRUNCATED_TXN: &str = "the transaction ends after its comparisons. Paste it \
                                   together with its requests, or type txn alone and then its \
                                   lines.";

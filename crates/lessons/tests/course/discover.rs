@@ -23,7 +23,7 @@ fn without_randomness_the_vote_splits_until_the_trial_times_out() {
 }
 
 #[test]
-fn a_trial_is_repeatable_and_its_link_starts_before_the_election() {
+fn a_trial_is_deterministic_and_its_permalink_replays_the_election() {
     let election = run_election_trial(30, 1);
     assert_eq!(election, run_election_trial(30, 1));
     let (winner, round) = (election.winner.unwrap(), election.rounds.last().unwrap());

@@ -20,7 +20,8 @@ use super::staging::STAGING_DIR;
 
 /// Every release recognises a placeholder by this first line.
 const PLACEHOLDER: &str = "This file is a placeholder of Coracle and contains no data.\n";
-const PLACEHOLDER_EXPLANATION: &str = "It keeps etcd from starting on this directory. Do not remove it.\n\
+const PLACEHOLDER_EXPLANATION: &str = "It keeps etcd from starting on this directory. \
+    Do not remove it.\n\
     To make a backup: etcdctl snapshot save FILE\n\
     To go back to etcd: coracle utl to-etcd --data-dir DIRECTORY\n";
 

@@ -21,10 +21,9 @@ use super::etcd_records::{
 
 /// The name of the first file of etcd's WAL.
 pub(super) const FIRST_WAL_FILE_NAME: &str = "0000000000000000-0000000000000000.wal";
-pub(super) const UNFINISHED_CHANGE_ERROR: &str = "the member stopped during a membership, user or role \
-                                            change. Run it with its cluster until it has caught \
-                                            up, and stop it again. If a majority is already \
-                                            converted, start etcd there, and replace this member";
+pub(super) const UNFINISHED_CHANGE_ERROR: &str = "the member stopped during a membership, user or \
+    role change. Run it with its cluster until it has caught up, and stop it again. If a majority \
+    is already converted, start etcd there, and replace this member";
 
 pub(super) struct EtcdRaftEncoder<'a> {
     pub(super) identity: MemberIdentity,

@@ -39,7 +39,7 @@ pub(super) fn encode(id: u64, kind: FrameKind, message: &impl Message) -> Option
         return None;
     }
     let mut buffer = BytesMut::with_capacity(4 + length);
-    buffer.put_u32(u32::try_from(length).expect("MAX_FRAME is far below 4 GiB"));
+    buffer.put_u32(u32::try_from(length).expect("MAX_FRAME_BYTES is far below 4 GiB"));
     buffer.put_u64(id);
     buffer.put_u8(kind as u8);
     message.encode(&mut buffer).expect("a BytesMut has room for what was just measured");

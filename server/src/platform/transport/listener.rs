@@ -226,7 +226,8 @@ where
                         traffic.status.record_established(ends, release_of(theirs));
                         open.get_or_insert_with(|| traffic.open_connections.open());
                         *known = Some(traffic.clone());
-                        diverted = theirs.answers_requests.then(|| self.reverse_channels.register(from));
+                        diverted =
+                            theirs.answers_requests.then(|| self.reverse_channels.register(from));
                     }
                     traffic.record_received(request.payload.len());
                     if request.kind == FrameKind::Response {

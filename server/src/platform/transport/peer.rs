@@ -325,7 +325,8 @@ impl Dialler {
                         if frame.kind != FrameKind::Request {
                             calls.complete(frame.id, frame::decode(frame.payload)?);
                         } else if !self.hello.answers_requests {
-                            return Err(frame::invalid_data_error("an unexpected request".to_owned()));
+                            let text = "an unexpected request".to_owned();
+                            return Err(frame::invalid_data_error(text));
                         } else if pending_responses.len() < MAX_IN_FLIGHT {
                             let request = frame::decode(frame.payload)?;
                             let response = self.reverse_channels.handle(self.hello.to, request);

@@ -34,6 +34,7 @@ impl Cluster {
     ) -> Vec<Action> {
         let amount = fault.amount;
         let network = |change| vec![Action::Network(change)];
+        let disk = |disk_fault| vec![Action::Fault(node, disk_fault)];
         let each =
             |action: &dyn Fn(NodeNumber) -> Action| others.iter().copied().map(action).collect();
         let slow = NetworkChange { delay_ms: Some(amount.into()), ..Default::default() };
@@ -51,10 +52,8 @@ impl Cluster {
                 let millis = self.settings.election_ms * amount / 1_000;
                 vec![Action::ElectionTimeout(node, millis), Action::Crash(node)]
             }
-            FaultKind::PowerLoss | FaultKind::Blackout => {
-                vec![Action::Fault(node, DiskFault::PowerLoss(amount))]
-            }
-            FaultKind::DiskError => vec![Action::Fault(node, DiskFault::DiskError(amount))],
+            FaultKind::PowerLoss | FaultKind::Blackout => disk(DiskFault::PowerLoss(amount)),
+            FaultKind::DiskError => disk(DiskFault::DiskError(amount)),
             FaultKind::FullDisk => vec![Action::FillDisk(node, true)],
             FaultKind::SlowDisk => vec![Action::SlowDisk(node, amount.into())],
             FaultKind::SlowBackend => {
@@ -89,9 +88,9 @@ impl Cluster {
             FaultKind::AddNode => vec![Action::AddNode(true)],
             FaultKind::RemoveNode => vec![Action::RemoveNode(node)],
             FaultKind::LoseDisk => vec![Action::LoseDisk(node)],
-            FaultKind::PutBack => vec![Action::Fault(node, DiskFault::KeepCopy)],
-            FaultKind::FlipBit => vec![Action::Fault(node, DiskFault::FlipBit(amount))],
-            FaultKind::Damage => vec![Action::Fault(node, corruption(amount))],
+            FaultKind::PutBack => disk(DiskFault::KeepCopy),
+            FaultKind::FlipBit => disk(DiskFault::FlipBit(amount)),
+            FaultKind::Damage => disk(corruption(amount)),
             FaultKind::DamageLog => vec![Action::CorruptLog(node)],
             FaultKind::TearLog => vec![Action::TearLog(node)],
             FaultKind::HungDisk => vec![Action::HangDisk(node, hung_files(amount))],

@@ -242,8 +242,11 @@ fn footer(data: &ChartData, selected: u64) -> Html {
             <span>{ text::HOVER_HINT }</span>
             { widgets::arrow_link(&clients, text::CLIENTS_AT_TIME) }
             { widgets::arrow_link(&changes, text::CHANGES_AT_TIME) }
-            if let Some(zoom) = PERIOD_OPTIONS_SECS.into_iter().rfind(|period| *period < data.period_secs()) {
-                { widgets::arrow_link(&data.location_for_period(selected + zoom * 500, zoom), text::ZOOM_IN) }
+            if let Some(zoom) =
+                PERIOD_OPTIONS_SECS.into_iter().rfind(|period| *period < data.period_secs())
+            {
+                { widgets::arrow_link(&data.location_for_period(selected + zoom * 500, zoom),
+                    text::ZOOM_IN) }
             }
             if axis.until < now_ms {
                 { widgets::arrow_link(&data.location_for_period(now_ms, data.period_secs()), NOW) }

@@ -34,7 +34,8 @@ pub(super) fn ConnectedCallers(Props { location, can_write }: &Props) -> Html {
         table(location, &exchange.response, may_disconnect.then_some(&onoutcome))
     });
     html! {
-        <section class="box is-wide" aria-label={text::CONNECTED_CALLERS_TITLE} data-testid="connected">
+        <section class="box is-wide" aria-label={text::CONNECTED_CALLERS_TITLE}
+            data-testid="connected">
             <h2>{ text::CONNECTED_CALLERS_TITLE }</h2>
             { widgets::poll_error(polled.error.as_ref()) }
             if let Some(outcome) = &*outcome { { widgets::status(outcome) } }
@@ -95,7 +96,9 @@ fn row(
                 if !state.rule.is_empty() { <small {class}>{ text::describe_limit(state) }</small> }
             </th>
             { for text::COUNT_COLUMNS.into_iter().zip(counts).map(cell) }
-            if let Some(onoutcome) = onoutcome { <td>{ disconnect_button(&state.who, onoutcome) }</td> }
+            if let Some(onoutcome) = onoutcome {
+                <td>{ disconnect_button(&state.who, onoutcome) }</td>
+            }
         </tr>
     }
 }

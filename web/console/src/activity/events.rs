@@ -113,7 +113,9 @@ pub(super) fn EventList(Props { events, location, is_restricted, onselect }: &Pr
             <ol class="occurrences">{ for shown.iter().take(EVENTS_MAX).map(item) }</ol>
             if shown.is_empty() { { widgets::muted_text(text::NO_EVENTS) } }
             if *is_restricted { { widgets::permission_notice(text::DELETIONS_HIDDEN) } }
-            if shown.len() > EVENTS_MAX { { widgets::muted_text(&text::latest_events(EVENTS_MAX)) } }
+            if shown.len() > EVENTS_MAX {
+                { widgets::muted_text(&text::latest_events(EVENTS_MAX)) }
+            }
         </>
     };
     widgets::section("events", text::EVENTS, content)

@@ -38,7 +38,9 @@ pub(super) fn watches_table(location: &Location, all: &MemberResponses<Clients>)
                 <td data-label={text::SENT_COLUMN}>
                     { strings::format_size(watch.sent_bytes) }
                     if watch.behind_seconds > 0 {
-                        <small class="is-bad">{ text::lag_duration_label(watch.behind_seconds) }</small>
+                        <small class="is-bad">
+                            { text::lag_duration_label(watch.behind_seconds) }
+                        </small>
                     }
                 </td>
             </tr>

@@ -80,7 +80,9 @@ pub(super) fn render(axis: Axis, events: &[&TimelineEvent]) -> Html {
                         { event_icon(&event.kind) }
                         <b>{ text::marker_label(event) }</b>
                         <time>{ browser::format_hour_minute(event.at_ms) }</time>
-                        if other_event_count > 0 { <small>{ text::more_events(other_event_count) }</small> }
+                        if other_event_count > 0 {
+                            <small>{ text::more_events(other_event_count) }</small>
+                        }
                     </span>
                 </div>
             </>

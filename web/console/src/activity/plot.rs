@@ -167,7 +167,8 @@ impl Chart {
             |LabelPosition { index, left_percent: left, top_percent: percent }: &LabelPosition| {
                 let line = &self.plot.lines[*index];
                 html! {
-                    <span class={classes!("plot-name", series_class(*index))} title={line.name.clone()}
+                    <span class={classes!("plot-name", series_class(*index))}
+                        title={line.name.clone()}
                         style={format!("left:{left:.1}%;top:{percent:.1}%")}>{ &line.label }</span>
                 }
             };
@@ -181,7 +182,8 @@ impl Chart {
             <>
                 <>{ for self.scale.ticks.iter().map(tick) }</>
                 if let Some(limit) = limit {
-                    { positioned("plot-limit-name", self.scale.y_percent(limit.value), &limit.label) }
+                    { positioned("plot-limit-name", self.scale.y_percent(limit.value),
+                        &limit.label) }
                 }
                 <>{ for positions.iter().map(name) }</>
             </>

@@ -69,7 +69,8 @@ async fn preview(api: &Api, file: &File, report: &Callback<String>) -> Result<Ht
     let changed = steps.len();
     Ok(html! {
         <Preview plan={Rc::new(Plan { source: Source::File, steps })} can_write=true>
-            { muted_text(&text::file_summary(&file.name(), count, count - changed - too_large.len())) }
+            { muted_text(&text::file_summary(&file.name(), count,
+                count - changed - too_large.len())) }
             if !too_large.is_empty() {
                 { widgets::error_message(Some(&text::too_large(too_large.len(), max_bytes))) }
                 { widgets::truncated_key_list(too_large.iter().map(|it| widgets::key(&it.key))) }

@@ -54,7 +54,8 @@ pub(super) fn Preview(Props { plan, can_write, children }: &Props) -> Html {
         groups.push(html! {
             <div class="stack">
                 { checkbox(&label, is_selected, choose) }
-                { widgets::truncated_key_list(steps.iter().map(|step| step_item(plan.source, step))) }
+                { widgets::truncated_key_list(
+                    steps.iter().map(|step| step_item(plan.source, step))) }
             </div>
         });
         selected_labels.extend(is_selected.then_some(label));

@@ -151,7 +151,11 @@ fn multi_key_details(change: &PastChange) -> Html {
         |history_tab| Location::at_revision(&change.prefix, change.revision - 1, history_tab);
     let more = (change.puts + change.deletions).saturating_sub(change.keys.len() as u64);
     let item = |key: &Data| {
-        html! { <Details summary={widgets::key(key)}>{ single_key_details(key, change.revision) }</Details> }
+        html! {
+            <Details summary={widgets::key(key)}>
+                { single_key_details(key, change.revision) }
+            </Details>
+        }
     };
     html! {
         <>

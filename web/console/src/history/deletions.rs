@@ -39,7 +39,8 @@ fn item(change: &PastChange) -> Html {
         <li key={before(HistoryTab::Undo).fragment()}>
             <div class="actions">
                 <span>
-                    { text::deletion_summary(change) }<small>{ text::revision_range(change) }</small>
+                    { text::deletion_summary(change) }
+                    <small>{ text::revision_range(change) }</small>
                 </span>
                 <div class="actions">
                     if has_prefix {

@@ -98,7 +98,9 @@ fn List(ListProps { location }: &ListProps) -> Html {
             <div class="tools">
                 { breadcrumbs(&location.prefix) }
                 if let Some(list) = &polled.value {
-                    <span class="faint" data-testid="key-count">{ text::key_count(list.count) }</span>
+                    <span class="faint" data-testid="key-count">
+                        { text::key_count(list.count) }
+                    </span>
                 }
                 <a href={Location::new(View::Changes, &location.prefix).fragment()}>
                     { text::FOLLOW }

@@ -187,7 +187,9 @@ pub(super) fn Editor(Props { name, base, onclose }: &Props) -> Html {
                     oninput={input(|it| &mut it.value)} />
             </label>
             if draft.is_escaped { <p class="faint">{ text::ESCAPING_HINT }</p> }
-            if let Some(conflicting) = draft.conflicting_value() { { conflict_notice(conflicting.as_ref()) } }
+            if let Some(conflicting) = draft.conflicting_value() {
+                { conflict_notice(conflicting.as_ref()) }
+            }
             { widgets::error_message(draft.error.as_deref()) }
             <div class="actions">
                 <button class="primary" data-testid="save" disabled={draft.is_saving}>

@@ -32,7 +32,9 @@ pub(super) fn NewLease() -> Html {
                         ref={ttl} />
                 </label>
             </Form>
-            if let Some(lease) = &*granted { { widgets::status(&text::lease_granted_message(lease)) } }
+            if let Some(lease) = &*granted {
+                { widgets::status(&text::lease_granted_message(lease)) }
+            }
         </div>
     }
 }

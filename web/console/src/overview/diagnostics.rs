@@ -32,7 +32,9 @@ pub(super) fn slow_requests(observation: &Observation) -> Html {
         };
         html! {
             <tr>
-                <td>{ text::time_ago(observation.cluster.now_ms.saturating_sub(request.at_ms)) }</td>
+                <td>
+                    { text::time_ago(observation.cluster.now_ms.saturating_sub(request.at_ms)) }
+                </td>
                 <td>
                     { &request.method }{ " " }
                     if let Some(key) = &request.key {

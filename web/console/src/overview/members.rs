@@ -145,7 +145,10 @@ fn totals(observation: &Observation) -> Html {
                 if reporting < all { { text::partial_suffix(reporting, all) } }
             </span>
             <span>{ highlight_if(text::alarms(&alarms), !alarms.is_empty()) }</span>
-            <span>{ highlight_if(text::certificate_expiry(left), left.is_some_and(|left| left <= 0)) }</span>
+            <span>
+                { highlight_if(text::certificate_expiry(left),
+                    left.is_some_and(|left| left <= 0)) }
+            </span>
         </footer>
     }
 }

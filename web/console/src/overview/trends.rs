@@ -171,7 +171,8 @@ pub(super) fn cards(
         <div class="figure-cards">
             { card("requests", requests, stats::request_rate_stat(observation), &charts.requests) }
             { card("time", time, stats::request_latency_stat(observation), &charts.latency) }
-            { card("size", link(Tab::Store, text::SIZE), stats::db_size_stat(observation), &charts.size) }
+            { card("size", link(Tab::Store, text::SIZE), stats::db_size_stat(observation),
+                &charts.size) }
             { card("backup", text::BACKUP.into(), stats::backup_lag_stat(observation), &lag_chart) }
         </div>
     }

@@ -22,8 +22,8 @@ pub(crate) const READ_ONLY: &str =
     "This console is read-only. Start it with --console-write to allow edits.";
 pub(crate) const BACK: &str = "Back to the list";
 pub(crate) const NO_KEY: &str = "This key does not currently exist.";
-pub(crate) const ESCAPING_HINT: &str = "Not plain text: \\xNN is a byte, \\r a carriage return, and \\\\ \
-                                  a backslash.";
+pub(crate) const ESCAPING_HINT: &str = "Not plain text: \\xNN is a byte, \\r a carriage return, \
+                                        and \\\\ a backslash.";
 pub(crate) const BAD_ESCAPE: &str = "A backslash must start one of \\\\, \\r or \\xNN.";
 pub(crate) const EMPTY_KEY: &str = "The key must not be empty.";
 pub(crate) const NEW_KEY: &str = "New key";

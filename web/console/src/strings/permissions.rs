@@ -7,8 +7,8 @@ use coracle_api::console::{
 
 pub(crate) const SLOW_REQUESTS_RESTRICTED: &str =
     "Only the root role sees the keys and callers of slow requests.";
-pub(crate) const FINDINGS_RESTRICTED: &str = "Without the root role, you see no findings about other \
-                                   callers, no deletions, and only the keys that you can read.";
+pub(crate) const FINDINGS_RESTRICTED: &str = "Without the root role, you see no findings about \
+    other callers, no deletions, and only the keys that you can read.";
 
 /// The message that replaces etcd's generic "permission denied" when a request to `route` is
 /// rejected.

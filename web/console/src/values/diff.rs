@@ -33,6 +33,7 @@ impl DiffSide {
 
 #[derive(Clone, Properties, PartialEq)]
 pub(crate) struct Props {
+    /// The key whose values are compared. Yew reserves the property name `key`.
     pub(crate) name: Data,
     pub(crate) from: DiffSide,
     pub(crate) to: DiffSide,

@@ -63,7 +63,8 @@ pub(crate) fn TeachersPage() -> Html {
                 </div>
             </div>
             { section(strings::LECTURE.title, strings::PLAN_INTRO, plan) }
-            { section(strings::DEMOS_HEADING, strings::DEMOS_INTRO, links(&strings::DEMONSTRATIONS)) }
+            { section(strings::DEMOS_HEADING, strings::DEMOS_INTRO,
+                links(&strings::DEMONSTRATIONS)) }
             { section(strings::AFTER_LECTURE_HEADING, strings::AFTER_LECTURE_INTRO,
                 links(&[strings::HOMEWORK, strings::GRADE])) }
         </div>

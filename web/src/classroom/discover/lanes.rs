@@ -57,7 +57,9 @@ pub(super) fn draw(election: &Election) -> Html {
                 <>{ for (1..=NODES).map(|node| lanes.lane(node)) }</>
                 { lanes.axis() }
             </svg>
-            <ol class="election-terms">{ for strings::term_lines(election).into_iter().map(term) }</ol>
+            <ol class="election-terms">
+                { for strings::term_lines(election).into_iter().map(term) }
+            </ol>
         </>
     }
 }
@@ -90,7 +92,8 @@ impl ElectionLanes<'_> {
         let terms = [self.election.first_term].into_iter().chain(rounds.iter().map(|it| it.term));
         let badge = |(term, x): (u64, f64)| {
             html! {
-                <g class={classes!("sketch-term", term_class(term, true))} transform={svg_translate(x, 14.0)}>
+                <g class={classes!("sketch-term", term_class(term, true))}
+                    transform={svg_translate(x, 14.0)}>
                     <rect x="-13" y="-10" width="26" height="20" rx="10" />
                     <text>{ short_term(term) }</text>
                 </g>
@@ -104,7 +107,8 @@ impl ElectionLanes<'_> {
         let class =
             classes!(has_won.then_some("has-won"), (node == FIRST_LEADER).then_some("is-crashed"));
         html! {
-            <g {class} transform={svg_translate(0.0, FIRST_LANE_Y + LANE_PITCH * f64::from(node - 1))}>
+            <g {class}
+                transform={svg_translate(0.0, FIRST_LANE_Y + LANE_PITCH * f64::from(node - 1))}>
                 <circle class="lane-node" cx="12" r="11" />
                 { svg_text("lane-number", 12.0, 0.0, node.to_string()) }
                 if node == FIRST_LEADER {
@@ -131,7 +135,10 @@ impl ElectionLanes<'_> {
         };
         let term = |term: u64, at_ms| from(classes!("lane-term", term_class(term, true)), at_ms);
         let campaigns = votes.iter().filter(|(_, vote)| vote.candidate == node).map(|(_, vote)| {
-            html! { <circle class="lane-campaign" transform={svg_translate(self.x(vote.at_ms), 0.0)} r="5" /> }
+            html! {
+                <circle class="lane-campaign"
+                    transform={svg_translate(self.x(vote.at_ms), 0.0)} r="5" />
+            }
         });
         let won = winner.filter(|winner| winner.node == node);
         let first = votes.first().map(|(_, vote)| {
@@ -160,7 +167,8 @@ impl ElectionLanes<'_> {
         let middle = LANE_LEFT_X.midpoint(LANE_RIGHT_X);
         html! {
             <g transform={svg_translate(0.0, FIRST_LANE_Y + LANE_PITCH * f64::from(NODES) - 16.0)}>
-                <path class="lane-axis" d={format!("M{LANE_LEFT_X} 4V0H{LANE_RIGHT_X}v4M{middle} 0v4")} />
+                <path class="lane-axis"
+                    d={format!("M{LANE_LEFT_X} 4V0H{LANE_RIGHT_X}v4M{middle} 0v4")} />
                 { svg_text("is-middle", LANE_LEFT_X, 14.0, "0".into()) }
                 { svg_text("is-middle", middle, 14.0, (self.span_ms / 2.0).to_string()) }
                 { svg_text("is-end", LANE_RIGHT_X, 14.0, strings::millis(self.span_ms as u32)) }

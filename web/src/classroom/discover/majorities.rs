@@ -128,7 +128,10 @@ fn group_picker(puzzle: &Puzzle, on: ClickHandler) -> Html {
         };
         html! {
             <div class={classes!("seats", if side == GroupId::A { "is-a" } else { "is-b" })}>
-                <b>{ strings::group(side) }<small>{ strings::selection_count(puzzle, side) }</small></b>
+                <b>
+                    { strings::group(side) }
+                    <small>{ strings::selection_count(puzzle, side) }</small>
+                </b>
                 { for (1..=puzzle.cluster_size).map(seat) }
             </div>
         }
@@ -162,7 +165,11 @@ fn smallest_overlaps(puzzle: &Puzzle) -> Html {
             </li>
         }
     };
-    html! { <ol class="overlaps" data-testid="findings">{ for (1..=puzzle.cluster_size).map(row) }</ol> }
+    html! {
+        <ol class="overlaps" data-testid="findings">
+            { for (1..=puzzle.cluster_size).map(row) }
+        </ol>
+    }
 }
 
 fn answer_controls(puzzles: &Puzzles, on: ClickHandler) -> Html {

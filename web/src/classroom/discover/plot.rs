@@ -84,7 +84,8 @@ pub(super) fn draw(trials: &Trials, on_pick: &Callback<u64>) -> Html {
         <div class="cdf">
             <span class="cdf-title" aria-hidden="true">{ strings::Y_AXIS }</span>
             <div id={AREA_ID} class="cdf-area" role="slider" tabindex="0" data-scrubs=""
-                aria-label={strings::ELECTION_PICKER_LABEL} aria-orientation="vertical" aria-valuemin="1"
+                aria-label={strings::ELECTION_PICKER_LABEL}
+                aria-orientation="vertical" aria-valuemin="1"
                 aria-valuemax={bars.len().max(1).to_string()}
                 aria-valuenow={(shown.unwrap_or(0) + 1).to_string()}
                 aria-valuetext={shown.map(|rank| strings::aria_label(bars[rank]))}
@@ -99,7 +100,9 @@ pub(super) fn draw(trials: &Trials, on_pick: &Callback<u64>) -> Html {
                 </svg>
                 <div aria-hidden="true">
                     { ticks() }
-                    if let Some(rank) = shown { <i style={position_style(x(bars[rank]), y(rank))} /> }
+                    if let Some(rank) = shown {
+                        <i style={position_style(x(bars[rank]), y(rank))} />
+                    }
                     <>{ for labels.into_iter().map(label) }</>
                 </div>
             </div>

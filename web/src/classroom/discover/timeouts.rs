@@ -50,7 +50,9 @@ pub(super) fn Timeouts(props: &ExperimentProps) -> Html {
                     <p>{ strings::HOW_TO_READ }</p>
                 }
                 <p class="hidden" role="status">
-                    if trials.is_complete() { { strings::summary(trials.count_with_split_votes()) } }
+                    if trials.is_complete() {
+                        { strings::summary(trials.count_with_split_votes()) }
+                    }
                 </p>
                 { plot::draw(&trials, &change.reform(TrialsMsg::Pick)) }
             </section>

@@ -49,9 +49,13 @@ pub(crate) fn ClientShape(props: &Props) -> Html {
             <rect x="-16" y="-16" width="32" height="32" rx="8" />
             <path d="M0 -10a4 4 0 1 1 -.01 0M-9 10a9 7 0 0 1 18 0" />
             if view.condition != Condition::Up { { badge(&view.condition, BADGE_OFFSET) } }
-            <text x={geometry.text_shift_to_fit(at.x, &name).to_string()} y="27">{ &name }{ " " }</text>
+            <text x={geometry.text_shift_to_fit(at.x, &name).to_string()} y="27">
+                { &name }{ " " }
+            </text>
             if has_details {
-                <text x={geometry.text_shift_to_fit(at.x, doing).to_string()} y="42">{ doing }{ " " }</text>
+                <text x={geometry.text_shift_to_fit(at.x, doing).to_string()} y="42">
+                    { doing }{ " " }
+                </text>
             }
         </g>
     }

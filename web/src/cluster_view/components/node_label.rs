@@ -115,7 +115,9 @@ impl NodeLabels {
             (Some(role), Some(text)) => {
                 let end = x + (role.chars().count() as f64 * 6.5 - GAP - term_width(text)) / 2.0;
                 let badge = Point { x: end + GAP + term_width(text) / 2.0, y };
-                html! { <>{ draw_name(role, Point { x: end, y }, "end") }{ draw_term(text, badge) }</> }
+                html! {
+                    <>{ draw_name(role, Point { x: end, y }, "end") }{ draw_term(text, badge) }</>
+                }
             }
             (Some(role), None) => draw_name(role, centre, "middle"),
             (None, Some(text)) => draw_term(text, centre),

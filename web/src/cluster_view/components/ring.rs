@@ -122,7 +122,8 @@ pub fn RingArea(props: &Props) -> Html {
             onpointerup={up} onpointercancel={cancel} onclick={click}>
             <Ring />
             <canvas id={MESSAGE_CANVAS_ID} data-testid="message-canvas" aria-hidden="true" />
-            <div id={MESSAGE_LABELS_ID} class="tags" aria-hidden="true" style={format!("--zoom:{zoom}")}>
+            <div id={MESSAGE_LABELS_ID} class="tags" aria-hidden="true"
+                style={format!("--zoom:{zoom}")}>
                 { for (0..MESSAGE_LABELS_MAX).map(|_| html! { <span /> }) }
             </div>
         </div>

@@ -268,8 +268,8 @@ impl OldData {
     /// cluster ID would be the same, so a member that was not restored again would rejoin and undo
     /// the restore.
     fn reject_stale_restore_command(&self, new: &FinalizedState) -> Result<()> {
-        const REMEDY: &str = "run the command here without --restore-id and --new-revision, and then \
-                           the one that it prints on all other members";
+        const REMEDY: &str = "run the command here without --restore-id and --new-revision, and \
+            then the one that it prints on all other members";
         let cluster_id = MemberIdentity::load(&new.backend)?.map(|own| own.cluster_id);
         ensure!(
             !self.has_started || cluster_id != self.cluster_id,

@@ -112,7 +112,7 @@ pub(crate) fn main(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// Fails unless the volume of the members' data has this many free bytes.
+/// Fails unless the file system of the data directories has this many free bytes.
 fn require_disk(programs: &Programs, needed: f64) -> Result<()> {
     let disk = rustix::fs::statvfs(programs.dir())?;
     let (free, needed) = (disk.f_bavail as f64 * disk.f_frsize as f64 / 1e9, needed / 1e9);

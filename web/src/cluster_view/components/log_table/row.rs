@@ -129,7 +129,8 @@ impl RowContext<'_> {
                 if let Some(end) = row.end.filter(|_| hidden > 0 && unused >= visible_count) {
                     { remark_after(count - unused, ends(end), count) }
                 } else if has_remark {
-                    { self.note_cell(count - unused..count, "log-remark is-bad", text::LOST.into()) }
+                    { self.note_cell(count - unused..count, "log-remark is-bad",
+                        text::LOST.into()) }
                 } else {
                     { for (count - unused..count).map(|column| self.empty_cell(column)) }
                 }
