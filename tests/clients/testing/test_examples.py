@@ -4,7 +4,8 @@ program."""
 import json
 import re
 
-from project import PAGE, ROOT, block, section
+import pytest
+from project import ROOT, block, section
 
 
 def test_pytest(with_wheel):
@@ -22,8 +23,10 @@ def test_node(with_binary):
     assert re.search(r"\bpass 1\n", with_binary.run(block("Node", "sh")))
 
 
-def test_first_commands(with_binary):
-    lines = PAGE.split("```console\n")[1].split("```")[0].splitlines()
+@pytest.mark.parametrize("page", ["docs/testing.md", "README.md"])
+def test_first_commands(with_binary, page):
+    sessions = re.findall(r"```console\n(.*?)```", (ROOT / page).read_text(), re.DOTALL)
+    lines = next(text for text in sessions if text.startswith("$ coracle test")).splitlines()
     first, *others = (line[2:] for line in lines if line.startswith("$ "))
     with_binary.write("typed", "\n".join(others))
     output = with_binary.run(f"exec < typed; {first}")
