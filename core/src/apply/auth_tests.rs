@@ -1,5 +1,5 @@
-//! Tests that permissions are checked in log order. `tests/auth.rs` has the full table of which
-//! request needs which permission, and runs it against real members.
+//! Tests that permissions are checked in log order. `tests/src/auth_matrix.rs` has the full table
+//! of which request needs which permission, and runs it against real members.
 
 use std::sync::Arc;
 

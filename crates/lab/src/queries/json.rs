@@ -25,7 +25,7 @@ pub mod decimal {
         D: Deserializer<'de>,
     {
         #[derive(Deserialize)]
-        #[serde(untagged)]
+        #[serde(untagged, expecting = "expected a number or a string")]
         enum StringOrNumber {
             Text(String),
             Number(i64),
