@@ -6,7 +6,6 @@
 
 use std::sync::atomic::AtomicBool;
 
-use crate::api::coraclepb::command::Request;
 use crate::api::etcdserverpb as pb;
 use crate::api::etcdserverpb::request_op::Request as OpRequest;
 use crate::limits;
@@ -14,6 +13,8 @@ use crate::notify::Notify;
 
 /// The quota cost of a lease, in bytes. LEASE-11.
 pub const LEASE_COST: u64 = 64;
+/// The quota cost of writing a key, in addition to the bytes of the key and the value.
+pub const PUT_OVERHEAD: u64 = 256;
 
 /// The quota of one member.
 pub struct Quota {
@@ -47,27 +48,18 @@ impl Quota {
         cost == 0 || self.bytes < 0 || size + cost < self.bytes.unsigned_abs()
     }
 
-    /// Checks a request that is being applied. Exceeding the quota only notifies `exceeded` and
-    /// does not fail the request, because all members must apply it.
-    pub fn check_applied(&self, size: u64, request: &Request) {
-        if !self.has_capacity(size, cost(request)) {
+    /// Checks the `cost` of an entry being applied. Exceeding the quota only notifies `exceeded`
+    /// and does not fail the request, because all members must apply it.
+    pub fn check_applied(&self, size: u64, cost: u64) {
+        if !self.has_capacity(size, cost) {
             self.exceeded.notify();
         }
     }
 }
 
-fn cost(request: &Request) -> u64 {
-    match request {
-        Request::Put(put) => put_cost(put),
-        Request::Txn(txn) => txn_cost(txn),
-        Request::LeaseGrant(_) => LEASE_COST,
-        _ => 0,
-    }
-}
-
 /// How many bytes a put may add to the backend.
 pub fn put_cost(request: &pb::PutRequest) -> u64 {
-    256 + (request.key.len() + request.value.len()) as u64
+    PUT_OVERHEAD + (request.key.len() + request.value.len()) as u64
 }
 
 /// The cost of the more expensive branch, including nested transactions; 0 if there are no puts.

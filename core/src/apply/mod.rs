@@ -45,7 +45,6 @@ use crate::api::coraclepb::{AuthCommand, Command};
 use crate::api::etcdserverpb as pb;
 use crate::api::etcdserverpb::AlarmType;
 use crate::api::etcdserverpb::alarm_request::AlarmAction;
-use crate::api::etcdserverpb::request_op::Request as OpRequest;
 use crate::auth::{AuthStore, Identity, LoadedAuth};
 use crate::backend::Backend;
 use crate::cluster::{Alarms, ClusterVersion, Members, ParseVersionError};
@@ -53,7 +52,7 @@ use crate::error::{ApplyResult, Code, Error, Fatal};
 use crate::lease::Lessor;
 use crate::lineage::Lineage;
 use crate::mvcc::{CommittedTxn, LoadedKeySpace, Store, TxnChanges};
-use crate::quota::Quota;
+use crate::quota::{self, Quota};
 use crate::timeline::{Timeline, is_backed_up};
 use crate::watch::{Hub, RevisionEvents, WatchOptions};
 
@@ -269,10 +268,11 @@ impl ReplicatedState {
     }
 
     fn execute(&self, index: u64, request: Request, is_awaited: bool) -> Result<Outcome, Fatal> {
-        if let Err(rejected) = self.check_alarms(&request) {
+        let cost = quota_cost(&request);
+        if let Err(rejected) = self.check_alarms(&request, cost) {
             return Ok(Err(rejected));
         }
-        self.quota.check_applied(self.backend.size(), &request);
+        self.quota.check_applied(self.backend.size(), cost);
         let context = ApplyContext { store: &self.store, leases: &*self.lessor, is_awaited };
         Ok(match request {
             Request::Put(request) => self.publish(put(&context, &request)?).map(Reply::Put),
@@ -338,7 +338,7 @@ impl ReplicatedState {
 
     /// Rejects requests that an active alarm forbids. This is checked at apply time because all
     /// members see the same alarms at the same entry. MNT-02, MNT-03.
-    fn check_alarms(&self, request: &Request) -> Result<(), Error> {
+    fn check_alarms(&self, request: &Request, quota_cost: u64) -> Result<(), Error> {
         if self.alarms.is_raised(AlarmType::Corrupt) {
             let rejected = matches!(
                 request,
@@ -353,15 +353,8 @@ impl ReplicatedState {
                 return Err(Error::Corrupt);
             }
         }
-        if self.alarms.is_raised(AlarmType::Nospace) {
-            let rejected = match request {
-                Request::Put(_) | Request::LeaseGrant(_) => true,
-                Request::Txn(txn) => contains_put(txn),
-                _ => false,
-            };
-            if rejected {
-                return Err(Error::NoSpace);
-            }
+        if quota_cost > 0 && self.alarms.is_raised(AlarmType::Nospace) {
+            return Err(Error::NoSpace);
         }
         Ok(())
     }
@@ -428,13 +421,14 @@ fn unknown_command_error() -> Fatal {
     Fatal::Invariant(text.to_owned())
 }
 
-/// Whether any branch of the transaction, nested ones included, puts a key.
-fn contains_put(txn: &pb::TxnRequest) -> bool {
-    txn.success.iter().chain(&txn.failure).any(|op| match &op.request {
-        Some(OpRequest::RequestPut(_)) => true,
-        Some(OpRequest::RequestTxn(nested)) => contains_put(nested),
-        _ => false,
-    })
+/// How many bytes a command may add to the backend. `NOSPACE` rejects it unless this is 0.
+pub(crate) fn quota_cost(request: &Request) -> u64 {
+    match request {
+        Request::Put(put) => quota::put_cost(put),
+        Request::Txn(txn) => quota::txn_cost(txn),
+        Request::LeaseGrant(_) => quota::LEASE_COST,
+        _ => 0,
+    }
 }
 
 /// A response header with only the revision. The member that responds fills in the rest.

@@ -7,8 +7,10 @@ use prost::Message;
 
 use super::*;
 use crate::api::coraclepb::ProtocolSet;
+use crate::api::etcdserverpb::request_op::Request as OpRequest;
 use crate::backend::{BackendOptions, BackendView};
 use crate::platform::{Disk, File, MemoryDisk};
+use crate::protocol;
 use crate::quota::Quota;
 use crate::sync::Mutex;
 
@@ -172,7 +174,7 @@ fn unsupported_protocol_version_is_fatal() {
         applier.apply(1, decode(encoded.into()))
     };
     assert_eq!(set(1).expect("every release knows it").2, Ok(Reply::ClusterVersion));
-    let Err(fatal) = set(2) else { panic!("what follows would be misread") };
+    let Err(fatal) = set(protocol::NEWEST + 1) else { panic!("what follows would be misread") };
     assert!(fatal.to_string().starts_with("the log was written by a newer release"), "{fatal}");
     assert_eq!(applier.members.protocol.get(), 1);
 }

@@ -103,7 +103,10 @@ fn a_cluster_upgrades_its_protocol_once_all_members_support_it() {
     let mut cluster = Cluster::unstarted(3);
     // The node with the older protocol must not become the leader, because it would never propose a
     // protocol upgrade.
-    cluster.config_hook = |config| config.election_timeout = Duration::from_secs(30);
+    cluster.config_hook = |config| {
+        config.election_timeout = Duration::from_secs(30);
+        config.newest_protocol = 1;
+    };
     cluster.try_start(1).expect("a node of this release");
     cluster.config_hook = |config| config.newest_protocol = 2;
     for number in 2..=3 {
