@@ -108,7 +108,8 @@ impl EtcdRaftEncoder<'_> {
     }
 }
 
-/// The command as etcd's `InternalRaftRequest`; `None` if it changes members, users or roles.
+/// The command as etcd's `InternalRaftRequest`; `None` if it has no translation, as for changes
+/// of members, users or roles.
 fn encode_request(command: &Command) -> Option<Bytes> {
     let mut data = Vec::new();
     match command.request.as_ref()? {
@@ -128,11 +129,7 @@ fn encode_request(command: &Command) -> Option<Bytes> {
         | Request::Auth(AuthCommand { request: Some(AuthRequest::Authenticate(_)) }) => {
             return Some(Bytes::new());
         }
-        Request::MemberAdd(_)
-        | Request::MemberRemove(_)
-        | Request::MemberUpdate(_)
-        | Request::MemberPromote(_)
-        | Request::Auth(_) => return None,
+        _ => return None,
     }
     // Coracle has already authorised the caller, so bypass etcd's checks with root and the highest
     // auth revision. etcd rejects requests with a stale auth revision, even those of root.
