@@ -174,3 +174,27 @@ impl Namespace {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use coracle_core::rpcs;
+
+    use super::*;
+
+    /// An RPC that is passed through unchanged would reach keys outside the namespace.
+    #[test]
+    fn every_rpc_that_names_keys_is_rewritten() {
+        const SERVICES: [&str; 4] =
+            ["etcdserverpb.KV", "etcdserverpb.Watch", "v3lockpb.Lock", "v3electionpb.Election"];
+        let namespace = Namespace(Bytes::from_static(b"app/"));
+        // Only a request that is rewritten gets decoded, and so fails on invalid protobuf.
+        let is_passed_through =
+            |name| namespace.rewrite_request(name, Bytes::from_static(b"\xff")).is_ok();
+        let passed_through: Vec<&str> = rpcs::ALL
+            .iter()
+            .filter(|rpc| SERVICES.contains(&rpc.service) && is_passed_through(rpc.name))
+            .map(|rpc| rpc.name)
+            .collect();
+        assert_eq!(passed_through, ["Compact"], "add the others to `rewrite_request`");
+    }
+}
