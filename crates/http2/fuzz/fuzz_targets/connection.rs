@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::task::{Context, Poll, Waker};
 use std::time::Instant;
 
-use coracle_http2::{HeaderBlock, Config, Connection, PREFACE, Reason, StreamKey};
+use coracle_http2::{Config, Connection, HeaderBlock, PREFACE, Reason, StreamKey};
 use libfuzzer_sys::arbitrary::{Result, Unstructured};
 use libfuzzer_sys::fuzz_target;
 
@@ -226,6 +226,9 @@ fuzz_target!(|input: &[u8]| {
     while run.write(usize::MAX) > 0 {}
     assert!(run.written.is_empty(), "the output ends within a frame");
     if run.knows_windows && !run.has_failed {
-        assert!(run.keys.iter().all(|key| run.server.queued_bytes(*key) == 0), "data is left behind");
+        assert!(
+            run.keys.iter().all(|key| run.server.queued_bytes(*key) == 0),
+            "data is left behind"
+        );
     }
 });
