@@ -1,4 +1,5 @@
-//! Generates data of a future release, with an in-process node that claims a newer protocol.
+//! Prepares tests for a newer protocol: waits until a cluster uses it, or generates the data of a
+//! future release with an in-process node that claims it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,8 +11,23 @@ use coracle_core::platform::step::{Executor, StepRuntime, StepWorker};
 use coracle_core::platform::{
     Disk, MemoryDisk, PeerTarget, Platform, Transport, TransportError, Worker,
 };
+use coracle_core::protocol;
 use coracle_core::raft::types::AsyncRuntime;
 use futures_util::future::BoxFuture;
+
+use crate::cluster::Cluster;
+use crate::wait::eventually;
+
+/// Waits until the first member of a new cluster, which starts with the oldest protocol, uses the
+/// newest. The member must log at level `info`.
+pub fn wait_for_newest_protocol(cluster: &Cluster) -> Result<()> {
+    if protocol::NEWEST == protocol::OLDEST {
+        return Ok(());
+    }
+    eventually("the newest protocol", || {
+        Ok(cluster.log(0).contains("all members know a newer protocol"))
+    })
+}
 
 /// Runs the only member of a cluster, `n1`, on `disk` until it uses `protocol`, and stops it.
 pub fn run_with_protocol(disk: &MemoryDisk, protocol: u32) -> Result<()> {

@@ -209,8 +209,8 @@ pub enum Effect {
     Read,
     /// Changes the replicated state.
     Write,
-    /// A write that can grow the data, so an edge store rejects it when its memory is full. For the
-    /// KV service, the edge decides per request instead.
+    /// A write that can grow the data, so an edge store rejects it when its memory is full. For
+    /// `Put` and `Txn`, the edge decides per request instead.
     Grow,
     /// Changes the cluster's membership, which is fixed in an edge store.
     Membership,

@@ -10,6 +10,7 @@ use coracle_core::api::etcdserverpb::*;
 use coracle_tests::auth_matrix::*;
 use coracle_tests::cluster::{Cluster, ServerKind};
 use coracle_tests::grpc::{AuthClient, KvClient, LeaseClient};
+use coracle_tests::next_release::wait_for_newest_protocol;
 use coracle_tests::subprocess::free_port;
 use coracle_tests::tls::pki::Pki;
 use coracle_tests::tls::server::Server;
@@ -32,9 +33,15 @@ async fn auth_06_etcd_has_the_same_rules() {
 async fn check_auth_matrix(kind: ServerKind) -> Result<()> {
     let console = format!("127.0.0.1:{}", free_port()?);
     let listen = format!("--listen-console-urls=http://{console}");
-    let own: &[&str] =
-        if kind == ServerKind::Coracle { &[&listen, "--console-write"] } else { &[] };
+    let own: &[&str] = if kind == ServerKind::Coracle {
+        &[&listen, "--console-write", "--log-level=info"]
+    } else {
+        &[]
+    };
     let cluster = Cluster::start_with(kind, 1, &[&FLAGS[..], own].concat())?;
+    if kind == ServerKind::Coracle {
+        wait_for_newest_protocol(&cluster)?;
+    }
     let channel = Channel::from_shared(cluster.endpoint(0))?.connect().await?;
     prepare(&channel).await?;
     let peer_url = format!("http://{}", cluster.peer_address(0));

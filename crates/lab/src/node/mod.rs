@@ -32,6 +32,7 @@ use coracle_core::logging::{self, Line};
 use coracle_core::node::{InitialClusterState, Limits, NodeConfig, Repair, StartError, StopReason};
 use coracle_core::platform::Disk;
 use coracle_core::platform::step::{Executor, StepRuntime, Tag};
+use coracle_core::protocol;
 use coracle_core::sync::Mutex;
 use coracle_core::trace::{Event, Listener, Note, StartFailure};
 use coracle_core::wal::WalOptions;
@@ -584,6 +585,8 @@ fn config(setup: &NodeSetup) -> NodeConfig {
         heartbeat_interval: Duration::from_millis(setup.heartbeat_ms.into()),
         election_timeout: Duration::from_millis(setup.election_ms.into()),
         election_jitter: tuning.election_spread_ms.map(|it| Duration::from_millis(it.into())),
+        // A protocol upgrade adds a log entry, which would change every lesson and saved link.
+        newest_protocol: protocol::OLDEST,
         redraws_election_timeout: tuning.server_timing,
         tolerates_slowness: tuning.tolerates_slowness,
         awaits_vote_sync: tuning.awaits_vote_sync,

@@ -460,7 +460,8 @@ fn a_newer_cluster_is_distinguished_from_a_corrupt_hello() {
     let ours = build_hello(None, 0, protocol::OLDEST);
     let theirs = Hello { protocol: 9, newest_protocol: 9, ..ours.clone() };
     let text = check_hello(&theirs, &ours).unwrap_err().to_string();
-    assert!(text.ends_with("supports at most 1: upgrade this member"), "{text}");
+    let advice = format!("supports at most {}: upgrade this member", protocol::NEWEST);
+    assert!(text.ends_with(&advice), "{text}");
 }
 
 #[tokio::test]

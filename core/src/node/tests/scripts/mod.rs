@@ -146,6 +146,8 @@ impl ScriptRunner {
             (config.heartbeat_interval, config.election_timeout) =
                 (parse_millis("100"), parse_millis("1000"));
             config.strict_reconfig_check = false;
+            // A protocol upgrade would add an entry to every recorded log.
+            config.newest_protocol = crate::protocol::OLDEST;
             for flag in self.flags.iter().map(String::as_str).chain(flags.iter().copied()) {
                 match flag.split_once('=') {
                     Some(("pre-vote", value)) => config.pre_vote = value.parse().unwrap(),
