@@ -568,7 +568,7 @@ async fn run(
         checked.health.initialize(&served).await;
     });
     Ok(match node.stopped().await {
-        StopReason::Fatal(reason) | StopReason::Damaged(reason) => reason,
+        StopReason::Fatal(reason) | StopReason::Corrupt(reason) => reason,
         StopReason::Removed => "the member was removed from its cluster".to_owned(),
         StopReason::Shutdown => "the member was shut down".to_owned(),
     })

@@ -201,9 +201,9 @@ async fn serve(config: Config, stop: CancellationToken, result: mpsc::Sender<Res
     _ = result.send(match server.stopped().now_or_never() {
         Some(StopReason::Removed) => Err(Error::Removed),
         Some(StopReason::Fatal(reason)) => Err(Error::Failed(reason)),
-        Some(StopReason::Shutdown | StopReason::Damaged(_)) | None => Ok(()),
+        Some(StopReason::Shutdown | StopReason::Corrupt(_)) | None => Ok(()),
     });
-    while let Some(StopReason::Damaged(_)) = stop.run_until_cancelled(server.stopped()).await {
+    while let Some(StopReason::Corrupt(_)) = stop.run_until_cancelled(server.stopped()).await {
         server = match stop.run_until_cancelled(server.restart()).await {
             Some(Ok(server)) => server,
             Some(Err(error)) => return tracing::error!(%error, "the member must stop"),

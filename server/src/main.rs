@@ -282,7 +282,7 @@ fn run(config: Config) -> Result<ExitCode> {
                 }
             };
             match exit_cause {
-                ExitCause::Node(StopReason::Damaged(_)) => {
+                ExitCause::Node(StopReason::Corrupt(_)) => {
                     starting = server.restart().boxed_local();
                 }
                 exit_cause => return anyhow::Ok((Some(server), exit_cause)),

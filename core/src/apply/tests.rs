@@ -41,10 +41,10 @@ fn too_deeply_nested_command() -> Bytes {
 #[test]
 fn txn_04_every_member_rejects_a_committed_command_that_cannot_be_decoded() {
     for encoded in [too_deeply_nested_command(), Bytes::from_static(b"\xffgarbage")] {
-        let outcomes = [new_state(), new_state()].map(|applier| {
+        let outcomes = [new_state(), new_state()].map(|state| {
             let applied =
-                applier.apply(1, decode(encoded.clone())).expect("it does not stop the member");
-            assert_eq!(applier.store.current_revision(), 1);
+                state.apply(1, decode(encoded.clone())).expect("it does not stop the member");
+            assert_eq!(state.store.current_revision(), 1);
             applied.2
         });
         let rejected = outcomes[0].clone().expect_err("nothing to carry out");
@@ -167,16 +167,16 @@ fn watch_14_readers_see_the_old_state_while_a_snapshot_loads() {
 
 #[test]
 fn unsupported_protocol_version_is_fatal() {
-    let applier = new_state();
+    let state = new_state();
     let set = |protocol| {
         let request = Some(Request::ProtocolSet(ProtocolSet { protocol }));
         let encoded = Command { id: 7, request, ..Command::default() }.encode_to_vec();
-        applier.apply(1, decode(encoded.into()))
+        state.apply(1, decode(encoded.into()))
     };
     assert_eq!(set(1).expect("every release knows it").2, Ok(Reply::ClusterVersion));
     let Err(fatal) = set(protocol::NEWEST + 1) else { panic!("what follows would be misread") };
     assert!(fatal.to_string().starts_with("the log was written by a newer release"), "{fatal}");
-    assert_eq!(applier.members.protocol.get(), 1);
+    assert_eq!(state.members.protocol.get(), 1);
 }
 
 #[test]

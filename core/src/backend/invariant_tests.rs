@@ -55,17 +55,17 @@ fn invalid_locators_and_sizes_fail_to_decode() {
 fn conflicting_locators_are_reported_as_database_corruption() {
     let value = Bytes::from(vec![7; 100]);
     let new = || ValueFile::new(Arc::new(MemoryDisk::default()), 1);
-    let damage = |error: Option<Fatal>| error.and_then(|error| error.corruption());
+    let corruption = |error: Option<Fatal>| error.and_then(|error| error.corruption());
     for offset in 0..40 {
         let (stored, other) = (locator(10, 10).unwrap(), locator(offset, 5).unwrap());
         let written = new().write(&[&value], || Ok(vec![stored, other]));
         let overlaps = (6..20).contains(&offset);
-        assert_eq!(damage(written.err()), overlaps.then_some(Corruption::Database), "{offset}");
+        assert_eq!(corruption(written.err()), overlaps.then_some(Corruption::Database), "{offset}");
 
         let values = new();
         values.write(&[&value], || Ok(vec![stored, locator(45, 5).unwrap()])).unwrap();
         values.retire(&Epoch::default(), vec![stored, other]);
-        assert_eq!(damage(values.reclaim().err()), Some(Corruption::Database), "{offset}");
+        assert_eq!(corruption(values.reclaim().err()), Some(Corruption::Database), "{offset}");
     }
 }
 

@@ -356,7 +356,7 @@ impl Node {
     /// Like [`Node::shutdown`], but keeps serving until `drained` completes. `drained` is first
     /// polled after the leadership transfer.
     pub async fn shutdown_after(&self, drained: BoxFuture<'_, ()>) {
-        let is_corrupt = matches!(self.handles.stop.reason(), Some(StopReason::Damaged(_)));
+        let is_corrupt = matches!(self.handles.stop.reason(), Some(StopReason::Corrupt(_)));
         if !is_corrupt {
             self.handles.leader_transfer.transfer_to_any_voter().await;
             join(drained, self.forward_receiver.drain_forwarded_writes()).await;

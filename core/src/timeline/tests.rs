@@ -9,7 +9,7 @@ use crate::error::Error;
 use crate::platform::MemoryDisk;
 use crate::quota::Quota;
 
-fn state() -> ReplicatedState {
+fn new_state() -> ReplicatedState {
     let backend = Backend::open(Arc::new(MemoryDisk::default()), BackendOptions::default());
     let backend = Arc::new(backend.unwrap());
     let members = Arc::new(Members::open(backend.clone()).unwrap());
@@ -30,11 +30,11 @@ fn put_at_times(state: &ReplicatedState, times: impl IntoIterator<Item = u64>) {
 
 #[test]
 fn timestamps_are_small_durable_and_removed_by_compaction() {
-    let applier = state();
-    let timeline = &applier.timeline;
-    put_at_times(&applier, (2..1_000).map(|revision| revision * 10));
+    let state = new_state();
+    let timeline = &state.timeline;
+    put_at_times(&state, (2..1_000).map(|revision| revision * 10));
     timeline.reload().unwrap();
-    put_at_times(&applier, (1_000..2_000).map(|revision| revision * 10));
+    put_at_times(&state, (1_000..2_000).map(|revision| revision * 10));
     for revision in 2..2_000 {
         let time = revision as u64 * 10;
         assert_eq!(timeline.time_of(revision).unwrap(), Ok(time));
@@ -42,11 +42,11 @@ fn timestamps_are_small_durable_and_removed_by_compaction() {
         assert_eq!(timeline.revision_at(time - 1).unwrap(), Ok(revision - 1));
     }
     assert_eq!(timeline.time_of(2_000).unwrap(), Err(Error::FutureRev));
-    let records = || time_records(&*applier.backend).unwrap();
+    let records = || time_records(&*state.backend).unwrap();
     assert!(records().iter().map(|(key, value)| key.len() + value.len()).sum::<usize>() < 2_300);
 
     let compaction = CompactionRequest { revision: 1_900, physical: false };
-    apply(&applier, 20_000, Request::Compaction(compaction));
+    apply(&state, 20_000, Request::Compaction(compaction));
     assert_eq!(records().len(), 1);
     assert_eq!(timeline.revision_at(19_000).unwrap(), Ok(1_900));
     for time in [0, 18_999] {
@@ -56,29 +56,29 @@ fn timestamps_are_small_durable_and_removed_by_compaction() {
 
 #[test]
 fn timestamps_never_decrease_when_the_clock_goes_back() {
-    let applier = state();
-    put_at_times(&applier, [500, 100]);
-    applier.timeline.reload().unwrap();
-    put_at_times(&applier, [200, 600]);
-    let times = [2, 3, 4, 5].map(|revision| applier.timeline.time_of(revision).unwrap());
+    let state = new_state();
+    put_at_times(&state, [500, 100]);
+    state.timeline.reload().unwrap();
+    put_at_times(&state, [200, 600]);
+    let times = [2, 3, 4, 5].map(|revision| state.timeline.time_of(revision).unwrap());
     assert_eq!(times, [500, 500, 500, 600].map(Ok));
 }
 
 #[test]
 fn revisions_of_an_older_release_have_no_timestamps() {
-    let applier = state();
-    put_at_times(&applier, [0, 100, 200, 0]);
-    apply(&applier, 400, Request::LeaseCheckpoint(Default::default()));
-    put_at_times(&applier, [500]);
-    let times = [2, 3, 4, 5, 6].map(|revision| applier.timeline.time_of(revision).unwrap().ok());
+    let state = new_state();
+    put_at_times(&state, [0, 100, 200, 0]);
+    apply(&state, 400, Request::LeaseCheckpoint(Default::default()));
+    put_at_times(&state, [500]);
+    let times = [2, 3, 4, 5, 6].map(|revision| state.timeline.time_of(revision).unwrap().ok());
     assert_eq!(times, [None, Some(100), Some(200), None, Some(500)]);
-    let found = [50, 150, 300, 450, 900].map(|at| applier.timeline.revision_at(at).unwrap().ok());
+    let found = [50, 150, 300, 450, 900].map(|at| state.timeline.revision_at(at).unwrap().ok());
     assert_eq!(found, [None, Some(3), None, Some(5), Some(6)]);
 }
 
 #[test]
 fn the_first_of_two_backup_marks_with_the_same_sequence_wins() {
-    let timeline = state().timeline;
+    let timeline = new_state().timeline;
     for member in [7, 8] {
         let mark = BackupMark { sequence: 1, member, ..BackupMark::default() };
         timeline.apply_backup_mark(&mark.encode_to_vec().into());

@@ -9,16 +9,16 @@
 //! | [`shell`] | parses the commands in text that is pasted into the terminal |
 //! | [`node`] | a process that runs the store's node, as a function of its inputs |
 //! | [`linearizability`] | checks whether clients' operations are linearizable |
-//! | [`outlook`] | whether the cluster can commit a write |
+//! | [`availability`] | whether the cluster can commit a write |
 //! | `write_risk` | why a write may fail although its nodes are connected |
 
 #![forbid(unsafe_code)]
 
+pub mod availability;
 mod client;
 pub mod conductor;
 pub mod linearizability;
 pub mod node;
-pub mod outlook;
 pub mod protocol;
 pub mod queries;
 pub mod shell;

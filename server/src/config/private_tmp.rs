@@ -16,7 +16,7 @@ pub(crate) fn find(config: &Config) -> Vec<String> {
     let Ok(mounts) = fs::read("/proc/self/mountinfo") else { return Vec::new() };
     let mounts = String::from_utf8_lossy(&mounts);
     let backup = match &config.backup_to {
-        Some(Address::Directory(folder)) => Some(folder),
+        Some(Address::Directory(dir)) => Some(dir),
         _ => None,
     };
     let directories: [(&str, Option<&PathBuf>); 3] = [
@@ -24,10 +24,9 @@ pub(crate) fn find(config: &Config) -> Vec<String> {
         ("--wal-dir", config.wal_dir.as_ref()),
         ("--backup-to", backup),
     ];
-    let describe = |(flag, folder): (&str, Option<&PathBuf>)| {
-        let folder = folder?;
-        is_private_tmp_mount(&mounts, &mount_id(folder)?)
-            .then(|| format!("{flag}={}", folder.display()))
+    let describe = |(flag, dir): (&str, Option<&PathBuf>)| {
+        let dir = dir?;
+        is_private_tmp_mount(&mounts, &mount_id(dir)?).then(|| format!("{flag}={}", dir.display()))
     };
     directories.into_iter().filter_map(describe).collect()
 }
@@ -47,10 +46,9 @@ pub(crate) fn warn(config: &Config) {
 /// The ID of the mount that contains the directory, or will once it is created. Comparing paths
 /// would miss symlinks, and would match a disk that is mounted there but hidden by the private
 /// directory.
-fn mount_id(folder: &Path) -> Option<String> {
-    let folder = path::absolute(folder).ok()?;
-    let existing =
-        folder.ancestors().filter(|it| it.is_dir()).find_map(|it| File::open(it).ok())?;
+fn mount_id(dir: &Path) -> Option<String> {
+    let dir = path::absolute(dir).ok()?;
+    let existing = dir.ancestors().filter(|it| it.is_dir()).find_map(|it| File::open(it).ok())?;
     let fdinfo = fs::read_to_string(format!("/proc/self/fdinfo/{}", existing.as_raw_fd())).ok()?;
     fdinfo.lines().find_map(|line| Some(line.strip_prefix("mnt_id:")?.trim().to_owned()))
 }

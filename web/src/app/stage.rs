@@ -1,7 +1,7 @@
 //! The stage, the site's main drawing area: the selected pictures, the cluster's caption, and the
 //! controls below them.
 
-use coracle_lab::outlook::{WritePrediction, predict_write};
+use coracle_lab::availability::{WritePrediction, predict_write};
 use coracle_lab::protocol::{Action, NetworkChange, Request};
 use coracle_lessons::lesson::Picture;
 use coracle_lessons::symbol::Symbol;

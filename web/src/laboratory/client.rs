@@ -1,6 +1,6 @@
 //! The client's buttons above the terminal, and the bar of frequent actions in a compact window.
 
-use coracle_lab::outlook::fallback_node;
+use coracle_lab::availability::fallback_node;
 use coracle_lab::protocol::NodeNumber;
 use yew::prelude::*;
 

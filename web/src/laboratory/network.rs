@@ -1,6 +1,6 @@
 //! The buttons below the ring: partitions, the settings of all links, and the number of nodes.
 
-use coracle_lab::outlook;
+use coracle_lab::availability;
 use coracle_lab::protocol::{Action, MAX_NODES, NetworkChange, NodeNumber};
 use yew::prelude::*;
 
@@ -82,7 +82,7 @@ fn Partitions() -> Html {
     let control = use_controller();
     let (nodes, leader) = use_slice((), |state, ()| (state.view.ring(), leader(&state.view.lab)));
     let voters: Vec<NodeNumber> = use_slice((), |state, ()| {
-        outlook::voters(&state.view.lab).nodes.iter().map(|it| it.id).collect()
+        availability::voters(&state.view.lab).nodes.iter().map(|it| it.id).collect()
     });
     let chosen = use_state(Vec::<NodeNumber>::new);
     let partition = |group: &[NodeNumber]| {

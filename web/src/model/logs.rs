@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use coracle_core::trace::Role;
-use coracle_lab::outlook;
+use coracle_lab::availability;
 use coracle_lab::protocol::{Condition, Lab, NodeNumber, NodeView};
 
 /// The maximum number of log indexes that the log table shows.
@@ -139,12 +139,13 @@ pub(crate) struct ReplicationStatus {
 /// The replication state of the leader's newest entry. `None` if all followers know that it is
 /// committed, or if it cannot be committed.
 pub(crate) fn replication_status(lab: &Lab) -> Option<ReplicationStatus> {
-    let outlook::WritePrediction::Commits { leader, .. } = outlook::predict_write(lab) else {
+    let availability::WritePrediction::Commits { leader, .. } = availability::predict_write(lab)
+    else {
         return None;
     };
     let view = lab.nodes.iter().find(|node| node.id == leader && node.role == Role::Leader)?;
     let index = view.log.next_index().checked_sub(1)?;
-    let voters = outlook::voters(lab);
+    let voters = availability::voters(lab);
     let has_it = |node: &&&NodeView| node.log.term(index) == Some(view.term);
     let holders: Vec<_> = voters.nodes.iter().filter(has_it).collect();
     let is_known = holders.iter().all(|it| it.commit >= index || it.condition != Condition::Up);

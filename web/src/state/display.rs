@@ -1,7 +1,7 @@
 //! Which pictures and controls are shown. A lesson and the tour show only those that they need; the
 //! laboratory shows all.
 
-use coracle_lab::outlook::{WritePrediction, predict_write};
+use coracle_lab::availability::{WritePrediction, predict_write};
 use coracle_lab::protocol::{Condition, Lab, SlowMotion, Speed};
 use coracle_lessons::lesson::{Picture, Task};
 use coracle_lessons::script::Instruction;

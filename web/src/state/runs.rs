@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
 
-use coracle_lab::outlook::{Isolation, default_node, isolation};
+use coracle_lab::availability::{Isolation, default_node, isolation};
 use coracle_lab::protocol::{Body, Lab, Nanos, NodeNumber, OutputStream};
 use coracle_lab::shell::CommandPurpose;
 use coracle_lessons::play::Transcript;

@@ -2,7 +2,7 @@
 //! a stale view of the cluster.
 
 use coracle_core::trace::Role;
-use coracle_lab::outlook::{Voters, WritePrediction, WriteRisk, predict_write, voters};
+use coracle_lab::availability::{Voters, WritePrediction, WriteRisk, predict_write, voters};
 use coracle_lab::protocol::{Condition, ElectionStall, Lab, NodeNumber, NodeView, PutRejection};
 
 use super::{capitalize, join_list, nodes};

@@ -1,6 +1,6 @@
 //! The strings that describe each step of a command's path through the cluster.
 
-use coracle_lab::outlook::Isolation;
+use coracle_lab::availability::Isolation;
 use coracle_lab::protocol::NodeNumber;
 use coracle_lab::queries::requests::{RequestStep, RequestStepKind, RequestTrace};
 

@@ -74,7 +74,7 @@ fn messages_and_their_losses_are_described() {
 }
 
 #[test]
-fn actions_of_the_visitor_are_described() {
+fn user_actions_are_described() {
     let loss = NetworkChange { loss: Some(0.25), delay_ms: Some(5.0), ..NetworkChange::default() };
     assert_eq!(
         describe(0, TraceEventKind::Acted(Action::Network(loss))),

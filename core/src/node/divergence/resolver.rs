@@ -134,7 +134,7 @@ impl DivergenceResolver {
             if detector.has_stopped_serving() && disk.open(REPLACE_FILE, false).is_ok() {
                 // If the flush fails, the quarantined log still has the last entries.
                 let _ = backend.flush();
-                stop.stop(StopReason::Damaged(format!("the file {REPLACE_FILE} was created")));
+                stop.stop(StopReason::Corrupt(format!("the file {REPLACE_FILE} was created")));
             }
             has_job.store(false, Ordering::Release);
         }));

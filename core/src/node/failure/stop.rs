@@ -14,7 +14,7 @@ pub enum StopReason {
     /// Storage failed or an invariant was violated: the process must exit with an error.
     Fatal(String),
     /// A file is corrupt. The host should restart the node and [repair](crate::node::Repair) it.
-    Damaged(String),
+    Corrupt(String),
     /// The member was removed from its cluster.
     Removed,
     /// [`crate::node::Node::shutdown`] was called.

@@ -51,7 +51,7 @@ impl StorageFailurePolicy {
     /// Stops the node immediately: for a restart and repair if self-healing can fix `fatal`,
     /// otherwise permanently.
     pub(in crate::node) fn fail(&self, fatal: Fatal) {
-        if let Some(StopReason::Damaged(_)) = self.stop.reason() {
+        if let Some(StopReason::Corrupt(_)) = self.stop.reason() {
             return;
         }
         // After a flush has hit corruption, the backend returns only a generic error, so treat that
@@ -68,7 +68,7 @@ impl StorageFailurePolicy {
                 "restarts".to_owned(),
                 fatal.without_advice(),
             );
-            return self.stop.stop(StopReason::Damaged(fatal.to_string()));
+            return self.stop.stop(StopReason::Corrupt(fatal.to_string()));
         }
         crate::log!(error, %fatal, "the member is stopping");
         self.stop.stop(StopReason::Fatal(fatal.to_string()));

@@ -7,7 +7,7 @@
 //! | the log | fetches a whole state, and starts a new log | a majority without this member |
 //!
 //! A running node first tries an online repair (`online.rs`). If that fails, it stops with
-//! [`StopReason::Damaged`], and its host restarts it. Startup checks all files. If a check fails,
+//! [`StopReason::Corrupt`], and its host restarts it. Startup checks all files. If a check fails,
 //! the host runs a [`Repair`] and starts the node once more. Raft therefore never runs on corrupt
 //! files, and to its peers a member under repair appears to be down: it neither votes nor
 //! acknowledges entries.
@@ -15,7 +15,7 @@
 //! A repair destroys nothing. It accepts only a state that extends the member's own lineage
 //! (`continuity.rs`), and quarantines the files that it replaces (`quarantine.rs`).
 //!
-//! [`StopReason::Damaged`]: super::StopReason::Damaged
+//! [`StopReason::Corrupt`]: super::StopReason::Corrupt
 
 mod continuity;
 mod member_file;

@@ -310,7 +310,7 @@ fn the_replace_file_makes_a_member_quarantine_its_data() {
         cluster.start(c);
         assert_rejects_clients(&cluster, c, Kind::Entries);
         cluster.disk(c).open(REPLACE_FILE, true).unwrap();
-        assert!(matches!(cluster.nodes[&c].stopped().block_on(&cluster), StopReason::Damaged(_)));
+        assert!(matches!(cluster.nodes[&c].stopped().block_on(&cluster), StopReason::Corrupt(_)));
         cluster.stop(c);
         assert!(repair(&mut cluster, c));
         assert_no_divergence(&cluster);
@@ -324,12 +324,12 @@ fn the_replace_file_makes_a_member_quarantine_its_data() {
 
 #[test]
 fn a_repair_rejects_a_state_that_lacks_committed_writes() {
-    for damaged in ["wal-", "db-"] {
+    for corrupt in ["wal-", "db-"] {
         for writes in [2, 40] {
             let (mut cluster, [.., c]) = cluster_with_lost_commits(with_self_healing, writes);
-            truncate_files(&cluster, c, damaged);
+            truncate_files(&cluster, c, corrupt);
             let names = cluster.disk(c).list().unwrap();
-            assert!(!repair(&mut cluster, c), "{damaged} {writes}");
+            assert!(!repair(&mut cluster, c), "{corrupt} {writes}");
             assert_eq!(cluster.disk(c).list().unwrap(), names);
         }
     }
@@ -461,7 +461,7 @@ fn a_wiped_member_elects_no_leader_until_it_is_repaired() {
             cluster.start_with(b, |config| config.self_healing = true).unwrap();
             assert!(matches!(
                 cluster.nodes[&b].stopped().block_on(&cluster),
-                StopReason::Damaged(_)
+                StopReason::Corrupt(_)
             ));
             cluster.stop(b);
         }

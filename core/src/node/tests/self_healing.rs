@@ -198,7 +198,7 @@ fn rolled_back_data_directory_is_detected_and_repaired() {
     cluster.kill(b);
     restore_files(cluster.disk(b), &copy, "");
     cluster.start(b);
-    assert!(matches!(cluster.nodes[&b].stopped().block_on(&cluster), StopReason::Damaged(_)));
+    assert!(matches!(cluster.nodes[&b].stopped().block_on(&cluster), StopReason::Corrupt(_)));
     cluster.stop(b);
     repair(&mut cluster, b);
     assert_consistent_and_available(&cluster);
@@ -320,7 +320,7 @@ fn member_stops_for_repair_if_a_corrupt_page_is_not_cached() {
         (config.self_healing, config.scrub_interval, config.backend_cache_bytes) = (true, SECOND, 0)
     });
     cluster.disk(b).open("db-0000000000000001", false).unwrap().set_len(4_096).unwrap();
-    assert!(matches!(cluster.nodes[&b].stopped().block_on(&cluster), StopReason::Damaged(_)));
+    assert!(matches!(cluster.nodes[&b].stopped().block_on(&cluster), StopReason::Corrupt(_)));
     cluster.stop(b);
     repair(&mut cluster, b);
     assert_consistent_and_available(&cluster);

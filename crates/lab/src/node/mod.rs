@@ -364,7 +364,7 @@ impl NodeProcess {
                     shared.lock().node = Some(node.clone());
                     match node.stopped().await {
                         StopReason::Removed => ExitReason::Removed,
-                        StopReason::Damaged(_) => ExitReason::Damaged,
+                        StopReason::Corrupt(_) => ExitReason::Damaged,
                         StopReason::Fatal(reason) => ExitReason::Failed(reason),
                         StopReason::Shutdown => ExitReason::Failed("it was shut down".to_owned()),
                     }

@@ -4,7 +4,7 @@
 //!
 //! In addition to the usual script lines, an answer may contain `{button: 2}`, which presses the
 //! second button in the step's text. Commands are treated like text pasted into the terminal.
-//! `ANSWERS=FOLDER` plays only that directory. `UNJUDGED=1` reports only answers that cannot be
+//! `ANSWERS=DIR` plays only that directory. `UNJUDGED=1` reports only answers that cannot be
 //! played, so that their author does not learn how they are judged.
 //!
 //! By default, the test plays one right and one wrong answer for each step, and all answers in

@@ -141,7 +141,7 @@ mod tests {
 
     #[test]
     fn migrating_a_directory_prints_the_same_as_etcdutl() {
-        let (_folder, path) = data_dir();
+        let (_dir, path) = data_dir();
         for (target, complaint) in [
             ("3", "wrong target version format, expected \"X.Y\", got \"3\""),
             ("3.7.1", "wrong target version format, expected \"X.Y\", got \"3.7.1\""),
@@ -170,7 +170,7 @@ mod tests {
 
     #[test]
     fn fs_01_a_command_waits_for_a_directory_in_use_until_its_timeout() {
-        let (_folder, path) = data_dir();
+        let (_dir, path) = data_dir();
         let disk = NativeDisk::open(Path::new(&path), false).unwrap();
         let failure = defrag(&parse_args("defrag", &["--data-dir", &path, "--timeout", "10ms"]));
         let message = failure.unwrap_err().message;

@@ -127,7 +127,7 @@ fn List(ListProps { location }: &ListProps) -> Html {
 /// Breadcrumb links to each parent of the prefix.
 fn breadcrumbs(prefix: &[u8]) -> Html {
     let mut end = 0;
-    let folder = |name: &[u8]| {
+    let prefix_link = |name: &[u8]| {
         end += name.len();
         let href = Location::new(View::Keys, &prefix[..end]).fragment();
         html! { <a class="bytes" {href}>{ escapes::single_line(name) }</a> }
@@ -136,7 +136,7 @@ fn breadcrumbs(prefix: &[u8]) -> Html {
     html! {
         <nav class="folders" aria-label={text::BREADCRUMBS}>
             <a href={Location::new(View::Keys, b"").fragment()}>{ text::ALL_KEYS }</a>
-            { for names.map(folder) }
+            { for names.map(prefix_link) }
         </nav>
     }
 }
@@ -151,8 +151,8 @@ fn item(item: &KeyListItem, location: &Location) -> Html {
             (&kv.key, target, escapes::preview(&kv.value), strings::format_size(kv.size))
         }
     };
-    let folder = Location::for_key(&location.prefix).prefix;
-    let short = name.strip_prefix(&*folder).filter(|rest| !rest.is_empty()).unwrap_or(name);
+    let parent = Location::for_key(&location.prefix).prefix;
+    let short = name.strip_prefix(&*parent).filter(|rest| !rest.is_empty()).unwrap_or(name);
     html! {
         <li key={target.fragment()}>
             <a href={target.fragment()} aria-current={(target == *location).then_some("true")}

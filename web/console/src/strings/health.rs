@@ -7,7 +7,7 @@ use coracle_ctl::findings::leadership::{
     LeaderStatus, leader_status, no_response_title, requester_name, voters,
 };
 use coracle_ctl::findings::observation::Observation;
-use coracle_lab::outlook::{WritePrediction, predict_write};
+use coracle_lab::availability::{WritePrediction, predict_write};
 use coracle_lab::protocol::{Condition, Lab, NodeView};
 use coracle_web::strings::situation::{members_caption, split_verdict};
 

@@ -5,7 +5,7 @@
 use std::rc::Rc;
 
 use coracle_core::trace::Role;
-use coracle_lab::outlook;
+use coracle_lab::availability;
 use coracle_lab::protocol::{Condition, NodeNumber, NodeView};
 use coracle_lessons::symbol::{FocusPart, Symbol};
 use yew::prelude::*;
@@ -152,7 +152,7 @@ fn node_display(state: &ClusterView, node: &NodeNumber) -> NodeDisplay {
     let Some(view) = state.node(*node) else { return NodeDisplay::default() };
     NodeDisplay {
         view: NodeView { election: None, ..view.clone() },
-        voters: outlook::voters(&state.lab).nodes.len(),
+        voters: availability::voters(&state.lab).nodes.len(),
         is_selected: state.selection == Some(Selection::Node(*node)),
         is_prompted: state.prompted_node() == Some(*node),
         symbols: state.symbols().to_vec(),

@@ -208,5 +208,5 @@ fn are_connected(lab: &Lab, one: NodeNumber, other: NodeNumber) -> bool {
 }
 
 #[cfg(test)]
-#[path = "outlook_tests.rs"]
+#[path = "availability_tests.rs"]
 mod tests;
