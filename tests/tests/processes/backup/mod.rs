@@ -20,6 +20,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, anyhow, ensure};
 use coracle_tests::cluster::{Cluster, ServerKind, http_get};
+use coracle_tests::next_release::wait_for_newest_protocol;
 use coracle_tests::wait::eventually;
 use coracle_tests::{commands, programs};
 use serde_json::Value;
@@ -145,7 +146,10 @@ impl Backup {
     }
 
     fn start_cluster(&self, size: usize, flags: &[&str]) -> Result<Cluster> {
-        self.attach_and_start(Cluster::new(ServerKind::Coracle, size, "http", flags)?)
+        let cluster = Cluster::new(ServerKind::Coracle, size, "http", flags)?;
+        let cluster = self.attach_and_start(cluster)?;
+        // A later protocol upgrade would add a log entry to the backup of an idle cluster.
+        wait_for_newest_protocol(&cluster).map(|()| cluster)
     }
 
     fn attach_and_start(&self, mut cluster: Cluster) -> Result<Cluster> {

@@ -5,7 +5,6 @@ use std::os::unix::fs::PermissionsExt;
 
 use coracle_tests::cluster::copy_dir;
 use coracle_tests::http::HttpClient;
-use coracle_tests::next_release::wait_for_newest_protocol;
 
 use super::*;
 
@@ -45,7 +44,6 @@ fn a_generation_behind_a_dangling_symlink_is_reported_as_unreadable() -> Result<
 fn a_cloned_disk_forks_the_generation() -> Result<()> {
     let backup = Backup::new()?;
     let mut original = backup.start_cluster(1, &[])?;
-    wait_for_newest_protocol(&original)?;
     original.stop(0)?;
     let copy = Cluster::new(ServerKind::Coracle, 1, "http", &["--force-new-cluster"])?;
     copy_dir(&original.data_dir(0), &copy.data_dir(0))?;
