@@ -2,15 +2,15 @@
 //!
 //! | module | holds |
 //! |---|---|
-//! | [`conductor`] | the conductor's worker, which runs [`coracle_lab::conductor::Conductor`] |
-//! | [`processes`] | creates, calls and terminates the nodes' workers |
-//! | [`connection`] | the connection to a node's worker |
-//! | [`storage`] | where the disks are stored, and which tab may use them |
-//! | [`node`] | a node's worker, which runs [`coracle_lab::node::NodeProcess`] |
-//! | [`jobs`] | a worker that runs background jobs for the web UI |
-//! | [`opfs`] | a disk in the browser's file system |
-//! | [`wire`] | the messages between the conductor's worker and a node's |
-//! | [`scope`] | wrappers for the JavaScript APIs that all workers use |
+//! | `conductor` | the conductor's worker, which runs [`coracle_lab::conductor::Conductor`] |
+//! | `processes` | creates, calls and terminates the nodes' workers |
+//! | `connection` | the connection to a node's worker |
+//! | `storage` | where the disks are stored, and which tab may use them |
+//! | `node` | a node's worker, which runs [`coracle_lab::node::NodeProcess`] |
+//! | `jobs` | a worker that runs background jobs for the web UI |
+//! | `opfs` | a disk in the browser's file system |
+//! | `wire` | the messages between the conductor's worker and a node's |
+//! | `scope` | wrappers for the JavaScript APIs that all workers use |
 //!
 //! The page compiles the program once and sends it to the conductor's worker, which sends it to the
 //! nodes' workers. The engine itself does not use the browser's API.

@@ -11,7 +11,7 @@ pub enum Bucket {
     MembersRemoved,
     Alarm,
     /// Metadata: compaction revisions, the applied log ID, Raft's membership, and the member's
-    /// [`local_records`].
+    /// [local records](super::local_records).
     Meta,
     /// Whether authentication is enabled, and the auth revision.
     Auth,

@@ -4,7 +4,7 @@
 //! digits>.complete` exists. The marker is created after the database is durable, and removed
 //! before the database, so that after a crash at any point exactly the marked files are complete.
 //!
-//! `values-<16 hex digits>` holds the database's large [values](super::values_name). It is removed
+//! `values-<16 hex digits>` holds the database's large [values](values_name). It is removed
 //! before the database.
 //!
 //! `closed-<16 hex digits>` is the database's clean-shutdown record; see

@@ -48,7 +48,7 @@ impl Backend {
         }
     }
 
-    /// Opens the file that a [`Restorer`](super::Restorer) has finished.
+    /// Opens the file that a [`Restorer`] has finished.
     pub fn open_restored(&self) -> Result<RestoredDatabase<'_>, Fatal> {
         let mut writing = self.write_lock.lock();
         // Cancel any running defragmentation: its copy is no longer needed.

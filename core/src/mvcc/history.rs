@@ -25,7 +25,7 @@ pub struct RevisionEvents {
     /// Puts and deletes without their previous key-values.
     pub events: Vec<Event>,
     /// Set if the revision is too large to hold in memory: an interval that contains all its keys.
-    /// `events` is then empty, and [`Store::revision_events_page`] reads them.
+    /// `events` is then empty, and [`Store::events_of`] reads them.
     pub oversized: Option<Interval>,
 }
 

@@ -48,7 +48,7 @@ pub enum TxnChanges {
     /// The events, whose `mod_revision` is the transaction's revision.
     Events(Vec<Event>),
     /// More than [`Store::step_keys`] changes, so only their count and key bounds are kept.
-    /// [`Store::revision_events_page`] reads the events.
+    /// [`Store::events_of`] reads the events.
     Oversized { count: usize, min_key: Bytes, max_key: Bytes },
 }
 

@@ -14,7 +14,7 @@
 //!   without the first. All of them are dropped.
 //!
 //! A bit flip in the records of the very last sync looks like a torn tail until the next write.
-//! [`RecordKind::SyncMarker`](super::RecordKind::SyncMarker) closes most of that window: it is
+//! [`RecordKind::SyncMarker`] closes most of that window: it is
 //! written without a sync once the log is idle.
 //!
 //! Protocol-Aware Recovery (Alagappan et al., FAST 2018) shows why this distinction matters: a log

@@ -133,7 +133,7 @@ impl Authenticator {
     }
 
     /// Rejects unauthenticated callers of a status request, which is served even while the member
-    /// [rejects clients](super::Node::client_rejection).
+    /// [rejects clients](crate::node::Node::client_rejection).
     pub async fn require_user_for_status(&self, by: &Caller) -> Result<Identity, Error> {
         let who = self.identify_for_status(by).await?;
         self.auth.check_user(&who)?;

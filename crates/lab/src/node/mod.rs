@@ -1,4 +1,4 @@
-//! A laboratory node: the store's [`Node`] on the step executor, as a function of its inputs.
+//! A laboratory node: the store's `Node` on the step executor, as a function of its inputs.
 //!
 //! [`NodeProcess::step`] passes inputs to the node at their virtual times, runs its tasks and
 //! timers in between, and returns packets, trace events, and the time at which the node must run

@@ -83,7 +83,7 @@ pub enum Input {
     Transfer {
         to: NodeNumber,
     },
-    /// Add [`NodeView::store_hash`] to the output.
+    /// Add [`NodeView::store_hash`](super::NodeView::store_hash) to the output.
     Hash,
     Fault(Fault),
     /// The connections with this node have closed.

@@ -29,7 +29,8 @@ pub enum Report {
         stream: OutputStream,
         data: Vec<u8>,
     },
-    /// A packet that a command has sent to `node`, or received from it. See [`LessonMode`].
+    /// A packet that a command has sent to `node`, or received from it. See
+    /// [`LessonMode`](super::LessonMode).
     Packet {
         id: u64,
         node: NodeNumber,
@@ -158,10 +159,10 @@ impl fmt::Display for ReplayDivergence {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Frame {
     pub lab: Lab,
-    /// The slow-motion rate in virtual seconds per real second, while [`SlowMotion`] overrides the
-    /// chosen speed.
+    /// The slow-motion rate in virtual seconds per real second, while
+    /// [`SlowMotion`](super::SlowMotion) overrides the chosen speed.
     pub slow_rate: Option<f64>,
-    /// Whether time is paused because of [`LessonMode::Waiting`].
+    /// Whether time is paused because of [`LessonMode::Waiting`](super::LessonMode::Waiting).
     pub is_waiting: bool,
     /// Whether a long run is advancing at full speed, so that the web UI should render less. The
     /// host sets this, because it depends on real time.

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::{Action, Nanos, NodeNumber, Settings};
 use crate::queries::Query;
 
-/// A request from the web UI. The response is a [`Report`] with the same `id`.
+/// A request from the web UI. The response is a [`Report`](super::Report) with the same `id`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Request {
     /// Ends the running experiment and begins another one.
@@ -138,7 +138,7 @@ pub enum SlowMotion {
 }
 
 /// Whether a lesson is checking the terminal's commands. If so, the web UI receives
-/// [`Report::Packet`].
+/// [`Report::Packet`](super::Report::Packet).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum LessonMode {
     #[default]

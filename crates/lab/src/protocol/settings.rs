@@ -84,7 +84,8 @@ pub struct Tuning {
     pub low_limits: bool,
     /// Whether to lower the limits on unapplied entries and on batches of lease revocations.
     pub low_backlog_limits: bool,
-    /// Whether nodes track their unsynced writes, so that [`Fault::PowerLoss`] can drop them.
+    /// Whether nodes track their unsynced writes, so that
+    /// [`Fault::PowerLoss`](super::Fault::PowerLoss) can drop them.
     pub loses_unsynced: bool,
     /// The same as `--compare-interval`. Disabled by default, because the hash checkpoints would
     /// clutter the displayed log.

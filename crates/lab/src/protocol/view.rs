@@ -104,8 +104,8 @@ pub struct NodeView {
     pub refusal: Option<PutRejection>,
     /// The rate of the node's clock in thousandths; 1000 means no skew.
     pub clock_permille: u32,
-    /// The node's HashKV at its current revision. Only the response to [`Request::State`] contains
-    /// it.
+    /// The node's HashKV at its current revision. Only the response to
+    /// [`Request::State`](super::Request::State) contains it.
     pub store_hash: Option<u32>,
     pub log: LogView,
     /// The labels of the last [`LOG_TAIL_ENTRIES`] entries of the node's log. Only set in reports
@@ -295,7 +295,7 @@ pub enum MessageKind {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Record {
     pub at: Nanos,
-    /// The node of the event, or [`CLIENT`] for events of the network and the user.
+    /// The node of the event, or [`CLIENT`](super::CLIENT) for events of the network and the user.
     pub node: NodeNumber,
     pub what: TraceEventKind,
 }

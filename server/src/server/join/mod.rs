@@ -1,12 +1,12 @@
 //! `--join` and `--start-from-…`: a member without data joins, rejoins or bootstraps a cluster.
 //!
-//! [`crate::join_policy`] has the rules. The [`search`] probes other processes on their peer ports
-//! ([`peer_prober`]) and client ports ([`cluster_client`]), and reads [the backup](from_backup).
-//! Until the member has found its cluster, it persists only [the evidence of its former
-//! cluster](evidence_file), so if it is killed, it simply starts over. Meanwhile its peer ports
-//! report that it is empty.
+//! [`crate::join_policy`] has the rules. The [`mod@search`] probes other processes on their peer
+//! ports ([`peer_prober`]) and client ports ([`cluster_client`]), and reads [the
+//! backup](from_backup). Until the member has found its cluster, it persists only [the evidence of
+//! its former cluster](evidence_file), so if it is killed, it simply starts over. Meanwhile its
+//! peer ports report that it is empty.
 //!
-//! Once the node is running, a learner requests its [promotion](promotion). Each member checks
+//! Once the node is running, a learner requests its [promotion]. Each member checks
 //! [which cluster `--join` points to](foreign_urls), and [whether it could recover from data
 //! loss](dry_runs).
 

@@ -1,7 +1,7 @@
 //! `coracle restore`: restores one member from a backup, a snapshot or a data directory.
 //!
 //! If the member is stopped, its data is [replaced](replace). If it is running and waiting for a
-//! restored state, it receives a [handover](handover). The caller supplies the member's settings.
+//! restored state, it receives a [handover]. The caller supplies the member's settings.
 
 mod directory;
 mod handover;
