@@ -5,14 +5,12 @@
 //! transaction needs the permissions for every compare, for both branches and for everything nested
 //! in them, whichever branch it takes. Otherwise the branch taken would reveal data that the caller
 //! may not read.
+//!
+//! [`Authorizer::check_command`] is in the parent module, with the other lists of commands.
 
 use bytes::Bytes;
 
 use super::LeaseAttachments;
-use crate::api::coraclepb::AuthCommand;
-use crate::api::coraclepb::auth_command::Request as AuthRequest;
-use crate::api::coraclepb::command::Request;
-use crate::api::etcdserverpb::alarm_request::AlarmAction;
 use crate::api::etcdserverpb::request_op::Request as OpRequest;
 use crate::api::etcdserverpb::{DeleteRangeRequest, PutRequest, RequestOp, TxnRequest};
 use crate::auth::{AuthStore, Identity, Permissions};
@@ -28,39 +26,6 @@ pub struct Authorizer<'a> {
 }
 
 impl Authorizer<'_> {
-    /// Checks that `who` is authorized to apply a committed command.
-    pub fn check_command(&self, request: &Request) -> Result<(), Error> {
-        if !self.auth.is_enabled() || *self.who == Identity::Internal {
-            return Ok(());
-        }
-        match request {
-            Request::Put(put) => self.check_predicate(|permissions| self.may_put(permissions, put)),
-            Request::DeleteRange(delete) => {
-                self.check_predicate(|permissions| may_delete(permissions, delete))
-            }
-            Request::Txn(txn) => self.check_txn(txn),
-            Request::LeaseGrant(_) => self.auth.check_user(self.who),
-            Request::LeaseRevoke(revoke) => self.check_lease_change(revoke.id),
-            Request::Alarm(alarm) if alarm.action() == AlarmAction::Get => {
-                self.auth.check_user(self.who)
-            }
-            // The password was verified before the proposal, and no permission is needed.
-            Request::Auth(command) if is_authenticate(command) => Ok(()),
-            Request::Alarm(_)
-            | Request::Compaction(_)
-            | Request::LeaseCheckpoint(_)
-            | Request::MemberAdd(_)
-            | Request::MemberRemove(_)
-            | Request::MemberUpdate(_)
-            | Request::MemberPromote(_)
-            | Request::MemberPublish(_)
-            | Request::ProtocolSet(_)
-            | Request::ClusterVersionSet(_)
-            | Request::DowngradeInfoSet(_)
-            | Request::Auth(_) => self.auth.check_admin(self.who),
-        }
-    }
-
     /// Whether `who` may run the whole transaction.
     pub fn check_txn(&self, request: &TxnRequest) -> Result<(), Error> {
         self.check_predicate(|permissions| self.may_run_txn(permissions, request))
@@ -88,7 +53,10 @@ impl Authorizer<'_> {
     }
 
     /// Checks the caller's permissions with the predicate `may`, unless the caller needs none.
-    fn check_predicate(&self, may: impl FnOnce(&Permissions) -> bool) -> Result<(), Error> {
+    pub(super) fn check_predicate(
+        &self,
+        may: impl FnOnce(&Permissions) -> bool,
+    ) -> Result<(), Error> {
         match self.auth.current_permissions(self.who)? {
             Some(permissions) if !permissions.is_admin() && !may(&permissions) => {
                 Err(Error::PermissionDenied)
@@ -137,7 +105,7 @@ impl Authorizer<'_> {
 
     /// A put may attach its key to a lease only if the caller may write all keys of the lease,
     /// because revoking the lease deletes them all.
-    fn may_put(&self, permissions: &Permissions, put: &PutRequest) -> bool {
+    pub(super) fn may_put(&self, permissions: &Permissions, put: &PutRequest) -> bool {
         let key = KeyRange::new(&put.key, b"");
         permissions.may_write(&key)
             && (!put.prev_kv || permissions.may_read(&key))
@@ -149,11 +117,7 @@ impl Authorizer<'_> {
     }
 }
 
-fn is_authenticate(command: &AuthCommand) -> bool {
-    matches!(command.request, Some(AuthRequest::Authenticate(_)))
-}
-
-fn may_delete(permissions: &Permissions, delete: &DeleteRangeRequest) -> bool {
+pub(super) fn may_delete(permissions: &Permissions, delete: &DeleteRangeRequest) -> bool {
     let range = KeyRange::new(&delete.key, &delete.range_end);
     permissions.may_write(&range) && (!delete.prev_kv || permissions.may_read(&range))
 }

@@ -360,6 +360,41 @@ impl ReplicatedState {
     }
 }
 
+impl Authorizer<'_> {
+    /// Checks that `who` is authorized to apply a committed command.
+    pub fn check_command(&self, request: &Request) -> Result<(), Error> {
+        if !self.auth.is_enabled() || *self.who == Identity::Internal {
+            return Ok(());
+        }
+        match request {
+            Request::Put(put) => self.check_predicate(|permissions| self.may_put(permissions, put)),
+            Request::DeleteRange(delete) => {
+                self.check_predicate(|permissions| authorizer::may_delete(permissions, delete))
+            }
+            Request::Txn(txn) => self.check_txn(txn),
+            Request::LeaseGrant(_) => self.auth.check_user(self.who),
+            Request::LeaseRevoke(revoke) => self.check_lease_change(revoke.id),
+            Request::Alarm(alarm) if alarm.action() == AlarmAction::Get => {
+                self.auth.check_user(self.who)
+            }
+            // The password was verified before the proposal, and no permission is needed.
+            Request::Auth(AuthCommand { request: Some(AuthRequest::Authenticate(_)) }) => Ok(()),
+            Request::Alarm(_)
+            | Request::Compaction(_)
+            | Request::LeaseCheckpoint(_)
+            | Request::MemberAdd(_)
+            | Request::MemberRemove(_)
+            | Request::MemberUpdate(_)
+            | Request::MemberPromote(_)
+            | Request::MemberPublish(_)
+            | Request::ProtocolSet(_)
+            | Request::ClusterVersionSet(_)
+            | Request::DowngradeInfoSet(_)
+            | Request::Auth(_) => self.auth.check_admin(self.who),
+        }
+    }
+}
+
 /// The operation name in metrics for a command that cannot be decoded.
 const UNDECODABLE: &str = "Undecodable";
 
