@@ -19,7 +19,7 @@ async fn main() -> Result<()> {
         retry(async || run_locked(&client).await),
         retry(async || lead(&client).await),
         retry(async || observe(&client).await),
-        retry(async || count(&client).await),
+        retry(async || increment_counter(&client).await),
     );
     Ok(())
 }
