@@ -4,6 +4,7 @@ use anyhow::Result;
 use coracle_tests::cluster::{Cluster, ServerKind};
 use coracle_tests::http::HttpClient;
 use coracle_tests::side_by_side::{FLAGS, clients, normalise_json, start_both};
+use coracle_tests::wait::eventually_async;
 use http::Method;
 
 #[tokio::test]
@@ -199,8 +200,13 @@ async fn h_03_the_peer_port_also_serves_the_version() -> Result<()> {
 async fn h_06_the_peer_port_serves_members_and_probes_without_a_quorum() -> Result<()> {
     for kind in [ServerKind::Etcd, ServerKind::Coracle] {
         let mut cluster = Cluster::start(kind, 2)?;
-        cluster.kill(1)?;
         let peer = cluster.peer_address(0);
+        // A member can be healthy before it has published its client URLs, which needs a quorum.
+        eventually_async("the published client URL", async || {
+            Ok(HttpClient::new(&peer).get("/members").await?.text().contains(&cluster.endpoint(0)))
+        })
+        .await?;
+        cluster.kill(1)?;
         let members = HttpClient::new(&peer).get("/members?x").await?;
         assert_eq!(members.header("content-type"), "application/json", "{kind:?}");
         u64::from_str_radix(members.header("x-etcd-cluster-id"), 16)?;
