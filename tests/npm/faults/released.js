@@ -12,9 +12,10 @@ import { HANG_MS, startSingle } from "./processes.js";
 
 /** By commit: the titles of tests that expect a wrong result. The changelog lists each correction. */
 const CORRECTED = {
-  // Both expect that a watch tests its connection only after four minutes.
+  // All expect that a watch tests its connection only after four minutes.
   "3637d15": [
     "a watch is quiet for minutes, then notices a dead connection",
+    "a watch uses a WebSocket, and keeps it while it is idle",
     "an idle watch resumes from the last report of progress but one",
   ],
 };
