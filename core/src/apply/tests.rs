@@ -47,7 +47,7 @@ fn txn_04_every_member_rejects_a_committed_command_that_cannot_be_decoded() {
             assert_eq!(state.store.current_revision(), 1);
             applied.2
         });
-        let rejected = outcomes[0].clone().expect_err("nothing to carry out");
+        let rejected = outcomes[0].clone().expect_err("nothing to execute");
         assert_eq!(rejected.code(), Code::InvalidArgument);
         assert_eq!(outcomes[0], outcomes[1]);
     }

@@ -78,7 +78,7 @@ async fn run_workload(clients: Vec<RawClient>, stop_flag: Arc<AtomicBool>) -> Re
 /// Opens the member's file whose path under `member/` starts with `kind`; returns it with its
 /// content.
 fn open_member_file(cluster: &Cluster, index: usize, kind: &str) -> Result<(File, Vec<u8>)> {
-    let (dir, prefix) = kind.split_once('/').context("a folder")?;
+    let (dir, prefix) = kind.split_once('/').context("a directory")?;
     let mut entries = fs::read_dir(cluster.data_dir(index).join("member").join(dir))?.flatten();
     let is_wanted = |name: &str| name.starts_with(prefix) && !name.contains('.');
     let path =

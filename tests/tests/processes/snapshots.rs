@@ -276,7 +276,7 @@ async fn mnt_07_a_member_is_restored_with_a_separate_wal_directory() -> Result<(
     ensure!(std::fs::read_dir(&wal)?.next().is_some(), "the log is in its folder");
     ensure!(!cluster.data_dir(0).join("member/wal").exists(), "and in no other");
     std::fs::remove_dir_all(cluster.data_dir(0))?;
-    let rejected = restore(&cluster).expect_err("the folder is there already").to_string();
+    let rejected = restore(&cluster).expect_err("the directory exists").to_string();
     ensure!(rejected.contains("wal-dir") && rejected.contains("exists"), "{rejected}");
     Ok(())
 }

@@ -25,7 +25,7 @@ const CONCURRENT_REPLAYS: usize = 3;
 #[test]
 #[ignore = "needs etcd's tools"]
 fn transcripts_are_etcds() {
-    let paths = transcript_paths().expect("the folder of transcripts is readable");
+    let paths = transcript_paths().expect("a readable transcript directory");
     assert!(!paths.is_empty(), "no transcript found");
     let queue = Mutex::new(paths.into_iter());
     let failures = Mutex::new(Vec::new());
