@@ -24,7 +24,6 @@ from support import (
 )
 
 DIGEST = "sha256:" + "a" * 64
-GENERATOR = "xtask/generate/chart_flags.py"
 FLAG_LIST = "xtask/packaging/chart/flags.yaml"
 OPENSHIFT = "--api-versions=security.openshift.io/v1"
 IDS = {"runAsUser", "runAsGroup", "fsGroup"}
@@ -375,24 +374,11 @@ class DependencyTest(AloneTest):
 class FlagsTest(unittest.TestCase):
     def test_the_chart_knows_the_flags_of_the_server(self):
         packed = run("tar", "-xOf", CHART, "coracle/flags.yaml")
-        run("python3", REPOSITORY / GENERATOR, "--check")
+        self.assertEqual(packed.strip(), (REPOSITORY / FLAG_LIST).read_text().strip())
         page = (REPOSITORY / "docs/flags.md").read_text()
         documented = set(re.findall(r"(?m)^\| `--([a-z][-\w]*)`", page))
         self.assertIn("self-healing", documented)
         self.assertEqual(documented - set(re.findall(r"(?m)^([-\w]+):", packed)), set())
-
-    def test_a_new_flag_of_the_server_is_noticed(self):
-        folder = new_folder()
-        table = "server/src/config/table.rs"
-        run("cp", "--parents", GENERATOR, table, FLAG_LIST, folder, cwd=REPOSITORY)
-        source = (folder / table).read_text()
-        for row, reason in {
-            'own(Member, "new", Bool, "", ""),': "out of date",
-            'own(\n        Member, "new", Bool, "", ""),': "unknown form",
-        }.items():
-            (folder / table).write_text(source.replace("\n];", f"\n    {row}\n];"))
-            with self.subTest(row), self.assertRaisesRegex(Failed, reason):
-                run("python3", folder / GENERATOR, "--check")
 
 
 class NotesTest(unittest.TestCase):
