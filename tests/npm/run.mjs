@@ -10,6 +10,7 @@ import { copyFile, mkdtemp } from "node:fs/promises";
 import { join } from "node:path";
 import { bundle, execute, require, variable, withPackage, withWorkerd } from "./install.mjs";
 import { startLinks } from "./links.mjs";
+import { protectOldEtcd } from "./old-etcd.mjs";
 
 /** The time after which a runtime counts as stuck. */
 const RUN_MS = 400_000;
@@ -45,6 +46,8 @@ async function inChromium(folder, target) {
     executablePath: variable("CORACLE_CHROMIUM"),
     args: ["--no-sandbox", "--disable-gpu", "--disable-background-networking"],
   });
+  // `evaluate` has no timeout, but fails when the browser closes.
+  const timer = setTimeout(() => browser.close(), RUN_MS);
   try {
     const page = await browser.newPage();
     const uncaught = [];
@@ -53,6 +56,7 @@ async function inChromium(folder, target) {
     await page.addScriptTag({ content: outputFiles[0].text });
     return [...(await page.evaluate((target) => globalThis.runSuite(target), target)), ...uncaught];
   } finally {
+    clearTimeout(timer);
     await browser.close();
   }
 }
@@ -61,7 +65,8 @@ const RUNTIMES = Object.entries({ workerd: inWorkerd, Node: inNode, Chromium: in
 
 /** Tests each store in another runtime, and in the long run also in the remaining ones. */
 async function testStore(folder, argument, index) {
-  const [, url, secret] = /^([^,]*)(?:,(.*))?$/s.exec(argument);
+  const [, storeUrl, secret] = /^([^,]*)(?:,(.*))?$/s.exec(argument);
+  const { url, close: closeProxy } = await protectOldEtcd(storeUrl);
   for (const offset of isLong ? RUNTIMES.keys() : [0]) {
     const [runtime, runIn] = RUNTIMES[(index + offset) % RUNTIMES.length];
     const [{ control, close }, start] = [await startLinks(url), Date.now()];
@@ -71,10 +76,12 @@ async function testStore(folder, argument, index) {
     const failures = results.filter(({ error }) => error);
     const seconds = ((Date.now() - start) / 1000).toFixed(1);
     const passed = results.length - failures.length;
-    console.log(`${runtime}, ${url}: ${passed} passed, ${failures.length} failed, ${seconds} s`);
+    const summary = `${passed} passed, ${failures.length} failed, ${seconds} s`;
+    console.log(`${runtime}, ${storeUrl}: ${summary}`);
     for (const { name, error } of failures) console.log(`FAILED: ${name}\n${error}\n`);
     if (failures.length > 0 || passed === 0) process.exitCode = 1;
   }
+  closeProxy();
 }
 
 const stores = process.argv.slice(2);

@@ -832,14 +832,15 @@ export async function run(connect, target) {
       const late = new Promise((_, reject) => {
         timer = setTimeout(() => reject(new Error("the test did not end")), TEST_MS);
       });
-      try {
-        await Promise.race([test(toolsFor(connect, target, clients, clocks)), late]);
-        results.push({ name });
-      } catch (error) {
-        results.push({ name, error: `${error}\n${error?.stack}` });
-      }
+      let error;
+      const fail = (thrown) => {
+        error ??= `${thrown}\n${thrown?.stack}`;
+      };
+      await Promise.race([test(toolsFor(connect, target, clients, clocks)), late]).catch(fail);
+      // `close` waits on the client's clock, which a test may have stopped.
+      await Promise.race([Promise.all(clients.map((client) => client.close())), late]).catch(fail);
+      results.push({ name, error });
       clearTimeout(timer);
-      await Promise.all(clients.map((client) => client.close()));
       for (const clock of clocks) clock.close();
     }
   };
