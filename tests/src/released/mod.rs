@@ -63,6 +63,8 @@ pub struct Fixture {
     pub learners: &'static [&'static str],
     /// The name and the password of a user with the role root, if authentication is enabled.
     pub root_credentials: Option<(&'static str, &'static str)>,
+    /// The flags with which the members start on the stored data.
+    pub flags: &'static [&'static str],
 }
 
 /// One member with users and authentication.
@@ -71,16 +73,28 @@ pub const SINGLE: Fixture = Fixture {
     voters: &["default"],
     learners: &[],
     root_credentials: Some(("root", "secret")),
+    flags: &[],
 };
 
 /// Two voters and a learner that received its data in a snapshot. The cluster had other leaders and
 /// other members before.
-pub const CLUSTER: Fixture =
-    Fixture { name: "cluster", voters: &["n1", "n2"], learners: &["n4"], root_credentials: None };
+pub const CLUSTER: Fixture = Fixture {
+    name: "cluster",
+    voters: &["n1", "n2"],
+    learners: &["n4"],
+    root_credentials: None,
+    // Otherwise the leader disarms the stored alarm after an election timeout.
+    flags: &["--self-healing=false"],
+};
 
 /// Three voters that were stopped with SIGTERM.
-pub const STOPPED: Fixture =
-    Fixture { name: "stopped", voters: &["n1", "n2", "n3"], learners: &[], root_credentials: None };
+pub const STOPPED: Fixture = Fixture {
+    name: "stopped",
+    voters: &["n1", "n2", "n3"],
+    learners: &[],
+    root_credentials: None,
+    flags: &[],
+};
 
 /// Three voters that were killed immediately after a write.
 pub const KILLED: Fixture = Fixture { name: "killed", ..STOPPED };
@@ -88,7 +102,7 @@ pub const KILLED: Fixture = Fixture { name: "killed", ..STOPPED };
 impl Fixture {
     /// Starts members on their data directories in `dir`, and connects to them in this order.
     pub async fn start(&self, dir: &Path, names: &[&str]) -> Result<Vec<(Member, Connection)>> {
-        let members = names.iter().map(|name| Member::start(dir, name, &[]));
+        let members = names.iter().map(|name| Member::start(dir, name, self.flags));
         let mut connected = Vec::new();
         for mut member in members.collect::<Result<Vec<_>>>()? {
             let connection = member.connect(self.root_credentials).await?;
