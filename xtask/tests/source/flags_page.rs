@@ -122,7 +122,7 @@ fn the_charts_list_of_flags_is_up_to_date() {
 }
 
 /// Finds flag names in the configuration code that do not exist, and would read as empty values.
-/// `Values::get` asserts the name too, but only on code paths that a test reaches.
+/// `FlagValues::get` asserts the name too, but only on code paths that a test reaches.
 fn unknown_flags(sources: &[Source]) -> Vec<String> {
     // Known names that are not flags: the options of `--auth-token`, and keys that only the
     // configuration file has.
