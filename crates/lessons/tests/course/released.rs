@@ -276,7 +276,7 @@ mod long {
 
     /// Tests the code that generates the stored data for the next release.
     #[test]
-    fn generates_compatibility_fixtures_for_this_version() {
+    fn generates_compatibility_fixtures_of_this_version() {
         let directory = env::var_os("CORACLE_KEEP_DATA").map(PathBuf::from);
         let store = |name: &str, json: serde_json::Value| {
             let Some(directory) = directory.as_ref().map(|it| it.join("course")) else { return };
