@@ -168,6 +168,28 @@ mod intermediate_releases {
         Ok(())
     }
 
+    /// Ignores the stored alarm, which self-healing disarms at some point.
+    #[tokio::test]
+    async fn clusters_with_a_stored_alarm_keep_their_data_with_self_healing() -> Result<()> {
+        let fixture = Fixture { flags: &[], ..CLUSTER };
+        let without_alarms = |data: &str| {
+            String::from_iter(data.split_inclusive('\n').filter(|it| !it.starts_with("alarm ")))
+        };
+        for format in [FORMAT_1_DIR].iter().chain(&RELEASES).map(Path::new) {
+            let dir = TempDir::with_prefix("coracle-released-")?;
+            unpack(&format.join(fixture.name), dir.path())?;
+            let (_, stored) = stored_term_and_data(format, &fixture)?;
+            let names = [fixture.voters, fixture.learners].concat();
+            let members = fixture.start(dir.path(), &names).await?;
+            for (member, connection) in &members[..fixture.voters.len()] {
+                let (_, found) = term_and_data(connection).await?;
+                check_same(&without_alarms(&found), &without_alarms(&stored))
+                    .with_context(|| format!("{}: {}", format.display(), member.name()))?;
+            }
+        }
+        Ok(())
+    }
+
     #[tokio::test]
     async fn three_voter_clusters_of_intermediate_releases_keep_their_data() -> Result<()> {
         for release in &RELEASES[1..RELEASES.len() - 1] {
