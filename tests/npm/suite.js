@@ -836,7 +836,8 @@ export async function run(connect, target) {
       const fail = (thrown) => {
         error ??= `${thrown}\n${thrown?.stack}`;
       };
-      await Promise.race([test(toolsFor(connect, target, clients, clocks)), late]).catch(fail);
+      const start = async () => test(toolsFor(connect, target, clients, clocks));
+      await Promise.race([start(), late]).catch(fail);
       // `close` waits on the client's clock, which a test may have stopped.
       await Promise.race([Promise.all(clients.map((client) => client.close())), late]).catch(fail);
       results.push({ name, error });
