@@ -151,7 +151,8 @@ pub struct NodeConfig {
     pub revision_times: bool,
     /// `--backup-log-bytes`; 0 without a continuous backup.
     pub backup_log_bytes: u64,
-    /// The newest protocol that this member supports. Always [`protocol::NEWEST`], except in tests.
+    /// The newest protocol that this member supports. Always [`protocol::NEWEST`], except in tests
+    /// and the laboratory.
     pub newest_protocol: u32,
     /// `--force-new-cluster`
     pub force_new_cluster: bool,
