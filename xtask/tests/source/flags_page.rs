@@ -105,7 +105,7 @@ fn chart_entry(flag: &Flag) -> String {
 fn assert_up_to_date(name: &str, expected: &str) {
     let path = &crate::root().join(name);
     if std::env::var_os("CORACLE_BLESS").is_some() {
-        std::fs::write(path, expected).unwrap();
+        std::fs::write(path, expected).expect("the checkout is writable");
     }
     let actual = std::fs::read_to_string(path).unwrap_or_default();
     assert!(actual == expected, "{name} is out of date: run this test with CORACLE_BLESS=1");
