@@ -1,5 +1,6 @@
 //! The launcher of `coracle test`: forwards signals to the supervisor, and returns its exit code.
 
+use std::collections::HashSet;
 use std::ffi::OsString;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::{self, PathBuf};
@@ -9,7 +10,8 @@ use anyhow::{Context, Result, bail};
 use rustix::process::Signal;
 
 use super::options::Options;
-use super::signals::{SignalSentinel, Signals, end_of_input, signal_exit_code};
+use super::sentinel::SignalSentinel;
+use super::signals::{Signals, end_of_input, signal_exit_code};
 use super::supervisor::STARTED_FILE;
 use super::{DIRECTORY_VARIABLE, SUPERVISOR_COMMAND, cleanup, exit_code};
 use crate::system::children::{Children, current_exe_command};
@@ -36,20 +38,19 @@ pub(super) async fn run(options: &Options, arguments: &[OsString]) -> Result<u8>
         tokio::spawn(async move { drop((end.await, writer)) });
     }
     let supervisor = children.spawn(&mut command).context("cannot start the supervisor")?;
-    let mut received = None;
+    let mut received = HashSet::new();
     let status = loop {
         let signal = tokio::select! {
             biased;
-            signal = signals.next() => *received.insert(signal),
+            signal = signals.next() => signal,
             status = supervisor.wait_for_exit() => break status,
         };
+        received.insert(signal.as_raw());
         let has_command = directory.join(STARTED_FILE).exists();
-        let mut reached_group = false;
-        if let Some(sentinel) = &mut sentinel
-            && sentinel.was_signalled().await
-        {
-            (*sentinel, reached_group) = (SignalSentinel::start(&children)?, true);
-        }
+        let reached_group = match &mut sentinel {
+            Some(sentinel) => sentinel.has_received(signal).await,
+            None => false,
+        };
         if !(reached_group && has_command) {
             supervisor.signal(signal);
         }
@@ -61,12 +62,12 @@ pub(super) async fn run(options: &Options, arguments: &[OsString]) -> Result<u8>
         cleanup::terminate_descendants().await;
         cleanup::delete_run_directory(&directory);
     }
-    if status.signal().is_some_and(|own| received.is_none_or(|signal| signal.as_raw() != own)) {
+    if status.signal().is_some_and(|own| !received.contains(&own)) {
         bail!("the cluster's supervisor was killed ({status})");
     }
     // Re-raise `SIGINT`: a shell aborts its script after Ctrl-C only if its command was killed by
     // that signal.
-    if received == Some(Signal::INT) && exit_code(status) == signal_exit_code(Signal::INT) {
+    if received.contains(&libc::SIGINT) && exit_code(status) == signal_exit_code(Signal::INT) {
         coracle_tools::ctl::die_by_signal(libc::SIGINT);
     }
     Ok(exit_code(status))

@@ -17,6 +17,7 @@ mod program;
 mod races;
 mod report_files;
 mod schedule;
+mod sentinel;
 mod signals;
 mod steps;
 mod supervisor;
@@ -69,7 +70,7 @@ pub fn supervise(arguments: &[OsString]) -> ExitCode {
 
 /// Runs [`SENTINEL_COMMAND`].
 pub fn run_sentinel() -> ExitCode {
-    block_on(signals::SignalSentinel::run())
+    sentinel::run().map_or(ExitCode::from(EXIT_INTERNAL_FAILURE), |()| ExitCode::SUCCESS)
 }
 
 fn block_on(work: impl Future<Output = Result<u8>>) -> ExitCode {

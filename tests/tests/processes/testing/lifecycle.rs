@@ -2,7 +2,7 @@
 //! nothing behind.
 
 use std::fs;
-use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result};
@@ -117,30 +117,6 @@ fn cluster_description_is_printed_even_if_stdin_is_closed() -> Result<()> {
     let printed = stdout_on_success(command.stdin(Stdio::null()).output()?)?;
     assert!(printed.starts_with('{') && printed.lines().count() == 1, "{printed}");
     assert!(is_cleaned_up(directory.path())?);
-    Ok(())
-}
-
-#[test]
-fn sigterm_is_forwarded_once_and_sigint_kills_the_launcher() -> Result<()> {
-    let script = "trap 'echo >>terms' TERM; : >terms; while :; do sleep 0.05 & wait; done";
-    let directory = TempDir::new()?;
-    let mut command = coracle_test(directory.path(), &["--members=1", "--", "sh", "-c", script])?;
-    let mut running = ChildGuard(command.process_group(0).spawn()?);
-    let (launcher, terms) = (Pid::from_child(&running.0), directory.path().join("terms"));
-    let has =
-        |count| eventually("a signal", || Ok(fs::read(&terms).is_ok_and(|it| it.len() >= count)));
-    has(0)?;
-    eventually("the command's start", || {
-        let mut runs = fs::read_dir(directory.path().join("tmp"))?.flatten();
-        Ok(runs.any(|run| run.path().join("started").exists()))
-    })?;
-    kill_process(launcher, Signal::TERM)?;
-    has(1)?;
-    kill_process_group(launcher, Signal::TERM)?;
-    has(2)?;
-    kill_process(launcher, Signal::INT)?;
-    assert_eq!(running.0.wait()?.signal(), Some(Signal::INT.as_raw()));
-    assert_eq!(fs::read(&terms)?.len(), 2);
     Ok(())
 }
 

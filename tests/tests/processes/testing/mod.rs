@@ -5,6 +5,7 @@ mod commands_under_faults;
 mod faults;
 mod lifecycle;
 mod schedule;
+mod signals;
 
 use std::fs;
 use std::io::{BufRead, BufReader};
