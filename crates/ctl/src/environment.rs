@@ -287,7 +287,7 @@ pub trait Environment {
         Box::pin(std::future::pending())
     }
 
-    /// Resolves when the user interrupts the command (Ctrl-C).
+    /// Resolves when the user interrupts the command (Ctrl-C), or at once if they already have.
     fn interrupted(&self) -> LocalBoxFuture<'static, ()>;
 
     /// Called when an interrupt has cancelled a command that does not handle interrupts. A host

@@ -75,7 +75,16 @@ async fn lock(context: &Context<'_>) -> Result<(), Failure> {
     };
     let mut session = Session::start(&cluster, context.parsed.int64("ttl"), per_ttl).await?;
     let entry = session.enqueue(name, b"").await?;
-    let failure = match session.run(entry.wait(max_wait)).await {
+    let event = match session.run(entry.wait(max_wait)).await {
+        // A program that starts after the signal would never receive it.
+        SessionEvent::Done(Ok(WaitOutcome::Acquired(_)))
+            if !command.is_empty() && session.take_signal() =>
+        {
+            SessionEvent::Signalled
+        }
+        event => event,
+    };
+    let failure = match event {
         SessionEvent::Done(Ok(WaitOutcome::Acquired(owned))) if command.is_empty() => {
             context.show(&Output::Get(owned))?;
             return match session.run(pending::<()>()).await {

@@ -20,9 +20,9 @@ use coracle_api::etcdserverpb::{
 };
 use coracle_api::mvccpb::KeyValue;
 use coracle_api::mvccpb::event::EventType;
-use futures_util::StreamExt;
 use futures_util::future::{Either, LocalBoxFuture, select};
 use futures_util::stream::{self, LocalBoxStream};
+use futures_util::{FutureExt, StreamExt};
 
 use super::failover::{FailoverClient, HEDGE_DELAY, attempt};
 use super::renewal::{LeaseRenewer, LeaseValidity, Renewal, sleep_until};
@@ -105,6 +105,16 @@ impl<'a> Session<'a> {
 
     pub(super) fn validity(&self) -> LeaseValidity {
         self.validity
+    }
+
+    /// Consumes a signal that has arrived but was not reported, because work completed at the same
+    /// time. Returns whether there was one.
+    pub(super) fn take_signal(&mut self) -> bool {
+        let is_signalled = (&mut self.shutdown_signal).now_or_never().is_some();
+        if is_signalled {
+            self.shutdown_signal = Box::pin(pending());
+        }
+        is_signalled
     }
 
     /// Drives `work` and the keep-alives until the work completes, a signal arrives, or the lease

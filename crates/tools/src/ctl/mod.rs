@@ -26,7 +26,8 @@ use coracle_ctl::client::{Client, RpcError};
 use coracle_ctl::environment::{ConnectionConfig, Environment, FileWriter, Tls};
 use coracle_ctl::environment::{Job, JobDeadline, UndoArgs, UndoError};
 use coracle_net::srv;
-use futures_util::future::LocalBoxFuture;
+use futures_util::FutureExt;
+use futures_util::future::{LocalBoxFuture, Shared};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::spawn_blocking;
 
@@ -58,6 +59,7 @@ pub fn run(
     let (is_interrupted, has_reported_json_fallback) = Default::default();
     let native = NativeEnvironment {
         invocation,
+        interrupt: wait_for_signal(SignalKind::interrupt()),
         is_interrupted,
         has_reported_json_fallback,
         check_server_flags,
@@ -95,6 +97,7 @@ fn exit_on_broken_pipe(written: io::Result<()>) {
 
 struct NativeEnvironment {
     invocation: Invocation,
+    interrupt: SignalFuture,
     is_interrupted: Cell<bool>,
     /// Whether the notice about falling back from gRPC to the JSON gateway has been printed.
     has_reported_json_fallback: Cell<bool>,
@@ -296,11 +299,11 @@ impl Environment for NativeEnvironment {
     }
 
     fn interrupted(&self) -> LocalBoxFuture<'static, ()> {
-        wait_for_signal(SignalKind::interrupt())
+        self.interrupt.clone().boxed_local()
     }
 
     fn terminated(&self) -> LocalBoxFuture<'static, ()> {
-        wait_for_signal(SignalKind::terminate())
+        wait_for_signal(SignalKind::terminate()).boxed_local()
     }
 
     fn on_unhandled_interrupt(&self) {
@@ -308,16 +311,20 @@ impl Environment for NativeEnvironment {
     }
 }
 
-/// Resolves at the next signal of this kind.
-fn wait_for_signal(kind: SignalKind) -> LocalBoxFuture<'static, ()> {
-    Box::pin(async move {
+type SignalFuture = Shared<LocalBoxFuture<'static, ()>>;
+
+/// Resolves at the first signal of this kind after the first poll. A later clone sees that signal
+/// too, which a new listener would miss.
+fn wait_for_signal(kind: SignalKind) -> SignalFuture {
+    let received = async move {
         // If the handler cannot be installed, the signal keeps its default action and terminates
         // the process.
         let Ok(mut signals) = signal(kind) else {
             return std::future::pending().await;
         };
         signals.recv().await;
-    })
+    };
+    received.boxed_local().shared()
 }
 
 /// A file that is written as `PATH.part` and renamed when it is complete.
@@ -351,5 +358,29 @@ impl Drop for PartFile {
             // If this fails, the next attempt overwrites the file.
             _ = fs::remove_file(&self.part_path);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rustix::process::{Signal, getpid, kill_process};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_later_listener_sees_an_earlier_interrupt() {
+        let native = NativeEnvironment {
+            invocation: Invocation::Coracle,
+            // Other tests in this process react to `SIGINT`.
+            interrupt: wait_for_signal(SignalKind::user_defined2()),
+            is_interrupted: Cell::default(),
+            has_reported_json_fallback: Cell::default(),
+            check_server_flags: |_| Ok(Vec::new()),
+        };
+        let mut first = native.interrupted();
+        assert_eq!((&mut first).now_or_never(), None);
+        kill_process(getpid(), Signal::USR2).unwrap();
+        tokio::time::timeout(Duration::from_secs(180), first).await.unwrap();
+        assert_eq!(native.interrupted().now_or_never(), Some(()));
     }
 }

@@ -362,7 +362,11 @@ impl Client for ScriptedClient {
     }
 
     fn range(&self, request: RangeRequest) -> Reply<'_, RangeResponse> {
-        self.respond(&request, self.script.range.clone())
+        let mut response = self.script.range.clone();
+        if request.max_create_revision != 0 {
+            response.kvs.retain(|kv| kv.create_revision <= request.max_create_revision);
+        }
+        self.respond(&request, response)
     }
 
     fn member_list(&self, request: MemberListRequest) -> Reply<'_, MemberListResponse> {

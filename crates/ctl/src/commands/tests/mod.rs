@@ -420,6 +420,29 @@ fn cc_01_a_session_without_a_ttl_uses_the_go_default() {
     }
 }
 
+#[cfg(feature = "native")]
+#[test]
+fn a_signal_that_arrives_with_the_lock_keeps_the_command_from_starting() {
+    // The lock is acquired after two range requests, and so after two seconds.
+    let with_interrupt_at = |line, seconds| {
+        let script = Script {
+            delays: vec![("RangeRequest", Duration::from_secs(1))],
+            range: RangeResponse { kvs: vec![Default::default()], ..Default::default() },
+            interrupt_at: Some(Duration::from_secs(seconds)),
+            ..Default::default()
+        };
+        run(line, script)
+    };
+    let has_executed = |result: &RunResult| result.log.iter().any(|it| it.starts_with("execute"));
+    assert!(has_executed(&with_interrupt_at("lock foo job", 3)));
+    for line in ["lock foo job", "lock --stop-on-loss foo job"] {
+        let result = with_interrupt_at(line, 2);
+        assert_eq!((result.code, &*result.stderr), (1, "Error: context canceled\n"), "{line}");
+        assert!(!has_executed(&result), "{result:?}");
+        assert!(result.log.last().is_some_and(|it| it.contains("DeleteRange")), "{result:?}");
+    }
+}
+
 #[test]
 fn ctl_01_the_error_for_an_unknown_command_suggests_similar_ones() {
     let result = run("gett foo", Script::default());
