@@ -3,8 +3,8 @@
 use std::collections::HashSet;
 use std::ffi::OsString;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
-use std::path::{self, PathBuf};
-use std::{env, io};
+use std::path::{self, Path, PathBuf};
+use std::{env, fs, io};
 
 use anyhow::{Context, Result, bail};
 use rustix::process::Signal;
@@ -46,12 +46,12 @@ pub(super) async fn run(options: &Options, arguments: &[OsString]) -> Result<u8>
             status = supervisor.wait_for_exit() => break status,
         };
         received.insert(signal.as_raw());
-        let has_command = directory.join(STARTED_FILE).exists();
+        let is_in_group = is_command_in_group(&directory, group);
         let reached_group = match &mut sentinel {
-            Some(sentinel) => sentinel.has_received(signal).await,
+            Some(sentinel) => sentinel.has_received(signal, &mut signals).await,
             None => false,
         };
-        if !(reached_group && has_command) {
+        if !(reached_group && is_in_group) {
             supervisor.signal(signal);
         }
     };
@@ -71,6 +71,14 @@ pub(super) async fn run(options: &Options, arguments: &[OsString]) -> Result<u8>
         coracle_tools::ctl::die_by_signal(libc::SIGINT);
     }
     Ok(exit_code(status))
+}
+
+/// Whether the command is running in `group`. Some commands, such as `timeout`, create their own.
+fn is_command_in_group(directory: &Path, group: libc::pid_t) -> bool {
+    let copies = fs::read_to_string(directory.join(STARTED_FILE)).unwrap_or_default();
+    // SAFETY: the call has no preconditions.
+    let is_in_group = |copy| unsafe { libc::getpgid(copy) } == group;
+    copies.lines().flat_map(str::parse).any(is_in_group)
 }
 
 /// Chooses the path of the run's directory. The supervisor creates it, so that it never exists

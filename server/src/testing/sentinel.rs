@@ -5,8 +5,8 @@
 //!
 //! The sentinel is a process in that group that blocks the termination signals, so the kernel keeps
 //! each one pending. The launcher sends it a signal's number as one byte. It replies with 1 if that
-//! signal was pending, and consumes it, or with 0. The reply therefore does not depend on when
-//! either process is scheduled.
+//! signal was pending, and consumes it, or with 0. So a late reply is still correct, and one signal
+//! cannot be mistaken for another.
 
 use std::io::{self, Read, Write};
 use std::os::fd::OwnedFd;
@@ -22,14 +22,14 @@ use tokio::net::UnixStream;
 use tokio::time::{sleep, timeout};
 
 use super::SENTINEL_COMMAND;
-use super::signals::TERMINATION_SIGNALS;
+use super::signals::{Signals, TERMINATION_SIGNALS};
 use crate::system::children::{Child, Children, current_exe_command};
 
 /// How long the sender may take to signal the rest of the group. `timeout` and systemd signal their
 /// main process first.
 const GROUP_SIGNAL_GRACE: Duration = Duration::from_millis(200);
 /// How long to wait for a sentinel that does not reply, for example because it is stopped.
-const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) struct SignalSentinel {
     child: Child,
@@ -61,14 +61,21 @@ impl SignalSentinel {
         Ok(SignalSentinel { child: children.spawn(&mut command)?, socket })
     }
 
-    /// Whether the sentinel has also received `signal`, which this process has just received. If
-    /// the sentinel has failed, returns false, so that the signal is repeated rather than lost.
-    pub(super) async fn has_received(&mut self, signal: Signal) -> bool {
-        if self.query(signal).await {
-            return true;
+    /// Whether the sentinel has also received `signal`, which `signals` has just returned. If the
+    /// sentinel has failed, returns false, so that the signal is repeated rather than lost.
+    pub(super) async fn has_received(&mut self, signal: Signal, signals: &mut Signals) -> bool {
+        if !self.query(signal).await {
+            sleep(GROUP_SIGNAL_GRACE).await;
+            if !self.query(signal).await {
+                return false;
+            }
         }
-        sleep(GROUP_SIGNAL_GRACE).await;
-        self.query(signal).await
+        // The reply also covers the signals of this kind that have arrived meanwhile. Query again
+        // after each, in case it arrived just after the reply.
+        while signals.take_pending(signal).await {
+            self.query(signal).await;
+        }
+        true
     }
 
     async fn query(&mut self, signal: Signal) -> bool {

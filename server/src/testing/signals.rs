@@ -2,6 +2,7 @@
 
 use std::{io, mem, ptr};
 
+use futures_util::FutureExt;
 use futures_util::future::select_all;
 use rustix::process::Signal;
 use tokio::signal::unix::{self, SignalKind};
@@ -38,6 +39,14 @@ impl Signals {
         let streams = self.0.iter_mut().map(|watched| Box::pin(watched.stream.recv()));
         let index = select_all(streams).await.1;
         self.0[index].signal
+    }
+
+    /// Consumes `signal` if it has arrived, and returns whether it had.
+    pub(super) async fn take_pending(&mut self, signal: Signal) -> bool {
+        // Let the runtime dispatch the signals that its handler has recorded.
+        tokio::task::yield_now().await;
+        let watched = self.0.iter_mut().find(|watched| watched.signal == signal);
+        watched.is_some_and(|watched| watched.stream.recv().now_or_never().is_some())
     }
 }
 

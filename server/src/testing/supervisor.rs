@@ -2,7 +2,7 @@
 
 use std::env;
 use std::ffi::OsString;
-use std::fs::{DirBuilder, File};
+use std::fs::{self, DirBuilder, File};
 use std::os::unix::fs::DirBuilderExt;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
@@ -36,8 +36,8 @@ use crate::local_cluster::{ClusterSpec, LocalCluster};
 use crate::system::children::{Children, die_with_parent};
 use crate::system::ports::ReservedPorts;
 
-/// A marker file that tells the launcher that the command has started, and therefore receives
-/// signals sent to the launcher's process group.
+/// A file with the process ID of each started copy, one per line. The launcher reads it to find out
+/// whether a signal to its process group has reached the command.
 pub(super) const STARTED_FILE: &str = "started";
 const LAUNCHER_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The default member flags. A test's data need not survive a power loss, and a test has no console
@@ -191,7 +191,8 @@ impl TestRun<'_> {
             let spawned = self.children.spawn(&mut command);
             copies.push(spawned.map_err(|cause| SpawnError::new(&command, cause))?);
         }
-        File::create(self.directory.join(STARTED_FILE))?;
+        let ids = Vec::from_iter(copies.iter().map(|copy| copy.id().to_string()));
+        fs::write(self.directory.join(STARTED_FILE), ids.join("\n"))?;
         let exits = loop {
             tokio::select! {
                 exits = join_all(copies.iter().map(|copy| copy.wait_for_exit())) => break exits,

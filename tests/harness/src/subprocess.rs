@@ -4,6 +4,7 @@ use std::fs;
 use std::net::{SocketAddr, TcpStream, UdpSocket};
 use std::ops::Range;
 use std::os::unix::fs::symlink;
+use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command};
 
@@ -50,6 +51,19 @@ impl Drop for ChildGuard {
         // The process may already have exited.
         let _ = self.0.kill();
         let _ = self.0.wait();
+    }
+}
+
+/// Makes `command` start with the default actions of `SIGINT` and `SIGQUIT`. A shell script's
+/// background jobs inherit both as ignored, and Coracle respects that.
+pub fn restore_keyboard_signals(command: &mut Command) -> &mut Command {
+    // SAFETY: `signal` is async-signal-safe, and takes only integers.
+    unsafe {
+        command.pre_exec(|| {
+            libc::signal(libc::SIGINT, libc::SIG_DFL);
+            libc::signal(libc::SIGQUIT, libc::SIG_DFL);
+            Ok(())
+        })
     }
 }
 

@@ -9,7 +9,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use coracle_tests::cluster::{Cluster, ServerKind};
 use coracle_tests::commands;
-use coracle_tests::subprocess::ChildGuard;
+use coracle_tests::subprocess::{ChildGuard, restore_keyboard_signals};
 use coracle_tests::wait::eventually;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
@@ -40,7 +40,7 @@ impl Job {
              touch started; {rest}"
         );
         let mut command = ctl(endpoints, &format!("lock {arguments} -- sh -c"))?;
-        command.arg(script).current_dir(&directory);
+        restore_keyboard_signals(&mut command).arg(script).current_dir(&directory);
         let running =
             ChildGuard(command.stderr(File::create(directory.path().join("stderr"))?).spawn()?);
         let job = Job { running, directory };

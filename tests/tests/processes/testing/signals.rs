@@ -6,7 +6,7 @@ use std::time::Duration;
 use std::{fs, thread};
 
 use anyhow::{Context, Result};
-use coracle_tests::subprocess::ChildGuard;
+use coracle_tests::subprocess::{ChildGuard, restore_keyboard_signals};
 use coracle_tests::wait::eventually;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use tempfile::TempDir;
@@ -15,6 +15,9 @@ use super::{coracle_test, processes_in};
 
 /// Appends one byte to `terms` for each `SIGTERM`, and runs until another signal kills it.
 const SCRIPT: &str = "trap 'echo >>terms' TERM; : >terms; while :; do sleep 0.05 & wait; done";
+/// Longer than the launcher waits for the rest of its group to be signalled before it forwards a
+/// signal. If a busy machine needs longer, a test may miss a bug, but does not fail.
+const FORWARDING_DELAY: Duration = Duration::from_millis(500);
 
 /// A `coracle test` that runs [`SCRIPT`]. The launcher leads its process group.
 struct Run {
@@ -25,23 +28,19 @@ struct Run {
 
 impl Run {
     fn start() -> Result<Run> {
+        Run::start_with_wrapper(&[])
+    }
+
+    fn start_with_wrapper(wrapper: &[&str]) -> Result<Run> {
         let directory = TempDir::new()?;
-        let arguments = ["--members=1", "--", "sh", "-c", SCRIPT];
-        let mut command = coracle_test(directory.path(), &arguments)?;
-        // A shell starts background jobs with `SIGINT` ignored, which the launcher would respect.
-        // SAFETY: `signal` is async-signal-safe, and takes only integers.
-        unsafe {
-            command.pre_exec(|| {
-                libc::signal(libc::SIGINT, libc::SIG_DFL);
-                Ok(())
-            })
-        };
-        let running = ChildGuard(command.process_group(0).spawn()?);
+        let mut command = coracle_test(directory.path(), &["--members=1", "--"])?;
+        command.args(wrapper).args(["sh", "-c", SCRIPT]);
+        let running = ChildGuard(restore_keyboard_signals(&mut command).process_group(0).spawn()?);
         let run = Run { launcher: Pid::from_child(&running.0), running, directory };
         run.wait_for_sigterms(0)?;
         eventually("the command's start", || {
             let mut runs = fs::read_dir(run.directory.path().join("tmp"))?.flatten();
-            Ok(runs.any(|run| run.path().join("started").exists()))
+            Ok(runs.any(|run| fs::read(run.path().join("started")).is_ok_and(|it| !it.is_empty())))
         })?;
         Ok(run)
     }
@@ -108,11 +107,36 @@ fn a_slow_sentinel_neither_repeats_nor_drops_a_signal() -> Result<()> {
     pause(sentinel)?;
     kill_process_group(run.launcher, Signal::TERM)?;
     run.wait_for_sigterms(1)?;
-    // Longer than the launcher waits for the rest of the group to be signalled.
-    thread::sleep(Duration::from_millis(500));
+    thread::sleep(FORWARDING_DELAY);
     kill_process(sentinel, Signal::CONT)?;
     kill_process(run.launcher, Signal::INT)?;
     assert_eq!(run.wait_for_interrupt()?, Some(1));
+    Ok(())
+}
+
+/// This is the order in which `timeout` sends its signals.
+#[test]
+fn a_signal_to_the_launcher_and_then_its_group_arrives_once() -> Result<()> {
+    let run = Run::start()?;
+    let sentinel = run.sentinel()?;
+    // The launcher waits for the sentinel's reply, and so cannot forward the first signal early.
+    pause(sentinel)?;
+    kill_process(run.launcher, Signal::TERM)?;
+    thread::sleep(Duration::from_millis(100));
+    kill_process_group(run.launcher, Signal::TERM)?;
+    run.wait_for_sigterms(1)?;
+    kill_process(sentinel, Signal::CONT)?;
+    thread::sleep(FORWARDING_DELAY);
+    kill_process(run.launcher, Signal::INT)?;
+    assert_eq!(run.wait_for_interrupt()?, Some(1));
+    Ok(())
+}
+
+#[test]
+fn a_group_signal_reaches_a_command_that_has_left_the_group() -> Result<()> {
+    let run = Run::start_with_wrapper(&["timeout", "999"])?;
+    kill_process_group(run.launcher, Signal::INT)?;
+    assert_eq!(run.wait_for_interrupt()?, Some(0));
     Ok(())
 }
 
