@@ -12,7 +12,8 @@ use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
 
 use anyhow::{Context, Result, bail, ensure};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::io::retry_on_intr;
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 
 use crate::cluster::{ServerKind, http_get};
 use crate::relay::{LinkPolicy, Relay};
@@ -195,9 +196,16 @@ impl Member {
         self.process = None;
     }
 
+    /// Sends `signal`. After `SIGSTOP`, waits until all threads have stopped: on a busy machine,
+    /// some of them could otherwise still serve a request.
     pub fn signal(&self, signal: Signal) -> Result<()> {
-        let process = self.process.as_ref().context("the member is not running")?;
-        Ok(kill_process(Pid::from_child(&process.0), signal)?)
+        let pid = Pid::from_child(&self.process.as_ref().context("the member is not running")?.0);
+        kill_process(pid, signal)?;
+        if signal == Signal::STOP {
+            let options = WaitIdOptions::STOPPED | WaitIdOptions::EXITED | WaitIdOptions::NOWAIT;
+            retry_on_intr(|| waitid(WaitId::Pid(pid), options))?;
+        }
+        Ok(())
     }
 
     /// `None` if the member is not running.
