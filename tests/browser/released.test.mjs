@@ -11,7 +11,7 @@ import { comes, sees } from "./time.mjs";
 import { id } from "./visitor.mjs";
 
 const { CORACLE_KEEP_DATA } = process.env;
-const RELEASES = ["0387762", "3637d15", "4d8cd792", "57013dc0", "eca9a973", "69dfca8d"];
+const RELEASES = ["0387762", "3637d15", "4d8cd792", "57013dc0", "eca9a973", "69dfca8d", "23eddb99"];
 
 /// The link's experiment with five nodes: each action is followed by a command.
 const LINKED = [

@@ -27,13 +27,14 @@ use self::member::{Connection, Member};
 use crate::grpc::MaintenanceClient;
 
 /// The fixture directories of the releases that have a full set of fixtures, oldest first.
-pub const RELEASES: [&str; 6] = [
+pub const RELEASES: [&str; 7] = [
     "data/released/0387762",
     "data/released/3637d15",
     "data/released/4d8cd792",
     "data/released/57013dc0",
     "data/released/eca9a973",
     "data/released/69dfca8d",
+    "data/released/23eddb99",
 ];
 
 /// The directory in which a test saves this version's data: `CORACLE_KEEP_DATA` if it is set,

@@ -33,10 +33,11 @@ use crate::bench::TestBench;
 use crate::{LESSONS, SLOW_PAUSE_MS, lessons, sample};
 
 /// The stored data of each release, oldest first.
-const RELEASES: [&str; 3] = [
+const RELEASES: [&str; 4] = [
     "../../tests/data/released/57013dc0",
     "../../tests/data/released/eca9a973",
     "../../tests/data/released/69dfca8d",
+    "../../tests/data/released/23eddb99",
 ];
 const OLDEST_AND_NEWEST: &[&str] = &[RELEASES[0], RELEASES[RELEASES.len() - 1]];
 

@@ -79,6 +79,18 @@ fn an_encrypted_backup_from_release_69dfca8d_restores() -> Result<()> {
     expect_stored_content(&stored_backup("69dfca8d-encrypted")?, &encrypted::identity_flag()?)
 }
 
+#[test]
+#[ignore = "needs etcd"]
+fn a_backup_from_release_23eddb99_restores_to_coracle_and_etcd() -> Result<()> {
+    expect_stored_content(&stored_backup("23eddb99")?, "")
+}
+
+#[test]
+#[ignore = "needs etcd"]
+fn an_encrypted_backup_from_release_23eddb99_restores() -> Result<()> {
+    expect_stored_content(&stored_backup("23eddb99-encrypted")?, &encrypted::identity_flag()?)
+}
+
 fn expect_stored_content(backup: &Backup, flags: &str) -> Result<()> {
     let verified = backup.utl(&format!("verify {flags}"))?;
     assert!(verified.contains("have equal hashes") && verified.contains("matches the cluster's"));
