@@ -1,8 +1,7 @@
 //! Negotiates the protocol version among members that run different releases of Coracle.
 //!
 //! A protocol covers everything that members write into the log and the state, and send to each
-//! other. Commit 0040950 supports protocol 1. A cluster uses the newest protocol that all of its
-//! members support:
+//! other. A cluster uses the newest protocol that all of its members support:
 //!
 //! 1. Each member reports the newest protocol that it supports ([`NEWEST`]) when it responds to
 //!    requests for the member table, and when it connects to a peer.
@@ -12,11 +11,11 @@
 //! 3. A member may propose commands that need protocol N after it has applied `ProtocolSet` N
 //!    ([`Protocol::is_at_least`]). In the log, all such commands therefore follow that entry.
 //!
-//! After this entry, members cannot be downgraded to an older release. If a member is downgraded
-//! while the protocol changes, it stops at `ProtocolSet`, whose kind or number it does not know,
-//! before it can misread later entries. It also cannot open a state that was written after the
-//! entry, because the protocol determines the format of the backend's file. Its peers reject its
-//! connection, so that it receives no Raft snapshot.
+//! After this entry, members cannot be downgraded to the previous release. If a member is
+//! downgraded while the protocol changes, it stops at `ProtocolSet`, whose kind or number it does
+//! not know, before it can misread later entries. It also cannot open a state that was written
+//! after the entry, because the protocol determines the format of the backend's file. Its peers
+//! reject its connection, so that it receives no Raft snapshot.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -28,7 +27,7 @@ use crate::error::Fatal;
 
 /// The newest protocol that this release supports. CONTRIBUTING.md says when it must increase.
 pub const NEWEST: u32 = 1;
-/// The protocol of commit 0040950, which does not send a protocol number.
+/// The protocol of a cluster whose state has no protocol number.
 pub const OLDEST: u32 = 1;
 /// The version of this Coracle release, which members report to each other.
 pub const RELEASE: &str = env!("CARGO_PKG_VERSION");
@@ -105,12 +104,6 @@ impl Protocol {
             false => Ok(()),
         }
     }
-}
-
-/// The newest protocol that a member supports, given the number that it `reported`. Commit 0040950
-/// reports 0.
-pub fn newest_from_reported(reported: u32) -> u32 {
-    reported.max(OLDEST)
 }
 
 #[cfg(test)]

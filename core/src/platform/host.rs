@@ -169,7 +169,7 @@ pub enum TransportError {
 pub enum PeerMismatch {
     #[error("the peer belongs to cluster {theirs:x}, this member to {ours:x}")]
     Cluster { theirs: u64, ours: u64 },
-    /// The members' protocols, member IDs or data are incompatible.
+    /// The members' releases, protocols, member IDs or data are incompatible.
     #[error("{0}")]
     Other(String),
 }

@@ -15,6 +15,7 @@ pub mod hidden;
 pub mod humanize;
 pub mod moment;
 pub mod raft;
+pub mod release;
 pub mod rpcs;
 pub mod sync;
 pub mod text;

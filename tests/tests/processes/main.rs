@@ -57,4 +57,5 @@ mod testing;
 mod tls;
 mod traces;
 mod transcripts;
+mod unsupported_peers;
 mod wire;

@@ -18,7 +18,6 @@ use crate::node::peers::client::PeerClient;
 use crate::node::request_path::RequestPath;
 use crate::node::request_path::propose::Proposer;
 use crate::platform::Runtime;
-use crate::protocol::newest_from_reported;
 
 /// How often the leader polls the members for the newest protocol that they support.
 const PROTOCOL_POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -69,9 +68,7 @@ impl ProtocolUpgrader {
         let requests = self.peers.peer_ids().into_iter().map(async |id| {
             let request = PeerMessage::Members(coraclepb::Members {});
             match self.peers.call_peer(id, request, self.config.election_timeout).await {
-                Ok(PeerReply::Members(response)) => {
-                    Some(newest_from_reported(response.newest_protocol))
-                }
+                Ok(PeerReply::Members(response)) => Some(response.newest_protocol),
                 _ => None,
             }
         });

@@ -27,7 +27,7 @@ use super::unidentified::UnidentifiedSlot;
 use super::{
     HANDSHAKE_TIMEOUT, HELLO_TIMEOUT, HandshakeThread, MAX_IN_FLIGHT, RecentCallers,
     ReverseChannels, TransportIdentity, UNKNOWN_PEER_IDLE_TIMEOUT, build_hello, check_hello,
-    configure_socket, is_other_cluster, release_of,
+    configure_socket, is_other_cluster,
 };
 use crate::system::socket::{Socket, log_handshake_failure, run_flushing};
 
@@ -123,6 +123,13 @@ where
         };
         match ended {
             Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                tracing::warn!(?remote, %error, "rejected a peer connection");
+            }
+            // An incompatible peer redials several times per second until it is upgraded.
+            Err(error)
+                if error.kind() == io::ErrorKind::Unsupported
+                    && self.traffic.peer(0).status.should_log_rejection() =>
+            {
                 tracing::warn!(?remote, %error, "rejected a peer connection");
             }
             // The peer has stopped, changed its address or been partitioned. Raft detects that, so
@@ -223,7 +230,7 @@ where
                     let request = request?;
                     if known.is_none() && (self.is_member)(from) {
                         traffic = self.traffic.peer(from);
-                        traffic.status.record_established(ends, release_of(theirs));
+                        traffic.status.record_established(ends, &theirs.release);
                         open.get_or_insert_with(|| traffic.open_connections.open());
                         *known = Some(traffic.clone());
                         diverted =
@@ -255,7 +262,8 @@ where
         }
     }
 
-    /// Replies to the peer's Hello with our own, and checks that the two are compatible.
+    /// Replies to the peer's Hello with our own, and checks that the two are compatible. Fails with
+    /// `Unsupported` if the releases or protocols are not.
     async fn exchange_hellos(&self, socket: &Socket, frame: frame::Frame) -> io::Result<Hello> {
         if frame.kind != FrameKind::Hello {
             return Err(frame::invalid_data_error("no Hello".to_owned()));
@@ -280,7 +288,7 @@ where
         let text = match is_other_cluster(&theirs, &ours) {
             true => "request cluster ID mismatch",
             false if !is_wanted => "ignored streaming request; ID mismatch",
-            false => return Err(frame::invalid_data_error(rejection)),
+            false => return Err(io::Error::new(io::ErrorKind::Unsupported, rejection)),
         };
         tracing::warn!(
             local_member_id = format!("{:x}", ours.from),

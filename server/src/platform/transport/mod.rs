@@ -13,9 +13,9 @@
 //! opened ([`reverse`]), if the peer's Hello allows that.
 //!
 //! Each side checks the other's [`Hello`], and closes the connection before any request if it names
-//! another cluster or an unexpected member, or if its release does not support the cluster's
-//! [`protocol`]. A process that does not know its cluster yet sends cluster 0. It may send only
-//! `Members` requests, which are small, and must send at least one every
+//! another cluster or an unexpected member, or if its [`release`] is too old or does not support
+//! the cluster's [`protocol`]. A process that does not know its cluster yet sends cluster 0. It may
+//! send only `Members` requests, which are small, and must send at least one every
 //! [`UNKNOWN_PEER_IDLE_TIMEOUT`].
 //!
 //! Everything except handshakes runs on the node's runtime, so entries go from Raft to the socket
@@ -45,6 +45,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use coracle_api::release;
 use coracle_core::api::coraclepb::{Hello, PeerRequest, PeerResponse, peer_request::Request};
 use coracle_core::node::DEFAULT_PEER_URL;
 use coracle_core::platform::{PeerMismatch, PeerTarget, Transport, TransportError};
@@ -197,8 +198,8 @@ impl TcpTransport {
         self.peers.on_peer_exit.get_or_init(|| Box::new(callback));
     }
 
-    /// Advertises `urls` in every Hello from now on, unless other machines cannot dial them or
-    /// older releases would reject a Hello that long. Only the first call has an effect.
+    /// Advertises `urls` in every Hello from now on, unless other machines cannot dial them or they
+    /// would exceed the size limit of a Hello. Only the first call has an effect.
     pub(crate) fn set_peer_urls(&self, urls: &[String]) {
         let bytes = Hello { peer_urls: urls.to_vec(), ..Hello::default() }.encoded_len();
         if urls != [DEFAULT_PEER_URL] && bytes <= MAX_HELLO_URL_BYTES {
@@ -351,11 +352,6 @@ fn build_hello(own: Option<TransportIdentity>, to: u64, protocol: u32) -> Hello 
     }
 }
 
-/// The Coracle release of the peer that sent `hello`.
-fn release_of(hello: &Hello) -> &str {
-    if hello.release.is_empty() { "0040950" } else { &hello.release }
-}
-
 /// Whether the two Hellos come from different clusters. False if either process does not know its
 /// cluster yet.
 fn is_other_cluster(theirs: &Hello, ours: &Hello) -> bool {
@@ -364,22 +360,28 @@ fn is_other_cluster(theirs: &Hello, ours: &Hello) -> bool {
 
 /// Checks that the peer's Hello, `theirs`, is compatible with `ours`.
 fn check_hello(theirs: &Hello, ours: &Hello) -> Result<(), PeerMismatch> {
-    let known_to_them = protocol::newest_from_reported(theirs.newest_protocol);
-    if !(protocol::OLDEST..=ours.newest_protocol).contains(&theirs.protocol) {
+    if is_other_cluster(theirs, ours) {
+        Err(PeerMismatch::Cluster { theirs: theirs.cluster_id, ours: ours.cluster_id })
+    } else if !release::is_supported(&theirs.release) {
+        Err(PeerMismatch::Other(format!(
+            "the peer runs release {} of Coracle, which is too old for this member: upgrade to {} \
+             first, or stop all members and upgrade them together",
+            // Only builds of 0.1.0 send no release.
+            if theirs.release.is_empty() { "0.1.0" } else { &theirs.release },
+            release::OLDEST_SUPPORTED
+        )))
+    } else if !(protocol::OLDEST..=ours.newest_protocol).contains(&theirs.protocol) {
         Err(PeerMismatch::Other(format!(
             "the peer's cluster uses peer protocol {}, and this release of Coracle supports at \
              most {}: upgrade this member",
             theirs.protocol, ours.newest_protocol
         )))
-    } else if known_to_them < ours.protocol {
+    } else if theirs.newest_protocol < ours.protocol {
         Err(PeerMismatch::Other(format!(
-            "the peer runs release {} of Coracle, which supports at most peer protocol \
-             {known_to_them}, and this cluster uses {}: upgrade that member",
-            release_of(theirs),
-            ours.protocol
+            "the peer runs release {} of Coracle, which supports at most peer protocol {}, and \
+             this cluster uses {}: upgrade that member",
+            theirs.release, theirs.newest_protocol, ours.protocol
         )))
-    } else if is_other_cluster(theirs, ours) {
-        Err(PeerMismatch::Cluster { theirs: theirs.cluster_id, ours: ours.cluster_id })
     } else {
         Ok(())
     }

@@ -31,7 +31,7 @@ use super::status::ConnectionEnds;
 use super::traffic::PeerTraffic;
 use super::{
     HANDSHAKE_TIMEOUT, HELLO_TIMEOUT, HandshakeThread, MAX_IN_FLIGHT, ReverseChannels, check_hello,
-    configure_socket, http_endpoints, is_other_cluster, release_of,
+    configure_socket, http_endpoints, is_other_cluster,
 };
 use crate::system::socket::{Socket, run_flushing};
 
@@ -107,7 +107,7 @@ async fn run(
     let (mut has_failed, mut has_closed) = (false, false);
     // Each peer has a bulk and a non-bulk connection task. Only the non-bulk task checks whether
     // the peer's process has exited.
-    let mut checks_exit = is_peer && !dialler.is_bulk;
+    let checks_exit = is_peer && !dialler.is_bulk;
     let mut next_check = Instant::now();
     loop {
         let mut first = None;
@@ -143,13 +143,9 @@ async fn run(
         let DialFailure { error, is_port_closed } = match dialled {
             Ok((socket, reader, theirs)) => {
                 backoff = INITIAL_BACKOFF;
-                // Skip exit checks if the peer runs the first release: it serves leader lease reads
-                // without confirming the lease with its followers, so an early election could cause
-                // stale reads.
-                checks_exit = is_peer && !dialler.is_bulk && !theirs.release.is_empty();
                 let _open = traffic.open_connections.open();
                 if is_peer {
-                    traffic.status.record_established(ends, release_of(&theirs));
+                    traffic.status.record_established(ends, &theirs.release);
                 }
                 let conversation =
                     dialler.exchange_frames(socket, reader, first, &mut requests, &traffic);

@@ -6,11 +6,14 @@
 use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::sync::MutexGuard;
+use std::time::{Duration, Instant};
 
 use coracle_core::sync::Mutex;
 
 /// Maximum number of distinct errors that are logged while a peer is unreachable.
 const MAX_REASONS: usize = 16;
+/// Minimum time between two log lines about rejected connections from incompatible peers.
+const REJECTION_LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The members at both ends of a connection.
 #[derive(Clone, Copy, Debug)]
@@ -31,6 +34,7 @@ struct StatusState {
     /// How many times the peer became inactive.
     disconnects: u64,
     logged_errors: BTreeSet<String>,
+    rejection_logged_at: Option<Instant>,
 }
 
 impl PeerStatus {
@@ -78,6 +82,17 @@ impl PeerStatus {
             let text = "peer became inactive (message send to peer failed)";
             tracing::warn!("peer-id" = format!("{peer:x}"), error, "{text}");
         }
+    }
+
+    /// Returns true at most once per [`REJECTION_LOG_INTERVAL`].
+    pub(super) fn should_log_rejection(&self) -> bool {
+        let mut state = self.lock();
+        let is_due =
+            state.rejection_logged_at.is_none_or(|at| at.elapsed() >= REJECTION_LOG_INTERVAL);
+        if is_due {
+            state.rejection_logged_at = Some(Instant::now());
+        }
+        is_due
     }
 
     /// Whether the peer is active, and how many times it became inactive.

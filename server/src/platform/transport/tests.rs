@@ -1,5 +1,6 @@
 //! Tests two transports over loopback: which requests are served, and which are rejected.
 
+use bytes::Bytes;
 use coracle_core::api::coraclepb as pb;
 use coracle_net::socket::AsyncListener;
 use coracle_net::tls::{self, TlsPolicy};
@@ -12,6 +13,7 @@ use super::frame::{Frame, MAX_HELLO_BYTES};
 use super::*;
 
 const CLUSTER_ID: u64 = 0xc1;
+const PREVIOUS_RELEASE: &str = "0.7.0+23eddb99";
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Responds to `ReadIndex` with the requesting member's ID and to `Members` with the cluster. Never
@@ -387,11 +389,19 @@ async fn cfg_01_connections_to_peers_use_the_configured_local_address() {
     }
 }
 
-/// The Hello frame that release 0040950 sends from member `from` of [`CLUSTER_ID`] to member `to`.
-fn hello_of_0040950(from: u8, to: u8) -> Vec<u8> {
-    let head = [0, 0, 0, 18, 0, 0, 0, 0, 0, 0, 0, 0, 0];
-    let hello = [0x08, 1, 0x10, 0xc1, 1, 0x18, from, 0x20, to];
-    [&head[..], &hello[..]].concat()
+/// The Hello frame of member `from` of [`CLUSTER_ID`], which runs `release` and supports only
+/// protocol 1.
+fn hello_of_release(release: &str, from: u64, to: u64) -> Bytes {
+    let hello = Hello {
+        protocol: 1,
+        newest_protocol: 1,
+        cluster_id: CLUSTER_ID,
+        from,
+        to,
+        release: release.to_owned(),
+        ..Hello::default()
+    };
+    frame::encode(0, frame::FrameKind::Hello, &hello).unwrap()
 }
 
 /// The next frame from `stream`; `None` when it ends.
@@ -400,8 +410,13 @@ async fn read_frame(reader: &mut FrameReader, stream: &mut TcpStream) -> Option<
 }
 
 #[tokio::test]
-async fn first_release_peer_is_accepted_while_cluster_uses_its_protocol() {
-    for (protocol, gets_response) in [(1, true), (2, false)] {
+async fn only_a_supported_release_with_the_clusters_protocol_is_accepted() {
+    for (release, protocol, gets_response) in [
+        (PREVIOUS_RELEASE, 1, true),
+        (PREVIOUS_RELEASE, 2, false),
+        ("0.6.0+69dfca8d", 1, false),
+        ("", 1, false),
+    ] {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mut stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
         let stopping = CancellationToken::new();
@@ -412,29 +427,29 @@ async fn first_release_peer_is_accepted_while_cluster_uses_its_protocol() {
             stopping.clone(),
         );
         let request = frame::encode(7, frame::FrameKind::Request, &read_index_request()).unwrap();
-        stream.write_all(&[hello_of_0040950(1, 2), request.to_vec()].concat()).await.unwrap();
+        stream.write_all(&[hello_of_release(release, 1, 2), request].concat()).await.unwrap();
         let mut reader = FrameReader::default();
         let hello = read_frame(&mut reader, &mut stream).await.expect("a greeting");
-        // Release 0040950 rejects every protocol except 1, and logs the number.
+        // A rejected peer gets a Hello too, so that it can log the mismatch.
         assert_eq!(frame::decode::<Hello>(hello.payload).unwrap().protocol, protocol);
         let response = read_frame(&mut reader, &mut stream).await;
         assert_eq!(
             response.map(|frame| frame.id),
             gets_response.then_some(7),
-            "protocol {protocol}"
+            "release {release:?}, protocol {protocol}"
         );
     }
 }
 
-#[tokio::test]
-async fn first_release_peer_can_be_dialled_while_cluster_uses_its_protocol() {
+/// Starts a mock of member 2 that runs `release`; returns the `PeerTarget` for calling it.
+async fn start_member_of_release(release: &'static str) -> PeerTarget {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     tokio::spawn(async move {
         while let Ok((mut stream, _)) = listener.accept().await {
             let mut reader = FrameReader::default();
             read_frame(&mut reader, &mut stream).await.expect("a greeting");
-            stream.write_all(&hello_of_0040950(2, 1)).await.unwrap();
+            stream.write_all(&hello_of_release(release, 2, 1)).await.unwrap();
             let Some(request) = read_frame(&mut reader, &mut stream).await else { continue };
             let response = handle_request(1, frame::decode(request.payload).unwrap()).await;
             let response =
@@ -442,17 +457,39 @@ async fn first_release_peer_can_be_dialled_while_cluster_uses_its_protocol() {
             stream.write_all(&response).await.unwrap();
         }
     });
+    target(2, url)
+}
+
+#[tokio::test]
+async fn the_previous_release_can_be_dialled_while_the_cluster_uses_its_protocol() {
     let transport = transport(CLUSTER_ID);
-    let first = target(2, url);
+    let first = start_member_of_release(PREVIOUS_RELEASE).await;
     transport
         .call(first.clone(), read_index_request(), TIMEOUT)
         .await
         .expect("protocol 1 is common");
     let second = PeerTarget { protocol: 2, ..first };
     let rejected = transport.call(second, read_index_request(), TIMEOUT).await;
-    let text = "the peer runs release 0040950 of Coracle, which supports at most peer protocol 1, \
-                and this cluster uses 2: upgrade that member";
+    let text = "the peer runs release 0.7.0+23eddb99 of Coracle, which supports at most peer \
+                protocol 1, and this cluster uses 2: upgrade that member";
     assert_eq!(rejected, Err(TransportError::Refused(PeerMismatch::Other(text.to_owned()))));
+}
+
+#[tokio::test]
+async fn dialling_an_unsupported_release_fails_with_the_upgrade_step() {
+    for (sent, named) in [("0.6.0", "0.6.0"), ("", "0.1.0")] {
+        let text = format!(
+            "the peer runs release {named} of Coracle, which is too old for this member: upgrade \
+             to 0.7.0 first, or stop all members and upgrade them together"
+        );
+        let expected = Err(TransportError::Refused(PeerMismatch::Other(text)));
+        let member = start_member_of_release(sent).await;
+        // A process that joins knows neither its cluster nor the peer's ID.
+        let probed = PeerTarget { id: 0, ..member.clone() };
+        let (running, joining) = (transport(CLUSTER_ID), unidentified_transport());
+        assert_eq!(running.call(member, read_index_request(), TIMEOUT).await, expected);
+        assert_eq!(joining.call(probed, members_request(), TIMEOUT).await, expected);
+    }
 }
 
 #[test]

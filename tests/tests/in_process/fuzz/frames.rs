@@ -50,8 +50,12 @@ fn exchange(socket: &Path, bytes: &[u8], awaits_hello: bool) -> Vec<u8> {
 
 /// The Hello that the member sends to a peer that has no cluster ID.
 fn member_hello(socket: &Path) -> Hello {
-    let newest_protocol = protocol::NEWEST;
-    let unknown_peer = Hello { protocol: protocol::OLDEST, newest_protocol, ..Hello::default() };
+    let unknown_peer = Hello {
+        protocol: protocol::OLDEST,
+        newest_protocol: protocol::NEWEST,
+        release: protocol::RELEASE.to_owned(),
+        ..Hello::default()
+    };
     let frame = Frame { kind: HELLO, payload: unknown_peer.encode_to_vec() };
     Hello::decode(&exchange(socket, &frame.encode(), true)[HEADER_BYTES..]).unwrap()
 }
