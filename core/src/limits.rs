@@ -10,8 +10,6 @@ pub const MAX_REQUEST_BYTES: usize = 1_572_864;
 pub const LARGEST_REQUEST_BYTES: usize = 1 << 30;
 /// Maximum size of a peer message, in bytes: the largest request plus the entries batched with it.
 pub const PEER_MESSAGE_BYTES: usize = LARGEST_REQUEST_BYTES + (16 << 20);
-/// The largest request or response that members of all releases can receive, in bytes.
-pub const PORTABLE_MESSAGE_BYTES: usize = 62 << 20;
 /// How much larger than [`MAX_REQUEST_BYTES`] a gRPC message may be, in bytes.
 pub const GRPC_OVERHEAD_BYTES: usize = 512 * 1024;
 /// Maximum number of operations or compares in one transaction (`--max-txn-ops`).

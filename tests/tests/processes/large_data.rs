@@ -125,7 +125,7 @@ async fn kv_01_large_responses_and_hashes_match_etcd() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_request_above_64_mib_reaches_all_members() -> Result<()> {
+async fn a_request_above_64_mib_reaches_all_members_even_if_one_is_down() -> Result<()> {
     // The long election timeout also extends the request timeout, for busy machines.
     let mut cluster = Cluster::start_with(
         ServerKind::Coracle,
@@ -140,9 +140,13 @@ async fn a_request_above_64_mib_reaches_all_members() -> Result<()> {
         let member = RawClient::connect(cluster.endpoint(index)).await?;
         ensure!(call::<RangeResponse>(&member, "KV/Range", count).await?.count == 1);
     }
-    cluster.kill(2)?;
-    let (_, text) = client.expect_error("/etcdserverpb.KV/Put", &put).await;
-    ensure!(text.contains("needs all members"), "{text}");
+    cluster.stop(2)?;
+    call::<PutResponse>(&client, "KV/Put", PutRequest { key: "missed".into(), ..put }).await?;
+    cluster.restart(2)?;
+    cluster.wait_healthy()?;
+    let count = RangeRequest { key: "missed".into(), count_only: true, ..<_>::default() };
+    let returned = RawClient::connect(cluster.endpoint(2)).await?;
+    ensure!(call::<RangeResponse>(&returned, "KV/Range", count).await?.count == 1);
     Ok(())
 }
 

@@ -55,8 +55,7 @@ impl RequestPath {
         let read_index = ReadIndexBatcher::new(handles, &leader, &peers);
         let member_changes = MemberChanges::new(handles, &leader, &cluster_clock, &prober);
         let forwarder = Forwarder::new(handles, &peers, &leader_link);
-        let proposer =
-            Proposer::new(handles, &leader, &peers, &cluster_clock, &member_changes, &forwarder);
+        let proposer = Proposer::new(handles, &leader, &cluster_clock, &member_changes, &forwarder);
         RequestPath {
             headers: HeaderBuilder::new(handles),
             primary_lessor: PrimaryLessor::new(handles),

@@ -6,22 +6,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::BoxFuture;
 use prost::Message;
 
 use super::forwarder::Forwarder;
 use super::member_change::{MemberChange, MemberChanges};
 use crate::api::coraclepb::command::Request as CommandRequest;
-use crate::api::coraclepb::peer_request::Request as PeerMessage;
-use crate::api::coraclepb::peer_response::Response as PeerReply;
-use crate::api::coraclepb::{Command, ComparisonMark, Members};
+use crate::api::coraclepb::{Command, ComparisonMark};
 use crate::apply::{Outcome, Reply};
 use crate::audit::{Auditor, PendingAudit};
 use crate::auth::{Caller, Identity};
 use crate::cluster::MemberIdentity;
 use crate::error::{Code, Error};
-use crate::humanize::humanize_bytes;
-use crate::limits::PORTABLE_MESSAGE_BYTES;
 use crate::lineage::Lineage;
 use crate::node::config::NodeConfig;
 use crate::node::divergence::{self, DivergenceDetector};
@@ -30,7 +26,6 @@ use crate::node::handles::Handles;
 use crate::node::leader::proposals::Propose;
 use crate::node::leader::state::LeaderState;
 use crate::node::leader::tracker::LeaderTracker;
-use crate::node::peers::client::PeerClient;
 use crate::node::peers::cluster_clock::ClusterClock;
 use crate::platform::Runtime;
 use crate::raft::{ProposeError, RaftGroup, StateMachineContext, WaitFor};
@@ -46,7 +41,6 @@ pub(in crate::node) enum ProposeAttempt {
 /// The entry point for every command that this member adds to the log.
 pub(in crate::node) struct Proposer {
     leader: Arc<LeaderTracker>,
-    peers: Arc<PeerClient>,
     cluster_clock: Arc<ClusterClock>,
     member_changes: Arc<MemberChanges>,
     forwarder: Arc<Forwarder>,
@@ -70,14 +64,12 @@ impl Proposer {
     pub(in crate::node) fn new(
         handles: &Handles,
         leader: &Arc<LeaderTracker>,
-        peers: &Arc<PeerClient>,
         cluster_clock: &Arc<ClusterClock>,
         member_changes: &Arc<MemberChanges>,
         forwarder: &Arc<Forwarder>,
     ) -> Arc<Self> {
         Arc::new(Proposer {
             leader: leader.clone(),
-            peers: peers.clone(),
             cluster_clock: cluster_clock.clone(),
             member_changes: member_changes.clone(),
             forwarder: forwarder.clone(),
@@ -134,9 +126,6 @@ impl Proposer {
         let change = MemberChange::from_request(&request);
         let encoded = self.encode(id, who, request, max_bytes)?;
         check_backlog(self.backlog(), self.config.limits.commit_apply_gap)?;
-        if encoded.len() > PORTABLE_MESSAGE_BYTES {
-            Box::pin(self.check_large_command()).await?;
-        }
         let rejected = AtomicBool::new(false);
         let leaders = self.leader_state.changes_seen();
         let own_auditor = || self.auditor.as_ref().filter(|_| *who == Identity::Internal);
@@ -318,31 +307,6 @@ impl Proposer {
         }
     }
 
-    /// Fails unless all members can receive a command above [`PORTABLE_MESSAGE_BYTES`]. A member
-    /// that cannot would be stuck at that entry forever.
-    pub(in crate::node) async fn check_large_command(&self) -> Result<(), Error> {
-        let query = |id| {
-            self.peers.call_peer(
-                id,
-                PeerMessage::Members(Members {}),
-                self.config.request_timeout(),
-            )
-        };
-        let responses = join_all(self.peers.peer_ids().into_iter().map(query)).await;
-        if responses
-            .iter()
-            .all(|it| matches!(it, Ok(PeerReply::Members(it)) if it.takes_large_messages))
-        {
-            return Ok(());
-        }
-        let text = format!(
-            "etcdserver: a request above {} needs all members, and one of them does not answer or \
-             runs an older release; start or upgrade it",
-            humanize_bytes(PORTABLE_MESSAGE_BYTES as u64)
-        );
-        Err(Error::Other(Code::FailedPrecondition, text))
-    }
-
     /// Like [`Proposer::propose_as_leader`], for a command that only carries a hash checkpoint.
     pub(in crate::node) async fn propose_hash_checkpoint(
         &self,
@@ -351,7 +315,7 @@ impl Proposer {
     ) -> Outcome {
         let command = Command {
             id: self.shared.command_ids.next(),
-            // This request is a no-op in every release.
+            // This request is a no-op.
             request: Some(CommandRequest::LeaseCheckpoint(Default::default())),
             asker: Identity::Internal.to_requester(),
             comparison_mark: Some(checkpoint),

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use prost::Message;
 
 use super::keep_alive::RenewalCounts;
 use crate::api::coraclepb::command::Request as CommandRequest;
@@ -354,8 +353,8 @@ impl LeaseService {
     }
 
     /// Records a renewal that member `from` broadcasts, if `from` is the leader. The response is
-    /// then a `LeaseTimeToLive`, which no member mistakes for a renewal. Earlier releases, and
-    /// members that record no renewals, respond that they are not the leader.
+    /// then a `LeaseTimeToLive`, which no member mistakes for a renewal. Members that record no
+    /// renewals respond that they are not the leader.
     pub(in crate::node) fn record_leader_renewal(&self, from: u64, id: i64) -> bool {
         self.leader_state.role().leader == Some(from) && self.state.lessor.record_leader_renewal(id)
     }
@@ -434,7 +433,8 @@ impl LeaseService {
         }
     }
 
-    /// Handles a TTL request on the leader, the only member that knows the remaining TTL.
+    /// Handles a TTL request on the leader, the only member that knows the remaining TTL. The reply
+    /// has no keys, because the requesting member lists its own.
     pub(in crate::node) async fn handle_lease_time_to_live(
         &self,
         who: &Identity,
@@ -456,16 +456,7 @@ impl LeaseService {
             granted_ttl: lease.granted,
             keys: Vec::new(),
         });
-        if !request.keys {
-            return self.state.auth.check_user(who).map(|()| reply);
-        }
-        // Only members of older releases request the keys, and they cannot receive larger messages.
-        let reply = self.with_keys(who, request.id, reply).await?;
-        if reply.encoded_len() > limits::PORTABLE_MESSAGE_BYTES {
-            let text = "etcdserver: the lease has too many keys for this member; ask the leader";
-            return Err(Error::Other(Code::ResourceExhausted, text.to_owned()));
-        }
-        Ok(reply)
+        self.state.auth.check_user(who).map(|()| reply)
     }
 
     /// Adds the lease's keys to `reply`, yielding between batches. A key that is attached or
