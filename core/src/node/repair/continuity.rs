@@ -32,8 +32,7 @@ pub(super) struct LocalLineage {
 #[derive(Clone, Copy)]
 pub(super) struct StateOffer<'a> {
     pub applied: LogId,
-    /// The peer's lineage summary; `None` from an older release.
-    pub summary: Option<&'a LineageSummary>,
+    pub summary: &'a LineageSummary,
     /// Whether the member keeps its log, which then has to match the state.
     pub keeps_log: bool,
 }
@@ -56,27 +55,22 @@ impl LocalLineage {
     /// Checks whether `offer` extends this member's lineage. The error is a message for the
     /// operator.
     pub(super) fn check_offer(&self, offer: StateOffer<'_>) -> Result<Continuity, String> {
-        let only_last = LineageState::from_last_entry(offer.applied).summary_for(0);
-        let theirs = offer.summary.unwrap_or(&only_last);
         let logged = self.committed.map(LineageState::from_last_entry);
         let readable = || self.applied.iter().chain(&logged);
-        offer.check(&self.from_member_file, theirs)?;
+        offer.check(&self.from_member_file)?;
         let mut is_proven = readable().next().is_some();
         for own in readable() {
-            is_proven &= offer.check(own, theirs)?;
+            is_proven &= offer.check(own)?;
         }
-        // An older release reports only the last entry of its state, so the check against the
-        // retained log has to suffice.
-        let is_older_with_log = offer.summary.is_none() && offer.keeps_log;
-        Ok(if is_proven || is_older_with_log { Continuity::Verified } else { Continuity::Unknown })
+        Ok(if is_proven { Continuity::Verified } else { Continuity::Unknown })
     }
 }
 
 impl StateOffer<'_> {
-    /// Fails if the offered state, whose lineage summary is `theirs`, contradicts `own`. Otherwise
-    /// returns whether it is known to extend `own`.
-    fn check(&self, own: &LineageState, theirs: &LineageSummary) -> Result<bool, String> {
-        let agreement = compare(own, theirs).map_err(|finding| {
+    /// Fails if the offered state contradicts `own`. Otherwise returns whether it is known to
+    /// extend `own`.
+    fn check(&self, own: &LineageState) -> Result<bool, String> {
+        let agreement = compare(own, self.summary).map_err(|finding| {
             format!("its data differs from this member's: {}", finding.describe())
         })?;
         match own.applied > self.applied.index {
@@ -100,8 +94,8 @@ pub(super) async fn is_confirmed(
     source: u64,
     offer: StateOffer<'_>,
 ) -> bool {
-    // Query with a pre-vote for term 0: it has no side effects, and every release responds with its
-    // last log ID.
+    // Query with a pre-vote for term 0: it has no side effects, and the response carries the
+    // member's lineage summary.
     let vote = Some(Vote { node_id: own_id, ..Vote::default() });
     let request = Request::PreVote(VoteRequest { vote, ..VoteRequest::default() });
     for _ in 0..MAX_CONFIRMATION_ATTEMPTS {
@@ -119,15 +113,11 @@ pub(super) async fn is_confirmed(
 }
 
 fn confirms_offer(response: &PeerResponse, offer: StateOffer<'_>) -> bool {
-    let Some(Response::PreVote(log)) = &response.response else { return false };
-    let LogId { term, index, .. } = offer.applied;
-    let Some(second) = &response.past else {
-        return log.last_log_id.is_some_and(|last| last.term == term && last.index >= index);
+    let PeerResponse { response: Some(Response::PreVote(_)), past: Some(second) } = response else {
+        return false;
     };
-    let offered = offer
-        .summary
-        .map_or_else(|| LineageState::from_last_entry(offer.applied), LineageState::from_summary);
-    compare(&offered, second).is_ok_and(|agreement| agreement.entries_match_index >= Some(index))
+    compare(&LineageState::from_summary(offer.summary), second)
+        .is_ok_and(|agreement| agreement.entries_match_index >= Some(offer.applied.index))
 }
 
 #[cfg(test)]
@@ -161,21 +151,17 @@ mod tests {
             ..LocalLineage::default()
         };
         for (case, own, theirs, index, expected) in [
-            ("the same cluster", &database, Some(summary(7, 10, 30)), 30, Some(Verified)),
-            ("another cluster", &database, Some(summary(8, 10, 30)), 30, None),
-            ("a rolled-back majority", &database, Some(summary(7, 9, 30)), 30, None),
-            ("fewer entries", &database, Some(summary(7, 10, 15)), 15, None),
-            ("an older release", &database, None, 30, Some(Unknown)),
-            ("an older release with fewer entries", &database, None, 15, None),
-            ("the log has the rest", &log, Some(summary(7, 10, 15)), 15, Some(Verified)),
-            ("another term at its commit", &log, Some(summary(7, 25, 30)), 30, None),
-            ("the log and an older release", &log, None, 30, Some(Verified)),
-            ("nothing is readable", &note, Some(summary(7, 10, 30)), 30, Some(Unknown)),
-            ("the note shows another cluster", &note, Some(summary(8, 10, 30)), 30, None),
+            ("the same cluster", &database, summary(7, 10, 30), 30, Some(Verified)),
+            ("another cluster", &database, summary(8, 10, 30), 30, None),
+            ("a rolled-back majority", &database, summary(7, 9, 30), 30, None),
+            ("fewer entries", &database, summary(7, 10, 15), 15, None),
+            ("the log has the rest", &log, summary(7, 10, 15), 15, Some(Verified)),
+            ("another term at its commit", &log, summary(7, 25, 30), 30, None),
+            ("nothing is readable", &note, summary(7, 10, 30), 30, Some(Unknown)),
+            ("the note shows another cluster", &note, summary(8, 10, 30), 30, None),
         ] {
             let keeps_log = own.committed.is_some();
-            let offer =
-                StateOffer { applied: log_id(2, index), summary: theirs.as_ref(), keeps_log };
+            let offer = StateOffer { applied: log_id(2, index), summary: &theirs, keeps_log };
             assert_eq!(own.check_offer(offer).ok(), expected, "{case}");
         }
     }

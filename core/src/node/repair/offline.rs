@@ -319,8 +319,10 @@ impl Repair {
                 Err(why) => return Ok(Err(why)),
             };
             request.bytes = self.next_chunk_size(request.bytes, self.clock.since(sent_at));
-            let RepairResponse { response, summary } = reply;
-            let Response::FetchState(FetchedState { applied: Some(applied), data }) = response
+            let RepairResponse {
+                response: Response::FetchState(FetchedState { applied: Some(applied), data }),
+                summary: Some(summary),
+            } = reply
             else {
                 return Ok(Err(FetchError::NoState));
             };
@@ -328,7 +330,7 @@ impl Repair {
                 Some(fetched) => fetched,
                 None => {
                     let keeps_log = oldest.is_some();
-                    let offer = StateOffer { applied, summary: summary.as_deref(), keeps_log };
+                    let offer = StateOffer { applied, summary: &summary, keeps_log };
                     match self.check_offer(own, peer.id, offer).await {
                         Ok(continuity) => self.begin_database(applied, continuity)?,
                         Err(why) => return Ok(Err(why)),

@@ -11,7 +11,7 @@ use super::FETCH_TIMEOUT;
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::peer_response::Response;
 use crate::api::coraclepb::{LineageSummary, PeerRequest, PeerResponse};
-use crate::error::{Code, Error};
+use crate::error::Error;
 use crate::node::failure::peer_status::to_wire_status;
 use crate::platform::Runtime;
 use crate::platform::{PeerTarget, Platform, TransportError};
@@ -31,7 +31,7 @@ pub(super) struct RepairPeers {
 
 pub(super) struct RepairResponse {
     pub response: Response,
-    /// The peer's lineage summary; `None` from an older release.
+    /// The peer's lineage summary; `None` if the request carried none.
     pub summary: Option<Box<LineageSummary>>,
 }
 
@@ -44,8 +44,6 @@ pub(super) enum FetchError {
     Transport(TransportError),
     #[error(transparent)]
     Peer(PeerError),
-    #[error("it runs an older release")]
-    OlderRelease,
     #[error(
         "it sends no state during the CORRUPT alarm. Once the member that the alarm names is \
          stopped and its data is moved aside, run `coracle ctl alarm disarm`"
@@ -104,10 +102,8 @@ impl RepairPeers {
             Some(Response::Error(error)) if error == to_wire_status(&Error::Corrupt) => {
                 Err(FetchError::Corrupt)
             }
-            Some(Response::Error(status)) if status.code != Code::InvalidArgument as u32 => {
-                Err(FetchError::Peer(PeerError::from_wire(&status)))
-            }
-            Some(Response::Error(_)) | None => Err(FetchError::OlderRelease),
+            Some(Response::Error(status)) => Err(FetchError::Peer(PeerError::from_wire(&status))),
+            None => Err(FetchError::NoState),
             Some(response) => Ok(RepairResponse { response, summary }),
         }
     }

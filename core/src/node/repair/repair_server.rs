@@ -183,7 +183,7 @@ impl RepairServer {
 }
 
 /// Commits and applies a no-op barrier entry; [`Repair`](super::Repair) explains why. The command
-/// lists the alarms, because leaders of all releases support that.
+/// only lists the alarms.
 async fn commit_barrier(proposer: &dyn Propose) -> Result<(), Error> {
     let barrier = CommandRequest::Alarm(AlarmRequest::default());
     if proposer.propose_if_leader_known(barrier).await.is_err() {
