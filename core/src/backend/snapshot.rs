@@ -83,19 +83,15 @@ impl BackendView {
     /// The replicated state in the view, in chunks of about [`PEER_SNAPSHOT_CHUNK_BYTES`] for a
     /// [`Restorer`](super::Restorer). The iterator owns the view.
     pub fn chunks(&self) -> Chunks {
-        self.chunks_for_receiver(Entries::new(), PEER_SNAPSHOT_CHUNK_BYTES)
+        self.chunks_of(PEER_SNAPSHOT_CHUNK_BYTES)
     }
 
-    /// Like [`BackendView::chunks`], in chunks of about `chunk_bytes`, and with the receiver's
-    /// [`local_records`] in place of the sender's. Current releases ignore local records in the
-    /// stream, but Coracle's first release stores them.
-    pub fn chunks_for_receiver(&self, receiver_records: Entries, chunk_bytes: usize) -> Chunks {
-        let view = self.clone();
+    /// Like [`BackendView::chunks`], in chunks of about `chunk_bytes`.
+    pub fn chunks_of(&self, chunk_bytes: usize) -> Chunks {
         Chunks {
-            view,
+            view: self.clone(),
             position: Some((0, Bytes::new())),
             record_count: 0,
-            receiver_records,
             chunk_bytes,
         }
     }
@@ -127,8 +123,6 @@ pub struct Chunks {
     /// The bucket index and the key at which to resume; `None` once the end frame has been emitted.
     position: Option<(usize, Bytes)>,
     record_count: u64,
-    /// The receiver's local records, which are sent in place of this member's.
-    receiver_records: Entries,
     chunk_bytes: usize,
 }
 
@@ -157,13 +151,9 @@ impl Iterator for Chunks {
                     break;
                 }
                 from = [&key, &[0][..]].concat().into();
-                let value = match local_records::is_local(*at, &key) {
-                    false => value,
-                    true => match self.receiver_records.iter().find(|(local, _)| *local == key) {
-                        Some((_, value)) => value.clone(),
-                        None => continue,
-                    },
-                };
+                if local_records::is_local(*at, &key) {
+                    continue;
+                }
                 chunk.push(bucket as u8);
                 chunk.extend((key.len() as u32).to_le_bytes());
                 chunk.extend((value.len() as u32).to_le_bytes());

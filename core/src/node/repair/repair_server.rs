@@ -141,7 +141,7 @@ impl RepairServer {
             };
             let applied = last_response.applied.map_or(0, |entry| entry.index);
             assert!(applied >= least_applied, "the state has the barrier, or joins the kept log");
-            let state = Some((view.clone(), view.chunks_for_receiver(Vec::new(), chunk_bytes)));
+            let state = Some((view.clone(), view.chunks_of(chunk_bytes)));
             let mut transfers = transfers.0.lock();
             if transfers.get(&from).is_none_or(|transfer| transfer.id != id) {
                 transfers.insert(

@@ -2,7 +2,7 @@
 //!
 //! A slow disk may take minutes for a chunk, and longer for the last one, with which the member
 //! installs the whole state. So a transfer never times out while the member reports that it is
-//! working. (A member of the first release does not report that, and gets [`CHUNK_TIMEOUT`].)
+//! working.
 //!
 //! Several chunks are in flight, within a [`ChunkWindow`]. Only the oldest is ever retransmitted,
 //! because the others wait for it at the receiver.
@@ -25,7 +25,6 @@ use crate::api::coraclepb as pb;
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::peer_response::Response;
 use crate::backend::Chunks;
-use crate::cluster::MemberIdentity;
 use crate::humanize::humanize_bytes;
 use crate::platform::{TransportError, run_on_worker};
 use crate::raft::PeerError;
@@ -142,9 +141,7 @@ impl<R: AsyncRuntime> Peer<R> {
         self.with_contact(|contact| contact.snapshot_index = Some(snapshot_index));
         let remote_peer_id = format!("{:x}", self.id);
         crate::log!(info, snapshot_index, remote_peer_id, "sending database snapshot");
-        let receiver = MemberIdentity { member_id: self.id, ..self.context.host.identity };
-        let own = vec![receiver.to_record()];
-        let chunks = view.chunks_for_receiver(own, chunk_bytes);
+        let chunks = view.chunks_of(chunk_bytes);
         // Drop the view now, so that the database is pinned only until the last chunk is read.
         drop(view);
         let mut last = pb::SnapshotChunk { done: true, ..first.clone() };
@@ -279,7 +276,7 @@ impl<R: AsyncRuntime> Peer<R> {
 
     /// Waits for the response to a chunk, and resends the chunk while the response is overdue: the
     /// chunk may be lost, and the quorum may need this member. Errors for the duplicates are
-    /// ignored, because a member of the first release rejects them while it processes the original.
+    /// ignored, because the member may reject them while it processes the original.
     async fn await_response(&self, oldest: &mut InFlightChunk) -> SendAttempt {
         let InFlightChunk { chunk, attempt, .. } = oldest;
         let transfer = Duration::from_millis(chunk.data.len() as u64 * 1_000 / MIN_CHUNK_RATE);
