@@ -7,8 +7,9 @@
 //! mark. So a lease that is marked in the log was not renewed after the time that any member has
 //! recorded for it.
 //!
-//! Each member only compares times from its own clock. A release without this module gives a marked
-//! lease its full TTL, and removes the mark when it renews the lease, so the invariant still holds.
+//! Each member only compares times from its own clock. A member that tracks no renewals gives a
+//! marked lease its full TTL, and removes the mark when it renews the lease, so the invariant still
+//! holds.
 
 use std::collections::{BTreeMap, BTreeSet};
 

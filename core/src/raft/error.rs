@@ -17,8 +17,8 @@ pub enum ProposeError {
     Stopped,
 }
 
-/// Why a member rejects another member's request. Members of all releases recognise these errors by
-/// their message strings.
+/// Why a member rejects another member's request. Peers recognise these errors by their message
+/// strings, which therefore must not change.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PeerError {
     /// The sender was removed.

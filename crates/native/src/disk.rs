@@ -37,7 +37,8 @@ pub fn is_wal_file(name: &str) -> bool {
 
 /// The open, locked directories of one member.
 pub struct NativeDisk {
-    /// The `member` directory. It is locked too, because the first release checks only this lock.
+    /// The `member` directory. Its lock is mandatory; the other two are locked if their file
+    /// systems allow it.
     member: LockedDir,
     /// An unlocked handle to the `member` directory, for threads that may outlive the member.
     member_unlocked: Arc<Directory>,

@@ -1,8 +1,8 @@
 //! Compares the entries that a leader sends with those that this member knows to be committed.
 //!
-//! This check is needed because the leader's lineage summary covers only what it has applied, and a
-//! leader of an older release sends no summary. openraft itself would accept any entry at a
-//! committed index, and replace the state with any snapshot of a later term.
+//! This check is needed because the leader's lineage summary covers only what it has applied.
+//! openraft itself would accept any entry at a committed index, and replace the state with any
+//! snapshot of a later term.
 
 use crate::api::coraclepb::LogId;
 use crate::api::coraclepb::peer_request::Request;

@@ -97,8 +97,8 @@ struct DetectorState {
 /// The contents of a peer's last lineage summary.
 #[derive(Clone, Default)]
 struct PeerLineage {
-    /// The peer's applied index. `None` if it responded without a lineage summary, as older
-    /// releases do.
+    /// The peer's applied index. `None` if it responded without a lineage summary, as a member does
+    /// while it repairs itself.
     applied: Option<u64>,
     origin: u64,
     digest_start: Option<u64>,
@@ -247,7 +247,7 @@ impl DivergenceDetector {
     /// Builds the lineage summary that this member sends to `member`.
     pub(super) fn summary_for(&self, member: u64) -> Box<LineageSummary> {
         let state = self.state.lock();
-        // A peer of an older release sends no summary and needs no term boundaries; a peer that has
+        // A peer that sends no summary runs no Raft, and needs no term boundaries; a peer that has
         // not been in contact yet needs all of them.
         let theirs = state.peers.get(&member).map_or(0, |peer| peer.applied.unwrap_or(u64::MAX));
         let divergence = state.divergence_log.find(member);
@@ -339,8 +339,9 @@ impl DivergenceDetector {
         self.verdict_for(member) == PeerVerdict::Diverged
     }
 
-    /// Records that `member` responded without a lineage summary.
-    fn record_older_release(&self, member: u64) {
+    /// Forgets the lineage of `member`, which responded without a summary. It may be replacing its
+    /// data, so its earlier agreement no longer counts.
+    fn record_missing_summary(&self, member: u64) {
         self.record_peer(&mut self.state.lock(), member, PeerLineage::default());
     }
 

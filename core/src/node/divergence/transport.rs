@@ -29,8 +29,7 @@ impl Transport for DivergenceTransport {
         let detector = self.detector.clone();
         let member = target.id;
         // Never contact the members that `--force-new-cluster` dropped. This data directory may be
-        // a copy, and they may still run with the original member; older releases would mistake
-        // this connection for the original's.
+        // a copy, and they may still run with the original member.
         if detector.lost_members.contains(&member) {
             let text = "--force-new-cluster has given this member up".to_owned();
             return Box::pin(ready(Err(TransportError::Unreachable(text))));
@@ -52,7 +51,7 @@ impl Transport for DivergenceTransport {
         Box::pin(async move {
             let response = call.await?;
             if response.past.is_none() {
-                detector.record_older_release(member);
+                detector.record_missing_summary(member);
             }
             let verdict = detector.check_summary(member, response.past.as_deref());
             // A response changes no committed entry, so an incomplete summary is acceptable.

@@ -155,9 +155,8 @@ impl BackupMark {
         if self.is_ended { self.ended_history } else { self.history }
     }
 
-    /// Returns the backup mark that ends this mark's generation. Release 0.3.0 ignores `is_ended`
-    /// and keeps writing to the generation in the mark, so the new mark names a `random` generation
-    /// instead.
+    /// Returns the backup mark that ends this mark's generation. The new mark names a `random`
+    /// generation, so that a claim that was based on an earlier mark fails.
     pub fn end_generation(self, random: u64) -> BackupMark {
         BackupMark {
             sequence: self.sequence + 1,
@@ -170,7 +169,7 @@ impl BackupMark {
     }
 }
 
-/// A request that is a no-op in every release.
+/// A request that changes nothing.
 fn no_op_request() -> Request {
     Request::LeaseCheckpoint(Default::default())
 }

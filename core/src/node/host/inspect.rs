@@ -175,7 +175,7 @@ impl Inspector {
     }
 
     /// Requests a status report from the host of `member`. `None` if the member responds without a
-    /// report: releases that predate the console treat this request as an empty one.
+    /// report, for example because its member table lacks this member.
     pub async fn fetch_report(
         &self,
         member: u64,

@@ -120,8 +120,8 @@ impl ClusterClock {
         self.readings.lock().insert(peer, (self.clock.now(), unix_millis));
     }
 
-    /// The estimated current time of each peer that has responded recently; `None` for a peer of an
-    /// older release.
+    /// The estimated current time of each peer that has responded recently; `None` for a peer that
+    /// records no timestamps.
     pub(in crate::node) fn peer_times(&self) -> Vec<Option<u64>> {
         let (now, mut readings) = (self.clock.now(), self.readings.lock());
         readings.retain(|_, (at, _)| now.saturating_sub(*at) < READING_TTL);

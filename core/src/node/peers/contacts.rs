@@ -65,7 +65,7 @@ impl PeerContacts {
     }
 
     /// Records the clock offset of `peer`, and logs high drift. `theirs` is the time in the probe
-    /// response, or 0 from an older release.
+    /// response, or 0 if the peer records no timestamps.
     pub(in crate::node) fn measure_drift(&self, peer: u64, theirs: u64, round_trip: Duration) {
         if theirs == 0 || round_trip > MAX_CLOCK_DRIFT || !self.config.revision_times {
             return;

@@ -108,8 +108,8 @@ enum ChunkAction {
 struct ChunkGuard<'a> {
     incoming: &'a IncomingSnapshot,
     key: TransferKey,
-    /// When the transfer started. Distinguishes two transfers with the same key, which a leader
-    /// running the first release can send.
+    /// When the transfer started. Distinguishes two transfers with the same key, as when a first
+    /// chunk is delivered twice.
     started_at: Duration,
 }
 

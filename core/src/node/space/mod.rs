@@ -126,7 +126,8 @@ impl SpaceReclaimer {
         }
     }
 
-    /// The space status of the peers that respond. A peer of an older release counts as full.
+    /// The space status of the peers that respond. A peer that responds with an error, as during a
+    /// repair, counts as full.
     async fn peer_space(&self) -> Vec<(u64, pb::Space)> {
         let query = |member: Member| async move {
             let id = member.id;

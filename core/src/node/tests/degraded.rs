@@ -219,26 +219,14 @@ fn one_slow_vote_does_not_block_the_only_member_that_can_win() {
 }
 
 #[test]
-fn a_hung_leader_is_replaced_by_slow_members_and_by_older_releases() {
-    for (millis, are_older) in [(2_300, false), (0, true), (300, true)] {
-        let (mut cluster, leader) = stable_cluster(1, 3);
-        let others = cluster.others(leader);
-        for tag in others.iter().filter(|_| are_older) {
-            cluster.kill(*tag);
-            let older = |config: &mut NodeConfig| {
-                etcd_default_timing(config);
-                config.tolerates_slowness = false;
-            };
-            cluster.start_with(*tag, older).unwrap();
-            cluster.run(SECOND);
-        }
-        assert_eq!(cluster.leader(), leader);
-        slow_down_all(&cluster, millis);
-        cluster.slow_down(leader, "wal", SECOND * 1_000_000);
-        count_failed_puts(&cluster, &others, 1, 25);
-        assert!(!cluster.nodes[&leader].info().is_leader, "{millis} ms");
-        assert!(others.iter().all(|tag| is_available(&cluster, *tag, 1)), "{millis} ms");
-    }
+fn a_hung_leader_is_replaced_by_slow_members() {
+    let (cluster, leader) = stable_cluster(1, 3);
+    let others = cluster.others(leader);
+    slow_down_all(&cluster, 2_300);
+    cluster.slow_down(leader, "wal", SECOND * 1_000_000);
+    count_failed_puts(&cluster, &others, 1, 25);
+    assert!(!cluster.nodes[&leader].info().is_leader);
+    assert!(others.iter().all(|tag| is_available(&cluster, *tag, 1)));
 }
 
 #[test]

@@ -119,10 +119,7 @@ impl<R: AsyncRuntime> Consensus<R> {
 
     /// Handles a leader's request to transfer leadership to this member.
     pub async fn accept_leadership(&self, message: pb::TransferLeader) -> Result<(), PeerError> {
-        // A leader of an older release sends the request to all voters.
-        if message.to == self.local_id {
-            self.context.host.trace.emit(|| Event::Note(Note::AskedToLead));
-        }
+        self.context.host.trace.emit(|| Event::Note(Note::AskedToLead));
         let request = TransferLeaderRequest::new(
             message.from.ok_or(Malformed("leadership transfer without a vote"))?.into(),
             message.to,

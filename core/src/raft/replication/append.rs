@@ -99,7 +99,7 @@ impl<R: AsyncRuntime> Peer<R> {
             (Kind::Success, _) => AppendOutcome::Stored,
             (Kind::Conflict, _) => AppendOutcome::Conflict,
             (Kind::HigherVote, Some(higher)) => AppendOutcome::HigherVote(higher.into()),
-            // Members of all releases store a message completely or not at all.
+            // A member stores a message completely or not at all.
             (Kind::HigherVote, None) | (Kind::PartialSuccess, _) => return Err(malformed()),
         };
 

@@ -36,7 +36,7 @@ impl ChunkWindow {
     }
 
     /// Records a response. The receiver accepts chunks that begin at most `advertised` bytes after
-    /// the next one that it needs; members of older releases advertise 0.
+    /// the next one that it needs.
     pub(super) fn acknowledge(&mut self, took: Duration, advertised: u64) {
         self.min_round_trip = self.min_round_trip.min(took);
         let bytes = match took - self.min_round_trip {

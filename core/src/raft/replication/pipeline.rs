@@ -7,9 +7,9 @@
 //! Messages can be lost or reordered:
 //!
 //! - The response to a later message also acknowledges all earlier ones.
-//! - Entries that arrive out of order wait at the member. If that takes too long, or if the member
-//!   runs an older release, it rejects them. openraft would mistake that for a shorter log, so the
-//!   pipeline just ends, and the entries are resent.
+//! - Entries that arrive out of order wait at the member. If that takes too long, it rejects them.
+//!   openraft would mistake that for a shorter log, so the pipeline just ends, and the entries are
+//!   resent.
 //! - A member stops if a message without entries refers to an entry that it lacks
 //!   (`node/replication/append_receiver.rs`). So such a message refers to the last acknowledged
 //!   entry, not the last one that was sent.

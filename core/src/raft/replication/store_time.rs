@@ -1,7 +1,6 @@
 //! Measures how long a member takes to acknowledge entries, which includes a sync of its log.
 //!
-//! The leader measures this without any report from the member, so it also works with members of
-//! older releases.
+//! The leader measures this without any report from the member.
 
 use std::time::Duration;
 
