@@ -36,12 +36,8 @@ pub(super) fn encoding(values: &FlagValues) -> Result<EncodingFlags, String> {
                     unencrypted backup";
         return Err(text.to_owned());
     }
-    EncodingFlags::read(
-        values.boolean("backup-compress"),
-        &values.backup_keys,
-        values.get(ENCRYPT_TO_FLAG),
-    )
-    .map_err(|error| format!("cannot use --backup-encrypt-to or --backup-compress: {error:#}"))
+    EncodingFlags::read(values.boolean("backup-compress"), &values.backup_keys)
+        .map_err(|error| format!("cannot use --backup-encrypt-to or --backup-compress: {error:#}"))
 }
 
 pub(super) fn log_bytes(values: &FlagValues) -> u64 {

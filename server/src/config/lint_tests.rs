@@ -177,13 +177,11 @@ fn cfg_01_all_backup_keys_are_used_and_an_empty_key_list_is_detected() {
     for source in [SettingSource::Argument, SettingSource::File] {
         let read = parse_with(source, flag, key, &[&first]).unwrap().backup_encoding;
         assert_eq!(read.configured.public_keys, [key, OTHER_KEY]);
-        assert_eq!(read.legacy.public_keys, [key]);
     }
     let file = tempfile::NamedTempFile::new().unwrap();
     let from_file = format!("--config-file={}", file.path().display());
     let read = config(&[&from_file, &first], &[("ETCD_BACKUP_ENCRYPT_TO", key)]).backup_encoding;
     assert_eq!(read.configured.public_keys, [key, OTHER_KEY]);
-    assert!(read.legacy.is_plain());
     let swallowed = config(&["--backup-to", &first], &[]).backup_encoding;
     assert_eq!(swallowed.configured.public_keys, [OTHER_KEY]);
 }

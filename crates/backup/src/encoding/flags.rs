@@ -1,11 +1,11 @@
 //! Parses the values of `--backup-encrypt-to`: public keys, or files that list them.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result};
 use coracle_api::text;
 
 use super::Encoding;
@@ -20,45 +20,26 @@ const PUBLIC_KEY_LABEL: &str = "Public key:";
 pub struct EncodingFlags {
     /// The encoding with all keys that are configured.
     pub configured: Encoding,
-    /// The encoding with only the keys that release 0.4.0 read from the same settings. A member
-    /// continues a generation with this encoding, because an upgrade must not stop the backup.
-    pub legacy: Encoding,
     /// Whether `--backup-encrypt-to` is set but yields no public key.
     pub is_key_list_empty: bool,
-    /// The number of unusable entries in overridden values. They are tolerated because release
-    /// 0.4.0 started despite them.
-    pub unusable_entries: usize,
 }
 
 impl From<Encoding> for EncodingFlags {
     fn from(configured: Encoding) -> EncodingFlags {
-        EncodingFlags { legacy: configured.clone(), configured, ..EncodingFlags::default() }
+        EncodingFlags { configured, is_key_list_empty: false }
     }
 }
 
 impl EncodingFlags {
-    /// Parses the flags. `given` has the values from all sources; `last` is the one that takes
-    /// precedence under etcd's rules.
-    pub fn read(is_compressed: bool, given: &[String], last: &str) -> Result<EncodingFlags> {
-        let encoding = |keys: &[String]| Encoding::new(is_compressed, keys.iter().map(|it| &**it));
-        // Cache each file's keys, because a file may be a pipe, which can be read only once.
-        let mut entries = BTreeMap::new();
-        for word in given.iter().flat_map(|value| split_words(value)).chain(split_words(last)) {
-            entries.entry(word).or_insert_with(|| resolve_keys(word));
-        }
-        let of_last = split_words(last)
-            .map(|it| entries[it].as_deref().map_err(|error| anyhow!("{error:#}")));
-        let legacy = encoding(&of_last.collect::<Result<Vec<_>>>()?.concat())?;
-        let mut configured = legacy.clone();
-        let mut unusable_entries = entries.values().filter(|keys| keys.is_err()).count();
-        for key in entries.into_values().flatten().flatten() {
-            match encoding(&[configured.public_keys.clone(), vec![key]].concat()) {
-                Ok(more) => configured = more,
-                Err(_) => unusable_entries += 1,
-            }
-        }
+    /// Parses the flags. `given` has the values from all sources, even those that etcd's rules
+    /// would override, because a dropped key could leave the backup unreadable or unencrypted.
+    pub fn read(is_compressed: bool, given: &[String]) -> Result<EncodingFlags> {
+        // Resolve each word once, because a file may be a pipe, which can be read only once.
+        let words = BTreeSet::from_iter(given.iter().flat_map(|value| split_words(value)));
+        let keys = words.into_iter().map(resolve_keys).collect::<Result<Vec<_>>>()?.concat();
+        let configured = Encoding::new(is_compressed, keys.iter().map(String::as_str))?;
         let is_key_list_empty = !given.is_empty() && configured.public_keys.is_empty();
-        Ok(EncodingFlags { configured, legacy, is_key_list_empty, unusable_entries })
+        Ok(EncodingFlags { configured, is_key_list_empty })
     }
 }
 
@@ -95,7 +76,7 @@ mod tests {
 
     fn read(given: &[&str]) -> Result<EncodingFlags> {
         let all = Vec::from_iter(given.iter().map(|value| value.to_string()));
-        EncodingFlags::read(false, &all, given.last().unwrap_or(&""))
+        EncodingFlags::read(false, &all)
     }
 
     #[test]
@@ -118,14 +99,20 @@ mod tests {
             let flags = read(given).unwrap();
             assert!(flags.configured == both && !flags.is_key_list_empty, "{}", given.len());
         }
-        let with_invalid_entry = read(&[&format!("{one},/no/such/file"), &other]).unwrap();
-        assert!(with_invalid_entry.configured == both && with_invalid_entry.unusable_entries == 1);
+    }
+
+    #[test]
+    fn an_unusable_entry_is_rejected_in_any_value() {
+        let [one, other] = [new_key(), new_key()];
         let classic = "age1yudcqka49klralwygfhl93glsktzwtm57u4hzt5l79am0mjked5q4d7p87";
-        let mixed = read(&[classic, &one]).unwrap();
-        assert!(mixed.configured == mixed.legacy && mixed.unusable_entries == 1);
-        assert_eq!(read(&[&one, &other]).unwrap().legacy.public_keys, [&*other]);
-        for rejected in [format!("{one} # Bob {other}"), "/no/such/file".to_owned()] {
-            read(&[&rejected]).unwrap_err();
+        for given in [
+            &[&*format!("{one} # Bob {other}")][..],
+            &["/no/such/file"],
+            &[&format!("{one},/no/such/file"), &other],
+            &[classic, &one],
+            &["age1cut", ""],
+        ] {
+            read(given).unwrap_err();
         }
     }
 
@@ -136,14 +123,15 @@ mod tests {
         let (reader, mut writer) = std::io::pipe().unwrap();
         writer.write_all(new_key().as_bytes()).unwrap();
         drop(writer);
-        let flags = read(&[&format!("/dev/fd/{}", reader.as_raw_fd())]).unwrap();
-        assert!(flags.configured.layers().is_encrypted && flags.configured == flags.legacy);
+        let path = format!("/dev/fd/{}", reader.as_raw_fd());
+        let flags = read(&[&path, &path]).unwrap();
+        assert!(flags.configured.layers().is_encrypted);
     }
 
     #[test]
     fn empty_key_list_differs_from_unset_flag() {
         assert!(!read(&[]).unwrap().is_key_list_empty);
-        for given in [&[""][..], &[" "], &[","], &["[]"], &["\"\""], &["# Ann"], &["age1cut", ""]] {
+        for given in [&[""][..], &[" "], &[","], &["[]"], &["\"\""], &["# Ann"]] {
             assert!(read(given).unwrap().is_key_list_empty, "{given:?}");
         }
     }

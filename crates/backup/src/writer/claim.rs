@@ -8,7 +8,7 @@ use anyhow::{Result, anyhow, bail, ensure};
 use coracle_core::api::coraclepb::BackupMark;
 
 use super::mount_guard::MountGuard;
-use super::schedule::{Compatibility, check_compatibility, continued_encoding, mark_layers};
+use super::schedule::{Compatibility, check_compatibility, mark_layers};
 use super::session::WriterSession;
 use super::{Writer, retention};
 use crate::catalog::{Catalog, EndMarkers, generations};
@@ -147,8 +147,8 @@ impl Claimant {
         }
         ensure!(mark.keys == 0, NO_KEY_MESSAGE);
         // Infer the previous generation from the destination if the mark does not record it: a
-        // restored cluster has no mark, and an older release omits the generation when it ends a
-        // backup.
+        // restored cluster has no mark, and an ended mark written before 0.5.0 lacks the
+        // generation.
         if mark.last_generation() == 0 {
             let others = self.other_generations(self.next_generation)?;
             let former = predecessor(&others, &self.links_to(&others, mark));
@@ -203,8 +203,8 @@ impl Claimant {
         };
         let markers = Vec::from_iter((!end.encoding.is_plain()).then(|| generation.to_string()));
         for name in &markers {
-            // Write an empty format 2 marker first: release 0.3.0 ignores the encoding in the
-            // backup mark, but rejects this marker.
+            // Write an empty marker first, so that the destination shows the encoding while the
+            // first snapshot is still being uploaded (see `reject_plaintext`).
             writer.destination.create(&generation.to_string())?;
             writer.put(&generation.marker_path(name), &mut once(end.encode()))?;
         }
@@ -251,7 +251,7 @@ impl Claimant {
         }
         // Read the markers before proposing the claim. Once the claim is applied, this member has
         // applied every entry that its own cluster's markers refer to.
-        let encoding = continued_encoding(seen, &writer.encoding).expect("the flags accord");
+        let encoding = &writer.encoding.configured;
         let markers = self.read_markers(history, encoding)?;
         let mut end = EndMarker { encoding: encoding.clone(), ..merge_markers(&markers.intact) };
         // Clear the recorded loss if the files have reappeared, because the server's listing was

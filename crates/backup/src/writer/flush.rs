@@ -14,7 +14,7 @@ use anyhow::{Context, Result, ensure};
 
 use super::Writer;
 use super::claim::{Claimant, merge_markers};
-use super::schedule::{continued_encoding, mark_layers};
+use super::schedule::{Compatibility, check_compatibility, mark_layers};
 use crate::catalog::{Catalog, EndMarkers, generations};
 use crate::format::{Generation, Position, Span};
 use crate::succession::Relation;
@@ -26,8 +26,10 @@ pub(super) fn flush(writer: &Writer, claimant: &mut Claimant, marker: &str) -> R
     let Some(own) = source.position().filter(|own| !is_saved(writer, *own)) else { return Ok(()) };
     let mark = source.mark().filter(|mark| !mark.is_ended).context("no generation has started")?;
     let generation = Generation(mark.history);
-    let encoding = continued_encoding(mark, &writer.encoding)
-        .ok_or_else(|| claimant.encoding_mismatch(generation, mark_layers(mark)))?;
+    if check_compatibility(Some(mark), &writer.encoding) != Compatibility::Continue {
+        return Err(claimant.encoding_mismatch(generation, mark_layers(mark)));
+    }
+    let encoding = &writer.encoding.configured;
     let markers = claimant.read_markers(generation, encoding)?;
     let is_foreign =
         |position: Position| position.index <= own.index && writer.is_foreign_position(position);

@@ -271,27 +271,11 @@ impl Writer {
 
     /// See [`Backup::unused_keys`].
     fn unused_keys(&self) -> Option<String> {
-        let used = schedule::continued_encoding(self.source.mark()?, &self.encoding)?;
-        if self.encoding.is_key_list_empty {
-            let text = "--backup-encrypt-to is given but names no key, so the backup continues \
-                        unencrypted; set it to the output of `age-keygen -y`, or remove it";
-            return Some(text.to_owned());
-        }
-        let (used, wanted) = (used.public_keys.len(), self.encoding.configured.public_keys.len());
-        let unusable = self.encoding.unusable_entries;
-        if used < wanted {
-            return Some(format!(
-                "the backup's generation started with {used} of the {wanted} keys that the \
-                 settings for --backup-encrypt-to now name together; to start one with all, give \
-                 all members these settings and this release, and run `coracle ctl backup end`"
-            ));
-        }
-        (unusable > 0).then(|| {
-            format!(
-                "an overridden setting for --backup-encrypt-to has entries that are not keys, or \
-                 that age cannot combine with the others (entries: {unusable}); correct it"
-            )
-        })
+        let compatibility = schedule::check_compatibility(self.source.mark(), &self.encoding);
+        let text = "--backup-encrypt-to is given but names no key, so the backup continues \
+                    unencrypted; set it to the output of `age-keygen -y`, or remove it";
+        (self.encoding.is_key_list_empty && compatibility == schedule::Compatibility::Continue)
+            .then(|| text.to_owned())
     }
 
     fn state(&self) -> MutexGuard<'_, WriterState> {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use coracle_core::api::coraclepb::BackupMark;
 
 use super::Options;
-use crate::encoding::{Encoding, EncodingFlags, EncodingLayers};
+use crate::encoding::{EncodingFlags, EncodingLayers};
 
 /// The least time that a writer has to replicate a mark before other members claim the backup.
 const MARK_GRACE_PERIOD: Duration = Duration::from_millis(1_500);
@@ -45,22 +45,7 @@ pub(super) fn check_compatibility(
     flags: &EncodingFlags,
 ) -> Compatibility {
     let Some(mark) = mark.filter(|mark| !mark.is_ended) else { return Compatibility::NoGeneration };
-    match (compatibility_with(mark, &flags.configured), compatibility_with(mark, &flags.legacy)) {
-        (_, Compatibility::Continue) => Compatibility::Continue,
-        (Compatibility::Reject, former) => former,
-        (wanted, _) => wanted,
-    }
-}
-
-/// The encoding with which this member can continue the generation of `mark`, if any.
-pub(super) fn continued_encoding(mark: BackupMark, flags: &EncodingFlags) -> Option<&Encoding> {
-    let fits = |own: &&Encoding| {
-        !mark.is_ended && compatibility_with(mark, own) == Compatibility::Continue
-    };
-    [&flags.configured, &flags.legacy].into_iter().find(fits)
-}
-
-fn compatibility_with(mark: BackupMark, own: &Encoding) -> Compatibility {
+    let own = &flags.configured;
     let keeps_keys = mark.keys == 0 || mark.keys == own.keys_checksum();
     if own.layers() > mark_layers(mark) && keeps_keys {
         Compatibility::Replace

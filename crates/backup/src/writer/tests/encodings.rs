@@ -28,7 +28,7 @@ fn no_plaintext_is_written_once_one_member_encrypts() {
     cluster.kill(2);
     cluster.write_for(20);
     assert!(backup_error(&cluster, 0).contains("is compressed and encrypted, but"));
-    // A member of 0.3.0 replicates marks without the encoding.
+    // A mark stored before 0.4.0 lacks the encoding.
     let mark = BackupMark { is_compressed: false, keys: 0, ..cluster.mark() };
     let former = cluster.shared().applied.mark.replace(mark);
     cluster.write_for(20);
@@ -119,26 +119,4 @@ fn empty_key_list_continues_unencrypted_backup_with_warning() {
     restored.members[0].encoding = empty_key_list_flags();
     restored.start(0);
     assert_eq!(settle_and_count_gaps(&mut restored, &links[0]), 0);
-}
-
-#[test]
-fn generation_with_legacy_keys_continues_until_backup_end() {
-    let (mut cluster, links) = start(1, OPTIONS);
-    let former = new_key();
-    restart_with(&mut cluster, 0, &former);
-    let generation = cluster.mark().history;
-    let keys = [former.public_keys.clone(), new_key().public_keys].concat();
-    let wanted = Encoding::new(true, keys.iter().map(String::as_str)).unwrap();
-    cluster.members[0].encoding = EncodingFlags { configured: wanted.clone(), ..former.into() };
-    cluster.start(0);
-    cluster.write_for(70);
-    assert_eq!(
-        (settle_and_count_gaps(&mut cluster, &links[0]), cluster.mark().history),
-        (0, generation)
-    );
-    assert!(unused_keys_warning(&cluster).contains("1 of the 2 keys"));
-    end_backup(&cluster);
-    settle_and_count_gaps(&mut cluster, &links[0]);
-    assert_eq!(catalog(&cluster, &links[0]).end_marker.unwrap().encoding, wanted);
-    assert_eq!(unused_keys_warning(&cluster), "");
 }
