@@ -141,9 +141,8 @@ async fn query_peer_retention(member: &Node, other: u64) -> PeerRetention {
     // A member that is still starting does not report on the backup yet.
     match report.and_then(|report| report.backup) {
         None => PeerRetention::Unreachable,
-        Some(backup) if backup.lacks_flag => PeerRetention::NoDestination,
         Some(backup) => {
-            backup.retention_ms.map_or(PeerRetention::Unreported, PeerRetention::Millis)
+            backup.retention_ms.map_or(PeerRetention::NoDestination, PeerRetention::Millis)
         }
     }
 }

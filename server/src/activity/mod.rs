@@ -68,17 +68,15 @@ pub(crate) enum HostQuery {
     LeaseHolders(Vec<String>),
 }
 
-/// A peer's commit index and client traffic. An older release responds with its report instead,
-/// which also has `committed`.
+/// A peer's commit index and client traffic.
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct PeerProgress {
     pub(crate) committed: u64,
-    #[serde(default)]
     pub(crate) traffic: ClientTraffic,
 }
 
-/// The response to a query for recorded activity. An older release responds with its report
-/// instead, which lacks the `recorded` field.
+/// The response to a query for recorded activity. `recorded` is `None` if the member keeps no
+/// activity history.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct RecordedResponse<T> {
     pub(crate) recorded: Option<T>,

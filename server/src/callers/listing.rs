@@ -45,7 +45,7 @@ impl Callers {
             CallerState {
                 who: accounts[index].identity.to_console(),
                 rule: budget.as_ref().map(|it| it.rule.title()).unwrap_or_default(),
-                crowded_watchers: Some(crowded.get(&accounts[index].id).copied().unwrap_or(0)),
+                crowded_watchers: crowded.get(&accounts[index].id).copied().unwrap_or(0),
                 allowed: budget.as_ref().map(|it| it.rule.allowed_limits()).unwrap_or_default(),
                 is_report_only: budget.is_some_and(|it| it.rule.is_report_only()),
                 ..states[index].clone()

@@ -216,7 +216,7 @@ fn listing_reports_watcher_counts_and_the_watcher_limit() {
     });
     let state = only_caller(&callers);
     assert_eq!(state.watchers, 3_499);
-    assert_eq!(state.crowded_watchers, Some(2_500));
+    assert_eq!(state.crowded_watchers, 2_500);
     assert_eq!(state.allowed.watchers, Some(5_000));
 }
 

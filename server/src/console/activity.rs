@@ -182,10 +182,9 @@ mod tests {
 
     use super::*;
 
-    /// Older members serialize an event's action and cause as one string, and redact a received
-    /// string by truncating it at the first " because ".
+    /// The previous release and stored activity histories have this form.
     #[test]
-    fn event_serialization_is_compatible_with_older_members() {
+    fn an_events_action_and_cause_are_serialized_as_one_string() {
         let sent = r#"{"at_ms":1,"follows_damage":true,"text":"restarts because db-1 is bad"}"#;
         let text = EventMessage { action: "restarts".into(), cause: Some("db-1 is bad".into()) };
         let repair = SelfHealingEvent { at_ms: 1, follows_damage: true, text };

@@ -153,14 +153,12 @@ impl MemberReporter {
             slow_watchers: info.slow_watchers,
             leader_changes: info.leader_changes_seen,
             recent: self.slow_log.recorder.as_ref().map(|recorder| recorder.recent_activity()),
-            callers: Some(
-                self.callers.list(&Default::default(), super::callers::MAX_REPORTED_CALLERS),
-            ),
+            callers: self.callers.list(&Default::default(), super::callers::MAX_REPORTED_CALLERS),
             disk: Disk {
                 size: info.db_size,
                 size_in_use: info.db_size_in_use,
                 history_percent: None,
-                auto_compaction: Some(self.auto_compaction),
+                auto_compaction: self.auto_compaction,
                 quota: info.db_quota.try_into().ok(),
                 free: info.disk_free_bytes,
                 syncs: info.wal_fsync.count,
@@ -286,7 +284,7 @@ fn truncate_keys(mut change: Change) -> Change {
 /// Removes everything that a user without the root role could not learn through the API.
 fn redact(report: &mut Report, rights: &Permissions, user: &str) {
     report.recent.iter_mut().for_each(|recent| redact_recent(recent, user));
-    report.callers.iter_mut().for_each(|callers| super::callers::redact(callers, user));
+    super::callers::redact(&mut report.callers, user);
     report.self_healing.iter_mut().for_each(|entry| entry.text.redact());
     report.failing_clients.clear();
     let RecoveryDryRuns { join, backup, .. } = &mut report.dry_runs;

@@ -146,7 +146,7 @@ fn writes_may_fail_if_the_leader_is_unresponsive() {
 }
 
 #[test]
-fn a_member_on_an_older_release_counts_as_healthy() {
+fn a_member_that_responds_without_a_report_counts_as_healthy() {
     let mut cluster = Cluster { viewpoint: 2, ..healthy_cluster(3) };
     cluster.members[0].report = None;
     let expected = "Writes work. m1 leads in term 2, and reaches all 3 voting members.";
@@ -295,15 +295,12 @@ fn findings_are_grouped_by_kind_and_critical_ones_are_never_collapsed() {
     assert_eq!(groups(&cluster), (Some("stalled stalled certificate".into()), vec![full_disks]));
 }
 
-/// Gives a member a ten-second sample with 100 reads. `micros` is their latency, which releases
-/// before 0.4.0 do not report.
-fn record_reads(cluster: &mut Cluster, id: usize, micros: Option<u64>) {
+/// Gives a member a ten-second sample with 100 reads. `micros` is their latency.
+fn record_reads(cluster: &mut Cluster, id: usize, micros: u64) {
     let reads = Timing { count: 100, micros: 0 };
     let mut sample = Sample { millis: 10_000, reads, ..Sample::default() };
-    if let Some(micros) = micros {
-        sample.durations.record(micros);
-        sample.longest_us = micros;
-    }
+    sample.durations.record(micros);
+    sample.longest_us = micros;
     report_mut(cluster, id).recent = Some(RecentActivity { sample, ..RecentActivity::default() });
 }
 
@@ -316,13 +313,12 @@ fn format_stat(compute: fn(&Observation) -> Stat, cluster: &Cluster) -> String {
 fn stats_flag_missing_or_partial_data() {
     let mut cluster = healthy_cluster(3);
     assert_eq!(format_stat(stats::request_rate_stat, &cluster), "no value | Not recorded");
-    (1..=3).for_each(|id| record_reads(&mut cluster, id, None));
-    assert_eq!(format_stat(stats::request_rate_stat, &cluster), "30 | none failed");
     assert_eq!(format_stat(stats::request_latency_stat, &cluster), "no value | Not recorded");
-    record_reads(&mut cluster, 1, Some(5_000));
-    record_reads(&mut cluster, 2, Some(82_000));
+    record_reads(&mut cluster, 1, 5_000);
+    record_reads(&mut cluster, 2, 82_000);
     assert_eq!(format_stat(stats::request_latency_stat, &cluster), "82 ms | only 2 of 3 members");
-    record_reads(&mut cluster, 3, Some(5_000));
+    record_reads(&mut cluster, 3, 5_000);
+    assert_eq!(format_stat(stats::request_rate_stat, &cluster), "30 | none failed");
     assert_eq!(format_stat(stats::request_latency_stat, &cluster), "82 ms | on m2, the slowest");
     assert_eq!(format_stat(stats::backup_lag_stat, &cluster), "no value | No backup");
     make_unresponsive(&mut cluster, 3);

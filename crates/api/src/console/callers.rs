@@ -49,9 +49,8 @@ pub struct CallerState {
     /// without a user, to its address.
     pub connections: u64,
     pub watchers: u64,
-    /// Watchers on connections that have [`WATCHER_LEAK_THRESHOLD`] or more. `None` if the member
-    /// runs release 0.4.0.
-    pub crowded_watchers: Option<u64>,
+    /// Watchers on connections that have [`WATCHER_LEAK_THRESHOLD`] or more.
+    pub crowded_watchers: u64,
     /// Live leases that the caller has granted through this member since the member started.
     pub leases: u64,
     /// Calls that are waiting in the fair queue or are delayed by a limit.

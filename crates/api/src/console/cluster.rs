@@ -43,7 +43,7 @@ pub struct Member {
     pub client_urls: Vec<String>,
     pub peer_urls: Vec<String>,
     pub is_learner: bool,
-    /// `None` if the member did not respond, or runs a release without a console.
+    /// `None` if the member did not respond, or its member table lacks the queried member.
     pub report: Option<Report>,
     /// Why the member did not respond.
     pub error: Option<String>,
@@ -126,8 +126,7 @@ pub struct Report {
     pub tail: Vec<Entry>,
     /// The peers to which the member has no connection, or whose connection delivers no responses.
     pub unreachable: Vec<u64>,
-    /// The state of the member's communication with each peer. Empty if the member runs a release
-    /// before 0.4.0.
+    /// The state of the member's communication with each peer.
     pub contacts: Vec<PeerContact>,
     /// The cluster's alarms: the member that has raised one, and `NOSPACE` or `CORRUPT`.
     pub alarms: Vec<(u64, String)>,
@@ -158,8 +157,8 @@ pub struct Report {
     pub leader_changes: u64,
     /// `None` if the member keeps no activity history.
     pub recent: Option<RecentActivity>,
-    /// The member's top callers. `None` if the member runs a release before 0.4.0.
-    pub callers: Option<Callers>,
+    /// The member's top callers.
+    pub callers: Callers,
     pub disk: Disk,
     /// The latest requests that took longer than `--warning-unary-request-duration`, the newest
     /// first.
@@ -234,7 +233,7 @@ pub struct Backup {
     /// the first loss.
     pub lost_files: u64,
     pub loss: Option<String>,
-    /// This member's `--backup-retention`. `None` without `--backup-to`, and before 0.5.0.
+    /// This member's `--backup-retention`. `None` without `--backup-to`.
     pub retention_ms: Option<u64>,
     /// Why the files are not encrypted as this member's `--backup-encrypt-to` specifies.
     pub unused_keys: Option<String>,
@@ -274,8 +273,8 @@ pub struct Disk {
     /// The percentage of the stored bytes that a compaction would discard. Only the member that
     /// received the request estimates it, and only near the quota.
     pub history_percent: Option<u64>,
-    /// Whether auto-compaction is enabled; `None` if the member runs a release before 0.4.0.
-    pub auto_compaction: Option<bool>,
+    /// Whether auto-compaction is enabled.
+    pub auto_compaction: bool,
     pub quota: Option<u64>,
     pub free: Option<u64>,
     /// The number of WAL fsyncs since the member started, and their total duration.
@@ -311,7 +310,7 @@ pub struct Certificate {
     pub flag: String,
     /// The expiry time, in seconds since 1970.
     pub expires: i64,
-    /// The start of the validity period; 0 if the member runs a release before 0.4.0.
+    /// The start of the validity period, in seconds since 1970.
     pub begins: i64,
 }
 

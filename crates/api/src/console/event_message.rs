@@ -4,13 +4,11 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// Separates the action from the cause. It is part of the wire format and must not be reworded:
-/// releases up to 0.5.0 redact the text after it, even in reports from newer members, and it is the
-/// only marker of a cause in their own reports and stored activity histories.
+/// Separates the action from the cause. It is part of the wire format and must not be reworded: it
+/// is the only marker of a cause in peers' reports and in stored activity histories.
 const SEPARATOR: &str = " because ";
 
-/// A description of a member's action and its cause. Serialized as one JSON string, in the same
-/// form in all releases.
+/// A description of a member's action and its cause. Serialized as one JSON string.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(from = "String", into = "String")]
 pub struct EventMessage {

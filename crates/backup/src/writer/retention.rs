@@ -22,8 +22,6 @@ pub(super) const KEPT_SNAPSHOTS_MIN: usize = 3;
 pub enum PeerRetention {
     Millis(u64),
     NoDestination,
-    /// The peer has a destination, but runs a release that does not report its retention.
-    Unreported,
     Unreachable,
 }
 
@@ -42,7 +40,6 @@ pub(super) fn cluster_retention(
     others.iter().try_fold(own, |so_far, other| match other {
         PeerRetention::Millis(millis) => Some(max_retention(so_far, *millis)),
         PeerRetention::NoDestination => Some(so_far),
-        PeerRetention::Unreported => None,
         PeerRetention::Unreachable => recorded.map(|recorded| max_retention(so_far, recorded)),
     })
 }

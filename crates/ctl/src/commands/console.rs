@@ -17,8 +17,8 @@ pub(super) async fn call_console<R: Route>(
 ) -> Result<R::Response, Failure> {
     let reply = client.console(path, effect, json(request).into_bytes());
     let response = context.with_command_timeout(reply).await.map_err(|error| {
-        let text = "this endpoint does not provide reports: it is etcd, a proxy, the edge, or an \
-                    older release of Coracle";
+        let text = "this endpoint does not provide reports: it is etcd, a proxy or the edge. If it \
+                    is a member of Coracle, upgrade the member";
         if error.code == UNIMPLEMENTED {
             Failure::new(ExitStatus::Error, text)
         } else {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use coracle_api::console::{CLUSTER_RPC, GetCluster};
 use coracle_api::error::Error;
+use coracle_api::release;
 use serde_json::json;
 
 use super::console::{call_console, print_json};
@@ -127,18 +128,18 @@ fn describe_skipped_checks(observation: &Observation) -> Vec<String> {
         observation.reports().filter(|it| it.1.recent.is_none()).map(|it| it.0).collect();
     if !without.is_empty() {
         all.push(format!(
-            "The clients and CPU usage of {} were not checked: an older release, or \
-             --activity-history=false.",
+            "The clients and CPU usage of {} were not checked: --activity-history=false.",
             member_names(&without)
         ));
     }
-    let older = observation.reports().filter(|(_, report)| report.callers.is_none());
-    let older: Vec<_> = older.map(|(member, _)| member).collect();
-    if !older.is_empty() {
+    // Unlike peers, a client has no handshake that rejects an unsupported release.
+    let outdated = observation.reports().filter(|(_, it)| !release::is_supported(&it.release));
+    let outdated: Vec<_> = outdated.map(|(member, _)| member).collect();
+    if !outdated.is_empty() {
         all.push(format!(
-            "The connections, watchers, leases and failed requests on {} were not checked: an \
-             older release.",
-            member_names(&older)
+            "Upgrade {}: reports from releases before {} may be incomplete.",
+            member_names(&outdated),
+            release::OLDEST_SUPPORTED
         ));
     }
     all

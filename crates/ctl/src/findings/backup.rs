@@ -48,7 +48,7 @@ fn check_backup_failure(observation: &Observation) -> Option<Warning> {
     let all = || backup_reports(observation);
     let newest = newest_backup(observation)?;
     let unsaved = format!("Revisions after {} are not backed up.", newest.revision);
-    // A member that does not respond, or runs an older release, may be the one with `--backup-to`.
+    // A member without a report may be the one with `--backup-to`.
     let lacking = all().filter(|(_, it)| it.lacks_flag).count();
     let is_behind = newest.lag_ms > newest.max_lag_ms;
     if lacking == all().count() && (is_behind || lacking == observation.members().count()) {

@@ -60,7 +60,7 @@ pub(super) fn findings(observation: &Observation) -> Vec<Warning> {
 }
 
 fn caller_lists(observation: &Observation) -> impl Iterator<Item = (&Member, &Callers)> {
-    observation.reports().filter_map(|(member, report)| Some((member, report.callers.as_ref()?)))
+    observation.reports().map(|(member, report)| (member, &report.callers))
 }
 
 /// Returns `metric`, or 0 if it is within a limit that the operator has configured.
@@ -175,13 +175,9 @@ struct WatcherTotals {
 
 impl WatcherTotals {
     fn add(&mut self, state: &CallerState) {
-        // A member that runs 0.4.0 reports only totals, so estimate from the average number of
-        // watchers per connection.
-        let average = state.watchers / state.connections.max(1);
-        let estimate = if average >= WATCHER_LEAK_THRESHOLD { state.watchers } else { 0 };
         self.connections += state.connections;
         self.watchers += state.watchers;
-        self.suspected_leaked += state.crowded_watchers.unwrap_or(estimate);
+        self.suspected_leaked += state.crowded_watchers;
     }
 
     /// Whether the caller seems to leak watchers. All clients behind a load balancer are one

@@ -139,8 +139,7 @@ pub fn describe_disconnect(response: &MemberResponse<DisconnectResult>) -> Strin
 
 /// Explains why a member's response about its callers is missing.
 pub fn describe_missing<T>(response: &MemberResponse<T>) -> String {
-    let reason =
-        if response.error.is_some() { "does not respond" } else { "runs an older release" };
+    let reason = if response.error.is_some() { "does not respond" } else { "sends no report" };
     format!("{} {reason}", responder_name(response))
 }
 

@@ -34,7 +34,7 @@ pub fn leader_status(observation: &Observation) -> LeaderStatus<'_> {
     };
     let own = leader.report.as_ref();
     let follows = |member: &&Member| {
-        // A member of an older release sends no report, so only its connection counts.
+        // If a member responds without a report, only its connection counts.
         member.report.as_ref().is_none_or(|report| report.leader == Some(leader.id))
             && own.is_none_or(|own| !own.unreachable.contains(&member.id))
     };

@@ -47,8 +47,8 @@ pub(super) fn is_partitioned_from_endpoint(observation: &Observation, member: &M
 }
 
 fn is_running(observation: &Observation, member: &Member) -> bool {
-    let is_older = member.error.is_none() && member.process.is_none();
-    member.report.is_some() || is_older || is_partitioned_from_endpoint(observation, member)
+    let has_responded = member.error.is_none() && member.process.is_none();
+    member.report.is_some() || has_responded || is_partitioned_from_endpoint(observation, member)
 }
 
 /// A sentence, with a leading space, saying how long `member` has not responded; empty if no member

@@ -69,8 +69,7 @@ enum DominantUsage {
     Keys {
         percent: u64,
     },
-    /// The queried member runs an older release, which does not report how much space old revisions
-    /// use.
+    /// The queried member has no estimate of how much space old revisions use.
     Unknown,
 }
 
@@ -115,7 +114,7 @@ fn remedy(observation: &Observation, disk: &Disk, usage: DominantUsage) -> Strin
 /// Whether all reporting members compact automatically. All must, because only the leader compacts,
 /// and any voter can become the leader.
 fn has_auto_compaction(observation: &Observation) -> bool {
-    let known = || observation.reports().filter_map(|(_, report)| report.disk.auto_compaction);
+    let known = || observation.reports().map(|(_, report)| report.disk.auto_compaction);
     known().next().is_some() && known().all(|is_on| is_on)
 }
 

@@ -278,9 +278,8 @@ pub(super) fn check_missing_report(observation: &Observation, member: &Member) -
             warning(FindingKind::MemberDown, format!("{name} is paused"), advice)
         }
         (_, None) => {
-            let advice = "It responds, but either its release has no console or its member list \
-                          differs. In the first case, upgrade it. In the second, replace it unless \
-                          it catches up: it may be running on an old copy of its data.";
+            let advice = "It responds, but its member list differs. Replace it unless it catches \
+                          up: it may be running on an old copy of its data.";
             let finding = warning(FindingKind::NoReport, format!("{name} sends no report"), advice);
             let finding = finding.with_command(&[member], "endpoint status -w table");
             return Some(finding.with_command(&[member], "member list"));

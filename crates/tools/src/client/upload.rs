@@ -75,7 +75,7 @@ pub(crate) async fn upload(
     let begin_response = match post(begin, Bytes::new(), BEGIN_TIMEOUTS).await {
         Err(error) if error.code == Code::Unimplemented as u32 => bail!(
             "{endpoint} does not accept uploads: use `coracle restore` for a native cluster, or \
-             POST /restore for an edge store of release 0.6.0 or earlier"
+             upgrade the edge store"
         ),
         response => response?,
     };

@@ -93,7 +93,8 @@ pub(crate) struct Series {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum MissingReason {
     NoResponse,
-    /// The member does not record this metric, because of its release or its flags.
+    /// The member does not record this metric, because of its flags, or its stored history predates
+    /// the metric.
     NotRecorded,
 }
 
@@ -189,8 +190,8 @@ fn member_series(
     Series { name: name(member), label, values, missing_reason }
 }
 
-/// Whether the sample is from release 0.3.0, which counts requests but not their latencies.
-pub(crate) fn lacks_p99(sample: &Sample) -> bool {
+/// Whether the sample was written before 0.4.0, and so has request counts but no latencies.
+fn lacks_p99(sample: &Sample) -> bool {
     sample.durations.is_empty() && sample.reads.plus(sample.writes()).count > 0
 }
 

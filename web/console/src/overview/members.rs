@@ -10,7 +10,7 @@ use coracle_web::icon::{Icon, icon};
 use coracle_web::strings::labels::faults::HEAL;
 use yew::prelude::*;
 
-use crate::activity::series::{lacks_p99, request_rate};
+use crate::activity::series::request_rate;
 use crate::strings::activity::format_number;
 use crate::strings::warnings::{DISK_STALL_MS, has_slow_syncs, is_nearly_full};
 use crate::strings::{self, overview as text};
@@ -95,7 +95,7 @@ fn cells(report: &Report, trend: Trend, problem: Option<String>) -> Html {
     };
     let sample = report.recent.as_ref().map(|recent| &recent.sample);
     let rate = sample.and_then(request_rate).map(|rate| format_number(rate).into());
-    let p99 = sample.filter(|it| !lacks_p99(it)).map(|sample| match sample.p99_ms() {
+    let p99 = sample.map(|sample| match sample.p99_ms() {
         Some(millis) => strings::format_millis(millis).into(),
         None => placeholder(text::IDLE),
     });

@@ -3,7 +3,7 @@
 use coracle_api::console::{Member, Sample};
 use coracle_ctl::findings::observation::Observation;
 
-use crate::activity::series::{lacks_p99, request_rate};
+use crate::activity::series::request_rate;
 use crate::strings::activity::format_number;
 use crate::strings::warnings::{is_nearly_full, newest_backup, percent_of_quota};
 use crate::strings::{self, overview as text};
@@ -63,10 +63,9 @@ pub(super) fn slowest_member(observation: &Observation) -> Option<(&Member, f64)
 }
 
 pub(crate) fn request_latency_stat(observation: &Observation) -> Stat {
-    let counted = samples(observation).filter(|(_, sample)| !lacks_p99(sample)).count();
+    let counted = samples(observation).count();
     let Some((slowest, millis)) = slowest_member(observation) else {
-        let is_idle = counted > 0 && counted == samples(observation).count();
-        return unavailable(if is_idle {
+        return unavailable(if counted > 0 {
             text::NO_REQUESTS
         } else {
             no_sample_reason(observation)

@@ -77,7 +77,7 @@ pub(crate) fn not_responding_cached(member: &str) -> String {
 }
 
 pub(crate) fn history_disabled(member: &str) -> String {
-    format!("{member} records nothing: it runs an older release, or with --activity-history=false.")
+    format!("{member} records nothing: it runs with --activity-history=false.")
 }
 
 pub(crate) fn caller_filter(who: &CallerId) -> String {

@@ -65,15 +65,3 @@ fn files_expire_while_a_member_is_down_or_has_no_destination() {
         assert!(!oldest_snapshot_survives(&mut cluster, &link));
     }
 }
-
-#[test]
-fn nothing_expires_while_a_peers_retention_is_unreported() {
-    let (mut cluster, link) = start_with_mixed_retentions(SHORT_RETENTION);
-    cluster.shared().machines[2].retention = Some(PeerRetention::Unreported);
-    assert!(oldest_snapshot_survives(&mut cluster, &link));
-    cluster.kill(2);
-    cluster.start(0);
-    assert!(oldest_snapshot_survives(&mut cluster, &link));
-    cluster.start(2);
-    assert!(!oldest_snapshot_survives(&mut cluster, &link));
-}

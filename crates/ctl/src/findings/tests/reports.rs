@@ -110,12 +110,12 @@ fn a_dead_link_is_critical_only_if_it_blocks_requests_or_an_election() {
 fn removal_is_suggested_only_if_all_responding_members_agree() {
     assert!(!TestCluster::new(3).partition(3, &[1]).offers_removal_at(1));
     assert!(!TestCluster::new(5).partition(5, &[1, 2, 3]).offers_removal_at(1));
-    let mut older = TestCluster::new(3).partition(3, &[2]);
-    older.report(1).contacts.clear();
-    assert!(older.only_finding_at(2).advice.contains("still connected to m1"));
-    assert!(!older.offers_removal_at(2));
-    older.0[0].report = None;
-    assert!(!older.offers_removal_at(2));
+    let mut uninformed = TestCluster::new(3).partition(3, &[2]);
+    uninformed.report(1).contacts.clear();
+    assert!(uninformed.only_finding_at(2).advice.contains("still connected to m1"));
+    assert!(!uninformed.offers_removal_at(2));
+    uninformed.0[0].report = None;
+    assert!(!uninformed.offers_removal_at(2));
 
     let mut down = TestCluster::new(3).partition(3, &[1, 2]);
     assert!(down.offers_removal_at(2) && !down.offers_removal_at(3));
@@ -209,12 +209,12 @@ fn findings_with_caller(change: impl FnOnce(&mut CallerState)) -> Vec<Warning> {
     let mut state = CallerState { who, recent_ms: 30_000, ..CallerState::default() };
     change(&mut state);
     let mut members = TestCluster::new(1);
-    members.report(1).callers = Some(Callers {
+    members.report(1).callers = Callers {
         connections: state.connections + 4,
         connection_places: 874,
         callers: vec![state],
         ..Callers::default()
-    });
+    };
     members.findings_at(1)
 }
 
@@ -250,6 +250,7 @@ fn a_user_name_is_escaped_in_findings_and_omitted_from_commands() {
     let found = &findings_with_caller(|it| {
         it.who.user = "a\u{202e}\u{9b}\n$(id)".into();
         it.watchers = 30_000;
+        it.crowded_watchers = 30_000;
     })[0];
     assert_eq!(found.title, r"User a\u202e\u009b\u000a$(id) at ::1 holds 30,000 watchers");
     assert_eq!(found.commands, ["coracle ctl caller list"]);
@@ -260,16 +261,17 @@ fn a_leak_from_several_addresses_is_reported() {
     let state = |address: &str| CallerState {
         who: CallerId { user: "ada".into(), address: address.into(), ..CallerId::default() },
         watchers: 7_500,
+        crowded_watchers: 7_500,
         ..CallerState::default()
     };
     let mut members = TestCluster::new(1);
     let callers = vec![state("::1"), state("::2")];
-    members.report(1).callers = Some(Callers { callers, ..Callers::default() });
+    members.report(1).callers = Callers { callers, ..Callers::default() };
     assert_eq!(members.only_finding_at(1).title, "User ada holds at least 15,000 watchers");
 }
 
 /// The findings about 12,000 watchers on 200 connections.
-fn findings_with_many_watchers(crowded_watchers: Option<u64>, limit: Option<u64>) -> Vec<Warning> {
+fn findings_with_many_watchers(crowded_watchers: u64, limit: Option<u64>) -> Vec<Warning> {
     findings_with_caller(|it| {
         it.connections = 200;
         it.watchers = 12_000;
@@ -280,7 +282,7 @@ fn findings_with_many_watchers(crowded_watchers: Option<u64>, limit: Option<u64>
 
 #[test]
 fn watchers_spread_over_connections_are_not_a_leak() {
-    for crowded_watchers in [Some(0), Some(1_500), None] {
+    for crowded_watchers in [0, 1_500] {
         let [found] = findings_with_many_watchers(crowded_watchers, None).try_into().unwrap();
         assert_eq!(found.severity, Severity::Note);
         assert_eq!(found.commands, ["coracle ctl caller list"]);
@@ -289,30 +291,24 @@ fn watchers_spread_over_connections_are_not_a_leak() {
 
 #[test]
 fn a_leak_behind_a_load_balancer_is_reported_without_a_disconnect_command() {
-    let [found] = findings_with_many_watchers(Some(10_000), None).try_into().unwrap();
+    let [found] = findings_with_many_watchers(10_000, None).try_into().unwrap();
     assert_eq!(found.severity, Severity::Warning);
     assert!(found.advice.starts_with("10,000 of them are on connections with 1,000 or more"));
     assert_eq!(found.commands, ["coracle ctl caller list"]);
-    assert!(
-        findings_with_many_watchers(Some(12_000), None)[0].commands[1]
-            .contains("caller disconnect")
-    );
+    assert!(findings_with_many_watchers(12_000, None)[0].commands[1].contains("caller disconnect"));
 }
 
 #[test]
 fn usage_within_a_configured_limit_is_not_reported() {
-    assert_eq!(findings_with_many_watchers(Some(12_000), Some(50_000)), []);
-    assert_eq!(
-        findings_with_many_watchers(Some(12_000), Some(11_000))[0].severity,
-        Severity::Warning
-    );
+    assert_eq!(findings_with_many_watchers(12_000, Some(50_000)), []);
+    assert_eq!(findings_with_many_watchers(12_000, Some(11_000))[0].severity, Severity::Warning);
     let kinds = |allowed| {
         let who = CallerId { address: "::1".into(), ..CallerId::default() };
         let state = CallerState { who, allowed, recent_ms: 30_000, ..CallerState::default() };
         let busy =
             CallerState { connections: 10_000, leases: 10_000, granted_leases: 3_000, ..state };
         let mut members = TestCluster::new(1);
-        members.report(1).callers = Some(Callers { callers: vec![busy], ..Callers::default() });
+        members.report(1).callers = Callers { callers: vec![busy], ..Callers::default() };
         Vec::from_iter(members.findings_at(1).iter().map(|found| found.kind))
     };
     let many = Some(20_000);
@@ -329,7 +325,7 @@ fn an_unused_rule_is_reported_once_for_all_members() {
     let mut members = TestCluster::new(3);
     for id in 1..=3 {
         let file = LimitsFile { unused_rules: vec!["Rule 2 is hidden.".into()], ..<_>::default() };
-        members.report(id).callers = Some(Callers { limits: Some(file), ..Callers::default() });
+        members.report(id).callers = Callers { limits: Some(file), ..Callers::default() };
     }
     let found = members.only_finding_at(1);
     assert_eq!(found.title, "A rule in the --limits-file of m1, m2 and m3 matches no caller");
@@ -342,6 +338,6 @@ fn a_limit_warns_only_if_it_rejects_calls() {
     assert_eq!(findings_with_caller(|it| it.refused = 9)[0].severity, Severity::Warning);
     let mut members = TestCluster::new(1);
     let limits = Some(LimitsFile { error: Some("line 3".into()), ..LimitsFile::default() });
-    members.report(1).callers = Some(Callers { limits, ..Callers::default() });
+    members.report(1).callers = Callers { limits, ..Callers::default() };
     assert!(members.only_finding_at(1).advice.ends_with("line 3"));
 }
