@@ -1,7 +1,7 @@
 // Finds the objects of a store, and passes requests on to them.
-import { DEFAULT_STORE, NAME_HEADER } from "./client/name.js";
+import { NAME_HEADER } from "./client/name.js";
 import { isDeletion } from "./deletion.js";
-import { BY_ID, CORS, UNAVAILABLE, errorResponse } from "./http.js";
+import { BY_ID, CORS, errorResponse } from "./http.js";
 import { SettingsError, objectName, parsePath, settingsOf } from "./settings.js";
 
 /** @import { Env } from "./worker.js" */
@@ -71,10 +71,5 @@ export async function forward(request, env, store, { isById } = {}) {
 export function refusalOfName(request, env, { store, number }) {
   if (request.headers.get(FORWARDED_TO) === idOf(env, store, number).toString()) return undefined;
   const text = `a store's name must not end with member-${number}-of-3: choose another name`;
-  // While a deployment spreads, a Worker of an earlier release forwards without the header. Its
-  // clients must try again. The client's own requests to a stub have the host localhost.
-  const url = new URL(request.url);
-  const isAddressed = (parsePath(url).store ?? DEFAULT_STORE) === encodeURIComponent(store);
-  if (isAddressed && url.host !== "localhost") return errorResponse(503, UNAVAILABLE, text);
   return errorResponse(400, INVALID_ARGUMENT, text);
 }

@@ -297,7 +297,7 @@ export class Member extends DurableObject {
   }
 
   /** Called by another member before it opens a socket.
-   * @param {number} from @param {string} [name] this object's; earlier releases omit it */
+   * @param {number} from @param {string} name this object's */
   invite(from, name) {
     this.#identity.learn(name);
     if (this.#deletion.isBegun) throw new Error("the store is being deleted");

@@ -20,15 +20,15 @@ use crate::peers::Content;
 use crate::platform::random;
 
 const METADATA_KEY: &str = "cluster-token";
-/// The response of a member without a token. An earlier release responds with no bytes.
+/// The response of a member without a token.
 const NO_TOKEN: &[u8] = b"?";
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Bounds of the exponential backoff between two rounds of token requests.
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_secs(2);
 
-/// The fixed token of all stores that earlier releases created.
-fn legacy_token(context: &Context) -> String {
+/// The token of unnamed stores, and of all stores created before 0.4.0.
+fn fixed_token(context: &Context) -> String {
     node_config(&context.settings).initial_cluster_token
 }
 
@@ -37,7 +37,7 @@ fn local_token(context: &Context) -> Option<String> {
         return Some(String::from_utf8_lossy(&stored).into_owned());
     }
     let is_blank = context.disk.list().is_ok_and(|files| files.is_empty());
-    (!is_blank || !context.settings.is_named).then(|| legacy_token(context))
+    (!is_blank || !context.settings.is_named).then(|| fixed_token(context))
 }
 
 /// The response to [`Content::ClusterToken`].
@@ -68,9 +68,9 @@ async fn fetch_or_choose(context: &Context) -> Option<String> {
     while let Some(response) = responses.next().await {
         match response.as_deref() {
             Ok(NO_TOKEN) => {}
-            Ok([]) => return Some(legacy_token(context)),
+            // An empty response means that the member could not decode the request.
+            Ok([]) | Err(_) => may_choose = false,
             Ok(token) => return Some(String::from_utf8_lossy(token).into_owned()),
-            Err(_) => may_choose = false,
         }
     }
     may_choose.then(|| format!("created-{:x}", random()))

@@ -13,7 +13,7 @@
 //! | `cluster-token` | the token from which a named store's IDs are derived |
 //! | `compaction` | the schedule of automatic compaction |
 //!
-//! A member can open its files without any metadata, and earlier releases ignore it.
+//! A member can open its files without any metadata.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -63,11 +63,9 @@ pub(crate) enum Content {
     #[prost(fixed64, tag = "7")]
     Forget(u64),
     /// A memory pressure notice: the sender has reached its memory allowance ([`crate::isolate`]).
-    /// Earlier releases ignore it.
     #[prost(message, tag = "8")]
     Crowded(()),
-    /// Replaces `Prepare` if the revision is bumped. A member of an earlier release ignores it, and
-    /// so cannot join the new cluster with a different revision.
+    /// Replaces `Prepare` if the revision is bumped.
     #[prost(message, tag = "9")]
     PrepareBumped(RevisionBump),
     /// An empty member's request for the cluster token ([`cluster_token`]).
