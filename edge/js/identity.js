@@ -11,7 +11,7 @@ import { objectName } from "./settings.js";
 
 /** A subclass of `Member` may have keys of its own. */
 const STORED_NAME = "coracle-name";
-/** The objects of the default store, which earlier releases have written without their names. */
+/** The objects of the default store, which do not store their names. */
 const DEFAULT_NAMES = [DEFAULT_STORE, ...[1, 2, 3].map((it) => objectName(DEFAULT_STORE, it, 3))];
 
 export class Identity {

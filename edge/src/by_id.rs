@@ -1,8 +1,8 @@
 //! Rejects requests that would open a second, empty store under the ID of an object.
 //!
 //! An object that forwards requests needs its name to find the store's members. If it was woken by
-//! its ID, it forwards to the store whose name is that ID, which is where earlier releases kept
-//! stores created with `newUniqueId`. But if that store has no data, the ID may instead have been
+//! its ID, it forwards to the store whose name is that ID, which is where stores created with
+//! `newUniqueId` before 0.6.0 are kept. But if that store has no data, the ID may instead have been
 //! derived from a name, and the data is then in the store of that name (`js/identity.js`).
 
 use coracle_core::api::etcdserverpb::RangeRequest;
@@ -30,8 +30,8 @@ pub(crate) fn require_files(context: &Context) -> Result<(), Error> {
     }
 }
 
-/// Rejects the request if the store has no data. In earlier releases, a read by ID was enough to
-/// create the store, so its files prove nothing.
+/// Rejects the request if the store has no data. Before 0.6.0, a read by ID was enough to create
+/// the store, so its files prove nothing.
 pub(crate) async fn require_data(node: &EdgeNode) -> Result<(), Error> {
     if has_data(node) {
         return Ok(());

@@ -121,8 +121,8 @@ impl MemoryPlan {
     }
 
     /// The maximum weight (the memory needed to delete its keys) of a lease that can be revoked in
-    /// one revision. Puts keep a lease well below it, but a snapshot or an earlier release may
-    /// contain a larger one.
+    /// one revision. Puts keep a lease well below it, but a snapshot or data written before 0.2.0
+    /// may contain a larger one.
     fn max_lease_weight(&self) -> usize {
         self.reserve_bytes / 3 * 2
     }
@@ -290,8 +290,8 @@ impl MemoryTracker {
     }
 
     /// Rejects a deletion while the tombstones of earlier deletions occupy the memory that it
-    /// needs. A store reserves memory for all its tombstones, so this happens only if an earlier
-    /// release has filled the store.
+    /// needs. A store reserves memory for all its tombstones, so this happens only if the store was
+    /// filled before 0.2.0.
     fn check_tombstones(&self, node: &EdgeNode) -> Result<(), Error> {
         // The remaining memory is for the deletion, the compaction and fragmentation.
         if self.baseline_bytes() <= self.plan.total_bytes - self.plan.reserve_bytes / 3 * 2 {

@@ -36,12 +36,11 @@ const VALUE_FILE_FORMAT: u64 = 2;
 /// Metadata key that is set once the database has a value file, because later format numbers do not
 /// imply one.
 const HAS_VALUE_FILE: &[u8] = b"value file";
-/// Metadata key that is set if the database may get a value file. A database created by an earlier
-/// release gets none, so that the member can be downgraded to that release. A defragmentation
-/// creates a new database.
+/// Metadata key that is set if the database may get a value file. A database created before 0.2.0
+/// lacks it, and keeps all values in redb until a defragmentation creates a new database.
 const ALLOWS_VALUE_FILE: &[u8] = b"allows value file";
-/// Metadata key for the total bytes of all entries, which releases without [`SIZE`] read and
-/// update.
+/// Metadata key for the total bytes of all entries, which shows whether [`SIZE`] is current. Early
+/// builds of 0.1.0 wrote only this key.
 const LIVE_BYTES: &[u8] = b"live bytes";
 /// Metadata key for the file's [`SimulatedSize`].
 const SIZE: &[u8] = b"size";
@@ -256,10 +255,10 @@ impl Database {
         self.file.metadata(FORMAT).unwrap()
     }
 
-    /// Simulates a commit by a release without [`SIZE`]. If `recorded` is true, the existing size
-    /// record is kept.
+    /// Simulates a commit by an early build of 0.1.0, without [`SIZE`]. If `recorded` is true, the
+    /// existing size record is kept.
     #[cfg(test)]
-    pub(super) fn commit_as_legacy_release(&self, recorded: bool) {
+    pub(super) fn commit_without_size(&self, recorded: bool) {
         let write = self.file.redb.begin_write().unwrap();
         let mut metadata = write.open_table(METADATA).unwrap();
         metadata.insert(LIVE_BYTES, &(self.size.entries_bytes() + 1).to_le_bytes()[..]).unwrap();
@@ -597,7 +596,7 @@ impl DatabaseFile {
         }
     }
 
-    /// Creates tables that are missing in a file of an earlier release.
+    /// Creates the tables of buckets that were added after the file was written.
     fn create_missing_tables(&self) -> Result<(), redb::Error> {
         let present = self.redb.begin_read()?.list_tables()?.count();
         // Expect one table per bucket, plus the metadata table.
@@ -610,8 +609,8 @@ impl DatabaseFile {
         Ok(write.commit()?)
     }
 
-    /// The size that the last commit recorded; `None` if a release without this record made the
-    /// last commit.
+    /// The size that the last commit recorded; `None` if an early build of 0.1.0, which wrote no
+    /// such record, made the last commit.
     fn recorded_size(&self) -> Result<Option<SimulatedSize>, redb::Error> {
         let metadata = self.redb.begin_read()?.open_table(METADATA)?;
         let size =

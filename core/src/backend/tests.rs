@@ -509,10 +509,10 @@ fn a_missing_or_stale_size_record_is_recomputed() {
     let backend = half_empty_backend(&disk, 3_000);
     let (in_use, state) = (backend.size_in_use(), all_entries(&backend));
     drop(backend);
-    // Simulate older releases, which write no size record and leave an existing one stale.
+    // Simulate data written by early builds of 0.1.0: the size record is missing or stale.
     for recorded in [false, true] {
         let backend = open(&disk);
-        backend.state().database.commit_as_legacy_release(recorded);
+        backend.state().database.commit_without_size(recorded);
         drop(backend);
         let backend = open(&disk);
         assert_eq!(all_entries(&backend), state);

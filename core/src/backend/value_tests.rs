@@ -176,7 +176,7 @@ fn format_1_values_stay_readable_and_migrate_on_defragmentation() {
         .unwrap()
         .chunks()
         .for_each(|chunk| restorer.write_chunk(&chunk.unwrap()).unwrap());
-    assert_eq!(backend.state().database.format(), 1, "earlier releases can still open it");
+    assert_eq!(backend.state().database.format(), 1, "new values do not change the format");
     restorer.finish().unwrap();
     backend.open_restored().unwrap().install().remove().unwrap();
     assert_eq!(backend.state().database.format(), 1, "also after a raft snapshot");

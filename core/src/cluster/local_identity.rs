@@ -48,7 +48,7 @@ impl MemberIdentity {
 pub enum IdentityCheck {
     Matches,
     /// The data belongs to the member with this ID. The stored identity is a leader's, because
-    /// Coracle's first release overwrote the local identity when it installed a leader's snapshot.
+    /// early builds of 0.1.0 overwrote the local identity when they installed a leader's snapshot.
     BelongsTo(u64),
     /// The stored identity is that of the given other member, and the member table does not reveal
     /// which member owns the data.

@@ -646,8 +646,8 @@ impl Lessor {
         else {
             return;
         };
-        // Drop the records of leases that no longer exist: an older release, which does not store
-        // renewal times, may have revoked them.
+        // Drop the records of leases that no longer exist: in data written before 0.2.0, a
+        // revocation leaves the record behind.
         renewals.retain(|id| leases.contains_key(&id));
         for (&id, lease) in leases.iter().filter(|(_, lease)| lease.has_renewal_mark()) {
             let Some(millis) = renewals.last_renewal_millis(id) else { continue };

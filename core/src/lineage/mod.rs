@@ -15,7 +15,7 @@
 //! repairs carry it along. Snapshots in etcd's format omit it, so a restored cluster gets a new
 //! origin.
 //!
-//! An older release applies entries without recording them, and drops the [`LineageEnd`]. The terms
+//! Data written before 0.4.0 has no record of its applied entries, and no [`LineageEnd`]. The terms
 //! then restart at the last applied entry, and the digest is unknown. A *hash checkpoint* is a
 //! command at which all members restart the digest. They also hash their stored data there, so that
 //! the restart hides no divergence. `node/divergence` proposes hash checkpoints, and handles
@@ -255,7 +255,7 @@ impl Lineage {
         loaded.compact_revision = self.store.compact_revision();
         self.backend.write_checksum.take();
         let mut state = self.state.lock();
-        // Keep the known origin: a snapshot from a leader that runs an older release may lack it.
+        // Keep the known origin: a snapshot of data written before 0.4.0 may lack it.
         if loaded.record.origin == 0 && state.record.origin != 0 {
             loaded.record.origin = state.record.origin;
             loaded.is_record_dirty = true;

@@ -8,7 +8,7 @@ use crate::platform::SplitMix64;
 
 /// Applies entries such as `2` (Raft's own entry in term 2), `2a` (the command with the ID `a`),
 /// `2a!` (the same with another effect) and `2m` (a hash checkpoint with origin 7). The ID `o`
-/// means a command proposed by an older release.
+/// means a command written before 0.4.0.
 fn apply(mut lineage: LineageState, log: &str) -> LineageState {
     for entry in log.split_whitespace() {
         let (term, rest) = entry.split_at(1);
@@ -29,8 +29,8 @@ fn lineage_of(log: &str) -> LineageState {
     apply(LineageState::empty(), log)
 }
 
-/// The lineage of an upgraded member: an older release applied the entries up to `index` in `term`,
-/// and this release then applied `log`.
+/// The lineage of an upgraded member: the entries up to `index` in `term` were applied before
+/// 0.4.0, and this release then applied `log`.
 fn upgraded_lineage(term: u64, index: u64, log: &str) -> LineageState {
     apply(LineageState::from_last_entry(pb::LogId { term, index, node_id: 0 }), log)
 }

@@ -126,7 +126,7 @@ impl<R: AsyncRuntime> Consensus<R> {
     /// in effect, without waiting for its commit, which may need a member that has not started.
     ///
     /// A change of one voter takes one entry (the Raft dissertation, section 4.1). A larger change,
-    /// which older releases may leave behind, goes through joint consensus.
+    /// which data written before 0.2.0 may need, goes through joint consensus.
     pub async fn append_membership(
         &self,
         voters: BTreeSet<u64>,

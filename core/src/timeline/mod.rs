@@ -1,9 +1,8 @@
 //! A member's timeline: the timestamps of revisions, and the progress of its backup.
 //!
-//! Both come from command fields that older releases ignore, and are stored in the `meta` bucket,
-//! which no hash covers. No command's outcome depends on them, so they need no protocol upgrade. A
-//! member that ran an older release only lacks the timestamps of that period, and returns an error
-//! when asked for them.
+//! Both come from optional command fields, and are stored in the `meta` bucket, which no hash
+//! covers. No command's outcome depends on them, so they need no protocol upgrade. Data written
+//! before 0.3.0 has no timestamps, and a member returns an error when asked for them.
 
 #[cfg(test)]
 mod tests;

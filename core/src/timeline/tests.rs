@@ -65,7 +65,7 @@ fn timestamps_never_decrease_when_the_clock_goes_back() {
 }
 
 #[test]
-fn revisions_of_an_older_release_have_no_timestamps() {
+fn revisions_written_before_0_3_0_have_no_timestamps() {
     let state = new_state();
     put_at_times(&state, [0, 100, 200, 0]);
     apply(&state, 400, Request::LeaseCheckpoint(Default::default()));

@@ -148,10 +148,7 @@ impl RevisionTimes {
 fn no_timestamp_error(revision: i64) -> Error {
     let cause = match revision {
         1 => "it is the empty store",
-        _ => {
-            "it comes from etcd, an older release of Coracle or a restore, or the clock had just \
-             jumped"
-        }
+        _ => "it comes from etcd, Coracle before 0.3.0 or a restore, or the clock had just jumped",
     };
     let text =
         format!("revision {revision} has no timestamp, because {cause}; use revisions instead");

@@ -11,7 +11,7 @@
 //!
 //! An end marker has `HEADER` or `HEADER_V2`, an [`EndMarker`] as a line of JSON, and the CRC-32C
 //! of both in hexadecimal. Of several markers, the one with the highest index counts. A field that
-//! older releases may ignore and drop needs no new format.
+//! the previous release may ignore and drop needs no new format.
 
 use std::fmt;
 
@@ -26,8 +26,7 @@ use crate::time;
 
 /// The first line of a log's plain content, and of an end marker in format 1.
 pub(crate) const HEADER: &str = "coracle backup 1\n";
-/// The first line of an end marker in format 2. Release 0.3.0 rejects it, and so cannot add
-/// unencrypted files to the generation.
+/// The first line of an end marker in format 2, that of a compressed or encrypted generation.
 const HEADER_V2: &str = "coracle backup 2\n";
 /// The name of a file, stored among the end markers, that closes a generation because two clusters
 /// have continued it.
@@ -144,12 +143,12 @@ pub struct EndMarker {
     pub hash: Option<KvHash>,
     #[serde(default, skip_serializing_if = "Encoding::is_plain")]
     pub encoding: Encoding,
-    /// The generations that existed when this one started. Release 0.3.0 ignores this field, and
-    /// drops it when it continues the generation.
+    /// The generations that existed when this one started. Markers written before 0.4.0 lack this
+    /// field.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub earlier: Vec<EarlierGeneration>,
     /// The longest `--backup-retention` of the members; 0 keeps everything, and `None` is unknown.
-    /// 0.4.0 drops this field and the next two.
+    /// Markers written before 0.5.0 lack this field and the next two.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retention_millis: Option<u64>,
     /// The generation that the cluster abandoned for this one, because a copy of the cluster also

@@ -30,8 +30,8 @@ const MAX_IDLE_REQUESTS: u64 = 5;
 /// Minimum interval between attempts to rewrite the file.
 const MIN_REPLACE_INTERVAL: Duration = Duration::from_secs(30);
 const MAX_READ_BYTES: u64 = 8 << 20;
-/// The event text that marks a start after a crash in releases up to 0.5.0, which have no other
-/// marker for it.
+/// The event text that marks a start after a crash in a history written before 0.6.0, which has no
+/// other marker for it.
 const OLD_CRASH_TEXT: &str = "restarted after a crash or a kill";
 
 pub(super) struct HistoryFile {
@@ -129,7 +129,7 @@ fn write(file: File, records: &[Record]) -> io::Result<usize> {
     let defaults = json!(Sample::default());
     for record in records {
         let mut record = serde_json::to_value(record)?;
-        // Omit default values, which every release assumes for a sample's missing fields.
+        // Omit default values, which a reader assumes for a sample's missing fields.
         if let Some(Value::Object(fields)) = record.get_mut("sample") {
             fields.retain(|name, value| *value != defaults[name]);
         }

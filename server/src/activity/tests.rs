@@ -196,7 +196,7 @@ fn a_history_of_format_1_is_read_and_saved_as_format_2() {
 }
 
 #[test]
-fn crashes_and_causes_are_read_from_an_older_releases_history() {
+fn crashes_and_causes_are_read_from_a_history_of_0_5_0() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("history");
     std::fs::copy("../tests/data/released/history-repair.txt", &path).unwrap();

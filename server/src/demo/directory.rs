@@ -54,7 +54,7 @@ impl DemoDir {
             )
         })?;
         let dir = DemoDir { path, temporary, _lock: lock };
-        // Older releases wrote no identity file, so their demos are recognised by the log files.
+        // A demo written before 0.2.0 has no identity file, and is recognised by its log files.
         let is_demo_dir = dir.path.join(IDENTITY_FILE).exists() || dir.log_path(0).exists();
         if let Some(data) =
             (0..MEMBER_COUNT).map(|index| dir.data_dir(index)).find(|it| it.exists())
@@ -128,8 +128,7 @@ impl DemoDir {
 fn read_identity(file: &Path) -> io::Result<ClusterIdentity> {
     match fs::read(file) {
         Ok(json) => Ok(serde_json::from_slice(&json)?),
-        // The data was written by `cargo xtask demo` in an older release, which had no identity
-        // file.
+        // The data was written by `cargo xtask demo` before 0.2.0, without an identity file.
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(ClusterIdentity {
             peer_ports: [2380, 22380, 32380],
             token: "coracle-demo".to_owned(),

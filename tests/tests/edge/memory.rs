@@ -320,7 +320,7 @@ mod long {
         Ok(())
     }
 
-    /// Puts cannot attach this many keys to a lease, but a snapshot or an earlier release's data
+    /// Puts cannot attach this many keys to a lease, but a snapshot or data written before 0.2.0
     /// can contain such a lease.
     #[tokio::test]
     #[ignore = "needs --long and workerd"]

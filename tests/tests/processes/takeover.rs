@@ -302,7 +302,7 @@ fn fs_01_placeholder_files_exist_but_cannot_be_restored() -> Result<()> {
     cluster.stop(0)?;
     let data = cluster.data_dir(0);
     let placeholders = [data.join("member/snap/db"), data.join("member/wal/coracle.wal")];
-    // Data directories of earlier releases lack the placeholder files.
+    // Data directories written before 0.3.0 lack the placeholder files.
     placeholders.iter().try_for_each(fs::remove_file)?;
     cluster.migrate_to(ServerKind::Coracle)?;
     cluster.stop(0)?;
@@ -362,7 +362,7 @@ fn fs_01_a_stale_etcd_wal_is_rejected() -> Result<()> {
     Ok(())
 }
 
-/// Earlier releases left etcd's files in place, and etcd could continue with them.
+/// A migration before 0.3.0 left etcd's files in place, and etcd could continue with them.
 #[test]
 #[ignore = "needs etcd"]
 fn fs_01_diverged_etcd_and_coracle_data_is_rejected_until_one_is_chosen() -> Result<()> {

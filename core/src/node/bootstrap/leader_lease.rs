@@ -3,7 +3,7 @@
 //!
 //! The promise lasts one election timeout. After a restart, the member must honour it even if it no
 //! longer has the flag, or has a shorter timeout. The record holds the duration in milliseconds, as
-//! 8 little-endian bytes. Older releases write an empty record, and only check that it exists.
+//! 8 little-endian bytes. In data written before 0.3.0, the record is empty.
 
 use std::time::Duration;
 

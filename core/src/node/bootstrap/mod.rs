@@ -135,8 +135,8 @@ pub(super) fn check_version(stored: &ClusterVersion) -> Result<(), StartError> {
 }
 
 /// Returns the identity that the member runs with, usually the stored one. Corrects a data
-/// directory in which the first release stored the leader's identity during a snapshot install,
-/// because two members with one identity could both be elected.
+/// directory in which an early build of 0.1.0 stored the leader's identity during a snapshot
+/// install, because two members with one identity could both be elected.
 fn confirm_identity(
     config: &NodeConfig,
     stored: MemberIdentity,

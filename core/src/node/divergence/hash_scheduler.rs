@@ -92,9 +92,9 @@ impl HashScheduler {
         let mut current = peers.iter().filter(|peer| peer.applied >= Some(since)).peekable();
         current.peek()?;
 
-        // A member that applied the first command under an older release lacks the origin, although
-        // others may have it. The leader therefore generates an origin only if all members have
-        // reported that they have none.
+        // A member that applied the first command before 0.4.0 lacks the origin, although others
+        // may have it. The leader therefore generates an origin only if all members have reported
+        // that they have none.
         let equal = peers.iter().filter(|peer| peer.agreement.entries_match_index.is_some());
         let known = [own.origin].into_iter().chain(equal.map(|it| it.origin)).find(|it| *it != 0);
         let has_none = |peer: &&PeerLineage| peer.origin == 0 && peer.applied >= Some(since);

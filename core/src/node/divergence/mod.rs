@@ -384,9 +384,9 @@ impl DivergenceDetector {
         }
         state.wipe_status = WipeStatus::HasData;
         drop(state);
-        // Adopt the leader's origin. If older releases dropped the origin in the first command,
-        // which this member is about to apply, the cluster has a different origin from that
-        // command's.
+        // Adopt the leader's origin. If the others applied the first command before 0.4.0, they
+        // dropped its origin. This member is about to apply it, but the cluster has a different
+        // origin from that command's.
         let mut lineage = self.lineage.state();
         if lineage.record.origin == 0 {
             lineage.record.origin = summary.map_or(0, |summary| summary.origin);

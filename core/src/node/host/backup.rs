@@ -120,8 +120,8 @@ impl BackupSource {
 
     /// Starts a snapshot export, and returns it with the exact position of its content.
     pub async fn backup_snapshot(&self) -> Result<(Position, Export), Error> {
-        // Apply a no-op first, because the state has no position if an older release applied its
-        // last entry.
+        // Apply a no-op first, because the state has no position if its last entry was applied
+        // before 0.3.0.
         self.proposer.propose(&Identity::Internal, no_op_request()).await?;
         let backend = self.state.backend.clone();
         let begin = move || {

@@ -262,8 +262,8 @@ fn stored_data_is_compared_regularly() {
     }
 }
 
-/// Rewrites the applied state as an older release does.
-fn downgrade_and_upgrade(cluster: &mut Cluster, tag: Tag) {
+/// Rewrites the applied state like data written before 0.4.0.
+fn restart_without_lineage(cluster: &mut Cluster, tag: Tag) {
     cluster.run(SECOND / 2);
     let backend = cluster.nodes[&tag].handles.state.backend.clone();
     let state = load_state(&backend).unwrap();
@@ -284,13 +284,13 @@ fn upgraded_members_get_one_origin_and_a_common_digest() {
         (lineage.record.origin, lineage.digest_start)
     };
     let (origin, _) = lineage(&cluster, tags[0]);
-    downgrade_and_upgrade(&mut cluster, tags[1]);
+    restart_without_lineage(&mut cluster, tags[1]);
     assert_eq!(lineage(&cluster, tags[1]), (0, None));
     assert_no_divergence(&cluster);
     assert_eq!(lineage(&cluster, tags[1]), (origin, lineage(&cluster, tags[0]).1));
 
     cluster.partition(&tags, &tags);
-    tags.iter().for_each(|tag| downgrade_and_upgrade(&mut cluster, *tag));
+    tags.iter().for_each(|tag| restart_without_lineage(&mut cluster, *tag));
     cluster.partition(&tags[..2], &tags[2..]);
     cluster.run(SECOND * 3);
     assert!(matches!(lineage(&cluster, tags[0]), (0, Some(_))), "the third one may have an origin");

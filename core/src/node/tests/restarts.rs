@@ -74,7 +74,7 @@ fn cl_02_data_with_the_wrong_identity_is_repaired() {
     });
     cluster.run(Duration::from_secs(1));
     let id = cluster.nodes[&follower].member_id();
-    // Stores the leader's identity, as the first release did after installing a snapshot.
+    // Stores the leader's identity, as early builds of 0.1.0 did after installing a snapshot.
     let node = &cluster.nodes[&follower];
     let leaders = MemberIdentity {
         member_id: cluster.nodes[&leader].member_id(),

@@ -88,7 +88,7 @@ pub struct Sample {
     pub size: u64,
     pub keys: u64,
     pub watchers: u64,
-    /// Resident memory in bytes, on Linux. Releases before 0.4.0 did not record this field and the
+    /// Resident memory in bytes, on Linux. Samples written before 0.4.0 lack this field and the
     /// next two.
     pub memory: Option<u64>,
     pub connections: Option<u64>,

@@ -317,8 +317,8 @@ fn audit(
 ) -> Result<AuditResult> {
     let catalog = Catalog::read(&*writer.destination, generation)?;
     let now = writer.source.trusted_time();
-    // While the cluster's retention is unknown, an older release may have deleted files according
-    // to the local retention.
+    // A marker written before 0.5.0 records no retention, and its writer may have deleted files
+    // according to the local one.
     let judged = if end.retention_millis.is_some() { options } else { writer.options };
     let expired_before = now.and_then(|now| retention::expired_before(&catalog, now, judged));
     let has_expired = |problem: &Problem| {

@@ -22,7 +22,7 @@ struct MemberReport {
     member_id: String,
     cluster_id: String,
     /// The random ID of the cluster's bootstrap, which distinguishes separately bootstrapped
-    /// clusters with equal IDs. Older releases record none.
+    /// clusters with equal IDs. Data written before 0.4.0 has none.
     origin: Option<String>,
     is_removed: bool,
     members: Vec<ListedMember>,
@@ -38,7 +38,7 @@ struct MemberReport {
     /// The compact revision, or 0 if the store was never compacted.
     compact_revision: i64,
     keys: u64,
-    /// When `revision` was written. Older releases record no time.
+    /// When `revision` was written. Data written before 0.3.0 has no time.
     last_write: Option<String>,
     differences: Vec<DivergedMember>,
 }

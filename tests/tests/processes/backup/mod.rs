@@ -137,8 +137,7 @@ impl Backup {
         Ok(fs::rename(new, &self.address)?)
     }
 
-    /// Makes the members of `cluster` back up to this destination from their next start. Uses
-    /// environment variables, which older releases ignore.
+    /// Makes the members of `cluster` back up to this destination from their next start.
     pub(crate) fn attach(&self, cluster: &mut Cluster) {
         let to = format!("ETCD_BACKUP_TO={}", self.address);
         let words = ["env", &to, "ETCD_BACKUP_MAX_LAG=1s"].into_iter();

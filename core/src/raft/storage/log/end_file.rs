@@ -29,8 +29,8 @@ struct LogEnd {
     end: WalEnd,
 }
 
-/// A position up to which the WAL was synced. It is ordered by term first, because an older release
-/// may have started a new log since, without removing the file.
+/// A position up to which the WAL was synced. It is ordered by term first, because a release before
+/// 0.3.0 may have started a new log in the directory since, without removing the file.
 #[derive(Clone, Copy, PartialEq, PartialOrd, prost::Message)]
 pub(super) struct WalEnd {
     #[prost(fixed64, tag = "1")]

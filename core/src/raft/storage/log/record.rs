@@ -20,7 +20,7 @@ const TAG_BLANK: u8 = 0;
 const TAG_COMMAND: u8 = 1;
 const TAG_MEMBERSHIP: u8 = 2;
 
-/// The member that owns the log. All zeroes in a log of the first release, which did not record it.
+/// The member that owns the log. All zeroes in a log written by an early build of 0.1.0.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub struct LogOwner {
     #[prost(fixed64, tag = "1")]

@@ -60,8 +60,7 @@ pub(super) struct SharedState {
     pub(super) command_id_offset: u64,
     /// Added to revisions, to simulate the revision bump of a restore.
     pub(super) revision_offset: i64,
-    /// Simulates an upgrade from a release without backups: there is no position until the next
-    /// command.
+    /// Simulates data written before 0.3.0: there is no position until the next command.
     pub(super) lacks_position: bool,
 }
 

@@ -112,7 +112,7 @@ impl<'a> Restorer<'a> {
         ensure!(
             restored.has_timestamp || !matches!(target, RestoreTarget::Time(_)),
             "the writes around {target} have no timestamps, because the clock had just jumped or \
-             the leader ran an older release; use --rev"
+             the leader ran a release before 0.3.0; use --rev"
         );
         Ok(restored)
     }

@@ -39,8 +39,9 @@ pub(super) fn reject_incomplete(dir: &DataDir) -> Result<(), Failure> {
     }
 }
 
-/// Resolves a directory that has both etcd's and Coracle's databases, as left by earlier releases
-/// or by a backup copied over it. Returns false if Coracle's database never belonged to a member.
+/// Resolves a directory that has both etcd's and Coracle's databases, as left by a migration before
+/// 0.3.0 or by a backup copied over it. Returns false if Coracle's database never belonged to a
+/// member.
 pub(in crate::utl) fn keep_coracle_data(
     dir: &DataDir,
     disk: Arc<dyn Disk>,
