@@ -75,10 +75,6 @@ def parse(text: str) -> Element:
             slug = re.sub(r"[^\w\- ]", "", title.lower()).replace(" ", "-")
             heading.set("id", f"{slug}-{seen[slug]}" if seen[slug] else slug)
             seen[slug] += 1
-    # MkDocs expects an address in every `a`.
-    for anchor in root.iter("a"):
-        if "href" not in anchor.attrib:
-            anchor.tag = "span"
     return root
 
 

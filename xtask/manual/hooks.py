@@ -76,14 +76,6 @@ def rewrite_links(tree: Element) -> None:
             element.set(name, urlsplit(address)._replace(path=relative).geturl())
 
 
-def edit_page(tree: Element) -> None:
-    rewrite_links(tree)
-    # Search would list a page twice if the anchor of its former title preceded the title.
-    if (title := tree.find("h1")) is not None:
-        tree.remove(title)
-        tree.insert(0, title)
-
-
 def navigation() -> list[dict]:
     """A section for each heading of the index. A list item with several links is a subsection."""
 
@@ -108,7 +100,7 @@ def navigation() -> list[dict]:
 
 def on_config(config: MkDocsConfig) -> None:
     config.nav = navigation()
-    config.markdown_extensions.append(GitHubMarkdown(edit_page))
+    config.markdown_extensions.append(GitHubMarkdown(rewrite_links))
     # Both need the address of the site, which is not known.
     config.theme.static_templates.clear()
 

@@ -21,7 +21,7 @@ const CONFIG: &str = "server/src/config";
 /// The text of `docs/flags.md`.
 fn markdown() -> String {
     let mut text = String::from(
-        "<a id=\"flags\"></a>\n\n# Configuration flags\n\nThese are the flags of `coracle serve`.\n\
+        "# Configuration flags\n\nThese are the flags of `coracle serve`.\n\
          Each flag `--a-b` can also be set as the environment variable `ETCD_A_B`, or as the key \
          `a-b` in the `--config-file`.\nFlags marked \"not in etcd\" also accept `yes` and `no`, \
          sizes such as `512MiB`, and durations such as `7d`.\nA warning is logged if one of them \
