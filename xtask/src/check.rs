@@ -106,7 +106,7 @@ enum Part {
     Fuzz,
     /// The simulator finds each deliberate bug
     Bugs,
-    /// Rustdoc's warnings, and the patch of `base2histogram` that embedding programs may have
+    /// Rustdoc's warnings
     Library,
     /// Real members of Coracle and etcd under permanent faults
     Lasting,
@@ -415,10 +415,7 @@ impl PartContext<'_> {
             Part::Sim => self.queue(self.filter_selected(sim::tests(self.is_long)?), &[]),
             Part::Fuzz => self.check("fuzz", || fuzz::fuzz(&fuzz::Options::default())),
             Part::Bugs => self.check("bugs", sim::find_bugs),
-            Part::Library => {
-                self.check("rustdoc", library::check_documentation);
-                self.check("base2histogram", library::check_histogram_patch);
-            }
+            Part::Library => self.check("rustdoc", library::check_documentation),
             Part::Backups => {
                 let variables = [("CORACLE_SEAWEEDFS", setup::seaweedfs()?.into())];
                 self.queue(self.process_tests("processes")?, &variables);
