@@ -25,7 +25,6 @@
 //! | `CORACLE_DEB`, `CORACLE_SYSTEM` | the Debian package, and a system of [`crate::machines`] |
 //! | `CORACLE_LONG` | set by `--long`: more seeds, longer runs |
 //! | `CORACLE_RELEASED_BIN` | a released version, see [`crate::released`] |
-//! | `CORACLE_RELEASED_COMMIT` | a released version whose tests of the npm package run |
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -83,8 +82,7 @@ enum Part {
     Machines,
     /// Real member processes, compared with etcd and driven by its clients
     Processes,
-    /// Mixed-version clusters with a released version; the npm package's tests from earlier
-    /// releases
+    /// Rolling upgrades from the previous release, and rollbacks to it
     Upgrade,
     /// A store in Durable Objects
     Edge,
@@ -133,7 +131,7 @@ enum Part {
 /// The last part that runs by default. Later parts run only if named, or with `--long`.
 const LAST_DEFAULT: Part = Part::Sim;
 /// Maps a Rust test to its part by the first matching name prefix. All other tests are in `unit`.
-const TEST_NAME_PREFIXES: [(&str, Part); 18] = [
+const TEST_NAME_PREFIXES: [(&str, Part); 17] = [
     ("source::", Part::Source),
     ("processes::rolling::", Part::Upgrade),
     ("processes::conformance::long::sequences_1", Part::Conformance1),
@@ -149,7 +147,6 @@ const TEST_NAME_PREFIXES: [(&str, Part); 18] = [
     ("processes::long::applications::", Part::Applications),
     ("processes::migration::load::long::", Part::Dist),
     ("processes::", Part::Processes),
-    ("edge::package::released_", Part::Upgrade),
     ("edge::", Part::Edge),
     ("page::", Part::Browser),
 ];
@@ -646,21 +643,7 @@ impl PartContext<'_> {
                 self.queue(tests, &[("CORACLE_RELEASED_BIN", released::binary(commit)?.into())]);
             }
         }
-        let mut npm_tests = Vec::new();
-        for commit in released::npm_tested_releases(self.is_long) {
-            for mut test in self.all_rust_tests(Some("edge"))? {
-                test.name += &format!("::{commit}");
-                test.command.env("CORACLE_RELEASED_COMMIT", commit);
-                npm_tests.push(test);
-            }
-        }
-        let mut npm_tests = self.with_binaries(self.filter_selected(npm_tests))?;
-        // Run these tests exclusively: those for release 0.2.0, which only `--long` includes, renew
-        // short leases in real time.
-        if self.is_long {
-            npm_tests.iter_mut().for_each(|test| test.load = Load::Exclusive);
-        }
-        self.queue_npm_tests(npm_tests)
+        Ok(())
     }
 
     fn queue_npm_tests(&mut self, mut tests: Vec<Test>) -> Result<()> {

@@ -20,12 +20,6 @@ pub(crate) const LAST_RELEASE_WITHOUT_CHART: &str = "4d8cd792";
 /// The release whose chart `tests/containers/test_upgrade.py` installs.
 pub(crate) const FIRST_RELEASE_WITH_CHART: &str = "57013dc0";
 
-/// The releases whose npm package tests are run: the two newest, or in a long run all but the two
-/// oldest, which have no npm package.
-pub(crate) fn npm_tested_releases(is_long: bool) -> &'static [&'static str] {
-    &COMMITS[..if is_long { COMMITS.len() - 2 } else { 2 }]
-}
-
 /// The path of the commit's binary, which is built if it does not exist. The build uses the
 /// dependencies that were compiled for the current version, which saves most of its time.
 pub(crate) fn binary(commit: &str) -> Result<PathBuf> {

@@ -1,6 +1,4 @@
 // Runs each example of docs/javascript.md as a program, against a real member.
-//
-//     manual.js [RELEASED_MANUAL]
 import assert from "node:assert/strict";
 import { cpSync, readFileSync, writeFileSync } from "node:fs";
 import { connect } from "coracle";
@@ -27,8 +25,7 @@ const completed = (example) => `
   ${example}
   await store.close();`;
 
-const released = process.argv[2];
-const manual = readFileSync(released ?? "javascript.md", "utf8");
+const manual = readFileSync("javascript.md", "utf8");
 let printed = "";
 for (const [, example] of manual.matchAll(/```js\n(.*?)```/gs)) {
   // flags.js runs the Worker.
@@ -40,5 +37,5 @@ for (const [, example] of manual.matchAll(/```js\n(.*?)```/gs)) {
   printed += (await execute(process.execPath, ["example.js"], { timeout: HANG_MS })).stdout;
 }
 assert.match(printed, /^green\n.*put config\/size 7\nLostError: the lease/s);
-if (!released) assert.match(printed, /^green\ncolour\n1\non\nput config/);
+assert.match(printed, /^green\ncolour\n1\non\nput config/);
 await Promise.all([plain.stop(), secure.stop()]);

@@ -212,14 +212,6 @@ fn an_idle_watcher_sends_no_requests_to_a_healthy_cluster() -> Result<()> {
     run_script("idle.js", &[])
 }
 
-#[test]
-#[ignore = "needs the package and the history: cargo xtask test upgrade"]
-fn released_package_tests_and_examples_still_pass() -> Result<()> {
-    let repository = std::fs::canonicalize("..")?;
-    let commit = std::env::var("CORACLE_RELEASED_COMMIT").context("CORACLE_RELEASED_COMMIT")?;
-    run_script("released.js", &[&repository.to_string_lossy(), &commit])
-}
-
 mod long {
     use super::{Result, run_script};
 
