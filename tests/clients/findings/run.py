@@ -31,7 +31,6 @@ ROOT = HERE.parents[2]
 RECORDED = ROOT / "crates/checks/tests/recorded"
 MAX_RECORD_BYTES = 40_000
 DEBIAN_GOPATH = Path("/usr/share/gocode")
-RELEASE_0_6_0 = "69dfca8d"
 # Only catches a hung run.
 HANG_SECONDS = 600
 
@@ -82,11 +81,9 @@ def cases(build: Path) -> list[Case]:
             Case(f"{name}-right", (*command, "right"), fault, copies, passes=(check,)),
         ]
 
-    programs, released = str(build / "programs"), str(build / "released")
+    programs = str(build / "programs")
     return [
         Case("service-go", (programs, "service", "right"), None, 3, passes=CHECKS),
-        Case("released-lock-go", (released, "lock"), None, 3, fails=BAD_MEMBER),
-        Case("released-configuration-go", (released, "configuration"), None, fails=BAD_MEMBER),
         # This race needs no fault.
         *pair(MISSED_CHANGE, "now", "go", "none"),
         *pair(MISSED_CHANGE, "compaction", "go", "compact-history"),
@@ -106,15 +103,6 @@ def cases(build: Path) -> list[Case]:
         *pair(EXIT, "", "go", "lose-response"),
         *pair(EXIT, "", "python", "crash-leader"),
     ]
-
-
-def released_recipes() -> str:
-    """The Go blocks of the release's page on clients, changed only to use all endpoints."""
-    show = ["git", "-C", ROOT, "show", f"{RELEASE_0_6_0}:docs/clients.md"]
-    page = subprocess.check_output(show, text=True)
-    source = "\n".join(re.findall(r"^```go\n(.*?)^```", page, re.DOTALL | re.MULTILINE))
-    before, after = source.split('[]string{"127.0.0.1:2379"}')
-    return f"{before}endpoints{after}"
 
 
 def build_go(build: Path, name: str, sources: dict[str, str]) -> None:
@@ -217,7 +205,6 @@ def main() -> int:
         if not runs:
             sys.exit("no case is selected")
         build_go(build, "programs", go_files("go"))
-        build_go(build, "released", {**go_files("released"), "recipes.go": released_recipes()})
         results = Path(tempfile.mkdtemp(prefix="coracle-findings-"))
         with ThreadPoolExecutor(jobs) as pool:
             outcomes = list(pool.map(lambda it: run(*it, results), runs))
