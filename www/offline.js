@@ -87,8 +87,7 @@ const prune = async () => {
     if (client && !(await clients.get(client))) await notes.delete(name);
     else needed.push(PREFIX + (await noted(name)));
   }
-  // Service workers of earlier releases use the cache "coracle".
-  const own = (await caches.keys()).filter((name) => name.startsWith(PREFIX) || name === "coracle");
+  const own = (await caches.keys()).filter((name) => name.startsWith(PREFIX));
   for (const name of own.filter((name) => !needed.includes(name))) await caches.delete(name);
 };
 
