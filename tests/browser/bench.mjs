@@ -219,8 +219,6 @@ async function lookingBack(site) {
       await coracle.act({ restart: crash });
       await coracle.run(60_000 * (minute + 1) - (await coracle.state()).time_ms);
     }
-    // Older releases hide the timeline at first.
-    if (await page.getByTestId("all-tools").count()) await page.getByTestId("all-tools").click();
     const steps = (name) => page.evaluate(async (name) => {
       const drawn = () => new Promise((then) => requestAnimationFrame(() => setTimeout(then)));
       const times = [];
@@ -239,8 +237,7 @@ async function lookingBack(site) {
     const label = await page.getByTestId("timeline-range").getAttribute("aria-valuetext");
     const shown = Number.parseFloat(label) * 1000;
     if (!(Math.abs(shown - 300_000) <= 10_000)) throw new Error(`it shows ${label}`);
-    // Older releases have no menu around this button.
-    if (await page.getByTestId("past").count()) await page.getByTestId("past").click();
+    await page.getByTestId("past").click();
     const start = Date.now();
     await page.getByTestId("continue-here").click();
     await page.getByTestId("replaying").waitFor();
