@@ -22,7 +22,7 @@ jobs:
     steps:
       - uses: actions/checkout@v7
         with:
-          # The upgrade tests build released commits.
+          # The upgrade tests build the previous release.
           fetch-depth: 0
       - uses: actions/setup-node@v7
         with:

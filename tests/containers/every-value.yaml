@@ -1,9 +1,14 @@
 # Sets what the manual's example leaves out, so that the API server sees every line of the templates.
-# Released charts read this file too; newer values are in test_changes.py.
 replicas: 5
 image: { tag: "1", pullSecrets: [registry] }
 storage: { size: 20Gi, className: fast }
-tls: { secret: tls, clientCertAuth: false }
+tls:
+  secret: tls
+  clientCertAuth: false
+  issuer: { name: ca }
+  dnsNames: [etcd.example]
+  ipAddresses: [192.0.2.1]
+service: { type: LoadBalancer, annotations: { example.com/internal: true } }
 rootPassword: { secret: root, key: other }
 backup:
   retention: 0
@@ -21,7 +26,7 @@ extraVolumes: [{ name: extra, emptyDir: {} }]
 extraVolumeMounts: [{ name: extra, mountPath: /extra }]
 podAnnotations: { note: "a: b" }
 podLabels: { team: storage, app: must-not-replace-the-selector }
-serviceAccountName: backups
+serviceAccount: { create: true, name: backups, annotations: { example.com/role: 1 } }
 priorityClassName: system-cluster-critical
 nodeSelector: { disk: ssd }
 tolerations: [{ operator: Exists }]

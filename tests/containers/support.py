@@ -13,7 +13,9 @@ PACKAGES = Path(os.environ["CORACLE_PACKAGES"])
 (ARCHIVE,) = PACKAGES.glob("*.oci.tar")
 (CHART,) = PACKAGES.glob("coracle-chart-*.tgz")
 VERSION = CHART.stem.removeprefix("coracle-chart-")
-RELEASES = {"0.4.0": "57013dc0", "0.5.0": "eca9a973", "0.6.0": "69dfca8d"}
+PREVIOUS_RELEASE = re.search(
+    r'PREVIOUS: &str = "(\w+)"', (REPOSITORY / "xtask/src/released.rs").read_text()
+)[1]
 SERVICE_NAMES = [
     "coracle",
     "coracle.default",
@@ -66,10 +68,10 @@ def new_folder() -> Path:
 
 
 @functools.cache
-def released_chart(version: str = "0.4.0") -> Path:
-    """The folder with the chart of this release."""
+def released_chart() -> Path:
+    """The folder with the chart of the previous release."""
     folder = new_folder()
-    archive = f"git --git-dir='{REPOSITORY}/.git' archive {RELEASES[version]} xtask/packaging"
+    archive = f"git --git-dir='{REPOSITORY}/.git' archive {PREVIOUS_RELEASE} xtask/packaging"
     shell(f"{archive} | tar -x", cwd=folder)
     return folder / "xtask/packaging/chart"
 

@@ -2,16 +2,10 @@
 
 import itertools
 import json
-import re
 
 from release import SECURE, STATEFUL_SET, ApiTest
 from support import AGE_KEY, CHART, REPOSITORY, VERSION, Failed, blocks, eventually, released_chart
 
-NEWER_VALUES = """
-tls: { issuer: { name: ca }, dnsNames: [etcd.example], ipAddresses: [192.0.2.1] }
-service: { type: LoadBalancer, annotations: { example.com/internal: true } }
-serviceAccount: { create: true, annotations: { example.com/role: 1 } }
-"""
 WRONG_VALUES = {
     "replicas=2": "replicas",
     "replicaCount=3": "replicaCount",
@@ -39,8 +33,6 @@ class ChangesTest(ApiTest):
         (example,) = blocks("chart.md", "Backups, limits, the console and alerts", "yaml")
         (self.folder / "example.yaml").write_text(example)
         everything = f"-f example.yaml -f '{REPOSITORY}/tests/containers/every-value.yaml'"
-        (self.folder / "newer.yaml").write_text(NEWER_VALUES)
-        everything += " -f newer.yaml"
         for flags in ["", "--set replicas=1", SECURE, everything]:
             self.shell(f"""helm lint --strict {CHART.name} {flags}
                 helm template store {CHART.name} {flags} |
@@ -72,14 +64,14 @@ class ChangesTest(ApiTest):
         self.refusal("", "make-mirror")
         self.helm(SECURE)
 
-    def test_an_upgrade_from_0_5_0_keeps_the_pod_template(self):
+    def test_an_upgrade_from_the_previous_chart_keeps_the_pod_template(self):
         def template() -> dict:
             return self.api.call("GET", STATEFUL_SET)["spec"]["template"]
 
-        values = f"{SECURE} --set backup.claim=backups,serviceAccountName=own,image.tag={VERSION}"
-        self.shell(f"helm install coracle {released_chart('0.5.0')} {values}")
+        values = f"{SECURE} --set backup.claim=backups,serviceAccount.name=own,image.tag={VERSION}"
+        self.shell(f"helm install coracle {released_chart()} {values}")
         released = template()
-        self.helm()
+        self.shell(f"helm upgrade coracle {CHART.name} --reset-then-reuse-values")
         self.assertEqual(template(), released)
         self.define("cert-manager.io", "Certificate", "Issuer")
         self.helm("--set tls.issuer.name=ca,service.type=NodePort,serviceAccount.create=true")
@@ -96,20 +88,19 @@ class ChangesTest(ApiTest):
         self.shell(f"kubectl patch service {name} -p '{patch}'")
 
     def test_upgrades_keep_the_service_and_the_pods(self):
-        # With a pinned tag, the image says nothing about the version of the installed chart.
-        own = "--set=replicas=1,image.tag=0.5.0"
+        # The pinned tag keeps the pods' image across the charts' versions.
+        own = f"--set=replicas=1,image.tag={VERSION}"
         # --server-side=false applies changes as Helm 3 does.
         cases = itertools.product(
-            ["0.5.0", "0.6.0"],
             ["--server-side=true", "--server-side=false"],
-            ["--reuse-values", own],
+            ["--reset-then-reuse-values", own],
             ["ClusterIP", "NodePort"],
         )
-        for number, (version, apply, values, kind) in enumerate(cases):
-            with self.subTest(version, apply=apply, values=values, type=kind):
+        for number, (apply, values, kind) in enumerate(cases):
+            with self.subTest(apply=apply, values=values, type=kind):
                 name = f"coracle{number}"
                 pods = f"kubectl get statefulset {name} -o jsonpath={{.spec.template}}"
-                self.shell(f"helm install {name} {released_chart(version)} {apply} {own}")
+                self.shell(f"helm install {name} {released_chart()} {apply} {own}")
                 self.patch_service(name, kind)
                 before = self.exposure(name), self.shell(pods)
                 # The second upgrade starts from the manifest and the values of the first.
@@ -119,7 +110,7 @@ class ChangesTest(ApiTest):
                 self.assertNotIn("type: ClusterIP", self.shell(f"helm get manifest {name}"))
 
     def test_a_rollback_leaves_a_patched_type_alone(self):
-        charts = {"0.5.0": released_chart("0.5.0"), "current": CHART.name}
+        charts = {"previous": released_chart(), "current": CHART.name}
         cases = itertools.product(charts, ["--server-side=true", "--server-side=false"])
         for number, (version, apply) in enumerate(cases):
             with self.subTest(version, apply=apply):
@@ -145,18 +136,11 @@ class ChangesTest(ApiTest):
             with self.subTest(apply):
                 flags = f"--set=replicas=1 --server-side={apply}"
                 upgrade = f"helm upgrade {name} {CHART.name} {flags}"
-                install = f"helm install {name} {released_chart('0.6.0')} {flags}"
+                install = f"helm install {name} {released_chart()} {flags}"
                 self.shell(f"{install} --set=service.type=LoadBalancer")
-                self.shell(f"{upgrade} --reuse-values")
+                self.shell(f"{upgrade} --reset-then-reuse-values")
                 self.assertEqual(self.exposure(name)[0], "LoadBalancer")
                 self.shell(f"{upgrade} --reuse-values --set=service.type=ClusterIP")
-                self.assertEqual(self.exposure(name), closed)
-
-                # With the defaults of 0.6.0, ClusterIP cannot override a patch.
-                self.patch_service(name, "NodePort")
-                notes = self.shell(f"{upgrade} --reuse-values")
-                self.shell(re.search("To close it, run: (.*)", notes)[1])
-                self.shell(f"{upgrade} --reuse-values")
                 self.assertEqual(self.exposure(name), closed)
 
                 self.patch_service(name, "NodePort")

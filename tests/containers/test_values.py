@@ -1,8 +1,5 @@
 """Ordinary spellings of a value give the right objects, alone and under a parent chart."""
 
-import contextlib
-import functools
-import itertools
 import json
 import re
 import shutil
@@ -11,14 +8,12 @@ import unittest
 from support import (
     AGE_KEY,
     CHART,
-    RELEASES,
     REPOSITORY,
     SERVICE_NAMES,
     VERSION,
     Failed,
     blocks,
     new_folder,
-    released_chart,
     run,
     shell,
 )
@@ -197,7 +192,7 @@ FATAL = {
     "limits: {rules: [{address: 10.0.0/8}]}": "not an address",
     "limits: {rules: [{address: 10.0.0.0/33}]}": "not an address",
 }
-# Values with which the pods of 0.5.0 can run, although they resemble those above.
+# Values with which the pods can run, although they resemble those above.
 UNUSUAL = [
     "extraArgs: [--force-new-cluster, --name=etcd]\nreplicas: 1",
     "extraArgs: [--log-level=warning, --log-level=warn, --version=false, --]",
@@ -226,7 +221,7 @@ UNUSUAL = [
     "backup: {retention: 500ms}",
     "affinity: {podAntiAffinity: {}, comment: a}",
 ]
-# Values with which the pods of 0.5.0 can run only in some setups, and a part of their warning.
+# Values with which the pods can run only in some setups, and a part of their warning.
 RISKY = {
     "extraArgs: [--config-file, '/a/$(POD).yaml', --log-level=warning]": "--config-file",
     "extraEnv: [{name: ETCD_NAME, value: a}, {name: ETCD_CONFIG_FILE, value: /a}]": "--config-file",
@@ -396,81 +391,3 @@ class NotesTest(unittest.TestCase):
         for values in ["", *UNUSUAL]:
             with self.subTest(values):
                 self.assertEqual(self.warnings(values), [])
-
-
-class ReleasedTest(unittest.TestCase):
-    def stateful_set(self, chart, values: str) -> str:
-        only = "--show-only=templates/stateful-set.yaml"
-        text = run("helm", "template", "shop", chart, only, "--values=-", input=values)
-        return re.sub(r'(image: "[^"]+):\d+\.\d+\.\d+"', r"\1", text)
-
-    def test_unusual_values_give_the_same_stateful_set(self):
-        for values in [*UNUSUAL, *RISKY]:
-            with self.subTest(values):
-                former = self.stateful_set(released_chart("0.5.0"), values)
-                self.assertEqual(self.stateful_set(CHART, values), former)
-
-    def test_a_blank_key_that_meant_its_default_still_does(self):
-        released = released_chart("0.5.0")
-        keys, parents = [], []
-        for indent, name in re.findall(r"(?m)^( *)(\w+):", (released / "values.yaml").read_text()):
-            parents[len(indent) // 2 :] = [name]
-            keys.append(parents.copy())
-        self.assertIn(["backup", "encryptTo"], keys)
-
-        @functools.cache
-        def render(chart, values: str, flag: str) -> str | None:
-            with contextlib.suppress(Failed):
-                return run("helm", "template", "shop", chart, "-f-", *flag.split(), input=values)
-
-        # A section's other keys matter only if its feature is enabled.
-        features = {"tls": "secret=a", "backup": "claim=a", "console": "enabled=true"}
-        rejected = []
-        for key, blank in itertools.product(keys, [None, ""]):
-            values = json.dumps(functools.reduce(lambda value, it: {it: value}, key[::-1], blank))
-            has_feature = len(key) > 1 and key[0] in features
-            for flag in ["", *([f"--set={key[0]}.{features[key[0]]}"] if has_feature else [])]:
-                if render(released, values, flag) == render(released, "", flag):
-                    with self.subTest(values, flag=flag):
-                        self.assertEqual(render(CHART, values, flag), render(CHART, "", flag))
-                elif render(released, values, flag) and not render(CHART, values, flag):
-                    rejected.append(".".join(key))
-        # Kubernetes cannot read the empty strings that 0.5.0 wrote into resources.
-        self.assertCountEqual(
-            [key for key in rejected if not key.startswith("resources.")],
-            ["tls.clientCertAuth", "backup.startFromBackup"],
-        )
-
-    def test_the_defaults_of_a_released_chart_suffice(self):
-        """`helm upgrade --reuse-values` renders the new templates with them."""
-        folder = new_folder()
-        run("tar", "-xf", CHART, "-C", folder)
-        for version in RELEASES:
-            shutil.copy(released_chart(version) / "values.yaml", folder / "coracle")
-            for flags in [
-                [],
-                ["--set=tls.secret=a,rootPassword.secret=b,backup.claim=c"],
-                ["--set=tls.issuer.name=ca,service.type=NodePort,serviceAccount.create=true"],
-            ]:
-                with self.subTest(flags, version=version):
-                    reused = run("helm", "template", "shop", folder / "coracle", *flags)
-                    self.assertEqual(reused, run("helm", "template", "shop", CHART, *flags))
-
-    def test_the_values_of_the_released_chart_give_the_same_stateful_set(self):
-        def lines(chart, flags: list[str]) -> list[str]:
-            only = "--show-only=templates/stateful-set.yaml"
-            text = run("helm", "template", "shop", chart, only, "--set=image.tag=v1", *flags)
-            # The token has gained the namespace, which only a new cluster reads.
-            return text.replace("coracle.default\n", "coracle\n").replace('"', "").splitlines()
-
-        every = [f"--values={REPOSITORY}/tests/containers/every-value.yaml"]
-        for flags in [
-            [],
-            [*every, "--set=backup.s3=s3://bucket"],
-            ["--set=replicas=1,quotaBytes=8000000000,storage.size=500M,compaction.retention=1h30m"],
-            ["--set=image.repository=own.example/coracle@sha256,podSecurityContext.runAsUser=1001"],
-            ["--set=backup.claim=backups,backup.retention=1d12h,compaction.retention=8"],
-        ]:
-            for version in RELEASES:
-                with self.subTest(flags, version=version):
-                    self.assertEqual(lines(CHART, flags), lines(released_chart(version), flags))

@@ -203,7 +203,7 @@ class ManualTest(ClusterTest):
         self.follow("operations/space.md")
 
     def test_upgrade(self):
-        # `test_upgrade.py` begins with a released package; here it only has a lower number.
+        # `test_upgrade.py` begins with the previous release; here it only has a lower number.
         before = self.n1.property("coracle", "MainPID")
         self.n1.run("sed -i '/^Package: coracle$/,/^$/s/^Version: /&0~/' /var/lib/dpkg/status")
         self.follow("operations/upgrade.md")

@@ -32,6 +32,7 @@ class ServiceTest(MachinesTest):
         for page in "man/man1/etcd.1", "man/man1/etcdctl-put.1", "zsh/vendor-completions/_etcdutl":
             run(f"test -s /usr/share/{page}")
         self.assertNotRegex(run("dpkg -L coracle"), r"/usr/(bin|share/(?!coracle|doc).*)/_?etcd")
+        self.assertIn("coracle utl to-etcd", run("! coracle-from-etcd --undo 2>&1"))
 
         run("apt remove -y coracle && test -d /var/lib/coracle/member")
         self.assertEqual(self.machine.property("coracle", "MainPID"), "0")

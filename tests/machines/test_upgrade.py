@@ -1,26 +1,17 @@
-"""The Debian package replaces that of release 0.4.0, which contained etcd's names."""
+"""The Debian package replaces that of the previous release, and can be rolled back."""
 
 import os
+import re
 import shutil
 
-import etcd
 import manual
 from cluster import ClusterTest, Load
 from machine import SHARED
 from support import REPOSITORY, WORK, run
 
-COMMIT = "57013dc0"
-# As in that commit's xtask/src/package.rs.
-CONTROL = """Package: coracle
-Version: 0.4.0
-Architecture: {architecture}
-Maintainer: The Coracle authors <coracle@localhost>
-Depends: passwd
-Conflicts: etcd, etcd-client, etcd-server
-Replaces: etcd, etcd-client, etcd-server
-Provides: etcd-client, etcd-server
-Description: distributed key-value store that speaks etcd's API
-"""
+COMMIT = re.search(
+    r'PREVIOUS: &str = "(\w+)"', (REPOSITORY / "xtask/src/released.rs").read_text()
+)[1]
 FILES = {
     "debian/postinst": "DEBIAN/postinst",
     "debian/prerm": "DEBIAN/prerm",
@@ -41,23 +32,19 @@ ExecStart=/usr/bin/etcd
 
 
 def pack_released():
-    """Packs that release's binary and scripts. Its own build of the package takes an hour."""
+    """Puts that release's binary and scripts into today's package: its own build takes an hour."""
     root = WORK / "released"
-    for folder in "usr/bin", "usr/share/man/man1":
-        (root / folder).mkdir(parents=True)
+    run("dpkg-deb", "--raw-extract", os.environ["CORACLE_DEB"], root)
     for source, place in FILES.items():
         show = ["git", "-c", "safe.directory=*", "show", f"{COMMIT}:xtask/packaging/{source}"]
         file = root / place
-        file.parent.mkdir(parents=True, exist_ok=True)
-        file.write_text(run(*show, cwd=REPOSITORY).replace("/usr/local/bin/", "/usr/bin/"))
-        file.chmod(0o755 if source.startswith("debian/") else 0o644)
-    architecture = run("dpkg", "--print-architecture").strip()
-    (root / "DEBIAN/control").write_text(CONTROL.format(architecture=architecture))
-    (root / "DEBIAN/conffiles").write_text("/etc/coracle/coracle.env\n")
+        text = run(*show, cwd=REPOSITORY)
+        is_unit = source.endswith(".service")
+        file.write_text(text.replace("/usr/local/bin/", "/usr/bin/") if is_unit else text)
+    # Today's package has the same number until it is released.
+    control = root / "DEBIAN/control"
+    control.write_text(control.read_text().replace("\nVersion: ", "\nVersion: 0~"))
     run("strip", "-o", root / "usr/bin/coracle", os.environ["CORACLE_RELEASED_BIN"])
-    for name in "etcd", "etcdctl", "etcdutl":
-        (root / "usr/bin" / name).symlink_to("coracle")
-        (root / f"usr/share/man/man1/{name}.1").write_text("released\n")
     run("dpkg-deb", "-Znone", "--build", root, SHARED / "released.deb")
     shutil.rmtree(root)
 
@@ -104,25 +91,3 @@ class UpgradeTest(ClusterTest):
             load.await_writes()
             load.check()
         self.assertEqual(n3.property("coracle", "MainPID"), "0")
-
-    def replace_debians_etcd(self):
-        """Returns a machine on which the released package has removed etcd."""
-        machine = self.boot(4, self.addCleanup)
-        etcd.install_debians(machine, "")
-        machine.run(f"systemctl start etcd && etcdctl put greeting hello && {INSTALL_RELEASED}")
-        return machine
-
-    def test_after_a_move_with_the_released_package(self):
-        machine = self.replace_debians_etcd()
-        machine.run("coracle-from-etcd && systemctl enable --now coracle")
-        machine.run(manual.installation())
-        self.assert_upgraded(machine)
-        self.assertIn("hello", machine.run("etcdctl get greeting"))
-        self.fails(machine, "coracle-from-etcd --undo", "coracle utl to-etcd")
-
-    def test_before_a_move_that_the_released_package_has_begun(self):
-        machine = self.replace_debians_etcd()
-        machine.run(manual.installation())
-        self.assert_upgraded(machine)
-        machine.run("coracle-from-etcd && systemctl enable --now coracle")
-        self.assertIn("hello", machine.run("etcdctl get greeting"))

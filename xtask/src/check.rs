@@ -24,7 +24,7 @@
 //! | `CORACLE_WRANGLER` | a `node_modules` with wrangler and Vitest |
 //! | `CORACLE_DEB`, `CORACLE_SYSTEM` | the Debian package, and a system of [`crate::machines`] |
 //! | `CORACLE_LONG` | set by `--long`: more seeds, longer runs |
-//! | `CORACLE_RELEASED_BIN` | a released version, see [`crate::released`] |
+//! | `CORACLE_RELEASED_BIN` | the previous release, see [`crate::released`] |
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -59,7 +59,7 @@ pub(crate) struct Options {
     /// Run the default and then --rest, as CI does.
     #[arg(long)]
     all: bool,
-    /// Run all parts and the slow tests: more seeds, longer chaos runs, Firefox, older releases.
+    /// Run all parts and the slow tests: more seeds, longer chaos runs, Firefox.
     #[arg(long)]
     long: bool,
     /// Run only the test with this name, or else those whose names contain this text.
@@ -276,7 +276,7 @@ pub(crate) fn test(options: &Options) -> Result<()> {
     });
     let mut runner = Runner::new(paths::target().join("test-logs"), timeout);
     let is_default = options.parts.is_empty() && !options.long;
-    let skips_upgrade = is_default && !released::has_commit(paths::root(), released::COMMITS[0]);
+    let skips_upgrade = is_default && !released::has_commit(paths::root(), released::PREVIOUS);
     let mut parts = Vec::new();
     let mut not_run = Vec::new();
     for &part in Part::value_variants().iter().filter(|part| **part != Part::Native) {
@@ -578,12 +578,8 @@ impl PartContext<'_> {
         }
         for test in self.filter_selected(tests) {
             let mut variables = vec![("PATH", setup::container_tools()?)];
-            if test.name.ends_with("takeover") {
-                let binary = released::binary(released::LAST_RELEASE_WITHOUT_CHART)?;
-                variables.push(("CORACLE_RELEASED_BIN", binary.into()));
-            } else if test.name.ends_with("upgrade") {
-                let binary = released::binary(released::FIRST_RELEASE_WITH_CHART)?;
-                variables.push(("CORACLE_RELEASED_BIN", binary.into()));
+            if test.name.ends_with("upgrade") {
+                variables.push(("CORACLE_RELEASED_BIN", released::binary()?.into()));
             } else if test.name.ends_with("snapshot") {
                 variables.push(("ETCD_BIN", setup::etcd()?.into()));
             }
@@ -600,7 +596,7 @@ impl PartContext<'_> {
             return Ok(());
         }
         for test in tests.iter_mut().filter(|test| test.name == machines::UPGRADE_TEST) {
-            test.command.env("CORACLE_RELEASED_BIN", released::binary(machines::UPGRADE_FROM)?);
+            test.command.env("CORACLE_RELEASED_BIN", released::binary()?);
         }
         let directory = paths::target().join("machines");
         let variables = [
@@ -634,14 +630,9 @@ impl PartContext<'_> {
     }
 
     fn queue_upgrade_tests(&mut self) -> Result<()> {
-        let count = if self.is_long { released::COMMITS.len() } else { 1 };
-        for commit in &released::COMMITS[..count] {
-            let mut tests = self.all_rust_tests(Some("processes"))?;
-            tests.iter_mut().for_each(|test| test.name += &format!("::{commit}"));
-            let tests = self.with_binaries(self.filter_selected(tests))?;
-            if !tests.is_empty() {
-                self.queue(tests, &[("CORACLE_RELEASED_BIN", released::binary(commit)?.into())]);
-            }
+        let tests = self.process_tests("processes")?;
+        if !tests.is_empty() {
+            self.queue(tests, &[("CORACLE_RELEASED_BIN", released::binary()?.into())]);
         }
         Ok(())
     }

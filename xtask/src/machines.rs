@@ -29,10 +29,8 @@ const SYSTEMD_TESTS: [(&str, &str); 12] = [
     ("machines::long::certificates_and_addresses", "test_maintenance"),
     (UPGRADE_TEST, "test_upgrade"),
 ];
-/// The test that needs the binary of [`UPGRADE_FROM`].
+/// The test that needs the binary of the previous release.
 pub(crate) const UPGRADE_TEST: &str = "machines::long::upgrade";
-/// The release whose Debian package installed binaries under etcd's names and removed etcd.
-pub(crate) const UPGRADE_FROM: &str = "57013dc0";
 
 const DEBIAN: &str = "trixie";
 const KEYRING: &str = "/usr/share/keyrings/debian-archive-keyring.gpg";

@@ -1,5 +1,5 @@
-//! Builds released versions of Coracle from the Git history, for mixed-version cluster tests and
-//! for benchmarks of earlier sites.
+//! Builds the previous release from the Git history for the upgrade tests, and the site of any
+//! commit for benchmarks.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -11,32 +11,23 @@ use anyhow::{Context, Result, bail};
 use crate::run::{capture, cargo_in_copy, run};
 use crate::{build, paths};
 
-/// The commits of the released versions, the newest first.
-pub(crate) const COMMITS: [&str; 7] =
-    ["69dfca8d", "eca9a973", "57013dc0", "4d8cd792", "3637d15", "0387762", "0040950"];
+/// The commit of the previous release, the only one that supports a rolling upgrade to this version
+/// and a rollback. The tests in `tests/containers` and `tests/machines` read it from this line.
+pub(crate) const PREVIOUS: &str = "23eddb99";
 
-/// The release whose StatefulSet `tests/containers/test_takeover.py` starts.
-pub(crate) const LAST_RELEASE_WITHOUT_CHART: &str = "4d8cd792";
-/// The release whose chart `tests/containers/test_upgrade.py` installs.
-pub(crate) const FIRST_RELEASE_WITH_CHART: &str = "57013dc0";
-
-/// The path of the commit's binary, which is built if it does not exist. The build uses the
-/// dependencies that were compiled for the current version, which saves most of its time.
-pub(crate) fn binary(commit: &str) -> Result<PathBuf> {
-    let directory = paths::target().join("released").join(commit);
+/// The path of the previous release's binary, which is built if it does not exist. The build uses
+/// the dependencies that were compiled for the current version, which saves most of its time.
+pub(crate) fn binary() -> Result<PathBuf> {
+    let directory = paths::target().join("released").join(PREVIOUS);
     let binary = directory.join("target/debug/coracle");
     if binary.exists() {
         return Ok(binary);
     }
     let source = directory.join("source");
-    unpack(paths::root(), commit, &source)?;
-    adapt_manifest(&source.join("Cargo.toml"), commit)?;
+    unpack(paths::root(), PREVIOUS, &source)?;
+    adapt_manifest(&source.join("Cargo.toml"))?;
     let (mut build, _) = build::command("coracle");
-    // Only the newest release can reuse the test profile's optimised dependencies; older releases
-    // need other versions of them.
-    if commit == COMMITS[0] {
-        build.args(build::TEST_BUILD_FLAGS);
-    }
+    build.args(build::TEST_BUILD_FLAGS);
     build.current_dir(&source).env("CARGO_TARGET_DIR", directory.join("target"));
     run(build.env("CARGO_BUILD_BUILD_DIR", paths::build()).env("CARGO_INCREMENTAL", "0"))?;
     Ok(binary)
@@ -77,7 +68,7 @@ pub(crate) fn short_hash(revision: &str) -> Result<String> {
 /// Replaces a released manifest's profiles with the current ones, so that dependency builds are
 /// shared. Adds the commit to its version, because Cargo would otherwise mistake its crates for the
 /// current ones.
-fn adapt_manifest(path: &Path, commit: &str) -> Result<()> {
+fn adapt_manifest(path: &Path) -> Result<()> {
     const PROFILES: &str = "[profile.";
     let released = fs::read_to_string(path)?;
     let current = fs::read_to_string(paths::root().join("Cargo.toml"))?;
@@ -85,7 +76,7 @@ fn adapt_manifest(path: &Path, commit: &str) -> Result<()> {
         released.lines().take_while(|line| !line.starts_with(PROFILES)).collect();
     let line = lines.iter_mut().find(|line| line.starts_with("version = "));
     let line = line.context("the released manifest has no version")?;
-    let version = format!("{}+{commit}\"", line.trim_end_matches('"'));
+    let version = format!("{}+{PREVIOUS}\"", line.trim_end_matches('"'));
     *line = &version;
     let profiles = current.lines().skip_while(|line| !line.starts_with(PROFILES));
     lines.extend(profiles.filter(|line| !line.starts_with("coracle-")));
@@ -128,7 +119,7 @@ mod tests {
         fs::create_dir_all(&directory).unwrap();
         capture(Command::new("git").arg("init").arg(&directory)).unwrap();
         let error =
-            unpack(&directory, COMMITS[0], &directory.join("source")).unwrap_err().to_string();
+            unpack(&directory, PREVIOUS, &directory.join("source")).unwrap_err().to_string();
         fs::remove_dir_all(&directory).unwrap();
         assert!(error.ends_with("`git fetch --unshallow`"), "{error}");
     }

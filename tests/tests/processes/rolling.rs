@@ -1,5 +1,5 @@
 //! Tests rolling upgrades and downgrades in mixed-release clusters: members are upgraded and
-//! downgraded one at a time, while clients write. `cargo xtask test upgrade` builds the other
+//! downgraded one at a time, while clients write. `cargo xtask test upgrade` builds the previous
 //! release, and passes its path in `CORACLE_RELEASED_BIN`.
 
 use std::fs;
@@ -19,7 +19,6 @@ use coracle_tests::commands;
 use coracle_tests::console::Console;
 use coracle_tests::grpc::{AuthClient, ClusterClient, KvClient, MaintenanceClient};
 use coracle_tests::next_release::run_with_protocol;
-use coracle_tests::programs;
 use coracle_tests::scale::{is_long, seed};
 use coracle_tests::visible_state::{Member, VisibleState};
 use coracle_tests::wait::{eventually, eventually_async};
@@ -40,20 +39,6 @@ const UPGRADE_STEPS: [(usize, ServerKind); 5] = [
     (1, ServerKind::Coracle),
 ];
 
-/// Whether the released binary predates the console and the large-value file. Both were added
-/// between commits 0387762 and 3637d15.
-fn is_early_release() -> Result<bool> {
-    Ok(!released_has_flag("listen-console-urls")?)
-}
-
-fn released_has_flag(name: &str) -> Result<bool> {
-    let help =
-        commands::isolated(programs::released_coracle()?).args(["serve", "--help"]).output()?;
-    let help = String::from_utf8([help.stdout, help.stderr].concat())?;
-    ensure!(help.contains("listen-client-urls"), "{help}");
-    Ok(help.contains(name))
-}
-
 fn expect_no_divergence(cluster: &Cluster) -> Result<()> {
     let logs = cluster.logs();
     let found = logs.lines().find(|line| line.contains("of this member and of a peer differ"));
@@ -69,8 +54,7 @@ async fn the_console_shows_members_of_the_released_version() -> Result<()> {
     let shown =
         console.wait_for_cluster(|it| it.members.iter().all(|it| it.error.is_none())).await?;
     let reports: Vec<_> = shown.members.iter().map(|member| member.report.is_some()).collect();
-    let has_reports = !is_early_release()?;
-    assert_eq!(reports, [true, has_reports, has_reports]);
+    assert_eq!(reports, [true; 3]);
     cluster.wait_healthy()
 }
 
@@ -131,7 +115,7 @@ fn both_releases_reach_the_same_state_from_log_and_snapshots() -> Result<()> {
         mixed.write(index, 10)?;
         mixed.expect_agreement()?;
     }
-    // Members of the older release can still join the cluster.
+    // Members of the previous release can still join the cluster.
     mixed.remove(2)?;
     mixed.cluster.replace_program(2, ServerKind::Released);
     let joined = mixed.join()?;
@@ -164,22 +148,19 @@ fn a_cluster_upgrades_and_downgrades_with_the_leader_first_or_last() -> Result<(
 
 #[test]
 #[ignore = "needs a released binary: cargo xtask test upgrade"]
-fn upgraded_members_find_no_divergence_in_data_of_the_old_release() -> Result<()> {
+fn upgraded_members_find_no_divergence_in_data_of_the_previous_release() -> Result<()> {
     use crate::backup::ctl;
-    // If the old release already has divergence detection, the upgrade does not trigger a hash
-    // checkpoint, so set a short `--compare-interval`.
-    let has_compared = released_has_flag("compare-interval")?;
-    let mut flags = vec!["--election-timeout=1000"];
-    flags.extend(has_compared.then_some("--compare-interval=2s"));
+    // An upgrade does not trigger a hash checkpoint, so set a short `--compare-interval`.
+    let flags = ["--election-timeout=1000", "--compare-interval=2s"];
     let mut cluster = Cluster::start_with(ServerKind::Released, 3, &flags)?;
     ctl(&cluster, "put a 1; put a 2; compact 3; lease grant 600; role add r; user add u:p")?;
     cluster.migrate_to(ServerKind::Coracle)?;
     let hashes = |index| cluster.log(index).matches("hashed the stored data").count();
-    let earlier = [0, 1, 2].map(|index| if has_compared { hashes(index) } else { 0 });
+    let earlier = [0, 1, 2].map(hashes);
     eventually("a comparison", || Ok((0..3).all(|index| hashes(index) > earlier[index])))?;
     // The health check makes all members exchange messages, which carry the hashes.
     cluster.wait_healthy()?;
-    // The new member replays the old release's log from the first entry.
+    // The new member replays the previous release's log from the first entry.
     let endpoint = format!("--endpoints={}", cluster.endpoint(0));
     cluster.join(|url| {
         let words = [&endpoint, "member", "add", "n4", "--peer-urls", url];
@@ -195,7 +176,7 @@ fn upgraded_members_find_no_divergence_in_data_of_the_old_release() -> Result<()
 #[test]
 #[ignore = "needs a released binary: cargo xtask test upgrade"]
 fn timestamps_and_backups_do_not_prevent_a_downgrade() -> Result<()> {
-    use crate::backup::{Backup, ctl, expect_error, wait_for_backup};
+    use crate::backup::{Backup, ctl, wait_for_backup};
     let (backup, mut cluster) = (Backup::new()?, Cluster::start(ServerKind::Released, 1)?);
     backup.attach(&mut cluster);
     for (kind, key) in
@@ -212,14 +193,7 @@ fn timestamps_and_backups_do_not_prevent_a_downgrade() -> Result<()> {
             wait_for_backup(&cluster, 0)?;
         }
     }
-    ctl(&cluster, "put k5 v; revision 5")?;
-    for query in ["revision 2", "revision 4"] {
-        // Revision timestamps were introduced in the same release as backups.
-        match released_has_flag("backup-to")? {
-            true => ctl(&cluster, query)?,
-            false => expect_error(ctl(&cluster, query), "an older release")?,
-        };
-    }
+    ctl(&cluster, "put k5 v; revision 5; revision 2; revision 4")?;
     let restored = backup.restore(ServerKind::Coracle, 1, "--rev=4")?.start_and_wait()?;
     assert_eq!(ctl(&restored, "get --prefix k")?, "k2\nv\nk3\nv\nk4\nv\n");
     backup.utl("verify").map(drop)
@@ -230,14 +204,8 @@ fn timestamps_and_backups_do_not_prevent_a_downgrade() -> Result<()> {
 fn both_releases_write_the_same_backup_generation_alternately() -> Result<()> {
     use crate::backup::{Backup, ctl, member_with_metric, metric, wait_for_backup};
     let backup = Backup::new()?;
-    // If the old release does not support backups, the new release is the backup writer in every
-    // round.
-    let kinds = match released_has_flag("backup-to")? {
-        true => {
-            [ServerKind::Released, ServerKind::Coracle, ServerKind::Released, ServerKind::Coracle]
-        }
-        false => [ServerKind::Coracle; 4],
-    };
+    let kinds =
+        [ServerKind::Released, ServerKind::Coracle, ServerKind::Released, ServerKind::Coracle];
     let mut cluster = Cluster::new(ServerKind::Released, 3, "http", &["--election-timeout=1000"])?;
     backup.attach(&mut cluster);
     let mut cluster = cluster.start_and_wait()?;
@@ -280,24 +248,18 @@ fn the_released_version_does_not_misread_a_newer_protocol() -> Result<()> {
     copy_files(&disk, "wal-", &before.join("member/wal"))?;
     copy_files(&disk, "wal-", &after.join("member/wal"))?;
     copy_files(&disk, "db-", &after.join("member/snap"))?;
-    // Accept the error messages of commit 0040950, as well as those of later releases.
-    let newer = |format| format!("newer release of Coracle (format {format}; this one knows ");
-    for (dir, expected) in [
-        (before, ["a committed command of unknown kind", &newer(2)]),
-        (after, ["its format is 3, this program knows 1", &newer(3)]),
-    ] {
+    for (dir, format) in [(before, 2), (after, 3)] {
+        let expected = format!("newer release of Coracle (format {format}; this one knows ");
         let log = released_binary_log(dir)?;
-        ensure!(expected.iter().any(|text| log.contains(text)), "none of {expected:?}:\n{log}");
+        ensure!(log.contains(&expected), "no {expected:?}:\n{log}");
     }
     Ok(())
 }
 
-/// A member can be downgraded to the release that created its database, even after storing large
-/// values, until it is defragmented. After that, an early release rejects the database and leaves
-/// it intact; a later one reads it.
+/// A member can be downgraded after storing large values, and after a defragmentation.
 #[test]
 #[ignore = "needs a released binary: cargo xtask test upgrade"]
-fn large_values_change_the_db_format_only_after_defragmentation() -> Result<()> {
+fn large_values_and_defragmentation_do_not_prevent_a_downgrade() -> Result<()> {
     let (mut cluster, runtime) = (Cluster::start(ServerKind::Released, 1)?, Runtime::new()?);
     let mut stored = Vec::new();
     let mut add_value = |cluster: &Cluster, defragments: bool| {
@@ -316,32 +278,21 @@ fn large_values_change_the_db_format_only_after_defragmentation() -> Result<()> 
             Ok(())
         })
     };
-    let restart_as = |cluster: &mut Cluster, kind| {
-        cluster.replace_program(0, kind);
-        cluster.restart(0).and_then(|()| cluster.wait_healthy())
-    };
     add_value(&cluster, false)?;
-    for (kind, defragments) in
-        [(ServerKind::Coracle, false), (ServerKind::Released, false), (ServerKind::Coracle, true)]
-    {
+    for (kind, defragments) in [
+        (ServerKind::Coracle, false),
+        (ServerKind::Released, false),
+        (ServerKind::Coracle, true),
+        (ServerKind::Released, false),
+        (ServerKind::Coracle, false),
+    ] {
         cluster.stop(0)?;
-        restart_as(&mut cluster, kind)?;
+        cluster.replace_program(0, kind);
+        cluster.restart(0)?;
+        cluster.wait_healthy()?;
         add_value(&cluster, defragments)?;
     }
-    cluster.stop(0)?;
-    if is_early_release()? {
-        let log = released_binary_log(&cluster.data_dir(0))?;
-        ensure!(
-            log.contains("its format is 2") || log.contains("(format 2; this one knows 1)"),
-            "{log}"
-        );
-    } else {
-        restart_as(&mut cluster, ServerKind::Released)?;
-        add_value(&cluster, false)?;
-        cluster.stop(0)?;
-    }
-    restart_as(&mut cluster, ServerKind::Coracle)?;
-    add_value(&cluster, false)
+    Ok(())
 }
 
 /// Copies node 1's files whose names start with `prefix` into `dir`.
@@ -512,8 +463,7 @@ mod long {
             mixed.cluster.replace_program(2, joins);
             let joined = mixed.join()?;
             mixed.expect_snapshot_and_agreement(joined)?;
-            // A leader of the old release promotes the new member to voter only some time after
-            // that member has caught up.
+            // Only a voter can become the leader, so this waits for the promotion.
             mixed.make_leader(joined)?;
             mixed.cluster.kill(leader)?;
             mixed.cluster.wait_healthy().with_context(|| mixed.cluster.log_tails())?;
