@@ -1,9 +1,6 @@
 # The chart's settings. docs/chart.md in Coracle's manual has examples, and says which can change.
 # A blank key that decides TLS, the password or the backup gets a warning or an error.
 
-# Do not set this. It tells these defaults from those that `helm upgrade --reuse-values` carries over.
-defaultsVersion: 1
-
 # The number of members: 1, 3 or 5. You can raise it later.
 replicas: 3
 
@@ -15,7 +12,7 @@ image:
   # Replaces the registry in `repository`. global.imageRegistry comes first.
   registry: ""
   repository: coracle
-  # The default is the chart's version. The chart needs 0.4.0 or later.
+  # The default is the chart's version.
   tag: ""
   # sha256:…
   digest: ""

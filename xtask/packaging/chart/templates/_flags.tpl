@@ -2,7 +2,7 @@
 Rejects entries of extraArgs and extraEnv with which every member would exit or fail its probes.
 It reads them as the server does. flags.yaml lists the server's flags.
 
-Values that ran in a release must keep rendering, so anything uncertain passes: a $(VARIABLE), a
+Values that can run must render, so anything uncertain passes: a $(VARIABLE), a
 configuration file, and what another image may accept. Risky flags that can run get a warning.
 */}}
 

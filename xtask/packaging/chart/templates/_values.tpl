@@ -2,8 +2,7 @@
 Brings each value into one spelling. Every template begins with "coracle.readValues", which replaces
 .Values by a converted copy.
 
-Any value that the schema does not require can be missing: Helm deletes one that is set to null, and
-`helm upgrade --reuse-values` keeps the defaults of the earlier chart.
+Any value that the schema does not require can be missing: Helm deletes one that is set to null.
 */}}
 
 {{- define "coracle.readValues" -}}
@@ -38,11 +37,9 @@ that has run without it. A whole section that is null still means "none".
 {{- $hasIssuer := (.tls.issuer | default dict).name -}}
 {{- $hasTls := or .tls.secret $hasIssuer -}}
 {{- $hasBackup := or .backup.s3 .backup.claim -}}
-{{- /* The values of earlier charts lack tls.issuer, but then they also lack tls.dnsNames. */ -}}
-{{- $knowsIssuer := or (hasKey .tls "issuer") (hasKey .tls "dnsNames") -}}
 {{- $rules := list
   (list $hasTls "tls.clientCertAuth" .tls.clientCertAuth "true to require client certificates, or to false")
-  (list (and $knowsIssuer (not $hasTls)) "tls.issuer.name" (.tls.issuer | default dict).name `an issuer's name, or to "" for no TLS`)
+  (list (and .tls (not $hasTls)) "tls.issuer.name" (.tls.issuer | default dict).name `an issuer's name, or to "" for no TLS`)
   (list $hasBackup "backup.startFromBackup" .backup.startFromBackup "true to restore the backup when all volumes are lost, or to false")
 -}}
 {{- /* An annotation decides whether a load balancer is internal or public. */ -}}
@@ -82,32 +79,13 @@ client-side apply would delete it, which means ClusterIP, so the manifest then h
 */}}
 {{- define "coracle.readServiceType" -}}
 {{- $service := .Values.service -}}
-{{- /* Only the defaults of 0.6.0 have ClusterIP, and only they have auditLog but no version. */ -}}
-{{- $isInherited := and (eq (toString $service.type) "ClusterIP") (hasKey .Values "auditLog") (not .Values.defaultsVersion) -}}
-{{- if or $isInherited (not $service.type) -}}
-  {{- $name := include "coracle.name" . -}}
-  {{- $live := lookup "v1" "Service" .Release.Namespace $name -}}
+{{- if not $service.type -}}
+  {{- $live := lookup "v1" "Service" .Release.Namespace (include "coracle.name" .) -}}
   {{- $patched := include "coracle.patchedServiceType" $live -}}
   {{- $_ := set $service "patchedType" $patched -}}
-  {{- $_ = set $service "type" "" -}}
   {{- if and $patched (not (dig "metadata" "annotations" "coracle/omits-type" "" $live)) -}}
-    {{- if not (include "coracle.predatesServiceType" .) }}{{ $_ = set $service "type" $patched }}{{ end -}}
+    {{- $_ = set $service "type" $patched -}}
   {{- end -}}
-  {{- if and $isInherited $patched -}}
-    {{- include "coracle.warn" (list . (printf `the Service keeps its patched type %s, because ClusterIP may be a default from --reuse-values. To close it, run: kubectl -n %s patch service %s -p '{"spec":{"type":"ClusterIP"}}'` $patched .Release.Namespace $name)) -}}
-  {{- end -}}
-{{- end -}}
-{{- end -}}
-
-{{/*
-Whether the installed chart is older than 0.6.0, the first with service.type. Templates cannot read
-the previous revision, and its objects differ from those of 0.6.0 only in the default image tag.
-*/}}
-{{- define "coracle.predatesServiceType" -}}
-{{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "coracle.name" .) -}}
-{{- $isPinned := or .Values.image.tag (regexMatch `:[^/]*$` (toString .Values.image.repository)) -}}
-{{- with dig "spec" "template" "spec" "containers" list $installed -}}
-  {{- if and (not $isPinned) (regexMatch `:0\.[45]\.0$` (first .).image) }}true{{ end -}}
 {{- end -}}
 {{- end -}}
 
