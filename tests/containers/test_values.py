@@ -79,7 +79,7 @@ SPELLINGS = {
     "service: {type: ClusterIP}": "spec:\n  type: ClusterIP\n",
     "serviceAccount: {create: true}": "serviceAccountName: shop-coracle\n",
     "serviceAccount: {create: true, annotations: {id: 123456789012}}": 'id: "123456789012"\n',
-    "serviceAccount: {create: true}\nserviceAccountName: own": 'Account\nmetadata:\n  name: "own"',
+    "serviceAccount: {create: true, name: own}": 'Account\nmetadata:\n  name: "own"',
     "serviceAccount: {name: own}": "serviceAccountName: own\n",
     "extraEnv: [{name: A, value: 1000000}]": 'value: "1000000"\n',
     "podAnnotations: {port: 2381, scrape: true}": 'port: "2381"\n        scrape: "true"\n',
@@ -139,7 +139,7 @@ REFUSED = {
     "tls: {issuer: {name: ca}, dnsNames: [192.0.2.1]}": "to tls.ipAddresses",
     "service: {type: Loadbalancer}": "type",
     "serviceAccount: {annotations: {a: b}}": "serviceAccount.create=true",
-    "serviceAccount: {name: a}\nserviceAccountName: b": "only one",
+    "serviceAccountName: own": "serviceAccountName",
 }
 # Values with which the pods would not be created, exit, or never become ready.
 FATAL = {

@@ -144,8 +144,6 @@ serviceAccount:
   # An existing account, or the name of the created one, which defaults to that of the StatefulSet.
   name: ""
   annotations: {}
-# The same as serviceAccount.name.
-serviceAccountName: ""
 priorityClassName: ""
 nodeSelector: {}
 tolerations: []

@@ -122,17 +122,13 @@ Helm has its own field manager, which owns the release's annotation if it instal
 {{- end -}}
 {{- end -}}
 
-{{/* Most charts have serviceAccount.name; this one began with serviceAccountName. */}}
 {{- define "coracle.readServiceAccount" -}}
 {{- $account := .Values.serviceAccount -}}
-{{- $names := list $account.name .Values.serviceAccountName | compact | uniq -}}
-{{- if gt (len $names) 1 -}}
-  {{- fail "serviceAccount.name and serviceAccountName differ: set only one of them." -}}
-{{- else if and $account.annotations (not $account.create) -}}
+{{- if and $account.annotations (not $account.create) -}}
   {{- fail "serviceAccount.annotations apply only to an account that the chart creates: set serviceAccount.create=true." -}}
 {{- end -}}
 {{- $default := empty $account.create | ternary "" (include "coracle.name" .) -}}
-{{- $_ := set .Values "serviceAccountName" (first $names | default $default) -}}
+{{- $_ := set .Values "serviceAccountName" ($account.name | default $default) -}}
 {{- end -}}
 
 {{/* In a condition, the text "false" would count as true. */}}
