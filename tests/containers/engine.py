@@ -93,6 +93,7 @@ class Container:
     group: int = 0
     resolver_settings: str = ""
     has_writable_root: bool = False
+    working_dir: str | None = None
     process: subprocess.Popen | None = None
 
     def __post_init__(self):
@@ -139,6 +140,7 @@ class Container:
             *["nsenter", f"--net={self.folder}/net"],
             *["env", "-i", *self.image.settings["Env"], *variables],
             *[shutil.which("unshare"), f"--root={self.folder}/root"],
+            f"--wd={self.working_dir or self.image.settings.get('WorkingDir', '/')}",
             *[f"--setuid={self.user}", f"--setgid={self.group}"],
         ]
 

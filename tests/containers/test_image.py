@@ -65,17 +65,18 @@ class EtcdVolumeTest(unittest.TestCase):
     def setUp(self):
         self.volume = Mount(new_folder(), "/var/lib/etcd")
 
-    def start(self, command: str, *mounts: Mount, user: int = 0) -> Container:
+    def start(self, command: str, *mounts: Mount, user: int = 0, **options) -> Container:
+        words = command.split()
         container = Container(
-            load_image(), command.split(), {}, list(mounts), user, user, has_writable_root=True
+            load_image(), words, {}, list(mounts), user, user, has_writable_root=True, **options
         )
         self.addCleanup(container.remove)
         container.start()
         return container
 
     @contextlib.contextmanager
-    def member(self, command: str, *mounts: Mount):
-        container = self.start(command, *mounts)
+    def member(self, command: str, *mounts: Mount, **options):
+        container = self.start(command, *mounts, **options)
         log = container.log.read_text
         eventually("the member", lambda: "ready to serve" in log() or not container.is_running())
         self.assertTrue(container.is_running(), log())
@@ -93,7 +94,7 @@ class EtcdVolumeTest(unittest.TestCase):
             "etcd": {"default.etcd"},
             "etcd --container --name=a": {"a.etcd"},
             "coracle serve --data-dir=./data --wal-dir=wal": {"data", "wal"},
-            "etcd --config-file=files/etcd.yaml": {"b.etcd", "log"},
+            "etcd --config-file=/files/etcd.yaml": {"b.etcd", "log"},
         }.items():
             with self.subTest(command):
                 volume = Mount(new_folder(), "/var/lib/etcd")
@@ -109,11 +110,12 @@ class EtcdVolumeTest(unittest.TestCase):
         for command, path, warning in [
             ("etcd", "/default.etcd", "has one too"),
             ("etcd --container", OWN, "has one too"),
-            ("etcd --data-dir=data", "/data", "outside the volume"),
+            ("etcd --data-dir=data", "/data", "a new one would use"),
         ]:
             with self.subTest(command):
                 own = Mount(new_folder(), path)
-                with self.member(command, own) as member:
+                # Up to 0.7.0, the image started in the root directory.
+                with self.member(command, own, working_dir="/") as member:
                     member.run("etcdctl put a own")
                 with self.member(command, own, self.volume) as member:
                     self.assertEqual(member.run("etcdctl get a"), "a\nown")
@@ -128,11 +130,12 @@ class EtcdVolumeTest(unittest.TestCase):
         ]:
             with self.subTest(command):
                 own = Mount(new_folder(), path)
-                with self.member(command, own, certificates) as member:
+                with self.member(command, own, certificates, working_dir="/") as member:
                     member.run("etcdctl put a kept")
                 with self.member(command, own, certificates) as member:
                     self.assertEqual(member.run("etcdctl get a"), "a\nkept")
-                    self.assertNotIn("/var/lib/etcd", member.log.read_text())
+                    is_relative = path != OWN
+                    self.assertEqual("/var/lib/etcd" in member.log.read_text(), is_relative)
 
     def test_which_of_two_mounts_gets_a_new_member(self):
         memory = new_folder()
@@ -146,7 +149,7 @@ class EtcdVolumeTest(unittest.TestCase):
             ("etcd --container", OWN, Mount(memory, "/var/lib/etcd"), own),
             ("etcd --container", OWN, Mount(other, "/var/lib/etcd"), other),
             ("etcd --container", OWN, Mount(other, "/var/lib/etcd/default.etcd"), other),
-            ("etcd --data-dir=data", "/data", Mount(other, "/var/lib/etcd"), own),
+            ("etcd --data-dir=data", "/data", Mount(other, "/var/lib/etcd"), other),
         ]:
             with self.subTest(command, etcds=etcds):
                 shell("rm -rf own other; mkdir own other", cwd=disk)
@@ -158,7 +161,7 @@ class EtcdVolumeTest(unittest.TestCase):
         read_only = Mount(self.volume.source, self.volume.target, read_only=True)
         with self.member("etcd --container", read_only, Mount(new_folder(), OWN)) as member:
             self.assertIn("is not writable", member.log.read_text())
-        self.expect_failure(self.start("etcd", self.volume, user=1000), "is not writable")
+        self.expect_failure(self.start("etcd", self.volume, user=1000), "default.etcd")
 
         with self.member("etcd", self.volume) as member:
             member.run("etcdctl put a kept")
@@ -173,12 +176,12 @@ class EtcdVolumeTest(unittest.TestCase):
         scratch = Mount(new_folder(), "/tmp")
         with self.member("etcd --name=saved", self.volume, scratch) as member:
             member.run("etcdctl put a restored")
-            member.run("etcdctl snapshot save tmp/a.db")
-            member.run("etcdutl snapshot restore tmp/a.db")
+            member.run("etcdctl snapshot save /tmp/a.db")
+            member.run("etcdutl snapshot restore /tmp/a.db")
             member.run("etcdutl defrag --data-dir=default.etcd")
-            member.run("etcdutl snapshot restore tmp/a.db --data-dir=b --wal-dir=b-wal")
+            member.run("etcdutl snapshot restore /tmp/a.db --data-dir=b --wal-dir=b-wal")
             cluster = "--name=default --initial-cluster=default=http://localhost:2380"
-            member.run(f"coracle restore tmp/a.db --data-dir=c {cluster}")
+            member.run(f"coracle restore /tmp/a.db --data-dir=c {cluster}")
         for command in ["etcd", "etcd --data-dir=b --wal-dir=b-wal", "etcd --data-dir=c"]:
             with self.subTest(command), self.member(command, self.volume) as member:
                 self.assertEqual(member.run("etcdctl get a"), "a\nrestored")
@@ -187,5 +190,5 @@ class EtcdVolumeTest(unittest.TestCase):
             --initial-cluster=d=http://localhost:2380 --join=http://localhost:2379"""
         waiting = self.start(command, self.volume, scratch)
         eventually("the reason", lambda: "coracle restore" in waiting.log.read_text())
-        waiting.run("coracle restore tmp/a.db")
+        waiting.run("coracle restore /tmp/a.db")
         self.assertEqual(eventually("the key", lambda: waiting.run("etcdctl get a")), "a\nrestored")

@@ -207,7 +207,7 @@ UNUSUAL = [
     'extraArgs: ["--listen-metrics-urls=http://[::1]:9090\\nHTTP://[::0]:2381"]',
     "extraArgs: ['--listen-peer-urls=http://127.0.0.1:2380']\nreplicas: 1",
     "extraArgs: ['--listen-peer-urls=http://0.0.0.0:1', '--initial-advertise-peer-urls=$(URL)']",
-    "extraArgs: [--data-dir=var/lib/coracle, --wal-dir=/var/lib//coracle/wal]",
+    "extraArgs: [--data-dir=../coracle, --wal-dir=/var/lib//coracle/wal]",
     "extraArgs: [--enable-pprof, '${FLAG}', '--${OTHER}=1']",
     "extraEnv: [{name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}]",
     "extraEnv: [{name: ETCD_NAME, valueFrom: {secretKeyRef: {name: a, key: b, optional: true}}}]",
@@ -237,6 +237,7 @@ RISKY = {
     "extraVolumeMounts: [{name: a, mountPath: /a}]\nextraArgs: [--wal-dir=/a]": "unknown volume a",
     "extraArgs: [--data-dir=/bitnami/etcd]": "not in a persistent volume",
     "extraArgs: [--wal-dir=/var/lib/coracle/../wal]": "not in a persistent volume",
+    "extraArgs: [--data-dir=var/lib/coracle]": "not in a persistent volume",
     "extraArgs: [--data-dir=/tmp/data]": "not in a persistent volume",
     # A post-renderer or a webhook replaces the placeholder.
     "image: {repository: IMAGE}": "not an image reference",

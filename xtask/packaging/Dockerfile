@@ -7,10 +7,10 @@
 # `command: ["etcd", …]` and calls such as `docker exec … etcdctl …` work unchanged.
 FROM scratch
 # /usr/local/bin/coracle with the links etcd, etcdctl and etcdutl, the licences, root certificates,
-# time zones, an empty /tmp, and /etc/coracle-image. With that file, a member uses a volume at
-# /var/lib/etcd as in etcd's image. Do not create that directory, and add no WORKDIR: existing
-# members would no longer find their relative paths.
+# time zones, an empty /tmp, and /etc/coracle-image, by which a member recognises the image.
 COPY root/ /
+# As in etcd's image.
+WORKDIR /var/lib/etcd
 ENV PATH=/usr/local/bin
 # The ports for clients and for other members.
 EXPOSE 2379 2380

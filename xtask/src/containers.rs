@@ -21,7 +21,8 @@ const PEM_COLUMNS: usize = 64;
 /// A marker file from which Coracle detects that it runs in the container image
 /// (`crates/tools/src/utl/image.rs`).
 const MARKER: &str = "etc/coracle-image";
-const MARKER_TEXT: &str = "With this file, Coracle stores its data in a volume at /var/lib/etcd.\n";
+const MARKER_TEXT: &str = "With this file, Coracle detects that it runs in its container image.\n";
+const WORKING_DIR: &str = "/var/lib/etcd";
 /// The chart's file name prefix. Helm's usual name, `coracle-VERSION.tgz`, is taken by the npm
 /// package.
 pub(crate) const CHART_PREFIX: &str = "coracle-chart-";
@@ -31,6 +32,7 @@ pub(crate) fn pack(dist: &Path) -> Result<[PathBuf; 2]> {
     add_ca_certificates(&dist.join("root"))?;
     add_time_zones(&dist.join("root"))?;
     write(&dist.join("root").join(MARKER), MARKER_TEXT.as_bytes())?;
+    fs::create_dir_all(dist.join(format!("root{WORKING_DIR}")))?;
     Ok([image(dist)?, chart(dist)?])
 }
 
@@ -63,6 +65,7 @@ fn image_config() -> Value {
     json!({
         "Env": ["PATH=/usr/local/bin"],
         "ExposedPorts": { "2379/tcp": {}, "2380/tcp": {} },
+        "WorkingDir": WORKING_DIR,
         "Volumes": { "/var/lib/coracle": {} },
         "Cmd": ["/usr/local/bin/etcd", "--container"],
         "Labels": {
@@ -77,7 +80,7 @@ fn image(dist: &Path) -> Result<PathBuf> {
     let layout = dist.join("layout");
     fs::create_dir_all(&layout)?;
     let files = layout.join("layer.tar");
-    run(tar(&files, &dist.join("root")).args(["etc", "tmp", "usr"]))?;
+    run(tar(&files, &dist.join("root")).args(["etc", "tmp", "usr", "var"]))?;
     run(Command::new("gzip").args(["--no-name", "--keep"]).arg(&files))?;
     let layer = Blob::store(&layout, &fs::read(files.with_extension("tar.gz"))?)?;
 
@@ -195,6 +198,7 @@ mod tests {
         let image_config = image_config();
         assert_eq!(image_config["ExposedPorts"], Value::from_iter(ports));
         assert_eq!(image_config["Env"], json!([after("ENV ")]));
+        assert_eq!(image_config["WorkingDir"], after("WORKDIR "));
         assert_eq!(image_config["Volumes"], json!({ after("VOLUME "): {} }));
         assert_eq!(image_config["Cmd"], after("CMD ").parse::<Value>().unwrap());
     }

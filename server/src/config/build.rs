@@ -10,7 +10,7 @@ use coracle_core::node::{AutoCompaction, InitialClusterState, NodeConfig};
 use coracle_native::logging::LogOutput;
 use coracle_net::tls::TlsFlags;
 use coracle_net::urls::Url;
-use coracle_tools::utl::{EtcdVolume, MemberDirs};
+use coracle_tools::utl::{ContainerImage, MemberDirs};
 
 use super::cluster::{
     advertised_client_urls, advertised_peer_urls, discovery_config, initial_cluster,
@@ -133,9 +133,9 @@ fn directories(values: &mut FlagValues, name: &str) -> MemberDirs {
     };
     let wal = Some(values.get("wal-dir")).filter(|path| !path.is_empty()).map(PathBuf::from);
     let given = MemberDirs { data, wal };
-    let Some(volume) = EtcdVolume::find() else { return given };
+    let Some(image) = ContainerImage::find() else { return given };
     let placement =
-        volume.choose_dirs(given, values.has_container_dir.then_some(etcd_default.as_path()));
+        image.choose_dirs(given, values.has_container_dir.then_some(etcd_default.as_path()));
     values.warn(placement.warning);
     placement.directories
 }

@@ -1,12 +1,10 @@
-//! Places a member's directories in `/var/lib/etcd` when the container image has a volume there.
+//! Chooses a member's directories in the container image.
 //!
-//! That is the working directory of etcd's image, so etcd resolves its default and relative data
-//! directories there. Coracle's image starts in `/`, against which existing members resolve their
-//! data directory and other relative paths. So only the data and WAL directories are relocated, and
-//! only if their location outside the volume neither holds a member nor is on more durable storage.
+//! The image starts in `/var/lib/etcd`, as etcd's does. Up to 0.7.0 it started in `/`, so a member
+//! with relative directories may have its data there, and keeps using it.
 
 use std::os::unix::fs::MetadataExt;
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
 use std::{env, fs, io};
 
 use rustix::fs::{Access, access, statfs};
@@ -16,9 +14,7 @@ use super::data_dir::RESTORE_PREFIX;
 /// A file that exists only in the container image. On other machines, `/var/lib/etcd` belongs to an
 /// installed etcd.
 const IMAGE_MARKER: &str = "etc/coracle-image";
-/// The volume's mount point. The image lacks it, so it exists only if something is mounted or
-/// copied at or below it.
-const VOLUME: &str = "var/lib/etcd";
+const WORKING_DIR: &str = "var/lib/etcd";
 
 /// A member's `--data-dir` and `--wal-dir`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,128 +23,122 @@ pub struct MemberDirs {
     pub wal: Option<PathBuf>,
 }
 
-/// The directories to use, with a warning if they are outside the volume unexpectedly.
+/// The directories to use, with a warning if they are outside `/var/lib/etcd` unexpectedly.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Placement {
     pub directories: MemberDirs,
     pub warning: Option<String>,
 }
 
-/// The volume at `/var/lib/etcd` of a container that runs Coracle's image.
+/// The file system of a container that runs Coracle's image.
 #[derive(Debug)]
-pub struct EtcdVolume {
+pub struct ContainerImage {
     root: PathBuf,
-    /// Whether the working directory is `/`. If the user has chosen another one, etcd would resolve
-    /// relative paths there too.
-    is_cwd_root: bool,
+    /// Whether the user has chosen a working directory, which then applied in 0.7.0 too.
+    has_own_working_dir: bool,
 }
 
-impl EtcdVolume {
-    /// Detects the volume. Returns `None` outside the container image, or if there is no volume.
-    pub fn find() -> Option<EtcdVolume> {
-        EtcdVolume::find_in(Path::new("/"), &env::current_dir().unwrap_or_default())
+impl ContainerImage {
+    /// Returns `None` outside the container image.
+    pub fn find() -> Option<ContainerImage> {
+        ContainerImage::find_in(Path::new("/"), &env::current_dir().unwrap_or_default())
     }
 
-    fn find_in(root: &Path, working_dir: &Path) -> Option<EtcdVolume> {
-        let exists = root.join(IMAGE_MARKER).is_file() && root.join(VOLUME).is_dir();
-        exists.then(|| EtcdVolume { root: root.to_owned(), is_cwd_root: working_dir == root })
+    fn find_in(root: &Path, working_dir: &Path) -> Option<ContainerImage> {
+        root.join(IMAGE_MARKER).is_file().then(|| ContainerImage {
+            root: root.to_owned(),
+            has_own_working_dir: working_dir != root.join(WORKING_DIR),
+        })
     }
 
-    pub fn path(&self) -> PathBuf {
-        self.root.join(VOLUME)
+    /// `/var/lib/etcd`.
+    pub fn working_dir(&self) -> PathBuf {
+        self.root.join(WORKING_DIR)
     }
 
-    /// Chooses between the `given` directories and their equivalents in the volume. If `given.data`
-    /// is just the default of `--container`, `etcds_default` is the relative data directory that
-    /// etcd would use.
+    /// Where the image of 0.7.0 resolved `path`.
+    pub fn former_path(&self, path: &Path) -> PathBuf {
+        self.root.join(path)
+    }
+
+    /// Chooses the directories for the `given` ones. If `given.data` is just the default of
+    /// `--container`, `etcds_default` is the relative data directory that etcd would use.
     pub fn choose_dirs(&self, given: MemberDirs, etcds_default: Option<&Path>) -> Placement {
-        let relocated = |path: &Path| self.resolve_in_volume(path).filter(|_| self.is_cwd_root);
-        let data = etcds_default
-            .map_or_else(|| relocated(&given.data), |path| self.resolve_in_volume(path));
-        let wal = given.wal.as_deref().and_then(relocated);
-
-        // Relocate both directories or neither, so that a database is never paired with another
-        // member's WAL.
-        let mut relocations = Vec::new();
-        if let Some(to) = &data {
-            relocations.push(Relocation {
-                from: self.root.join(&given.data),
-                to,
-                is_used: has_member,
-            });
-        }
-        if let (Some(from), Some(to)) = (&given.wal, &wal) {
-            relocations.push(Relocation { from: self.root.join(from), to, is_used: has_log });
-        }
-        let existing = relocations.iter().find(|it| (it.is_used)(&it.from));
-        let is_in_volume = relocations.iter().any(|it| (it.is_used)(it.to));
-        let unwritable = relocations.iter().find(|it| !is_writable(it.to));
-        let storage = |path: &Path| StorageKind::detect(path, &self.root);
-        let endangered = relocations.iter().find(|it| storage(&it.from) > storage(it.to));
-        // The container engine mounts an anonymous volume at the default data directory of
-        // `--container`, so a mount indicates the user's intent only if it is at a relative
-        // directory.
-        let has_own_volume = etcds_default.is_none()
-            && relocations
-                .iter()
-                .all(|it| storage(&it.from) >= storage(it.to).max(StorageKind::Tmpfs));
-
-        let warning = match (existing, unwritable) {
-            (Some(Relocation { from, to, .. }), _) if is_in_volume => Some(format!(
-                "using the member in {}, although {} has one too; to use that one, pass its \
-                 absolute path",
-                from.display(),
-                to.display()
-            )),
-            _ if endangered.is_some() => {
-                endangered.filter(|_| is_in_volume).map(|Relocation { from, to, .. }| {
-                    format!(
-                        "storing data in {}, because the member in {} is not on a persistent \
-                         volume; to use that one, pass its absolute path",
-                        from.display(),
-                        to.display()
-                    )
-                })
-            }
-            (None, _) if has_own_volume && !is_in_volume => None,
-            (Some(Relocation { from, to, .. }), None) => Some(format!(
-                "using the member in {}, outside the volume; to use the volume, stop the member \
-                 and move the contents of that directory to {}",
-                from.display(),
-                to.display()
-            )),
-            // An unwritable volume has another purpose, such as certificates, so do not warn.
-            (Some(_), Some(_)) => None,
-            (None, Some(Relocation { from, to, .. })) if !is_in_volume => Some(format!(
-                "storing data in {}, because {} is not writable; to use the volume, mount it \
-                 read-write and give it to the container's user",
-                from.display(),
-                to.display()
-            )),
-            // A member in an unwritable volume must fail to start, not start empty elsewhere.
-            (None, _) => {
-                let directories =
-                    MemberDirs { data: data.unwrap_or(given.data), wal: wal.or(given.wal) };
-                return Placement { directories, warning: None };
-            }
-        };
-        Placement { directories: given, warning }
+        self.former_placement(&given).unwrap_or_else(|| {
+            let (data, warning) = match etcds_default {
+                Some(name) => self.choose_default(given.data, self.working_dir().join(name)),
+                None => (given.data, None),
+            };
+            Placement { directories: MemberDirs { data, wal: given.wal }, warning }
+        })
     }
 
-    /// The path in the volume to which etcd would resolve `path`; `None` if `path` is absolute,
-    /// escapes the volume or already names the volume.
-    fn resolve_in_volume(&self, path: &Path) -> Option<PathBuf> {
-        let parts = PathBuf::from_iter(path.components().filter(|it| *it != Component::CurDir));
-        let is_plain = parts.components().all(|it| matches!(it, Component::Normal(_)));
-        (is_plain && !parts.starts_with(VOLUME)).then(|| self.path().join(parts))
+    /// The directories below `/`, if a relative one has a member's files there. Both are resolved
+    /// alike, so that a database is never paired with another member's WAL.
+    fn former_placement(&self, given: &MemberDirs) -> Option<Placement> {
+        let is_used = |path: &Path, has_files: fn(&Path) -> bool| {
+            path.is_relative() && !self.has_own_working_dir && has_files(&self.former_path(path))
+        };
+        let (path, has_files): (&Path, fn(&Path) -> bool) = match &given.wal {
+            _ if is_used(&given.data, has_member) => (&given.data, has_member),
+            Some(wal) if is_used(wal, has_log) => (wal, has_log),
+            _ => return None,
+        };
+        let (former, new) = (self.former_path(path), self.working_dir().join(path));
+        let warning = outside_warning(&former, &new, has_files(&new));
+        let data = self.former_path(&given.data);
+        let wal = given.wal.as_deref().map(|path| self.former_path(path));
+        Some(Placement { directories: MemberDirs { data, wal }, warning: Some(warning) })
+    }
+
+    /// Chooses between the data directory of `--container` and etcd's, and returns it with any
+    /// warning. The container engine mounts an anonymous volume at `own`, so only a mount at
+    /// `etcds` shows the user's intent.
+    fn choose_default(&self, own: PathBuf, etcds: PathBuf) -> (PathBuf, Option<String>) {
+        let storage = |path: &Path| StorageKind::detect(path, &self.root);
+        let is_mounted = storage(&etcds) > StorageKind::ContainerLayer;
+        let is_durable = storage(&etcds) >= storage(&own);
+        let is_used = has_member(&etcds);
+        let is_usable = is_mounted && is_durable && is_writable(&etcds);
+        let warning = if has_member(&own) {
+            (is_used || is_usable).then(|| outside_warning(&own, &etcds, is_used))
+        } else if is_usable || (is_used && is_durable) {
+            // A member in an unwritable volume must fail to start, not start empty elsewhere.
+            return (etcds, None);
+        } else if is_used {
+            Some(format!(
+                "storing data in {}, because the member in {} is not on a persistent volume; to \
+                 use that one, pass its absolute path",
+                own.display(),
+                etcds.display()
+            ))
+        } else {
+            (is_mounted && is_durable).then(|| {
+                format!(
+                    "storing data in {}, because {} is not writable; to use the volume, mount it \
+                     read-write and give it to the container's user",
+                    own.display(),
+                    etcds.display()
+                )
+            })
+        };
+        (own, warning)
     }
 }
 
-/// A directory's locations outside and inside the volume.
-struct Relocation<'a> {
-    from: PathBuf,
-    to: &'a Path,
-    is_used: fn(&Path) -> bool,
+fn outside_warning(used: &Path, other: &Path, has_other_member: bool) -> String {
+    let (used, other) = (used.display(), other.display());
+    if has_other_member {
+        format!(
+            "using the member in {used}, although {other} has one too; to use that one, pass its \
+             absolute path"
+        )
+    } else {
+        format!(
+            "using the member in {used}, but a new one would use {other}; pass the absolute path \
+             of the directory that you intend"
+        )
+    }
 }
 
 /// The kind of storage that backs a directory, ordered from the least to the most preferred for
@@ -233,8 +223,7 @@ mod tests {
 
     use super::*;
 
-    /// Creates a fake image root with the volume and these entries. A name that ends with `/` is a
-    /// directory.
+    /// Creates a fake image root with these entries. A name that ends with `/` is a directory.
     fn fake_image_root(entries: &[&str]) -> TempDir {
         let root = TempDir::new().unwrap();
         for entry in entries.iter().chain(&[IMAGE_MARKER, "var/lib/etcd/"]) {
@@ -248,12 +237,14 @@ mod tests {
     }
 
     /// Returns the chosen directories and any warning as one line, with paths as seen inside the
-    /// container.
+    /// container. An empty `data` stands for the default of `--container`.
     fn describe_placement(entries: &[&str], data: &str, wal: Option<&str>) -> String {
         let root = fake_image_root(entries);
-        let volume = EtcdVolume::find_in(root.path(), root.path()).unwrap();
-        let given = MemberDirs { data: data.into(), wal: wal.map(PathBuf::from) };
-        let Placement { directories, warning } = volume.choose_dirs(given, None);
+        let image = ContainerImage::find_in(root.path(), &root.path().join(WORKING_DIR)).unwrap();
+        let etcds_default = data.is_empty().then_some(Path::new("a.etcd"));
+        let data = etcds_default.map_or(data.into(), |_| root.path().join("var/lib/coracle"));
+        let given = MemberDirs { data, wal: wal.map(PathBuf::from) };
+        let Placement { directories, warning } = image.choose_dirs(given, etcds_default);
         let wal = directories.wal.unwrap_or_default();
         let line = format!(
             "{} {} {}",
@@ -265,56 +256,48 @@ mod tests {
     }
 
     #[test]
-    fn volume_is_detected_only_in_the_container_image() {
+    fn the_image_is_detected_by_its_marker() {
         let root = fake_image_root(&[]);
         fs::remove_file(root.path().join(IMAGE_MARKER)).unwrap();
-        assert!(EtcdVolume::find_in(root.path(), root.path()).is_none());
-        let root = fake_image_root(&[]);
-        fs::remove_dir(root.path().join(VOLUME)).unwrap();
-        assert!(EtcdVolume::find_in(root.path(), root.path()).is_none());
+        assert!(ContainerImage::find_in(root.path(), root.path()).is_none());
     }
 
     #[test]
-    fn relative_directories_move_into_the_volume() {
-        assert_eq!(describe_placement(&[], "a.etcd", None), "/var/lib/etcd/a.etcd");
-        assert_eq!(describe_placement(&[], "./a", Some("b")), "/var/lib/etcd/a /var/lib/etcd/b");
-        assert_eq!(describe_placement(&[], "/a", Some("b")), "/a /var/lib/etcd/b");
-        assert_eq!(describe_placement(&[], "a", Some("/b")), "/var/lib/etcd/a /b");
-        assert_eq!(
-            describe_placement(&["a/member/snap/", "a/member/wal/"], "a", None),
-            "/var/lib/etcd/a"
-        );
-        for path in ["/a", "../a", "var/lib/etcd/a"] {
-            assert_eq!(describe_placement(&[], path, None), path);
-        }
+    fn a_new_member_uses_the_given_directories() {
+        assert_eq!(describe_placement(&[], "./a", Some("b")), "./a b");
+        assert_eq!(describe_placement(&[], "/a", Some("b")), "/a b");
+        assert_eq!(describe_placement(&["a/member/snap/", "a/member/wal/"], "a", None), "a");
+        assert_eq!(describe_placement(&["var/lib/etcd/a/member/snap/db"], "a", None), "a");
     }
 
     #[test]
-    fn existing_member_keeps_its_data_and_wal_dirs() {
+    fn a_member_below_the_root_keeps_its_data_and_wal_dirs() {
         for file in ["a/member/snap/db", "a/member/handover.db", "a/restoring-1/", "b/wal-1"] {
             let line = describe_placement(&[file], "a", Some("b"));
-            assert!(line.starts_with("a b ") && line.contains("outside the volume"), "{line}");
+            assert!(line.starts_with("/a /b ") && line.contains("a new one would use"), "{line}");
         }
+        let line = describe_placement(&["b/wal-1"], "", Some("b"));
+        assert!(line.starts_with("/var/lib/coracle /b "), "{line}");
         let line =
             describe_placement(&["a/member/snap/db", "var/lib/etcd/a/member/snap/db"], "a", None);
-        assert!(line.starts_with("a ") && line.contains("/var/lib/etcd/a has one too"), "{line}");
+        assert!(line.starts_with("/a ") && line.contains("/var/lib/etcd/a has one too"), "{line}");
     }
 
     #[test]
-    fn an_unusable_volume_without_a_member_is_reported() {
-        let line = describe_placement(&["var/lib/etcd/a"], "a", None);
-        assert!(line.starts_with("a ") && line.contains("is not writable"), "{line}");
-        assert_eq!(describe_placement(&["var/lib/etcd/a", "a/member/snap/db"], "a", None), "a");
+    fn without_a_volume_the_container_default_follows_an_existing_member() {
+        let (own, etcds) = ("var/lib/coracle/member/snap/db", "var/lib/etcd/a.etcd/member/snap/db");
+        assert_eq!(describe_placement(&[], "", None), "/var/lib/coracle");
+        assert_eq!(describe_placement(&[own], "", None), "/var/lib/coracle");
+        assert_eq!(describe_placement(&[etcds], "", None), "/var/lib/etcd/a.etcd");
+        let line = describe_placement(&[own, etcds], "", None);
+        assert!(line.starts_with("/var/lib/coracle ") && line.contains("has one too"), "{line}");
     }
 
     #[test]
-    fn another_working_directory_affects_only_relative_paths() {
-        let root = fake_image_root(&[]);
-        let volume = EtcdVolume::find_in(root.path(), &root.path().join("work")).unwrap();
+    fn another_working_directory_keeps_relative_paths() {
+        let root = fake_image_root(&["a/member/snap/db"]);
+        let image = ContainerImage::find_in(root.path(), &root.path().join("work")).unwrap();
         let relative = MemberDirs { data: "a".into(), wal: Some("b".into()) };
-        assert_eq!(volume.choose_dirs(relative.clone(), None).directories, relative);
-        let default = MemberDirs { data: root.path().join("var/lib/coracle"), wal: None };
-        let moved = volume.choose_dirs(default, Some(Path::new("a.etcd"))).directories;
-        assert_eq!(moved.data, volume.path().join("a.etcd"));
+        assert_eq!(image.choose_dirs(relative.clone(), None).directories, relative);
     }
 }

@@ -47,7 +47,7 @@ use coracle_ctl::args::{Flag, FlagError, FlagKind, ParsedArgs};
 use coracle_native::logging::{LogConfig, LogOutput};
 pub use data_dir::DataDir;
 pub use forget_cluster::FORMER_CLUSTER_FILE;
-pub use image::{EtcdVolume, MemberDirs, Placement};
+pub use image::{ContainerImage, MemberDirs, Placement};
 pub use legacy_etcdctl::from_etcdctl_arguments;
 pub use member_restore::{
     MemberSettings, Owner, RESTORE_FLAGS, check_source, hand_over, restore_member,
@@ -171,14 +171,14 @@ pub fn run(invocation: Invocation, arguments: &[String]) -> ExitCode {
         json: false,
         outputs,
     });
-    redirect_to_etcd_volume(&path, &mut parsed);
+    redirect_to_member_dirs(&path, &mut parsed);
     finish(command, run(&parsed))
 }
 
 /// In the container image, redirects `--data-dir` and `--wal-dir` to the directories that a member
 /// with these flags would use.
-fn redirect_to_etcd_volume(path: &[&Command], parsed: &mut ParsedArgs) {
-    let (Some(volume), [.., parent, command]) = (EtcdVolume::find(), path) else { return };
+fn redirect_to_member_dirs(path: &[&Command], parsed: &mut ParsedArgs) {
+    let (Some(image), [.., parent, command]) = (ContainerImage::find(), path) else { return };
     let data = match (parent.name, command.name, parsed.text("data-dir")) {
         ("snapshot", "restore", "") => format!("{}.etcd", parsed.text("name")),
         (_, _, "") => return,
@@ -186,7 +186,7 @@ fn redirect_to_etcd_volume(path: &[&Command], parsed: &mut ParsedArgs) {
     };
     let wal = Some(parsed.text("wal-dir")).filter(|it| !it.is_empty()).map(PathBuf::from);
     let Placement { directories, warning } =
-        volume.choose_dirs(MemberDirs { data: data.into(), wal }, None);
+        image.choose_dirs(MemberDirs { data: data.into(), wal }, None);
     if let Some(warning) = warning {
         tracing::warn!("{warning}");
     }

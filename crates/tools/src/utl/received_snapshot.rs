@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use super::data_dir::{create_restore_dir, inherit_owner, list_files, rename};
 use super::source::count_keys;
 use super::staging::{StagedState, create_staging_dir};
-use super::{DataDir, EtcdVolume, Failure, restore, snapshot_file};
+use super::{ContainerImage, DataDir, Failure, restore, snapshot_file};
 
 /// The name of the received snapshot, and the prefix of its partial files.
 const RECEIVED_FILE: &str = "received-snapshot.db";
@@ -67,7 +67,8 @@ impl WaitingMember {
     /// The data directory of the member that is waiting in one of the locations that the container
     /// image or the Helm chart uses.
     pub fn waiting_in_container() -> Result<Option<PathBuf>> {
-        let entries = EtcdVolume::find().and_then(|volume| fs::read_dir(volume.path()).ok());
+        let entries =
+            ContainerImage::find().and_then(|image| fs::read_dir(image.working_dir()).ok());
         let mut found = vec![PathBuf::from("/var/lib/coracle")];
         found.extend(entries.into_iter().flatten().flatten().map(|entry| entry.path()));
         found.retain(|path| WaitingMember::waiting_in(&DataDir::new(path, None)).is_some());

@@ -14,7 +14,9 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use coracle_ctl::args::{FlagError, ParsedArgs};
 use coracle_ctl::{Outline, describe_flag};
 use coracle_net::urls::parse_initial_cluster;
-use coracle_tools::utl::{self, DataDir, EtcdVolume, MemberSettings, RESTORE_FLAGS, WaitingMember};
+use coracle_tools::utl::{
+    self, ContainerImage, DataDir, MemberSettings, RESTORE_FLAGS, WaitingMember,
+};
 
 use self::service::SystemdService;
 use crate::config::{self, Config};
@@ -107,7 +109,8 @@ fn configure(
     };
     let is_data_dir = |path: &String| {
         Path::new(path) == config.data_dir
-            || EtcdVolume::find().is_some_and(|it| it.path().join(path) == config.data_dir)
+            || ContainerImage::find()
+                .is_some_and(|it| it.former_path(path.as_ref()) == config.data_dir)
     };
     ensure!(
         overrides.get("name").is_none_or(|name| *name == config.node.name)

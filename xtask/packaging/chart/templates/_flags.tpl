@@ -238,8 +238,8 @@ password.
 {{- range $root.Values.extraVolumeMounts -}}
   {{- $paths = append $paths (print "/" .mountPath | clean | regexQuoteMeta) -}}
 {{- end -}}
-{{- /* The working directory is the root. */ -}}
-{{- if not (regexMatch (printf "^(%s)(/|$)" (join "|" $paths)) (print "/" $setting.value | clean)) -}}
+{{- $base := hasPrefix "/" $setting.value | ternary "" "/var/lib/etcd/" -}}
+{{- if not (regexMatch (printf "^(%s)(/|$)" (join "|" $paths)) (print $base $setting.value | clean)) -}}
   {{- include "coracle.warn" (list $root (printf "%s is not in a persistent volume. Unless a webhook mounts one there, the members exit or lose their data: use a directory such as /var/lib/coracle." $setting.source)) -}}
 {{- end -}}
 {{- end -}}
