@@ -168,6 +168,8 @@ FATAL = {
     "extraArgs: [--experimental-warning-apply-duration=100]": "a duration",
     "extraArgs: [--initial-cluster-state=old]": "new or existing",
     "extraArgs: [--heartbeat-interval=500]": "five heartbeats",
+    "extraArgs: [--limits-file=]": "a file",
+    "extraEnv: [{name: ETCD_BACKUP_TO}]": "a destination",
     "extraArgs: [--backup-encrypt-to=]": "a public key",
     "extraArgs: ['--listen-metrics-urls=http://0.0.0.0:9090']": "the probes",
     "extraArgs: ['--listen-peer-urls=http://0.0.0.0:7001']": "the other members",

@@ -71,6 +71,7 @@ pub(super) fn build(mut values: FlagValues) -> Result<Config, String> {
     let texts =
         values.gates.warnings().chain(etcd_warnings(&values, &node.name)).collect::<Vec<_>>();
     values.warn(texts);
+    lints::check(&values)?;
     values.warn(lints::warnings(&values));
     let root_password = join::root_password(&values)?;
     let password_warning = root_password.as_deref().and_then(lints::suspicious_password);

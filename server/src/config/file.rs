@@ -97,7 +97,7 @@ fn read_group(values: &mut FlagValues, mut entries: Vec<Entry>, group: &str) -> 
             )
         })?;
         values.backup_keys.extend((flag.name == backup::ENCRYPT_TO_FLAG).then(|| value.clone()));
-        if value.is_empty() && !super::join::empty_counts_as_set(flag.name) {
+        if value.is_empty() && !lints::empty_counts_as_set(flag.name) {
             if lints::takes_one_value(flag) && !values.is_given(flag.name) {
                 values.warn([lints::empty_value_warning(
                     &format!("{dotted} in the configuration file"),

@@ -25,12 +25,6 @@ pub struct JoinConfig {
     pub backup_identity: String,
 }
 
-/// Whether an empty environment variable or configuration file value for `flag` counts as set, so
-/// that it is rejected instead of ignored.
-pub(super) fn empty_counts_as_set(flag: &str) -> bool {
-    flag == "join"
-}
-
 /// Reads the join settings. `None` if none of `--join`, `--start-from-backup` and
 /// `--start-from-snapshot` is set.
 pub(super) fn read(values: &FlagValues, node: &NodeConfig) -> Result<Option<JoinConfig>, String> {

@@ -1,4 +1,5 @@
-//! Tests that common mistakes with Coracle-specific flags give the intended value or a warning.
+//! Tests that common mistakes with Coracle-specific flags give the intended value, a warning or
+//! an error.
 
 use std::time::Duration;
 
@@ -74,9 +75,11 @@ fn cfg_01_an_empty_setting_is_reported() {
         let is_named = text.lines().any(|line| line.contains(flag.name) && has_cause(line));
         // Except for `--join-password`: a password may consist of spaces.
         assert!(is_named || flag.name == "join-password", "{} {source:?}: {text}", flag.name);
-        // Templates often leave variables and file keys empty, and earlier releases accepted that,
-        // so most must not be rejected.
-        let may_be_rejected = source == SettingSource::Argument || flag.name.starts_with("join");
+        let is_protection = lints::lost_protection(flag.name).is_some();
+        assert!(is_rejected || !is_protection, "{} {source:?}: {text}", flag.name);
+        // Templates often leave variables and file keys empty, so the others must not be rejected.
+        let may_be_rejected =
+            is_protection || source == SettingSource::Argument || flag.name.starts_with("join");
         assert!(!is_rejected || may_be_rejected, "{} {source:?}: {text}", flag.name);
     }
     let text = diagnostics(parse_with(
@@ -154,11 +157,23 @@ fn cfg_01_a_setting_overridden_by_the_config_file_is_reported() {
     for flag in single_value_flags() {
         let variable = flags::env_variable(flag.name);
         let argument = format!("--{}={}", flag.name, non_default_value(flag));
+        if let Some(loss) = lints::lost_protection(flag.name) {
+            let (_, text) = error(&[&from_file, &argument], &[]);
+            assert!(
+                text.contains(&format!("--{} has no", flag.name)) && text.contains(loss),
+                "{text}"
+            );
+            let (_, text) = error(&[&from_file], &[(&variable, non_default_value(flag))]);
+            assert!(text.contains(&variable) && text.contains(loss), "{text}");
+            // Another value in the file keeps the protection.
+            std::fs::write(&file, format!("{}: ./{}", flag.name, non_default_value(flag))).unwrap();
+        }
         let read = config(&[&from_file, &argument], &[(&variable, non_default_value(flag))]);
         for source in [format!("--{}", flag.name), variable] {
             let warning = format!("{source} has no effect: --config-file");
             assert!(warning_texts(&read).iter().any(|it| it.starts_with(&warning)), "{source}");
         }
+        std::fs::write(&file, "").unwrap();
     }
 }
 
@@ -182,7 +197,7 @@ fn cfg_01_all_backup_keys_are_used_and_an_empty_key_list_is_detected() {
     let from_file = format!("--config-file={}", file.path().display());
     let read = config(&[&from_file, &first], &[("ETCD_BACKUP_ENCRYPT_TO", key)]).backup_encoding;
     assert_eq!(read.configured.public_keys, [key, OTHER_KEY]);
-    let swallowed = config(&["--backup-to", &first], &[]).backup_encoding;
+    let swallowed = config(&["--data-dir", &first], &[]).backup_encoding;
     assert_eq!(swallowed.configured.public_keys, [OTHER_KEY]);
 }
 
@@ -216,6 +231,18 @@ fn only_coracle_flags_accept_extended_value_syntax() {
 }
 
 #[test]
+fn a_setting_that_cannot_be_intended_is_rejected() {
+    for (arguments, reason) in [
+        (&["--backup-to", "--backup-compress"][..], "--backup-to has no value"),
+        (&["--backup-to=b", "--backup-retention=-1h"], "--backup-retention is negative"),
+        (&["--compare-interval=3600ns"], "--compare-interval is only 3.6"),
+    ] {
+        let (_, text) = error(arguments, &[]);
+        assert!(text.contains(reason), "{arguments:?}: {text}");
+    }
+}
+
+#[test]
 fn a_suspicious_setting_is_accepted_with_a_warning() {
     const JOIN: &str = "--join=http://127.0.0.1:7";
     for (arguments, warning) in [
@@ -229,13 +256,10 @@ fn a_suspicious_setting_is_accepted_with_a_warning() {
         ),
         (&[JOIN, "--join-user=root: secret"], "--join-user has spaces"),
         (&[JOIN, "--join-user=root", "--join-password='secret'"], "--join-password has quotes"),
-        (&["--backup-to", "--backup-compress"], "--backup-to has no value"),
         (&["--backup-to=${FOLDER}/etcd"], "--backup-to contains an unexpanded variable"),
         (&["--backup-to=/mnt/a # nightly"], "--backup-to has a comment"),
         (&["--backup-to=/mnt/a,/mnt/b"], "--backup-to takes one destination"),
         (&["--backup-to=b", "--backup-log-bytes=0"], "--backup-log-bytes is 0"),
-        (&["--backup-to=b", "--backup-retention=-1h"], "--backup-retention is negative"),
-        (&["--compare-interval=3600ns"], "--compare-interval is only 3.6"),
     ] {
         let text = warning_texts(&config(arguments, &[])).join("\n");
         assert!(text.contains(warning) && !text.contains("secret"), "{arguments:?}: {text}");

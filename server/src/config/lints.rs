@@ -1,8 +1,9 @@
 //! Lints for Coracle-specific settings that have no effect, or probably not the intended one.
 //!
-//! Lints never prevent startup or change a value, because an earlier release accepted these
-//! settings, and the cluster may have stored the values as that release parsed them. Warnings never
-//! include a password.
+//! A setting that would silently drop a protection, or that cannot be intended, is an error. The
+//! others get a warning: templates leave values empty, one file often serves members with different
+//! features, and an odd password or backup name may be the one that is stored. No message includes
+//! a password.
 
 use std::time::Duration;
 
@@ -15,6 +16,25 @@ use super::{backup, flags};
 
 /// A shorter duration is probably a number of seconds or hours without its unit.
 const MIN_PLAUSIBLE_DURATION: Duration = Duration::from_millis(1);
+
+/// The flags whose loss silently drops a protection, each with what would be lost.
+const PROTECTIONS: [(&str, &str); 4] = [
+    ("root-password-file", "enable no authentication"),
+    ("backup-to", "make no backup"),
+    ("audit-log", "write no audit log"),
+    ("limits-file", "apply no limits"),
+];
+
+/// What a member would fail to do without the flag `name`, if it is a protection.
+pub(super) fn lost_protection(name: &str) -> Option<&'static str> {
+    PROTECTIONS.iter().find(|(flag, _)| *flag == name).map(|(_, loss)| *loss)
+}
+
+/// Whether an empty environment variable or configuration file value for the flag `name` counts as
+/// set, so that it is rejected instead of ignored.
+pub(super) fn empty_counts_as_set(name: &str) -> bool {
+    name == "join" || lost_protection(name).is_some()
+}
 
 /// Whether `flag` is Coracle-specific and single-valued, so that an empty or repeated value loses a
 /// setting.
@@ -36,23 +56,22 @@ pub(super) fn repeated_flag_warning(flag: &Flag) -> String {
     format!("--{} is given more than once, and only the last value counts{advice}", flag.name)
 }
 
-/// The warning for `--flag $UNSET --other`, where the shell has dropped the empty value, so that
-/// `--flag` consumes the next flag.
-pub(super) fn missing_value_warning(flag: &Flag, value: &str) -> Option<String> {
-    let next = flags::find(value.strip_prefix("--")?.split('=').next()?)?.name;
-    Some(format!(
-        "--{} has no value and consumes the next argument, so --{next} has no effect",
-        flag.name
-    ))
+/// Rejects `--flag $UNSET --other`, where the shell has dropped the empty value, so that `--flag`
+/// would consume the `next` argument.
+pub(super) fn check_has_value(flag: &Flag, next: &str) -> Result<(), String> {
+    let other = next.strip_prefix("--").and_then(|it| flags::find(it.split('=').next()?));
+    other.map_or(Ok(()), |other| {
+        Err(format!("--{} has no value: the next argument is the flag --{}", flag.name, other.name))
+    })
 }
 
 /// Warnings about flags and variables that are ignored in favour of the configuration file, whose
-/// content is `values`.
+/// content is `values`. Fails if a protection is lost that way.
 pub(super) fn file_override_warnings(
     values: &FlagValues,
     given: &[(&'static Flag, String)],
     environment: &[(String, String)],
-) -> Vec<String> {
+) -> Result<Vec<String>, String> {
     let mut warnings = Vec::new();
     for flag in FLAGS.iter().filter(|flag| takes_one_value(flag)) {
         let name = flag.name;
@@ -62,15 +81,52 @@ pub(super) fn file_override_warnings(
         let inherited = environment.iter().find(|(it, _)| *it == variable);
         let inherited = inherited.map(|(_, value)| (variable, value));
         for (source, value) in argument.into_iter().chain(inherited) {
-            if !["", values.get(name)].contains(&flag.trim_value(value)) {
-                warnings.push(format!(
-                    "{source} has no effect: --config-file replaces all flags and variables; set \
-                     {name} in that file"
-                ));
+            if ["", values.get(name)].contains(&flag.trim_value(value)) {
+                continue;
             }
+            let text = format!(
+                "{source} has no effect: --config-file replaces all flags and variables; set \
+                 {name} in that file"
+            );
+            if let Some(loss) = lost_protection(name).filter(|_| values.get(name).is_empty()) {
+                return Err(format!("{text}, or this member would {loss}"));
+            }
+            warnings.push(text);
         }
     }
-    warnings
+    Ok(warnings)
+}
+
+/// Rejects empty protections and implausible durations among the effective values.
+pub(super) fn check(values: &FlagValues) -> Result<(), String> {
+    for flag in FLAGS.iter().filter(|flag| flag.is_coracle_only && values.is_given(flag.name)) {
+        let (name, value) = (flag.name, values.get(flag.name));
+        if let Some(loss) = lost_protection(name).filter(|_| value.is_empty()) {
+            return Err(format!(
+                "--{name} is empty, so this member would {loss}; specify a value, or remove the \
+                 flag, {} or the key in the configuration file",
+                flags::env_variable(name)
+            ));
+        }
+        if flag.kind == FlagKind::Duration {
+            check_duration(name, value, values.duration(name))?;
+        }
+    }
+    Ok(())
+}
+
+fn check_duration(name: &str, written: &str, duration: Duration) -> Result<(), String> {
+    if written.starts_with('-') {
+        return Err(format!("--{name} is negative; specify 0 or more"));
+    }
+    if !duration.is_zero() && duration < MIN_PLAUSIBLE_DURATION {
+        return Err(format!(
+            "--{name} is only {}; in the configuration file, a number without a unit means \
+             nanoseconds",
+            go::format_duration(duration)
+        ));
+    }
+    Ok(())
 }
 
 /// The warnings about the effective values.
@@ -79,9 +135,9 @@ pub(super) fn warnings(values: &FlagValues) -> Vec<String> {
     for flag in FLAGS.iter().filter(|flag| flag.is_coracle_only && values.is_given(flag.name)) {
         let name = flag.name;
         if values.get(name).is_empty() {
-            let counts_as_given = super::join::empty_counts_as_set(name);
             warnings.extend(
-                (!counts_as_given).then(|| empty_value_warning(&format!("--{name}"), flag)),
+                (!empty_counts_as_set(name))
+                    .then(|| empty_value_warning(&format!("--{name}"), flag)),
             );
         } else if let Some(cause) = no_effect_reason(values, flag) {
             warnings.push(format!("--{name} has no effect {cause}"));
@@ -148,9 +204,6 @@ fn is_in_initial_cluster(values: &FlagValues) -> bool {
 fn suspicious_value(values: &FlagValues, flag: &Flag) -> Option<String> {
     let value = values.get(flag.name);
     let text = match flag.name {
-        _ if flag.kind == FlagKind::Duration => {
-            return suspicious_duration(value, values.duration(flag.name));
-        }
         "backup-log-bytes" if values.number(flag.name) == 0 => {
             return Some(format!("is 0, so its default {} applies", flag.default));
         }
@@ -171,18 +224,6 @@ fn suspicious_value(values: &FlagValues, flag: &Flag) -> Option<String> {
         _ => return None,
     };
     Some(text.to_owned())
-}
-
-fn suspicious_duration(written: &str, duration: Duration) -> Option<String> {
-    if written.starts_with('-') {
-        return Some("is negative, which is treated as 0".to_owned());
-    }
-    (!duration.is_zero() && duration < MIN_PLAUSIBLE_DURATION).then(|| {
-        format!(
-            "is only {}; in the configuration file, a number without a unit means nanoseconds",
-            go::format_duration(duration)
-        )
-    })
 }
 
 /// Describes suspicious characters in `password`. The caller prepends the setting's name.

@@ -134,7 +134,8 @@ pub(super) fn collect_values(
     let mut values = match path.filter(|path| !path.is_empty()) {
         Some(path) => {
             let mut values = file::read(path)?;
-            values.warn(lints::file_override_warnings(&values, &flags.flags, environment));
+            let warnings = lints::file_override_warnings(&values, &flags.flags, environment);
+            values.warn(warnings.map_err(ConfigError::verify)?);
             values
         }
         None => from_flags_and_environment(flags.flags, environment)?,
@@ -198,7 +199,7 @@ fn read_flags(arguments: &[String]) -> Result<Result<CommandLine, ParsedCommand>
         let next = arguments.peek().filter(|_| inline.is_none());
         if let (Some(flag), Some(next)) = (flag.filter(|flag| flag.is_coracle_only), next) {
             if !is_bool {
-                read.warnings.extend(lints::missing_value_warning(flag, next));
+                lints::check_has_value(flag, next).map_err(ConfigError::usage)?;
             } else if value_syntax::boolean(next).is_some() {
                 let text = format!("{}; write --{name}={next}", invalid_flag_message(next));
                 return Err(ConfigError::verify(text));
@@ -287,7 +288,7 @@ fn from_flags_and_environment(
             return Err(ConfigError::shadowed(variable));
         }
         let value = flag.trim_value(value);
-        if value.is_empty() && !super::join::empty_counts_as_set(flag.name) {
+        if value.is_empty() && !lints::empty_counts_as_set(flag.name) {
             values.warn(
                 lints::takes_one_value(flag).then(|| lints::empty_value_warning(variable, flag)),
             );

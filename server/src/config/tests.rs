@@ -114,6 +114,9 @@ fn cfg_04_numeric_flags_accept_or_cleanly_reject_extreme_values() {
         ("backup-snapshot-interval", "0s"),
         ("backup-snapshot-interval", "1ns"),
         ("backup-retention", "1ns"),
+        ("scrub-interval", "1ns"),
+        ("compare-interval", "1ns"),
+        ("former-peers-wait", "1ns"),
     ];
     assert_eq!(rejected, expected, "etcd refuses these and no others");
 }

@@ -20,7 +20,7 @@ configuration file, and what another image may accept. Risky flags that can run 
   {{- $_ = set $variables .name . -}}
 {{- end -}}
 {{- if include "coracle.hasExtraFlag" (list .Values "config-file") -}}
-  {{- include "coracle.warn" (list . "--config-file replaces all of the chart's flags, including those for TLS, the password and the backup. The file must repeat them.") -}}
+  {{- include "coracle.warn" (list . "--config-file replaces all of the chart's flags, including those for TLS, the password and the backup. The file must repeat them, and the members exit if it lacks limits-file.") -}}
 {{- end -}}
 {{- if and (include "coracle.hasExtraFlag" (list .Values "force-new-cluster")) (gt .Values.replicas 1) -}}
   {{- include "coracle.warn" (list . `with --force-new-cluster, each member that restarts becomes a separate cluster. Remove that flag, and see "Recover from a lost majority" in docs/chart.md of Coracle's manual.`) -}}
@@ -106,7 +106,7 @@ configuration file, and what another image may accept. Risky flags that can run 
 {{- else if $argument -}}
   {{- $fix := $argument.isOfChart | ternary (include "coracle.valueOfFlag" $name) "keep only one of them" -}}
   {{- fail (printf "%s conflicts with the flag --%s, so the members would exit: %s." $source $name $fix) -}}
-{{- else if and $value (hasKey $state.flags $name) -}}
+{{- else if and (or $value (has $name (list "backup-to" "root-password-file" "audit-log"))) (hasKey $state.flags $name) -}}
   {{- $_ := set $state.settings $name (dict "value" $value "source" $source) -}}
   {{- include "coracle.checkType" (list $state $name) -}}
 {{- end -}}
@@ -194,6 +194,10 @@ password.
   "log-format" (list "|json|console" "json or console")
   "join" (list ".+" "the members' client URLs, or remove it")
   "backup-encrypt-to" (list ".+" "a public key, or remove it")
+  "backup-to" (list ".+" "a destination, or remove it")
+  "root-password-file" (list ".+" "a file, or remove it")
+  "audit-log" (list ".+" "a file or stdout, or remove it")
+  "limits-file" (list ".+" "a file, or remove it")
   "auth-token" (list "simple.*|jwt.*sign-method.*" "simple, or jwt,sign-method=METHOD with a key")
   "logger" (list "zap" "zap")
   "tls-min-version" (list `|TLS1\.[23]` "TLS1.2 or TLS1.3")

@@ -83,7 +83,9 @@ fn restore_rehearsal_neither_joins_production_nor_writes_to_its_backup() -> Resu
     production.ctl(&format!("snapshot save {file}"))?;
     expect_error(restore(&format!("{file} {}", member_flags(&trial, 0))), "may be its backup")?;
     for index in [0, 1] {
-        trial.restart_with(index, "--backup-to=")?;
+        trial.members[index].kill();
+        trial.members[index].flags.retain(|flag| !flag.starts_with("--backup-to="));
+        trial.start(&[index])?;
     }
     trial.wait_for_reason(1, "n0 (")?;
     expect_error(restore_member(&trial, 1), "on n0 only")?;
