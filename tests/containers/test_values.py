@@ -191,6 +191,11 @@ FATAL = {
     f"{BACKUP}encryptTo: [{AGE_KEY[:-1]}]\n  identitySecret: age": "incomplete",
     "limits: {rules: [{address: '1:2:3'}]}": "not an address",
     "limits: {rules: [{address: '::ffff:192.0.2.1'}]}": "without ::ffff:",
+    "limits: {rules: [{address: 0.0.0.0}]}": "for all addresses",
+    "limits: {rules: [{certificate: a}]}": "tls.clientCertAuth",
+    "limits: {rules: [{certificate: CN=a}]}\ntls: {secret: a}": "exact common name",
+    "limits: {rules: [{address: '*'}, {user: root}]}": "rule 1 matches first",
+    "limits: {rules: [{user: a}, {user: '*'}, {user: b, address: '::1'}]}": "rule 2 matches first",
     "limits: {rules: [{address: 10.0.0/8}]}": "not an address",
     "limits: {rules: [{address: 10.0.0.0/33}]}": "not an address",
 }
@@ -221,6 +226,8 @@ UNUSUAL = [
     "resources: {requests: {cpu: 100000u, memory: 1e9}, limits: {cpu: '1.', memory: 1G}}",
     "backup: {s3: 's3://$(backup.bucket-name)/a'}",
     "backup: {retention: 500ms}",
+    "limits: {rules: [{user: a, address: '::1'}, {user: a}, {user: '*'}, {address: '*'}]}",
+    "limits: {rules: [{user: '*'}, {certificate: '*.a'}, {certificate: '*'}]}\ntls: {secret: a}",
     "affinity: {podAntiAffinity: {}, comment: a}",
 ]
 # Values with which the pods can run only in some setups, and a part of their warning.

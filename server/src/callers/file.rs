@@ -25,13 +25,8 @@ pub(crate) struct LimitsFile {
     state: Mutex<FileState>,
 }
 
-struct LoadedRules {
-    rules: Vec<Arc<Rule>>,
-    unused_rules: Vec<String>,
-}
-
 struct FileState {
-    loaded: LoadedRules,
+    rules: Vec<Arc<Rule>>,
     /// The warnings from the last call of [`LimitsFile::log_unknown_user_warnings`], so that each
     /// is logged only once.
     logged_user_warnings: Vec<String>,
@@ -45,9 +40,9 @@ impl LimitsFile {
         let mut urls = config.listen_client_urls.iter().chain(&config.listen_client_http_urls);
         let has_certificates = config.tls.client.client_cert_auth && urls.any(|url| url.secure);
         let last_read = read(path);
-        let loaded = parse(path, &last_read, has_certificates)?;
+        let rules = parse(path, &last_read, has_certificates)?;
         let state = FileState {
-            loaded,
+            rules,
             logged_user_warnings: Vec::new(),
             error: None,
             last_read,
@@ -57,7 +52,7 @@ impl LimitsFile {
     }
 
     pub(super) fn rules(&self) -> Vec<Arc<Rule>> {
-        self.state.lock().loaded.rules.clone()
+        self.state.lock().rules.clone()
     }
 
     pub(super) fn is_valid(&self) -> bool {
@@ -65,12 +60,12 @@ impl LimitsFile {
     }
 
     pub(super) fn status(&self, member: Option<&Node>) -> console::LimitsFile {
-        let without_users = member.map(|it| self.unknown_user_warnings(it)).unwrap_or_default();
+        let unused_rules = member.map(|it| self.unknown_user_warnings(it)).unwrap_or_default();
         let state = self.state.lock();
         console::LimitsFile {
-            rules: state.loaded.rules.len() as u64,
+            rules: state.rules.len() as u64,
             error: state.error.clone(),
-            unused_rules: [state.loaded.unused_rules.clone(), without_users].concat(),
+            unused_rules,
         }
     }
 
@@ -85,7 +80,8 @@ impl LimitsFile {
         let found = self.unknown_user_warnings(member);
         let logged = std::mem::replace(&mut self.state.lock().logged_user_warnings, found.clone());
         for problem in found.iter().filter(|problem| !logged.contains(problem)) {
-            log_unused_rule(&self.path, problem);
+            let path = self.path.display();
+            tracing::warn!(%path, problem, "a rule of the limits file has no effect");
         }
     }
 
@@ -109,7 +105,7 @@ impl LimitsFile {
             tracing::warn!(error, "refused the limits file; the last good limits stay");
         });
         let mut state = self.state.lock();
-        state.error = parsed.map(|loaded| state.loaded = loaded).err();
+        state.error = parsed.map(|rules| state.rules = rules).err();
         state.error.is_none()
     }
 }
@@ -128,15 +124,13 @@ fn parse(
     path: &Path,
     content: &FileContent,
     has_certificates: bool,
-) -> Result<LoadedRules, String> {
-    let rules = content.clone().and_then(|text| rules::parse(&text));
-    let rules = rules.map_err(|cause| format!("{}: {cause}", path.display()))?;
+) -> Result<Vec<Arc<Rule>>, String> {
+    let invalid = |cause: String| format!("{}: {cause}", path.display());
+    let rules = content.clone().and_then(|text| rules::parse(&text)).map_err(invalid)?;
+    let unmatchable = unused_rules::unmatchable_rules(&rules, has_certificates);
+    if !unmatchable.is_empty() {
+        return Err(invalid(unmatchable.join(" ")));
+    }
     tracing::info!(path = %path.display(), rules = rules.len(), "loaded the limits file");
-    let unused_rules = unused_rules::static_warnings(&rules, has_certificates);
-    unused_rules.iter().for_each(|problem| log_unused_rule(path, problem));
-    Ok(LoadedRules { rules, unused_rules })
-}
-
-fn log_unused_rule(path: &Path, problem: &str) {
-    tracing::warn!(path = %path.display(), problem, "a rule of the limits file has no effect");
+    Ok(rules)
 }

@@ -87,15 +87,15 @@ fn a_rule_shadowed_by_earlier_rules_is_reported() {
         ("{user: a, address: '::1'}", "{user: a}", false),
     ] {
         let found =
-            unused_rules::static_warnings(&parse_rules(&format!("{earlier}, {last}")), true);
+            unused_rules::unmatchable_rules(&parse_rules(&format!("{earlier}, {last}")), true);
         assert_eq!(found.len(), usize::from(is_reported), "{earlier}, {last}: {found:?}");
     }
     let found =
-        unused_rules::static_warnings(&parse_rules("{user: a}, {user: '*'}, {user: b}"), true);
+        unused_rules::unmatchable_rules(&parse_rules("{user: a}, {user: '*'}, {user: b}"), true);
     assert!(found[0].starts_with("No caller matches rule 3 (user b): "), "{found:?}");
     assert!(found[0].contains("rule 2 (user *)"), "{found:?}");
     assert_eq!(
-        unused_rules::static_warnings(&parse_rules(&"{user: a},".repeat(10_000)), true).len(),
+        unused_rules::unmatchable_rules(&parse_rules(&"{user: a},".repeat(10_000)), true).len(),
         10
     );
 }
@@ -103,7 +103,7 @@ fn a_rule_shadowed_by_earlier_rules_is_reported() {
 #[test]
 fn a_rule_with_an_unmatchable_selector_is_reported() {
     let by_content = |rule, has_certificates| {
-        unused_rules::static_warnings(&parse_rules(rule), has_certificates)
+        unused_rules::unmatchable_rules(&parse_rules(rule), has_certificates)
     };
     assert!(by_content("{address: 0.0.0.0}", true)[0].contains("for all addresses"));
     assert!(by_content("{certificate: c}", false)[0].contains("--client-cert-auth"));

@@ -104,7 +104,7 @@ fn the_example_in_the_manual_is_valid() {
     let example = page.split("```").find_map(|block| block.strip_prefix("yaml")).unwrap();
     let rules = rules::parse(example).unwrap();
     assert_eq!(rules.len(), 3);
-    assert!(unused_rules::static_warnings(&rules, false).is_empty());
+    assert!(unused_rules::unmatchable_rules(&rules, false).is_empty());
 }
 
 #[tokio::test]

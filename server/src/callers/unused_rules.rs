@@ -1,7 +1,7 @@
 //! Finds the rules of `--limits-file` that apply to no caller, and says why.
 //!
-//! A file with such rules is still loaded: rejecting it would prevent a member from starting with a
-//! file that an earlier release accepted.
+//! A rule that can never match makes the file invalid, because its limits would silently not apply.
+//! A rule for an unknown user only gets a warning, because the user may be added later.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,9 +15,9 @@ use super::short_name;
 /// each of the member's status reports.
 const MAX_WARNINGS: usize = 10;
 
-/// Warnings about rules that cannot match until the file or the flags change. `has_certificates` is
+/// Describes the rules that cannot match until the file or the flags change. `has_certificates` is
 /// whether the member reads names from its clients' certificates.
-pub(super) fn static_warnings(rules: &[Arc<Rule>], has_certificates: bool) -> Vec<String> {
+pub(super) fn unmatchable_rules(rules: &[Arc<Rule>], has_certificates: bool) -> Vec<String> {
     let mut coverage = Coverage::default();
     warnings(rules, |index, rule| {
         let earlier = coverage.shadowing_rule(rule);

@@ -107,12 +107,26 @@ async fn a_rate_limit_rejects_writes_but_allows_keep_alive_and_unlock() -> Resul
 }
 
 #[test]
-fn an_unmatched_rule_is_loaded_and_reported_until_it_matches() -> Result<()> {
+fn a_rule_that_can_never_match_is_rejected() -> Result<()> {
     let file = tempfile::NamedTempFile::new()?;
-    fs::write(&file, "limits: [{user: ann, leases: 1}, {address: '*'}, {address: '::1'}]")?;
+    fs::write(&file, "limits: [{address: '*'}]")?;
+    let flag = format!("--limits-file={}", file.path().display());
+    let mut cluster = Cluster::start_with(ServerKind::Coracle, 1, &[&flag])?;
+    cluster.stop(0)?;
+    fs::write(&file, "limits: [{address: '*'}, {address: '::1'}]")?;
+    cluster.restart(0)?;
+    assert_eq!(cluster.wait_for_exit(0)?.code(), Some(1));
+    let log = cluster.log(0);
+    assert!(log.contains("cannot use --limits-file") && log.contains("matches rule 2"), "{log}");
+    Ok(())
+}
+
+#[test]
+fn a_rule_for_an_unknown_user_is_loaded_and_reported_until_it_matches() -> Result<()> {
+    let file = tempfile::NamedTempFile::new()?;
+    fs::write(&file, "limits: [{user: ann, leases: 1}, {user: eve, leases: 1}]")?;
     let flag = format!("--limits-file={}", file.path().display());
     let cluster = Cluster::start_with(ServerKind::Coracle, 1, &[&flag, "--bcrypt-cost=4"])?;
-    assert!(cluster.log(0).contains("No caller matches rule 3"));
     let ctl = |lines| crate::backup::ctl(&cluster, lines);
     let diagnosis = |login: &[&str]| {
         let mut command = commands::coracle_ctl()?;
@@ -121,7 +135,7 @@ fn an_unmatched_rule_is_loaded_and_reported_until_it_matches() -> Result<()> {
     };
     let text = diagnosis(&[])?;
     assert!(
-        text.contains("authentication is disabled") && text.contains("matches rule 3"),
+        text.contains("authentication is disabled") && text.contains("matches rule 2"),
         "{text}"
     );
     ctl("user add root:r; user grant-role root root; user add bob:b; auth enable")?;
@@ -133,7 +147,7 @@ fn an_unmatched_rule_is_loaded_and_reported_until_it_matches() -> Result<()> {
     );
     ctl("--user=root:r user add ann:a")?;
     let text = diagnosis(&["--user=root:r"])?;
-    assert!(!text.contains("matches rule 1") && text.contains("matches rule 3"), "{text}");
+    assert!(!text.contains("matches rule 1") && text.contains("matches rule 2"), "{text}");
     Ok(())
 }
 

@@ -36,6 +36,7 @@ release has left. `lookup` finds nothing under `helm template`.
     {{- fail (printf "The members reject %s in limits.rules: write the IPv4 address without ::ffff:." .address) -}}
   {{- end -}}
 {{- end -}}
+{{- include "coracle.checkRulesCanMatch" .Values -}}
 {{- with .Values.backup -}}
   {{- if and .s3 .claim -}}
     {{- fail "Set only one of backup.s3 and backup.claim." -}}
@@ -58,6 +59,32 @@ release has left. `lookup` finds nothing under `helm template`.
   {{- end -}}
   {{- if and .encryptTo .startFromBackup (not .identitySecret) -}}
     {{- fail "Starting from an encrypted backup needs the private key. Set backup.identitySecret, or backup.startFromBackup=false." -}}
+  {{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/* The members reject a rule that can never match. This finds all but those within a wider range. */}}
+{{- define "coracle.checkRulesCanMatch" -}}
+{{- $hasCertificates := or (and .tls.secret .tls.clientCertAuth) (include "coracle.hasExtraFlag" (list . "client-cert-auth")) (include "coracle.hasExtraFlag" (list . "config-file")) -}}
+{{- range $index, $rule := .limits.rules -}}
+  {{- $prefix := printf "No caller matches rule %d in limits.rules" (add1 $index) -}}
+  {{- if regexMatch `^(0\.0\.0\.0(/32)?|::(/128)?)$` ($rule.address | default "") -}}
+    {{- fail (print $prefix `: write "*" for all addresses.`) -}}
+  {{- else if and $rule.certificate (not $hasCertificates) -}}
+    {{- fail (print $prefix ": certificates need TLS and tls.clientCertAuth.") -}}
+  {{- else if regexMatch `(^|[/,])\s*CN=|.\*$|^\s|\s$` (toString ($rule.certificate | default "")) -}}
+    {{- fail (print $prefix ": write the certificate's exact common name, without CN=, patterns and spaces around it.") -}}
+  {{- end -}}
+  {{- range $earlierIndex, $earlier := slice $.limits.rules 0 $index -}}
+    {{- $isHidden := has ($earlier.address | default "*") (list "*" $rule.address) -}}
+    {{- range $field := list "user" "certificate" -}}
+      {{- with get $earlier $field -}}
+        {{- $isHidden = and $isHidden (get $rule $field) (has . (list "*" (get $rule $field))) -}}
+      {{- end -}}
+    {{- end -}}
+    {{- if $isHidden -}}
+      {{- fail (printf "%s, because rule %d matches first: move it above that rule, or merge the two." $prefix (add1 $earlierIndex)) -}}
+    {{- end -}}
   {{- end -}}
 {{- end -}}
 {{- end -}}
