@@ -109,7 +109,6 @@ DEFAULTS = [
     "tls: {clientCertAuth: null}\nbackup: {startFromBackup: null, encryptTo: null}",
     "service: {type: null}\nserviceAccount: {create: 'false'}",
     "service: {type: ''}",
-    "tls: {secret: null}\nrootPassword: {secret: null}\nbackup: {s3: null, claim: null}",
     "extraArgs:\nextraEnv:\npodLabels:\ntolerations:\naffinity:\nfullnameOverride:",
     "image: {tag: null, pullSecrets: null}\nstorage: {className: null}\nlimits: {rules: null}",
     "startFromSnapshot: 'false'\nadmissionPolicy: 'false'\nconsole: {enabled: 'false'}",
@@ -236,12 +235,6 @@ RISKY = {
     "extraEnv: [{name: ETCD_NAME, value: a}, {name: ETCD_CONFIG_FILE, value: /a}]": "--config-file",
     "extraArgs: [--force-new-cluster]": "--force-new-cluster",
     f"{BACKUP}encryptTo: ''": "not encrypted",
-    # A variable may have been unset.
-    f"{BACKUP}encryptTo:": "not encrypted",
-    "tls: {secret: null}": "TLS is disabled",
-    "rootPassword: {secret: null}": "authentication is not enabled",
-    "backup: {s3: null}": "no backup",
-    "backup: {claim: null}": "no backup",
     # A webhook injects the volume, or its mount too.
     "extraVolumeMounts: [{name: a, mountPath: /a}]\nextraArgs: [--wal-dir=/a]": "unknown volume a",
     "extraArgs: [--data-dir=/bitnami/etcd]": "not in a persistent volume",
@@ -271,6 +264,11 @@ RISKY = {
 DECISIVE = [
     ("tls.clientCertAuth", "tls: {secret: a}"),
     ("tls.clientCertAuth", "tls: {issuer: {name: ca}}"),
+    ("tls.secret", ""),
+    ("rootPassword.secret", ""),
+    ("backup.s3", ""),
+    ("backup.claim", ""),
+    ("backup.encryptTo", "backup: {claim: backups}"),
     ("tls.issuer", ""),
     ("tls.issuer.name", ""),
     ("backup.startFromBackup", "backup: {s3: 's3://bucket'}"),

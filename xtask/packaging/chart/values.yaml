@@ -1,5 +1,5 @@
 # The chart's settings. docs/chart.md in Coracle's manual has examples, and says which can change.
-# A blank key that decides TLS, the password or the backup gets a warning or an error.
+# A blank key that decides TLS, the password or the backup is an error.
 
 # The number of members: 1, 3 or 5. You can raise it later.
 replicas: 3

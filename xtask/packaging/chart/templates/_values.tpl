@@ -14,7 +14,6 @@ Any value that the schema does not require can be missing: Helm deletes one that
     {{- $_ = set $values . (get $values . | default dict) -}}
   {{- end -}}
   {{- include "coracle.checkEmptyValues" $values -}}
-  {{- include "coracle.warnOfEmptyValues" . -}}
   {{- $_ = set $values "replicas" (int $values.replicas) -}}
   {{- include "coracle.readSwitches" $values -}}
   {{- include "coracle.readTexts" $values -}}
@@ -38,6 +37,11 @@ that has run without it. A whole section that is null still means "none".
 {{- $hasTls := or .tls.secret $hasIssuer -}}
 {{- $hasBackup := or .backup.s3 .backup.claim -}}
 {{- $rules := list
+  (list (and .tls (not $hasTls)) "tls.secret" .tls.secret `a Secret's name, or to "" for no TLS`)
+  (list .rootPassword "rootPassword.secret" .rootPassword.secret `a Secret's name, or to "" for no authentication`)
+  (list (and .backup (not $hasBackup)) "backup.s3" .backup.s3 `s3://BUCKET/PREFIX, or to "" for no backup`)
+  (list (and .backup (not $hasBackup)) "backup.claim" .backup.claim `a claim's name, or to "" for no backup`)
+  (list $hasBackup "backup.encryptTo" .backup.encryptTo "a list of public keys, or to [] for no encryption")
   (list $hasTls "tls.clientCertAuth" .tls.clientCertAuth "true to require client certificates, or to false")
   (list (and .tls (not $hasTls)) "tls.issuer.name" (.tls.issuer | default dict).name `an issuer's name, or to "" for no TLS`)
   (list $hasBackup "backup.startFromBackup" .backup.startFromBackup "true to restore the backup when all volumes are lost, or to false")
@@ -49,25 +53,6 @@ that has run without it. A whole section that is null still means "none".
 {{- range $rules -}}
   {{- if and (index . 0) (kindIs "invalid" (index . 2)) -}}
     {{- fail (printf "%s is empty: set it to %s." (index . 1) (index . 3)) -}}
-  {{- end -}}
-{{- end -}}
-{{- end -}}
-
-{{/* These blank keys mean the same as their defaults, and existing values files rely on that. */}}
-{{- define "coracle.warnOfEmptyValues" -}}
-{{- with .Values -}}
-  {{- $hasTls := or .tls.secret (.tls.issuer | default dict).name -}}
-  {{- $hasBackup := or .backup.s3 .backup.claim -}}
-  {{- range list
-    (list (and .tls (not $hasTls)) "tls.secret" .tls.secret "TLS is disabled" `a Secret's name, or to ""`)
-    (list .rootPassword "rootPassword.secret" .rootPassword.secret "authentication is not enabled" `a Secret's name, or to ""`)
-    (list (and .backup (not $hasBackup)) "backup.s3" .backup.s3 "there is no backup" `s3://BUCKET/PREFIX, or to ""`)
-    (list (and .backup (not $hasBackup)) "backup.claim" .backup.claim "there is no backup" `a claim's name, or to ""`)
-    (list $hasBackup "backup.encryptTo" .backup.encryptTo "the backup is not encrypted" "a list of public keys, or to []")
-  -}}
-    {{- if and (index . 0) (kindIs "invalid" (index . 2)) -}}
-      {{- include "coracle.warn" (list $ (printf "%s is empty, so %s. Set it to %s if you intend that." (index . 1) (index . 3) (index . 4))) -}}
-    {{- end -}}
   {{- end -}}
 {{- end -}}
 {{- end -}}
