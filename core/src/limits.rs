@@ -184,6 +184,6 @@ pub const WATCH_STREAM_LAG: usize = 128;
 /// read.
 pub const WATCH_STREAM_REPLIES: usize = 128;
 
-/// How long a server may delay a commit notification to piggyback it on the next entries. tokio
+/// How long a leader may delay a commit notification to piggyback it on the next entries. tokio
 /// rounds timers up, so the actual delay is about twice as long.
 pub const COMMIT_NOTICE_DELAY: Duration = Duration::from_millis(1);

@@ -581,6 +581,7 @@ pub(crate) fn node_config(settings: &MemberSettings) -> NodeConfig {
         advertise_client_urls: vec![settings.url.clone()],
         snapshot_count: SNAPSHOT_ENTRIES,
         snapshot_catchup_entries: CATCHUP_ENTRIES,
+        keeps_log_for_lagging: false,
         backend_batch_interval: BACKEND_FLUSH_INTERVAL,
         wal: WAL_OPTIONS,
         auth_token_ttl: TOKEN_TTL,

@@ -60,16 +60,6 @@ pub struct NodeConfig {
     /// Limits the random part of election timeouts, which is 0.9 of the timeout by default. Only
     /// the laboratory sets it, to show why elections need randomness.
     pub election_jitter: Option<Duration>,
-    /// Whether a follower draws a new, shorter election timeout for each leader (rule 1 of
-    /// [`crate::raft`]). Disabled in the laboratory, whose saved runs depend on the random numbers.
-    pub redraws_election_timeout: bool,
-    /// Whether the member distinguishes slow disks, a starved process and lost large messages from
-    /// a failed leader (rules 22 to 24 of [`crate::raft`]). Disabled in the laboratory, whose saved
-    /// runs have the timing of earlier releases.
-    pub tolerates_slowness: bool,
-    /// Whether the election timeout is deferred while a vote is being synced to disk (rule 7 of
-    /// [`crate::raft`]). Disabled only to replay laboratory runs saved by 0.6.0 and earlier.
-    pub awaits_vote_sync: bool,
     /// Minimum delay before unacknowledged entries are retransmitted. Meant for a transport that
     /// loses messages only when the connection breaks, where a retransmission just queues behind
     /// the original.
@@ -83,12 +73,8 @@ pub struct NodeConfig {
     pub snapshot_catchup_entries: u64,
     /// Whether extra log is retained for a member that is down or lagging, as long as it is smaller
     /// than a snapshot and the disk has space. Disabled in the laboratory, whose lessons need
-    /// snapshots.
+    /// snapshots, and at the edge, where every stored row counts towards a limit.
     pub keeps_log_for_lagging: bool,
-    /// Whether a snapshot for a lagging member is read on the backend worker, is sent with several
-    /// chunks in flight, and is aborted once it is obsolete. Old log entries are then read on a
-    /// worker too. Disabled in the laboratory, whose saved runs depend on the timing without this.
-    pub streams_catch_up: bool,
     /// `--quota-backend-bytes`: 0 is the default quota, negative none.
     pub quota_backend_bytes: i64,
     /// `--max-txn-ops`
@@ -151,8 +137,7 @@ pub struct NodeConfig {
     pub revision_times: bool,
     /// `--backup-log-bytes`; 0 without a continuous backup.
     pub backup_log_bytes: u64,
-    /// The newest protocol that this member supports. Always [`protocol::NEWEST`], except in tests
-    /// and the laboratory.
+    /// The newest protocol that this member supports. Always [`protocol::NEWEST`], except in tests.
     pub newest_protocol: u32,
     /// `--force-new-cluster`
     pub force_new_cluster: bool,
@@ -257,8 +242,7 @@ impl NodeConfig {
     /// The receive window of a snapshot transfer: how many bytes may arrive ahead of those being
     /// written.
     pub(super) fn snapshot_window_bytes(&self) -> u64 {
-        let chunks = if self.streams_catch_up { limits::SNAPSHOT_WINDOW_CHUNKS } else { 0 };
-        chunks * self.limits.snapshot_chunk_bytes as u64
+        limits::SNAPSHOT_WINDOW_CHUNKS * self.limits.snapshot_chunk_bytes as u64
     }
 
     /// The options of this member's backend.
@@ -293,8 +277,7 @@ impl NodeConfig {
             election_timeout: Duration::from_millis(1000),
             snapshot_count: 10_000,
             snapshot_catchup_entries: 5_000,
-            keeps_log_for_lagging: false,
-            streams_catch_up: false,
+            keeps_log_for_lagging: true,
             quota_backend_bytes: 0,
             max_txn_ops: limits::MAX_TXN_OPS,
             max_request_bytes: limits::MAX_REQUEST_BYTES,
@@ -316,11 +299,8 @@ impl NodeConfig {
             fast_lease_keep_alive: true,
             warning_apply_duration: Duration::from_millis(100),
             election_jitter: None,
-            redraws_election_timeout: false,
-            tolerates_slowness: false,
-            awaits_vote_sync: true,
             min_resend_delay: Duration::ZERO,
-            commit_notice_delay: Duration::ZERO,
+            commit_notice_delay: limits::COMMIT_NOTICE_DELAY,
             lease_reads: false,
             self_healing: false,
             scrub_interval: Duration::ZERO,

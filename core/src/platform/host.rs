@@ -31,6 +31,18 @@ pub trait Platform: Any + Send + Sync {
     /// A random number, for lease and proposal IDs.
     fn random(&self) -> u64;
 
+    /// A random number that selects an election timeout from its range: 0 the shortest, and
+    /// `u64::MAX` the longest. Lessons bias it, to decide which node campaigns first.
+    fn election_random(&self) -> u64 {
+        self.random()
+    }
+
+    /// Whether an expired election timeout may start a campaign now. The laboratory holds members
+    /// back while it replays a run, so that each election has its recorded winner.
+    fn allows_campaign(&self) -> bool {
+        true
+    }
+
     /// Creates a worker that runs blocking jobs in order of submission, on a dedicated thread if
     /// the host has threads. The node requests one for the WAL and one for the backend.
     fn worker(&self, name: &str) -> Arc<dyn Worker>;

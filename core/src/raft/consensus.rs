@@ -22,7 +22,6 @@ use super::options::{ConsensusOptions, openraft_config};
 use super::storage::log::{LogStore, RaftLog};
 use super::storage::state_machine::{ApplyProgress, StateMachine};
 use super::types::{Membership, Metrics, NO_MEMBER, Payload, ProposedCommand, TypeConfig};
-use super::workarounds::preserve_seeded_elections;
 use crate::apply::{Outcome, Reply};
 use crate::sync::Mutex;
 
@@ -65,11 +64,9 @@ impl<R: AsyncRuntime> Consensus<R> {
         let context = Arc::new(Context::new(host, options, log.clone())?);
         let config = Arc::new(openraft_config(&options, &context.timeouts));
         let apply_progress = Box::new(state_machine.progress());
-        let heartbeat_millis = config.heartbeat_interval;
         let (network, log) = (NetworkFactory(context.clone()), RaftLog::<R>::new(log));
         let raft = Raft::new(local_id, config, network, log, state_machine);
         let raft = raft.await.map_err(ConsensusError::openraft)?;
-        preserve_seeded_elections::<R>(heartbeat_millis);
         let metrics = context.metrics.get_or_init(|| raft.metrics()).clone();
         context.state().recovery.start(context.now());
         let write_gate = WriteGate::default();

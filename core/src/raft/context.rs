@@ -38,9 +38,8 @@ pub struct ConsensusHost {
     pub on_removed: Arc<dyn Fn() + Send + Sync>,
     /// Called when the state cannot be read for a raft snapshot.
     pub on_corruption: Arc<dyn Fn(Fatal) + Send + Sync>,
-    /// The worker that reads the state for raft snapshots, if the member [streams
-    /// them](crate::node::NodeConfig::streams_catch_up).
-    pub snapshot_reader: Option<Arc<dyn Worker>>,
+    /// The worker that reads the state for raft snapshots.
+    pub snapshot_reader: Arc<dyn Worker>,
     pub node_metrics: Arc<NodeMetrics>,
     pub clock: Clock,
     pub trace: Trace,
@@ -89,9 +88,6 @@ impl<R: AsyncRuntime> Context<R> {
         let mut timeouts = Timeouts::new(options.heartbeat_interval, options.election_timeout)?;
         if let Some(spread) = options.election_jitter {
             timeouts = timeouts.with_spread(spread);
-        }
-        if options.tolerates_slowness {
-            timeouts = timeouts.with_slow_syncs();
         }
         let state = Mutex::new(State {
             timer: ElectionTimer::start(host.clock.now(), options.previous_lease_promise),

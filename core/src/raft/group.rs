@@ -15,7 +15,7 @@ use super::{
 };
 use crate::api::coraclepb as pb;
 use crate::backend::Restorer;
-use crate::platform::Runtime;
+use crate::platform::{Platform, Runtime};
 
 /// Returns the type-erased timers and task spawner of runtime `R`.
 pub fn runtime<R: AsyncRuntime>() -> Runtime {
@@ -90,7 +90,7 @@ raft_group! {
     // Background tasks.
     async fn follow_role(on_role: &'a (dyn Fn(Role) + Sync)) -> ();
     async fn lead(on_step_down: &'a (dyn Fn() + Sync)) -> ();
-    async fn run_election_timer(random: &'a (dyn Fn() -> u64 + Sync)) -> ();
+    async fn run_election_timer(platform: &'a dyn Platform) -> ();
     async fn compare_logs() -> ();
     async fn purge_log(
         backlog: &'a (dyn Fn() -> Option<(u64, u64)> + Sync),

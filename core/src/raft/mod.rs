@@ -45,9 +45,9 @@
 //! ## Campaigning
 //!
 //! 1. A voter campaigns after 1.1 to 2 *T* without a leader, and sooner after startup or a lost
-//!    election. In a server, it draws a new random timeout for each leader, at most 1.5 *T* with
-//!    pre-votes. openraft's timer is disabled, because its minimum election timeout is also its
-//!    timeout for vote requests.
+//!    election. It draws a new random timeout for each leader, at most 1.5 *T* with pre-votes.
+//!    openraft's timer is disabled, because its minimum election timeout is also its timeout for
+//!    vote requests.
 //! 2. A member whose log is behind another voter's always waits the full timeout. Otherwise it
 //!    would raise the term before that voter can win. Without pre-votes, the up-to-date voter
 //!    campaigns in a term above all terms in which it has rejected a vote request: openraft ignores
@@ -103,11 +103,10 @@
 //! ## Waiting no longer than the network requires
 //!
 //! 14. A leader pipelines entries without waiting for earlier responses, within limits on bytes and
-//!     messages. A message without entries refers only to an acknowledged entry. In a server, a
-//!     commit notice waits briefly to piggyback on entries, if entries closely followed the
-//!     previous notice and the member is not waiting for a write or read. In a server, a follower
-//!     also commits durable entries of the leader's term before the leader has received their
-//!     acknowledgement.
+//!     messages. A message without entries refers only to an acknowledged entry. A commit notice
+//!     waits briefly to piggyback on entries, if entries closely followed the previous notice and
+//!     the member is not waiting for a write or read. A follower also commits durable entries of
+//!     the leader's term before the leader has received their acknowledgement.
 //! 15. A read is confirmed only by responses to messages that were sent after it began. Each read
 //!     triggers its own heartbeats, so that confirmations are pipelined.
 //! 16. A follower's request for a read index carries its term. If that follower and the leader are
@@ -138,8 +137,7 @@
 //!
 //! ## Telling slow members from failed ones
 //!
-//! Replacing a slow leader helps only if its successor would be faster. The laboratory and the edge
-//! run without these rules ([`tolerates_slowness`](crate::node::NodeConfig::tolerates_slowness)).
+//! Replacing a slow leader helps only if its successor would be faster.
 //!
 //! 22. A sync may take up to 5 s + 5 *T*, longer than any request. Only after that does a follower
 //!     reject the leader's messages. Up to that limit, a stalled log counts for rule 10 only after

@@ -138,11 +138,7 @@ impl<R: AsyncRuntime> RaftNetworkFactory<TypeConfig<R>> for NetworkFactory<R> {
             self.0.state().followers.votes.get(&target).map(|reply| reply.vote_latency);
         Network {
             peer: self.0.peer(target),
-            window: SendWindow::new(
-                round_trip.unwrap_or_default(),
-                self.0.options.tolerates_slowness,
-                &self.0.timeouts,
-            ),
+            window: SendWindow::new(round_trip.unwrap_or_default(), &self.0.timeouts),
             has_rejected_tail: false,
             rejection_backoff: RejectionBackoff::default(),
             failed_transfers: 0,

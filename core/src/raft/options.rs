@@ -14,14 +14,6 @@ pub struct ConsensusOptions {
     /// Upper bound on the random part of election timeouts; see
     /// [`NodeConfig::election_jitter`](crate::node::NodeConfig::election_jitter).
     pub election_jitter: Option<Duration>,
-    /// Whether a follower draws a new, shorter election timeout for each leader (rule 1).
-    pub redraws_election_timeout: bool,
-    /// Whether to distinguish slow members from failed ones (rules 22 to 24); see
-    /// [`NodeConfig::tolerates_slowness`](crate::node::NodeConfig::tolerates_slowness).
-    pub tolerates_slowness: bool,
-    /// Whether an election timeout waits for a vote that is being synced (rule 7); see
-    /// [`NodeConfig::awaits_vote_sync`](crate::node::NodeConfig::awaits_vote_sync).
-    pub awaits_vote_sync: bool,
     /// Minimum delay before unacknowledged entries are resent; see
     /// [`NodeConfig::min_resend_delay`](crate::node::NodeConfig::min_resend_delay).
     pub min_resend_delay: Duration,

@@ -80,6 +80,9 @@ impl Timeouts {
         if election.as_millis() / 2 <= heartbeat.as_millis() {
             return Err(ConsensusError::ElectionTimeoutTooShort { heartbeat, election });
         }
+        // Tolerate any sync that is fast enough for a request to succeed: requests time out after
+        // 5 s plus two election timeouts.
+        let longest_sync = election * 5 + Duration::from_secs(5);
         let timeouts = Timeouts {
             heartbeat,
             election,
@@ -89,7 +92,8 @@ impl Timeouts {
             first_campaign_delay: election * 3 / 10,
             poll_interval: (election / 20).max(Duration::from_millis(1)),
             response: election * 2,
-            vote: election * 2,
+            // A vote takes two syncs, and may queue behind a third.
+            vote: longest_sync * 3,
             log_query_interval: election / 2,
             longest_log_veto: election * 10,
             resend: election / 4,
@@ -97,7 +101,7 @@ impl Timeouts {
             quorum_loss: election * 2,
             log_stall: election * 2,
             hung_disk: election * 5,
-            longest_sync: election * 5,
+            longest_sync,
             openraft_lease: election * 12,
             snapshot_idle_timeout: election * 120,
             congestion: election / 2,
@@ -119,15 +123,6 @@ impl Timeouts {
         }
         // A coarser poll interval would round narrow timeouts to the same value.
         self.poll_interval = Duration::from_millis(1);
-        self
-    }
-
-    /// Tolerates any sync that is fast enough for a request to succeed: requests time out after 5 s
-    /// plus two election timeouts.
-    pub(super) fn with_slow_syncs(mut self) -> Timeouts {
-        self.longest_sync += Duration::from_secs(5);
-        // A vote takes two syncs, and may queue behind a third.
-        self.vote = self.longest_sync * 3;
         self
     }
 
@@ -161,7 +156,7 @@ impl Timeouts {
     /// etcd's defaults: heartbeats every 100 ms, and an election timeout of a second.
     #[cfg(test)]
     pub(super) fn etcd_defaults() -> Timeouts {
-        Timeouts::new(Duration::from_millis(100), Duration::from_secs(1)).unwrap().with_slow_syncs()
+        Timeouts::new(Duration::from_millis(100), Duration::from_secs(1)).unwrap()
     }
 }
 

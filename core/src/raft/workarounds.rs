@@ -6,28 +6,14 @@
 #[cfg(test)]
 mod tests;
 
-use std::time::Duration;
-
 use openraft::errors::RaftError;
 use openraft::raft::{TransferLeaderRequest, VoteRequest, VoteResponse};
 use openraft::{AsyncRuntime, LinearizerOption};
-use rand::RngExt;
 
 use super::network::Peer;
 use super::replication::append::AppendMessage;
 use super::types::{CommittedLeaderId, LogId, NO_MEMBER, TypeConfig, Vote};
 use super::{Consensus, PeerError, ProposeError};
-
-/// Draws and discards a random duration at startup, as an older openraft version did for a timer
-/// that it has since removed.
-///
-/// openraft and the election timer share one random sequence. Without this draw, each laboratory
-/// seed would elect different leaders, which would break the links, lessons and homework that refer
-/// to nodes by number. The range determines how many random numbers the draw consumes.
-pub(super) fn preserve_seeded_elections<R: AsyncRuntime>(openraft_heartbeat_millis: u64) {
-    let period = Duration::from_millis((openraft_heartbeat_millis.saturating_mul(13) / 64).max(1));
-    R::thread_rng().random_range(period..period * 2);
-}
 
 impl<R: AsyncRuntime> Consensus<R> {
     /// Handles a vote request by plain Raft rules, bypassing openraft's leader lease.

@@ -149,9 +149,6 @@ impl SnapshotReceiver {
         from: u64,
         chunk: pb::SnapshotChunk,
     ) -> Result<pb::Vote, PeerError> {
-        if self.window_bytes == 0 {
-            return self.receive_chunk(from, chunk).await;
-        }
         // With pipelined chunks, one is almost always being written. The write must outlive its
         // request, or every broken connection would abort the transfer.
         let (sender, taken) = oneshot::channel();
@@ -292,13 +289,12 @@ impl SnapshotReceiver {
             self.worker.submit(Box::new(move || drop(former)));
             return Ok(ChunkAction::Write(None, now));
         };
-        let has_window = self.window_bytes > 0;
-        if (chunk.again || has_window) && transfer.offset == chunk.offset {
+        if transfer.offset == chunk.offset {
             return transfer
                 .duplicate_response(chunk, disk_operations, now)
                 .map(ChunkAction::Respond);
         }
-        if has_window && !chunk.done {
+        if !chunk.done {
             // A retransmission of a chunk whose response was lost; later chunks have been written
             // since.
             if chunk.offset < transfer.offset {

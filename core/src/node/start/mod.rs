@@ -100,7 +100,7 @@ impl Node {
             identity: bootstrap.identity,
             on_removed: stop_on_removal(stop),
             on_corruption: Arc::new(move |fatal| _ = reported.report(fatal)),
-            snapshot_reader: config.streams_catch_up.then(|| shared.worker.clone()),
+            snapshot_reader: shared.worker.clone(),
             node_metrics: shared.metrics.clone(),
             clock: shared.clock.clone(),
             trace: platform.trace(),
@@ -416,7 +416,7 @@ async fn open_log<R: AsyncRuntime>(
     let host = LogHost {
         disk: platform.disk(),
         worker: platform.worker("wal"),
-        reader: config.streams_catch_up.then(|| platform.worker("wal-reader")),
+        reader: Some(platform.worker("wal-reader")),
         clock: shared.clock.clone(),
         on_fatal: shared.on_fatal.clone(),
         trace: platform.trace(),
@@ -429,7 +429,6 @@ async fn open_log<R: AsyncRuntime>(
         cache_bytes,
         is_only_member: members.list().len() == 1,
         keeps_page_cache: config.backup_log_bytes > 0,
-        defers_committed_votes: config.tolerates_slowness,
         ..LogOptions::default()
     };
     // kubeadm restores by copying a backup over the data directory. That replaces the log, but
@@ -494,9 +493,6 @@ fn consensus_options(
         heartbeat_interval: config.heartbeat_interval,
         election_timeout: config.election_timeout,
         election_jitter: config.election_jitter,
-        redraws_election_timeout: config.redraws_election_timeout,
-        tolerates_slowness: config.tolerates_slowness,
-        awaits_vote_sync: config.awaits_vote_sync,
         min_resend_delay: config.min_resend_delay,
         commit_notice_delay: config.commit_notice_delay,
         snapshot_count: config.snapshot_count,

@@ -15,8 +15,7 @@ use crate::node::task::membership::MembershipReconciler;
 use crate::node::task::protocol::ProtocolUpgrader;
 use crate::node::task::tokens::TokenExpirer;
 
-/// Starts all tasks on the calling runtime. Their order is part of the behaviour: on the step
-/// executor it decides which task runs first, and so the outcome of a run with a saved seed.
+/// Starts all tasks on the calling runtime.
 pub(super) fn spawn_all(node: &Node) {
     let Node { handles, request_path, .. } = node;
     let spawner = &handles.spawner;
@@ -29,9 +28,7 @@ pub(super) fn spawn_all(node: &Node) {
         &request_path.leader_link,
     );
     spawner.spawn(link_checker.clone().run());
-    if handles.config.tolerates_slowness {
-        spawner.spawn(link_checker.check_large_requests());
-    }
+    spawner.spawn(link_checker.check_large_requests());
     spawner.spawn(node.lease_expirer.clone().run());
     spawner.spawn(BackendFlusher::new(handles, &node.snapshot_receiver).run());
     spawner.spawn(node.compactor.clone().run());
@@ -62,10 +59,7 @@ fn spawn_raft(node: &Node) {
     let (platform, backup) = (node.handles.platform.clone(), node.backup.clone());
     spawner
         .spawn_on(consensus, |it| async move { it.lead(&|| roles.update_role(it.role())).await });
-    spawner.spawn_on(
-        consensus,
-        |it| async move { it.run_election_timer(&|| platform.random()).await },
-    );
+    spawner.spawn_on(consensus, |it| async move { it.run_election_timer(&*platform).await });
     spawner.spawn_on(consensus, |it| async move { it.compare_logs().await });
     let log_space = LogSpaceGauge::new(&node.handles);
     spawner.spawn_on(consensus, |it| async move {

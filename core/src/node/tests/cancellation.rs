@@ -64,15 +64,6 @@ fn a_stalled_snapshot_transfer_is_removed() {
 }
 
 #[test]
-fn a_transfer_is_aborted_if_its_connection_breaks_during_a_chunk_write() {
-    let cluster = Cluster::with_config(1, |config| config.streams_catch_up = false);
-    cluster.slow_down(1, "backend", Duration::from_millis(100));
-    begin_transfer(&cluster, 1, Duration::from_millis(10));
-    cluster.run(Duration::from_secs(1));
-    assert_eq!(snapshot_transfer_state(&cluster, 1), (false, 0));
-}
-
-#[test]
 fn a_streamed_transfer_outlives_a_broken_connection_until_it_times_out() {
     let cluster = Cluster::with_config(1, |config| {
         config.heartbeat_interval = Duration::from_millis(500);

@@ -282,19 +282,6 @@ fn a_congested_link_gets_one_chunk_at_a_time() {
 }
 
 #[test]
-fn receiver_without_a_flow_control_window_gets_one_chunk_at_a_time() {
-    let mut outage = Outage::begin(short_log, None, OfflineRole::Follower);
-    outage.write(60, 100);
-    outage.cluster.config_hook = |config| {
-        short_log(config);
-        config.streams_catch_up = false;
-    };
-    let chunks = outage.resume(|_| Duration::from_millis(5));
-    outage.await_catch_up();
-    assert_eq!(chunks.lock().max_in_flight, 1);
-}
-
-#[test]
 fn a_transfer_is_aborted_when_the_entries_after_its_snapshot_are_purged() {
     let with_small_quota = |config: &mut NodeConfig| {
         short_log(config);

@@ -64,8 +64,6 @@ struct TestEnvironment {
     delay: Mutex<Duration>,
     /// The duration of each job, by node and worker name.
     job_durations: Mutex<BTreeMap<(Tag, String), Duration>>,
-    /// How many random numbers each node has taken from its platform.
-    random_draws: Mutex<BTreeMap<Tag, usize>>,
     /// The releases that nodes report instead of their real one.
     releases: Mutex<BTreeMap<Tag, Option<&'static str>>>,
     /// How many `Members` responses each node has sent.
@@ -127,7 +125,6 @@ impl Platform for TestPlatform {
     }
 
     fn random(&self) -> u64 {
-        *self.env.random_draws.lock().entry(self.tag).or_default() += 1;
         self.executor.enter(self.tag, || self.executor.random())
     }
 
@@ -310,8 +307,8 @@ impl Cluster {
             wal: crate::wal::WalOptions { segment_bytes: 1 << 20, preallocate_bytes: 1 << 16 },
             backend_cache_bytes: 1 << 20,
             client_cert_auth: true,
-            tolerates_slowness: true,
-            streams_catch_up: true,
+            // As with `--snapshot-catchup-entries`, so that a short outage needs a snapshot.
+            keeps_log_for_lagging: false,
             ..NodeConfig::single(&format!("n{tag}"), &url(tag))
         };
         if self.added_members.contains(&tag) {
@@ -391,16 +388,6 @@ impl Cluster {
     /// Makes each later job of `worker` on member `tag` take `duration`.
     pub(crate) fn slow_down(&self, tag: Tag, worker: &str, duration: Duration) {
         self.env.job_durations.lock().insert((tag, worker.to_owned()), duration);
-    }
-
-    /// How many random numbers openraft has drawn on member `tag`. openraft and the node share one
-    /// random sequence, which `seed` determines.
-    pub(crate) fn openraft_random_draws(&self, tag: Tag, seed: u64) -> usize {
-        let next = self.executor.enter(tag, || self.executor.random());
-        let again = Executor::new(seed);
-        let mut sequence = (0..10_000).map(|_| again.enter(tag, || again.random()));
-        let all = sequence.position(|number| number == next).expect("the same sequence");
-        all - self.env.random_draws.lock().get(&tag).copied().unwrap_or_default()
     }
 
     /// From now on, drops the messages for which `should_drop` is true.

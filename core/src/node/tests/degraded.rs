@@ -284,41 +284,31 @@ fn leader_is_kept_if_a_successor_would_also_lose_large_requests() {
 fn a_timeout_during_the_sync_of_a_vote_starts_no_campaign() {
     fn without_pre_vote(config: &mut NodeConfig) {
         etcd_default_timing(config);
-        (config.pre_vote, config.tolerates_slowness) = (false, false);
+        config.pre_vote = false;
     }
-    let terms_after_vote = |adjust: fn(&mut NodeConfig)| {
-        let cluster = Cluster::seeded(1, 3, adjust);
-        cluster.run(SECOND * 3);
-        let voter = cluster.others(cluster.leader())[0];
-        let (raft, others) =
-            (cluster.nodes[&voter].handles.consensus.clone(), cluster.others(voter));
-        let (term, node_id) = (term(&cluster) + 1, cluster.nodes[&others[0]].info().member_id);
-        cluster.partition(&[voter], &others);
-        // A heartbeat that arrives together with the vote request would take precedence over it.
-        cluster.run(SECOND / 10);
-        // The fsync outlasts any election timeout.
-        cluster.slow_down(voter, "wal", SECOND * 3);
-        let request = VoteRequest {
-            vote: Some(Vote { term, node_id, committed: false }),
-            last_log_id: Some(LogId { term: term - 1, index: 1_000, ..LogId::default() }),
-            leadership_transfer: true,
-            leader_ended: false,
-        };
-        let response = cluster.spawn_on(voter, async move { raft.vote(request).await });
-        cluster.run(SECOND / 10);
-        cluster.slow_down(voter, "wal", Duration::ZERO);
-        assert!(cluster.wait(response).unwrap().granted);
-        cluster.run(SECOND);
-        let own_term = || cluster.nodes[&voter].info().term;
-        let soon = own_term() - term;
-        cluster.run(SECOND * 5);
-        assert!(own_term() > term, "the restarted timer expires");
-        soon
+    let cluster = Cluster::seeded(1, 3, without_pre_vote);
+    cluster.run(SECOND * 3);
+    let voter = cluster.others(cluster.leader())[0];
+    let (raft, others) = (cluster.nodes[&voter].handles.consensus.clone(), cluster.others(voter));
+    let (term, node_id) = (term(&cluster) + 1, cluster.nodes[&others[0]].info().member_id);
+    cluster.partition(&[voter], &others);
+    // A heartbeat that arrives together with the vote request would take precedence over it.
+    cluster.run(SECOND / 10);
+    // The fsync outlasts any election timeout.
+    cluster.slow_down(voter, "wal", SECOND * 3);
+    let request = VoteRequest {
+        vote: Some(Vote { term, node_id, committed: false }),
+        last_log_id: Some(LogId { term: term - 1, index: 1_000, ..LogId::default() }),
+        leadership_transfer: true,
+        leader_ended: false,
     };
-    assert_eq!(terms_after_vote(without_pre_vote), 0);
-    let as_released = |config: &mut NodeConfig| {
-        without_pre_vote(config);
-        config.awaits_vote_sync = false;
-    };
-    assert!(terms_after_vote(as_released) > 0);
+    let response = cluster.spawn_on(voter, async move { raft.vote(request).await });
+    cluster.run(SECOND / 10);
+    cluster.slow_down(voter, "wal", Duration::ZERO);
+    assert!(cluster.wait(response).unwrap().granted);
+    cluster.run(SECOND);
+    let own_term = || cluster.nodes[&voter].info().term;
+    assert_eq!(own_term(), term);
+    cluster.run(SECOND * 5);
+    assert!(own_term() > term, "the restarted timer expires");
 }

@@ -88,7 +88,7 @@ fn restarted_lagging_members_do_not_block_an_election() {
 #[test]
 fn crashed_leader_is_replaced_soon_after_the_election_timeout() {
     let mut pauses = Vec::new();
-    let mut cluster = Cluster::with_config(3, |config| config.redraws_election_timeout = true);
+    let mut cluster = Cluster::new(3);
     for _ in 0..25 {
         cluster.run(Duration::from_millis(500));
         let leader = cluster.wait_for_leader();
@@ -108,7 +108,7 @@ fn crashed_leader_is_replaced_soon_after_the_election_timeout() {
 #[test]
 fn failover_is_fast_if_the_leader_fails_right_after_its_election() {
     for seed in 1..=10 {
-        let mut cluster = Cluster::seeded(seed, 5, |config| config.redraws_election_timeout = true);
+        let mut cluster = Cluster::seeded(seed, 5, |_| ());
         cluster.run(Duration::from_millis(500));
         cluster.kill(cluster.wait_for_leader());
         let leader = cluster.wait_for_leader();

@@ -31,23 +31,3 @@ fn w_06_no_member_reports_a_leader_without_a_quorum() {
         named[0] != 0 && named.iter().all(|leader| *leader == named[0])
     });
 }
-
-/// A node's random numbers decide when it campaigns, and openraft draws from the same sequence. If
-/// an openraft update draws more or fewer numbers, every seed produces different elections: runs
-/// that the laboratory saved with the previous release replay differently, and lessons must be
-/// played again. `preserve_seeded_elections` repeats a draw that openraft no longer makes.
-#[test]
-fn openraft_draws_as_many_random_numbers_as_before() {
-    let mut cluster = Cluster::seeded(1, 3, |_| ());
-    let first = cluster.leader();
-    let followers = cluster.others(first);
-    cluster.kill(first);
-    cluster.run_until("another leader", |nodes| {
-        nodes.values().any(|node| node.handles.leader_state.role().is_leader)
-    });
-    let second = cluster.leader();
-    let drawn = |member: &Tag| (*member == second, cluster.openraft_random_draws(*member, 1));
-    let mut drawn: Vec<_> = followers.iter().map(drawn).collect();
-    drawn.sort_unstable();
-    assert_eq!(drawn, [(false, 5), (true, 5)]);
-}

@@ -131,8 +131,8 @@ fn a_leader_serves_over_round_trips_of_several_election_timeouts() {
 fn count_catch_up_snapshots(value: &'static str) -> u64 {
     let mut cluster = Cluster::with_config(3, |config| {
         (config.snapshot_count, config.snapshot_catchup_entries) = (20, 5);
-        // One small chunk per round trip makes the transfer slow.
-        (config.limits.snapshot_chunk_bytes, config.streams_catch_up) = (100, false);
+        // Small chunks make the transfer slow.
+        config.limits.snapshot_chunk_bytes = 4;
         config.quota_backend_bytes = 1 << 20;
     });
     cluster.run(SECOND);

@@ -14,6 +14,7 @@ use super::timer::{Failover, NextCampaign};
 use crate::api::coraclepb as pb;
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::peer_response::Response;
+use crate::platform::Platform;
 use crate::raft::Consensus;
 use crate::raft::network::{Peer, RpcResult, unexpected_response};
 use crate::raft::replication::followers::VoterInfo;
@@ -30,9 +31,8 @@ enum TimerOutcome {
 }
 
 impl<R: AsyncRuntime> Consensus<R> {
-    /// Campaigns whenever this voter does not hear from a leader, until Raft stops. `random`
-    /// randomizes the election timeouts.
-    pub async fn run_election_timer(&self, random: &(dyn Fn() -> u64 + Sync)) {
+    /// Campaigns whenever this voter does not hear from a leader, until Raft stops.
+    pub async fn run_election_timer(&self, platform: &dyn Platform) {
         let (context, options) = (&self.context, self.context.options);
         let mut next = NextCampaign::after_start(
             options.pre_vote,
@@ -40,11 +40,11 @@ impl<R: AsyncRuntime> Consensus<R> {
             &context.timeouts,
         );
         loop {
-            if next != NextCampaign::Immediately {
-                let wait = next.random_timeout(random(), &context.timeouts);
+            if next != NextCampaign::Immediately || !platform.allows_campaign() {
+                let wait = next.random_timeout(platform.election_random(), &context.timeouts);
                 let millis = wait.as_millis() as u64;
                 context.host.trace.emit(|| Event::ElectionTimeout { millis });
-                match self.wait_for_election_timeout(wait, next, random).await {
+                match self.wait_for_election_timeout(wait, next, platform).await {
                     TimerOutcome::Expired => {}
                     TimerOutcome::LeaderHeard => {
                         next = NextCampaign::AfterSilence;
@@ -54,7 +54,7 @@ impl<R: AsyncRuntime> Consensus<R> {
                 }
             }
             let is_failover = context.state().timer.is_failing_over();
-            let Some(outcome) = self.campaign(random).await else { return };
+            let Some(outcome) = self.campaign(platform).await else { return };
             let mut state = context.state();
             state.timer.futile_campaigns += u32::from(state.ballot.lacks_entries());
             state.ballot = Ballot::default();
@@ -90,11 +90,12 @@ impl<R: AsyncRuntime> Consensus<R> {
         &self,
         wait: Duration,
         next: NextCampaign,
-        random: &(dyn Fn() -> u64 + Sync),
+        platform: &dyn Platform,
     ) -> TimerOutcome {
         let (context, mut roles) = (&self.context, self.watch_role());
         let mut leader_exited = self.leader_exited.lock().subscribe();
         let begun = context.state().timer.reset_at;
+        let is_ready = || context.knows_other_logs() && platform.allows_campaign();
         let (mut drawn_for_term, mut leader_wait) = (None, None);
         loop {
             let (may_campaign, leads) = {
@@ -115,7 +116,7 @@ impl<R: AsyncRuntime> Consensus<R> {
             let failover = context.state().timer.failover();
             if let Some(Failover::Replacing(leader)) = failover {
                 self.wait_for_failover_slot(leader).await;
-                if context.knows_other_logs() && context.state().timer.is_failing_over() {
+                if is_ready() && context.state().timer.is_failing_over() {
                     return TimerOutcome::Expired;
                 }
             }
@@ -129,49 +130,40 @@ impl<R: AsyncRuntime> Consensus<R> {
             // Draw a new random timeout for each leader; otherwise members that lost an election
             // would keep their long timeouts.
             let term = timer.leader_term_since(begun);
-            if context.options.redraws_election_timeout && term != drawn_for_term {
+            if term != drawn_for_term {
                 drawn_for_term = term;
                 let next = NextCampaign::after_leader_contact(context.options.pre_vote);
-                leader_wait = term.map(|_| next.random_timeout(random(), &context.timeouts));
+                leader_wait = term
+                    .map(|_| next.random_timeout(platform.election_random(), &context.timeouts));
             }
             let wait = leader_wait.unwrap_or(wait);
             let deadline = timer.deadline(wait).max(self.deadline_after_vote(wait));
             let remaining = deadline.saturating_sub(context.now());
-            if remaining.is_zero() && context.knows_other_logs() {
+            if remaining.is_zero() && is_ready() {
                 return TimerOutcome::Expired;
             }
             let sleep = self.next_sleep(remaining);
             let latest = context.now() + sleep + context.timeouts.heartbeat;
             // The loop checks whether the timer or the leader's exit ended the wait.
             let _ = R::timeout(sleep, leader_exited.changed()).await;
-            if context.options.tolerates_slowness {
-                let now = context.now();
-                context.state().timer.record_pause(now.saturating_sub(latest), now);
-            }
+            let now = context.now();
+            context.state().timer.record_pause(now.saturating_sub(latest), now);
         }
     }
 
     /// How long to sleep before the timer is checked again.
     fn next_sleep(&self, remaining: Duration) -> Duration {
-        let (options, timeouts) = (&self.context.options, &self.context.timeouts);
-        if options.tolerates_slowness && !remaining.is_zero() {
+        let timeouts = &self.context.timeouts;
+        match remaining.is_zero() {
+            true => timeouts.poll_interval,
             // A pause of this process is detected only if it outlasts the sleep (rule 23).
-            remaining.min(timeouts.resend)
-        } else if options.redraws_election_timeout {
-            // A new leader does not interrupt the sleep, and the timeout drawn for it may be
-            // shorter.
-            remaining.clamp(timeouts.poll_interval, timeouts.election)
-        } else {
-            remaining.max(timeouts.poll_interval)
+            false => remaining.min(timeouts.resend),
         }
     }
 
     /// The earliest time to campaign after this member's last vote write (rule 22).
     fn deadline_after_vote(&self, wait: Duration) -> Duration {
         let context = &self.context;
-        if !context.options.tolerates_slowness {
-            return Duration::ZERO;
-        }
         let write = context.log.vote_write();
         context.state().timer.deadline_after_vote(write, wait, &context.timeouts)
     }
@@ -186,7 +178,7 @@ impl<R: AsyncRuntime> Consensus<R> {
 
     /// Runs one campaign through openraft, and returns when to start the next. Returns `None` if
     /// Raft has stopped.
-    async fn campaign(&self, random: &(dyn Fn() -> u64 + Sync)) -> Option<NextCampaign> {
+    async fn campaign(&self, platform: &dyn Platform) -> Option<NextCampaign> {
         let context = &self.context;
         let reset_at = context.state().timer.reset_at;
         self.await_pending_votes().await;
@@ -197,8 +189,9 @@ impl<R: AsyncRuntime> Consensus<R> {
         crate::log!(info, "{:x} is starting a new election at term {}", self.local_id, self.term());
         let begun = context.now();
         context.state().timer.reset(begun);
-        let deadline =
-            begun + NextCampaign::AfterSilence.random_timeout(random(), &context.timeouts);
+        let deadline = begun
+            + NextCampaign::AfterSilence
+                .random_timeout(platform.election_random(), &context.timeouts);
         self.recover_term(&pb::Vote { node_id: self.local_id, ..Default::default() }).await;
         self.end_lease().await?;
         let rejected_term = context.state().timer.rejected_term;
@@ -213,7 +206,7 @@ impl<R: AsyncRuntime> Consensus<R> {
         }
         let is_recovering = !context.state().recovery.has_all_committed_entries();
         self.raft.trigger().elect(pre_vote || is_recovering).await.ok()?;
-        Some(self.await_votes(begun, deadline, random).await)
+        Some(self.await_votes(begun, deadline, platform).await)
     }
 
     /// Waits for the votes that this member is syncing, which may restart its election timer (rule
@@ -232,7 +225,7 @@ impl<R: AsyncRuntime> Consensus<R> {
         &self,
         begun: Duration,
         mut deadline: Duration,
-        random: &(dyn Fn() -> u64 + Sync),
+        platform: &dyn Platform,
     ) -> NextCampaign {
         let (context, timeouts) = (&self.context, &self.context.timeouts);
         let (mut round, mut wait) = (None, deadline - begun);
@@ -252,7 +245,8 @@ impl<R: AsyncRuntime> Consensus<R> {
             // After the pre-vote, the vote gets its own timeout.
             if state.ballot.round() != round {
                 round = state.ballot.round();
-                wait = NextCampaign::AfterSilence.random_timeout(random(), timeouts);
+                wait =
+                    NextCampaign::AfterSilence.random_timeout(platform.election_random(), timeouts);
                 deadline = context.now() + wait;
             }
         }
@@ -315,12 +309,9 @@ impl<R: AsyncRuntime> Peer<R> {
             return Err(unexpected_response("not the answer to a vote request"));
         };
         if let Some(last) = response.last_log_id {
-            let mut vote_latency = context.since(start);
-            if context.options.tolerates_slowness {
-                // Cap the measured round trip, because it determines the timeout for the first
-                // AppendEntries, which may be lost.
-                vote_latency = vote_latency.min(context.timeouts.longest_round_trip);
-            }
+            // Cap the measured round trip, because it determines the timeout for the first
+            // AppendEntries, which may be lost.
+            let vote_latency = context.since(start).min(context.timeouts.longest_round_trip);
             let vote_info = VoterInfo { term, last_index: last.index, vote_latency };
             context.state().followers.votes.insert(self.id, vote_info);
         }

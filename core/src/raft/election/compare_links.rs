@@ -97,11 +97,10 @@ impl<R: AsyncRuntime> Consensus<R> {
         let limit = candidate.slow_threshold(load.bytes + bytes, timeouts);
         // A ping that fails at once says nothing about speed. A connection that loses large packets
         // breaks after some time, which may be less than the limit.
-        let early = if context.options.tolerates_slowness { timeouts.link_margin } else { limit };
         for _ in 0..SLOW_PINGS_REQUIRED {
             let begun = context.now();
             let took = self.ping_majority(self.local_id, bytes, limit).await;
-            if took.is_some() || context.since(begun) < early {
+            if took.is_some() || context.since(begun) < timeouts.link_margin {
                 return None;
             }
         }

@@ -52,7 +52,7 @@ impl<R: AsyncRuntime> Consensus<R> {
     fn reset_contacts(&self, term: u64) {
         let context = &self.context;
         context.state().followers.contacts.clear();
-        let last = context.log.last_log_id().filter(|_| context.options.tolerates_slowness);
+        let last = context.log.last_log_id();
         let (Some(last), vote) = (last, Vote::new_committed(term, self.local_id)) else { return };
         for id in self.voters().into_iter().filter(|id| *id != self.local_id) {
             if context.state().ack_tracker.last_acked(id, vote) < Some(last) {

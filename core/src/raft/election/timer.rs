@@ -264,11 +264,11 @@ impl NextCampaign {
         }
     }
 
-    /// Draws the timeout, in whole milliseconds, using the number `random`.
+    /// Draws the timeout, in whole milliseconds, from the fraction `random` / 2^64 of its range.
     pub(super) fn random_timeout(self, random: u64, timeouts: &Timeouts) -> Duration {
         let draw = |range: &Range<Duration>| {
-            let width = u64::try_from((range.end - range.start).as_millis()).unwrap_or(u64::MAX);
-            range.start + Duration::from_millis(random % width.max(1))
+            let millis = ((range.end - range.start).as_millis() * u128::from(random)) >> u64::BITS;
+            range.start + Duration::from_millis(u64::try_from(millis).unwrap_or(u64::MAX))
         };
         match self {
             NextCampaign::Early(more) => draw(&timeouts.early_campaign) + more,
@@ -307,9 +307,8 @@ mod tests {
             ("1: a defeat over slow links", defeat(false, 900), 1_200, 1_999),
             ("2: a defeat by a longer log", defeat(true, 10), 1_100, 1_999),
         ] {
-            let waits =
-                || (0..1_000).map(|random| next.random_timeout(random, timeouts).as_millis());
-            assert_eq!((waits().min(), waits().max()), (Some(shortest), Some(longest)), "{case}");
+            let waits = [0, u64::MAX].map(|it| next.random_timeout(it, timeouts).as_millis());
+            assert_eq!(waits, [shortest, longest], "{case}");
         }
     }
 

@@ -66,9 +66,7 @@ impl<R: AsyncRuntime> Consensus<R> {
         let vote = PendingVote { term: vote.term, candidate: vote.node_id };
         let may_be_granted = vote.term > self.term()
             && request.last_log_id.map(LogId::from) >= context.log.last_log_id();
-        let holds = context.options.awaits_vote_sync
-            && may_be_granted
-            && context.state().pending_votes.insert(vote);
+        let holds = may_be_granted && context.state().pending_votes.insert(vote);
         holds.then(|| CampaignDelayGuard { context, vote })
     }
 
@@ -148,8 +146,7 @@ impl<R: AsyncRuntime> Consensus<R> {
     }
 
     /// Whether rule 8 would reject the vote after this pre-vote. If the pre-vote were granted, the
-    /// candidate would keep raising the term, and so block the only member that can be elected. The
-    /// laboratory skips this check, so that its saved runs replay unchanged.
+    /// candidate would keep raising the term, and so block the only member that can be elected.
     async fn vetoes_pre_vote(&self, request: &pb::VoteRequest) -> bool {
         let is_candidacy = request.last_log_id.is_some();
         is_candidacy && !self.context.options.trusts_disks && !self.context.may_elect(request).await
@@ -158,8 +155,7 @@ impl<R: AsyncRuntime> Consensus<R> {
     pub(super) fn voter_state(&self) -> VoterState {
         let (context, timeouts) = (&self.context, &self.context.timeouts);
         let (now, term, leads) = (context.now(), self.term(), self.is_active_leader());
-        let is_voting = context.options.tolerates_slowness
-            && matches!(context.log.vote_write(), VoteWrite::Pending);
+        let is_voting = matches!(context.log.vote_write(), VoteWrite::Pending);
         let state = context.state();
         VoterState {
             id: self.local_id,

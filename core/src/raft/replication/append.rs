@@ -85,7 +85,7 @@ impl<R: AsyncRuntime> Peer<R> {
             state.read_confirmations.next_stamp(vote.leader_id.term, context.now())
         };
 
-        if let Some(end) = end.filter(|_| has_entries && context.options.tolerates_slowness) {
+        if let Some(end) = end.filter(|_| has_entries) {
             self.with_contact(|contact| contact.store_time.record_sent(end.index, context.now()));
         }
 
@@ -129,12 +129,10 @@ impl<R: AsyncRuntime> Peer<R> {
         let (timeouts, start) = (&self.context.timeouts, self.context.now());
         let send = || {
             let mut message = message.clone();
-            if self.context.options.tolerates_slowness {
-                // Refresh the commit index on each resend, because over a slow link it advances
-                // while the first copy is in flight.
-                let newest = self.empty_append(message.vote.leader_id.term).commit;
-                message.commit = message.commit.max(newest);
-            }
+            // Refresh the commit index on each resend, because over a slow link it advances while
+            // the first copy is in flight.
+            let newest = self.empty_append(message.vote.leader_id.term).commit;
+            message.commit = message.commit.max(newest);
             self.clone().append(message, timeouts.longest_round_trip).boxed()
         };
         let outcome =

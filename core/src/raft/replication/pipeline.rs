@@ -194,7 +194,7 @@ impl<'a, R: AsyncRuntime> Pipeline<'a, R> {
             // After a pause of this process the response may be waiting unread, so restart the
             // timeout, but only once (rule 23).
             let was_paused = context.since(due) > context.timeouts.heartbeat;
-            if was_paused && resumed_at <= begun && context.options.tolerates_slowness {
+            if was_paused && resumed_at <= begun {
                 return PipelineEvent::Resumed;
             }
             PipelineEvent::Response(oldest, Err(TransportError::Timeout(limit)))

@@ -56,7 +56,7 @@ impl<R: AsyncRuntime> Consensus<R> {
         };
         if let Some(last) = request.entries.last() {
             context.state().last_received = Some(last.log_id);
-        } else if context.options.tolerates_slowness && request.leader_commit > previous {
+        } else if request.leader_commit > previous {
             // A heartbeat commits entries only up to `previous`, the last entry that the leader has
             // seen acknowledged. A durable entry of the leader's term also proves that the logs
             // match, so use it if it is newer.

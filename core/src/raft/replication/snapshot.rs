@@ -189,17 +189,13 @@ impl<R: AsyncRuntime> Peer<R> {
             if Some(reply.vote) != first.vote.map(Vote::from) {
                 return Ok(Some(reply.vote));
             }
-            let streams = self.context.host.snapshot_reader.is_some();
-            window.acknowledge(reply.latency, if streams { reply.window_bytes } else { 0 });
+            window.acknowledge(reply.latency, reply.window_bytes);
         }
     }
 
     /// Fails once the entries after the snapshot are purged: the member would need another
     /// snapshot, and the view keeps the database from reusing space.
     async fn fail_when_obsolete<T>(&self, snapshot_index: u64) -> StreamResult<R, T> {
-        if self.context.host.snapshot_reader.is_none() {
-            return std::future::pending().await;
-        }
         while self.context.log.first_index() <= snapshot_index + 1 {
             R::sleep(self.context.timeouts.heartbeat).await;
         }
@@ -209,10 +205,7 @@ impl<R: AsyncRuntime> Peer<R> {
     /// Reads the next chunk, and returns it with the remaining chunks.
     async fn read_chunk(&self, mut chunks: Chunks) -> StreamResult<R, Option<(Bytes, Chunks)>> {
         let read = move || Ok(chunks.next().transpose()?.map(|data| (data, chunks)));
-        let read = match &self.context.host.snapshot_reader {
-            Some(worker) => run_on_worker(worker, read).await,
-            None => read(),
-        };
+        let read = run_on_worker(&self.context.host.snapshot_reader, read).await;
         read.map_err(|fatal| {
             let error = network_error(&fatal.to_string());
             (self.context.host.on_corruption)(fatal);

@@ -90,7 +90,7 @@ fn count_requests<F: Future<Output = ()>>(
     };
     let host = ConsensusHost {
         on_corruption: Arc::new(|fatal| panic!("{fatal}")),
-        snapshot_reader: None,
+        snapshot_reader: model.host.snapshot_reader.clone(),
         trace: Trace::default(),
         members: Arc::new(members),
         transport: Arc::new(FixedResponder { response, requests: requests.clone() }),

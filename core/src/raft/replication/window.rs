@@ -46,18 +46,12 @@ pub(in crate::raft) struct SendWindow {
     pub max_in_flight: usize,
     /// The base timeout: twice the latency of the last response, and doubled each time it expires.
     timeout: Duration,
-    /// Whether the window stays large for a member that is slow, rather than congested (rule 14).
-    tolerates_slowness: bool,
 }
 
 impl SendWindow {
-    pub(in crate::raft) fn new(
-        round_trip: Duration,
-        tolerates_slowness: bool,
-        timeouts: &Timeouts,
-    ) -> SendWindow {
+    pub(in crate::raft) fn new(round_trip: Duration, timeouts: &Timeouts) -> SendWindow {
         let timeout = timeouts.heartbeat.max(round_trip * 2);
-        SendWindow { max_in_flight: INITIAL_WINDOW, timeout, tolerates_slowness }
+        SendWindow { max_in_flight: INITIAL_WINDOW, timeout }
     }
 
     /// The timeout for the oldest in-flight message, of size `bytes`. It includes the transfer
@@ -75,21 +69,16 @@ impl SendWindow {
         round_trip: Option<Duration>,
         timeouts: &Timeouts,
     ) -> SendWindow {
-        let remembered = match self.tolerates_slowness {
-            // Decay the timeout slowly: a CPU-starved member responds in bursts, and the last
-            // responses of a burst look fast.
-            true => self.timeout - self.timeout / 16,
-            false => Duration::ZERO,
-        };
+        // Decay the timeout slowly: a CPU-starved member responds in bursts, and the last responses
+        // of a burst look fast.
+        let remembered = self.timeout - self.timeout / 16;
         let (messages, timeout) = match outcome {
             SendOutcome::Responded(took) if took < timeouts.congestion => {
                 (self.max_in_flight + 1, remembered.max(took * 2))
             }
             // A late response to a small message does not indicate congestion, so keep the window
             // large. Holding entries back would only make the next message larger.
-            SendOutcome::Responded(took)
-                if self.tolerates_slowness && bytes < SMALL_MESSAGE_BYTES =>
-            {
+            SendOutcome::Responded(took) if bytes < SMALL_MESSAGE_BYTES => {
                 ((self.max_in_flight + 1).max(INITIAL_WINDOW), remembered.max(took * 2))
             }
             // Halve the window, but keep at least two slots, because a window of one would also
@@ -98,10 +87,7 @@ impl SendWindow {
                 ((self.max_in_flight / 2).max(2), remembered.max(took * 2))
             }
             SendOutcome::Reordered(in_flight) => (in_flight / 2, self.timeout),
-            SendOutcome::TimedOut if self.tolerates_slowness => {
-                (1, self.timeout.max(round_trip.unwrap_or_default()) * 2)
-            }
-            SendOutcome::TimedOut => (1, self.timeout * 2),
+            SendOutcome::TimedOut => (1, self.timeout.max(round_trip.unwrap_or_default()) * 2),
             SendOutcome::Failed => (1, Duration::ZERO),
         };
         // While heartbeats get responses, the entries are probably still in transit, and a
@@ -112,7 +98,6 @@ impl SendWindow {
         SendWindow {
             max_in_flight: messages.clamp(1, MAX_PIPELINE_DEPTH),
             timeout: timeout.clamp(timeouts.heartbeat, longest),
-            ..self
         }
     }
 }
@@ -125,7 +110,7 @@ mod tests {
     #[test]
     fn window_stays_large_for_a_slow_member() {
         let (millis, timeouts) = (Duration::from_millis, &Timeouts::etcd_defaults());
-        let mut window = SendWindow::new(Duration::ZERO, true, timeouts);
+        let mut window = SendWindow::new(Duration::ZERO, timeouts);
         for (took, expected) in [(800, (9, 1_600)), (1, (10, 1_500))] {
             window = window.adjusted(Responded(millis(took)), 0, Some(millis(1)), timeouts);
             assert_eq!((window.max_in_flight, window.timeout.as_millis()), expected);
@@ -146,11 +131,7 @@ mod tests {
             ((8, 1_500), TimedOut, false, (1, 2_000)),
             ((8, 1_500), Failed, false, (1, 100)),
         ] {
-            let window = SendWindow {
-                max_in_flight: before.0,
-                timeout: millis(before.1),
-                tolerates_slowness: false,
-            };
+            let window = SendWindow { max_in_flight: before.0, timeout: millis(before.1) };
             let after = window.adjusted(
                 outcome,
                 10_000,

@@ -90,9 +90,6 @@ pub struct LogOptions {
     /// Whether to leave written entries in the page cache because they are read again soon, for
     /// example by a continuous backup.
     pub keeps_page_cache: bool,
-    /// Whether Raft skips waiting for the sync of a committed vote, which only records that the
-    /// vote's candidate won the election.
-    pub defers_committed_votes: bool,
 }
 
 impl Default for LogOptions {
@@ -105,7 +102,6 @@ impl Default for LogOptions {
             owner: LogOwner::default(),
             is_only_member: false,
             keeps_page_cache: false,
-            defers_committed_votes: false,
         }
     }
 }
@@ -269,9 +265,8 @@ impl LogStore {
         // A vote that only records an election win need not survive a crash, so do not wait for its
         // sync. The term and the candidate are already durable, and so are all entries, because
         // none is appended between a vote and the win.
-        let is_won = vote.committed
-            && self.hard_state().0 == Some(Vote { committed: false, ..vote })
-            && self.shared.options.defers_committed_votes;
+        let is_won =
+            vote.committed && self.hard_state().0 == Some(Vote { committed: false, ..vote });
         let change = |state: &mut State| {
             state.vote = Some(vote);
             Ok(LogRequest::Vote(vote))
