@@ -24,6 +24,7 @@ pub(crate) use identity::restored_cluster_id;
 pub use identity::{bootstrap_members, cluster_id, member_id};
 pub use initial::local_member;
 pub use local_identity::{IdentityCheck, MemberIdentity, check_identity};
+pub(crate) use version::VERSION_KEY;
 pub use version::{ClusterVersion, ParseVersionError, Version};
 
 use crate::api::coraclepb::{MemberAdd, MemberPublish};

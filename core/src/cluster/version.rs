@@ -14,7 +14,7 @@ use crate::error::{Fatal, hex};
 use crate::sync::RwLock;
 
 /// Keys in [`Bucket::Cluster`], with etcd's names.
-const VERSION_KEY: &[u8] = b"clusterVersion";
+pub(crate) const VERSION_KEY: &[u8] = b"clusterVersion";
 const DOWNGRADE_KEY: &[u8] = b"downgrade";
 
 /// A cluster version, which has no patch number: `3.7`.

@@ -82,6 +82,7 @@ use crate::metrics::NodeMetrics;
 use crate::platform::{Platform, run_on_worker};
 
 pub use bootstrap::data_presence::DataDirState;
+pub use bootstrap::initial_state::InitialState;
 pub use bootstrap::{DEFAULT_NAME, DEFAULT_PEER_URL};
 pub use config::{AutoCompaction, InitialClusterState, Limits, NodeConfig};
 pub use divergence::{

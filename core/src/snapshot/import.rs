@@ -212,7 +212,12 @@ impl Import {
         Ok(())
     }
 
-    fn put_record(&mut self, bucket: Bucket, key: Bytes, value: Bytes) -> Result<(), Fatal> {
+    pub(crate) fn put_record(
+        &mut self,
+        bucket: Bucket,
+        key: Bytes,
+        value: Bytes,
+    ) -> Result<(), Fatal> {
         if matches!(bucket, Bucket::Key | Bucket::Lease | Bucket::AuthUsers | Bucket::AuthRoles) {
             self.add_to_checksum(&key, &value);
         }

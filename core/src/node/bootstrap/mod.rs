@@ -2,6 +2,7 @@
 //! joins.
 
 pub(super) mod data_presence;
+pub(super) mod initial_state;
 mod join;
 pub(super) mod leader_lease;
 
