@@ -203,12 +203,6 @@ pub trait Environment {
         false
     }
 
-    /// Whether long-running commands may hedge a request by sending it to several members. The
-    /// laboratory disables hedging, because saved experiments must replay the same requests.
-    fn hedges_requests(&self) -> bool {
-        false
-    }
-
     /// Runs a program with additional environment variables, this process's output streams and no
     /// input. Returns its exit code, or the negated number of the signal that killed it. Fails on
     /// hosts that cannot run programs.

@@ -80,13 +80,9 @@ impl<'a> FailoverClient<'a> {
         Rc::ptr_eq(&self.current.borrow(), client)
     }
 
-    pub(super) fn is_hedging_enabled(&self) -> bool {
-        self.context.environment.hedges_requests()
-    }
-
     /// Whether a stream could fail over to another endpoint.
     pub(super) fn has_alternatives(&self) -> bool {
-        self.is_hedging_enabled() && self.connection.endpoints.len() > 1
+        self.connection.endpoints.len() > 1
     }
 
     /// The most relevant error since the last success, or a deadline error if there was none.
@@ -111,16 +107,12 @@ impl<'a> FailoverClient<'a> {
         })
     }
 
-    /// Sends a request, retrying it throughout an outage if the host enables hedging. The caller
-    /// applies the timeout.
+    /// Sends a request, retrying it throughout an outage. The caller applies the timeout.
     pub(super) async fn call_with_retry<T>(
         &self,
         attempt: Attempt<'_, '_, T>,
     ) -> Result<T, RpcError> {
-        match self.is_hedging_enabled() {
-            true => self.hedge(HEDGE_DELAY, attempt).await,
-            false => self.call(attempt).await,
-        }
+        self.hedge(HEDGE_DELAY, attempt).await
     }
 
     /// Switches to a member that responds and has a leader. The caller applies the timeout.
@@ -136,9 +128,6 @@ impl<'a> FailoverClient<'a> {
         attempt: Attempt<'_, '_, T>,
     ) -> Result<T, RpcError> {
         let client = self.client();
-        if !self.is_hedging_enabled() {
-            return attempt(client).await;
-        }
         let first = async {
             let response = attempt(client.clone()).await;
             let response = response.inspect_err(|error| self.record_failure(error))?;

@@ -137,10 +137,8 @@ async fn keep_alive(context: &Context<'_>) -> Result<(), Failure> {
         return context.show(&Output::LeaseKeepAlive(renewal.response));
     }
     let (environment, parsed) = (context.environment, &context.parsed);
-    let mut first_limit = parsed.duration("dial-timeout") + Duration::from_secs(1);
-    if cluster.is_hedging_enabled() {
-        first_limit = first_limit.max(parsed.duration("command-timeout"));
-    }
+    let first_limit = (parsed.duration("dial-timeout") + Duration::from_secs(1))
+        .max(parsed.duration("command-timeout"));
     let mut deadline = environment.now() + first_limit;
     let mut is_renewed = false;
     let mut renewals = renewer.renewals(RENEWALS_PER_TTL);

@@ -114,7 +114,7 @@ impl<'a> LeaseRenewer<'a> {
             // A hedged request may reach a deposed leader, which does not know newer leases, or a
             // leader that has not applied the grant yet. etcd 3.5 then reports a live lease as
             // expired, so retry after a linearizable read.
-            if response.is_none() && cluster.is_hedging_enabled() {
+            if response.is_none() {
                 open.stream = open.client.lease_keep_alive();
                 match open.client.member_list(MemberListRequest { linearizable: true }).await {
                     Err(error) if is_transient(&error) => return Err(error),
@@ -122,13 +122,6 @@ impl<'a> LeaseRenewer<'a> {
                 }
             }
             kept.set(Some(open));
-            // Without hedging, measure the TTL from the response, as etcdctl does. Saved laboratory
-            // experiments depend on that timing to replay.
-            let since = if cluster.is_hedging_enabled() {
-                since
-            } else {
-                cluster.context.environment.now()
-            };
             let renewal = |response: LeaseKeepAliveResponse| Renewal {
                 validity: LeaseValidity::new(since, response.ttl),
                 response,

@@ -327,9 +327,6 @@ impl QueueEntry<'_> {
     /// deletes the key.
     pub(super) async fn dequeue(&self) -> Result<(), RpcError> {
         let context = self.cluster.context;
-        if !self.cluster.is_hedging_enabled() {
-            return self.delete().await;
-        }
         let limit = self.ttl.max(context.parsed.duration("command-timeout"));
         match select(self.delete(), context.environment.sleep(limit)).await {
             Either::Left((deleted, _)) => return deleted,

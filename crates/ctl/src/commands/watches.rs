@@ -266,9 +266,6 @@ fn open_stream(client: &dyn Client, needs_leader: bool) -> BidiStream<WatchReque
 /// Sleeps, then pings the current member. With a single endpoint it only sleeps, after which the
 /// caller checks whether a keep-alive has switched to a new connection.
 fn next_ping<'a>(cluster: &'a FailoverClient<'a>) -> LocalBoxFuture<'a, ()> {
-    if !cluster.is_hedging_enabled() {
-        return Box::pin(pending());
-    }
     Box::pin(async move {
         cluster.context.environment.sleep(PING_INTERVAL).await;
         if cluster.has_alternatives() {

@@ -113,10 +113,6 @@ impl Environment for NativeEnvironment {
         true
     }
 
-    fn hedges_requests(&self) -> bool {
-        true
-    }
-
     fn stdout(&self, data: &[u8]) {
         let mut stdout = io::stdout().lock();
         exit_on_broken_pipe(stdout.write_all(data).and_then(|()| stdout.flush()));

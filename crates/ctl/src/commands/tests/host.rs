@@ -35,7 +35,6 @@ type Streams<T> = RefCell<VecDeque<Vec<Result<T, RpcError>>>>;
 #[derive(Default)]
 pub(super) struct Script {
     pub(super) invocation: Invocation,
-    pub(super) is_hedging_enabled: bool,
     pub(super) stdin: Stdin,
     pub(super) is_stdout_a_terminal: bool,
     pub(super) env_vars: Vec<(&'static str, &'static str)>,
@@ -159,10 +158,6 @@ impl Environment for Host {
 
     fn waits_for_members(&self) -> bool {
         true
-    }
-
-    fn hedges_requests(&self) -> bool {
-        self.script.is_hedging_enabled
     }
 
     fn stdout(&self, data: &[u8]) {

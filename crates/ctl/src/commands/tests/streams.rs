@@ -369,7 +369,7 @@ fn keep_alive_retries_errors_until_the_lease_expires() {
 
 fn run_with_hedging(line: &str, streams: Vec<Stream<LeaseKeepAliveResponse>>) -> RunResult {
     let keep_alives = RefCell::new(streams.into());
-    run(line, Script { keep_alives, is_hedging_enabled: true, ..Default::default() })
+    run(line, Script { keep_alives, ..Default::default() })
 }
 
 #[test]
@@ -401,10 +401,7 @@ fn keep_alive_fails_if_all_endpoints_are_learners() {
 fn a_watch_with_several_endpoints_waits_for_a_leader_until_the_timeout() {
     let lost = || vec![Err(error(14, "etcdserver: no leader"))];
     let watches = RefCell::new(std::iter::repeat_with(lost).take(100).collect());
-    let result = run(
-        "watch a --endpoints=a:1,b:1",
-        Script { watches, is_hedging_enabled: true, ..Default::default() },
-    );
+    let result = run("watch a --endpoints=a:1,b:1", Script { watches, ..Default::default() });
     assert_eq!((result.code, result.elapsed), (5, Duration::from_secs(5)));
     assert!(result.stderr.starts_with("watch was canceled (etcdserver: no leader)"), "{result:?}");
 }
@@ -418,10 +415,7 @@ fn an_early_progress_notification_does_not_skip_events() {
         put_event_response(1, "a", 12),
     ];
     let watches = RefCell::new([first, vec![compacted_response(1)]].into());
-    let result = run(
-        "watch a --endpoints=a:1,b:1",
-        Script { watches, is_hedging_enabled: true, ..Default::default() },
-    );
+    let result = run("watch a --endpoints=a:1,b:1", Script { watches, ..Default::default() });
     assert_eq!(result.stdout, "PUT\na\nv\n");
     let resumed = WatchCreateRequest { start_revision: 13, ..create_request(1, "a", "") };
     assert_eq!(result.log.last(), Some(&create_log_line(resumed)));
