@@ -16,7 +16,7 @@ use coracle_core::trace::Role;
 use coracle_lab::node::NodeProcess;
 use coracle_lab::protocol::{
     Body, CLIENT, DiskFaults, Input, MILLISECOND, Method, NodeNumber, NodeSetup, NodeStatus,
-    StepInput, Tuning,
+    StepInput, TimeoutBand, Tuning,
 };
 use prost::Message;
 
@@ -107,6 +107,8 @@ impl Cluster {
             force_new_cluster: false,
             is_wiped: false,
             self_healing: false,
+            first_timeout: TimeoutBand::WHOLE,
+            later_timeouts: TimeoutBand::WHOLE,
         };
         node.start_count += 1;
         node.process = Some(NodeProcess::new(Arc::new(node.disk.clone())));

@@ -201,12 +201,8 @@ fn draw_settings(seed: u64, nodes: Option<NodeNumber>, random: &mut SplitMix64) 
         lease_reads: false,
         loses_unsynced: true,
         compare_seconds: Some(7),
-        // Half of the runs use the native server's timing, and the rest that of the laboratory and
-        // the edge.
-        server_timing: SplitMix64(seed ^ 0x71de).chance(50),
-        tolerates_slowness: SplitMix64(seed ^ 0x5104).chance(80),
+        bootstraps: true,
         keeps_log_for_lagging: SplitMix64(seed ^ 0x10c5).chance(30),
-        streams_catch_up: SplitMix64(seed ^ 0x57e4).chance(70),
         ..Tuning::default()
     };
     Settings {
@@ -223,6 +219,7 @@ fn draw_settings(seed: u64, nodes: Option<NodeNumber>, random: &mut SplitMix64) 
         disk_latency_us,
         storage: StorageKind::Memory,
         tuning,
+        ..Settings::default()
     }
 }
 

@@ -18,6 +18,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
+use coracle_core::platform::SplitMix64;
 use coracle_core::platform::step::{Executor, StepRuntime};
 use coracle_ctl::environment::Environment;
 use futures_util::future::{Either, FutureExt, LocalBoxFuture, select};
@@ -29,7 +30,7 @@ pub(crate) use self::operator::MembershipChange;
 pub(crate) use self::program::SharedProgramState;
 pub use self::program::parse_replicas;
 pub use self::rpc::CONNECTION_REFUSED;
-use self::rpc::{LabClient, SharedWire};
+use self::rpc::{LabClient, LeaseIds, SharedWire};
 use self::terminal::{Outbox, Stdin, Terminal};
 pub use self::words::split as split_words;
 use crate::protocol::{Body, ClientSetup, Nanos, NodeNumber, OutputStream, Report};
@@ -51,6 +52,7 @@ pub(crate) enum FinishedTask {
 
 /// The client's process.
 pub(crate) struct ClientProcess {
+    seed: u64,
     executor: Executor,
     wire: SharedWire,
     outbox: Outbox,
@@ -72,6 +74,7 @@ impl Wake for WakeFlag {
 impl ClientProcess {
     pub(crate) fn new(seed: u64) -> ClientProcess {
         ClientProcess {
+            seed,
             executor: Executor::new(seed),
             wire: SharedWire::default(),
             outbox: Outbox::default(),
@@ -106,8 +109,9 @@ impl ClientProcess {
         let stdin = Rc::new(RefCell::new(stdin));
         self.stdins.insert(id, stdin.clone());
         let (outbox, wire) = (self.outbox.clone(), self.wire.clone());
-        let files = self.files.clone();
-        let terminal = Terminal { id, outbox: outbox.clone(), stdin, wire, files, nodes };
+        let (files, lease_ids) = (self.files.clone(), self.lease_ids(id));
+        let terminal =
+            Terminal { id, outbox: outbox.clone(), stdin, wire, files, nodes, lease_ids };
         let lists_commands =
             matches!(&words[..], [word] if ["help", "--help", "-h"].contains(&&**word));
         let command = async move {
@@ -199,7 +203,12 @@ impl ClientProcess {
         nodes: Vec<NodeNumber>,
         state: SharedProgramState,
     ) {
-        self.spawn(program::run(LabClient::new(self.wire.clone(), nodes), setup, state));
+        let client = LabClient::new(self.wire.clone(), nodes).with_lease_ids(self.lease_ids(0));
+        self.spawn(program::run(client, setup, state));
+    }
+
+    fn lease_ids(&self, command: u64) -> LeaseIds {
+        Rc::new(RefCell::new(SplitMix64(crate::conductor::derive_seed(self.seed, command))))
     }
 
     /// Sets the first call ID, so that IDs do not collide with those of an earlier process of the

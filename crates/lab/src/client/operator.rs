@@ -67,11 +67,12 @@ impl MembershipChange {
 /// exceed both together. With `cancel_after`, the first attempts cancel the change request after
 /// that duration.
 pub(super) async fn change_membership(
-    mut client: LabClient,
+    client: LabClient,
     operation: MembershipChange,
     election_timeout: Duration,
     cancel_after: Option<Duration>,
 ) -> Result<(), String> {
+    let client = client.with_operator_identity();
     let timeout = REQUEST_TIMEOUT.max(election_timeout * 5);
     let mut last_error = String::new();
     let mut removed_id = None;
@@ -83,12 +84,6 @@ pub(super) async fn change_membership(
             TimeoutClient { client: client.starting_at(number as usize), timeout, change_timeout };
         match try_change(&timed, operation, &mut removed_id).await {
             Ok(()) => return Ok(()),
-            // `UserEmpty` means that authentication is enabled. Switch to the operator's identity
-            // only now, so that saved experiments without users still replay identically.
-            Err(AttemptError::Permanent(Error::UserEmpty)) if !client.is_operator() => {
-                client = client.with_operator_identity();
-                continue;
-            }
             Err(AttemptError::Permanent(reason)) => return Err(reason.to_string()),
             Err(AttemptError::Retryable(reason)) => last_error = reason.to_string(),
         }

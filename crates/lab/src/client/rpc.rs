@@ -10,13 +10,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use coracle_core::api::etcdserverpb::*;
 use coracle_core::error::Error;
+use coracle_core::platform::SplitMix64;
 use coracle_core::platform::step::StepRuntime;
 use coracle_ctl::client::{
     BidiStream, Client, Effect, Reply, ReplyStream, RequestSender, RpcError,
 };
 use coracle_ctl::environment::Credentials;
 use futures_channel::mpsc;
-use futures_util::{FutureExt, Stream, StreamExt};
+use futures_util::{FutureExt, Stream, StreamExt, TryFutureExt};
 use openraft_rt::AsyncRuntime;
 use prost::Message;
 
@@ -155,7 +156,15 @@ pub(super) struct LabClient {
     command: Option<u64>,
     /// The number of failed streams. After each failure, the next stream uses another node.
     failed_streams: Rc<Cell<usize>>,
+    lease_ids: Option<LeaseIds>,
+    /// Whether the caller handles failures itself, so that a refused connection is not retried.
+    is_pinned: bool,
 }
+
+/// The IDs for the leases of one command or simulated client. The client chooses them, so that
+/// they depend neither on the node that grants them nor on its random numbers: later commands of a
+/// saved run contain them.
+pub(super) type LeaseIds = Rc<RefCell<SplitMix64>>;
 
 /// Whether a node rejected the request because it is a learner. Another node may accept it.
 fn is_learner_error(error: &RpcError) -> bool {
@@ -165,7 +174,28 @@ fn is_learner_error(error: &RpcError) -> bool {
 impl LabClient {
     /// Creates a client. `nodes` must not be empty.
     pub(super) fn new(wire: SharedWire, nodes: Vec<NodeNumber>) -> LabClient {
-        LabClient { wire, nodes, identity: None, command: None, failed_streams: Rc::default() }
+        LabClient {
+            wire,
+            nodes,
+            identity: None,
+            command: None,
+            failed_streams: Rc::default(),
+            lease_ids: None,
+            is_pinned: false,
+        }
+    }
+
+    pub(super) fn with_lease_ids(self, lease_ids: LeaseIds) -> LabClient {
+        LabClient { lease_ids: Some(lease_ids), ..self }
+    }
+
+    /// Sets the ID in an encoded `LeaseGrantRequest`, unless it has one.
+    fn choose_lease_id(&self, encoded: Vec<u8>) -> Result<Vec<u8>, RpcError> {
+        let mut request: LeaseGrantRequest = decode(encoded)?;
+        if let (0, Some(ids)) = (request.id, &self.lease_ids) {
+            request.id = (ids.borrow_mut().next_u64() >> 1).cast_signed();
+        }
+        Ok(request.encode_to_vec())
     }
 
     /// Attributes the client's calls to a terminal command.
@@ -197,10 +227,6 @@ impl LabClient {
         Ok(self)
     }
 
-    pub(super) fn is_operator(&self) -> bool {
-        self.identity == Some(ClientIdentity::Operator)
-    }
-
     /// Returns a client with the privileges of the laboratory's operator.
     pub(super) fn with_operator_identity(mut self) -> LabClient {
         self.identity = Some(ClientIdentity::Operator);
@@ -220,8 +246,11 @@ impl LabClient {
         &self,
         effect: Effect,
         method: Method,
-        request: Vec<u8>,
+        mut request: Vec<u8>,
     ) -> Result<Vec<u8>, RpcError> {
+        if method == Method::LeaseGrant {
+            request = self.choose_lease_id(request)?;
+        }
         loop {
             for (index, node) in self.nodes.iter().enumerate() {
                 let error = match self.call_node(*node, method, request.clone()).await {
@@ -233,7 +262,7 @@ impl LabClient {
                 let is_learner = is_learner_error(&error) && index + 1 < self.nodes.len();
                 let should_retry =
                     refused || is_learner || (effect == Effect::Reads && unavailable);
-                if !should_retry {
+                if !should_retry || self.is_pinned {
                     return Err(error);
                 }
             }
@@ -354,6 +383,15 @@ impl Client for LabClient {
 
     fn lease_keep_alive(&self) -> BidiStream<LeaseKeepAliveRequest, LeaseKeepAliveResponse> {
         self.open_bidi_stream(Method::LeaseKeepAlive)
+    }
+
+    fn ping(&self) -> Reply<'_, ()> {
+        self.call_node(self.nodes[0], Method::Health, Vec::new()).map_ok(drop).boxed_local()
+    }
+
+    fn disable_failover(&mut self) {
+        self.nodes.truncate(1);
+        self.is_pinned = true;
     }
 
     fn snapshot(&self, request: SnapshotRequest) -> ReplyStream<SnapshotResponse> {

@@ -14,7 +14,7 @@ use futures_util::future::LocalBoxFuture;
 use openraft_rt::AsyncRuntime;
 
 use super::files::{SavedFiles, base_name};
-use super::rpc::{LabClient, SharedWire};
+use super::rpc::{LabClient, LeaseIds, SharedWire};
 use crate::node::node_name;
 use crate::protocol::{MAX_NODES, NodeNumber, OutputStream, Report};
 
@@ -63,6 +63,7 @@ pub(super) struct Terminal {
     pub(super) files: SavedFiles,
     /// The nodes that the command uses, unless it names endpoints.
     pub(super) nodes: Vec<NodeNumber>,
+    pub(super) lease_ids: LeaseIds,
 }
 
 impl Terminal {
@@ -143,8 +144,10 @@ impl Environment for Terminal {
     ) -> LocalBoxFuture<'_, Result<Box<dyn Client>, RpcError>> {
         let nodes: Result<Vec<NodeNumber>, RpcError> =
             connection.endpoints.iter().map(|endpoint| resolve_endpoint(endpoint)).collect();
-        let client =
-            nodes.map(|nodes| LabClient::new(self.wire.clone(), nodes).for_command(self.id));
+        let client = nodes.map(|nodes| {
+            let client = LabClient::new(self.wire.clone(), nodes).for_command(self.id);
+            client.with_lease_ids(self.lease_ids.clone())
+        });
         Box::pin(async move {
             let client = client?.authenticate(connection.credentials).await?;
             Ok(Box::new(client) as Box<dyn Client>)

@@ -10,6 +10,7 @@ use crate::protocol::{
 
 use super::clients::{is_client, target_client};
 use super::nodes::NodeState;
+use super::round::DeferredEffect;
 use super::{Conductor, Task};
 
 impl Conductor {
@@ -20,7 +21,7 @@ impl Conductor {
     pub(super) fn act(&mut self, action: Action) -> Result<(), String> {
         self.check(&action)?;
         self.record(CLIENT, TraceEventKind::Acted(action.clone()));
-        self.actions.push((self.now, action.clone()));
+        self.record_action(&action);
         self.pacer.settle_after(self.now);
         let result = self.execute(action);
         self.snapshot_for_diagram(true);
@@ -99,7 +100,8 @@ impl Conductor {
         }
         match action {
             Action::RuleOff(rule) => self.disable_rule(rule),
-            Action::Crash(node) => self.kill(node),
+            Action::Crash(node) => self.cut_power(node),
+            Action::Kill(node) => self.kill(node),
             Action::Restart(node) => self.restart(node),
             Action::Pause(node) => self.node(node).condition = Condition::Paused,
             Action::Resume(node) => self.resume(node),
@@ -168,7 +170,7 @@ impl Conductor {
         Ok(())
     }
 
-    /// Kills the node's process, as `kill -9` does.
+    /// Ends the node's process, without notice to its peers.
     pub(super) fn crash(&mut self, node: NodeNumber, condition: Condition) {
         if self.node(node).has_process() {
             self.tasks.push_back(Task::Kill { node });
@@ -191,7 +193,33 @@ impl Conductor {
         self.queue_input(other, Input::Disconnect { node, member });
     }
 
+    /// Ends the node's process, and lets its peers find its port closed. That takes one message to
+    /// close the connection, which follows those in flight, and a round trip to try a new one.
     fn kill(&mut self, node: NodeNumber) {
+        if !self.node(node).has_process() {
+            return;
+        }
+        self.crash(node, Condition::Down);
+        for peer in self.nodes.keys().copied().filter(|peer| *peer != node).collect::<Vec<_>>() {
+            let delay = self.links.delay(node, peer);
+            let in_flight = self.packets_in_flight.iter();
+            let sent = in_flight.filter(|(_, packet)| (packet.from, packet.to) == (node, peer));
+            let closed = sent.map(|((arrival, _), _)| *arrival).fold(self.now + delay, Nanos::max);
+            self.defer_until(closed + 2 * delay, DeferredEffect::PortClosed { node, peer });
+        }
+    }
+
+    /// Tells `peer` that `node` refuses connections, if it still does and the two are connected.
+    pub(super) fn on_port_closed(&mut self, node: NodeNumber, peer: NodeNumber) {
+        let Some(state) = self.nodes.get(&node).filter(|state| !state.has_process()) else {
+            return;
+        };
+        if self.nodes.contains_key(&peer) && self.links.can_call(peer, node) {
+            self.queue_input(peer, Input::Disconnect { node, member: state.status.member });
+        }
+    }
+
+    fn cut_power(&mut self, node: NodeNumber) {
         match self.rules.is_disabled(Rule::Sync) {
             true => self.tamper_with_disk(node, DiskTampering::PutBack),
             false => self.crash(node, Condition::Down),
@@ -235,7 +263,7 @@ impl Conductor {
     }
 
     /// Asks the leader, if there is one, to transfer its leadership.
-    fn transfer_leadership(&mut self, to: NodeNumber) {
+    pub(super) fn transfer_leadership(&mut self, to: NodeNumber) {
         if let Some(leader) = self.leader() {
             self.queue_input(leader, Input::Transfer { to });
         }
@@ -468,6 +496,7 @@ fn affects_links(action: &Action) -> bool {
 fn nodes_of(action: &Action) -> Vec<NodeNumber> {
     match action {
         Action::Crash(node)
+        | Action::Kill(node)
         | Action::Restart(node)
         | Action::Pause(node)
         | Action::Resume(node)

@@ -316,9 +316,6 @@ impl ActivityRecorder {
         let last = append.entries.last().and_then(|entry| entry.log_id.as_ref());
         let label = last.map(|id| self.entry_labels.entry_label(leader, id.index, id.term));
         match (append.entries.len(), label.unwrap_or_default()) {
-            _ if last.is_some_and(|id| id.index < self.entry_labels.bootstrap_end) => {
-                "set-up".to_owned()
-            }
             (1, label) if !label.is_empty() => label,
             (1, _) => "1 entry".to_owned(),
             (count, _) => format!("{count} entries"),

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::round::{DeferredEffect, Round};
-use super::{Conductor, derive_seed};
+use super::{Conductor, derive_seed, process_seed};
 use crate::client::{ClientProcess, SharedProgramState};
 use crate::protocol::{
     Action, Body, CLIENT, ClientSetup, ClientView, Condition, FIRST_CLIENT, Input, MAX_CLIENTS,
@@ -68,6 +68,7 @@ fn call_of(from: NodeNumber, to: NodeNumber, body: &Body) -> Option<CallKey> {
 /// The client that `action` targets, or `None` if it targets a node or has no target.
 pub(super) fn target_client(action: &Action) -> Option<NodeNumber> {
     let (Action::Crash(number)
+    | Action::Kill(number)
     | Action::Restart(number)
     | Action::Pause(number)
     | Action::Resume(number)
@@ -281,8 +282,7 @@ impl Conductor {
         let spread = usize::from(number - FIRST_CLIENT) % nodes.len();
         let first = client.setup.node.and_then(|node| nodes.iter().position(|it| *it == node));
         nodes.rotate_left(first.unwrap_or(spread));
-        let seed_part = (u64::from(number) << 32) + u64::from(client.incarnation);
-        let mut process = ClientProcess::new(derive_seed(seed, seed_part));
+        let mut process = ClientProcess::new(process_seed(seed, number, client.incarnation));
         process.set_next_call_id(u64::from(client.incarnation) << 32);
         client.state.borrow_mut().reset_for_restart();
         process.start_program(client.setup.clone(), nodes, client.state.clone());

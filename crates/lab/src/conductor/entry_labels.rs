@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use coracle_core::trace::{Change, Event, Note};
+use coracle_core::trace::{Event, Note};
 
 use super::labels;
 use crate::protocol::{ClientCall, LOG_TAIL_ENTRIES, LogView, NodeNumber};
@@ -15,11 +15,6 @@ const LATEST_LEADER: NodeNumber = 0;
 
 #[derive(Default)]
 pub(super) struct EntryLabels {
-    /// The index after the last entry that bootstraps the cluster; see
-    /// [`Lab::set_up`](crate::protocol::Lab::set_up).
-    pub(super) bootstrap_end: u64,
-    /// Whether one of the bootstrap entries publishes a member's name.
-    has_published_member: bool,
     calls: BTreeMap<ClientCall, String>,
     commands: BTreeMap<u64, String>,
     /// The label of the latest request that each node has proposed.
@@ -50,7 +45,6 @@ impl EntryLabels {
                 }
             }
             Event::Note(Note::Entry { index, term, command, change }) => {
-                self.extend_bootstrap(*index, change);
                 let label = self
                     .commands
                     .get(command)
@@ -60,19 +54,6 @@ impl EntryLabels {
                 insert_bounded(&mut self.entries, (*index, *term, LATEST_LEADER), label);
             }
             _ => {}
-        }
-    }
-
-    fn extend_bootstrap(&mut self, index: u64, change: &Change) {
-        let is_bootstrap = match change {
-            Change::MemberPublish { .. } | Change::ClusterVersionSet { .. } | Change::Other => true,
-            Change::Blank | Change::Membership { .. } => !self.has_published_member,
-            Change::MemberAdd { learner, .. } => !learner,
-            _ => false,
-        };
-        if is_bootstrap && index <= self.bootstrap_end.max(1) {
-            self.bootstrap_end = self.bootstrap_end.max(index + 1);
-            self.has_published_member |= matches!(change, Change::MemberPublish { .. });
         }
     }
 

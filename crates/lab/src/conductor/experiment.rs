@@ -1,21 +1,38 @@
-//! Serializes an experiment: its settings, initial disks, and the user's timestamped actions.
-//! Everything else follows from the seed, so a replay is deterministic.
+//! The stored form of a run: its settings, initial disks, and [script](super::script).
+//!
+//! | version | adds |
+//! |---|---|
+//! | 1 | |
+//! | 2 | `packed_disks`, in links |
+//! | 3 | `notes` |
 
 use std::collections::BTreeMap;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, de};
 use serde_json::Value;
 
-use super::replay::REPLAYED_ID_BASE;
+use super::script::{Milestone, Note, Script, Step};
 use super::{BootConfig, DiskImage, packed};
-use crate::protocol::{Action, MAX_NODES, Nanos, NodeNumber, Settings};
+use crate::protocol::{
+    Action, MAX_NODES, MILLISECOND, Nanos, NodeNumber, REPLAYED_ID_BASE, Settings,
+};
 
-const VERSION: u32 = 1;
-/// The version of links that contain `packed_disks`. A release that reads only version 1 would
-/// ignore the disks.
-const PACKED_VERSION: u32 = 2;
+const VERSION: u32 = 3;
+/// The values of the settings that a stored run omits. Links omit them, so they must not follow
+/// changes of the laboratory's defaults.
+const OMITTED_SETTINGS: &str = r#"{
+    "seed": "1", "nodes": 3, "heartbeat_ms": 100, "election_ms": 600, "snapshot_count": 1000,
+    "network": {"delay_us": 10000, "jitter_us": 4000, "loss_ppm": 0, "duplicate_ppm": 0},
+    "disk_latency_us": 500, "storage": "browser", "successors": [],
+    "tuning": {
+        "quota_bytes": 0, "segment_bytes": 1048576, "pre_vote": true, "lease_reads": false,
+        "batch_interval_ms": 100, "low_limits": false, "low_backlog_limits": false,
+        "loses_unsynced": false, "keeps_log_for_lagging": false, "bootstraps": false,
+        "initial_term": 0, "initial_index": 0
+    }
+}"#;
 const LINK_TOO_LARGE_ERROR: &str = "this cluster started with too much data for a link: save the \
                              experiment as a file instead, or start over with empty disks";
 /// How many digits of the trace hash a link contains; enough to detect that a replay has diverged.
@@ -23,13 +40,13 @@ const LINK_HASH_DIGITS: usize = 16;
 
 /// A saved experiment.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) struct Experiment {
+pub struct Experiment {
     version: u32,
     /// The release of Coracle that saved the experiment.
     #[serde(default)]
     release: String,
-    #[serde(deserialize_with = "Settings::deserialize_saved")]
-    settings: Settings,
+    #[serde(deserialize_with = "deserialize_settings")]
+    pub settings: Settings,
     #[serde(default)]
     memory: Option<String>,
     /// The files on each node's initial disk, by name, in base64.
@@ -38,14 +55,16 @@ pub(super) struct Experiment {
     /// The initial disks as encoded by [`packed::pack`]. Links use this field instead of `disks`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     packed_disks: Option<String>,
-    pub(super) actions: Vec<(Nanos, Action)>,
+    pub actions: Vec<(Nanos, Action)>,
+    #[serde(default)]
+    pub(super) notes: Vec<Note>,
     /// The virtual time at which the experiment was saved.
-    pub(super) until: Nanos,
+    pub until: Nanos,
     /// The hash of the trace. Empty if a link ends earlier than the virtual time at which it was
     /// created, because the hash is known only for the current time.
     pub(super) trace_hash: String,
     /// The digest of the [outcome](super::outcome). Absent if `trace_hash` is empty, and in
-    /// experiments saved by releases up to 0.4.0, which also ignore this field.
+    /// experiments saved before 0.5.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) outcome: Option<String>,
 }
@@ -53,10 +72,17 @@ pub(super) struct Experiment {
 impl Experiment {
     pub(super) fn new(
         boot: &BootConfig,
-        actions: &[(Nanos, Action)],
+        script: &Script,
         until: Nanos,
         trace_hash: String,
     ) -> Experiment {
+        let (actions, mut notes) = (script.actions(), script.notes());
+        // To keep links short, omit a command's exit if nothing follows it closely.
+        let slack = Nanos::from(boot.settings.election_ms) * MILLISECOND;
+        notes.retain(|note| {
+            let next = actions.get(note.after).map_or(until, |(at, _)| *at);
+            !matches!(note.step, Step::Reached(Milestone::Exited(_))) || next - note.at < slack
+        });
         let encode = |image: &DiskImage| {
             image.iter().map(|(name, bytes)| (name.clone(), STANDARD.encode(bytes))).collect()
         };
@@ -67,7 +93,8 @@ impl Experiment {
             memory: boot.memory.clone(),
             disks: boot.disks.iter().map(|(node, image)| (*node, encode(image))).collect(),
             packed_disks: None,
-            actions: actions.to_vec(),
+            actions,
+            notes,
             until,
             trace_hash,
             outcome: None,
@@ -78,13 +105,18 @@ impl Experiment {
         Experiment { outcome: Some(digest), ..self }
     }
 
+    /// Whether the run has its milestones. Runs saved before 0.8.0 have only their actions.
+    pub fn has_milestones(&self) -> bool {
+        self.version >= 3
+    }
+
     /// # Errors
     /// Fails if `text` is not a saved experiment.
-    pub(super) fn parse(text: &str) -> Result<Experiment, String> {
+    pub fn parse(text: &str) -> Result<Experiment, String> {
         let experiment: Experiment = serde_json::from_str(text)
             .map_err(|error| format!("this is not a saved experiment: {error}"))?;
         match experiment.version {
-            VERSION | PACKED_VERSION => match experiment.find_invalid_part() {
+            1..=VERSION => match experiment.find_invalid_part() {
                 None => Ok(experiment),
                 Some(part) => Err(format!(
                     "this experiment is corrupt: the laboratory never saves such {part}; ask for \
@@ -92,8 +124,7 @@ impl Experiment {
                 )),
             },
             other => Err(format!(
-                "a saved experiment of version {other}; this page reads {VERSION} and \
-                 {PACKED_VERSION}"
+                "a saved experiment of version {other}; this page reads 1 to {VERSION}"
             )),
         }
     }
@@ -105,7 +136,11 @@ impl Experiment {
         if memory.is_some_and(|memory: ClusterMetadata| !memory.is_valid()) {
             return Some("a list of nodes");
         }
-        if !self.actions.is_sorted_by_key(|(at, _)| *at) {
+        let is_note = |note: &Note| !matches!(note.step, Step::Act(_));
+        if !self.notes.iter().all(is_note)
+            || !self.notes.is_sorted_by_key(|note| note.after)
+            || !self.actions.is_sorted_by_key(|(at, _)| *at)
+        {
             return Some("an order of actions");
         }
         self.actions.iter().any(|(_, action)| !is_recordable(action)).then_some("a command")
@@ -115,42 +150,30 @@ impl Experiment {
         serde_json::to_string(self).map_err(|error| error.to_string())
     }
 
-    /// An experiment for [`Experiment::to_link`], with packed disks and a short hash.
+    /// Serializes the experiment compactly: with packed disks, a short hash, and without default
+    /// values. [`Experiment::parse`] reads the result.
     ///
     /// # Errors
     /// Fails if the cluster's initial disks contain too much data.
-    pub(super) fn for_link(
-        boot: &BootConfig,
-        actions: &[(Nanos, Action)],
-        until: Nanos,
-        trace_hash: &str,
-    ) -> Result<Experiment, String> {
-        let defaults = to_json_value(&Settings::saved_run_defaults())?;
+    pub(super) fn to_link(&self) -> Result<String, String> {
+        let (disks, mut link) = (self.boot_config()?.disks, self.clone());
+        link.disks.clear();
+        if disks.values().any(|files| !files.is_empty()) {
+            link.packed_disks = Some(packed::pack(&disks).ok_or(LINK_TOO_LARGE_ERROR)?);
+        }
+        link.trace_hash = self.trace_hash.chars().take(LINK_HASH_DIGITS).collect();
         // Drop metadata that cannot be parsed, since the conductor would ignore it too.
-        let memory = boot.memory.as_deref().and_then(|text| serde_json::from_str(text).ok());
-        let memory = memory.map(|mut memory: Value| {
+        let memory = self.memory.as_deref().and_then(|text| serde_json::from_str(text).ok());
+        link.memory = memory.map(|mut memory: Value| {
             memory
                 .get_mut("settings")
                 .into_iter()
-                .for_each(|settings| strip_defaults(settings, &defaults));
+                .for_each(|it| strip_defaults(it, &omitted_settings()));
             memory.to_string()
         });
-        let bare = BootConfig { settings: boot.settings.clone(), memory, disks: BTreeMap::new() };
-        let hash = trace_hash[..LINK_HASH_DIGITS.min(trace_hash.len())].to_owned();
-        let mut experiment = Experiment::new(&bare, actions, until, hash);
-        if boot.disks.values().any(|files| !files.is_empty()) {
-            experiment.version = PACKED_VERSION;
-            experiment.packed_disks = Some(packed::pack(&boot.disks).ok_or(LINK_TOO_LARGE_ERROR)?);
-        }
-        Ok(experiment)
-    }
-
-    /// Serializes the experiment compactly, without default values. [`Experiment::parse`] reads the
-    /// result.
-    pub(super) fn to_link(&self) -> Result<String, String> {
-        let mut link = to_json_value(self)?;
-        strip_defaults(&mut link["settings"], &to_json_value(&Settings::saved_run_defaults())?);
-        strip_defaults(&mut link, &serde_json::json!({ "disks": {} }));
+        let mut link = serde_json::to_value(link).map_err(|error| error.to_string())?;
+        strip_defaults(&mut link["settings"], &omitted_settings());
+        strip_defaults(&mut link, &serde_json::json!({ "disks": {}, "notes": [] }));
         Ok(link.to_string())
     }
 
@@ -184,8 +207,27 @@ fn is_recordable(action: &Action) -> bool {
     }
 }
 
-fn to_json_value(value: &impl Serialize) -> Result<Value, String> {
-    serde_json::to_value(value).map_err(|error| error.to_string())
+fn omitted_settings() -> Value {
+    serde_json::from_str(OMITTED_SETTINGS).expect("the constant is JSON")
+}
+
+fn deserialize_settings<'de, D: Deserializer<'de>>(from: D) -> Result<Settings, D::Error> {
+    let mut settings = Value::deserialize(from)?;
+    fill_in_defaults(&mut settings, omitted_settings());
+    Settings::deserialize(settings).map_err(de::Error::custom)
+}
+
+/// The inverse of [`strip_defaults`].
+fn fill_in_defaults(value: &mut Value, defaults: Value) {
+    match (value, defaults) {
+        (value @ Value::Null, defaults) => *value = defaults,
+        (Value::Object(fields), Value::Object(defaults)) => {
+            for (name, default) in defaults {
+                fill_in_defaults(fields.entry(name).or_insert(Value::Null), default);
+            }
+        }
+        _ => {}
+    }
 }
 
 /// Removes properties that are `null` or equal to those in `defaults`.

@@ -21,7 +21,9 @@ impl Conductor {
         }
         let open = &mut self.lesson_calls.0;
         let call = match body {
-            Body::Rpc { call, method, .. } | Body::RpcBy { call, method, .. } => {
+            Body::Rpc { call, method, .. } | Body::RpcBy { call, method, .. }
+                if *method != Method::Health =>
+            {
                 let own = self.client.command_of(*call);
                 let Some(id) = own.and_then(|own| self.command_ids.get(&own)) else { return };
                 if open.len() == OPEN_CALLS_MAX {

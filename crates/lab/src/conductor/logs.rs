@@ -109,6 +109,8 @@ pub(super) fn is_traced(event: &Event) -> bool {
                     | Note::SelfHealing { .. }
             )
         }
+        // The initial state replaces no entries.
+        Event::Purged { upto: 0 } => false,
         _ => true,
     }
 }

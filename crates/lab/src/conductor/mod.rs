@@ -37,6 +37,7 @@ mod request_tracer;
 mod response_checker;
 mod round;
 mod rules;
+mod script;
 mod slow_motion;
 mod tools;
 mod trace;
@@ -51,20 +52,24 @@ use self::activity::ActivityRecorder;
 use self::check::SafetyChecker;
 use self::clients::SimulatedClients;
 pub(crate) use self::clients::is_client;
-use self::experiment::{ClusterMetadata, Experiment, NodeMetadata};
+pub use self::experiment::Experiment;
+use self::experiment::{ClusterMetadata, NodeMetadata};
 use self::history::EventHistory;
 pub use self::labels::default_entry_label as entry_label;
 use self::lesson::LessonCalls;
 use self::logs::RaftLogs;
 use self::network::Links;
 use self::nodes::NodeState;
-use self::outcome::DigestRequest;
+use self::outcome::SaveAs;
 use self::pace::Pacer;
 use self::process_logs::ProcessLogs;
 use self::queries::PendingQueries;
-use self::replay::Replay;
+use self::replay::{IssuedIds, Replay};
+pub use self::replay::{Player, with_seeded_leaders};
 use self::request_tracer::RequestTracer;
 use self::round::InFlightPacket;
+use self::script::Script;
+pub use self::script::Step;
 use self::slow_motion::Slowdown;
 pub use self::tools::{TOOL_NAMES, TOOLS_HELP, is_tool};
 use self::trace::Trace;
@@ -72,7 +77,7 @@ use crate::client::{ClientProcess, MembershipChange};
 use crate::protocol::{
     Action, Condition, Flight, Input, LabResponse, LessonMode, MAX_NODES, MessageKind, Nanos,
     NodeNumber, NodeSetup, PacketId, Record, Report, Request, Settings, Speed, StepInput,
-    TraceEventKind,
+    TimeoutBand, TraceEventKind,
 };
 use crate::queries::Query;
 
@@ -162,7 +167,13 @@ pub struct Conductor {
     next_deferred_id: u64,
     tasks: VecDeque<Task>,
     requests: VecDeque<Request>,
-    actions: Vec<(Nanos, Action)>,
+    script: Script,
+    issued_ids: IssuedIds,
+    /// The only node that may campaign, while a replay steers the elections.
+    only_candidate: Option<NodeNumber>,
+    /// The loaded experiment, as long as its replay has not reproduced it and the user has not
+    /// acted. It is saved instead of the replay, so that nothing in it is lost.
+    unreproduced: Option<Box<Experiment>>,
     /// The replay in progress, if any.
     replay: Option<Replay>,
     trace: Trace,
@@ -257,7 +268,10 @@ impl Conductor {
             next_deferred_id: 0,
             tasks: VecDeque::new(),
             requests: VecDeque::new(),
-            actions: Vec::new(),
+            script: Script::default(),
+            issued_ids: IssuedIds::default(),
+            only_candidate: None,
+            unreproduced: None,
             replay: None,
             trace: Trace::default(),
             history: EventHistory::default(),
@@ -337,6 +351,15 @@ impl Conductor {
     /// The virtual time.
     pub fn now(&self) -> Nanos {
         self.now
+    }
+
+    pub fn settings(&self) -> &Settings {
+        &self.boot.settings
+    }
+
+    /// How many elections have had a winner.
+    pub fn election_count(&self) -> usize {
+        self.script.winners().count()
     }
 
     /// Whether a membership change for this node is in progress.
@@ -426,12 +449,8 @@ impl Conductor {
                 let hash = self.trace.hash();
                 self.respond(id, Ok(LabResponse::Text(hash)));
             }
-            Request::Save { id } => {
-                let hash = self.trace.hash();
-                let saved = Experiment::new(&self.boot, &self.actions, self.now, hash);
-                self.respond_with_outcome(id, DigestRequest::Save(Box::new(saved)));
-            }
-            Request::Link { id, until } => self.create_share_link(id, until),
+            Request::Save { id } => self.save(id, SaveAs::File, None),
+            Request::Link { id, until } => self.save(id, SaveAs::Link, until),
             Request::GoBack { id, until } => self.rewind(id, until),
             Request::Load { id, experiment } => self.load(id, &experiment),
             // The host handles this request itself.
@@ -448,21 +467,6 @@ impl Conductor {
         {
             let timeout = u64::from(self.boot.settings.election_ms) * crate::protocol::MILLISECOND;
             self.pacer.slowdown.expect_election(self.now, timeout);
-        }
-    }
-
-    fn create_share_link(&mut self, id: u64, until: Option<Nanos>) {
-        let past = until.filter(|until| *until < self.now);
-        let until = past.unwrap_or(self.now);
-        // The trace hash is known only for the current time.
-        let hash = past.map_or_else(|| self.trace.hash(), |_| String::new());
-        let actions: Vec<_> = self.actions.iter().filter(|(at, _)| *at <= until).cloned().collect();
-        match Experiment::for_link(&self.boot, &actions, until, &hash) {
-            Ok(link) if past.is_none() => {
-                self.respond_with_outcome(id, DigestRequest::Link(link.into()))
-            }
-            // The outcome digest for an earlier time is no longer known.
-            link => self.respond(id, link.and_then(|link| link.to_link()).map(LabResponse::Text)),
         }
     }
 
@@ -589,6 +593,9 @@ impl Conductor {
         let (heartbeat_ms, election_ms) = (settings.heartbeat_ms, settings.election_ms);
         let (snapshot_count, mut tuning) = (settings.snapshot_count, settings.tuning);
         let self_healing = self.self_healing;
+        let later_timeouts = later_timeouts(settings, node);
+        let first_leader = settings.leader;
+        let is_held_back = self.only_candidate.is_some_and(|candidate| candidate != node);
         let seed = derive_seed(settings.seed, self.boots);
         let now = self.now;
         let state = self.node(node);
@@ -597,7 +604,7 @@ impl Conductor {
         state.condition = Condition::Starting;
         let setup = NodeSetup {
             number: node,
-            seed: derive_seed(seed, (u64::from(node) << 32) + u64::from(state.incarnation)),
+            seed: process_seed(seed, node, state.incarnation),
             incarnation: state.incarnation,
             initial,
             existing: state.joins_existing,
@@ -610,11 +617,19 @@ impl Conductor {
             force_new_cluster: std::mem::take(&mut state.force_new_cluster),
             is_wiped: state.is_wiped,
             self_healing: self_healing || state.self_healing,
+            first_timeout: match first_leader.filter(|_| now == 0) {
+                Some(leader) => TimeoutBand::ranked(usize::from(leader != node), 2),
+                None => later_timeouts,
+            },
+            later_timeouts,
         };
         let permille = state.clock_permille;
         state.inputs.push((now, Input::Start(Box::new(setup))));
         if permille != crate::node::NORMAL_RATE {
             state.inputs.push((now, Input::Clock { permille }));
+        }
+        if is_held_back {
+            state.inputs.push((now, Input::HoldBack(true)));
         }
         self.save_metadata();
     }
@@ -685,7 +700,24 @@ impl Conductor {
     }
 }
 
+/// The band of a node's election timeouts, by its place in [`Settings::successors`].
+fn later_timeouts(settings: &Settings, node: NodeNumber) -> TimeoutBand {
+    let listed = &settings.successors[..settings.successors.len().min(MAX_NODES.into())];
+    let has_unlisted = listed.len() < settings.nodes.into();
+    let count = listed.len() + usize::from(has_unlisted);
+    match listed.iter().position(|it| *it == node) {
+        Some(rank) => TimeoutBand::ranked(rank, count),
+        None if listed.is_empty() => TimeoutBand::WHOLE,
+        None => TimeoutBand::ranked(count - 1, count),
+    }
+}
+
+/// The seed of one process of a node or a simulated client.
+fn process_seed(seed: u64, number: NodeNumber, incarnation: u32) -> u64 {
+    derive_seed(seed, (u64::from(number) << 32) + u64::from(incarnation))
+}
+
 /// Derives an independent seed for one component of the experiment, identified by `part`.
-fn derive_seed(seed: u64, part: u64) -> u64 {
+pub(crate) fn derive_seed(seed: u64, part: u64) -> u64 {
     SplitMix64(seed ^ part.wrapping_mul(0x9e37_79b9_7f4a_7c15)).next_u64()
 }

@@ -103,6 +103,11 @@ impl Links {
         Delivery { delay: delivery.delay + wait, duplicate, ..delivery }
     }
 
+    /// The delay of a packet from `from` to `to`, without jitter.
+    pub(super) fn delay(&self, from: NodeNumber, to: NodeNumber) -> Nanos {
+        Nanos::from(self.settings((from, to)).delay_us) * NANOS_PER_MICRO
+    }
+
     /// The shortest possible delay of any packet.
     pub(super) fn lookahead(&self) -> Nanos {
         let own = self.overrides.values().map(|network| network.delay_us);

@@ -12,24 +12,61 @@ use sha2::{Digest, Sha256};
 use super::Conductor;
 use super::experiment::Experiment;
 use super::queries::QueryPurpose;
-use crate::protocol::{LabResponse, ReplayDivergence, ReplayOutcome};
+use super::replay::Replay;
+use crate::protocol::{LabResponse, MAX_NODES, Nanos, NodeNumber};
 use crate::queries::{Query, QueryResult};
 
 /// The length of the digest. It only needs to detect accidental divergence.
 const DIGEST_BYTES: usize = 4;
+/// Stands for the leader in the digest of a run that ends without one.
+pub(super) const NO_LEADER: NodeNumber = 0;
+
+#[derive(Clone, Copy)]
+pub(super) enum SaveAs {
+    File,
+    Link,
+}
+
+impl SaveAs {
+    fn serialize(self, experiment: &Experiment) -> Result<LabResponse, String> {
+        let text = match self {
+            SaveAs::File => experiment.to_json_string(),
+            SaveAs::Link => experiment.to_link(),
+        };
+        text.map(LabResponse::Text)
+    }
+}
 
 /// A request that is waiting for the digest while a node reads its keys.
 pub(super) enum DigestRequest {
-    Save(Box<Experiment>),
-    Link(Box<Experiment>),
-    /// A replay whose trace has diverged. `saved` is the digest of the original run.
+    Save(SaveAs, Box<Experiment>),
+    /// A replay whose trace differs from the saved one. `saved` is the digest of the saved run.
     CompareReplay {
         saved: String,
-        skipped: usize,
+        replay: Box<Replay>,
     },
 }
 
 impl Conductor {
+    /// Responds to the request `id` with the run up to now, or up to `until`.
+    pub(super) fn save(&mut self, id: u64, form: SaveAs, until: Option<Nanos>) {
+        let response = match (until.filter(|until| *until < self.now), &self.unreproduced) {
+            // The trace hash and the digest are known only for the current time.
+            (Some(past), _) => form.serialize(&Experiment::new(
+                &self.boot,
+                &self.script.until(past),
+                past,
+                String::new(),
+            )),
+            (None, Some(loaded)) => form.serialize(loaded),
+            (None, None) => {
+                let saved = Experiment::new(&self.boot, &self.script, self.now, self.trace.hash());
+                return self.respond_with_outcome(id, DigestRequest::Save(form, Box::new(saved)));
+            }
+        };
+        self.respond(id, response);
+    }
+
     /// Computes the digest of the current state, and then responds to the request `id`.
     pub(super) fn respond_with_outcome(&mut self, id: u64, pending: DigestRequest) {
         let node = self.most_up_to_date_node();
@@ -55,25 +92,20 @@ impl Conductor {
             Some(QueryResult::KeysDigest(keys)) => Some(keys),
             _ => None,
         };
-        let digest = self.outcome_digest(keys);
-        let response = match pending {
-            DigestRequest::Save(saved) => {
-                saved.with_outcome(digest).to_json_string().map(LabResponse::Text)
+        match pending {
+            DigestRequest::Save(form, saved) => {
+                let digest = self.outcome_digest(self.leader().unwrap_or(NO_LEADER), keys);
+                self.respond(id, form.serialize(&saved.with_outcome(digest)));
             }
-            DigestRequest::Link(saved) => {
-                saved.with_outcome(digest).to_link().map(LabResponse::Text)
+            DigestRequest::CompareReplay { saved, replay } => {
+                let mut leaders = NO_LEADER..=MAX_NODES;
+                let leader = leaders.find(|leader| self.outcome_digest(*leader, keys) == saved);
+                self.on_outcome_compared(*replay, leader);
             }
-            DigestRequest::CompareReplay { saved, skipped } => {
-                let outcome =
-                    if saved == digest { ReplayOutcome::Same } else { ReplayOutcome::Changed };
-                Ok(LabResponse::OtherCourse(ReplayDivergence { outcome, left_out: skipped }))
-            }
-        };
-        self.respond(id, response);
+        }
     }
 
-    fn outcome_digest(&self, keys: Option<[u8; 32]>) -> String {
-        let leader = self.leader().unwrap_or(0);
+    fn outcome_digest(&self, leader: NodeNumber, keys: Option<[u8; 32]>) -> String {
         let running = self.running_nodes();
         let cuts = self.links.views().into_iter().filter(|link| link.cut);
         let mut hash = Sha256::new();

@@ -2,19 +2,19 @@
 
 use std::collections::BTreeMap;
 
-use coracle_core::trace::Event;
+use coracle_core::trace::{Change, Event, Note, Role};
 
 use super::clients::{self, is_client};
 use super::describe::{Description, describe, grants_vote};
 use super::logs::is_traced;
 use super::nodes::NodeState;
-use super::replay::Replay;
+use super::script::{Milestone, Step};
 use super::slow_motion::MessageTransit;
 use super::{Conductor, Task};
 use crate::client::{CONNECTION_REFUSED, ClientProcess, FinishedTask, MembershipChange};
 use crate::protocol::{
     Action, Body, CLIENT, ClientCall, Condition, ExitReason, Flight, Input, LabResponse,
-    LossReason, MessageKind, Nanos, NodeNumber, PacketId, Record, Report, Speed, StepInput,
+    LossReason, MessageKind, Method, Nanos, NodeNumber, PacketId, Record, Report, Speed, StepInput,
     StepOutput, StepUnit, TraceEventKind,
 };
 use crate::queries::activity::RequestOrigin;
@@ -52,6 +52,11 @@ pub(super) enum DeferredEffect {
     MembershipChanged(MembershipChange, Result<(), String>),
     /// A call of a client has lost a packet, and both ends must close it.
     CallTimedOut(clients::CallKey),
+    /// `peer` finds that the killed `node` refuses connections.
+    PortClosed {
+        node: NodeNumber,
+        peer: NodeNumber,
+    },
 }
 
 /// A span of virtual time, shorter than the minimum message delay, in which nodes run in parallel.
@@ -114,7 +119,7 @@ impl Conductor {
             if is_idle && self.check_stop_condition() {
                 continue;
             }
-            if is_idle && (self.handle_next_request() || self.replay_next_action()) {
+            if is_idle && (self.handle_next_request() || self.replay_next_step()) {
                 continue;
             }
             if self.apply_next_deferred() {
@@ -167,8 +172,12 @@ impl Conductor {
                 }
             }
             Some((_, DeferredEffect::MembershipChanged(operation, result))) => {
-                self.finish_membership_change(operation, result)
+                self.finish_membership_change(operation, result);
+                if self.membership_changes.is_empty() {
+                    self.script.push(self.now, Step::Reached(Milestone::MembersSettled));
+                }
             }
+            Some((_, DeferredEffect::PortClosed { node, peer })) => self.on_port_closed(node, peer),
             Some((_, DeferredEffect::CallTimedOut(call))) => self.time_out_call(call),
             None => {}
         }
@@ -178,8 +187,12 @@ impl Conductor {
 
     /// Schedules the deferred effect of an event that happened at `at`.
     pub(super) fn defer(&mut self, at: Nanos, kind: DeferredEffect) {
+        self.defer_until(at + self.links.lookahead().max(1), kind);
+    }
+
+    pub(super) fn defer_until(&mut self, time: Nanos, kind: DeferredEffect) {
         self.next_deferred_id += 1;
-        self.deferred.insert((at + self.links.lookahead().max(1), self.next_deferred_id), kind);
+        self.deferred.insert((time, self.next_deferred_id), kind);
     }
 
     /// Whether all events up to `time`, or up to the time limit if that is earlier, have been
@@ -191,7 +204,7 @@ impl Conductor {
     }
 
     pub(super) fn time_limit(&self) -> Nanos {
-        let replay = self.replay.as_ref().map(Replay::time_limit);
+        let replay = self.replay.as_ref().map(|replay| replay.player.due());
         let paced =
             || self.pacer.limit(self.now).min(self.lesson_pause_time().unwrap_or(Nanos::MAX));
         replay.unwrap_or_else(paced)
@@ -217,11 +230,7 @@ impl Conductor {
         if limit != Nanos::MAX {
             self.now = self.now.max(limit);
         }
-        if let Some(replay) = &self.replay {
-            if replay.has_actions() {
-                return self.now >= limit;
-            }
-            self.end_replay();
+        if self.replay.is_some() {
             return true;
         }
         if self.pacer.run.is_some_and(|(_, end)| self.now < end) {
@@ -319,6 +328,7 @@ impl Conductor {
                 continue;
             }
             let granted = grants_vote(&body);
+            self.issued_ids.on_delivered(at, to, incarnation, &body);
             if let Some(node) = self.nodes.get_mut(&to) {
                 if granted {
                     node.record_vote_granted(from);
@@ -438,6 +448,15 @@ impl Conductor {
             (event, self.nodes.get_mut(&node))
         {
             state.record_vote_cast(*term, *candidate);
+        }
+        match event {
+            Event::Role { role: Role::Leader, .. } => {
+                self.script.push(at, Step::Reached(Milestone::Elected(node)));
+            }
+            Event::Note(Note::Entry { change: Change::MemberAdd { id, .. }, .. }) => {
+                self.issued_ids.on_member_added(*id, at);
+            }
+            _ => {}
         }
         self.logs.on_event(node, event);
         // Skip `ElectionTimeout`: it occurs at every heartbeat, and conditions cannot depend on it.
@@ -561,6 +580,12 @@ impl Conductor {
         if client == CLIENT && (from == client) == sent.is_none() {
             self.report_packet(at, node, body);
         }
+        // A health check is not one of the user's requests.
+        if let Body::Rpc { method: Method::Health, .. }
+        | Body::RpcBy { method: Method::Health, .. } = body
+        {
+            return;
+        }
         match (&mut self.recorder, sent) {
             (Some(recorder), None) if from == client => recorder.on_packet_sent(at, client, body),
             (Some(recorder), Some(_)) if to == client => {
@@ -670,6 +695,7 @@ impl Conductor {
         for (at, end) in ended {
             match end {
                 FinishedTask::Command { id } => {
+                    self.script.push(at, Step::Reached(Milestone::Exited(id)));
                     self.command_ids.remove(&id);
                     self.pacer.advancing_commands.remove(&id);
                     if self.pacer.advancing_commands.is_empty() && self.pacer.is_paused() {

@@ -65,7 +65,7 @@ impl Conductor {
         };
         Lab {
             time: self.now,
-            repeated_until: self.replay.as_ref().map(|replay| replay.until),
+            repeated_until: self.replay.as_ref().map(|replay| replay.player.end()),
             speed: self.pacer.speed,
             seed: self.boot.settings.seed,
             nodes: self.nodes.values().map(view).collect(),
@@ -76,10 +76,6 @@ impl Conductor {
             heartbeat_ms: self.boot.settings.heartbeat_ms,
             election_ms: self.boot.settings.election_ms,
             violations: self.checker.violations.clone(),
-            set_up: self
-                .recorder
-                .as_ref()
-                .map_or(0, |recorder| recorder.entry_labels.bootstrap_end),
             highest_commit: self.highest_commit,
         }
     }

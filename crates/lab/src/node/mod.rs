@@ -29,10 +29,11 @@ use coracle_core::auth::Caller;
 use coracle_core::error::Error;
 use coracle_core::limits::COMPACTION_BATCH;
 use coracle_core::logging::{self, Line};
-use coracle_core::node::{InitialClusterState, Limits, NodeConfig, Repair, StartError, StopReason};
+use coracle_core::node::{
+    InitialClusterState, InitialState, Limits, NodeConfig, Repair, StartError, StopReason,
+};
 use coracle_core::platform::Disk;
 use coracle_core::platform::step::{Executor, StepRuntime, Tag};
-use coracle_core::protocol;
 use coracle_core::sync::Mutex;
 use coracle_core::trace::{Event, Listener, Note, StartFailure};
 use coracle_core::wal::WalOptions;
@@ -44,8 +45,8 @@ pub(crate) use self::clock::NORMAL_RATE;
 use self::disk::LabDisk;
 use self::hang::HeldJobs;
 use self::platform::LabPlatform;
-pub(crate) use self::platform::member_url;
 pub use self::platform::node_at_url;
+pub(crate) use self::platform::{member_url, unix_seconds};
 use self::rpc::OpenCalls;
 use self::tamper::{save_copy, tamper};
 use self::timer::ElectionTimer;
@@ -66,9 +67,6 @@ const TASK_TAG: Tag = 1;
 const PREALLOCATE_BYTES: u64 = 64 * 1024;
 /// Page cache of the state backend, in bytes.
 const CACHE_BYTES: usize = 4 * 1024 * 1024;
-/// The default limits, except that separate value files are disabled, so that saved experiments
-/// replay identically in every release.
-pub(crate) const LIMITS: Limits = Limits { large_value_bytes: usize::MAX, ..Limits::DEFAULT };
 /// The limits with [`Tuning::low_limits`](crate::protocol::Tuning::low_limits), low enough that the
 /// code that handles them runs often.
 const LOW_LIMITS: Limits = Limits {
@@ -76,7 +74,7 @@ const LOW_LIMITS: Limits = Limits {
     snapshot_chunk_bytes: 512,
     max_payload_entries: 3,
     splits_appends_by_term: true,
-    ..LIMITS
+    ..Limits::DEFAULT
 };
 /// The even lower limits that apply in the simulator, where nodes also lose unsynced writes.
 const LOWEST_LIMITS: Limits = Limits { large_value_bytes: 24, step_keys: 3, ..LOW_LIMITS };
@@ -143,6 +141,8 @@ pub(crate) struct ProcessState {
     exit_reason: Option<ExitReason>,
     store_hash: Option<u32>,
     pub(crate) timer: ElectionTimer,
+    /// See [`Input::HoldBack`].
+    pub(crate) is_held_back: bool,
     /// While entries are waiting to commit: the time since which none has committed, and the index
     /// of the last entry.
     uncommitted: Option<(Nanos, u64)>,
@@ -302,6 +302,7 @@ impl NodeProcess {
             Input::SlowWatchers { millis } => {
                 self.shared.lock().watch_read_delay = Duration::from_millis(millis.into());
             }
+            Input::HoldBack(is_held_back) => self.shared.lock().is_held_back = is_held_back,
             Input::Elect => self.spawn_node_task(|node| async move { node.campaign().await }),
             Input::Transfer { to } => self.spawn_node_task(move |node| async move {
                 if let Some(target_id) = find_member_id(&node, to).await {
@@ -356,6 +357,10 @@ impl NodeProcess {
         let platform =
             LabPlatform::new(&setup, self.executor.clone(), self.disk.clone(), self.shared.clone());
         let config = config(&setup);
+        if let Err(reason) = self.write_initial_state(&setup, &config) {
+            self.shared.lock().exit_reason = Some(ExitReason::Failed(reason));
+            return;
+        }
         self.setup = Some(setup);
         let shared = self.shared.clone();
         self.executor.spawn(TASK_TAG, async move {
@@ -378,6 +383,18 @@ impl NodeProcess {
             };
             shared.lock().exit_reason = Some(reason);
         });
+    }
+
+    /// Gives an initial member its initial state, unless it has data or a command has wiped it.
+    fn write_initial_state(&self, setup: &NodeSetup, config: &NodeConfig) -> Result<(), String> {
+        let (disk, tuning) = (&self.disk.inner, &setup.tuning);
+        let is_empty = disk.list().is_ok_and(|names| names.is_empty());
+        if !is_empty || setup.existing || setup.is_wiped || tuning.bootstraps {
+            return Ok(());
+        }
+        let (term, index) = (tuning.initial_term.into(), tuning.initial_index.into());
+        let state = InitialState { term, index, client_urls };
+        state.write(config, disk.clone()).map_err(|error| error.to_string())
     }
 
     /// Drops all tasks of a node that has stopped on its own, as if its process had exited.
@@ -581,23 +598,11 @@ fn config(setup: &NodeSetup) -> NodeConfig {
             true => InitialClusterState::Existing,
             false => InitialClusterState::New,
         },
-        advertise_client_urls: vec![format!("http://{name}:2379")],
+        advertise_client_urls: client_urls(&name),
         heartbeat_interval: Duration::from_millis(setup.heartbeat_ms.into()),
         election_timeout: Duration::from_millis(setup.election_ms.into()),
         election_jitter: tuning.election_spread_ms.map(|it| Duration::from_millis(it.into())),
-        // A protocol upgrade adds a log entry, which would change every lesson and saved link.
-        newest_protocol: protocol::OLDEST,
-        redraws_election_timeout: tuning.server_timing,
-        tolerates_slowness: tuning.tolerates_slowness,
-        awaits_vote_sync: tuning.awaits_vote_sync,
         keeps_log_for_lagging: tuning.keeps_log_for_lagging,
-        streams_catch_up: tuning.streams_catch_up,
-        // Simulated clients are slower than real ones, so the delay scales with the heartbeat
-        // interval.
-        commit_notice_delay: Duration::from_millis(match tuning.server_timing {
-            true => (setup.heartbeat_ms / 10).into(),
-            false => 0,
-        }),
         snapshot_count: setup.snapshot_count.into(),
         snapshot_catchup_entries: catchup_entries.into(),
         quota_backend_bytes: tuning.quota_bytes,
@@ -626,11 +631,15 @@ fn config(setup: &NodeSetup) -> NodeConfig {
     }
 }
 
+fn client_urls(name: &str) -> Vec<String> {
+    vec![format!("http://{name}:2379")]
+}
+
 fn limits(tuning: &Tuning) -> Limits {
     let limits = match (tuning.low_limits, tuning.loses_unsynced) {
         (true, true) => LOWEST_LIMITS,
         (true, false) => LOW_LIMITS,
-        (false, _) => LIMITS,
+        (false, _) => Limits::DEFAULT,
     };
     match tuning.low_backlog_limits {
         true => Limits {

@@ -13,6 +13,7 @@ use coracle_core::platform::step::{Executor, StepRuntime, StepWorker};
 use coracle_core::platform::{
     Disk, PasswordHasher, PeerTarget, Platform, Transport, TransportError, Worker,
 };
+use coracle_core::sync::Mutex;
 use coracle_core::trace::Trace;
 use futures_channel::oneshot;
 use futures_util::future::BoxFuture;
@@ -22,7 +23,7 @@ use super::disk::LabDisk;
 use super::hang::DiskWorker;
 use super::passwords::LabPasswords;
 use super::{SharedState, TASK_TAG};
-use crate::protocol::{Body, MILLISECOND, Nanos, NodeNumber, NodeSetup};
+use crate::protocol::{Body, MILLISECOND, Nanos, NodeNumber, NodeSetup, TimeoutBand};
 
 /// The wall-clock time at virtual time zero: 2026-01-01. The node uses it only to create
 /// identifiers.
@@ -46,6 +47,9 @@ pub(crate) struct LabPlatform {
     started_millis: u64,
     passwords: Arc<LabPasswords>,
     journal: Arc<Journal>,
+    /// The band of the first election timeout, until it is drawn.
+    first_timeout: Mutex<Option<TimeoutBand>>,
+    later_timeouts: TimeoutBand,
 }
 
 impl LabPlatform {
@@ -65,6 +69,8 @@ impl LabPlatform {
             started_millis,
             passwords,
             journal: Arc::default(),
+            first_timeout: Mutex::new(Some(setup.first_timeout)),
+            later_timeouts: setup.later_timeouts,
         }
     }
 }
@@ -88,6 +94,14 @@ impl Platform for LabPlatform {
 
     fn random(&self) -> u64 {
         self.executor.random()
+    }
+
+    fn election_random(&self) -> u64 {
+        self.first_timeout.lock().take().unwrap_or(self.later_timeouts).narrow(self.random())
+    }
+
+    fn allows_campaign(&self) -> bool {
+        !self.shared.lock().is_held_back
     }
 
     fn worker(&self, name: &str) -> Arc<dyn Worker> {
@@ -119,6 +133,11 @@ impl Platform for LabPlatform {
     fn trace(&self) -> Trace {
         Trace::with_listener(self.shared.clone())
     }
+}
+
+/// The wall-clock time of a node with an accurate clock, at the virtual time `at`.
+pub(crate) fn unix_seconds(at: Nanos) -> u64 {
+    (EPOCH_MILLIS + at / MILLISECOND) / 1_000
 }
 
 /// The peer URL of a node.

@@ -9,8 +9,8 @@ use crate::queries::json::decimal;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Action {
-    /// Kills the node immediately; its peers only notice that it stops responding. Its disk keeps
-    /// its data.
+    /// Stops the node as a power loss does: its peers only notice that it stops responding. Its
+    /// disk keeps its data.
     Crash(NodeNumber),
     Restart(NodeNumber),
     /// Stops the node's process (`SIGSTOP`), until [`Action::Resume`].
@@ -123,6 +123,9 @@ pub enum Action {
     /// Only for the simulator: messages from the first node to the second one are lost if they have
     /// more than this number of bytes, until [`Action::Mend`].
     LoseLarge(NodeNumber, NodeNumber, u32),
+    /// Kills the node's process (`kill -9`). Its machine closes the connections, so its peers
+    /// notice at once. Available to users too.
+    Kill(NodeNumber),
 }
 
 /// A Raft safety rule that a challenge can disable. The nodes' code is unchanged; the simulated

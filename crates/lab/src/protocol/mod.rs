@@ -34,6 +34,9 @@ pub const MAX_NODES: NodeNumber = 9;
 pub const FIRST_CLIENT: NodeNumber = 11;
 pub const MAX_CLIENTS: NodeNumber = 5;
 
+/// The first ID for replayed commands. The web UI numbers its own commands from 1.
+pub const REPLAYED_ID_BASE: u64 = 1 << 40;
+
 /// Identifies a client's call: the client, and its call ID.
 pub type ClientCall = (NodeNumber, u64);
 

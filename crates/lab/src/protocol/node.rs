@@ -30,6 +30,32 @@ pub struct NodeSetup {
     /// whether it has already run as a member.
     pub is_wiped: bool,
     pub self_healing: bool,
+    /// The part of its range from which the first election timeout is drawn, and all later ones.
+    pub first_timeout: TimeoutBand,
+    pub later_timeouts: TimeoutBand,
+}
+
+/// A part of the range of election timeouts, in 65,536ths of that range.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TimeoutBand {
+    pub start: u32,
+    pub width: u32,
+}
+
+impl TimeoutBand {
+    pub const WHOLE: TimeoutBand = TimeoutBand { start: 0, width: 1 << 16 };
+
+    /// Band number `rank` of `count`. The gaps between bands are three times as wide as the bands,
+    /// so that a vote request usually arrives before the next node's timeout expires.
+    pub(crate) fn ranked(rank: usize, count: usize) -> TimeoutBand {
+        let width = TimeoutBand::WHOLE.width / (4 * count as u32 - 3);
+        TimeoutBand { start: 4 * rank as u32 * width, width }
+    }
+
+    /// Maps a uniform random number into the band.
+    pub(crate) fn narrow(self, random: u64) -> u64 {
+        (u64::from(self.start) << 48) + (random >> 16) * u64::from(self.width)
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -95,6 +121,8 @@ pub enum Input {
     SlowWatchers {
         millis: u16,
     },
+    /// Whether the node must not campaign when its election timeout expires.
+    HoldBack(bool),
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -235,5 +263,5 @@ methods! {
     AuthEnable AuthDisable AuthStatus Authenticate
     UserAdd UserGet UserList UserDelete UserChangePassword UserGrantRole UserRevokeRole
     RoleAdd RoleGet RoleList RoleDelete RoleGrantPermission RoleRevokePermission
-    Metrics
+    Metrics Health
 }

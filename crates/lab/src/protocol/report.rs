@@ -18,6 +18,8 @@ pub enum Report {
         line: String,
         node: Option<NodeNumber>,
     },
+    /// A replay has started over, so its commands so far are obsolete.
+    ReplayRestarted,
     /// A replay has passed input to a command.
     Typed {
         id: u64,
@@ -119,8 +121,7 @@ pub enum LabResponse {
     OtherCourse(ReplayDivergence),
 }
 
-/// How a replay diverged from the original run. Its `Display` output is the result of
-/// `window.coracle.load`.
+/// How a replay diverged from the original run. Its `Display` output is shown to the user.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplayDivergence {
     pub outcome: ReplayOutcome,
@@ -144,14 +145,27 @@ pub enum ReplayOutcome {
 
 impl fmt::Display for ReplayDivergence {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(
-            "The experiment is loaded, but it took another course than when it was saved, as \
-             happens with another version of Coracle: its actions were repeated at the same \
-             times, and what followed from them differs.",
-        )?;
+        f.write_str(match self.outcome {
+            ReplayOutcome::Same => {
+                "The experiment is loaded, and ends as it did when it was saved."
+            }
+            ReplayOutcome::Changed => {
+                "This run ends differently than when it was saved, which can happen with a \
+                 different version of Coracle: the leader, the keys, the running nodes or the cut \
+                 links are not the same. Saving or sharing it again keeps all its actions."
+            }
+            ReplayOutcome::ProbablySame => {
+                "This run was saved with an earlier version of Coracle. All its actions were \
+                 replayed."
+            }
+            ReplayOutcome::Doubtful => {
+                "This run was saved with an earlier version of Coracle, and may have taken another \
+                 course. Saving or sharing it again keeps all its actions."
+            }
+        })?;
         match self.left_out {
             0 => Ok(()),
-            count => write!(f, " Actions that were impossible there and are left out: {count}."),
+            count => write!(f, " Actions that were impossible and were skipped: {count}."),
         }
     }
 }

@@ -1,7 +1,6 @@
 //! The settings of an experiment.
 
-use serde::{Deserialize, Deserializer, Serialize, de};
-use serde_json::Value;
+use serde::{Deserialize, Serialize};
 
 use super::NodeNumber;
 use crate::queries::json::decimal;
@@ -23,6 +22,11 @@ pub struct Settings {
     pub network: Network,
     pub disk_latency_us: u32,
     pub storage: StorageKind,
+    /// The node whose first election timeout is the shortest, so that it is the first leader.
+    pub leader: Option<NodeNumber>,
+    /// The order in which election timeouts expire after that. Nodes that are not listed come last.
+    /// If the list is empty, timeouts are drawn from their whole range.
+    pub successors: Vec<NodeNumber>,
     pub tuning: Tuning,
 }
 
@@ -37,35 +41,14 @@ impl Default for Settings {
             network: Network::default(),
             disk_latency_us: 500,
             storage: StorageKind::Browser,
+            leader: None,
+            successors: Vec::new(),
             tuning: Tuning::default(),
         }
     }
 }
 
-impl Settings {
-    /// The defaults for settings that a saved run omits. They never change, so that saved runs
-    /// replay identically.
-    pub(crate) fn saved_run_defaults() -> Settings {
-        let tuning = Tuning { awaits_vote_sync: false, ..Tuning::default() };
-        Settings { tuning, ..Settings::default() }
-    }
-
-    /// Reads the settings of a saved run, which may be from an earlier release.
-    ///
-    /// # Errors
-    /// Fails if the input does not contain valid settings.
-    pub fn deserialize_saved<'de, D: Deserializer<'de>>(from: D) -> Result<Settings, D::Error> {
-        let json = Value::deserialize(from)?;
-        let mut settings = Settings::deserialize(&json).map_err(de::Error::custom)?;
-        if json["tuning"]["awaits_vote_sync"].is_null() {
-            settings.tuning.awaits_vote_sync =
-                Settings::saved_run_defaults().tuning.awaits_vote_sync;
-        }
-        Ok(settings)
-    }
-}
-
-/// Settings that the web UI does not offer. The simulator's saved runs use them.
+/// Settings that the web UI does not offer. Lessons and the simulator use them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Tuning {
@@ -92,18 +75,14 @@ pub struct Tuning {
     pub compare_seconds: Option<u32>,
     /// Limits the random part of election timeouts.
     pub election_spread_ms: Option<u32>,
-    /// Whether election timeouts and commit notices are timed as in the native server.
-    pub server_timing: bool,
-    /// Whether members distinguish slow disks and lost large messages from a failed leader, as in
-    /// the native server.
-    pub tolerates_slowness: bool,
     /// Whether the log is kept for lagging members, as in the native server.
     pub keeps_log_for_lagging: bool,
-    /// Whether snapshots and old entries are streamed as in the native server.
-    pub streams_catch_up: bool,
-    /// Whether an election timeout is postponed while a vote is being synced to disk. Disabled in
-    /// saved runs that omit this field: see [`Settings::deserialize_saved`].
-    pub awaits_vote_sync: bool,
+    /// Whether nodes start with empty disks and record the members in the log, as servers do,
+    /// instead of starting from an initial state.
+    pub bootstraps: bool,
+    /// The term before the first election, and the index before the first log entry.
+    pub initial_term: u32,
+    pub initial_index: u32,
 }
 
 impl Default for Tuning {
@@ -121,11 +100,10 @@ impl Default for Tuning {
             loses_unsynced: false,
             compare_seconds: None,
             election_spread_ms: None,
-            server_timing: false,
-            tolerates_slowness: false,
             keeps_log_for_lagging: false,
-            streams_catch_up: false,
-            awaits_vote_sync: true,
+            bootstraps: false,
+            initial_term: 0,
+            initial_index: 0,
         }
     }
 }

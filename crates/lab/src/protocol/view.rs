@@ -23,8 +23,6 @@ pub struct Lab {
     pub election_ms: u32,
     /// Descriptions of the Raft and etcd guarantees that were violated. Each is a bug in Coracle.
     pub violations: Vec<String>,
-    /// The index after the last entry that bootstraps the cluster.
-    pub set_up: u64,
     /// The highest commit index that a node has reached since the last restore or forced bootstrap.
     /// A node's own commit index can be lower after a restart.
     pub highest_commit: u64,

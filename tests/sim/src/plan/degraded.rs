@@ -103,7 +103,7 @@ fn configure(plan: &mut Plan, random: &mut SplitMix64) {
     settings.network.jitter_us = settings.network.delay_us / 4;
     settings.disk_latency_us = 1_000;
     let tuning = &mut settings.tuning;
-    (tuning.pre_vote, tuning.tolerates_slowness) = (true, true);
+    tuning.pre_vote = true;
     (tuning.low_limits, tuning.quota_bytes) = (false, 0);
     // Use many clients: few values are large, so it takes many writes to hit a link that drops
     // large messages.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use coracle_bolt::Database;
+use coracle_core::node::Limits;
 use coracle_core::platform::{Disk, MemoryDisk};
 use coracle_core::snapshot::{Import, NewCluster};
 
@@ -65,7 +66,7 @@ impl Conductor {
 /// Builds the disk image of a member of `cluster` from the snapshot in `file`.
 fn import(file: Bytes, cluster: &NewCluster) -> Result<DiskImage, Box<dyn Error>> {
     let (database, disk) = (Database::open(file)?, MemoryDisk::default());
-    let mut import = Import::create(Arc::new(disk.clone()), crate::node::LIMITS.large_value_bytes)?;
+    let mut import = Import::create(Arc::new(disk.clone()), Limits::DEFAULT.large_value_bytes)?;
     for bucket in database.buckets() {
         let name = String::from_utf8_lossy(bucket.name());
         let mut entries = database.entries(bucket)?;
