@@ -98,6 +98,18 @@ pub struct Condition {
     pub healthy: Option<u8>,
 }
 
+impl Condition {
+    /// Whether the condition may depend on which node wins an election.
+    pub fn names_leader(&self) -> bool {
+        let mut parts = self.any.iter().chain(&self.all).chain(self.not.as_deref());
+        self.leader
+            .as_ref()
+            .is_some_and(|name| !["any", "none", "new", "changed"].contains(&&**name))
+            || self.holds.as_ref().is_some_and(|json| json.to_lowercase().contains("leader"))
+            || parts.any(Condition::names_leader)
+    }
+}
+
 /// The status of the simulated applications: clients that continuously check their requests and
 /// data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -8,8 +8,8 @@ use super::{NODES, Question};
 use crate::play::Laboratory;
 use crate::play::local::LocalLab;
 
-/// No faults are injected before this time, so that the cluster can bootstrap.
-pub(super) const BOOTSTRAP_TIME: Nanos = 2_500 * MILLISECOND;
+/// No faults are injected before this time, so that the cluster can elect a leader.
+pub(super) const SETTLE_TIME: Nanos = 2_500 * MILLISECOND;
 
 pub(super) struct FaultInjector {
     question: Question,
@@ -24,8 +24,8 @@ impl FaultInjector {
         FaultInjector {
             question,
             random: SplitMix64(seed),
-            next_write_at: BOOTSTRAP_TIME,
-            next_partition_at: BOOTSTRAP_TIME,
+            next_write_at: SETTLE_TIME,
+            next_partition_at: SETTLE_TIME,
             write_count: 0,
         }
     }

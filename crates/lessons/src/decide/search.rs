@@ -13,7 +13,7 @@ use coracle_lab::protocol::{
 use coracle_lab::queries::diagram::Exchange;
 use coracle_lab::queries::{Query, QueryResult};
 
-use super::faults::{BOOTSTRAP_TIME, FaultInjector};
+use super::faults::{FaultInjector, SETTLE_TIME};
 use super::{Decision, Entry, Message, NODES, Question, QuizCase, QuizRound, Rule, Situation};
 use crate::play::Laboratory;
 use crate::play::local::LocalLab;
@@ -48,7 +48,7 @@ pub async fn find(round: QuizRound) -> Result<QuizCase, String> {
     let target_rule = round.rule();
     let mut random = SplitMix64(SplitMix64(round.seed).next_u64() ^ round.number);
     for _ in 0..RUNS_MAX {
-        let earliest = BOOTSTRAP_TIME + random.next_u64() % WARM_UP_MAX;
+        let earliest = SETTLE_TIME + random.next_u64() % WARM_UP_MAX;
         let search = CaseSearch::new(round.question, random.next_u64());
         if let Some(case) = search.run(target_rule, earliest).await? {
             return Ok(case);
@@ -94,7 +94,7 @@ impl CaseSearch {
     }
 
     async fn run(mut self, target_rule: Rule, earliest: Nanos) -> Result<Option<QuizCase>, String> {
-        self.advance(BOOTSTRAP_TIME).await?;
+        self.advance(SETTLE_TIME).await?;
         while self.lab.time < RUN_TIME {
             self.faults.inject_scheduled(&self.local, &self.lab).await?;
             let end = self.lab.time + POLL_INTERVAL;

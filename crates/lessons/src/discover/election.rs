@@ -34,8 +34,7 @@ const HEARTBEAT_MS: u32 = 70;
 /// A round trip takes about 15 ms, like the paper's broadcast time.
 const NETWORK: Network =
     Network { delay_us: 6_000, jitter_us: 3_000, loss_ppm: 0, duplicate_ppm: 0 };
-/// The time allowed for the nodes to start, and then for the first leader to replicate the
-/// bootstrap entries.
+/// The time allowed for the nodes to start, and then for the first leader to be elected.
 const START_MS: u32 = 5;
 const WARM_UP_MS: u32 = 170;
 /// How often a trial polls for a new leader. The reported election time is exact regardless.

@@ -1,11 +1,13 @@
 //! Replays a student's moves or commands on the teacher's setup, and checks the goals.
 //!
 //! A saved run also contains settings, disks and the step's setup script. The replay ignores these,
-//! because an edited run could make the task easier.
+//! because an edited run could make the task easier. For the same reason it does not take the
+//! winners of elections from the run: the teacher's setup determines them.
 
 use std::collections::BTreeMap;
 
-use coracle_lab::protocol::{Action, MILLISECOND, Nanos, NodeNumber, Request, Settings};
+use coracle_lab::conductor::{Experiment, Player, Step};
+use coracle_lab::protocol::{Action, MILLISECOND, Nanos, NodeNumber, Request, Settings, Tuning};
 use serde::{Deserialize, Serialize};
 
 use super::file::StudentAnswer;
@@ -16,6 +18,8 @@ use crate::play::{self, Laboratory, challenge, run_link};
 
 const ACTIONS_MAX: usize = 2_000;
 const TIME_MAX: Nanos = 3_600_000 * MILLISECOND;
+/// The virtual time that further attempts with other winners may take together.
+const SEARCH_TIME_MAX: Nanos = 900_000 * MILLISECOND;
 /// The web UI checks the goals on every frame. The replay polls at this similar interval within
 /// [`ACTION_WINDOW`] of an action, and at `POLL_INTERVAL` while the student was idle.
 const SHORT_POLL_INTERVAL: Nanos = 10 * MILLISECOND;
@@ -77,28 +81,67 @@ impl From<String> for ReplayVerdict {
     }
 }
 
-#[derive(Deserialize)]
-struct SavedRun {
-    #[serde(deserialize_with = "Settings::deserialize_saved")]
-    settings: Settings,
-    actions: Vec<(Nanos, Action)>,
-    until: Nanos,
-}
-
-impl SavedRun {
-    fn decode(run: &str) -> Result<SavedRun, ReplayVerdict> {
-        let text = run_link::from_fragment(run).ok_or(ReplayVerdict::Damaged)?;
-        serde_json::from_str(&text).map_err(|_| ReplayVerdict::Damaged)
-    }
+fn decode_run(run: &str) -> Result<Experiment, ReplayVerdict> {
+    let text = run_link::from_fragment(run).ok_or(ReplayVerdict::Damaged)?;
+    Experiment::parse(&text).map_err(|_| ReplayVerdict::Damaged)
 }
 
 /// Replays and checks a run or a list of moves. If `variant` is `None`, an incident uses the
 /// variant of the saved run. The future never yields, and can block for seconds.
+pub async fn replay_once(
+    task: &Task,
+    variant: Option<u64>,
+    answer: &StudentAnswer,
+) -> ReplayOutcome {
+    attempt(&LocalLab::new(Settings::default()), task, variant, answer).await
+}
+
+/// Like [`replay_once`], for an answer that another release has accepted. Its elections may have
+/// had other winners there, so if the answer misses a goal, other orders of the nodes are tried.
+/// The first leader stays the same, and a task whose goals name a leader gets no second attempt.
 pub async fn replay(task: &Task, variant: Option<u64>, answer: &StudentAnswer) -> ReplayOutcome {
+    let lab = LocalLab::new(Settings::default());
+    let first = attempt(&lab, task, variant, answer).await;
+    let (elections, duration) = (lab.conductor().election_count(), lab.now());
+    if !matches!(first.finding, ReplayVerdict::Missed(_))
+        || elections < 2
+        || task.goals.iter().any(|goal| goal.when.names_leader())
+    {
+        return first;
+    }
+    let successors = lab.conductor().settings().successors.clone();
+    let attempts = (SEARCH_TIME_MAX / duration.max(1)) as usize;
+    for order in other_orders(&successors).into_iter().take(attempts) {
+        let outcome = attempt(&lab, &play::with_successors(task, &order), variant, answer).await;
+        if !matches!(outcome.finding, ReplayVerdict::Missed(_)) {
+            return outcome;
+        }
+    }
+    first
+}
+
+/// The orders that result from moving any two nodes to the front.
+fn other_orders(order: &[NodeNumber]) -> Vec<Vec<NodeNumber>> {
+    let pairs = order.iter().flat_map(|second| order.iter().map(move |first| [*first, *second]));
+    let with_front = |front: [NodeNumber; 2]| {
+        front.iter().chain(order.iter().filter(|it| !front.contains(it))).copied().collect()
+    };
+    let orders = pairs.filter(|[first, second]| first != second).map(with_front);
+    orders.filter(|other: &Vec<_>| other != order).collect()
+}
+
+async fn attempt(
+    lab: &LocalLab,
+    task: &Task,
+    variant: Option<u64>,
+    answer: &StudentAnswer,
+) -> ReplayOutcome {
     let outcome = match answer {
         _ if task.goals.is_empty() => Err(ReplayVerdict::OtherTask),
-        StudentAnswer::Run(run) => replay_run(task, variant, run).await,
-        StudentAnswer::Moves(moves) => replay_moves(task, moves).await.map(ReplayOutcome::from),
+        StudentAnswer::Run(run) => replay_run(lab, task, variant, run).await,
+        StudentAnswer::Moves(moves) => {
+            replay_moves(lab, task, moves).await.map(ReplayOutcome::from)
+        }
         StudentAnswer::Code(_) => Err(ReplayVerdict::OtherTask),
     };
     outcome.unwrap_or_else(ReplayOutcome::from)
@@ -111,62 +154,63 @@ fn verdict_from_progress(task: &Task, progress: &Progress) -> ReplayVerdict {
     }
 }
 
-async fn replay_moves(task: &Task, moves: &[String]) -> Result<ReplayVerdict, ReplayVerdict> {
+async fn replay_moves(
+    local: &LocalLab,
+    task: &Task,
+    moves: &[String],
+) -> Result<ReplayVerdict, ReplayVerdict> {
     let rules = task.challenge.as_ref().ok_or(ReplayVerdict::OtherTask)?;
     let exists = |name: &String| rules.moves.iter().any(|it| it.name == *name);
     if moves.len() > challenge::MOVES_MAX || !moves.iter().all(exists) {
         return Err(ReplayVerdict::OtherTask);
     }
-    let local = LocalLab::new(Settings::default());
-    let mut game = challenge::prepare(&local, task, false).await?;
+    let mut game = challenge::prepare(local, task, false).await?;
     for name in moves {
-        challenge::play_move(&local, task, &mut game, name).await?;
+        challenge::play_move(local, task, &mut game, name).await?;
     }
     Ok(verdict_from_progress(task, &game.1))
 }
 
 async fn replay_run(
+    local_lab: &LocalLab,
     task: &Task,
     variant: Option<u64>,
     run: &str,
 ) -> Result<ReplayOutcome, ReplayVerdict> {
-    let saved = SavedRun::decode(run)?;
-    if saved.until > TIME_MAX || saved.actions.len() > ACTIONS_MAX {
+    let saved = decode_run(run)?;
+    let end = saved.actions.last().map_or(0, |(at, _)| *at).max(saved.until);
+    if end > TIME_MAX || saved.actions.len() > ACTIONS_MAX {
         return Err(ReplayVerdict::TooLong);
     }
-    let mut task = match task.incident {
+    let task = &match task.incident {
         Some(_) => play::with_seed(task, variant.unwrap_or(saved.settings.seed)),
         None => task.clone(),
     };
-    // Keep the saved run's `awaits_vote_sync` setting, so that runs from earlier releases replay
-    // with their original timing. The setting cannot make a task easier.
-    let mut setup: Settings = serde_json::from_str(&task.setup).map_err(|it| it.to_string())?;
-    setup.tuning.awaits_vote_sync = saved.settings.tuning.awaits_vote_sync;
-    task.setup = serde_json::to_string(&setup).map_err(|it| it.to_string())?;
-    let task = &task;
-    let local_lab = LocalLab::new(Settings::default());
-    let player = play::prepare(&local_lab, task).await?;
-    let prepared = SavedRun::decode(&local_lab.link(None)?)?;
-    let own = saved.actions.get(prepared.actions.len()..).ok_or(ReplayVerdict::OtherTask)?;
-    if saved.settings != prepared.settings || !own.iter().all(|(_, it)| is_allowed(task, it)) {
-        return Err(ReplayVerdict::OtherTask);
-    }
+    let player = play::prepare(local_lab, task).await?;
+    let mut script = Player::after_setup(&saved, &local_lab.conductor())
+        .filter(|script| script.actions().all(|action| is_allowed(task, action)))
+        .filter(|_| visible(&saved.settings) == visible(local_lab.conductor().settings()))
+        .ok_or(ReplayVerdict::OtherTask)?;
     let progress = Progress::new(task, player.step_start);
     let mut replay = Replay { local_lab, task, progress, command_ids: BTreeMap::new() };
     let mut actions = Vec::new();
-    for (time, action) in own {
-        replay.advance_to(saved.until.min(*time)).await?;
-        let leader = play::leader(&replay.local_lab.state().await?);
-        let taken = |action: &Action| StudentAction { action: action.clone(), leader };
-        replay.replay_action(action).await?;
-        match action {
-            Action::Burst(commands) => actions.extend(commands.iter().map(taken)),
-            Action::Input { .. } | Action::Interrupt { .. } => {}
-            action => actions.push(taken(action)),
-        }
+    while script.actions().next().is_some() && local_lab.now() < 2 * TIME_MAX {
+        replay.advance_to(script.due().min(2 * TIME_MAX)).await?;
+        let step = script.poll(&local_lab.conductor());
+        let action = match step {
+            Some(Step::Act(action)) => action,
+            _ if replay.progress.is_done(task) => break,
+            _ => continue,
+        };
+        let leader = play::leader(&local_lab.state().await?);
+        replay.replay_action(&action).await?;
+        actions.extend(student_actions(&action, leader));
     }
+    // The table also lists what the student did after solving the task.
+    let leader = play::leader(&local_lab.state().await?);
+    actions.extend(script.actions().flat_map(|action| student_actions(action, leader)));
     // The replay may detect each goal slightly later than the web UI did.
-    replay.advance_to(saved.until + ACTION_WINDOW).await?;
+    replay.advance_to(script.end() + ACTION_WINDOW).await?;
     let finding = match verdict_from_progress(task, &replay.progress) {
         ReplayVerdict::Solved if task.challenge.is_some() => ReplayVerdict::WithoutMoves,
         finding => finding,
@@ -176,6 +220,21 @@ async fn replay_run(
     let new_leader = lab.nodes.iter().find(|node| Some(node.id) == leader);
     let new_leader = new_leader.map(|node| NewLeader { node: node.id, term: node.term });
     Ok(ReplayOutcome { finding, actions, new_leader, run: replay.local_lab.link(None).ok() })
+}
+
+/// The settings without those that depend on the release.
+fn visible(settings: &Settings) -> Settings {
+    let tuning = Tuning { initial_term: 0, initial_index: 0, ..settings.tuning };
+    Settings { leader: None, successors: Vec::new(), tuning, ..settings.clone() }
+}
+
+fn student_actions(action: &Action, leader: Option<NodeNumber>) -> Vec<StudentAction> {
+    let taken = |action: &Action| StudentAction { action: action.clone(), leader };
+    match action {
+        Action::Burst(commands) => commands.iter().map(taken).collect(),
+        Action::Input { .. } | Action::Interrupt { .. } => Vec::new(),
+        action => vec![taken(action)],
+    }
 }
 
 /// Whether the student could have taken this action. In an incident step, the cluster is hidden and
@@ -190,7 +249,7 @@ fn is_allowed(task: &Task, action: &Action) -> bool {
 }
 
 struct Replay<'a> {
-    local_lab: LocalLab,
+    local_lab: &'a LocalLab,
     task: &'a Task,
     progress: Progress,
     /// Maps command IDs in the saved run to command IDs in this replay.
@@ -202,7 +261,7 @@ impl Replay<'_> {
     async fn advance_to(&mut self, end: Nanos) -> Result<(), String> {
         let start = self.local_lab.now();
         loop {
-            challenge::check_goals(&self.local_lab, self.task, &mut self.progress).await?;
+            challenge::check_goals(self.local_lab, self.task, &mut self.progress).await?;
             let now = self.local_lab.now();
             if now >= end || self.progress.is_done(self.task) {
                 return Ok(());

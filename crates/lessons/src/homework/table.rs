@@ -29,6 +29,8 @@ pub struct AnswerCheck {
     pub step_key: String,
     pub variant: Option<u64>,
     pub answer: StudentAnswer,
+    /// Whether the file says that the answer solved the task in another build of the site.
+    pub is_solved_elsewhere: bool,
 }
 
 pub type Outcomes = BTreeMap<AnswerCheck, ReplayOutcome>;
@@ -86,11 +88,13 @@ impl Cell {
             return Cell { is_unknown: work.solved, work, ..Cell::default() };
         };
         let variant = variant.filter(|_| task.incident.is_some());
-        let check = |answer| AnswerCheck { step_key: column.step_key.clone(), variant, answer };
+        let (step_key, is_other_release) = (column.step_key.clone(), work.release != release);
+        let is_solved_elsewhere = work.solved && is_other_release;
+        let check = |answer| AnswerCheck { step_key, variant, answer, is_solved_elsewhere };
         let predicted = task.predict.as_ref().zip(work.prediction);
         Cell {
             check: work.answer.clone().map(check),
-            is_other_release: work.release != release,
+            is_other_release,
             is_prediction_right: predicted.map(|(question, choice)| question.right == choice),
             work,
             ..Cell::default()
@@ -114,8 +118,7 @@ impl Cell {
             Some(ReplayVerdict::Damaged | ReplayVerdict::TooLong | ReplayVerdict::Trouble(_)) => {
                 Grade::NotCheckable
             }
-            // Another release may elect a different leader, which can make a correct answer fail
-            // here.
+            // A correct answer may have depended on the timing of its own release.
             Some(_) if self.is_other_release => Grade::NotCheckable,
             Some(
                 ReplayVerdict::Missed(_) | ReplayVerdict::WrongCode(_) | ReplayVerdict::OtherTask,

@@ -51,9 +51,8 @@ fn logs_table(still: &Still, has_variables: bool) -> String {
         let is_across = at > 0 && ring::are_partitioned(still, [at - 1, at]);
         let across = if is_across { r#" class="across""# } else { "" };
         let earlier = match () {
-            () if node.end < still.first => "",
+            () if node.end < still.first || still.first == 1 => "",
             () if node.start > 1 => r#"<span class="entry">snapshot</span>"#,
-            () if still.first <= still.set_up => r#"<span class="entry">set-up</span>"#,
             () => r#"<span class="entry">earlier</span>"#,
         };
         let (id, status, commit) = (node.id, node.status.name(), node.commit);
@@ -71,9 +70,14 @@ fn logs_table(still: &Still, has_variables: bool) -> String {
     let flag = flag.map(|span| {
         format!(r#"<tfoot><tr><td colspan="{span}"><span class="flag">committed</span>"#)
     });
+    let earlier_indexes = match still.first - 1 {
+        0 => String::new(),
+        1 => "1".to_owned(),
+        last => format!("1–{last}"),
+    };
     let table = format!(
-        "<table class=\"logs\"><thead><tr><th>Index<th>0–{}{}{}<tbody>\n{}{}</table>",
-        still.first - 1,
+        "<table class=\"logs\"><thead><tr><th>Index<th>{}{}{}<tbody>\n{}{}</table>",
+        earlier_indexes,
         indexes().map(|index| format!("<th>{index}")).collect::<String>(),
         variable("<th>commitIndex<th>nextIndex".to_owned()),
         still.nodes.iter().enumerate().map(row).collect::<String>(),

@@ -1,6 +1,6 @@
 //! A headless laboratory whose nodes all run on the calling thread.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, Ref, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -215,6 +215,10 @@ impl LocalLab {
             _ => None,
         });
         response.unwrap_or_else(|| Err(NO_RESPONSE.to_owned()))
+    }
+
+    pub(crate) fn conductor(&self) -> Ref<'_, Conductor> {
+        Ref::map(self.host.borrow(), |host| &host.conductor)
     }
 
     pub(crate) fn now(&self) -> Nanos {

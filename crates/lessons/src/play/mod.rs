@@ -43,6 +43,7 @@ mod transcript;
 mod variant;
 mod writes;
 
+use coracle_lab::conductor::with_seeded_leaders;
 use coracle_lab::protocol::{Action, Lab, Nanos, NodeNumber, Settings};
 use coracle_lab::queries::{Query, QueryResult};
 
@@ -51,7 +52,7 @@ pub use self::facts::NodeFacts;
 use self::goals::ExecutedCommand;
 pub use self::nodes::{StepStart, leader, resolve_name};
 pub use self::transcript::Transcript;
-pub use self::variant::{Placeholders, VARIANT_COUNT, with_seed};
+pub use self::variant::{Placeholders, VARIANT_COUNT, with_seed, with_successors};
 use crate::condition::Condition;
 use crate::lesson::Task;
 use crate::script::{Command, Instruction, NODE_NAMES};
@@ -60,9 +61,9 @@ use crate::script::{Command, Instruction, NODE_NAMES};
 /// milliseconds.
 const WAIT_TIMEOUT_MS: u32 = 120_000;
 const POLL_INTERVAL_MS: u32 = 100;
-/// The time to wait after the first election, so that all members have published their names and
-/// URLs.
-const PUBLISH_DELAY_MS: u32 = 1_000;
+/// The time between the first election and the setup script, so that a step starts with a cluster
+/// at rest.
+const SETTLE_MS: u32 = 1_000;
 
 /// A host of the laboratory. Time is paused unless a method advances it.
 #[allow(async_fn_in_trait)] // Nothing here is sent to another thread.
@@ -100,17 +101,26 @@ pub fn command_to_stop(runs: &[impl ExecutedCommand], line: &str) -> Option<u64>
         .map(ExecutedCommand::id)
 }
 
+/// The settings of a step's cluster. Scripts and saved answers name nodes by number, so the order
+/// in which they are elected is never left to chance.
+///
+/// # Errors
+/// Returns an error message if the step's setup is not valid.
+pub fn settings(task: &Task) -> Result<Settings, String> {
+    let settings = serde_json::from_str(&task.setup).map_err(|error| error.to_string())?;
+    Ok(with_seeded_leaders(&settings))
+}
+
 /// Starts a step's cluster, waits for a leader, and runs the step's setup script.
 ///
 /// # Errors
 /// Returns an error message if the laboratory fails.
 pub async fn prepare(laboratory: &impl Laboratory, task: &Task) -> Result<ScriptPlayer, String> {
-    let settings = serde_json::from_str(&task.setup).map_err(|error| error.to_string())?;
-    laboratory.start(settings).await?;
+    laboratory.start(settings(task)?).await?;
     let any = Condition { leader: Some("any".to_owned()), agree: true, ..Condition::default() };
     let mut player = ScriptPlayer::default();
     player.wait_until(laboratory, &any).await?;
-    laboratory.run(PUBLISH_DELAY_MS).await?;
+    laboratory.run(SETTLE_MS).await?;
     let lab = laboratory.state().await?;
     (player.step_start, player.placeholders) =
         (StepStart::capture(&lab), Placeholders::choose(task, &lab));

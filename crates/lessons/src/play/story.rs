@@ -27,7 +27,7 @@ pub async fn prepare(terminal: &impl Terminal, steps: &[Step]) -> Result<ScriptP
     let is_first = |step: &Step| step.task.stop.as_ref().is_some_and(|stop| stop.is_first);
     let steps = &steps[steps.iter().rposition(is_first).unwrap_or(0)..];
     let first = &steps[0].task;
-    terminal.start(serde_json::from_str(&first.setup).map_err(|it| it.to_string())?).await?;
+    terminal.start(super::settings(first)?).await?;
     let mut player =
         ScriptPlayer { poll_interval_ms: Some(POLL_INTERVAL_MS), ..ScriptPlayer::default() };
     for instruction in &first.scene {

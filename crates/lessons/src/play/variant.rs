@@ -15,9 +15,18 @@ const FILLER_BYTES: usize = 4_000;
 
 /// Returns a copy of the task with a different seed.
 pub fn with_seed(task: &Task, seed: u64) -> Task {
+    with_setting(task, "seed", seed.to_string().into())
+}
+
+/// Returns a copy of the task in which the nodes' election timeouts expire in this order.
+pub fn with_successors(task: &Task, successors: &[NodeNumber]) -> Task {
+    with_setting(task, "successors", successors.into())
+}
+
+fn with_setting(task: &Task, name: &str, value: serde_json::Value) -> Task {
     let mut setup: serde_json::Value = serde_json::from_str(&task.setup).unwrap_or_default();
     if let Some(settings) = setup.as_object_mut() {
-        settings.insert("seed".to_owned(), seed.to_string().into());
+        settings.insert(name.to_owned(), value);
     }
     Task { setup: setup.to_string(), ..task.clone() }
 }

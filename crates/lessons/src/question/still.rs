@@ -14,8 +14,6 @@ pub struct Still {
     pub messages: Vec<Message>,
     /// The log index of the first element of each [`Node::entries`].
     pub first: u64,
-    /// The entries before this index only bootstrap the cluster.
-    pub set_up: u64,
     /// The highest index that any node has committed.
     pub committed: u64,
     /// The key-value store, shown instead of the logs if the step visualises the store.

@@ -37,6 +37,8 @@ use crate::sketch::Sketch;
 
 /// The maximum size of a lesson. Lessons have only a few pages.
 const LESSON_BYTES_MAX: usize = 256 * 1024;
+/// The newest format of lesson files. A file without `format` has format 1.
+const FORMAT: u64 = 2;
 const MINUTES_MAX: u64 = 240;
 const MISSING_FRONT_MATTER: &str = "a lesson begins with `---`, `title: …`, `minutes: 10`, `about: \
                             one sentence`, `---`, each on its own line";
@@ -83,6 +85,7 @@ pub fn read(markdown: &str) -> Result<Lesson, Vec<Problem>> {
 struct LessonParser {
     lesson: Lesson,
     has_front_matter: bool,
+    format: Option<u64>,
     /// The line of the current step's heading, and whether its `coracle` block has been read.
     step: Option<(usize, bool)>,
     /// The `js start` blocks of the current step.
@@ -138,8 +141,13 @@ impl LessonParser {
         self.lesson.takeaways = takeaways.unwrap_or_default();
         let sketches = options.take_optional("sketches", parse_sketches, &mut self.problems);
         self.lesson.sketches = sketches.unwrap_or_default();
-        options
-            .reject_unknown("title, minutes, about, part, takeaways, sketches", &mut self.problems);
+        let format = |value: Value| {
+            let known = value.as_u64().filter(|format| (1..=FORMAT).contains(format));
+            known.ok_or_else(|| format!("1 or {FORMAT}; a higher one needs a newer Coracle"))
+        };
+        self.format = options.take_optional("format", format, &mut self.problems);
+        let known = "title, minutes, about, format, part, takeaways, sketches";
+        options.reject_unknown(known, &mut self.problems);
     }
 
     fn parse_task(&mut self, line: usize, code: &str) {
@@ -168,6 +176,9 @@ impl LessonParser {
         };
         if !has_task {
             (step.id, step.task) = (slugify(&step.title), task::default_task());
+        }
+        if self.format.unwrap_or(1) == 1 {
+            task::migrate_from_format_1(&mut step.task);
         }
         if let Some(stop) = &mut step.task.stop {
             stop.is_first |= earlier.last().is_none_or(|before| before.task.stop.is_none());

@@ -5,7 +5,7 @@ use yaml_serde::Value;
 
 use super::options::{self, Options};
 use super::text::{self, Block, LocatedBlock};
-use super::{LessonParser, Problem};
+use super::{FORMAT, LessonParser, Problem};
 use crate::lesson::{Lesson, Step};
 use crate::question::{Question, Section};
 
@@ -16,7 +16,8 @@ const KNOWN_OPTIONS: &str = "title, answer, topic, keywords, lesson, related, st
 /// # Errors
 /// Returns the errors in the body, or else those in the front matter.
 pub fn question(markdown: &str) -> Result<Question, Vec<Problem>> {
-    let mut reader = LessonParser { has_front_matter: true, ..LessonParser::default() };
+    let mut reader =
+        LessonParser { has_front_matter: true, format: Some(FORMAT), ..LessonParser::default() };
     let mut front_matter = String::new();
     for LocatedBlock { line, block } in text::parse_blocks(markdown, &mut reader.problems) {
         match block {

@@ -18,8 +18,9 @@ const EXAMPLE: &str = "a list of commands, such as `put /a 1`, and of actions, s
 /// The actions of `window.coracle.act`, each with its signature and an example. The signature has
 /// one letter per argument: N a node, F a number, B a boolean, T `true`, O network changes, G
 /// groups of nodes, X a fault, C a client, R a rule.
-const ACTIONS: [(&str, &str, &str); 30] = [
+const ACTIONS: [(&str, &str, &str); 31] = [
     ("crash", "N", "leader"),
+    ("kill", "N", "leader"),
     ("restart", "N", "old-leader"),
     ("pause", "N", "leader"),
     ("resume", "N", "old-leader"),

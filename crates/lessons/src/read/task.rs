@@ -22,11 +22,25 @@ const KNOWN_OPTIONS: &str = "step, setup, incident, do, show, predict, goal, adv
 /// The options that only a step with a goal can have.
 const GOAL_OPTIONS: &[&str] =
     &["challenge", "predict", "goal", "advice", "stuck", "wait", "hint", "solution", "mistake"];
+/// The size of a cluster whose `setup` has no `nodes`.
+const DEFAULT_NODES: u8 = 3;
 const STEP_ID_USAGE: &str =
     "a name for links, of lowercase letters, digits and hyphens, for example stale-read";
 const GOAL_USAGE: &str = "what is to be reached, in words and as a condition, for example \
                     {say: Get a new leader elected, leader: new}";
 const PREDICT_USAGE: &str = "{question: …, choices: [one, two], right: 2}";
+
+/// Migrates a task of format 1, whose texts and conditions may quote terms and indexes. Its cluster
+/// spent a term and some entries on its bootstrap, so it now starts after as many.
+pub(super) fn migrate_from_format_1(task: &mut Task) {
+    /// The index before the first leader's last bootstrap entry, for 1 to 9 nodes.
+    const INITIAL_INDEXES: [u8; 9] = [4, 7, 10, 14, 18, 22, 27, 32, 36];
+    let Ok(mut setup) = serde_json::from_str::<serde_json::Value>(&task.setup) else { return };
+    let nodes = setup["nodes"].as_u64().unwrap_or(DEFAULT_NODES.into()) as usize;
+    setup["tuning"]["initial_term"] = u8::from(nodes > 1).into();
+    setup["tuning"]["initial_index"] = INITIAL_INDEXES[nodes - 1].into();
+    task.setup = setup.to_string();
+}
 
 /// Parses a block that starts at `line` of the lesson. Returns the step's ID and its task.
 pub(super) fn read(line: usize, code: &str, problems: &mut Vec<Problem>) -> Option<(String, Task)> {
@@ -180,6 +194,10 @@ struct Setup {
     #[serde(skip_serializing_if = "Option::is_none")]
     seed: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    leader: Option<u8>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    successors: Option<Vec<u8>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     heartbeat_ms: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     election_ms: Option<u32>,
@@ -239,7 +257,12 @@ fn parse_setup(mut value: Value) -> Result<String, String> {
     let example = "{nodes: 3, seed: \"7\"}";
     let setup: Setup = deserialize(value).map_err(|error| format!("{example}; {error}"))?;
     let is_seed = |seed: &String| seed.parse::<u64>().is_ok();
-    match setup.nodes.unwrap_or(1) {
+    let nodes = setup.nodes.unwrap_or(DEFAULT_NODES);
+    let mut named = setup.leader.iter().chain(setup.successors.iter().flatten());
+    match nodes {
+        1..=9 if !named.all(|node| (1..=nodes).contains(node)) => {
+            Err(format!("a `leader` and `successors` among the nodes 1 to {nodes}"))
+        }
         1..=9 if setup.seed.as_ref().is_none_or(is_seed) => Ok(json(&setup)),
         1..=9 => Err("a seed that is a number".to_owned()),
         _ => Err("1 to 9 nodes".to_owned()),

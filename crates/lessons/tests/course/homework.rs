@@ -198,7 +198,12 @@ fn failed_attempt_earns_no_credit_and_never_overrides_solution() {
     work.record_prediction(None, false);
     work.record_prediction(Some(1), false);
     work.record_attempt(moves(1), "a".into());
-    let check = AnswerCheck { step_key: String::new(), variant: None, answer: moves(1) };
+    let check = AnswerCheck {
+        step_key: String::new(),
+        variant: None,
+        answer: moves(1),
+        is_solved_elsewhere: false,
+    };
     let cell = Cell { work: work.clone(), check: Some(check.clone()), ..Cell::default() };
     for finding in
         [ReplayVerdict::Solved, ReplayVerdict::WithoutMoves, ReplayVerdict::Missed(String::new())]

@@ -133,7 +133,7 @@ async fn capture_still(bench: &TestBench, task: &Task) -> Result<Still, String> 
     // The columns for Raft's variables take the space of two entries.
     let columns =
         if task.show.contains(&Picture::Logs) { VISIBLE_ENTRIES - 2 } else { VISIBLE_ENTRIES };
-    let first = end.saturating_sub(columns).max(lab.set_up);
+    let first = end.saturating_sub(columns).max(1);
     let cuts = lab.links.iter().filter(|link| link.cut);
     let mut cuts: Vec<_> = cuts.map(|it| [it.from.min(it.to), it.from.max(it.to)]).collect();
     cuts.sort_unstable();
@@ -144,7 +144,6 @@ async fn capture_still(bench: &TestBench, task: &Task) -> Result<Still, String> 
         cuts,
         messages: flights.filter_map(capture_message).collect(),
         first,
-        set_up: lab.set_up,
         committed: lab.highest_commit,
         store: if shows_store { Some(capture_store(bench).await?) } else { None },
         calls: capture_calls(bench, &lab, task),
