@@ -390,6 +390,7 @@ impl Engine {
             Report::Storage(_)
             | Report::File { .. }
             | Report::Began { .. }
+            | Report::ReplayRestarted
             | Report::Typed { .. } => true,
         });
         if !reports.is_empty() {

@@ -26,7 +26,12 @@ extern "C" {
 
 #[derive(Serialize, Deserialize)]
 enum Job {
-    Replay { task: Box<Task>, variant: Option<u64>, answer: StudentAnswer },
+    Replay {
+        task: Box<Task>,
+        variant: Option<u64>,
+        answer: StudentAnswer,
+        is_solved_elsewhere: bool,
+    },
     Find(QuizRound),
 }
 
@@ -48,8 +53,8 @@ async fn run<T: DeserializeOwned>(job: Job) -> Result<T, String> {
 }
 
 pub(crate) async fn replay(task: &Task, check: &AnswerCheck) -> Result<ReplayOutcome, String> {
-    let AnswerCheck { variant, answer, .. } = check.clone();
-    run(Job::Replay { task: task.clone().into(), variant, answer }).await
+    let AnswerCheck { variant, answer, is_solved_elsewhere, .. } = check.clone();
+    run(Job::Replay { task: task.clone().into(), variant, answer, is_solved_elsewhere }).await
 }
 
 pub(crate) async fn find_quiz_case(round: QuizRound) -> Result<QuizCase, String> {
@@ -59,7 +64,10 @@ pub(crate) async fn find_quiz_case(round: QuizRound) -> Result<QuizCase, String>
 /// Executes a job. This runs inside the worker.
 pub(crate) fn execute_job(job: &str) -> serde_json::Result<String> {
     match serde_json::from_str(job)? {
-        Job::Replay { task, variant, answer } => {
+        Job::Replay { task, variant, answer, is_solved_elsewhere: false } => {
+            serde_json::to_string(&replay::replay_once(&task, variant, &answer).now_or_never())
+        }
+        Job::Replay { task, variant, answer, is_solved_elsewhere: true } => {
             serde_json::to_string(&replay::replay(&task, variant, &answer).now_or_never())
         }
         Job::Find(round) => serde_json::to_string(&decide::find(round).now_or_never()),

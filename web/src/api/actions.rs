@@ -4,8 +4,9 @@ use coracle_lab::protocol::Action;
 use serde_json::Value;
 
 /// All actions that `act` accepts, each with an example of its value.
-const ACTIONS: [(&str, &str); 30] = [
+const ACTIONS: [(&str, &str); 31] = [
     ("crash", "2"),
+    ("kill", "2"),
     ("restart", "2"),
     ("pause", "2"),
     ("resume", "2"),
@@ -72,7 +73,7 @@ mod tests {
     fn an_invalid_argument_is_rejected_with_an_example() {
         let unknown = parse("explode", json!(2)).unwrap_err();
         assert!(unknown.starts_with("there is no action explode: act takes"), "{unknown}");
-        assert!(unknown.contains("crash, restart, pause"), "{unknown}");
+        assert!(unknown.contains("crash, kill, restart"), "{unknown}");
         let wrong = parse("cut", json!(3)).unwrap_err();
         assert_eq!(wrong, "cut does not take 3; for example: {cut: [1, 3]}");
         // The conductor records terminal commands as actions, but `act` rejects them: scripts must

@@ -16,7 +16,7 @@ mod values;
 use std::future::Future;
 use std::pin::Pin;
 
-use coracle_lab::protocol::{LabResponse, NodeNumber, Request, Settings, Speed};
+use coracle_lab::protocol::{LabResponse, NodeNumber, ReplayOutcome, Request, Settings, Speed};
 use coracle_lab::queries::ClusterState;
 use js_sys::{Function, Object, Promise, Reflect};
 use serde::{Deserialize, Serialize};
@@ -206,7 +206,9 @@ async fn request_string(engine: Engine, make: impl FnOnce(u64) -> Request) -> Re
 async fn load(engine: Engine, experiment: JsValue) -> Reply {
     let experiment = experiment.as_string().ok_or("load takes the string that save returned")?;
     match engine.request(|id| Request::Load { id, experiment }).await? {
-        LabResponse::OtherCourse(course) => Ok(course.to_string().into()),
+        LabResponse::OtherCourse(course) if course.outcome != ReplayOutcome::Same => {
+            Ok(course.to_string().into())
+        }
         _ => Ok(JsValue::UNDEFINED),
     }
 }

@@ -18,8 +18,6 @@ pub(crate) struct LogSheet {
     /// The index of the first entry that is relevant to the reader, even if it is too old to be in
     /// the table.
     pub(crate) first_relevant: u64,
-    /// Whether the bootstrap entries, those before `first_relevant`, are collapsed into one column.
-    pub(crate) has_bootstrap: bool,
     /// The highest commit index that a node has reached.
     pub(crate) commit: u64,
     /// The newest leader's oldest uncommitted entry.
@@ -82,8 +80,8 @@ impl ClusterView {
         let all = logs::visible_indexes(lab);
         let oldest =
             if is_selectable { all.start } else { all.end.saturating_sub(LOG_TAIL_ENTRIES) };
-        let mut first = oldest.max(all.start).max(lab.set_up).min(all.end);
-        let mut first_relevant = lab.set_up;
+        let mut first = oldest.max(all.start).min(all.end);
+        let mut first_relevant = logs::FIRST_INDEX;
         if !self.shows(Symbol::Indexes) {
             // Until log indexes are introduced, the reader knows only about client writes, so start
             // the table at the first write.
@@ -106,7 +104,6 @@ impl ClusterView {
         LogSheet {
             indexes: first..all.end,
             first_relevant,
-            has_bootstrap: has_indexes && first_relevant > 0 && first <= first_relevant,
             commit: commits.max().unwrap_or(lab.highest_commit),
             pending: self.pending_entries().into_iter().next(),
             rows: members.map(|node| self.log_row(node, first..all.end)).collect(),
@@ -151,25 +148,24 @@ mod tests {
 
     use super::*;
 
-    /// A view of two nodes with ten bootstrap entries each. The first node also has entries with
-    /// `labels`.
+    /// A view of two nodes. The first one has entries with `labels`.
     fn view(symbols: &[Symbol], labels: &[&str]) -> ClusterView {
         let node = |id, labels: &[&str]| NodeView {
             id,
-            log: LogView { first: 0, terms: vec![(1, 10 + labels.len() as u64)], durable: 0 },
+            log: LogView { first: 1, terms: vec![(1, 1 + labels.len() as u64)], durable: 0 },
             tail: labels.iter().map(|label| (*label).to_owned()).collect(),
             ..NodeView::default()
         };
-        let lab = Lab { nodes: vec![node(1, labels), node(2, &[])], set_up: 10, ..Lab::default() };
+        let lab = Lab { nodes: vec![node(1, labels), node(2, &[])], ..Lab::default() };
         let mut view = ClusterView { lab, ..ClusterView::default() };
         view.presentation.symbols = Some(symbols.to_vec());
         view
     }
 
     #[test]
-    fn bootstrap_entries_are_collapsed_and_rows_share_columns() {
+    fn the_table_starts_at_index_1_and_rows_share_columns() {
         let sheet = view(&Symbol::ALL, &["new leader", "a=1"]).log_sheet();
-        assert_eq!((sheet.indexes, sheet.has_bootstrap), (10..12, true));
+        assert_eq!(sheet.indexes, 1..3);
         assert_eq!(sheet.rows[0].slots[1].label, "a=1");
         assert!(sheet.rows[1].slots.iter().map(|slot| slot.entry).eq([None, None]));
     }
@@ -178,6 +174,6 @@ mod tests {
     fn table_without_indexes_starts_at_a_write_and_keeps_later_no_ops() {
         let indexes = |labels| view(&[Symbol::Logs], labels).log_sheet().indexes;
         assert!(indexes(&["new leader"]).is_empty());
-        assert_eq!(indexes(&["new leader", "a=1", "new leader", "a=2"]), 11..14);
+        assert_eq!(indexes(&["new leader", "a=1", "new leader", "a=2"]), 2..5);
     }
 }

@@ -80,6 +80,7 @@ fn node_shortcut(key: &str, node: Option<&NodeView>) -> Option<Shortcut> {
             Condition::Down | Condition::Stopped(_) => Action::Restart(node.id),
             _ => Action::Crash(node.id),
         }),
+        "k" => act(|node| Action::Kill(node.id)),
         "p" => act(|node| match node.condition {
             Condition::Paused => Action::Resume(node.id),
             _ => Action::Pause(node.id),

@@ -36,7 +36,7 @@ pub(crate) fn NodePanel(props: &Props) -> Html {
             others.iter().for_each(|other| it.cluster.act(Action::Mend(node, *other)))
         })
     };
-    let process = fault_actions(&view).into_iter().map(|it| match it.action {
+    let process = fault_actions(&view, false).into_iter().map(|it| match it.action {
         Action::Isolate(_) if !unreachable.is_empty() => {
             button("reconnect", text::RECONNECT, reconnect.clone())
         }

@@ -29,13 +29,16 @@ pub(crate) enum EntryState {
     Overwritten,
 }
 
+/// The index of the first entry. Index 0 stands for the initial state.
+pub(crate) const FIRST_INDEX: u64 = 1;
+
 /// The range of log indexes to show: the newest ones across all nodes' logs.
 pub(crate) fn visible_indexes(lab: &Lab) -> Range<u64> {
     let nodes = || lab.nodes.iter().filter(|node| node.condition != Condition::Removed);
     let end = nodes().map(|node| node.log.next_index()).max().unwrap_or(0);
     // Show at most one column for the entries that all nodes have replaced with snapshots.
     let kept = nodes().map(|node| node.log.first).min().unwrap_or(0).saturating_sub(1);
-    end.saturating_sub(COLUMNS_MAX).max(kept).min(end)..end
+    end.saturating_sub(COLUMNS_MAX).max(kept).max(FIRST_INDEX).min(end)..end
 }
 
 /// The entries of a node from an index on.
@@ -109,7 +112,7 @@ pub(crate) fn pending_entries(lab: &Lab) -> Vec<PendingEntry> {
 }
 
 fn pending_entry(lab: &Lab, leader: &NodeView) -> Option<PendingEntry> {
-    let index = (leader.commit + 1).max(lab.set_up);
+    let index = leader.commit + 1;
     let term = leader.log.term(index)?;
     let has_stored = |node: &&NodeView| match node.id == leader.id {
         true => index < leader.log.durable,

@@ -44,6 +44,7 @@ impl AffectedNodes {
         let TraceEventKind::Acted(action) = kind else { return AffectedNodes::None };
         match *action {
             Action::Crash(node)
+            | Action::Kill(node)
             | Action::Restart(node)
             | Action::Pause(node)
             | Action::Resume(node)

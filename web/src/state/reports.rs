@@ -9,13 +9,17 @@ use super::classroom::{ClusterStatus, ScriptPhase};
 use super::runs::OutputSource;
 use super::{State, feed};
 use crate::cluster_view::Selection;
-use crate::strings::{engine, permalinks, raft};
+use crate::strings::{engine, raft};
 
 impl State {
     pub(super) fn apply_report(&mut self, report: Report, real: f64) {
         match report {
             Report::Frame(frame) => self.apply_frame(*frame, real),
             Report::Began { id, line, node } => self.runs.begin(id, line, node),
+            Report::ReplayRestarted => {
+                self.runs.drop_replayed();
+                self.clear_run_data();
+            }
             Report::Typed { id, text } => self.runs.push(id, OutputSource::Stdin, text.as_bytes()),
             Report::Output { id, stream, data } => self.runs.push(id, stream.into(), &data),
             Report::Packet { id, node, at, body } => self.runs.record_packet(id, node, at, &body),
@@ -33,15 +37,12 @@ impl State {
             Report::Done { result: Ok(LabResponse::OtherCourse(course)), .. } => {
                 match course.outcome {
                     ReplayOutcome::Same => {}
-                    ReplayOutcome::ProbablySame => {
-                        self.view.push_notice(permalinks::OLDER_RELEASE.to_owned(), true)
-                    }
+                    ReplayOutcome::ProbablySame => self.view.push_notice(course.to_string(), true),
                     // Keep this notice until it is closed: a replay can take long, and the visitor
                     // may be away when it ends.
-                    ReplayOutcome::Changed => {
-                        self.view.push_notice(permalinks::replay_diverged(course.left_out), false)
+                    ReplayOutcome::Changed | ReplayOutcome::Doubtful => {
+                        self.view.push_notice(course.to_string(), false)
                     }
-                    ReplayOutcome::Doubtful => self.view.push_notice(course.to_string(), false),
                 }
             }
             Report::Done { result: Ok(_), .. } => {}

@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
 
 use coracle_lab::availability::{Isolation, default_node, isolation};
-use coracle_lab::protocol::{Body, Lab, Nanos, NodeNumber, OutputStream};
+use coracle_lab::protocol::{Body, Lab, Nanos, NodeNumber, OutputStream, REPLAYED_ID_BASE};
 use coracle_lab::shell::CommandPurpose;
 use coracle_lessons::play::Transcript;
 
@@ -295,6 +295,11 @@ impl CommandRuns {
     /// Removes the oldest commands.
     pub(crate) fn drop_oldest(&mut self, count: usize) {
         self.all.drain(..count.min(self.all.len()));
+    }
+
+    /// Removes the commands that a replay has started.
+    pub(crate) fn drop_replayed(&mut self) {
+        self.all.retain(|run| run.id < REPLAYED_ID_BASE);
     }
 
     /// Removes all commands that have exited.

@@ -43,12 +43,12 @@ impl State {
     }
 }
 
-/// Whether a picture with these symbols draws this message. Bootstrap messages are never drawn.
+/// Whether a picture with these symbols draws this message.
 pub(super) fn is_drawn(flight: &Flight, lab: &Lab, symbols: &[Symbol]) -> bool {
     let has = |symbol| symbols.contains(&symbol);
     let message = &flight.message;
     match message.kind {
-        _ if message.is_probe() || flight.label == raft::BOOTSTRAP => false,
+        _ if message.is_probe() => false,
         MessageKind::Heartbeat => has(Symbol::Heartbeats) && !message.answer,
         MessageKind::PreVote | MessageKind::Vote | MessageKind::TransferLeader => {
             has(Symbol::Votes)
@@ -72,6 +72,6 @@ pub(super) fn is_drawn(flight: &Flight, lab: &Lab, symbols: &[Symbol]) -> bool {
 fn is_last_entry_visible(lab: &Lab, node: NodeNumber, has_internal: bool) -> bool {
     lab.nodes.iter().find(|view| view.id == node).is_some_and(|view| {
         let is_write = view.tail.last().is_some_and(|label| !raft::is_internal(label));
-        view.log.next_index() > lab.set_up && (has_internal || is_write)
+        has_internal || is_write
     })
 }

@@ -12,7 +12,7 @@ pub(crate) fn describe_action(action: &Action) -> String {
 /// action.
 fn client_action(action: &Action) -> Option<String> {
     let (client, sentence) = match action {
-        Action::Crash(n) => (n, format!("You crash client {n}.")),
+        Action::Crash(n) | Action::Kill(n) => (n, format!("You crash client {n}.")),
         Action::Restart(n) => (n, format!("You restart client {n}.")),
         Action::Pause(n) => (n, format!("You pause client {n}.")),
         Action::Resume(n) => (n, format!("You resume client {n}.")),
@@ -27,6 +27,11 @@ fn cluster_action(action: &Action) -> String {
         Action::Crash(n) if *n >= FIRST_CLIENT => format!("You crash {}.", node(*n)),
         Action::Crash(n) => {
             format!("You crash node {n}. It keeps its disk and loses its memory.")
+        }
+        Action::Kill(n) => {
+            format!(
+                "You kill node {n}'s process. Its machine closes the connections to the others."
+            )
         }
         Action::Restart(n) => format!("You restart {}.", node(*n)),
         Action::Pause(n) => format!("You pause {}.", node(*n)),

@@ -152,6 +152,7 @@ fn action_label(action: &str) -> String {
     let node = node_label(value.get(0).unwrap_or(value));
     match name.as_str() {
         "crash" => format!("Crash {node}"),
+        "kill" => format!("Kill {node}"),
         "restart" => format!("Restart {node}"),
         "pause" => format!("Pause {node}"),
         "resume" => format!("Resume {node}"),

@@ -121,7 +121,9 @@ pub(crate) mod legend {
 
 pub(crate) mod node {
     pub(crate) const CRASH: (&str, &str) =
-        ("Crash", "Stops the machine at once; the others notice only its silence (c)");
+        ("Crash", "Cuts the machine's power; the others notice only its silence (c)");
+    pub(crate) const KILL: (&str, &str) =
+        ("Kill", "Kills only the process; its connections close, so the others notice at once (k)");
     pub(crate) const RESTART: (&str, &str) = ("Restart", "Restarts from the data on its disk (c)");
     pub(crate) const PAUSE: (&str, &str) =
         ("Pause", "Freezes the process, like a long garbage collection pause (p)");
@@ -170,6 +172,8 @@ pub(crate) mod node {
     /// The short descriptions in a node's menu.
     pub(crate) mod menu_hints {
         pub(crate) const CRASH: &str = "Stops it at once";
+        pub(crate) const POWER_LOSS: &str = "Power loss: noticed by timeout";
+        pub(crate) const KILL: &str = "kill -9: noticed at once";
         pub(crate) const RESTART: &str = "With the data on its disk";
         pub(crate) const PAUSE: &str = "Freezes the process";
         pub(crate) const RESUME: &str = "From where it was paused";
@@ -371,7 +375,7 @@ pub(crate) mod keys {
     pub(crate) const NO_MESSAGE: &str = "No message is in flight. Press . for the next event.";
 
     /// The keyboard shortcuts and their descriptions.
-    pub(crate) const ALL: [(&str, &str); 26] = [
+    pub(crate) const ALL: [(&str, &str); 27] = [
         ("Space", "pause or continue"),
         (".", "next event"),
         (",", "next message"),
@@ -382,6 +386,7 @@ pub(crate) mod keys {
         ("m", "select the next message in flight"),
         ("Enter", "open the selection's menu; Tab moves through it"),
         ("c", "crash or restart the node"),
+        ("k", "kill its process"),
         ("p", "pause or resume the node"),
         ("i", "isolate the node"),
         ("e", "make the node campaign"),

@@ -18,14 +18,6 @@ pub(crate) const LOST: &str = "can no longer be committed";
 /// Shown instead of the log of a real member that does not respond.
 pub(crate) const NO_REPORT: &str = "no report";
 
-pub(crate) const BOOTSTRAP_DESCRIPTION: &str =
-    "These entries bootstrapped the cluster: they list its members and change no keys.";
-
-/// The index range of the bootstrap entries, which ends before `end`.
-pub(crate) fn bootstrap_range(end: u64) -> String {
-    format!("0–{}", end - 1)
-}
-
 /// The note shown in a node's row if its log ends before the table's first visible column.
 pub(crate) fn log_end_note(last: Option<u64>) -> String {
     match last {

@@ -20,14 +20,12 @@ pub(crate) const PARTITION: &str = "partition";
 pub(crate) const EMPTY: &str = "empty";
 /// The label of the no-op entry with which a leader begins its term.
 pub(crate) const NEW_LEADER: &str = "new leader";
-/// The label of a message that carries only bootstrap entries.
-pub(crate) const BOOTSTRAP: &str = "set-up";
 /// The maximum number of characters of a message's label.
 const TAG_CHARS_MAX: usize = 24;
 
 /// Whether an entry with this label is internal, rather than a client's write.
 pub(crate) fn is_internal(label: &str) -> bool {
-    matches!(label, "" | BOOTSTRAP | NEW_LEADER | "start-up" | "member add")
+    matches!(label, "" | NEW_LEADER | "start-up" | "member add")
         || label.strip_suffix(" voters").is_some_and(|count| count.parse::<u8>().is_ok())
 }
 

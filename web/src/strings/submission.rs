@@ -39,6 +39,7 @@ pub(super) fn describe_run(outcome: &ReplayOutcome) -> String {
 fn verb_and_node(action: &Action) -> Option<(&'static str, NodeNumber)> {
     Some(match *action {
         Action::Crash(node) => ("crashed", node),
+        Action::Kill(node) => ("killed", node),
         Action::Restart(node) => ("restarted", node),
         _ => return None,
     })
@@ -102,6 +103,7 @@ fn action_phrase(StudentAction { action, leader }: &StudentAction, is_brief: boo
             format!("ran “{}”{place}", ellipsize(line, command_max))
         }
         Action::Crash(n) => format!("crashed {}", who(n)),
+        Action::Kill(n) => format!("killed {}", who(n)),
         Action::Restart(n) => format!("restarted {}", who(n)),
         Action::Pause(n) => format!("paused {}", who(n)),
         Action::Resume(n) => format!("resumed {}", who(n)),

@@ -31,6 +31,7 @@ pub(crate) fn tick(millis: u64) -> String {
 pub(crate) fn fault(action: &Action) -> Option<&'static str> {
     Some(match action {
         Action::Crash(_) | Action::Failed { .. } => "Crash",
+        Action::Kill(_) => "Kill",
         Action::Pause(_) => "Pause",
         Action::Isolate(_) => "Isolate",
         Action::Partition(_) => "Partition",

@@ -47,7 +47,7 @@ pub fn NodeActions(props: &Props) -> Html {
     // Shortcuts apply only to a node that was selected with the keyboard.
     let has_keys = use_view((), |state, ()| state.is_keyboard_selection);
     let Some((view, wanted)) = use_view(props.node, menu_state) else { return html! {} };
-    let mut items = fault_actions(&view);
+    let mut items = fault_actions(&view, is_live);
     items.extend(role_actions(&view, |id| !is_live && wanted.contains(&id)));
     let item =
         |MenuItem { id, icon: sign, label_and_tooltip, description, key, action }: MenuItem| {
@@ -82,8 +82,9 @@ fn is_down(view: &NodeView) -> bool {
     matches!(view.condition, Condition::Down | Condition::Stopped(_))
 }
 
-/// The actions that crash, pause or isolate a node, and those that restart or resume it.
-pub(crate) fn fault_actions(view: &NodeView) -> Vec<MenuItem> {
+/// The actions that crash, pause or isolate a node, and those that restart or resume it. A real
+/// member's machine keeps running, so it has only one way to crash.
+pub(crate) fn fault_actions(view: &NodeView, is_live: bool) -> Vec<MenuItem> {
     use text::menu_hints;
     let node = view.id;
     let item = |id, icon, label_and_tooltip, description, key, action| MenuItem {
@@ -94,13 +95,16 @@ pub(crate) fn fault_actions(view: &NodeView) -> Vec<MenuItem> {
         key,
         action,
     };
-    let restart = Action::Restart(node);
-    let mut items = vec![match is_down(view) {
-        true => item("restart", Icon::Power, text::RESTART, menu_hints::RESTART, "C", restart),
-        false => {
-            item("crash", Icon::Power, text::CRASH, menu_hints::CRASH, "C", Action::Crash(node))
-        }
-    }];
+    let crash = |hint| item("crash", Icon::Power, text::CRASH, hint, "C", Action::Crash(node));
+    let mut items = if is_down(view) {
+        let restart = Action::Restart(node);
+        vec![item("restart", Icon::Power, text::RESTART, menu_hints::RESTART, "C", restart)]
+    } else if is_live {
+        vec![crash(menu_hints::CRASH)]
+    } else {
+        let kill = item("kill", Icon::Close, text::KILL, menu_hints::KILL, "K", Action::Kill(node));
+        vec![crash(menu_hints::POWER_LOSS), kill]
+    };
     if view.condition == Condition::Paused {
         let resume = Action::Resume(node);
         items.push(item("resume", Icon::Play, text::RESUME, menu_hints::RESUME, "P", resume));

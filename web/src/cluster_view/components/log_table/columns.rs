@@ -11,7 +11,6 @@ const CHAR_WIDTH: f64 = 0.6;
 /// The width in `rem` below which the table omits the nodes' roles.
 const NARROW_WIDTH_REM: f64 = 24.0;
 const NARROW_SELECTABLE_WIDTH_REM: f64 = 30.0;
-const BOOTSTRAP_WIDTH: f64 = 4.7;
 /// The maximum label length, in characters, for which a column is widened. Longer labels are
 /// truncated, so that more columns fit.
 const LABEL_CHARS_MAX: usize = 14;
@@ -39,9 +38,6 @@ pub(super) struct Columns {
     /// How many entry columns are visible without scrolling.
     pub(super) visible_count: u64,
     pub(super) variables: Vec<RaftVariable>,
-    /// Whether a column for the bootstrap entries precedes the first entry column.
-    pub(super) has_bootstrap: bool,
-    pub(super) bootstrap_width: f64,
     pub(super) row_header_width: f64,
     pub(super) entry_width: f64,
     pub(super) variable_width: f64,
@@ -97,19 +93,8 @@ impl Columns {
         // The label "no-op" needs five characters, plus some padding.
         let wanted = needed.max(padding + term + CHAR_WIDTH * if is_narrow { 5.0 } else { 5.5 });
         let least = if sheet.shows(Symbol::Indexes) { 3 } else { 2 };
-        let fitting = |free: f64| ((free / wanted) as u64).clamp(least, LOG_TAIL_ENTRIES);
-        // The bootstrap column holds the oldest entries, so it is dropped first when space is
-        // short.
+        let visible_count = ((free / wanted) as u64).clamp(least, LOG_TAIL_ENTRIES);
         let length = sheet.indexes.end - sheet.indexes.start;
-        let bootstrap_width = if is_narrow { BOOTSTRAP_WIDTH - 0.7 } else { BOOTSTRAP_WIDTH };
-        let rest = free - bootstrap_width;
-        let has_room = length.max(1) as f64 * wanted <= rest && length <= LOG_TAIL_ENTRIES;
-        let has_bootstrap = sheet.has_bootstrap && (has_room || sheet.is_selectable);
-        let free = if has_bootstrap && has_room { rest } else { free };
-        let visible_count = match has_bootstrap && has_room {
-            true => fitting(free).min((free / wanted) as u64),
-            false => fitting(free),
-        };
         let entry_width = (free / visible_count as f64).max(2.5);
         let is_stacked = term > 0.0 && entry_width < needed - 0.1;
         let label_width = entry_width - if is_stacked { 1.0 } else { padding + term };
@@ -120,8 +105,6 @@ impl Columns {
             count: shown.max(visible_count),
             visible_count,
             variables,
-            has_bootstrap,
-            bootstrap_width,
             row_header_width,
             entry_width,
             variable_width,
@@ -134,8 +117,7 @@ impl Columns {
 
     pub(super) fn width(&self) -> f64 {
         let variables = self.variable_width * self.variables.len() as f64;
-        let set_up = if self.has_bootstrap { self.bootstrap_width } else { 0.0 };
-        self.row_header_width + set_up + self.entry_width * self.count as f64 + variables
+        self.row_header_width + self.entry_width * self.count as f64 + variables
     }
 }
 

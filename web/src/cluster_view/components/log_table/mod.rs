@@ -157,16 +157,12 @@ fn render_table(table: &RowContext) -> Html {
         <>
             <colgroup>
                 { column(columns.row_header_width) }
-                if columns.has_bootstrap { { column(columns.bootstrap_width) } }
                 { for (0..columns.count).map(|_| column(columns.entry_width)) }
                 { for columns.variables.iter().map(|_| column(columns.variable_width)) }
             </colgroup>
             if sheet.has_indexes {
                 <thead><tr>
                     if columns.is_narrow { <td /> } else { <th scope="col">{ text::INDEX }</th> }
-                    if columns.has_bootstrap {
-                        <th scope="col">{ text::bootstrap_range(sheet.first_relevant) }</th>
-                    }
                     { for (0..columns.count).map(index) }
                     { for columns.variables.iter().map(variable) }
                 </tr></thead>
@@ -206,7 +202,6 @@ fn footer(table: &RowContext) -> Html {
     };
     html! {
         <tfoot aria-hidden="true"><tr>
-            if columns.has_bootstrap { <td /> }
             { before }
             { for (0..columns.count).map(cell) }
         </tr></tfoot>

@@ -12,7 +12,7 @@ use super::selection::CELL_ID_PREFIX;
 use crate::cluster_view::components::node::term_class;
 use crate::cluster_view::log_sheet::{LogRow, LogSheet};
 use crate::icon::{Icon, icon};
-use crate::model::logs::{EntryState, LogEntry, LogSlot};
+use crate::model::logs::{EntryState, FIRST_INDEX, LogEntry, LogSlot};
 use crate::strings::pictures::ellipsize;
 use crate::strings::{logs as text, raft};
 use crate::widgets::cells::{CellPosition, cell};
@@ -30,7 +30,7 @@ impl RowContext<'_> {
     /// The number of entry columns before the commit line, if the line falls within the table.
     pub(super) fn commit_line(&self) -> Option<u64> {
         let RowContext { sheet, columns, .. } = self;
-        let has_entries = columns.has_bootstrap || !sheet.indexes.is_empty();
+        let has_entries = !sheet.indexes.is_empty();
         let has_line = sheet.shows(Symbol::Commits) && has_entries && sheet.commit > 0;
         (sheet.commit + 1)
             .min(sheet.indexes.end)
@@ -43,7 +43,7 @@ impl RowContext<'_> {
             format!("is-{}", row.role.name()),
             format!("is-{}", row.condition.name()),
             row.is_dimmed.then_some("is-receded"),
-            (self.commit_line() == Some(0) && !self.columns.has_bootstrap).then_some("ends-commit"),
+            (self.commit_line() == Some(0)).then_some("ends-commit"),
         );
         let variable = |variable: &RaftVariable| {
             let number = match variable {
@@ -68,7 +68,6 @@ impl RowContext<'_> {
                         }
                     </span>
                 </th>
-                if self.columns.has_bootstrap { { self.bootstrap_cell(row) } }
                 { self.entries(row) }
                 { for self.columns.variables.iter().map(variable) }
             </tr>
@@ -96,14 +95,7 @@ impl RowContext<'_> {
             |end: u64| text::log_end_note(self.sheet.shows(Symbol::Indexes).then(|| end - 1));
         match row.end {
             None => return remark(text::NO_REPORT.to_owned(), count),
-            Some(end)
-                if self.columns.has_bootstrap
-                    && hidden == 0
-                    && (1..=first_index).contains(&end) =>
-            {
-                return (0..count).map(|column| self.empty_cell(column)).collect();
-            }
-            Some(end) if end == 0 || self.sheet.indexes.is_empty() && !has_dropped => {
+            Some(end) if end <= FIRST_INDEX || self.sheet.indexes.is_empty() && !has_dropped => {
                 return remark(
                     text::EMPTY_LOG.to_owned(),
                     if self.columns.is_narrow { 2 } else { 1 },
@@ -135,26 +127,6 @@ impl RowContext<'_> {
                     { for (count - unused..count).map(|column| self.empty_cell(column)) }
                 }
             </>
-        }
-    }
-
-    /// The cell that represents all of the cluster's bootstrap entries.
-    fn bootstrap_cell(&self, row: &LogRow) -> Html {
-        let has_some = row.end.is_some_and(|end| end > 0);
-        html! {
-            <td class={classes!(
-                "is-snapshot",
-                (self.commit_line() == Some(0)).then_some("ends-commit")
-            )}>
-                if has_some {
-                    <span class="entry is-internal" data-state="set-up"
-                        title={text::BOOTSTRAP_DESCRIPTION}>
-                        <span class="entry-label">{ raft::BOOTSTRAP }</span>
-                    </span>
-                } else {
-                    { missing_entry() }
-                }
-            </td>
         }
     }
 
