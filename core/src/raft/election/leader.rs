@@ -166,10 +166,20 @@ impl<R: AsyncRuntime> Consensus<R> {
         while self.elected_term() == Some(term) {
             // This member may have the longest log, so it must be able to campaign again.
             if self.context.log.stalled_for().is_zero() && self.reaches_majority().await {
+                // Leaving uses up the next term. If any voter can win it, let them try first.
+                if self.is_log_on_all_voters() {
+                    R::sleep(self.context.timeouts.campaign.end).await;
+                }
                 self.leave_stepped_down_term().await;
             }
             R::sleep(self.context.timeouts.resend).await;
         }
+    }
+
+    fn is_log_on_all_voters(&self) -> bool {
+        let (status, last) = (self.status(), self.context.log.last_log_id().map(|it| it.index));
+        let mut others = status.voters.iter().filter(|id| **id != self.local_id);
+        others.all(|id| status.matched.get(id).copied() == last)
     }
 
     async fn reaches_majority(&self) -> bool {
