@@ -110,7 +110,7 @@ pub(super) fn is_traced(event: &Event) -> bool {
             )
         }
         // The initial state replaces no entries.
-        Event::Purged { upto: 0 } => false,
+        Event::SnapshotBuilt { index: 0 } | Event::Purged { upto: 0 } => false,
         _ => true,
     }
 }

@@ -11,7 +11,7 @@ use coracle_core::journal::Journal;
 use coracle_core::logging;
 use coracle_core::platform::step::{Executor, StepRuntime, StepWorker};
 use coracle_core::platform::{
-    Disk, PasswordHasher, PeerTarget, Platform, Transport, TransportError, Worker,
+    Disk, PasswordHasher, PeerTarget, Platform, SplitMix64, Transport, TransportError, Worker,
 };
 use coracle_core::sync::Mutex;
 use coracle_core::trace::Trace;
@@ -23,11 +23,16 @@ use super::disk::LabDisk;
 use super::hang::DiskWorker;
 use super::passwords::LabPasswords;
 use super::{SharedState, TASK_TAG};
+use crate::conductor::derive_seed;
 use crate::protocol::{Body, MILLISECOND, Nanos, NodeNumber, NodeSetup, TimeoutBand};
 
 /// The wall-clock time at virtual time zero: 2026-01-01. The node uses it only to create
 /// identifiers.
 const EPOCH_MILLIS: u64 = 1_767_225_600_000;
+
+/// Selects the random sequence of election timeouts. With this one, the default seed elects its
+/// first leader well ahead of the other nodes' timeouts.
+const TIMEOUT_SEQUENCE: u64 = 1700;
 
 /// The name of the WAL worker, whose jobs are delayed by the disk's sync latency.
 const LOG_WORKER: &str = "wal";
@@ -50,6 +55,8 @@ pub(crate) struct LabPlatform {
     /// The band of the first election timeout, until it is drawn.
     first_timeout: Mutex<Option<TimeoutBand>>,
     later_timeouts: TimeoutBand,
+    /// Election timeouts have their own random sequence, so that other draws do not change them.
+    timeouts: Mutex<SplitMix64>,
 }
 
 impl LabPlatform {
@@ -71,6 +78,7 @@ impl LabPlatform {
             journal: Arc::default(),
             first_timeout: Mutex::new(Some(setup.first_timeout)),
             later_timeouts: setup.later_timeouts,
+            timeouts: Mutex::new(SplitMix64(derive_seed(setup.seed, TIMEOUT_SEQUENCE))),
         }
     }
 }
@@ -97,7 +105,8 @@ impl Platform for LabPlatform {
     }
 
     fn election_random(&self) -> u64 {
-        self.first_timeout.lock().take().unwrap_or(self.later_timeouts).narrow(self.random())
+        let band = self.first_timeout.lock().take().unwrap_or(self.later_timeouts);
+        band.narrow(self.timeouts.lock().next_u64())
     }
 
     fn allows_campaign(&self) -> bool {

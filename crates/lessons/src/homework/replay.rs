@@ -25,6 +25,8 @@ const SEARCH_TIME_MAX: Nanos = 900_000 * MILLISECOND;
 const SHORT_POLL_INTERVAL: Nanos = 10 * MILLISECOND;
 const POLL_INTERVAL: Nanos = 100 * MILLISECOND;
 const ACTION_WINDOW: Nanos = 2_000 * MILLISECOND;
+/// How long a run of another release continues after its end, because this one may be slower.
+const OTHER_RELEASE_GRACE: Nanos = 10_000 * MILLISECOND;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReplayVerdict {
@@ -93,7 +95,7 @@ pub async fn replay_once(
     variant: Option<u64>,
     answer: &StudentAnswer,
 ) -> ReplayOutcome {
-    attempt(&LocalLab::new(Settings::default()), task, variant, answer).await
+    attempt(&LocalLab::new(Settings::default()), task, variant, answer, ACTION_WINDOW).await
 }
 
 /// Like [`replay_once`], for an answer that another release has accepted. Its elections may have
@@ -101,7 +103,7 @@ pub async fn replay_once(
 /// The first leader stays the same, and a task whose goals name a leader gets no second attempt.
 pub async fn replay(task: &Task, variant: Option<u64>, answer: &StudentAnswer) -> ReplayOutcome {
     let lab = LocalLab::new(Settings::default());
-    let first = attempt(&lab, task, variant, answer).await;
+    let first = attempt(&lab, task, variant, answer, OTHER_RELEASE_GRACE).await;
     let (elections, duration) = (lab.conductor().election_count(), lab.now());
     if !matches!(first.finding, ReplayVerdict::Missed(_))
         || elections < 2
@@ -112,7 +114,14 @@ pub async fn replay(task: &Task, variant: Option<u64>, answer: &StudentAnswer) -
     let successors = lab.conductor().settings().successors.clone();
     let attempts = (SEARCH_TIME_MAX / duration.max(1)) as usize;
     for order in other_orders(&successors).into_iter().take(attempts) {
-        let outcome = attempt(&lab, &play::with_successors(task, &order), variant, answer).await;
+        let outcome = attempt(
+            &lab,
+            &play::with_successors(task, &order),
+            variant,
+            answer,
+            OTHER_RELEASE_GRACE,
+        )
+        .await;
         if !matches!(outcome.finding, ReplayVerdict::Missed(_)) {
             return outcome;
         }
@@ -135,10 +144,11 @@ async fn attempt(
     task: &Task,
     variant: Option<u64>,
     answer: &StudentAnswer,
+    grace: Nanos,
 ) -> ReplayOutcome {
     let outcome = match answer {
         _ if task.goals.is_empty() => Err(ReplayVerdict::OtherTask),
-        StudentAnswer::Run(run) => replay_run(lab, task, variant, run).await,
+        StudentAnswer::Run(run) => replay_run(lab, task, variant, run, grace).await,
         StudentAnswer::Moves(moves) => {
             replay_moves(lab, task, moves).await.map(ReplayOutcome::from)
         }
@@ -176,6 +186,7 @@ async fn replay_run(
     task: &Task,
     variant: Option<u64>,
     run: &str,
+    grace: Nanos,
 ) -> Result<ReplayOutcome, ReplayVerdict> {
     let saved = decode_run(run)?;
     let end = saved.actions.last().map_or(0, |(at, _)| *at).max(saved.until);
@@ -210,7 +221,7 @@ async fn replay_run(
     let leader = play::leader(&local_lab.state().await?);
     actions.extend(script.actions().flat_map(|action| student_actions(action, leader)));
     // The replay may detect each goal slightly later than the web UI did.
-    replay.advance_to(script.end() + ACTION_WINDOW).await?;
+    replay.advance_to(script.end() + grace).await?;
     let finding = match verdict_from_progress(task, &replay.progress) {
         ReplayVerdict::Solved if task.challenge.is_some() => ReplayVerdict::WithoutMoves,
         finding => finding,

@@ -158,7 +158,7 @@ impl<'a> Evaluator<'a> {
         let mut node = None;
         if let Some(watch) = &expected.watch {
             let watchers = run.transcript().watchers.iter().rev();
-            let check = |it| reads::check_watch(watch, it, self.transcripts).map(|()| it.node);
+            let check = |it| reads::check_watch(watch, it, run, self.transcripts).map(|()| it.node);
             // Give no watch-specific feedback for a command such as `lock`, whose internal watch is
             // invisible to the learner.
             let visible = |miss| if expected.exec.is_some() { Mismatch::Goal } else { miss };

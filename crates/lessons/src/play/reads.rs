@@ -6,6 +6,7 @@ use coracle_core::api::etcdserverpb::{RangeRequest, RangeResponse};
 use coracle_core::api::mvccpb::KeyValue;
 use coracle_lab::queries::activity::KeyRange;
 
+use super::goals::ExecutedCommand;
 use super::mismatch::{CheckResult, Mismatch, abbreviate, first_match, pluralize, require};
 use super::transcript::{Call, Transcript, Watcher, key_range};
 use crate::condition::{Read, Watch, matches, matches_any};
@@ -132,8 +133,13 @@ fn check_key_value(expected: &Read, get: &RangeRequest, kv: &KeyValue) -> CheckR
     Ok(())
 }
 
-/// Checks a watcher. `all` are the transcripts of all commands of the step.
-pub(super) fn check_watch(expected: &Watch, watcher: &Watcher, all: &[&Transcript]) -> CheckResult {
+/// Checks a watcher of `run`. `all` are the transcripts of all commands of the step.
+pub(super) fn check_watch(
+    expected: &Watch,
+    watcher: &Watcher,
+    run: &dyn ExecutedCommand,
+    all: &[&Transcript],
+) -> CheckResult {
     for key in &expected.key {
         let is_covered = watcher.range.contains(key.as_bytes());
         require(is_covered, || format!("The watch does not cover {key}."))?;
@@ -167,11 +173,11 @@ pub(super) fn check_watch(expected: &Watch, watcher: &Watcher, all: &[&Transcrip
             "With --rev, the watch must start right after the revision of your list.".into()
         })?;
     }
-    check_events(expected, watcher)
+    check_events(expected, watcher, run)
 }
 
 /// Checks the events and progress notifications that a watcher has received.
-fn check_events(expected: &Watch, watcher: &Watcher) -> CheckResult {
+fn check_events(expected: &Watch, watcher: &Watcher, run: &dyn ExecutedCommand) -> CheckResult {
     let mut events = watcher.events.iter();
     for pattern in &expected.events {
         let with_value = format!("{pattern} *");
@@ -189,8 +195,11 @@ fn check_events(expected: &Watch, watcher: &Watcher) -> CheckResult {
             pluralize(expected.events.len(), "change")
         )
     })?;
-    let has_progress =
-        |bounds: crate::condition::Bounds| watcher.progress.is_some_and(|at| bounds.contains(at));
+    // `watch` also requests notifications for its own failover, and does not print those.
+    let has_progress = |bounds: crate::condition::Bounds| {
+        watcher.progress.is_some_and(|at| bounds.contains(at))
+            && run.output(false).contains("progress notify")
+    };
     require(expected.progress.is_none_or(has_progress), || {
         "The watch has not received the progress notification that the goal needs.".into()
     })

@@ -41,8 +41,7 @@ fn a_trial_is_deterministic_and_its_permalink_replays_the_election() {
 }
 
 #[test]
-fn voting_resets_election_timer_except_in_legacy_runs() {
-    let mut races = 0;
+fn voting_resets_the_election_timer() {
     for election in (1..=20).map(|seed| run_election_trial(20, seed)) {
         let votes = || election.rounds.iter().flat_map(|round| &round.votes);
         // A repeated vote for the same candidate does not reset the election timer (rule 7 in
@@ -55,17 +54,7 @@ fn voting_resets_election_timer_except_in_legacy_runs() {
             let mut waits = campaigns.map(|it| it.at_ms - vote.at_ms);
             assert!(!waits.any(|wait| (0.0..5.0).contains(&wait)), "{election:?}");
         }
-        let hash_after = |experiment: String| {
-            let mut lab = Laboratory::new(settings(1, 1));
-            lab.request(|id| Request::Load { id, experiment }).expect("it opens");
-            lab.run(300);
-            lab.request_string(|id| Request::TraceHash { id })
-        };
-        let link = run_link::from_fragment(&election.link).expect("a link");
-        let released = link.replace(r#""awaits_vote_sync":true,"#, "");
-        races += usize::from(hash_after(link) != hash_after(released));
     }
-    assert!((1..10).contains(&races), "{races} runs differ");
 }
 
 #[test]

@@ -122,7 +122,8 @@ fn an_edited_run_does_not_make_an_incident_easier() {
     assert_eq!(after(|run| run["until"] = u64::MAX.into()), ReplayVerdict::TooLong);
     assert_eq!(after(|run| run["actions"] = 7.into()), ReplayVerdict::Damaged);
     let without_fault = edit_run(&record_run(&with_seed(&task, 7), &[]), |run| {
-        run["actions"].as_array_mut().unwrap()[1..].fill(json!([0, {"heal": true}]));
+        let setup = &mut run["actions"].as_array_mut().unwrap()[1..];
+        setup.iter_mut().for_each(|timed| timed[1] = json!({"heal": true}));
     });
     assert!(matches!(replay_verdict(&task, Some(7), &without_fault), ReplayVerdict::Missed(_)));
 }

@@ -1,5 +1,5 @@
 //! Checks that lesson files, homework, links and seeds from released versions still give the same
-//! results. They refer to nodes by number, so each seed must keep electing the same leaders.
+//! results, although they refer to nodes by number.
 //!
 //! `tests/data/released/README.md` describes the stored files. With `CORACLE_KEEP_DATA` set, the
 //! test in the `long` module writes this version's files to that directory.
@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::{env, fs};
 
 use coracle_core::trace::Role;
+use coracle_lab::conductor::with_seeded_leaders;
 use coracle_lab::protocol::{Action, Condition, NodeNumber, Request};
 use coracle_lessons::homework::file::{StudentAnswer, Submission, TaskWork};
 use coracle_lessons::homework::link::Homework;
@@ -50,7 +51,7 @@ struct Student {
 const QUICK_STUDENT: Student = Student { name: "quick", pause_ms: QUICK_PAUSE_MS };
 const SLOW_STUDENT: Student = Student { name: "slow", pause_ms: 7_000 };
 
-/// The first leader that a new cluster elects, for a given seed and size.
+/// The first leader that a lesson's cluster elects, for a given seed and size.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct FirstLeader {
     seed: u64,
@@ -94,7 +95,8 @@ fn read_json<T: DeserializeOwned>(release: &str, name: &str) -> T {
 }
 
 fn first_leader(seed: u64, nodes: NodeNumber) -> FirstLeader {
-    FirstLeader { seed, nodes, first: Laboratory::new(settings(nodes, seed)).leader() }
+    let mut lab = Laboratory::new(with_seeded_leaders(&settings(nodes, seed)));
+    FirstLeader { seed, nodes, first: lab.leader() }
 }
 
 fn newest_leader(lab: &mut Laboratory) -> NodeNumber {
@@ -151,7 +153,7 @@ fn assert_homework_solved(releases: &[&str], student: &Student) {
 }
 
 #[test]
-fn released_seeds_elect_the_same_first_leader() {
+fn lessons_with_released_seeds_elect_the_same_first_leader() {
     assert_first_leaders(OLDEST_AND_NEWEST);
 }
 

@@ -56,8 +56,13 @@ impl FirstElection<'_> {
         draws.nth(position).unwrap_or_default() % range.max(1)
     }
 
+    /// Whether a process's first timeout was a short one, which it replaced when it knew a leader.
+    fn campaigns_early(&self) -> bool {
+        self.settings.tuning.pre_vote && !self.settings.tuning.lease_reads
+    }
+
     fn first_timeout(&self, node: NodeNumber) -> u64 {
-        let tenths = if self.settings.tuning.pre_vote { 8 } else { 9 };
+        let tenths = if self.campaigns_early() { 8 } else { 9 };
         self.timeout(node, self.first_timeout_position(1), tenths)
     }
 
@@ -81,12 +86,13 @@ impl FirstElection<'_> {
     /// the timeout that it kept until it campaigned.
     pub(super) fn draws_until_settled(&self, node: NodeNumber, incarnation: u32) -> usize {
         let pre_vote = self.settings.tuning.pre_vote;
-        let follower = self.first_timeout_position(incarnation) + 1 + usize::from(pre_vote);
+        let follower =
+            self.first_timeout_position(incarnation) + 1 + usize::from(self.campaigns_early());
         let Some(winner) = self.winner().filter(|_| incarnation == 1) else { return follower };
         // The winner's vote request arrived after a round trip and a half.
         let lead = u64::from(self.settings.network.delay_us) * 35 / 10_000;
         match node == winner {
-            true => follower + self.draws_per_win() - usize::from(pre_vote),
+            true => follower + self.draws_per_win() - usize::from(self.campaigns_early()),
             false if pre_vote && self.first_timeout(node) <= self.first_timeout(winner) + lead => {
                 follower + 2
             }
