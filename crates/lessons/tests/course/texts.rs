@@ -119,9 +119,9 @@ fn explanations_do_not_mention_hidden_symbols() {
 }
 
 #[test]
-fn raft_story_explains_terms_1_and_2_when_it_mentions_term_3() {
+fn raft_story_introduces_its_terms_in_order_from_term_1() {
     let (_, story) = lessons().into_iter().find(|(file, _)| lesson_id(file) == "raft").unwrap();
-    let mut texts = story.steps.iter().map(|step| plain_text(&step.text));
-    let first = texts.find(|text| text.contains("term 3")).unwrap();
-    assert!(first.contains("term 1") && first.contains("term 2"), "{first}");
+    let text: String = story.steps.iter().map(|step| plain_text(&step.text)).collect();
+    let first_mention = |term| text.find(&format!("term {term}")).expect("the story names it");
+    assert!([1, 2, 3, 4].map(first_mention).is_sorted(), "{text}");
 }
