@@ -32,12 +32,12 @@ fn key_states(scenario: &str) -> Vec<Value> {
     let learner = |id: u8, revision: Value| {
         nodes(json!([{"id": id, "up": true, "role": "learner", "revision": revision}]))
     };
-    let failover = [node(1, "candidate", 3), node(1, "leader", 3)];
+    let failover = |id| [node(id, "candidate", 2), node(id, "leader", 2)];
     match scenario {
         "split-vote" => vec![
-            nodes(json!([role(1, "candidate", 3), role(2, "candidate", 3)])),
-            node(1, "candidate", 4),
-            node(1, "leader", 4),
+            nodes(json!([role(1, "candidate", 2), role(2, "candidate", 2)])),
+            node(1, "candidate", 3),
+            node(1, "leader", 3),
         ],
         "stale-read" => vec![
             nodes(json!([at(1, "2"), at(2, "2"), at(3, "2")])),
@@ -45,17 +45,17 @@ fn key_states(scenario: &str) -> Vec<Value> {
             nodes(json!([at(1, "3")])),
         ],
         "no-majority" => vec![
-            node(1, "candidate", 3),
-            nodes(json!([role(1, "leader", 3), role(3, "leader", 2)])),
-            nodes(json!([log(3, "follower", 12), at(1, "2")])),
-            nodes(json!([log(3, "follower", 11), at(1, "2")])),
+            node(1, "candidate", 2),
+            nodes(json!([role(1, "leader", 2), role(3, "leader", 1)])),
+            nodes(json!([log(3, "follower", 2), at(1, "2")])),
+            nodes(json!([log(3, "follower", 1), at(1, "2")])),
             nodes(json!([at(3, "2")])),
         ],
         "log-conflict" => vec![
-            nodes(json!([log(3, "leader", 13)])),
-            nodes(json!([log(3, "leader", 14)])),
-            node(1, "candidate", 3),
-            nodes(json!([log(3, "follower", 12), role(1, "leader", 3)])),
+            nodes(json!([log(3, "leader", 3)])),
+            nodes(json!([log(3, "leader", 4)])),
+            node(1, "candidate", 2),
+            nodes(json!([log(3, "follower", 2), role(1, "leader", 2)])),
             nodes(json!([at(3, "3")])),
         ],
         "snapshot" => vec![
@@ -65,15 +65,16 @@ fn key_states(scenario: &str) -> Vec<Value> {
         ],
         "lost-disk" => vec![
             nodes(json!([{"id": 1, "up": false}])),
+            message("snapshot"),
             learner(1, json!({"max": 1})),
             learner(1, json!("2")),
         ],
-        "members" => [learner(4, json!({"max": 1})), learner(4, json!("2"))]
+        "members" => [learner(4, json!({"max": 1})), message("snapshot"), learner(4, json!("2"))]
             .into_iter()
-            .chain(failover)
-            .chain([node(4, "follower", 2), nodes(json!({"not": [{"id": 3, "up": true}]}))])
+            .chain(failover(2))
+            .chain([node(4, "follower", 1), nodes(json!({"not": [{"id": 3, "up": true}]}))])
             .collect(),
-        "lease" => failover.into_iter().chain([nodes(json!([at(1, "3")]))]).collect(),
+        "lease" => failover(1).into_iter().chain([nodes(json!([at(1, "3")]))]).collect(),
         "compacted-watch" => ["2", "3", "4", "5"].map(|it| nodes(json!([at(1, it)]))).into(),
         other => panic!("list the decisive states of the scenario {other}"),
     }
