@@ -9,7 +9,7 @@ pub struct Command {
     #[prost(message, optional, tag = "50")]
     pub asker: ::core::option::Option<Asker>,
     /// When the leader appended the command, in Unix milliseconds; 0 if it records no timestamps.
-    /// Older releases ignore this field and the following ones, so the result of a command must not
+    /// Stored commands may lack this field and the following ones, so the result of a command must not
     /// depend on them.
     #[prost(uint64, tag = "51")]
     pub unix_millis: u64,
@@ -19,9 +19,9 @@ pub struct Command {
     /// A hash checkpoint, on a command that changes nothing else.
     #[prost(message, optional, tag = "53")]
     pub comparison_mark: ::core::option::Option<ComparisonMark>,
-    /// If set, and this is the cluster's first command, its ID becomes the cluster's origin. If an
-    /// older release proposed the first command, a hash checkpoint sets the origin instead, and
-    /// members that join later must wait for that checkpoint.
+    /// If set, and this is the cluster's first command, its ID becomes the cluster's origin. If the
+    /// first command was written before 0.4.0, a hash checkpoint sets the origin instead, and members
+    /// that join later must wait for that checkpoint.
     #[prost(bool, tag = "54")]
     pub offers_origin: bool,
     #[prost(
@@ -116,15 +116,15 @@ pub struct BackupMark {
     /// Set if an operator has ended the backup, and no member has started a new generation.
     #[prost(bool, tag = "6")]
     pub is_ended: bool,
-    /// Whether the generation is compressed. Release 0.3.0 drops this field and the following ones,
-    /// but cannot continue a compressed or encrypted generation.
+    /// Whether the generation is compressed. Marks stored before 0.4.0 lack this field and the
+    /// following ones.
     #[prost(bool, tag = "7")]
     pub is_compressed: bool,
     /// A checksum of the public keys; 0 without encryption.
     #[prost(uint64, tag = "8")]
     pub keys: u64,
     /// If `is_ended` is set, the ID of the ended generation, to which `keys` belongs. 0 if there was
-    /// none, or if an older release ended it.
+    /// none, or in a mark written before 0.5.0.
     #[prost(uint64, tag = "9")]
     pub ended_history: u64,
 }
@@ -301,11 +301,10 @@ pub struct Hello {
     pub from: u64,
     #[prost(uint64, tag = "4")]
     pub to: u64,
-    /// The sender's Coracle release, such as "0.1.0". Builds of commit 0040950 leave it empty.
+    /// The sender's Coracle release, such as "0.7.0". The receiver rejects one that is too old.
     #[prost(string, tag = "5")]
     pub release: ::prost::alloc::string::String,
-    /// The newest protocol version that the sender supports. Builds of commit 0040950 send 0, and
-    /// support version 1.
+    /// The newest protocol version that the sender supports.
     #[prost(uint32, tag = "6")]
     pub newest_protocol: u32,
     /// Set by the connecting side if it also serves requests on this connection.
@@ -320,7 +319,7 @@ pub struct PeerRequest {
     /// The caller of a forwarded lease request.
     #[prost(message, optional, tag = "50")]
     pub asker: ::core::option::Option<Asker>,
-    /// The sender's lineage summary. Older releases omit it.
+    /// The sender's lineage summary.
     #[prost(message, optional, boxed, tag = "51")]
     pub past: ::core::option::Option<::prost::alloc::boxed::Box<Past>>,
     #[prost(
@@ -360,7 +359,7 @@ pub mod peer_request {
         /// Asks for the member's state, for a console. The host handles it.
         #[prost(message, tag = "13")]
         Report(super::ReportRequest),
-        /// Older releases reject the following requests. For a ping, any response is sufficient.
+        /// Any response to a ping is sufficient, even an error.
         #[prost(bytes, tag = "14")]
         Ping(::prost::bytes::Bytes),
         #[prost(message, tag = "16")]
@@ -478,7 +477,7 @@ pub struct TermStart {
     pub term: u64,
     #[prost(uint64, tag = "2")]
     pub index: u64,
-    /// Whether the term may have earlier entries, which an older release or etcd has applied.
+    /// Whether the term may have earlier entries, which were applied by etcd or before 0.4.0.
     #[prost(bool, tag = "3")]
     pub is_partial: bool,
     /// The index and the random ID of the term's first command; 0 until it has one. After machines are
@@ -797,7 +796,7 @@ pub struct LeaseTimeToLiveReply {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Members {}
 /// The response to `Members` from a process that has no data and is looking for its cluster
-/// (`--join`). Older releases treat it as no response.
+/// (`--join`).
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Newcomer {
     /// A random number that lets the process detect that it has contacted itself.
@@ -851,11 +850,10 @@ pub struct MembersResponse {
     /// How long ago the responding member started, in milliseconds.
     #[prost(uint64, tag = "6")]
     pub up_millis: u64,
-    /// The newest protocol version that the responding member supports. Builds of commit 0040950 send
-    /// 0, and support version 1.
+    /// The newest protocol version that the responding member supports.
     #[prost(uint32, tag = "7")]
     pub newest_protocol: u32,
-    /// Whether the responding member accepts messages above 64 MiB.
+    /// Always set. Release 0.7.0 proposes a command above 62 MiB only if all members set it.
     #[prost(bool, tag = "8")]
     pub takes_large_messages: bool,
     /// The responding member's clock; 0 if it records no timestamps.
@@ -873,8 +871,7 @@ pub struct MeasureLinks {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReportRequest {
-    /// An optional JSON query for something other than the report. Older releases ignore it and send
-    /// their report.
+    /// An optional JSON query for something other than the report.
     #[prost(bytes = "bytes", tag = "1")]
     pub question: ::prost::bytes::Bytes,
 }
@@ -913,7 +910,7 @@ pub struct FetchState {
     /// the state must include an entry proposed after the request for chunk 0 arrived.
     #[prost(uint64, optional, tag = "3")]
     pub oldest: ::core::option::Option<u64>,
-    /// Asks for about this many bytes instead of the usual size of a chunk. Older releases ignore it.
+    /// Asks for about this many bytes instead of the usual size of a chunk.
     #[prost(uint64, tag = "4")]
     pub bytes: u64,
 }
@@ -958,11 +955,10 @@ pub struct AppliedState {
     /// contain it.
     #[prost(uint64, tag = "4")]
     pub logged_by: u64,
-    /// The last command that a backup contains. An older release drops this when it applies an entry.
+    /// The last command that a backup contains. Absent in data written before 0.3.0.
     #[prost(message, optional, tag = "5")]
     pub position: ::core::option::Option<Position>,
-    /// An older release drops this field too, so its absence means that the stored `Lineage` is
-    /// outdated.
+    /// Absent in data written before 0.4.0. Any stored `Lineage` is then outdated.
     #[prost(message, optional, tag = "6")]
     pub lineage: ::core::option::Option<LineageEnd>,
 }
