@@ -97,12 +97,12 @@ impl Search {
                 .filter(|it| ![Some(election.winner), previous].contains(&Some(**it)));
             let mut changed = Vec::from_iter(others.map(|&winner| Election { winner, ..election }));
             // Election timeouts were longer before 0.8.0, so the next action may have come first.
-            // Planning the previous winner for that time holds back all other nodes until then.
+            // If that action has prevented the election, the previous leader stands for its winner.
             if let Some((at, _)) = saved.actions.get(election.after)
                 && at.saturating_sub(election.at) < timeout
             {
                 let after = election.after + 1;
-                let winners = [Some(election.winner), previous].into_iter().flatten();
+                let winners = [election.winner].into_iter().chain(failed.nodes.keys().copied());
                 changed.extend(winners.map(|winner| Election {
                     after,
                     at: at + timeout / 4,
