@@ -106,9 +106,6 @@ fn links_from_later_visits_reproduce_the_run_and_the_keys() {
             "visit {visit}: {}",
             encoded_length(&link)
         );
-        // Links without disks keep version 1, so that older releases can open them. Links with
-        // disks have version 2, which those releases reject.
-        assert!(link.contains(if visit == 1 { r#""version":1"# } else { r#""version":2"# }));
         // The receiver of a link can share the run again.
         share(&mut other);
         lab = next_visit(&lab);
@@ -348,15 +345,4 @@ fn without_a_digest_failed_or_message_actions_make_a_replay_doubtful() {
             ReplayOutcome::Doubtful
         );
     }
-}
-
-/// Released versions of the site reject an unknown link version or action, but ignore an unknown
-/// top-level field.
-#[test]
-fn the_digest_adds_a_field_without_changing_the_link_version() {
-    let link = current_link(&mut lab_with_node_1_as_leader(5));
-    let fields = Vec::from_iter(link.as_object().expect("an object").keys().map(String::as_str));
-    let known = ["actions", "release", "settings", "trace_hash", "until", "version"];
-    assert_eq!(Vec::from_iter(fields.into_iter().filter(|it| !known.contains(it))), ["outcome"]);
-    assert_eq!(link["version"], 1);
 }

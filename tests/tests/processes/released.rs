@@ -6,7 +6,8 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
-use coracle_lab::protocol::{LabResponse, Request};
+use coracle_lab::conductor::Experiment;
+use coracle_lab::protocol::{LabResponse, ReplayOutcome, Request};
 use coracle_tests::laboratory::{Laboratory, settings};
 use coracle_tests::programs;
 use coracle_tests::released::archive::{read, unpack};
@@ -103,8 +104,8 @@ async fn check_stored_snapshot(format: &Path) -> Result<()> {
     check_permissions(dir.path())
 }
 
-/// Loads a saved laboratory experiment. Its trace may differ in this release, but the keys that it
-/// put while the cluster was healthy must exist.
+/// Loads a saved laboratory experiment. Its trace may differ in this release, but not its outcome,
+/// and no action may be lost.
 fn check_saved_experiment(format: &Path, name: &str, keys: &[&str]) -> Result<()> {
     let saved = String::from_utf8(read(&format.join(format!("{name}.gz")))?)?;
     let mut lab = Laboratory::new(settings(1, 1));
@@ -112,9 +113,12 @@ fn check_saved_experiment(format: &Path, name: &str, keys: &[&str]) -> Result<()
         Ok(LabResponse::Text(hash)) => {
             ensure!(saved.contains(&hash), "{hash} is not the saved hash")
         }
-        Ok(LabResponse::OtherCourse(sentence)) => println!("{name}: {sentence}"),
+        Ok(LabResponse::OtherCourse(divergence))
+            if divergence.outcome == ReplayOutcome::Same || !saved.contains("\"outcome\"") => {}
         other => bail!("{name}: {other:?}"),
     }
+    let count = |text: &str| Experiment::parse(text).map(|it| it.actions.len());
+    ensure!(count(&lab.request_string(|id| Request::Save { id })) == count(&saved));
     let state = lab.state();
     ensure!(state.violations.is_empty(), "{:?}", state.violations);
     let found = lab.exec("get kept/ --prefix --print-value-only", None).stdout;

@@ -35,6 +35,19 @@ put /a/b 2
 There are no folders.
 "#;
 
+#[test]
+fn format_2_starts_in_term_1_and_can_name_its_leaders() {
+    let with = |format: &str, setup: &str| {
+        LESSON.replace("minutes: 5", &format!("format: {format}\nminutes: 5")).replace("seed: 7", setup)
+    };
+    let lesson = read(&with("2", "leader: 4, successors: [2]")).unwrap();
+    let expected = r#"{"nodes":5,"leader":4,"successors":[2],"storage":"memory"}"#;
+    assert_eq!(lesson.steps[0].task.setup, expected);
+    let error = |text: String| read(&text).unwrap_err()[0].to_string();
+    assert!(error(with("2", "leader: 6")).contains("among the nodes 1 to 5"));
+    assert!(error(with("3", "seed: 7")).contains("needs a newer Coracle"));
+}
+
 fn errors_after_edit(change: impl FnOnce(String) -> String) -> Vec<String> {
     let problems = read(&change(LESSON.to_owned())).unwrap_err();
     problems.iter().map(ToString::to_string).collect()
@@ -64,7 +77,8 @@ fn lesson_parses_into_steps_with_tasks() {
         (step.id.as_str(), step.title.as_str()),
         ("flat-keys", "Does deleting /a delete /a/b?")
     );
-    assert_eq!(step.task.setup, r#"{"nodes":5,"seed":"7","storage":"memory"}"#);
+    let tuning = r#""tuning":{"initial_index":18,"initial_term":1}"#;
+    assert_eq!(step.task.setup, format!(r#"{{"nodes":5,"seed":"7","storage":"memory",{tuning}}}"#));
     assert_eq!(step.task.scene, [Instruction::Act(r#"{"crash":"follower"}"#.to_owned())]);
     let exec =
         |line: &str| Instruction::Exec(Command { line: line.to_owned(), ..Command::default() });

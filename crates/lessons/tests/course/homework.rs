@@ -106,6 +106,29 @@ fn the_answer_to_another_step_does_not_solve_a_challenge() {
 }
 
 #[test]
+fn a_forged_winner_earns_no_mark() {
+    // Node 3 could win this election, but the teacher's setup elects node 2.
+    let challenge = task("challenges/elect-three");
+    let moves = StudentAnswer::Moves(challenge::move_names(&challenge.mistake));
+    assert!(matches!(replay_verdict(&challenge, None, &moves), ReplayVerdict::Missed(_)));
+
+    let step = task("broken-rules/forgotten-votes");
+    let idle = record_run(&step, &[Instruction::Run(3_000)]);
+    let first_goal = ReplayVerdict::Missed("Transfer leadership to node 2.".to_owned());
+    for forged in [json!({"reached": {"elected": 2}}), json!({"steer": {"transfer_to": 2}})] {
+        let answer = edit_run(&idle, |run| {
+            let mut note = forged.clone();
+            note["at"] = run["until"].clone();
+            note["after"] = run["actions"].as_array().unwrap().len().into();
+            run["notes"].as_array_mut().unwrap().push(note);
+            run["settings"]["leader"] = 2.into();
+            run["settings"]["successors"] = json!([2]);
+        });
+        assert_eq!(replay_verdict(&step, None, &answer), first_goal, "{forged}");
+    }
+}
+
+#[test]
 fn an_edited_run_does_not_make_an_incident_easier() {
     let task = task("outages/sixth");
     let run = record_run(&with_seed(&task, 7), &task.solution);

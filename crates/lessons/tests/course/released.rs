@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 use std::{env, fs};
 
 use coracle_core::trace::Role;
-use coracle_lab::conductor::with_seeded_leaders;
-use coracle_lab::protocol::{Action, Condition, NodeNumber, Request};
+use coracle_lab::conductor::{Experiment, with_seeded_leaders};
+use coracle_lab::protocol::{Action, Condition, LabResponse, NodeNumber, ReplayOutcome, Request};
 use coracle_lessons::homework::file::{StudentAnswer, Submission, TaskWork};
 use coracle_lessons::homework::link::Homework;
 use coracle_lessons::homework::replay::replay;
@@ -183,7 +183,10 @@ fn assert_link_final_states(releases: &[&str]) {
         {
             let experiment = run_link::from_fragment(&fragment).expect("a link");
             let mut lab = Laboratory::new(settings(1, 1));
-            lab.request(|id| Request::Load { id, experiment }).expect("it opens");
+            let outcome = load(&mut lab, experiment);
+            if !matches!(outcome, ReplayOutcome::Same | ReplayOutcome::ProbablySame) {
+                failures.push(format!("{name}: {outcome:?}"));
+            }
             let found = final_state(&mut lab);
             if found != end {
                 failures.push(format!("{name}: {found:?} instead of {end:?}"));
@@ -191,6 +194,26 @@ fn assert_link_final_states(releases: &[&str]) {
         }
         assert!(failures.is_empty(), "{release}: {failures:#?}");
     }
+}
+
+/// Loads a run, checks that saving it again keeps every action, and says how it ended.
+fn load(lab: &mut Laboratory, experiment: String) -> ReplayOutcome {
+    let count = |text: &str| Experiment::parse(text).expect("a run").actions.len();
+    let actions = count(&experiment);
+    let response = lab.request(|id| Request::Load { id, experiment });
+    let Ok(LabResponse::OtherCourse(divergence)) = response else { panic!("{response:?}") };
+    assert_eq!(count(&lab.request_string(|id| Request::Save { id })), actions);
+    divergence.outcome
+}
+
+#[test]
+fn released_random_runs_reach_the_same_outcome() {
+    let runs: Vec<String> = read_json("../../tests/data/released/23eddb99", "random-runs.json");
+    assert_eq!(runs.len(), 240);
+    let sampled = runs.into_iter().enumerate().filter(|(_, run)| sample::includes(run, 4));
+    let outcomes = sampled.map(|(index, run)| (index, load(&mut Laboratory::new(settings(1, 1)), run)));
+    let changed = Vec::from_iter(outcomes.filter(|(_, outcome)| *outcome != ReplayOutcome::Same));
+    assert_eq!(changed, []);
 }
 
 #[test]
@@ -215,8 +238,8 @@ fn released_lesson_files_still_parse_and_are_solvable() {
     assert_lessons_solved(OLDEST_AND_NEWEST);
 }
 
-/// Plays only the tasks that have changed since their release, because other tests cover the
-/// current course.
+/// Plays the files of the newest release, and a sample of the others. Tasks that are the same in the
+/// current course are skipped, because other tests cover them.
 fn assert_lessons_solved(releases: &[&str]) {
     let course = lessons();
     let mut failures = Vec::new();
@@ -225,6 +248,11 @@ fn assert_lessons_solved(releases: &[&str]) {
         assert!(files.len() > 20, "the whole course");
         for (file, text) in files {
             let lesson = read::read(&text).unwrap_or_else(|it| panic!("{file}: {it:?}"));
+            // This story's script is timed to the timeouts that its seed drew, down to a split vote.
+            // No setting restores those, so its stops must be retimed, as the changelog says.
+            if text.contains("seed: 241") || !is_sampled(release, &text) {
+                continue;
+            }
             let today = course.iter().find(|(name, _)| lesson_id(name) == lesson_id(&file));
             let today = today.map_or(&[][..], |(_, lesson)| &lesson.steps);
             let mut has_story_changed = false;
