@@ -21,13 +21,13 @@ jobs:
           - { architecture: amd64, runner: ubuntu-24.04, parts: server site npm }
           - { architecture: arm64, runner: ubuntu-24.04-arm, parts: server }
     runs-on: ${{ matrix.runner }}
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     timeout-minutes: 180
     steps:
       - uses: actions/checkout@v7
       - uses: actions/setup-node@v7
         with:
-          node-version: 20
+          node-version: 26
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - name: Check that the tag is the version
         run: grep -x "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml

@@ -14,7 +14,7 @@ jobs:
     runs-on: ubuntu-24.04
     container:
       # The tests install Debian's packages.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # Without --privileged, Docker forbids the namespaces and mounts of `unshare` and
       # systemd-nspawn. Without --init, ended processes that have lost their parent stay listed.
       options: --privileged --init
@@ -26,7 +26,7 @@ jobs:
           fetch-depth: 0
       - uses: actions/setup-node@v7
         with:
-          node-version: 20
+          node-version: 26
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - name: Check that the container allows namespaces
         run: unshare --map-root-user --net --mount true

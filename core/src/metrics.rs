@@ -74,7 +74,7 @@ impl ExponentialHistogram {
         self.buckets[bucket].fetch_add(count, Ordering::Relaxed);
         let add = |sum| Some((f64::from_bits(sum) + value * count as f64).to_bits());
         // `fetch_update` fails only if the closure returns `None`, which `add` never does.
-        _ = self.sum.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add);
+        _ = self.sum.try_update(Ordering::Relaxed, Ordering::Relaxed, add);
     }
 
     /// Records a duration in seconds.

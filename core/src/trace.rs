@@ -251,7 +251,7 @@ fn change_of_request(request: Option<Request>) -> Change {
         Some(Request::Auth(_)) => Change::Auth,
         Some(Request::ClusterVersionSet(set)) => Change::ClusterVersionSet { version: set.version },
         Some(Request::DowngradeInfoSet(set)) => {
-            Change::Downgrade { target: Some(set.target_version).filter(|_| set.enabled) }
+            Change::Downgrade { target: set.enabled.then_some(set.target_version) }
         }
         // `ProtocolSet`, and any command that the laboratory does not describe.
         _ => Change::Other,

@@ -19,8 +19,11 @@ use crate::{build, paths, run, setup};
 
 /// The target of all commands in this module.
 const TARGET: &str = "wasm32-unknown-unknown";
-/// The oldest compiler that builds the workspace.
-const MIN_RUST_VERSION: &str = env!("CARGO_PKG_RUST_VERSION");
+/// The compiler that the workspace requires.
+const RUST_VERSION: &str = env!("CARGO_PKG_RUST_VERSION");
+/// The oldest of Debian's compilers that builds the WebAssembly. Debian lags behind
+/// [`RUST_VERSION`], so code for this target must not use newer features.
+const MIN_DEBIAN_VERSION: &str = "1.96";
 
 /// Builds the standard library from its source code, without backtraces, which this target lacks.
 const BUILD_STD: [&str; 2] = ["-Zbuild-std=std,panic_abort", "-Zbuild-std-features="];
@@ -105,9 +108,7 @@ pub(crate) fn check() -> CheckResult {
         }
     }
     Err(MissingPrerequisite {
-        description: format!(
-            "Rust {MIN_RUST_VERSION} for WebAssembly (`rustup target add {TARGET}`)"
-        ),
+        description: format!("Rust {RUST_VERSION} for WebAssembly (`rustup target add {TARGET}`)"),
         packages: DEBIAN_PACKAGES.to_vec(),
         is_in_ubuntu: false,
     })
@@ -132,7 +133,7 @@ fn debian_version() -> Option<Version> {
         && (source.exists() || alternative.exists());
     let version =
         is_complete.then(|| Version::from_command(Command::new(DEBIAN_RUSTC).arg("--version")));
-    version.flatten().filter(|version| version.is_at_least(MIN_RUST_VERSION))
+    version.flatten().filter(|version| version.is_at_least(MIN_DEBIAN_VERSION))
 }
 
 impl Toolchain {
@@ -181,7 +182,7 @@ impl Toolchain {
                     .env("CARGO_TARGET_WASM32_UNKNOWN_UNKNOWN_LINKER", DEBIAN_LINKER)
                     .env("CARGO_TARGET_DIR", self.target_dir())
                     .env("CARGO_BUILD_BUILD_DIR", paths::build().join(DEBIAN_DIRECTORY))
-                    .args([subcommand, "--target", TARGET])
+                    .args([subcommand, "--target", TARGET, "--ignore-rust-version"])
                     .args(BUILD_STD);
                 command
             }

@@ -73,7 +73,7 @@ fn page_at(offset: u64) -> usize {
 fn whole_pages(offset: u64, data: &[u8]) -> impl Iterator<Item = (usize, u32)> {
     let start = offset.next_multiple_of(PAGE_BYTES as u64);
     let aligned = data.get((start - offset) as usize..).unwrap_or_default();
-    (page_at(start)..).zip(aligned.chunks_exact(PAGE_BYTES).map(checksum))
+    (page_at(start)..).zip(aligned.as_chunks::<PAGE_BYTES>().0.iter().map(|page| checksum(page)))
 }
 
 impl File for CheckedFile {

@@ -376,7 +376,7 @@ impl Database {
     }
 
     fn visit_records(&self, bucket: Bucket, visit: &mut VisitRecord<'_>) -> Result<(), Fatal> {
-        let entries = self.tables[bucket as usize].range::<&[u8]>(..);
+        let entries = self.tables[bucket as usize].range(..);
         for entry in entries.map_err(|error| self.file.to_fatal(error.into()))? {
             let (key, stored) = entry.map_err(|error| self.file.to_fatal(error.into()))?;
             visit(key.value(), self.file.verify_record(bucket, key.value(), stored.value())?)?;
@@ -678,23 +678,23 @@ impl fmt::Debug for RedbStorage {
 }
 
 impl redb::StorageBackend for RedbStorage {
-    fn len(&self) -> io::Result<u64> {
-        self.file.len()
+    fn len(&self) -> Result<u64, redb::BackendError> {
+        Ok(self.file.len()?)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.file.read_exact_at(offset, out)
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), redb::BackendError> {
+        Ok(self.file.read_exact_at(offset, out)?)
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.file.set_len(len)
+    fn set_len(&self, len: u64) -> Result<(), redb::BackendError> {
+        Ok(self.file.set_len(len)?)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
-        self.file.sync()
+    fn sync_data(&self) -> Result<(), redb::BackendError> {
+        Ok(self.file.sync()?)
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.file.write_at(offset, data)
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), redb::BackendError> {
+        Ok(self.file.write_at(offset, data)?)
     }
 }

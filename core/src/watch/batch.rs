@@ -443,7 +443,7 @@ impl Batch {
             return Ok(Err(tail_compacted_error()));
         };
         (*bytes, delivery.next, self.work) = (left, position, 0);
-        self.unsent = Some(unsent).filter(|_| left > 0);
+        self.unsent = (left > 0).then_some(unsent);
         self.release_if_done();
         Ok(Ok(chunk))
     }

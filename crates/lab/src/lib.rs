@@ -33,7 +33,7 @@ pub use shell::{ShellCommand, split_commands};
 /// Fails if the format cannot represent `message`, which never happens for the messages of
 /// [`protocol`].
 pub fn encode<T: serde::Serialize>(message: &T) -> Result<Vec<u8>, String> {
-    postcard::to_stdvec(message).map_err(|error| error.to_string())
+    postcard::to_vec(message).map_err(|error| error.to_string())
 }
 
 /// Decodes a message that [`encode`] has written.

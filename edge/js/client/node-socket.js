@@ -1,5 +1,5 @@
-// A WebSocket client (RFC 6455) for text messages. Node 20 has none, and that of later versions
-// accepts no certificates, and keeps the process running until the server confirms its closing.
+// A WebSocket client (RFC 6455) for text messages. Node's own accepts no certificates, and keeps
+// the process running until the server confirms its closing.
 import { builtin } from "./runtime.js";
 
 /** @import { Scope } from "./scope.js" */

@@ -139,7 +139,7 @@ impl Budget {
             Resource::Leases => self.rule.leases,
         };
         let add = |held| limit.is_none_or(|limit| held < limit.0).then_some(held + 1);
-        self.held[resource as usize].fetch_update(Relaxed, Relaxed, add).is_ok()
+        self.held[resource as usize].try_update(Relaxed, Relaxed, add).is_ok()
     }
 
     pub(super) fn add(&self, resource: Resource, count: u64) {

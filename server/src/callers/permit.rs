@@ -109,7 +109,7 @@ impl Permit {
         };
         if entry.must_wait() {
             let deadline = entry.wait().boxed().await?;
-            self.deadline = Some(deadline).filter(|_| self.class.kind != RequestKind::Lock);
+            self.deadline = (self.class.kind != RequestKind::Lock).then_some(deadline);
         }
         match self.class.kind {
             RequestKind::Lock => entry.abandon(),

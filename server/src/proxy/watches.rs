@@ -109,7 +109,7 @@ impl ResumableStream for WatchStreamState {
                 .map_or(revision, |kv| kv.mod_revision);
             (request.start_revision, *is_in_fragment) =
                 (request.start_revision.max(last + 1), response.fragment);
-            return Ok(Some(encoded).filter(|_| *wants_progress || !response.events.is_empty()));
+            return Ok((*wants_progress || !response.events.is_empty()).then_some(encoded));
         }
         Ok(Some(encoded))
     }

@@ -20,7 +20,7 @@ impl ReportFiles {
     pub(super) fn prepare(name: &str) -> Result<ReportFiles> {
         let stem = name.strip_suffix(".html").or(name.strip_suffix(".json")).unwrap_or(name);
         let paths = ["html", "json"].map(|extension| PathBuf::from(format!("{stem}.{extension}")));
-        let paths = Some(paths).filter(|_| !name.is_empty());
+        let paths = (!name.is_empty()).then_some(paths);
         for path in paths.iter().flatten() {
             let deleted = fs::remove_file(path).or_else(|error| match error.kind() {
                 ErrorKind::NotFound => Ok(()),

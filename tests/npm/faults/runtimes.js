@@ -10,9 +10,7 @@ import { HANG_MS, startSingle } from "./processes.js";
 const installed = (name) => `${process.env.CORACLE_NODE_MODULES}/.bin/${name}`;
 const ALL = ["testStore", "suite", "tls", "closing"];
 const RUNTIMES = {
-  node: { words: [process.execPath], parts: ["closing"] },
-  // The oldest supported release, which has no WebSocket.
-  "node-20": { words: [installed("node")], parts: ALL },
+  node: { words: [process.execPath], parts: ALL },
   "happy-dom": { words: [process.execPath], parts: ["happyDom", "testStore"] },
   bun: { words: [installed("bun"), "--no-install"], parts: ALL },
   deno: { words: [installed("deno"), "run", "--allow-all"], parts: ALL },

@@ -246,12 +246,6 @@ mod long {
     }
 
     #[test]
-    #[ignore = "needs Node 20: cargo xtask test edge --long"]
-    fn the_client_and_the_test_store_run_in_node_20() -> Result<()> {
-        run_script("runtimes.js", &["node-20"])
-    }
-
-    #[test]
     #[ignore = "needs the package and ten minutes: cargo xtask test edge --long"]
     fn a_mirror_converges_with_coracle_after_ten_minutes_of_faults() -> Result<()> {
         run_script("mirror.js", &["coracle", "600"])

@@ -2,8 +2,8 @@
 
 use coracle_core::trace::Event;
 use coracle_lab::protocol::{Action, MILLISECOND, TraceEventKind};
-use coracle_lab::queries::{LogQuery, Query, QueryResult};
 use coracle_lab::protocol::{LabResponse, Request};
+use coracle_lab::queries::{LogQuery, Query, QueryResult};
 use coracle_tests::laboratory::{Laboratory, settings};
 
 #[test]

@@ -549,7 +549,9 @@ async fn mnt_07_a_corrupt_snapshot_causes_etcdutls_error() -> Result<()> {
     let mut bytes = std::fs::read(&path)?;
     let [first, second] = CHILD_ID_OFFSETS.map(|at| at..at + 8);
     // Corrupt every branch page: one is in use, and the rest may be left over from earlier commits.
-    for branch in bytes.chunks_exact_mut(PAGE_SIZE).filter(|page| page[8..10] == [1, 0]) {
+    for branch in
+        bytes.as_chunks_mut::<PAGE_SIZE>().0.iter_mut().filter(|page| page[8..10] == [1, 0])
+    {
         branch.copy_within(first.clone(), second.start);
     }
     std::fs::write(&path, bytes)?;

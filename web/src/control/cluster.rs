@@ -178,7 +178,7 @@ impl ClusterControl {
             return;
         }
         let is_over = playing.is_finished();
-        self.store.dispatch(Msg::RunningPreset(Some(playing).filter(|_| !is_over)));
+        self.store.dispatch(Msg::RunningPreset((!is_over).then_some(playing)));
         for action in actions {
             self.act(action);
         }

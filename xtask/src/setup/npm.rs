@@ -27,22 +27,22 @@ fn runtime_bin_dir() -> PathBuf {
     runtime_dir().join("node_modules/.bin")
 }
 
-/// The platform-specific npm package for this Node version. The generic `node` package is avoided,
+/// The platform-specific npm package for the pinned Node. The generic `node` package is avoided,
 /// because it needs an install script, which npm's settings can disable.
-pub(super) fn node_package(version: &str) -> String {
+fn node_package() -> String {
     let platform = match (env::consts::OS, env::consts::ARCH) {
         ("macos", "aarch64") => "bin-darwin-arm64",
         ("macos", _) => "darwin-x64",
         (_, "aarch64") => "linux-arm64",
         _ => "linux-x64",
     };
-    format!("node-{platform}@{version}")
+    format!("node-{platform}@{NODE}")
 }
 
 /// The packages of the pinned Node and npm. npm must be pinned too, because Debian's npm runs only
 /// with Debian's Node.
 fn runtime_packages() -> [String; 2] {
-    [node_package(NODE), NPM.to_owned()]
+    [node_package(), NPM.to_owned()]
 }
 
 /// The `PATH` for xtask and its children: the pinned Node, the user's `PATH`, and the `sbin`

@@ -7,8 +7,7 @@ use std::io;
 use std::ops::{Add, AddAssign, Sub, SubAssign};
 use std::panic::AssertUnwindSafe;
 use std::pin::Pin;
-use std::sync::Arc;
-use std::task::{Context, Poll, Wake, Waker};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use futures_channel::oneshot;
@@ -224,9 +223,9 @@ impl AsyncRuntime for StepRuntime {
         F: Future<Output = T>,
     {
         let mut future = std::pin::pin!(future);
-        let waker = Waker::from(Arc::new(NoopWaker));
+        // No waker is needed: the future is polled again after anything that could have woken it.
         loop {
-            let mut context = Context::from_waker(&waker);
+            let mut context = Context::from_waker(Waker::noop());
             let poll = self.executor.enter(0, || future.as_mut().poll(&mut context));
             if let Poll::Ready(value) = poll {
                 return value;
@@ -248,14 +247,6 @@ impl AsyncRuntime for StepRuntime {
         // There is no thread pool, so the blocking function runs inline.
         Ok(function())
     }
-}
-
-/// A waker that does nothing: `block_on` polls its future again after anything that could have
-/// woken it.
-struct NoopWaker;
-
-impl Wake for NoopWaker {
-    fn wake(self: Arc<Self>) {}
 }
 
 /// openraft's oneshot channel.

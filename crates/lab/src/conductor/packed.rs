@@ -39,7 +39,7 @@ pub(super) fn pack(disks: &Disks) -> Option<String> {
         return None;
     }
     files.sort();
-    let bytes = postcard::to_stdvec(&files).ok().filter(|bytes| bytes.len() <= FILES_BYTES_MAX)?;
+    let bytes = postcard::to_vec(&files).ok().filter(|bytes| bytes.len() <= FILES_BYTES_MAX)?;
     let mut encoder = DeflateEncoder::new(Vec::new(), Compression::best());
     encoder.write_all(&run_length_encode(&bytes)?).ok()?;
     Some(STANDARD_NO_PAD.encode(encoder.finish().ok()?))
@@ -75,7 +75,7 @@ fn run_length_encode(mut bytes: &[u8]) -> Option<Vec<u8>> {
     while let Some((head, rest)) = split_after_zeros(bytes) {
         let further = rest.iter().take_while(|byte| **byte == 0).count();
         encoded.extend_from_slice(head);
-        encoded.extend(postcard::to_stdvec(&further).ok()?);
+        encoded.extend(postcard::to_vec(&further).ok()?);
         bytes = &rest[further..];
     }
     encoded.extend_from_slice(bytes);
@@ -125,7 +125,7 @@ mod tests {
         let text = pack(&disks_with_content((0..=255).collect())).unwrap();
         assert_eq!(unpack(&text[..text.len() / 8 * 4]), None);
         assert_eq!(unpack("%"), None);
-        let endless = [&ZERO_RUN_MARKER[..], &postcard::to_stdvec(&u32::MAX).unwrap()].concat();
+        let endless = [&ZERO_RUN_MARKER[..], &postcard::to_vec(&u32::MAX).unwrap()].concat();
         assert_eq!(run_length_decode(&endless), None);
     }
 }

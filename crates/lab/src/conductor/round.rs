@@ -342,7 +342,7 @@ impl Conductor {
     fn incarnation(&self, to: NodeNumber) -> Option<u32> {
         match self.nodes.get(&to) {
             _ if to == CLIENT => Some(0),
-            Some(node) => Some(node.incarnation).filter(|_| node.has_process()),
+            Some(node) => node.has_process().then_some(node.incarnation),
             None => self.clients.incarnation(to),
         }
     }

@@ -34,7 +34,7 @@ impl Trace {
     pub(super) fn push(&mut self, record: Record) {
         let is_note = matches!(record.what, TraceEventKind::Node(Event::Note(_)));
         // Encoding cannot fail, because a record contains only data.
-        if !is_note && let Ok(bytes) = postcard::to_stdvec(&record) {
+        if !is_note && let Ok(bytes) = postcard::to_vec(&record) {
             self.hash.update((bytes.len() as u64).to_le_bytes());
             self.hash.update(&bytes);
         }

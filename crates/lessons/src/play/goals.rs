@@ -208,7 +208,7 @@ impl Progress {
             attempts: &attempts,
             consumed_id: self.stage_start.1,
             transcripts: &transcripts,
-            facts: Some(facts).filter(|_| is_fresh),
+            facts: is_fresh.then_some(facts),
             open_goals: &open,
             written_keys: &written,
         };

@@ -38,7 +38,9 @@ There are no folders.
 #[test]
 fn format_2_starts_in_term_1_and_can_name_its_leaders() {
     let with = |format: &str, setup: &str| {
-        LESSON.replace("minutes: 5", &format!("format: {format}\nminutes: 5")).replace("seed: 7", setup)
+        LESSON
+            .replace("minutes: 5", &format!("format: {format}\nminutes: 5"))
+            .replace("seed: 7", setup)
     };
     let lesson = read(&with("2", "leader: 4, successors: [2]")).unwrap();
     let expected = r#"{"nodes":5,"leader":4,"successors":[2],"storage":"memory"}"#;

@@ -211,7 +211,8 @@ fn released_random_runs_reach_the_same_outcome() {
     let runs: Vec<String> = read_json("../../tests/data/released/23eddb99", "random-runs.json");
     assert_eq!(runs.len(), 240);
     let sampled = runs.into_iter().enumerate().filter(|(_, run)| sample::includes(run, 4));
-    let outcomes = sampled.map(|(index, run)| (index, load(&mut Laboratory::new(settings(1, 1)), run)));
+    let outcomes =
+        sampled.map(|(index, run)| (index, load(&mut Laboratory::new(settings(1, 1)), run)));
     let changed = Vec::from_iter(outcomes.filter(|(_, outcome)| *outcome != ReplayOutcome::Same));
     assert_eq!(changed, []);
 }

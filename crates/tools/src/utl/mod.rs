@@ -141,7 +141,7 @@ pub fn run(invocation: Invocation, arguments: &[String]) -> ExitCode {
     let mut parsed = match ParsedArgs::parse_as(invocation, &[command.flags, &GLOBAL_FLAGS], &words)
     {
         Ok(parsed) => parsed,
-        Err(FlagError::Help) => return print(&commands::usage(&path, invocation)),
+        Err(FlagError::Help) => return succeed(&commands::usage(&path, invocation)),
         Err(FlagError::Bad(message)) => return misused(&message),
     };
     if path.len() == 1
@@ -157,7 +157,7 @@ pub fn run(invocation: Invocation, arguments: &[String]) -> ExitCode {
         let mut topic = parsed.arguments;
         let is_help = command.name == "help";
         let path = if is_help { resolve_command(&mut topic) } else { path };
-        return print(&commands::usage(&path, invocation));
+        return succeed(&commands::usage(&path, invocation));
     };
     let unset: Vec<_> = command.required.iter().filter(|name| !parsed.is_set(name)).collect();
     if !unset.is_empty() {
@@ -202,7 +202,7 @@ fn redirect_to_member_dirs(path: &[&Command], parsed: &mut ParsedArgs) {
 /// Prints the output or the error of `command`.
 fn finish(command: &Command, outcome: Result<String, Failure>) -> ExitCode {
     match outcome {
-        Ok(output) => print(&output),
+        Ok(output) => succeed(&output),
         Err(Failure { exit_code, message }) if message.is_empty() => ExitCode::from(exit_code),
         Err(Failure { exit_code, message }) => {
             print_error(&format!("Error: {message}"));
@@ -274,10 +274,14 @@ pub fn shell_quote(word: &str) -> String {
     shlex::try_quote(word).unwrap_or_default().into_owned()
 }
 
-fn print(text: &str) -> ExitCode {
+fn succeed(output: &str) -> ExitCode {
+    print(output);
+    ExitCode::SUCCESS
+}
+
+fn print(text: &str) {
     // A reader such as `head` may have closed the pipe.
     _ = std::io::stdout().write_all(text.as_bytes());
-    ExitCode::SUCCESS
 }
 
 fn print_error(text: &str) {

@@ -34,7 +34,7 @@ fn rolling_restarts_start_no_generation_and_leave_one_marker() {
     for round in 0..60 {
         let (member, behind) = (round as usize % 3, cluster.shared().applied);
         cluster.write_for(round % 7);
-        cluster.shared().machines[member].frozen_state = Some(behind).filter(|_| round % 4 == 0);
+        cluster.shared().machines[member].frozen_state = (round % 4 == 0).then_some(behind);
         cluster.stop(member).unwrap();
         cluster.write_for(round % 11);
         cluster.start(member);

@@ -56,7 +56,7 @@ pub(in crate::utl) fn verify(parsed: &ParsedArgs) -> Result<String, Failure> {
         let current = Catalog::read(&backup.destination, catalog.generation)?;
         for problem in verification.problems {
             match problem.missing_file().filter(|name| current.has_expired(name)) {
-                Some(name) => _ = print(&format!("  {name} expired during the check\n")),
+                Some(name) => print(&format!("  {name} expired during the check\n")),
                 None => problems.push(problem.to_string()),
             }
         }
@@ -119,11 +119,9 @@ impl Verification<'_> {
                     self.problems.push(Problem::in_file(&name, fault));
                 }
                 Some(_) => {
-                    _ = print(&format!(
-                        "  {snapshot}: the logs and the snapshot have equal hashes\n"
-                    ))
+                    print(&format!("  {snapshot}: the logs and the snapshot have equal hashes\n"))
                 }
-                None => _ = print(&format!("  {snapshot}: restored the snapshot\n")),
+                None => print(&format!("  {snapshot}: restored the snapshot\n")),
             }
             state = Some(imported);
         }
