@@ -1,7 +1,6 @@
 //! The trace of a run: a hash of all records, and the latest records for the web UI.
 //!
-//! The hash excludes `Note` events, which only explain other events, so that a later release can
-//! add notes without changing a run's hash.
+//! The hash excludes `Note` events, which only explain other events.
 
 use std::collections::VecDeque;
 
