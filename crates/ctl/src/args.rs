@@ -103,6 +103,30 @@ pub(crate) struct Command {
 }
 
 impl Command {
+    pub(crate) const fn new(name: &'static str, short: &'static str) -> Command {
+        Command { name, usage: "", short, long: "", flags: &[], subcommands: &[], run: None }
+    }
+
+    pub(crate) const fn usage(self, usage: &'static str) -> Command {
+        Command { usage, ..self }
+    }
+
+    pub(crate) const fn long(self, long: &'static str) -> Command {
+        Command { long, ..self }
+    }
+
+    pub(crate) const fn flags(self, flags: &'static [Flag]) -> Command {
+        Command { flags, ..self }
+    }
+
+    pub(crate) const fn subcommands(self, subcommands: &'static [Command]) -> Command {
+        Command { subcommands, ..self }
+    }
+
+    pub(crate) const fn run(self, run: CommandFn) -> Command {
+        Command { run: Some(run), ..self }
+    }
+
     /// The subcommand called `name`, or the only one that `name` abbreviates.
     pub(crate) fn subcommand(&self, name: &[u8]) -> Option<&Command> {
         let exact = self.subcommands.iter().find(|command| command.name.as_bytes() == name);

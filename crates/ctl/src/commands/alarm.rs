@@ -9,34 +9,13 @@ use crate::args::Command;
 use crate::client::{Client, RpcError};
 use crate::format::Output;
 
-pub(super) const COMMAND: Command = Command {
-    name: "alarm",
-    usage: "<subcommand>",
-    short: "Alarm related commands",
-    long: "",
-    flags: &[],
-    subcommands: &[
-        Command {
-            name: "disarm",
-            usage: "",
-            short: "Disarms all alarms",
-            long: "",
-            flags: &[],
-            subcommands: &[],
-            run: Some(|context| Box::pin(disarm(context))),
-        },
-        Command {
-            name: "list",
-            usage: "",
-            short: "Lists all alarms",
-            long: "",
-            flags: &[],
-            subcommands: &[],
-            run: Some(|context| Box::pin(list(context))),
-        },
-    ],
-    run: None,
-};
+pub(super) const COMMAND: Command =
+    Command::new("alarm", "Alarm related commands").usage("<subcommand>").subcommands(SUBCOMMANDS);
+
+const SUBCOMMANDS: &[Command] = &[
+    Command::new("disarm", "Disarms all alarms").run(|context| Box::pin(disarm(context))),
+    Command::new("list", "Lists all alarms").run(|context| Box::pin(list(context))),
+];
 
 async fn list(context: &Context<'_>) -> Result<(), Failure> {
     context.no_arguments("alarm list command accepts no arguments")?;

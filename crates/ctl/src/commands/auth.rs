@@ -10,43 +10,16 @@ use super::{Context, Failure};
 use crate::args::Command;
 use crate::format::Output;
 
-pub(super) const COMMAND: Command = Command {
-    name: "auth",
-    usage: "<enable or disable>",
-    short: "Enable or disable authentication",
-    long: "",
-    flags: &[],
-    subcommands: &[
-        Command {
-            name: "disable",
-            usage: "",
-            short: "Disables authentication",
-            long: "",
-            flags: &[],
-            subcommands: &[],
-            run: Some(|context| Box::pin(disable(context))),
-        },
-        Command {
-            name: "enable",
-            usage: "",
-            short: "Enables authentication",
-            long: "",
-            flags: &[],
-            subcommands: &[],
-            run: Some(|context| Box::pin(enable(context))),
-        },
-        Command {
-            name: "status",
-            usage: "",
-            short: "Returns authentication status",
-            long: "",
-            flags: &[],
-            subcommands: &[],
-            run: Some(|context| Box::pin(status(context))),
-        },
-    ],
-    run: None,
-};
+pub(super) const COMMAND: Command = Command::new("auth", "Enable or disable authentication")
+    .usage("<enable or disable>")
+    .subcommands(SUBCOMMANDS);
+
+const SUBCOMMANDS: &[Command] = &[
+    Command::new("disable", "Disables authentication").run(|context| Box::pin(disable(context))),
+    Command::new("enable", "Enables authentication").run(|context| Box::pin(enable(context))),
+    Command::new("status", "Returns authentication status")
+        .run(|context| Box::pin(status(context))),
+];
 
 /// Enables authentication. If the user root lacks the role root, grants it first.
 async fn enable(context: &Context<'_>) -> Result<(), Failure> {

@@ -5,24 +5,17 @@ use coracle_api::backup::EndBackupRequest;
 use super::{Context, ExitStatus, Failure, UNIMPLEMENTED};
 use crate::args::Command;
 
-pub(super) const COMMAND: Command = Command {
-    name: "backup",
-    usage: "<subcommand>",
-    short: "Continuous backup commands (not in etcd)",
-    long: "",
-    flags: &[],
-    subcommands: &[Command {
-        name: "end",
-        usage: "",
-        short: "Ends the backup's current generation",
-        long: "Members without --backup-to stop warning about the backup. Members with it start a\n\
-               new generation using their current flags. No files are deleted.",
-        flags: &[],
-        subcommands: &[],
-        run: Some(|context| Box::pin(end(context))),
-    }],
-    run: None,
-};
+pub(super) const COMMAND: Command =
+    Command::new("backup", "Continuous backup commands (not in etcd)")
+        .usage("<subcommand>")
+        .subcommands(SUBCOMMANDS);
+
+const SUBCOMMANDS: &[Command] = &[Command::new("end", "Ends the backup's current generation")
+    .long(
+        "Members without --backup-to stop warning about the backup. Members with it start a\n\
+         new generation using their current flags. No files are deleted.",
+    )
+    .run(|context| Box::pin(end(context)))];
 
 async fn end(context: &Context<'_>) -> Result<(), Failure> {
     if !context.arguments().is_empty() {

@@ -12,30 +12,28 @@ use crate::findings::display::{
     describe_disconnect, describe_limit, describe_missing, format_caller, plural, responder_name,
 };
 
-pub(super) const COMMAND: Command = Command {
-    name: "caller",
-    usage: "<subcommand>",
-    short: "Commands for connected clients (not in etcd)",
-    long: "",
-    flags: &[],
-    subcommands: &[
-        Command {
-            name: "disconnect",
-            usage: "[options]",
-            short: "Closes callers' connections and cancels their watches on all members",
-            long: "Requires the root role and one of --name, --certificate or --address.\n\
-                   Leases are kept, and clients may reconnect.",
-            flags: FILTER_FLAGS,
-            subcommands: &[],
-            run: Some(|context| Box::pin(disconnect(context))),
-        },
-        command!(
-            "list" "[options]" "Lists callers with their connections, watchers and leases"
-            FILTER_FLAGS, list
-        ),
-    ],
-    run: None,
-};
+pub(super) const COMMAND: Command =
+    Command::new("caller", "Commands for connected clients (not in etcd)")
+        .usage("<subcommand>")
+        .subcommands(SUBCOMMANDS);
+
+const SUBCOMMANDS: &[Command] = &[
+    Command::new(
+        "disconnect",
+        "Closes callers' connections and cancels their watches on all members",
+    )
+    .usage("[options]")
+    .long(
+        "Requires the root role and one of --name, --certificate or --address.\n\
+         Leases are kept, and clients may reconnect.",
+    )
+    .flags(FILTER_FLAGS)
+    .run(|context| Box::pin(disconnect(context))),
+    Command::new("list", "Lists callers with their connections, watchers and leases")
+        .usage("[options]")
+        .flags(FILTER_FLAGS)
+        .run(|context| Box::pin(list(context))),
+];
 
 /// The flags that select callers. The user filter is `--name`, because `--user` is the global login
 /// flag.

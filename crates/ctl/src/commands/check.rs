@@ -19,37 +19,30 @@ use crate::args::{Command, Flag, FlagKind};
 use crate::client::Client;
 use crate::go::quote;
 
-pub(super) const COMMAND: Command = Command {
-    name: "check",
-    usage: "<subcommand>",
-    short: "commands for checking properties of the etcd cluster",
-    long: "",
-    flags: &[],
-    subcommands: &[
-        Command {
-            name: "datascale",
-            usage: "[options]",
-            short: "Check the memory usage of holding data for different workloads on a given \
-                    server endpoint.",
-            long: "If no endpoint is provided, localhost will be used. If multiple endpoints are \
-                   provided, first endpoint will be used.",
-            flags: &DATASCALE_FLAGS,
-            subcommands: &[],
-            run: Some(|context| Box::pin(datascale(context))),
-        },
-        Command {
-            name: "perf",
-            usage: "[options]",
-            short: "Check the performance of the etcd cluster",
-            long: "",
-            flags: &PERF_FLAGS,
-            subcommands: &[],
-            run: Some(|context| Box::pin(perf(context))),
-        },
-        takeover::COMMAND,
-    ],
-    run: None,
-};
+pub(super) const COMMAND: Command =
+    Command::new("check", "commands for checking properties of the etcd cluster")
+        .usage("<subcommand>")
+        .subcommands(SUBCOMMANDS);
+
+const SUBCOMMANDS: &[Command] = &[
+    Command::new(
+        "datascale",
+        "Check the memory usage of holding data for different workloads on a given \
+         server endpoint.",
+    )
+    .usage("[options]")
+    .long(
+        "If no endpoint is provided, localhost will be used. If multiple endpoints are \
+         provided, first endpoint will be used.",
+    )
+    .flags(&DATASCALE_FLAGS)
+    .run(|context| Box::pin(datascale(context))),
+    Command::new("perf", "Check the performance of the etcd cluster")
+        .usage("[options]")
+        .flags(&PERF_FLAGS)
+        .run(|context| Box::pin(perf(context))),
+    takeover::COMMAND,
+];
 
 const LOAD_HELP: &str = "The workload model. Accepted workloads: s(small), m(medium), l(large), \
                          xl(xLarge)";

@@ -6,15 +6,11 @@ use super::{Context, ExitStatus, Failure};
 use crate::args::{Command, Flag};
 use crate::go::{parse_i64, quote};
 
-pub(super) const COMMAND: Command = Command {
-    name: "compaction",
-    usage: "[options] <revision>",
-    short: "Compacts the event history in etcd",
-    long: "",
-    flags: &FLAGS,
-    subcommands: &[],
-    run: Some(|context| Box::pin(compaction(context))),
-};
+pub(super) const COMMAND: Command =
+    Command::new("compaction", "Compacts the event history in etcd")
+        .usage("[options] <revision>")
+        .flags(&FLAGS)
+        .run(|context| Box::pin(compaction(context)));
 
 static FLAGS: [Flag; 1] = [Flag::switch(
     "physical",

@@ -5,19 +5,16 @@ use crate::args::Command;
 use crate::completion::completion_script;
 use crate::outline::outline;
 
-pub(super) const COMMAND: Command = Command {
-    name: "completion",
-    usage: "[bash|zsh|fish|powershell]",
-    short: "Generate completion script",
-    long: "Load it in the current shell, or from your shell's profile:\n\n\
-           bash:        source <(etcdctl completion bash)\n\
-           zsh:         source <(etcdctl completion zsh)\n\
-           fish:        etcdctl completion fish | source\n\
-           powershell:  etcdctl completion powershell | Out-String | Invoke-Expression",
-    flags: &[],
-    subcommands: &[],
-    run: Some(|context| Box::pin(std::future::ready(completion(context)))),
-};
+pub(super) const COMMAND: Command = Command::new("completion", "Generate completion script")
+    .usage("[bash|zsh|fish|powershell]")
+    .long(
+        "Load it in the current shell, or from your shell's profile:\n\n\
+         bash:        source <(etcdctl completion bash)\n\
+         zsh:         source <(etcdctl completion zsh)\n\
+         fish:        etcdctl completion fish | source\n\
+         powershell:  etcdctl completion powershell | Out-String | Invoke-Expression",
+    )
+    .run(|context| Box::pin(std::future::ready(completion(context))));
 
 fn completion(context: &Context<'_>) -> Result<(), Failure> {
     let shell = context.only_argument("")?;

@@ -6,15 +6,10 @@ use super::{Context, Failure, endpoint, format_rpc_error};
 use crate::args::{Command, Flag};
 use crate::go::format_duration;
 
-pub(super) const COMMAND: Command = Command {
-    name: "defrag",
-    usage: "",
-    short: "Defragments the storage of the etcd members with given endpoints",
-    long: "",
-    flags: &FLAGS,
-    subcommands: &[],
-    run: Some(|context| Box::pin(defrag(context))),
-};
+pub(super) const COMMAND: Command =
+    Command::new("defrag", "Defragments the storage of the etcd members with given endpoints")
+        .flags(&FLAGS)
+        .run(|context| Box::pin(defrag(context)));
 
 static FLAGS: [Flag; 1] = [endpoint::CLUSTER_FLAG];
 

@@ -6,15 +6,11 @@ use super::{Context, Failure, parse_key_range};
 use crate::args::{Command, Flag, ParsedArgs};
 use crate::format::Output;
 
-pub(super) const COMMAND: Command = Command {
-    name: "del",
-    usage: "[options] <key> [range_end]",
-    short: "Removes the specified key or range of keys [key, range_end)",
-    long: "",
-    flags: &FLAGS,
-    subcommands: &[],
-    run: Some(|context| Box::pin(del(context))),
-};
+pub(super) const COMMAND: Command =
+    Command::new("del", "Removes the specified key or range of keys [key, range_end)")
+        .usage("[options] <key> [range_end]")
+        .flags(&FLAGS)
+        .run(|context| Box::pin(del(context)));
 
 pub(super) static FLAGS: [Flag; 4] = [
     Flag::switch(

@@ -16,17 +16,14 @@ use crate::findings::observation::{Observation, Observer};
 use crate::findings::warnings::{Severity, Warning, warnings};
 use crate::format::Format;
 
-pub(super) const COMMAND: Command = Command {
-    name: "diagnose",
-    usage: "",
-    short: "Reports cluster problems and how to fix them (not in etcd)",
-    long: "One endpoint is enough: that member queries the others. Use -w json for JSON.\n\
-           Exits with 0 if there are no warnings, 1 if there are any, 2 if one is critical,\n\
-           and 3 if the cluster cannot be queried.",
-    flags: &[],
-    subcommands: &[],
-    run: Some(|context| Box::pin(diagnose(context))),
-};
+pub(super) const COMMAND: Command =
+    Command::new("diagnose", "Reports cluster problems and how to fix them (not in etcd)")
+        .long(
+            "One endpoint is enough: that member queries the others. Use -w json for JSON.\n\
+             Exits with 0 if there are no warnings, 1 if there are any, 2 if one is critical,\n\
+             and 3 if the cluster cannot be queried.",
+        )
+        .run(|context| Box::pin(diagnose(context)));
 
 /// The interval between the two reports that are compared to detect replication lag.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(1_100);

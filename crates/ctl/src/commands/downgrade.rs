@@ -7,47 +7,20 @@ use super::{Context, Failure};
 use crate::args::Command;
 use crate::format::Output;
 
-pub(super) const COMMAND: Command = Command {
-    name: "downgrade",
-    usage: "<TARGET_VERSION>",
-    short: "Downgrade related commands",
-    long: "",
-    flags: &[],
-    subcommands: &[
-        Command {
-            name: "cancel",
-            usage: "",
-            short: "Cancel the ongoing downgrade action to cluster",
-            long: "",
-            flags: &[],
-            subcommands: &[],
-            run: Some(|context| Box::pin(cancel(context))),
-        },
-        Command {
-            name: "enable",
-            usage: "<TARGET_VERSION>",
-            short: "Start a downgrade action to cluster",
-            long: "",
-            flags: &[],
-            subcommands: &[],
-            run: Some(|context| {
-                Box::pin(run_with_target_version(context, DowngradeAction::Enable))
-            }),
-        },
-        Command {
-            name: "validate",
-            usage: "<TARGET_VERSION>",
-            short: "Validate downgrade capability before starting downgrade",
-            long: "",
-            flags: &[],
-            subcommands: &[],
-            run: Some(|context| {
-                Box::pin(run_with_target_version(context, DowngradeAction::Validate))
-            }),
-        },
-    ],
-    run: None,
-};
+pub(super) const COMMAND: Command = Command::new("downgrade", "Downgrade related commands")
+    .usage("<TARGET_VERSION>")
+    .subcommands(SUBCOMMANDS);
+
+const SUBCOMMANDS: &[Command] = &[
+    Command::new("cancel", "Cancel the ongoing downgrade action to cluster")
+        .run(|context| Box::pin(cancel(context))),
+    Command::new("enable", "Start a downgrade action to cluster")
+        .usage("<TARGET_VERSION>")
+        .run(|context| Box::pin(run_with_target_version(context, DowngradeAction::Enable))),
+    Command::new("validate", "Validate downgrade capability before starting downgrade")
+        .usage("<TARGET_VERSION>")
+        .run(|context| Box::pin(run_with_target_version(context, DowngradeAction::Validate))),
+];
 
 async fn run_with_target_version(
     context: &Context<'_>,

@@ -14,15 +14,11 @@ use super::{Context, ExitStatus, Failure};
 use crate::args::{Command, Flag};
 use crate::format::Output;
 
-pub(super) const COMMAND: Command = Command {
-    name: "elect",
-    usage: "<election-name> [proposal]",
-    short: "Observes and participates in leader election",
-    long: "",
-    flags: &FLAGS,
-    subcommands: &[],
-    run: Some(|context| Box::pin(elect(context))),
-};
+pub(super) const COMMAND: Command =
+    Command::new("elect", "Observes and participates in leader election")
+        .usage("<election-name> [proposal]")
+        .flags(&FLAGS)
+        .run(|context| Box::pin(elect(context)));
 
 static FLAGS: [Flag; 1] = [Flag::switch("listen", "observation mode").short('l')];
 

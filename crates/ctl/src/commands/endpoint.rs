@@ -16,46 +16,28 @@ use crate::go::format_duration;
 pub(super) const CLUSTER_FLAG: Flag =
     Flag::switch("cluster", "use all endpoints from the cluster member list");
 
-pub(super) const COMMAND: Command = Command {
-    name: "endpoint",
-    usage: "<subcommand>",
-    short: "Endpoint related commands",
-    long: "",
-    flags: &GROUP_FLAGS,
-    subcommands: &[
-        Command {
-            name: "hashkv",
-            usage: "",
-            short: "Prints the KV history hash for each endpoint in --endpoints",
-            long: "",
-            flags: &HASHKV_FLAGS,
-            subcommands: &[],
-            run: Some(|context| Box::pin(hash_kv(context))),
-        },
-        Command {
-            name: "health",
-            usage: "",
-            short: "Checks the healthiness of endpoints specified in `--endpoints` flag",
-            long: "",
-            flags: &FLAGS,
-            subcommands: &[],
-            run: Some(|context| Box::pin(health(context))),
-        },
-        Command {
-            name: "status",
-            usage: "",
-            short: "Prints out the status of endpoints specified in `--endpoints` flag",
-            long: "When --write-out is set to simple, this command prints out comma-separated \
-                   status lists for each endpoint.\n\
-                   The items in the lists are endpoint, ID, version, db size, is leader, is \
-                   learner, raft term, raft index, raft applied index, errors.",
-            flags: &FLAGS,
-            subcommands: &[],
-            run: Some(|context| Box::pin(status(context))),
-        },
-    ],
-    run: None,
-};
+pub(super) const COMMAND: Command = Command::new("endpoint", "Endpoint related commands")
+    .usage("<subcommand>")
+    .flags(&GROUP_FLAGS)
+    .subcommands(SUBCOMMANDS);
+
+const SUBCOMMANDS: &[Command] = &[
+    Command::new("hashkv", "Prints the KV history hash for each endpoint in --endpoints")
+        .flags(&HASHKV_FLAGS)
+        .run(|context| Box::pin(hash_kv(context))),
+    Command::new("health", "Checks the healthiness of endpoints specified in `--endpoints` flag")
+        .flags(&FLAGS)
+        .run(|context| Box::pin(health(context))),
+    Command::new("status", "Prints out the status of endpoints specified in `--endpoints` flag")
+        .long(
+            "When --write-out is set to simple, this command prints out comma-separated \
+             status lists for each endpoint.\n\
+             The items in the lists are endpoint, ID, version, db size, is leader, is \
+             learner, raft term, raft index, raft applied index, errors.",
+        )
+        .flags(&FLAGS)
+        .run(|context| Box::pin(status(context))),
+];
 
 static GROUP_FLAGS: [Flag; 1] = [CLUSTER_FLAG];
 static FLAGS: [Flag; 1] = [CLUSTER_FLAG.inherited()];

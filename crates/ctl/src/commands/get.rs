@@ -11,15 +11,10 @@ use crate::client::{Client, RpcError};
 use crate::format::{Format, Output, Style};
 use crate::go::quote;
 
-pub(super) const COMMAND: Command = Command {
-    name: "get",
-    usage: "[options] <key> [range_end]",
-    short: "Gets the key or a range of keys",
-    long: "",
-    flags: &FLAGS,
-    subcommands: &[],
-    run: Some(|context| Box::pin(get(context))),
-};
+pub(super) const COMMAND: Command = Command::new("get", "Gets the key or a range of keys")
+    .usage("[options] <key> [range_end]")
+    .flags(&FLAGS)
+    .run(|context| Box::pin(get(context)));
 
 pub(super) const CONSISTENCY_FLAG: Flag =
     Flag::new("consistency", FlagKind::Text, "l", "Linearizable(l) or Serializable(s)");

@@ -16,61 +16,24 @@ use crate::args::{Command, Flag};
 use crate::client::RpcError;
 use crate::format::{Format, Output};
 
-pub(super) const COMMAND: Command = Command {
-    name: "lease",
-    usage: "<subcommand>",
-    short: "Lease related commands",
-    long: "",
-    flags: &[],
-    subcommands: &[
-        Command {
-            name: "grant",
-            usage: "<ttl>",
-            short: "Creates leases",
-            long: "",
-            flags: &[],
-            subcommands: &[],
-            run: Some(|context| Box::pin(grant(context))),
-        },
-        Command {
-            name: "keep-alive",
-            usage: "[options] <leaseID>",
-            short: "Keeps leases alive (renew)",
-            long: "",
-            flags: &KEEP_ALIVE_FLAGS,
-            subcommands: &[],
-            run: Some(|context| Box::pin(keep_alive(context))),
-        },
-        Command {
-            name: "list",
-            usage: "",
-            short: "List all active leases",
-            long: "",
-            flags: &[],
-            subcommands: &[],
-            run: Some(|context| Box::pin(list(context))),
-        },
-        Command {
-            name: "revoke",
-            usage: "<leaseID>",
-            short: "Revokes leases",
-            long: "",
-            flags: &[],
-            subcommands: &[],
-            run: Some(|context| Box::pin(revoke(context))),
-        },
-        Command {
-            name: "timetolive",
-            usage: "<leaseID> [options]",
-            short: "Get lease information",
-            long: "",
-            flags: &TIME_TO_LIVE_FLAGS,
-            subcommands: &[],
-            run: Some(|context| Box::pin(time_to_live(context))),
-        },
-    ],
-    run: None,
-};
+pub(super) const COMMAND: Command =
+    Command::new("lease", "Lease related commands").usage("<subcommand>").subcommands(SUBCOMMANDS);
+
+const SUBCOMMANDS: &[Command] = &[
+    Command::new("grant", "Creates leases").usage("<ttl>").run(|context| Box::pin(grant(context))),
+    Command::new("keep-alive", "Keeps leases alive (renew)")
+        .usage("[options] <leaseID>")
+        .flags(&KEEP_ALIVE_FLAGS)
+        .run(|context| Box::pin(keep_alive(context))),
+    Command::new("list", "List all active leases").run(|context| Box::pin(list(context))),
+    Command::new("revoke", "Revokes leases")
+        .usage("<leaseID>")
+        .run(|context| Box::pin(revoke(context))),
+    Command::new("timetolive", "Get lease information")
+        .usage("<leaseID> [options]")
+        .flags(&TIME_TO_LIVE_FLAGS)
+        .run(|context| Box::pin(time_to_live(context))),
+];
 
 static KEEP_ALIVE_FLAGS: [Flag; 1] = [Flag::switch(
     "once",

@@ -15,15 +15,10 @@ use crate::environment::{JobDeadline, JobOutcome};
 use crate::format::Output;
 use crate::go::{format_duration, format_exit_status, quote};
 
-pub(super) const COMMAND: Command = Command {
-    name: "lock",
-    usage: "<lockname> [exec-command arg1 arg2 ...]",
-    short: "Acquires a named lock",
-    long: "",
-    flags: &FLAGS,
-    subcommands: &[],
-    run: Some(|context| Box::pin(lock(context))),
-};
+pub(super) const COMMAND: Command = Command::new("lock", "Acquires a named lock")
+    .usage("<lockname> [exec-command arg1 arg2 ...]")
+    .flags(&FLAGS)
+    .run(|context| Box::pin(lock(context)));
 
 static FLAGS: [Flag; 4] = [
     Flag::switch("no-wait", "exit with code 75 if the lock is held (not in etcd)"),

@@ -8,10 +8,10 @@ use crate::args::Command;
 use crate::client::Effect;
 use crate::findings::display::{escape_bytes, format_caller, format_lock_duration};
 
-pub(super) const COMMAND: Command = command!(
-    "locks" "[prefix]" "Lists locks and elections with their holders and waiters (not in etcd)"
-    &[], locks
-);
+pub(super) const COMMAND: Command =
+    Command::new("locks", "Lists locks and elections with their holders and waiters (not in etcd)")
+        .usage("[prefix]")
+        .run(|context| Box::pin(locks(context)));
 
 const COLUMN_HEADINGS: [&str; 6] = ["NAME", "STATE", "FOR", "CALLER", "LEASE", "VALUE"];
 

@@ -24,15 +24,11 @@ use crate::client::Client;
 use crate::environment::{ConnectionConfig, Tls};
 use crate::text;
 
-pub(super) const COMMAND: Command = Command {
-    name: "make-mirror",
-    usage: "[options] <destination>",
-    short: "Makes a mirror at the destination etcd cluster",
-    long: "",
-    flags: &FLAGS,
-    subcommands: &[],
-    run: Some(|context| Box::pin(make_mirror(context))),
-};
+pub(super) const COMMAND: Command =
+    Command::new("make-mirror", "Makes a mirror at the destination etcd cluster")
+        .usage("[options] <destination>")
+        .flags(&FLAGS)
+        .run(|context| Box::pin(make_mirror(context)));
 
 static FLAGS: [Flag; 11] = [
     Flag::new(

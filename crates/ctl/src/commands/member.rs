@@ -11,64 +11,36 @@ use crate::args::{Command, Flag, FlagKind};
 use crate::format::{Format, Output};
 use crate::go::quote;
 
-pub(super) const COMMAND: Command = Command {
-    name: "member",
-    usage: "<subcommand>",
-    short: "Membership related commands",
-    long: "",
-    flags: &[],
-    subcommands: &[
-        Command {
-            name: "add",
-            usage: "<memberName> [options]",
-            short: "Adds a member into the cluster",
-            long: "",
-            flags: &ADD_FLAGS,
-            subcommands: &[],
-            run: Some(|context| Box::pin(add(context))),
-        },
-        Command {
-            name: "list",
-            usage: "",
-            short: "Lists all members in the cluster",
-            long: "When --write-out is set to simple, this command prints out comma-separated \
-                   member lists for each endpoint.\n\
-                   The items in the lists are ID, Status, Name, Peer Addrs, Client Addrs, Is \
-                   Learner.",
-            flags: &LIST_FLAGS,
-            subcommands: &[],
-            run: Some(|context| Box::pin(list(context))),
-        },
-        Command {
-            name: "promote",
-            usage: "<memberID>",
-            short: "Promotes a non-voting member in the cluster",
-            long: "Promotes a non-voting learner member to a voting one in the cluster.",
-            flags: &[],
-            subcommands: &[],
-            run: Some(|context| Box::pin(promote(context))),
-        },
-        Command {
-            name: "remove",
-            usage: "<memberID>",
-            short: "Removes a member from the cluster",
-            long: "",
-            flags: &[],
-            subcommands: &[],
-            run: Some(|context| Box::pin(remove(context))),
-        },
-        Command {
-            name: "update",
-            usage: "<memberID> [options]",
-            short: "Updates a member in the cluster",
-            long: "",
-            flags: &UPDATE_FLAGS,
-            subcommands: &[],
-            run: Some(|context| Box::pin(update(context))),
-        },
-    ],
-    run: None,
-};
+pub(super) const COMMAND: Command = Command::new("member", "Membership related commands")
+    .usage("<subcommand>")
+    .subcommands(SUBCOMMANDS);
+
+const SUBCOMMANDS: &[Command] = &[
+    Command::new("add", "Adds a member into the cluster")
+        .usage("<memberName> [options]")
+        .flags(&ADD_FLAGS)
+        .run(|context| Box::pin(add(context))),
+    Command::new("list", "Lists all members in the cluster")
+        .long(
+            "When --write-out is set to simple, this command prints out comma-separated \
+             member lists for each endpoint.\n\
+             The items in the lists are ID, Status, Name, Peer Addrs, Client Addrs, Is \
+             Learner.",
+        )
+        .flags(&LIST_FLAGS)
+        .run(|context| Box::pin(list(context))),
+    Command::new("promote", "Promotes a non-voting member in the cluster")
+        .usage("<memberID>")
+        .long("Promotes a non-voting learner member to a voting one in the cluster.")
+        .run(|context| Box::pin(promote(context))),
+    Command::new("remove", "Removes a member from the cluster")
+        .usage("<memberID>")
+        .run(|context| Box::pin(remove(context))),
+    Command::new("update", "Updates a member in the cluster")
+        .usage("<memberID> [options]")
+        .flags(&UPDATE_FLAGS)
+        .run(|context| Box::pin(update(context))),
+];
 
 static ADD_FLAGS: [Flag; 2] = [
     Flag::switch("learner", "indicates if the new member is raft learner"),

@@ -4,21 +4,6 @@
 //! 128), then connects, makes its requests and shows the results. The order is visible to users: a
 //! usage error is reported even if no member can be reached.
 
-/// Declares a subcommand of a group. The modules below use this macro, so it must precede them.
-macro_rules! command {
-    ($name:literal $usage:literal $short:literal $flags:expr, $run:ident) => {
-        Command {
-            name: $name,
-            usage: $usage,
-            short: $short,
-            long: "",
-            flags: $flags,
-            subcommands: &[],
-            run: Some(|context| Box::pin($run(context))),
-        }
-    };
-}
-
 mod alarm;
 mod auth;
 #[cfg(feature = "native")]
@@ -89,67 +74,56 @@ use crate::invocation::Invocation;
 pub(crate) const VERSION: &str = "3.7.1";
 pub(crate) const API_VERSION: &str = "3.7";
 
-pub(crate) static ROOT: Command = Command {
-    name: "etcdctl",
-    usage: "",
-    short: "A simple command line client for etcd3.",
-    long: "",
-    flags: &[],
-    subcommands: &[
-        alarm::COMMAND,
-        #[cfg(feature = "native")]
-        check::COMMAND,
-        auth::COMMAND,
-        #[cfg(feature = "native")]
-        backup::COMMAND,
-        #[cfg(feature = "native")]
-        caller::COMMAND,
-        compaction::COMMAND,
-        #[cfg(feature = "native")]
-        completion::COMMAND,
-        defrag::COMMAND,
-        del::COMMAND,
-        #[cfg(feature = "native")]
-        diagnose::COMMAND,
-        #[cfg(feature = "native")]
-        downgrade::COMMAND,
-        elect::COMMAND,
-        endpoint::COMMAND,
-        get::COMMAND,
-        Command {
-            name: "help",
-            usage: "[command]",
-            short: "Help about any command",
-            long: "Help provides help for any command in the application.\n\
-                   Simply type etcdctl help [path to command] for full details.",
-            flags: &[],
-            subcommands: &[],
-            run: None,
-        },
-        lease::COMMAND,
-        lock::COMMAND,
-        #[cfg(feature = "native")]
-        locks::COMMAND,
-        #[cfg(feature = "native")]
-        make_mirror::COMMAND,
-        member::COMMAND,
-        move_leader::COMMAND,
-        #[cfg(feature = "native")]
-        options::COMMAND,
-        put::COMMAND,
-        #[cfg(feature = "native")]
-        revision::COMMAND,
-        role::COMMAND,
-        snapshot::COMMAND,
-        txn::COMMAND,
-        #[cfg(feature = "native")]
-        undo::COMMAND,
-        user::COMMAND,
-        version::COMMAND,
-        watch::COMMAND,
-    ],
-    run: None,
-};
+pub(crate) static ROOT: Command =
+    Command::new("etcdctl", "A simple command line client for etcd3.").subcommands(SUBCOMMANDS);
+
+const SUBCOMMANDS: &[Command] = &[
+    alarm::COMMAND,
+    #[cfg(feature = "native")]
+    check::COMMAND,
+    auth::COMMAND,
+    #[cfg(feature = "native")]
+    backup::COMMAND,
+    #[cfg(feature = "native")]
+    caller::COMMAND,
+    compaction::COMMAND,
+    #[cfg(feature = "native")]
+    completion::COMMAND,
+    defrag::COMMAND,
+    del::COMMAND,
+    #[cfg(feature = "native")]
+    diagnose::COMMAND,
+    #[cfg(feature = "native")]
+    downgrade::COMMAND,
+    elect::COMMAND,
+    endpoint::COMMAND,
+    get::COMMAND,
+    Command::new("help", "Help about any command").usage("[command]").long(
+        "Help provides help for any command in the application.\n\
+         Simply type etcdctl help [path to command] for full details.",
+    ),
+    lease::COMMAND,
+    lock::COMMAND,
+    #[cfg(feature = "native")]
+    locks::COMMAND,
+    #[cfg(feature = "native")]
+    make_mirror::COMMAND,
+    member::COMMAND,
+    move_leader::COMMAND,
+    #[cfg(feature = "native")]
+    options::COMMAND,
+    put::COMMAND,
+    #[cfg(feature = "native")]
+    revision::COMMAND,
+    role::COMMAND,
+    snapshot::COMMAND,
+    txn::COMMAND,
+    #[cfg(feature = "native")]
+    undo::COMMAND,
+    user::COMMAND,
+    version::COMMAND,
+    watch::COMMAND,
+];
 
 /// The function that implements a command.
 pub(crate) type CommandFn = for<'a> fn(&'a Context<'a>) -> LocalBoxFuture<'a, Result<(), Failure>>;

@@ -6,15 +6,10 @@ use super::{Context, Failure, hints};
 use crate::args::Command;
 use crate::format::Output;
 
-pub(super) const COMMAND: Command = Command {
-    name: "move-leader",
-    usage: "<transferee-member-id>",
-    short: "Transfers leadership to another etcd cluster member.",
-    long: "",
-    flags: &[],
-    subcommands: &[],
-    run: Some(|context| Box::pin(move_leader(context))),
-};
+pub(super) const COMMAND: Command =
+    Command::new("move-leader", "Transfers leadership to another etcd cluster member.")
+        .usage("<transferee-member-id>")
+        .run(|context| Box::pin(move_leader(context)));
 
 /// Queries the endpoints in turn to find the leader, because only the leader accepts the request.
 async fn move_leader(context: &Context<'_>) -> Result<(), Failure> {

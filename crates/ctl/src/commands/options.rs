@@ -4,15 +4,8 @@ use super::{Context, Failure};
 use crate::args::Command;
 use crate::help::global_options;
 
-pub(super) const COMMAND: Command = Command {
-    name: "options",
-    usage: "",
-    short: "Show the global command-line flags",
-    long: "",
-    flags: &[],
-    subcommands: &[],
-    run: Some(|context| Box::pin(std::future::ready(options(context)))),
-};
+pub(super) const COMMAND: Command = Command::new("options", "Show the global command-line flags")
+    .run(|context| Box::pin(std::future::ready(options(context))));
 
 fn options(context: &Context<'_>) -> Result<(), Failure> {
     context.no_arguments("options command does not accept any arguments")?;

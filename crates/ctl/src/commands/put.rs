@@ -9,24 +9,22 @@ use crate::format::Output;
 
 const ARG_COUNT_ERROR: &str = "put command needs 1 argument and input from stdin or 2 arguments";
 
-pub(super) const COMMAND: Command = Command {
-    name: "put",
-    usage: "[options] <key> <value> (<value> can also be given from stdin)",
-    short: "Puts the given key into the store",
-    long: "Puts the given key into the store.\n\n\
-           A <value> that begins with '-' is parsed as a flag.\n\
-           Insert '--' before it:\n\n\
-           $ put <key> -- <value>\n\
-           $ put -- <key> <value>\n\n\
-           If <value> isn't given as a command line argument and '--ignore-value' is not \
-           specified,\n\
-           this command reads the value from standard input:\n\n\
-           $ cat file | put <key>\n\
-           will store the content of the file to <key>.",
-    flags: &FLAGS,
-    subcommands: &[],
-    run: Some(|context| Box::pin(put(context))),
-};
+pub(super) const COMMAND: Command = Command::new("put", "Puts the given key into the store")
+    .usage("[options] <key> <value> (<value> can also be given from stdin)")
+    .long(
+        "Puts the given key into the store.\n\n\
+         A <value> that begins with '-' is parsed as a flag.\n\
+         Insert '--' before it:\n\n\
+         $ put <key> -- <value>\n\
+         $ put -- <key> <value>\n\n\
+         If <value> isn't given as a command line argument and '--ignore-value' is not \
+         specified,\n\
+         this command reads the value from standard input:\n\n\
+         $ cat file | put <key>\n\
+         will store the content of the file to <key>.",
+    )
+    .flags(&FLAGS)
+    .run(|context| Box::pin(put(context)));
 
 pub(super) static FLAGS: [Flag; 4] = [
     Flag::switch("ignore-lease", "updates the key using its current lease"),

@@ -7,11 +7,13 @@ use crate::args::{Command, Flag, FlagKind, ParsedArgs};
 use crate::client::Client;
 use crate::format::Format;
 
-pub(super) const COMMAND: Command = command!(
-    "revision" "[revision | --time=TIME]"
-    "Maps a revision to its timestamp, or a time to its revision (not in etcd)"
-    &[TIME], revision
-);
+pub(super) const COMMAND: Command = Command::new(
+    "revision",
+    "Maps a revision to its timestamp, or a time to its revision (not in etcd)",
+)
+.usage("[revision | --time=TIME]")
+.flags(&[TIME])
+.run(|context| Box::pin(revision(context)));
 
 pub(super) const TIME: Flag = Flag::new(
     "time",

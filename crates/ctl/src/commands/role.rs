@@ -11,28 +11,29 @@ use super::{Context, Failure, from_key_range, prefix_range};
 use crate::args::{Command, Flag, ParsedArgs};
 use crate::format::Output;
 
-pub(super) const COMMAND: Command = Command {
-    name: "role",
-    usage: "<subcommand>",
-    short: "Role related commands",
-    long: "",
-    flags: &[],
-    subcommands: &[
-        command!("add" "<role name>" "Adds a new role" &[], add),
-        command!("delete" "<role name>" "Deletes a role" &[], delete),
-        command!("get" "<role name>" "Gets detailed information of a role" &[], get),
-        command!(
-            "grant-permission" "[options] <role name> <permission type> <key> [endkey]"
-            "Grants a key to a role" &GRANT_FLAGS, grant_permission
-        ),
-        command!("list" "" "Lists all roles" &[], list),
-        command!(
-            "revoke-permission" "<role name> <key> [endkey]" "Revokes a key from a role"
-            &REVOKE_FLAGS, revoke_permission
-        ),
-    ],
-    run: None,
-};
+pub(super) const COMMAND: Command =
+    Command::new("role", "Role related commands").usage("<subcommand>").subcommands(SUBCOMMANDS);
+
+const SUBCOMMANDS: &[Command] = &[
+    Command::new("add", "Adds a new role")
+        .usage("<role name>")
+        .run(|context| Box::pin(add(context))),
+    Command::new("delete", "Deletes a role")
+        .usage("<role name>")
+        .run(|context| Box::pin(delete(context))),
+    Command::new("get", "Gets detailed information of a role")
+        .usage("<role name>")
+        .run(|context| Box::pin(get(context))),
+    Command::new("grant-permission", "Grants a key to a role")
+        .usage("[options] <role name> <permission type> <key> [endkey]")
+        .flags(&GRANT_FLAGS)
+        .run(|context| Box::pin(grant_permission(context))),
+    Command::new("list", "Lists all roles").run(|context| Box::pin(list(context))),
+    Command::new("revoke-permission", "Revokes a key from a role")
+        .usage("<role name> <key> [endkey]")
+        .flags(&REVOKE_FLAGS)
+        .run(|context| Box::pin(revoke_permission(context))),
+];
 
 static GRANT_FLAGS: [Flag; 2] = [
     Flag::switch(

@@ -12,30 +12,23 @@ use crate::args::Command;
 use crate::client::ReplyStream;
 use crate::environment::FileWriter;
 
-pub(super) const COMMAND: Command = Command {
-    name: "snapshot",
-    usage: "<subcommand>",
-    short: "Manages etcd node snapshots",
-    long: "",
-    flags: &[],
-    subcommands: &[
-        SAVE,
-        #[cfg(feature = "native")]
-        super::upload::COMMAND,
-    ],
-    run: None,
-};
+pub(super) const COMMAND: Command = Command::new("snapshot", "Manages etcd node snapshots")
+    .usage("<subcommand>")
+    .subcommands(SUBCOMMANDS);
 
-const SAVE: Command = Command {
-    name: "save",
-    usage: "<filename>",
-    short: "Stores an etcd node backend snapshot to a given file",
-    long: "With - as <filename>, writes the snapshot to standard output and its messages to\n\
-           standard error. If the exit code is not 0, the output is incomplete.",
-    flags: &[],
-    subcommands: &[],
-    run: Some(|context| Box::pin(save(context))),
-};
+const SUBCOMMANDS: &[Command] = &[
+    SAVE,
+    #[cfg(feature = "native")]
+    super::upload::COMMAND,
+];
+
+const SAVE: Command = Command::new("save", "Stores an etcd node backend snapshot to a given file")
+    .usage("<filename>")
+    .long(
+        "With - as <filename>, writes the snapshot to standard output and its messages to\n\
+         standard error. If the exit code is not 0, the output is incomplete.",
+    )
+    .run(|context| Box::pin(save(context)));
 
 /// Backend page sizes are multiples of this many bytes, and so is a backend's length.
 const PAGE_BYTES: u64 = 512;

@@ -33,19 +33,18 @@ use crate::args::{Command, Flag, ParsedArgs};
 use crate::format::Output;
 use crate::go::{parse_i64, quote, scan_quoted};
 
-pub(super) const COMMAND: Command = Command {
-    name: "txn",
-    usage: "[options]",
-    short: "Txn processes all the requests in one transaction",
-    long: "Reads three sections from standard input, each terminated by an empty line: the \
-           compares,\n\
-           the requests to run if all of them hold, and the requests to run otherwise.\n\
-           Write one compare or request per line, and quote values that contain spaces.\n\
-           Any other text is an error, except for a trailing # comment.",
-    flags: &FLAGS,
-    subcommands: &[],
-    run: Some(|context| Box::pin(txn(context))),
-};
+pub(super) const COMMAND: Command =
+    Command::new("txn", "Txn processes all the requests in one transaction")
+        .usage("[options]")
+        .long(
+            "Reads three sections from standard input, each terminated by an empty line: the \
+             compares,\n\
+             the requests to run if all of them hold, and the requests to run otherwise.\n\
+             Write one compare or request per line, and quote values that contain spaces.\n\
+             Any other text is an error, except for a trailing # comment.",
+        )
+        .flags(&FLAGS)
+        .run(|context| Box::pin(txn(context)));
 
 static FLAGS: [Flag; 1] =
     [Flag::switch("interactive", "Input transaction in interactive mode").short('i')];
@@ -226,15 +225,8 @@ fn scan_parts(input: &[u8]) -> CompareParts<'_> {
 }
 
 /// The commands for a transaction's operations.
-static OPERATIONS: Command = Command {
-    name: "",
-    usage: "",
-    short: "",
-    long: "",
-    flags: &[],
-    subcommands: &[del::COMMAND, get::COMMAND, put::COMMAND],
-    run: None,
-};
+static OPERATIONS: Command =
+    Command { subcommands: &[del::COMMAND, get::COMMAND, put::COMMAND], ..Command::new("", "") };
 
 /// Parses one operation.
 async fn parse_operation(line: &Line) -> Result<RequestOp, Failure> {

@@ -8,26 +8,25 @@ use crate::environment::{Environment, UndoArgs};
 
 const DEFAULT_PLAN_PATH: &str = "undo.plan";
 
-pub(super) const COMMAND: Command = Command {
-    name: "undo",
-    usage: "[options] <key> [range_end]",
-    short: "Reverts keys to an earlier revision or time (not in etcd)",
-    long: "Previews the changes and saves them as a plan, which `undo --apply` executes.\n\
-           Keys modified since the preview are skipped and saved in a file next to the plan.",
-    flags: &[
-        Flag::switch("apply", "Apply the saved plan"),
-        Flag::new("from-backup", FlagKind::Text, "", "Read the earlier keys from this backup"),
-        Flag::new("history", FlagKind::Text, "", "Backup generation to read"),
-        Flag::new("identity", FlagKind::Text, "", "Private key file for the backup"),
-        Flag::switch("overwrite", "With --apply, also revert keys modified since the preview"),
-        Flag::new("plan", FlagKind::Text, DEFAULT_PLAN_PATH, "Path to the plan file"),
-        Flag::switch("prefix", "Revert all keys with this prefix"),
-        Flag::new("rev", FlagKind::Int64, "0", "Revision to revert to"),
-        revision::TIME,
-    ],
-    subcommands: &[],
-    run: Some(|context| Box::pin(undo(context))),
-};
+pub(super) const COMMAND: Command =
+    Command::new("undo", "Reverts keys to an earlier revision or time (not in etcd)")
+        .usage("[options] <key> [range_end]")
+        .long(
+            "Previews the changes and saves them as a plan, which `undo --apply` executes.\n\
+             Keys modified since the preview are skipped and saved in a file next to the plan.",
+        )
+        .flags(&[
+            Flag::switch("apply", "Apply the saved plan"),
+            Flag::new("from-backup", FlagKind::Text, "", "Read the earlier keys from this backup"),
+            Flag::new("history", FlagKind::Text, "", "Backup generation to read"),
+            Flag::new("identity", FlagKind::Text, "", "Private key file for the backup"),
+            Flag::switch("overwrite", "With --apply, also revert keys modified since the preview"),
+            Flag::new("plan", FlagKind::Text, DEFAULT_PLAN_PATH, "Path to the plan file"),
+            Flag::switch("prefix", "Revert all keys with this prefix"),
+            Flag::new("rev", FlagKind::Int64, "0", "Revision to revert to"),
+            revision::TIME,
+        ])
+        .run(|context| Box::pin(undo(context)));
 
 /// Discards the previously saved plan when the arguments (`words`) of a new preview fail to parse.
 pub(crate) fn discard_stale_plan(words: &[Vec<u8>], environment: &dyn Environment) {

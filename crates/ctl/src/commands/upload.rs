@@ -5,16 +5,15 @@ use futures_util::future::{Either, pending, select};
 use super::{Context, ExitStatus, Failure};
 use crate::args::{Command, Flag, FlagKind};
 
-pub(super) const COMMAND: Command = Command {
-    name: "upload",
-    usage: "<filename>",
-    short: "Replaces all data of an edge store with a snapshot (not in etcd)",
-    long: "Sends the file in parts to a store in a Durable Object, and waits until the store\n\
-           serves the restored data. --command-timeout applies only if it is set.",
-    flags: &FLAGS,
-    subcommands: &[],
-    run: Some(|context| Box::pin(upload(context))),
-};
+pub(super) const COMMAND: Command =
+    Command::new("upload", "Replaces all data of an edge store with a snapshot (not in etcd)")
+        .usage("<filename>")
+        .long(
+            "Sends the file in parts to a store in a Durable Object, and waits until the store\n\
+             serves the restored data. --command-timeout applies only if it is set.",
+        )
+        .flags(&FLAGS)
+        .run(|context| Box::pin(upload(context)));
 
 static FLAGS: [Flag; 1] = [Flag::new(
     "bump-revision",

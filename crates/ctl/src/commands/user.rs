@@ -12,29 +12,33 @@ use super::{Context, Failure};
 use crate::args::{Command, Flag, FlagKind};
 use crate::format::Output;
 
-pub(super) const COMMAND: Command = Command {
-    name: "user",
-    usage: "<subcommand>",
-    short: "User related commands",
-    long: "",
-    flags: &[],
-    subcommands: &[
-        command!("add" "<user name or user:password> [options]" "Adds a new user" &ADD_FLAGS, add),
-        command!("delete" "<user name>" "Deletes a user" &[], delete),
-        command!(
-            "get" "<user name> [options]" "Gets detailed information of a user" &GET_FLAGS, get
-        ),
-        command!("grant-role" "<user name> <role name>" "Grants a role to a user" &[], grant_role),
-        command!("list" "" "Lists all users" &[], list),
-        command!(
-            "passwd" "<user name> [options]" "Changes password of user" &PASSWD_FLAGS, passwd
-        ),
-        command!(
-            "revoke-role" "<user name> <role name>" "Revokes a role from a user" &[], revoke_role
-        ),
-    ],
-    run: None,
-};
+pub(super) const COMMAND: Command =
+    Command::new("user", "User related commands").usage("<subcommand>").subcommands(SUBCOMMANDS);
+
+const SUBCOMMANDS: &[Command] = &[
+    Command::new("add", "Adds a new user")
+        .usage("<user name or user:password> [options]")
+        .flags(&ADD_FLAGS)
+        .run(|context| Box::pin(add(context))),
+    Command::new("delete", "Deletes a user")
+        .usage("<user name>")
+        .run(|context| Box::pin(delete(context))),
+    Command::new("get", "Gets detailed information of a user")
+        .usage("<user name> [options]")
+        .flags(&GET_FLAGS)
+        .run(|context| Box::pin(get(context))),
+    Command::new("grant-role", "Grants a role to a user")
+        .usage("<user name> <role name>")
+        .run(|context| Box::pin(grant_role(context))),
+    Command::new("list", "Lists all users").run(|context| Box::pin(list(context))),
+    Command::new("passwd", "Changes password of user")
+        .usage("<user name> [options]")
+        .flags(&PASSWD_FLAGS)
+        .run(|context| Box::pin(passwd(context))),
+    Command::new("revoke-role", "Revokes a role from a user")
+        .usage("<user name> <role name>")
+        .run(|context| Box::pin(revoke_role(context))),
+];
 
 const INTERACTIVE: Flag = Flag::new(
     "interactive",

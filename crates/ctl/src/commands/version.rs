@@ -3,15 +3,8 @@
 use super::{API_VERSION, Context, Failure, VERSION};
 use crate::args::Command;
 
-pub(super) const COMMAND: Command = Command {
-    name: "version",
-    usage: "",
-    short: "Prints the version of etcdctl",
-    long: "",
-    flags: &[],
-    subcommands: &[],
-    run: Some(|context| Box::pin(version(context))),
-};
+pub(super) const COMMAND: Command = Command::new("version", "Prints the version of etcdctl")
+    .run(|context| Box::pin(version(context)));
 
 async fn version(context: &Context<'_>) -> Result<(), Failure> {
     let release = context.environment.invocation().release_line();

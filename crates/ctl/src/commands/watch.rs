@@ -21,15 +21,11 @@ use crate::client::RpcError;
 use crate::format::Output;
 use crate::go::{format_exit_status, quote};
 
-pub(super) const COMMAND: Command = Command {
-    name: "watch",
-    usage: "[options] [key or prefix] [range_end] [--] [exec-command arg1 arg2 ...]",
-    short: "Watches events stream on keys or prefixes",
-    long: "",
-    flags: &FLAGS,
-    subcommands: &[],
-    run: Some(|context| Box::pin(watch(context))),
-};
+pub(super) const COMMAND: Command =
+    Command::new("watch", "Watches events stream on keys or prefixes")
+        .usage("[options] [key or prefix] [range_end] [--] [exec-command arg1 arg2 ...]")
+        .flags(&FLAGS)
+        .run(|context| Box::pin(watch(context)));
 
 static FLAGS: [Flag; 6] = [
     Flag::switch("interactive", "Interactive mode").short('i'),

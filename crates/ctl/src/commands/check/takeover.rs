@@ -13,17 +13,16 @@ use crate::client::Client;
 use crate::commands::{Context, Failure};
 use crate::environment::ConnectionConfig;
 
-pub(super) const COMMAND: Command = Command {
-    name: "takeover",
-    usage: "",
-    short: "Check a running etcd before migrating to Coracle",
-    long: "Queries all members and lists what must be fixed first (PROBLEM) and what would change \
-           (DIFFERS). Exits with 1 if there is a problem. It checks each member's flags, but not \
-           its environment variables or configuration file.",
-    flags: &[],
-    subcommands: &[],
-    run: Some(|context| Box::pin(run(context))),
-};
+pub(super) const COMMAND: Command = Command::new(
+    "takeover",
+    "Check a running etcd before migrating to Coracle",
+)
+.long(
+    "Queries all members and lists what must be fixed first (PROBLEM) and what would change \
+     (DIFFERS). Exits with 1 if there is a problem. It checks each member's flags, but not \
+     its environment variables or configuration file.",
+)
+.run(|context| Box::pin(run(context)));
 
 const OLD_VERSION_NOTE: &str = "Coracle behaves like etcd 3.7. JSON errors lack the `error` field \
                      unless --gateway-error-key is set, and some etcdctl output changes; see \
