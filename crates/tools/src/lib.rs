@@ -2,5 +2,6 @@
 
 pub mod client;
 pub mod ctl;
+pub mod supervision;
 pub mod tcp_gateway;
 pub mod utl;

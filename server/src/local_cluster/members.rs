@@ -18,6 +18,7 @@ use anyhow::{Context, Result, anyhow};
 use bytes::Bytes;
 use coracle_core::error::{Code, Error};
 use coracle_core::sync::Mutex;
+use coracle_tools::supervision::die_with_parent;
 use futures_util::FutureExt;
 use prost::Message;
 use rustix::process::Signal;
@@ -28,7 +29,7 @@ use tokio::time::timeout;
 use super::traffic::TrafficInterceptor;
 use crate::supervised::channel::{Channel, ReplyBody};
 use crate::supervised::{self, Command, MemberStatus, Notice, SupervisionMode};
-use crate::system::children::{Child, ChildState, Children, current_exe_command, die_with_parent};
+use crate::system::children::{Child, ChildState, Children, current_exe_command};
 
 /// Timeout for a graceful stop: transferring leadership, flushing all data and closing.
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);

@@ -113,18 +113,6 @@ impl Child {
     }
 }
 
-/// Makes the kernel kill the child when the thread that spawned it exits, even by `kill -9`.
-#[cfg(target_os = "linux")]
-pub(crate) fn die_with_parent(command: &mut Command) {
-    let set_death_signal =
-        || Ok(rustix::process::set_parent_process_death_signal(Some(Signal::KILL))?);
-    // SAFETY: the closure makes one system call, and neither allocates nor takes a lock.
-    unsafe { command.pre_exec(set_death_signal) };
-}
-
-#[cfg(not(target_os = "linux"))]
-pub(crate) fn die_with_parent(_: &mut Command) {}
-
 /// A command that runs the current executable.
 pub(crate) fn current_exe_command() -> io::Result<Command> {
     let mut command = Command::new(current_exe_path()?);

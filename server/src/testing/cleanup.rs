@@ -1,12 +1,12 @@
 //! Terminates the processes and deletes the files that a `coracle test` run leaves behind.
 
-use std::collections::HashMap;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::time::Duration;
 use std::{fs, io};
 
-use rustix::process::{Pid, Signal, getpid, kill_process};
+use coracle_tools::supervision::{self, ProcessScope};
+use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::{Instant, sleep};
 
 use super::warn;
@@ -26,8 +26,7 @@ const DELETE_ATTEMPTS: usize = 5;
 /// Makes this process a subreaper, which adopts its orphaned descendants, so that it can find them.
 pub(super) fn adopt_orphans() {
     // Ignore a failure: at worst, an orphan outside the known process groups is left behind.
-    #[cfg(target_os = "linux")]
-    let _ = rustix::process::set_child_subreaper(Some(getpid()));
+    _ = supervision::adopt_orphans();
 }
 
 /// Terminates all descendants, except daemons that have their own session.
@@ -59,45 +58,10 @@ pub(super) async fn terminate_descendants() {
     }
 }
 
-struct ProcessInfo {
-    pid: Pid,
-    parent: i32,
-    session: i32,
-    is_zombie: bool,
-}
-
-impl ProcessInfo {
-    fn read(pid: Pid) -> Option<ProcessInfo> {
-        let stat = fs::read(format!("/proc/{}/stat", pid.as_raw_pid())).ok()?;
-        // The second field is the program's name in parentheses, which may contain anything.
-        let stat = String::from_utf8_lossy(&stat);
-        let fields = Vec::from_iter(stat.rsplit_once(") ")?.1.split(' '));
-        let number = |index: usize| fields.get(index)?.parse().ok();
-        // The main thread can be a zombie while other threads are still running, so check the
-        // thread count.
-        let is_zombie = fields[0] == "Z" && number(17)? <= 1;
-        Some(ProcessInfo { pid, parent: number(1)?, session: number(3)?, is_zombie })
-    }
-}
-
-/// The live descendants in this process's session. Only Linux reports them.
+/// The live descendants in this process's session.
 fn descendants() -> Vec<Pid> {
-    let Some(own) = ProcessInfo::read(getpid()) else { return Vec::new() };
-    let mut by_parent: HashMap<i32, Vec<ProcessInfo>> = HashMap::new();
-    for entry in fs::read_dir("/proc").into_iter().flatten().flatten() {
-        let pid = entry.file_name().to_str().and_then(|name| Pid::from_raw(name.parse().ok()?));
-        if let Some(process) = pid.and_then(ProcessInfo::read) {
-            by_parent.entry(process.parent).or_default().push(process);
-        }
-    }
-    let (mut found, mut parents) = (Vec::new(), vec![own.pid]);
-    while let Some(parent) = parents.pop() {
-        for child in by_parent.remove(&parent.as_raw_pid()).unwrap_or_default() {
-            parents.push(child.pid);
-            found.extend((child.session == own.session && !child.is_zombie).then_some(child.pid));
-        }
-    }
-    found
+    let all = supervision::descendants(ProcessScope::ExceptDaemons);
+    all.into_iter().filter(|it| !it.is_zombie).map(|it| it.pid).collect()
 }
 
 /// Deletes the run's directory, if it exists, and warns if that fails.

@@ -16,6 +16,7 @@ use anyhow::{Error, Result};
 use coracle_api::hidden::escape_hidden;
 use coracle_checks::record::EventKind;
 use coracle_core::sync::Mutex;
+use coracle_tools::supervision::die_with_parent;
 use futures_util::FutureExt;
 use futures_util::future::{join_all, select_all};
 use rustix::process::Signal;
@@ -26,7 +27,7 @@ use super::options::Options;
 use super::program::{CopyEnvironment, SpawnError};
 use super::warn;
 use crate::local_cluster::recorder::Recorder;
-use crate::system::children::{Child, ChildState, Children, die_with_parent};
+use crate::system::children::{Child, ChildState, Children};
 
 /// The restart backoff doubles from the initial to the maximum value, and is reset by a run that
 /// lasts longer than the maximum.

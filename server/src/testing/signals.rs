@@ -1,7 +1,8 @@
 //! Handles the signals that end a run.
 
-use std::{io, mem, ptr};
+use std::io;
 
+use coracle_tools::supervision::is_ignored;
 use futures_util::FutureExt;
 use futures_util::future::select_all;
 use rustix::process::Signal;
@@ -47,15 +48,6 @@ impl Signals {
         tokio::task::yield_now().await;
         let watched = self.0.iter_mut().find(|watched| watched.signal == signal);
         watched.is_some_and(|watched| watched.stream.recv().now_or_never().is_some())
-    }
-}
-
-fn is_ignored(signal: Signal) -> bool {
-    // SAFETY: zeroes are a valid `sigaction`, and without a new action the call only fills it.
-    unsafe {
-        let mut action: libc::sigaction = mem::zeroed();
-        libc::sigaction(signal.as_raw(), ptr::null(), &mut action) == 0
-            && action.sa_sigaction == libc::SIG_IGN
     }
 }
 

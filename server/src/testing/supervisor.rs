@@ -12,6 +12,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use coracle_core::error::Code;
 use coracle_net::socket::Listener;
+use coracle_tools::supervision::die_with_parent;
 use futures_util::future::{BoxFuture, join_all};
 use http::Request;
 use tokio::time::sleep;
@@ -33,7 +34,7 @@ use crate::local_cluster::faults::{Fault, WaitMode};
 use crate::local_cluster::members::{MemberSpec, name, url};
 use crate::local_cluster::recorder::Recorder;
 use crate::local_cluster::{ClusterSpec, LocalCluster};
-use crate::system::children::{Children, die_with_parent};
+use crate::system::children::Children;
 use crate::system::ports::ReservedPorts;
 
 /// A file with the process ID of each started copy, one per line. The launcher reads it to find out

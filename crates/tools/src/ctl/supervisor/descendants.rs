@@ -4,26 +4,17 @@
 //! this process becomes a subreaper, adopting orphans, and finds its descendants in `/proc`. On
 //! other systems it can signal only the command's process group.
 
-use std::collections::HashMap;
-use std::io;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use rustix::process::{
-    Pid, Signal, WaitOptions, getpid, kill_process, kill_process_group, test_kill_process_group,
-    wait,
+    Pid, Signal, WaitOptions, kill_process, kill_process_group, test_kill_process_group, wait,
 };
+
+use crate::supervision::{Process, ProcessScope, descendants};
 
 /// How long killed processes may take to exit, and how often that is checked.
 const KILL_TIMEOUT: Duration = Duration::from_secs(2);
 const KILL_POLL_INTERVAL: Duration = Duration::from_millis(2);
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum ProcessScope {
-    All,
-    /// Excludes processes that have daemonised by moving to another session.
-    ExceptDaemons,
-}
 
 /// A command, which leads a process group, and all other descendants of this process.
 pub(super) struct ProcessTree {
@@ -64,7 +55,8 @@ impl ProcessTree {
         if self.has_group {
             _ = kill_process_group(self.leader, signal);
         }
-        let is_elsewhere = |process: &&Process| !self.has_group || process.group != self.leader;
+        let is_elsewhere =
+            |process: &&Process| !self.has_group || process.group != self.leader.as_raw_pid();
         for process in descendants(scope).iter().filter(is_elsewhere) {
             _ = kill_process(process.pid, signal);
         }
@@ -92,66 +84,4 @@ impl ProcessTree {
 /// Kills all descendants of this process.
 pub(super) async fn kill_all() -> Result<(), String> {
     ProcessTree { has_group: false, ..ProcessTree::new(Pid::INIT) }.kill(ProcessScope::All).await
-}
-
-struct Process {
-    pid: Pid,
-    group: Pid,
-    session: i32,
-}
-
-fn descendants(scope: ProcessScope) -> Vec<Process> {
-    let mut children: HashMap<i32, Vec<Process>> = HashMap::new();
-    for entry in std::fs::read_dir("/proc").into_iter().flatten().flatten() {
-        let Some(pid) = entry.file_name().to_str().and_then(|name| name.parse().ok()) else {
-            continue;
-        };
-        // The process may have exited meanwhile.
-        let stat = std::fs::read(entry.path().join("stat")).unwrap_or_default();
-        if let Some((parent, process)) = parse_stat(pid, &String::from_utf8_lossy(&stat)) {
-            children.entry(parent).or_default().push(process);
-        }
-    }
-    let mut found = children.remove(&getpid().as_raw_pid()).unwrap_or_default();
-    let mut next = 0;
-    while let Some(process) = found.get(next) {
-        found.extend(children.remove(&process.pid.as_raw_pid()).unwrap_or_default());
-        next += 1;
-    }
-    // SAFETY: the call takes only an integer. libc is used because rustix rejects session ID 0,
-    // which is returned for a session in another PID namespace.
-    let session = unsafe { libc::getsid(0) };
-    found.retain(|process| scope == ProcessScope::All || process.session == session);
-    found
-}
-
-/// Parses `/proc/PID/stat` into the parent's ID and the process. The name, in parentheses, may
-/// contain any characters.
-fn parse_stat(pid: i32, stat: &str) -> Option<(i32, Process)> {
-    let (_, fields) = stat.rsplit_once(") ")?;
-    let mut numbers = fields.split(' ').skip(1).map(|field| field.parse().ok());
-    let (parent, group, session) = (numbers.next()??, numbers.next()??, numbers.next()??);
-    let process = Process { pid: Pid::from_raw(pid)?, group: Pid::from_raw(group)?, session };
-    Some((parent, process))
-}
-
-/// Makes orphaned descendants children of this process, so that they can still be found.
-pub(super) fn adopt_orphans() -> io::Result<()> {
-    #[cfg(target_os = "linux")]
-    rustix::process::set_child_subreaper(Some(getpid()))?;
-    Ok(())
-}
-
-/// Has the kernel kill the command if this process is killed.
-pub(super) fn die_with_parent(command: &mut Command) {
-    #[cfg(target_os = "linux")]
-    {
-        use std::os::unix::process::CommandExt;
-        let set_death_signal =
-            || Ok(rustix::process::set_parent_process_death_signal(Some(Signal::KILL))?);
-        // SAFETY: the closure makes one system call, and neither allocates nor takes a lock.
-        unsafe { command.pre_exec(set_death_signal) };
-    }
-    #[cfg(not(target_os = "linux"))]
-    let _ = command;
 }

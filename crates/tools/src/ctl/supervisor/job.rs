@@ -12,9 +12,10 @@ use tokio::net::unix::OwnedReadHalf;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
 
-use super::descendants::{self, ProcessScope, ProcessTree};
+use super::descendants::ProcessTree;
 use super::{ControlMessage, ExitReport, forwarded_signals, monotonic_now};
 use crate::ctl::process;
+use crate::supervision::{ProcessScope, adopt_orphans, die_with_parent};
 
 /// How often to check whether signalled processes have exited.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -92,11 +93,11 @@ impl ControlChannel {
 
 async fn run(command: &[String], control: &mut ControlChannel) -> Result<ExitReport, String> {
     let failed = |error: io::Error| format!("cannot supervise the command: {error}");
-    descendants::adopt_orphans().map_err(failed)?;
+    adopt_orphans().map_err(failed)?;
     let mut exits = signal(SignalKind::child()).map_err(failed)?;
     let child = process::spawn(command, |command| {
         command.process_group(0);
-        descendants::die_with_parent(command);
+        die_with_parent(command);
     })?;
     // With `stty tostop`, a warning would otherwise suspend this process.
     // SAFETY: the call takes plain numbers, and nothing else here handles this signal.

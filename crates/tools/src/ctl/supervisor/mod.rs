@@ -27,6 +27,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
 pub(super) use self::job::supervise;
+use crate::supervision::{adopt_orphans, is_ignored};
 
 /// The hidden command-line argument that starts the process as the supervisor. The command follows
 /// it.
@@ -74,7 +75,7 @@ pub(super) fn start(
     let socket = tokio::net::UnixStream::from_std(ours)?;
     let signals = forwarded_signals()?;
     // If the supervisor is killed, its orphans become children of this process.
-    descendants::adopt_orphans()?;
+    adopt_orphans()?;
     let mut supervisor = Command::new(own_executable()?);
     // `argv[0]` makes the binary run as `ctl`. The supervisor gets its own process group, so that
     // it survives signals sent to this process's group.
@@ -139,15 +140,6 @@ fn forwarded_signals() -> io::Result<LocalBoxStream<'static, Signal>> {
         streams.push(stream::poll_fn(next).map(move |()| number).boxed_local());
     }
     Ok(stream::select_all(streams).boxed_local())
-}
-
-fn is_ignored(signal: Signal) -> bool {
-    // SAFETY: all zeros are a valid `sigaction`, and a null action only reads the current one.
-    unsafe {
-        let mut action: libc::sigaction = std::mem::zeroed();
-        libc::sigaction(signal.as_raw(), std::ptr::null(), &raw mut action);
-        action.sa_sigaction == libc::SIG_IGN
-    }
 }
 
 /// The path of this executable. On Linux, it works even if an upgrade replaced the file while
