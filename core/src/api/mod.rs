@@ -4,7 +4,7 @@
 //! The same types are used from the wire to `apply`, so there is no second set of structs to keep
 //! in sync.
 
-pub use coracle_api::{authpb, etcdserverpb, mvccpb, v3electionpb, v3lockpb};
+pub use coracle_api::{authpb, etcdserverpb, messages, mvccpb, v3electionpb, v3lockpb};
 
 #[allow(unreachable_pub, unused_qualifications, clippy::all)]
 pub mod coraclepb {

@@ -13,6 +13,7 @@ pub mod error;
 pub mod go;
 pub mod hidden;
 pub mod humanize;
+pub mod messages;
 pub mod moment;
 pub mod raft;
 pub mod release;

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::console::UndoAction;
-use crate::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use crate::etcdserverpb::compare::TargetUnion;
 use crate::etcdserverpb::request_op::Request;
 use crate::etcdserverpb::response_op::Response;
 use crate::etcdserverpb::{
@@ -90,13 +90,7 @@ impl Step {
     /// The transaction that executes the step, unless the key has changed since the preview.
     pub fn txn(&self) -> TxnRequest {
         let (key, lease) = (|| self.key.clone(), self.lease);
-        let unchanged = Compare {
-            key: key(),
-            result: CompareResult::Equal.into(),
-            target: CompareTarget::Mod.into(),
-            target_union: Some(TargetUnion::ModRevision(self.seen)),
-            ..Compare::default()
-        };
+        let unchanged = Compare::equal(key(), TargetUnion::ModRevision(self.seen));
         let write = match self.value.clone() {
             Some(value) => {
                 Request::RequestPut(PutRequest { key: key(), value, lease, ..<_>::default() })

@@ -8,7 +8,7 @@ use coracle_api::console::{
     KeyList, KeyListItem, KeyValue, Lease, LeaseList, ListKeys, ListLeases, PrefixStats, Usage,
     Version,
 };
-use coracle_core::api::etcdserverpb::compare::{CompareTarget, TargetUnion};
+use coracle_core::api::etcdserverpb::compare::TargetUnion;
 use coracle_core::api::etcdserverpb::request_op::Request as Operation;
 use coracle_core::api::etcdserverpb::{
     Compare, DeleteRangeRequest, LeaseLeasesRequest, LeaseTimeToLiveRequest, PutRequest,
@@ -221,12 +221,7 @@ pub(super) fn edit_txn(edits: &[Edit]) -> TxnRequest {
     let mut request = TxnRequest::default();
     for Edit { key, value, mod_revision } in edits {
         let key = Bytes::copy_from_slice(key);
-        request.compare.push(Compare {
-            key: key.clone(),
-            target: CompareTarget::Mod as i32,
-            target_union: Some(TargetUnion::ModRevision(*mod_revision)),
-            ..Default::default()
-        });
+        request.compare.push(Compare::equal(key.clone(), TargetUnion::ModRevision(*mod_revision)));
         let write = match value {
             Some(Data(value)) => Operation::RequestPut(PutRequest {
                 key,

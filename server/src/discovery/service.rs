@@ -171,13 +171,7 @@ impl Registry {
             ..Default::default()
         };
         let request = TxnRequest {
-            compare: vec![Compare {
-                result: compare::CompareResult::Equal as i32,
-                target: compare::CompareTarget::Create as i32,
-                key,
-                target_union: Some(compare::TargetUnion::CreateRevision(0)),
-                ..Default::default()
-            }],
+            compare: vec![Compare::equal(key, compare::TargetUnion::CreateRevision(0))],
             success: vec![RequestOp { request: Some(request_op::Request::RequestPut(put)) }],
             failure: Vec::new(),
         };

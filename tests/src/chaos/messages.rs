@@ -2,7 +2,7 @@
 //! Every write requests the previous values, so that the checker can verify them too.
 
 use bytes::Bytes;
-use coracle_core::api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use coracle_core::api::etcdserverpb::compare::TargetUnion;
 use coracle_core::api::etcdserverpb::request_op::Request as Op;
 use coracle_core::api::etcdserverpb::response_op::Response as OpResponse;
 use coracle_core::api::etcdserverpb::{
@@ -63,13 +63,7 @@ pub(super) fn txn_request(guard: Option<&Guard>, writes: &[Write]) -> TxnRequest
 }
 
 fn compare(guard: &Guard) -> Compare {
-    Compare {
-        result: CompareResult::Equal as i32,
-        target: CompareTarget::Mod as i32,
-        key: guard.key.clone(),
-        range_end: Bytes::new(),
-        target_union: Some(TargetUnion::ModRevision(guard.mod_revision)),
-    }
+    Compare::equal(guard.key.clone(), TargetUnion::ModRevision(guard.mod_revision))
 }
 
 /// The key-values that one response of a transaction contains: replaced, deleted or read ones.

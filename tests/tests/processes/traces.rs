@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use anyhow::{Result, ensure};
 use bytes::Bytes;
-use coracle_core::api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use coracle_core::api::etcdserverpb::compare::TargetUnion;
 use coracle_core::api::etcdserverpb::request_op::Request as OpRequest;
 use coracle_core::api::etcdserverpb::watch_request::RequestUnion;
 use coracle_core::api::etcdserverpb::*;
@@ -111,13 +111,7 @@ fn encoded(message: &impl Message) -> Bytes {
 }
 
 fn txn_request() -> TxnRequest {
-    let compare = Compare {
-        result: CompareResult::Equal as i32,
-        target: CompareTarget::Mod as i32,
-        key: "compared".into(),
-        target_union: Some(TargetUnion::ModRevision(1)),
-        ..Default::default()
-    };
+    let compare = Compare::equal("compared", TargetUnion::ModRevision(1));
     let get = RangeRequest { key: "read".into(), ..Default::default() };
     let get = RequestOp { request: Some(OpRequest::RequestRange(get)) };
     TxnRequest { compare: vec![compare], success: vec![get], failure: Vec::new() }

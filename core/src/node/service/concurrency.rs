@@ -21,12 +21,10 @@ use super::kv::KvService;
 use super::lease::LeaseService;
 use super::watch::{NodeWatch, WatchService};
 use crate::api::etcdserverpb as pb;
-use crate::api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use crate::api::etcdserverpb::compare::TargetUnion;
 use crate::api::etcdserverpb::range_request::{SortOrder, SortTarget};
 use crate::api::etcdserverpb::request_op::Request as OpRequest;
-use crate::api::etcdserverpb::response_op::Response as OpResponse;
 use crate::api::etcdserverpb::watch_request::RequestUnion;
-use crate::api::mvccpb::KeyValue;
 use crate::api::mvccpb::event::EventType;
 use crate::auth::Caller;
 use crate::error::{Code, Error};
@@ -153,14 +151,14 @@ impl WaitQueue {
     ) -> Result<QueueKey, Error> {
         let put = pb::PutRequest { key: key.clone(), value, lease, ..Default::default() };
         let get = pb::RangeRequest { key: key.clone(), ..Default::default() };
-        let first = request_op(OpRequest::RequestRange(first));
+        let first = pb::RequestOp::from(OpRequest::RequestRange(first));
         let request = pb::TxnRequest {
-            compare: vec![compare_create_revision(&key, 0)],
-            success: vec![request_op(OpRequest::RequestPut(put)), first.clone()],
-            failure: vec![request_op(OpRequest::RequestRange(get)), first],
+            compare: vec![pb::Compare::equal(key.clone(), TargetUnion::CreateRevision(0))],
+            success: vec![OpRequest::RequestPut(put).into(), first.clone()],
+            failure: vec![OpRequest::RequestRange(get).into(), first],
         };
         let response = self.kv.txn(by, request).await?;
-        let mut found = response.responses.into_iter().map(first_kv);
+        let mut found = response.responses.into_iter().map(pb::ResponseOp::into_first_kv);
         let (own, owner) = (found.next().flatten(), found.next().flatten());
         let revision = match &own {
             Some(kv) => kv.create_revision,
@@ -281,31 +279,9 @@ pub(in crate::node) fn first_key_request(name: &[u8]) -> pb::RangeRequest {
 pub(in crate::node) fn dequeue_txn(key: &Bytes, revision: i64) -> pb::TxnRequest {
     let delete = pb::DeleteRangeRequest { key: key.clone(), ..Default::default() };
     pb::TxnRequest {
-        compare: vec![compare_create_revision(key, revision)],
-        success: vec![request_op(OpRequest::RequestDeleteRange(delete))],
+        compare: vec![pb::Compare::equal(key.clone(), TargetUnion::CreateRevision(revision))],
+        success: vec![OpRequest::RequestDeleteRange(delete).into()],
         failure: Vec::new(),
-    }
-}
-
-/// A compare that holds if `key` was created at `revision`; 0 means that it does not exist.
-pub(in crate::node) fn compare_create_revision(key: &Bytes, revision: i64) -> pb::Compare {
-    pb::Compare {
-        result: CompareResult::Equal as i32,
-        target: CompareTarget::Create as i32,
-        key: key.clone(),
-        range_end: Bytes::new(),
-        target_union: Some(TargetUnion::CreateRevision(revision)),
-    }
-}
-
-pub(in crate::node) fn request_op(request: OpRequest) -> pb::RequestOp {
-    pb::RequestOp { request: Some(request) }
-}
-
-fn first_kv(response: pb::ResponseOp) -> Option<KeyValue> {
-    match response.response {
-        Some(OpResponse::ResponseRange(range)) => range.kvs.into_iter().next(),
-        _ => None,
     }
 }
 

@@ -7,13 +7,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::concurrency::{
-    WaitQueue, compare_create_revision, dequeue_txn, first_key_request, queue_range, request_op,
-    to_etcd_client_error, unknown_error, watch_key,
+    WaitQueue, dequeue_txn, first_key_request, queue_range, to_etcd_client_error, unknown_error,
+    watch_key,
 };
 use super::kv::KvService;
 use super::watch::{NodeWatch, WatchService};
+use crate::api::etcdserverpb::compare::TargetUnion::CreateRevision;
 use crate::api::etcdserverpb::request_op::Request as OpRequest;
-use crate::api::etcdserverpb::{PutRequest, ResponseHeader, TxnRequest, WatchResponse};
+use crate::api::etcdserverpb::{Compare, PutRequest, ResponseHeader, TxnRequest, WatchResponse};
 use crate::api::mvccpb::event::EventType;
 use crate::api::v3electionpb as pb;
 use crate::auth::Caller;
@@ -99,8 +100,8 @@ impl ElectionService {
         let key = leader.key.clone();
         let put = PutRequest { key, value, lease: leader.lease, ..Default::default() };
         let request = TxnRequest {
-            compare: vec![compare_create_revision(&leader.key, leader.rev)],
-            success: vec![request_op(OpRequest::RequestPut(put))],
+            compare: vec![Compare::equal(leader.key.clone(), CreateRevision(leader.rev))],
+            success: vec![OpRequest::RequestPut(put).into()],
             failure: Vec::new(),
         };
         let response = self.kv.txn(by, request).await?;

@@ -8,7 +8,7 @@ use futures_util::future::join;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use crate::api::coraclepb::command::Request as CommandRequest;
-use crate::api::etcdserverpb::compare::{CompareTarget, TargetUnion};
+use crate::api::etcdserverpb::compare::TargetUnion;
 use crate::api::etcdserverpb::request_op::Request;
 use crate::api::etcdserverpb::{
     Compare, DeleteRangeRequest, LeaseCheckpointRequest, LeaseRevokeRequest, RequestOp, TxnRequest,
@@ -217,12 +217,7 @@ fn delete_key_batch_txn(lessor: &Lessor, id: i64) -> Option<TxnRequest> {
         }
         let key = Bytes::copy_from_slice(key);
         weight += key_weight(&key);
-        txn.compare.push(Compare {
-            key: key.clone(),
-            target: CompareTarget::Lease.into(),
-            target_union: Some(TargetUnion::Lease(id)),
-            ..Compare::default()
-        });
+        txn.compare.push(Compare::equal(key.clone(), TargetUnion::Lease(id)));
         let delete = DeleteRangeRequest { key, ..DeleteRangeRequest::default() };
         txn.success.push(RequestOp { request: Some(Request::RequestDeleteRange(delete)) });
         weight < DELETE_BATCH_WEIGHT

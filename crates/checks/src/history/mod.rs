@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use bytes::Bytes;
 use coracle_api::etcdserverpb::{self as pb, LeaseKeepAliveRequest, RangeResponse};
+use coracle_api::messages::HeaderOnly;
 use coracle_api::v3electionpb::ResignRequest;
 use coracle_api::v3lockpb::UnlockRequest;
 
@@ -141,13 +142,6 @@ pub struct History {
     /// The merged responses of each `RangeStream` call in progress.
     range_streams: HashMap<CallId, RangeResponse>,
     bytes: usize,
-}
-
-/// Decodes only the header of any response message.
-#[derive(prost::Message)]
-struct HeaderOnly {
-    #[prost(message, optional, tag = "1")]
-    header: Option<pb::ResponseHeader>,
 }
 
 impl History {

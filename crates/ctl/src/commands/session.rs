@@ -10,15 +10,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coracle_api::error::Error;
-use coracle_api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use coracle_api::etcdserverpb::compare::TargetUnion::CreateRevision;
 use coracle_api::etcdserverpb::range_request::{SortOrder, SortTarget};
 use coracle_api::etcdserverpb::request_op::Request as OpRequest;
-use coracle_api::etcdserverpb::response_op::Response as OpResponse;
 use coracle_api::etcdserverpb::{
     Compare, DeleteRangeRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest, RangeRequest,
-    RangeResponse, RequestOp, ResponseOp, TxnRequest, WatchCreateRequest,
+    RangeResponse, ResponseOp, TxnRequest, WatchCreateRequest,
 };
-use coracle_api::mvccpb::KeyValue;
 use coracle_api::mvccpb::event::EventType;
 use futures_util::future::{Either, LocalBoxFuture, select};
 use futures_util::stream::{self, LocalBoxStream};
@@ -185,9 +183,9 @@ impl<'a> Session<'a> {
         };
         let get = RangeRequest { key: key.clone().into(), ..RangeRequest::default() };
         let request = TxnRequest {
-            compare: vec![compare_create_revision(&key, 0)],
-            success: vec![request_op(OpRequest::RequestPut(put))],
-            failure: vec![request_op(OpRequest::RequestRange(get))],
+            compare: vec![Compare::equal(key.clone(), CreateRevision(0))],
+            success: vec![OpRequest::RequestPut(put).into()],
+            failure: vec![OpRequest::RequestRange(get).into()],
         };
         let attempts = Cell::new(0);
         let response = self
@@ -199,7 +197,7 @@ impl<'a> Session<'a> {
             })
             .await?;
         let revision = response.header.unwrap_or_default().revision;
-        let found = response.responses.into_iter().next().and_then(first_kv);
+        let found = response.responses.into_iter().next().and_then(ResponseOp::into_first_kv);
         Ok(QueueEntry {
             cluster: self.cluster,
             prefix: [name, b"/"].concat(),
@@ -356,8 +354,8 @@ impl QueueEntry<'_> {
             }
             let delete = DeleteRangeRequest { key: self.key.clone().into(), ..Default::default() };
             let request = TxnRequest {
-                compare: vec![compare_create_revision(&self.key, self.revision)],
-                success: vec![request_op(OpRequest::RequestDeleteRange(delete))],
+                compare: vec![Compare::equal(self.key.clone(), CreateRevision(self.revision))],
+                success: vec![OpRequest::RequestDeleteRange(delete).into()],
                 failure: Vec::new(),
             };
             self.cluster.hedge(HEDGE_DELAY, attempt!(txn, request)).await.map(drop)
@@ -380,26 +378,5 @@ pub(super) fn first_key_request(name: &[u8]) -> RangeRequest {
         sort_order: SortOrder::Ascend.into(),
         sort_target: SortTarget::Create.into(),
         ..RangeRequest::default()
-    }
-}
-
-fn compare_create_revision(key: &[u8], revision: i64) -> Compare {
-    Compare {
-        result: CompareResult::Equal.into(),
-        target: CompareTarget::Create.into(),
-        key: key.to_vec().into(),
-        target_union: Some(TargetUnion::CreateRevision(revision)),
-        ..Compare::default()
-    }
-}
-
-fn request_op(request: OpRequest) -> RequestOp {
-    RequestOp { request: Some(request) }
-}
-
-fn first_kv(response: ResponseOp) -> Option<KeyValue> {
-    match response.response {
-        Some(OpResponse::ResponseRange(range)) => range.kvs.into_iter().next(),
-        _ => None,
     }
 }

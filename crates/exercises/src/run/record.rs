@@ -1,9 +1,9 @@
 //! Records the events of a run in its journal.
 
-use coracle_core::api::etcdserverpb::response_op::Response;
 use coracle_core::api::etcdserverpb::{
-    DeleteRangeResponse, LeaseRevokeRequest, LeaseRevokeResponse, TxnResponse,
+    DeleteRangeResponse, LeaseRevokeRequest, ResponseOp, TxnResponse,
 };
+use coracle_core::api::messages::HeaderOnly;
 use coracle_lab::protocol::Method;
 
 use super::Run;
@@ -16,20 +16,8 @@ use crate::sandbox::Client;
 use crate::schedule::{ConnectionLoss, FaultEffect};
 use crate::store::{KeyChange, StoreState};
 
-fn has_written(response: &TxnResponse) -> bool {
-    response.responses.iter().any(|operation| match &operation.response {
-        Some(Response::ResponsePut(_)) => true,
-        Some(Response::ResponseDeleteRange(it)) => it.deleted > 0,
-        Some(Response::ResponseTxn(it)) => has_written(it),
-        Some(Response::ResponseRange(_)) | None => false,
-    })
-}
-
 fn store_access(connection: &Connection, reply: &[u8]) -> StoreAccess {
-    // The header is the first field of every response, so any response can be decoded as this
-    // header-only type.
-    let revision =
-        decode_or_default::<LeaseRevokeResponse>(reply).header.unwrap_or_default().revision;
+    let revision = decode_or_default::<HeaderOnly>(reply).header.unwrap_or_default().revision;
     let is_write = match connection.method {
         Method::LeaseRevoke => {
             return StoreAccess::Revoke {
@@ -38,7 +26,9 @@ fn store_access(connection: &Connection, reply: &[u8]) -> StoreAccess {
         }
         Method::Put => true,
         Method::DeleteRange => decode_or_default::<DeleteRangeResponse>(reply).deleted > 0,
-        Method::Txn => has_written(&decode_or_default(reply)),
+        Method::Txn => {
+            decode_or_default::<TxnResponse>(reply).responses.iter().any(ResponseOp::has_written)
+        }
         _ => false,
     };
     if is_write { StoreAccess::Write { revision } } else { StoreAccess::Read { revision } }

@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use coracle_core::api::coraclepb::{PeerRequest, peer_request};
-use coracle_core::api::etcdserverpb::response_op::Response as Operated;
 use coracle_core::api::etcdserverpb::watch_request::RequestUnion;
 use coracle_core::api::etcdserverpb::{
     DeleteRangeRequest, DeleteRangeResponse, LeaseGrantResponse, LeaseKeepAliveResponse,
@@ -216,7 +215,7 @@ impl ActivityRecorder {
             Method::Txn => {
                 if let Some(transaction) = find_by_call(&mut self.transactions, caller) {
                     let response: TxnResponse = decode(data);
-                    let has_written = response.responses.iter().any(has_written);
+                    let has_written = response.responses.iter().any(ResponseOp::has_written);
                     transaction.succeeded = response.succeeded;
                     transaction.compared_at =
                         revision(response.header.as_ref()) - i64::from(has_written);
@@ -320,15 +319,6 @@ impl ActivityRecorder {
             (1, _) => "1 entry".to_owned(),
             (count, _) => format!("{count} entries"),
         }
-    }
-}
-
-pub(super) fn has_written(operation: &ResponseOp) -> bool {
-    match &operation.response {
-        Some(Operated::ResponsePut(_)) => true,
-        Some(Operated::ResponseDeleteRange(response)) => response.deleted > 0,
-        Some(Operated::ResponseTxn(response)) => response.responses.iter().any(has_written),
-        Some(Operated::ResponseRange(_)) | None => false,
     }
 }
 

@@ -11,7 +11,7 @@ use coracle_core::api::mvccpb::KeyValue;
 use crc32c::crc32c;
 use serde_json::{Value, json};
 
-use super::activity::{decode, has_written};
+use super::activity::decode;
 use super::diagram::millis;
 use super::labels::{self, key_range};
 use crate::linearizability::{Interval, KeyState, Operation, RangeSnapshot, check};
@@ -96,7 +96,7 @@ impl OperationHistory {
                 Request::RequestTxn(_) => Response::ResponseTxn(decode(data)),
             }),
         };
-        let (writes, mut ranges) = (has_written(&response), Vec::new());
+        let (writes, mut ranges) = (response.has_written(), Vec::new());
         collect_writes(&request, response.response.as_ref(), reply.revision, &mut ranges);
         if !writes {
             collect_reads(&request, &response, &mut ranges);

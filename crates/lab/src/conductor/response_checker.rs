@@ -9,7 +9,8 @@
 
 use std::collections::BTreeMap;
 
-use coracle_core::api::etcdserverpb::{PutRequest, RangeRequest, RangeResponse, ResponseHeader};
+use coracle_core::api::etcdserverpb::{PutRequest, RangeRequest, RangeResponse};
+use coracle_core::api::messages::HeaderOnly;
 use crc32c::crc32c;
 use prost::Message;
 
@@ -42,13 +43,6 @@ struct PendingRequest {
     has_values: bool,
 }
 
-/// Decodes only the header, which is the first field of all responses to reads and writes.
-#[derive(Clone, PartialEq, Message)]
-struct HeaderOnlyResponse {
-    #[prost(message, optional, tag = "1")]
-    header: Option<ResponseHeader>,
-}
-
 impl ResponseChecker {
     /// Stores a request when it is sent.
     pub(super) fn on_request(&mut self, caller: ClientCall, method: Method, request: &[u8]) {
@@ -77,7 +71,7 @@ impl ResponseChecker {
     pub(super) fn on_response(&mut self, caller: ClientCall, response: &[u8]) -> Option<String> {
         let PendingRequest { method, acked_revision, put, has_values } =
             self.pending.remove(&caller)?;
-        let revision = HeaderOnlyResponse::decode(response).ok()?.header?.revision;
+        let revision = HeaderOnly::decode(response).ok()?.header?.revision;
         let mut values: Vec<(i64, u32, u32)> = Vec::new();
         values.extend(put.map(|(key, value)| (revision, key, value)));
         if has_values {
@@ -134,6 +128,7 @@ impl ResponseChecker {
 
 #[cfg(test)]
 mod tests {
+    use coracle_core::api::etcdserverpb::ResponseHeader;
     use coracle_core::api::mvccpb::KeyValue;
 
     use super::*;
@@ -151,7 +146,7 @@ mod tests {
 
     fn deliver_response(checker: &mut ResponseChecker, call: u64, revision: i64) -> Option<String> {
         let header = Some(ResponseHeader { revision, ..ResponseHeader::default() });
-        checker.on_response((0, call), &HeaderOnlyResponse { header }.encode_to_vec())
+        checker.on_response((0, call), &HeaderOnly { header }.encode_to_vec())
     }
 
     #[test]

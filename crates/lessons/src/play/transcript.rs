@@ -8,6 +8,7 @@ use coracle_core::api::etcdserverpb::{
     LeaseGrantResponse, LeaseKeepAliveResponse, LeaseTimeToLiveResponse, PutRequest, RangeRequest,
     RangeResponse, RequestOp, ResponseHeader, TxnRequest, TxnResponse, WatchRequest, WatchResponse,
 };
+use coracle_core::api::messages::HeaderOnly;
 use coracle_core::api::mvccpb::event::EventType;
 use coracle_lab::CONNECTION_REFUSED;
 use coracle_lab::protocol::{Body, Method, Nanos, NodeNumber};
@@ -259,8 +260,6 @@ impl Call {
 
     fn record_response(&mut self, at: Nanos, data: &[u8]) {
         self.responded_at.get_or_insert(at);
-        // Each of these responses begins with a header.
-        let header = |data| revision(decode::<HeaderOnly>(data).header.as_ref());
         self.outcomes = match self.method {
             Method::Range => vec![Outcome::ResponseRange(decode(data))],
             Method::Put => vec![Outcome::ResponsePut(decode(data))],
@@ -272,7 +271,7 @@ impl Call {
             }
             _ => return,
         };
-        self.revision = header(data);
+        self.revision = revision(decode::<HeaderOnly>(data).header.as_ref());
     }
 
     pub(super) fn is_stream(&self) -> bool {
@@ -322,10 +321,4 @@ impl Call {
             _ => None,
         })
     }
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct HeaderOnly {
-    #[prost(message, optional, tag = "1")]
-    header: Option<ResponseHeader>,
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
-use coracle_api::etcdserverpb::compare::{CompareTarget, TargetUnion};
+use coracle_api::etcdserverpb::compare::TargetUnion;
 use coracle_api::etcdserverpb::request_op::Request;
 use coracle_api::etcdserverpb::{
     Compare, PutRequest, RangeRequest, RangeResponse, RequestOp, StatusRequest, StatusResponse,
@@ -286,12 +286,7 @@ pub(crate) fn puts(pairs: impl IntoIterator<Item = (Bytes, Bytes)>) -> TxnReques
 /// Kubernetes' compare-and-swap: puts the value if the key's mod revision is `revision`, and
 /// otherwise reads the key.
 pub(crate) fn guarded_put(key: &Bytes, value: &Bytes, revision: i64) -> TxnRequest {
-    let unchanged = Compare {
-        target: CompareTarget::Mod.into(),
-        key: key.clone(),
-        target_union: Some(TargetUnion::ModRevision(revision)),
-        ..Default::default()
-    };
+    let unchanged = Compare::equal(key.clone(), TargetUnion::ModRevision(revision));
     let get = Request::RequestRange(RangeRequest { key: key.clone(), ..Default::default() });
     TxnRequest {
         compare: vec![unchanged],

@@ -19,8 +19,7 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::Duration;
 
-use coracle_core::api::etcdserverpb::request_op::Request as OpRequest;
-use coracle_core::api::etcdserverpb::{PutRequest, RequestOp};
+use coracle_core::api::etcdserverpb::PutRequest;
 use coracle_core::platform::step::{Executor, StepRuntime};
 use coracle_ctl::client::{Reply, RpcError};
 use futures_util::future::{Either, LocalBoxFuture, select};
@@ -197,10 +196,6 @@ pub(super) fn run(
 fn put_request(key: &str, value: &str, lease: i64) -> PutRequest {
     let (key, value) = (key.to_owned().into(), value.to_owned().into());
     PutRequest { key, value, lease, ..PutRequest::default() }
-}
-
-fn to_request_op(request: OpRequest) -> RequestOp {
-    RequestOp { request: Some(request) }
 }
 
 /// Shortens a key or value for a line of output.

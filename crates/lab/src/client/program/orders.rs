@@ -11,7 +11,7 @@ use futures_util::future::select;
 use openraft_rt::AsyncRuntime;
 
 use super::watch::WatchRange;
-use super::{ProgramEnv, put_request, session, to_request_op};
+use super::{ProgramEnv, put_request, session};
 use crate::protocol::ClientStatus;
 
 /// The time between two orders.
@@ -52,7 +52,7 @@ async fn write_orders(host: &ProgramEnv, prefix: &str, fence: Option<Compare>) {
         let (key, value) = order(prefix, number);
         let request = TxnRequest {
             compare: fence.iter().cloned().collect(),
-            success: vec![to_request_op(OpRequest::RequestPut(put_request(&key, &value, 0)))],
+            success: vec![OpRequest::RequestPut(put_request(&key, &value, 0)).into()],
             failure: vec![],
         };
         let (client, started) = (host.client(), host.now());

@@ -10,7 +10,7 @@
 
 use std::time::Duration;
 
-use coracle_core::api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use coracle_core::api::etcdserverpb::compare::TargetUnion;
 use coracle_core::api::etcdserverpb::range_request::{SortOrder, SortTarget};
 use coracle_core::api::etcdserverpb::request_op::Request as OpRequest;
 use coracle_core::api::etcdserverpb::{
@@ -24,7 +24,7 @@ use futures_util::future::{Either, LocalBoxFuture, select};
 use openraft_rt::AsyncRuntime;
 
 use super::watch::{self, WatchRange, stream_error};
-use super::{ProgramEnv, put_request, sleep_before_retry, to_request_op};
+use super::{ProgramEnv, put_request, sleep_before_retry};
 use crate::protocol::ClientStatus;
 
 /// The interval between the writes of a lock holder.
@@ -150,17 +150,7 @@ pub(super) struct QueueKey {
 impl QueueKey {
     /// A transaction comparison that holds while this key still exists.
     pub(super) fn exists(&self) -> Compare {
-        compare_create_revision(&self.key, self.revision)
-    }
-}
-
-fn compare_create_revision(key: &str, revision: i64) -> Compare {
-    Compare {
-        result: CompareResult::Equal.into(),
-        target: CompareTarget::Create.into(),
-        key: key.to_owned().into(),
-        target_union: Some(TargetUnion::CreateRevision(revision)),
-        ..Compare::default()
+        Compare::equal(self.key.clone(), TargetUnion::CreateRevision(self.revision))
     }
 }
 
@@ -174,8 +164,8 @@ async fn enqueue_and_wait(
     let key = format!("{name}/{lease:x}");
     let get = RangeRequest { key: key.clone().into(), ..RangeRequest::default() };
     let request = TxnRequest {
-        compare: vec![compare_create_revision(&key, 0)],
-        success: vec![to_request_op(OpRequest::RequestPut(put_request(&key, value, lease)))],
+        compare: vec![Compare::equal(key.clone(), TargetUnion::CreateRevision(0))],
+        success: vec![OpRequest::RequestPut(put_request(&key, value, lease)).into()],
         failure: vec![],
     };
     host.with_timeout(host.client().txn(request)).await?;
@@ -227,7 +217,7 @@ async fn write_while_holding(
         let value = format!("{} {line}", host.name);
         let request = TxnRequest {
             compare: fence.iter().map(|queue_key| queue_key.exists()).collect(),
-            success: vec![to_request_op(OpRequest::RequestPut(put_request(key, &value, 0)))],
+            success: vec![OpRequest::RequestPut(put_request(key, &value, 0)).into()],
             failure: vec![],
         };
         let client = host.client();

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use coracle_api::error::Error;
 use coracle_api::etcdserverpb::request_op::Request;
 use coracle_api::etcdserverpb::response_op::Response;
-use coracle_api::etcdserverpb::{RangeRequest, RequestOp, TxnRequest, TxnResponse};
+use coracle_api::etcdserverpb::{RangeRequest, RequestOp, ResponseOp, TxnRequest, TxnResponse};
 use coracle_api::go::quote;
 use coracle_api::mvccpb::KeyValue;
 use coracle_api::undo::{LEASE_EXPIRED, Outcome, Step};
@@ -392,10 +392,7 @@ fn read_steps(plan: &mut PlanReader, offsets: &[u64]) -> Result<Vec<Step>> {
 }
 
 fn first_key_value(response: TxnResponse) -> Option<KeyValue> {
-    response.responses.into_iter().find_map(|it| match it.response {
-        Some(Response::ResponseRange(range)) => range.kvs.into_iter().next(),
-        _ => None,
-    })
+    response.responses.into_iter().find_map(ResponseOp::into_first_kv)
 }
 
 #[cfg(test)]
