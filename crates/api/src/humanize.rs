@@ -1,4 +1,4 @@
-//! Formats sizes and durations as etcd's tables and logs do.
+//! Formats values for people; sizes and durations as etcd's tables and logs do.
 
 use std::time::Duration;
 
@@ -18,6 +18,14 @@ pub fn humanize_bytes(size: u64) -> String {
 /// A duration as Go prints it: `1.5ms`.
 pub fn humanize_duration(duration: Duration) -> String {
     format!("{duration:?}")
+}
+
+/// The first `max_chars` characters of `text`, and an ellipsis if it has more.
+pub fn truncated(text: &str, max_chars: usize) -> String {
+    match text.char_indices().nth(max_chars) {
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text.to_owned(),
+    }
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use coracle_core::api::etcdserverpb::{
     RangeResponse, RequestOp, TxnRequest, TxnResponse, WatchRequest, WatchResponse, request_op,
 };
 use coracle_core::api::mvccpb::KeyValue;
+use coracle_core::humanize::truncated;
 use coracle_lab::protocol::Method;
 use prost::Message;
 use serde_json::Value;
@@ -19,13 +20,6 @@ pub(crate) const VALUE_CHARS_MAX: usize = 40;
 
 pub(crate) fn lossy_string(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
-}
-
-pub(crate) fn truncated(text: &str, max_chars: usize) -> String {
-    match text.char_indices().nth(max_chars) {
-        Some((end, _)) => format!("{}…", &text[..end]),
-        None => text.to_owned(),
-    }
 }
 
 pub(crate) fn quoted(value: &str) -> String {

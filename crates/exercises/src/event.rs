@@ -1,9 +1,9 @@
 //! An event of a run, as `www/exercises/diagram.js` draws it (`RunEvent` in `xtask/types`).
 
+use coracle_core::humanize::truncated;
 use serde::Serialize;
 
 use crate::Millis;
-use crate::describe::truncated;
 use crate::sandbox::Client;
 use crate::store::KeyChange;
 

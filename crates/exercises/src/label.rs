@@ -5,9 +5,10 @@
 use coracle_core::api::etcdserverpb::compare::{CompareResult, TargetUnion};
 use coracle_core::api::etcdserverpb::request_op::Request;
 use coracle_core::api::etcdserverpb::{Compare, PutRequest, RequestOp, TxnRequest};
+use coracle_core::humanize::truncated;
 use coracle_lab::protocol::Method;
 
-use crate::describe::{self, decode_or_default, join_with, lossy_string, quoted, truncated};
+use crate::describe::{self, decode_or_default, join_with, lossy_string, quoted};
 use crate::sandbox::Tool;
 
 /// The prefix of the label for a cache change.

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use coracle_core::api::etcdserverpb::RangeResponse;
+use coracle_core::humanize::truncated;
 use serde::Serialize;
 
-use crate::describe::{VALUE_CHARS_MAX, lossy_string, quoted, truncated};
+use crate::describe::{VALUE_CHARS_MAX, lossy_string, quoted};
 
 #[derive(Default)]
 pub(crate) struct StoreState {

@@ -11,6 +11,7 @@ mod requests;
 
 use std::collections::{BTreeMap, VecDeque};
 
+use coracle_core::humanize::truncated;
 use coracle_core::platform::SplitMix64;
 use coracle_lessons::exercise::{CODE_BYTES_MAX, Exercise, Failure, Verdict};
 
@@ -21,7 +22,6 @@ use self::requests::Connection;
 use crate::Millis;
 use crate::checkers::{self, CallMode, Checker, Plan, Violation, WritePoint};
 use crate::cluster::{Cluster, ClusterEvent};
-use crate::describe::truncated;
 use crate::diagram::diagram;
 use crate::event::TEXT_CHARS_MAX;
 use crate::journal::Journal;

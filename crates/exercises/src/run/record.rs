@@ -4,12 +4,13 @@ use coracle_core::api::etcdserverpb::{
     DeleteRangeResponse, LeaseRevokeRequest, ResponseOp, TxnResponse,
 };
 use coracle_core::api::messages::HeaderOnly;
+use coracle_core::humanize::truncated;
 use coracle_lab::protocol::Method;
 
 use super::Run;
 use super::requests::Connection;
 use crate::cluster::ClusterEvent;
-use crate::describe::{self, VALUE_CHARS_MAX, decode_or_default, join_with, truncated};
+use crate::describe::{self, VALUE_CHARS_MAX, decode_or_default, join_with};
 use crate::event::{Blame, Event, EventKind, EventText, Lane};
 use crate::journal::{ClientResult, Execution, Row, StoreAccess};
 use crate::sandbox::Client;

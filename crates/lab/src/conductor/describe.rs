@@ -4,6 +4,7 @@ use bytes::Bytes;
 use coracle_core::api::coraclepb as pb;
 use coracle_core::api::coraclepb::peer_request::Request;
 use coracle_core::api::coraclepb::peer_response::Response;
+use coracle_core::humanize::truncated;
 use coracle_core::trace::Change;
 use prost::Message as _;
 
@@ -229,13 +230,7 @@ fn describe_rpc(body: &Body) -> Message {
 /// Describes a log entry like the command that a client would type.
 pub(super) fn format_command(change: &Change) -> String {
     const CHARS_MAX: usize = 60;
-    let text = |bytes: &[u8]| {
-        let text = String::from_utf8_lossy(bytes);
-        match text.char_indices().nth(CHARS_MAX) {
-            Some((end, _)) => format!("{}…", &text[..end]),
-            None => text.into_owned(),
-        }
-    };
+    let text = |bytes: &[u8]| truncated(&String::from_utf8_lossy(bytes), CHARS_MAX);
     match change {
         Change::Blank => "new leader".to_owned(),
         Change::Membership { voters, learners } => {

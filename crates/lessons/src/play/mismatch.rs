@@ -1,5 +1,7 @@
 //! The result of checking a goal condition, with feedback on why it failed.
 
+use coracle_core::humanize::truncated;
+
 /// The maximum number of characters of a key, value or error that a feedback message quotes.
 const QUOTED_CHARS_MAX: usize = 48;
 
@@ -39,11 +41,9 @@ pub(super) fn first_match<T>(checks: impl IntoIterator<Item = CheckResult<T>>) -
 
 /// Formats a key or value for a feedback message, truncating it if it is long.
 pub(super) fn abbreviate(bytes: &[u8]) -> String {
-    let text = String::from_utf8_lossy(bytes);
-    match text.char_indices().nth(QUOTED_CHARS_MAX) {
-        Some((end, _)) => format!("{}…", &text[..end]),
-        None if text.is_empty() => "\"\"".to_owned(),
-        None => text.into_owned(),
+    match bytes {
+        [] => "\"\"".to_owned(),
+        _ => truncated(&String::from_utf8_lossy(bytes), QUOTED_CHARS_MAX),
     }
 }
 

@@ -20,6 +20,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use coracle_core::api::etcdserverpb::PutRequest;
+use coracle_core::humanize::truncated;
 use coracle_core::platform::step::{Executor, StepRuntime};
 use coracle_ctl::client::{Reply, RpcError};
 use futures_util::future::{Either, LocalBoxFuture, select};
@@ -200,9 +201,5 @@ fn put_request(key: &str, value: &str, lease: i64) -> PutRequest {
 
 /// Shortens a key or value for a line of output.
 fn abbreviate(bytes: &[u8]) -> String {
-    let text = String::from_utf8_lossy(bytes);
-    match text.char_indices().nth(PRINTED_CHARS_MAX) {
-        Some((end, _)) => format!("{}…", &text[..end]),
-        None => text.into_owned(),
-    }
+    truncated(&String::from_utf8_lossy(bytes), PRINTED_CHARS_MAX)
 }
