@@ -42,39 +42,13 @@ impl MessageRoutes {
 impl AffectedNodes {
     pub(super) fn by_event(kind: &TraceEventKind, routes: &MessageRoutes) -> AffectedNodes {
         let TraceEventKind::Acted(action) = kind else { return AffectedNodes::None };
+        if let Some(node) = action.node() {
+            return AffectedNodes::Node(node);
+        }
+        if let Some([from, to]) = action.link() {
+            return AffectedNodes::Link { from, to };
+        }
         match *action {
-            Action::Crash(node)
-            | Action::Kill(node)
-            | Action::Restart(node)
-            | Action::Pause(node)
-            | Action::Resume(node)
-            | Action::Isolate(node)
-            | Action::LoseDisk(node)
-            | Action::TearLog(node)
-            | Action::CorruptLog(node)
-            | Action::DamageDisk(node)
-            | Action::FillDisk(node, _)
-            | Action::SlowDisk(node, _)
-            | Action::HangDisk(node, _)
-            | Action::Fault(node, _)
-            | Action::SkewClock(node, _)
-            | Action::SlowBackend(node, _)
-            | Action::SlowWatchers(node, _)
-            | Action::ElectionTimeout(node, _)
-            | Action::Elect(node)
-            | Action::Transfer(node)
-            | Action::Promote(node)
-            | Action::RemoveNode(node)
-            | Action::Failed { node, .. }
-            | Action::Exec { node: Some(node), .. } => AffectedNodes::Node(node),
-            Action::Cut(from, to)
-            | Action::CutOneWay(from, to)
-            | Action::Mend(from, to)
-            | Action::Link(from, to, _)
-            | Action::BlockCalls(from, to)
-            | Action::Bandwidth(from, to, _)
-            | Action::Disconnect(from, to)
-            | Action::LoseLarge(from, to, _) => AffectedNodes::Link { from, to },
             Action::DropMessage(id) | Action::DelayMessage(id, _) => routes
                 .0
                 .iter()

@@ -495,39 +495,7 @@ fn affects_links(action: &Action) -> bool {
 /// The nodes that an action refers to.
 fn nodes_of(action: &Action) -> Vec<NodeNumber> {
     match action {
-        Action::Crash(node)
-        | Action::Kill(node)
-        | Action::Restart(node)
-        | Action::Pause(node)
-        | Action::Resume(node)
-        | Action::Isolate(node)
-        | Action::LoseDisk(node)
-        | Action::TearLog(node)
-        | Action::CorruptLog(node)
-        | Action::DamageDisk(node)
-        | Action::FillDisk(node, _)
-        | Action::SlowDisk(node, _)
-        | Action::HangDisk(node, _)
-        | Action::SlowBackend(node, _)
-        | Action::SlowWatchers(node, _)
-        | Action::SkewClock(node, _)
-        | Action::Elect(node)
-        | Action::Transfer(node)
-        | Action::Promote(node)
-        | Action::RemoveNode(node)
-        | Action::Fault(node, _)
-        | Action::ElectionTimeout(node, _)
-        | Action::Failed { node, .. } => vec![*node],
-        Action::Cut(one, other)
-        | Action::CutOneWay(one, other)
-        | Action::Mend(one, other)
-        | Action::BlockCalls(one, other)
-        | Action::Disconnect(one, other)
-        | Action::Bandwidth(one, other, _)
-        | Action::LoseLarge(one, other, _)
-        | Action::Link(one, other, _) => vec![*one, *other],
         Action::Partition(groups) => groups.iter().flatten().copied().collect(),
-        Action::Exec { node, .. } => node.iter().copied().collect(),
-        _ => Vec::new(),
+        _ => action.node().into_iter().chain(action.link().into_iter().flatten()).collect(),
     }
 }

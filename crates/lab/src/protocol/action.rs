@@ -128,6 +128,54 @@ pub enum Action {
     Kill(NodeNumber),
 }
 
+impl Action {
+    /// The node that the action targets, if it targets a single one.
+    pub fn node(&self) -> Option<NodeNumber> {
+        match *self {
+            Action::Crash(node)
+            | Action::Kill(node)
+            | Action::Restart(node)
+            | Action::Pause(node)
+            | Action::Resume(node)
+            | Action::Isolate(node)
+            | Action::LoseDisk(node)
+            | Action::TearLog(node)
+            | Action::CorruptLog(node)
+            | Action::DamageDisk(node)
+            | Action::FillDisk(node, _)
+            | Action::SlowDisk(node, _)
+            | Action::HangDisk(node, _)
+            | Action::SlowBackend(node, _)
+            | Action::SlowWatchers(node, _)
+            | Action::SkewClock(node, _)
+            | Action::Elect(node)
+            | Action::Transfer(node)
+            | Action::Promote(node)
+            | Action::RemoveNode(node)
+            | Action::Fault(node, _)
+            | Action::ElectionTimeout(node, _)
+            | Action::Failed { node, .. } => Some(node),
+            Action::Exec { node, .. } => node,
+            _ => None,
+        }
+    }
+
+    /// The ends of the link that the action targets, if it targets a single one.
+    pub fn link(&self) -> Option<[NodeNumber; 2]> {
+        match *self {
+            Action::Cut(from, to)
+            | Action::CutOneWay(from, to)
+            | Action::Mend(from, to)
+            | Action::BlockCalls(from, to)
+            | Action::Disconnect(from, to)
+            | Action::Bandwidth(from, to, _)
+            | Action::LoseLarge(from, to, _)
+            | Action::Link(from, to, _) => Some([from, to]),
+            _ => None,
+        }
+    }
+}
+
 /// A Raft safety rule that a challenge can disable. The nodes' code is unchanged; the simulated
 /// network or disks circumvent the rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
