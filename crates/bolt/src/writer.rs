@@ -163,11 +163,6 @@ impl Writer {
         }
     }
 
-    /// How many bytes [`Writer::take`] would return.
-    pub fn buffered_bytes(&self) -> usize {
-        self.pages.out.as_ref().map_or(0, Vec::len)
-    }
-
     /// Ends the last bucket and the file. Call [`Writer::take`] once more for the last bytes.
     ///
     /// Fails if the layout differs from the measured one; the file is then invalid.

@@ -331,14 +331,6 @@ impl Laboratory {
         counts.filter(|(_, count)| *count > 0).collect()
     }
 
-    /// Bytes on the node's disk.
-    pub fn disk_bytes(&self, node: NodeNumber) -> u64 {
-        let Some(disk) = self.disks.get(&node) else { return 0 };
-        let length = |name: String| disk.open(&name, false).and_then(|file| file.len());
-        let names = disk.list().unwrap_or_default();
-        names.into_iter().filter_map(|name| length(name).ok()).sum()
-    }
-
     /// Drops what commands have printed so far, which would otherwise fill the memory in a long
     /// run.
     pub fn clear_reports(&mut self) {

@@ -70,13 +70,6 @@ impl Line {
         Line { args, ..Line::default() }
     }
 
-    /// Returns a copy of this command line with `words` appended as arguments.
-    pub fn with_args(&self, words: &str) -> Line {
-        let mut line = self.clone();
-        line.args.extend(Line::new(words).args);
-        line
-    }
-
     /// The first argument, which is normally the command's name.
     pub fn command(&self) -> String {
         self.args.first().map(|word| String::from_utf8_lossy(word).into_owned()).unwrap_or_default()
