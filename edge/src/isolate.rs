@@ -9,7 +9,6 @@
 //! allowance notifies the other members, which may be in other isolates, and they too reject writes
 //! that add data.
 
-use std::sync::MutexGuard;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -74,13 +73,9 @@ impl IsolateMemory {
         self.key_count.load(Ordering::Relaxed)
     }
 
-    fn notices(&self) -> MutexGuard<'_, PressureNotices> {
-        self.notices.lock()
-    }
-
     /// Whether it is time to send a memory pressure notice. If so, records the notice as sent.
     pub(crate) fn take_notice(&self, now: Duration) -> bool {
-        let next_at = &mut self.notices().next_at;
+        let next_at = &mut self.notices.lock().next_at;
         let is_due = now >= *next_at;
         if is_due {
             *next_at = now + NOTICE_INTERVAL;
@@ -89,12 +84,12 @@ impl IsolateMemory {
     }
 
     pub(crate) fn receive_notice(&self, now: Duration) {
-        self.notices().pressure_until = now + NOTICE_TTL;
+        self.notices.lock().pressure_until = now + NOTICE_TTL;
     }
 
     /// Rejects writes that add data while another member of the store has reached its allowance.
     pub(crate) fn check_peers(&self, now: Duration) -> Result<(), Error> {
-        if now < self.notices().pressure_until { Err(isolate_full_error()) } else { Ok(()) }
+        if now < self.notices.lock().pressure_until { Err(isolate_full_error()) } else { Ok(()) }
     }
 
     pub(crate) fn awaited_claim(&self) -> usize {

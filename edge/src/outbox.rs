@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::future::poll_fn;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 use std::task::{Poll, Waker};
 use std::time::Duration;
 
@@ -103,12 +103,8 @@ struct ResponseWindow {
 }
 
 impl Outbox {
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock()
-    }
-
     pub(crate) fn push(&self, output: Output) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         state.bytes += match &output {
             Output::Response { response, .. } => response.body.len(),
             Output::Chunk { data, .. } => data.len(),
@@ -119,16 +115,16 @@ impl Outbox {
 
     /// Whether any responses are blocked until the next step.
     pub(crate) fn has_blocked_responses(&self) -> bool {
-        !self.lock().blocked_tasks.is_empty()
+        !self.0.lock().blocked_tasks.is_empty()
     }
 
     pub(crate) fn has_outputs(&self) -> bool {
-        !self.lock().outputs.is_empty()
+        !self.0.lock().outputs.is_empty()
     }
 
     /// Returns all messages since the last call.
     pub(crate) fn take(&self) -> Vec<Output> {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         state.bytes = 0;
         state.blocked_tasks.drain(..).for_each(Waker::wake);
         std::mem::take(&mut state.outputs)
@@ -137,7 +133,7 @@ impl Outbox {
     /// Sets the flow-control window of the response to `call`. A single chunk may exceed the
     /// window.
     pub(crate) fn set_window(&self, call: CallId, bytes: usize) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         let window = state.windows.entry(call).or_default();
         window.bytes = bytes;
         window.waker.take_if(|_| bytes > 0).into_iter().for_each(Waker::wake);
@@ -145,14 +141,14 @@ impl Outbox {
 
     /// Removes the window of a call that has ended.
     pub(crate) fn remove_window(&self, call: CallId) {
-        self.lock().windows.remove(&call);
+        self.0.lock().windows.remove(&call);
     }
 
     /// Waits until `bytes` more fit into this step's output limit and, if `call` is given, into its
     /// flow-control window.
     async fn wait_for_capacity(&self, call: Option<CallId>, bytes: usize) {
         poll_fn(|cx| {
-            let State { bytes: used, blocked_tasks, windows, .. } = &mut *self.lock();
+            let State { bytes: used, blocked_tasks, windows, .. } = &mut *self.0.lock();
             let window = call.map(|call| windows.entry(call).or_default());
             match window {
                 Some(ResponseWindow { bytes: 0, waker }) => *waker = Some(cx.waker().clone()),

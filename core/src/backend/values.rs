@@ -12,7 +12,7 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::sync::{Arc, MutexGuard, OnceLock, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::{Buf, Bytes};
 
@@ -176,7 +176,7 @@ impl ValueFile {
         if let Some(value) = values.iter().find(|value| u32::try_from(value.len()).is_err()) {
             return Err(Fatal::Invariant(format!("a value of {} bytes", value.len())));
         }
-        let mut space = self.space();
+        let mut space = self.space.lock();
         let Allocator { free, retired, is_unsynced } = &mut *space;
         *is_unsynced = true;
         let free = match free {
@@ -207,11 +207,11 @@ impl ValueFile {
 
     /// Whether all written values are durable.
     pub(super) fn is_synced(&self) -> bool {
-        self.file().is_none() || !self.space().is_unsynced
+        self.file().is_none() || !self.space.lock().is_unsynced
     }
 
     pub(super) fn sync(&self) -> Result<(), Fatal> {
-        let mut space = self.space();
+        let mut space = self.space.lock();
         if let Some(file) = self.file().filter(|_| space.is_unsynced) {
             file.sync().map_err(|error| files::io_error("writing", &self.name, error))?;
             space.is_unsynced = false;
@@ -231,7 +231,7 @@ impl ValueFile {
 
     /// Retires the values that the commit after `epoch` has `removed`. That commit must be durable.
     pub(super) fn retire(&self, epoch: &Epoch, mut removed: Vec<Locator>) {
-        let retired = &mut self.space().retired;
+        let retired = &mut self.space.lock().retired;
         // Merge with the last entry if it has no readers, so that a long read does not grow the
         // queue.
         if let Some((_, mut earlier)) = retired.pop_back_if(|(epoch, _)| epoch.upgrade().is_none())
@@ -244,7 +244,7 @@ impl ValueFile {
 
     /// Frees the space of removed values that no reader can reach any more.
     pub(super) fn reclaim(&self) -> Result<(), Fatal> {
-        let Allocator { free, retired, .. } = &mut *self.space();
+        let Allocator { free, retired, .. } = &mut *self.space.lock();
         while let Some((_, values)) = retired.pop_front_if(|(epoch, _)| epoch.upgrade().is_none()) {
             let Some(free) = free else { continue };
             for (offset, length) in values.iter().map(Locator::extent) {
@@ -373,10 +373,6 @@ impl ValueFile {
     fn corrupt_locator_error(&self, offset: u64, fault: &str) -> Fatal {
         let detail = format!("its value at offset {offset} of {} {fault}", self.name);
         Fatal::Corrupt { file: files::database_name(self.number), offset: 0, detail }
-    }
-
-    fn space(&self) -> MutexGuard<'_, Allocator> {
-        self.space.lock()
     }
 }
 

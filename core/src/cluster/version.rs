@@ -3,7 +3,7 @@
 
 use std::fmt;
 use std::str::FromStr;
-use std::sync::{Arc, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message;
@@ -95,25 +95,25 @@ impl ClusterVersion {
             state.downgrade = DowngradeInfo::decode(stored)
                 .map_err(|error| Fatal::Backend(format!("the stored downgrade: {error}")))?;
         }
-        *self.write() = state;
+        *self.state.write() = state;
         Ok(())
     }
 
     /// The version that all members support; `None` until the first leader has recorded it.
     pub fn get(&self) -> Option<Version> {
-        self.read().version
+        self.state.read().version
     }
 
     /// The downgrade state. A downgrade is in progress if `enabled` is set.
     pub fn downgrade(&self) -> DowngradeInfo {
-        self.read().downgrade.clone()
+        self.state.read().downgrade.clone()
     }
 
     /// Applies a new cluster version.
     pub fn set(&self, version: Version) {
         let stored = version.to_semver().into();
         self.backend.put(Bucket::Cluster, Bytes::from_static(VERSION_KEY), stored);
-        let mut state = self.write();
+        let mut state = self.state.write();
         match state.version.replace(version) {
             None => crate::log!(info, "cluster-version" = %version, "set initial cluster version"),
             Some(former) if former != version => {
@@ -130,15 +130,7 @@ impl ClusterVersion {
     pub fn set_downgrade(&self, downgrade: DowngradeInfo) {
         let stored = downgrade.encode_to_vec().into();
         self.backend.put(Bucket::Cluster, Bytes::from_static(DOWNGRADE_KEY), stored);
-        self.write().downgrade = downgrade;
-    }
-
-    fn read(&self) -> RwLockReadGuard<'_, State> {
-        self.state.read()
-    }
-
-    fn write(&self) -> RwLockWriteGuard<'_, State> {
-        self.state.write()
+        self.state.write().downgrade = downgrade;
     }
 }
 

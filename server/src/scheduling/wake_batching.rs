@@ -143,7 +143,7 @@ async fn deliver_wakes(inbox: Arc<Inbox>) {
     poll_fn(|cx| {
         // Register before draining, so that no notification is lost in between.
         inbox.delivery_waker.register(cx.waker());
-        std::mem::swap(&mut tasks, &mut *inbox.lock());
+        std::mem::swap(&mut tasks, &mut *inbox.woken_tasks.lock());
         for task in tasks.drain(..).filter_map(|task| task.upgrade()) {
             task.is_in_inbox.store(false, Ordering::Release);
             task.waker.wake();
@@ -180,7 +180,7 @@ pub(crate) fn flush_wakes_if_due() {
 fn notify_inboxes(filled_inboxes: Vec<Arc<Inbox>>) {
     for inbox in filled_inboxes {
         // Another thread's flush may have emptied the inbox in the meantime.
-        if !inbox.lock().is_empty() {
+        if !inbox.woken_tasks.lock().is_empty() {
             inbox.delivery_waker.wake();
         }
     }
@@ -219,12 +219,6 @@ impl WakeBatch {
     fn take_inboxes(&mut self) -> Vec<Arc<Inbox>> {
         (self.wakes, self.polls) = (0, 0);
         std::mem::take(&mut self.filled_inboxes)
-    }
-}
-
-impl Inbox {
-    fn lock(&self) -> std::sync::MutexGuard<'_, Vec<Weak<TaskWaker>>> {
-        self.woken_tasks.lock()
     }
 }
 
@@ -291,7 +285,7 @@ impl<T> Future for BatchedFuture<T> {
 impl TaskWaker {
     fn enter_inbox(self: &Arc<TaskWaker>) {
         if !self.is_in_inbox.swap(true, Ordering::AcqRel) {
-            self.inbox.lock().push(Arc::downgrade(self));
+            self.inbox.woken_tasks.lock().push(Arc::downgrade(self));
         }
     }
 }

@@ -4,7 +4,7 @@
 //! Coracle too early can roll back to etcd.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use coracle_core::api::coraclepb::peer_request::Request;
@@ -78,10 +78,6 @@ struct PeerContact {
 }
 
 impl TakeoverBarrier {
-    fn peers(&self) -> MutexGuard<'_, BTreeMap<u64, PeerContact>> {
-        self.peers.lock()
-    }
-
     async fn run(&self, transport: &dyn Transport) {
         let others = self.members.iter().filter(|member| member.id != self.identity.member_id);
         let polling = select_all(others.map(|member| Box::pin(self.poll_peer(member, transport))));
@@ -105,14 +101,15 @@ impl TakeoverBarrier {
             {
                 Ok(Some(Response::Members(table))) if !table.cluster_version.is_empty() => return,
                 Ok(_) => self.record_contact(member.id),
-                Err(error) => self.peers().entry(member.id).or_default().error = Some(error),
+                Err(error) => self.peers.lock().entry(member.id).or_default().error = Some(error),
             }
             sleep(POLL_INTERVAL).await;
         }
     }
 
     fn record_contact(&self, member: u64) {
-        self.peers()
+        self.peers
+            .lock()
             .insert(member, PeerContact { last_contact: Some(Instant::now()), error: None });
     }
 
@@ -142,7 +139,7 @@ impl TakeoverBarrier {
 
     /// Why `member` does not count toward the majority yet; `None` if it does.
     fn missing_reason(&self, member: &Member) -> Option<String> {
-        let mut peers = self.peers();
+        let mut peers = self.peers.lock();
         let peer = peers.entry(member.id).or_default();
         let is_present = member.id == self.identity.member_id
             || peer.last_contact.is_some_and(|heard| heard.elapsed() < CONTACT_TTL);

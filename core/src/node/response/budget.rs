@@ -64,10 +64,6 @@ impl ResponseBudget {
     pub(in crate::node) fn reserve(self: &Arc<Self>) -> Reservation {
         Reservation { budget: self.clone(), id: None }
     }
-
-    fn lock(&self) -> MutexGuard<'_, BudgetState> {
-        self.state.lock()
-    }
 }
 
 impl Reservation {
@@ -77,7 +73,7 @@ impl Reservation {
         if bytes <= UNBUDGETED_BYTES && self.id.is_none() {
             return true;
         }
-        let mut state = self.budget.lock();
+        let mut state = self.budget.state.lock();
         let id = *self.id.get_or_insert_with(|| {
             state.last_id += 1;
             state.last_id
@@ -91,7 +87,7 @@ impl Reservation {
     pub(in crate::node) fn try_grow(&mut self, bytes: usize, now: Duration) -> bool {
         let is_plentiful = self.has_headroom(bytes);
         let Some(id) = self.id.filter(|_| !is_plentiful) else { return true };
-        let state = self.budget.lock();
+        let state = self.budget.state.lock();
         let entries = &state.entries;
         let is_oldest = entries.range(..id).all(|(_, older)| older.sending.is_some());
         let counted = entries.values().filter(|entry| !is_oldest || entry.sending.is_some());
@@ -108,7 +104,7 @@ impl Reservation {
         if bytes <= UNBUDGETED_BYTES {
             return true;
         }
-        let mut state = self.budget.lock();
+        let mut state = self.budget.state.lock();
         let taken: usize = state.entries.values().map(|entry| entry.bytes).sum();
         if taken > UNBUDGETED_BYTES && taken + bytes > self.budget.bytes {
             evict_stalled(state, now);
@@ -145,7 +141,7 @@ impl Reservation {
 
     fn update_entry(&self, change: impl FnOnce(&mut BudgetEntry)) {
         let Some(id) = self.id else { return };
-        self.budget.lock().entries.get_mut(&id).map(change);
+        self.budget.state.lock().entries.get_mut(&id).map(change);
     }
 }
 
@@ -166,7 +162,7 @@ fn evict_stalled(mut state: MutexGuard<'_, BudgetState>, now: Duration) {
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        let entry = self.id.and_then(|id| self.budget.lock().entries.remove(&id));
+        let entry = self.id.and_then(|id| self.budget.state.lock().entries.remove(&id));
         // Dropped outside the lock, because the entry may own the response's memory.
         drop(entry);
     }
@@ -220,7 +216,7 @@ mod tests {
         first.record_sent(9 * MIB, START);
         assert!(second.try_grow(40 * MIB, START));
         drop((first, second));
-        assert!(budget.lock().entries.is_empty());
+        assert!(budget.state.lock().entries.is_empty());
     }
 
     #[test]

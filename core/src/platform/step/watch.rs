@@ -4,7 +4,7 @@
 //! tokio's runtime. This one wakes them in the order in which they began to wait.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, MutexGuard, RwLockReadGuard};
+use std::sync::{Arc, RwLockReadGuard};
 use std::task::{Poll, Waker};
 
 use openraft_rt::watch::{RecvError, SendError, Watch, WatchReceiver, WatchSender};
@@ -42,13 +42,9 @@ impl<T> Channel<T> {
         self.value.read()
     }
 
-    fn waiters(&self) -> MutexGuard<'_, Waiters> {
-        self.waiters.lock()
-    }
-
     fn wake(&self, newer: bool) {
         let wakers = {
-            let mut waiters = self.waiters();
+            let mut waiters = self.waiters.lock();
             waiters.version += u64::from(newer);
             std::mem::take(&mut waiters.wakers)
         };
@@ -138,7 +134,7 @@ impl<T: OptionalSend + OptionalSync> WatchSender<StepWatch, T> for Sender<T> {
     }
 
     fn subscribe(&self) -> Receiver<T> {
-        let version = self.0.waiters().version;
+        let version = self.0.waiters.lock().version;
         Receiver::new(&self.0, version)
     }
 }
@@ -148,7 +144,7 @@ impl<T: OptionalSend + OptionalSync> WatchReceiver<StepWatch, T> for Receiver<T>
         let mut wait = WaiterGuard { channel: self.channel.clone(), waiter: None };
         let (channel, seen_version) = (&self.channel, &mut self.seen_version);
         std::future::poll_fn(move |context| {
-            let mut waiters = channel.waiters();
+            let mut waiters = channel.waiters.lock();
             if waiters.version != *seen_version {
                 *seen_version = waiters.version;
                 return Poll::Ready(Ok(()));
@@ -167,7 +163,7 @@ impl<T: OptionalSend + OptionalSync> WatchReceiver<StepWatch, T> for Receiver<T>
     }
 
     fn borrow_and_update(&mut self) -> RwLockReadGuard<'_, T> {
-        self.seen_version = self.channel.waiters().version;
+        self.seen_version = self.channel.waiters.lock().version;
         self.channel.read()
     }
 }
@@ -196,7 +192,7 @@ impl<T> WaiterGuard<T> {
 impl<T> Drop for WaiterGuard<T> {
     fn drop(&mut self) {
         if let Some(waiter) = self.waiter {
-            self.channel.waiters().wakers.retain(|(id, _)| *id != waiter);
+            self.channel.waiters.lock().wakers.retain(|(id, _)| *id != waiter);
         }
     }
 }

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::io::{self, ErrorKind, Read};
 use std::path::PathBuf;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, bail};
@@ -51,11 +51,7 @@ impl RetryingDestination {
     /// Fails if a request has run out of retries. In that case, an unreadable file is not
     /// necessarily corrupt.
     pub fn check(&self) -> Result<()> {
-        self.state().final_error.clone().map_or(Ok(()), |error| Err(anyhow!(error)))
-    }
-
-    fn state(&self) -> MutexGuard<'_, RetryState> {
-        self.state.lock()
+        self.state.lock().final_error.clone().map_or(Ok(()), |error| Err(anyhow!(error)))
     }
 
     fn retry<T>(&self, mut request: impl FnMut() -> Result<T>) -> Result<T> {
@@ -65,13 +61,13 @@ impl RetryingDestination {
             self.check()?;
             let error = match request() {
                 Ok(response) => {
-                    self.state().has_responded = true;
+                    self.state.lock().has_responded = true;
                     return Ok(response);
                 }
                 Err(error) => error,
             };
             let now = self.context.now();
-            let mut state = self.state();
+            let mut state = self.state.lock();
             if !is_retryable(&error, state.has_responded) {
                 return Err(error);
             }

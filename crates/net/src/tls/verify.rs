@@ -6,7 +6,7 @@
 
 use std::io;
 use std::net::IpAddr;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 
 use coracle_api::sync::Mutex;
 use futures_util::stream::FuturesUnordered;
@@ -103,17 +103,15 @@ impl CrlFile {
 
     fn read(&self) {
         let parsed = match read_file(&self.path) {
-            Ok(content) if self.parsed().as_ref().is_ok_and(|(had, _)| *had == content) => return,
+            Ok(content) if self.parsed.lock().as_ref().is_ok_and(|(had, _)| *had == content) => {
+                return;
+            }
             Ok(content) => parse_crl(&content)
                 .map(|list| (content, list))
                 .map_err(|error| format!("{}: {error}", self.path)),
             Err(error) => Err(error),
         };
-        *self.parsed() = parsed;
-    }
-
-    fn parsed(&self) -> MutexGuard<'_, Result<ParsedCrl, String>> {
-        self.parsed.lock()
+        *self.parsed.lock() = parsed;
     }
 
     /// Fails if one of `certificates` is revoked or the list could not be read: without the list, a
@@ -122,7 +120,7 @@ impl CrlFile {
         &self,
         certificates: impl Iterator<Item = &'a Certificate<'a>>,
     ) -> Result<(), Error> {
-        let parsed = self.parsed();
+        let parsed = self.parsed.lock();
         let (_, list) = parsed.as_ref().or_else(reject)?;
         for certificate in certificates {
             if let Some(serial) = list.find(certificate) {

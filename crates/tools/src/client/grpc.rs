@@ -9,7 +9,7 @@
 //! A call with a stale token is retried with a new one. A stream always starts with a new token,
 //! because some streams report a stale one too late for a retry.
 
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -129,12 +129,8 @@ impl GrpcClient {
     fn set_token(&self, token: &str) -> Result<(), RpcError> {
         let broken =
             |_| rpc_error(Code::InvalidArgument, "the token is not a valid string".to_owned());
-        *self.token() = Some(token.parse().map_err(broken)?);
+        *self.token.lock() = Some(token.parse().map_err(broken)?);
         Ok(())
-    }
-
-    fn token(&self) -> MutexGuard<'_, Option<Token>> {
-        self.token.lock()
     }
 
     /// Makes a unary call, and retries it with a new token if the current one is stale. That is
@@ -143,7 +139,7 @@ impl GrpcClient {
         self.limits.check_send_size(&message)?;
         let mut attempts = 1;
         loop {
-            let token = self.token().clone();
+            let token = self.token.lock().clone();
             match self.call_with_failover(Some(effect), token, rpc, message.clone()).await {
                 Err(status) if attempts < MAX_AUTH_ATTEMPTS && self.is_retryable(&status) => {
                     attempts += 1;
@@ -414,7 +410,7 @@ impl GrpcClient {
         let client = self.clone();
         let opened = async move {
             client.log_in().await?;
-            let mut request = with_token(requests, client.token().as_ref());
+            let mut request = with_token(requests, client.token.lock().as_ref());
             if leader == LeaderRequirement::Required {
                 require_leader(&mut request);
             }

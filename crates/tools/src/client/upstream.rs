@@ -1,7 +1,6 @@
 //! The members behind a proxy. The proxy forwards encoded messages to one of them, and fails over
 //! to another when that one does not respond or has no leader.
 
-use std::sync::MutexGuard;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -58,12 +57,8 @@ impl Upstream {
 
     /// Sets the endpoints that are available for failover.
     pub fn set_endpoints(&self, endpoints: &[String]) -> Result<(), RpcError> {
-        *self.targets() = build_targets(&self.connection, endpoints)?;
+        *self.targets.lock() = build_targets(&self.connection, endpoints)?;
         Ok(())
-    }
-
-    fn targets(&self) -> MutexGuard<'_, Vec<Target>> {
-        self.targets.lock()
     }
 
     /// The settings for the endpoint in use.
@@ -83,7 +78,7 @@ impl Upstream {
                 _ = timeout(PROBE_INTERVAL, self.probe_now.notified()).await;
                 continue;
             };
-            let all = self.targets().clone();
+            let all = self.targets.lock().clone();
             let first = |needs_leader| {
                 select_ok(
                     all.iter().map(|target| Box::pin(self.probe(target.clone(), needs_leader))),

@@ -5,7 +5,7 @@
 //! a mistyped `member update`, or behind a firewall that blocks one direction.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, MutexGuard, OnceLock};
+use std::sync::{Arc, OnceLock};
 
 use coracle_core::api::coraclepb::{PeerRequest, PeerResponse};
 use coracle_core::sync::Mutex;
@@ -52,7 +52,7 @@ impl ReverseChannels {
     /// Registers a connection that member `id` has opened; returns the requests to send on it.
     pub(super) fn register(&self, id: u64) -> mpsc::Receiver<OutgoingRequest> {
         let (queue, requests) = mpsc::channel(MAX_IN_FLIGHT);
-        let mut accepted = self.inbound_queues();
+        let mut accepted = self.0.inbound_queues.lock();
         accepted.retain(|_, queue| !queue.is_closed());
         accepted.insert(id, queue);
         requests
@@ -61,13 +61,9 @@ impl ReverseChannels {
     /// Sends `request` on the connection that member `id` has opened. Returns the request if there
     /// is no such connection, or if its queue is full.
     pub(super) fn send(&self, id: u64, request: OutgoingRequest) -> Option<OutgoingRequest> {
-        match self.inbound_queues().get(&id) {
+        match self.0.inbound_queues.lock().get(&id) {
             Some(queue) => queue.try_send(request).err().map(|rejected| rejected.into_inner()),
             None => Some(request),
         }
-    }
-
-    fn inbound_queues(&self) -> MutexGuard<'_, BTreeMap<u64, mpsc::Sender<OutgoingRequest>>> {
-        self.0.inbound_queues.lock()
     }
 }

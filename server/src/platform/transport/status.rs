@@ -5,7 +5,6 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
-use std::sync::MutexGuard;
 use std::time::{Duration, Instant};
 
 use coracle_core::sync::Mutex;
@@ -39,7 +38,7 @@ struct StatusState {
 
 impl PeerStatus {
     pub(super) fn record_established(&self, ends: ConnectionEnds, release: &str) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         state.logged_errors.clear();
         let peer = format!("{:x}", ends.peer);
         if !std::mem::replace(&mut state.active, true) {
@@ -66,7 +65,7 @@ impl PeerStatus {
 
     /// Records that the peer cannot be dialled. Each reason is logged once.
     pub(super) fn record_unreachable(&self, peer: u64, error: &dyn Display) {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         let was_active = std::mem::replace(&mut state.active, false);
         state.disconnects += u64::from(was_active);
         let error = error.to_string();
@@ -86,7 +85,7 @@ impl PeerStatus {
 
     /// Returns true at most once per [`REJECTION_LOG_INTERVAL`].
     pub(super) fn should_log_rejection(&self) -> bool {
-        let mut state = self.lock();
+        let mut state = self.0.lock();
         let is_due =
             state.rejection_logged_at.is_none_or(|at| at.elapsed() >= REJECTION_LOG_INTERVAL);
         if is_due {
@@ -97,11 +96,7 @@ impl PeerStatus {
 
     /// Whether the peer is active, and how many times it became inactive.
     pub(super) fn active_and_disconnects(&self) -> (bool, u64) {
-        let state = self.lock();
+        let state = self.0.lock();
         (state.active, state.disconnects)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, StatusState> {
-        self.0.lock()
     }
 }

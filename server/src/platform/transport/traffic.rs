@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, MutexGuard};
 
 use coracle_core::sync::Mutex;
 use coracle_gateway::metrics::PeerCounts;
@@ -36,32 +36,28 @@ impl TrafficCounters {
     /// The counters of member `id`. Counters are never freed, so `id` must come from the member
     /// table. Non-members share the counters of ID 0.
     pub(super) fn peer(&self, id: u64) -> Arc<PeerTraffic> {
-        self.lock().entry(id).or_default().clone()
+        self.0.lock().entry(id).or_default().clone()
     }
 
     /// The current counts of member `id`.
     pub(crate) fn counts(&self, id: u64) -> PeerCounts {
-        let peers = self.lock();
+        let peers = self.0.lock();
         peers.get(&id).map(|peer| peer.counts()).unwrap_or_default()
     }
 
     /// Whether a connection with member `id` is open, in either direction.
     pub(crate) fn is_connected(&self, id: u64) -> bool {
-        self.lock().get(&id).is_some_and(|peer| peer.open_connections.is_connected())
+        self.0.lock().get(&id).is_some_and(|peer| peer.open_connections.is_connected())
     }
 
     /// Closes the connections with member `id`, in both directions.
     pub(super) fn disconnect(&self, id: u64) {
-        self.lock().get(&id).inspect(|peer| peer.disconnect_signal.notify_waiters());
+        self.0.lock().get(&id).inspect(|peer| peer.disconnect_signal.notify_waiters());
     }
 
     #[cfg(test)]
     pub(super) fn member_ids(&self) -> Vec<u64> {
-        self.lock().keys().copied().collect()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<u64, Arc<PeerTraffic>>> {
-        self.0.lock()
+        self.0.lock().keys().copied().collect()
     }
 }
 
