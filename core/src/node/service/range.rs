@@ -28,6 +28,7 @@ use crate::platform::yield_now;
 use crate::trace::Event;
 
 /// The state shared by all ranges of one request.
+#[derive(Default)]
 struct ReadState {
     /// Whether the host can stream the response as a [`LongResponse`].
     is_chunked: bool,
@@ -47,14 +48,7 @@ struct ReadState {
 
 impl ReadState {
     fn new(is_chunked: bool) -> ReadState {
-        ReadState {
-            is_chunked,
-            bytes: 0,
-            reservation: None,
-            waited: Duration::ZERO,
-            is_buffered: false,
-            length: 0,
-        }
+        ReadState { is_chunked, ..ReadState::default() }
     }
 }
 

@@ -33,6 +33,7 @@ pub struct Executor {
     ready: Arc<Mutex<VecDeque<TaskId>>>,
 }
 
+#[derive(Default)]
 struct ExecutorState {
     now: Duration,
     tasks: BTreeMap<TaskId, Task>,
@@ -73,16 +74,7 @@ impl Wake for TaskWaker {
 impl Executor {
     /// An executor at time zero; all randomness comes from `seed`.
     pub fn new(seed: u64) -> Executor {
-        let state = ExecutorState {
-            now: Duration::ZERO,
-            tasks: BTreeMap::new(),
-            next_task_id: 0,
-            timers: BTreeMap::new(),
-            next_timer_id: 0,
-            seed,
-            rngs: BTreeMap::new(),
-            running_tag: 0,
-        };
+        let state = ExecutorState { seed, ..ExecutorState::default() };
         Executor { state: Arc::new(Mutex::new(state)), ready: Arc::default() }
     }
 

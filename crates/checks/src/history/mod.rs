@@ -69,6 +69,7 @@ pub(crate) struct CallResponse {
     pub(crate) is_lost: bool,
 }
 
+#[derive(Default)]
 pub(crate) struct Lease {
     /// The run that last granted or renewed the lease.
     pub(crate) run: RunId,
@@ -334,14 +335,7 @@ impl History {
             "LeaseGrant" => {
                 let pb::LeaseGrantResponse { id, ttl, .. } = decode(message).unwrap_or_default();
                 let run = call.run;
-                let lease = Lease {
-                    run,
-                    ttl,
-                    renewed_at: None,
-                    max_renewal_interval: None,
-                    revoked_at: None,
-                    is_expiry_forced: false,
-                };
+                let lease = Lease { run, ttl, ..Lease::default() };
                 self.leases.insert(id, lease);
             }
             "RangeStream" => {

@@ -16,6 +16,7 @@ const RATE_MIN: f64 = 0.001;
 const RATE_MAX: f64 = 4.0;
 
 /// Paces virtual time against real time and the pending requests.
+#[derive(Default)]
 pub(super) struct Pacer {
     pub(super) speed: Speed,
     is_tab_hidden: bool,
@@ -40,20 +41,7 @@ pub(super) struct Pacer {
 
 impl Pacer {
     pub(super) fn new(speed: Speed) -> Pacer {
-        Pacer {
-            speed,
-            is_tab_hidden: false,
-            last_tick_ms: None,
-            real_time_limit: 0,
-            head_start: 0,
-            run: None,
-            is_paced: false,
-            advancing_commands: BTreeSet::new(),
-            step: None,
-            slowdown: Slowdown::default(),
-            lesson: LessonMode::Off,
-            settle_until: 0,
-        }
+        Pacer { speed, ..Pacer::default() }
     }
 
     pub(super) fn set_speed(&mut self, speed: Speed, now: Nanos) {

@@ -60,6 +60,7 @@ pub(super) enum DeferredEffect {
 }
 
 /// A span of virtual time, shorter than the minimum message delay, in which nodes run in parallel.
+#[derive(Default)]
 pub(super) struct Round {
     from: Nanos,
     until: Nanos,
@@ -251,17 +252,7 @@ impl Conductor {
     }
 
     fn begin_round(&mut self, until: Nanos) -> Vec<Task> {
-        let mut round = Round {
-            from: self.now,
-            until,
-            pending_steps: 0,
-            outputs: BTreeMap::new(),
-            failed_nodes: Vec::new(),
-            records: Vec::new(),
-            packets: Vec::new(),
-            finished_tasks: Vec::new(),
-            has_delivered_packet: false,
-        };
+        let mut round = Round { from: self.now, until, ..Round::default() };
         let mut inbox = Vec::new();
         self.deliver(&mut round, &mut inbox);
         self.run_clients(&mut round, inbox);

@@ -19,6 +19,7 @@ const TICK_INTERVAL: Nanos = 100 * MILLISECOND;
 /// The member is defragmented once in this many ticks.
 const DEFRAG_TICKS: u64 = 20;
 
+#[derive(Default)]
 pub(super) struct SlowReaders {
     has_quota: bool,
     watch: Option<u64>,
@@ -34,11 +35,8 @@ impl SlowReaders {
     pub(super) fn new(plan: &Plan) -> SlowReaders {
         SlowReaders {
             has_quota: plan.settings.tuning.quota_bytes > 0,
-            watch: None,
-            is_opening_watch: false,
-            defrags: BTreeSet::new(),
-            ticks: 0,
             next_tick_at: FIRST_FAULT_MS * MILLISECOND,
+            ..SlowReaders::default()
         }
     }
 }

@@ -24,6 +24,7 @@ const BACKLOG_SLACK_ENTRIES: u64 = 150;
 /// the log anyway.
 const SHORT_TIMEOUT: &str = "--command-timeout=30ms";
 
+#[derive(Default)]
 pub(super) struct Writers {
     /// The periods in which backends are slow, latest first.
     slow_periods: Vec<Range<Nanos>>,
@@ -45,10 +46,7 @@ impl Writers {
         Writers {
             slow_periods,
             has_cheap_writes: plan.backlog == Some(Backlog::QueuedWrites),
-            has_expensive_entries: false,
-            cheap_writes: 0,
-            next_write_at: 0,
-            calls: BTreeSet::new(),
+            ..Writers::default()
         }
     }
 
