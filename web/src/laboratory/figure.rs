@@ -6,7 +6,6 @@ use std::rc::Rc;
 use coracle_lab::protocol::Speed;
 use coracle_lessons::Lesson;
 use coracle_lessons::lesson::DEFAULT_QUESTION_OUTPUTS;
-use coracle_lessons::play::ScriptPlayer;
 use yew::prelude::*;
 
 use super::scenarios::play_from;
@@ -57,17 +56,8 @@ pub(crate) async fn open(control: Controller, fragment: String) {
         None => {
             // Placeholders suffice: a figure never revisits a stop, so only their count matters.
             let stop_states = vec![Rc::default(); stop];
-            let (name, player, phase) =
-                (name.to_owned(), ScriptPlayer::default(), GuidePhase::Playing);
-            let guide = ScenarioGuide {
-                name,
-                story,
-                stop_states,
-                player,
-                phase,
-                is_collapsed: false,
-                is_figure: true,
-            };
+            let guide = ScenarioGuide::new(name.to_owned(), story);
+            let guide = ScenarioGuide { stop_states, is_figure: true, ..guide };
             play_from(&control, guide, true);
         }
     }

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use coracle_lab::protocol::Speed;
 use coracle_lessons::Lesson;
 use coracle_lessons::lesson::Entry;
-use coracle_lessons::play::{Laboratory, ScriptPlayer, story};
+use coracle_lessons::play::{Laboratory, story};
 use yew::platform::spawn_local;
 
 use crate::control::{Controller, Pace, ScriptCluster, ScriptKind};
@@ -37,21 +37,7 @@ pub(crate) async fn open(control: Controller, name: String) {
     };
     match loading.await {
         _ if url::fragment().strip_prefix(SCENARIO_PREFIX) != Some(&name) => {}
-        Ok(story) => {
-            let (story, stop_states, player) =
-                (Rc::new(story), Vec::new(), ScriptPlayer::default());
-            let phase = GuidePhase::Playing;
-            let guide = ScenarioGuide {
-                name,
-                story,
-                stop_states,
-                player,
-                phase,
-                is_collapsed: false,
-                is_figure: false,
-            };
-            play(&control, guide);
-        }
+        Ok(story) => play(&control, ScenarioGuide::new(name, Rc::new(story))),
         Err(reason) => control.show_notice(&reason),
     }
 }

@@ -61,6 +61,19 @@ pub(crate) enum GuideMsg {
 }
 
 impl ScenarioGuide {
+    /// A guide that plays `story` to its first stop.
+    pub(crate) fn new(name: String, story: Rc<Lesson>) -> ScenarioGuide {
+        ScenarioGuide {
+            name,
+            story,
+            stop_states: Vec::new(),
+            player: ScriptPlayer::default(),
+            phase: GuidePhase::Playing,
+            is_collapsed: false,
+            is_figure: false,
+        }
+    }
+
     /// The index of the stop that was reached last, or of the one that is being played.
     pub(crate) fn current_stop(&self) -> usize {
         self.stop_states.len() - usize::from(self.phase == GuidePhase::Stopped)
