@@ -21,6 +21,8 @@ use coracle_tests::side_by_side::run_on_both_concurrently;
 use prost::Message;
 use tonic::Code;
 
+use crate::block_on;
+
 /// A call, and the error that it must cause.
 struct ErrorCase {
     path: &'static str,
@@ -245,13 +247,6 @@ async fn check_membership_cases(
         check_cases(kind, &client, vec![case]).await?;
     }
     Ok(())
-}
-
-fn block_on(test: impl Future<Output = Result<()>>) {
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-    if let Err(error) = runtime.expect("a runtime").block_on(test) {
-        panic!("{error:#}");
-    }
 }
 
 #[test]

@@ -59,3 +59,11 @@ mod traces;
 mod transcripts;
 mod unsupported_peers;
 mod wire;
+
+/// Runs the asynchronous part of a test, and panics if it fails.
+fn block_on(test: impl Future<Output = anyhow::Result<()>>) {
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
+    if let Err(error) = runtime.expect("a runtime").block_on(test) {
+        panic!("{error:#}");
+    }
+}

@@ -206,15 +206,20 @@ fn w_04_connections_do_not_exhaust_file_descriptors() -> Result<()> {
     let mut member = start_with_fd_limit(200, dir.path(), &[])?;
     member.wait_healthy()?;
     let address = member.client_address();
-    let mut first = TcpStream::connect(&address)?;
+    let first = TcpStream::connect(&address)?;
     let others = (0..250).map(|_| TcpStream::connect(&address));
     let _others = others.collect::<Result<Vec<_>, _>>()?;
-    first.set_read_timeout(Some(DEADLINE))?;
-    first.write_all(
+    defragment_over(first)
+}
+
+/// Fails unless the member can defragment, which needs a file descriptor for the new file.
+fn defragment_over(mut connection: TcpStream) -> Result<()> {
+    connection.set_read_timeout(Some(DEADLINE))?;
+    connection.write_all(
         b"POST /v3/maintenance/defragment HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\n\r\n{}",
     )?;
     let mut response = [0; 12];
-    first.read_exact(&mut response)?;
+    connection.read_exact(&mut response)?;
     ensure!(&response == b"HTTP/1.1 200", "{}", String::from_utf8_lossy(&response));
     Ok(())
 }
@@ -231,7 +236,7 @@ fn idle_connections_leave_file_descriptors_for_files_and_peers() -> Result<()> {
     ];
     let _member = start_with_fd_limit(200, dir.path(), &flags)?;
     eventually("the member", || Ok(http_get(&client, "/version").is_ok()))?;
-    let mut first = TcpStream::connect(&client)?;
+    let first = TcpStream::connect(&client)?;
     // Connections are accepted in order, so after this request `first` holds a connection slot.
     http_get(&client, "/version")?;
     let mut idle = Vec::new();
@@ -244,14 +249,7 @@ fn idle_connections_leave_file_descriptors_for_files_and_peers() -> Result<()> {
     for _ in 0..100 {
         idle.push(TcpStream::connect(&peer)?);
     }
-    first.set_read_timeout(Some(DEADLINE))?;
-    first.write_all(
-        b"POST /v3/maintenance/defragment HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\n\r\n{}",
-    )?;
-    let mut response = [0; 12];
-    first.read_exact(&mut response)?;
-    ensure!(&response == b"HTTP/1.1 200", "{}", String::from_utf8_lossy(&response));
-    Ok(())
+    defragment_over(first)
 }
 
 #[test]

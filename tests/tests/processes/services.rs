@@ -23,12 +23,7 @@ use tokio::time::sleep;
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
 
-fn block_on(test: impl Future<Output = Result<()>>) {
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-    if let Err(error) = runtime.expect("a runtime").block_on(test) {
-        panic!("{error:#}");
-    }
-}
+use crate::block_on;
 
 fn code_and_message(response: Result<Bytes, Status>) -> (Code, String) {
     match response {

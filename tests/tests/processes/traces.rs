@@ -29,6 +29,8 @@ use tokio_stream::wrappers::TcpListenerStream;
 use tonic::transport::Server;
 use tonic::{Request, Response, Status};
 
+use crate::block_on;
+
 const TRACE_ID: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
 const PARENT_ID: &str = "00f067aa0ba902b7";
 
@@ -75,13 +77,6 @@ impl Collector {
     fn spans_named(&self, name: &str) -> Vec<ExportedSpan> {
         let kept = self.0.lock();
         kept.iter().filter(|(_, span)| span.name == name).cloned().collect()
-    }
-}
-
-fn block_on(test: impl Future<Output = Result<()>>) {
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
-    if let Err(error) = runtime.expect("a runtime").block_on(test) {
-        panic!("{error:#}");
     }
 }
 

@@ -15,17 +15,13 @@ use coracle_tests::wait::eventually;
 use rustix::process::{Pid, Signal, geteuid, kill_process};
 use serde_json::{Value, json};
 
+use crate::snapshots::run;
+
 /// The TTL of Patroni's leader key, in seconds; the smallest value that Patroni allows.
 const LEADER_KEY_TTL_SECS: u64 = 20;
 
 fn applications_dir() -> Result<PathBuf> {
     programs::from_environment("CORACLE_APPLICATIONS", "a folder with postgres and kube-apiserver")
-}
-
-fn run(command: &mut Command) -> Result<String> {
-    let output = command.output()?;
-    ensure!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
-    Ok(String::from_utf8(output.stdout)?)
 }
 
 fn spawn(command: &mut Command, log: &Path) -> Result<ChildGuard> {
