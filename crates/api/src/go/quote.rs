@@ -2,6 +2,8 @@
 
 use std::fmt::Write;
 
+use unicode_general_category::get_general_category;
+
 /// `value` in double quotes, as Go's `%q` prints it. Bytes that are not UTF-8 become `\xff`.
 pub fn quote(value: &[u8]) -> String {
     let mut quoted = String::with_capacity(value.len() + 2);
@@ -47,11 +49,9 @@ fn push_escaped(quoted: &mut String, character: char) {
     quoted.push_str(escape);
 }
 
-/// Whether Go would print the character unescaped. Rust's table of printable characters agrees with
-/// Go's, but Rust escapes a combining mark at the start of a string, so a letter is prepended.
+/// Go's `unicode.IsPrint`: letters, marks, numbers, punctuation, symbols and the ASCII space.
 fn is_printable(character: char) -> bool {
-    let text: String = ['a', character].iter().collect();
-    character == '\'' || text.escape_debug().nth(1) == Some(character)
+    character == ' ' || !get_general_category(character).abbreviation().starts_with(['C', 'Z'])
 }
 
 /// Reads one quoted string at the start of `input` after optional spaces: `"..."` with Go's escapes
