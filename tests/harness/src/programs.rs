@@ -16,10 +16,10 @@
 //! Tests that need a program other than Coracle are marked as ignored, with a reason. If such a
 //! test is run without the program, it fails with an error that names the program.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::{env, fs};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 
 /// The path in the variable `name`, which must exist.
 ///
@@ -60,13 +60,17 @@ pub fn coracle() -> Result<PathBuf> {
     if env::var_os("CORACLE_BIN").is_some() {
         return from_environment("CORACLE_BIN", "the coracle binary");
     }
-    // target/<profile>/deps/<test> → target/<profile>/coracle
+    let built = profile_dir()?.join("coracle");
+    ensure!(built.exists(), "no coracle binary: run `cargo build`, or set CORACLE_BIN");
+    Ok(built)
+}
+
+/// The running test's `target/PROFILE`. It is found at run time, because a checkout can be copied
+/// after the test was compiled.
+fn profile_dir() -> Result<PathBuf> {
+    // The test is `build/PACKAGE/HASH/out/NAME` in that directory.
     let test = env::current_exe().context("the path of the running test")?;
-    let built = test.parent().and_then(Path::parent).map(|dir| dir.join("coracle"));
-    match built {
-        Some(path) if path.exists() => Ok(path),
-        _ => bail!("no coracle binary: run `cargo build -p coracle-server`, or set CORACLE_BIN"),
-    }
+    Ok(test.ancestors().nth(5).context("the running test is not in a target directory")?.into())
 }
 
 /// The binary of the last released Coracle version, for mixed-version clusters with the current
@@ -83,14 +87,9 @@ pub fn etcdctl(release: EtcdctlRelease) -> Result<PathBuf> {
     }
 }
 
-/// A scratch directory for test output, in the target directory of the running test. The path is
-/// found at run time, because a checkout can be copied after the test was compiled.
+/// A scratch directory for test output, in the target directory of the running test.
 pub fn scratch_dir() -> Result<PathBuf> {
-    let test = env::current_exe().context("the path of the running test")?;
-    // target/<profile>/deps/<test> → target/tmp
-    let target =
-        test.ancestors().nth(3).context("the running test is not in a target directory")?;
-    let dir = target.join("tmp");
+    let dir = profile_dir()?.with_file_name("tmp");
     fs::create_dir_all(&dir)?;
     Ok(dir)
 }

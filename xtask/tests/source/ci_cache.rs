@@ -91,11 +91,9 @@ fn set_modified(path: &Path, time: SystemTime) {
 }
 
 fn libraries(cache: &Path) -> Vec<PathBuf> {
-    let files = fs::read_dir(cache.join("build/debug/deps")).expect("a build").flatten();
-    files
-        .map(|it| it.path())
-        .filter(|path| path.extension().is_some_and(|it| it == "rmeta"))
-        .collect()
+    let mut find = Command::new("find");
+    let found = RunResult::execute(find.arg(cache).args(["-name", "*.rmeta"]));
+    found.output.lines().map(PathBuf::from).collect()
 }
 
 #[test]
