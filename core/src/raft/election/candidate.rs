@@ -41,9 +41,7 @@ impl<R: AsyncRuntime> Consensus<R> {
         );
         loop {
             if next != NextCampaign::Immediately || !platform.allows_campaign() {
-                let wait = next.random_timeout(platform.election_random(), &context.timeouts);
-                let millis = wait.as_millis() as u64;
-                context.host.trace.emit(|| Event::ElectionTimeout { millis });
+                let wait = self.draw_timeout(next, platform);
                 match self.wait_for_election_timeout(wait, next, platform).await {
                     TimerOutcome::Expired => {}
                     TimerOutcome::LeaderHeard => {
@@ -66,6 +64,14 @@ impl<R: AsyncRuntime> Consensus<R> {
                 next = NextCampaign::AfterSilence;
             }
         }
+    }
+
+    /// Draws a random election timeout, and reports it to the trace.
+    fn draw_timeout(&self, next: NextCampaign, platform: &dyn Platform) -> Duration {
+        let wait = next.random_timeout(platform.election_random(), &self.context.timeouts);
+        let millis = wait.as_millis() as u64;
+        self.context.host.trace.emit(|| Event::ElectionTimeout { millis });
+        wait
     }
 
     /// Starts an election immediately, unless the current leader may hold a leader lease that
@@ -133,8 +139,7 @@ impl<R: AsyncRuntime> Consensus<R> {
             if term != drawn_for_term {
                 drawn_for_term = term;
                 let next = NextCampaign::after_leader_contact(context.options.pre_vote);
-                leader_wait = term
-                    .map(|_| next.random_timeout(platform.election_random(), &context.timeouts));
+                leader_wait = term.map(|_| self.draw_timeout(next, platform));
             }
             let wait = leader_wait.unwrap_or(wait);
             let deadline = timer.deadline(wait).max(self.deadline_after_vote(wait));

@@ -15,6 +15,8 @@ const GRACE_DIVISOR: u64 = 10;
 pub(crate) struct ElectionTimer {
     /// When the node last heard from its leader or granted a vote.
     restarted_at: Option<Nanos>,
+    /// Whether a message has restarted the timer since the node's last campaign.
+    is_reset: bool,
     timeout: Duration,
     role: Role,
     term: u64,
@@ -26,7 +28,10 @@ impl ElectionTimer {
         match *event {
             Event::ElectionTimeout { millis } => {
                 self.timeout = Duration::from_millis(millis);
-                self.restart(now);
+                // The node draws a new timeout some time after the message that reset its timer.
+                if !self.is_reset {
+                    self.start(now);
+                }
             }
             Event::Role { role, term, .. } => {
                 let has_led =
@@ -37,23 +42,31 @@ impl ElectionTimer {
                     self.restarted_at = Some(now);
                 }
                 // No timer runs while a candidate waits for votes. Term 1 is exempt, because
-                // members start in the candidate role without campaigning.
+                // members that bootstrap a cluster start as its candidates without campaigning.
                 if role == Role::Candidate && term > 1 {
                     self.restarted_at = None;
                 }
+                self.is_reset &= role == Role::Follower;
                 (self.role, self.term) = (role, term);
             }
             _ => {}
         }
     }
 
+    /// Records a message that restarts the timer.
     pub(super) fn restart(&mut self, now: Nanos) {
+        self.is_reset = true;
+        self.start(now);
+    }
+
+    fn start(&mut self, now: Nanos) {
         self.restarted_at = Some(now);
         self.stall.take_if(|stall| *stall == ElectionStall::PreVote);
     }
 
     /// Records that the node has requested pre-votes in order to campaign.
     pub(super) fn on_pre_votes_requested(&mut self) {
+        self.is_reset = false;
         if self.role != Role::Leader {
             self.stall.get_or_insert(ElectionStall::PreVote);
         }
