@@ -80,7 +80,8 @@ fn the_terminal_fails_over_from_a_paused_or_isolated_node() {
         lab.run(20_000);
         assert_eq!(lab.exec("put a 1", Some(2)).stdout, "OK\n");
         lab.run(500);
-        assert_eq!(lab.output(watch).stdout, "PUT\na\n1\n", "{fault:?}");
+        let output = lab.output(watch);
+        assert_eq!(output.stdout, "PUT\na\n1\n", "{fault:?}: {}", output.stderr);
         assert_eq!(lab.exec("get session", Some(2)).stdout, "session\n1\n", "{fault:?}");
     }
 }

@@ -183,9 +183,7 @@ async fn serve(
             responder.send(&node.range(caller, request).await.map_err(to_status)?);
         }
         Method::Snapshot => snapshot(node, caller, data, responder).await?,
-        Method::Health if node.progress().leader.is_none() => {
-            return Err(to_status(Error::NoLeader));
-        }
+        Method::Health if !node.has_leader() => return Err(to_status(Error::NoLeader)),
         Method::Health => responder.send(&()),
         Method::Metrics => {
             let sync_time = responder.shared.lock().sync_time;
