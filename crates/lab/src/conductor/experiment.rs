@@ -258,6 +258,14 @@ pub(super) struct ClusterMetadata {
 }
 
 impl ClusterMetadata {
+    pub(super) fn of_new_cluster(settings: &Settings) -> ClusterMetadata {
+        let initial = Vec::from_iter(1..=settings.nodes.clamp(1, MAX_NODES));
+        let node =
+            |&number| NodeMetadata { number, existing: false, disk_lost: false, promote: false };
+        let nodes = initial.iter().map(node).collect();
+        ClusterMetadata { settings: settings.clone(), boots: 0, nodes, initial }
+    }
+
     fn is_valid(&self) -> bool {
         let mut numbers = self.nodes.iter().map(|node| &node.number).chain(&self.initial);
         self.boots <= u32::MAX.into()

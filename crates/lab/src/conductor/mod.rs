@@ -231,17 +231,7 @@ impl Conductor {
 
     fn with_speed(boot: BootConfig, speed: Speed) -> Conductor {
         let memory = boot.memory.as_deref().and_then(|text| serde_json::from_str(text).ok());
-        let memory: ClusterMetadata = memory.unwrap_or_else(|| {
-            let initial: Vec<NodeNumber> = (1..=boot.settings.nodes.clamp(1, MAX_NODES)).collect();
-            let node = |number: &NodeNumber| NodeMetadata {
-                number: *number,
-                existing: false,
-                disk_lost: false,
-                promote: false,
-            };
-            let nodes = initial.iter().map(node).collect();
-            ClusterMetadata { settings: boot.settings.clone(), boots: 0, nodes, initial }
-        });
+        let memory = memory.unwrap_or_else(|| ClusterMetadata::of_new_cluster(&boot.settings));
         let seed = derive_seed(boot.settings.seed, memory.boots);
         let mut conductor = Conductor {
             now: 0,

@@ -205,7 +205,7 @@ impl Conductor {
     }
 
     pub(super) fn time_limit(&self) -> Nanos {
-        let replay = self.replay.as_ref().map(|replay| replay.player.due());
+        let replay = self.replay.as_ref().map(|replay| replay.player.due().max(self.now));
         let paced =
             || self.pacer.limit(self.now).min(self.lesson_pause_time().unwrap_or(Nanos::MAX));
         replay.unwrap_or_else(paced)

@@ -6,7 +6,7 @@
 //!
 //! | run | attempts |
 //! |---|---|
-//! | with milestones | an exact one; then one that waits for them and steers elections ([`player`]) |
+//! | with milestones | an exact one; then one that waits and steers elections ([`player`]) |
 //! | saved before 0.8.0 | the winners that its seed had ([`old_seeds`]); then others ([`search`]) |
 //!
 //! Requests that change the run wait until the replay has ended. The terminal shows the replayed

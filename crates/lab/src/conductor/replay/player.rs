@@ -221,7 +221,7 @@ impl Player {
         }
     }
 
-    /// Schedules the next poll. If another node leads, nobody would campaign, so it must transfer
+    /// Schedules the next poll. If another node leads, no follower campaigns, so it must transfer
     /// its leadership to the recorded winner.
     fn keep_waiting(&mut self, milestone: Milestone, conductor: &Conductor) -> Option<Steering> {
         let now = conductor.now;
