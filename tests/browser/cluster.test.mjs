@@ -257,7 +257,7 @@ test("an experiment that ran natively takes the same course in wasm", async (t) 
 test("a nonsensical argument is told what is right", async (t) => {
   const { coracle } = await cluster(t);
   const unknown = coracle.act({ explode: 2 });
-  await assert.rejects(unknown, /no action explode: act takes .* crash, restart/);
+  await assert.rejects(unknown, /no action explode: act takes .* crash, kill, restart/);
   const wrong = coracle.act({ cut: 3 });
   await assert.rejects(wrong, /cut does not take 3; for example: {cut: \[1, 3\]}/);
   await assert.rejects(coracle.act(7), /act takes an object/);

@@ -127,7 +127,7 @@ test("a figure that breaks a rule on purpose reports no bug", async (t) => {
   await page.goto(address("persistent-state"));
   await play(page, 3);
   const banner = page.frameLocator("iframe").getByTestId("violations");
-  const expected = /^A guarantee was violated:\s*nodes . and . both led in term 3$/;
+  const expected = /^A guarantee was violated:\s*nodes . and . both led in term 2$/;
   assert.match(await banner.innerText(), expected);
   await page.getByRole("button", { name: "Try it yourself" }).click();
   await page.frameLocator("iframe").locator("#terminal-input").waitFor();

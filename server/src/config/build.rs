@@ -75,9 +75,7 @@ pub(super) fn build(mut values: FlagValues) -> Result<Config, String> {
     values.warn(lints::warnings(&values));
     let root_password = join::root_password(&values)?;
     let password_warning = root_password.as_deref().and_then(lints::suspicious_password);
-    values.warn(
-        password_warning.map(|password_warning| format!("--root-password-file {password_warning}")),
-    );
+    values.warn(password_warning.map(|warning| format!("--root-password-file {warning}")));
     let directories = directories(&mut values, &node.name);
     let max_streams =
         values.number_or_default("max-concurrent-streams").min(MAX_CONCURRENT_STREAMS);

@@ -5,7 +5,7 @@ mod model;
 use std::env;
 use std::process::Command;
 
-use coracle_lab::protocol::{Action, LabResponse, MILLISECOND, NetworkChange, Request};
+use coracle_lab::protocol::{Action, LabResponse, MILLISECOND, NetworkChange, Request, Settings};
 use coracle_sim::fault::{Fault, FaultKind, UNTIL_HEALED, Victim};
 use coracle_sim::laboratory::{Laboratory, settings};
 use coracle_sim::{Plan, Run};
@@ -61,7 +61,8 @@ fn a_majority_serves_while_a_leader_fault_persists() {
             backlog: None,
             situation: None,
             seed: 1,
-            settings: settings(3, 1),
+            // With this seed, the majority that is healed consists of the other nodes.
+            settings: Settings { leader: Some(1), ..settings(3, 1) },
             duration_ms: 3_000,
             checks_liveness: true,
             faults: vec![fault],
@@ -71,8 +72,8 @@ fn a_majority_serves_while_a_leader_fault_persists() {
         };
         let mut run = Run::new(&plan);
         assert_eq!(run.run_to_completion().violations, [], "{kind:?}");
-        let terms = run.cluster.state().nodes.into_iter().map(|node| node.term);
-        assert!(terms.min() > Some(1), "{kind:?} does not end the first term");
+        let terms = Vec::from_iter(run.cluster.state().nodes.iter().map(|node| node.term));
+        assert!(terms.iter().all(|term| *term > 1), "{kind:?} ends in the terms {terms:?}");
     }
 }
 

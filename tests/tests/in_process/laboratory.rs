@@ -641,8 +641,8 @@ fn an_experiment_whose_replay_diverges_is_loaded_with_a_warning() {
     };
     // Simulates a release with other timing: every action can be replayed, but the trace differs.
     let warning = loaded(|experiment| experiment["trace_hash"] = "of another version".into());
-    assert!(warning.contains("took another course"), "{warning}");
-    assert!(!warning.contains("left out"), "{warning}");
+    assert!(warning.contains("ends as it did when it was saved"), "{warning}");
+    assert!(!warning.contains("skipped"), "{warning}");
     // These actions refer to a node, a message and commands that do not exist.
     let warning = loaded(|experiment| {
         let exec = |id, node| json!({"exec": {"id": id, "line": "put b 1", "node": node}});
@@ -659,7 +659,7 @@ fn an_experiment_whose_replay_diverges_is_loaded_with_a_warning() {
         let actions = experiment["actions"].as_array_mut().expect("a list");
         actions.extend(impossible.map(|action| json!([until, action])));
     });
-    assert!(warning.ends_with("left out: 4."), "{warning}");
+    assert!(warning.ends_with("skipped: 4."), "{warning}");
 }
 
 #[test]

@@ -340,9 +340,10 @@ fn without_a_digest_failed_or_message_actions_make_a_replay_doubtful() {
         lab.run(1);
         let message = lab.frame().sent.last().expect("the request is in flight").id;
         lab.act(message_action(message));
-        assert_eq!(
-            outcome_in_another_release(link_without_digest(&mut lab)),
-            ReplayOutcome::Doubtful
-        );
+        let mut link = link_without_digest(&mut lab);
+        assert_eq!(outcome_in_another_release(link.clone()), ReplayOutcome::ProbablySame);
+        // Version 2 names a message only by its ID.
+        (link["version"], link["notes"]) = (2.into(), json!([]));
+        assert_eq!(outcome_in_another_release(link), ReplayOutcome::Doubtful);
     }
 }

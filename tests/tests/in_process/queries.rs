@@ -105,7 +105,8 @@ fn only_the_leader_knows_the_remaining_ttl() {
     assert_eq!((&lease["ttl"], &lease["keys"]), (&json!(60), &json!(["/a"])));
     assert_eq!(lease["id"].as_str().map(|id| id.trim_start_matches('0')), Some(&id[..]));
     let left = lease["left_ms"].as_f64().expect("the leader knows");
-    assert!((39_000.0..40_100.0).contains(&left), "{left}");
+    // A lease starts to run at the leader's next tick, within half a second.
+    assert!((39_900.0..40_500.0).contains(&left), "{left}");
     let elsewhere = query(&mut lab, "leases", json!({"node": leader % 3 + 1}));
     assert_eq!(elsewhere["leases"][0]["left_ms"], Value::Null);
 }

@@ -1,4 +1,4 @@
-//! Tests that a saved run keeps its outcome when Raft's timing changes, as it does between releases.
+//! Tests that a saved run keeps its outcome when Raft's timing changes, as between releases.
 
 use coracle_core::platform::SplitMix64;
 use coracle_lab::protocol::{
@@ -111,6 +111,7 @@ fn a_steered_replay_can_be_rewound_saved_and_continued() {
     assert_eq!((outcome, lab.leader()), (Some(ReplayOutcome::Same), 2));
     assert_eq!(load(&save(&mut lab)).outcome, None, "the steered run replays exactly");
     let (until, hash) = (lab.state().time, lab.trace_hash());
+    lab.run(1);
     lab.act(Action::Crash(2));
     assert_eq!(lab.leader(), 5, "no node is held back after the replay");
     assert_eq!(lab.request(|id| Request::GoBack { id, until }), Ok(LabResponse::Text(hash)));
@@ -124,7 +125,7 @@ fn lease_and_member_ids_in_commands_survive_other_timing() {
     let mut lab = failover_run(1, 2);
     let word = |text: String| text.split_whitespace().nth(1).expect("an ID").to_owned();
     let [kept, revoked] = [(); 2].map(|()| word(lab.exec("lease grant 600", None).stdout));
-    let add = "member add node6 --learner --peer-urls=http://node6:2380";
+    let add = "member add node6 --learner --peer-urls=http://node6:2380 --command-timeout=30s";
     let member = word(lab.exec(add, Some(2)).stdout);
     for line in [
         format!("put kept 1 --lease={kept}"),
@@ -163,7 +164,8 @@ fn a_dropped_message_is_found_by_its_sender_receiver_and_kind() {
 fn a_run_that_cannot_be_reproduced_loses_nothing_when_it_is_saved_again() {
     for version in [1, 3] {
         let mut saved = save(&mut failover_run(1, 2));
-        let impossible = json!([saved["until"], { "exec": { "id": 7, "line": "put b 1", "node": 9, "input": null } }]);
+        let command = json!({ "id": 7, "line": "put b 1", "node": 9, "input": null });
+        let impossible = json!([saved["until"], { "exec": command }]);
         saved["actions"].as_array_mut().expect("a list").push(impossible);
         saved["version"] = version.into();
         (saved["trace_hash"], saved["outcome"]) = ("another".into(), "00000000".into());

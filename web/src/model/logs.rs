@@ -193,10 +193,10 @@ mod tests {
         let leader = NodeView { role: Role::Leader, ..node(2, 0, &[(1, 6), (2, 8)], 6) };
         let behind = node(3, 0, &[(1, 6)], 4);
         let lab = Lab { nodes: vec![old_leader, leader, behind], ..Lab::default() };
-        assert_eq!(visible_indexes(&lab), 0..9);
-        assert_eq!(states(&lab, 0), "aaaaawooo");
-        assert_eq!(states(&lab, 1), "aaaaaccw");
-        assert_eq!(states(&lab, 2), "aaaaaw");
+        assert_eq!(visible_indexes(&lab), 1..9);
+        assert_eq!(states(&lab, 0), "aaaawooo");
+        assert_eq!(states(&lab, 1), "aaaaccw");
+        assert_eq!(states(&lab, 2), "aaaaw");
     }
 
     #[test]

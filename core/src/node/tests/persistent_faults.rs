@@ -131,9 +131,11 @@ fn a_leader_serves_over_round_trips_of_several_election_timeouts() {
 fn count_catch_up_snapshots(value: &'static str) -> u64 {
     let mut cluster = Cluster::with_config(3, |config| {
         (config.snapshot_count, config.snapshot_catchup_entries) = (20, 5);
-        // Small chunks make the transfer slow.
-        config.limits.snapshot_chunk_bytes = 4;
+        config.limits.snapshot_chunk_bytes = 100;
         config.quota_backend_bytes = 1 << 20;
+    });
+    cluster.set_routing_hook(|sent, _| {
+        Some(SECOND / 16 * u32::from(matches!(sent.request, Request::Snapshot(_))))
     });
     cluster.run(SECOND);
     let leader = cluster.leader();

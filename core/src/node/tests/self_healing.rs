@@ -170,7 +170,9 @@ fn lost_vote_is_detected_and_not_repaired_from_a_deposed_leader() {
     let before_vote = files(cluster.disk(b));
     cluster.partition(&[a], &[b, c]);
     cluster.nodes[&c].campaign().block_on(&cluster);
-    cluster.run_until("another leader", |_| cluster.leader() != a);
+    cluster.run_until("another leader", |nodes| {
+        [b, c].iter().any(|tag| nodes[tag].handles.leader_state.role().is_leader)
+    });
     let term = cluster.nodes[&b].info().term;
     cluster.kill(b);
     for prefix in ["wal-", "db-"] {

@@ -134,7 +134,7 @@ mod tests {
             let window = SendWindow { max_in_flight: before.0, timeout: millis(before.1) };
             let after = window.adjusted(
                 outcome,
-                10_000,
+                SMALL_MESSAGE_BYTES,
                 is_heard.then_some(millis(1)),
                 &Timeouts::etcd_defaults(),
             );

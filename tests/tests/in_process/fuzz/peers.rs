@@ -32,6 +32,13 @@ fn recordings() -> Vec<Vec<StepInput>> {
     let leader = lab.leader();
     let follower = leader % 3 + 1;
     let lagging = follower % 3 + 1;
+    // The returning follower receives several entries in one message.
+    lab.act(Action::Isolate(follower));
+    for line in ["put b 1", "put b 2"] {
+        assert_eq!(lab.exec(line, Some(leader)).code, 0, "{line}");
+    }
+    lab.act(Action::Heal(true));
+    lab.run(500);
     lab.act(Action::Isolate(lagging));
     let puts = ["put a 1"; 8];
     for line in puts.into_iter().chain(["get a", "lease grant 9", "del a", "compaction 3"]) {

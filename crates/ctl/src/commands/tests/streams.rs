@@ -315,6 +315,11 @@ fn keep_alive_response(ttl: i64) -> Result<LeaseKeepAliveResponse, RpcError> {
     Ok(LeaseKeepAliveResponse { header: None, id: 31, ttl })
 }
 
+/// The streams for a lease that has expired, which the client confirms on a second stream.
+fn expired() -> Vec<Stream<LeaseKeepAliveResponse>> {
+    vec![vec![keep_alive_response(0)], vec![keep_alive_response(0)]]
+}
+
 #[test]
 fn a_lease_is_renewed_three_times_per_ttl_until_it_expires() {
     let broken = Err(error(14, "transport is closing"));
@@ -323,6 +328,7 @@ fn a_lease_is_renewed_three_times_per_ttl_until_it_expires() {
         vec![
             vec![keep_alive_response(60), keep_alive_response(60), broken],
             vec![keep_alive_response(60), keep_alive_response(0)],
+            vec![keep_alive_response(0)],
         ],
     );
     assert_eq!(result.code, 0);
@@ -333,13 +339,13 @@ fn a_lease_is_renewed_three_times_per_ttl_until_it_expires() {
             "lease 000000000000001f keepalived with TTL(60)\n".repeat(3)
         )
     );
-    assert_eq!(result.elapsed, Duration::from_millis(60_500));
-    assert_eq!(result.log.len(), 5);
+    assert_eq!(result.elapsed, Duration::from_secs(60));
+    assert_eq!(result.log.len(), 7);
 }
 
 #[test]
 fn only_the_simple_format_prints_that_a_lease_has_expired() {
-    let result = run_keep_alive("lease keep-alive 1f -w json", vec![vec![keep_alive_response(0)]]);
+    let result = run_keep_alive("lease keep-alive 1f -w json", expired());
     assert_eq!((result.code, result.stdout.as_str()), (0, ""));
 }
 
@@ -352,24 +358,16 @@ fn keep_alive_retries_errors_until_the_lease_expires() {
         failed(16, "etcdserver: invalid auth token"),
         vec![keep_alive_response(60)],
         failed(5, "etcdserver: requested lease not found"),
+        failed(5, "etcdserver: requested lease not found"),
     ];
     let result = run_keep_alive("lease keep-alive 1f", streams);
     assert_eq!(result.stdout.matches("keepalived").count(), 2);
-    assert_eq!(result.elapsed, Duration::from_millis(20_000 + 3 * 500 + 20_000 + 500));
+    assert_eq!(result.elapsed, Duration::from_millis(20_000 + 2 * 500 + 20_000));
     let denied = (0..1000).map(|_| failed(7, "etcdserver: permission denied"));
     let result = run_keep_alive("lease keep-alive 1f", denied.collect());
-    assert_eq!(
-        (result.code, result.elapsed),
-        (2, Duration::from_secs(3)),
-        "the dial timeout and a second"
-    );
+    assert_eq!((result.code, result.elapsed), (2, Duration::from_secs(5)), "the command timeout");
     let expected = "Error: cannot renew lease 000000000000001f: etcdserver: permission denied\n";
     assert_eq!((&*result.stdout, &*result.stderr), ("", expected));
-}
-
-fn run_with_hedging(line: &str, streams: Vec<Stream<LeaseKeepAliveResponse>>) -> RunResult {
-    let keep_alives = RefCell::new(streams.into());
-    run(line, Script { keep_alives, ..Default::default() })
 }
 
 #[test]
@@ -379,7 +377,7 @@ fn a_lease_is_reported_expired_only_after_a_linearizable_read() {
         vec![keep_alive_response(60), keep_alive_response(0)],
         vec![keep_alive_response(0)],
     ];
-    let result = run_with_hedging("lease keep-alive 1f", streams);
+    let result = run_keep_alive("lease keep-alive 1f", streams);
     let expected = "lease 000000000000001f keepalived with TTL(60)\n\
                     lease 000000000000001f expired or revoked.\n";
     assert_eq!((result.code, &*result.stdout), (0, expected));
@@ -391,7 +389,7 @@ fn keep_alive_fails_if_all_endpoints_are_learners() {
     let learner = || vec![Err(error(14, "etcdserver: rpc not supported for learner"))];
     let streams = || Vec::from_iter(std::iter::repeat_with(learner).take(100));
     for line in ["lease keep-alive 1f", "lease keep-alive 1f --once --endpoints=a:1,b:1"] {
-        let result = run_with_hedging(line, streams());
+        let result = run_keep_alive(line, streams());
         assert_eq!((result.code, &*result.stdout), (2, ""), "{line}");
         assert!(result.stderr.ends_with("rpc not supported for learner\n"), "{}", result.stderr);
     }
@@ -432,11 +430,7 @@ fn keep_alive_exits_when_a_lease_cannot_be_renewed_in_time() {
     );
     assert_eq!(result.elapsed, Duration::from_secs(60));
     let result = run_keep_alive("lease keep-alive 1f", vec![]);
-    assert_eq!(
-        (result.code, result.elapsed),
-        (2, Duration::from_secs(3)),
-        "the dial timeout and a second"
-    );
+    assert_eq!((result.code, result.elapsed), (2, Duration::from_secs(5)), "the command timeout");
 }
 
 #[test]
@@ -444,7 +438,7 @@ fn keep_alive_once_sends_a_single_request() {
     let result = run_keep_alive("lease keep-alive --once 1f", vec![vec![keep_alive_response(60)]]);
     assert_eq!((result.code, result.log.len()), (0, 1));
     assert_eq!(result.stdout, "lease 000000000000001f keepalived with TTL(60)\n");
-    let result = run_keep_alive("lease keep-alive --once 1f", vec![vec![keep_alive_response(0)]]);
+    let result = run_keep_alive("lease keep-alive --once 1f", expired());
     assert_eq!(result.code, 2);
     assert_eq!(result.stderr, "Error: etcdserver: requested lease not found\n");
 }
