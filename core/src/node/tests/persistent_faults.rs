@@ -135,7 +135,7 @@ fn count_catch_up_snapshots(value: &'static str) -> u64 {
         config.quota_backend_bytes = 1 << 20;
     });
     cluster.set_routing_hook(|sent, _| {
-        Some(SECOND / 16 * u32::from(matches!(sent.request, Request::Snapshot(_))))
+        Some(SECOND / 80 * u32::from(matches!(sent.request, Request::Snapshot(_))))
     });
     cluster.run(SECOND);
     let leader = cluster.leader();
@@ -151,6 +151,7 @@ fn count_catch_up_snapshots(value: &'static str) -> u64 {
         let delete = async move { node.delete_range(&Caller::Internal, request).await };
         cluster.run_on(leader, delete).expect("the majority serves");
     }
+    cluster.drop_messages(|_| false);
     assert!((0..5).any(|_| cluster.is_available(away)));
     cluster.nodes[&leader].metrics().peer(id).snapshots_sent.get()
 }
