@@ -4,6 +4,7 @@
 
 use std::fs;
 
+use coracle_api::go::format_io_error;
 use coracle_api::{go, text};
 use serde::Deserialize;
 use yaml_serde::{Deserializer, Number};
@@ -17,13 +18,7 @@ use super::{ConfigError, Warning, backup, lints};
 /// Reads the configuration file, which replaces all flags and environment variables.
 pub(super) fn read(path: &str) -> Result<FlagValues, ConfigError> {
     let content = fs::read(path).map_err(|error| {
-        // Use Go's messages for the likely errors, without Rust's error number.
-        let cause = match error.kind() {
-            std::io::ErrorKind::NotFound => "no such file or directory".to_owned(),
-            std::io::ErrorKind::PermissionDenied => "permission denied".to_owned(),
-            _ => error.to_string(),
-        };
-        ConfigError::verify(format!("open {path}: {cause}"))
+        ConfigError::verify(format!("open {path}: {}", format_io_error(&error)))
     })?;
     let yaml = text::decode(&content);
     let yaml = std::str::from_utf8(&yaml).map_err(|error| {

@@ -6,11 +6,12 @@
 
 mod duration;
 mod exit;
+mod io_error;
 mod number;
 mod quote;
 
 pub use duration::{format_duration, parse_duration};
 pub use exit::format_exit_status;
+pub use io_error::format_io_error;
 pub use number::{NumberError, NumberErrorKind, parse_bool, parse_i64, parse_u64};
-pub use quote::quote;
-pub use quote::scan_quoted;
+pub use quote::{quote, scan_quoted};

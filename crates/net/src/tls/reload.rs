@@ -1,9 +1,9 @@
 //! Hot reloading: values that are built from files, and rebuilt when the files' contents change.
 
-use std::path::Path;
 use std::sync::Arc;
 use std::{fmt, fs, io};
 
+use coracle_api::go::format_io_error;
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 
@@ -90,14 +90,7 @@ fn read(paths: &[String]) -> Result<FileContents, String> {
 
 /// Reads a file. Errors use Go's wording.
 pub(super) fn read_file(path: &str) -> Result<Vec<u8>, String> {
-    fs::read(Path::new(path)).map_err(|error| {
-        let cause = match error.kind() {
-            io::ErrorKind::NotFound => "no such file or directory".to_owned(),
-            io::ErrorKind::PermissionDenied => "permission denied".to_owned(),
-            _ => error.to_string(),
-        };
-        format!("open {path}: {cause}")
-    })
+    fs::read(path).map_err(|error| format!("open {path}: {}", format_io_error(&error)))
 }
 
 #[cfg(test)]

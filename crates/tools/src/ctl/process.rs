@@ -4,6 +4,8 @@ use std::io::ErrorKind;
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Child, Command, Stdio};
 
+use coracle_api::go::format_io_error;
+
 /// Runs `command` with `variables` added to its environment, and blocks until it exits. The child
 /// inherits this process's output but not its standard input, which an interactive watch reads.
 /// Returns the exit code, or the negated number of the signal that terminated the child.
@@ -31,9 +33,7 @@ pub(super) fn spawn(
         ErrorKind::NotFound if !program.contains('/') => {
             format!("exec: {program:?}: executable file not found in $PATH")
         }
-        ErrorKind::NotFound => format!("fork/exec {program}: no such file or directory"),
-        ErrorKind::PermissionDenied => format!("fork/exec {program}: permission denied"),
-        _ => format!("fork/exec {program}: {error}"),
+        _ => format!("fork/exec {program}: {}", format_io_error(&error)),
     })
 }
 

@@ -5,6 +5,7 @@ use std::io::{self, Read, Seek, SeekFrom};
 use std::os::unix::fs::FileExt;
 
 use bytes::Bytes;
+use coracle_api::go::format_io_error;
 use coracle_bolt::{Database, ReadAt, ReadError};
 use coracle_core::snapshot::Sha256;
 
@@ -33,13 +34,7 @@ impl ReadAt for RandomAccessFile {
 
 pub(super) fn open_file(path: &str) -> Result<File, Failure> {
     let failed = |action: &str, error: io::Error| {
-        // Use Go's messages for the most common errors.
-        let text = match error.kind() {
-            io::ErrorKind::NotFound => "no such file or directory".to_owned(),
-            io::ErrorKind::PermissionDenied => "permission denied".to_owned(),
-            _ => error.to_string(),
-        };
-        Failure::error(format!("{action} {path}: {text}"))
+        Failure::error(format!("{action} {path}: {}", format_io_error(&error)))
     };
     let metadata = std::fs::metadata(path).map_err(|error| failed("stat", error))?;
     if metadata.is_dir() {
