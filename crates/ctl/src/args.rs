@@ -55,6 +55,11 @@ impl Flag {
         Flag { name, short: None, kind, default, help, inherited: false }
     }
 
+    /// A string flag, empty by default.
+    pub const fn text(name: &'static str, help: &'static str) -> Flag {
+        Flag::new(name, FlagKind::Text, "", help)
+    }
+
     /// A boolean flag, off by default.
     pub const fn switch(name: &'static str, help: &'static str) -> Flag {
         Flag::new(name, FlagKind::Bool, "false", help)
@@ -149,19 +154,12 @@ impl Command {
 /// The flags that every command has.
 pub(crate) static GLOBAL_FLAGS: [Flag; 22] = [
     Flag::switch("all-columns", "print the columns of etcdctl 3.7 for endpoints (not in etcd)"),
-    Flag::new(
+    Flag::text(
         "auth-jwt-token",
-        FlagKind::Text,
-        "",
         "JSON web token for authentication (if this option is used, --user should not be)",
     ),
-    Flag::new(
-        "cacert",
-        FlagKind::Text,
-        "",
-        "verify certificates of TLS-enabled secure servers using this CA bundle",
-    ),
-    Flag::new("cert", FlagKind::Text, "", "identify secure client using this TLS certificate file"),
+    Flag::text("cacert", "verify certificates of TLS-enabled secure servers using this CA bundle"),
+    Flag::text("cert", "identify secure client using this TLS certificate file"),
     Flag::new(
         "command-timeout",
         FlagKind::Duration,
@@ -170,19 +168,12 @@ pub(crate) static GLOBAL_FLAGS: [Flag; 22] = [
     ),
     Flag::switch("debug", "enable client-side debug logging"),
     Flag::new("dial-timeout", FlagKind::Duration, "2s", "dial timeout for client connections"),
-    Flag::new(
+    Flag::text(
         "discovery-srv",
-        FlagKind::Text,
-        "",
         "domain name to query for SRV records describing cluster endpoints",
     )
     .short('d'),
-    Flag::new(
-        "discovery-srv-name",
-        FlagKind::Text,
-        "",
-        "service name to query when using DNS discovery",
-    ),
+    Flag::text("discovery-srv-name", "service name to query when using DNS discovery"),
     Flag::new("endpoints", FlagKind::List, "127.0.0.1:2379", "gRPC endpoints"),
     Flag::switch("hex", "print byte strings as hex encoded strings"),
     Flag::new(
@@ -209,7 +200,7 @@ pub(crate) static GLOBAL_FLAGS: [Flag; 22] = [
         "6s",
         "keepalive timeout for client connections",
     ),
-    Flag::new("key", FlagKind::Text, "", "identify secure client using this TLS key file"),
+    Flag::text("key", "identify secure client using this TLS key file"),
     Flag::new(
         "max-recv-bytes",
         FlagKind::Int64,
@@ -222,17 +213,13 @@ pub(crate) static GLOBAL_FLAGS: [Flag; 22] = [
         "0",
         "maximum request size in bytes (0 for the default)",
     ),
-    Flag::new(
+    Flag::text(
         "password",
-        FlagKind::Text,
-        "",
         "password for authentication (if this option is used, --user option shouldn't include \
          password)",
     ),
-    Flag::new(
+    Flag::text(
         "user",
-        FlagKind::Text,
-        "",
         "username[:password] for authentication (prompt if password is not supplied)",
     ),
     Flag::new(

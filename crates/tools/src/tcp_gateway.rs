@@ -62,13 +62,13 @@ pub struct GatewayConfig {
 
 /// The gateway's flags. Their descriptions are for the manual; `--help` prints [`usage`].
 pub static FLAGS: [Flag; 7] = [
-    Flag::new("discovery-srv", FlagKind::Text, "", "DNS domain whose SRV records list the members"),
-    Flag::new("discovery-srv-name", FlagKind::Text, "", "suffix of the SRV service name"),
+    Flag::text("discovery-srv", "DNS domain whose SRV records list the members"),
+    Flag::text("discovery-srv-name", "suffix of the SRV service name"),
     Flag::new("endpoints", FlagKind::List, "127.0.0.1:2379", "comma-separated member endpoints"),
     Flag::switch("insecure-discovery", "accept SRV records without TLS"),
     Flag::new("listen-addr", FlagKind::Text, "127.0.0.1:23790", "address to listen on for clients"),
     Flag::new("retry-delay", FlagKind::Duration, "1m", "delay before retrying a failed member"),
-    Flag::new("trusted-ca-file", FlagKind::Text, "", "CA bundle for verifying discovered members"),
+    Flag::text("trusted-ca-file", "CA bundle for verifying discovered members"),
 ];
 
 /// An invalid command line. The messages match cobra's, as in etcd.

@@ -31,15 +31,10 @@ pub(crate) static FLAGS: &[Flag] = &[
         "address to report in `member list`; if empty, report the real members",
     ),
     Flag::switch("auto-tls", "serve TLS with a self-signed certificate"),
-    Flag::new("cacert", Text, "", "CA bundle for verifying members"),
-    Flag::new(
-        "cert",
-        Text,
-        "",
-        "client certificate presented to members; must have no common name",
-    ),
-    Flag::new("cert-file", Text, "", "TLS certificate presented to clients"),
-    Flag::new("client-crl-file", Text, "", "revocation list for client certificates"),
+    Flag::text("cacert", "CA bundle for verifying members"),
+    Flag::text("cert", "client certificate presented to members; must have no common name"),
+    Flag::text("cert-file", "TLS certificate presented to clients"),
+    Flag::text("client-crl-file", "revocation list for client certificates"),
     Flag::new("data-dir", Text, "default.proxy", "directory for the self-signed certificate"),
     Flag::switch("debug", "enable debug logging"),
     Flag::new(
@@ -49,8 +44,8 @@ pub(crate) static FLAGS: &[Flag] = &[
         "interval between pings to a member; at least 10s",
     ),
     Flag::new("dial-keepalive-timeout", Duration, "20s", "timeout for pings to a member"),
-    Flag::new("discovery-srv", Text, "", "DNS domain whose SRV records list the members"),
-    Flag::new("discovery-srv-name", Text, "", "suffix of the SRV service name"),
+    Flag::text("discovery-srv", "DNS domain whose SRV records list the members"),
+    Flag::text("discovery-srv-name", "suffix of the SRV service name"),
     Flag::switch("enable-pprof", NO_EFFECT_HELP),
     Flag::new("endpoints", List, "127.0.0.1:2379", "comma-separated member endpoints"),
     Flag::new(
@@ -60,7 +55,7 @@ pub(crate) static FLAGS: &[Flag] = &[
         "interval for syncing endpoints with the member list; 0 disables it",
     ),
     Flag::switch("experimental-enable-grpc-logging", "log the method of each call"),
-    Flag::new("experimental-leasing-prefix", Text, "", NO_EFFECT_HELP),
+    Flag::text("experimental-leasing-prefix", NO_EFFECT_HELP),
     Flag::switch(
         "experimental-serializable-ordering",
         "never serve a serializable read at an older revision than a previous one",
@@ -75,8 +70,8 @@ pub(crate) static FLAGS: &[Flag] = &[
     Flag::new("grpc-keepalive-timeout", Duration, "20s", "timeout for pings to a client"),
     Flag::switch("insecure-discovery", "accept SRV records without TLS"),
     Flag::switch("insecure-skip-tls-verify", "skip verification of members' certificates"),
-    Flag::new("key", Text, "", "private key for --cert"),
-    Flag::new("key-file", Text, "", "private key for --cert-file"),
+    Flag::text("key", "private key for --cert"),
+    Flag::text("key-file", "private key for --cert-file"),
     Flag::new("listen-addr", Text, "127.0.0.1:23790", "address to listen on for clients"),
     Flag::new("listen-cipher-suites", List, "", "TLS cipher suites for clients"),
     Flag::new(
@@ -87,10 +82,10 @@ pub(crate) static FLAGS: &[Flag] = &[
     ),
     Flag::new("max-recv-bytes", Uint64, "2147483647", "maximum response size, in bytes"),
     Flag::new("max-send-bytes", Uint64, "2097152", "maximum request size, in bytes"),
-    Flag::new("metrics-addr", Text, "", "additional URL for health checks and metrics"),
-    Flag::new("namespace", Text, "", "prefix added to all keys"),
+    Flag::text("metrics-addr", "additional URL for health checks and metrics"),
+    Flag::text("namespace", "prefix added to all keys"),
     Flag::switch("permit-without-stream", NO_EFFECT_HELP),
-    Flag::new("resolver-prefix", Text, "", "key prefix under which proxies register"),
+    Flag::text("resolver-prefix", "key prefix under which proxies register"),
     Flag::new("resolver-ttl", Int64, "0", "registration TTL, in seconds"),
     Flag::new(
         "self-signed-cert-validity",
@@ -98,9 +93,9 @@ pub(crate) static FLAGS: &[Flag] = &[
         "1",
         "validity of the self-signed certificate, in years",
     ),
-    Flag::new("tls-max-version", Text, "", "TLS1.2 or TLS1.3"),
+    Flag::text("tls-max-version", "TLS1.2 or TLS1.3"),
     Flag::new("tls-min-version", Text, "TLS1.2", "TLS1.2 or TLS1.3"),
-    Flag::new("trusted-ca-file", Text, "", "CA bundle for verifying required client certificates"),
+    Flag::text("trusted-ca-file", "CA bundle for verifying required client certificates"),
 ];
 
 /// The help text.

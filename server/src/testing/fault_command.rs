@@ -29,15 +29,10 @@ The members' faults also work on `coracle demo`.
 A MEMBER is leader, follower, a name such as member-1, or one of its endpoints.";
 
 static FLAGS: [Flag; 6] = [
-    Flag::new(
-        "url",
-        FlagKind::Text,
-        "",
-        "The cluster's URL for faults, instead of CORACLE_FAULT_URL",
-    ),
-    Flag::new("token", FlagKind::Text, "", "The cluster's token, instead of CORACLE_FAULT_TOKEN"),
+    Flag::text("url", "The cluster's URL for faults, instead of CORACLE_FAULT_URL"),
+    Flag::text("token", "The cluster's token, instead of CORACLE_FAULT_TOKEN"),
     Flag::new("copy", FlagKind::Uint64, "", "Apply a fault of clients only to this copy"),
-    Flag::new("lease", FlagKind::Text, "", "For expire-lease, the lease's ID in hexadecimal"),
+    Flag::text("lease", "For expire-lease, the lease's ID in hexadecimal"),
     Flag::switch("no-wait", "Do not wait until the other members have reacted"),
     Flag::switch("json", "Print the result and the members as JSON"),
 ];

@@ -6,7 +6,7 @@ use coracle_api::console::{CALLERS_RPC, CallerId, DISCONNECT_RPC, Disconnect, Ge
 
 use super::console::{call_console, print_json, print_rows, wants_json};
 use super::{Context, Failure};
-use crate::args::{Command, Flag, FlagKind};
+use crate::args::{Command, Flag};
 use crate::client::Effect;
 use crate::findings::display::{
     describe_disconnect, describe_limit, describe_missing, format_caller, plural, responder_name,
@@ -38,14 +38,9 @@ const SUBCOMMANDS: &[Command] = &[
 /// The flags that select callers. The user filter is `--name`, because `--user` is the global login
 /// flag.
 const FILTER_FLAGS: &[Flag] = &[
-    Flag::new("address", FlagKind::Text, "", "Only callers at this IP address"),
-    Flag::new(
-        "certificate",
-        FlagKind::Text,
-        "",
-        "Only callers whose certificate has this common name",
-    ),
-    Flag::new("name", FlagKind::Text, "", "Only callers logged in as this user"),
+    Flag::text("address", "Only callers at this IP address"),
+    Flag::text("certificate", "Only callers whose certificate has this common name"),
+    Flag::text("name", "Only callers logged in as this user"),
 ];
 
 fn caller_filter(context: &Context<'_>) -> Result<CallerId, Failure> {

@@ -32,16 +32,11 @@ pub(super) static FLAGS: [Flag; 16] = [
     Flag::new("max-mod-rev", FlagKind::Int64, "0", "Maximum modification revision"),
     Flag::new("min-create-rev", FlagKind::Int64, "0", "Minimum create revision"),
     Flag::new("min-mod-rev", FlagKind::Int64, "0", "Minimum modification revision"),
-    Flag::new(
-        "order",
-        FlagKind::Text,
-        "",
-        "Order of results; ASCEND or DESCEND (ASCEND by default)",
-    ),
+    Flag::text("order", "Order of results; ASCEND or DESCEND (ASCEND by default)"),
     Flag::switch("prefix", "Get keys with matching prefix"),
     Flag::switch("print-value-only", "Only write values when using the \"simple\" output format"),
     Flag::new("rev", FlagKind::Int64, "0", "Specify the kv revision"),
-    Flag::new("sort-by", FlagKind::Text, "", "Sort target; CREATE, KEY, MODIFY, VALUE, or VERSION"),
+    Flag::text("sort-by", "Sort target; CREATE, KEY, MODIFY, VALUE, or VERSION"),
     Flag::switch("stream", "Stream the range in chunks, regardless of its size"),
     revision::TIME,
 ];

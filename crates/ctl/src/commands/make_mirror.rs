@@ -31,16 +31,12 @@ pub(super) const COMMAND: Command =
         .run(|context| Box::pin(make_mirror(context)));
 
 static FLAGS: [Flag; 11] = [
-    Flag::new(
+    Flag::text(
         "dest-cacert",
-        FlagKind::Text,
-        "",
         "Verify certificates of TLS enabled secure servers using this CA bundle",
     ),
-    Flag::new(
+    Flag::text(
         "dest-cert",
-        FlagKind::Text,
-        "",
         "Identify secure client using this TLS certificate file for the destination cluster",
     ),
     Flag::new(
@@ -49,18 +45,14 @@ static FLAGS: [Flag; 11] = [
         "true",
         "Disable transport security for client connections",
     ),
-    Flag::new("dest-key", FlagKind::Text, "", "Identify secure client using this TLS key file"),
-    Flag::new("dest-password", FlagKind::Text, "", "Destination password for authentication"),
-    Flag::new(
+    Flag::text("dest-key", "Identify secure client using this TLS key file"),
+    Flag::text("dest-password", "Destination password for authentication"),
+    Flag::text(
         "dest-prefix",
-        FlagKind::Text,
-        "",
         "destination prefix to mirror a prefix to a different prefix in the destination cluster",
     ),
-    Flag::new(
+    Flag::text(
         "dest-user",
-        FlagKind::Text,
-        "",
         "Destination username[:password] for authentication (prompt if password is not supplied)",
     ),
     Flag::new(
@@ -70,7 +62,7 @@ static FLAGS: [Flag; 11] = [
         "Maximum number of operations per transaction",
     ),
     Flag::switch("no-dest-prefix", "mirror key-values to the root of the destination cluster"),
-    Flag::new("prefix", FlagKind::Text, "", "Key-value prefix to mirror"),
+    Flag::text("prefix", "Key-value prefix to mirror"),
     Flag::new("rev", FlagKind::Int64, "0", "Specify the kv revision to start to mirror"),
 ];
 

@@ -7,7 +7,7 @@ use coracle_api::etcdserverpb::{
 
 use super::get::{CONSISTENCY_FLAG, is_serializable};
 use super::{Context, ExitStatus, Failure, hints};
-use crate::args::{Command, Flag, FlagKind};
+use crate::args::{Command, Flag};
 use crate::format::{Format, Output};
 use crate::go::quote;
 
@@ -44,14 +44,10 @@ const SUBCOMMANDS: &[Command] = &[
 
 static ADD_FLAGS: [Flag; 2] = [
     Flag::switch("learner", "indicates if the new member is raft learner"),
-    Flag::new("peer-urls", FlagKind::Text, "", "comma separated peer URLs for the new member."),
+    Flag::text("peer-urls", "comma separated peer URLs for the new member."),
 ];
-static UPDATE_FLAGS: [Flag; 1] = [Flag::new(
-    "peer-urls",
-    FlagKind::Text,
-    "",
-    "comma separated peer URLs for the updated member.",
-)];
+static UPDATE_FLAGS: [Flag; 1] =
+    [Flag::text("peer-urls", "comma separated peer URLs for the updated member.")];
 
 static LIST_FLAGS: [Flag; 1] = [CONSISTENCY_FLAG];
 

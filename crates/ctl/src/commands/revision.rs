@@ -3,7 +3,7 @@
 use coracle_api::moment::{Moment, MomentRequest};
 
 use super::{Context, ExitStatus, Failure, UNIMPLEMENTED};
-use crate::args::{Command, Flag, FlagKind, ParsedArgs};
+use crate::args::{Command, Flag, ParsedArgs};
 use crate::client::Client;
 use crate::format::Format;
 
@@ -15,10 +15,8 @@ pub(super) const COMMAND: Command = Command::new(
 .flags(&[TIME])
 .run(|context| Box::pin(revision(context)));
 
-pub(super) const TIME: Flag = Flag::new(
+pub(super) const TIME: Flag = Flag::text(
     "time",
-    FlagKind::Text,
-    "",
     "Use the revision at this time: 2027-01-31T14:05:00Z, 14:05, or an age such as 10m (not in \
      etcd)",
 );

@@ -17,9 +17,9 @@ pub(super) const COMMAND: Command =
         )
         .flags(&[
             Flag::switch("apply", "Apply the saved plan"),
-            Flag::new("from-backup", FlagKind::Text, "", "Read the earlier keys from this backup"),
-            Flag::new("history", FlagKind::Text, "", "Backup generation to read"),
-            Flag::new("identity", FlagKind::Text, "", "Private key file for the backup"),
+            Flag::text("from-backup", "Read the earlier keys from this backup"),
+            Flag::text("history", "Backup generation to read"),
+            Flag::text("identity", "Private key file for the backup"),
             Flag::switch("overwrite", "With --apply, also revert keys modified since the preview"),
             Flag::new("plan", FlagKind::Text, DEFAULT_PLAN_PATH, "Path to the plan file"),
             Flag::switch("prefix", "Revert all keys with this prefix"),

@@ -48,12 +48,7 @@ const INTERACTIVE: Flag = Flag::new(
 );
 static ADD_FLAGS: [Flag; 3] = [
     INTERACTIVE,
-    Flag::new(
-        "new-user-password",
-        FlagKind::Text,
-        "",
-        "Supply password from the command line flag",
-    ),
+    Flag::text("new-user-password", "Supply password from the command line flag"),
     Flag::switch("no-password", "Create a user without password (CN based auth only)"),
 ];
 static PASSWD_FLAGS: [Flag; 1] = [INTERACTIVE];

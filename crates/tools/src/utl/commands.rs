@@ -48,7 +48,7 @@ const COMMAND_DEFAULTS: Command = Command {
     abbreviation_len_min: 0,
 };
 
-const DATA_DIR: Flag = Flag::new("data-dir", FlagKind::Text, "", "Path to the etcd data dir");
+const DATA_DIR: Flag = Flag::text("data-dir", "Path to the etcd data dir");
 
 pub(super) static ROOT: Command = Command {
     name: "etcdutl",
@@ -64,10 +64,8 @@ pub(super) static ROOT: Command = Command {
         Command {
             name: "defrag",
             short: "Defragments the storage of the etcd",
-            flags: &[Flag::new(
+            flags: &[Flag::text(
                 "data-dir",
-                FlagKind::Text,
-                "",
                 "Required. Defragments a data directory not in use by etcd.",
             )],
             required: &["data-dir"],
@@ -97,10 +95,8 @@ pub(super) static ROOT: Command = Command {
                     etcd version",
             flags: &[
                 DATA_DIR,
-                Flag::new(
+                Flag::text(
                     "target-version",
-                    FlagKind::Text,
-                    "",
                     "Target etcd version to migrate contents of data dir. Minimal value 3.5. \
                      Format \"X.Y\" for example 3.6.",
                 ),
@@ -126,7 +122,7 @@ pub(super) static ROOT: Command = Command {
             short: "Converts a stopped member's data directory to etcd's format",
             flags: &[
                 DATA_DIR,
-                Flag::new("wal-dir", FlagKind::Text, "", "The member's --wal-dir, if it has one"),
+                Flag::text("wal-dir", "The member's --wal-dir, if it has one"),
                 Flag::switch("dry-run", "Only check that the member can be converted"),
             ],
             required: &["data-dir"],
@@ -164,10 +160,9 @@ const CLUSTER_TOKEN: Flag = Flag::new(
 const NAME: Flag =
     Flag::new("name", FlagKind::Text, "default", "Human-readable name for this member");
 const HISTORY_FLAG: Flag =
-    Flag::new("history", FlagKind::Text, "", "Backup generation to use, as shown by `backup list`");
+    Flag::text("history", "Backup generation to use, as shown by `backup list`");
 
-const IDENTITY_FLAG: Flag =
-    Flag::new("identity", FlagKind::Text, "", "Private key file for an encrypted backup");
+const IDENTITY_FLAG: Flag = Flag::text("identity", "Private key file for an encrypted backup");
 
 const BACKUP: Command = Command {
     name: "backup",
@@ -186,7 +181,7 @@ const BACKUP: Command = Command {
             arguments: "<directory or s3://bucket/prefix>",
             short: "Restores the latest state or a point in time to a data directory or snapshot",
             flags: &[
-                Flag::new("data-dir", FlagKind::Text, "", "Write a data directory to this path"),
+                Flag::text("data-dir", "Write a data directory to this path"),
                 HISTORY_FLAG,
                 IDENTITY_FLAG,
                 Flag::new("index", FlagKind::Uint64, "0", "Restore up to this log index"),
@@ -197,19 +192,9 @@ const BACKUP: Command = Command {
                 NAME,
                 Flag::new("new-revision", FlagKind::Int64, "0", "Bump the revision to this value"),
                 Flag::new("rev", FlagKind::Int64, "0", "Restore this revision"),
-                Flag::new(
-                    "snapshot",
-                    FlagKind::Text,
-                    "",
-                    "Write a snapshot in etcd's format to this file",
-                ),
-                Flag::new(
-                    "time",
-                    FlagKind::Text,
-                    "",
-                    "Restore to this time, such as 14:05 or 10m ago",
-                ),
-                Flag::new("wal-dir", FlagKind::Text, "", "The member's --wal-dir, if it has one"),
+                Flag::text("snapshot", "Write a snapshot in etcd's format to this file"),
+                Flag::text("time", "Restore to this time, such as 14:05 or 10m ago"),
+                Flag::text("wal-dir", "The member's --wal-dir, if it has one"),
             ],
             run: Some(backup::restore),
             ..COMMAND_DEFAULTS
@@ -230,7 +215,7 @@ const INSPECT: Command = Command {
     name: "inspect",
     arguments: "<data directory>",
     short: "Describes a stopped member's data without modifying it (not in etcd)",
-    flags: &[Flag::new("wal-dir", FlagKind::Text, "", "The member's --wal-dir, if it has one")],
+    flags: &[Flag::text("wal-dir", "The member's --wal-dir, if it has one")],
     run: Some(inspect::inspect),
     ..COMMAND_DEFAULTS
 };
@@ -259,18 +244,8 @@ const DIFF: Command = Command {
     short: "Lists keys that differ between two data directories, snapshots or database files (not \
             in etcd)",
     flags: &[
-        Flag::new(
-            "first-wal-dir",
-            FlagKind::Text,
-            "",
-            "The first member's --wal-dir, if it has one",
-        ),
-        Flag::new(
-            "second-wal-dir",
-            FlagKind::Text,
-            "",
-            "The second member's --wal-dir, if it has one",
-        ),
+        Flag::text("first-wal-dir", "The first member's --wal-dir, if it has one"),
+        Flag::text("second-wal-dir", "The second member's --wal-dir, if it has one"),
         Flag::switch("values", "Also print the values of these keys"),
     ],
     run: Some(diff::diff),
@@ -302,7 +277,7 @@ const RESTORE: Command = Command {
             "0",
             "How much to increase the latest revision after restore",
         ),
-        Flag::new("data-dir", FlagKind::Text, "", "Path to the output data directory"),
+        Flag::text("data-dir", "Path to the output data directory"),
         PEER_URLS,
         INITIAL_CLUSTER,
         CLUSTER_TOKEN,
@@ -322,12 +297,7 @@ const RESTORE: Command = Command {
             "skip-hash-check",
             "Ignore snapshot integrity hash value (required if copied from data directory)",
         ),
-        Flag::new(
-            "wal-dir",
-            FlagKind::Text,
-            "",
-            "Path to the WAL directory (use --data-dir if none given)",
-        ),
+        Flag::text("wal-dir", "Path to the WAL directory (use --data-dir if none given)"),
     ],
     run: Some(restore::restore),
     ..COMMAND_DEFAULTS
