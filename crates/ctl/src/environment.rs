@@ -104,7 +104,7 @@ pub struct Job {
 }
 
 /// How a [`Job`] ended.
-#[derive(Debug)]
+#[derive(Debug, serde::Serialize, serde::Deserialize)]
 pub enum JobOutcome {
     /// The program exited before its deadline, with an exit code as returned by
     /// [`Environment::execute`].

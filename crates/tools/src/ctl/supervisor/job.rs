@@ -6,6 +6,7 @@ use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
 use std::time::Duration;
 
+use coracle_ctl::environment::JobOutcome;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::net::unix::OwnedReadHalf;
@@ -13,7 +14,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
 
 use super::descendants::ProcessTree;
-use super::{ControlMessage, ExitReport, forwarded_signals, monotonic_now};
+use super::{ControlMessage, forwarded_signals, monotonic_now};
 use crate::ctl::process;
 use crate::supervision::{ProcessScope, adopt_orphans, die_with_parent};
 
@@ -35,9 +36,9 @@ pub(in crate::ctl) async fn supervise(command: Vec<String>) -> io::Result<()> {
         Some(ControlMessage::Deadline { .. }) if !control.is_past_deadline() => {
             run(&command, &mut control).await
         }
-        _ => Ok(ExitReport::Stopped),
+        _ => Ok(JobOutcome::Stopped),
     };
-    let report = report.unwrap_or_else(ExitReport::Failed);
+    let report = report.unwrap_or_else(JobOutcome::Failed);
     let line = serde_json::to_string(&report)? + "\n";
     // This fails if `ctl` was killed.
     _ = writer.write_all(line.as_bytes()).await;
@@ -91,7 +92,7 @@ impl ControlChannel {
     }
 }
 
-async fn run(command: &[String], control: &mut ControlChannel) -> Result<ExitReport, String> {
+async fn run(command: &[String], control: &mut ControlChannel) -> Result<JobOutcome, String> {
     let failed = |error: io::Error| format!("cannot supervise the command: {error}");
     adopt_orphans().map_err(failed)?;
     let mut exits = signal(SignalKind::child()).map_err(failed)?;
@@ -134,8 +135,8 @@ async fn run(command: &[String], control: &mut ControlChannel) -> Result<ExitRep
     // if the command exited before the deadline, because it started them on purpose.
     let scope = if code.is_some() { ProcessScope::ExceptDaemons } else { ProcessScope::All };
     Ok(match stop(&mut tree, scope, control).await {
-        Ok(()) => code.map_or(ExitReport::Stopped, ExitReport::Exited),
-        Err(cause) => ExitReport::Survived(cause),
+        Ok(()) => code.map_or(JobOutcome::Stopped, JobOutcome::Exited),
+        Err(cause) => JobOutcome::Survived(cause),
     })
 }
 

@@ -50,15 +50,6 @@ enum ControlMessage {
     Signal(i32),
 }
 
-/// The supervisor's only message to `ctl`: how the command ended.
-#[derive(Serialize, Deserialize)]
-enum ExitReport {
-    Exited(i32),
-    Stopped,
-    Survived(String),
-    Failed(String),
-}
-
 /// The current time of the system-wide monotonic clock, which is comparable across processes.
 pub(super) fn monotonic_now() -> Duration {
     Duration::try_from(clock_gettime(ClockId::Monotonic)).unwrap_or_default()
@@ -90,10 +81,7 @@ pub(super) fn start(
         }
         _ = supervisor.wait();
         match report {
-            Some(ExitReport::Exited(code)) => JobOutcome::Exited(code),
-            Some(ExitReport::Stopped) => JobOutcome::Stopped,
-            Some(ExitReport::Survived(cause)) => JobOutcome::Survived(cause),
-            Some(ExitReport::Failed(error)) => JobOutcome::Failed(error),
+            Some(outcome) => outcome,
             None => match descendants::kill_all().await {
                 Ok(()) => {
                     JobOutcome::Failed("the command was killed with its supervisor".to_owned())
@@ -111,7 +99,7 @@ async fn exchange(
     socket: tokio::net::UnixStream,
     mut deadlines: watch::Receiver<JobDeadline>,
     mut signals: LocalBoxStream<'static, Signal>,
-) -> Option<ExitReport> {
+) -> Option<JobOutcome> {
     let (reader, mut writer) = socket.into_split();
     let mut reports = BufReader::new(reader).lines();
     loop {
