@@ -27,11 +27,10 @@ pub struct Sha256(Context);
 
 impl Default for Sha256 {
     fn default() -> Sha256 {
-        #[cfg(feature = "aws-lc")]
-        let context = Context::new(&SHA256);
-        #[cfg(not(feature = "aws-lc"))]
-        let context = Context::new();
-        Sha256(context)
+        Sha256(cfg_select! {
+            feature = "aws-lc" => Context::new(&SHA256),
+            _ => Context::new(),
+        })
     }
 }
 
@@ -42,10 +41,10 @@ impl Sha256 {
 
     /// Returns the 32-byte digest.
     pub fn finish(self) -> Vec<u8> {
-        #[cfg(feature = "aws-lc")]
-        let hash = self.0.finish();
-        #[cfg(not(feature = "aws-lc"))]
-        let hash = self.0.finalize();
+        let hash = cfg_select! {
+            feature = "aws-lc" => self.0.finish(),
+            _ => self.0.finalize(),
+        };
         <[u8]>::to_vec(hash.as_ref())
     }
 }

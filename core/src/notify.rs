@@ -41,16 +41,14 @@ impl Notify {
 mod tests {
     use std::pin::pin;
     use std::sync::Arc;
-    use std::task::Context;
-
-    use futures_util::task::noop_waker_ref;
+    use std::task::{Context, Waker};
 
     use super::*;
 
     #[test]
     fn notifications_are_coalesced() {
         let notify = Arc::new(Notify::default());
-        let mut cx = Context::from_waker(noop_waker_ref());
+        let mut cx = Context::from_waker(Waker::noop());
         notify.notify();
         notify.notify();
         assert!(pin!(notify.notified()).poll(&mut cx).is_ready());

@@ -137,14 +137,13 @@ impl LeaderLossDetector {
 #[cfg(test)]
 mod tests {
     use futures_util::FutureExt;
-    use futures_util::task::noop_waker_ref;
 
     use super::*;
 
     #[test]
     fn waiting_tasks_are_woken_once_and_removed_when_dropped() {
         let leadership = LeaderState::default();
-        let mut context = Context::from_waker(noop_waker_ref());
+        let mut context = Context::from_waker(Waker::noop());
         let mut waiting: Vec<_> = (0..1_000).map(|_| leadership.changed()).collect();
         for _ in 0..3 {
             assert!(waiting.iter_mut().all(|one| one.poll_unpin(&mut context).is_pending()));
