@@ -6,11 +6,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
+use crate::files::write;
 use crate::package::ARCHITECTURE;
 use crate::paths;
 use crate::run::run;
@@ -31,7 +32,7 @@ pub(crate) const CHART_PREFIX: &str = "coracle-chart-";
 pub(crate) fn pack(dist: &Path) -> Result<[PathBuf; 2]> {
     add_ca_certificates(&dist.join("root"))?;
     add_time_zones(&dist.join("root"))?;
-    write(&dist.join("root").join(MARKER), MARKER_TEXT.as_bytes())?;
+    write(&dist.join("root").join(MARKER), MARKER_TEXT)?;
     fs::create_dir_all(dist.join(format!("root{WORKING_DIR}")))?;
     Ok([image(dist)?, chart(dist)?])
 }
@@ -169,11 +170,6 @@ fn tar(archive: &Path, directory: &Path) -> Command {
 
 fn sha256(content: &[u8]) -> String {
     Sha256::digest(content).iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-fn write(path: &Path, content: &[u8]) -> Result<()> {
-    fs::create_dir_all(path.parent().unwrap_or(path))?;
-    fs::write(path, content).with_context(|| paths::display(path))
 }
 
 #[cfg(test)]

@@ -19,6 +19,7 @@ use anyhow::{Context, Result, bail, ensure};
 use clap::builder::RangedU64ValueParser;
 
 use crate::build::bindgen;
+use crate::files::{copy_all, files_below, remove_dir};
 use crate::run::{capture, run};
 use crate::wasm::Build;
 use crate::{health, paths, setup, wasm};
@@ -104,14 +105,12 @@ pub(crate) fn build(build: Build) -> Result<PathBuf> {
     let (work, app) = (directory.join("work"), directory.join("app"));
     // Start from an empty work directory, because every script in it is included in the npm
     // package.
-    if work.exists() {
-        fs::remove_dir_all(&work)?;
-    }
+    remove_dir(&work)?;
     fs::create_dir_all(&work)?;
     fs::create_dir_all(&app)?;
     run(bindgen()?.arg(&compiled).arg(&work).args(["glue", "--instances"]))?;
     let sources = paths::root().join("edge/js");
-    copy_scripts(&sources, &work)?;
+    copy_all(&files_below(&sources)?, &work)?;
     fs::rename(work.join("glue_bg.wasm"), work.join(MODULE))?;
     let mut bundle = Command::new(setup::esbuild()?);
     bundle.current_dir(&work).args([SCRIPT, "--bundle", "--format=esm", "--log-level=error"]);
@@ -124,19 +123,6 @@ pub(crate) fn build(build: Build) -> Result<PathBuf> {
     }
     println!("    the store is in {}", paths::display(&app));
     Ok(app)
-}
-
-/// Copies the scripts and type declarations in `from` recursively.
-fn copy_scripts(from: &Path, to: &Path) -> Result<()> {
-    fs::create_dir_all(to)?;
-    for entry in fs::read_dir(from)? {
-        let entry = entry?;
-        match entry.file_type()?.is_dir() {
-            true => copy_scripts(&entry.path(), &to.join(entry.file_name()))?,
-            false => drop(fs::copy(entry.path(), to.join(entry.file_name()))?),
-        }
-    }
-    Ok(())
 }
 
 /// Builds the npm package from the result of [`build`], and returns the path of its archive.
@@ -162,9 +148,7 @@ pub(crate) fn package(app: &Path) -> Result<PathBuf> {
 fn measure(program: &Path, app: &Path, address: SocketAddr, members: u8) -> Result<()> {
     let sources = paths::root().join("edge/js");
     let directory = paths::target().join("edge/measure");
-    if directory.exists() {
-        fs::remove_dir_all(&directory)?;
-    }
+    remove_dir(&directory)?;
     let [raw, raw_data, failover, data] =
         ["raw", "raw-data", "mortal", "data"].map(|name| directory.join(name));
     for path in [&raw, &raw_data, &failover, &data] {

@@ -11,9 +11,9 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
+use crate::files::files_below;
 use crate::offline::hash;
 use crate::run::run;
-use crate::www::files_below;
 use crate::{package_docs, paths, setup};
 
 /// The directory of the sources in `www`, and of the built files in the site.
@@ -49,9 +49,7 @@ pub(crate) fn write_loader(
     let mut inputs: Vec<_> = laboratory.iter().map(|(from, _)| from.clone()).collect();
     inputs.push(paths::root().join("Cargo.lock"));
     for directory in SOURCES.map(|directory| paths::root().join(directory)) {
-        inputs.extend(
-            files_below(&directory, Path::new(""))?.iter().map(|file| directory.join(file)),
-        );
+        inputs.extend(files_below(&directory)?.into_iter().map(|(path, _)| path));
     }
     let mut parts = Vec::from(setup::EXERCISE_LIBRARIES.map(str::to_owned));
     for input in inputs {
@@ -82,7 +80,7 @@ pub(crate) fn files(
     fs::copy(modules.join(INTERPRETER), built.join("interpreter.wasm"))?;
     fs::write(built.join(package_docs::NOTICES), notices(&modules)?)?;
     let directory = Path::new(DIRECTORY).join(fs::read_to_string(work.join(VERSION_FILE))?);
-    let bundled = files_below(&built, Path::new(""))?.into_iter().map(|it| (built.join(&it), it));
+    let bundled = files_below(&built)?.into_iter();
     Ok(bundled.chain(programs).map(|(from, name)| (from, directory.join(name))).collect())
 }
 

@@ -6,8 +6,9 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 
 use crate::build::{bindgen, lesson_reader};
+use crate::files::{files_below, remove_dir};
 use crate::run::run;
-use crate::{offline, paths, www};
+use crate::{offline, paths};
 
 /// The package of the lesson reader.
 pub(crate) const PACKAGE: &str = "coracle-lessons";
@@ -40,9 +41,7 @@ pub(crate) fn files(compiled: &Path, work: &Path) -> Result<Vec<(PathBuf, PathBu
 fn convert(collection: &str, work: &Path) -> Result<Vec<(PathBuf, PathBuf)>> {
     let sources = paths::root().join("www").join(collection);
     let converted = work.join(collection);
-    if converted.exists() {
-        fs::remove_dir_all(&converted)?;
-    }
+    remove_dir(&converted)?;
     run(lesson_reader()?.arg(&sources).arg(&converted)).context("a lesson has to be corrected")?;
     let mut files = Vec::new();
     for language in fs::read_dir(&converted)? {
@@ -64,13 +63,10 @@ fn convert(collection: &str, work: &Path) -> Result<Vec<(PathBuf, PathBuf)>> {
 /// Generates the pages of the questions and the sitemap. The course must be converted first.
 fn questions(work: &Path) -> Result<Vec<(PathBuf, PathBuf)>> {
     let (sources, pages) = (paths::root().join("www").join(QUESTIONS), work.join(QUESTIONS));
-    if pages.exists() {
-        fs::remove_dir_all(&pages)?;
-    }
+    remove_dir(&pages)?;
     let course = work.join(COURSE).join("en/index.json");
     let mut reader = lesson_reader()?;
     reader.arg("questions").arg(sources).arg(course).arg(&pages).args(offline::site_url()?);
     run(&mut reader).context("a question has to be corrected")?;
-    let site_paths = www::files_below(&pages, Path::new(""))?;
-    Ok(site_paths.into_iter().map(|site_path| (pages.join(&site_path), site_path)).collect())
+    files_below(&pages)
 }

@@ -29,6 +29,7 @@ mod dist;
 mod edge;
 mod exercises;
 mod file_server;
+mod files;
 mod fonts;
 mod fuzz;
 mod health;

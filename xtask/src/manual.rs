@@ -10,6 +10,7 @@ use std::{fs, thread};
 
 use anyhow::{Result, ensure};
 
+use crate::files::remove_dir;
 use crate::run::run;
 use crate::wasm::Build;
 use crate::{file_server, paths, setup};
@@ -65,9 +66,7 @@ fn test_search(manual: &Path) -> Result<()> {
 
 /// Replaces the directory `site` with a copy of `page` that contains `manual` and links to it.
 pub(crate) fn assemble_site(page: &Path, manual: &Path, site: &Path) -> Result<()> {
-    if site.exists() {
-        fs::remove_dir_all(site)?;
-    }
+    remove_dir(site)?;
     run(Command::new("cp").arg("-R").arg(page).arg(site))?;
     run(Command::new("cp").arg("-R").arg(manual).arg(site.join(DIRECTORY)))?;
     // Editing the page does not invalidate it for the service worker, which compares only the

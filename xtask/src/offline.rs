@@ -8,6 +8,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use sha2::{Digest, Sha256};
 
+use crate::files::write;
+
 /// The path of the file list in the site.
 const FILE_LIST: &str = "files.json";
 const PREVIEW: &str = "preview.png";
@@ -44,12 +46,8 @@ pub(crate) fn stamp_release(
                 from.display()
             );
             *from = work.join("pages").join(&site_path);
-            fs::create_dir_all(from.parent().unwrap_or(work))?;
             let preview = preview_url(site.as_deref(), site_path);
-            fs::write(
-                from,
-                page.replace(EMPTY_RELEASE_META, &filled_meta).replace(PREVIEW, &preview),
-            )?;
+            write(from, page.replace(EMPTY_RELEASE_META, &filled_meta).replace(PREVIEW, &preview))?;
             hashes.insert(site_path.display().to_string(), release.clone());
         }
     }

@@ -10,6 +10,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
+use crate::files::{remove_dir, write};
 use crate::run::{capture, run};
 use crate::{build, package_docs, paths, setup};
 
@@ -44,9 +45,7 @@ pub(crate) fn package(dist: &Path) -> Result<[PathBuf; 2]> {
 /// Builds the Debian package in `directory` with `binary`, without licences and without
 /// compression.
 pub(crate) fn debian_for_tests(binary: &Path, directory: &Path) -> Result<PathBuf> {
-    if directory.exists() {
-        fs::remove_dir_all(directory)?;
-    }
+    remove_dir(directory)?;
     let programs = directory.join("root/usr/local/bin");
     fs::create_dir_all(&programs)?;
     fs::create_dir_all(directory.join("root/usr/share/doc").join(NAME))?;
@@ -66,12 +65,12 @@ fn debian(dist: &Path, extension: &str) -> Result<PathBuf> {
     stage_files(dist, &root.join("usr"))?;
     move_conflicting_files(&root.join("usr"))?;
     let unit = fs::read_to_string(paths::root().join("xtask/packaging/coracle.service"))?;
-    write(&root.join("usr/lib/systemd/system/coracle.service"), &packaged_unit(&unit))?;
+    write(&root.join("usr/lib/systemd/system/coracle.service"), packaged_unit(&unit))?;
     copy("coracle.env", &root.join("etc/coracle"))?;
     copy("compaction.env", &root.join("usr/share/coracle"))?;
     copy_script("coracle-from-etcd", &root.join("usr/sbin"))?;
     let control = work.join("control");
-    write(&control.join("control"), &control_file(&root)?)?;
+    write(&control.join("control"), control_file(&root)?)?;
     write(&control.join("conffiles"), "/etc/coracle/coracle.env\n")?;
     copy_script("postinst", &control)?;
     copy_script("prerm", &control)?;
@@ -135,17 +134,12 @@ fn stage_files(dist: &Path, top: &Path) -> Result<()> {
 /// Copies a file from `xtask/packaging/` into `directory`.
 fn copy(file: &str, directory: &Path) -> Result<()> {
     let from = paths::root().join("xtask/packaging").join(file);
-    write(&directory.join(file.rsplit('/').next().unwrap_or(file)), &fs::read_to_string(from)?)
+    write(&directory.join(file.rsplit('/').next().unwrap_or(file)), fs::read_to_string(from)?)
 }
 
 fn copy_script(name: &str, directory: &Path) -> Result<()> {
     copy(&format!("debian/{name}"), directory)?;
     Ok(fs::set_permissions(directory.join(name), fs::Permissions::from_mode(0o755))?)
-}
-
-fn write(path: &Path, content: &str) -> Result<()> {
-    fs::create_dir_all(path.parent().unwrap_or(path))?;
-    fs::write(path, content).with_context(|| paths::display(path))
 }
 
 /// Rewrites the systemd unit for the path at which the Debian package installs the binary.
@@ -229,9 +223,7 @@ getent passwd coracle
 pub(crate) fn smoke_test(package: &Path) -> Result<()> {
     setup::require_programs(&[("mmdebstrap", "mmdebstrap")])?;
     let root = paths::target().join("debian");
-    if root.exists() {
-        fs::remove_dir_all(&root)?;
-    }
+    remove_dir(&root)?;
     let mut debian = Command::new("mmdebstrap");
     debian.args(["--variant=minbase", "--include=etcd-client,etcd-server", "bookworm"]);
     run(debian.arg(&root))?;

@@ -7,6 +7,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
+use crate::files::remove_dir;
 use crate::run::{capture, run};
 use crate::{bench, paths, setup};
 
@@ -27,9 +28,7 @@ pub(crate) fn train(build: impl FnOnce(&[String]) -> Result<PathBuf>) -> Result<
     let profdata = llvm_profdata()?;
     let (etcd, h2load, generator) = (setup::etcd()?, setup::h2load()?, bench::load_generator()?);
     let directory = paths::target().join("pgo");
-    if directory.exists() {
-        fs::remove_dir_all(&directory)?;
-    }
+    remove_dir(&directory)?;
     let counters = directory.join("counters");
     fs::create_dir_all(&counters)?;
     // Copy the results document, because the benchmark only updates the tables of an existing one.

@@ -420,11 +420,3 @@ fn lock(directory: &Path) -> Result<fs::File> {
     lock.lock()?;
     Ok(lock)
 }
-
-/// Deletes a directory if it exists.
-fn remove(directory: &Path) -> Result<()> {
-    if directory.exists() {
-        fs::remove_dir_all(directory)?;
-    }
-    Ok(())
-}

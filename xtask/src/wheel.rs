@@ -9,6 +9,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
+use crate::files::remove_dir;
 use crate::run::{capture, run};
 use crate::{paths, setup};
 
@@ -37,9 +38,7 @@ pub(crate) fn pack_for_tests(binary: &Path) -> Result<PathBuf> {
 pub(crate) fn pack(binary: &Path, notices: &[PathBuf], directory: &Path) -> Result<PathBuf> {
     let sources = paths::root().join("xtask/packaging/python");
     let work = directory.join("unpacked-wheel");
-    if work.exists() {
-        fs::remove_dir_all(&work)?;
-    }
+    remove_dir(&work)?;
     for entry in fs::read_dir(sources.join(PACKAGE))? {
         let file = entry?.path();
         // Copy only files, which skips the `__pycache__` directory.

@@ -13,6 +13,7 @@ use anyhow::{Context, Result, ensure};
 
 use crate::browser::BrowserFixture;
 use crate::build::bindgen;
+use crate::files::{copy_all, files_below, remove_dir};
 use crate::run::run;
 use crate::wasm::Build;
 use crate::{exercises, file_server, fonts, lessons, offline, paths, setup, styles, wasm};
@@ -145,7 +146,7 @@ pub(crate) fn compile_laboratory() -> Result<PathBuf> {
 pub(crate) fn publish_laboratory(compiled: &Path) -> Result<PathBuf> {
     // Another demo may be serving its console from this directory, so no file is removed.
     let dist = paths::root().join("www").join(DIST);
-    copy(&laboratory_files(Build::Quick, compiled, fonts::files_if_available())?, &dist)?;
+    copy_all(&laboratory_files(Build::Quick, compiled, fonts::files_if_available())?, &dist)?;
     Ok(dist)
 }
 
@@ -162,7 +163,7 @@ pub(crate) fn compile_remaining_command() -> Result<Command> {
 /// Completes the site of [`publish_laboratory`]. It changes no file that an open laboratory uses.
 pub(crate) fn add_console(dist: &Path) -> Result<()> {
     let compiled = compile(Build::Quick, &[CONSOLE.package, YAML.package])?;
-    copy(&console_files(Build::Quick, &compiled)?, dist)
+    copy_all(&console_files(Build::Quick, &compiled)?, dist)
 }
 
 /// Adds the exercises to the site of [`publish_laboratory`], in place of those of earlier builds.
@@ -170,10 +171,8 @@ pub(crate) fn add_exercises(dist: &Path) -> Result<()> {
     let compiled = compile(Build::Quick, &[CHECKER.package, CLASS_APP.package])?;
     let files = exercise_files(Build::Quick, &compiled)?;
     let earlier = dist.join(exercises::DIRECTORY);
-    if earlier.exists() {
-        fs::remove_dir_all(earlier)?;
-    }
-    copy(&files, dist)
+    remove_dir(&earlier)?;
+    copy_all(&files, dist)
 }
 
 /// Cargo's flags that select these programs.
@@ -290,26 +289,8 @@ fn is_newer(output: &Path, input: &Path) -> Result<bool> {
 
 /// The static files of `www`, each with its path in the site.
 fn static_files() -> Result<Vec<(PathBuf, PathBuf)>> {
-    let www = paths::root().join("www");
-    let site_paths = files_below(&www, Path::new(DIST))?;
-    Ok(site_paths.into_iter().map(|site_path| (www.join(&site_path), site_path)).collect())
-}
-
-/// The paths of all files below `root`, except those in its directory `except`. It follows links.
-pub(crate) fn files_below(root: &Path, except: &Path) -> Result<Vec<PathBuf>> {
-    let mut files = Vec::new();
-    let mut directories = vec![PathBuf::new()];
-    while let Some(directory) = directories.pop() {
-        for entry in fs::read_dir(root.join(&directory))? {
-            let entry = entry?;
-            let site_path = directory.join(entry.file_name());
-            if !entry.path().is_dir() {
-                files.push(site_path);
-            } else if site_path != except {
-                directories.push(site_path);
-            }
-        }
-    }
+    let mut files = files_below(&paths::root().join("www"))?;
+    files.retain(|(_, site_path)| !site_path.starts_with(DIST));
     Ok(files)
 }
 
@@ -317,23 +298,11 @@ pub(crate) fn files_below(root: &Path, except: &Path) -> Result<Vec<PathBuf>> {
 /// serving the directory during the update.
 fn publish(files: &[(PathBuf, PathBuf)]) -> Result<PathBuf> {
     let dist = paths::root().join("www").join(DIST);
-    copy(files, &dist)?;
-    for site_path in files_below(&dist, Path::new(""))? {
+    copy_all(files, &dist)?;
+    for (path, site_path) in files_below(&dist)? {
         if !files.iter().any(|(_, wanted)| *wanted == site_path) {
-            fs::remove_file(dist.join(site_path))?;
+            fs::remove_file(path)?;
         }
     }
     Ok(dist)
-}
-
-fn copy(files: &[(PathBuf, PathBuf)], dist: &Path) -> Result<()> {
-    for (from, site_path) in files {
-        let to = dist.join(site_path);
-        if let Some(directory) = to.parent() {
-            fs::create_dir_all(directory)?;
-        }
-        fs::copy(from, &to)
-            .with_context(|| format!("cannot copy {} to {}", from.display(), to.display()))?;
-    }
-    Ok(())
 }

@@ -6,6 +6,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
 
+use crate::files::remove_dir;
 use crate::{paths, run};
 
 /// The family of this machine's distribution.
@@ -78,12 +79,12 @@ pub(super) fn unpack(package: &str, program: &str) -> Result<PathBuf> {
     if !unpacked.exists() {
         println!("    unpacking {package} into {}", paths::display(&unpacked));
         let work = directory.join("unfinished");
-        super::remove(&work)?;
+        remove_dir(&work)?;
         fs::create_dir(&work)?;
         let archive = download(package, &work)?;
         run::capture(Command::new("dpkg").arg("-x").arg(archive).arg(work.join("files")))?;
         fs::rename(work.join("files"), &unpacked)?;
-        super::remove(&work)?;
+        remove_dir(&work)?;
     }
     ensure!(paths::is_program(&path), "the package {package} does not contain {program}");
     Ok(path)

@@ -6,6 +6,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
+use crate::files::remove_dir;
 use crate::{paths, run};
 
 /// Installs `packages` (each `name=release`) into `.cache/NAME`; returns their programs' directory.
@@ -14,7 +15,7 @@ pub(super) fn install(name: &str, packages: &[&str]) -> Result<PathBuf> {
     if !packages.iter().all(|package| is_installed(&prefix, package)) {
         let installer = ["micromamba", "mamba", "conda"].into_iter().find_map(paths::program);
         let installer = installer.context("please install micromamba, mamba or conda")?;
-        super::remove(&prefix)?;
+        remove_dir(&prefix)?;
         let mut create = Command::new(installer);
         create.args(["create", "-y", "--override-channels", "-c", "conda-forge", "-p"]);
         run::run(create.arg(&prefix).args(packages))?;

@@ -23,6 +23,7 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 
 use super::Options;
+use crate::files::remove_dir;
 use crate::paths;
 use crate::run::{capture, cargo_in_copy};
 
@@ -280,9 +281,7 @@ fn read_bugs(required: Option<&str>) -> Result<Bugs> {
 fn build(bugs: &Bugs) -> Result<PathBuf> {
     let target = paths::target().join("sim-bugs");
     let (fresh, source) = (target.join("fresh"), target.join("source"));
-    if fresh.exists() {
-        fs::remove_dir_all(&fresh)?;
-    }
+    remove_dir(&fresh)?;
     mirror(paths::root(), &fresh)?;
     for name in [BASE_PATCH].into_iter().chain(bugs.keys().map(String::as_str)) {
         let mut git = Command::new("git");
