@@ -38,7 +38,7 @@ use clap::builder::PossibleValue;
 use crate::browser::BrowserFixture;
 use crate::prerequisites::{self, OptionalPrerequisites};
 use crate::run::{Steps, cargo, run};
-use crate::runner::{Format, Load, Runner, Test};
+use crate::runner::{Load, Runner, Test};
 use crate::setup::Prerequisite;
 use crate::subset::{SMOKE_TESTS, Subset};
 use crate::wasm::Build;
@@ -490,13 +490,7 @@ impl PartContext<'_> {
             let mut command = Command::new(directory.join("run"));
             command.arg(file);
             let name = format!("{}::{name}", part.get_name());
-            Test {
-                name,
-                command,
-                load: Load::IoBound,
-                format: Format::Plain,
-                needs_only_rust: false,
-            }
+            Test::plain(name, command, Load::IoBound)
         }));
         let has_go = self.is_long && self.part == Part::Processes;
         tests.retain(|test| has_go || !test.name.contains(LONG_MODULE));
@@ -528,13 +522,7 @@ impl PartContext<'_> {
         ];
         let tests = commands.map(|(name, command)| {
             let name = format!("processes::long::{name}");
-            Test {
-                name,
-                command,
-                load: Load::IoBound,
-                format: Format::Plain,
-                needs_only_rust: false,
-            }
+            Test::plain(name, command, Load::IoBound)
         });
         let tests = self.with_binaries(self.filter_selected(tests.into()))?;
         if !tests.is_empty() {
@@ -568,13 +556,7 @@ impl PartContext<'_> {
             let mut command = Command::new(paths::root().join("tests/containers/run"));
             command.arg(directory).arg(format!("test_{file}"));
             let name = format!("{}::{file}", self.part.value().get_name());
-            tests.push(Test {
-                name,
-                command,
-                load: Load::Exclusive,
-                format: Format::Plain,
-                needs_only_rust: false,
-            });
+            tests.push(Test::plain(name, command, Load::Exclusive));
         }
         for test in self.filter_selected(tests) {
             let mut variables = vec![("PATH", setup::container_tools()?)];

@@ -10,7 +10,7 @@ use std::process::Command;
 use anyhow::Result;
 
 use crate::run::{capture, run};
-use crate::runner::{Format, Load, Test};
+use crate::runner::{Load, Test};
 use crate::setup::Prerequisite;
 use crate::{paths, setup};
 
@@ -66,7 +66,7 @@ pub(crate) fn power_loss_tests() -> Vec<Test> {
 pub(crate) fn test(name: &str, arguments: &[&str], load: Load) -> Test {
     let mut command = script();
     command.args(arguments);
-    Test { name: name.to_owned(), command, load, format: Format::Plain, needs_only_rust: false }
+    Test::plain(name.to_owned(), command, load)
 }
 
 fn script() -> Command {

@@ -6,7 +6,7 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, ensure};
 
 use crate::run::{capture, cargo_in_copy, run};
 use crate::{build, paths};
@@ -92,12 +92,11 @@ pub(crate) fn has_commit(repository: &Path, commit: &str) -> bool {
 
 /// Writes the files of the commit, which `repository` must contain, to the directory `source`.
 fn unpack(repository: &Path, commit: &str, source: &Path) -> Result<()> {
-    if !has_commit(repository, commit) {
-        bail!(
-            "this clone does not contain commit {commit}, a released version, which the upgrade \
+    ensure!(
+        has_commit(repository, commit),
+        "this clone does not contain commit {commit}, a released version, which the upgrade \
              tests need: get the whole history with `git fetch --unshallow`"
-        );
-    }
+    );
     fs::create_dir_all(source)?;
     let archive = source.with_extension("tar");
     run(Command::new("git")

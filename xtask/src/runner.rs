@@ -189,6 +189,11 @@ impl Runner {
 }
 
 impl Test {
+    /// A test that needs more than Rust, and whose exit status is its result.
+    pub(crate) fn plain(name: String, command: Command, load: Load) -> Test {
+        Test { name, command, load, format: Format::Plain, needs_only_rust: false }
+    }
+
     fn run(self, logs: &Path, timeout: Duration) -> Vec<Outcome> {
         let log = logs.join(format!("{}.log", self.name.replace("::", "-")));
         let start = Instant::now();

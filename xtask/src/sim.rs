@@ -12,7 +12,7 @@ use anyhow::{Context, Result, ensure};
 
 use crate::build::{bindgen, simulator};
 use crate::run::{capture, cargo, run};
-use crate::runner::{Format, Load, Test};
+use crate::runner::{Load, Test};
 use crate::{paths, wasm};
 
 /// The simulator's profile in `Cargo.toml`.
@@ -72,16 +72,11 @@ pub(crate) fn sim(options: &Options) -> Result<()> {
         None => Command::new(build(&mut cargo(), &paths::target())?),
     };
     command.current_dir(paths::root());
-    let mut add = |name: &str, value: Option<String>| {
-        if let Some(value) = value {
-            command.args([name, &value]);
-        }
-    };
-    add("--seed", options.seed.map(|seed| seed.to_string()));
-    add("--seeds", options.seeds.map(|seeds| seeds.to_string()));
-    add("--minutes", options.minutes.map(|minutes| minutes.to_string()));
-    add("--nodes", options.nodes.map(|nodes| nodes.to_string()));
-    add("--jobs", options.jobs.map(|jobs| jobs.to_string()));
+    command.args(options.seed.map(|seed| format!("--seed={seed}")));
+    command.args(options.seeds.map(|seeds| format!("--seeds={seeds}")));
+    command.args(options.minutes.map(|minutes| format!("--minutes={minutes}")));
+    command.args(options.nodes.map(|nodes| format!("--nodes={nodes}")));
+    command.args(options.jobs.map(|jobs| format!("--jobs={jobs}")));
     command.args(options.no_shrink.then_some("--no-shrink"));
     command.args(options.with.iter().map(|name| format!("--with={name}")));
     command.args(options.only_losses.then_some("--with=losses"));
@@ -108,7 +103,7 @@ pub(crate) fn tests(is_long: bool) -> Result<Vec<Test>> {
         command.current_dir(paths::root()).arg("--jobs=1");
         command.args([format!("--seed={seed}"), format!("--seeds={SEEDS_PER_TEST}")]);
         let name = format!("sim::seeds_{seed}_to_{}", seed + SEEDS_PER_TEST - 1);
-        Test { name, command, load: Load::CpuBound, format: Format::Plain, needs_only_rust: false }
+        Test::plain(name, command, Load::CpuBound)
     };
     Ok((0..count / SEEDS_PER_TEST).map(|batch| test(first + batch * SEEDS_PER_TEST)).collect())
 }

@@ -120,13 +120,10 @@ pub(crate) fn require(needs: &[Prerequisite]) -> Result<()> {
         return Ok(());
     }
     let distribution = Distribution::current();
-    if !missing.iter().all(|it| it.has_packages(distribution)) {
-        bail!(report(
-            "some prerequisites cannot be installed automatically",
-            &missing,
-            distribution
-        ));
-    }
+    ensure!(
+        missing.iter().all(|it| it.has_packages(distribution)),
+        report("some prerequisites cannot be installed automatically", &missing, distribution)
+    );
     if let Err(error) = apt::install(&packages(&missing, distribution)) {
         bail!(report(&format!("{error:#}"), &missing, distribution));
     }
