@@ -1,74 +1,38 @@
 //! `/metrics`: the metrics common to all hosts ([`coracle_gateway::metrics`]), plus those specific
 //! to the native server: its process, its feature gates, and send latencies on watch streams.
 
-use std::sync::atomic::AtomicU64;
-
 use bytes::Bytes;
 use coracle_api::console::RecoveryDryRuns;
-use coracle_core::node::Node;
-use coracle_core::sync::Mutex;
-use coracle_gateway::health::HealthCounters;
 use coracle_gateway::metrics::{self, ClockMode, MetricsPage};
 use http::Response;
 
+use super::HttpService;
 use crate::activity::CallCounters;
-use crate::audit::Audit;
-use crate::backup::BackupStatus;
-use crate::callers::Callers;
 use crate::config::gates::FeatureGates;
 use crate::platform::NativePlatform;
-use crate::rpc::{Router, WatchSendMetrics};
-use crate::security::expiry::CertificateExpiries;
+use crate::rpc::WatchSendMetrics;
 use crate::system::process::ProcessStats;
 
-/// The sources of the metrics.
-pub(super) struct MetricsSources<'a> {
-    pub(super) member: &'a Node,
-    pub(super) router: &'a Router,
-    pub(super) callers: &'a Callers,
-    pub(super) health: &'a HealthCounters,
-    pub(super) gates: &'a FeatureGates,
-    pub(super) certificate_expiries: &'a CertificateExpiries,
-    pub(super) backup: &'a BackupStatus,
-    pub(super) dry_runs: &'a Mutex<RecoveryDryRuns>,
-    pub(super) audit: &'a Audit,
-    /// Whether `--metrics=extensive` is set.
-    pub(super) extensive: bool,
-    /// Number of times `/metrics` has been scraped.
-    pub(super) scrapes: &'a AtomicU64,
-}
-
-pub(super) fn metrics(sources: &MetricsSources<'_>) -> Response<Bytes> {
-    let MetricsSources {
-        member,
-        router,
-        callers,
-        health,
-        gates,
-        certificate_expiries,
-        backup,
-        extensive,
-        scrapes,
-        ..
-    } = *sources;
+pub(super) fn metrics(service: &HttpService) -> Response<Bytes> {
+    let HttpService { member, router, .. } = service;
     let mut page = MetricsPage::new(ClockMode::Running);
     let traffic = NativePlatform::from_node(member).traffic();
     let shared = metrics::MetricSources {
         node: member,
-        health,
+        health: &service.health,
         rpcs: router.rpcs(),
         client_versions: router.client_versions(),
         peer_counts: &|id| traffic.counts(id),
-        extensive,
-        scrapes,
+        extensive: service.extensive_metrics,
+        scrapes: &service.scrapes,
     };
     metrics::write(&mut page, &shared);
-    write_features(&mut page, gates);
-    certificate_expiries.metrics(&mut page);
-    backup.metrics(&mut page);
-    write_dry_runs(&mut page, &sources.dry_runs.lock());
-    sources.audit.metrics(&mut page);
-    callers.metrics(&mut page);
+    write_features(&mut page, &service.gates);
+    service.certificate_expiries.metrics(&mut page);
+    service.backup.metrics(&mut page);
+    write_dry_runs(&mut page, &service.dry_runs.lock());
+    service.audit.metrics(&mut page);
+    service.callers.metrics(&mut page);
     write_watch_sends(&mut page, router.watch_send_metrics());
     write_process_stats(&mut page, &ProcessStats::read());
     metrics::into_response(page)

@@ -60,8 +60,10 @@ pub(crate) struct HttpService {
     dry_runs: Arc<Mutex<RecoveryDryRuns>>,
     audit: Arc<Audit>,
     gates: FeatureGates,
+    /// Whether `--metrics=extensive` is set.
     extensive_metrics: bool,
     pprof: bool,
+    /// Number of times `/metrics` has been scraped.
     scrapes: AtomicU64,
 }
 
@@ -138,22 +140,6 @@ impl HttpService {
         reply
     }
 
-    fn metrics_sources(&self) -> metrics::MetricsSources<'_> {
-        metrics::MetricsSources {
-            member: &self.member,
-            router: &self.router,
-            callers: &self.callers,
-            health: &self.health,
-            gates: &self.gates,
-            certificate_expiries: &self.certificate_expiries,
-            backup: &self.backup,
-            dry_runs: &self.dry_runs,
-            audit: &self.audit,
-            extensive: self.extensive_metrics,
-            scrapes: &self.scrapes,
-        }
-    }
-
     /// The response that rejects the request; `None` if it is allowed.
     fn rejection(&self, request: &Request<RequestBody>) -> Option<Response<Bytes>> {
         let remote = request.extensions().get::<RemoteInfo>().cloned().unwrap_or_default();
@@ -201,7 +187,7 @@ impl HttpService {
         let query = Query(head.uri.query().unwrap_or_default());
         let path = head.uri.path();
         if path == "/metrics" {
-            return metrics::metrics(&self.metrics_sources());
+            return metrics::metrics(self);
         }
         if !health::is_health_path(path) {
             return not_found();
