@@ -8,6 +8,7 @@ mod memory_functions;
 
 use std::env;
 use std::ffi::OsString;
+use std::fmt::Display;
 use std::io::Write;
 use std::path::Path;
 use std::process::ExitCode;
@@ -88,20 +89,8 @@ fn dispatch() -> ExitCode {
         (_, Some("check-settings")) => with_config(invocation, &arguments[1..], run_check_settings),
         (_, Some("ctl")) => run_ctl(invocation, &arguments[1..], raw_arguments.split_off(1)),
         (_, Some("utl")) => utl::run(invocation, &arguments[1..]),
-        (_, Some("restore")) => match restore::run(&arguments[1..]) {
-            Ok(help) => print(&help),
-            Err(error) => {
-                print_error(&format!("Error: {error:#}"));
-                ExitCode::FAILURE
-            }
-        },
-        (_, Some("links")) => match links::create(&arguments[1..]) {
-            Ok(made) => print(&made),
-            Err(error) => {
-                print_error(&format!("Error: {error}"));
-                ExitCode::FAILURE
-            }
-        },
+        (_, Some("restore")) => finish(restore::run(&arguments[1..])),
+        (_, Some("links")) => finish(links::create(&arguments[1..])),
         (_, Some("outline")) => print(&outline::programs_json()),
         (_, Some("version")) => {
             print(&format!("{}etcd version: {ETCD_VERSION}\n", invocation.release_line()))
@@ -134,13 +123,7 @@ fn run_demo(arguments: &[String]) -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    match demo::run(&options) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            print_error(&format!("Error: {error:#}"));
-            ExitCode::FAILURE
-        }
-    }
+    demo::run(&options).map_or_else(fail, |()| ExitCode::SUCCESS)
 }
 
 fn serve(invocation: Invocation, arguments: &[String]) -> ExitCode {
@@ -177,13 +160,7 @@ fn with_config(
 
 fn run_check_settings(config: Config) -> ExitCode {
     logging::start_default();
-    match check_settings(&config) {
-        Ok(directories) => print(&directories),
-        Err(error) => {
-            print_error(&format!("Error: {error:#}"));
-            ExitCode::FAILURE
-        }
-    }
+    finish(check_settings(&config))
 }
 
 fn start_server(config: Config) -> ExitCode {
@@ -241,10 +218,7 @@ fn run_grpc_proxy(invocation: Invocation, arguments: &[String]) -> ExitCode {
     match proxy::parse(invocation, arguments).and_then(|flags| flags.map(proxy::run).transpose()) {
         Ok(Some(())) => ExitCode::SUCCESS,
         Ok(None) => print(&proxy::usage(invocation)),
-        Err(error) => {
-            print_error(&format!("Error: {error:#}"));
-            ExitCode::FAILURE
-        }
+        Err(error) => fail(error),
     }
 }
 
@@ -368,6 +342,16 @@ fn version_output() -> String {
         coracle_ctl::RELEASE,
         env::consts::OS
     )
+}
+
+/// Prints a command's output or its error.
+fn finish(outcome: Result<String, impl Display>) -> ExitCode {
+    outcome.map_or_else(fail, |output| print(&output))
+}
+
+fn fail(error: impl Display) -> ExitCode {
+    print_error(&format!("Error: {error:#}"));
+    ExitCode::FAILURE
 }
 
 fn print(text: &str) -> ExitCode {
