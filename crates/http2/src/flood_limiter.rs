@@ -38,11 +38,7 @@ impl FloodLimiter {
             self.cost_in_period = 0;
         }
         self.cost_in_period = self.cost_in_period.saturating_add(count);
-        if self.cost_in_period > MAX_COST_PER_PERIOD {
-            Err(Reason::EnhanceYourCalm)
-        } else {
-            Ok(())
-        }
+        (self.cost_in_period <= MAX_COST_PER_PERIOD).ok_or(Reason::EnhanceYourCalm)
     }
 
     /// Records useful work, such as a request, which refunds the cost of two frames.

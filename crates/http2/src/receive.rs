@@ -448,10 +448,7 @@ impl Connection {
     /// Rejects a frame on an idle stream, which may only receive HEADERS and PRIORITY (RFC 9113,
     /// 5.1).
     pub(crate) fn check_not_idle(&self, id: u32) -> Result<(), Reason> {
-        match id <= self.last_stream && !id.is_multiple_of(2) {
-            true => Ok(()),
-            false => Err(Reason::ProtocolError),
-        }
+        (id <= self.last_stream && !id.is_multiple_of(2)).ok_or(Reason::ProtocolError)
     }
 
     /// Resets a stream because of a client error.

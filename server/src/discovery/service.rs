@@ -11,6 +11,7 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use coracle_core::api::etcdserverpb::range_request::{SortOrder, SortTarget};
 use coracle_core::api::etcdserverpb::{
     Compare, PutRequest, RangeRequest, RequestOp, TxnRequest, compare, request_op,
@@ -21,6 +22,7 @@ use coracle_core::error::Code;
 use coracle_core::node::NodeConfig;
 use coracle_ctl::client::{Client, RpcError};
 use coracle_ctl::environment::{ConnectionConfig, Credentials, Tls};
+use coracle_ctl::prefix_range;
 use coracle_net::urls::parse_initial_cluster;
 use coracle_tools::client::{GrpcClient, rpc_error};
 use tokio::time::error::Elapsed;
@@ -137,13 +139,9 @@ impl Registry {
 
     /// The registered members, in order of registration.
     async fn members(&mut self) -> Result<Vec<KeyValue>, String> {
-        let mut end = format!("{}/members/", self.key_prefix).into_bytes();
-        let key = end.clone().into();
-        // The prefix ends with `/`, so incrementing that last byte gives the range end.
-        end.pop();
-        end.push(b'/' + 1);
+        let (key, end) = prefix_range(format!("{}/members/", self.key_prefix).as_bytes());
         let request = RangeRequest {
-            key,
+            key: key.into(),
             range_end: end.into(),
             sort_order: SortOrder::Ascend as i32,
             sort_target: SortTarget::Create as i32,
@@ -155,21 +153,14 @@ impl Registry {
     async fn check_not_full(&mut self, size: usize, own_key: &str) -> Result<(), String> {
         let members = self.members().await?;
         let known = members.iter().take(size).any(|member| member.key == own_key.as_bytes());
-        if members.len() >= size && !known {
-            return Err("discovery: cluster is full".to_owned());
-        }
-        Ok(())
+        (known || members.len() < size).ok_or_else(|| "discovery: cluster is full".to_owned())
     }
 
     /// Creates the member's key unless it already exists from an earlier start, so that the member
     /// keeps its position in the registration order.
     async fn register(&mut self, key: &str, value: &str) -> Result<(), String> {
-        let key: bytes::Bytes = key.as_bytes().to_vec().into();
-        let put = PutRequest {
-            key: key.clone(),
-            value: value.as_bytes().to_vec().into(),
-            ..Default::default()
-        };
+        let (key, value) = (Bytes::from(key.to_owned()), Bytes::from(value.to_owned()));
+        let put = PutRequest { key: key.clone(), value, ..Default::default() };
         let request = TxnRequest {
             compare: vec![Compare::equal(key, compare::TargetUnion::CreateRevision(0))],
             success: vec![RequestOp { request: Some(request_op::Request::RequestPut(put)) }],

@@ -5,7 +5,6 @@ use std::collections::HashSet;
 use bytes::Bytes;
 use http::header::{
     ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN, HOST,
-    ORIGIN,
 };
 use http::{HeaderMap, HeaderValue, Response, StatusCode, Uri};
 
@@ -81,10 +80,6 @@ impl AccessPolicy {
         headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin);
         headers.insert(ACCESS_CONTROL_ALLOW_HEADERS, accepted);
     }
-}
-
-pub(super) fn origin(headers: &HeaderMap) -> Option<HeaderValue> {
-    headers.get(ORIGIN).cloned()
 }
 
 /// The host name that the client used, without the port.

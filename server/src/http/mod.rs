@@ -28,7 +28,7 @@ use coracle_gateway::responses::{
 use coracle_gateway::{ErrorFormat, openapi};
 use coracle_net::socket::RemoteInfo;
 use futures_util::FutureExt;
-use http::header::LOCATION;
+use http::header::{LOCATION, ORIGIN};
 use http::{HeaderValue, Method, Request, Response, StatusCode, request};
 
 use self::access::AccessPolicy;
@@ -130,7 +130,7 @@ impl HttpService {
         if let Some(rejection) = self.rejection(&request) {
             return full_response(rejection).into();
         }
-        let origin = access::origin(request.headers());
+        let origin = request.headers().get(ORIGIN).cloned();
         let mut reply = if request.method() == Method::OPTIONS {
             Response::new(full(Bytes::new())).into()
         } else {

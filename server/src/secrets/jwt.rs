@@ -127,10 +127,8 @@ impl JwtSigner {
         }
         let token = self.sign("nobody", 0).map_err(|error| format!("--auth-token: {error}"))?;
         let (message, signature) = token.rsplit_once('.').unwrap_or_default();
-        match self.has_valid_signature(message, signature) {
-            true => Ok(()),
-            false => Err("--auth-token: priv-key and pub-key do not match".to_owned()),
-        }
+        self.has_valid_signature(message, signature)
+            .ok_or_else(|| "--auth-token: priv-key and pub-key do not match".to_owned())
     }
 
     fn has_valid_signature(&self, message: &str, signature: &str) -> bool {

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use coracle_api::etcdserverpb::range_request::{SortOrder, SortTarget};
 use coracle_api::etcdserverpb::{self as pb, DeleteRangeResponse, PutResponse, RangeResponse};
 use coracle_api::go::quote;
+use coracle_ctl::findings::display::plural;
 use coracle_ctl::prefix_range;
 use tokio::time::{Instant, sleep};
 
@@ -33,10 +34,6 @@ fn describe_matching_write(ResponseLoss { copy, prefix }: &ResponseLoss) -> Stri
     let by = copy.map(|copy| format!(" by copy {}", copy + 1)).unwrap_or_default();
     let under = if prefix.is_empty() { String::new() } else { format!(" under {}", quote(prefix)) };
     format!("write{by}{under}")
-}
-
-fn pluralize(number: usize, noun: &str) -> String {
-    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }
 
 impl LocalCluster {
@@ -66,7 +63,7 @@ impl LocalCluster {
     ) -> Result<FaultEffect> {
         let (copy, member) = (self.copy_index(copy)?, self.resolve_optional(member).await?);
         let closed = disconnect(self.clients()?.relays(copy, member)).await;
-        Ok(FaultEffect::new(format!("closed {}", pluralize(closed, "connection")), member))
+        Ok(FaultEffect::new(format!("closed {}", plural(closed as u64, "connection")), member))
     }
 
     pub(super) async fn isolate_clients(
@@ -134,7 +131,7 @@ impl LocalCluster {
         self.await_expiry(&leases, longest).await?;
         let ids = Vec::from_iter(leases.iter().take(10).map(|lease| format!("{lease:016x}")));
         let more = if leases.len() > ids.len() { ", …" } else { "" };
-        let expired = pluralize(leases.len(), "lease");
+        let expired = plural(leases.len() as u64, "lease");
         Ok(FaultEffect::new(format!("let {expired} expire: {}{more}", ids.join(", ")), []))
     }
 
@@ -216,7 +213,7 @@ impl LocalCluster {
         let relays = self.clients()?.relays(self.copy_index(copy)?, None);
         let leader = self.leader().await.map_err(|error| rejection_error(error.to_string()))?;
         relays.clone().for_each(|relay| relay.update_link(|path| path.is_suspended = true));
-        let closed = pluralize(disconnect(relays.clone()).await, "connection");
+        let closed = plural(disconnect(relays.clone()).await as u64, "connection");
         let compacted = self.compact_ahead_of_watches(leader).await;
         relays.for_each(|relay| relay.update_link(|path| path.is_suspended = false));
         Ok(FaultEffect::new(format!("closed {closed} and compacted revision {}", compacted?), []))

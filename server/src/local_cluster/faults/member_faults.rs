@@ -66,12 +66,8 @@ impl LocalCluster {
     }
 
     fn require_peers(&self) -> Result<()> {
-        match self.members.len() {
-            1 => {
-                Err(rejection_error("a single member has no peers; use `coracle test --members=3`"))
-            }
-            _ => Ok(()),
-        }
+        let text = "a single member has no peers; use `coracle test --members=3`";
+        (self.members.len() != 1).ok_or_else(|| rejection_error(text))
     }
 
     fn isolate(&self, index: usize) -> Result<FaultEffect> {
