@@ -69,25 +69,19 @@ impl Dialers {
             || tls.trusted_ca.is_some()
             || tls.server_name.is_some()
             || !tls.insecure_transport;
-        let mut dialers = Dialers {
-            tls: None,
+        Ok(Dialers {
+            tls: is_wanted.then(|| connector(tls, protocol)).transpose()?,
             fallback: None,
             skip_verify: tls.skip_verify,
             server_name: tls.server_name.clone(),
             protocol,
-        };
-        if is_wanted {
-            dialers.tls = Some(connector(tls, protocol)?);
-        }
-        Ok(dialers)
+        })
     }
 
     /// The dialer for the endpoint `text`, and tonic's endpoint for it.
     pub(super) fn endpoint(&mut self, text: &str) -> Result<(Endpoint, Dialer), RpcError> {
-        let url = parse(text)?;
-        let follows_flags = url.tls_follows_flags;
-        let url = url.url;
-        let tls = if url.secure || follows_flags { self.tls.clone() } else { None };
+        let ParsedEndpoint { url, tls_follows_flags } = parse(text)?;
+        let tls = if url.secure || tls_follows_flags { self.tls.clone() } else { None };
         let tls = match tls {
             None if url.secure => Some(self.fallback()?),
             tls => tls,
@@ -112,9 +106,7 @@ impl Dialers {
             return Ok(connector.clone());
         }
         let tls = Tls { skip_verify: self.skip_verify, ..Tls::default() };
-        let connector = connector(&tls, self.protocol)?;
-        self.fallback = Some(connector.clone());
-        Ok(connector)
+        Ok(self.fallback.insert(connector(&tls, self.protocol)?).clone())
     }
 }
 
@@ -204,19 +196,13 @@ impl Dialer {
         authority(&self.url)
     }
 
-    pub(super) async fn dial(self) -> io::Result<TokioIo<Stream>> {
+    pub(super) async fn dial(self) -> io::Result<Stream> {
         let stream = PlainStream::connect(&self.url.address).await?;
         if let Some(stream) = stream.tcp() {
             stream.set_nodelay(true)?;
         }
-        let stream = match &self.tls {
-            None => Stream::Plain(stream),
-            Some(tls) => {
-                let name = self.server_name.as_deref().unwrap_or(self.url.host());
-                tls.connect(stream, name).await?
-            }
-        };
-        Ok(TokioIo::new(stream))
+        let Some(tls) = &self.tls else { return Ok(Stream::Plain(stream)) };
+        tls.connect(stream, self.server_name.as_deref().unwrap_or(self.url.host())).await
     }
 
     /// Whether the connected server lacks HTTP/2, and therefore gRPC. HTTP/2 servers send a frame
@@ -307,7 +293,7 @@ impl Service<Uri> for Dialer {
         let dialer = self.clone();
         Box::pin(async move {
             let speaks_http2 = Some(dialer.speaks_http2.clone());
-            let stream = dialer.dial().await?.into_inner();
+            let stream = dialer.dial().await?;
             Ok(TokioIo::new(FirstByteProbe { stream, speaks_http2 }))
         })
     }

@@ -9,6 +9,7 @@ use http::{Request, Response, StatusCode, request};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper::client::conn::http1;
+use hyper_util::rt::TokioIo;
 use tokio::time::timeout;
 
 use super::dial::{Dialer, Dialers, USER_AGENT_VALUE};
@@ -43,7 +44,7 @@ pub(super) async fn send(
     body: Bytes,
 ) -> anyhow::Result<Response<Incoming>> {
     let request = request.header(HOST, dialer.authority()).header(USER_AGENT, USER_AGENT_VALUE);
-    let (mut sender, connection) = http1::handshake(dialer.dial().await?).await?;
+    let (mut sender, connection) = http1::handshake(TokioIo::new(dialer.dial().await?)).await?;
     let response = sender.send_request(request.body(Full::new(body))?);
     // The connection task exits when the response is dropped, and reports its errors through the
     // response.

@@ -249,7 +249,7 @@ impl JsonClient {
         if let Some(token) = &self.token {
             request.headers_mut().insert(AUTHORIZATION, token.clone());
         }
-        let stream = self.dialer.clone().dial().await.map_err(unavailable_error)?.into_inner();
+        let stream = self.dialer.clone().dial().await.map_err(unavailable_error)?;
         let opened = tokio_tungstenite::client_async(request, stream).await;
         Ok(opened.map_err(unavailable_error)?.0)
     }

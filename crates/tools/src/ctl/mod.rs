@@ -77,6 +77,8 @@ pub fn run(
 /// Re-raises a signal that was caught or ignored, with its default action, so that the parent
 /// process sees why this one terminated. Returns only if the signal has no effect, as for PID 1 in
 /// a container.
+///
+/// It is async-signal-safe.
 pub fn die_by_signal(signal: libc::c_int) {
     // SAFETY: both calls take only integers, and the previous signal handler is no longer needed.
     unsafe {
@@ -124,17 +126,13 @@ impl Environment for NativeEnvironment {
 
     fn read_line(&self) -> LocalBoxFuture<'_, Result<Option<Vec<u8>>, String>> {
         Box::pin(async {
-            let line = spawn_blocking(input::read_line).await.map_err(|error| error.to_string())?;
-            let line = line.map_err(|error| error.to_string())?;
+            let line = run_blocking(input::read_line).await?;
             Ok((!line.is_empty()).then_some(line))
         })
     }
 
     fn read_pending(&self) -> LocalBoxFuture<'_, Result<Vec<u8>, String>> {
-        Box::pin(async {
-            let pending = spawn_blocking(input::read_pending).await;
-            pending.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
-        })
+        Box::pin(run_blocking(input::read_pending))
     }
 
     fn is_stdin_a_file(&self) -> bool {
@@ -144,11 +142,7 @@ impl Environment for NativeEnvironment {
 
     fn read_password(&self, prompt: &str) -> LocalBoxFuture<'_, Result<String, String>> {
         let prompt = prompt.to_owned();
-        Box::pin(async move {
-            let password = spawn_blocking(move || terminal::read_password(&prompt));
-            let password = password.await.map_err(|error| error.to_string())?;
-            password.map_err(|error| error.to_string())
-        })
+        Box::pin(run_blocking(move || terminal::read_password(&prompt)))
     }
 
     fn env_var(&self, name: &str) -> Option<String> {
@@ -232,10 +226,7 @@ impl Environment for NativeEnvironment {
         variables: &[(String, String)],
     ) -> LocalBoxFuture<'_, Result<i32, String>> {
         let (command, variables) = (command.to_vec(), variables.to_vec());
-        Box::pin(async {
-            let ended = spawn_blocking(|| process::execute(command, variables)).await;
-            ended.map_err(|error| error.to_string())?
-        })
+        Box::pin(run_blocking(|| process::execute(command, variables)))
     }
 
     fn start_job(
@@ -305,6 +296,14 @@ impl Environment for NativeEnvironment {
     fn on_unhandled_interrupt(&self) {
         self.is_interrupted.set(true);
     }
+}
+
+/// Runs `work` on the blocking pool, and returns its error or panic as a message.
+async fn run_blocking<T: Send + 'static, E: ToString>(
+    work: impl FnOnce() -> Result<T, E> + Send + 'static,
+) -> Result<T, String> {
+    let done = spawn_blocking(|| work().map_err(|error| error.to_string())).await;
+    done.map_err(|error| error.to_string())?
 }
 
 type SignalFuture = Shared<LocalBoxFuture<'static, ()>>;

@@ -8,7 +8,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use coracle_ctl::environment::{FileWriter, TERMINAL_OUTPUT_ERROR};
 use futures_util::future::LocalBoxFuture;
-use tokio::task::spawn_blocking;
+
+use super::run_blocking;
 
 /// Standard output as a file. Unlike with printed text, any write error is fatal, so that a
 /// truncated backup is not reported as saved.
@@ -30,10 +31,7 @@ impl OutputFile {
         operation: impl FnOnce(&File) -> io::Result<()> + Send + 'static,
     ) -> LocalBoxFuture<'static, Result<(), String>> {
         let file = self.0.clone();
-        Box::pin(async move {
-            let done = spawn_blocking(move || operation(&file)).await;
-            done.map_err(|error| error.to_string())?.map_err(write_error)
-        })
+        Box::pin(run_blocking(move || operation(&file).map_err(write_error)))
     }
 }
 

@@ -52,11 +52,7 @@ pub(super) fn restore() {
 /// Restores the terminal and raises the signal again, which then terminates the process.
 extern "C" fn restore_and_reraise(signal: libc::c_int) {
     restore();
-    // SAFETY: both calls take only integers and are async-signal-safe.
-    unsafe {
-        libc::signal(signal, libc::SIG_DFL);
-        libc::raise(signal);
-    }
+    super::die_by_signal(signal);
 }
 
 /// Installs [`restore_and_reraise`] as the handler of `signal`, unless the signal is ignored;
