@@ -52,16 +52,14 @@ pub(super) fn hashkv(parsed: &ParsedArgs) -> Result<String, Failure> {
 /// state would return.
 fn hash_file(path: &str, revision: i64) -> Result<HashKv, Failure> {
     let database = snapshot_file::open(path)?;
-    let dir = tempfile::tempdir().map_err(Failure::error)?;
-    let disk = NativeDisk::open(dir.path(), false).map_err(Failure::error)?;
-    let disk: Arc<dyn Disk> = Arc::new(disk);
+    let dir = tempfile::tempdir()?;
+    let disk: Arc<dyn Disk> = Arc::new(NativeDisk::open(dir.path(), false)?);
     restore::import(&database, disk.clone(), &restore::placeholder_cluster()?, &mut |_, _| Ok(()))?;
     hash_backend(disk, revision)
 }
 
 fn hash_backend(disk: Arc<dyn Disk>, revision: i64) -> Result<HashKv, Failure> {
-    let backend = Backend::open(disk, BackendOptions::default()).map_err(Failure::error)?;
-    let (store, _) = Store::open(Arc::new(backend)).map_err(Failure::error)?;
+    let (store, _) = Store::open(Arc::new(Backend::open(disk, BackendOptions::default())?))?;
     hash_store(&store, revision)
 }
 

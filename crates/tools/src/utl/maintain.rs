@@ -51,16 +51,13 @@ pub(super) fn retry_while_locked<T>(
 ) -> Result<T, Failure> {
     let timeout = parsed.duration("timeout");
     let started = Instant::now();
+    let may_wait = || timeout.is_zero() || started.elapsed() < timeout;
     loop {
         match open() {
-            Ok(opened) => return Ok(opened),
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                if !timeout.is_zero() && started.elapsed() >= timeout {
-                    return Err(Failure::error(error));
-                }
-                thread::sleep(LOCK_RETRY_DELAY);
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock && may_wait() => {
+                thread::sleep(LOCK_RETRY_DELAY)
             }
-            Err(error) => return Err(Failure::error(error)),
+            opened => return Ok(opened?),
         }
     }
 }
@@ -68,12 +65,11 @@ pub(super) fn retry_while_locked<T>(
 pub(super) fn defrag(parsed: &ParsedArgs) -> Result<String, Failure> {
     let data_dir = parsed.text("data-dir");
     let defragment = || -> Result<(), Failure> {
-        let backend = Backend::open(open(data_dir, parsed)?, BackendOptions::default());
-        let backend = Arc::new(backend.map_err(Failure::error)?);
+        let backend = Arc::new(Backend::open(open(data_dir, parsed)?, BackendOptions::default())?);
         let before = backend.size();
         // Finish any pending compaction first, or the defragmented copy would still contain the
         // compacted revisions.
-        Store::finish_compaction(&backend).map_err(Failure::error)?;
+        Store::finish_compaction(&backend)?;
         backend.defragment().map_err(Failure::error)?;
         let after = backend.size();
         tracing::info!(data_dir, before, after, "finished defragmenting directory");

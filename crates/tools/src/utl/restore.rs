@@ -82,13 +82,11 @@ pub(super) fn import(
     visit: &mut dyn FnMut(&str, &coracle_bolt::Entry) -> anyhow::Result<()>,
 ) -> Result<(), Failure> {
     let mut import = Import::with_small_buffers(disk).map_err(Failure::error)?;
-    snapshot_file::for_each_entry(database, |bucket, entry| match entry {
-        None => Ok(()),
-        Some((key, value)) => {
-            let entry = coracle_bolt::Entry { key, value };
-            visit(bucket, &entry)?;
-            import.add_entry(bucket, entry.key, entry.value).map_err(Failure::error)
-        }
+    snapshot_file::for_each_entry(database, |bucket, entry| {
+        let Some((key, value)) = entry else { return Ok(()) };
+        let entry = coracle_bolt::Entry { key, value };
+        visit(bucket, &entry)?;
+        import.add_entry(bucket, entry.key, entry.value).map_err(Failure::error)
     })?;
     for (bucket, entries) in import.unknown_buckets() {
         tracing::warn!(bucket, entries, "ignored an unknown bucket");

@@ -34,7 +34,7 @@ pub(in crate::utl) fn list(parsed: &ParsedArgs) -> Result<String, Failure> {
 }
 
 fn gaps(periods: &[Span]) -> impl Iterator<Item = Span> {
-    periods.windows(2).map(|pair| Span { from: pair[0].to, to: pair[1].from })
+    periods.array_windows().map(|[before, after]| Span { from: before.to, to: after.from })
 }
 
 pub(super) fn public_keys(catalog: &Catalog) -> &[String] {

@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use coracle_api::go::quote;
+use coracle_backup::format::hex;
 use serde_json::{Value, json};
 
 use super::items::{Field, FieldValue, Item, ItemKind};
@@ -42,14 +43,10 @@ impl<W: Write> DiffReport<W> {
     ) -> Result<(), Failure> {
         let revision = source.state.store.current_revision();
         let keys = count_keys(&source.state.store);
-        let kind = match source.kind {
-            SourceKind::Directory { .. } => "data directory",
-            SourceKind::Database => "database without its log",
-            SourceKind::Snapshot => "snapshot",
-        };
-        let uncommitted = match source.kind {
-            SourceKind::Directory { uncommitted } => uncommitted,
-            SourceKind::Database | SourceKind::Snapshot => 0,
+        let (kind, uncommitted) = match source.kind {
+            SourceKind::Directory { uncommitted } => ("data directory", uncommitted),
+            SourceKind::Database => ("database without its log", 0),
+            SourceKind::Snapshot => ("snapshot", 0),
         };
         if self.is_json {
             return self.write_line(json!({
@@ -157,7 +154,7 @@ impl<W: Write> DiffReport<W> {
         | ItemPair::OnlyInSecond(named)
         | ItemPair::InBoth { first: named, .. }) = pair;
         let name = match subject {
-            ItemKind::Lease => lease_id(named),
+            ItemKind::Lease => hex(&named.name),
             _ => BASE64_STANDARD.encode(&named.name),
         };
         let mut line = json!({ "subject": subject, "name": name, "first": null, "second": null });
@@ -195,15 +192,11 @@ impl<W: Write> DiffReport<W> {
 fn title(subject: ItemKind, item: &Item) -> String {
     match subject {
         ItemKind::Key => format!("key {}", quote(&item.name)),
-        ItemKind::Lease => format!("lease {}", lease_id(item)),
+        ItemKind::Lease => format!("lease {}", hex(&item.name)),
         ItemKind::User => format!("user {}", quote(&item.name)),
         ItemKind::Role => format!("role {}", quote(&item.name)),
         ItemKind::Store => "store".to_owned(),
     }
-}
-
-fn lease_id(lease: &Item) -> String {
-    lease.name.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 fn write_failure(error: io::Error) -> Failure {

@@ -284,12 +284,8 @@ fn prepend_applied(
     node: &NodeConfig,
 ) {
     let (base, mut earlier) = (&mut log.base, Vec::new());
-    for pair in etcd_wal.entries[etcd_wal.stripped_count..]
-        .windows(2)
-        .rev()
-        .skip_while(|pair| pair[1].index > meta.applied_index)
-    {
-        let (before, entry) = (&pair[0], &pair[1]);
+    let pairs = etcd_wal.entries[etcd_wal.stripped_count..].array_windows().rev();
+    for [before, entry] in pairs.skip_while(|[_, entry]| entry.index > meta.applied_index) {
         if entry.kind == ENTRY_CONF_CHANGE
             || (entry.index, entry.term) != (base.index, base.index_term)
         {
