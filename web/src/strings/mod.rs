@@ -69,7 +69,6 @@ pub(crate) mod tour;
 pub(crate) mod trace;
 pub(crate) mod views;
 
-use coracle_core::trace::Role;
 use coracle_ctl::findings::display::{join_list, plural};
 use coracle_lab::protocol::{
     CLIENT, Condition, FIRST_CLIENT, Lab, MessageKind, NodeNumber, NodeView,
@@ -136,11 +135,7 @@ pub(crate) fn node(number: NodeNumber) -> String {
 
 /// The name of a node at the beginning of a sentence.
 pub fn node_capitalized(number: NodeNumber) -> String {
-    match number {
-        CLIENT => "The client".into(),
-        FIRST_CLIENT.. => format!("Client {number}"),
-        _ => format!("Node {number}"),
-    }
+    capitalize(node(number))
 }
 
 /// Formats a list of nodes: `node 1`, `nodes 1 and 2`, `nodes 1, 2 and 3`.
@@ -155,15 +150,6 @@ fn capitalize(mut text: String) -> String {
         first.make_ascii_uppercase();
     }
     text
-}
-
-pub fn role(role: Role) -> &'static str {
-    match role {
-        Role::Leader => "leader",
-        Role::Candidate => "candidate",
-        Role::Follower => "follower",
-        Role::Learner => "learner",
-    }
 }
 
 fn condition(condition: &Condition) -> &'static str {
@@ -181,7 +167,7 @@ fn condition(condition: &Condition) -> &'static str {
 pub(crate) fn role_or_condition(view: &NodeView) -> &'static str {
     match &view.condition {
         _ if view.is_joining => "waiting to join",
-        Condition::Up => role(view.role),
+        Condition::Up => view.role.name(),
         other => condition(other),
     }
 }

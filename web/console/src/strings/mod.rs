@@ -32,7 +32,6 @@ pub(crate) use coracle_ctl::findings::display::{
 };
 use coracle_ctl::findings::observation::Trend;
 pub(crate) use coracle_ctl::findings::warnings;
-use coracle_web::strings::role;
 
 use crate::location::View;
 
@@ -111,8 +110,8 @@ pub(crate) fn status(member: &Member, trend: Trend) -> (String, bool) {
         (_, Some(it)) if it.leader.is_none() && it.role != Role::Candidate => "no leader",
         (_, Some(it)) if it.disk.stalled_ms >= warnings::DISK_STALL_MS => "disk stalled",
         (_, Some(_)) if trend.lag.is_some() => "lagging",
-        (_, Some(_)) if member.is_learner => return (role(Role::Learner).into(), false),
-        (_, Some(it)) => return (role(it.role).into(), false),
+        (_, Some(_)) if member.is_learner => return (Role::Learner.name().into(), false),
+        (_, Some(it)) => return (it.role.name().into(), false),
     };
     (problem.into(), true)
 }
