@@ -9,7 +9,7 @@ use std::sync::mpsc::{self, Receiver};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 
@@ -161,9 +161,7 @@ pub(crate) fn with_background_job<T>(command: &Command, log: &Path, work: impl F
 }
 
 fn check_status(command: &Command, status: ExitStatus) -> Result<()> {
-    if !status.success() {
-        bail!("`{}` ended with {status}", command_line(command));
-    }
+    ensure!(status.success(), "`{}` ended with {status}", command_line(command));
     Ok(())
 }
 

@@ -216,9 +216,7 @@ impl UnaryClient {
     pub(crate) async fn call_for_message(&mut self, frame: Bytes) -> Result<Bytes> {
         let mut messages = self.send(frame).await?;
         let message = messages.next().await?.context("a response without a message")?;
-        if messages.next().await?.is_some() {
-            bail!("a unary call returned more than one message");
-        }
+        ensure!(messages.next().await?.is_none(), "a unary call returned more than one message");
         Ok(message)
     }
 

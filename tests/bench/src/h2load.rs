@@ -10,7 +10,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use coracle_api::etcdserverpb::{PutRequest, RangeRequest};
 
@@ -182,15 +182,11 @@ fn run(
     let output = command.output().context("h2load does not start")?;
     let cpu = process::cpu(&cluster.process_ids())?.saturating_sub(cpu);
     let text = String::from_utf8_lossy(&output.stdout);
-    if !output.status.success() {
-        bail!("h2load ended with {}: {text}", output.status);
-    }
+    ensure!(output.status.success(), "h2load ended with {}: {text}", output.status);
     let throughput = parse_throughput(&text, runs.requests)?;
     let puts = u64::try_from(cluster::revision(endpoint)? - before)?;
     let expected = if matches!(load.rpc, Rpc::Put) { runs.requests } else { 0 };
-    if puts != expected {
-        bail!("{expected} puts were sent and the revision grew by {puts}");
-    }
+    ensure!(puts == expected, "{expected} puts were sent and the revision grew by {puts}");
     Ok((throughput, cpu.as_secs_f64() * 1e6 / runs.requests as f64))
 }
 

@@ -11,7 +11,7 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use clap::ValueEnum;
 use coracle_api::etcdserverpb::{PutRequest, RangeRequest};
@@ -215,9 +215,7 @@ async fn run_async(
     shared.schedule.stop();
 
     let latency = shared.latency.borrow().clone();
-    if latency.is_empty() {
-        bail!("no request completed in the measurement window");
-    }
+    ensure!(!latency.is_empty(), "no request completed in the measurement window");
     Ok(RunResult {
         operations: latency.len(),
         duration,

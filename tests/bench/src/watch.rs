@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use coracle_api::etcdserverpb::watch_request::RequestUnion;
 use coracle_api::etcdserverpb::{PutRequest, WatchCreateRequest, WatchRequest, WatchResponse};
@@ -168,9 +168,7 @@ async fn read(mut messages: ResponseStream, tracker: Rc<EventTracker>) -> Result
     while let Some(message) = messages.next().await? {
         let arrived = Instant::now();
         let response = WatchResponse::decode(message)?;
-        if response.canceled {
-            bail!("a watch was cancelled: {}", response.cancel_reason);
-        }
+        ensure!(!response.canceled, "a watch was cancelled: {}", response.cancel_reason);
         for event in response.events {
             tracker.record(&event.kv.context("an event without a key")?.value, arrived)?;
         }

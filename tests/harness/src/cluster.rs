@@ -23,7 +23,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
 use std::thread;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, ensure};
 use rustix::process::Signal;
 use tempfile::TempDir;
 
@@ -225,9 +225,7 @@ impl Cluster {
         command.args(["utl", "to-etcd", "--data-dir"]).arg(self.data_dir(index));
         let wal_dir = self.extra_flags.iter().filter(|flag| flag.starts_with("--wal-dir="));
         let output = command.args(wal_dir).output()?;
-        if !output.status.success() {
-            bail!("{}", String::from_utf8_lossy(&output.stderr));
-        }
+        ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         Ok(())
     }
 

@@ -19,7 +19,7 @@
 use std::path::PathBuf;
 use std::{env, fs};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 
 /// The path in the variable `name`, which must exist.
 ///
@@ -29,9 +29,7 @@ pub fn from_environment(name: &str, what: &str) -> Result<PathBuf> {
     let path = env::var_os(name)
         .map(PathBuf::from)
         .with_context(|| format!("{name} is not set: `cargo xtask test` provides {what}"))?;
-    if !path.exists() {
-        bail!("{name} should name {what}, but {} does not exist", path.display());
-    }
+    ensure!(path.exists(), "{name} should name {what}, but {} does not exist", path.display());
     Ok(path)
 }
 

@@ -1,7 +1,7 @@
 //! Reads each member's whole history and all its keys after the load, to compare the members with
 //! each other and with the recorded operations.
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 
 use super::client::channel;
@@ -38,9 +38,7 @@ async fn read(name: &str, endpoint: &str) -> Result<FinalState> {
     let mut reached = 1;
     while reached < revision {
         let response = responses.message().await?.context("the stream ended")?;
-        if response.canceled {
-            bail!("the watch was cancelled: {response:?}");
-        }
+        ensure!(!response.canceled, "the watch was cancelled: {response:?}");
         for event in response.events {
             reached = event.kv.as_ref().map_or(reached, |kv| kv.mod_revision);
             last.events.push(event);

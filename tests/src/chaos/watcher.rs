@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, ensure};
 use coracle_core::api::etcdserverpb::watch_request::RequestUnion;
 use coracle_core::api::etcdserverpb::{
     WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse as WireResponse,
@@ -163,9 +163,7 @@ impl Watcher {
     }
 
     fn handle_response(&mut self, response: WireResponse) -> Result<()> {
-        if response.canceled {
-            bail!("the watch was cancelled: {response:?}");
-        }
+        ensure!(!response.canceled, "the watch was cancelled: {response:?}");
         if response.created {
             return Ok(());
         }

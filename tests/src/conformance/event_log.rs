@@ -4,7 +4,7 @@
 //! store's current revision, because every revision has an event. The log determines how many
 //! events each watcher must receive, and the test waits until both servers have sent them.
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use coracle_core::api::etcdserverpb::*;
 use coracle_core::api::mvccpb::event::EventType;
@@ -77,9 +77,7 @@ impl EventLog {
         };
         for server in [reference, subject] {
             let outcome = server.execute(&everything, Protocol::Grpc).await?;
-            if !outcome.is_ok() {
-                bail!("a watcher on everything was rejected: {outcome:?}");
-            }
+            ensure!(outcome.is_ok(), "a watcher on everything was rejected: {outcome:?}");
         }
         Ok(())
     }

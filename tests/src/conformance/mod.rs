@@ -38,7 +38,7 @@ use std::fmt::Write as _;
 use std::thread;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use tokio::time::sleep;
 
 use crate::cli::Program;
@@ -211,9 +211,7 @@ impl Comparison {
             let request = truncated(&format!("{operation:?}"));
             let difference =
                 format!("  etcd answers    {expected}\n  subject answers {actual}\n  to {request}");
-            if env::var_os(KEEP_GOING_ENV_VAR).is_none() {
-                bail!("{difference}");
-            }
+            ensure!(env::var_os(KEEP_GOING_ENV_VAR).is_some(), "{difference}");
             eprintln!("operation {index}: {difference}");
             self.differences += 1;
         }

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use coracle_core::api::etcdserverpb::*;
 use coracle_core::api::mvccpb::Event;
 use coracle_core::api::mvccpb::event::EventType;
@@ -178,9 +178,7 @@ impl WatchStream {
                     Err(_) => break,
                 }
             }
-            if Instant::now() > deadline {
-                bail!("no answer to progress requests");
-            }
+            ensure!(Instant::now() <= deadline, "no answer to progress requests");
         }
     }
 

@@ -1,6 +1,6 @@
 //! A server whose client URL can have any scheme.
 
-use anyhow::{Result, bail};
+use anyhow::{Result, ensure};
 use tempfile::TempDir;
 
 use crate::cluster::ServerKind;
@@ -57,8 +57,6 @@ pub fn startup_error(kind: ServerKind, flags: &[&str]) -> Result<String> {
     let mut member = Member::new(kind, dir.path(), "one", flags)?;
     member.client_url = format!("https://{}", member.client_address());
     member.start()?;
-    if member.wait_for_exit()?.success() {
-        bail!("it started with {flags:?}");
-    }
+    ensure!(!member.wait_for_exit()?.success(), "it started with {flags:?}");
     Ok(member.log())
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Value, json};
 
 use super::subject::{Output, Subject};
@@ -100,9 +100,7 @@ impl Subject for &mut BrowserPage {
     }
 
     fn watch(&mut self, name: &str, arguments: &str) -> Result<()> {
-        if !arguments.contains("--rev=") {
-            bail!("a watch in the page has to start at a revision");
-        }
+        ensure!(arguments.contains("--rev="), "a watch in the page has to start at a revision");
         self.watches.insert(name.to_string(), arguments.to_string());
         Ok(())
     }

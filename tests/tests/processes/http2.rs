@@ -4,7 +4,7 @@
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::TcpStream;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use coracle_core::api::etcdserverpb as pb;
 use coracle_core::api::v3lockpb::{LockRequest, UnlockRequest};
 use coracle_tests::cluster::{Cluster, ServerKind};
@@ -310,9 +310,7 @@ fn w_05_a_silent_client_is_pinged_and_then_disconnected() -> Result<()> {
                 }
                 _ => {}
             }
-            if ping_count > 5 {
-                bail!("{kind:?} does not give up");
-            }
+            ensure!(ping_count <= 5, "{kind:?} does not give up");
         }
         ensure!(ping_count == 2, "{kind:?} asked {ping_count} times");
         let mut other = Http2Connection::connect(&cluster.client_address(0))?;

@@ -12,7 +12,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::thread;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, ensure};
 use coracle_core::sync::Mutex;
 use coracle_tests::cluster::ServerKind;
 use coracle_tests::programs::{EtcdctlRelease, has_etcd34};
@@ -80,8 +80,6 @@ fn check_transcript(path: &Path) -> Result<()> {
         let actual = play(kind, &[EtcdctlRelease::V35], &expected)?;
         (expected_for_ctl(&actual), expected_for_ctl(&expected))
     };
-    if actual != expected {
-        bail!("- recorded, + now\n{}", line_diff(&expected, &actual));
-    }
+    ensure!(actual == expected, "- recorded, + now\n{}", line_diff(&expected, &actual));
     Ok(())
 }
