@@ -60,6 +60,11 @@ impl Flag {
         Flag::new(name, FlagKind::Text, "", help)
     }
 
+    /// A signed integer flag, 0 by default.
+    pub const fn int64(name: &'static str, help: &'static str) -> Flag {
+        Flag::new(name, FlagKind::Int64, "0", help)
+    }
+
     /// A boolean flag, off by default.
     pub const fn switch(name: &'static str, help: &'static str) -> Flag {
         Flag::new(name, FlagKind::Bool, "false", help)
@@ -201,18 +206,8 @@ pub(crate) static GLOBAL_FLAGS: [Flag; 22] = [
         "keepalive timeout for client connections",
     ),
     Flag::text("key", "identify secure client using this TLS key file"),
-    Flag::new(
-        "max-recv-bytes",
-        FlagKind::Int64,
-        "0",
-        "maximum response size in bytes (0 for the default)",
-    ),
-    Flag::new(
-        "max-request-bytes",
-        FlagKind::Int64,
-        "0",
-        "maximum request size in bytes (0 for the default)",
-    ),
+    Flag::int64("max-recv-bytes", "maximum response size in bytes (0 for the default)"),
+    Flag::int64("max-request-bytes", "maximum request size in bytes (0 for the default)"),
     Flag::text(
         "password",
         "password for authentication (if this option is used, --user option shouldn't include \
@@ -468,13 +463,12 @@ pub(crate) fn first_argument(command: &Command, words: &[Vec<u8>]) -> Option<usi
             return None;
         }
         let takes_next = if let Some(name) = word.strip_prefix("--") {
-            let switch = name == "help"
-                || is_switch(sets.iter().copied().flatten().find(|flag| flag.name == name));
+            let switch = name == "help" || is_switch(find_flag(&sets, |flag| flag.name == name));
             !name.contains('=') && !switch
         } else if let Some(group) = word.strip_prefix('-').filter(|group| !group.is_empty()) {
             let letter = group.chars().next();
-            let switch = letter == Some('h')
-                || is_switch(sets.iter().copied().flatten().find(|flag| flag.short == letter));
+            let switch =
+                letter == Some('h') || is_switch(find_flag(&sets, |flag| flag.short == letter));
             group.chars().count() == 1 && !switch
         } else {
             return Some(index);
@@ -490,7 +484,7 @@ mod tests {
 
     static LOCAL_FLAGS: [Flag; 3] = [
         Flag::switch("prefix", ""),
-        Flag::new("rev", FlagKind::Int64, "0", ""),
+        Flag::int64("rev", ""),
         Flag::switch("interactive", "").short('i'),
     ];
 

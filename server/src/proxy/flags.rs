@@ -6,7 +6,7 @@ use std::sync::Arc;
 use anyhow::{Context, Result, bail, ensure};
 use coracle_api::text;
 use coracle_ctl::Invocation;
-use coracle_ctl::args::FlagKind::{Duration, Int64, List, Text, Uint64};
+use coracle_ctl::args::FlagKind::{Duration, List, Text, Uint64};
 use coracle_ctl::args::{Flag, FlagError, ParsedArgs};
 use coracle_ctl::environment::{ConnectionConfig, Tls};
 use coracle_net::socket::{Listener, SocketOptions};
@@ -86,7 +86,7 @@ pub(crate) static FLAGS: &[Flag] = &[
     Flag::text("namespace", "prefix added to all keys"),
     Flag::switch("permit-without-stream", NO_EFFECT_HELP),
     Flag::text("resolver-prefix", "key prefix under which proxies register"),
-    Flag::new("resolver-ttl", Int64, "0", "registration TTL, in seconds"),
+    Flag::int64("resolver-ttl", "registration TTL, in seconds"),
     Flag::new(
         "self-signed-cert-validity",
         Uint64,

@@ -8,7 +8,7 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
 use super::{Context, ExitStatus, Failure, alarm, format_rpc_error};
-use crate::args::{Command, Flag, FlagKind};
+use crate::args::{Command, Flag};
 use crate::environment::ConnectionConfig;
 use crate::format::{EndpointHealth, Output};
 use crate::go::format_duration;
@@ -43,7 +43,7 @@ static GROUP_FLAGS: [Flag; 1] = [CLUSTER_FLAG];
 static FLAGS: [Flag; 1] = [CLUSTER_FLAG.inherited()];
 static HASHKV_FLAGS: [Flag; 2] = [
     CLUSTER_FLAG.inherited(),
-    Flag::new("rev", FlagKind::Int64, "0", "maximum revision to hash (default: latest revision)"),
+    Flag::int64("rev", "maximum revision to hash (default: latest revision)"),
 ];
 
 /// The endpoints given, or with `--cluster` the client URLs of all members.

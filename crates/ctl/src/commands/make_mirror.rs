@@ -63,7 +63,7 @@ static FLAGS: [Flag; 11] = [
     ),
     Flag::switch("no-dest-prefix", "mirror key-values to the root of the destination cluster"),
     Flag::text("prefix", "Key-value prefix to mirror"),
-    Flag::new("rev", FlagKind::Int64, "0", "Specify the kv revision to start to mirror"),
+    Flag::int64("rev", "Specify the kv revision to start to mirror"),
 ];
 
 /// The number of keys read per page.

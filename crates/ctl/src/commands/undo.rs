@@ -23,7 +23,7 @@ pub(super) const COMMAND: Command =
             Flag::switch("overwrite", "With --apply, also revert keys modified since the preview"),
             Flag::new("plan", FlagKind::Text, DEFAULT_PLAN_PATH, "Path to the plan file"),
             Flag::switch("prefix", "Revert all keys with this prefix"),
-            Flag::new("rev", FlagKind::Int64, "0", "Revision to revert to"),
+            Flag::int64("rev", "Revision to revert to"),
             revision::TIME,
         ])
         .run(|context| Box::pin(undo(context)));

@@ -16,7 +16,7 @@ use super::revision;
 use super::watches::Watches;
 use super::words::split_words;
 use super::{Context, ExitStatus, Failure, prefix_range};
-use crate::args::{Command, Flag, FlagError, FlagKind, ParsedArgs};
+use crate::args::{Command, Flag, FlagError, ParsedArgs};
 use crate::client::RpcError;
 use crate::format::Output;
 use crate::go::{format_exit_status, quote};
@@ -32,7 +32,7 @@ static FLAGS: [Flag; 6] = [
     Flag::switch("prefix", "Watch on a prefix if prefix is set"),
     Flag::switch("prev-kv", "get the previous key-value pair before the event happens"),
     Flag::switch("progress-notify", "get periodic watch progress notification from server"),
-    Flag::new("rev", FlagKind::Int64, "0", "Revision to start watching"),
+    Flag::int64("rev", "Revision to start watching"),
     revision::TIME,
 ];
 

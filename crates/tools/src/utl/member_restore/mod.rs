@@ -27,11 +27,11 @@ use super::restore::placeholder_cluster;
 /// The flags that `restore` has in addition to those of `serve`.
 pub static RESTORE_FLAGS: [Flag; 11] = [
     Flag::text("time", "Restore a backup to this time, such as 14:05 or 10m ago"),
-    Flag::new("rev", FlagKind::Int64, "0", "Restore a backup to this revision"),
+    Flag::int64("rev", "Restore a backup to this revision"),
     Flag::new("index", FlagKind::Uint64, "0", "Restore a backup up to this log index"),
     Flag::text("history", "Backup generation to use, as shown by `utl backup list`"),
     Flag::text("identity", "Private key file for an encrypted backup"),
-    Flag::new("new-revision", FlagKind::Int64, "0", "Bump the revision to this value"),
+    Flag::int64("new-revision", "Bump the revision to this value"),
     Flag::switch("keep-revisions", "Do not bump the revision or compact"),
     Flag::text("restore-id", "Unique ID of this restore; must match on all members"),
     Flag::switch("skip-hash-check", "Accept a copy of etcd's database, which has no checksum"),
