@@ -2,7 +2,7 @@
 
 use coracle_api::backup::EndBackupRequest;
 
-use super::{Context, ExitStatus, Failure, UNIMPLEMENTED};
+use super::{Context, Failure, UNIMPLEMENTED};
 use crate::args::Command;
 
 pub(super) const COMMAND: Command =
@@ -24,7 +24,7 @@ async fn end(context: &Context<'_>) -> Result<(), Failure> {
     let client = context.client().await?;
     let ended = context.with_command_timeout(client.end_backup(EndBackupRequest {})).await;
     let ended = ended.map_err(|error| match error.code {
-        UNIMPLEMENTED => Failure::new(ExitStatus::Error, "this server has no backup to end"),
+        UNIMPLEMENTED => Failure::error("this server has no backup to end"),
         _ => error.into(),
     })?;
     context.print(&match ended.history {

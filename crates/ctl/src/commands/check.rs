@@ -203,7 +203,7 @@ async fn datascale(context: &Context<'_>) -> Result<(), Failure> {
 fn memory_read_failure(when: &str, error: &str) -> Failure {
     let message =
         format!("could not read process_resident_memory_bytes {when} the put operations: {error}");
-    Failure::new(ExitStatus::Error, message)
+    Failure::error(message)
 }
 
 /// Resident memory of the first endpoint's member, in bytes, from its metrics.

@@ -2,7 +2,7 @@
 
 use coracle_api::etcdserverpb::CompactionRequest;
 
-use super::{Context, ExitStatus, Failure};
+use super::{Context, Failure};
 use crate::args::{Command, Flag};
 use crate::go::{parse_i64, quote};
 
@@ -24,7 +24,7 @@ async fn compaction(context: &Context<'_>) -> Result<(), Failure> {
             "bad revision {}: give a whole number; `coracle ctl revision` prints the current one",
             quote(argument.as_bytes())
         );
-        Failure::new(ExitStatus::Error, error).with_hint(context.environment.invocation(), message)
+        Failure::error(error).with_hint(context.environment.invocation(), message)
     })?;
     let client = context.client().await?;
     let request = CompactionRequest { revision, physical: context.parsed.is_enabled("physical") };

@@ -19,15 +19,10 @@ pub(super) async fn call_console<R: Route>(
     let response = context.with_command_timeout(reply).await.map_err(|error| {
         let text = "this endpoint does not provide reports: it is etcd, a proxy or the edge. If it \
                     is a member of Coracle, upgrade the member";
-        if error.code == UNIMPLEMENTED {
-            Failure::new(ExitStatus::Error, text)
-        } else {
-            error.into()
-        }
+        if error.code == UNIMPLEMENTED { Failure::error(text) } else { error.into() }
     })?;
-    serde_json::from_slice(&response).map_err(|error| {
-        Failure::new(ExitStatus::Error, format!("cannot read the reports: {error}"))
-    })
+    serde_json::from_slice(&response)
+        .map_err(|error| Failure::error(format!("cannot read the reports: {error}")))
 }
 
 fn json(message: &impl Serialize) -> String {

@@ -10,7 +10,7 @@ use super::session::{
     DEFAULT_TTL, Session, SessionEvent, WaitOutcome, canceled_error, first_key_request,
 };
 use super::watches::Watches;
-use super::{Context, ExitStatus, Failure};
+use super::{Context, Failure};
 use crate::args::{Command, Flag};
 use crate::format::Output;
 
@@ -48,7 +48,7 @@ async fn elect(context: &Context<'_>) -> Result<(), Failure> {
             // An observer ignores the session's expiry, because it has no key attached to the
             // lease.
             SessionEvent::Expired => {}
-            _ => return Err(Failure::new(ExitStatus::Error, "elect: observer lost")),
+            _ => return Err(Failure::error("elect: observer lost")),
         }
     }
 }
@@ -59,7 +59,7 @@ async fn campaign(
     name: &[u8],
     proposal: &[u8],
 ) -> Result<(), Failure> {
-    let expired = || Failure::new(ExitStatus::Error, "elect: session expired");
+    let expired = || Failure::error("elect: session expired");
     let entry = session.enqueue(name, proposal).await?;
     match session.run(entry.wait(None)).await {
         SessionEvent::Done(Ok(WaitOutcome::Acquired(elected))) => {
@@ -135,7 +135,7 @@ async fn wait_for_leader(
             return Ok(None);
         }
         if reply.canceled {
-            return Err(Failure::new(ExitStatus::Error, "elect: observer lost"));
+            return Err(Failure::error("elect: observer lost"));
         }
         watches.advance(&reply);
         let puts = reply.events.into_iter().filter(|event| event.r#type() == EventType::Put);

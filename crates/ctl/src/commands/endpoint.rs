@@ -7,7 +7,7 @@ use coracle_api::etcdserverpb::{
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 
-use super::{Context, ExitStatus, Failure, alarm, format_rpc_error};
+use super::{Context, Failure, alarm, format_rpc_error};
 use crate::args::{Command, Flag};
 use crate::environment::ConnectionConfig;
 use crate::format::{EndpointHealth, Output};
@@ -59,7 +59,7 @@ pub(super) async fn endpoints(
     let listed = async { context.with_command_timeout(client?.member_list(request)).await };
     let response = listed.await.map_err(|error| {
         let what = "failed to fetch endpoints from etcd cluster member list";
-        Failure::new(ExitStatus::Error, format!("{what}: {error}"))
+        Failure::error(format!("{what}: {error}"))
     })?;
     let urls = response.members.into_iter().flat_map(|member| member.client_ur_ls);
     Ok(urls.collect())
@@ -77,7 +77,7 @@ async fn health(context: &Context<'_>) -> Result<(), Failure> {
     }
     let is_healthy = list.iter().all(|health| health.is_healthy);
     context.show(&Output::EndpointHealth(list))?;
-    if is_healthy { Ok(()) } else { Err(Failure::new(ExitStatus::Error, "unhealthy cluster")) }
+    if is_healthy { Ok(()) } else { Err(Failure::error("unhealthy cluster")) }
 }
 
 /// Checks one endpoint. A member is healthy if it serves a linearizable read and no alarm is
@@ -156,7 +156,7 @@ async fn hash_kv(context: &Context<'_>) -> Result<(), Failure> {
                 let what = "Failed to get the hash of endpoint";
                 let error = format_rpc_error(error);
                 context.eprint(&format!("{what} {endpoint} ({error})"));
-                failure = Some(Failure::new(ExitStatus::Error, error));
+                failure = Some(Failure::error(error));
             }
         }
     }

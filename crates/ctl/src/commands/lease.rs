@@ -54,9 +54,9 @@ async fn grant(context: &Context<'_>) -> Result<(), Failure> {
     let client = context.client().await?;
     let response =
         context.with_command_timeout(client.lease_grant(LeaseGrantRequest { ttl, id: 0 }));
-    let response = response.await.map_err(|error| {
-        Failure::new(ExitStatus::Error, format!("failed to grant lease ({error})"))
-    })?;
+    let response = response
+        .await
+        .map_err(|error| Failure::error(format!("failed to grant lease ({error})")))?;
     context.show(&Output::LeaseGrant(response))
 }
 
@@ -64,9 +64,9 @@ async fn revoke(context: &Context<'_>) -> Result<(), Failure> {
     let id = lease_id(context, "lease revoke command needs 1 argument")?;
     let client = context.client().await?;
     let response = context.with_command_timeout(client.lease_revoke(LeaseRevokeRequest { id }));
-    let response = response.await.map_err(|error| {
-        Failure::new(ExitStatus::Error, format!("failed to revoke lease ({error})"))
-    })?;
+    let response = response
+        .await
+        .map_err(|error| Failure::error(format!("failed to revoke lease ({error})")))?;
     context.show(&Output::LeaseRevoke(id, response))
 }
 

@@ -84,7 +84,7 @@ async fn lock(context: &Context<'_>) -> Result<(), Failure> {
             context.show(&Output::Get(owned))?;
             return match session.run(pending::<()>()).await {
                 SessionEvent::Expired | SessionEvent::Overdue => {
-                    Err(Failure::new(ExitStatus::Error, "session expired"))
+                    Err(Failure::error("session expired"))
                 }
                 _ => Ok(entry.dequeue().await?),
             };
@@ -97,7 +97,7 @@ async fn lock(context: &Context<'_>) -> Result<(), Failure> {
         SessionEvent::Done(Ok(WaitOutcome::KeyDeleted))
         | SessionEvent::Expired
         | SessionEvent::Overdue => {
-            return Err(Failure::new(ExitStatus::Error, "mutex: session is expired"));
+            return Err(Failure::error("mutex: session is expired"));
         }
         // Leave the queue, so that later waiters are not blocked.
         SessionEvent::Signalled => {
@@ -172,7 +172,7 @@ impl LockHolder<'_> {
             Ok(code) => {
                 Err(Failure::new(ExitStatus::Program(code.max(-1)), format_exit_status(code)))
             }
-            Err(error) => Err(Failure::new(ExitStatus::Error, error)),
+            Err(error) => Err(Failure::error(error)),
         }
     }
 
@@ -221,7 +221,7 @@ impl LockHolder<'_> {
             match self.session.step(100, pending::<()>()).await {
                 Some(SessionEvent::Signalled) => return Ok(Err("context canceled".to_owned())),
                 Some(_) => {
-                    return Err(Failure::new(ExitStatus::Error, "mutex: session is expired"));
+                    return Err(Failure::error("mutex: session is expired"));
                 }
                 None => {}
             }

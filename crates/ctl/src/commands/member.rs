@@ -6,7 +6,7 @@ use coracle_api::etcdserverpb::{
 };
 
 use super::get::{CONSISTENCY_FLAG, is_serializable};
-use super::{Context, ExitStatus, Failure, hints};
+use super::{Context, Failure, hints};
 use crate::args::{Command, Flag};
 use crate::format::{Format, Output};
 use crate::go::quote;
@@ -147,7 +147,7 @@ fn url_parse_error(url: &str) -> Option<&'static str> {
 fn check_urls(urls: &[String]) -> Result<(), Failure> {
     for url in urls {
         if let Some(problem) = url_parse_error(url.trim()) {
-            return Err(Failure::new(ExitStatus::Error, format!("parse \"{url}\": {problem}")));
+            return Err(Failure::error(format!("parse \"{url}\": {problem}")));
         }
         let problem = match url.trim().split_once("://") {
             Some(("unix" | "unixs", _)) => None,
@@ -167,7 +167,7 @@ fn check_urls(urls: &[String]) -> Result<(), Failure> {
             _ => Some("URL scheme must be http, https, unix, or unixs"),
         };
         if let Some(problem) = problem {
-            return Err(Failure::new(ExitStatus::Error, format!("{problem}: {url}")));
+            return Err(Failure::error(format!("{problem}: {url}")));
         }
     }
     Ok(())

@@ -183,6 +183,11 @@ impl Failure {
         Failure { exit, message: Some(format_rpc_error(error.clone())), rpc: Some(error) }
     }
 
+    /// A failure with the general exit status.
+    pub(crate) fn error(message: impl Into<String>) -> Failure {
+        Failure::new(ExitStatus::Error, message)
+    }
+
     pub(crate) fn arguments(message: impl Into<String>) -> Failure {
         Failure::new(ExitStatus::BadArguments, message)
     }
@@ -427,7 +432,7 @@ impl Context<'_> {
             return Ok(Vec::new());
         }
         let found = self.environment.discover(domain, name).await;
-        let mut endpoints = found.map_err(|error| Failure::new(ExitStatus::Error, error))?;
+        let mut endpoints = found.map_err(Failure::error)?;
         if !self.parsed.is_enabled("insecure-discovery") {
             endpoints.retain(|endpoint| {
                 let insecure = endpoint.starts_with("http://");
@@ -491,7 +496,7 @@ impl Context<'_> {
             return Ok(Some(Credentials::User(name.into(), password.into())));
         }
         let password = self.environment.read_password("Password: ").await;
-        let password = password.map_err(|error| Failure::new(ExitStatus::Error, error))?;
+        let password = password.map_err(Failure::error)?;
         Ok(Some(Credentials::User(user.into(), password)))
     }
 

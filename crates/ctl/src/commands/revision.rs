@@ -2,7 +2,7 @@
 
 use coracle_api::moment::{Moment, MomentRequest};
 
-use super::{Context, ExitStatus, Failure, UNIMPLEMENTED};
+use super::{Context, Failure, UNIMPLEMENTED};
 use crate::args::{Command, Flag, ParsedArgs};
 use crate::client::Client;
 use crate::format::Format;
@@ -73,10 +73,9 @@ async fn query_revision_time(
     request: MomentRequest,
 ) -> Result<Moment, Failure> {
     context.with_command_timeout(client.moment(request)).await.map_err(|error| match error.code {
-        UNIMPLEMENTED => Failure::new(
-            ExitStatus::Error,
-            "this server does not record revision timestamps; use --rev",
-        ),
+        UNIMPLEMENTED => {
+            Failure::error("this server does not record revision timestamps; use --rev")
+        }
         _ => error.into(),
     })
 }

@@ -25,7 +25,7 @@ use futures_util::{FutureExt, StreamExt};
 use super::failover::{FailoverClient, HEDGE_DELAY, attempt};
 use super::renewal::{LeaseRenewer, LeaseValidity, Renewal, sleep_until};
 use super::watches::Watches;
-use super::{ExitStatus, Failure, prefix_range};
+use super::{Failure, prefix_range};
 use crate::client::{Reply, RpcError};
 
 /// How often a waiter rereads the queue even though its watch has reported nothing. A member whose
@@ -365,7 +365,7 @@ impl QueueEntry<'_> {
 
 /// Go's `context canceled` error.
 pub(super) fn canceled_error() -> Failure {
-    Failure::new(ExitStatus::Error, "context canceled")
+    Failure::error("context canceled")
 }
 
 /// Builds a request for the first key in the wait queue `name`.

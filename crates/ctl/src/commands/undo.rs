@@ -2,7 +2,7 @@
 
 use coracle_api::error::Error;
 
-use super::{Context, ExitStatus, Failure, parse_key_range, revision};
+use super::{Context, Failure, parse_key_range, revision};
 use crate::args::{Command, Flag, FlagKind};
 use crate::environment::{Environment, UndoArgs};
 
@@ -51,7 +51,7 @@ async fn undo(context: &Context<'_>) -> Result<(), Failure> {
         // Discard the old plan first, so that a failed preview does not leave a rejected plan that
         // could still be applied.
         let discarded = context.environment.discard_plan(parsed.text("plan"));
-        discarded.map_err(|error| Failure::new(ExitStatus::Error, error))?;
+        discarded.map_err(Failure::error)?;
     }
     let (range, time) = (parse_key_range(parsed)?, revision::parse_time_flag(context, parsed)?);
     let has_target = time.is_some() || parsed.int64("rev") > 0;
@@ -74,10 +74,7 @@ async fn undo(context: &Context<'_>) -> Result<(), Failure> {
         };
         let undone =
             context.environment.undo(UndoArgs { client, parsed, range, revision, time }).await;
-        undone.map_err(|error| Failure {
-            rpc: error.rpc,
-            ..Failure::new(ExitStatus::Error, error.message)
-        })
+        undone.map_err(|error| Failure { rpc: error.rpc, ..Failure::error(error.message) })
     };
     undone.await.map_err(|mut failure| {
         if let (Some(text), Some(error)) = (&mut failure.message, &failure.rpc)

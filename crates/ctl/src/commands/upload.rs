@@ -2,7 +2,7 @@
 
 use futures_util::future::{Either, pending, select};
 
-use super::{Context, ExitStatus, Failure};
+use super::{Context, Failure};
 use crate::args::{Command, Flag, FlagKind};
 
 pub(super) const COMMAND: Command =
@@ -37,10 +37,8 @@ async fn upload(context: &Context<'_>) -> Result<(), Failure> {
     };
     let late = "context deadline exceeded; the snapshot may or may not have been restored";
     match select(uploaded, timeout).await {
-        Either::Left((result, _)) => {
-            result.map_err(|text| Failure::new(ExitStatus::Error, text))?
-        }
-        Either::Right(_) => return Err(Failure::new(ExitStatus::Error, late)),
+        Either::Left((result, _)) => result.map_err(Failure::error)?,
+        Either::Right(_) => return Err(Failure::error(late)),
     }
     context.print(&format!("Snapshot restored at {endpoint}"));
     Ok(())
