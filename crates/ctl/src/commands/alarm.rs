@@ -1,7 +1,7 @@
 //! `alarm list` and `alarm disarm`.
 
 use coracle_api::etcdserverpb::{
-    AlarmMember, AlarmRequest, AlarmResponse, AlarmType, alarm_request::AlarmAction,
+    AlarmMember, AlarmRequest, AlarmResponse, alarm_request::AlarmAction,
 };
 
 use super::{Context, Failure};
@@ -29,11 +29,7 @@ pub(super) async fn alarms(
     context: &Context<'_>,
     client: &dyn Client,
 ) -> Result<AlarmResponse, RpcError> {
-    let request = AlarmRequest {
-        action: AlarmAction::Get.into(),
-        member_id: 0,
-        alarm: AlarmType::None.into(),
-    };
+    let request = AlarmRequest { action: AlarmAction::Get.into(), ..AlarmRequest::default() };
     context.with_command_timeout(client.alarm(request)).await
 }
 

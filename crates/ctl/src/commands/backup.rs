@@ -18,9 +18,7 @@ const SUBCOMMANDS: &[Command] = &[Command::new("end", "Ends the backup's current
     .run(|context| Box::pin(end(context)))];
 
 async fn end(context: &Context<'_>) -> Result<(), Failure> {
-    if !context.arguments().is_empty() {
-        return Err(Failure::arguments("backup end takes no arguments"));
-    }
+    context.no_arguments("backup end takes no arguments")?;
     let client = context.client().await?;
     let ended = context.with_command_timeout(client.end_backup(EndBackupRequest {})).await;
     let ended = ended.map_err(|error| match error.code {

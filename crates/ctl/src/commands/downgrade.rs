@@ -13,7 +13,7 @@ pub(super) const COMMAND: Command = Command::new("downgrade", "Downgrade related
 
 const SUBCOMMANDS: &[Command] = &[
     Command::new("cancel", "Cancel the ongoing downgrade action to cluster")
-        .run(|context| Box::pin(cancel(context))),
+        .run(|context| Box::pin(send(context, DowngradeAction::Cancel, String::new()))),
     Command::new("enable", "Start a downgrade action to cluster")
         .usage("<TARGET_VERSION>")
         .run(|context| Box::pin(run_with_target_version(context, DowngradeAction::Enable))),
@@ -35,10 +35,6 @@ async fn run_with_target_version(
         _ => return Err(Failure::arguments("too many arguments")),
     };
     send(context, action, version).await
-}
-
-async fn cancel(context: &Context<'_>) -> Result<(), Failure> {
-    send(context, DowngradeAction::Cancel, String::new()).await
 }
 
 async fn send(

@@ -68,13 +68,10 @@ pub(super) async fn endpoints(
 /// Checks all endpoints concurrently, and prints them in the order in which they respond.
 async fn health(context: &Context<'_>) -> Result<(), Failure> {
     let connection = context.connection().await?;
-    let mut list = Vec::new();
     let endpoints = endpoints(context, &connection).await?;
     let check = |endpoint| check_health(context, &connection, endpoint);
-    let mut outcomes: FuturesUnordered<_> = endpoints.into_iter().map(check).collect();
-    while let Some(outcome) = outcomes.next().await {
-        list.push(outcome);
-    }
+    let outcomes: FuturesUnordered<_> = endpoints.into_iter().map(check).collect();
+    let list: Vec<_> = outcomes.collect().await;
     let is_healthy = list.iter().all(|health| health.is_healthy);
     context.show(&Output::EndpointHealth(list))?;
     if is_healthy { Ok(()) } else { Err(Failure::error("unhealthy cluster")) }
