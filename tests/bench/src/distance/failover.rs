@@ -88,7 +88,11 @@ async fn measure_outage(
     let mut times: Vec<_> = puts.acknowledged.iter().map(|put| put.completed).collect();
     times.retain(|time| *time >= last_before);
     times.sort();
-    times.windows(2).map(|pair| pair[1] - pair[0]).max().context("no acknowledgements")
+    times
+        .array_windows()
+        .map(|&[before, after]| after - before)
+        .max()
+        .context("no acknowledgements")
 }
 
 struct AcknowledgedPut {

@@ -86,29 +86,17 @@ impl Flood {
                 let connection = connection.clone();
                 let key = format!("flood/{}", clients.len());
                 clients.push(async move {
-                    match self {
-                        Flood::SmallPuts => {
-                            send_in_loop(&connection, Rpc::Put, put_request(key, 256), done).await
-                        }
-                        Flood::LargePuts => {
-                            send_in_loop(
-                                &connection,
-                                Rpc::Put,
-                                put_request(key, LARGE_VALUE_BYTES),
-                                done,
-                            )
-                            .await
-                        }
-                        Flood::Lists => {
-                            send_in_loop(&connection, Rpc::Range, list_request(), done).await
-                        }
+                    let (rpc, request) = match self {
+                        Flood::SmallPuts => (Rpc::Put, put_request(key, 256)),
+                        Flood::LargePuts => (Rpc::Put, put_request(key, LARGE_VALUE_BYTES)),
+                        Flood::Lists => (Rpc::Range, list_request()),
                         Flood::Leases => {
-                            let grant = framed(&LeaseGrantRequest { ttl: 5, id: 0 });
-                            send_in_loop(&connection, Rpc::LeaseGrant, grant, done).await
+                            (Rpc::LeaseGrant, framed(&LeaseGrantRequest { ttl: 5, id: 0 }))
                         }
-                        Flood::Watchers => watch(&connection, done).await,
-                        Flood::Connections => churn_connections(from, to, done).await,
-                    }
+                        Flood::Watchers => return watch(&connection, done).await,
+                        Flood::Connections => return churn_connections(from, to, done).await,
+                    };
+                    send_in_loop(&connection, rpc, request, done).await
                 });
             }
         }

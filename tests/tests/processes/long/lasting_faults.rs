@@ -185,7 +185,7 @@ async fn longest_write_gap(address: String) -> Option<Duration> {
     confirmed.iter().rev().take(LAST_PUTS).flatten().next()?;
     let mut times: Vec<_> = confirmed.into_iter().flatten().chain([Duration::ZERO]).collect();
     times.sort();
-    times.windows(2).map(|pair| pair[1] - pair[0]).max()
+    times.array_windows().map(|&[before, after]| after - before).max()
 }
 
 async fn put(client: &mut HttpClient) -> bool {
