@@ -62,7 +62,6 @@ use crate::backup;
 use crate::callers::{Callers, LimitsFile, MaintenanceThread};
 use crate::config::Config;
 use crate::console::{self, Console, MemberReporter};
-pub use crate::discovery::DiscoveryError;
 use crate::discovery::discover;
 use crate::front::body::{HttpReply, RequestBody};
 use crate::front::call::{Call, Status};
@@ -110,8 +109,8 @@ pub enum ServeError {
     Join(String),
     #[error("{0}")]
     Forced(String),
-    #[error(transparent)]
-    Discovery(#[from] DiscoveryError),
+    #[error("{0}")]
+    Discovery(String),
     #[error("{0}")]
     Tracing(String),
     #[error("cannot serve the console: {0}")]
@@ -581,7 +580,7 @@ async fn find_cluster_if_new(config: &mut Config, disk: &NativeDisk) -> Result<b
             return Err(ServeError::InitialCluster(fault));
         }
         join::warn_of_etcd_data(config);
-        discover(&config.discovery, &mut config.node).await?;
+        discover(&config.discovery, &mut config.node).await.map_err(ServeError::Discovery)?;
         Box::pin(join::wait_for_former_peers(config, disk)).await?;
     }
     Ok(is_new)

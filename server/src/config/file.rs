@@ -18,17 +18,17 @@ use super::{ConfigError, Warning, backup, lints};
 /// Reads the configuration file, which replaces all flags and environment variables.
 pub(super) fn read(path: &str) -> Result<FlagValues, ConfigError> {
     let content = fs::read(path).map_err(|error| {
-        ConfigError::verify(format!("open {path}: {}", format_io_error(&error)))
+        ConfigError::Verify(format!("open {path}: {}", format_io_error(&error)))
     })?;
     let yaml = text::decode(&content);
     let yaml = std::str::from_utf8(&yaml).map_err(|error| {
-        ConfigError::verify(format!("{path} must be saved in UTF-8 or UTF-16 ({error})"))
+        ConfigError::Verify(format!("{path} must be saved in UTF-8 or UTF-16 ({error})"))
     })?;
     let mut documents = Deserializer::from_str(yaml).map(Yaml::deserialize);
     let parsed = documents
         .next()
         .unwrap_or(Ok(Yaml::Null))
-        .map_err(|error| ConfigError::verify(format!("error converting YAML to JSON: {error}")))?;
+        .map_err(|error| ConfigError::Verify(format!("error converting YAML to JSON: {error}")))?;
     let mut values = FlagValues::default();
     values.from_file = true;
     values.warnings.push(Warning::Text(format!(
@@ -45,7 +45,7 @@ pub(super) fn read(path: &str) -> Result<FlagValues, ConfigError> {
         Yaml::Null => Ok(()),
         _ => Err("expected flag names with values".to_owned()),
     }
-    .map_err(|error| ConfigError::verify(format!("{path}: {error}")))?;
+    .map_err(|error| ConfigError::Verify(format!("{path}: {error}")))?;
     Ok(values)
 }
 

@@ -69,18 +69,6 @@ pub enum ConfigError {
 }
 
 impl ConfigError {
-    fn usage(text: String) -> ConfigError {
-        ConfigError::Usage(text)
-    }
-
-    fn verify(text: String) -> ConfigError {
-        ConfigError::Verify(text)
-    }
-
-    fn shadowed(variable: &str) -> ConfigError {
-        ConfigError::Shadowed { variable: variable.to_owned() }
-    }
-
     pub fn exit_status(&self) -> u8 {
         match self {
             ConfigError::Usage(_) => 2,

@@ -135,7 +135,7 @@ pub(super) fn collect_values(
         Some(path) => {
             let mut values = file::read(path)?;
             let warnings = lints::file_override_warnings(&values, &flags.flags, environment);
-            values.warn(warnings.map_err(ConfigError::verify)?);
+            values.warn(warnings.map_err(ConfigError::Verify)?);
             values
         }
         None => from_flags_and_environment(flags.flags, environment)?,
@@ -148,7 +148,7 @@ pub(super) fn collect_values(
     if values.boolean("container") {
         let host = environment.iter().find(|(name, _)| name == "HOSTNAME");
         let host = host.map_or("localhost", |(_, host)| host);
-        apply_container_defaults(&mut values, host).map_err(ConfigError::verify)?;
+        apply_container_defaults(&mut values, host).map_err(ConfigError::Verify)?;
     }
     Ok(Ok(values))
 }
@@ -174,14 +174,14 @@ fn read_flags(arguments: &[String]) -> Result<Result<CommandLine, ParsedCommand>
         let body = argument.strip_prefix("--").or(argument.strip_prefix('-'));
         let body = match body {
             Some("") if argument == "--" => match arguments.next() {
-                Some(junk) => return Err(ConfigError::verify(invalid_flag_message(junk))),
+                Some(junk) => return Err(ConfigError::Verify(invalid_flag_message(junk))),
                 None => break,
             },
-            None | Some("") => return Err(ConfigError::verify(invalid_flag_message(argument))),
+            None | Some("") => return Err(ConfigError::Verify(invalid_flag_message(argument))),
             Some(body) => body,
         };
         if body.starts_with(['-', '=']) {
-            return Err(ConfigError::usage(format!("bad flag syntax: {argument}")));
+            return Err(ConfigError::Usage(format!("bad flag syntax: {argument}")));
         }
         let (name, inline) = match body.split_once('=') {
             Some((name, value)) => (name, Some(value.to_owned())),
@@ -193,16 +193,16 @@ fn read_flags(arguments: &[String]) -> Result<Result<CommandLine, ParsedCommand>
         let flag = flags::find(name);
         let known = flag.is_some() || matches!(name, "config-file" | "version");
         if !known {
-            return Err(ConfigError::usage(format!("flag provided but not defined: -{name}")));
+            return Err(ConfigError::Usage(format!("flag provided but not defined: -{name}")));
         }
         let is_bool = name == "version" || flag.is_some_and(Flag::is_bool);
         let next = arguments.peek().filter(|_| inline.is_none());
         if let (Some(flag), Some(next)) = (flag.filter(|flag| flag.is_coracle_only), next) {
             if !is_bool {
-                lints::check_has_value(flag, next).map_err(ConfigError::usage)?;
+                lints::check_has_value(flag, next).map_err(ConfigError::Usage)?;
             } else if value_syntax::boolean(next).is_some() {
                 let text = format!("{}; write --{name}={next}", invalid_flag_message(next));
-                return Err(ConfigError::verify(text));
+                return Err(ConfigError::Verify(text));
             }
         }
         let value = match inline {
@@ -211,7 +211,7 @@ fn read_flags(arguments: &[String]) -> Result<Result<CommandLine, ParsedCommand>
             None => arguments
                 .next()
                 .cloned()
-                .ok_or_else(|| ConfigError::usage(format!("flag needs an argument: -{name}")))?,
+                .ok_or_else(|| ConfigError::Usage(format!("flag needs an argument: -{name}")))?,
         };
         // If `$UNSET` is empty in `--other $UNSET --backup-encrypt-to=KEY`, the first flag consumes
         // the second as its value.
@@ -229,7 +229,7 @@ fn record_flag(
     value: String,
 ) -> Result<(), ConfigError> {
     let invalid_bool = |error: &str| {
-        ConfigError::usage(format!("invalid boolean value {value:?} for -{name}: {error}"))
+        ConfigError::Usage(format!("invalid boolean value {value:?} for -{name}: {error}"))
     };
     let Some(flag) = flag else {
         if name == "version" {
@@ -245,7 +245,7 @@ fn record_flag(
         if flag.is_bool() {
             invalid_bool(&error)
         } else {
-            ConfigError::usage(format!("invalid value {value:?} for flag -{name}: {error}"))
+            ConfigError::Usage(format!("invalid value {value:?} for flag -{name}: {error}"))
         }
     })?;
     let earlier = read.flags.extract_if(.., |(earlier, _)| earlier.name == flag.name).last();
@@ -268,7 +268,7 @@ fn from_flags_and_environment(
     let mut values = FlagValues::default();
     let on_command_line: Vec<_> = flags.iter().map(|(flag, _)| flag.name).collect();
     for (flag, value) in flags {
-        values.set(flag, value).map_err(ConfigError::verify)?;
+        values.set(flag, value).map_err(ConfigError::Verify)?;
     }
     for (variable, value) in environment {
         if !variable.starts_with("ETCD_") || variable == CONFIG_FILE_VARIABLE {
@@ -285,7 +285,7 @@ fn from_flags_and_environment(
             continue;
         };
         if on_command_line.contains(&flag.name) {
-            return Err(ConfigError::shadowed(variable));
+            return Err(ConfigError::Shadowed { variable: variable.clone() });
         }
         let value = flag.trim_value(value);
         if value.is_empty() && !lints::empty_counts_as_set(flag.name) {
@@ -295,9 +295,9 @@ fn from_flags_and_environment(
             continue;
         }
         flag.check(value).map_err(|error| {
-            ConfigError::verify(format!("invalid value {value:?} for {variable}: {error}"))
+            ConfigError::Verify(format!("invalid value {value:?} for {variable}: {error}"))
         })?;
-        values.set(flag, value.to_owned()).map_err(ConfigError::verify)?;
+        values.set(flag, value.to_owned()).map_err(ConfigError::Verify)?;
     }
     Ok(values)
 }
