@@ -7,6 +7,7 @@
 use std::io;
 use std::sync::{Arc, LazyLock};
 
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// The minimum number of descriptors that are withheld from clients (etcd:
@@ -41,15 +42,16 @@ pub(crate) static UNIDENTIFIED_PEER_SLOTS: LazyLock<Arc<Semaphore>> =
 /// # Errors
 /// Fails, with etcd's message, if the limit leaves no descriptors for clients.
 pub fn raise_limit() -> io::Result<()> {
-    let before = get_nofile_limit()?;
-    let set = |rlim_cur| {
-        // SAFETY: the struct outlives the call, which only reads it.
-        unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &libc::rlimit { rlim_cur, ..before }) == 0 }
-    };
-    if !(set(before.rlim_max) || before.rlim_cur < OPEN_MAX && set(OPEN_MAX)) {
-        tracing::warn!(error = %io::Error::last_os_error(), "the limit of open files stays");
+    let before = getrlimit(Resource::Nofile);
+    let set = |current| setrlimit(Resource::Nofile, Rlimit { current, ..before });
+    let mut raised = set(before.maximum);
+    if raised.is_err() && fd_limit() < OPEN_MAX {
+        raised = set(Some(OPEN_MAX));
     }
-    if get_nofile_limit()?.rlim_cur <= MIN_RESERVED_FDS {
+    if let Err(error) = raised {
+        tracing::warn!(%error, "the limit of open files stays");
+    }
+    if fd_limit() <= MIN_RESERVED_FDS {
         let text = "file descriptor limit of etcd process is too low; please set higher";
         return Err(io::Error::other(text));
     }
@@ -78,8 +80,7 @@ pub(crate) fn client_connections() -> u64 {
 /// The file descriptor limit, cached at first use. The slot counts are not updated if the limit
 /// changes later.
 fn cached_fd_limit() -> u64 {
-    static FD_LIMIT: LazyLock<u64> =
-        LazyLock::new(|| get_nofile_limit().map_or(u64::MAX, |it| it.rlim_cur));
+    static FD_LIMIT: LazyLock<u64> = LazyLock::new(fd_limit);
     (*FD_LIMIT).min(Semaphore::MAX_PERMITS as u64)
 }
 
@@ -93,11 +94,6 @@ fn new_slot_semaphore(count: u64) -> Arc<Semaphore> {
     Arc::new(Semaphore::new(count as usize))
 }
 
-fn get_nofile_limit() -> io::Result<libc::rlimit> {
-    let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
-    // SAFETY: the struct outlives the call, which only writes to it.
-    match unsafe { libc::getrlimit(libc::RLIMIT_NOFILE, &mut limit) } {
-        0 => Ok(limit),
-        _ => Err(io::Error::last_os_error()),
-    }
+fn fd_limit() -> u64 {
+    getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }
