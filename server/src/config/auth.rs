@@ -71,14 +71,15 @@ fn parse_token(text: &str) -> Result<TokenConfig, String> {
             "sign-method" => jwt.sign_method = value,
             "pub-key" => jwt.pub_key = Some(value),
             "priv-key" => jwt.priv_key = Some(value),
-            "ttl" => match go::parse_duration(&value) {
-                Ok(ttl) if !ttl.is_zero() => jwt.ttl = ttl,
-                _ => {
-                    return invalid(format!(
-                        "--auth-token has ttl={value:?}, which is not a duration"
-                    ));
-                }
-            },
+            "ttl"
+                if let Ok(ttl) = go::parse_duration(&value)
+                    && !ttl.is_zero() =>
+            {
+                jwt.ttl = ttl
+            }
+            "ttl" => {
+                return invalid(format!("--auth-token has ttl={value:?}, which is not a duration"));
+            }
             _ => return invalid(format!("--auth-token has the unknown option {name:?}")),
         }
     }

@@ -13,7 +13,7 @@ use super::sources::FlagValues;
 pub(super) const ENCRYPT_TO_FLAG: &str = "backup-encrypt-to";
 
 pub(super) fn destination_address(values: &FlagValues) -> Result<Option<Address>, String> {
-    let given = Some(values.get("backup-to")).filter(|text| !text.is_empty());
+    let given = values.non_empty("backup-to");
     given.map(Address::parse).transpose().map_err(|error| format!("invalid --backup-to: {error}"))
 }
 

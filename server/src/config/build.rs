@@ -94,9 +94,7 @@ pub(super) fn build(mut values: FlagValues) -> Result<Config, String> {
         root_password,
         former_peers_wait: values.duration("former-peers-wait"),
         data_dir: directories.data,
-        limits_file: Some(values.string("limits-file"))
-            .filter(|path| !path.is_empty())
-            .map(Into::into),
+        limits_file: values.non_empty("limits-file").map(Into::into),
         wal_dir: directories.wal,
         listen_client_urls,
         listen_client_http_urls,
@@ -126,11 +124,8 @@ pub(super) fn build(mut values: FlagValues) -> Result<Config, String> {
 /// The data and WAL directories of the member `name`.
 fn directories(values: &mut FlagValues, name: &str) -> MemberDirs {
     let etcd_default = PathBuf::from(format!("{name}.etcd"));
-    let data = match values.get("data-dir") {
-        "" => etcd_default.clone(),
-        path => PathBuf::from(path),
-    };
-    let wal = Some(values.get("wal-dir")).filter(|path| !path.is_empty()).map(PathBuf::from);
+    let data = values.non_empty("data-dir").map_or_else(|| etcd_default.clone(), PathBuf::from);
+    let wal = values.non_empty("wal-dir").map(PathBuf::from);
     let given = MemberDirs { data, wal };
     let Some(image) = ContainerImage::find() else { return given };
     let placement =
@@ -266,15 +261,10 @@ fn node_config(values: &FlagValues) -> Result<(NodeConfig, Option<String>), Stri
 }
 
 fn require_advertised_client_urls(values: &FlagValues) -> Result<(), String> {
-    if values.is_given("listen-client-urls") && !values.is_given("advertise-client-urls") {
-        // With a configuration file, the default applies.
-        if !values.from_file {
-            let text =
-                "--advertise-client-urls is required when --listen-client-urls is set explicitly";
-            return Err(text.to_owned());
-        }
-    }
-    Ok(())
+    // With a configuration file, the default applies.
+    let is_required = values.is_given("listen-client-urls") && !values.from_file;
+    let text = "--advertise-client-urls is required when --listen-client-urls is set explicitly";
+    (!is_required || values.is_given("advertise-client-urls")).ok_or_else(|| text.to_owned())
 }
 
 fn compaction_batch_limit(values: &FlagValues) -> usize {
@@ -354,12 +344,8 @@ fn check_feature_gates(values: &FlagValues) -> Result<(), String> {
                     LeaseCheckpoint"
             .to_owned());
     }
-    let interval = values.duration("compact-hash-check-time");
-    if interval.is_zero() {
-        return Err(format!(
-            "--compact-hash-check-time must be >0 (set to {})",
-            go::format_duration(interval)
-        ));
+    if values.duration("compact-hash-check-time").is_zero() {
+        return Err("--compact-hash-check-time must be >0 (set to 0s)".to_owned());
     }
     Ok(())
 }

@@ -6,10 +6,9 @@ use super::settings::DiscoveryConfig;
 use super::sources::FlagValues;
 
 pub(super) fn discovery_config(values: &FlagValues) -> Result<DiscoveryConfig, String> {
-    let endpoints = values.list("discovery-endpoints");
     let config = DiscoveryConfig {
         token: values.string("discovery-token"),
-        endpoints,
+        endpoints: values.list("discovery-endpoints"),
         dial_timeout: values.duration("discovery-dial-timeout"),
         request_timeout: values.duration("discovery-request-timeout"),
         keepalive_time: values.duration("discovery-keepalive-time"),
@@ -23,7 +22,7 @@ pub(super) fn discovery_config(values: &FlagValues) -> Result<DiscoveryConfig, S
         password: values.string("discovery-password"),
         srv: values.string("discovery-srv"),
         srv_name: values.string("discovery-srv-name"),
-        nameserver: Some(values.string("nameserver")).filter(|server| !server.is_empty()),
+        nameserver: values.non_empty("nameserver").map(str::to_owned),
     };
     let bootstrap_sources = [
         !values.is_default("initial-cluster"),

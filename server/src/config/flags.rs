@@ -45,9 +45,8 @@ impl Flag {
     /// Checks that the flag accepts `value`. For etcd's flags, the error is that of Go's flag
     /// package; for the others, it says what is allowed.
     pub(super) fn check(&'static self, value: &str) -> Result<(), String> {
-        let require = |is_valid: bool, allowed: &str| {
-            if is_valid { Ok(()) } else { Err(format!("it must be {allowed}")) }
-        };
+        let require =
+            |is_valid: bool, allowed: &str| is_valid.ok_or_else(|| format!("it must be {allowed}"));
         match self.canonical().kind {
             FlagKind::Bool if self.is_coracle_only => {
                 require(value_syntax::boolean(value).is_some(), value_syntax::BOOL_SYNTAX)

@@ -35,6 +35,10 @@ impl FlagValues {
         self.get(name).to_owned()
     }
 
+    pub(super) fn non_empty(&self, name: &str) -> Option<&str> {
+        Some(self.get(name)).filter(|value| !value.is_empty())
+    }
+
     /// The items of a list, without duplicates.
     pub(super) fn list(&self, name: &str) -> Vec<String> {
         let mut items: Vec<String> = Vec::new();

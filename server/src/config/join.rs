@@ -91,7 +91,7 @@ fn tls(values: &FlagValues) -> Result<Tls, String> {
     if values.is_default("join-cert") != values.is_default("join-key") {
         return Err("specify both --join-cert and --join-key".to_owned());
     }
-    let first = |names: &[&str]| names.iter().map(|it| values.string(it)).find(|it| !it.is_empty());
+    let first = |names: &[&str]| names.iter().find_map(|it| values.non_empty(it)).map(Into::into);
     Ok(Tls {
         certificate: first(&["join-cert", "client-cert-file", "cert-file"]),
         key: first(&["join-key", "client-key-file", "key-file"]),
@@ -118,10 +118,7 @@ fn credentials(values: &FlagValues) -> Result<Option<Credentials>, String> {
 /// The content of `--root-password-file`, without the byte order mark and line ending that editors
 /// add.
 pub(super) fn root_password(values: &FlagValues) -> Result<Option<String>, String> {
-    let path = values.get("root-password-file");
-    if path.is_empty() {
-        return Ok(None);
-    }
+    let Some(path) = values.non_empty("root-password-file") else { return Ok(None) };
     let bytes = std::fs::read(path)
         .map_err(|error| format!("cannot read --root-password-file={path}: {error}"))?;
     let text = String::from_utf8(coracle_api::text::decode(&bytes).into_owned())
