@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::os::unix::process::ExitStatusExt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use bytes::Bytes;
 use coracle_api::console::{
@@ -202,8 +202,7 @@ impl Demo {
             newest = all.unwrap_or(newest);
         }
         merge_member_list(&mut members, &newest.members);
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let (now_ms, links) = (now.as_millis() as u64, self.faulty_links());
+        let (now_ms, links) = (coracle_backup::time::now(), self.faulty_links());
         Ok(Cluster { viewpoint: 0, now_ms, members, links, ..newest })
     }
 

@@ -131,21 +131,19 @@ impl Connection {
 
     fn update_client(&self, change: impl FnOnce(&mut RelayedClient)) {
         let mut state = self.traffic.state.lock();
-        state
-            .clients
-            .get_mut(&self.source)
-            .filter(|it| it.connection_id == self.connection_id)
-            .map(change);
+        if let Some(client) = state.clients.get_mut(&self.source)
+            && client.connection_id == self.connection_id
+        {
+            change(client);
+        }
     }
 }
 
 impl Drop for Connection {
     fn drop(&mut self) {
         let mut state = self.traffic.state.lock();
-        if state
-            .clients
-            .get(&self.source)
-            .is_some_and(|client| client.connection_id == self.connection_id)
+        if let Some(client) = state.clients.get(&self.source)
+            && client.connection_id == self.connection_id
         {
             state.clients.remove(&self.source);
         }

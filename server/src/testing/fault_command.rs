@@ -67,17 +67,12 @@ pub fn run(arguments: &[String]) -> ExitCode {
         warn(&format!("Error: {error:#}"));
         ExitCode::from(code)
     };
+    let misused =
+        |text: &str| fail(anyhow!("{text}; see `coracle fault --help`"), EXIT_USAGE_ERROR);
     let parsed = match ParsedArgs::parse(&[&FLAGS], &words) {
         Ok(parsed) if !parsed.arguments.is_empty() => parsed,
-        Ok(_) => {
-            return fail(
-                anyhow!("the verb is missing; see `coracle fault --help`"),
-                EXIT_USAGE_ERROR,
-            );
-        }
-        Err(FlagError::Bad(text)) => {
-            return fail(anyhow!("{text}; see `coracle fault --help`"), EXIT_USAGE_ERROR);
-        }
+        Ok(_) => return misused("the verb is missing"),
+        Err(FlagError::Bad(text)) => return misused(&text),
         Err(FlagError::Help) => {
             print_line(usage().trim_end());
             return ExitCode::SUCCESS;

@@ -55,9 +55,8 @@ impl ClusterClient {
         if let Some(client) = known {
             return Ok(client);
         }
-        let connection =
-            ConnectionConfig { endpoints: vec![url.to_owned()], ..self.0.connection.clone() };
-        let client = with_timeout(GrpcClient::connect(connection)).await?;
+        let client =
+            with_timeout(GrpcClient::connect(self.0.connection.with_endpoint(url))).await?;
         self.0.clients.lock().insert(url.to_owned(), client.clone());
         Ok(client)
     }

@@ -17,11 +17,8 @@ const MISSING_DESTINATION_ERROR: &str = "--backup-to is missing";
 
 pub(super) async fn probe_backup(config: &Config) -> BackupProbeResult {
     let address = config.backup_to.clone();
-    match run_on_detached_thread(move || {
-        utl::LatestBackup::find(&address.context(MISSING_DESTINATION_ERROR)?)
-    })
-    .await
-    {
+    let find = move || utl::LatestBackup::find(&address.context(MISSING_DESTINATION_ERROR)?);
+    match run_on_detached_thread(find).await {
         Ok(BackupLookup::Missing) => BackupProbeResult::Missing,
         Ok(BackupLookup::Found(end)) => BackupProbeResult::Found(BackupEnd {
             found: end.end_position(),
