@@ -23,10 +23,11 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
 use std::thread;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use rustix::process::Signal;
 use tempfile::TempDir;
 
+use crate::commands;
 use crate::member::Member;
 use crate::programs;
 use crate::wait::{DEADLINE, eventually};
@@ -224,9 +225,7 @@ impl Cluster {
         let mut command = Command::new(programs::coracle()?);
         command.args(["utl", "to-etcd", "--data-dir"]).arg(self.data_dir(index));
         let wal_dir = self.extra_flags.iter().filter(|flag| flag.starts_with("--wal-dir="));
-        let output = command.args(wal_dir).output()?;
-        ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-        Ok(())
+        commands::run(command.args(wal_dir)).map(drop)
     }
 
     /// Stops the members, converts their data if `kind` is etcd, and starts all of them as `kind`.

@@ -5,7 +5,7 @@ use std::env;
 use std::ffi::OsStr;
 use std::process::Command;
 
-use anyhow::Result;
+use anyhow::{Context, Result, ensure};
 
 use crate::programs::{self, EtcdctlRelease};
 use crate::wait::DEADLINE;
@@ -45,4 +45,11 @@ fn timeout_flags() -> [String; 2] {
 pub fn timeout_variables() -> [(&'static str, String); 2] {
     ["ETCDCTL_DIAL_TIMEOUT", "ETCDCTL_COMMAND_TIMEOUT"]
         .map(|name| (name, format!("{}s", DEADLINE.as_secs())))
+}
+
+/// Runs `command`, which must succeed, and returns its standard output.
+pub fn run(command: &mut Command) -> Result<String> {
+    let output = command.output().with_context(|| format!("{command:?}"))?;
+    ensure!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
+    Ok(String::from_utf8(output.stdout)?)
 }

@@ -356,9 +356,8 @@ fn statuses(cluster: &Cluster, members: &[usize]) -> Result<Vec<serde_json::Valu
     let endpoints = Vec::from_iter(members.iter().map(|index| cluster.client_address(*index)));
     let mut command = Program::Coracle.command(cluster)?;
     command.env("ETCDCTL_ENDPOINTS", endpoints.join(","));
-    let output = command.args(["endpoint", "status", "-w", "json"]).output()?;
-    ensure!(output.status.success(), "{}", utf8_lossy(&output.stderr));
-    let all: Vec<serde_json::Value> = serde_json::from_slice(&output.stdout)?;
+    let json = commands::run(command.args(["endpoint", "status", "-w", "json"]))?;
+    let all: Vec<serde_json::Value> = serde_json::from_str(&json)?;
     Ok(all.into_iter().map(|mut one| one["Status"].take()).collect())
 }
 

@@ -2,7 +2,8 @@
 
 use std::process::Command;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
+use coracle_tests::commands;
 
 #[test]
 #[ignore = "needs unshare"]
@@ -10,8 +11,6 @@ fn the_package_migrates_etcds_data_directory_or_changes_nothing() -> Result<()> 
     let dir = tempfile::tempdir()?;
     let mut cases = Command::new("unshare");
     cases.args(["-rm", "bash", "tests/processes/from_etcd.sh"]);
-    let output =
-        cases.arg("../xtask/packaging/debian/coracle-from-etcd").arg(dir.path()).output()?;
-    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    Ok(())
+    cases.arg("../xtask/packaging/debian/coracle-from-etcd").arg(dir.path());
+    commands::run(&mut cases).map(drop)
 }

@@ -8,13 +8,13 @@ use std::time::SystemTime;
 
 use anyhow::{Context, Result, ensure};
 use coracle_tests::cluster::{Cluster, ServerKind, copy_dir, http_get};
-use coracle_tests::commands::coracle_ctl;
+use coracle_tests::commands::{coracle_ctl, run};
 use coracle_tests::released::archive::{read, unpack};
 use coracle_tests::released::{CLUSTER, KILLED, SINGLE, STOPPED, stored_term_and_data};
 use coracle_tests::wait::eventually;
 use serde_json::{Value, json};
 
-use crate::snapshots::{coracle_utl, run};
+use crate::snapshots::coracle_utl;
 
 const DATABASE_FILE: &str = "member/snap/db-0000000000000001";
 const VALUE_FILE: &str = "member/snap/values-0000000000000001";

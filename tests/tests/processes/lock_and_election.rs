@@ -1,7 +1,7 @@
 //! Tests Lock and Election on etcd and Coracle, and their interoperability with `etcdctl`.
 
 use std::io::Read;
-use std::process::{Child, Stdio};
+use std::process::Stdio;
 
 use anyhow::{Context, Result, ensure};
 use coracle_core::api::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, RangeRequest};
@@ -12,6 +12,7 @@ use coracle_tests::commands;
 use coracle_tests::grpc::{ElectionClient, KvClient, LeaseClient, LockClient};
 use coracle_tests::programs::EtcdctlRelease;
 use coracle_tests::raw::RawClient;
+use coracle_tests::subprocess::ChildGuard;
 use coracle_tests::wait::eventually_async;
 use rustix::process::{Pid, Signal, kill_process};
 use tonic::Code;
@@ -287,7 +288,7 @@ fn lk_01_el_01_errors_have_a_message_and_the_code_unknown() {
 }
 
 /// A running `etcdctl`, which is killed when this value is dropped.
-struct Etcdctl(Child);
+struct Etcdctl(ChildGuard);
 
 impl Etcdctl {
     fn start(cluster: &Cluster, arguments: &[&str]) -> Result<Etcdctl> {
@@ -296,25 +297,18 @@ impl Etcdctl {
             .args(arguments)
             .stdout(Stdio::piped())
             .spawn()?;
-        Ok(Etcdctl(child))
+        Ok(Etcdctl(ChildGuard(child)))
     }
 
     /// Waits until etcdctl has printed its key, and then sends SIGINT. If interrupted earlier,
     /// etcdctl may leave its key behind.
     fn interrupt(&mut self) -> Result<()> {
-        let stdout = self.0.stdout.as_mut().context("its output is a pipe")?;
+        let ChildGuard(child) = &mut self.0;
+        let stdout = child.stdout.as_mut().context("its output is a pipe")?;
         let read = stdout.read(&mut [0; 1024])?;
         ensure!(read > 0, "etcdctl ended before it had what it waited for");
-        let pid = Pid::from_raw(i32::try_from(self.0.id())?).context("a process has an id")?;
+        let pid = Pid::from_raw(i32::try_from(child.id())?).context("a process has an id")?;
         Ok(kill_process(pid, Signal::INT)?)
-    }
-}
-
-impl Drop for Etcdctl {
-    fn drop(&mut self) {
-        // The process may already have exited.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
     }
 }
 

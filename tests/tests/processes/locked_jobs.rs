@@ -80,9 +80,7 @@ fn ctl(endpoints: &str, line: &str) -> Result<Command> {
 }
 
 fn ctl_ok(endpoints: &str, line: &str) -> Result<String> {
-    let output = ctl(endpoints, line)?.output()?;
-    ensure!(output.status.success(), "{line}: {output:?}");
-    Ok(String::from_utf8(output.stdout)?)
+    commands::run(&mut ctl(endpoints, line)?)
 }
 
 #[test]

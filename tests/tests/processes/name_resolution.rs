@@ -9,13 +9,13 @@ use std::{env, fs, thread};
 
 use anyhow::{Context, Result, ensure};
 use coracle_tests::cluster::ServerKind;
-use coracle_tests::commands::coracle_ctl;
+use coracle_tests::commands::{coracle_ctl, run};
 use coracle_tests::member::{LONG_ELECTION_TIMEOUT, Member};
 use coracle_tests::tls::pki::Pki;
 use simple_dns::rdata::{PTR, RData, SRV};
 use simple_dns::{CLASS, Name, Packet, PacketFlag, ResourceRecord};
 
-use crate::snapshots::{coracle_utl, run};
+use crate::snapshots::coracle_utl;
 
 const IN_NAMESPACE_VAR: &str = "CORACLE_IN_NAMESPACE";
 const POD_RESOLV_CONF: &str = "search demo.svc.test svc.test test\noptions ndots:5";

@@ -12,7 +12,7 @@ use coracle_core::api::v3electionpb::{
 };
 use coracle_core::api::v3lockpb::{LockRequest, LockResponse, UnlockRequest};
 use coracle_tests::cluster::{Cluster, ServerKind, http_get};
-use coracle_tests::commands::{self, isolated};
+use coracle_tests::commands::{self, isolated, run};
 use coracle_tests::grpc::{LeaseClient, WatchClient};
 use coracle_tests::member::Member;
 use coracle_tests::programs::{self, EtcdctlRelease};
@@ -26,7 +26,7 @@ use regex::Regex;
 use tokio::time::timeout;
 
 use crate::large_data::call;
-use crate::snapshots::{add_users, connect_member, etcdctl, run};
+use crate::snapshots::{add_users, connect_member, etcdctl};
 
 struct Proxy {
     address: String,

@@ -3,10 +3,10 @@
 
 use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use coracle_tests::cluster::{Cluster, ServerKind};
 use coracle_tests::http::HttpClient;
-use coracle_tests::programs;
+use coracle_tests::{commands, programs};
 use http::Method;
 use serde_json::{Map, Value, json};
 
@@ -26,9 +26,7 @@ fn recorded_responses() -> Result<Value> {
 /// Runs `coracle utl snapshot COMMAND` on the snapshot.
 fn utl(command: &str, flags: &[&str]) -> Result<String> {
     let mut program = Command::new(programs::coracle()?);
-    let output = program.args(["utl", "snapshot", command, SNAPSHOT]).args(flags).output()?;
-    ensure!(output.status.success(), "{output:?}");
-    Ok(String::from_utf8(output.stdout)?)
+    commands::run(program.args(["utl", "snapshot", command, SNAPSHOT]).args(flags))
 }
 
 fn restore(cluster: &Cluster, index: usize) -> Result<()> {

@@ -5,12 +5,12 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use coracle_tests::cluster::{Cluster, ServerKind, copy_dir};
-use coracle_tests::commands;
+use coracle_tests::commands::{self, run};
 use coracle_tests::programs;
 use coracle_tests::subprocess::free_port;
 use coracle_tests::wait::eventually;
 
-use crate::snapshots::{coracle_utl, run};
+use crate::snapshots::coracle_utl;
 
 fn ctl(cluster: &Cluster, member: usize, words: &[&str]) -> Result<String> {
     run(commands::coracle_ctl()?.args(["--endpoints", &cluster.endpoint(member)]).args(words))

@@ -9,7 +9,6 @@ use anyhow::{Context, Result, bail, ensure};
 use coracle_lab::conductor::Experiment;
 use coracle_lab::protocol::{LabResponse, ReplayOutcome, Request};
 use coracle_tests::laboratory::{Laboratory, settings};
-use coracle_tests::programs;
 use coracle_tests::released::archive::{read, unpack};
 use coracle_tests::released::description::{keys, revisions, wait_for_keys};
 use coracle_tests::released::experiments::{DISKS_EXPERIMENT_FILE, FRESH_EXPERIMENT_FILE};
@@ -19,6 +18,7 @@ use coracle_tests::released::{
     CLUSTER, Fixture, KILLED, RELEASES, SINGLE, STOPPED, check_same, output_dir,
     stored_term_and_data, term_and_data,
 };
+use coracle_tests::{commands, programs};
 use tempfile::TempDir;
 
 /// The oldest stored data set, which has no three-voter clusters.
@@ -96,8 +96,7 @@ async fn check_stored_snapshot(format: &Path) -> Result<()> {
     restore.args(["utl", "snapshot", "restore", "snapshot.db", "--data-dir=default"]);
     restore.args(["--initial-advertise-peer-urls", &peer_url, "--initial-cluster"]);
     restore.arg(format!("default={peer_url}"));
-    let output = restore.current_dir(dir.path()).output()?;
-    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    commands::run(restore.current_dir(dir.path()))?;
     let members = SINGLE.start(dir.path(), SINGLE.voters).await?;
     let (_, found) = term_and_data(&members[0].1).await?;
     check_same(&found, &stored_term_and_data(format, &SINGLE)?.1)?;

@@ -9,6 +9,7 @@ use coracle_core::api::etcdserverpb::downgrade_request::DowngradeAction;
 use coracle_core::api::etcdserverpb::range_request::{SortOrder, SortTarget};
 use coracle_core::api::etcdserverpb::*;
 use coracle_tests::cluster::{Cluster, ServerKind};
+use coracle_tests::commands::run;
 use coracle_tests::grpc::reflection::server_reflection_request::MessageRequest;
 use coracle_tests::grpc::reflection::server_reflection_response::MessageResponse;
 use coracle_tests::grpc::reflection::{ServerReflectionRequest, ServerReflectionResponse};
@@ -475,7 +476,7 @@ fn check_ctl_prefers_voter(cluster: &mut Cluster, learner: usize) -> Result<()> 
     let endpoints = format!("--endpoints={},{}", cluster.endpoint(learner), cluster.endpoint(0));
     let ctl = |line: &str| {
         let mut command = coracle_tests::commands::coracle_ctl()?;
-        crate::snapshots::run(command.arg(&endpoints).args(line.split(' ')))
+        run(command.arg(&endpoints).args(line.split(' ')))
     };
     ctl("put a b")?;
     cluster.kill(0)?;

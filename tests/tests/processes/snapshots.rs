@@ -9,7 +9,7 @@ use std::process::{Command, Output};
 
 use anyhow::{Context, Result, ensure};
 use coracle_tests::cluster::{Cluster, ServerKind, wait_for_membership_change};
-use coracle_tests::commands;
+use coracle_tests::commands::{self, run};
 use coracle_tests::member::LONG_ELECTION_TIMEOUT;
 use coracle_tests::programs::{self, EtcdctlRelease};
 use coracle_tests::visible_state::{Member, VisibleState};
@@ -45,12 +45,6 @@ pub(crate) fn coracle_utl() -> Result<Command> {
     let mut command = Command::new(programs::coracle()?);
     command.arg("utl");
     Ok(command)
-}
-
-pub(crate) fn run(command: &mut Command) -> Result<String> {
-    let output = command.output().with_context(|| format!("{command:?}"))?;
-    ensure!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
-    Ok(String::from_utf8(output.stdout)?)
 }
 
 /// Saves a snapshot of the first member with etcdctl.

@@ -9,7 +9,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use coracle_core::api::etcdserverpb::StatusRequest;
 use coracle_tests::cluster::{Cluster, ServerKind, http_get};
-use coracle_tests::commands;
+use coracle_tests::commands::{self, run};
 use coracle_tests::http::HttpClient;
 use coracle_tests::programs::EtcdctlRelease;
 use coracle_tests::raw::{RawClient, leader_index};
@@ -18,9 +18,7 @@ use futures_util::future::try_join_all;
 use http::Method;
 use serde_json::json;
 
-use crate::snapshots::{
-    add_users, check_state, check_users, connect_member, coracle_utl, etcdctl, run,
-};
+use crate::snapshots::{add_users, check_state, check_users, connect_member, coracle_utl, etcdctl};
 
 /// Copies the content of a directory, as sparse files because most of etcd's WAL is zeros.
 pub(crate) fn copy(from: &Path, to: &Path) -> Result<()> {

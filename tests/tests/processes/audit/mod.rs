@@ -13,6 +13,7 @@ use coracle_core::api::etcdserverpb::{DeleteRangeRequest, LeaseGrantRequest, Put
 use coracle_core::api::v3lockpb::{LockRequest, UnlockRequest};
 use coracle_tests::auth_matrix::{delete, get, put};
 use coracle_tests::cluster::{Cluster, ServerKind, http_get, initial_cluster};
+use coracle_tests::commands::run;
 use coracle_tests::console::{Console, data};
 use coracle_tests::grpc::{KvClient, LeaseClient, LockClient};
 use coracle_tests::http::HttpClient;
@@ -92,7 +93,7 @@ fn run_documented_query(directory: &Path, key: &str) -> Result<Vec<Value>> {
     let query = page.split("```sh\n").nth(1).and_then(|it| it.split("```").next());
     let mut bash = Command::new("bash");
     bash.args(["-c", query.context("the query")?]).env("key", key).current_dir(directory);
-    parse(&crate::snapshots::run(&mut bash)?)
+    parse(&run(&mut bash)?)
 }
 
 fn parse(text: &str) -> Result<Vec<Value>> {
@@ -231,7 +232,7 @@ async fn denials_are_aggregated_and_contain_no_secrets() -> Result<()> {
     // With several endpoints, the client probes them before it logs in. That is not a denial.
     let endpoints = format!("--endpoints={0},{0}", cluster.endpoint(0));
     let mut get = coracle_tests::commands::coracle_ctl()?;
-    crate::snapshots::run(get.args(["get", "a", "--user=root:secret", &endpoints]))?;
+    run(get.args(["get", "a", "--user=root:secret", &endpoints]))?;
     cluster.stop(0)?;
 
     let text = fs::read_to_string(cluster.dir().join("audit.log"))?;
@@ -305,7 +306,7 @@ mod long {
         let ctl = |line: &str| {
             let mut command = coracle_tests::commands::coracle_ctl()?;
             command.args(["--endpoints", &cluster.members[0].client_url]).args(line.split(' '));
-            crate::snapshots::run(&mut command)
+            run(&mut command)
         };
         ctl("alarm list")?;
         ["user add root:secret", "user grant-role root root", "auth enable"]

@@ -5,13 +5,13 @@ use std::fs::{self, File};
 use std::process::Command;
 
 use anyhow::{Result, ensure};
+use coracle_tests::commands::run;
 use coracle_tests::programs;
 use coracle_tests::released::archive::read;
 
 use super::from_backup::{BACKUP_FLAGS, mount_backup_dir, put_and_back_up};
 use super::machines::Machines;
 use crate::backup::expect_error;
-use crate::snapshots::run;
 
 /// A stored snapshot, whose root user has the password that [`Machines`] uses.
 const SNAPSHOT: &str = "data/released/57013dc0/snapshot.db.gz";

@@ -8,14 +8,13 @@ use std::thread;
 
 use anyhow::{Result, ensure};
 use coracle_tests::cluster::{Cluster, ServerKind, copy_dir, initial_cluster};
-use coracle_tests::commands::coracle_ctl;
+use coracle_tests::commands::{coracle_ctl, run};
 use coracle_tests::http::HttpClient;
 use coracle_tests::member::{DEFAULT_ELECTION_TIMEOUT, Member};
 use coracle_tests::wait::eventually;
 use tokio::runtime::Runtime;
 
 use super::machines::Machines;
-use crate::snapshots::run;
 
 const FORMER_CLUSTER_FILE: &str = "member/former-cluster";
 

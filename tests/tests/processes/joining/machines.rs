@@ -7,13 +7,12 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use coracle_tests::cluster::{ServerKind, http_get, initial_cluster};
+use coracle_tests::commands::run;
 use coracle_tests::member::{DEFAULT_ELECTION_TIMEOUT, Member};
 use coracle_tests::subprocess::free_address;
 use coracle_tests::tls::pki::Pki;
 use coracle_tests::wait::eventually;
 use coracle_tests::{commands, programs};
-
-use crate::snapshots::run;
 
 const SECURITY_FLAGS: &str = "--cert-file=$D/peer.pem --key-file=$D/peer.key \
     --trusted-ca-file=$D/ca.pem --peer-cert-file=$D/peer.pem --peer-key-file=$D/peer.key \

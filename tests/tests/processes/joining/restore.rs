@@ -6,10 +6,11 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use coracle_tests::cluster::{Cluster, ServerKind};
+use coracle_tests::commands::run;
 use coracle_tests::{commands, programs};
 
 use crate::backup::{ctl, expect_error};
-use crate::snapshots::{coracle_utl, run};
+use crate::snapshots::coracle_utl;
 
 /// Runs `coracle restore` without `systemctl` in `PATH`.
 pub(super) fn restore(arguments: &str) -> Result<String> {

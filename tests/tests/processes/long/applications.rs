@@ -8,14 +8,13 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use coracle_tests::cluster::{Cluster, ServerKind};
+use coracle_tests::commands::run;
 use coracle_tests::member::DEFAULT_ELECTION_TIMEOUT;
 use coracle_tests::programs;
 use coracle_tests::subprocess::{ChildGuard, free_port};
 use coracle_tests::wait::eventually;
 use rustix::process::{Pid, Signal, geteuid, kill_process};
 use serde_json::{Value, json};
-
-use crate::snapshots::run;
 
 /// The TTL of Patroni's leader key, in seconds; the smallest value that Patroni allows.
 const LEADER_KEY_TTL_SECS: u64 = 20;

@@ -9,7 +9,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use coracle_core::api::etcdserverpb::LeaseGrantRequest;
 use coracle_tests::cluster::{Cluster, ServerKind, http_get};
-use coracle_tests::commands;
+use coracle_tests::commands::{self, run};
 use coracle_tests::http::HttpClient;
 use coracle_tests::programs::EtcdctlRelease;
 use coracle_tests::raw::{RawClient, leader_index};
@@ -19,7 +19,7 @@ use futures_util::future::try_join_all;
 use http::Method;
 use serde_json::json;
 
-use crate::snapshots::{add_users, check_state, connect_member, etcdctl, run};
+use crate::snapshots::{add_users, check_state, connect_member, etcdctl};
 use crate::takeover::startup_failure;
 
 /// With these flags, etcd does not flush its backend, so writes exist only in its WAL.

@@ -1,6 +1,6 @@
 //! Generates `docs/commands.md` from the output of `coracle outline`.
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use coracle_tests::{commands, programs};
 use regex::Regex;
 use serde::Deserialize;
@@ -121,9 +121,7 @@ fn format_as_sentence(help: &str) -> String {
 }
 
 fn coracle_stdout(arguments: &[&str]) -> Result<String> {
-    let output = commands::isolated(programs::coracle()?).args(arguments).output()?;
-    ensure!(output.status.success(), "{arguments:?}: {output:?}");
-    Ok(String::from_utf8(output.stdout)?)
+    commands::run(commands::isolated(programs::coracle()?).args(arguments))
 }
 
 fn outline() -> Result<Command> {

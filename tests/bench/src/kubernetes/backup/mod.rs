@@ -7,7 +7,6 @@ mod size;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::PathBuf;
-use std::process::Command;
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
@@ -96,12 +95,6 @@ pub(crate) fn main(options: &Options) -> Result<()> {
         }
     }
     options.programs.prepare().map(drop)
-}
-
-fn run(command: &mut Command) -> Result<String> {
-    let output = command.output()?;
-    ensure!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
-    Ok(String::from_utf8(output.stdout)?)
 }
 
 fn wait_until(what: &str, condition: impl Fn() -> bool) -> Result<()> {

@@ -7,13 +7,13 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::Result;
+use coracle_harness::commands::run;
 use coracle_harness::relay::{Relay, RoundTrip};
 use coracle_harness::subprocess::{ChildGuard, free_address};
 
 use super::super::maintenance::run_utility;
 use super::{
-    KEY_FILE, Options, STEADY_PUTS, compress_and_encrypt_flags, run, setup, wait_for_backup,
-    wait_until,
+    KEY_FILE, Options, STEADY_PUTS, compress_and_encrypt_flags, setup, wait_for_backup, wait_until,
 };
 use crate::cluster::{Cluster, Setup, System};
 use crate::load::{self, Workload};

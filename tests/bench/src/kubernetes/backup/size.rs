@@ -7,9 +7,10 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use coracle_harness::commands::run;
 use coracle_harness::subprocess::{ChildGuard, free_address};
 
-use super::{Options, compress_and_encrypt_flags, run, setup, wait_for_backup, wait_until};
+use super::{Options, compress_and_encrypt_flags, setup, wait_for_backup, wait_until};
 use crate::cluster::{Cluster, Setup, System};
 use crate::report::two_digits;
 

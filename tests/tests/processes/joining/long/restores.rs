@@ -4,6 +4,7 @@ use std::fs;
 
 use anyhow::{Context, Result, ensure};
 use coracle_tests::cluster::{copy_dir, initial_cluster};
+use coracle_tests::commands::run;
 
 use crate::backup::expect_error;
 use crate::joining::from_backup::{
@@ -11,7 +12,6 @@ use crate::joining::from_backup::{
 };
 use crate::joining::machines::{Machines, SERVING_LOG_LINE};
 use crate::joining::restore::{printed_arguments, restore};
-use crate::snapshots::run;
 
 const ALL_MEMBERS: [usize; 3] = [0, 1, 2];
 
