@@ -2,6 +2,7 @@
 
 mod model;
 
+use std::assert_matches;
 use std::env;
 use std::process::Command;
 
@@ -130,8 +131,5 @@ fn a_leadership_transfer_just_after_the_faults_may_extend_leases() {
     let mut run = Run::new(&plan);
     assert_eq!(run.run_to_completion().violations, []);
     let leader_transfers = &run.cluster.checks.borrow().leader_transfers;
-    assert!(
-        matches!(leader_transfers[..], [at] if at > 14_000 * MILLISECOND),
-        "{leader_transfers:?}"
-    );
+    assert_matches!(leader_transfers[..], [at] if at > 14_000 * MILLISECOND);
 }

@@ -1,5 +1,6 @@
 //! Tests divergence after wipes, rollbacks, and entries that were applied differently.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use super::cluster::{Cluster, HEALTH_INTERVAL, RunOnCluster};
@@ -459,10 +460,7 @@ fn a_wiped_member_elects_no_leader_until_it_is_repaired() {
         if state == InitialClusterState::New {
             // No peer responds to its bootstrap check at startup.
             cluster.start_with(b, |config| config.self_healing = true).unwrap();
-            assert!(matches!(
-                cluster.nodes[&b].stopped().block_on(&cluster),
-                StopReason::Corrupt(_)
-            ));
+            assert_matches!(cluster.nodes[&b].stopped().block_on(&cluster), StopReason::Corrupt(_));
             cluster.stop(b);
         }
         cluster.config_hook = |config| {
