@@ -13,7 +13,7 @@ use anyhow::{Context, Result};
 
 use crate::cluster::{Cluster, Cores, Programs, SYSTEMS, System};
 use crate::load::{self, Operation, RunResult, Workload};
-use crate::report::{self, AggregateResult, RunConditions};
+use crate::report::{self, RunConditions};
 use crate::watch::{self, WatchWorkload};
 use crate::{document, machine};
 
@@ -105,7 +105,7 @@ fn measure(
     scenario: &Scenario,
     clusters: &[(System, Cluster)],
 ) -> Result<report::Row> {
-    let mut metrics: Vec<Option<AggregateResult>> = clusters.iter().map(|_| None).collect();
+    let mut metrics: Vec<Option<RunResult>> = clusters.iter().map(|_| None).collect();
     for _ in 0..options.rounds {
         for ((system, cluster), metrics) in clusters.iter().zip(&mut metrics) {
             let outcome = run_scenario(scenario, cluster)
@@ -120,7 +120,7 @@ fn measure(
                 outcome.server_cpu_per_operation()
             );
             match metrics {
-                None => *metrics = Some(AggregateResult::new(outcome)),
+                None => *metrics = Some(outcome),
                 Some(metrics) => metrics.add(&outcome)?,
             }
         }

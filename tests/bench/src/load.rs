@@ -66,6 +66,15 @@ pub(crate) struct RunResult {
 }
 
 impl RunResult {
+    /// Adds the measurements of another round of the same workload.
+    pub(crate) fn add(&mut self, other: &RunResult) -> Result<()> {
+        self.operations += other.operations;
+        self.duration += other.duration;
+        self.server_cpu += other.server_cpu;
+        self.client_cpu += other.client_cpu;
+        Ok(self.latency.add(&other.latency)?)
+    }
+
     pub(crate) fn per_second(&self) -> f64 {
         self.operations as f64 / self.duration.as_secs_f64()
     }

@@ -30,9 +30,8 @@ pub(crate) fn table(
     for round in 0..usize::from(rounds) {
         for index in (round..round + variants.len()).map(|it| it % variants.len()) {
             let outcome = measure(variants[index].flags.clone())?;
-            let cpu = outcome.server_cpu.as_secs_f64() * 1e6 / outcome.operations as f64;
             results[index].puts_per_second.push(outcome.per_second());
-            results[index].cpu.push(cpu);
+            results[index].cpu.push(outcome.server_cpu_per_operation());
         }
     }
     let mut text = format!(

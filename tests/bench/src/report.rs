@@ -1,10 +1,6 @@
 //! Formats benchmark results as Markdown. [`crate::document`] writes them into the manual.
 
 use std::fmt::{self, Write as _};
-use std::time::Duration;
-
-use anyhow::Result;
-use hdrhistogram::Histogram;
 
 use crate::cluster::SYSTEMS;
 use crate::load::{RunResult, quantile};
@@ -57,47 +53,7 @@ pub(crate) struct ClusterResults {
 /// The results of one workload, one per system, in the order of [`SYSTEMS`].
 pub(crate) struct Row {
     pub(crate) name: String,
-    pub(crate) metrics: Vec<AggregateResult>,
-}
-
-/// The results of one workload on one system, summed over all rounds.
-pub(crate) struct AggregateResult {
-    operations: u64,
-    duration: Duration,
-    server_cpu: Duration,
-    latency: Histogram<u64>,
-}
-
-impl AggregateResult {
-    pub(crate) fn new(outcome: RunResult) -> AggregateResult {
-        let RunResult { operations, duration, server_cpu, latency, .. } = outcome;
-        AggregateResult { operations, duration, server_cpu, latency }
-    }
-
-    pub(crate) fn add(&mut self, outcome: &RunResult) -> Result<()> {
-        self.operations += outcome.operations;
-        self.duration += outcome.duration;
-        self.server_cpu += outcome.server_cpu;
-        Ok(self.latency.add(&outcome.latency)?)
-    }
-
-    fn per_second(&self) -> f64 {
-        self.operations as f64 / self.duration.as_secs_f64()
-    }
-
-    /// Microseconds of all members' CPU time per operation.
-    fn cpu(&self) -> f64 {
-        self.server_cpu.as_secs_f64() * 1e6 / self.operations as f64
-    }
-
-    /// A latency quantile, in milliseconds.
-    fn quantile(&self, fraction: f64) -> f64 {
-        quantile(&self.latency, fraction)
-    }
-
-    fn latencies(&self) -> String {
-        [0.5, 0.99].map(|fraction| two_digits(self.quantile(fraction))).join(" / ")
-    }
+    pub(crate) metrics: Vec<RunResult>,
 }
 
 /// One metric of both systems, in the order of [`SYSTEMS`].
@@ -193,17 +149,21 @@ fn table(results: &ClusterResults) -> String {
          p99 ms | etcd CPU µs | {coracle} CPU µs | improvement |\n"
     );
     text += "|---|--:|--:|--:|--:|--:|--:|--:|--:|\n";
+    let latencies = |run: &RunResult| {
+        [0.5, 0.99].map(|fraction| two_digits(quantile(&run.latency, fraction))).join(" / ")
+    };
     for Row { name, metrics } in &results.rows {
         let [etcd, coracle] = metrics.as_slice() else { continue };
+        let cpu = [etcd, coracle].map(RunResult::server_cpu_per_operation);
         let cells = [
             two_digits(etcd.per_second()),
             two_digits(coracle.per_second()),
             improvement_factor([etcd, coracle].map(|it| it.per_second().recip())),
-            etcd.latencies(),
-            coracle.latencies(),
-            two_digits(etcd.cpu()),
-            two_digits(coracle.cpu()),
-            improvement_factor([etcd.cpu(), coracle.cpu()]),
+            latencies(etcd),
+            latencies(coracle),
+            two_digits(cpu[0]),
+            two_digits(cpu[1]),
+            improvement_factor(cpu),
         ];
         let _ = writeln!(text, "| {name} | {} |", cells.join(" | "));
     }
