@@ -346,22 +346,31 @@ fn key(number: u64) -> Bytes {
     format!("{number:08}").into()
 }
 
-/// Puts every key of the workload's key space once, with 64 clients.
+/// Puts every key of the workload's key space once.
 pub(crate) fn preload(load: &Workload, endpoints: &[SocketAddr]) -> Result<()> {
+    let requests = RequestGenerator::new(load);
+    call_all(endpoints, Rpc::Put, (0..load.keys).map(move |number| requests.put(key(number))))
+}
+
+/// Sends each of the framed `requests` once, with 64 clients.
+pub(crate) fn call_all(
+    endpoints: &[SocketAddr],
+    rpc: Rpc,
+    requests: impl Iterator<Item = Bytes> + 'static,
+) -> Result<()> {
     block_on(async {
         let connections = connect(endpoints, 8).await?;
-        let requests = Rc::new(RequestGenerator::new(load));
-        let next = Rc::new(RefCell::new(0..load.keys));
+        let requests = Rc::new(RefCell::new(requests));
         let mut clients = Vec::new();
         for number in 0..64 {
-            let mut rpc_client = connections[number % connections.len()].unary_client(Rpc::Put)?;
-            let (requests, next) = (requests.clone(), next.clone());
+            let mut rpc_client = connections[number % connections.len()].unary_client(rpc)?;
+            let requests = requests.clone();
             clients.push(tokio::task::spawn_local(async move {
                 loop {
-                    let Some(number) = next.borrow_mut().next() else {
+                    let Some(request) = requests.borrow_mut().next() else {
                         return anyhow::Ok(());
                     };
-                    rpc_client.call(requests.put(key(number))).await?;
+                    rpc_client.call(request).await?;
                 }
             }));
         }

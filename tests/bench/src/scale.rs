@@ -1,10 +1,8 @@
 //! The command `scale`: how the CPU time per request of one Coracle member scales with the number
 //! of keys, leases and watchers.
 
-use std::cell::RefCell;
 use std::fmt::Write as _;
 use std::path::PathBuf;
-use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -12,7 +10,7 @@ use coracle_api::etcdserverpb::LeaseGrantRequest;
 
 use crate::client::{Rpc, framed};
 use crate::cluster::{Cluster, Cores, Programs, System};
-use crate::load::{self, Operation, Workload, block_on, connect};
+use crate::load::{self, Operation, Workload};
 use crate::report::{self, Unit};
 use crate::watch::{self, WatchWorkload};
 use crate::{document, process};
@@ -20,8 +18,6 @@ use crate::{document, process};
 const VALUE_SIZE: usize = 256;
 /// In seconds; long enough that the leases outlive the benchmark.
 const TTL: i64 = 100_000;
-/// The number of clients that grant leases concurrently.
-const GRANT_CLIENTS: usize = 64;
 /// The approximate number of events per second, over all watchers.
 const EVENTS_PER_SECOND: f64 = 50_000.0;
 
@@ -72,7 +68,8 @@ pub(crate) fn main(options: &Options) -> Result<()> {
 
     let (cluster, mut granted) = (start()?, 0);
     for leases in &options.leases {
-        grant(&cluster, leases - granted)?;
+        let grants = (granted..*leases).map(|_| framed(&LeaseGrantRequest { ttl: TTL, id: 0 }));
+        load::call_all(&cluster.endpoints(), Rpc::LeaseGrant, grants)?;
         granted = *leases;
         let put = cpu_per_request(&cluster, Operation::Put, options.keys[0])?;
         add(format!("{leases} leases"), [Some(put), None, None], &cluster)?;
@@ -115,28 +112,4 @@ fn workload(operation: Operation, keys: u64) -> Workload {
         keys,
         value_size: VALUE_SIZE,
     }
-}
-
-fn grant(cluster: &Cluster, leases: u64) -> Result<()> {
-    let endpoints = cluster.endpoints();
-    block_on(async {
-        let connections = connect(&endpoints, 8).await?;
-        let remaining = Rc::new(RefCell::new(0..leases));
-        let mut clients = Vec::new();
-        for number in 0..GRANT_CLIENTS {
-            let mut rpc_client =
-                connections[number % connections.len()].unary_client(Rpc::LeaseGrant)?;
-            let remaining = remaining.clone();
-            clients.push(tokio::task::spawn_local(async move {
-                while remaining.borrow_mut().next().is_some() {
-                    rpc_client.call(framed(&LeaseGrantRequest { ttl: TTL, id: 0 })).await?;
-                }
-                anyhow::Ok(())
-            }));
-        }
-        for client in clients {
-            client.await??;
-        }
-        Ok(())
-    })
 }
