@@ -14,6 +14,7 @@ use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
 use coracle_api::etcdserverpb::watch_request::RequestUnion;
 use coracle_api::etcdserverpb::{PutRequest, WatchCreateRequest, WatchRequest, WatchResponse};
+use futures_util::future::select_all;
 use h2::SendStream;
 use hdrhistogram::Histogram;
 use prost::Message;
@@ -84,9 +85,10 @@ async fn run_async(
         writing.await?;
         while tracker.pending_events.get() > 0 {
             tokio::select! {
-                () = tracker.done.notified() => {}
-                ended = first_reader_error(&mut readers) => return ended,
-            }
+                            () = tracker.done.notified() => {}
+                            // A reader exits only with an error.
+            (ended, ..) = select_all(&mut readers) => return ended?,
+                        }
         }
         anyhow::Ok(())
     })
@@ -174,20 +176,6 @@ async fn read(mut messages: ResponseStream, tracker: Rc<EventTracker>) -> Result
         }
     }
     bail!("the server ended a watch stream")
-}
-
-/// Waits until one of the reader tasks exits, which happens only with an error, and returns that
-/// error.
-async fn first_reader_error(readers: &mut [tokio::task::JoinHandle<Result<()>>]) -> Result<()> {
-    let ended = std::future::poll_fn(|context| {
-        for reader in readers.iter_mut() {
-            if let std::task::Poll::Ready(ended) = std::pin::Pin::new(reader).poll(context) {
-                return std::task::Poll::Ready(ended);
-            }
-        }
-        std::task::Poll::Pending
-    });
-    ended.await?
 }
 
 /// Sends the puts, each in its own task, so that a slow one does not delay those after it.
