@@ -27,7 +27,6 @@ use coracle_core::node::{LongResponse, Response};
 use coracle_core::platform::yield_now;
 use coracle_core::rpcs::{Cost, Properties};
 use coracle_gateway::metrics::RpcCounters;
-use coracle_http2::RequestHead;
 use coracle_net::socket::RemoteInfo;
 use futures_util::future::Either;
 use futures_util::{FutureExt, Stream, StreamExt, TryFutureExt, stream};
@@ -37,11 +36,9 @@ use prost::Message;
 use super::call_audit::{CallAudit, CancelGuard, StreamAudit};
 use super::counters::{CallMetrics, CancelOnDrop};
 use super::credentials::{credentials, token};
-use super::local::{LocalRequests, Mailbox};
 use super::messages::MessageReader;
 use super::metadata::Metadata;
 use super::slow_log::{CallTimer, SlowLog};
-use super::stream::ResponseStream;
 use super::traces::{CallTrace, TracedRequest};
 pub(crate) use super::wire::framed;
 use super::wire::{Inbound, Outbound, Responder};
@@ -88,20 +85,19 @@ pub(crate) struct Call {
 }
 
 impl Call {
+    /// Creates a call whose client is still unknown; see [`Call::with_client`].
     pub(super) fn new(
-        head: Arc<RequestHead>,
+        metadata: Metadata,
         messages: MessageReader,
-        respond: ResponseStream,
-        remote: RemoteInfo,
-        client_connection: Option<Arc<ClientConnection>>,
+        responder: Responder,
         deadline: Option<Instant>,
     ) -> Call {
         Call {
-            metadata: Metadata::Http2(head),
+            metadata,
             messages,
-            responder: Responder::Http2(respond),
-            remote,
-            client_connection,
+            responder,
+            remote: RemoteInfo::default(),
+            client_connection: None,
             deadline,
             counters: CallMetrics::default(),
             timer: None,
@@ -110,28 +106,7 @@ impl Call {
         }
     }
 
-    /// Creates an in-process call; see [`super::local::LocalCall`]. It has no client certificate.
-    pub(super) fn local(
-        headers: HeaderMap,
-        requests: LocalRequests,
-        mailbox: Mailbox,
-        max_message_bytes: usize,
-    ) -> Call {
-        Call {
-            metadata: Metadata::Local(headers),
-            messages: MessageReader::new(Inbound::Local(requests), max_message_bytes, None),
-            responder: Responder::Local(mailbox),
-            remote: RemoteInfo::default(),
-            client_connection: None,
-            deadline: None,
-            counters: CallMetrics::default(),
-            timer: None,
-            audit: None,
-            cost: Cost::Other,
-        }
-    }
-
-    /// Sets the client of an in-process call. The client's certificate grants no permissions.
+    /// Sets the client. In an in-process call, the client's certificate grants no permissions.
     pub(crate) fn with_client(
         mut self,
         remote: RemoteInfo,

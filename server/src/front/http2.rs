@@ -37,8 +37,9 @@ use super::call::{Call, Status, unless_cancelled};
 use super::gzip::GzipDecoder;
 use super::keepalive::{PingEnforcer, Pinger};
 use super::messages::MessageReader;
+use super::metadata::Metadata;
 use super::stream::{RequestStream, ResponseStream, SharedConnection};
-use super::wire::Inbound;
+use super::wire::{Inbound, Responder};
 use super::{
     Handler, HttpEndpoints, ListenerSettings, ShutdownSignals, body, deadline, headers, limits,
     report_disconnected,
@@ -368,14 +369,9 @@ impl<H: Handler> ConnectionDriver<H> {
         let gzip = options.gzip.then(|| GzipDecoder::new(self.decompression_memory.clone()));
         let messages =
             MessageReader::new(Inbound::Http2(body), self.settings.max_message_bytes, gzip);
-        let call = Call::new(
-            head.clone(),
-            messages,
-            respond,
-            remote,
-            self.client_connection.clone(),
-            deadline,
-        );
+        let metadata = Metadata::Http2(head.clone());
+        let call = Call::new(metadata, messages, Responder::Http2(respond), deadline)
+            .with_client(remote, self.client_connection.clone());
         let path = head.path().split(|byte| *byte == b'?').next().unwrap_or_default();
         match self.handler.grpc(&String::from_utf8_lossy(path), call) {
             Ok(mut work) => {

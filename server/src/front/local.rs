@@ -19,6 +19,9 @@ use prost::Message;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::call::{Call, Status};
+use super::messages::MessageReader;
+use super::metadata::Metadata;
+use super::wire::{Inbound, Responder};
 
 /// The messages of a local call, each framed as on the wire (see [`super::call::framed`]).
 pub(crate) type LocalRequests = BoxStream<'static, Result<Bytes, Status>>;
@@ -113,7 +116,9 @@ impl LocalCall {
         route: impl FnOnce(Call) -> Result<BoxFuture<'static, ()>, (Call, Status)>,
     ) -> LocalCall {
         let mailbox = Mailbox::default();
-        let call = Call::local(headers, requests, mailbox.clone(), max_message_bytes);
+        let messages = MessageReader::new(Inbound::Local(requests), max_message_bytes, None);
+        let responder = Responder::Local(mailbox.clone());
+        let call = Call::new(Metadata::Local(headers), messages, responder, None);
         let work = match route(call) {
             Ok(work) => Some(work),
             Err((call, status)) => {
