@@ -60,11 +60,6 @@ pub(crate) fn try_streaming(
     StreamBody::new(streaming.map(|chunk| chunk.map(Frame::data))).boxed_unsync()
 }
 
-/// A request's body made of WebSocket messages.
-pub(crate) fn from_websocket(texts: impl Stream<Item = Bytes> + Send + 'static) -> RequestBody {
-    StreamBody::new(texts.map(|text| Ok(Frame::data(text)))).boxed_unsync()
-}
-
 pub(super) fn from_http1(body: Incoming) -> RequestBody {
     body.map_err(|error| BodyInterrupted(error.to_string())).boxed_unsync()
 }

@@ -152,14 +152,9 @@ impl Front {
         let closing = CancellationToken::new();
         let (shutdown_guard, draining) = (closing.clone().drop_guard(), closing.child_token());
         let shutdown = ShutdownSignals { draining: draining.clone(), closing };
-        let mut queues = Vec::new();
         let mut front = Front { threads: Vec::new(), shutdown_guard, draining };
-        let mut workers = Vec::new();
-        for _ in 0..threads.max(1) {
-            let (queue, accepted) = mpsc::channel(limits::ACCEPT_QUEUE_CAPACITY);
-            queues.push(queue);
-            workers.push(accepted);
-        }
+        let (queues, workers): (Vec<_>, Vec<_>) =
+            (0..threads.max(1)).map(|_| mpsc::channel(limits::ACCEPT_QUEUE_CAPACITY)).unzip();
         // The first thread also accepts connections, which is rare and cheap.
         let mut listeners = Some(listeners);
         for (index, accepted) in workers.into_iter().enumerate() {

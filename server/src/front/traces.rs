@@ -187,9 +187,9 @@ impl TracedRequest for TxnRequest {
             KeyValue::new("success_first_key", first_key(operations().map(key_of))),
             KeyValue::new("success_first_type", operations().next().map_or("", name_of)),
             KeyValue::new("success_first_lease", operations().find_map(lease_of).unwrap_or(-1)),
-            KeyValue::new("compare_len", saturating_i64(self.compare.len())),
-            KeyValue::new("success_len", saturating_i64(self.success.len())),
-            KeyValue::new("failure_len", saturating_i64(self.failure.len())),
+            KeyValue::new("compare_len", self.compare.len() as i64),
+            KeyValue::new("success_len", self.success.len() as i64),
+            KeyValue::new("failure_len", self.failure.len() as i64),
             KeyValue::new("read_only", is_read_only(self)),
         ]
     }
@@ -227,8 +227,4 @@ fn lease_of(operation: &Operation) -> Option<i64> {
 
 fn lossy_string(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
-}
-
-fn saturating_i64(length: usize) -> i64 {
-    i64::try_from(length).unwrap_or(i64::MAX)
 }

@@ -111,7 +111,7 @@ async fn serve(gateway: Arc<Gateway>, head: request::Parts, upgraded: Upgraded) 
     let (mut sink, texts) = socket.split();
     let (sender, requests) = mpsc::channel(1);
     let respond = async {
-        let response = gateway.respond(&head, body::from_websocket(requests)).await;
+        let response = gateway.respond(&head, body::streaming(requests)).await;
         send_lines(&mut sink, response.into_body()).await;
     };
     let gone = matches!(

@@ -10,6 +10,7 @@ use std::io;
 use bytes::Bytes;
 use coracle_core::api::coraclepb::MembersResponse;
 use coracle_gateway::responses::{JSON, TEXT_PLAIN, not_found, ok_response, only_get};
+use coracle_native::logging::lossy::timestamp;
 use http::{HeaderValue, Request, Response};
 use http_body_util::Full;
 use hyper::body::Incoming;
@@ -17,8 +18,6 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use serde::Serialize;
-use tracing_subscriber::fmt::format::Writer;
-use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 
 use super::frame::invalid_data_error;
 use crate::system::socket::CoalescingIo;
@@ -89,8 +88,6 @@ fn members_response(cluster: &MembersResponse) -> Response<Bytes> {
 }
 
 fn probing_response() -> Response<Bytes> {
-    let mut now = String::new();
-    // Writing to a string cannot fail.
-    _ = SystemTime.format_time(&mut Writer::new(&mut now));
+    let now = timestamp();
     ok_response(TEXT_PLAIN, format!("{{\"OK\":true,\"Now\":\"{now}\"}}\n"))
 }

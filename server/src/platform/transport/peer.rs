@@ -71,10 +71,7 @@ impl Peer {
 
     /// Sets the peer's URLs for later connections. The current connection stays open.
     pub(super) fn set_urls(&self, urls: Vec<String>) {
-        let mut known = self.urls.lock();
-        if *known != urls {
-            *known = urls;
-        }
+        *self.urls.lock() = urls;
     }
 
     pub(super) async fn call(&self, request: &PeerRequest) -> CallResult {

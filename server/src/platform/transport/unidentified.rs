@@ -4,7 +4,7 @@
 //! instead, idle ones could keep the members from reaching each other.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use coracle_core::sync::Mutex;
@@ -36,10 +36,10 @@ impl UnidentifiedSlot {
                 timeout(EVICTION_TIMEOUT, UNIDENTIFIED_PEER_SLOTS.acquire()).await
             {
                 let eviction_token = Arc::new(CancellationToken::new());
-                eviction_tokens().push_back(eviction_token.clone());
+                EVICTION_TOKENS.lock().push_back(eviction_token.clone());
                 return UnidentifiedSlot { eviction_token, _permit };
             }
-            if let Some(oldest) = eviction_tokens().front() {
+            if let Some(oldest) = EVICTION_TOKENS.lock().front() {
                 oldest.cancel();
             }
         }
@@ -48,10 +48,6 @@ impl UnidentifiedSlot {
 
 impl Drop for UnidentifiedSlot {
     fn drop(&mut self) {
-        eviction_tokens().retain(|holder| !Arc::ptr_eq(holder, &self.eviction_token));
+        EVICTION_TOKENS.lock().retain(|holder| !Arc::ptr_eq(holder, &self.eviction_token));
     }
-}
-
-fn eviction_tokens() -> MutexGuard<'static, VecDeque<Arc<CancellationToken>>> {
-    EVICTION_TOKENS.lock()
 }
