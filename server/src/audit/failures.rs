@@ -32,7 +32,7 @@ const STREAK_DENIALS: u64 = 10;
 /// For token errors, a streak must also span this many distinct seconds, because an expired token
 /// fails all in-flight calls at once. Each login from the same address discounts one second.
 const STREAK_SECONDS: u64 = 5;
-const STREAK_TIMEOUT: Duration = Duration::from_secs(300);
+const STREAK_TIMEOUT: Duration = Duration::from_mins(5);
 const MAX_STREAKS: usize = 256;
 const REPORTED_STREAKS: usize = 5;
 

@@ -27,7 +27,7 @@ const BATCH_BYTES: u64 = 24 << 10;
 const ABANDON_DELAY: Duration = Duration::from_millis(50);
 /// Maximum time that a login waits in the queue. One thread checks about 10,000 passwords in this
 /// time.
-const MAX_LOGIN_WAIT: Duration = Duration::from_secs(600);
+const MAX_LOGIN_WAIT: Duration = Duration::from_mins(10);
 /// While the total cost of queued logins exceeds this, each caller may queue only a few more.
 const MAX_QUEUED_LOGIN_BYTES: u64 = 64 << 20;
 

@@ -11,7 +11,7 @@ use super::sources::FlagValues;
 const BCRYPT_COSTS: std::ops::RangeInclusive<u64> = 4..=31;
 const DEFAULT_COST: u64 = 10;
 /// How long a signed token is valid without the option `ttl` (etcd: `jwt.go`).
-const DEFAULT_JWT_TTL: Duration = Duration::from_secs(300);
+const DEFAULT_JWT_TTL: Duration = Duration::from_mins(5);
 
 /// How this member authenticates its clients.
 #[derive(Clone, Debug, PartialEq, Eq)]

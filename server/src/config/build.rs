@@ -43,7 +43,7 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(4);
 /// The shortest interval between progress notifications (etcd: `minWatchProgressInterval`), and the
 /// default for 0.
 const MIN_PROGRESS_INTERVAL: Duration = Duration::from_millis(100);
-const DEFAULT_PROGRESS_INTERVAL: Duration = Duration::from_secs(600);
+const DEFAULT_PROGRESS_INTERVAL: Duration = Duration::from_mins(10);
 
 pub(super) fn build(mut values: FlagValues) -> Result<Config, String> {
     // Read the logging flags first: their errors go to standard error, all later ones to the log.

@@ -30,7 +30,7 @@ use crate::front::body::{HttpReply, RequestBody, ResponseBody, full, streaming};
 const MAX_CONCURRENT_REQUESTS: usize = 64;
 /// Timeouts for reading a request's body, and for executing the request.
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
+const REQUEST_TIMEOUT: Duration = Duration::from_mins(2);
 /// Larger responses are sent in chunks of this size, and count toward [`MAX_UNSENT_BYTES`].
 const CHUNK_BYTES: usize = 64 << 10;
 /// Maximum total size of the large responses that clients have not read yet.

@@ -17,11 +17,11 @@ use crate::config::settings::KeepaliveConfig;
 
 const MAX_STRIKES: u32 = 2;
 /// The minimum time between pings of a client without streams.
-const IDLE_MIN_TIME: Duration = Duration::from_secs(2 * 60 * 60);
+const IDLE_MIN_TIME: Duration = Duration::from_hours(2);
 /// grpc-go's own minimum, which applies if the flag is 0.
-const DEFAULT_MIN_TIME: Duration = Duration::from_secs(5 * 60);
+const DEFAULT_MIN_TIME: Duration = Duration::from_mins(5);
 
-const DEFAULT_INTERVAL: Duration = Duration::from_secs(2 * 60 * 60);
+const DEFAULT_INTERVAL: Duration = Duration::from_hours(2);
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Enforces the keepalive policy by counting a client's ping strikes.

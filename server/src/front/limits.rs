@@ -31,7 +31,7 @@ pub(super) const MAX_UNSENT_BYTES: u32 = 1024 * 1024;
 /// Timeout for the TLS handshake and the first bytes of a connection.
 pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for the headers of an HTTP/1 request, and therefore also the idle timeout.
-pub(super) const HEADER_TIMEOUT: Duration = Duration::from_secs(300);
+pub(super) const HEADER_TIMEOUT: Duration = Duration::from_mins(5);
 /// Limits on draining the unread request body once the response is ready: its size, the total
 /// timeout, and the idle timeout.
 pub(super) const MAX_DRAIN_BYTES: usize = 1024 * 1024 * 1024;

@@ -14,7 +14,7 @@ use super::steps::Step;
 
 const DEFAULT_REPORT_NAME: &str = "coracle-report";
 const MAX_COPIES: usize = 64;
-const MAX_WARM_UP: Duration = Duration::from_secs(3600);
+const MAX_WARM_UP: Duration = Duration::from_hours(1);
 
 const ABOUT: &str = "\
 Starts a private cluster, runs COMMAND, and exits with its exit code. The command finds the

@@ -27,7 +27,7 @@ const CONNECTION_WINDOW: u32 = 16 << 20;
 /// broken.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout for a call. Only a hung server exceeds it.
-pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(600);
+pub(crate) const CALL_TIMEOUT: Duration = Duration::from_mins(10);
 /// The length of gRPC's message prefix: one byte for the compression flag, four for the message
 /// length.
 const PREFIX_BYTES: usize = 5;

@@ -22,7 +22,7 @@ use rustix::process::Signal;
 use crate::client::{Connection, Rpc, framed};
 use crate::load::block_on;
 
-const START_TIMEOUT: Duration = Duration::from_secs(300);
+const START_TIMEOUT: Duration = Duration::from_mins(5);
 /// A backend quota that no benchmark reaches; the two servers' defaults may differ.
 pub(crate) const QUOTA_BYTES: u64 = 8 << 30;
 

@@ -9,7 +9,7 @@ use anyhow::{Context, Result};
 
 /// The timeout of every wait and every call. It only serves to fail a test that hangs: a passing
 /// test never reaches it.
-pub const DEADLINE: Duration = Duration::from_secs(180);
+pub const DEADLINE: Duration = Duration::from_mins(3);
 
 /// The outcome of polling a condition once: `true`, `Some` and `Ok` mean that the condition holds.
 pub trait PollOutcome {

@@ -17,7 +17,7 @@ use super::{Chunks, Destination, Reader, RootIdentity, spare_bytes};
 const SYNC_BYTES: usize = 8 << 20;
 /// A partial file that is unmodified for this long is deleted, because the process that wrote it
 /// has exited.
-const PARTIAL_FILE_MAX_AGE: Duration = Duration::from_secs(3600);
+const PARTIAL_FILE_MAX_AGE: Duration = Duration::from_hours(1);
 
 pub(super) struct DirectoryDestination {
     root: PathBuf,

@@ -12,7 +12,7 @@ use coracle_core::sync::Mutex;
 use super::{Chunks, Destination, Outage, Reader};
 
 /// How long a request is retried.
-const RETRY_TIMEOUT: Duration = Duration::from_secs(180);
+const RETRY_TIMEOUT: Duration = Duration::from_mins(3);
 /// The backoff between attempts starts at this value and doubles up to `BACKOFF_MAX`.
 const BACKOFF_MIN: Duration = Duration::from_millis(100);
 const BACKOFF_MAX: Duration = Duration::from_secs(3);

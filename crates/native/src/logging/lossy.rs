@@ -367,7 +367,7 @@ mod tests {
 
     use super::*;
 
-    const LONG_TIMEOUT: Duration = Duration::from_secs(3_600);
+    const LONG_TIMEOUT: Duration = Duration::from_hours(1);
 
     fn open(name: &str, prepare: impl FnOnce(&Path)) -> (LossyLog, PathBuf) {
         let directory = std::env::temp_dir().join(format!("coracle-{name}-{}", std::process::id()));

@@ -23,7 +23,7 @@ const PRIORITY_CRITICAL: u8 = 2;
 /// How long process exit waits for a stalled destination.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 const MEGABYTE: u64 = 1024 * 1024;
-const DAY: Duration = Duration::from_secs(24 * 3600);
+const DAY: Duration = Duration::from_hours(24);
 
 /// A writer that sends every line to all destinations.
 #[derive(Clone)]

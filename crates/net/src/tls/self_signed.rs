@@ -15,9 +15,9 @@ use rcgen::{
 
 use crate::tls::SetupError;
 
-const YEAR: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+const YEAR: Duration = Duration::from_hours(365 * 24);
 /// How far `not_before` is backdated, because a client's clock may be slow.
-const BACKDATE: Duration = Duration::from_secs(60 * 60);
+const BACKDATE: Duration = Duration::from_hours(1);
 
 /// Returns the paths of the certificate and key in `dir`, and creates the files if they do not
 /// exist.

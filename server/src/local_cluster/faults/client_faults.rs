@@ -19,7 +19,7 @@ use crate::local_cluster::traffic::{MAX_ARMED_LOSSES, ResponseLoss};
 use crate::local_cluster::{LocalCluster, POLL_INTERVAL};
 
 /// The longest lease TTL for which a fault waits until the lease expires.
-pub(crate) const MAX_LEASE_TTL: Duration = Duration::from_secs(600);
+pub(crate) const MAX_LEASE_TTL: Duration = Duration::from_mins(10);
 /// How late a lease may expire, for example after a leader change.
 const EXPIRY_MARGIN: Duration = Duration::from_secs(15);
 const COMPACTION_TIMEOUT: Duration = Duration::from_secs(30);

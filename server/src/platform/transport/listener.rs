@@ -118,7 +118,7 @@ where
         let socket = Socket::new(stream);
         let serving = run_flushing(&socket, self.serve_socket(&socket, slot));
         let ended = tokio::select! {
-            ended = serving => ended.and_then(|ended| ended),
+            ended = serving => ended.flatten(),
             () = self.stopping.cancelled() => return,
         };
         match ended {

@@ -338,7 +338,7 @@ impl Dialler {
                 }
             }
         };
-        let ended = run_flushing(&socket, conversation).await.and_then(|ended| ended);
+        let ended = run_flushing(&socket, conversation).await.flatten();
         ended.inspect_err(|error| calls.fail_all(error))
     }
 }

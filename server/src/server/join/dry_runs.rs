@@ -23,8 +23,8 @@ use crate::server::forced;
 /// A dry run is repeated after a tenth of the member's uptime, within these limits. The backup's
 /// dry run lists all files in the destination, which S3 charges for.
 const MIN_RETRY_DELAY: Duration = Duration::from_secs(5);
-const MAX_JOIN_INTERVAL: Duration = Duration::from_secs(600);
-const MAX_BACKUP_INTERVAL: Duration = Duration::from_secs(3_600);
+const MAX_JOIN_INTERVAL: Duration = Duration::from_mins(10);
+const MAX_BACKUP_INTERVAL: Duration = Duration::from_hours(1);
 /// The longest delay after a failure, so that a warning clears soon after the problem is fixed.
 const MAX_FAILURE_INTERVAL: Duration = Duration::from_secs(60);
 

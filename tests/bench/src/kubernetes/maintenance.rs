@@ -27,7 +27,7 @@ const PUT_INTERVAL: Duration = Duration::from_millis(20);
 /// The interval and timeout for polling whether a new member has caught up.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const POLL_TIMEOUT: Duration = Duration::from_secs(1);
-const JOIN_TIMEOUT: Duration = Duration::from_secs(1_800);
+const JOIN_TIMEOUT: Duration = Duration::from_mins(30);
 
 pub(super) fn hash(store: &Store) -> Result<()> {
     let response: HashKvResponse =

@@ -26,7 +26,7 @@ use crate::destination::memory::{Fault, MemoryDestination};
 use crate::destination::{Address, Destination};
 use crate::format::Generation;
 
-const YEAR: Duration = Duration::from_secs(365 * 86_400);
+const YEAR: Duration = Duration::from_hours(365 * 24);
 const SHORT_RETENTION: Options = Options { retention: Duration::from_secs(300), ..OPTIONS };
 
 /// Starts members that share one destination. Each has its own connection, which can fail

@@ -24,7 +24,7 @@ use crate::report::{Unit, two_digits};
 const VALUE_BYTES: usize = 100_000;
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const POLL_TIMEOUT: Duration = Duration::from_secs(1);
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(600);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_mins(10);
 
 const GOAL_KEYS: f64 = 50_000.0;
 const GOAL_PUTS_PER_SECOND: f64 = 500.0;
