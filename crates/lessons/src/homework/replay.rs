@@ -100,13 +100,15 @@ pub async fn replay_once(
 
 /// Like [`replay_once`], for an answer that another release has accepted. Its elections may have
 /// had other winners there, so if the answer misses a goal, other orders of the nodes are tried.
-/// The first leader stays the same, and a task whose goals name a leader gets no second attempt.
+/// The first leader stays the same. A challenge, or a task whose goals name a leader, gets no
+/// second attempt, because choosing the winner is the student's part.
 pub async fn replay(task: &Task, variant: Option<u64>, answer: &StudentAnswer) -> ReplayOutcome {
     let lab = LocalLab::new(Settings::default());
     let first = attempt(&lab, task, variant, answer, OTHER_RELEASE_GRACE).await;
     let (elections, duration) = (lab.conductor().election_count(), lab.now());
     if !matches!(first.finding, ReplayVerdict::Missed(_))
         || elections < 2
+        || task.challenge.is_some()
         || task.goals.iter().any(|goal| goal.when.names_leader())
     {
         return first;

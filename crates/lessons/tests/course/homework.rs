@@ -107,10 +107,13 @@ fn the_answer_to_another_step_does_not_solve_a_challenge() {
 
 #[test]
 fn a_forged_winner_earns_no_mark() {
-    // Node 3 could win this election, but the teacher's setup elects node 2.
-    let challenge = task("challenges/elect-three");
-    let moves = StudentAnswer::Moves(challenge::move_names(&challenge.mistake));
-    assert!(matches!(replay_verdict(&challenge, None, &moves), ReplayVerdict::Missed(_)));
+    // Some of these mistakes would reach their goals if another node won an election.
+    let steps = lessons().into_iter().flat_map(|(_, lesson)| lesson.steps);
+    for step in steps.filter(|step| step.task.challenge.is_some()) {
+        let moves = StudentAnswer::Moves(challenge::move_names(&step.task.mistake));
+        let verdict = replay_verdict(&step.task, None, &moves);
+        assert!(matches!(verdict, ReplayVerdict::Missed(_)), "{}: {verdict:?}", step.id);
+    }
 
     let step = task("broken-rules/forgotten-votes");
     let idle = record_run(&step, &[Instruction::Run(3_000)]);
@@ -142,7 +145,8 @@ fn an_edited_run_does_not_make_an_incident_easier() {
     assert_eq!(after(|run| run["actions"] = json!([])), ReplayVerdict::OtherTask);
     let heals = |run: &mut Value| run["actions"] = vec![json!([0, {"heal": true}]); 50].into();
     assert_eq!(after(heals), ReplayVerdict::OtherTask);
-    assert_eq!(after(|run| run["until"] = u64::MAX.into()), ReplayVerdict::TooLong);
+    assert_eq!(after(|run| run["until"] = (1_u64 << 50).into()), ReplayVerdict::TooLong);
+    assert_eq!(after(|run| run["until"] = u64::MAX.into()), ReplayVerdict::Damaged);
     assert_eq!(after(|run| run["actions"] = 7.into()), ReplayVerdict::Damaged);
     let without_fault = edit_run(&record_run(&with_seed(&task, 7), &[]), |run| {
         let setup = &mut run["actions"].as_array_mut().unwrap()[1..];
