@@ -1,8 +1,7 @@
 //! Tests that a laboratory cluster starts and fails over as the Raft paper and the server do.
 
 use coracle_core::trace::Event;
-use coracle_lab::protocol::{Action, MILLISECOND, TraceEventKind};
-use coracle_lab::protocol::{LabResponse, Request};
+use coracle_lab::protocol::{Action, LabResponse, MILLISECOND, Request, Settings, TraceEventKind};
 use coracle_lab::queries::{LogQuery, Query, QueryResult};
 use coracle_tests::laboratory::{Laboratory, settings};
 
@@ -63,6 +62,18 @@ fn peers_notice_a_killed_process_at_once_and_a_power_loss_by_a_timeout() {
         lab.act(Action::Kill(node));
     };
     assert!(failover_ms(behind_partition) > 550);
+}
+
+#[test]
+fn a_removed_leader_hands_over_to_its_successor() {
+    for successor in [2, 3] {
+        let (leader, successors) = (Some(1), vec![successor]);
+        let mut lab = Laboratory::new(Settings { leader, successors, ..settings(3, 1) });
+        lab.exec("put a 1", None);
+        lab.act(Action::RemoveNode(1));
+        lab.run(3_000);
+        assert_eq!(lab.leader(), successor);
+    }
 }
 
 #[test]

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use coracle_core::trace::Role;
+
 use crate::client::MembershipChange;
 use crate::protocol::{
     Action, CLIENT, Condition, DiskFaults, DiskTampering, Fault, Input, MAX_NODES, MILLISECOND,
@@ -147,6 +149,7 @@ impl Conductor {
                 self.start_membership_change(MembershipChange::Promote { node }, CLIENT)
             }
             Action::RemoveNode(node) => {
+                self.transfer_to_successor(node);
                 self.start_membership_change(MembershipChange::Remove { node }, node)
             }
             Action::AddClient(setup) => self.add_client(setup),
@@ -266,6 +269,22 @@ impl Conductor {
     pub(super) fn transfer_leadership(&mut self, to: NodeNumber) {
         if let Some(leader) = self.leader() {
             self.queue_input(leader, Input::Transfer { to });
+        }
+    }
+
+    /// If `node` leads, makes it hand over to the first of the configured successors that follows
+    /// it. Left to itself, it would choose the follower that responds first.
+    fn transfer_to_successor(&mut self, node: NodeNumber) {
+        let follows = |number: &NodeNumber| {
+            self.nodes.get(number).is_some_and(|it| {
+                it.is_running()
+                    && it.status.role == Role::Follower
+                    && self.are_connected(node, *number)
+            })
+        };
+        let successor = self.boot.settings.successors.iter().copied().find(follows);
+        if let Some(successor) = successor.filter(|_| self.leader() == Some(node)) {
+            self.transfer_leadership(successor);
         }
     }
 
