@@ -155,6 +155,8 @@ pub enum Note {
     VoteRefused { candidate: u64, term: u64, pre_vote: bool, why: VoteRejection },
     /// This member is the target of a leadership transfer.
     AskedToLead,
+    /// This member campaigns before its election timeout, because the leader's process has exited.
+    LeaderExited,
     /// This new leader has restarted the timers of all leases. Each pair is a lease ID and its
     /// remaining TTL in milliseconds.
     LeasesPassedOn { leases: Vec<(i64, u64)> },

@@ -35,6 +35,9 @@ impl RoleChangeCauses {
             TraceEventKind::Node(Event::Note(Note::AskedToLead)) => {
                 self.triggers.insert(node, CampaignTrigger::Leader);
             }
+            TraceEventKind::Node(Event::Note(Note::LeaderExited)) => {
+                self.election_timers.remove(&node);
+            }
             TraceEventKind::Node(Event::ElectionTimeout { millis }) => {
                 self.election_timers.insert(node, (record.at, *millis));
             }
@@ -140,6 +143,15 @@ mod tests {
 
     fn voted(term: u64, candidate: u64) -> TraceEventKind {
         TraceEventKind::Node(Event::Voted { term, candidate, committed: false })
+    }
+
+    #[test]
+    fn a_campaign_after_the_leader_exits_is_not_a_timeout() {
+        let timeout = (2, TraceEventKind::Node(Event::ElectionTimeout { millis: 0 }));
+        let exited = (2, TraceEventKind::Node(Event::Note(Note::LeaderExited)));
+        let campaign = (2, role(Role::Candidate, 3, None));
+        assert!(explanations(&[timeout.clone(), campaign.clone()])[0].contains("times out"));
+        assert_eq!(explanations(&[timeout, exited, campaign]), [""; 0]);
     }
 
     #[test]

@@ -114,7 +114,7 @@ impl FeedTopic {
                 | Event::WatchCanceled { .. }
                 | Event::WatchSent { .. } => FeedTopic::Client,
                 Event::LogSynced { .. } | Event::StateFlushed { .. } => FeedTopic::Disk,
-                Event::Note(Note::VoteRefused { .. }) => FeedTopic::Election,
+                Event::Note(Note::VoteRefused { .. } | Note::LeaderExited) => FeedTopic::Election,
                 Event::Note(Note::SelfHealing { .. }) => FeedTopic::Fault,
                 Event::Note(Note::LeasesPassedOn { .. }) => FeedTopic::Client,
                 // These events are not shown as lines.

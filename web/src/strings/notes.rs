@@ -22,6 +22,7 @@ pub(super) fn describe_note(who: &str, note: &Note, names: &MemberNames) -> Stri
         ),
         Note::SelfHealing { text } => format!("{who} {text}."),
         Note::AskedToLead => format!("{who} is told to take over as leader."),
+        Note::LeaderExited => format!("{who} finds the leader's port closed."),
         // These notes have no sentence: only the log table, a request's step list and the simulator
         // use them.
         Note::LogOpened { .. }

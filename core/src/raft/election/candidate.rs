@@ -19,7 +19,7 @@ use crate::raft::Consensus;
 use crate::raft::network::{Peer, RpcResult, unexpected_response};
 use crate::raft::replication::followers::VoterInfo;
 use crate::raft::types::{LogId, TypeConfig};
-use crate::trace::Event;
+use crate::trace::{Event, Note};
 
 /// How the wait for the election timeout ends.
 enum TimerOutcome {
@@ -52,6 +52,9 @@ impl<R: AsyncRuntime> Consensus<R> {
                 }
             }
             let is_failover = context.state().timer.is_failing_over();
+            if is_failover {
+                context.host.trace.emit(|| Event::Note(Note::LeaderExited));
+            }
             let Some(outcome) = self.campaign(platform).await else { return };
             let mut state = context.state();
             state.timer.futile_campaigns += u32::from(state.ballot.lacks_entries());

@@ -106,6 +106,7 @@ pub(super) fn is_traced(event: &Event) -> bool {
                 Note::VoteRefused { .. }
                     | Note::LeasesPassedOn { .. }
                     | Note::AskedToLead
+                    | Note::LeaderExited
                     | Note::SelfHealing { .. }
             )
         }
