@@ -2,8 +2,8 @@
 
 use coracle_core::platform::SplitMix64;
 use coracle_lab::protocol::{
-    Action, Condition, LabResponse, MessageKind, NodeNumber, ReplayOutcome, Request, Settings,
-    TraceEventKind,
+    Action, Condition, LabResponse, MessageKind, NodeNumber, ReplayOutcome, Report, Request,
+    Settings, TraceEventKind,
 };
 use coracle_tests::laboratory::{Laboratory, leader_of, settings};
 use serde_json::{Value, json};
@@ -158,6 +158,20 @@ fn a_dropped_message_is_found_by_its_sender_receiver_and_kind() {
     let is_failure = |what: &TraceEventKind| matches!(what, TraceEventKind::Failed(_));
     assert!(!lab.frame().records.iter().any(|record| is_failure(&record.what)));
     assert_eq!(lab.exec("get b", None).stdout, "");
+}
+
+#[test]
+fn an_endless_run_is_rejected_and_a_long_replay_can_be_interrupted() {
+    let mut saved = save(&mut failover_run(1, 2));
+    let mut lab = Laboratory::new(settings(1, 1));
+    lab.conductor.request(Request::Load { id: 999, experiment: saved.to_string() });
+    lab.conductor.request(Request::Start { settings: settings(1, 1) });
+    lab.run_pending_tasks();
+    let is_failed = |it: &Report| matches!(it, Report::Done { id: 999, result: Err(_) });
+    assert!(lab.take_reports().iter().any(is_failed));
+    saved["until"] = (1_u64 << 60).into();
+    let rejected = lab.request(|id| Request::Load { id, experiment: saved.to_string() });
+    assert!(rejected.is_err_and(|error| error.contains("never saves such a time")));
 }
 
 #[test]

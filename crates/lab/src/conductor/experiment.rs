@@ -35,6 +35,8 @@ const OMITTED_SETTINGS: &str = r#"{
 }"#;
 const LINK_TOO_LARGE_ERROR: &str = "this cluster started with too much data for a link: save the \
                              experiment as a file instead, or start over with empty disks";
+/// No run lasts this long, ten years, and its replay would never end.
+const TIME_MAX: Nanos = 10 * 365 * 86_400_000 * MILLISECOND;
 /// How many digits of the trace hash a link contains; enough to detect that a replay has diverged.
 const LINK_HASH_DIGITS: usize = 16;
 
@@ -129,8 +131,8 @@ impl Experiment {
         }
     }
 
-    /// Validates the parts that the conductor does not check later: the node list, the order of
-    /// actions, and the commands. Returns a description of the first invalid part, if any.
+    /// Validates the parts that the conductor does not check later: the node list, the order and
+    /// times of actions, and the commands. Describes the first invalid part, if any.
     fn find_invalid_part(&self) -> Option<&'static str> {
         let memory = self.memory.as_deref().and_then(|text| serde_json::from_str(text).ok());
         if memory.is_some_and(|memory: ClusterMetadata| !memory.is_valid()) {
@@ -142,6 +144,10 @@ impl Experiment {
             || !self.actions.is_sorted_by_key(|(at, _)| *at)
         {
             return Some("an order of actions");
+        }
+        let times = self.actions.iter().map(|(at, _)| *at).chain(self.notes.iter().map(|it| it.at));
+        if times.chain([self.until]).any(|at| at > TIME_MAX) {
+            return Some("a time");
         }
         self.actions.iter().any(|(_, action)| !is_recordable(action)).then_some("a command")
     }

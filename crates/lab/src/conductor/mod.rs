@@ -550,8 +550,8 @@ impl Conductor {
         next.frame_requests = self.frame_requests.iter().map(|(id, _)| (*id, 0)).collect();
         // Fail the requests that are still pending in the old experiment.
         let over = || Err("another experiment began".to_owned());
-        let waiting =
-            self.pacer.run.map(|(id, _)| id).into_iter().chain(self.hash_requests.drain(..));
+        let running = [self.pacer.run.map(|(id, _)| id), self.replay.as_ref().map(|it| it.request)];
+        let waiting = running.into_iter().flatten().chain(self.hash_requests.drain(..));
         next.reports.extend(waiting.map(|id| Report::Done { id, result: over() }));
         let commands = self.command_ids.values();
         next.reports.extend(commands.map(|id| Report::Exit { id: *id, code: 130 }));

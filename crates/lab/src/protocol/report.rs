@@ -18,7 +18,7 @@ pub enum Report {
         line: String,
         node: Option<NodeNumber>,
     },
-    /// A replay has started over, so its commands so far are obsolete.
+    /// A replay has started, or started over, so the commands replayed so far are obsolete.
     ReplayRestarted,
     /// A replay has passed input to a command.
     Typed {

@@ -33,7 +33,7 @@ use crate::protocol::{
 
 /// One attempt at a replay.
 pub(super) struct Replay {
-    request: u64,
+    pub(super) request: u64,
     pub(super) player: Player,
     /// How many actions were impossible.
     skipped_actions: usize,
@@ -95,6 +95,8 @@ impl Conductor {
                 };
                 self.start_replay(boot, Speed::Paused, Replay::new(id, player, search));
                 self.unreproduced = Some(Box::new(saved));
+                // An earlier replay's commands have the same IDs.
+                self.reports.push(Report::ReplayRestarted);
             }
         }
     }
