@@ -41,9 +41,8 @@ impl ElectionTimer {
                 if has_led {
                     self.restarted_at = Some(now);
                 }
-                // No timer runs while a candidate waits for votes. Term 1 is exempt, because
-                // members that bootstrap a cluster start as its candidates without campaigning.
-                if role == Role::Candidate && term > 1 {
+                // No timer runs while a candidate waits for votes.
+                if role == Role::Candidate {
                     self.restarted_at = None;
                 }
                 self.is_reset &= role == Role::Follower;
