@@ -265,6 +265,7 @@ test("a nonsensical argument is told what is right", async (t) => {
   await assert.rejects(coracle.run(-1), /run takes the milliseconds/);
   await assert.rejects(coracle.speed(7), /0.001 to 4/);
   await assert.rejects(coracle.load("nonsense"));
+  await assert.rejects(coracle.start({ leader: 99 }), /must be nodes from 1 to 3/);
 });
 
 test("every action of act does what is written of it", async (t) => {

@@ -222,6 +222,10 @@ async fn start(engine: Engine, settings: JsValue) -> Reply {
              \"browser\" or \"memory\"}}, all of them optional: {error}"
         )
     })?;
+    let exists = |node: &NodeNumber| (1..=settings.nodes).contains(node);
+    if !settings.leader.iter().chain(&settings.successors).all(exists) {
+        return Err(format!("leader and successors must be nodes from 1 to {}", settings.nodes));
+    }
     engine.send(Request::Start { settings });
     // Once this request returns, the new experiment has started.
     engine.request(|id| Request::State { id }).await?;
