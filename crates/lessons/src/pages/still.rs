@@ -71,12 +71,12 @@ fn logs_table(still: &Still, has_variables: bool) -> String {
         format!(r#"<tfoot><tr><td colspan="{span}"><span class="flag">committed</span>"#)
     });
     let earlier_indexes = match still.first - 1 {
-        0 => String::new(),
-        1 => "1".to_owned(),
-        last => format!("1–{last}"),
+        0 => "<td>".to_owned(),
+        1 => "<th>1".to_owned(),
+        last => format!("<th>1–{last}"),
     };
     let table = format!(
-        "<table class=\"logs\"><thead><tr><th>Index<th>{}{}{}<tbody>\n{}{}</table>",
+        "<table class=\"logs\"><thead><tr><th>Index{}{}{}<tbody>\n{}{}</table>",
         earlier_indexes,
         indexes().map(|index| format!("<th>{index}")).collect::<String>(),
         variable("<th>commitIndex<th>nextIndex".to_owned()),
