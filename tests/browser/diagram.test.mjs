@@ -93,7 +93,7 @@ test("the space-time diagram", async (t) => {
 
   await t.test("scrolls back to the election, and goes to a message", async () => {
     await id(page, "diagram-area").evaluate((area) => area.scrollTo(0, 0));
-    for (const text of ["Leader election", /times out/, "for term 2", "2 of 3 votes"]) await label(text).waitFor();
+    for (const text of ["Leader election", /times out/, "for term 1", "2 of 3 votes"]) await label(text).waitFor();
     const vote = page.locator("[data-item]").filter({ hasText: "RequestVote from" }).last();
     for (const event of ["pointerdown", "pointerup"]) await vote.dispatchEvent(event);
     await id(page, "diagram-about").getByText(/lastLogIndex.*says yes/).waitFor();
@@ -152,9 +152,10 @@ test("the space-time diagram", async (t) => {
   await t.test("folds a leader's retries to an isolated follower", async () => {
     await coracle.start({ seed: "1", storage: "memory", tuning: { pre_vote: false } });
     await coracle.run(3000);
-    await coracle.act({ isolate: leader(await coracle.state()).id });
+    const isolated = leader(await coracle.state()).id;
+    await coracle.act({ isolate: isolated });
     await coracle.run(4000);
-    await coracle.exec("put x 1", { node: 3 });
+    await coracle.exec("put x 1", { node: (isolated % 3) + 1 });
     await coracle.run(10_000);
     await settled(page);
     for (const text of ["put x 1", "10.0 s"]) await label(text).waitFor();

@@ -74,7 +74,7 @@ test("each node shows the last write that it has applied", async (t) => {
   await arrange(page, SMALL_WINDOWS.phone);
   assert.deepEqual(await hidden(page, [[`${css.testId(`grid-${behind}`)} .is-snapshot .entry-label`]]), []);
 
-  await id(page, "timeline-range").fill(String(Math.ceil(written / 100) * 100));
+  await id(page, "timeline-range").fill(String(Math.floor(written / 100) * 100));
   assert.deepEqual(await values(), ["x = 1", "x = 1", "x = 1"]);
 });
 
@@ -394,8 +394,8 @@ test("a step that is solved in the laboratory counts, also in a frame", async (t
 test("a story and a challenge open in the laboratory, and an exercise does not", async (t) => {
   const page = await openPage(t, "#lesson=raft&step=log", QUICK);
   await prepared(page, "log", { pause: false });
-  assert.deepEqual(await texts(page, page.locator(css.LOG_ENTRY).filter({ hasText: /\S/ })), ["set-up", "set-up", "set-up"]);
-  assert.match(await page.locator(`${css.LOGS} thead`).innerText(), /0–\d+/);
+  assert.deepEqual(await texts(page, page.locator(css.LOG_ENTRY).filter({ hasText: /\S/ })), Array(3).fill(["t1 no-op", "t3 no-op"]).flat());
+  assert.match(await page.locator(`${css.LOGS} thead`).innerText(), /\b1\s+2\b/);
   await id(page, "open-laboratory").click();
   await id(page, "write").click();
   await comes(id(page, "node-value").getByText("x = 1").nth(2));

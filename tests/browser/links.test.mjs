@@ -87,13 +87,13 @@ test("a run of another version warns only if its outcome has changed", async (t)
   assert.equal(await coracle.load(text), undefined);
   const saved = { ...JSON.parse(text), trace_hash: "another" };
   const notices = page.getByTestId("notice");
-  const load = async (run) =>
-    assert.match(await coracle.load(JSON.stringify(run)), /took another course/);
-  await load(saved);
-  await load({ ...saved, outcome: undefined });
+  const load = (run) => coracle.load(JSON.stringify(run));
+  assert.equal(await load(saved), undefined);
+  assert.match(await load({ ...saved, outcome: undefined }), /All its actions were replayed/);
   await notices.filter({ hasText: "saved with an earlier version" }).waitFor();
   // Notices appear in order, so one for the first run would be there by now.
   assert.equal(await notices.filter({ hasText: /differ/ }).count(), 0);
-  await load({ ...saved, outcome: "00000000" });
+  assert.match(await load({ ...saved, outcome: "00000000" }), /ends differently/);
   await notices.filter({ hasText: "ends differently" }).waitFor();
+  assert.equal(await page.getByTestId("run").filter({ hasText: "put /a 1" }).count(), 1);
 });
