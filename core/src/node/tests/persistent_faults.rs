@@ -1,6 +1,10 @@
 //! A healthy majority keeps serving while another member has a persistent fault.
 
+use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
+
+use coracle_api::sync::Mutex;
 
 use super::cluster::Cluster;
 use crate::api::coraclepb::peer_request::Request;
@@ -127,20 +131,23 @@ fn a_leader_serves_over_round_trips_of_several_election_timeouts() {
 }
 
 /// Restarts a lagging member under steady writes of `value`, while a snapshot transfer takes longer
-/// than several snapshot intervals. Returns how many snapshots the member was sent.
-fn count_catch_up_snapshots(value: &'static str) -> u64 {
+/// than several snapshot intervals. Returns how many transfers the leader began.
+fn count_catch_up_snapshots(value: &'static str) -> usize {
     let mut cluster = Cluster::with_config(3, |config| {
         (config.snapshot_count, config.snapshot_catchup_entries) = (20, 5);
         config.limits.snapshot_chunk_bytes = 100;
         config.quota_backend_bytes = 1 << 20;
     });
-    cluster.set_routing_hook(|sent, _| {
-        Some(SECOND / 80 * u32::from(matches!(sent.request, Request::Snapshot(_))))
+    let transfers = Arc::new(Mutex::new(BTreeSet::new()));
+    let seen = transfers.clone();
+    cluster.set_routing_hook(move |sent, _| {
+        let Request::Snapshot(chunk) = sent.request else { return Some(Duration::ZERO) };
+        seen.lock().insert(chunk.transfer);
+        Some(SECOND / 80)
     });
     cluster.run(SECOND);
     let leader = cluster.leader();
     let away = cluster.others(leader)[0];
-    let id = cluster.nodes[&away].member_id();
     cluster.kill(away);
     (0..200).for_each(|number| cluster.put(leader, format!("{number:0100}"), ""));
     cluster.start(away);
@@ -153,7 +160,7 @@ fn count_catch_up_snapshots(value: &'static str) -> u64 {
     }
     cluster.drop_messages(|_| false);
     assert!((0..5).any(|_| cluster.is_available(away)));
-    cluster.nodes[&leader].metrics().peer(id).snapshots_sent.get()
+    transfers.lock().len()
 }
 
 #[test]
