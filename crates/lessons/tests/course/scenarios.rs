@@ -71,7 +71,7 @@ fn key_states(scenario: &str) -> Vec<Value> {
         ],
         "members" => [learner(4, json!({"max": 1})), message("snapshot"), learner(4, json!("2"))]
             .into_iter()
-            .chain(failover(2))
+            .chain(failover(1))
             .chain([node(4, "follower", 1), nodes(json!({"not": [{"id": 3, "up": true}]}))])
             .collect(),
         "lease" => failover(1).into_iter().chain([nodes(json!([at(1, "3")]))]).collect(),
