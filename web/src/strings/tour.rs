@@ -42,7 +42,7 @@ pub(crate) fn step_text(tour: &TourStep) -> String {
             format!("etcd replied OK. Now click node {leader}, the leader, and choose “Crash”.")
         }
         TourStep::Failover { .. } | TourStep::Reading { .. } => {
-            "The heartbeats have stopped. After a crash, one of the others times out and asks for votes."
+            "The heartbeats have stopped. After a crash, another node times out and asks for votes."
                 .to_owned()
         }
         TourStep::Done { leader, key } => format!(

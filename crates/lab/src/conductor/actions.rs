@@ -148,10 +148,7 @@ impl Conductor {
             Action::Promote(node) => {
                 self.start_membership_change(MembershipChange::Promote { node }, CLIENT)
             }
-            Action::RemoveNode(node) => {
-                self.transfer_to_successor(node);
-                self.start_membership_change(MembershipChange::Remove { node }, node)
-            }
+            Action::RemoveNode(node) => self.remove_member(node),
             Action::AddClient(setup) => self.add_client(setup),
             // Handled by `act_on_client` above.
             Action::RemoveClient(_) => {}
@@ -272,9 +269,9 @@ impl Conductor {
         }
     }
 
-    /// If `node` leads, makes it hand over to the first of the configured successors that follows
-    /// it. Left to itself, it would choose the follower that responds first.
-    fn transfer_to_successor(&mut self, node: NodeNumber) {
+    /// Starts to remove `node`. A leader hands over to the first of the configured successors that
+    /// follows it; left to itself, it would choose the follower that responds first.
+    fn remove_member(&mut self, node: NodeNumber) {
         let follows = |number: &NodeNumber| {
             self.nodes.get(number).is_some_and(|it| {
                 it.is_running()
@@ -286,6 +283,7 @@ impl Conductor {
         if let Some(successor) = successor.filter(|_| self.leader() == Some(node)) {
             self.transfer_leadership(successor);
         }
+        self.start_membership_change(MembershipChange::Remove { node }, node);
     }
 
     fn partition(&mut self, groups: &[Vec<NodeNumber>]) {
