@@ -138,9 +138,7 @@ impl Experiment {
         if memory.is_some_and(|memory: ClusterMetadata| !memory.is_valid()) {
             return Some("a list of nodes");
         }
-        let is_note = |note: &Note| !matches!(note.step, Step::Act(_));
-        if !self.notes.iter().all(is_note)
-            || !self.notes.is_sorted_by_key(|note| note.after)
+        if !self.notes.is_sorted_by_key(|note| note.after)
             || !self.actions.is_sorted_by_key(|(at, _)| *at)
         {
             return Some("an order of actions");

@@ -39,6 +39,8 @@ pub enum Steering {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Step {
+    /// Actions are stored in their own list.
+    #[serde(skip)]
     Act(Action),
     Reached(Milestone),
     Steer(Steering),
