@@ -67,8 +67,14 @@ const WASM_FEATURES: [&str; 7] = [
 ];
 
 /// The options of `wasm-opt`, chosen to minimise the compressed size.
-const WASM_PASSES: [&str; 3] = [
+const WASM_PASSES: [&str; 6] = [
     "-Os",
+    // Propagate constants across functions, and remove the code that this makes dead.
+    "--gufa",
+    "-Os",
+    // Fold small constants into the offsets of loads and stores. The first kilobyte of memory is
+    // the end of the stack.
+    "--low-memory-unused",
     // Limit inlining: a browser compiles a function on its first call, including everything inlined
     // into it. Separate functions are also more alike, so they compress better.
     "--one-caller-inline-max-function-size=20",
