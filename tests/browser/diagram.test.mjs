@@ -103,6 +103,8 @@ test("the space-time diagram", async (t) => {
     await id(page, "message-inspect").click();
     await sees(id(page, "message-reason").getByText("not voted for another node"));
     await press(page, "Escape");
+    // Whichever of the two requests is selected, two steps lead to one of the two replies.
+    await id(page, "diagram-area").press("ArrowRight");
     await id(page, "diagram-area").press("ArrowRight");
     await id(page, "diagram-about").getByText("RequestVote reply").waitFor();
     await id(page, "diagram-now").click();
