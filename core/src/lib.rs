@@ -15,7 +15,7 @@
 //! 4. `Store::compaction`
 //! 5. `Store::index`
 //! 6. `AuthStore::state`, `Members::table`, `Alarms::raised`, `Timeline::state`,
-//!    `Lineage::state`, `ValueFile::space`
+//!    `Lineage::state`, `Recoveries::state`, `ValueFile::space`
 //! 7. Leaves: all other locks outside [`platform`], such as `Backend::state`, `Lessor::state`,
 //!    `Hub::state` and `Context::state`. A borrow of one of openraft's watch channels is a read
 //!    lock, and a leaf too.
@@ -63,6 +63,7 @@ mod quarantine;
 pub mod quota;
 pub mod raft;
 mod record_file;
+pub mod recovery;
 pub mod snapshot;
 pub mod timeline;
 pub mod trace;

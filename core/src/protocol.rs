@@ -26,7 +26,10 @@ use crate::backend::{Backend, Bucket};
 use crate::error::Fatal;
 
 /// The newest protocol that this release supports. CONTRIBUTING.md says when it must increase.
-pub const NEWEST: u32 = 1;
+pub const NEWEST: u32 = 2;
+/// The protocol that has the command `RevisionRaise`. A [recovery](crate::recovery) sets it without
+/// negotiation, which would wait for every member.
+pub const RECOVERY: u32 = 2;
 /// The protocol of a cluster whose state has no protocol number.
 pub const OLDEST: u32 = 1;
 /// The version of this Coracle release, which members report to each other.
@@ -34,6 +37,12 @@ pub const RELEASE: &str = env!("CARGO_PKG_VERSION");
 /// The key in [`Bucket::Cluster`] under which a newer protocol than [`OLDEST`] is stored: 8 bytes,
 /// little-endian.
 pub(crate) const PROTOCOL_KEY: &[u8] = b"protocol";
+
+/// The record that stores the protocol `number`.
+pub(crate) fn record(number: u32) -> (Bucket, Bytes, Bytes) {
+    let stored = Bytes::copy_from_slice(&u64::from(number).to_le_bytes());
+    (Bucket::Cluster, Bytes::from_static(PROTOCOL_KEY), stored)
+}
 
 /// The protocol that a member's cluster uses, according to the entries that the member has applied.
 pub struct Protocol {
@@ -82,14 +91,9 @@ impl Protocol {
         self.check_supported("the log", number)?;
         // Idempotent, because two successive leaders may propose the same protocol.
         if number > self.get() {
-            let stored = Bytes::copy_from_slice(&u64::from(number).to_le_bytes());
-            self.backend.put(Bucket::Cluster, Bytes::from_static(PROTOCOL_KEY), stored);
+            let (bucket, key, value) = record(number);
+            self.backend.put(bucket, key, value);
             self.cluster_protocol.store(number, Ordering::Release);
-            crate::log!(
-                info,
-                protocol = number,
-                "all members know a newer protocol, which is used now"
-            );
         }
         Ok(())
     }
@@ -116,27 +120,27 @@ mod tests {
         Backend::open(Arc::new(disk.clone()), BackendOptions::default()).map(Arc::new)
     }
 
-    /// The disk of a member whose cluster uses protocol 2.
-    fn disk_with_protocol_2() -> MemoryDisk {
+    /// The disk of a member whose cluster uses protocol 3.
+    fn disk_with_protocol_3() -> MemoryDisk {
         let disk = MemoryDisk::default();
         let backend = open(&disk).unwrap();
-        let protocol = Protocol::open(backend.clone(), 2).unwrap();
-        assert_eq!((protocol.get(), protocol.is_at_least(2)), (1, false));
-        protocol.set(2).unwrap();
+        let protocol = Protocol::open(backend.clone(), 3).unwrap();
+        assert_eq!((protocol.get(), protocol.is_at_least(3)), (1, false));
+        protocol.set(3).unwrap();
         protocol.set(1).unwrap();
-        assert_eq!((protocol.get(), protocol.is_at_least(2)), (2, true), "it never goes back");
+        assert_eq!((protocol.get(), protocol.is_at_least(3)), (3, true), "it never goes back");
         backend.flush().unwrap();
         disk
     }
 
     #[test]
     fn state_with_a_newer_protocol_is_rejected() {
-        let disk = disk_with_protocol_2();
+        let disk = disk_with_protocol_3();
         let Err(rejected) = open(&disk) else { panic!("it would be read by halves") };
         assert_eq!(
             rejected.to_string(),
-            "db-0000000000000001 was written by a newer release of Coracle (format 3; this one \
-             knows 2): start that release again, or restore a snapshot"
+            "db-0000000000000001 was written by a newer release of Coracle (format 4; this one \
+             knows 3): start that release again, or restore a snapshot"
         );
     }
 
@@ -144,7 +148,7 @@ mod tests {
     fn snapshot_preserves_the_protocol() {
         let disk = MemoryDisk::default();
         let backend = open(&disk).unwrap();
-        Protocol::open(backend.clone(), 2).unwrap().set(2).unwrap();
+        Protocol::open(backend.clone(), 3).unwrap().set(3).unwrap();
         let sent = backend.view().unwrap();
         let received = MemoryDisk::default();
         let mut restorer = open(&received).unwrap().restorer().unwrap();
@@ -152,6 +156,6 @@ mod tests {
             restorer.write_chunk(&chunk.unwrap()).unwrap();
         }
         restorer.finish().unwrap();
-        assert!(matches!(open(&received), Err(Fatal::Newer { format: 3, known: 2, .. })));
+        assert!(matches!(open(&received), Err(Fatal::Newer { format: 4, known: 3, .. })));
     }
 }

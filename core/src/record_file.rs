@@ -38,6 +38,13 @@ pub(crate) fn store(disk: &dyn Disk, name: &str, message: &impl Message) -> io::
     file.sync()
 }
 
+pub(crate) fn remove_if_present(disk: &dyn Disk, name: &str) -> io::Result<()> {
+    match disk.remove(name) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed,
+    }
+}
+
 /// Ignores disk-full errors: the member must run without the file, so that an operator can free up
 /// space.
 pub(crate) fn ignore_disk_full(written: io::Result<()>) -> io::Result<()> {

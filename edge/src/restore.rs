@@ -34,6 +34,7 @@ use coracle_core::error::{Code, Error};
 use coracle_core::mvcc::Revision;
 use coracle_core::node::NodeConfig;
 use coracle_core::platform::{Disk, File};
+use coracle_core::recovery::{RecoveryMark, RevisionChoice};
 use coracle_core::snapshot::{Import, NewCluster};
 use coracle_gateway::responses::{JSON, Query, not_found, ok_response};
 use futures_util::future::try_join_all;
@@ -531,7 +532,7 @@ fn import(context: &Context, staging: &StagingDisk, number: u64, bump: u64) -> R
     let file = staging.open(SNAPSHOT_FILE, false).map_err(restore_error)?;
     let database = Database::open(SnapshotPages(file)).map_err(restore_error)?;
     let mut cluster = restored_cluster(config)?;
-    cluster.bump_revision = (bump > 0).then_some(bump);
+    cluster.recovery = Some(RecoveryMark::restore(Some(RevisionChoice::BumpRevision(bump))));
     let disk = Arc::new(StagingDisk(staging.0.clone()));
     let mut import = Import::with_options(disk, config.backend_options()).map_err(restore_error)?;
     let mut estimate = IndexEstimate::default();

@@ -287,7 +287,11 @@ fn run(config: Config) -> Result<ExitCode> {
                     tracing::error!(target: FATAL, "{FORCE_ON_REMOVED_MEMBER_ERROR}");
                     return Ok(ExitCode::FAILURE);
                 }
-                tracing::warn!("data-dir used by this member must be removed");
+                tracing::warn!(
+                    remedy = "to add this member again, move its data directory aside",
+                    "keep this member's data until you know that the cluster has all its writes; \
+                     after --force-new-cluster on another member, it may be their only copy"
+                );
             }
             tracing::info!(?reason, "the member has stopped");
             Ok(ExitCode::SUCCESS)

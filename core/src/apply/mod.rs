@@ -20,6 +20,7 @@ mod key_tests;
 mod lease;
 mod put;
 mod reads;
+mod revision_raise;
 #[cfg(test)]
 mod tests;
 mod txn;
@@ -53,6 +54,7 @@ use crate::lease::Lessor;
 use crate::lineage::Lineage;
 use crate::mvcc::{CommittedTxn, LoadedKeySpace, Store, TxnChanges};
 use crate::quota::{self, Quota};
+use crate::recovery::Recoveries;
 use crate::timeline::{Timeline, is_backed_up};
 use crate::watch::{Hub, RevisionEvents, WatchOptions};
 
@@ -63,7 +65,7 @@ pub type Outcome = Result<Reply, Error>;
 /// The reply to a command, without the cluster, member and term of its header.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Reply {
-    /// For entries without a reply: no-op entries and Raft membership changes.
+    /// For entries without a reply: no-op entries, Raft membership changes and recoveries.
     Empty,
     Put(pb::PutResponse),
     DeleteRange(pb::DeleteRangeResponse),
@@ -125,6 +127,7 @@ pub struct ReplicatedState {
     pub hub: Arc<Hub>,
     pub timeline: Timeline,
     pub lineage: Arc<Lineage>,
+    pub recoveries: Arc<Recoveries>,
 }
 
 impl ReplicatedState {
@@ -159,6 +162,7 @@ impl ReplicatedState {
         let quota = Arc::new(quota);
         let timeline = Timeline::open(backend.clone(), store.clone())?;
         let lineage = Arc::new(Lineage::open(backend.clone(), store.clone())?);
+        let recoveries = Arc::new(Recoveries::open(backend.clone())?);
         Ok(ReplicatedState {
             backend,
             store,
@@ -171,6 +175,7 @@ impl ReplicatedState {
             hub,
             timeline,
             lineage,
+            recoveries,
         })
     }
 
@@ -194,6 +199,7 @@ impl ReplicatedState {
         self.version.reload()?;
         self.timeline.reload()?;
         self.lineage.reload()?;
+        self.recoveries.reload()?;
         self.hub.reset(self.store.current_revision());
         Ok(())
     }
@@ -300,8 +306,20 @@ impl ReplicatedState {
                 self.auth_command(index, request)
             }
             Request::ProtocolSet(request) => {
+                let is_newer = !self.members.protocol.is_at_least(request.protocol);
                 self.members.protocol.set(request.protocol)?;
+                if is_newer {
+                    crate::log!(
+                        info,
+                        protocol = request.protocol,
+                        "all members know a newer protocol, which is used now"
+                    );
+                }
                 Ok(Reply::ClusterVersion)
+            }
+            Request::RevisionRaise(raise) => {
+                self.raise_revision(raise)?;
+                Ok(Reply::Empty)
             }
             Request::ClusterVersionSet(request) => {
                 let version = request.version.parse().map_err(|ParseVersionError| {
@@ -388,6 +406,7 @@ impl Authorizer<'_> {
             | Request::MemberPromote(_)
             | Request::MemberPublish(_)
             | Request::ProtocolSet(_)
+            | Request::RevisionRaise(_)
             | Request::ClusterVersionSet(_)
             | Request::DowngradeInfoSet(_)
             | Request::Auth(_) => self.auth.check_admin(self.who),
@@ -425,6 +444,7 @@ fn operation_name(request: &Request) -> &'static str {
         Request::MemberPublish(_) => "ClusterMemberAttrSet",
         Request::Auth(command) => auth_operation_name(command),
         Request::ProtocolSet(_) => "ProtocolSet",
+        Request::RevisionRaise(_) => "RevisionRaise",
         Request::ClusterVersionSet(_) => "ClusterVersionSet",
         Request::DowngradeInfoSet(_) => "DowngradeInfoSet",
     }

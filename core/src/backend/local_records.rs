@@ -14,9 +14,11 @@ pub const IDENTITY_KEY: &[u8] = b"identity";
 /// The key of the record that says whether this member has promised not to vote during a leader
 /// lease.
 pub const LEASE_PROMISE_KEY: &[u8] = b"lease promise";
+/// The key of the record with the peers whose word that this member was removed does not count.
+pub const OUTSIDERS_KEY: &[u8] = b"outsiders";
 
 /// The keys of the local records, all in [`Bucket::Meta`].
-const LOCAL_KEYS: [&[u8]; 2] = [IDENTITY_KEY, LEASE_PROMISE_KEY];
+const LOCAL_KEYS: [&[u8]; 3] = [IDENTITY_KEY, LEASE_PROMISE_KEY, OUTSIDERS_KEY];
 
 /// Whether the record at `key` is a local record.
 pub(super) fn is_local(bucket: Bucket, key: &[u8]) -> bool {

@@ -296,6 +296,14 @@ pub(crate) fn member_record(member: &Member) -> (Bytes, Bytes) {
     (member_key(member.id), member.encode_to_vec().into())
 }
 
+/// The member's name, or its ID if it has none, for messages.
+pub fn describe_member(member: &Member) -> String {
+    match member.name.as_str() {
+        "" => format!("member {:x}", member.id),
+        name => name.to_owned(),
+    }
+}
+
 fn member_key(id: u64) -> Bytes {
     Bytes::copy_from_slice(&id.to_be_bytes())
 }

@@ -1,6 +1,7 @@
 //! The store: index, backend, the current revision and the compact revision.
 
 use std::collections::VecDeque;
+use std::ops::Bound;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, RwLockReadGuard, RwLockWriteGuard};
 
@@ -192,6 +193,20 @@ impl Store {
     /// Begins a write transaction, after the previous one has ended.
     pub fn write(&self) -> WriteTxn<'_> {
         WriteTxn::begin(self)
+    }
+
+    /// Makes the higher `revision` the current one. It changes no key, so only a later write or a
+    /// compaction makes it durable (REV-06).
+    pub(crate) fn skip_to_revision(&self, revision: i64) {
+        let _writer = self.writer.lock();
+        self.current_revision.fetch_max(revision, Ordering::AcqRel);
+    }
+
+    /// The keys that may have changed after `revision`, including deleted ones.
+    pub(crate) fn keys_changed_after(&self, revision: i64) -> Vec<Bytes> {
+        let index = self.index();
+        let changed = index.changed_since((Bound::Unbounded, Bound::Unbounded), revision + 1);
+        changed.map(|(key, _)| Bytes::copy_from_slice(key)).collect()
     }
 
     /// The key-value of `key` at `revision`; `None` if it did not exist or is compacted.

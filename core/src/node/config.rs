@@ -42,7 +42,7 @@ pub struct NodeConfig {
     /// flags.
     pub joined_cluster: Option<Box<MembersResponse>>,
     /// Timeout for asking each peer whether this member has already been bootstrapped. Zero skips
-    /// the check, for a host that has already made it.
+    /// the check, and the wait for all initial members, for a host that knows the member to be new.
     pub bootstrap_timeout: Duration,
     /// How long a member must have been up to count as healthy when members are added or removed
     /// (etcd: `HealthInterval`).
@@ -141,6 +141,11 @@ pub struct NodeConfig {
     pub newest_protocol: u32,
     /// `--force-new-cluster`
     pub force_new_cluster: bool,
+    /// `--force-bootstrap`: a new cluster does not wait for all of its initial members.
+    pub force_bootstrap: bool,
+    /// `--accept-data-loss`: a member on a copy of its directory does not wait for silent voters,
+    /// and the cluster raises its revision instead.
+    pub accept_data_loss: bool,
     /// `--bootstrap-defrag-threshold-megabytes`, in bytes: a backend with at least this many unused
     /// bytes is defragmented at startup. 0: never.
     pub bootstrap_defrag_threshold: u64,
@@ -310,6 +315,8 @@ impl NodeConfig {
             backup_log_bytes: 0,
             newest_protocol: protocol::NEWEST,
             force_new_cluster: false,
+            force_bootstrap: false,
+            accept_data_loss: false,
             bootstrap_defrag_threshold: 0,
             wal: WalOptions::default(),
             backend_cache_bytes: 64 * 1024 * 1024,

@@ -1,14 +1,17 @@
 //! The shared handles from which a node's services and tasks are built.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::config::NodeConfig;
 use super::divergence::DivergenceDetector;
+use super::failure::removal::RemovalNotices;
 use super::failure::stop::{Spawner, StopSignal};
 use super::failure::storage::StorageFailurePolicy;
+use super::gate::ClientGate;
 use super::leader::state::LeaderState;
 use super::leader::transfer::LeaderTransfer;
+use super::overwritten::OverwrittenEntries;
 use super::repair::RepairServer;
 use super::response::budget::ResponseBudget;
 use super::space::SpaceReclaimer;
@@ -50,6 +53,9 @@ pub(super) struct Handles {
     pub repair_server: Arc<RepairServer>,
     pub space: Arc<SpaceReclaimer>,
     pub divergence: Arc<DivergenceDetector>,
+    pub gate: Arc<ClientGate>,
+    pub removal_notices: Arc<RemovalNotices>,
+    pub overwritten: Arc<OverwrittenEntries>,
     pub response_budget: Arc<ResponseBudget>,
 }
 
@@ -59,4 +65,12 @@ pub(super) struct FormerCluster {
     pub has_members: AtomicBool,
     /// The former cluster's initial members that the log had not recorded yet.
     pub unrecorded_members: Vec<Member>,
+}
+
+impl FormerCluster {
+    /// Whether a forced member is still removing the others. That precedes the raise of the
+    /// revision, and so must not wait for it. No client has been admitted yet.
+    pub(super) fn is_being_removed(&self) -> bool {
+        self.has_members.load(Ordering::Acquire)
+    }
 }

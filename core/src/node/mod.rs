@@ -14,7 +14,8 @@
 //! | `failure` | the stop signal, the policy for storage failures, errors for peers |
 //! | `leader`, `response` | leader tracking and transfer; long responses and their memory budget |
 //! | `divergence`, `space` | divergence detection; defragmentation and history retention |
-//! | `repair` | scrubbing, and the repair of corrupt files from peers |
+//! | `repair`, `overwritten` | repair of corrupt files from peers; entries that leaders dropped |
+//! | `gate` | whether the member serves keys |
 //! | `handles` | the host, Raft, the log, the replicated state and the parts listed so far |
 //! | `peers`, `bootstrap` | calls to peers, probes, the cluster clock; the identity of a member |
 //! | `request_path` | proposals, forwarding, linearizable reads, authentication, member changes |
@@ -33,9 +34,11 @@ mod bootstrap;
 mod config;
 mod divergence;
 mod failure;
+mod gate;
 mod handles;
 mod host;
 mod leader;
+mod overwritten;
 mod peers;
 mod repair;
 mod replication;
@@ -90,11 +93,12 @@ pub use divergence::{
     REPLACE_FILE,
 };
 pub use failure::stop::StopReason;
+pub use gate::StartupWait;
 pub use host::backup::BackupSource;
 pub use host::hibernation::Hibernation;
 pub use host::info::{NodeInfo, NodeProgress};
 pub use host::inspect::Inspector;
-pub use host::report::Reporter;
+pub use host::report::{RecoveryStatus, Reporter};
 pub use leader::state::LeaderLossDetector;
 pub use peers::cluster_clock::ClusterClock;
 pub use peers::contacts::PeerContact;
@@ -281,9 +285,9 @@ impl Node {
     }
 
     /// The error with which all reads and writes are rejected while this member's data may have
-    /// diverged. `None` while it serves clients.
+    /// diverged, or during a [`StartupWait`]. `None` while it serves clients.
     pub fn client_rejection(&self) -> Option<Error> {
-        self.handles.divergence.rejection()
+        self.handles.gate.rejection()
     }
 
     /// Handles a request from member `from` (0 for a process that has not joined yet).
@@ -374,6 +378,9 @@ impl Node {
         if is_corrupt {
             self.handles.log.wait_until_idle().await;
             return backend.abandon();
+        }
+        if let Err(fatal) = self.handles.log.renew_end_file().await {
+            crate::log!(error, %fatal, "the log's end file could not be replaced");
         }
         let closed = run_on_worker(&self.handles.shared.worker, move || backend.close()).await;
         if let Err(fatal) = closed {

@@ -34,6 +34,11 @@ pub trait Disk: Send + Sync + 'static {
         self.remove(from)
     }
 
+    /// Whether files have a [`FileIdentity`], by which a member recognises a copy of its directory.
+    fn has_file_identities(&self) -> bool {
+        false
+    }
+
     /// The free space in the directory that holds the file `name`; `None` if unknown.
     fn free_bytes(&self, _name: &str) -> Option<u64> {
         None
@@ -42,6 +47,27 @@ pub trait Disk: Send + Sync + 'static {
     /// The directory that holds the file `name`, for messages to an operator.
     fn directory_of(&self, _name: &str) -> String {
         "the member's directory".to_owned()
+    }
+}
+
+/// What the file system knows a file by. A copy of the file has another identity.
+#[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
+pub struct FileIdentity {
+    #[prost(fixed64, tag = "1")]
+    pub inode: u64,
+    /// When the file was created, in Unix nanoseconds, if copying a file cannot preserve that.
+    #[prost(fixed64, optional, tag = "2")]
+    pub birth_nanos: Option<u64>,
+}
+
+impl FileIdentity {
+    /// The birth time decides if both have one, because inode numbers are reused, and some network
+    /// file systems change them at each mount.
+    pub(crate) fn is_same_file(self, other: FileIdentity) -> bool {
+        match self.birth_nanos.zip(other.birth_nanos) {
+            Some((ours, theirs)) => ours == theirs,
+            None => self.inode == other.inode,
+        }
     }
 }
 
@@ -70,6 +96,11 @@ pub trait File: Send + Sync + 'static {
 
     /// The disk space allocated to the file, excluding holes; `None` if unknown.
     fn allocated_bytes(&self) -> Option<u64> {
+        None
+    }
+
+    /// `None` unless the disk [has identities](Disk::has_file_identities).
+    fn identity(&self) -> Option<FileIdentity> {
         None
     }
 

@@ -4,16 +4,26 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::{Disk, File};
+use super::{Disk, File, FileIdentity};
 use crate::sync::{Mutex, RwLock};
 
 /// Files as byte vectors. Clones share the same files, so a test "restarts" a member with a clone.
 #[derive(Clone, Default)]
 pub struct MemoryDisk {
     files: Arc<Mutex<BTreeMap<String, Arc<MemoryFile>>>>,
+    /// The inode number of the next file, if files have identities.
+    next_inode: Option<Arc<AtomicU64>>,
     #[cfg(test)]
     free_bytes: Arc<Mutex<Option<u64>>>,
+}
+
+impl MemoryDisk {
+    /// An empty disk whose files have identities, with inode numbers from `first_inode`.
+    pub fn with_identities(first_inode: u64) -> MemoryDisk {
+        MemoryDisk { next_inode: Some(Arc::new(first_inode.into())), ..MemoryDisk::default() }
+    }
 }
 
 #[cfg(test)]
@@ -27,6 +37,7 @@ impl MemoryDisk {
 #[derive(Default)]
 struct MemoryFile {
     bytes: RwLock<Vec<u8>>,
+    inode: Option<u64>,
 }
 
 impl Disk for MemoryDisk {
@@ -38,7 +49,8 @@ impl Disk for MemoryDisk {
         if !create {
             return Err(io::Error::new(io::ErrorKind::NotFound, format!("no file {name}")));
         }
-        let file = Arc::new(MemoryFile::default());
+        let inode = self.next_inode.as_ref().map(|next| next.fetch_add(1, Ordering::Relaxed));
+        let file = Arc::new(MemoryFile { inode, ..MemoryFile::default() });
         files.insert(name.to_owned(), file.clone());
         Ok(file)
     }
@@ -54,6 +66,17 @@ impl Disk for MemoryDisk {
             Some(_) => Ok(()),
             None => Err(io::Error::new(io::ErrorKind::NotFound, format!("no file {name}"))),
         }
+    }
+
+    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        let mut files = self.files.lock();
+        let file = files.remove(from).ok_or(io::ErrorKind::NotFound)?;
+        files.insert(to.to_owned(), file);
+        Ok(())
+    }
+
+    fn has_file_identities(&self) -> bool {
+        self.next_inode.is_some()
     }
 
     #[cfg(test)]
@@ -90,6 +113,10 @@ impl File for MemoryFile {
 
     fn len(&self) -> io::Result<u64> {
         Ok(self.bytes.read().len() as u64)
+    }
+
+    fn identity(&self) -> Option<FileIdentity> {
+        self.inode.map(|inode| FileIdentity { inode, birth_nanos: None })
     }
 
     fn sync(&self) -> io::Result<()> {

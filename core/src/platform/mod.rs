@@ -14,7 +14,7 @@ mod runtime;
 
 pub use blocking::{run_in_steps, run_on_worker, yield_now};
 pub use clock::Clock;
-pub use disk::{CORRUPT_FILE_PREFIX, Disk, File};
+pub use disk::{CORRUPT_FILE_PREFIX, Disk, File, FileIdentity};
 pub use faulty_disk::{Fault, FaultyDisk, SplitMix64, surviving_ranges};
 pub use memory_disk::MemoryDisk;
 pub use password_hash::{hash_password, verify_password};

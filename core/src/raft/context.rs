@@ -34,8 +34,8 @@ pub struct ConsensusHost {
     pub identity: MemberIdentity,
     pub members: Arc<Members>,
     pub transport: Arc<dyn Transport>,
-    /// Called when a peer responds that this member was removed from the cluster.
-    pub on_removed: Arc<dyn Fn() + Send + Sync>,
+    /// Called with the ID of a peer that responds that this member was removed from the cluster.
+    pub on_removed: Arc<dyn Fn(u64) + Send + Sync>,
     /// Called when the state cannot be read for a raft snapshot.
     pub on_corruption: Arc<dyn Fn(Fatal) + Send + Sync>,
     /// The worker that reads the state for raft snapshots.
@@ -93,7 +93,7 @@ impl<R: AsyncRuntime> Context<R> {
             timer: ElectionTimer::start(host.clock.now(), options.previous_lease_promise),
             ballot: Ballot::default(),
             pending_votes: BTreeSet::new(),
-            recovery: LogRecovery::new(log.is_new() && !options.may_be_wiped),
+            recovery: LogRecovery::new(log.is_new() && !options.may_be_wiped, options.is_copy),
             followers: Followers::default(),
             ack_tracker: AckTracker::default(),
             read_confirmations: ReadConfirmations::new(host.identity.member_id),

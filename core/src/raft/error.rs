@@ -32,6 +32,8 @@ pub enum PeerError {
     Stopping,
     #[error("it is repairing its own files")]
     Repairing,
+    #[error("it runs on a copy of its directory, and waits for the other voters")]
+    IsCopy,
     #[error("the two members have different data")]
     Differs,
     /// The sender must retry with a lineage summary that covers the terms of more entries.

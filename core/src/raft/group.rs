@@ -10,8 +10,8 @@ use openraft::AsyncRuntime;
 
 use super::consensus::ProposalResult;
 use super::{
-    Consensus, ConsensusError, LeadershipEvidence, LogSpace, PeerError, ProposeError, RaftProgress,
-    RaftStatus, Role, WaitFor,
+    Consensus, ConsensusError, CopyStatus, LeadershipEvidence, LogSpace, PeerError, ProposeError,
+    RaftProgress, RaftStatus, Role, WaitFor,
 };
 use crate::api::coraclepb as pb;
 use crate::backend::Restorer;
@@ -61,6 +61,8 @@ raft_group! {
     fn set_commit_stalled(is_stalled: bool) -> ();
     fn on_member_exited(member: u64) -> ();
     fn expedite_notices(member: u64) -> ();
+    fn copy_status() -> CopyStatus;
+    fn accept_copy() -> ();
 
     // Local requests.
     async fn propose(command: Bytes, awaited: WaitFor) -> ProposalResult;
@@ -70,6 +72,7 @@ raft_group! {
         -> Result<(), ConsensusError>;
     async fn wait_applied(index: u64) -> ();
     async fn wait_applied_after(term: u64) -> ();
+    async fn initialize(voters: BTreeSet<u64>) -> Result<(), ConsensusError>;
     async fn elect() -> ();
     async fn transfer_leadership(successors: Vec<u64>) -> ();
     async fn purge_applied() -> ();

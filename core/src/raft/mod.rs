@@ -152,6 +152,14 @@
 //! 24. A follower whose forwarded writes were lost sends the leader a large probe, because a link
 //!     with a wrong MTU still carries heartbeats. If that probe is lost too, but large probes reach
 //!     a majority without the leader, the follower counts as unable to reach the leader (rule 11).
+//!
+//! ## Starting on a copy
+//!
+//! 25. A member that knows that it runs on a copy of its directory applies rule 8 without its
+//!     timeouts. It neither votes, campaigns nor acknowledges entries until every quorum contains a
+//!     voter that responds and is no copy; a refused connection is no response. It also follows a
+//!     leader that has kept a quorum without it. Otherwise only a [recovery](crate::recovery) ends
+//!     the wait.
 
 mod consensus;
 mod context;
@@ -172,6 +180,7 @@ mod workarounds;
 
 pub use consensus::{Consensus, WaitFor};
 pub use context::ConsensusHost;
+pub use election::copy::CopyStatus;
 pub use error::{ConsensusError, PeerError, ProposeError};
 pub use group::{RaftGroup, runtime};
 pub use options::ConsensusOptions;
@@ -179,7 +188,7 @@ pub use replication::reads::LeadershipEvidence;
 pub(crate) use replication::window::send_spacing;
 pub use status::{RaftProgress, RaftStatus, Role};
 pub use storage::catch_up::LogSpace;
-pub use storage::force::force_single_voter;
+pub use storage::force::{force_single_voter, has_other_voters};
 pub use storage::log::LogStore;
 pub use storage::slow::SlowApplyLogger;
 pub use storage::state_machine::{StateMachine, StateMachineContext};

@@ -103,7 +103,7 @@ impl<R: AsyncRuntime> Peer<R> {
         if let Some(Response::Error(status)) = &response
             && PeerError::from_wire(status) == PeerError::Removed
         {
-            (self.context.host.on_removed)();
+            (self.context.host.on_removed)(self.id);
         }
         response.ok_or_else(|| TransportError::Broken("an empty answer".to_owned()))
     }

@@ -30,6 +30,8 @@ pub struct ConsensusOptions {
     pub pre_vote: bool,
     /// Whether an empty log may be the result of a wiped disk, so that rule 8 applies to it too.
     pub may_be_wiped: bool,
+    /// Whether the log is a copy of the one that this member has written (rule 25).
+    pub is_copy: bool,
     /// Whether the disk is trusted never to lose a vote, so that the member need not query the
     /// voters' terms after startup.
     pub trusts_disks: bool,

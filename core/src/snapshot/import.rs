@@ -19,6 +19,7 @@ use crate::api::coraclepb as pb;
 use crate::api::etcdserverpb::{AlarmMember, Member};
 use crate::api::mvccpb::KeyValue;
 use crate::backend::applied::applied_record;
+use crate::backend::write_checksum::mix;
 use crate::backend::{BackendOptions, Bucket, Restorer};
 use crate::cluster::{
     MemberIdentity, alarm_key, bootstrap_members, cluster_id, local_member, member_record,
@@ -28,14 +29,11 @@ use crate::error::{Fatal, hex};
 use crate::mvcc::{FINISHED_COMPACTION_KEY, Revision, SCHEDULED_COMPACTION_KEY};
 use crate::platform::Disk;
 use crate::raft::storage::snapshot::first_term_record;
+use crate::recovery::{MAX_REVISION, RecoveryMark, RevisionChoice};
 use crate::timeline::TIMES_PREFIX;
 
 /// Buckets that describe the snapshot's own cluster, or that are not needed.
 const SKIPPED_BUCKETS: [&str; 4] = ["cluster", "members", "members_removed", "meta"];
-
-/// The largest accepted revision, version and create revision, which leaves room to increment them
-/// without overflow. No real etcd cluster comes near it.
-const MAX_REVISION: i64 = i64::MAX / 2;
 
 /// Why a snapshot cannot be imported.
 #[derive(Debug, thiserror::Error)]
@@ -55,9 +53,8 @@ pub struct NewCluster {
     members: Vec<Member>,
     /// The ID of the restored member.
     own_id: u64,
-    /// How much to add to the newest revision. The history before it is then compacted, so that
-    /// watchers of the old cluster are told to resync.
-    pub bump_revision: Option<u64>,
+    /// The mark with which the state starts, unless no client can have seen a later state.
+    pub recovery: Option<RecoveryMark>,
     /// Whether the cluster ID is also derived from the data. This prevents members of the former
     /// cluster, and members restored from other data, from joining.
     pub id_from_data: bool,
@@ -86,7 +83,7 @@ impl NewCluster {
         NewCluster {
             members,
             own_id,
-            bump_revision: None,
+            recovery: None,
             id_from_data: false,
             predecessor: None,
             removed: Vec::new(),
@@ -127,8 +124,8 @@ pub struct Import {
     checksum: u64,
     /// Unknown buckets with the number of their entries.
     unknown_buckets: BTreeMap<String, u64>,
-    /// The timestamps of revisions, which are dropped with the history if the revision is bumped.
-    times: Vec<(Bytes, Bytes)>,
+    /// The cluster that saved the snapshot; 0 for etcd.
+    source_cluster_id: u64,
 }
 
 impl Import {
@@ -159,7 +156,7 @@ impl Import {
             term: 0,
             checksum: 0,
             unknown_buckets: BTreeMap::new(),
-            times: Vec::new(),
+            source_cluster_id: 0,
         }
     }
 
@@ -180,7 +177,8 @@ impl Import {
                 return Ok(());
             }
             Some(Bucket::Meta) if is_compaction_key(&key) => {
-                check_revision(&value).map_err(failed)?;
+                let compacted = check_revision(&value).map_err(failed)?;
+                self.latest_revision = self.latest_revision.max(compacted.main);
             }
             Some(Bucket::Meta) if key == TERM => {
                 let term = value[..].try_into().map(u64::from_be_bytes).ok();
@@ -193,12 +191,10 @@ impl Import {
             // starts over.
             Some(Bucket::Meta) if key == SOURCE_CLUSTER_ID => {
                 self.add_to_checksum(&key, &value);
+                self.source_cluster_id = value[..].try_into().map_or(0, u64::from_be_bytes);
                 return Ok(());
             }
-            Some(Bucket::Meta) if key.starts_with(TIMES_PREFIX) => {
-                self.times.push((key, value));
-                return Ok(());
-            }
+            Some(Bucket::Meta) if key.starts_with(TIMES_PREFIX) => {}
             _ if SKIPPED_BUCKETS.contains(&name) => return Ok(()),
             Some(_) => {}
             None => {
@@ -236,15 +232,14 @@ impl Import {
 
     /// Completes the backend for a member of `cluster`, and makes it durable.
     pub fn finish(mut self, cluster: &NewCluster) -> Result<(), ImportError> {
-        if let Some(amount) = cluster.bump_revision {
-            self.bump_revision(amount)?;
-        } else {
-            for (key, value) in std::mem::take(&mut self.times) {
-                self.restorer.put(Bucket::Meta, key, value)?;
-            }
+        let choice = cluster.recovery.and_then(|mark| mark.choice);
+        if let Some(RevisionChoice::BumpRevision(amount)) = choice
+            && self.latest_revision.saturating_add_unsigned(amount) > MAX_REVISION
+        {
+            return Err(ImportError::Cluster(format!("the revision cannot grow by {amount}")));
         }
         let cluster_id = match cluster.id_from_data {
-            true => restored_cluster_id(&cluster.members, self.checksum),
+            true => restored_cluster_id(&cluster.members, with_choice(self.checksum, choice)),
             false => cluster_id(&cluster.members),
         };
         let index = cluster.members.len() as u64;
@@ -267,29 +262,25 @@ impl Import {
             let key = Bytes::copy_from_slice(&id.to_be_bytes());
             self.restorer.put(Bucket::MembersRemoved, key, Bytes::new())?;
         }
-        Ok(self.restorer.complete()?)
-    }
-
-    /// Increases the newest revision and compacts up to it. As in etcd, the new revision changes no
-    /// key.
-    fn bump_revision(&mut self, amount: u64) -> Result<(), ImportError> {
-        let bumped =
-            i64::try_from(amount).ok().and_then(|amount| self.latest_revision.checked_add(amount));
-        let bumped = bumped
-            .filter(|bumped| *bumped <= MAX_REVISION)
-            .ok_or_else(|| ImportError::Cluster(format!("the revision cannot grow by {amount}")))?;
-        for (bucket, key, value) in revision_bump_records(bumped) {
-            self.put_record(bucket, key, value)?;
+        if let Some(mut mark) = cluster.recovery {
+            mark.id = cluster_id;
+            mark.source.get_or_insert_default().cluster_id = self.source_cluster_id;
+            for (bucket, key, value) in mark.records() {
+                self.restorer.put(bucket, key, value)?;
+            }
         }
-        Ok(())
+        Ok(self.restorer.complete()?)
     }
 }
 
-/// The records that make `revision` the newest one, and compact the history before it.
-pub(super) fn revision_bump_records(revision: i64) -> [(Bucket, Bytes, Bytes); 2] {
-    let change = Bytes::from(Revision::put(revision, 0).stored_key());
-    let compaction = Bytes::from_static(SCHEDULED_COMPACTION_KEY);
-    [(Bucket::Key, change.clone(), Bytes::new()), (Bucket::Meta, compaction, change)]
+/// Mixes the operator's `choice` into the `origin` of a cluster ID, so that members that were
+/// restored with different choices reject each other.
+pub(super) fn with_choice(origin: u64, choice: Option<RevisionChoice>) -> u64 {
+    match choice {
+        None => origin,
+        Some(RevisionChoice::BumpRevision(amount)) => mix(origin, amount),
+        Some(RevisionChoice::NewRevision(revision)) => mix(!origin, revision.cast_unsigned()),
+    }
 }
 
 fn is_compaction_key(key: &[u8]) -> bool {

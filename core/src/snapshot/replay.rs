@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::import::revision_bump_records;
+use super::import::with_choice;
 use crate::api::coraclepb::Command;
 use crate::api::coraclepb::command::Request;
 use crate::apply::ReplicatedState;
@@ -14,7 +14,7 @@ use crate::mvcc::Store;
 use crate::platform::Disk;
 use crate::quota::Quota;
 use crate::raft::storage::snapshot::{first_term_record, load_first_term};
-use crate::timeline::time_records;
+use crate::recovery::{RecoveryMark, RevisionRaise};
 use crate::watch::WatchOptions;
 
 /// The number of applied but unflushed bytes that triggers a flush.
@@ -79,35 +79,44 @@ impl BackupReplay {
         Ok(hash)
     }
 
-    /// The cluster ID that [`BackupReplay::finish`] assigns for these arguments.
-    pub fn cluster_id(&self, origin: u64, revision: Option<i64>) -> u64 {
-        let origin = origin.wrapping_add_signed(revision.unwrap_or(0).rotate_left(32));
-        restored_cluster_id(&self.state.members.list(), origin)
+    /// Completes the recovery that `mark` describes, as the first leader would. This is for a file
+    /// that etcd will restore, because etcd knows no marks.
+    pub fn raise_revision(&mut self, mark: RecoveryMark, unix_millis: u64) -> Result<(), Fatal> {
+        let store = &self.state.store;
+        if let Some(raise) =
+            RevisionRaise::for_marks(&[mark], store.current_revision(), unix_millis)
+        {
+            self.state.raise_revision(raise)?;
+        }
+        // etcd takes its revision from a compaction only if that is finished.
+        while store.compact_step(COMPACTION_BATCH)? {
+            if self.state.backend.pending_bytes() >= FLUSH_BYTES {
+                self.state.backend.flush()?;
+            }
+        }
+        Ok(())
     }
 
-    /// Turns the state into that of a new cluster without alarms, which starts at `revision` if one
-    /// is given, and in `term` or later. The cluster's ID depends on `origin`, which must identify
-    /// the recovery point: members that were restored to different points in time then reject each
+    /// Turns the state into that of a new cluster without alarms, which has the recovery `mark`,
+    /// and starts in `term` or later. The cluster's ID depends on `origin`, which must identify the
+    /// recovery point: members that were restored to different points in time then reject each
     /// other.
     pub fn finish(
         self,
         origin: u64,
-        revision: Option<i64>,
+        mark: Option<RecoveryMark>,
         term: u64,
     ) -> Result<Arc<Backend>, Fatal> {
-        let cluster_id = self.cluster_id(origin, revision);
+        let origin = with_choice(origin, mark.and_then(|mark| mark.choice));
+        let cluster_id = restored_cluster_id(&self.state.members.list(), origin);
         let ReplicatedState { backend, timeline, .. } = self.state;
         timeline.write();
         for (key, _) in backend.all_entries(Bucket::Alarm)? {
             backend.delete(Bucket::Alarm, key);
         }
-        if let Some(revision) = revision {
-            for (key, _) in time_records(&*backend)? {
-                backend.delete(Bucket::Meta, key);
-            }
-            for (bucket, key, value) in revision_bump_records(revision) {
-                backend.put(bucket, key, value);
-            }
+        let records = mark.map(|mark| RecoveryMark { id: cluster_id, ..mark }.records());
+        for (bucket, key, value) in records.into_iter().flatten() {
+            backend.put(bucket, key, value);
         }
         if let Some(own) = MemberIdentity::load(&backend)? {
             MemberIdentity { cluster_id, ..own }.store(&backend);

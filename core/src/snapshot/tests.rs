@@ -21,6 +21,7 @@ use crate::cluster::Members;
 use crate::mvcc::HashKv;
 use crate::platform::MemoryDisk;
 use crate::quota::Quota;
+use crate::recovery::{RecoveryMark, RevisionChoice};
 use crate::watch::WatchOptions;
 
 type Content = BTreeMap<String, Vec<(Bytes, Bytes)>>;
@@ -116,7 +117,8 @@ fn cluster(bump_revision: Option<u64>) -> NewCluster {
     let initial = ["a", "b"].map(|name| (name.to_owned(), format!("http://{name}:1")));
     let own = ["http://b:1".to_owned()];
     let mut cluster = NewCluster::new(&initial, "t", "b", &own).unwrap();
-    cluster.bump_revision = bump_revision;
+    cluster.recovery =
+        bump_revision.map(|it| RecoveryMark::restore(Some(RevisionChoice::BumpRevision(it))));
     cluster
 }
 

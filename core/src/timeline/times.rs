@@ -65,6 +65,9 @@ impl RevisionTimes {
         if revision == before + 1 {
             encode_varint(time - self.last.1, &mut self.open_record);
             (self.last, self.is_dirty) = ((revision, time), true);
+        } else if revision > before {
+            // A recovery has raised the revision.
+            self.begin_record(backend, (revision, time));
         }
     }
 

@@ -144,8 +144,11 @@ async fn serve_health(node: &Node, query: &Query<'_>) -> Response<Bytes> {
     let excluded: Vec<_> = excluded.iter().map(AsRef::as_ref).collect();
     // Ignore divergence for `serializable` checks: older manifests use them as liveness probes, and
     // a restart does not fix a diverged member.
-    let divergence =
-        node.client_rejection().filter(|_| !serializable).map(|_| "DATA DIFFERS".to_owned());
+    let divergence = node.client_rejection().filter(|_| !serializable).map(|_| {
+        // A member that is still waiting for its cluster is unhealthy for lack of a leader.
+        let is_waiting = node.reporter().startup_wait().is_some();
+        if is_waiting { "RAFT NO LEADER" } else { "DATA DIFFERS" }.to_owned()
+    });
     let reason =
         match divergence.or_else(|| unhealthy_reason(&node.info(), serializable, &excluded)) {
             Some(reason) => Some(reason),

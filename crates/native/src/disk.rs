@@ -13,9 +13,9 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, fchown};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Instant, UNIX_EPOCH};
 
-use coracle_core::platform::{CORRUPT_FILE_PREFIX, Disk, File};
+use coracle_core::platform::{CORRUPT_FILE_PREFIX, Disk, File, FileIdentity};
 use coracle_core::raft::storage::log::LOG_END_FILE;
 use rustix::io::Errno;
 
@@ -32,7 +32,8 @@ const LOCK_TEXT: &[u8] = b"Coracle locks this file while it uses this folder.\n"
 
 /// Whether the file `name` belongs in the WAL directory.
 pub fn is_wal_file(name: &str) -> bool {
-    name.trim_start_matches(CORRUPT_FILE_PREFIX).starts_with(WAL_PREFIX) || name == LOG_END_FILE
+    name.trim_start_matches(CORRUPT_FILE_PREFIX).starts_with(WAL_PREFIX)
+        || name.starts_with(LOG_END_FILE)
 }
 
 /// The open, locked directories of one member.
@@ -243,6 +244,10 @@ impl Disk for NativeDisk {
         self.sync_dir(self.dir_for(to))
     }
 
+    fn has_file_identities(&self) -> bool {
+        true
+    }
+
     fn free_bytes(&self, name: &str) -> Option<u64> {
         let space = rustix::fs::fstatvfs(self.dir_for(name).directory.handle()).ok()?;
         // File systems without a fixed size report no blocks at all.
@@ -304,6 +309,15 @@ impl File for NativeFile {
             length.max(1).try_into().ok(),
             rustix::fs::Advice::DontNeed,
         );
+    }
+
+    fn identity(&self) -> Option<FileIdentity> {
+        let metadata = self.file.metadata().ok()?;
+        // On macOS, a copy can keep the birth time.
+        let birth = metadata.created().ok().filter(|_| cfg!(target_os = "linux"));
+        let since_1970 = birth.and_then(|birth| birth.duration_since(UNIX_EPOCH).ok());
+        let birth_nanos = since_1970.map(|it| it.as_nanos() as u64).filter(|nanos| *nanos != 0);
+        Some(FileIdentity { inode: metadata.ino(), birth_nanos })
     }
 
     fn allocated_bytes(&self) -> Option<u64> {

@@ -220,6 +220,9 @@ impl Operations {
             Request::MemberRemove(it) => self.add("member_remove", |op| op.id("id", it.id)),
             Request::MemberPromote(it) => self.add("member_promote", |op| op.id("id", it.id)),
             Request::Auth(command) => command.request.iter().for_each(|it| self.auth(it)),
+            Request::RevisionRaise(it) => {
+                self.add("revision_raise", |op| op.number("revision", it.revision))
+            }
             // Internal bookkeeping is not listed. A downgrade is logged as a call.
             Request::LeaseCheckpoint(_)
             | Request::MemberPublish(_)

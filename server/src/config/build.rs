@@ -254,6 +254,8 @@ fn node_config(values: &FlagValues) -> Result<(NodeConfig, Option<String>), Stri
         revision_times: true,
         backup_log_bytes: super::backup::log_bytes(values),
         force_new_cluster: values.boolean("force-new-cluster"),
+        force_bootstrap: values.boolean("force-bootstrap"),
+        accept_data_loss: values.boolean("accept-data-loss"),
         advertise_peer_urls,
         ..NodeConfig::single(&name, "")
     };

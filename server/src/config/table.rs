@@ -303,7 +303,14 @@ pub(super) const FLAGS: &[Flag] = &[
         "Number of log entries to retain before a snapshot so that slow followers can catch up. \
          Unless this is set, more are retained for a lagging member while the disk has room."),
     etcd_flag(Unsafe, "force-new-cluster", Bool, "false",
-        "Force a new single-member cluster from this member's data."),
+        "Force a new single-member cluster from this member's data, and raise the revision. Fails \
+         if another member is running with a leader or a newer log."),
+    coracle_flag(Unsafe, "force-bootstrap", Bool, "false",
+        "Bootstrap an empty cluster although an initial member or --backup-to may have its data \
+         (not in etcd)."),
+    coracle_flag(Unsafe, "accept-data-loss", Bool, "false",
+        "On a copy of the data directory, do not wait for silent voters that may have newer \
+         writes, and raise the revision instead (not in etcd)."),
     etcd_flag(Unsafe, "unsafe-no-fsync", Bool, "false",
         "Disable fsync. A machine crash may lose data."),
     flag(Hidden, "front-threads", Number, "0", Internal)

@@ -130,6 +130,7 @@ impl MemberReporter {
                 .collect(),
             foreign_join_urls: self.foreign_join_urls.lock().iter().cloned().collect(),
             ignored_force: self.ignored_force_advice.lock().clone(),
+            recovery: super::recovery::report(member),
             dry_runs: self.dry_runs.lock().clone(),
             audit_log: self.audit.status(),
             failing_clients: self.audit.failing_clients(),

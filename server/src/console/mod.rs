@@ -16,6 +16,7 @@ mod keys;
 mod locks;
 mod past_changes;
 mod preview;
+mod recovery;
 pub(crate) mod site;
 mod undo;
 

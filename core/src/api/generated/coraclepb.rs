@@ -26,7 +26,7 @@ pub struct Command {
     pub offers_origin: bool,
     #[prost(
         oneof = "command::Request",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 20, 1300, 1302"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 20, 1300, 1302"
     )]
     pub request: ::core::option::Option<command::Request>,
 }
@@ -62,6 +62,9 @@ pub mod command {
         MemberPublish(super::MemberPublish),
         #[prost(message, tag = "15")]
         ProtocolSet(super::ProtocolSet),
+        /// Needs protocol 2, and sets it.
+        #[prost(message, tag = "16")]
+        RevisionRaise(super::RevisionRaise),
         #[prost(message, tag = "20")]
         Auth(super::AuthCommand),
         /// The field numbers match those of etcd's own log entries.
@@ -222,6 +225,84 @@ pub struct ClusterVersionSet {
 pub struct ProtocolSet {
     #[prost(uint32, tag = "1")]
     pub protocol: u32,
+}
+/// The state from which a restored cluster continues. Each field is 0 if it is unknown.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RecoverySource {
+    /// The generation of the backup.
+    #[prost(fixed64, tag = "1")]
+    pub generation: u64,
+    /// The cluster that saved the state.
+    #[prost(fixed64, tag = "2")]
+    pub cluster_id: u64,
+}
+/// Marks a state as recovered. A member serves no keys until a `RevisionRaise` clears the mark.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RecoveryMark {
+    /// Equal on the members of one restore; otherwise random.
+    #[prost(fixed64, tag = "1")]
+    pub id: u64,
+    #[prost(enumeration = "RecoveryCause", tag = "2")]
+    pub cause: i32,
+    /// The highest revision that clients are known to have seen, if the state itself is older.
+    #[prost(int64, tag = "5")]
+    pub highest_revision: i64,
+    /// The last revision that is known to be committed, if the state may include later ones; else 0.
+    #[prost(int64, tag = "6")]
+    pub committed_revision: i64,
+    #[prost(message, optional, tag = "7")]
+    pub source: ::core::option::Option<RecoverySource>,
+    /// Set if the recovery has changed the cluster ID, which the member's log may not have yet.
+    #[prost(fixed64, tag = "8")]
+    pub former_cluster_id: u64,
+    /// The operator's choice of the new revision. If absent, the leader derives it from its clock.
+    #[prost(oneof = "recovery_mark::Choice", tags = "3, 4")]
+    pub choice: ::core::option::Option<recovery_mark::Choice>,
+}
+/// Nested message and enum types in `RecoveryMark`.
+pub mod recovery_mark {
+    /// The operator's choice of the new revision. If absent, the leader derives it from its clock.
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Choice {
+        /// Added to the current revision. 0 keeps the revision and the history.
+        #[prost(uint64, tag = "3")]
+        BumpRevision(u64),
+        #[prost(int64, tag = "4")]
+        NewRevision(i64),
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RecoveryMarks {
+    #[prost(message, repeated, tag = "1")]
+    pub marks: ::prost::alloc::vec::Vec<RecoveryMark>,
+}
+/// Completes a recovery: raises the revision, compacts the history, and clears recovery marks.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RevisionRaise {
+    /// The IDs of the marks.
+    #[prost(fixed64, repeated, tag = "1")]
+    pub marks: ::prost::alloc::vec::Vec<u64>,
+    #[prost(enumeration = "RecoveryCause", tag = "2")]
+    pub cause: i32,
+    /// The new revision. Unless it is above the current one, the command only clears the marks.
+    #[prost(int64, tag = "3")]
+    pub revision: i64,
+    /// If not 0, the keys that were written after this revision are written again at new revisions.
+    #[prost(int64, tag = "4")]
+    pub committed_revision: i64,
+    #[prost(message, optional, tag = "5")]
+    pub source: ::core::option::Option<RecoverySource>,
+    /// The revision from which the cluster continues, and the leader's clock.
+    #[prost(int64, tag = "6")]
+    pub former_revision: i64,
+    #[prost(uint64, tag = "7")]
+    pub unix_millis: u64,
+}
+/// The latest recoveries of a cluster, the oldest first.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RecoveryHistory {
+    #[prost(message, repeated, tag = "1")]
+    pub raises: ::prost::alloc::vec::Vec<RevisionRaise>,
 }
 /// The stored form of a lease; its keys are found by the lease field of the stored key-values.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -469,6 +550,9 @@ pub struct Past {
     /// Whether a majority has agreed with the sender about its finding.
     #[prost(bool, tag = "13")]
     pub has_majority: bool,
+    /// The sender's recovery marks, which the receiver adopts.
+    #[prost(message, repeated, tag = "14")]
+    pub recovery_marks: ::prost::alloc::vec::Vec<RecoveryMark>,
 }
 /// Where the applied entries of one term begin.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -709,6 +793,10 @@ pub struct VoteResponse {
     /// In the response to a pre-vote: the last entry that the voter knows to be committed.
     #[prost(message, optional, tag = "4")]
     pub committed: ::core::option::Option<LogId>,
+    /// In the response to a pre-vote: whether the voter runs on a copy of its directory, and so may
+    /// lack entries that it has acknowledged.
+    #[prost(bool, tag = "5")]
+    pub is_copy: bool,
 }
 /// One part of a Raft snapshot. The first one contains the metadata, the last one has `done` set.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -862,6 +950,19 @@ pub struct MembersResponse {
     /// Set if no majority agrees with the responding member's data, so that its table may be wrong.
     #[prost(bool, tag = "10")]
     pub refuses_clients: bool,
+    /// The responding member's view of Raft. Release 0.7.0 does not report it.
+    #[prost(message, optional, tag = "11")]
+    pub raft: ::core::option::Option<RaftPosition>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RaftPosition {
+    #[prost(uint64, tag = "1")]
+    pub member_id: u64,
+    /// The leader, if it is in contact with a quorum; otherwise 0.
+    #[prost(uint64, tag = "2")]
+    pub leader: u64,
+    #[prost(message, optional, tag = "3")]
+    pub last_log_id: ::core::option::Option<LogId>,
 }
 /// Asks for the receiver's round-trip time to a majority that excludes the sender.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -961,4 +1062,36 @@ pub struct AppliedState {
     /// Absent in data written before 0.4.0. Any stored `Lineage` is then outdated.
     #[prost(message, optional, tag = "6")]
     pub lineage: ::core::option::Option<LineageEnd>,
+}
+/// Why a cluster continues from a state that may be older than the one its clients have seen.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum RecoveryCause {
+    Restore = 0,
+    /// `--force-new-cluster`.
+    Force = 1,
+    /// A member started on a copy of its directory, and its peers cannot rule out lost writes.
+    Copy = 2,
+}
+impl RecoveryCause {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Restore => "RESTORE",
+            Self::Force => "FORCE",
+            Self::Copy => "COPY",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "RESTORE" => Some(Self::Restore),
+            "FORCE" => Some(Self::Force),
+            "COPY" => Some(Self::Copy),
+            _ => None,
+        }
+    }
 }

@@ -14,7 +14,7 @@ use crate::cluster::{VERSION_KEY, bootstrap_members, cluster_id, local_member};
 use crate::node::config::NodeConfig;
 use crate::node::version::LOCAL_VERSION;
 use crate::platform::Disk;
-use crate::protocol::{self, PROTOCOL_KEY};
+use crate::protocol;
 use crate::snapshot::{Import, ImportError, NewCluster, Predecessor};
 
 /// A state that contains the members with their attributes, the cluster version and the protocol.
@@ -47,8 +47,8 @@ impl InitialState {
         let version = LOCAL_VERSION.to_semver().into();
         import.put_record(Bucket::Cluster, Bytes::from_static(VERSION_KEY), version)?;
         if config.newest_protocol > protocol::OLDEST {
-            let number = Bytes::copy_from_slice(&u64::from(config.newest_protocol).to_le_bytes());
-            import.put_record(Bucket::Cluster, Bytes::from_static(PROTOCOL_KEY), number)?;
+            let (bucket, key, value) = protocol::record(config.newest_protocol);
+            import.put_record(bucket, key, value)?;
         }
         import.finish(&cluster)
     }

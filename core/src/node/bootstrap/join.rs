@@ -109,10 +109,12 @@ impl MemberResponses {
         let named = named.flat_map(|member| &member.peer_ur_ls);
         let named = named.filter(|url| !config.advertise_peer_urls.contains(url));
         let urls: BTreeSet<String> = given.map(|(_, url)| url).chain(named).cloned().collect();
-        let mut requests: FuturesUnordered<_> = urls
-            .into_iter()
-            .map(|url| async move { (fetch_members(platform, &url, JOIN_TIMEOUT).await, url) })
-            .collect();
+        let mut requests: FuturesUnordered<_> =
+            urls.into_iter()
+                .map(|url| async move {
+                    (fetch_members(platform, url.clone(), JOIN_TIMEOUT).await, url)
+                })
+                .collect();
         self.failures.clear();
         let mut timeout = JOIN_TIMEOUT + STRAGGLER_TIMEOUT;
         while let Ok(Some((reply, url))) = runtime.timeout(timeout, requests.next()).await {
@@ -199,10 +201,10 @@ impl MemberResponses {
 /// Fetches the member table from the member at `url`.
 pub(in crate::node) async fn fetch_members(
     platform: &dyn Platform,
-    url: &str,
+    url: String,
     timeout: Duration,
 ) -> Result<pb::MembersResponse, String> {
-    let target = PeerTarget { id: 0, urls: vec![url.to_owned()], protocol: protocol::OLDEST };
+    let target = PeerTarget { id: 0, urls: vec![url], protocol: protocol::OLDEST };
     let request = pb::PeerRequest::new(Request::Members(pb::Members {}));
     match platform.transport().call(target, request, timeout).await {
         Ok(pb::PeerResponse { response: Some(Response::Members(reply)), .. }) => Ok(reply),

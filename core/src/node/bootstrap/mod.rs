@@ -9,7 +9,8 @@ pub(super) mod leader_lease;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use self::join::{adopt_identity, fetch_members, initial_cluster_urls, join};
+pub(super) use self::join::fetch_members;
+use self::join::{adopt_identity, initial_cluster_urls, join};
 use crate::api::coraclepb as pb;
 use crate::api::etcdserverpb::{Member, MemberUpdateRequest};
 use crate::backend::Backend;
@@ -42,7 +43,7 @@ pub(super) struct Bootstrap {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum DirectoryStatus {
     Initialized,
-    /// The stored identity contradicts the flags.
+    /// The stored identity contradicts the flags, or the member continues under a new cluster ID.
     OtherIdentity,
     Empty,
     /// The directory is empty, but the cluster knows that this member has run before.
@@ -243,8 +244,9 @@ async fn check_not_bootstrapped(
     }
     let others = config.initial_cluster.iter().filter(|(name, _)| *name != config.name);
     for (_, url) in others {
-        // A member that does not respond is treated as not started.
-        let Ok(response) = fetch_members(platform, url, config.bootstrap_timeout).await else {
+        // The running member waits for those that do not respond (`task/startup_wait.rs`).
+        let Ok(response) = fetch_members(platform, url.clone(), config.bootstrap_timeout).await
+        else {
             continue;
         };
         let known = response.members.iter().find(|member| member.id == own.member_id);

@@ -42,9 +42,11 @@ use crate::error::{Code, Error};
 use crate::limits::MAX_UNLISTED_PEERS;
 use crate::lineage::Lineage;
 use crate::lineage::compare::{Agreement, compare};
+use crate::mvcc::Store;
 use crate::notify::Notify;
 use crate::platform::Runtime;
 use crate::platform::{Clock, Platform};
+use crate::recovery::Recoveries;
 use crate::sync::Mutex;
 
 /// The marker file that tells a member to quarantine its data and fetch the cluster's state.
@@ -64,6 +66,8 @@ pub(super) struct DivergenceDetector {
     identity: MemberIdentity,
     members: Arc<Members>,
     lineage: Arc<Lineage>,
+    recoveries: Arc<Recoveries>,
+    store: Arc<Store>,
     platform: Arc<dyn Platform>,
     clock: Clock,
     started_at: Duration,
@@ -141,6 +145,8 @@ pub(super) struct DetectorParams {
     pub identity: MemberIdentity,
     pub members: Arc<Members>,
     pub lineage: Arc<Lineage>,
+    pub recoveries: Arc<Recoveries>,
+    pub store: Arc<Store>,
     pub platform: Arc<dyn Platform>,
     pub election_timeout: Duration,
     /// With `--force-new-cluster`: the other members in the table.
@@ -167,6 +173,8 @@ impl DivergenceDetector {
             identity,
             members,
             lineage,
+            recoveries,
+            store,
             platform,
             election_timeout,
             lost_members,
@@ -193,6 +201,8 @@ impl DivergenceDetector {
             identity,
             members,
             lineage,
+            recoveries,
+            store,
             started_at: clock.now(),
             clock,
             platform,
@@ -266,11 +276,13 @@ impl DivergenceDetector {
             finding,
             sender,
             has_majority,
+            recovery_marks: self.recoveries.marks_for_peers(),
             ..summary
         })
     }
 
-    /// Compares this member's lineage with the `summary` in a message from `member`.
+    /// Compares this member's lineage with the `summary` in a message from `member`. Unless they
+    /// have diverged, adopts its recovery marks.
     pub(super) fn check_summary(
         &self,
         member: u64,
@@ -319,6 +331,10 @@ impl DivergenceDetector {
         let verdict = state.verdict_for(member);
         if verdict == PeerVerdict::Accept && compared.is_err() {
             assert!(self.members.is_removed(member), "nothing passes between differing members");
+        }
+        drop(state);
+        if verdict == PeerVerdict::Accept && !self.members.is_removed(member) {
+            self.recoveries.adopt(&summary.recovery_marks, self.store.current_revision());
         }
         match verdict {
             PeerVerdict::Accept if applied > 0 && begins_later && summary.omits_earlier_terms => {

@@ -11,6 +11,7 @@ use crate::api::coraclepb::peer_response::Response;
 use crate::api::coraclepb::{PeerRequest, PeerResponse};
 use crate::backend::Backend;
 use crate::error::Fatal;
+use crate::node::failure::removal::RemovalNotices;
 use crate::node::failure::stop::{StopReason, StopSignal};
 use crate::platform::Runtime;
 use crate::platform::{Transport, Worker};
@@ -32,6 +33,7 @@ pub(in crate::node) struct DivergenceResolver {
     pub log: LogStore,
     pub hub: Arc<Hub>,
     pub stop: Arc<StopSignal>,
+    pub removal_notices: Arc<RemovalNotices>,
     pub election_timeout: Duration,
     pub runtime: Runtime,
 }
@@ -101,16 +103,17 @@ impl DivergenceResolver {
         let all = members.list().into_iter().chain(unlisted);
         for member in all.filter(|it| it.id != identity.member_id && !it.peer_ur_ls.is_empty()) {
             let ping = PeerRequest::new(Request::Ping(Default::default()));
+            let id = member.id;
             let call =
                 self.transport.call(members.peer_target(member), ping, self.election_timeout * 2);
-            let stop = self.stop.clone();
+            let notices = self.removal_notices.clone();
             // Raft sends nothing to a diverged member, so only the response to this ping can tell
             // this member that it was removed.
             self.runtime.spawn(async move {
                 if let Ok(PeerResponse { response: Some(Response::Error(status)), .. }) = call.await
                     && PeerError::from_wire(&status) == PeerError::Removed
                 {
-                    stop.stop(StopReason::Removed);
+                    notices.receive(id);
                 }
             });
         }

@@ -10,10 +10,13 @@ use crate::api::etcdserverpb::AlarmType;
 use crate::apply::ReplicatedState;
 use crate::cluster::{MemberIdentity, Version};
 use crate::metrics::Histogram;
-use crate::node::divergence::{DivergenceDetector, DivergenceStatus};
+use crate::node::divergence::DivergenceStatus;
+use crate::node::failure::removal::RemovalNotices;
+use crate::node::gate::{ClientGate, StartupWait};
 use crate::node::handles::Handles;
 use crate::node::leader::state::LeaderState;
 use crate::node::leader::tracker::LeaderTracker;
+use crate::node::overwritten::OverwrittenEntries;
 use crate::node::peers::contacts::{PeerContact, PeerContacts};
 use crate::node::replication::commit_stall::CommitMonitor;
 use crate::node::request_path::RequestPath;
@@ -21,6 +24,7 @@ use crate::node::request_path::propose::Proposer;
 use crate::node::version::{LOCAL_VERSION, OLDEST_VERSION};
 use crate::raft::storage::log::LogMetrics;
 use crate::raft::{LogStore, RaftGroup, StateMachineContext};
+use crate::recovery::RevisionRaise;
 
 /// Reads the state and the counters of this member, without checking permissions.
 pub struct Reporter {
@@ -34,7 +38,19 @@ pub struct Reporter {
     log: LogStore,
     shared: Arc<StateMachineContext>,
     leader_state: Arc<LeaderState>,
-    divergence: Arc<DivergenceDetector>,
+    gate: Arc<ClientGate>,
+    removal_notices: Arc<RemovalNotices>,
+    overwritten: Arc<OverwrittenEntries>,
+}
+
+/// What a member knows of lost or endangered writes.
+pub struct RecoveryStatus {
+    /// The cluster's last recovery.
+    pub last: Option<RevisionRaise>,
+    /// The members that have removed this one, although it is in a working quorum.
+    pub outsiders: Vec<u64>,
+    /// The paths of the files with this member's entries that a leader has overwritten.
+    pub overwritten: Vec<String>,
 }
 
 impl Reporter {
@@ -54,7 +70,9 @@ impl Reporter {
             log: handles.log.clone(),
             shared: handles.shared.clone(),
             leader_state: handles.leader_state.clone(),
-            divergence: handles.divergence.clone(),
+            gate: handles.gate.clone(),
+            removal_notices: handles.removal_notices.clone(),
+            overwritten: handles.overwritten.clone(),
         })
     }
 
@@ -108,7 +126,19 @@ impl Reporter {
 
     /// The members that have diverged from this one, and whether it therefore rejects clients.
     pub fn divergence_status(&self) -> DivergenceStatus {
-        self.divergence.status()
+        self.gate.divergence.status()
+    }
+
+    /// Why this member serves no keys yet; `None` once it does.
+    pub fn startup_wait(&self) -> Option<StartupWait> {
+        self.gate.startup_wait()
+    }
+
+    pub fn recovery_status(&self) -> RecoveryStatus {
+        let mut outsiders = Vec::from_iter(self.removal_notices.outsiders());
+        outsiders.retain(|id| self.state.members.get(*id).is_some());
+        let (last, overwritten) = (self.state.recoveries.last(), self.overwritten.paths());
+        RecoveryStatus { last, outsiders, overwritten }
     }
 
     /// The members that were removed from the cluster.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::task::{Context, Poll, Waker};
 
 use crate::raft::Role;
@@ -19,6 +19,7 @@ pub(crate) struct LeaderState {
     /// When a quorum last responded to the leader, according to the leader's messages, in
     /// milliseconds of the host's monotonic time.
     pub(in crate::node) quorum_ack_millis: AtomicU64,
+    has_led: AtomicBool,
 }
 
 impl LeaderState {
@@ -30,6 +31,12 @@ impl LeaderState {
         self.term.load(Ordering::Relaxed)
     }
 
+    /// Whether this process leads, or has heard from a leader. After a restart, Raft still reports
+    /// the leader from before.
+    pub(crate) fn has_heard_leader(&self) -> bool {
+        self.quorum_ack_millis.load(Ordering::Relaxed) != 0 || self.has_led.load(Ordering::Relaxed)
+    }
+
     pub(crate) fn changes_seen(&self) -> u64 {
         self.changes_seen.load(Ordering::Relaxed)
     }
@@ -39,6 +46,7 @@ impl LeaderState {
     pub(crate) fn update(&self, role: Role) -> Role {
         let former = std::mem::replace(&mut *self.role.lock(), role);
         self.term.store(role.term, Ordering::Relaxed);
+        self.has_led.fetch_or(role.is_leader, Ordering::Relaxed);
         if former.leader != role.leader && role.leader.is_some() {
             self.changes_seen.fetch_add(1, Ordering::Relaxed);
         }

@@ -61,6 +61,11 @@ impl LeaderTracker {
         role.leader.filter(|_| silence < self.config.election_timeout * 2)
     }
 
+    /// Like [`LeaderTracker::live_leader`], but never the leader from before a restart.
+    pub(in crate::node) fn heard_leader(&self) -> Option<u64> {
+        self.live_leader().filter(|_| self.leader_state.has_heard_leader())
+    }
+
     pub(in crate::node) fn has_leader(&self) -> bool {
         self.live_leader().is_some()
     }

@@ -11,16 +11,17 @@ use crate::api::coraclepb as pb;
 use crate::api::coraclepb::peer_request::{Request, Request as PeerMessage};
 use crate::api::coraclepb::peer_response::{Response, Response as PeerReply};
 use crate::auth::Identity;
+use crate::backend::Backend;
 use crate::cluster::{MemberIdentity, Members};
 use crate::node::config::NodeConfig;
-use crate::node::failure::stop::{StopReason, StopSignal};
+use crate::node::failure::removal::RemovalNotices;
 use crate::node::handles::Handles;
 use crate::node::leader::state::LeaderState;
 use crate::platform::{Clock, PeerMismatch, Runtime, Transport, TransportError};
 use crate::raft::PeerError;
 use crate::raft::hedge::hedged_request;
 
-/// Calls members by ID. Stops this member if a peer responds that it has been removed.
+/// Calls members by ID. Records if a peer responds that this member has been removed.
 pub(in crate::node) struct PeerClient {
     members: Arc<Members>,
     config: Arc<NodeConfig>,
@@ -30,7 +31,8 @@ pub(in crate::node) struct PeerClient {
     transport: Arc<dyn Transport>,
     leader_state: Arc<LeaderState>,
     leader_link: Arc<LeaderLink>,
-    stop: Arc<StopSignal>,
+    removal_notices: Arc<RemovalNotices>,
+    backend: Arc<Backend>,
     /// When the node was started, according to `clock`.
     started_at: Duration,
 }
@@ -46,7 +48,8 @@ impl PeerClient {
             transport: handles.transport.clone(),
             leader_state: handles.leader_state.clone(),
             leader_link: leader_link.clone(),
-            stop: handles.stop.clone(),
+            removal_notices: handles.removal_notices.clone(),
+            backend: handles.state.backend.clone(),
             started_at: handles.clock.now(),
         })
     }
@@ -102,14 +105,15 @@ impl PeerClient {
             Some(Response::Error(status))
                 if PeerError::from_wire(&status) == PeerError::Removed =>
             {
-                // If the removal is already in the local member table, the member stops through
-                // that path instead.
-                if !self.members.is_removed(self.identity.member_id) {
-                    self.stop.stop(StopReason::Removed);
-                }
+                self.removal_notices.receive(id);
                 Err(TransportError::Refused(PeerMismatch::Other(status.message)))
             }
-            Some(response) => Ok(response),
+            Some(response) => {
+                if matches!(response, Response::Members(_)) {
+                    self.removal_notices.set_outsider(id, false, &self.backend);
+                }
+                Ok(response)
+            }
             None => Err(TransportError::Broken("an empty response".to_owned())),
         }
     }

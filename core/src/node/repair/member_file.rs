@@ -16,7 +16,7 @@ use crate::node::failure::storage::StorageFailurePolicy;
 use crate::platform::Runtime;
 use crate::platform::{Disk, PeerTarget, Platform, Worker, run_on_worker};
 use crate::raft::storage::log::{LogOwner, StoppedLog};
-use crate::record_file;
+use crate::{record_file, wal};
 
 /// The name of the member file.
 pub const MEMBER_FILE: &str = "members";
@@ -97,13 +97,21 @@ impl MemberFile {
         config: &NodeConfig,
         disk: Arc<dyn Disk>,
     ) -> Result<(), Fatal> {
+        if !Backend::has_files(&*disk)? && !wal::exists_on(&*disk)? && self.others.is_empty() {
+            return Err(Fatal::Incomplete(format!(
+                "the database and the log of the member in {} are missing. Put them back, or \
+                 restore a backup with `coracle restore`; to start an empty cluster instead, move \
+                 the directory aside",
+                disk.directory_of(MEMBER_FILE)
+            )));
+        }
         if self.others.is_empty() || config.force_new_cluster {
             return Ok(());
         }
         if !Backend::has_files(&*disk)? {
             let cause = format!("the database in {} is missing", disk.directory_of(MEMBER_FILE));
             let advice = "Put its newest copy back. If it is lost, remove the member from the \
-                          cluster, delete its data and add it again";
+                          cluster, move its data aside and add it again";
             return Err(Fatal::Lost(Corruption::Database, Diagnosis::new(cause, advice)));
         }
         self.log(config, disk).check_exists()

@@ -5,6 +5,7 @@ use crate::api::etcdserverpb::Member;
 use crate::cluster::MemberIdentity;
 use crate::error::Corruption;
 use crate::raft::ConsensusError;
+use crate::recovery::ForceRejection;
 
 /// Why a node did not start.
 #[derive(Debug, thiserror::Error)]
@@ -28,6 +29,11 @@ pub enum StartError {
         own.member_id
     )]
     AlreadyBootstrapped { own: MemberIdentity, members: Vec<Member> },
+    #[error(
+        "refusing --force-new-cluster, and nothing was changed: {0}. Remove the flag; to continue \
+         from this member all the same, stop the other members first"
+    )]
+    ForceRejected(ForceRejection),
     #[error("{0}")]
     MissingState(Box<MissingState>),
 }

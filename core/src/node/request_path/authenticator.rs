@@ -11,7 +11,7 @@ use crate::auth::{AuthStore, Caller, Credentials, Identity, SimpleTokens, TokenL
 use crate::error::Error;
 use crate::lease::Lessor;
 use crate::node::config::NodeConfig;
-use crate::node::divergence::DivergenceDetector;
+use crate::node::gate::ClientGate;
 use crate::node::handles::Handles;
 use crate::platform::{Clock, Platform};
 use crate::raft::StateMachineContext;
@@ -25,7 +25,7 @@ pub struct Authenticator {
     platform: Arc<dyn Platform>,
     clock: Clock,
     shared: Arc<StateMachineContext>,
-    divergence: Arc<DivergenceDetector>,
+    gate: Arc<ClientGate>,
 }
 
 impl Authenticator {
@@ -38,7 +38,7 @@ impl Authenticator {
             platform: handles.platform.clone(),
             clock: handles.clock.clone(),
             shared: handles.shared.clone(),
-            divergence: handles.divergence.clone(),
+            gate: handles.gate.clone(),
         })
     }
 
@@ -47,16 +47,16 @@ impl Authenticator {
     }
 
     /// Identifies the caller. Fails with `InvalidAuthToken` for a token that is unknown or has
-    /// expired, and for every client while this member's data may have diverged.
+    /// expired, and for every client while this member serves no keys.
     pub(in crate::node) async fn identify(&self, by: &Caller) -> Result<Identity, Error> {
         if matches!(by, Caller::Client(_)) {
-            self.divergence.admit().await?;
+            self.gate.admit().await?;
         }
         self.identify_for_status(by).await
     }
 
     /// Like [`Self::identify`], for a status request about the member itself, which is served even
-    /// if the member's data has diverged.
+    /// if the member serves no keys.
     pub(in crate::node) async fn identify_for_status(
         &self,
         by: &Caller,

@@ -22,13 +22,14 @@ use crate::lineage::Lineage;
 use crate::node::config::NodeConfig;
 use crate::node::divergence::{self, DivergenceDetector};
 use crate::node::failure::stop::StopSignal;
-use crate::node::handles::Handles;
+use crate::node::handles::{FormerCluster, Handles};
 use crate::node::leader::proposals::Propose;
 use crate::node::leader::state::LeaderState;
 use crate::node::leader::tracker::LeaderTracker;
 use crate::node::peers::cluster_clock::ClusterClock;
 use crate::platform::Runtime;
 use crate::raft::{ProposeError, RaftGroup, StateMachineContext, WaitFor};
+use crate::recovery::Recoveries;
 use crate::trace::{Event, Note, Trace};
 
 /// The result of one attempt to propose a command.
@@ -53,6 +54,8 @@ pub(in crate::node) struct Proposer {
     leader_state: Arc<LeaderState>,
     stop: Arc<StopSignal>,
     divergence: Arc<DivergenceDetector>,
+    recoveries: Arc<Recoveries>,
+    former_cluster: Arc<FormerCluster>,
     trace: Trace,
     /// Audits the cluster's internal commands.
     auditor: Option<Arc<dyn Auditor>>,
@@ -82,6 +85,8 @@ impl Proposer {
             leader_state: handles.leader_state.clone(),
             stop: handles.stop.clone(),
             divergence: handles.divergence.clone(),
+            recoveries: handles.state.recoveries.clone(),
+            former_cluster: handles.former_cluster.clone(),
             trace: handles.trace.clone(),
             auditor: handles.platform.auditor(),
             pending_count: AtomicU64::new(0),
@@ -295,6 +300,10 @@ impl Proposer {
         command: Bytes,
         change: Option<MemberChange>,
     ) -> ProposeAttempt {
+        // Before the raise, a write would get a revision that the lost history may have used.
+        if self.recoveries.is_pending() && !self.former_cluster.is_being_removed() {
+            return ProposeAttempt::Rejected;
+        }
         match self.member_changes.submit(command, change, WaitFor::Apply).await {
             Ok((_, outcome)) => ProposeAttempt::Done(outcome),
             Err(ProposeError::NotAccepted) => ProposeAttempt::Rejected,

@@ -20,7 +20,8 @@ use crate::metrics::NodeMetrics;
 use crate::node::config::NodeConfig;
 use crate::node::divergence::DivergenceDetector;
 use crate::node::failure::stop::{Spawner, StopSignal};
-use crate::node::handles::Handles;
+use crate::node::gate::ClientGate;
+use crate::node::handles::{FormerCluster, Handles};
 use crate::node::leader::state::LeaderState;
 use crate::node::leader::tracker::LeaderTracker;
 use crate::node::peers::client::PeerClient;
@@ -113,6 +114,8 @@ pub(in crate::node) struct ReadIndexBatcher {
     leader_state: Arc<LeaderState>,
     stop: Arc<StopSignal>,
     divergence: Arc<DivergenceDetector>,
+    gate: Arc<ClientGate>,
+    former_cluster: Arc<FormerCluster>,
     trace: Trace,
     metrics: Arc<NodeMetrics>,
     queue: ReadIndexQueue,
@@ -136,6 +139,8 @@ impl ReadIndexBatcher {
             leader_state: handles.leader_state.clone(),
             stop: handles.stop.clone(),
             divergence: handles.divergence.clone(),
+            gate: handles.gate.clone(),
+            former_cluster: handles.former_cluster.clone(),
             trace: handles.trace.clone(),
             metrics: handles.metrics.clone(),
             queue: ReadIndexQueue::new(),
@@ -149,8 +154,11 @@ impl ReadIndexBatcher {
             true => applied,
             false => self.await_read_index(true).await?,
         };
-        // The ReadIndex exchange may have revealed a divergence.
+        // The ReadIndex exchange may have revealed a divergence, or a recovery mark.
         self.divergence.admit().await?;
+        if !self.former_cluster.is_being_removed() {
+            self.gate.wait_for_raise().await?;
+        }
         self.trace.emit(|| Event::Note(Note::Confirmed { index }));
         Ok(())
     }

@@ -21,8 +21,8 @@ use crate::limits;
 use crate::metrics::NodeMetrics;
 use crate::mvcc::HashSteps;
 use crate::node::config::NodeConfig;
-use crate::node::divergence::DivergenceDetector;
 use crate::node::failure::storage::StorageFailurePolicy;
+use crate::node::gate::ClientGate;
 use crate::node::handles::Handles;
 use crate::node::host::report::Reporter;
 use crate::node::leader::tracker::LeaderTracker;
@@ -60,7 +60,7 @@ pub(in crate::node) struct MaintenanceService {
     consensus: Arc<dyn RaftGroup>,
     leader_transfer: Arc<LeaderTransfer>,
     failure_policy: Arc<StorageFailurePolicy>,
-    divergence: Arc<DivergenceDetector>,
+    gate: Arc<ClientGate>,
     metrics: Arc<NodeMetrics>,
     defragmenter: Defragmenter,
 }
@@ -91,7 +91,7 @@ impl MaintenanceService {
             consensus: handles.consensus.clone(),
             leader_transfer: handles.leader_transfer.clone(),
             failure_policy: handles.failure_policy.clone(),
-            divergence: handles.divergence.clone(),
+            gate: handles.gate.clone(),
             metrics: handles.metrics.clone(),
             defragmenter: handles.space.defragmenter.clone(),
         })
@@ -106,7 +106,7 @@ impl MaintenanceService {
         // A member that rejects clients cannot use the log, but must still report the CORRUPT
         // alarm.
         let is_local = request.action() == AlarmAction::Get
-            && self.divergence.rejection().is_some()
+            && self.gate.rejection().is_some()
             && self.state.alarms.is_raised(AlarmType::Corrupt);
         let alarms = if is_local {
             self.authenticator.require_user_for_status(by).await?;
@@ -136,7 +136,7 @@ impl MaintenanceService {
         if info.leader == 0 {
             errors.push(Error::NoLeader.message().to_owned());
         }
-        errors.extend(self.divergence.rejection().map(|rejection| rejection.message().to_owned()));
+        errors.extend(self.gate.rejection().map(|rejection| rejection.message().to_owned()));
         errors.extend(info.alarms.iter().map(|alarm| {
             // Format the alarm as Go prints a protobuf message, omitting fields with default
             // values.

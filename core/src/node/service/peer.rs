@@ -17,6 +17,7 @@ use crate::node::divergence::{
 use crate::node::failure::peer_status::to_wire_status;
 use crate::node::failure::stop::StopSignal;
 use crate::node::handles::Handles;
+use crate::node::leader::tracker::LeaderTracker;
 use crate::node::peers::client::PeerClient;
 use crate::node::repair::RepairServer;
 use crate::node::replication::append_receiver::AppendReceiver;
@@ -31,6 +32,7 @@ use crate::node::version::ETCD_VERSION;
 use crate::platform::Platform;
 use crate::raft::validation::check_request;
 use crate::raft::{LogStore, PeerError, RaftGroup};
+use crate::recovery::Recoveries;
 
 /// Validates each peer request, and dispatches it to the component that handles it.
 pub(in crate::node) struct PeerService {
@@ -54,6 +56,8 @@ pub(in crate::node) struct PeerService {
     repair_server: Arc<RepairServer>,
     space: Arc<SpaceReclaimer>,
     divergence: Arc<DivergenceDetector>,
+    recoveries: Arc<Recoveries>,
+    leader: Arc<LeaderTracker>,
 }
 
 impl PeerService {
@@ -87,6 +91,8 @@ impl PeerService {
             repair_server: handles.repair_server.clone(),
             space: handles.space.clone(),
             divergence: handles.divergence.clone(),
+            recoveries: handles.state.recoveries.clone(),
+            leader: path.leader.clone(),
         })
     }
 
@@ -154,7 +160,8 @@ impl PeerService {
             Request::Propose(_)
             | Request::ReadIndex(_)
             | Request::LeaseKeepAlive(_)
-            | Request::LeaseTimeToLive(_) => is_in_doubt.then(|| to_wire_status(&Error::NotLeader)),
+            | Request::LeaseTimeToLive(_) => (is_in_doubt || self.recoveries.is_pending())
+                .then(|| to_wire_status(&Error::NotLeader)),
             Request::FetchState(_) if !is_rejected => {
                 is_in_doubt.then(|| to_wire_status(&divergence::divergence_error()))
             }
@@ -267,6 +274,11 @@ impl PeerService {
             up_millis: self.peers.local_uptime().as_millis() as u64,
             newest_protocol: self.members.protocol.newest_supported(),
             takes_large_messages: true,
+            raft: Some(pb::RaftPosition {
+                member_id: self.identity.member_id,
+                leader: self.leader.heard_leader().unwrap_or(0),
+                last_log_id: self.log.last_entry(),
+            }),
             refuses_clients: self.divergence.has_stopped_serving(),
             unix_millis: if self.config.revision_times { self.platform.unix_millis() } else { 0 },
         }

@@ -10,8 +10,8 @@ use crate::auth::{AuthStore, Caller};
 use crate::error::Error;
 use crate::key_range::KeyRange;
 use crate::node::config::NodeConfig;
-use crate::node::divergence::DivergenceDetector;
 use crate::node::failure::storage::StorageFailurePolicy;
+use crate::node::gate::ClientGate;
 use crate::node::handles::Handles;
 use crate::node::request_path::RequestPath;
 use crate::node::request_path::authenticator::Authenticator;
@@ -25,6 +25,8 @@ pub struct NodeWatch {
     service: Arc<WatchService>,
     stream: WatchStream,
     caller: Caller,
+    /// The revision of the cluster's last recovery when the stream was opened.
+    raised_revision: i64,
     /// The timer for the next progress notifications. WATCH-13.
     progress_timer: Sleep,
     /// When the progress timer fires, in Unix milliseconds.
@@ -59,7 +61,7 @@ pub(in crate::node) struct WatchService {
     runtime: Runtime,
     clock: Clock,
     failure_policy: Arc<StorageFailurePolicy>,
-    divergence: Arc<DivergenceDetector>,
+    gate: Arc<ClientGate>,
     trace: Trace,
 }
 
@@ -75,7 +77,7 @@ impl WatchService {
             runtime: handles.runtime,
             clock: handles.clock.clone(),
             failure_policy: handles.failure_policy.clone(),
-            divergence: handles.divergence.clone(),
+            gate: handles.gate.clone(),
             trace: handles.trace.clone(),
         })
     }
@@ -90,6 +92,7 @@ impl WatchService {
             service: self.clone(),
             stream: self.hub.stream(),
             caller,
+            raised_revision: self.gate.recoveries.raised_revision(),
             progress_timer,
             progress_at,
         }
@@ -207,13 +210,14 @@ impl NodeWatch {
 
     /// The error with which the stream has ended.
     pub fn close_reason(&self) -> Error {
-        self.service.divergence.rejection().unwrap_or(Error::Stopped)
+        self.service.gate.rejection().unwrap_or(Error::Stopped)
     }
 
     /// The next response; `None` when the node stops or
     /// [rejects](crate::node::Node::client_rejection) its clients.
     pub fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<pb::WatchResponse>> {
-        if self.service.divergence.has_stopped_serving() {
+        let gate = &self.service.gate;
+        if gate.rejection().is_some() || gate.recoveries.raised_revision() != self.raised_revision {
             return Poll::Ready(None);
         }
         while self.progress_timer.as_mut().poll(context).is_ready() {

@@ -3,6 +3,7 @@
 //! Startup can fail at any point until the log is open. Until then it stores neither an identity
 //! nor a vote, so the operator can correct the flags and start again.
 
+mod recovery;
 mod spawn;
 
 use std::collections::BTreeSet;
@@ -10,6 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
+use self::recovery::{Evidence, StartHost, StartPlan, interrupted_force, store_mark};
 use crate::api::etcdserverpb::Member;
 use crate::apply::ReplicatedState;
 use crate::backend::{Backend, DefragmentError};
@@ -23,23 +25,27 @@ use crate::node::config::NodeConfig;
 use crate::node::divergence::{
     DetectorParams, DivergenceDetector, DivergenceTransport, REPLACE_FILE, WipeStatus,
 };
-use crate::node::failure::stop::{Spawner, StopReason, StopSignal};
+use crate::node::failure::removal::RemovalNotices;
+use crate::node::failure::stop::{Spawner, StopSignal};
 use crate::node::failure::storage::StorageFailurePolicy;
+use crate::node::gate::{ClientGate, StartupWait};
 use crate::node::handles::{FormerCluster, Handles};
 use crate::node::leader::state::LeaderState;
 use crate::node::leader::transfer::LeaderTransfer;
+use crate::node::overwritten::OverwrittenEntries;
 use crate::node::repair::{MemberFile, MissingState, RepairServer, StartError};
 use crate::node::response::budget::ResponseBudget;
 use crate::node::space::{Defragmenter, HistoryRetention, SpaceReclaimer};
 use crate::platform::{Clock, Platform, Runtime, Transport};
 use crate::quota::Quota;
-use crate::raft::storage::log::{LogHost, LogOptions, LogOwner, check_database};
+use crate::raft::storage::log::{CheckedLog, LogHost, LogOptions, LogOwner, check_database};
 use crate::raft::storage::snapshot::load_applied;
 use crate::raft::types::AsyncRuntime;
 use crate::raft::{
     Consensus, ConsensusHost, ConsensusOptions, LogStore, RaftGroup, SlowApplyLogger, StateMachine,
     StateMachineContext, force_single_voter, runtime,
 };
+use crate::recovery::RecoveryMark;
 use crate::trace::Event;
 use crate::watch::WatchOptions;
 
@@ -51,7 +57,10 @@ struct OpenedStorage {
     shared: Arc<StateMachineContext>,
     failure_policy: Arc<StorageFailurePolicy>,
     stop: Arc<StopSignal>,
+    removal_notices: Arc<RemovalNotices>,
+    overwritten: Arc<OverwrittenEntries>,
     previous_lease_promise: Option<Duration>,
+    plan: StartPlan,
     runtime: Runtime,
 }
 
@@ -59,32 +68,23 @@ impl Node {
     /// Opens the member's data, or creates it, and starts its Raft group and tasks. `R` is tokio in
     /// the server, and the step executor in all other hosts.
     pub async fn start<R: AsyncRuntime>(
-        config: NodeConfig,
+        mut config: NodeConfig,
         platform: Arc<dyn Platform>,
     ) -> Result<Arc<Node>, StartError> {
         let disk = platform.disk();
         let is_empty = disk.list().is_ok_and(|names| names.is_empty());
-        let opened = open::<R>(&config, &platform).await;
+        let opened = open::<R>(&mut config, &platform).await;
         if opened.is_err() && is_empty && !crate::wal::exists_on(&*disk)? {
             Backend::remove_initial_database(&*disk)?;
         }
         let opened: OpenedStorage = opened?;
-        let OpenedStorage {
-            bootstrap,
-            state,
-            log,
-            shared,
-            failure_policy,
-            stop,
-            previous_lease_promise,
-            ..
-        } = &opened;
-        let members = &state.members;
-        let forced = config.force_new_cluster
-            && force_new_cluster::<R>(log, bootstrap, &state.backend).await?;
+        let OpenedStorage { bootstrap, state, log, shared, plan, .. } = &opened;
+        let is_alone =
+            plan.continues_alone && force_new_cluster::<R>(log, bootstrap, &state.backend).await?;
+        let forced = is_alone && config.force_new_cluster;
         let divergence = Arc::new(opened.divergence_detector(&config, &platform, forced));
         let unrecorded_members = if forced {
-            seed_sole_member(&config, bootstrap.identity, members)
+            seed_sole_member(&config, bootstrap.identity, &state.members)
         } else {
             Vec::new()
         };
@@ -93,29 +93,22 @@ impl Node {
             true => inner,
             false => Arc::new(DivergenceTransport { detector: divergence.clone(), inner }),
         };
-        let reported = failure_policy.clone();
-        let host = ConsensusHost {
-            members: members.clone(),
-            transport: transport.clone(),
-            identity: bootstrap.identity,
-            on_removed: stop_on_removal(stop),
-            on_corruption: Arc::new(move |fatal| _ = reported.report(fatal)),
-            snapshot_reader: shared.worker.clone(),
-            node_metrics: shared.metrics.clone(),
-            clock: shared.clock.clone(),
-            trace: platform.trace(),
-        };
-        let step_keys = config.limits.step_keys;
-        let (log_end, entries) = (log.durable_end(), log.entry_reader());
-        let machine =
-            StateMachine::open(state.clone(), shared.clone(), log_end, entries, step_keys)?;
-        let options = consensus_options(&config, *previous_lease_promise);
-        let consensus = Consensus::<R>::start(host, options, log.clone(), machine).await?;
-        if !bootstrap.initial_voters.is_empty() {
-            consensus.initialize(bootstrap.initial_voters.clone()).await?;
+        let consensus = opened.start_consensus::<R>(&config, &*platform, &transport).await?;
+        // Raft has now applied the entries that the log records as committed.
+        if let Some(mark) = plan.mark.filter(|mark| mark.committed_revision != 0) {
+            let committed_revision = state.store.current_revision();
+            store_mark(state, RecoveryMark { committed_revision, ..mark })?;
+        }
+        let wait = opened.startup_wait(&config);
+        let mut initial_voters = bootstrap.initial_voters.clone();
+        let awaits_initial_members = matches!(wait, Some(StartupWait::Empty(_)))
+            && initial_voters.len() > 1
+            && !config.force_bootstrap;
+        if !initial_voters.is_empty() && !awaits_initial_members {
+            consensus.initialize(std::mem::take(&mut initial_voters)).await?;
         }
         shared.command_ids.set_first_id(platform.random());
-        let former_promise = *previous_lease_promise;
+        let former_promise = opened.previous_lease_promise;
         let lost_cluster =
             Arc::new(FormerCluster { has_members: AtomicBool::new(forced), unrecorded_members });
         let parts = ClusterComponents {
@@ -125,13 +118,15 @@ impl Node {
             lost_cluster,
         };
         let node = Arc::new(Node::new(opened.into_handles(Arc::new(config), platform, parts)));
-        node.start_tasks().await;
+        node.handles.gate.set_wait(wait);
+        node.start_tasks(initial_voters).await;
         leader_lease::shorten_after_expiry(&node.handles, former_promise);
         Ok(node)
     }
 
     /// Spawns the node's background tasks. A single voter elects itself immediately.
-    async fn start_tasks(&self) {
+    /// `initial_voters` is not empty if the member has yet to bootstrap their cluster.
+    async fn start_tasks(&self, initial_voters: BTreeSet<u64>) {
         let Handles { identity, state, consensus, shared, trace, .. } = &self.handles;
         trace.emit(|| Event::Started {
             member: identity.member_id,
@@ -142,6 +137,7 @@ impl Node {
             consensus.elect().await;
         }
         spawn::spawn_all(self);
+        spawn::spawn_recovery_tasks(self, initial_voters);
     }
 }
 
@@ -154,15 +150,17 @@ struct ClusterComponents {
 }
 
 async fn open<R: AsyncRuntime>(
-    config: &NodeConfig,
+    config: &mut NodeConfig,
     platform: &Arc<dyn Platform>,
 ) -> Result<OpenedStorage, StartError> {
     let disk = platform.disk();
     let (clock, runtime) = (Clock::from_platform(platform), runtime::<R>());
     let stop = Arc::new(StopSignal::default());
     let backend = open_backend(config, platform)?;
+    config.force_new_cluster |= interrupted_force(&backend)?.is_some();
+    let config = &*config;
     let members = Arc::new(Members::open_with_protocol(backend.clone(), config.newest_protocol)?);
-    let start =
+    let mut start =
         bootstrap::bootstrap(runtime, config, &**platform, &clock, &backend, &members).await?;
     let file = || MemberFile::from_backend(start.identity, &backend, &members);
     // A wiped database needs no repair if the WAL still exists, because the WAL can be replayed.
@@ -182,20 +180,47 @@ async fn open<R: AsyncRuntime>(
     }
     let state = Arc::new(open_replicated_state(config, &**platform, &backend, &members)?);
     let shared = Arc::new(state_machine_context(config, platform, &failure_policy));
-    let log = open_log::<R>(config, platform, &shared, &start, &state).await?;
+    let evidence = Evidence::gather(config, &**platform, &state, &mut start.identity).await?;
+    if evidence.former_cluster_id.is_some() {
+        start.directory = DirectoryStatus::OtherIdentity;
+    }
+    let checked = open_log(config, platform, &shared, &start, &backend, &evidence)?;
+    let log = checked.log.clone();
+    let host = StartHost { identity: start.identity, platform: &**platform, runtime };
+    let plan = evidence.plan(config, &host, &state, checked).await?;
+    log.trace_opened();
 
+    // The mark must be durable before the evidence for it is gone, and with a new identity.
+    if let Some(mark) = plan.mark {
+        start.identity.store(&backend);
+        store_mark(&state, mark)?;
+    }
     let previous_lease_promise = start.store(config, &backend)?;
+    log.adopt_owner().await?;
     if is_to_be_replaced {
         let failed = |source| Fatal::Io { action: "remove", file: REPLACE_FILE.into(), source };
         disk.remove(REPLACE_FILE).map_err(failed)?;
     }
+    if config.self_healing || disk.has_file_identities() {
+        log.enable_end_file(plan.awaits_witnesses)?;
+    } else if plan.mark.is_some() {
+        log.remove_end_file()?;
+    }
     if config.self_healing {
-        log.enable_end_file()?;
-        file()?.store(&members, &*disk)?;
+        MemberFile::from_backend(start.identity, &backend, &members)?.store(&members, &*disk)?;
     }
     backend.remove_older()?;
     log.enter_first_term(&backend).await?;
+    let overwritten = Arc::new(OverwrittenEntries::open(disk)?);
+    let trusts_disks = config.trusts_disks || config.limits.trusts_disk;
+    if members.list().len() > 1 && !plan.continues_alone && !trusts_disks {
+        let applied = state.lineage.state().applied;
+        overwritten.copy_uncommitted(&log, applied)?;
+    }
     Ok(OpenedStorage {
+        removal_notices: Arc::new(RemovalNotices::load(&backend)?),
+        overwritten,
+        plan,
         bootstrap: start,
         state,
         log,
@@ -208,6 +233,44 @@ async fn open<R: AsyncRuntime>(
 }
 
 impl OpenedStorage {
+    async fn start_consensus<R: AsyncRuntime>(
+        &self,
+        config: &NodeConfig,
+        platform: &dyn Platform,
+        transport: &Arc<dyn Transport>,
+    ) -> Result<Consensus<R>, StartError> {
+        let OpenedStorage { state, log, shared, .. } = self;
+        let (failure_policy, notices) = (self.failure_policy.clone(), self.removal_notices.clone());
+        let host = ConsensusHost {
+            members: state.members.clone(),
+            transport: transport.clone(),
+            identity: self.bootstrap.identity,
+            on_removed: Arc::new(move |peer| notices.receive(peer)),
+            on_corruption: Arc::new(move |fatal| _ = failure_policy.report(fatal)),
+            snapshot_reader: shared.worker.clone(),
+            node_metrics: shared.metrics.clone(),
+            clock: shared.clock.clone(),
+            trace: platform.trace(),
+        };
+        let step_keys = config.limits.step_keys;
+        let (log_end, entries) = (log.durable_end(), log.entry_reader());
+        let machine =
+            StateMachine::open(state.clone(), shared.clone(), log_end, entries, step_keys)?;
+        let options = ConsensusOptions {
+            is_copy: self.plan.awaits_witnesses,
+            ..consensus_options(config, self.previous_lease_promise)
+        };
+        Ok(Consensus::start(host, options, log.clone(), machine).await?)
+    }
+
+    fn startup_wait(&self, config: &NodeConfig) -> Option<StartupWait> {
+        if self.plan.awaits_witnesses {
+            return Some(StartupWait::Copy(Vec::new()));
+        }
+        let may_be_wiped = self.shared.applied.get() == 0 && !config.bootstrap_timeout.is_zero();
+        may_be_wiped.then(|| StartupWait::Empty(Vec::new()))
+    }
+
     fn divergence_detector(
         &self,
         config: &NodeConfig,
@@ -217,12 +280,17 @@ impl OpenedStorage {
         let own = self.bootstrap.identity;
         let listed = self.state.members.list().into_iter().map(|member| member.id);
         let lost: BTreeSet<u64> = listed.filter(|id| *id != own.member_id).collect();
-        let is_new = self.bootstrap.directory == DirectoryStatus::Empty && self.log.is_new();
+        // A member that was restarted while it waited for the initial members is still new.
+        let is_waiting = self.log.term() == 0 && self.state.lineage.state().applied == 0;
+        let is_new =
+            self.log.is_new() && (self.bootstrap.directory == DirectoryStatus::Empty || is_waiting);
         DivergenceDetector::new(DetectorParams {
             runtime: self.runtime,
             identity: own,
             members: self.state.members.clone(),
             lineage: self.state.lineage.clone(),
+            recoveries: self.state.recoveries.clone(),
+            store: self.state.store.clone(),
             platform: platform.clone(),
             election_timeout: config.election_timeout,
             lost_members: is_forced.then_some(lost),
@@ -247,6 +315,8 @@ impl OpenedStorage {
             shared,
             failure_policy,
             stop,
+            removal_notices,
+            overwritten,
             runtime,
             ..
         } = self;
@@ -267,6 +337,9 @@ impl OpenedStorage {
             transfers: Arc::default(),
         };
         Handles {
+            gate: Arc::new(ClientGate::new(&config, runtime, &divergence, &state.recoveries)),
+            removal_notices,
+            overwritten,
             runtime,
             identity: start.identity,
             response_budget: Arc::new(ResponseBudget::new(config.limits.response_budget_bytes)),
@@ -406,13 +479,14 @@ fn open_replicated_state(
     Ok(state)
 }
 
-async fn open_log<R: AsyncRuntime>(
+fn open_log(
     config: &NodeConfig,
     platform: &Arc<dyn Platform>,
     shared: &StateMachineContext,
     start: &Bootstrap,
-    ReplicatedState { backend, members, .. }: &ReplicatedState,
-) -> Result<LogStore, StartError> {
+    backend: &Backend,
+    evidence: &Evidence,
+) -> Result<CheckedLog, Fatal> {
     let host = LogHost {
         disk: platform.disk(),
         worker: platform.worker("wal"),
@@ -427,30 +501,11 @@ async fn open_log<R: AsyncRuntime>(
         wal: config.wal.clone(),
         owner,
         cache_bytes,
-        is_only_member: members.list().len() == 1,
+        former_cluster_id: evidence.former_cluster_id,
         keeps_page_cache: config.backup_log_bytes > 0,
         ..LogOptions::default()
     };
-    // kubeadm restores by copying a backup over the data directory. That replaces the log, but
-    // leaves behind a database file that a later defragmentation created.
-    let is_overwritten = options.is_only_member
-        && Backend::has_older_database(&*host.disk)?
-        && crate::wal::exists_on(&*host.disk)?;
-    let log = LogStore::open_for_backend(
-        backend,
-        host,
-        options,
-        config.force_new_cluster || is_overwritten,
-    )?;
-    if is_overwritten && log.ends_before(backend)? {
-        crate::log!(
-            error,
-            "older files were copied over the data directory; the member continues with its newest \
-             database"
-        );
-        force_new_cluster::<R>(&log, start, backend).await?;
-    }
-    Ok(log)
+    LogStore::open_for_backend(backend, host, options, evidence.tolerates_loss(config))
 }
 
 /// Makes this member the only voter. Returns false if it has neither a log nor any state.
@@ -500,6 +555,7 @@ fn consensus_options(
         keeps_log_for_lagging: config.keeps_log_for_lagging,
         pre_vote: config.pre_vote,
         may_be_wiped: !config.bootstrap_timeout.is_zero(),
+        is_copy: false,
         trusts_disks: config.trusts_disks,
         previous_lease_promise,
         window_bytes: config.limits.replication_window_bytes,
@@ -537,9 +593,4 @@ fn state_machine_context(
         metrics: Arc::default(),
         clock: Clock::from_platform(platform),
     }
-}
-
-fn stop_on_removal(stop: &Arc<StopSignal>) -> Arc<dyn Fn() + Send + Sync> {
-    let stop = stop.clone();
-    Arc::new(move || stop.stop(StopReason::Removed))
 }

@@ -1,5 +1,6 @@
 //! Spawns the node's background tasks.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::node::Node;
@@ -13,6 +14,9 @@ use crate::node::task::flush::BackendFlusher;
 use crate::node::task::log_space::LogSpaceGauge;
 use crate::node::task::membership::MembershipReconciler;
 use crate::node::task::protocol::ProtocolUpgrader;
+use crate::node::task::recovery::RevisionRaiser;
+use crate::node::task::removal::RemovalChecker;
+use crate::node::task::startup_wait::StartupWaiter;
 use crate::node::task::tokens::TokenExpirer;
 
 /// Starts all tasks on the calling runtime.
@@ -51,6 +55,20 @@ pub(super) fn spawn_all(node: &Node) {
         spawn_self_healing(handles, request_path.proposer.clone());
     }
     spawn_divergence_tasks(handles, request_path.proposer.clone());
+}
+
+/// Starts the tasks that keep a member from serving, or losing, the wrong data after a restart.
+pub(super) fn spawn_recovery_tasks(node: &Node, initial_voters: BTreeSet<u64>) {
+    let Node { handles, request_path, .. } = node;
+    let Handles { spawner, runtime, config, .. } = handles;
+    spawner.spawn(StartupWaiter::new(handles, request_path).run(initial_voters));
+    spawner.spawn(RevisionRaiser::new(handles, request_path).run());
+    spawner.spawn(RemovalChecker::new(handles, request_path).run());
+    let (lineage, worker) = (handles.state.lineage.clone(), handles.shared.worker.clone());
+    let (runtime, interval) = (*runtime, config.heartbeat_interval);
+    spawner.spawn_on(&handles.overwritten, |overwritten| async move {
+        overwritten.settle(&lineage, &worker, runtime, interval).await;
+    });
 }
 
 fn spawn_raft(node: &Node) {
@@ -112,6 +130,7 @@ fn spawn_divergence_tasks(handles: &Handles, proposer: Arc<Proposer>) {
         log: handles.log.clone(),
         hub: handles.state.hub.clone(),
         stop: handles.stop.clone(),
+        removal_notices: handles.removal_notices.clone(),
         election_timeout: handles.config.election_timeout,
     };
     let hash_scheduler = Arc::new(HashScheduler {

@@ -77,9 +77,7 @@ impl InitialMembers {
     /// After `--force-new-cluster`: removes all other members through the log. Otherwise Raft's
     /// membership, which follows the member table, would add them back.
     pub(in crate::node) async fn remove_lost_members(&self) {
-        while self.lost_cluster.has_members.load(Ordering::Acquire)
-            && self.leader_state.role().is_leader
-        {
+        while self.lost_cluster.is_being_removed() && self.leader_state.role().is_leader {
             // The member table is complete only when all earlier entries are applied.
             if self.read_index.linearize().await.is_err() {
                 match self.leader.wait_before_retry().await {

@@ -3,7 +3,6 @@
 
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::{join_all, select};
@@ -76,7 +75,7 @@ impl MembershipReconciler {
             let own_id = &self.identity.member_id;
             let in_raft = status.voters.contains(own_id) || status.learners.contains(own_id);
             let may_be_removed = self.leader.live_leader().is_none() || !in_raft;
-            if may_be_removed && !self.lost_cluster.has_members.load(Ordering::Acquire) {
+            if may_be_removed && !self.lost_cluster.is_being_removed() {
                 // A role change cancels the removal check, because a new leader must start
                 // reconciling at once.
                 let query = Box::pin(self.check_if_removed());

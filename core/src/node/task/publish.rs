@@ -1,7 +1,6 @@
 //! Publishes this member's name and client URLs in the member table.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use crate::api::coraclepb::MemberPublish;
@@ -9,7 +8,7 @@ use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::auth::Identity;
 use crate::cluster::{MemberIdentity, Members};
 use crate::node::config::NodeConfig;
-use crate::node::divergence::DivergenceDetector;
+use crate::node::gate::ClientGate;
 use crate::node::handles::{FormerCluster, Handles};
 use crate::node::leader::tracker::LeaderTracker;
 use crate::node::request_path::RequestPath;
@@ -29,7 +28,7 @@ pub(in crate::node) struct Publisher {
     identity: MemberIdentity,
     runtime: Runtime,
     lost_cluster: Arc<FormerCluster>,
-    divergence: Arc<DivergenceDetector>,
+    gate: Arc<ClientGate>,
 }
 
 impl Publisher {
@@ -42,7 +41,7 @@ impl Publisher {
             identity: handles.identity,
             runtime: handles.runtime,
             lost_cluster: handles.former_cluster.clone(),
-            divergence: handles.divergence.clone(),
+            gate: handles.gate.clone(),
         })
     }
 
@@ -67,7 +66,8 @@ impl Publisher {
 
     /// Waits until the member table has this member's name and client URLs, so that clients see
     /// them in member lists. After `--force-new-cluster` it also waits until the lost members are
-    /// removed: a later start without that flag must not bring them back.
+    /// removed: a later start without that flag must not bring them back. It also waits until the
+    /// member serves keys.
     ///
     /// The only voter also waits until it has elected itself. Otherwise a watcher that reconnects
     /// after a restart could be told that there is no leader, and be cancelled.
@@ -79,10 +79,11 @@ impl Publisher {
         let is_waiting = || {
             !self.is_published()
                 || is_electing()
-                || self.lost_cluster.has_members.load(Ordering::Acquire)
+                || self.lost_cluster.is_being_removed()
+                || self.gate.startup_wait().is_some()
         };
-        // A member that rejects clients must still start serving, to return the error to them.
-        while is_waiting() && self.divergence.rejection().is_none() {
+        // A member that has diverged must still start serving, to return the error to them.
+        while is_waiting() && self.gate.divergence.rejection().is_none() {
             self.runtime.sleep(PUBLISH_POLL_INTERVAL).await;
         }
     }

@@ -14,6 +14,7 @@ use crate::node::request_path::member_change::MemberChanges;
 use crate::node::request_path::primary_lessor::PrimaryLessor;
 use crate::platform::Clock;
 use crate::raft::{RaftGroup, Role};
+use crate::recovery::Recoveries;
 use crate::trace::{self, Event, Trace};
 
 /// Reacts to role changes. It is the only writer of the role in `LeaderState`.
@@ -23,6 +24,7 @@ pub(in crate::node) struct RoleMonitor {
     primary_lessor: Arc<PrimaryLessor>,
     initial_members: Arc<InitialMembers>,
     lessor: Arc<Lessor>,
+    recoveries: Arc<Recoveries>,
     identity: MemberIdentity,
     spawner: Spawner,
     clock: Clock,
@@ -44,6 +46,7 @@ impl RoleMonitor {
             primary_lessor: path.primary_lessor.clone(),
             initial_members: initial_members.clone(),
             lessor: handles.state.lessor.clone(),
+            recoveries: handles.state.recoveries.clone(),
             identity: handles.identity,
             spawner: handles.spawner.clone(),
             clock: handles.clock.clone(),
@@ -79,7 +82,14 @@ impl RoleMonitor {
                     this.initial_members.propose_initial_members().await;
                 });
                 self.spawner.spawn_on(self, |this| async move {
-                    let caught_up = this.consensus.wait_applied_after(role.term - 1);
+                    let caught_up = async {
+                        this.consensus.wait_applied_after(role.term - 1).await;
+                        // An expiry before the raise would use a revision of the lost history.
+                        while this.recoveries.is_pending()
+                            && this.leader.wait_before_retry().await.is_ok()
+                        {
+                        }
+                    };
                     if this.leader.while_leading(role.term, caught_up).await.is_some() {
                         this.primary_lessor.start_lease_clock(role.term);
                     }

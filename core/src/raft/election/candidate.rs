@@ -104,7 +104,9 @@ impl<R: AsyncRuntime> Consensus<R> {
         let (context, mut roles) = (&self.context, self.watch_role());
         let mut leader_exited = self.leader_exited.lock().subscribe();
         let begun = context.state().timer.reset_at;
-        let is_ready = || context.knows_other_logs() && platform.allows_campaign();
+        let is_ready = || {
+            context.knows_other_logs() && !context.lacks_witnesses() && platform.allows_campaign()
+        };
         let (mut drawn_for_term, mut leader_wait) = (None, None);
         loop {
             let (may_campaign, leads) = {

@@ -1,19 +1,21 @@
 //! Queries the other voters' terms and last log ids for [`recovery`](super::recovery).
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use openraft::AsyncRuntime;
 use openraft::async_runtime::watch::{WatchReceiver, WatchSender};
 
+use super::copy::CopyStatus;
 use crate::api::coraclepb as pb;
 use crate::api::coraclepb::peer_request::Request;
 use crate::api::coraclepb::peer_response::Response;
 use crate::api::etcdserverpb::Member;
 use crate::platform::{PeerTarget, TransportError};
-use crate::raft::Consensus;
 use crate::raft::context::Context;
 use crate::raft::types::LogId;
 use crate::raft::validation::check_response;
+use crate::raft::{Consensus, PeerError};
 
 /// How many poll intervals a candidate's request waits for the other voters' responses.
 const MAX_POLLS: u32 = 5;
@@ -31,6 +33,15 @@ impl<R: AsyncRuntime> Consensus<R> {
             }
             R::sleep(context.timeouts.log_query_interval).await;
         }
+    }
+
+    pub fn copy_status(&self) -> CopyStatus {
+        self.context.copy_status()
+    }
+
+    /// Ends the wait of rule 25. The caller must have stored a recovery mark.
+    pub fn accept_copy(&self) {
+        self.context.state().recovery.witnesses = None;
     }
 
     /// Waits for the other voters' responses, and enters the highest term among them. Must be
@@ -62,6 +73,49 @@ impl<R: AsyncRuntime> Context<R> {
         self.state().recovery.has_all_log_reports(&others, self.now(), &self.timeouts)
     }
 
+    fn copy_status(&self) -> CopyStatus {
+        if !self.is_copy() {
+            return CopyStatus::Intact;
+        }
+        let own = self.host.identity.member_id;
+        let mut voters = self.voters();
+        if voters.is_empty() {
+            voters = self.host.members.voter_ids();
+        }
+        let others = Vec::from_iter(voters.iter().copied().filter(|id| *id != own));
+        let state = self.state();
+        state.recovery.witnesses.as_ref().map_or(CopyStatus::Intact, |witnesses| {
+            witnesses.status(&others, voters.len(), self.now(), &self.timeouts)
+        })
+    }
+
+    pub(super) fn is_copy(&self) -> bool {
+        self.state().recovery.witnesses.is_some()
+    }
+
+    /// Whether rule 25 keeps this member from voting and campaigning.
+    pub(super) fn lacks_witnesses(&self) -> bool {
+        !matches!(self.copy_status(), CopyStatus::Intact | CopyStatus::Witnessed)
+    }
+
+    /// Fails if rule 25 keeps this member from following a leader. `quorum_silence` is the time
+    /// since that leader's quorum last responded, if the message reports it.
+    pub(in crate::raft) fn check_may_follow(
+        &self,
+        quorum_silence: Option<Duration>,
+    ) -> Result<(), PeerError> {
+        if !self.lacks_witnesses() {
+            return Ok(());
+        }
+        let recovery = &mut self.state().recovery;
+        let uptime = recovery.uptime(self.now());
+        let Some(witnesses) = &mut recovery.witnesses else { return Ok(()) };
+        if let Some(silence) = quorum_silence {
+            witnesses.record_leader(silence, uptime, &self.timeouts);
+        }
+        if witnesses.has_independent_leader() { Ok(()) } else { Err(PeerError::IsCopy) }
+    }
+
     /// Whether this member may support the candidate that sent `request` (rule 8). The candidate
     /// may be this member itself.
     pub(super) async fn may_elect(&self, request: &pb::VoteRequest) -> bool {
@@ -74,7 +128,7 @@ impl<R: AsyncRuntime> Context<R> {
             let mut others: Vec<u64> = self.other_voters().map(|voter| voter.id).collect();
             others.retain(|id| *id != candidate);
             let verdict = self.state().recovery.may_elect(end, &others, self.now(), &self.timeouts);
-            match verdict {
+            match verdict.filter(|_| !self.lacks_witnesses()) {
                 Some(verdict) => return verdict,
                 None => R::sleep(self.timeouts.poll_interval).await,
             }
@@ -103,15 +157,15 @@ impl<R: AsyncRuntime> Context<R> {
             Ok(pb::PeerResponse { response: Some(it), .. }) if check_response(&it).is_err() => {
                 return;
             }
-            Ok(pb::PeerResponse { response: Some(Response::PreVote(reply)), .. }) => Some(reply),
+            Ok(pb::PeerResponse { response: Some(Response::PreVote(reply)), .. }) => Ok(reply),
             Ok(_) | Err(TransportError::Timeout(_)) => return,
-            Err(TransportError::Refused(_)) => None,
-            // An unreachable member counts as having an empty log.
-            Err(_) => Some(pb::VoteResponse::default()),
+            Err(error) => Err(error),
         };
+        let now = self.now();
         match reply {
-            Some(reply) => self.state().recovery.record_response(id, &reply, self.now()),
-            None => self.state().recovery.record_foreign_voter(id, self.now()),
+            Ok(reply) => self.state().recovery.record_response(id, &reply, now),
+            Err(TransportError::Refused(_)) => self.state().recovery.record_foreign_voter(id, now),
+            Err(_) => self.state().recovery.record_unreachable_voter(id, now),
         }
         // The send fails if no task is waiting.
         let _ = self.log_end_reported.lock().send(());

@@ -4,13 +4,14 @@
 //! |---|---|---|
 //! | candidate | [`timer`], [`ballot`] | [`candidate`], [`failover`] |
 //! | voter | [`rejection`] | [`voter`] |
-//! | both, after a restart | [`recovery`] | [`compare_logs`] |
+//! | both, after a restart | [`recovery`], [`copy`] | [`compare_logs`] |
 //! | leader | [`health`], [`link_speed`] | [`leader`], [`compare_links`], [`transfer`] |
 
 pub(super) mod ballot;
 mod candidate;
 mod compare_links;
 mod compare_logs;
+pub(super) mod copy;
 mod failover;
 mod health;
 mod leader;

@@ -15,6 +15,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::copy::Witnesses;
 use crate::api::coraclepb as pb;
 use crate::raft::timeouts::Timeouts;
 use crate::raft::types::LogId;
@@ -32,6 +33,8 @@ pub(in crate::raft) struct LogRecovery {
     terms: BTreeMap<u64, u64>,
     /// When this member first rejected a candidate in favour of a longer log.
     first_rejection_at: Option<Duration>,
+    /// Present while rule 25 applies.
+    pub(super) witnesses: Option<Witnesses>,
 }
 
 /// Whether accepting `message` gives the receiver all committed entries. This requires a commit
@@ -46,8 +49,13 @@ pub(in crate::raft) fn covers_commit_index(message: &pb::AppendEntries) -> bool 
 impl LogRecovery {
     /// Creates the recovery state. A member that is known to be new has acknowledged nothing, and
     /// needs no recovery.
-    pub(in crate::raft) fn new(is_member_new: bool) -> LogRecovery {
-        LogRecovery { is_finished: is_member_new, ..LogRecovery::default() }
+    pub(in crate::raft) fn new(is_member_new: bool, is_copy: bool) -> LogRecovery {
+        let witnesses = is_copy.then(Witnesses::default);
+        LogRecovery { is_finished: is_member_new && !is_copy, witnesses, ..LogRecovery::default() }
+    }
+
+    pub(super) fn uptime(&self, now: Duration) -> Duration {
+        now.saturating_sub(self.started_at)
     }
 
     pub(in crate::raft) fn start(&mut self, now: Duration) {
@@ -57,6 +65,7 @@ impl LogRecovery {
     /// Called when a leader has shown that this member has all committed entries.
     pub(in crate::raft) fn finish(&mut self) {
         self.is_finished = true;
+        self.witnesses = None;
     }
 
     pub(in crate::raft) fn has_all_committed_entries(&self) -> bool {
@@ -77,13 +86,20 @@ impl LogRecovery {
             self.terms.entry(voter).or_insert(vote.term);
         }
         self.last_log_ids.insert(voter, (response.last_log_id.map(LogId::from), now));
+        self.witnesses.iter_mut().for_each(|it| it.record_response(voter, response.is_copy, now));
+    }
+
+    /// Counts an unreachable voter as having an empty log, so that a majority need not wait for it.
+    pub(super) fn record_unreachable_voter(&mut self, voter: u64, now: Duration) {
+        self.last_log_ids.insert(voter, (None, now));
+        self.witnesses.iter_mut().for_each(|it| it.forget(voter));
     }
 
     /// Discards the responses of a voter whose entries belong to another cluster.
     pub(super) fn record_foreign_voter(&mut self, voter: u64, now: Duration) {
         self.committed.remove(&voter);
         self.terms.remove(&voter);
-        self.last_log_ids.insert(voter, (None, now));
+        self.record_unreachable_voter(voter, now);
     }
 
     /// The highest term in which this member may have voted for a member other than `sender`.
@@ -125,6 +141,9 @@ impl LogRecovery {
         let mut responses = others.iter().filter_map(|voter| self.last_log_ids.get(voter));
         let is_longest =
             !responses.any(|(other, at)| *other > end && now < *at + timeouts.response);
+        if self.witnesses.is_some() {
+            return Some(is_longest);
+        }
         Some(
             is_longest
                 || now >= *self.first_rejection_at.get_or_insert(now) + timeouts.longest_log_veto,
@@ -142,7 +161,7 @@ mod tests {
         let entry = |index| Some(pb::LogId { term: 1, index, node_id: 0 });
         let response =
             pb::VoteResponse { last_log_id: entry(10), committed: entry(8), ..Default::default() };
-        let mut recovery = LogRecovery::new(false);
+        let mut recovery = LogRecovery::new(false, false);
         for (case, second, has_responded, end, expected) in [
             ("the voter has not answered yet", 1, false, 10, None),
             ("the voter stays silent", 2, false, 5, Some(true)),

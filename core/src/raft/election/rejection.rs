@@ -89,7 +89,7 @@ mod tests {
             let request = VoteRequest { vote, last_log_id: end(index), ..Default::default() };
             let vote = Some(Vote { term: 2, node_id: 1, committed: true });
             let response =
-                VoteResponse { vote, granted: index >= 10, last_log_id: end(10), committed: None };
+                VoteResponse { vote, granted: index >= 10, last_log_id: end(10), ..<_>::default() };
             assert_eq!(voter.check_pre_vote(&request, &response), rejection, "{case}");
         }
     }

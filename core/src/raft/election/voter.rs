@@ -34,6 +34,7 @@ impl<R: AsyncRuntime> Consensus<R> {
     pub async fn vote(&self, request: pb::VoteRequest) -> Result<pb::VoteResponse, PeerError> {
         let (context, vote) = (&self.context, request.vote.ok_or(MISSING_VOTE_ERROR)?);
         if request.leadership_transfer {
+            context.check_may_follow(None)?;
             self.recover_term(&vote).await;
         } else if let Some(reason) = self.check_vote(&request).await {
             self.trace_rejection(&request, false, reason);
@@ -141,7 +142,9 @@ impl<R: AsyncRuntime> Consensus<R> {
         let membership = metrics.membership_config.membership();
         let committed =
             metrics.local_committed.filter(|_| membership.get_node(&vote.node_id).is_some());
+        drop(metrics);
         response.committed = committed.map(Into::into);
+        response.is_copy = self.context.is_copy();
         Ok(response)
     }
 
@@ -188,6 +191,6 @@ fn vote_response<R: AsyncRuntime>(response: VoteResponse<TypeConfig<R>>) -> pb::
         vote: Some(response.vote.into()),
         granted: response.vote_granted,
         last_log_id: response.last_log_id.map(Into::into),
-        committed: None,
+        ..pb::VoteResponse::default()
     }
 }

@@ -1,5 +1,7 @@
 //! The follower's side: stores the entries and snapshots that a leader sends.
 
+use std::time::Duration;
+
 use openraft::AsyncRuntime;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::{AppendEntriesRequest, AppendError};
@@ -24,6 +26,7 @@ impl<R: AsyncRuntime> Consensus<R> {
         if !message.entries.is_empty() && self.is_backlogged() {
             return Err(PeerError::Backlogged);
         }
+        context.check_may_follow(Some(Duration::from_millis(message.quorum_silence_millis)))?;
         let previous = message.prev_log_id.map(LogId::from);
         if message.pipelined && context.state().last_received != previous {
             Box::pin(self.wait_for_entry(previous)).await;
@@ -124,6 +127,7 @@ impl<R: AsyncRuntime> Consensus<R> {
             last_log_id: last.last_log_id.map(LogId::from),
             last_membership: StoredMembership::try_from(membership)?,
         };
+        self.context.check_may_follow(None)?;
         self.recover_term(&vote.into()).await;
         let snapshot = Snapshot { meta, snapshot: RaftSnapshot::Received(Box::new(received)) };
         let result = self.raft.install_full_snapshot(vote, snapshot).await;

@@ -81,6 +81,7 @@ fn count_requests<F: Future<Output = ()>>(
     let clock = executor.clone();
     let model = Cluster::new(1).raft(1).context.clone();
     let options = ConsensusOptions {
+        is_copy: false,
         commit_apply_gap: crate::limits::MAX_COMMIT_APPLY_GAP,
         apply_backlog: crate::limits::MAX_APPLY_BACKLOG,
         snapshot_log_bytes: u64::MAX,
@@ -95,7 +96,7 @@ fn count_requests<F: Future<Output = ()>>(
         members: Arc::new(members),
         transport: Arc::new(FixedResponder { response, requests: requests.clone() }),
         identity: MemberIdentity { member_id: 1, cluster_id: 1 },
-        on_removed: Arc::new(|| ()),
+        on_removed: Arc::new(drop),
         node_metrics: Arc::default(),
         clock: Clock::new(move || clock.now()),
     };

@@ -8,14 +8,29 @@ use openraft::type_config::TypeConfigExt;
 use openraft::{EntryPayload, RaftLogReader};
 
 use super::log::{LogStore, RaftLog};
+use super::snapshot::load_applied;
+use crate::backend::Backend;
+use crate::error::Fatal;
 use crate::raft::types::{
     AsyncRuntime, CommittedLeaderId, Entry, LogId, Membership, TypeConfig, Vote,
 };
 
+/// Whether a member other than `own_id` is a voter in the applied membership of `backend`, or in a
+/// later one in `log`. Such a member may have committed entries that this one lacks.
+pub fn has_other_voters(log: &LogStore, backend: &Backend, own_id: u64) -> Result<bool, Fatal> {
+    let (applied, stored) = load_applied(backend)?;
+    let has_other = |membership: &Membership| membership.voter_ids().any(|id| id != own_id);
+    let mut found = has_other(stored.membership());
+    log.visit_from(applied.map_or(0, |id| id.index + 1), &mut |entry| {
+        found |= matches!(&entry.payload, EntryPayload::Membership(it) if has_other(it));
+    })?;
+    Ok(found)
+}
+
 /// Appends a membership with only `own_id` to the log, in a term above all earlier ones. openraft
 /// uses the last membership in the log, committed or not, so the member can then elect itself and
-/// commit the log. This also commits entries that were never committed, which etcd drops; both are
-/// correct, because the clients of those writes got no response.
+/// commit the log. This also commits entries that were not known to be committed, which etcd
+/// drops, although their clients may have been told that they succeeded.
 ///
 /// The log may end before `applied` if the state came from a snapshot, either sent by a leader or
 /// restored with `utl snapshot restore`. The log then continues after `applied`.

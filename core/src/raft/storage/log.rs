@@ -63,8 +63,9 @@ use crate::wal::{Segments, WalOptions};
 pub use adapter::RaftLog;
 use cache::EntryCache;
 pub(crate) use check::is_blank_log;
-pub use check::{DurableEnd, check_database};
+pub use check::{CheckedLog, DurableEnd, check_database};
 pub use end_file::LOG_END_FILE;
+pub(crate) use end_file::is_copied_log;
 use index::EntryIndex;
 use metrics::LogCounters;
 pub use metrics::LogMetrics;
@@ -85,8 +86,8 @@ pub struct LogOptions {
     /// The approximate maximum size of one read, for a reader that accepts a partial result.
     pub read_bytes: usize,
     pub owner: LogOwner,
-    /// Whether the cluster has no other member.
-    pub is_only_member: bool,
+    /// A cluster ID that the log may have instead of the owner's, because a recovery is changing it.
+    pub former_cluster_id: Option<u64>,
     /// Whether to leave written entries in the page cache because they are read again soon, for
     /// example by a continuous backup.
     pub keeps_page_cache: bool,
@@ -100,7 +101,7 @@ impl Default for LogOptions {
             batch_bytes: 8 * 1024 * 1024,
             read_bytes: 1024 * 1024,
             owner: LogOwner::default(),
-            is_only_member: false,
+            former_cluster_id: None,
             keeps_page_cache: false,
         }
     }
@@ -325,6 +326,11 @@ impl LogStore {
 
     pub(in crate::raft) fn last_log_id(&self) -> Option<LogId> {
         self.shared.state.lock().index.last()
+    }
+
+    /// The last entry, or the last purged one.
+    pub(crate) fn last_entry(&self) -> Option<pb::LogId> {
+        self.last_log_id().map(Into::into)
     }
 
     /// The last durable entry, unless it is purged.

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use openraft::EntryPayload;
 
-use super::log::{LogHost, LogOptions, LogOwner, LogStore};
+use super::log::{CheckedLog, LogHost, LogOptions, LogOwner, LogStore};
 use super::snapshot::{load_applied, load_first_term, store_applied};
 use crate::api::coraclepb::Command;
 use crate::api::etcdserverpb::Member;
@@ -130,9 +130,16 @@ pub fn replay(
     let members = Arc::new(Members::open(backend.clone())?);
     let host = inline_log_host(disk);
     let owner = LogOwner { cluster_id: own.cluster_id, member_id: own.member_id };
-    let options =
-        LogOptions { owner, is_only_member: members.list().len() == 1, ..LogOptions::default() };
-    let log = LogStore::open_for_backend(backend, host, options, false)?;
+    let options = LogOptions { owner, ..LogOptions::default() };
+    let CheckedLog { log, loss } = LogStore::open_for_backend(backend, host, options, false)?;
+    match loss {
+        // No peer has a better copy, so the rest of the log is worth reading.
+        Some(_) if members.list().len() == 1 => {
+            crate::log!(error, "the log has lost synced records at its end; writes may be missing");
+        }
+        Some(loss) => return Err(loss),
+        None => {}
+    }
     let (vote, committed) = log.hard_state();
     let state = ReplicatedState::open(
         backend.clone(),

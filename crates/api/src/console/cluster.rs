@@ -140,6 +140,7 @@ pub struct Report {
     /// `--force-new-cluster`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ignored_force: Option<String>,
+    pub recovery: Recovery,
     pub dry_runs: RecoveryDryRuns,
     /// The state of the audit log; `None` without `--audit-log`.
     pub audit_log: Option<AuditLog>,
@@ -169,6 +170,39 @@ pub struct Report {
     /// The backup's status. `None` without `--backup-to`, unless the cluster has a backup that was
     /// not ended.
     pub backup: Option<Backup>,
+}
+
+/// What a member knows of lost or endangered writes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Recovery {
+    /// Why the member serves no keys yet.
+    pub wait: Option<StartupWait>,
+    /// The last time that the cluster continued from an older state.
+    pub last: Option<RaisedRevision>,
+    /// The members that have removed this one, although it is in a working quorum.
+    pub outsiders: Vec<u64>,
+    /// The paths of the files with the member's log entries that a leader has overwritten.
+    pub overwritten: Vec<String>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct StartupWait {
+    pub reason: String,
+    pub remedy: String,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RaisedRevision {
+    /// What has happened, as the end of a sentence that begins "the cluster".
+    pub cause: String,
+    /// Whether the cause is a copied data directory, which the operator may not know of.
+    pub is_from_copy: bool,
+    pub ago_ms: u64,
+    pub former_revision: i64,
+    pub revision: i64,
 }
 
 /// The state of the reporting member's communication with one peer.

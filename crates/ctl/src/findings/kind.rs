@@ -74,8 +74,12 @@ finding_kinds! {
     ManyLeases = "many-leases": "A client leaks leases.",
     ManyWatchers = "many-watchers": "A client leaks watchers.",
     NoSpace = "nospace": "The `NOSPACE` alarm is active.",
+    OverwrittenEntries = "overwritten-entries":
+        "A member has [set aside writes](operations/recover.md#overwritten-entries) that a leader \
+         overwrote.",
     PrivateTmp = "private-folder": "systemd will delete a member's data or backup when it stops.",
     Quota = "quota": "The database is near its quota.",
+    Recovery = "recovery": "The cluster has continued from an older state in the last 30 days.",
     NoReport = "release": "A member responds but sends no report.",
     RivalBackup = "rival-backup": "The backup has writes that this cluster lacks.",
     SharedBackup = "shared-backup": "Another cluster uses the same backup destination.",
@@ -85,7 +89,10 @@ finding_kinds! {
     SlowLink = "slow-link": "Peer latency is high.",
     SlowRequests = "slow-requests": "Requests are slow.",
     SlowWatcher = "slow-watcher": "A client is not reading its events.",
+    SplitCluster = "split-cluster": "A member was forced into a second cluster.",
     StalledDisk = "stalled": "A write has waited a second for the disk.",
+    StartupWait = "startup-wait":
+        "A member with empty, copied or restored data waits for its peers, and serves no keys.",
     UnevenLink = "uneven-link": "Peer latency is erratic.",
     Unstarted = "unstarted": "A member was added but has never started.",
 }

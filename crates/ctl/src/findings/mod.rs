@@ -14,6 +14,7 @@ pub mod leadership;
 pub mod observation;
 mod private_tmp;
 mod reachability;
+mod recovery;
 mod space;
 #[cfg(test)]
 mod tests;

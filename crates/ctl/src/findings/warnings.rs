@@ -181,6 +181,7 @@ pub fn warnings(observation: &Observation) -> Vec<Warning> {
             }
         }
     }
+    all.extend(super::recovery::findings(observation));
     all.extend(callers::findings(observation));
     all.extend(audit::check_denied_clients(observation));
     all.extend(causes::findings(observation));

@@ -11,6 +11,7 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
 use coracle_api::humanize::humanize_bytes;
+use coracle_core::recovery::RecoveryMark;
 use coracle_core::snapshot::{BackupReplay, NewCluster};
 use coracle_ctl::args::ParsedArgs;
 use coracle_native::directory::Directory;
@@ -154,7 +155,7 @@ impl ReceivedSnapshot {
         let replay = BackupReplay::open(disk)?;
         let revision = replay.store().current_revision();
         let keys = count_keys(replay.store()).to_string();
-        replay.finish(token, None, 0)?.close()?;
+        replay.finish(token, Some(RecoveryMark::restore(None)), 0)?.close()?;
         Ok(StagedSnapshot {
             state: StagedState { dir: self.dir.clone(), temp_dir },
             revision,

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use coracle_core::platform::Disk;
+use coracle_core::recovery::{RecoveryMark, RevisionChoice};
 use coracle_core::snapshot::{Import, NewCluster};
 use coracle_ctl::args::ParsedArgs;
 use coracle_native::disk::NativeDisk;
@@ -21,7 +22,9 @@ pub(super) fn restore(parsed: &ParsedArgs) -> Result<String, Failure> {
     if (bump > 0) != parsed.is_enabled("mark-compacted") {
         return Err(Failure::arguments("--mark-compacted required if --revision-bump > 0"));
     }
-    let cluster = cluster_from_flags(parsed, (bump > 0).then_some(bump))?;
+    let mut cluster = cluster_from_flags(parsed)?;
+    let choice = parsed.is_set("bump-revision").then_some(RevisionChoice::BumpRevision(bump));
+    cluster.recovery = Some(RecoveryMark::restore(choice));
     let (data_dir, wal_dir) = output_dirs(parsed)?;
     if !parsed.is_enabled("skip-hash-check") {
         snapshot_file::check_hash(&path)?;
@@ -95,17 +98,12 @@ pub(super) fn import(
 }
 
 /// The cluster that the flags describe, with etcd's checks.
-pub(super) fn cluster_from_flags(
-    parsed: &ParsedArgs,
-    bump_revision: Option<u64>,
-) -> Result<NewCluster, Failure> {
+pub(super) fn cluster_from_flags(parsed: &ParsedArgs) -> Result<NewCluster, Failure> {
     let urls = Url::parse_list(parsed.text("initial-advertise-peer-urls"));
     let urls: Vec<_> = urls.map_err(Failure::error)?.iter().map(ToString::to_string).collect();
     let initial = parse_initial_cluster(parsed.text("initial-cluster")).map_err(Failure::error)?;
     let (token, name) = (parsed.text("initial-cluster-token"), parsed.text("name"));
-    let mut cluster = cluster_from_members(&initial, token, name, urls)?;
-    cluster.bump_revision = bump_revision;
-    Ok(cluster)
+    cluster_from_members(&initial, token, name, urls)
 }
 
 /// Builds the cluster from the `initial` members. `name` and the peer `urls` identify the local

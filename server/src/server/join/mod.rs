@@ -95,6 +95,8 @@ pub(super) async fn find_cluster(
     };
     from_snapshot::remove_unused_snapshot(config);
     if let Some(JoinOutcome::Bootstrap) = outcome {
+        // The search has already heard from all initial members.
+        config.node.force_bootstrap = true;
         return Ok(true);
     }
     // The member belongs to an existing cluster, so the node must not bootstrap an empty one, even

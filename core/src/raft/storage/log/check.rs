@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::super::snapshot;
 use super::end_file::EndFile;
-use super::{LogHost, LogOptions, LogStore, replay};
+use super::{LogHost, LogOptions, LogOwner, LogStore, replay};
 use crate::api::coraclepb as pb;
 use crate::backend::Backend;
 use crate::backend::applied::load_state;
@@ -21,9 +21,16 @@ use crate::raft::types::LogId;
 use crate::wal::{self, WalOptions};
 
 /// The advice for the operator if there is no better copy of the log.
-const FALLBACK_ADVICE: &str = "If it is lost, remove the member from the cluster, delete its data \
-                         and add it again; a cluster's only member goes on with its database alone \
-                         after one start with --force-new-cluster";
+const FALLBACK_ADVICE: &str = "If it is lost, remove the member from the cluster, move its data \
+    aside and add it again. For a cluster's only member, restore a backup with `coracle restore`, \
+    or continue with the database alone after one start with --force-new-cluster";
+
+/// A log that belongs to the member's database.
+pub struct CheckedLog {
+    pub log: LogStore,
+    /// The evidence that the log has lost synced records. Only a recovery may continue from it.
+    pub loss: Option<Fatal>,
+}
 
 /// A shared handle to the last durable index of a member's log.
 #[derive(Clone, Default)]
@@ -76,21 +83,23 @@ impl LogStore {
     /// another database, or lacks entries.
     ///
     /// Entries missing from the end of the log are tolerated if `alone` is set, that is, if the
-    /// member restarts as a single-member cluster.
+    /// member restarts as a single-member cluster. They are then returned as the loss.
     pub fn open_for_backend(
         backend: &Backend,
         host: LogHost,
         options: LogOptions,
         alone: bool,
-    ) -> Result<LogStore, Fatal> {
+    ) -> Result<CheckedLog, Fatal> {
         let state = load_state(backend)?;
         let applied = state.last_applied.map(LogId::from);
         // A restored database has applied entries of term 0, which never were in a log.
-        let had_log = applied.is_some_and(|applied| applied.leader_id.term > 0) && !alone;
-        if had_log && !wal::exists_on(&*host.disk)? {
+        let had_log = applied.is_some_and(|applied| applied.leader_id.term > 0);
+        if had_log && !alone && !wal::exists_on(&*host.disk)? {
             return Err(Fatal::Incomplete(missing_log_explanation(&*host.disk).to_string()));
         }
         let owner = options.owner;
+        let former_owner =
+            options.former_cluster_id.map(|cluster_id| LogOwner { cluster_id, ..owner });
         let log = LogStore::open(host, options)?;
         let disk = &*log.shared.host.disk;
         let mut log_state = log.shared.state.lock();
@@ -99,19 +108,23 @@ impl LogStore {
         let logged = if state.logged_by == owner.member_id { state.logged } else { 0 };
         let committed = log_state.committed.map_or(0, |committed| committed.index);
         let end = last.map_or(0, |last| last.index);
-        if had_log && is_blank {
-            return Err(Fatal::Lost(Corruption::Log, missing_log_explanation(disk)));
-        }
+        let missing = (had_log && is_blank)
+            .then(|| Fatal::Lost(Corruption::Log, missing_log_explanation(disk)));
         let is_mismatch = |applied: LogId| {
             let found = log_state.index.log_id(applied.index).or(purged);
             found.is_some_and(|found| found.index == applied.index && found != applied)
         };
-        if log_state.owner != owner || applied.is_some_and(is_mismatch) {
+        let found_owner = log_state.owner;
+        if (found_owner != owner && Some(found_owner) != former_owner)
+            || applied.is_some_and(is_mismatch)
+        {
             return Err(foreign_log_error(disk));
         }
-        if logged.max(committed) > end && !alone {
-            return Err(log_incomplete_error(disk, end, logged.max(committed)));
-        }
+        let known = logged.max(committed);
+        let loss = match missing.or((known > end).then(|| log_incomplete_error(disk, end, known))) {
+            Some(loss) if !alone => return Err(loss),
+            loss => loss,
+        };
         // A vote is stored before the entries of its term, so no entry may have a higher term. With
         // `alone` the member votes again, so this bound does not apply.
         let voted = log_state.vote.filter(|_| !alone).map_or(u64::MAX, |it| it.leader_id.term);
@@ -126,20 +139,9 @@ impl LogStore {
             return Err(database_incomplete_error(disk, applied, purged));
         }
         drop(log_state);
-        let end_file = EndFile::new(log.shared.host.disk.clone(), owner);
-        let end = log.shared.writer.lock().end();
-        if let Err(lost) = end_file.check(end) {
-            // Tolerate the loss in a single-member cluster, where a lost vote is harmless and no
-            // peer has a better copy. The directory may also be a backup that was copied while the
-            // member ran.
-            if !alone && !log.shared.options.is_only_member {
-                return Err(lost);
-            }
-            crate::log!(error, "the log has lost synced records at its end; writes may be missing");
-            end_file.remove()?;
-        }
-        log.trace_opened();
-        Ok(log)
+        let end_file = EndFile::new(log.shared.host.disk.clone(), found_owner);
+        let loss = loss.or(end_file.check(log.shared.writer.lock().end()).err());
+        Ok(CheckedLog { log, loss })
     }
 
     /// Whether `backend` has applied entries that this log lacks.
@@ -212,7 +214,7 @@ fn database_incomplete_error(disk: &dyn Disk, applied: Option<LogId>, purged: Lo
         purged.index
     );
     let advice = "Put the newest copy of the database back. If it is lost, remove the member from \
-                  the cluster, delete its data and add it again";
+                  the cluster, move its data aside and add it again";
     Fatal::Lost(Corruption::Database, Diagnosis::new(cause, advice))
 }
 

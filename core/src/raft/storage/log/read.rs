@@ -16,6 +16,7 @@ use openraft::storage::{LeaderBoundedStreamError, LeaderBoundedStreamResult};
 
 use super::record::{decode_entry, entry_bytes};
 use super::{LogStore, State};
+use crate::api::coraclepb as pb;
 use crate::error::Fatal;
 use crate::platform::run_on_worker;
 use crate::raft::types::{AsyncRuntime, Entry, LeaderId, LogId, TypeConfig, Vote};
@@ -126,6 +127,34 @@ impl LogStore {
             _ => Bytes::new(),
         };
         wanted.map(command).collect()
+    }
+
+    /// Passes each entry from the index `first` on to `visit`. Blocks, so it is only for startup.
+    pub(in crate::raft) fn visit_from(
+        &self,
+        mut first: u64,
+        visit: &mut dyn FnMut(Entry),
+    ) -> Result<(), Fatal> {
+        let failed = |source| Fatal::Io { action: "read", file: "the log".to_owned(), source };
+        loop {
+            let entries = self.read(first.., self.shared.options.read_bytes).map_err(failed)?;
+            let Some(last) = entries.last() else { return Ok(()) };
+            first = last.log_id.index + 1;
+            entries.into_iter().for_each(&mut *visit);
+        }
+    }
+
+    /// Passes each command from the index `first` on to `visit`, encoded and with its log ID.
+    pub(crate) fn visit_commands_from(
+        &self,
+        first: u64,
+        visit: &mut dyn FnMut(pb::LogId, Bytes),
+    ) -> Result<(), Fatal> {
+        self.visit_from(first, &mut |entry| {
+            if let EntryPayload::Normal(command) = entry.payload {
+                visit(entry.log_id.into(), command.0);
+            }
+        })
     }
 
     /// Returns the log id at `index`, and one message's worth of entries after it. `None` unless

@@ -17,13 +17,49 @@ use crate::raft::types::{LogId, NO_MEMBER, Vote};
 use crate::wal::{self, Segments, Wal, WalOptions};
 
 impl LogStore {
-    /// Starts maintaining the [`EndFile`].
-    pub(crate) fn enable_end_file(&self) -> Result<(), Fatal> {
-        let file = EndFile::new(self.shared.host.disk.clone(), self.shared.options.owner);
+    /// Starts maintaining the [`EndFile`]. `is_copy` is recorded until [`LogStore::forget_copy`].
+    pub(crate) fn enable_end_file(&self, is_copy: bool) -> Result<(), Fatal> {
+        let mut file = EndFile::new(self.shared.host.disk.clone(), self.shared.options.owner);
+        file.is_copy = is_copy;
         let mut writer = self.shared.writer.lock();
-
         writer.end_file = Some(file);
-        writer.record_end(true)
+        writer.renew_end_file()
+    }
+
+    /// Removes the evidence of lost records, from a log that maintains no [`EndFile`].
+    pub(crate) fn remove_end_file(&self) -> Result<(), Fatal> {
+        EndFile::new(self.shared.host.disk.clone(), self.shared.options.owner).remove()
+    }
+
+    /// Records that the member no longer lacks what its copied directory may have missed.
+    pub(crate) async fn forget_copy(&self) -> Result<(), Fatal> {
+        let shared = self.shared.clone();
+        let forget = move || {
+            let mut writer = shared.writer.lock();
+            writer.end_file.iter_mut().for_each(|file| file.is_copy = false);
+            writer.record_end(true)
+        };
+        run_on_worker(&self.shared.host.worker, forget).await
+    }
+
+    /// Makes all copies of the directory that were taken so far recognisable. Called at shutdown.
+    pub(crate) async fn renew_end_file(&self) -> Result<(), Fatal> {
+        if !self.shared.host.disk.has_file_identities() {
+            return Ok(());
+        }
+        let shared = self.shared.clone();
+        run_on_worker(&self.shared.host.worker, move || shared.writer.lock().renew_end_file()).await
+    }
+
+    /// Makes the log name the owner in its options, if it still has a former cluster ID.
+    pub(crate) async fn adopt_owner(&self) -> Result<(), Fatal> {
+        let owner = self.shared.options.owner;
+        if std::mem::replace(&mut self.shared.state.lock().owner, owner) == owner {
+            return Ok(());
+        }
+        self.shared.writer.lock().set_owner(owner);
+        let rotated = self.submit_and_wait(|_| Ok(LogRequest::Rotate)).await;
+        rotated.map_err(|source| Fatal::Io { action: "append to", file: "the log".into(), source })
     }
 
     /// Waits until the log's worker has nothing to do. A failed log rejects a flush, but may still

@@ -12,7 +12,7 @@ const ENTRIES_TRACED_ON_OPEN: u64 = 200;
 
 impl LogStore {
     /// Traces the contents of a log that was just opened.
-    pub(super) fn trace_opened(&self) {
+    pub(crate) fn trace_opened(&self) {
         let trace = &self.shared.host.trace;
         if !trace.is_enabled() {
             return;

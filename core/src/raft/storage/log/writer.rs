@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use super::end_file::{EndFile, WalEnd};
 use super::metrics::LogCounters;
 use super::record::{
-    LogBase, LogChange, entry_bytes, push_committed, push_entry, push_purge, push_truncate,
-    push_vote,
+    LogBase, LogChange, LogOwner, entry_bytes, push_committed, push_entry, push_purge,
+    push_truncate, push_vote,
 };
 use crate::error::Fatal;
 use crate::platform::Clock;
@@ -108,6 +108,17 @@ impl LogWriter {
     pub(super) fn record_end(&mut self, syncs: bool) -> Result<(), Fatal> {
         let end = self.end();
         self.end_file.as_mut().map_or(Ok(()), |file| file.record(end, syncs))
+    }
+
+    /// Gives the end file a new identity.
+    pub(super) fn renew_end_file(&mut self) -> Result<(), Fatal> {
+        let end = self.end();
+        self.end_file.as_mut().map_or(Ok(()), |file| file.renew(end))
+    }
+
+    /// Makes the next segment name `owner`.
+    pub(super) fn set_owner(&mut self, owner: LogOwner) {
+        self.base.owner = owner;
     }
 
     pub(super) fn drop_cache(&mut self) {

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use coracle_bolt::Database;
 use coracle_core::node::Limits;
 use coracle_core::platform::{Disk, MemoryDisk};
+use coracle_core::recovery::{RecoveryMark, RevisionChoice};
 use coracle_core::snapshot::{Import, NewCluster};
 
 use super::ToolOutput;
@@ -38,7 +39,7 @@ impl Conductor {
         let image = |node| {
             let mut cluster =
                 NewCluster::new(&initial, token, &node_name(node), &[member_url(node)])?;
-            cluster.bump_revision = bump;
+            cluster.recovery = Some(RecoveryMark::restore(bump.map(RevisionChoice::BumpRevision)));
             cluster.id_from_data = true;
             import(file.clone(), &cluster)
         };

@@ -8,6 +8,7 @@ use std::path::{self, Path};
 use anyhow::{Context, Result, bail, ensure};
 use coracle_backup::succession::bumped_revision;
 use coracle_core::backend::Backend;
+use coracle_core::recovery::{RecoveryMark, RevisionChoice};
 use coracle_core::snapshot::{Export, ExportStep, NewCluster};
 use coracle_ctl::args::ParsedArgs;
 use coracle_native::disk::NativeDisk;
@@ -42,7 +43,7 @@ fn restore_to_data_dir(
     target: RestoreTarget,
 ) -> Result<String> {
     DataDir::new(Path::new(parsed.text("data-dir")), None).remove_if_unused();
-    let (cluster, (data_dir, wal_dir)) = (cluster_from_flags(parsed, None)?, output_dirs(parsed)?);
+    let (cluster, (data_dir, wal_dir)) = (cluster_from_flags(parsed)?, output_dirs(parsed)?);
     // Two restores of the same restore point get the same cluster ID unless their cluster tokens
     // differ.
     ensure!(
@@ -132,7 +133,16 @@ fn restore_via_temp_dir(
     };
     let (generation, keys) = (catalog.generation, count_keys(replay.store()));
     let term = catalog.end_marker.as_ref().map_or(0, |end| end.term);
-    keep(&*replay.finish(position.command, revision, term)?, temp_dir.path())?;
+    keep(
+        &*replay.finish(
+            position.command,
+            Some(RecoveryMark::restore(Some(
+                revision.map_or(RevisionChoice::BumpRevision(0), RevisionChoice::NewRevision),
+            ))),
+            term,
+        )?,
+        temp_dir.path(),
+    )?;
     let (effect, flag) = match revision {
         Some(new) => (
             format!("The revision is now {new}; earlier ones are compacted."),

@@ -12,6 +12,7 @@ use coracle_backup::format::{Generation, Position};
 use coracle_backup::succession::{bumped_revision, heads};
 use coracle_core::api::coraclepb::FoundBackup;
 use coracle_core::api::etcdserverpb::Member;
+use coracle_core::recovery::{RecoveryMark, RevisionChoice};
 use coracle_core::snapshot::NewCluster;
 
 use super::progress::{CliRetryContext, report_to_log};
@@ -180,7 +181,13 @@ impl LatestBackup {
             Restorer::new(&self.0, catalog, cluster, &scratch).restore(RestoreTarget::Latest)?;
         let revision = bumped_revision(self.0.highest_revision());
         let term = catalog.end_marker.as_ref().map_or(0, |end| end.term);
-        replay.finish(token, Some(revision), term)?.close()?;
+        replay
+            .finish(
+                token,
+                Some(RecoveryMark::restore(Some(RevisionChoice::NewRevision(revision)))),
+                term,
+            )?
+            .close()?;
         let members = members.started_members();
         let state = StagedState { dir: dir.clone(), temp_dir };
         Ok(StagedRestore { state, generation: history, position, revision, members })

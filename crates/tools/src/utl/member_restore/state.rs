@@ -12,6 +12,7 @@ use coracle_backup::catalog::Catalog;
 use coracle_backup::destination::Address;
 use coracle_core::api::etcdserverpb::Member;
 use coracle_core::backend::Backend;
+use coracle_core::recovery::{RecoveryMark, RevisionChoice};
 use coracle_core::snapshot::{BackupReplay, NewCluster, Sha256};
 use coracle_ctl::args::ParsedArgs;
 use coracle_native::disk::NativeDisk;
@@ -302,10 +303,16 @@ impl<'a> RestoreSource<'a> {
         hash.update(&state.fingerprint.to_be_bytes());
         hash.update(restore_id.as_bytes());
         let origin = u64::from_be_bytes(hash.finish()[..8].try_into()?);
-        let cluster_id = |revision| state.replay.cluster_id(origin, Some(revision));
+        let cluster_id = |_| 0;
         let new_revision = (!self.parsed.is_enabled("keep-revisions"))
             .then(|| seen.choose_revision(given, state.highest_revision, cluster_id));
-        let backend = state.replay.finish(origin, new_revision, state.term)?;
+        let backend = state.replay.finish(
+            origin,
+            Some(RecoveryMark::restore(Some(
+                new_revision.map_or(RevisionChoice::BumpRevision(0), RevisionChoice::NewRevision),
+            ))),
+            state.term,
+        )?;
         Ok(FinalizedState { backend, new_revision, temp_dir: state.temp_dir })
     }
 }

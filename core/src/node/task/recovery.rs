@@ -1,0 +1,89 @@
+//! Completes a [recovery](crate::recovery), on the leader.
+
+use std::sync::Arc;
+
+use crate::api::coraclepb::command::Request as CommandRequest;
+use crate::apply::ReplicatedState;
+use crate::node::handles::{FormerCluster, Handles};
+use crate::node::leader::state::LeaderState;
+use crate::node::leader::tracker::LeaderTracker;
+use crate::node::peers::cluster_clock::ClusterClock;
+use crate::node::peers::probe::Prober;
+use crate::node::request_path::RequestPath;
+use crate::node::request_path::propose::Proposer;
+use crate::raft::RaftGroup;
+use crate::recovery::RevisionRaise;
+
+/// Proposes a [`RevisionRaise`] whenever this member leads and has a recovery mark.
+pub(in crate::node) struct RevisionRaiser {
+    leader: Arc<LeaderTracker>,
+    proposer: Arc<Proposer>,
+    prober: Arc<Prober>,
+    cluster_clock: Arc<ClusterClock>,
+    state: Arc<ReplicatedState>,
+    consensus: Arc<dyn RaftGroup>,
+    leader_state: Arc<LeaderState>,
+    former_cluster: Arc<FormerCluster>,
+}
+
+impl RevisionRaiser {
+    pub(in crate::node) fn new(handles: &Handles, path: &RequestPath) -> RevisionRaiser {
+        RevisionRaiser {
+            leader: path.leader.clone(),
+            proposer: path.proposer.clone(),
+            prober: path.prober.clone(),
+            cluster_clock: path.cluster_clock.clone(),
+            state: handles.state.clone(),
+            consensus: handles.consensus.clone(),
+            leader_state: handles.leader_state.clone(),
+            former_cluster: handles.former_cluster.clone(),
+        }
+    }
+
+    pub(in crate::node) async fn run(self) {
+        let recoveries = &self.state.recoveries;
+        loop {
+            let role_changed = self.leader_state.changed();
+            let role = self.leader_state.role();
+            if !recoveries.is_pending() {
+                drop(role_changed);
+                recoveries.changed.notified().await;
+            } else if role.is_leader {
+                drop(role_changed);
+                self.leader.while_leading(role.term, self.raise(role.term)).await;
+            } else {
+                role_changed.await;
+            }
+        }
+    }
+
+    /// Clears the current marks. The future must be dropped when this member stops leading `term`.
+    async fn raise(&self, term: u64) {
+        // An earlier leader's command may be in the log already.
+        self.consensus.wait_applied_after(term - 1).await;
+        while self.former_cluster.is_being_removed() {
+            // An error means that the node is stopping, which cancels this task.
+            _ = self.leader.wait_before_retry().await;
+        }
+        self.prober.ensure_clock_reading().await;
+        let (marks, current) = (self.state.recoveries.marks(), self.state.store.current_revision());
+        let now = self.cluster_clock.cluster_time();
+        let Some(raise) = RevisionRaise::for_marks(&marks, current, now) else { return };
+        // Retry the same command: an attempt that has timed out may still be applied, and only then
+        // does the next one change nothing.
+        let command = || CommandRequest::RevisionRaise(raise.clone());
+        while self.proposer.propose_as_leader(term, command()).await.is_err() {
+            _ = self.leader.wait_before_retry().await;
+        }
+        if raise.raises_revision() {
+            crate::log!(
+                warn,
+                former_revision = raise.former_revision,
+                revision = raise.revision,
+                "raised the revision and compacted the history, because the cluster {}; any later \
+                 writes are lost",
+                raise.cause().describe()
+            );
+        }
+    }
+}
