@@ -255,6 +255,9 @@ fn change_of_request(request: Option<Request>) -> Change {
         Some(Request::DowngradeInfoSet(set)) => {
             Change::Downgrade { target: set.enabled.then_some(set.target_version) }
         }
+        Some(Request::RevisionRaise(raise)) => {
+            Change::RevisionRaise { revision: raise.raises_revision().then_some(raise.revision) }
+        }
         // `ProtocolSet`, and any command that the laboratory does not describe.
         _ => Change::Other,
     }

@@ -87,4 +87,8 @@ pub enum Change {
     Other,
     /// A request for the list of alarms, which is a log entry as in etcd.
     AlarmList,
+    /// The end of a recovery. `revision` is the raised revision, or `None` if the history is kept.
+    RevisionRaise {
+        revision: Option<i64>,
+    },
 }

@@ -72,7 +72,7 @@ pub(super) fn draw(scene: &Scene) -> RenderedPicture {
         let is_later = (revision > newest).then_some("is-later");
         let class = classes!("tick-label", is_later, (revision == newest).then_some("is-newest"));
         cells.push(axis.cell("column".into(), (revision, revision), &rows, html! {}));
-        cells.push(axis.cell(class, (revision, revision), "2", revision.into()));
+        cells.push(axis.cell(class, (revision, revision), "2", strings::tick(revision).into()));
     }
     let foot = 2 * keys.len().max(1) + 3;
     let mut flags: Vec<_> =

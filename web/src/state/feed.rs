@@ -145,6 +145,7 @@ impl FeedTopic {
             | Change::DeleteRange { .. }
             | Change::Txn { .. }
             | Change::Compaction { .. }
+            | Change::RevisionRaise { .. }
             | Change::LeaseGrant { .. }
             | Change::LeaseRevoke { .. }
             | Change::Alarm

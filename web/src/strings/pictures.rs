@@ -145,6 +145,11 @@ pub(crate) mod revisions {
         format!("The store is at revision {}.{more}", store.revision.max(1))
     }
 
+    /// The label of a column. A raised revision does not fit, but the caption has it in full.
+    pub(crate) fn tick(revision: i64) -> String {
+        if revision < 10_000 { revision.to_string() } else { format!("…{:02}", revision % 100) }
+    }
+
     pub(crate) fn read_marker(revision: i64) -> String {
         format!("read at {revision}")
     }

@@ -304,6 +304,10 @@ fn cluster_change(change: &Change, names: &MemberNames) -> String {
             format!("a downgrade to {version} is enabled")
         }
         Change::Downgrade { target: None } => "the downgrade ends".into(),
+        Change::RevisionRaise { revision: Some(revision) } => {
+            format!("the recovery raises the revision to {revision}, and compacts the history")
+        }
+        Change::RevisionRaise { revision: None } => "the recovery keeps the revision".into(),
         _ => "something else".into(),
     }
 }

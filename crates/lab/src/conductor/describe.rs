@@ -256,6 +256,8 @@ pub(super) fn format_command(change: &Change) -> String {
         Change::Auth => "auth".to_owned(),
         Change::ClusterVersionSet { version } => format!("cluster version {version}"),
         Change::Downgrade { .. } => "downgrade".to_owned(),
+        Change::RevisionRaise { revision: Some(to) } => format!("raise revision to {to}"),
+        Change::RevisionRaise { revision: None } => "keep revision".to_owned(),
         Change::Other => "other".to_owned(),
     }
 }

@@ -92,6 +92,7 @@ pub fn default_entry_label(change: &Change) -> String {
         Change::MemberPromote { .. } => "promote".to_owned(),
         Change::LeaseGrant { ttl, .. } => format!("lease of {ttl} s"),
         Change::LeaseRevoke { .. } => "lease ends".to_owned(),
+        Change::RevisionRaise { .. } => "recovery".to_owned(),
         Change::Txn { .. } => "txn".to_owned(),
         other => super::describe::format_command(other),
     }
