@@ -12,11 +12,13 @@
 //! | [`exercise`] | programming exercises |
 //! | [`script`] | instructions |
 //! | [`condition`] | conditions |
+//! | [`format_1`] | the migration of lessons in the first format |
 //! | [`mod@question`] | a question, whose body has the format of a lesson |
 
 mod challenge;
 mod condition;
 mod exercise;
+mod format_1;
 mod options;
 mod question;
 mod script;
@@ -178,7 +180,7 @@ impl LessonParser {
             (step.id, step.task) = (slugify(&step.title), task::default_task());
         }
         if self.format.unwrap_or(1) == 1 {
-            task::migrate_from_format_1(&mut step.task);
+            format_1::migrate(step);
         }
         if let Some(stop) = &mut step.task.stop {
             stop.is_first |= earlier.last().is_none_or(|before| before.task.stop.is_none());

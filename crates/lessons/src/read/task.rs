@@ -23,24 +23,12 @@ const KNOWN_OPTIONS: &str = "step, setup, incident, do, show, predict, goal, adv
 const GOAL_OPTIONS: &[&str] =
     &["challenge", "predict", "goal", "advice", "stuck", "wait", "hint", "solution", "mistake"];
 /// The size of a cluster whose `setup` has no `nodes`.
-const DEFAULT_NODES: u8 = 3;
+pub(super) const DEFAULT_NODES: u8 = 3;
 const STEP_ID_USAGE: &str =
     "a name for links, of lowercase letters, digits and hyphens, for example stale-read";
 const GOAL_USAGE: &str = "what is to be reached, in words and as a condition, for example \
                     {say: Get a new leader elected, leader: new}";
 const PREDICT_USAGE: &str = "{question: …, choices: [one, two], right: 2}";
-
-/// Migrates a task of format 1, whose texts and conditions may quote terms and indexes. Its cluster
-/// spent a term and some entries on its bootstrap, so it now starts after as many.
-pub(super) fn migrate_from_format_1(task: &mut Task) {
-    /// The index before the first leader's last bootstrap entry, for 1 to 9 nodes.
-    const INITIAL_INDEXES: [u8; 9] = [4, 7, 10, 14, 18, 22, 27, 32, 36];
-    let Ok(mut setup) = serde_json::from_str::<serde_json::Value>(&task.setup) else { return };
-    let nodes = setup["nodes"].as_u64().unwrap_or(DEFAULT_NODES.into()) as usize;
-    setup["tuning"]["initial_term"] = u8::from(nodes > 1).into();
-    setup["tuning"]["initial_index"] = INITIAL_INDEXES[nodes - 1].into();
-    task.setup = setup.to_string();
-}
 
 /// Parses a block that starts at `line` of the lesson. Returns the step's ID and its task.
 pub(super) fn read(line: usize, code: &str, problems: &mut Vec<Problem>) -> Option<(String, Task)> {

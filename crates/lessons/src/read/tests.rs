@@ -227,3 +227,22 @@ fn discovery_step_has_no_explicit_goals() {
     let with_goal = with("#| discover: timeouts\n#| goal: {say: A., up: 3}").unwrap_err();
     assert!(with_goal[0].message.contains("there is no option `goal`"));
 }
+
+#[test]
+fn snapshot_commands_of_format_1_keep_their_meaning() {
+    let commands = [
+        ("snapshot save a.db", " --consistency=s"),
+        ("etcdctl --endpoints node1:2379 snapshot save a.db", " --consistency=s"),
+        ("etcdutl --data-dir new snapshot restore a.db", " --bump-revision=0"),
+        ("snapshot restore a.db --bump-revision 9 --mark-compacted", ""),
+        ("put snapshot save", ""),
+    ];
+    for (line, flag) in commands {
+        for (format, expected) in [(1, format!("{line}{flag}")), (2, line.to_owned())] {
+            let text = LESSON.replace("minutes: 5", &format!("minutes: 5\nformat: {format}"));
+            let lesson = read(&text.replace("{crash: follower}", line)).unwrap();
+            let command = Command { line: expected, ..Command::default() };
+            assert_eq!(lesson.steps[0].task.scene, [Instruction::Exec(command)]);
+        }
+    }
+}
