@@ -130,6 +130,10 @@ pub struct BackupMark {
     /// none, or in a mark written before 0.5.0.
     #[prost(uint64, tag = "9")]
     pub ended_history: u64,
+    /// A checksum of the destination's address, if the writer has found a separately mounted file
+    /// system there; otherwise 0.
+    #[prost(uint32, tag = "10")]
+    pub mounted_address: u32,
 }
 /// The caller of a request, as identified by the member that received it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -912,6 +916,9 @@ pub struct Newcomer {
     pub awaited: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(bool, tag = "9")]
     pub starts_from_snapshot: bool,
+    /// Set until the process has read its `--backup-to` and found no generation there.
+    #[prost(bool, tag = "10")]
+    pub may_have_backup: bool,
 }
 /// The newest generation in a destination and its last entry. Both are 0 if there is no backup.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::api::coraclepb::Lineage;
 use crate::backend::Backend;
 use crate::cluster::MemberIdentity;
 use crate::error::Fatal;
@@ -34,6 +35,22 @@ impl DataDirState {
         } else {
             DataDirState::OnlyLog
         }
+    }
+
+    /// Whether the member has started before, but has never had an entry or a vote, as when it was
+    /// stopped while it waited for the other initial members.
+    pub fn is_before_first_entry(disk: &Arc<dyn Disk>, config: &NodeConfig) -> bool {
+        let has_applied = || {
+            let backend = Backend::open_keeping_older(disk.clone(), config.backend_options())?;
+            let has_applied = load_applied(&backend)?.0.is_some();
+            backend.close().map(|()| has_applied)
+        };
+        // The member file usually saves reading the log.
+        MemberFile::load(&**disk).is_none_or(|file| file.lineage == Lineage::default())
+            && matches!(wal::exists_on(&**disk), Ok(true))
+            && is_blank_log(disk.clone(), &config.wal)
+            && matches!(Backend::has_files(&**disk), Ok(true))
+            && matches!(has_applied(), Ok(false))
     }
 
     /// Prepares `disk` for a member that gets its data from the cluster. Even an empty log is
