@@ -233,6 +233,7 @@ fn run(config: Config) -> Result<ExitCode> {
     descriptors::raise_limit()?;
     ignore_unused_signals();
     supervised::connect()?;
+    config::private_tmp::check(&config)?;
     let may_be_last_copy = config.node.force_new_cluster;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let (server, exit_cause) = runtime.block_on(async {

@@ -4,25 +4,20 @@ import manual
 from cluster import MachinesTest
 from support import eventually
 
-WARNING = "systemd deletes this folder when the service stops"
-
 
 class ServiceTest(MachinesTest):
     def setUp(self):
         self.machine = self.boot(1, self.addCleanup)
         self.machine.run(manual.blocks("deploy.md", "One member")[0].text)
 
-    def restart_with(self, settings: str) -> tuple[str, str]:
-        """Returns the log of this start, and what `diagnose` prints."""
+    def restart_with(self, settings: str, expected: str):
+        """Waits until the log of this start has the `expected` text."""
         self.machine.write("/etc/coracle/coracle.env", settings)
         # systemd refuses a sixth start within ten seconds, unless its count is reset.
-        self.machine.run("systemctl reset-failed && systemctl restart coracle")
+        self.machine.run("systemctl reset-failed && { systemctl restart coracle || true; }")
         start = self.machine.property("coracle", "InvocationID")
         read = f"journalctl -o cat _SYSTEMD_INVOCATION_ID={start}"
-        eventually("log", lambda: "ready to serve" in self.machine.run(read))
-        return self.machine.run(read), self.machine.run(
-            "coracle ctl diagnose -w json || [ $? = 1 ]"
-        )
+        eventually(expected, lambda: expected in self.machine.run(read))
 
     def test_one_member_from_installation_to_removal(self):
         run = self.machine.run
@@ -38,7 +33,7 @@ class ServiceTest(MachinesTest):
         self.assertEqual(self.machine.property("coracle", "MainPID"), "0")
         self.assertEqual(run("find /usr -name '*etcd*'"), "")
 
-    def test_data_and_backups_that_a_stop_deletes_cause_a_warning(self):
+    def test_data_and_backups_that_a_stop_would_delete_prevent_the_start(self):
         self.machine.run("""install -d -o coracle /var/tmp/disk /srv/kept &&
             mount --bind /srv/kept /var/tmp/disk && ln -s /var/tmp /srv/link""")
         for setting, named in (
@@ -49,17 +44,11 @@ class ServiceTest(MachinesTest):
             # The private folder hides this disk.
             ("ETCD_DATA_DIR=/var/tmp/disk", "--data-dir=/var/tmp/disk"),
         ):
-            log, findings = self.restart_with(setting)
-            self.assertIn(WARNING, log)
-            self.assertIn(named, log)
-            self.assertIn('"private-folder"', findings)
-            self.assertIn(named, findings)
+            self.restart_with(setting, f"systemd deletes {named} whenever")
 
         # Here the service sees the disk.
         drop_in = "/etc/systemd/system/coracle.service.d/disk.conf"
         self.machine.write(drop_in, "[Service]\nBindPaths=/srv/kept:/var/tmp/disk")
         self.machine.run("systemctl daemon-reload")
         for setting in "", "ETCD_DATA_DIR=/var/tmp/disk/b":
-            log, findings = self.restart_with(setting)
-            self.assertNotIn(WARNING, log)
-            self.assertNotIn("private-folder", findings)
+            self.restart_with(setting, "ready to serve")

@@ -21,7 +21,8 @@ mod lints;
 mod log;
 mod memory;
 mod outline;
-pub(crate) mod private_tmp;
+#[doc(hidden)]
+pub mod private_tmp;
 mod row;
 pub mod settings;
 mod sources;

@@ -1,18 +1,23 @@
-//! Finds data and backups in the private `/tmp` and `/var/tmp` of a service (`PrivateTmp=yes`).
+//! Rejects data and backups in the private `/tmp` and `/var/tmp` of a service (`PrivateTmp=yes`).
 //! systemd deletes these directories whenever the service stops.
 //!
-//! Other temporary locations are not reported, because tests and experiments use them on purpose.
+//! Other temporary locations are accepted, because tests and experiments use them on purpose.
+//! So are members that only descend from a service, such as those of tests on a CI runner.
 
 use std::fs::{self, File};
 use std::os::fd::AsRawFd;
+use std::os::unix::process::parent_id;
 use std::path::{self, Path, PathBuf};
+use std::{env, process};
 
+use anyhow::{Result, ensure};
 use coracle_backup::destination::Address;
 
 use super::Config;
+use crate::supervised::MODE_VARIABLE;
 
 /// The member's directories that systemd deletes when the service stops, each as `--flag=path`.
-pub(crate) fn find(config: &Config) -> Vec<String> {
+fn find(config: &Config) -> Vec<String> {
     let Ok(mounts) = fs::read("/proc/self/mountinfo") else { return Vec::new() };
     let mounts = String::from_utf8_lossy(&mounts);
     let backup = match &config.backup_to {
@@ -31,16 +36,25 @@ pub(crate) fn find(config: &Config) -> Vec<String> {
     directories.into_iter().filter_map(describe).collect()
 }
 
-/// Logs a warning for each directory that [`find`] returns.
-pub(crate) fn warn(config: &Config) {
-    for folder in find(config) {
-        tracing::warn!(
-            folder,
-            remedy = "choose a directory outside /tmp and /var/tmp; save a snapshot before \
-                      stopping the service",
-            "systemd deletes this folder when the service stops"
-        );
-    }
+/// Fails if systemd would delete one of the member's directories. Such a directory is empty at
+/// every start, so this strands no data.
+pub fn check(config: &Config) -> Result<()> {
+    let flags = if is_service() { find(config) } else { Vec::new() };
+    ensure!(
+        flags.is_empty(),
+        "systemd deletes {} whenever the service stops (PrivateTmp=); choose a directory outside \
+         /tmp and /var/tmp",
+        flags.join(" and ")
+    );
+    Ok(())
+}
+
+/// Whether systemd has started this process, directly or through a wrapper script.
+fn is_service() -> bool {
+    let main = env::var("SYSTEMD_EXEC_PID").ok().and_then(|id| id.parse().ok());
+    let is_started = main.is_some_and(|id: u32| id == process::id() || id == parent_id());
+    // systemd sets that variable only since version 248.
+    (is_started || parent_id() == 1) && env::var_os(MODE_VARIABLE).is_none()
 }
 
 /// The ID of the mount that contains the directory, or will once it is created. Comparing paths

@@ -57,7 +57,6 @@ pub(crate) struct MemberReporter {
     pub(crate) ignored_force_advice: Mutex<Option<String>>,
     pub(crate) dry_runs: Arc<Mutex<RecoveryDryRuns>>,
     history_share: HistoryShare,
-    private_tmp_directories: Vec<String>,
     /// Held during a search for locks, so that such searches use at most one CPU.
     pub(super) lock_search: tokio::sync::Mutex<()>,
     auto_compaction: bool,
@@ -84,7 +83,6 @@ impl MemberReporter {
             ignored_force_advice: Mutex::default(),
             dry_runs: Arc::default(),
             history_share: HistoryShare::default(),
-            private_tmp_directories: crate::config::private_tmp::find(config),
             lock_search: Default::default(),
             auto_compaction: config.node.auto_compaction.is_some(),
             heartbeat_ms: config.node.heartbeat_interval.as_millis() as u32,
@@ -147,7 +145,6 @@ impl MemberReporter {
             unreachable,
             contacts: peer_contacts(member),
             alarms: info.alarms.iter().map(alarm).collect(),
-            private_folders: self.private_tmp_directories.clone(),
             keys: info.keys,
             leases: info.leases,
             watchers: info.watchers,

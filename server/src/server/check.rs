@@ -18,7 +18,7 @@ use super::startup_log;
 use super::{ServeError, listen};
 use crate::backup;
 use crate::callers::LimitsFile;
-use crate::config::Config;
+use crate::config::{Config, private_tmp};
 use crate::secrets::Secrets;
 use crate::security::TlsSetup;
 
@@ -26,6 +26,7 @@ use crate::security::TlsSetup;
 /// which `coracle-from-etcd` compares with those that etcd has open.
 pub fn check_settings(config: &Config) -> Result<String> {
     config.warnings.iter().for_each(startup_log::log_warning);
+    private_tmp::check(config)?;
     Secrets::new(&config.auth).map_err(ServeError::Secrets)?;
     if let Some(path) = &config.limits_file {
         LimitsFile::open(path, config).map_err(ServeError::Limits)?;

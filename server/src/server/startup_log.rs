@@ -11,7 +11,6 @@ use crate::config::{Config, Warning};
 /// Logs the configuration, with etcd's field names.
 pub(crate) fn log_config(config: &Config) {
     config.warnings.iter().for_each(log_warning);
-    crate::config::private_tmp::warn(config);
     let node = &config.node;
     let cluster = node.initial_cluster.iter().map(|(name, url)| format!("{name}={url}"));
     tracing::info!(

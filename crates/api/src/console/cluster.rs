@@ -147,10 +147,6 @@ pub struct Report {
     /// Clients whose calls keep being denied. Empty unless the caller is an administrator.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub failing_clients: Vec<FailingClient>,
-    /// The member's directories that systemd deletes when the service stops, each preceded by its
-    /// flag.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub private_folders: Vec<String>,
     pub keys: u64,
     pub leases: u64,
     pub watchers: u64,
@@ -182,6 +178,9 @@ pub struct Recovery {
     pub last: Option<RaisedRevision>,
     /// The members that have removed this one, although it is in a working quorum.
     pub outsiders: Vec<u64>,
+    /// The peer URLs of running members that still belong to the cluster from which this one was
+    /// restored.
+    pub former_members: Vec<String>,
     /// The paths of the files with the member's log entries that a leader has overwritten.
     pub overwritten: Vec<String>,
 }

@@ -77,7 +77,6 @@ finding_kinds! {
     OverwrittenEntries = "overwritten-entries":
         "A member has [set aside writes](operations/recover.md#overwritten-entries) that a leader \
          overwrote.",
-    PrivateTmp = "private-folder": "systemd will delete a member's data or backup when it stops.",
     Quota = "quota": "The database is near its quota.",
     Recovery = "recovery": "The cluster has continued from an older state in the last 30 days.",
     NoReport = "release": "A member responds but sends no report.",
@@ -89,7 +88,7 @@ finding_kinds! {
     SlowLink = "slow-link": "Peer latency is high.",
     SlowRequests = "slow-requests": "Requests are slow.",
     SlowWatcher = "slow-watcher": "A client is not reading its events.",
-    SplitCluster = "split-cluster": "A member was forced into a second cluster.",
+    SplitCluster = "split-cluster": "Current or former members run as a second cluster.",
     StalledDisk = "stalled": "A write has waited a second for the disk.",
     StartupWait = "startup-wait":
         "A member with empty, copied or restored data waits for its peers, and serves no keys.",

@@ -12,7 +12,6 @@ mod failures;
 pub mod kind;
 pub mod leadership;
 pub mod observation;
-mod private_tmp;
 mod reachability;
 mod recovery;
 mod space;

@@ -177,7 +177,6 @@ pub fn warnings(observation: &Observation) -> Vec<Warning> {
                 );
                 all.extend(audit::check_dropped_lines(member, report));
                 all.extend(space::check_free_space(member, report));
-                all.extend(super::private_tmp::check(member, report));
             }
         }
     }
