@@ -271,7 +271,7 @@ pub trait Environment {
         &'a self,
         _connection: ConnectionConfig,
         _path: &'a str,
-        _bump_revision: u64,
+        _bump_revision: Option<u64>,
     ) -> LocalBoxFuture<'a, Result<(), String>> {
         Box::pin(std::future::ready(Err("snapshots cannot be uploaded here".into())))
     }

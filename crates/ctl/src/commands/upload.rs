@@ -19,7 +19,7 @@ static FLAGS: [Flag; 1] = [Flag::new(
     "bump-revision",
     FlagKind::Uint64,
     "0",
-    "Increase the snapshot's revision by at least this much",
+    "Add exactly this to the snapshot's revision; 0 keeps its history (default: by the clock)",
 )];
 
 async fn upload(context: &Context<'_>) -> Result<(), Failure> {
@@ -29,8 +29,8 @@ async fn upload(context: &Context<'_>) -> Result<(), Failure> {
         return Err(Failure::arguments("snapshot upload needs exactly one endpoint"));
     };
     let (environment, parsed) = (context.environment, &context.parsed);
-    let uploaded =
-        environment.upload_snapshot(connection.clone(), &path, parsed.uint64("bump-revision"));
+    let bump = parsed.is_set("bump-revision").then(|| parsed.uint64("bump-revision"));
+    let uploaded = environment.upload_snapshot(connection.clone(), &path, bump);
     let timeout = match parsed.is_set("command-timeout") {
         true => environment.sleep(parsed.duration("command-timeout")),
         false => Box::pin(pending()),

@@ -53,7 +53,7 @@ struct BeginResponse {
 pub(crate) async fn upload(
     connection: &ConnectionConfig,
     path: &str,
-    bump_revision: u64,
+    bump_revision: Option<u64>,
 ) -> Result<()> {
     let endpoint = connection.endpoints.first().map_or("", String::as_str);
     // Other commands only warn about an ignored path, but here a typo would overwrite the default
@@ -71,7 +71,8 @@ pub(crate) async fn upload(
     let post = async |path: String, body: Bytes, timeouts: RequestTimeouts| {
         send(&client, Method::POST, &path, body, timeouts).await
     };
-    let begin = format!("/restore/begin?size={size}&bump-revision={bump_revision}");
+    let bump = bump_revision.map(|amount| format!("&bump-revision={amount}")).unwrap_or_default();
+    let begin = format!("/restore/begin?size={size}{bump}");
     let begin_response = match post(begin, Bytes::new(), BEGIN_TIMEOUTS).await {
         Err(error) if error.code == Code::Unimplemented as u32 => bail!(
             "{endpoint} does not accept uploads: use `coracle restore` for a native cluster, or \

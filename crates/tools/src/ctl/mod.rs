@@ -161,11 +161,10 @@ impl Environment for NativeEnvironment {
         let path = path.to_owned();
         Box::pin(async move {
             let part_path = PathBuf::from(format!("{path}.part"));
-            let mut options = OpenOptions::new();
-            options.write(true).create(true).truncate(true).mode(0o600);
-            let file = options
-                .open(&part_path)
-                .map_err(|error| format!("{}: {error}", part_path.display()))?;
+            // A leftover file would keep its mode and owner. If it cannot be removed, `open` fails.
+            _ = fs::remove_file(&part_path);
+            let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&part_path);
+            let file = file.map_err(|error| format!("{}: {error}", part_path.display()))?;
             let writer = PartFile { file, part_path, path: PathBuf::from(path), finished: false };
             Ok(Box::new(writer) as Box<dyn FileWriter>)
         })
@@ -277,7 +276,7 @@ impl Environment for NativeEnvironment {
         &'a self,
         connection: ConnectionConfig,
         path: &'a str,
-        bump_revision: u64,
+        bump_revision: Option<u64>,
     ) -> LocalBoxFuture<'a, Result<(), String>> {
         Box::pin(async move {
             let uploaded = crate::client::upload(&connection, path, bump_revision).await;
