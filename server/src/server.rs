@@ -317,6 +317,7 @@ impl Server {
             console.map(|settings| Console::new(settings, member.clone(), reporter.clone()));
         let services = Arc::new(Services { router, http, member: member.clone(), reporter });
         let monitoring = Front::start(monitoring, 1, &services)?;
+        node.handle.spawn(wait_status::report_startup_wait(member.clone()).boxed());
         wait_until_ready(&restart, &services, &node.handle).await?;
         node.handle.spawn(peer_url_check::check_periodically(&config, member.clone()));
         let checked = services.clone();
@@ -571,7 +572,10 @@ fn check_directories_unmoved(config: &Config, disk: &NativeDisk) -> Result<(), S
 }
 
 /// Returns whether the member is new. If so, it first discovers the other members of its cluster.
-async fn find_cluster_if_new(config: &mut Config, disk: &NativeDisk) -> Result<bool, ServeError> {
+async fn find_cluster_if_new(
+    config: &mut Config,
+    disk: &Arc<NativeDisk>,
+) -> Result<bool, ServeError> {
     let is_new = !disk
         .has_member_files()
         .map_err(|cause| ServeError::DataDir { path: config.data_dir.clone(), cause })?;
@@ -583,6 +587,7 @@ async fn find_cluster_if_new(config: &mut Config, disk: &NativeDisk) -> Result<b
         discover(&config.discovery, &mut config.node).await.map_err(ServeError::Discovery)?;
         Box::pin(join::wait_for_former_peers(config, disk)).await?;
     }
+    Box::pin(join::wait_for_unused_destination(config, disk, is_new)).await?;
     Ok(is_new)
 }
 
@@ -776,6 +781,7 @@ fn serve_peers(
     // Use a weak reference to avoid a cycle: the member owns the transport.
     let (weak, stopped, shared) = (Arc::downgrade(member), stop_peers.clone(), reporter.clone());
     let reverse = NativePlatform::from_node(member).reverse_channels().clone();
+    let foreign_callers = &NativePlatform::from_node(member).foreign_callers;
     reverse.set_handler(move |from, request| {
         let member = weak.upgrade().filter(|_| !stopped.is_cancelled())?;
         Some(match shared.handle_peer_request(&member, from, &request) {
@@ -814,7 +820,7 @@ fn serve_peers(
             handshakes,
             traffic,
             reverse_channels: reverse.clone(),
-            callers: Default::default(),
+            callers: foreign_callers.clone(),
             stopping,
         };
         tokio::spawn(peers.serve(listener).boxed());

@@ -44,6 +44,13 @@ pub(super) fn read(values: &FlagValues, node: &NodeConfig) -> Result<Option<Join
     if starts_from_backup && values.get("backup-to").is_empty() {
         return Err("--start-from-backup needs --backup-to".to_owned());
     }
+    if values.boolean("force-bootstrap") && (starts_from_backup || starts_from_snapshot) {
+        return Err(
+            "--force-bootstrap starts an empty cluster, so remove --start-from-backup and \
+             --start-from-snapshot"
+                .to_owned(),
+        );
+    }
     if !values.is_default("discovery-srv") || !values.is_default("discovery-endpoints") {
         return Err(
             "--join, --start-from-backup and --start-from-snapshot do not work with discovery; \

@@ -3,7 +3,8 @@
 //! Only the initial member whose name sorts first decides, and only when all report that they are
 //! empty. Its data directory records the decision. The others join when they find it running, and
 //! receive a restored state from it through Raft. So no two members can restore different points in
-//! time.
+//! time. With `--force-bootstrap`, any initial member decides, because the first may be absent and
+//! all empty clusters are equal.
 
 use coracle_core::api::coraclepb::{FoundBackup, JoinerStatus};
 use coracle_core::api::etcdserverpb::Member;
@@ -11,7 +12,8 @@ use coracle_tools::utl::shell_quote;
 
 use super::reason::{describe_member, restore_command};
 use super::{
-    BackupEnd, BackupProbeResult, JoinFlags, MemberListing, PeerProbeResult, ProbeResults,
+    BackupEnd, BackupProbeResult, ClientProbeResult, JoinFlags, MemberListing, PeerProbeResult,
+    ProbeResults,
 };
 use super::{BlockedReason, FormerPeer, JoinStep, MemberTableView, ReceivedState};
 
@@ -49,11 +51,14 @@ fn try_decide(flags: &JoinFlags, results: &ProbeResults) -> Result<JoinStep, Wai
             _ => return Ok(JoinStep::Exit(BlockedReason::DuplicateMember(urls))),
         }
     }
+    if !bootstrapped.is_some_and(MemberTableView::has_had_leader) {
+        ensure_destination_unused(flags, results)?;
+    }
     let first = &flags.initial_members[0];
     let decides = Some(first.id) == flags.initial_member_id;
     match bootstrapped {
         Some(table) => join_bootstrapped(flags, results, table, decides),
-        None if decides => bootstrap_cluster(flags, results),
+        None if decides || flags.force_bootstrap => bootstrap_cluster(flags, results),
         None if results.listened_for < 2 * flags.peer_contact_timeout => Err(Vec::new()),
         // The deciding initial member is waiting for this member to read its backup, so report why
         // the backup is unavailable.
@@ -62,6 +67,14 @@ fn try_decide(flags: &JoinFlags, results: &ProbeResults) -> Result<JoinStep, Wai
         }
         None => Err(vec![BlockedReason::AwaitingFirstMember(describe_member(first))]),
     }
+}
+
+fn ensure_destination_unused(flags: &JoinFlags, results: &ProbeResults) -> Result<(), WaitReasons> {
+    if !flags.checks_destination() {
+        return Ok(());
+    }
+    let result = results.destination.as_ref().ok_or_else(Vec::new)?;
+    BlockedReason::destination(flags, result).map_or(Ok(()), |reason| Err(vec![reason]))
 }
 
 /// Fails unless every other initial member is empty, or belongs to the newly `bootstrapped` cluster
@@ -75,6 +88,7 @@ fn ensure_initial_members_ready(
     for initial_member in flags.other_initial_members() {
         let member = describe_member(initial_member);
         reasons.push(match results.peers.get(&initial_member.peer_ur_ls).ok_or_else(Vec::new)? {
+            PeerProbeResult::Unreachable(_) if flags.force_bootstrap => continue,
             PeerProbeResult::Unreachable(cause) => {
                 BlockedReason::NotConfirmedEmpty { member, cause: cause.clone() }
             }
@@ -163,7 +177,9 @@ fn bootstrap_cluster(flags: &JoinFlags, results: &ProbeResults) -> Result<JoinSt
     }
     // Wait while any `--join` URL may still have a member behind it. The `admission` module reports
     // the reason.
-    let is_silent = flags.join_urls.iter().all(|url| results.has_no_member_at(url));
+    let hangs = |url| matches!(results.clients.get(url), Some(ClientProbeResult::Inconclusive(_)));
+    let is_silent = (flags.join_urls.iter())
+        .all(|url| results.has_no_member_at(url) || (flags.force_bootstrap && hangs(url)));
     if results.listened_for < flags.peer_contact_timeout || !is_silent {
         return Err(Vec::new());
     }
@@ -180,6 +196,10 @@ fn bootstrap_cluster(flags: &JoinFlags, results: &ProbeResults) -> Result<JoinSt
     for member in flags.other_initial_members().chain(former) {
         if let PeerProbeResult::Empty(other) = &results.peers[&member.peer_ur_ls] {
             ensure_newest_backup(end.map(|end| end.found).unwrap_or_default(), other)?;
+            // Each machine may have its own backup directory.
+            if other.may_have_backup && !flags.force_bootstrap {
+                return Err(vec![BlockedReason::PeerMayHaveBackup(other.name.clone())]);
+            }
         }
     }
     match (end, &results.staged) {

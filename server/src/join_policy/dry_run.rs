@@ -51,7 +51,7 @@ impl<'a> DryRun<'a> {
                     next = next.or(Some(url));
                 }
                 Probe::Alias { .. } => _ = self.results.aliases.insert(probe, false),
-                Probe::Client(_) | Probe::Backup => {}
+                Probe::Client(_) | Probe::Backup | Probe::Destination => {}
             }
         }
         // The initial members' responses may have revealed more URLs.

@@ -31,6 +31,9 @@
 //! 7. **A state handed over by `coracle restore` takes precedence over the backup.** The member
 //!    then does not wait for the members that the backup lists, because the operator has chosen
 //!    that state. All other conditions for a new cluster still apply.
+//! 8. **No empty cluster replaces one that has a backup.** Each initial member first reads its
+//!    `--backup-to`, which must have no generation. `--force-bootstrap` overrides this, and the
+//!    wait for silent initial members, but no evidence of a member with data.
 //!
 //! The functions here read no clock, file or socket. `server::join` runs the [`required_probes`],
 //! collects their results in [`ProbeResults`], and executes the [`JoinStep`] that [`decide`]
@@ -58,8 +61,9 @@ use coracle_core::cluster::MemberIdentity;
 pub(crate) use self::dry_run::DryRun;
 pub(crate) use self::evidence::{FormerPeer, MembershipEvidence};
 pub(crate) use self::probes::{
-    BackupEnd, BackupProbeResult, ClientProbeResult, MemberTableView, PeerProbeResult, Probe,
-    ProbeResults, ReceivedState, StagedBackup, has_scheme_of, required_probes,
+    BackupEnd, BackupProbeResult, ClientProbeResult, DestinationProbeResult, MemberTableView,
+    PeerProbeResult, Probe, ProbeResults, ReceivedState, StagedBackup, has_scheme_of,
+    required_probes,
 };
 pub(crate) use self::quorum::add_failure_reason;
 pub(crate) use self::reason::{BlockedReason, ctl_command};
@@ -81,6 +85,7 @@ pub(crate) struct JoinFlags {
     pub(crate) may_bootstrap_empty: bool,
     pub(crate) starts_from_backup: bool,
     pub(crate) starts_from_snapshot: bool,
+    pub(crate) force_bootstrap: bool,
     /// A subdirectory of the data directory that contains etcd data, if any.
     pub(crate) etcd_data_dir: Option<String>,
     pub(crate) max_learners: usize,
@@ -101,7 +106,15 @@ impl JoinFlags {
         ids.cluster_id == self.cluster_id || Some(ids.member_id) == self.initial_member_id
     }
 
-    fn other_initial_members(&self) -> impl Iterator<Item = &Member> {
+    /// Whether this member must find its backup destination unused before it takes part in an
+    /// empty cluster. With `--start-from-…`, other rules prevent that cluster.
+    pub(crate) fn checks_destination(&self) -> bool {
+        let is_exempt =
+            self.force_bootstrap || self.starts_from_backup || self.starts_from_snapshot;
+        self.may_bootstrap && self.may_bootstrap_empty && !self.backup_to.is_empty() && !is_exempt
+    }
+
+    pub(crate) fn other_initial_members(&self) -> impl Iterator<Item = &Member> {
         self.initial_members.iter().filter(|it| Some(it.id) != self.initial_member_id)
     }
 }

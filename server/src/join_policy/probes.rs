@@ -19,6 +19,8 @@ pub(crate) enum Probe {
     Alias { join_url: String, client_url: String },
     /// The latest state in the backup.
     Backup,
+    /// Whether the backup destination has any generation.
+    Destination,
 }
 
 /// The latest probe results. A probe without an entry has no result yet. In the result types, a
@@ -29,6 +31,7 @@ pub(crate) struct ProbeResults {
     pub(crate) clients: BTreeMap<String, ClientProbeResult>,
     pub(crate) aliases: BTreeMap<Probe, bool>,
     pub(crate) backup: Option<BackupProbeResult>,
+    pub(crate) destination: Option<DestinationProbeResult>,
     pub(crate) received: ReceivedState,
     pub(crate) staged: Option<StagedBackup>,
     /// The `Hello`s of the peers that are still connecting to this member.
@@ -87,6 +90,13 @@ pub(crate) enum BackupProbeResult {
     Unavailable(String),
 }
 
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) enum DestinationProbeResult {
+    Unused,
+    Used,
+    Unreadable(String),
+}
+
 /// The state that the operator has placed in the data directory for a restore.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) enum ReceivedState {
@@ -132,6 +142,7 @@ pub(crate) fn required_probes(flags: &JoinFlags, results: &ProbeResults) -> BTre
         }
     }
     all.extend(flags.starts_from_backup.then_some(Probe::Backup));
+    all.extend(flags.checks_destination().then_some(Probe::Destination));
     all
 }
 
@@ -171,6 +182,7 @@ impl ProbeResults {
         self.peers.clear();
         self.clients.clear();
         self.backup = None;
+        self.destination = None;
     }
 
     /// Whether every URL has responded or timed out.
@@ -181,7 +193,7 @@ impl ProbeResults {
             Probe::Alias { join_url, .. } => {
                 self.has_no_member_at(join_url) || self.aliases.contains_key(probe)
             }
-            Probe::Backup => true,
+            Probe::Backup | Probe::Destination => true,
         })
     }
 
@@ -297,6 +309,14 @@ impl MemberTableView {
         self.own_record
             .as_ref()
             .is_some_and(|own| own.name == flags.name && own.client_ur_ls.is_empty())
+    }
+
+    /// Whether the member's log has an entry from a leader, so that its cluster is bootstrapped.
+    pub(crate) fn has_had_leader(&self) -> bool {
+        let last = self.response.raft.as_ref().and_then(|raft| raft.last_log_id);
+        // Release 0.7.0 reports just who has started.
+        last.is_some_and(|last| last.term > 0)
+            || self.response.members.iter().any(|member| !member.client_ur_ls.is_empty())
     }
 
     pub(super) fn own_ids(&self) -> Option<MemberIdentity> {

@@ -6,7 +6,7 @@ use coracle_core::api::etcdserverpb::Member;
 use coracle_core::node::DEFAULT_PEER_URL;
 use coracle_tools::utl::shell_quote;
 
-use super::{FormerPeer, JoinFlags};
+use super::{DestinationProbeResult, FormerPeer, JoinFlags};
 
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub(crate) enum BlockedReason {
@@ -109,7 +109,7 @@ pub(crate) enum BlockedReason {
 
     #[error(
         "{member} has not confirmed that it is empty ({cause}). Start it; if it is gone for good, \
-         remove it from --initial-cluster on all members"
+         remove it from --initial-cluster on all members, or restart them with --force-bootstrap"
     )]
     NotConfirmedEmpty { member: String, cause: String },
     #[error("{member} {difference}. Set the same value on all members")]
@@ -144,6 +144,21 @@ pub(crate) enum BlockedReason {
          input"
     )]
     NeedsSnapshot { data_dir: String },
+    #[error(
+        "this member is empty, but {destination} has a backup. Is a disk not mounted? If the data \
+         is lost, stop the members, and run `{restore}` (without systemd, add --name and \
+         --initial-cluster). To bootstrap an empty cluster instead, restart them with \
+         --force-bootstrap"
+    )]
+    DestinationUsed { destination: String, restore: String },
+    #[error(
+        "this member is empty, and cannot tell whether {destination} has its backup ({cause}). \
+         Make it readable; if the data is lost, then run `{restore}`. To bootstrap an empty \
+         cluster regardless, restart the members with --force-bootstrap"
+    )]
+    DestinationUnreadable { destination: String, cause: String, restore: String },
+    #[error("{0} may have a backup in its --backup-to. Follow the step in its log")]
+    PeerMayHaveBackup(String),
     #[error("the backup has disappeared. Put it back, or restart this member to start empty")]
     BackupDisappeared,
     #[error(
@@ -191,7 +206,7 @@ impl BlockedReason {
             // These reasons rank last: they follow from other reasons, or only refer to another
             // member's log.
             NoQuorumResponse(_) | UrlHangs(_) | NoLeader { .. } => 6,
-            InitialMemberWaiting { .. } | AwaitingFirstMember(_) => 7,
+            InitialMemberWaiting { .. } | AwaitingFirstMember(_) | PeerMayHaveBackup(_) => 7,
             _ => 5,
         })
     }
@@ -221,6 +236,23 @@ impl BlockedReason {
         BlockedReason::BackupUnusable {
             cause,
             restore: format!("{} {choice}", restore_command(flags)),
+        }
+    }
+
+    /// The reason why the backup destination prevents an empty cluster; `None` if it is unused.
+    pub(crate) fn destination(
+        flags: &JoinFlags,
+        result: &DestinationProbeResult,
+    ) -> Option<BlockedReason> {
+        let (destination, restore) = (flags.backup_to.clone(), restore_command(flags));
+        match result.clone() {
+            DestinationProbeResult::Unused => None,
+            DestinationProbeResult::Used => {
+                Some(BlockedReason::DestinationUsed { destination, restore })
+            }
+            DestinationProbeResult::Unreadable(cause) => {
+                Some(BlockedReason::DestinationUnreadable { destination, cause, restore })
+            }
         }
     }
 

@@ -95,6 +95,42 @@ fn joining_bootstrap_requires_all_peers_and_no_earlier_start() {
 }
 
 #[test]
+fn an_empty_cluster_needs_unused_destinations_and_all_members_unless_it_is_forced() {
+    use DestinationProbeResult::{Unreadable, Unused, Used};
+    let all = flags().initial_members;
+    let first = JoinFlags {
+        name: "a".to_owned(),
+        peer_urls: urls("a"),
+        initial_member_id: Some(all[0].id),
+        backup_to: "/backups".to_owned(),
+        ..flags()
+    };
+    let empty = PeerProbeResult::Empty(joiner_status("b"));
+    let doubting =
+        PeerProbeResult::Empty(JoinerStatus { may_have_backup: true, ..joiner_status("b") });
+    let silent = PeerProbeResult::Unreachable("refused".to_owned());
+    let has_data = PeerProbeResult::Running(table(flags().cluster_id, &all[1..2]));
+    for (destination, peer, expected, is_overridden) in [
+        (Some(Unused), &empty, "BootstrapEmpty", true),
+        (None, &empty, "Wait(None)", true),
+        (Some(Used), &empty, "DestinationUsed", true),
+        (Some(Unreadable("denied".to_owned())), &empty, "DestinationUnreadable", true),
+        (Some(Unused), &doubting, "PeerMayHaveBackup", true),
+        (Some(Unused), &silent, "NotConfirmedEmpty", true),
+        (Some(Unused), &has_data, "PeerHasData", false),
+    ] {
+        let mut results = ProbeResults { destination, ..ProbeResults::default() };
+        results.peers.insert(urls("a"), PeerProbeResult::Itself(joiner_status("a")));
+        results.peers.insert(urls("b"), peer.clone());
+        results.peers.insert(urls("c"), PeerProbeResult::Empty(joiner_status("c")));
+        let step = format!("{:?}", decide(&first, &results));
+        assert!(step.contains(expected), "{expected}: {step}");
+        let forced = decide(&JoinFlags { force_bootstrap: true, ..first.clone() }, &results);
+        assert_eq!(forced == JoinStep::BootstrapEmpty, is_overridden, "{expected}: {forced:?}");
+    }
+}
+
+#[test]
 fn rejoin_without_quorum_requires_unstarted_record_and_peer_contact() {
     let first = flags().initial_members.remove(0);
     let added = Member { id: 7, peer_ur_ls: urls("c"), ..Member::default() };

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use coracle_api::hidden::escape_hidden;
+use coracle_core::node::Node;
 use coracle_core::sync::Mutex;
 
 use crate::system::sd_notify::notify_status;
@@ -86,5 +87,26 @@ impl WaitReporter {
     /// The backoff before the next attempt.
     pub(super) fn retry_delay(&self) -> Duration {
         (self.started_at.elapsed() / 20).clamp(MIN_RETRY_DELAY, MAX_RETRY_DELAY)
+    }
+}
+
+/// Shows in the systemd status why the running `member` serves no keys yet, until it does. The node
+/// logs the wait itself.
+pub(super) async fn report_startup_wait(member: Arc<Node>) {
+    let status = WaitStatus::default();
+    let report = async {
+        loop {
+            // Sleep first, to skip the short waits of a normal start.
+            tokio::time::sleep(NEW_REASON_INTERVAL).await;
+            let Some(wait) = member.reporter().startup_wait() else { return };
+            let line = format!("{wait}; {}", wait.remedy());
+            if line != status.get() {
+                status.set(&line);
+            }
+        }
+    };
+    tokio::select! {
+        () = report => {}
+        _ = member.stopped() => {}
     }
 }

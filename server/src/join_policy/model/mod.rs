@@ -495,6 +495,7 @@ impl ModelRun {
                 results.aliases.insert(probe, is_same);
             }
             Probe::Backup => results.backup = Some(self.world.probe_backup()),
+            Probe::Destination => unreachable!("no machine has only --backup-to"),
         }
         if self.bug == Some(InjectedBug::TrustsRejectingMember) {
             for answer in results.peers.values_mut() {

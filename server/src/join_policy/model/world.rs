@@ -104,11 +104,12 @@ pub(super) fn flags(setup: Setup, machine: usize) -> JoinFlags {
         starts_from_backup: setup.starts_from_backup,
         starts_from_snapshot: false,
         etcd_data_dir: None,
+        force_bootstrap: false,
         max_learners: 1,
         leader_contact_timeout: Duration::from_secs(1),
         peer_contact_timeout: Duration::from_secs(3),
         data_dir: "data".to_owned(),
-        backup_to: "backup".to_owned(),
+        backup_to: if setup.starts_from_backup { "backup" } else { "" }.to_owned(),
     }
 }
 

@@ -12,6 +12,7 @@
 
 mod checks;
 mod cluster_client;
+mod destination;
 mod dry_runs;
 mod evidence_file;
 mod foreign_urls;
@@ -34,6 +35,7 @@ use coracle_tools::utl::{DataDir, etcd_data_dirs};
 use futures_util::future::join_all;
 
 pub(super) use self::checks::spawn_checks;
+pub(super) use self::destination::wait_for_unused_destination;
 pub(super) use self::evidence_file::EvidenceFile;
 pub(super) use self::from_snapshot::warn_of_etcd_data;
 use self::peer_prober::PeerProber;
@@ -68,7 +70,10 @@ pub(super) async fn find_cluster(
     from_backup::check_key(config, join);
     let stored = DataDirState::detect(&(disk.clone() as Arc<dyn Disk>), &config.node);
     let outcome = match stored {
-        DataDirState::MemberData => None,
+        DataDirState::MemberData => {
+            wait_for_unused_destination(config, disk, false).await?;
+            None
+        }
         DataDirState::Empty => {
             warn_of_etcd_data(config);
             stored.clear(&**disk).map_err(StartError::from)?;
@@ -123,6 +128,7 @@ async fn search(
                     mounted? Otherwise remove that flag";
         return Err(ServeError::Join(text.to_owned()));
     }
+    crate::backup::destination(config).map_err(ServeError::Backup)?;
     // Detect a port conflict before the cluster adds a learner that cannot start.
     super::check_client_ports(config)?;
     let ports = PeerPorts::bind(config)?;
@@ -195,6 +201,7 @@ fn member_flags(config: &Config) -> JoinFlags {
         initial_member_id: initial_members.iter().find(|it| it.name == node.name).map(|own| own.id),
         initial_members,
         may_bootstrap_empty: node.initial_cluster_state == InitialClusterState::New,
+        force_bootstrap: node.force_bootstrap,
         max_learners: node.max_learners,
         leader_contact_timeout: config.former_peers_wait,
         data_dir: std::path::absolute(&config.data_dir).unwrap_or_default().display().to_string(),

@@ -52,6 +52,7 @@ impl PeerProber {
                 client_urls: node.advertise_client_urls.clone(),
                 backup: None,
                 awaited: Vec::new(),
+                may_have_backup: flags.checks_destination(),
             })),
             callers: ports.callers.clone(),
             peer_urls: flags.peer_urls.clone(),

@@ -21,18 +21,18 @@ use tokio::time::{sleep, timeout};
 use super::cluster_client::{ClusterClient, is_auth_rejection, with_timeout};
 use super::evidence_file::EvidenceFile;
 use super::peer_prober::PeerProber;
-use super::{BOOTSTRAP_WAIT_MESSAGE, JoinOutcome, from_backup, from_snapshot};
+use super::{BOOTSTRAP_WAIT_MESSAGE, JoinOutcome, destination, from_backup, from_snapshot};
 use crate::config::{Config, JoinConfig};
 use crate::join_policy::{
-    self, BackupProbeResult, BlockedReason, ClientProbeResult, JoinFlags, JoinStep,
-    MembershipEvidence, PeerProbeResult, Probe, ProbeResults, StagedBackup,
+    self, BackupProbeResult, BlockedReason, ClientProbeResult, DestinationProbeResult, JoinFlags,
+    JoinStep, MembershipEvidence, PeerProbeResult, Probe, ProbeResults, StagedBackup,
 };
 use crate::server::ServeError;
 use crate::server::wait_status::{WaitReporter, WaitStatus};
 
 /// The minimum delay before the backup is read again. After a slower read, the delay is as long as
 /// that read took.
-const MIN_BACKUP_DELAY: Duration = Duration::from_secs(3);
+pub(super) const MIN_BACKUP_DELAY: Duration = Duration::from_secs(3);
 /// Timeout for resolving the host names of two URLs.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
 const JOIN_WAIT_MESSAGE: &str = "waiting to join the cluster";
@@ -67,6 +67,7 @@ enum ProbeReply {
     Client(ClientProbeResult),
     IsAlias(bool),
     Backup(BackupProbeResult),
+    Destination(DestinationProbeResult),
 }
 
 impl<'a> ClusterSearch<'a> {
@@ -119,7 +120,7 @@ impl<'a> ClusterSearch<'a> {
             let (probe, took, reply) = self.replies.next().await.expect("it asks its own URL");
             self.in_flight.remove(&probe);
             let pause = match reply {
-                ProbeReply::Backup(_) => took.max(MIN_BACKUP_DELAY),
+                ProbeReply::Backup(_) | ProbeReply::Destination(_) => took.max(MIN_BACKUP_DELAY),
                 _ => self.wait_reporter.retry_delay(),
             };
             self.record_reply(probe.clone(), reply);
@@ -148,6 +149,7 @@ impl<'a> ClusterSearch<'a> {
                     )
                 }
                 Probe::Backup => ProbeReply::Backup(from_backup::probe_backup(config).await),
+                Probe::Destination => ProbeReply::Destination(destination::probe(config).await),
             };
             (probe, began.elapsed(), reply)
         };
@@ -170,6 +172,11 @@ impl<'a> ClusterSearch<'a> {
                     BackupProbeResult::Ambiguous { .. } | BackupProbeResult::Unavailable(_) => None,
                 };
                 self.results.backup = Some(reply);
+            }
+            (_, ProbeReply::Destination(reply)) => {
+                self.prober.own_response.lock().may_have_backup =
+                    reply != DestinationProbeResult::Unused;
+                self.results.destination = Some(reply);
             }
             _ => unreachable!("an answer is of its question's kind"),
         }
