@@ -151,6 +151,14 @@ impl Destination for DirectoryDestination {
         Some(self.root.join(name))
     }
 
+    fn is_on_separate_mount(&self) -> bool {
+        let device = |path: &Path| fs::metadata(path).ok().map(|it| it.dev());
+        let root = std::path::absolute(&self.root).unwrap_or_default();
+        root.ancestors().find_map(device).is_some_and(|own| {
+            Some(own) != device(Path::new("/")) && !self.protected_devices.contains(&own)
+        })
+    }
+
     fn root(&self) -> RootIdentity {
         let found = fs::metadata(&self.root);
         found.map_or(RootIdentity::Missing, |it| RootIdentity::Folder {

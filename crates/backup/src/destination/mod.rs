@@ -75,6 +75,11 @@ pub trait Destination: fmt::Display + Send + Sync {
     fn root(&self) -> RootIdentity {
         RootIdentity::Bucket
     }
+
+    /// Whether this is a directory on a file system other than the root's and the member's.
+    fn is_on_separate_mount(&self) -> bool {
+        false
+    }
 }
 
 /// The address of a destination: a directory, or `s3://BUCKET/PREFIX`.

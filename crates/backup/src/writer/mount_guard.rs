@@ -2,10 +2,14 @@
 //!
 //! While a network file system is unmounted, its path is missing or is an empty local directory. A
 //! backup restarted there would look healthy, but be hidden once the file system is mounted again.
+//!
+//! A new member has seen no files, and devices differ between machines. So the backup mark records
+//! only whether the writer's directory is [on a separate mount](mounted_address).
 
 use std::sync::Arc;
 
 use anyhow::{Result, ensure};
+use coracle_core::api::coraclepb::BackupMark;
 use coracle_native::directory::Directory;
 use serde::{Deserialize, Serialize};
 
@@ -13,6 +17,24 @@ use crate::destination::{Destination, RootIdentity};
 use crate::format::Generation;
 
 const FILE_NAME: &str = "backup-place";
+/// The file with which an operator confirms that an empty directory is the right one.
+const MOUNTED_MARKER: &str = "mounted";
+
+/// The backup mark's `mounted_address` for a writer with this `destination`.
+pub(super) fn mounted_address(destination: &dyn Destination) -> u32 {
+    if destination.is_on_separate_mount() { address_checksum(destination) } else { 0 }
+}
+
+fn address_checksum(destination: &dyn Destination) -> u32 {
+    crc32c::crc32c(destination.to_string().as_bytes()).max(1)
+}
+
+/// Whether the writer of `mark` had a file system mounted at the address, and this member has none.
+fn lacks_writers_mount(destination: &dyn Destination, mark: BackupMark) -> Result<bool> {
+    Ok(mark.mounted_address == address_checksum(destination)
+        && !destination.is_on_separate_mount()
+        && !destination.list("")?.iter().any(|(name, _)| name == MOUNTED_MARKER))
+}
 
 #[derive(PartialEq, Eq, Serialize, Deserialize)]
 struct KnownLocation {
@@ -47,10 +69,12 @@ impl MountGuard {
     /// Runs `find`, which reports whether the destination has files of `generation`. Fails if there
     /// are none and the destination is no longer the directory that held them. Succeeds if they
     /// were deleted from that same directory, or from a bucket, because no mount is missing then.
+    /// A member that has never seen them relies on the cluster's backup `mark`.
     pub(super) fn check(
         &mut self,
         destination: &dyn Destination,
         generation: Generation,
+        mark: Option<BackupMark>,
         find: impl FnOnce() -> Result<bool>,
     ) -> Result<()> {
         // The file system may be mounted or unmounted during `find`, so identify the root
@@ -71,6 +95,13 @@ impl MountGuard {
             "{destination} is no longer the directory that holds the generation {generation}; \
              mount that again, or start a new generation with `coracle ctl backup end`"
         );
+        if let Some(mark) = mark.filter(|_| !has_files && !is_same) {
+            ensure!(
+                !lacks_writers_mount(destination, mark)?,
+                "{destination} is a mounted file system on the backup's writer, but not here; \
+                 mount it, or create the file {destination}/{MOUNTED_MARKER} to use this directory"
+            );
+        }
         Ok(())
     }
 
