@@ -87,13 +87,13 @@ impl LockedDir {
                 let text = format!("{description} is in use by another process");
                 Err(io::Error::new(io::ErrorKind::WouldBlock, text))
             }
-            // Only warn: some file systems do not support locks, and a full disk has no space for
-            // the lock file.
-            Err(TryLockError::Error(error)) if !locked.is_empty() => {
+            Err(TryLockError::Error(error)) if !locked.is_empty() && is_lock_impossible(&error) => {
                 tracing::warn!(%error, "cannot lock {description}: no other member may use it");
                 Ok(())
             }
-            Err(TryLockError::Error(error)) => Err(error),
+            Err(TryLockError::Error(error)) => {
+                Err(io::Error::new(error.kind(), format!("cannot lock {description}: {error}")))
+            }
         }
     }
 
@@ -121,6 +121,15 @@ impl LockedDir {
         names.retain(|name| name != LOCK_FILE);
         Ok(names)
     }
+}
+
+/// Whether a member may run without a lock that has failed with `error`: the file system does not
+/// support locks, or is too full for the lock file, and the member must start to free space.
+/// `ENOLCK` is neither: an NFS server's lock manager is down, and another host may hold the lock.
+fn is_lock_impossible(error: &io::Error) -> bool {
+    use io::ErrorKind::{QuotaExceeded, StorageFull, Unsupported};
+    matches!(error.kind(), StorageFull | QuotaExceeded | Unsupported)
+        || Errno::from_io_error(error) == Some(Errno::NOTSUP)
 }
 
 impl Drop for LockedDir {
@@ -344,6 +353,21 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;
+
+    #[test]
+    fn a_failed_lock_is_fatal_unless_the_disk_is_full_or_has_no_locks() {
+        for errno in [Errno::NOSPC, Errno::DQUOT, Errno::NOSYS, Errno::OPNOTSUPP] {
+            assert!(is_lock_impossible(&errno.into()), "{errno}");
+        }
+        for errno in [Errno::NOLCK, Errno::IO, Errno::ACCESS, Errno::ROFS] {
+            assert!(!is_lock_impossible(&errno.into()), "{errno}");
+        }
+        let dir = temp_path("unlockable");
+        fs::create_dir_all(dir.join("member/wal").join(LOCK_FILE)).unwrap();
+        let error = NativeDisk::open(&dir, false).err().expect("the lock is a directory");
+        assert!(error.to_string().contains("cannot lock"), "{error}");
+        fs::remove_dir_all(dir).unwrap();
+    }
 
     fn temp_path(name: &str) -> PathBuf {
         let path = std::env::temp_dir().join(format!("coracle-{name}-{}", std::process::id()));
