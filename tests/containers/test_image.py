@@ -159,8 +159,10 @@ class EtcdVolumeTest(unittest.TestCase):
 
     def test_an_unwritable_volume_is_reported_and_its_member_never_replaced(self):
         read_only = Mount(self.volume.source, self.volume.target, read_only=True)
-        with self.member("etcd --container", read_only, Mount(new_folder(), OWN)) as member:
-            self.assertIn("is not writable", member.log.read_text())
+        own = Mount(new_folder(), OWN)
+        refused = self.start("etcd --container", read_only, own)
+        self.expect_failure(refused, "/var/lib/etcd/default.etcd")
+        self.assertEqual(list(own.source.iterdir()), [])
         self.expect_failure(self.start("etcd", self.volume, user=1000), "default.etcd")
 
         with self.member("etcd", self.volume) as member:

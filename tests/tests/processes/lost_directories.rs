@@ -119,7 +119,8 @@ fn suggested_command_salvages_a_corrupt_database() -> Result<()> {
     let output =
         Command::new(programs::coracle()?).args(command.split_whitespace().skip(1)).output()?;
     let message = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success() && message.contains("\"revision\": 6"), "{command}: {message}");
+    ensure!(output.status.code() == Some(3), "{command}: {message}");
+    ensure!(message.contains("\"revision\": 6"), "{command}: {message}");
     fs::remove_dir_all(&data)?;
     fs::rename(data.with_extension("data.restored"), &data)?;
     cluster.restart(0)?;

@@ -99,24 +99,19 @@ impl ContainerImage {
         let is_mounted = storage(&etcds) > StorageKind::ContainerLayer;
         let is_durable = storage(&etcds) >= storage(&own);
         let is_used = has_member(&etcds);
-        let is_usable = is_mounted && is_durable && is_writable(&etcds);
+        let is_intended = is_mounted && is_durable;
         let warning = if has_member(&own) {
-            (is_used || is_usable).then(|| outside_warning(&own, &etcds, is_used))
-        } else if is_usable || (is_used && is_durable) {
-            // A member in an unwritable volume must fail to start, not start empty elsewhere.
+            (is_used || (is_intended && is_writable(&etcds)))
+                .then(|| outside_warning(&own, &etcds, is_used))
+        } else if is_intended || (is_used && is_durable) {
+            // With an unwritable volume, the member must fail to start: elsewhere, its data would
+            // be deleted with the container.
             return (etcds, None);
-        } else if is_used {
-            Some(format!(
-                "storing data in {}, because the member in {} is not on a persistent volume; to \
-                 use that one, pass its absolute path",
-                own.display(),
-                etcds.display()
-            ))
         } else {
-            (is_mounted && is_durable).then(|| {
+            is_used.then(|| {
                 format!(
-                    "storing data in {}, because {} is not writable; to use the volume, mount it \
-                     read-write and give it to the container's user",
+                    "storing data in {}, because the member in {} is not on a persistent volume; \
+                     to use that one, pass its absolute path",
                     own.display(),
                     etcds.display()
                 )

@@ -18,6 +18,9 @@ use super::snapshot_file::open_file;
 /// The maximum number of unreadable items that are logged individually.
 const MAX_LOGGED_LOSSES: usize = 20;
 
+/// The exit code after a salvage that has lost data.
+const EXIT_INCOMPLETE: u8 = 3;
+
 /// A file wrapper that rejects writes.
 struct ReadOnlyFile(File);
 
@@ -83,8 +86,12 @@ pub(super) fn missing_values_message(path: &str) -> String {
 }
 
 /// Imports everything readable in the database at `path` as the state of a new member on the empty
-/// `disk`.
-pub(super) fn import(path: &str, disk: Arc<dyn Disk>, cluster: &NewCluster) -> Result<(), Failure> {
+/// `disk`. Returns whether that was all of it.
+pub(super) fn import(
+    path: &str,
+    disk: Arc<dyn Disk>,
+    cluster: &NewCluster,
+) -> Result<bool, Failure> {
     let file = ReadOnlyFile(open_file(path)?);
     let values =
         values_path(path.as_ref()).and_then(|path| File::open(path).ok()).map(ReadOnlyFile);
@@ -108,7 +115,17 @@ pub(super) fn import(path: &str, disk: Arc<dyn Disk>, cluster: &NewCluster) -> R
         )));
     }
     log_losses(path, &losses);
-    import.finish(cluster).map_err(Failure::error)
+    import.finish(cluster).map_err(Failure::error)?;
+    Ok(losses.entries.is_empty() && losses.pages == 0)
+}
+
+/// The result of a salvage into `data_dir` that has lost data. Scripts must not start it unchecked.
+pub(super) fn incomplete(data_dir: &str) -> Failure {
+    let message = format!(
+        "{data_dir} has only the readable part of the database; check it with `coracle utl diff` \
+         before you start a member on it"
+    );
+    Failure { exit_code: EXIT_INCOMPLETE, message }
 }
 
 fn log_losses(path: &str, losses: &Losses) {
