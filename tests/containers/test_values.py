@@ -197,10 +197,15 @@ FATAL = {
     "limits: {rules: [{user: a}, {user: '*'}, {user: b, address: '::1'}]}": "rule 2 matches first",
     "limits: {rules: [{address: 10.0.0/8}]}": "not an address",
     "limits: {rules: [{address: 10.0.0.0/33}]}": "not an address",
+    "extraArgs: [--force-new-cluster]": "separate cluster",
+    "extraArgs: [--force-new-cluster]\nreplicas: 1\nimage: {tag: 99.0.0}": "separate cluster",
+    "extraEnv: [{name: ETCD_FORCE_NEW_CLUSTER, value: 'true'}]": "separate cluster",
+    "extraArgs: [--force-bootstrap]": "empty cluster",
+    "extraArgs: [--accept-data-loss=yes]": "discard acknowledged writes",
 }
 # Values with which the pods can run, although they resemble those above.
 UNUSUAL = [
-    "extraArgs: [--force-new-cluster, --name=etcd]\nreplicas: 1",
+    "extraArgs: [--force-new-cluster=false, --name=etcd]\nreplicas: 1",
     "extraArgs: [--log-level=warning, --log-level=warn, --version=false, --]",
     "extraArgs: [--heartbeat-interval=500, --enable-pprof, '$(TIMEOUT)']",
     "extraArgs: ['--discovery-srv=$(EMPTY)', '--feature-gates=,']",
@@ -233,7 +238,7 @@ UNUSUAL = [
 RISKY = {
     "extraArgs: [--config-file, '/a/$(POD).yaml', --log-level=warning]": "--config-file",
     "extraEnv: [{name: ETCD_NAME, value: a}, {name: ETCD_CONFIG_FILE, value: /a}]": "--config-file",
-    "extraArgs: [--force-new-cluster]": "--force-new-cluster",
+    "extraArgs: ['--force-new-cluster=$(FORCE)']": "--force-new-cluster",
     f"{BACKUP}encryptTo: ''": "not encrypted",
     # A webhook injects the volume, or its mount too.
     "extraVolumeMounts: [{name: a, mountPath: /a}]\nextraArgs: [--wal-dir=/a]": "unknown volume a",

@@ -3,7 +3,8 @@ Rejects entries of extraArgs and extraEnv with which every member would exit or 
 It reads them as the server does. flags.yaml lists the server's flags.
 
 Values that can run must render, so anything uncertain passes: a $(VARIABLE), a
-configuration file, and what another image may accept. Risky flags that can run get a warning.
+configuration file, and what another image may accept. Risky flags that can run get a warning,
+except for those that disable a protection of the data.
 */}}
 
 {{- define "coracle.checkFlags" -}}
@@ -22,20 +23,37 @@ configuration file, and what another image may accept. Risky flags that can run 
 {{- if include "coracle.hasExtraFlag" (list .Values "config-file") -}}
   {{- include "coracle.warn" (list . "--config-file replaces all of the chart's flags, including those for TLS, the password and the backup. The file must repeat them, and the members exit if it lacks limits-file.") -}}
 {{- end -}}
-{{- if and (include "coracle.hasExtraFlag" (list .Values "force-new-cluster")) (gt .Values.replicas 1) -}}
-  {{- include "coracle.warn" (list . `with --force-new-cluster, each member that restarts becomes a separate cluster. Remove that flag, and see "Recover from a lost majority" in docs/chart.md of Coracle's manual.`) -}}
-{{- end -}}
 {{- $file := get $state.settings "config-file" | default $variables.ETCD_CONFIG_FILE | default dict -}}
 {{- /* With a configuration file, the server only parses the command line. */ -}}
 {{- if not (or $file.value $file.valueFrom) -}}
   {{- range omit $variables "ETCD_CONFIG_FILE" "ETCD_VERSION" -}}
     {{- include "coracle.readVariable" (list $state .) -}}
   {{- end -}}
+  {{- include "coracle.checkOverrides" $state -}}
   {{- if ne $state.image "newer" -}}
     {{- range $name, $_ := $state.settings -}}
       {{- include "coracle.checkSetting" (list $state $name) -}}
     {{- end -}}
     {{- include "coracle.checkTimers" $state -}}
+  {{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/* These flags are for one start of one member. In a release, they would apply to every start. */}}
+{{- define "coracle.checkOverrides" -}}
+{{- $effects := dict
+  "force-new-cluster" "turn each member that restarts into a separate cluster"
+  "force-bootstrap" "let members with empty volumes replace the data with an empty cluster"
+  "accept-data-loss" "let a member on a copied volume discard acknowledged writes"
+-}}
+{{- range $name, $effect := $effects -}}
+  {{- with get $.settings $name -}}
+    {{- $text := printf `%s would %s: remove it, and see "When volumes are lost" in docs/chart.md of Coracle's manual.` .source $effect -}}
+    {{- if contains "$(" .value -}}
+      {{- include "coracle.warn" (list $.root (print "if it is true, " $text)) -}}
+    {{- else if not (regexMatch "(?i)^([0fn]|false|no|off)$" .value) -}}
+      {{- include "coracle.rejectValue" (list $.root .value $text) -}}
+    {{- end -}}
   {{- end -}}
 {{- end -}}
 {{- end -}}
