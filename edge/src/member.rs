@@ -539,6 +539,10 @@ async fn run(
     let config = NodeConfig { initial_cluster_token, ..node_config(&context.settings) };
     let node =
         coracle_step_node::start(config, Arc::new(edge)).await.map_err(|it| it.to_string())?;
+    // Clients will see the raised revision, and a second raise would choose another one.
+    if node.reporter().startup_wait().is_some() {
+        context.disk.stop_deferring();
+    }
     let identity = MemberIdentity { member_id: node.member_id(), cluster_id: node.cluster_id() };
     // Sending fails if the object has just been replaced.
     let _ = own.send(identity);

@@ -43,7 +43,7 @@ pub(crate) struct PeerEnvelope {
     member_id: u64,
     #[prost(fixed64, tag = "2")]
     cluster_id: u64,
-    #[prost(oneof = "Content", tags = "3, 4, 5, 6, 7, 8, 9, 10")]
+    #[prost(oneof = "Content", tags = "3, 4, 6, 7, 8, 10, 11")]
     pub(crate) content: Option<Content>,
 }
 
@@ -56,8 +56,9 @@ pub(crate) enum Content {
     Request(PeerRequest),
     #[prost(message, tag = "4")]
     Piece(SnapshotChunk),
-    #[prost(fixed64, tag = "5")]
-    Prepare(u64),
+    /// Up to 0.7.0, this step had the tags 5 and 9.
+    #[prost(message, tag = "11")]
+    Prepare(Preparation),
     #[prost(fixed64, tag = "6")]
     Adopt(u64),
     #[prost(fixed64, tag = "7")]
@@ -65,21 +66,22 @@ pub(crate) enum Content {
     /// A memory pressure notice: the sender has reached its memory allowance ([`crate::isolate`]).
     #[prost(message, tag = "8")]
     Crowded(()),
-    /// Replaces `Prepare` if the revision is bumped.
-    #[prost(message, tag = "9")]
-    PrepareBumped(RevisionBump),
     /// An empty member's request for the cluster token ([`cluster_token`]).
     #[prost(message, tag = "10")]
     ClusterToken(()),
 }
 
-/// By how much a restore bumps the snapshot's revision.
+/// What a member needs to convert the snapshot of a restore.
 #[derive(Clone, Copy, PartialEq, prost::Message)]
-pub(crate) struct RevisionBump {
+pub(crate) struct Preparation {
     #[prost(fixed64, tag = "1")]
     pub(crate) restoration: u64,
-    #[prost(uint64, tag = "2")]
-    pub(crate) amount: u64,
+    /// The operator's `bump-revision`.
+    #[prost(uint64, optional, tag = "2")]
+    pub(crate) bump: Option<u64>,
+    /// The revision of the state that is replaced.
+    #[prost(int64, tag = "3")]
+    pub(crate) highest_revision: i64,
 }
 
 /// A chunk of the snapshot that is being restored.
@@ -224,7 +226,8 @@ pub(crate) async fn handle_message(context: &Context, message: u64, data: Bytes)
     let Ok(PeerEnvelope { member_id, cluster_id, content: Some(content) }) =
         PeerEnvelope::decode(data)
     else {
-        return Vec::new();
+        // An empty response would confirm a step of a restore.
+        return b"this member does not know the message: try again after the deployment".to_vec();
     };
     let request = match content {
         Content::Request(request) => request,

@@ -17,8 +17,8 @@
 //! have converted the snapshot. A member that misses `Adopt` can therefore restart safely with the
 //! new state when it receives the first message from the new cluster ([`adopt_if_ready`]).
 //!
-//! Clients use revisions as fencing tokens, so the new state starts above the current revision of
-//! the state that it replaces ([`needed_bump`]).
+//! The new state has a [recovery mark](coracle_core::recovery), so its first leader raises the
+//! revision above that of the state that it replaces.
 
 mod upload;
 
@@ -49,7 +49,7 @@ use crate::member::{self, Context, FinalOutput};
 use crate::memory::IndexEstimate;
 use crate::metadata;
 use crate::outbox::Responder;
-use crate::peers::{Content, RevisionBump, SnapshotChunk};
+use crate::peers::{Content, Preparation, SnapshotChunk};
 use crate::platform::random;
 
 /// The name prefix of all files staged for a restore.
@@ -77,9 +77,8 @@ const PREPARE_TIMEOUT: Duration = Duration::from_secs(60);
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// After this time without a message, a restore counts as abandoned, and another may start.
 const ABANDON_TIMEOUT: Duration = Duration::from_secs(90);
-/// The margin added to the revision bump. It exceeds the number of revisions that the old state can
-/// gain while the members receive and convert the snapshot.
-const REVISION_MARGIN: i64 = 10_000_000;
+/// The key in a snapshot's `meta` bucket that holds the revision of its last compaction.
+const COMPACTION_KEY: &[u8] = b"scheduledCompactRev";
 
 /// Whether a file is staged for a restore, rather than part of the current state.
 pub(crate) fn is_staged(name: &str) -> bool {
@@ -229,11 +228,11 @@ impl<'a> RestoreGuard<'a> {
     }
 
     /// Restores the staged snapshot in all members. This member must then be restarted.
-    async fn restore(mut self, least_bump: u64) -> Result<(), Error> {
+    async fn restore(mut self, bump: Option<u64>) -> Result<(), Error> {
         let (context, number) = (self.context, self.restore_id);
         let staging = StagingDisk(context.disk.clone());
         self.is_preparing = true;
-        prepare_all(context, &staging, number, least_bump).await?;
+        prepare_all(context, &staging, number, bump).await?;
         // From here on the restore cannot be cancelled.
         self.is_preparing = false;
         for other in context.peer_numbers() {
@@ -258,7 +257,7 @@ pub(crate) async fn serve(
         "/restore" => {
             let length = head.length.as_deref().and_then(|text| text.parse().ok());
             check_size_limit(length.unwrap_or(0))?;
-            restore_body(context, body, parse_min_bump(&query)?).await?;
+            restore_body(context, body, parse_bump(&query)?).await?;
             context.restart_after(FinalOutput::Response(reply.call));
         }
         "/restore/begin" => {
@@ -276,11 +275,9 @@ pub(crate) async fn serve(
     Ok(())
 }
 
-fn parse_min_bump(query: &Query<'_>) -> Result<u64, Error> {
-    let invalid =
-        |_| restore_error(format!("bump-revision must be a number from 0 to {}", u32::MAX));
-    let requested = query.all("bump-revision").next().map(|text| text.parse::<u32>());
-    Ok(requested.transpose().map_err(invalid)?.unwrap_or(0).into())
+fn parse_bump(query: &Query<'_>) -> Result<Option<u64>, Error> {
+    let requested = query.all("bump-revision").next().map(|text| text.parse());
+    requested.transpose().map_err(|_| restore_error("bump-revision must be a number"))
 }
 
 fn check_size_limit(length: u64) -> Result<(), Error> {
@@ -307,7 +304,7 @@ async fn next_chunk(body: &mut Body) -> Result<Option<Bytes>, Error> {
 }
 
 /// Restores a snapshot that is the body of one request.
-async fn restore_body(context: &Context, mut body: Body, least_bump: u64) -> Result<(), Error> {
+async fn restore_body(context: &Context, mut body: Body, bump: Option<u64>) -> Result<(), Error> {
     let (guard, staging) =
         (RestoreGuard::acquire(context, random())?, StagingDisk(context.disk.clone()));
     // Files of an upload or of an interrupted restore may be left over.
@@ -319,7 +316,7 @@ async fn restore_body(context: &Context, mut body: Body, least_bump: u64) -> Res
         staging.append_chunk(length, &data).map_err(restore_error)?;
         length += data.len() as u64;
     }
-    guard.restore(least_bump).await
+    guard.restore(bump).await
 }
 
 /// When the stored upload expires, in Unix milliseconds.
@@ -348,33 +345,29 @@ async fn prepare_all(
     context: &Context,
     staging: &StagingDisk,
     number: u64,
-    least_bump: u64,
+    bump: Option<u64>,
 ) -> Result<(), Error> {
     verify_hash(staging)?;
     let restored = check_memory(context, staging)?;
     send_to_peers(context, staging, number).await?;
     // Read the revision only now, because the store has kept accepting writes.
-    let amount = needed_bump(context.node().await?.progress().revision, restored).max(least_bump);
+    let highest_revision = context.node().await?.progress().revision;
+    if let Some(amount) = bump
+        && restored.saturating_add_unsigned(amount) < highest_revision
+    {
+        return Err(restore_error(format!(
+            "the snapshot's revision {restored} plus bump-revision={amount} is below this store's \
+             revision {highest_revision}, so fencing tokens would repeat: omit bump-revision, or \
+             use a new store"
+        )));
+    }
+    let preparation = Preparation { restoration: number, bump, highest_revision };
     for other in context.peer_numbers() {
         claim_restore(context, number, true).map_err(restore_error)?;
-        let prepare = match amount {
-            0 => Content::Prepare(number),
-            _ => Content::PrepareBumped(RevisionBump { restoration: number, amount }),
-        };
-        send_step(context, other, prepare, PREPARE_TIMEOUT).await?;
+        send_step(context, other, Content::Prepare(preparation), PREPARE_TIMEOUT).await?;
     }
     claim_restore(context, number, true).map_err(restore_error)?;
-    import(context, staging, number, amount)
-}
-
-/// The revision bump that makes `restored` exceed every revision of a store that is at `current`.
-/// It is 0 for a store that was never written: that store has issued no fencing tokens, so it can
-/// keep the snapshot's history.
-fn needed_bump(current: i64, restored: i64) -> u64 {
-    match current {
-        ..=1 => 0,
-        _ => (current + REVISION_MARGIN).saturating_sub(restored).try_into().unwrap_or(0),
-    }
+    import(context, staging, preparation)
 }
 
 /// Sends the snapshot to the other members.
@@ -419,17 +412,6 @@ pub(crate) fn handle_step(context: &Context, message: u64, part: Content) -> Res
         context.active_restore().as_ref().is_some_and(|active| active.restore_id == number)
     };
     let replaced = || "another snapshot came between".to_owned();
-    let prepare = |number, bump| {
-        // Check the restore ID, because an upload to this member may have replaced the staged
-        // snapshot.
-        if !is_active(number) {
-            return Err(replaced());
-        }
-        claim_restore(context, number, false)?;
-        verify_hash(&staging)
-            .and_then(|()| import(context, &staging, number, bump))
-            .map_err(to_message)
-    };
     match part {
         Content::Request(_) | Content::Crowded(()) | Content::ClusterToken(()) => {}
         Content::Piece(SnapshotChunk { restoration, offset, data }) => {
@@ -442,9 +424,16 @@ pub(crate) fn handle_step(context: &Context, message: u64, part: Content) -> Res
             }
             staging.append_chunk(offset, &data)?;
         }
-        Content::Prepare(number) => prepare(number, 0)?,
-        Content::PrepareBumped(RevisionBump { restoration, amount }) => {
-            prepare(restoration, amount)?
+        Content::Prepare(preparation) => {
+            // Check the restore ID, because an upload to this member may have replaced the staged
+            // snapshot.
+            if !is_active(preparation.restoration) {
+                return Err(replaced());
+            }
+            claim_restore(context, preparation.restoration, false)?;
+            verify_hash(&staging)
+                .and_then(|()| import(context, &staging, preparation))
+                .map_err(to_message)?;
         }
         Content::Adopt(number) => {
             let cluster =
@@ -499,9 +488,15 @@ fn check_memory(context: &Context, staging: &StagingDisk) -> Result<i64, Error> 
     let mut estimate = IndexEstimate::default();
     let mut revision = 1;
     for_each_entry(&database, |bucket, key, value| {
-        if bucket == Bucket::Key.name() {
-            revision = revision.max(Revision::from_stored_key(&key).map_or(0, |it| it.main));
-        }
+        // A raised revision has no key record, only its compaction.
+        let stored = if bucket == Bucket::Key.name() {
+            Revision::from_stored_key(&key)
+        } else if bucket == Bucket::Meta.name() && key == COMPACTION_KEY {
+            Revision::from_stored_key(&value)
+        } else {
+            None
+        };
+        revision = revision.max(stored.map_or(0, |it| it.main));
         estimate.add(bucket, value);
         Ok(())
     })?;
@@ -527,12 +522,14 @@ fn restored_cluster(config: &NodeConfig) -> Result<NewCluster, Error> {
 }
 
 /// Converts the snapshot to the new state, and marks it as ready.
-fn import(context: &Context, staging: &StagingDisk, number: u64, bump: u64) -> Result<(), Error> {
-    let config = &restored_node_config(context, number);
+fn import(context: &Context, staging: &StagingDisk, preparation: Preparation) -> Result<(), Error> {
+    let Preparation { restoration, bump, highest_revision } = preparation;
+    let config = &restored_node_config(context, restoration);
     let file = staging.open(SNAPSHOT_FILE, false).map_err(restore_error)?;
     let database = Database::open(SnapshotPages(file)).map_err(restore_error)?;
     let mut cluster = restored_cluster(config)?;
-    cluster.recovery = Some(RecoveryMark::restore(Some(RevisionChoice::BumpRevision(bump))));
+    let mark = RecoveryMark::restore(bump.map(RevisionChoice::BumpRevision));
+    cluster.recovery = Some(RecoveryMark { highest_revision, ..mark });
     let disk = Arc::new(StagingDisk(staging.0.clone()));
     let mut import = Import::with_options(disk, config.backend_options()).map_err(restore_error)?;
     let mut estimate = IndexEstimate::default();

@@ -20,8 +20,8 @@ use coracle_gateway::responses::Query;
 use prost::Message;
 
 use super::{
-    RestoreGuard, SNAPSHOT_FILE, StagingDisk, check_length, next_chunk, parse_min_bump,
-    restore_error, restored_cluster, restored_node_config,
+    RestoreGuard, SNAPSHOT_FILE, StagingDisk, check_length, next_chunk, parse_bump, restore_error,
+    restored_cluster, restored_node_config,
 };
 use crate::body::Body;
 use crate::member::{Context, EdgeNode};
@@ -39,8 +39,8 @@ pub(super) struct Upload {
     /// The length of the whole snapshot.
     #[prost(uint64, tag = "2")]
     size: u64,
-    #[prost(uint64, tag = "3")]
-    least_bump: u64,
+    #[prost(uint64, optional, tag = "3")]
+    bump: Option<u64>,
     /// When the upload expires, in Unix milliseconds.
     #[prost(uint64, tag = "4")]
     pub(super) expires_at: u64,
@@ -77,9 +77,9 @@ fn numeric_parameter(query: &Query<'_>, name: &str) -> Result<u64, Error> {
 
 /// Starts an upload, and returns its ID.
 pub(super) fn begin(context: &Context, query: &Query<'_>) -> Result<u64, Error> {
-    let (size, least_bump) = (numeric_parameter(query, "size")?, parse_min_bump(query)?);
+    let (size, bump) = (numeric_parameter(query, "size")?, parse_bump(query)?);
     check_length(size)?;
-    let upload = Upload { id: random(), size, least_bump, expires_at: 0 };
+    let upload = Upload { id: random(), size, bump, expires_at: 0 };
     // Take the guard first, because the staged files may belong to a restore that must not be
     // interrupted.
     let _guard = RestoreGuard::acquire(context, upload.id)?;
@@ -145,7 +145,7 @@ pub(super) async fn finish(
         return Err(Error::Other(Code::Unavailable, text.to_owned()));
     }
     let staging = StagingDisk(context.disk.clone());
-    let Upload { size, least_bump, .. } = Upload::find(&staging, id)?;
+    let Upload { size, bump, .. } = Upload::find(&staging, id)?;
     let received =
         staging.open(SNAPSHOT_FILE, true).and_then(|file| file.len()).map_err(restore_error)?;
     if received < size {
@@ -155,6 +155,6 @@ pub(super) async fn finish(
     // Delete the upload record, so that the restore cannot be retried: a second attempt could give
     // members different revisions under the same cluster ID.
     staging.remove(UPLOAD_RECORD).map_err(restore_error)?;
-    guard.restore(least_bump).await?;
+    guard.restore(bump).await?;
     Ok(FinishOutcome::Restored)
 }

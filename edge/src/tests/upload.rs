@@ -110,6 +110,61 @@ fn an_upload_survives_restarts_and_accepts_retries() {
     assert_eq!(store.get("YQ=="), "bmV3");
 }
 
+impl TestStore {
+    /// The revision in the header of a read.
+    fn revision(&mut self) -> i64 {
+        let range = self.call_ok("/v3/kv/range", "", json!({ "key": "YQ==" }));
+        range["header"]["revision"].as_str().unwrap().parse().unwrap()
+    }
+
+    /// Restores `snapshot`, and returns the new revision.
+    fn restore(&mut self, query: &str, snapshot: &[u8]) -> i64 {
+        self.post(&format!("/restore{query}"), snapshot).expect_ok();
+        self.restart();
+        self.revision()
+    }
+}
+
+#[test]
+fn a_raised_revision_survives_eviction_and_hibernation() {
+    // Only a large store has an index checkpoint.
+    for large_values in [0, 20] {
+        let mut store = TestStore::start("");
+        for number in 0..large_values {
+            let put = json!({ "key": format!("{number:04}"), "value": "dnZ2".repeat(30_000) });
+            store.call_ok("/v3/kv/put", "", put);
+        }
+        let (snapshot, mut last) = (store.snapshot(), store.revision());
+        for _ in 0..2 {
+            let raised = store.restore("", &snapshot);
+            assert!(raised > last + 1_000_000_000, "{raised} after {last}");
+            // A raise that was not stored would be repeated with this later time.
+            store.wake_at(store.now.max(1_800_000_000_000) + 1_000);
+            assert_eq!(store.revision(), raised);
+            store.run_until_hibernation();
+            store.wake_at(store.now + 1_000_000_000);
+            let written = store.rows.0.lock().rows_written;
+            assert_eq!(store.revision(), raised);
+            store.run_until_hibernation();
+            assert_eq!(store.rows.0.lock().rows_written, written);
+            last = raised;
+        }
+        store.call_ok("/v3/kv/put", "", put_request("b25l"));
+        assert_eq!(store.revision(), last + 1);
+    }
+}
+
+#[test]
+fn an_explicit_bump_is_exact_but_never_lowers_the_revision() {
+    let (mut store, snapshot) = store_and_snapshot();
+    store.post("/restore?bump-revision=0", &snapshot).assert_rejected(400, "tokens would repeat");
+    assert_eq!(store.get("YQ=="), "dHdv");
+    assert_eq!(TestStore::start("").restore("?bump-revision=0", &snapshot), 2);
+    assert_eq!(store.restore("?bump-revision=100", &snapshot), 102);
+    let raised = store.snapshot();
+    assert_eq!(store.restore("?bump-revision=0", &raised), 102);
+}
+
 #[test]
 fn an_invalid_upload_changes_nothing() {
     let (mut store, snapshot) = store_and_snapshot();

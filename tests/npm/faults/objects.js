@@ -78,8 +78,9 @@ const TESTS = {
       await eventually(() => held.signal.aborted);
     }
     assert.equal(await restore("restored/restore?bump-revision=x"), 400);
-    assert.equal(await restore("restored/restore?bump-revision=1000000000"), 200);
-    assert.ok((await token(store)) > 1e9);
+    assert.equal(await restore("restored/restore?bump-revision=1"), 400);
+    assert.equal(await restore(`restored/restore?bump-revision=${1e15}`), 200);
+    assert.ok((await token(store)) > 1e15);
     await store.deleteStore();
   },
 

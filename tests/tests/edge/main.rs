@@ -191,7 +191,8 @@ async fn snapshots_are_restored_from_etcd_and_saved_for_the_native_server() -> R
     let mut save = commands::etcdctl(EtcdctlRelease::V35)?;
     save.args(["--endpoints", &etcd.endpoint(0), "snapshot", "save"]);
     run(save.arg(&snapshot))?;
-    let restored = store.client().send(Method::POST, "/restore", &[], fs::read(&snapshot)?).await?;
+    let path = "/restore?bump-revision=0";
+    let restored = store.client().send(Method::POST, path, &[], fs::read(&snapshot)?).await?;
     ensure!(restored.status.is_success(), "{}", restored.text());
     assert_eq!(read_all_keys(&mut store.client()).await?, expected);
 
@@ -201,7 +202,7 @@ async fn snapshots_are_restored_from_etcd_and_saved_for_the_native_server() -> R
     run(save.args([&endpoint, "snapshot", "save"]).arg(&snapshot))?;
     let native = Cluster::start_prepared(ServerKind::Coracle, 1, &[], |cluster, index| {
         let mut restore = Command::new(programs::coracle()?);
-        restore.args(["utl", "snapshot", "restore"]).arg(&snapshot);
+        restore.args(["utl", "snapshot", "restore", "--bump-revision=0"]).arg(&snapshot);
         restore.args(["--name", cluster.name(index), "--data-dir"]).arg(cluster.data_dir(index));
         restore.args(["--initial-cluster", cluster.initial_cluster()]);
         let peer = format!("http://{}", cluster.peer_address(index));

@@ -53,7 +53,8 @@ async fn round_trip(members: u8, keys: usize, bytes: u64) -> Result<()> {
     for endpoint in [url.clone(), format!("{url}/store/scratch")] {
         let size = fs::metadata(file)?.len();
         ensure!(size >= bytes, "the snapshot has {size} bytes");
-        let printed = ctl(&endpoint, &[SECRET_FLAG, "snapshot", "upload", file])?;
+        let upload = [SECRET_FLAG, "snapshot", "upload", "--bump-revision=0", file];
+        let printed = ctl(&endpoint, &upload)?;
         assert_eq!(printed, format!("Snapshot restored at {endpoint}\n"));
         assert_eq!(hash(&endpoint, &[SECRET_FLAG])?, expected, "{}", store.log_text());
         if endpoint == url {
