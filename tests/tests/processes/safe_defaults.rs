@@ -176,8 +176,7 @@ fn snapshot_save_needs_a_quorum_unless_it_may_be_stale() -> Result<()> {
     // The leader's lease may outlast its quorum for a moment.
     let output = eventually("the failure", || {
         _ = fs::remove_file(&file);
-        let mut save = ctl(&cluster, 0, "snapshot save a.db")?;
-        let output = save.env("ETCDCTL_COMMAND_TIMEOUT", "1s").output()?;
+        let output = ctl(&cluster, 0, "snapshot save a.db --command-timeout=1s")?.output()?;
         Ok(Some(output).filter(|it| !it.status.success()))
     })?;
     ensure!(String::from_utf8(output.stderr)?.contains("--consistency=s"));

@@ -243,7 +243,7 @@ async fn denials_are_aggregated_and_contain_no_secrets() -> Result<()> {
             line["count"].as_u64().context("a count")?;
     }
     let expected = "Authenticate app null: 20, Authenticate null null: 20, Put app a: 1, \
-                    Range app b: 1, Snapshot app null: 1, Watch app c: 1";
+                    Range app b: 1, Range app health: 1, Snapshot app null: 1, Watch app c: 1";
     assert_eq!(
         Vec::from_iter(calls.iter().map(|(call, it)| format!("{call}: {it}"))).join(", "),
         expected
