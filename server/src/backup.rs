@@ -18,6 +18,7 @@ use coracle_core::auth::Caller;
 use coracle_core::error::Error;
 use coracle_core::journal::{self, Action};
 use coracle_core::node::Node;
+use coracle_core::recovery::RevisionRaise;
 use coracle_gateway::metrics::MetricsPage;
 use coracle_native::directory::Directory;
 use futures_util::FutureExt;
@@ -182,6 +183,14 @@ impl BackupSource for MemberSource {
         self.member.client_rejection().is_some()
     }
 
+    fn is_recovering(&self) -> bool {
+        self.member.reporter().startup_wait().is_some()
+    }
+
+    fn last_recovery(&self) -> Option<RevisionRaise> {
+        self.member.reporter().recovery_status().last
+    }
+
     fn monotonic_now(&self) -> Duration {
         self.member.platform().monotonic()
     }
@@ -212,6 +221,10 @@ impl BackupSource for MemberSource {
 
     fn propose(&self, mark: BackupMark) -> Result<()> {
         self.call(|member| async move { member.backup().propose_backup_mark(mark).await })
+    }
+
+    fn write_no_op(&self) -> Result<()> {
+        self.call(|member| async move { member.backup().write_no_op().await })
     }
 
     fn commands(&self, range: Range<u64>) -> Vec<Bytes> {

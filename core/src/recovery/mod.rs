@@ -148,6 +148,12 @@ impl Recoveries {
             if !state.has_seen(mark.id) && state.marks.len() < MAX_RECOVERIES {
                 state.marks.push(mark);
                 self.write_marks(&state);
+            } else if let Some(own) = state.marks.iter_mut().find(|own| own.id == mark.id)
+                && own.highest_revision < mark.highest_revision
+            {
+                // The members of one restore have seen different old data.
+                own.highest_revision = mark.highest_revision;
+                self.write_marks(&state);
             }
         }
     }

@@ -10,7 +10,8 @@ use coracle_bolt::{Layout, WriteError, Writer};
 use prost::Message;
 
 use super::{
-    CONF_STATE, CONSISTENT_INDEX, REMOVED_MEMBER_VALUE, SOURCE_CLUSTER_ID, TERM, member_key,
+    CONF_STATE, CONSISTENT_INDEX, RECOVERY_MARK, REMOVED_MEMBER_VALUE, SOURCE_CLUSTER_ID, TERM,
+    member_key,
 };
 use crate::api::etcdserverpb::{AlarmMember, Member};
 use crate::backend::{BackendView, Bucket, Contents};
@@ -20,6 +21,7 @@ use crate::error::{Fatal, hex};
 use crate::mvcc::{FINISHED_COMPACTION_KEY, SCHEDULED_COMPACTION_KEY};
 use crate::raft::storage::snapshot::load_applied_from_view;
 use crate::raft::storage::snapshot::read_first_term;
+use crate::recovery::stored_marks;
 use crate::timeline::time_records;
 
 /// The bytes of entries to export in one step; a single entry may exceed this.
@@ -270,6 +272,9 @@ fn meta_entries(view: &BackendView, members: &[Member]) -> Result<Entries, Fatal
     }
     if let Some(own) = MemberIdentity::read(view)? {
         meta.push((SOURCE_CLUSTER_ID.to_vec(), own.cluster_id.to_be_bytes().to_vec()));
+    }
+    if let Some(mark) = stored_marks(view)?.first() {
+        meta.push((RECOVERY_MARK.to_vec(), mark.encode_to_vec()));
     }
     let (applied, _) = load_applied_from_view(view)?;
     let (index, term) = applied.map_or((0, 0), |id| (id.index, id.leader_id.term));

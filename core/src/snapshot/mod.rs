@@ -37,7 +37,10 @@ const TERM: &[u8] = b"term";
 const CONF_STATE: &[u8] = b"confState";
 /// Coracle's own key in the `meta` bucket: the ID of the cluster that exported the state. etcd
 /// ignores the key, and keeps it in its own snapshots.
-const SOURCE_CLUSTER_ID: &[u8] = b"coracleClusterID";
+pub const SOURCE_CLUSTER_ID: &[u8] = b"coracleClusterID";
+/// Coracle's own key in the `meta` bucket: the state's encoded recovery mark, if it has one. An
+/// import ignores the key, because each restore stores its own mark.
+pub const RECOVERY_MARK: &[u8] = b"coracleRecoveryMark";
 /// The value in a removed member's entry.
 const REMOVED_MEMBER_VALUE: &[u8] = b"removed";
 

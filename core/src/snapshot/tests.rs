@@ -21,7 +21,7 @@ use crate::cluster::Members;
 use crate::mvcc::HashKv;
 use crate::platform::MemoryDisk;
 use crate::quota::Quota;
-use crate::recovery::{RecoveryMark, RevisionChoice};
+use crate::recovery::{RecoveryMark, RevisionChoice, RevisionRaise};
 use crate::watch::WatchOptions;
 
 type Content = BTreeMap<String, Vec<(Bytes, Bytes)>>;
@@ -217,7 +217,11 @@ fn mnt_07_a_bumped_revision_compacts_all_earlier_ones() {
     let state = populated_state();
     let restored =
         import_snapshot(&read_buckets(&export_snapshot(&state)), &cluster(Some(1_000))).unwrap();
-    let revision = state.store.current_revision() + 1_000;
+    let (marks, former) = (restored.recoveries.marks(), state.store.current_revision());
+    assert_eq!(restored.store.current_revision(), former, "an import only marks the state");
+    apply(&restored, Request::RevisionRaise(RevisionRaise::for_marks(&marks, former, 0).unwrap()));
+    assert!(!restored.recoveries.is_pending());
+    let revision = former + 1_000;
     assert_eq!(restored.store.current_revision(), revision);
     assert_eq!(restored.store.compact_revision(), revision);
     while restored.store.compact_step(1_000).unwrap() {}

@@ -105,34 +105,16 @@ pub(crate) fn generations(destination: &dyn Destination) -> Result<Vec<Generatio
     Ok(destination.list("")?.iter().filter_map(|(name, _)| Generation::parse(name)).collect())
 }
 
-/// The cluster that writes a generation, and the latest revision that it has backed up.
-pub struct GenerationProgress {
-    /// The ID of the cluster, or 0 if the end marker is lost.
-    pub cluster_id: u64,
-    pub revision: i64,
-}
-
-/// Returns the progress of each generation that has data. Listing logs is expensive, so that is
-/// done only for a generation without a marker.
-pub fn generation_progress(
-    destination: &dyn Destination,
-) -> Result<Vec<Result<GenerationProgress>>> {
-    let read = |generation| -> Result<Option<GenerationProgress>> {
-        let end = EndMarkers::read(destination, generation)?
-            .intact
-            .pop()
-            .filter(|it| it.position.index > 0);
-        Ok(match end {
-            Some(end) => Some(GenerationProgress {
-                cluster_id: end.cluster_id,
-                revision: end.position.revision,
-            }),
-            None => (Catalog::read(destination, generation)?.newest_position())
-                .filter(|newest| newest.index > 0)
-                .map(|newest| GenerationProgress { cluster_id: 0, revision: newest.revision }),
-        })
+/// The highest revision in the readable generations of `destination`; 0 if it has none. Listing
+/// logs is expensive, so that is done only for a generation without a marker.
+pub fn highest_revision(destination: &dyn Destination) -> Result<i64> {
+    let read = |generation| -> Option<Position> {
+        let end = EndMarkers::read(destination, generation).ok()?.intact.pop();
+        let marked = end.map(|end| end.position).filter(|position| position.index > 0);
+        marked.or_else(|| Catalog::read(destination, generation).ok()?.newest_position())
     };
-    Ok(generations(destination)?.into_iter().filter_map(|it| read(it).transpose()).collect())
+    let ends = generations(destination)?.into_iter().filter_map(read);
+    Ok(ends.map(|end| end.revision).max().unwrap_or(0))
 }
 
 impl Catalog {

@@ -9,15 +9,16 @@
 //! (4), the `Command` of `core/proto/peer.proto`, and a CRC-32C (4) of the file's name and all
 //! records so far without their checksums. Numbers are little-endian.
 //!
-//! An end marker has `HEADER` or `HEADER_V2`, an [`EndMarker`] as a line of JSON, and the CRC-32C
-//! of both in hexadecimal. Of several markers, the one with the highest index counts. A field that
-//! the previous release may ignore and drop needs no new format.
+//! An end marker has a header with the generation's format, an [`EndMarker`] as a line of JSON, and
+//! the CRC-32C of both in hexadecimal. Of several markers, the one with the highest index counts. A
+//! field that the previous release may ignore and drop needs no new format.
 
 use std::fmt;
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use coracle_core::api::coraclepb;
+use coracle_core::protocol;
 use serde::{Deserialize, Serialize};
 
 use crate::encoding::{Encoding, EncodingLayers};
@@ -28,6 +29,8 @@ use crate::time;
 pub(crate) const HEADER: &str = "coracle backup 1\n";
 /// The first line of an end marker in format 2, that of a compressed or encrypted generation.
 const HEADER_V2: &str = "coracle backup 2\n";
+/// The first line of an end marker in format 3, whose logs may hold the command `RevisionRaise`.
+const HEADER_V3: &str = "coracle backup 3\n";
 /// The name of a file, stored among the end markers, that closes a generation because two clusters
 /// have continued it.
 pub(crate) const FORK_MARKER: &str = "forked";
@@ -187,7 +190,11 @@ impl EndMarker {
     }
 
     pub(crate) fn encode(&self) -> Result<Bytes> {
-        let header = if self.encoding.is_plain() { HEADER } else { HEADER_V2 };
+        let header = match self.encoding.is_plain() {
+            _ if self.protocol >= protocol::RECOVERY => HEADER_V3,
+            true => HEADER,
+            false => HEADER_V2,
+        };
         let text = format!("{header}{}\n", serde_json::to_string(self)?);
         Ok(format!("{text}{:08x}\n", crc32c::crc32c(text.as_bytes())).into())
     }
@@ -200,14 +207,32 @@ impl EndMarker {
             return Ok(None);
         }
         let newer = "it was written by a newer release of Coracle; use that release";
-        let json =
-            [HEADER, HEADER_V2].iter().find_map(|header| text.strip_prefix(header.as_bytes()));
+        let headers = [HEADER, HEADER_V2, HEADER_V3];
+        let json = headers.iter().find_map(|header| text.strip_prefix(header.as_bytes()));
         let end: EndMarker = serde_json::from_slice(json.context(newer)?)?;
-        ensure!(end.protocol <= coracle_core::protocol::NEWEST, newer);
+        ensure!(end.protocol <= protocol::NEWEST, newer);
         Ok(Some(end))
     }
 }
 
 pub fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_marker_has_the_oldest_format_that_fits_its_generation() {
+        for (protocol, is_compressed, header) in
+            [(1, false, HEADER), (1, true, HEADER_V2), (2, false, HEADER_V3), (2, true, HEADER_V3)]
+        {
+            let encoding = Encoding { is_compressed, ..Encoding::default() };
+            let end = EndMarker { protocol, encoding, ..EndMarker::default() };
+            let file = end.encode().unwrap();
+            assert!(file.starts_with(header.as_bytes()), "{header}");
+            assert_eq!(EndMarker::decode(&file).unwrap(), Some(end));
+        }
+    }
 }

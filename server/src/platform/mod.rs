@@ -29,6 +29,8 @@ pub(crate) struct NativePlatform {
     journal: Arc<Journal>,
     started_at: Instant,
     pub(crate) auditor: Option<Arc<dyn Auditor>>,
+    /// The members of other clusters that dial this one.
+    pub(crate) foreign_callers: RecentCallers,
 }
 
 impl NativePlatform {
@@ -45,6 +47,7 @@ impl NativePlatform {
             journal,
             started_at: Instant::now(),
             auditor: None,
+            foreign_callers: RecentCallers::default(),
         }
     }
 

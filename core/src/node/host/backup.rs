@@ -118,11 +118,16 @@ impl BackupSource {
         self.log.commands(range.start..range.end.min(last + 1), LOG_READ_BYTES)
     }
 
+    /// Commits a command that changes nothing but the position.
+    pub async fn write_no_op(&self) -> Result<(), Error> {
+        self.proposer.propose(&Identity::Internal, no_op_request()).await.map(drop)
+    }
+
     /// Starts a snapshot export, and returns it with the exact position of its content.
     pub async fn backup_snapshot(&self) -> Result<(Position, Export), Error> {
         // Apply a no-op first, because the state has no position if its last entry was applied
         // before 0.3.0.
-        self.proposer.propose(&Identity::Internal, no_op_request()).await?;
+        self.write_no_op().await?;
         let backend = self.state.backend.clone();
         let begin = move || {
             backend.flush()?;

@@ -22,6 +22,7 @@ use crate::apply::{ReplicatedState, decode};
 use crate::backend::{Backend, BackendView};
 use crate::cluster::{MemberIdentity, Members};
 use crate::error::Fatal;
+use crate::limits::COMPACTION_BATCH;
 use crate::platform::{Clock, Disk, Worker};
 use crate::quota::Quota;
 use crate::raft::types::{Entry, StoredMembership};
@@ -66,6 +67,8 @@ pub struct ReplayedMember {
     pub raft: RaftState,
     /// The last entry that the database contained before the replay.
     pub stored_index: u64,
+    /// Whether the log has lost synced records at its end.
+    pub has_lost_records: bool,
     uncommitted: Vec<Entry>,
 }
 
@@ -81,6 +84,16 @@ impl ReplayedMember {
     /// The number of entries that are not known to be committed.
     pub fn uncommitted_count(&self) -> usize {
         self.uncommitted.len()
+    }
+
+    /// Applies the remaining commands to [`ReplayedMember::state`], for a restore. They may have
+    /// been acknowledged, and no other member may have them any more.
+    pub fn apply_uncommitted(&mut self) -> Result<(), Fatal> {
+        for entry in std::mem::take(&mut self.uncommitted) {
+            trial_apply(&self.state, entry)?;
+        }
+        self.state.timeline.write();
+        self.state.backend.flush()
     }
 }
 
@@ -98,7 +111,19 @@ pub fn recover(
     backend: Backend,
     own: MemberIdentity,
 ) -> Result<RaftState, Fatal> {
-    let ReplayedMember { state, mut raft, uncommitted, .. } = replay(disk, backend, own)?;
+    let ReplayedMember { state, mut raft, uncommitted, has_lost_records, .. } =
+        replay(disk, backend, own)?;
+    if has_lost_records {
+        let text = "the log has lost synced records, so etcd would reuse their revisions; run \
+                    `coracle restore` on this directory, and start the member once";
+        return Err(Fatal::Incomplete(text.to_owned()));
+    }
+    // Until the compaction is finished, etcd would start at the revision before a raise.
+    if state.recoveries.last().is_some_and(|it| it.revision == state.store.current_revision()) {
+        while state.store.compact_step(COMPACTION_BATCH)? {}
+        state.backend.flush()?;
+        raft.view = state.backend.view()?;
+    }
     // This backend batch is never ended, so none of the trial writes becomes durable.
     let _trial = state.backend.batch();
     for entry in uncommitted {
@@ -126,15 +151,36 @@ pub fn replay(
     backend: Backend,
     own: MemberIdentity,
 ) -> Result<ReplayedMember, Fatal> {
+    replay_log(disk, backend, own, false)
+}
+
+/// Like [`replay`], but reads what remains of a log that has lost its end. Only a restore may
+/// continue from the result, because it raises the revision.
+pub fn replay_remains(
+    disk: Arc<dyn Disk>,
+    backend: Backend,
+    own: MemberIdentity,
+) -> Result<ReplayedMember, Fatal> {
+    replay_log(disk, backend, own, true)
+}
+
+fn replay_log(
+    disk: Arc<dyn Disk>,
+    backend: Backend,
+    own: MemberIdentity,
+    tolerates_loss: bool,
+) -> Result<ReplayedMember, Fatal> {
     let backend = &Arc::new(backend);
     let members = Arc::new(Members::open(backend.clone())?);
     let host = inline_log_host(disk);
     let owner = LogOwner { cluster_id: own.cluster_id, member_id: own.member_id };
     let options = LogOptions { owner, ..LogOptions::default() };
-    let CheckedLog { log, loss } = LogStore::open_for_backend(backend, host, options, false)?;
+    let CheckedLog { log, loss } =
+        LogStore::open_for_backend(backend, host, options, tolerates_loss)?;
+    let has_lost_records = loss.is_some();
     match loss {
         // No peer has a better copy, so the rest of the log is worth reading.
-        Some(_) if members.list().len() == 1 => {
+        Some(_) if tolerates_loss || members.list().len() == 1 => {
             crate::log!(error, "the log has lost synced records at its end; writes may be missing");
         }
         Some(loss) => return Err(loss),
@@ -197,7 +243,7 @@ pub fn replay(
         removed: members.removed_ids(),
         uncommitted: Vec::new(),
     };
-    Ok(ReplayedMember { state, raft, stored_index, uncommitted })
+    Ok(ReplayedMember { state, raft, stored_index, has_lost_records, uncommitted })
 }
 
 /// Whether this member is the only voter at `entry`, so that no leader can replace the entry.

@@ -7,14 +7,14 @@ use std::sync::Arc;
 use anyhow::{Result, anyhow, bail, ensure};
 use coracle_core::api::coraclepb::BackupMark;
 
-use super::mount_guard::MountGuard;
+use super::mount_guard::{MountGuard, mounted_address};
 use super::schedule::{Compatibility, check_compatibility, mark_layers};
 use super::session::WriterSession;
 use super::{Writer, retention};
 use crate::catalog::{Catalog, EndMarkers, generations};
 use crate::encoding::{Encoding, EncodingLayers};
 use crate::format::{EndMarker, FORK_MARKER, Generation, Position};
-use crate::succession::{EarlierGeneration, Relation, link_to_earlier};
+use crate::succession::{EarlierGeneration, NewGeneration, Relation, link_to_earlier};
 
 const FLAG_MISMATCH_ADVICE: &str = "give all members the same --backup-encrypt-to and \
                            --backup-compress; to change them, run `coracle ctl backup end` \
@@ -54,7 +54,7 @@ impl Claimant {
     pub(super) fn probe(&mut self, generation: Generation) -> Result<()> {
         let destination = &*self.writer.destination;
         let find = || Ok(!EndMarkers::list_names(destination, generation)?.is_empty());
-        self.mount_guard.check(destination, generation, find)
+        self.mount_guard.check(destination, generation, self.writer.source.mark(), find)
     }
 
     /// Tries to become the writer. Returns `None` if another member won the race, or there is no
@@ -135,7 +135,8 @@ impl Claimant {
                 source.commands(position.index..position.index.saturating_add(1)).is_empty();
             self.writer.is_foreign_position(position) || (is_purged && former.sequence == 0)
         };
-        link_to_earlier(&end, Some(Generation(former.last_generation())), others, is_foreign)
+        let (last, recovery) = (Some(Generation(former.last_generation())), source.last_recovery());
+        link_to_earlier(NewGeneration { own: &end, last, recovery }, others, is_foreign)
     }
 
     /// If `--backup-encrypt-to` is set but empty, fails unless the new generation succeeds an
@@ -208,7 +209,9 @@ impl Claimant {
             writer.destination.create(&generation.to_string())?;
             writer.put(&generation.marker_path(name), &mut once(end.encode()))?;
         }
+        let mounted_address = mounted_address(&*writer.destination);
         let begun = |mark: BackupMark| BackupMark {
+            mounted_address,
             sequence: mark.sequence,
             history: generation.0,
             is_compressed: end.encoding.is_compressed,
@@ -230,7 +233,7 @@ impl Claimant {
         encoding: &Encoding,
     ) -> Result<EndMarkers> {
         let (destination, mut markers) = (&*self.writer.destination, EndMarkers::default());
-        self.mount_guard.check(destination, generation, || {
+        self.mount_guard.check(destination, generation, self.writer.source.mark(), || {
             markers = EndMarkers::read(destination, generation)?;
             Ok(!markers.file_names.is_empty())
         })?;
@@ -253,6 +256,10 @@ impl Claimant {
         // applied every entry that its own cluster's markers refer to.
         let encoding = &writer.encoding.configured;
         let markers = self.read_markers(history, encoding)?;
+        // The original cluster may still be writing the generation.
+        if writer.is_copy_of(&markers.intact) {
+            return self.start_generation(seen);
+        }
         let mut end = EndMarker { encoding: encoding.clone(), ..merge_markers(&markers.intact) };
         // Clear the recorded loss if the files have reappeared, because the server's listing was
         // only temporarily empty.
@@ -264,11 +271,12 @@ impl Claimant {
         };
         end.emptied_at.take_if(is_back);
         let reach = end.snapshots.first().map(|_| end.position);
+        let mounted_address = mounted_address(&*writer.destination);
         let claim = |mark: BackupMark| {
             let is_own = mark.member == writer.source.member_id() && mark.history == history.0;
             // Cap the mark's saved position at what this destination really contains.
             let saved = mark.saved.map(Position::from).min(reach).map(Into::into);
-            (is_own || mark == seen).then_some(BackupMark { saved, ..mark })
+            (is_own || mark == seen).then_some(BackupMark { saved, mounted_address, ..mark })
         };
         if !writer.propose_mark(claim) {
             return Ok(None);

@@ -37,15 +37,17 @@ pub(super) fn flush(writer: &Writer, claimant: &mut Claimant, marker: &str) -> R
         !markers.is_forked && !markers.intact.iter().any(|end| is_foreign(end.position)),
         "a copy of this cluster has written to the generation {generation}"
     );
+    ensure!(!writer.is_copy_of(&markers.intact), "{generation} belongs to the original cluster");
     let mut end = merge_markers(&markers.intact);
     ensure!(!end.snapshots.is_empty(), "the destination has no snapshot of {generation}");
     let from = end.position;
     if from.index < own.index {
         writer.state().flushed_revision = from.revision;
         ensure!(!source.may_have_diverged(), "this member's data may have diverged");
+        ensure!(!source.is_recovering(), "this member's data may be stale");
         ensure!(!writer.lacks_log_after(from.index), "this member's log no longer has them");
         ensure!(
-            !has_successor(writer, generation)?,
+            !has_successor(writer, generation, from)?,
             "a later generation has replaced {generation}"
         );
         writer.put_log(generation, encoding, Span { from, to: own })?;
@@ -88,12 +90,18 @@ fn is_saved(writer: &Writer, position: Position) -> bool {
 }
 
 /// Whether another generation succeeds `own`, because the cluster was restored or ran `backup end`
-/// without this member. Appending to `own` would then invalidate the successor's link to it.
-fn has_successor(writer: &Writer, own: Generation) -> Result<bool> {
+/// without this member. Appending to `own`, which ends at `end`, would then invalidate the
+/// successor's link to it.
+fn has_successor(writer: &Writer, own: Generation, end: Position) -> Result<bool> {
     let others = generations(&*writer.destination)?.into_iter().filter(|other| *other != own);
     // Ignore read errors, because another cluster's directory may belong to another user.
     let markers =
         others.flat_map(|it| EndMarkers::read(&*writer.destination, it).unwrap_or_default().intact);
-    let mut links = markers.flat_map(|end| end.earlier);
-    Ok(links.any(|link| link.history == own.0 && link.relation != Relation::Unrelated))
+    let mut links = markers.flat_map(|it| it.earlier).filter(|link| link.history == own.0);
+    Ok(links.any(|link| match link.relation {
+        Relation::Continued => true,
+        // A rehearsal does not replace a generation that has grown since.
+        Relation::Restored => end.index <= link.index,
+        Relation::Unrelated => false,
+    }))
 }

@@ -44,6 +44,7 @@ use bytes::Bytes;
 use coracle_api::console::Backup;
 use coracle_core::api::coraclepb::BackupMark;
 use coracle_core::apply::decode;
+use coracle_core::recovery::RevisionRaise;
 use coracle_core::snapshot::ExportStep;
 use coracle_core::sync::Mutex;
 use coracle_native::directory::Directory;
@@ -76,6 +77,9 @@ pub trait BackupSource: Send + Sync {
     /// Whether the member rejects clients because no majority has confirmed that its data has not
     /// diverged.
     fn may_have_diverged(&self) -> bool;
+    /// Whether the member serves no keys yet, as before the revision of a recovery is raised.
+    fn is_recovering(&self) -> bool;
+    fn last_recovery(&self) -> Option<RevisionRaise>;
     fn monotonic_now(&self) -> Duration;
     /// The Unix time in milliseconds, or `None` for some minutes after a clock jump.
     fn trusted_time(&self) -> Option<u64>;
@@ -84,6 +88,8 @@ pub trait BackupSource: Send + Sync {
     fn position(&self) -> Option<Position>;
     fn mark(&self) -> Option<BackupMark>;
     fn propose(&self, mark: BackupMark) -> Result<()>;
+    /// Commits a command that only advances the position.
+    fn write_no_op(&self) -> Result<()>;
     fn commands(&self, range: Range<u64>) -> Vec<Bytes>;
     fn snapshot(&self) -> Result<(Position, Export)>;
     fn hash(&self, revision: i64) -> Result<KvHash>;
@@ -319,6 +325,13 @@ impl Writer {
             Some(command) => !decode(command).is_ok_and(|command| command.id == position.command),
             None => source.position().is_some_and(|own| own.index < position.index),
         }
+    }
+
+    /// Whether this cluster is a recovered copy, under a new ID, of the one that wrote `markers`.
+    fn is_copy_of(&self, markers: &[EndMarker]) -> bool {
+        let mut own = EndMarker::default();
+        self.source.fill_end_marker(&mut own);
+        markers.iter().any(|end| end.position.index > 0 && end.cluster_id != own.cluster_id)
     }
 
     fn is_writer(&self) -> bool {

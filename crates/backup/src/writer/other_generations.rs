@@ -226,7 +226,15 @@ fn classify(
         // An isolated member may not know that its own cluster started the successor, so report a
         // rival only if this member can still renew the mark.
         (None, Some(Relation::Continued)) => writer.renew_mark(|mark| mark),
-        (None, Some(Relation::Restored)) => true,
+        (None, Some(Relation::Restored)) => {
+            // An idle cluster looks dead. A write, which needs a quorum, invalidates the link, so
+            // that `--start-from-backup` does not prefer a rehearsal. The next check retries it.
+            let applied = writer.source.position().unwrap_or_default().index;
+            if other_link.is_some_and(|link| applied <= link.index) {
+                _ = writer.source.write_no_op();
+            }
+            true
+        }
         (None, None) => return Verdict::Unlinked { is_idle },
     };
     if is_rival { Verdict::Rival } else { Verdict::Harmless }

@@ -63,6 +63,10 @@ impl Uploader {
 
     pub(super) fn tick(&mut self) {
         let writer = self.writer.clone();
+        // A generation must begin at the raised revision, and its links depend on the raise.
+        if writer.source.is_recovering() {
+            return;
+        }
         let mark = writer.source.mark().unwrap_or_default();
         let generation = Generation(mark.history);
         if !writer.is_writer()
@@ -205,9 +209,9 @@ impl Uploader {
     fn upload(&mut self) -> Result<()> {
         let writer = self.writer.clone();
         // Data from before 0.3.0 has no position until a command is applied, which may never happen
-        // in an idle cluster. Beginning a snapshot applies one.
+        // in an idle cluster.
         if writer.source.position().is_none() {
-            drop(writer.source.snapshot()?);
+            writer.source.write_no_op()?;
         }
         // Clear the mark's saved position before any request to the destination, so that the lag
         // shows the lost files even if the requests fail.

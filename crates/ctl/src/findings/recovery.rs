@@ -16,6 +16,7 @@ pub(super) fn findings(observation: &Observation) -> Vec<Warning> {
     let mut all = Vec::from_iter(check_last_recovery(observation));
     all.extend(check_outsiders(observation));
     for (member, report) in observation.reports() {
+        all.extend(check_former_members(member, report));
         all.extend(check_startup_wait(member, report));
         all.extend(check_overwritten_entries(member, report));
     }
@@ -51,6 +52,17 @@ fn check_outsiders(observation: &Observation) -> Vec<Warning> {
             .critical()
     };
     observation.members().map(|(member, _)| member).filter(is_outsider).map(finding).collect()
+}
+
+fn check_former_members(member: &Member, report: &Report) -> Option<Warning> {
+    let former = Some(&report.recovery.former_members).filter(|all| !all.is_empty())?;
+    let title = format!("Members from before the restore still dial {}", member_name(member));
+    let advice = format!(
+        "If they have a quorum, they accept writes as a second cluster. Stop {}, keep their data, \
+         and compare it with a snapshot of this cluster by `coracle utl diff`.",
+        escape_hidden(&join_list(former))
+    );
+    Some(warning(FindingKind::SplitCluster, title, advice).critical())
 }
 
 fn check_startup_wait(member: &Member, report: &Report) -> Option<Warning> {

@@ -4,6 +4,7 @@ use coracle_ctl::args::{Flag, FlagKind, ParsedArgs};
 use coracle_ctl::{FlagOutline, Invocation, Outline, describe_flag};
 
 use super::backup;
+use super::revision_flags::{BUMP_REVISION, KEEP_REVISIONS, NEW_REVISION};
 use super::{
     Failure, GLOBAL_FLAGS, completion, hashkv, maintain, restore, status, to_etcd, version,
 };
@@ -176,6 +177,7 @@ const BACKUP: Command = Command {
             arguments: "<directory or s3://bucket/prefix>",
             short: "Restores the latest state or a point in time to a data directory or snapshot",
             flags: &[
+                BUMP_REVISION,
                 Flag::text("data-dir", "Write a data directory to this path"),
                 HISTORY_FLAG,
                 IDENTITY_FLAG,
@@ -183,9 +185,9 @@ const BACKUP: Command = Command {
                 PEER_URLS,
                 INITIAL_CLUSTER,
                 CLUSTER_TOKEN,
-                Flag::switch("keep-revisions", "Do not bump the revision or compact"),
+                KEEP_REVISIONS,
                 NAME,
-                Flag::int64("new-revision", "Bump the revision to this value"),
+                NEW_REVISION,
                 Flag::int64("rev", "Restore this revision"),
                 Flag::text("snapshot", "Write a snapshot in etcd's format to this file"),
                 Flag::text("time", "Restore to this time, such as 14:05 or 10m ago"),
@@ -266,12 +268,7 @@ const RESTORE: Command = Command {
     arguments: "<filename> --data-dir {output dir} [options]",
     short: "Restores an etcd member snapshot to an etcd directory",
     flags: &[
-        Flag::new(
-            "bump-revision",
-            FlagKind::Uint64,
-            "0",
-            "How much to increase the latest revision after restore",
-        ),
+        BUMP_REVISION,
         Flag::text("data-dir", "Path to the output data directory"),
         PEER_URLS,
         INITIAL_CLUSTER,

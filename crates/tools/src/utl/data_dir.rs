@@ -161,7 +161,12 @@ impl DataDir {
     /// Quarantines [`DataDir::coracle_files`], starting with the small metadata files that describe
     /// them.
     pub(super) fn quarantine_coracle_files(&self) -> io::Result<()> {
-        let mut paths = vec![self.snap.join(MEMBER_FILE), self.wal.join(LOG_END_FILE)];
+        let mut paths = vec![self.snap.join(MEMBER_FILE)];
+        paths.extend(list_files(&self.wal, |name| name.starts_with(LOG_END_FILE))?);
+        // These files describe entries of the log that is moved aside.
+        paths.extend(list_files(&self.snap, |name| {
+            name.starts_with("unconfirmed-entries") || name.starts_with("overwritten-entries-")
+        })?);
         paths.extend(
             DIVERGENCE_LOG_FILES.iter().chain([&REPLACE_FILE]).map(|it| self.snap.join(it)),
         );

@@ -41,6 +41,8 @@ struct MemberReport {
     /// When `revision` was written. Data written before 0.3.0 has no time.
     last_write: Option<String>,
     differences: Vec<DivergedMember>,
+    /// Whether the state was recovered, and its revision has yet to be raised.
+    is_recovery_pending: bool,
 }
 
 /// A peer whose data this member has found to diverge from its own.
@@ -87,6 +89,7 @@ impl MemberReport {
             cluster_id: format!("{:x}", identity.cluster_id),
             origin: replayed.state.lineage.origin().map(|origin| format!("{origin:016x}")),
             differences: divergences.iter().map(DivergedMember::from_divergence).collect(),
+            is_recovery_pending: replayed.state.recoveries.is_pending(),
             is_removed: raft.removed.contains(&identity.member_id),
             members: raft.members.iter().map(ListedMember::from_member).collect(),
             term: raft.term,
@@ -160,7 +163,11 @@ impl fmt::Display for MemberReport {
             _ => " (not known to be committed, and not counted below; they may be acknowledged)",
         };
         row("further entries:", format!("{}{left_out}", self.uncommitted_entries))?;
-        row("revision:", self.revision.to_string())?;
+        let pending = match self.is_recovery_pending {
+            true => " (recovered; no leader has raised it yet)",
+            false => "",
+        };
+        row("revision:", format!("{}{pending}", self.revision))?;
         row("compact revision:", self.compact_revision.to_string())?;
         row("keys:", self.keys.to_string())?;
         row("last write:", self.last_write.clone().unwrap_or_else(|| "not recorded".to_owned()))

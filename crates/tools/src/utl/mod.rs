@@ -24,6 +24,7 @@ mod overlay;
 mod received_snapshot;
 mod replace_data;
 mod restore;
+mod revision_flags;
 mod salvage;
 mod snapshot_file;
 mod source;
@@ -50,7 +51,7 @@ pub use forget_cluster::FORMER_CLUSTER_FILE;
 pub use image::{ContainerImage, MemberDirs, Placement};
 pub use legacy_etcdctl::from_etcdctl_arguments;
 pub use member_restore::{
-    MemberSettings, Owner, RESTORE_FLAGS, check_source, hand_over, restore_member,
+    CheckPeersFn, MemberSettings, Owner, RESTORE_FLAGS, check_source, hand_over, restore_member,
 };
 pub use nearby_etcd_data::{etcd_data_dirs, etcd_snapshots, unreadable_dirs};
 pub use received_snapshot::{ReceivedSnapshot, StagedSnapshot, WaitingMarker, WaitingMember};

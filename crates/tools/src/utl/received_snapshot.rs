@@ -3,6 +3,9 @@
 //! `snapshot receive` stores one for `--start-from-snapshot`. It reads standard input, because a
 //! container may have no other program that could copy a file into its volume. `coracle restore`
 //! stores a *handover*, which also takes precedence over `--start-from-backup`.
+//!
+//! A handover is a snapshot. In format 2, it has the restore's recovery mark. In format 1, which
+//! releases up to 0.7.0 wrote, it has no mark, and its revision is already the chosen one.
 
 use std::fs::{self, File, TryLockError};
 use std::io::{self, IsTerminal, Write};
@@ -11,14 +14,16 @@ use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
 use coracle_api::humanize::humanize_bytes;
-use coracle_core::recovery::RecoveryMark;
-use coracle_core::snapshot::{BackupReplay, NewCluster};
+use coracle_core::recovery::{RecoveryMark, RevisionChoice};
+use coracle_core::snapshot::{BackupReplay, NewCluster, RECOVERY_MARK};
 use coracle_ctl::args::ParsedArgs;
 use coracle_native::directory::Directory;
 use coracle_native::disk::NativeDisk;
+use prost::Message;
 use serde::{Deserialize, Serialize};
 
 use super::data_dir::{create_restore_dir, inherit_owner, list_files, rename};
+use super::member_restore::highest_old_revision;
 use super::source::count_keys;
 use super::staging::{StagedState, create_staging_dir};
 use super::{ContainerImage, DataDir, Failure, restore, snapshot_file};
@@ -28,6 +33,7 @@ const RECEIVED_FILE: &str = "received-snapshot.db";
 /// The handover and the waiting marker are in the `member` directory.
 const HANDOVER_FILE: &str = "handover.db";
 pub(super) const WAITING_FILE: &str = "waiting";
+const HANDOVER_FORMAT: u32 = 2;
 
 /// The settings that a waiting member publishes for `coracle restore`, which cannot see its flags.
 #[derive(Serialize, Deserialize)]
@@ -42,6 +48,24 @@ pub struct WaitingMember {
     pub backup_identity: String,
 }
 
+/// The content of the waiting marker.
+#[derive(Serialize, Deserialize)]
+struct Announcement<M> {
+    #[serde(flatten)]
+    member: M,
+    /// The newest format that the member reads. Releases up to 0.7.0 omit it.
+    handover_format: Option<u32>,
+}
+
+impl Announcement<WaitingMember> {
+    /// The announcement of the member that is waiting in `dir` now.
+    fn read(dir: &DataDir) -> Option<Self> {
+        let file = File::open(dir.root.join("member").join(WAITING_FILE)).ok()?;
+        let is_alive = matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock));
+        serde_json::from_reader(file).ok().filter(|_| is_alive)
+    }
+}
+
 /// A locked marker file that signals that the member is waiting for a handover. The lock proves
 /// that the process is alive.
 pub struct WaitingMarker {
@@ -53,16 +77,20 @@ impl WaitingMember {
     /// Writes and locks the waiting marker in `directory`, the member's `member` directory.
     pub fn announce(&self, directory: Arc<Directory>) -> io::Result<WaitingMarker> {
         let mut file = directory.create(WAITING_FILE)?;
-        file.write_all(&serde_json::to_vec(self)?)?;
+        let announcement = Announcement { member: self, handover_format: Some(HANDOVER_FORMAT) };
+        file.write_all(&serde_json::to_vec(&announcement)?)?;
         file.lock()?;
         Ok(WaitingMarker { directory, _lock_file: file })
     }
 
     /// The member that is waiting in `dir` now.
     pub fn waiting_in(dir: &DataDir) -> Option<WaitingMember> {
-        let file = File::open(dir.root.join("member").join(WAITING_FILE)).ok()?;
-        let is_alive = matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock));
-        serde_json::from_reader(file).ok().filter(|_| is_alive)
+        Announcement::read(dir).map(|announcement| announcement.member)
+    }
+
+    /// Whether a member is waiting in `dir` that would ignore the mark in a handover.
+    pub(super) fn is_outdated(dir: &DataDir) -> bool {
+        Announcement::read(dir).is_some_and(|it| it.handover_format < Some(HANDOVER_FORMAT))
     }
 
     /// The data directory of the member that is waiting in one of the locations that the container
@@ -151,11 +179,21 @@ impl ReceivedSnapshot {
         snapshot_file::check_hash(&path)?;
         let temp_dir = create_restore_dir(&create_staging_dir(&self.dir)?)?;
         let disk = Arc::new(NativeDisk::open(temp_dir.path(), true)?);
-        restore::import(&snapshot_file::open(&path)?, disk.clone(), cluster, &mut |_, _| Ok(()))?;
+        let database = snapshot_file::open(&path)?;
+        let mark = match snapshot_file::meta_value(&database, RECOVERY_MARK)? {
+            _ if !self.is_handover() => RecoveryMark {
+                highest_revision: highest_old_revision(&self.dir),
+                source: Some(snapshot_file::recovery_source(&database)?),
+                ..RecoveryMark::restore(None)
+            },
+            Some(mark) => RecoveryMark::decode(mark).context("an invalid recovery mark")?,
+            None => RecoveryMark::restore(Some(RevisionChoice::BumpRevision(0))),
+        };
+        restore::import(&database, disk.clone(), cluster, &mut |_, _| Ok(()))?;
         let replay = BackupReplay::open(disk)?;
         let revision = replay.store().current_revision();
         let keys = count_keys(replay.store()).to_string();
-        replay.finish(token, Some(RecoveryMark::restore(None)), 0)?.close()?;
+        replay.finish(token, Some(mark), 0)?.close()?;
         Ok(StagedSnapshot {
             state: StagedState { dir: self.dir.clone(), temp_dir },
             revision,

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use coracle_core::platform::Disk;
-use coracle_core::recovery::{RecoveryMark, RevisionChoice};
+use coracle_core::recovery::RecoveryMark;
 use coracle_core::snapshot::{Import, NewCluster};
 use coracle_ctl::args::ParsedArgs;
 use coracle_native::disk::NativeDisk;
@@ -13,6 +13,7 @@ use coracle_net::urls::Url;
 use coracle_net::urls::parse_initial_cluster;
 
 use super::data_dir::create_restore_dir;
+use super::revision_flags::revision_choice;
 use super::snapshot_file::{self, RandomAccessFile};
 use super::{DataDir, Failure, salvage, single_argument};
 
@@ -23,15 +24,15 @@ pub(super) fn restore(parsed: &ParsedArgs) -> Result<String, Failure> {
         return Err(Failure::arguments("--mark-compacted required if --revision-bump > 0"));
     }
     let mut cluster = cluster_from_flags(parsed)?;
-    let choice = parsed.is_set("bump-revision").then_some(RevisionChoice::BumpRevision(bump));
-    cluster.recovery = Some(RecoveryMark::restore(choice));
+    cluster.recovery = Some(RecoveryMark::restore(revision_choice(parsed)?));
     let (data_dir, wal_dir) = output_dirs(parsed)?;
     if !parsed.is_enabled("skip-hash-check") {
         snapshot_file::check_hash(&path)?;
     }
     let new_cluster = &cluster;
+    let mut is_complete = true;
     let fill: FillFn<'_> = if salvage::is_coracle_database(&path)? {
-        Box::new(|disk| salvage::import(&path, disk, new_cluster))
+        Box::new(|disk| salvage::import(&path, disk, new_cluster).map(|it| is_complete = it))
     } else {
         let database = snapshot_file::open(&path)?;
         Box::new(move |disk| import(&database, disk, new_cluster, &mut |_, _| Ok(())))
@@ -47,7 +48,7 @@ pub(super) fn restore(parsed: &ParsedArgs) -> Result<String, Failure> {
         );
     }
     tracing::info!(path, data_dir, "restored snapshot");
-    Ok(String::new())
+    if is_complete { Ok(String::new()) } else { Err(salvage::incomplete(&data_dir)) }
 }
 
 /// Writes a member's data to an empty disk.

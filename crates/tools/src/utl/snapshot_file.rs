@@ -7,7 +7,8 @@ use std::os::unix::fs::FileExt;
 use bytes::Bytes;
 use coracle_api::go::format_io_error;
 use coracle_bolt::{Database, ReadAt, ReadError};
-use coracle_core::snapshot::Sha256;
+use coracle_core::recovery::RecoverySource;
+use coracle_core::snapshot::{SOURCE_CLUSTER_ID, Sha256};
 
 use super::Failure;
 use super::data_dir::is_placeholder;
@@ -145,4 +146,35 @@ pub(super) fn for_each_entry(
         visited = entries.into_visited();
     }
     Ok(())
+}
+
+/// The value of `key` in the `meta` bucket.
+pub(super) fn meta_value(
+    database: &Database<RandomAccessFile>,
+    key: &[u8],
+) -> anyhow::Result<Option<Bytes>> {
+    for bucket in database.buckets().iter().filter(|bucket| bucket.name() == b"meta") {
+        let mut entries = database.entries(bucket)?;
+        while let Some(entry) = entries.next()? {
+            if entry.key == key {
+                return Ok(Some(entry.value));
+            }
+        }
+    }
+    Ok(None)
+}
+
+/// The cluster that saved the file, as the source of a restore. etcd does not record it.
+pub(super) fn recovery_source(
+    database: &Database<RandomAccessFile>,
+) -> anyhow::Result<RecoverySource> {
+    let stored = meta_value(database, SOURCE_CLUSTER_ID)?.unwrap_or_default();
+    let cluster_id = stored[..].try_into().map_or(0, u64::from_be_bytes);
+    Ok(RecoverySource { cluster_id, generation: 0 })
+}
+
+/// The revision of the file's last compaction, or 0. After a raise, no key has so high a revision.
+pub(super) fn compact_revision(database: &Database<RandomAccessFile>) -> anyhow::Result<i64> {
+    let stored = meta_value(database, b"scheduledCompactRev")?.unwrap_or_default();
+    Ok(stored.first_chunk().map_or(0, |main| i64::from_be_bytes(*main)))
 }

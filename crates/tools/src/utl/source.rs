@@ -16,7 +16,7 @@ use coracle_core::mvcc::Store;
 use coracle_core::node::{Divergence, DivergenceLog};
 use coracle_core::platform::{CORRUPT_FILE_PREFIX, Disk};
 use coracle_core::quota::Quota;
-use coracle_core::raft::storage::stopped::{ReplayedMember, replay};
+use coracle_core::raft::storage::stopped::{ReplayedMember, replay, replay_remains};
 use coracle_core::watch::WatchOptions;
 use coracle_ctl::args::ParsedArgs;
 use coracle_native::disk::{NativeDisk, is_wal_file};
@@ -71,8 +71,8 @@ impl StateSource {
     }
 }
 
-/// The number of keys visible to clients. The store's count also includes the empty key that a
-/// restore writes to bump the revision, as in etcd.
+/// The number of keys visible to clients. The store's count also includes the empty key that etcd
+/// and earlier releases write to bump the revision.
 pub(super) fn count_keys(store: &Store) -> u64 {
     let (key, range_end) = (Bytes::from_static(&[0]), Bytes::from_static(&[0]));
     let all = RangeRequest { key, range_end, count_only: true, ..RangeRequest::default() };
@@ -114,6 +114,19 @@ impl StoppedMember {
     }
 
     pub(super) fn read(dir: &DataDir, disk: OverlayDisk) -> Result<StoppedMember, Failure> {
+        StoppedMember::read_with(replay, dir, disk)
+    }
+
+    /// As [`StoppedMember::read`], but accepts a log that has lost its end.
+    pub(super) fn read_remains(dir: &DataDir, disk: OverlayDisk) -> Result<StoppedMember, Failure> {
+        StoppedMember::read_with(replay_remains, dir, disk)
+    }
+
+    fn read_with(
+        replay: impl FnOnce(Arc<dyn Disk>, Backend, MemberIdentity) -> Result<ReplayedMember, Fatal>,
+        dir: &DataDir,
+        disk: OverlayDisk,
+    ) -> Result<StoppedMember, Failure> {
         let (root, disk): (_, Arc<dyn Disk>) = (dir.root.display(), Arc::new(disk));
         check_files(dir, &*disk)?;
         let unreadable = |fatal: Fatal| {
@@ -145,6 +158,15 @@ pub(super) fn open_overlay(dir: &DataDir) -> io::Result<OverlayDisk> {
     for directory in [&dir.root.join("member"), &dir.snap, &dir.wal] {
         disk.lock(directory)?;
     }
+    add_files(dir, disk)
+}
+
+/// As [`open_overlay`], for a caller that already holds the member's locks.
+pub(super) fn open_locked_overlay(dir: &DataDir) -> io::Result<OverlayDisk> {
+    add_files(dir, OverlayDisk::new(&dir.snap, &dir.wal))
+}
+
+fn add_files(dir: &DataDir, disk: OverlayDisk) -> io::Result<OverlayDisk> {
     let state = list_files(&dir.snap, |name| !is_wal_file(name))?;
     for path in [state, list_files(&dir.wal, is_wal_file)?].concat() {
         disk.add(&path.file_name().unwrap_or_default().to_string_lossy(), &path)?;
@@ -164,7 +186,9 @@ pub(super) fn stored_revision(dir: &DataDir) -> Option<i64> {
     let keys = database.buckets().iter().find(|bucket| bucket.name() == b"key")?;
     let mut entries = database.entries(keys).ok()?;
     let last = std::iter::from_fn(|| entries.next().ok()?).last()?;
-    Some(i64::from_be_bytes(*last.key.first_chunk()?)).filter(|it| (1..i64::MAX / 4).contains(it))
+    let compacted = snapshot_file::compact_revision(&database).ok()?;
+    Some(i64::from_be_bytes(*last.key.first_chunk()?).max(compacted))
+        .filter(|it| (1..i64::MAX / 4).contains(it))
 }
 
 /// Fails unless the directory has Coracle's files, and they rather than etcd's are current.

@@ -56,6 +56,7 @@ pub(super) fn status(parsed: &ParsedArgs) -> Result<String, Failure> {
         }
         Ok(())
     })?;
+    status.revision = status.revision.max(snapshot_file::compact_revision(&database)?);
     status.hash = hash;
     status.total_key = keys.len();
     render(parsed, report(&status))

@@ -103,7 +103,16 @@ mod tests {
     /// Simulates a crash after each of the old files has been moved.
     #[test]
     fn startup_completes_swap_interrupted_at_any_file() {
-        let old = ["wal/wal-1", "wal/log-end", "snap/db-1", "snap/db-1.complete", "history"];
+        let old = [
+            "wal/wal-1",
+            "wal/log-end",
+            "wal/log-end.new",
+            "snap/db-1",
+            "snap/db-1.complete",
+            "snap/overwritten-entries-7",
+            "snap/unconfirmed-entries",
+            "history",
+        ];
         for moved in 0..=old.len() {
             let top = tempfile::tempdir().unwrap();
             let dir = DataDir::new(&top.path().join("data"), Some(&top.path().join("wal")));

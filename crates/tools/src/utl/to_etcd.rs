@@ -18,6 +18,7 @@ use coracle_core::backend::{Backend, BackendOptions};
 use coracle_core::cluster::MemberIdentity;
 use coracle_core::platform::Disk;
 use coracle_core::raft::storage::stopped::recover;
+use coracle_core::recovery::stored_marks;
 use coracle_core::snapshot::{Export, ExportStep};
 use coracle_ctl::args::ParsedArgs;
 
@@ -26,6 +27,8 @@ use super::etcd_raft::{EtcdRaftEncoder, FIRST_WAL_FILE_NAME, UNFINISHED_CHANGE_E
 use super::{Failure, maintain, takeover};
 
 const NO_DATA_ERROR: &str = "the member has no data yet; remove the directory, and start etcd";
+const PENDING_RECOVERY_ERROR: &str = "the member was recovered, and its revision has not been \
+    raised yet; start the cluster until the member serves clients";
 
 pub(super) fn to_etcd(parsed: &ParsedArgs) -> Result<String, Failure> {
     let root = parsed.text("data-dir");
@@ -102,6 +105,9 @@ impl EtcdFiles {
         let state = recover(disk.clone(), backend, identity)?;
         if state.removed.contains(&identity.member_id) {
             return Err(Failure::error("the member was removed from its cluster"));
+        }
+        if !stored_marks(&state.view)?.is_empty() {
+            return Err(Failure::error(PENDING_RECOVERY_ERROR));
         }
         let members = || state.members.iter();
         let voters = members().filter(|member| !member.is_learner).map(|member| member.id);

@@ -4,6 +4,7 @@
 //! with. Falling back to a default could restore into a directory that no member reads.
 
 mod environment_file;
+mod peers;
 mod service;
 
 use std::collections::BTreeMap;
@@ -26,10 +27,13 @@ const REQUIRED_FLAGS: &str =
 
 const ABOUT: &str = "\
 Restores this member from SOURCE: a snapshot file (- for standard input), a backup directory,
-s3://BUCKET/PREFIX, or an old data directory.
+s3://BUCKET/PREFIX, or a data directory. The cluster gets a new ID and a raised revision.
 
 Stop all members, run this command on one, run the command it prints on the others, then start
 all members. The old data is kept in the data directory.
+
+After the loss of a quorum, restore the survivor from its own data directory, with an
+--initial-cluster that lists only that member.
 
 Settings are read from the systemd unit. Without one, pass the `coracle serve` flags: at least
 --data-dir, --name, --initial-cluster and any --wal-dir, or --config-file.
@@ -43,7 +47,7 @@ pub fn outline() -> Outline {
     Outline {
         name: "restore",
         usage: "SOURCE",
-        short: "Restores this member from a backup or a snapshot",
+        short: "Restores this member from a backup, a snapshot or a data directory",
         long: ABOUT,
         flags: RESTORE_FLAGS.iter().map(describe_flag).chain(of_member).collect(),
         ..Outline::default()
@@ -215,6 +219,7 @@ fn member_settings(
         "with --force-new-cluster, each restored member would form a cluster of its own; remove it \
          from the settings of {origin}"
     );
+    let for_peers = config.clone();
     let initial_cluster = match (overrides.get("initial-cluster"), config.initial_cluster_error) {
         (Some(text), _) => Some(parse_initial_cluster(text).map_err(|it| anyhow!("{it}"))),
         (None, Some(fault)) => Some(Err(anyhow!(fault))),
@@ -235,5 +240,6 @@ fn member_settings(
         backup_identity: config.join.map(|join| join.backup_identity).unwrap_or_default(),
         owner: service.map_or(Ok(None), |it| it.owner(&config.data_dir))?,
         origin: origin.to_owned(),
+        check_peers: Box::new(move |survivor, others| peers::check(&for_peers, survivor, others)),
     })
 }

@@ -169,7 +169,7 @@ impl SystemdService {
         let mut config = config?;
         if config.backup_to.take_if(|it| it.to_string().contains("?}")).is_some() {
             eprintln!(
-                "Warning: --backup-to is known only at the start; pass it, or revisions may repeat"
+                "Warning: --backup-to is known only at the start; pass it to have it checked"
             );
         }
         let names = format!("{} {}", config.node.name, config.node.initial_cluster_token);

@@ -298,6 +298,9 @@ where
             error = rejection,
             "{text}"
         );
+        if is_other_cluster(&theirs, &ours) {
+            self.callers.record(theirs);
+        }
         Err(io::ErrorKind::ConnectionRefused.into())
     }
 }

@@ -1,4 +1,4 @@
-//! Records which members dial a process that has no identity yet.
+//! Records which members dial a process that has no identity yet, or that is in another cluster.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

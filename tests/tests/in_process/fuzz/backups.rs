@@ -177,7 +177,8 @@ fn is_complete(root: &Path) -> bool {
     let Ok(all) = Catalog::read_all_with_data(&*destination) else { return false };
     succession::heads(&all).all(|catalog| {
         let newest = catalog.newest_position().unwrap_or_default();
-        succession::bumped_revision(newest.revision) > 0 && catalog.problems().is_empty()
+        coracle_core::recovery::estimated_revision(newest.revision) > 0
+            && catalog.problems().is_empty()
     })
 }
 

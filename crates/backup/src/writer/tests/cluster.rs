@@ -10,6 +10,7 @@ use bytes::Bytes;
 use coracle_api::console::Backup;
 use coracle_core::api::coraclepb::command::Request;
 use coracle_core::api::coraclepb::{BackupMark, Command};
+use coracle_core::recovery::RevisionRaise;
 use coracle_core::snapshot::ExportStep;
 use coracle_core::sync::Mutex;
 use prost::Message;
@@ -29,6 +30,9 @@ pub(super) const OPTIONS: Options = Options {
     snapshot_interval: Duration::from_secs(60),
     retention: Duration::ZERO,
 };
+
+/// The ID of every cluster that was bootstrapped rather than recovered.
+pub(super) const CLUSTER_ID: u64 = 1;
 
 /// The replicated state as a member has applied it: its position and the backup mark.
 #[derive(Clone, Copy, Default)]
@@ -60,6 +64,9 @@ pub(super) struct SharedState {
     pub(super) command_id_offset: u64,
     /// Added to revisions, to simulate the revision bump of a restore.
     pub(super) revision_offset: i64,
+    pub(super) recovery: Option<RevisionRaise>,
+    pub(super) is_recovering: bool,
+    pub(super) cluster_id: u64,
     /// Simulates data written before 0.3.0: there is no position until the next command.
     pub(super) lacks_position: bool,
 }
@@ -119,6 +126,14 @@ impl BackupSource for MockNode {
         self.shared.lock().machines[self.index].has_diverged
     }
 
+    fn is_recovering(&self) -> bool {
+        self.shared.lock().is_recovering
+    }
+
+    fn last_recovery(&self) -> Option<RevisionRaise> {
+        self.shared.lock().recovery.clone()
+    }
+
     fn monotonic_now(&self) -> Duration {
         self.shared.lock().now
     }
@@ -147,6 +162,11 @@ impl BackupSource for MockNode {
         if mark.sequence > current.map_or(0, |it| it.sequence) {
             *current = Some(mark);
         }
+        Ok(())
+    }
+
+    fn write_no_op(&self) -> Result<()> {
+        self.lock_if_connected()?.write();
         Ok(())
     }
 
@@ -184,7 +204,9 @@ impl BackupSource for MockNode {
         reported.map(|reported| reported.unwrap_or(PeerRetention::Unreachable)).collect()
     }
 
-    fn fill_end_marker(&self, _: &mut EndMarker) {}
+    fn fill_end_marker(&self, end: &mut EndMarker) {
+        end.cluster_id = self.shared.lock().cluster_id;
+    }
 
     fn record_in_journal(&self, _: String) {}
 }
@@ -215,7 +237,7 @@ impl Cluster {
     pub(super) fn new(destinations: Vec<Arc<dyn Destination>>, options: Options) -> Cluster {
         let machines = vec![Machine::default(); destinations.len()];
         Cluster::with_state(
-            SharedState { machines, ..SharedState::default() },
+            SharedState { machines, cluster_id: CLUSTER_ID, ..SharedState::default() },
             destinations,
             options,
         )

@@ -1,21 +1,40 @@
 //! Tests with other clusters that use the same destination.
 
-use super::cluster::{Machine, SharedState};
+use coracle_core::recovery::{RecoverySource, RevisionRaise};
+
+use super::cluster::{CLUSTER_ID, Machine, SharedState};
 use super::*;
-use crate::succession::{bumped_revision, heads};
+use crate::succession::heads;
 
 /// The time within which a writer detects another cluster's generation.
 const DETECTION_SECONDS: u64 = 40;
+const RAISED_REVISION: i64 = 60_000_000_000;
 
-fn other_cluster(link: &MemoryDestination, revision_offset: i64) -> Cluster {
+fn other_state() -> SharedState {
     let mut shared = SharedState::default();
-    (shared.machines, shared.command_id_offset, shared.revision_offset) =
-        (vec![Machine::default()], 1 << 40, revision_offset);
+    (shared.machines, shared.command_id_offset) = (vec![Machine::default()], 1 << 40);
+    shared.cluster_id = CLUSTER_ID;
+    shared
+}
+
+fn restored_state() -> SharedState {
+    let source = Some(RecoverySource { generation: 0, cluster_id: CLUSTER_ID });
+    let mut shared = other_state();
+    (shared.cluster_id, shared.revision_offset) = (CLUSTER_ID + 1, RAISED_REVISION);
+    shared.recovery = Some(RevisionRaise { revision: RAISED_REVISION, source, ..<_>::default() });
+    shared
+}
+
+fn start_with(shared: SharedState, link: &MemoryDestination) -> Cluster {
     Cluster::with_state(shared, vec![Arc::new(link.clone())], OPTIONS)
 }
 
 pub(super) fn restored_cluster(link: &MemoryDestination) -> Cluster {
-    other_cluster(link, bumped_revision(0))
+    start_with(restored_state(), link)
+}
+
+fn head_count(link: &MemoryDestination) -> usize {
+    heads(&Catalog::read_all_with_data(link).unwrap()).count()
 }
 
 fn copy_cluster(original: &Cluster, link: &MemoryDestination) -> Cluster {
@@ -77,6 +96,53 @@ fn idle_cluster_reports_its_restored_copy_as_rival() {
 }
 
 #[test]
+fn a_rehearsal_does_not_replace_the_generation_of_an_idle_cluster() {
+    let (mut original, links) = start(3, OPTIONS);
+    original.idle_for(100);
+    drop(restored_cluster(&links[0]));
+    assert_eq!(head_count(&links[0]), 1, "the original cluster looks dead");
+    original.idle_for(2 * DETECTION_SECONDS);
+    assert_eq!(head_count(&links[0]), 2);
+    let position = original.shared().applied.position;
+    original.idle_for(4 * DETECTION_SECONDS);
+    assert_eq!(original.shared().applied.position, position, "one write is enough");
+    original.shared().write();
+    original.stop(0).expect("its last writes are still backed up");
+}
+
+#[test]
+fn no_generation_begins_before_the_revision_is_raised() {
+    let (mut original, links) = start(1, OPTIONS);
+    original.kill(0);
+    let files = links[0].files.lock().clone();
+    let mut marked = restored_state();
+    let raise = marked.recovery.take();
+    marked.is_recovering = true;
+    let mut restored = start_with(marked, &links[0]);
+    assert!(*links[0].files.lock() == files);
+    restored.shared().recovery = raise;
+    restored.shared().is_recovering = false;
+    restored.write_for(20);
+    assert!(*links[0].files.lock() != files && has_no_warnings(&restored));
+    assert_eq!(head_count(&links[0]), 1);
+}
+
+#[test]
+fn a_forced_copy_leaves_the_original_generation_alone() {
+    let (mut original, links) = start(1, OPTIONS);
+    original.idle_for(10);
+    let generation = generation_name(&original);
+    let mut shared = original.shared().clone();
+    (shared.command_id_offset, shared.cluster_id) = (1 << 40, CLUSTER_ID + 1);
+    let copy = start_with(shared, &links[0]);
+    assert_ne!(generation_name(&copy), generation);
+    assert_eq!(head_count(&links[0]), 1, "the copy replaces a cluster that is lost");
+    original.write_for(DETECTION_SECONDS);
+    assert_eq!(generation_name(&original), generation);
+    assert_eq!((original.status(0).0.forked, head_count(&links[0])), (None, 2));
+}
+
+#[test]
 fn a_copied_disk_is_reported_until_the_backup_is_ended() {
     let (mut original, links) = start(1, OPTIONS);
     let common = generation_name(&original);
@@ -131,7 +197,7 @@ fn copy_writing_an_earlier_or_later_generation_is_reported() {
 #[test]
 fn unrelated_clusters_keep_separate_generation_chains() {
     let (mut first, links) = start(1, OPTIONS);
-    let mut second = other_cluster(&links[0], 0);
+    let mut second = start_with(other_state(), &links[0]);
     for _ in 0..5 {
         first.write_for(20);
         second.write_for(20);

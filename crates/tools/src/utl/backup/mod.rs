@@ -19,6 +19,7 @@ use coracle_backup::destination::{Address, RetryingDestination};
 use coracle_backup::encoding::Identity;
 use coracle_backup::format::Generation;
 use coracle_backup::succession::{continues_in_same_cluster, heads, is_successor};
+use coracle_core::recovery::{RecoveryMark, RecoverySource, RevisionChoice};
 use coracle_ctl::args::ParsedArgs;
 
 pub(super) use self::former_members::FormerMembers;
@@ -95,13 +96,19 @@ impl Backup {
         self.selected().filter(|catalog| catalog.read_error.is_some()).map(|it| it.generation)
     }
 
-    pub(super) fn highest_revision(&self) -> i64 {
-        self.catalogs
-            .iter()
-            .filter_map(Catalog::newest_position)
-            .map(|it| it.revision)
-            .max()
-            .unwrap_or(0)
+    /// The mark of a state that is restored from `catalog`.
+    pub(super) fn recovery_mark(
+        &self,
+        catalog: &Catalog,
+        choice: Option<RevisionChoice>,
+    ) -> RecoveryMark {
+        let ends = self.catalogs.iter().filter_map(Catalog::newest_position);
+        let cluster_id = catalog.end_marker.as_ref().map_or(0, |end| end.cluster_id);
+        RecoveryMark {
+            highest_revision: ends.map(|end| end.revision).max().unwrap_or(0),
+            source: Some(RecoverySource { generation: catalog.generation.0, cluster_id }),
+            ..RecoveryMark::restore(choice)
+        }
     }
 
     /// Deselects the generations of other clusters. An unreadable generation stays selected,

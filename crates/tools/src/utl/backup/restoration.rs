@@ -114,6 +114,13 @@ impl<'a> Restorer<'a> {
             "the writes around {target} have no timestamps, because the clock had just jumped or \
              the leader ran a release before 0.3.0; use --rev"
         );
+        if let RestoreTarget::Revision(revision) = target {
+            let reached = restored.position.revision;
+            ensure!(
+                reached == revision,
+                "cannot restore {target}: a recovery raised the revision past it, to {reached}"
+            );
+        }
         Ok(restored)
     }
 

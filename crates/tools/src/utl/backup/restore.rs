@@ -5,8 +5,8 @@ use std::io::Write;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{self, Path};
 
-use anyhow::{Context, Result, bail, ensure};
-use coracle_backup::succession::bumped_revision;
+use anyhow::{Context, Result, ensure};
+use coracle_backup::time;
 use coracle_core::backend::Backend;
 use coracle_core::recovery::{RecoveryMark, RevisionChoice};
 use coracle_core::snapshot::{Export, ExportStep, NewCluster};
@@ -17,31 +17,64 @@ use super::restoration::{RestoredBackup, Restorer};
 use super::{Backup, Progress, RestoreTarget};
 use crate::utl::data_dir::{rename, write_file};
 use crate::utl::restore::{cluster_from_flags, output_dirs, placeholder_cluster};
+use crate::utl::revision_flags::{check_choice, choice_flag, describe_choice, revision_choice};
 use crate::utl::source::count_keys;
 use crate::utl::{DataDir, Failure};
 
 pub(in crate::utl) fn restore(parsed: &ParsedArgs) -> Result<String, Failure> {
     RestoreTarget::check_time_is_quoted(parsed).map_err(Failure::arguments)?;
     let target = RestoreTarget::from_flags(parsed).map_err(Failure::arguments)?;
-    if parsed.is_enabled("keep-revisions") && parsed.is_set("new-revision") {
-        return Err(Failure::arguments("specify only one of --keep-revisions and --new-revision"));
-    }
-    match (parsed.text("data-dir"), parsed.text("snapshot")) {
-        (dir, "") if !dir.is_empty() => {
-            Ok(restore_to_data_dir(parsed, &Backup::from_args(parsed)?, target)?)
+    let choice = revision_choice(parsed).map_err(Failure::arguments)?;
+    let run = match (parsed.text("data-dir"), parsed.text("snapshot")) {
+        (dir, "") if !dir.is_empty() => restore_to_data_dir,
+        ("", file) if !file.is_empty() => restore_to_snapshot,
+        _ => {
+            return Err(Failure::arguments(
+                "specify either --data-dir=DIRECTORY or --snapshot=FILE",
+            ));
         }
-        ("", file) if !file.is_empty() => {
-            Ok(restore_to_snapshot(parsed, &Backup::from_args(parsed)?, target)?)
-        }
-        _ => Err(Failure::arguments("specify either --data-dir=DIRECTORY or --snapshot=FILE")),
+    };
+    Ok(run(parsed, &RestoreRequest { backup: Backup::from_args(parsed)?, target, choice })?)
+}
+
+struct RestoreRequest {
+    backup: Backup,
+    target: RestoreTarget,
+    choice: Option<RevisionChoice>,
+}
+
+/// A state in a temporary data directory, which has no cluster ID yet.
+struct Replayed {
+    restored: RestoredBackup,
+    mark: RecoveryMark,
+    term: u64,
+    /// The first line of the command's output.
+    summary: String,
+    /// The flags that reproduce this restore.
+    flags: String,
+}
+
+impl RestoreRequest {
+    fn replay(&self, cluster: &NewCluster, scratch: &Path) -> Result<Replayed> {
+        let RestoreRequest { backup, target, choice } = self;
+        let catalog = backup.choose_generation(*target)?;
+        let restored = Restorer::new(backup, catalog, cluster, scratch).restore(*target)?;
+        let (generation, position) = (catalog.generation, restored.position);
+        let mark = backup.recovery_mark(catalog, *choice);
+        check_choice(mark, position.revision)?;
+        let keys = count_keys(restored.replay.store());
+        let chosen = choice.map(|it| format!(" {}", choice_flag(it))).unwrap_or_default();
+        Ok(Replayed {
+            restored,
+            mark,
+            term: catalog.end_marker.as_ref().map_or(0, |end| end.term),
+            summary: format!("Restored {position} of generation {generation} (keys: {keys})."),
+            flags: format!("--history={generation} --index={}{chosen}", position.index),
+        })
     }
 }
 
-fn restore_to_data_dir(
-    parsed: &ParsedArgs,
-    backup: &Backup,
-    target: RestoreTarget,
-) -> Result<String> {
+fn restore_to_data_dir(parsed: &ParsedArgs, request: &RestoreRequest) -> Result<String> {
     DataDir::new(Path::new(parsed.text("data-dir")), None).remove_if_unused();
     let (cluster, (data_dir, wal_dir)) = (cluster_from_flags(parsed)?, output_dirs(parsed)?);
     // Two restores of the same restore point get the same cluster ID unless their cluster tokens
@@ -50,7 +83,7 @@ fn restore_to_data_dir(
         cluster.members().len() == 1 || parsed.is_set("initial-cluster-token"),
         "give all members the same new token, such as --initial-cluster-token=restored-{}, so that \
          they reject members from an earlier restore",
-        coracle_backup::time::now() / 1_000
+        time::now() / 1_000
     );
     let root = Path::new(&data_dir);
     let existed = root.exists();
@@ -59,38 +92,47 @@ fn restore_to_data_dir(
         .mode(0o700)
         .create(root)
         .with_context(|| format!("cannot create {data_dir}"))?;
-    let restored =
-        restore_via_temp_dir(parsed, backup, target, (&cluster, root), |backend, dir| {
-            backend.close()?;
-            Ok(rename(&dir.join("member"), &root.join("member"))?)
-        });
+    let install = |Replayed { restored, mark, term, summary, flags }| -> Result<String> {
+        let RestoredBackup { replay, position, temp_dir, .. } = restored;
+        replay.finish(position.command, Some(mark), term)?.close()?;
+        rename(&temp_dir.path().join("member"), &root.join("member"))?;
+        let effect = describe_choice(mark, position.revision);
+        let mut text = format!("{summary}\nThe revision is {effect}.\n");
+        if cluster.members().len() > 1 {
+            text += &format!("The other members need the same token and restore point: {flags}\n");
+        }
+        Ok(text)
+    };
+    let installed = request.replay(&cluster, root).and_then(install);
     // If the directory cannot be removed, it is empty and does not block the next attempt.
-    let (mut text, flags) =
-        restored.inspect_err(|_| _ = (!existed).then(|| fs::remove_dir(root)))?;
+    let text = installed.inspect_err(|_| _ = (!existed).then(|| fs::remove_dir(root)))?;
     let _lock = NativeDisk::open_with_wal(root, &wal_dir, true)?;
     DataDir::new(root, Some(&wal_dir)).lock_out_etcd()?;
-    if cluster.members().len() > 1 {
-        text += &format!("The other members need the same token and restore point: {flags}\n");
-    }
     Ok(text)
 }
 
-fn restore_to_snapshot(
-    parsed: &ParsedArgs,
-    backup: &Backup,
-    target: RestoreTarget,
-) -> Result<String> {
+fn restore_to_snapshot(parsed: &ParsedArgs, request: &RestoreRequest) -> Result<String> {
     let path = path::absolute(parsed.text("snapshot"))?;
     ensure!(!path.exists(), "{} exists; choose another name", path.display());
     let parent = path
         .parent()
         .filter(|it| it.is_dir())
         .context("the directory for --snapshot does not exist")?;
-    let export = |backend: &Backend, dir: &Path| {
-        write_snapshot(backend, &dir.join("db"))?;
-        Ok(rename(&dir.join("db"), &path)?)
+    let Replayed { restored, mark, term, summary, .. } =
+        request.replay(&placeholder_cluster()?, parent)?;
+    let RestoredBackup { mut replay, position, temp_dir, .. } = restored;
+    // etcd may restore the file, and knows no marks.
+    let effect = match mark.choice {
+        Some(RevisionChoice::BumpRevision(0)) => "unchanged".to_owned(),
+        _ => {
+            replay.raise_revision(mark, time::now())?;
+            format!("now {}; earlier ones are compacted", replay.store().current_revision())
+        }
     };
-    Ok(restore_via_temp_dir(parsed, backup, target, (&placeholder_cluster()?, parent), export)?.0)
+    let file = temp_dir.path().join("db");
+    write_snapshot(&*replay.finish(position.command, None, term)?, &file)?;
+    rename(&file, &path)?;
+    Ok(format!("{summary}\nThe revision is {effect}.\n"))
 }
 
 /// Saves the state in etcd's format.
@@ -111,47 +153,4 @@ pub(in crate::utl) fn write_snapshot(backend: &Backend, path: &Path) -> Result<(
         }
     };
     Ok(write_file(path, |file| fill(file).map_err(std::io::Error::other))?)
-}
-
-/// Restores `target` into a temporary data directory within `scratch`, and passes the directory to
-/// the callback `keep`. Returns a report, and the flags that reproduce this restore.
-fn restore_via_temp_dir(
-    parsed: &ParsedArgs,
-    backup: &Backup,
-    target: RestoreTarget,
-    (cluster, scratch): (&NewCluster, &Path),
-    keep: impl FnOnce(&Backend, &Path) -> Result<()>,
-) -> Result<(String, String)> {
-    let catalog = backup.choose_generation(target)?;
-    let RestoredBackup { replay, position, temp_dir, .. } =
-        Restorer::new(backup, catalog, cluster, scratch).restore(target)?;
-    let revision = match parsed.int64("new-revision") {
-        _ if parsed.is_enabled("keep-revisions") => None,
-        0 => Some(bumped_revision(backup.highest_revision())),
-        given if (position.revision + 1..i64::MAX / 2).contains(&given) => Some(given),
-        _ => bail!("--new-revision must be above {} and below 2^62", position.revision),
-    };
-    let (generation, keys) = (catalog.generation, count_keys(replay.store()));
-    let term = catalog.end_marker.as_ref().map_or(0, |end| end.term);
-    keep(
-        &*replay.finish(
-            position.command,
-            Some(RecoveryMark::restore(Some(
-                revision.map_or(RevisionChoice::BumpRevision(0), RevisionChoice::NewRevision),
-            ))),
-            term,
-        )?,
-        temp_dir.path(),
-    )?;
-    let (effect, flag) = match revision {
-        Some(new) => (
-            format!("The revision is now {new}; earlier ones are compacted."),
-            format!("--new-revision={new}"),
-        ),
-        None => ("The revisions are unchanged.".to_owned(), "--keep-revisions".to_owned()),
-    };
-    Ok((
-        format!("Restored {position} of generation {generation} (keys: {keys}).\n{effect}\n"),
-        format!("--history={generation} --index={} {flag}", position.index),
-    ))
 }

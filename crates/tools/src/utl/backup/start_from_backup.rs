@@ -9,10 +9,9 @@ use coracle_backup::catalog::Catalog;
 use coracle_backup::destination::{Address, Destination, RetryingDestination};
 use coracle_backup::encoding::Identity;
 use coracle_backup::format::{Generation, Position};
-use coracle_backup::succession::{bumped_revision, heads};
+use coracle_backup::succession::heads;
 use coracle_core::api::coraclepb::FoundBackup;
 use coracle_core::api::etcdserverpb::Member;
-use coracle_core::recovery::{RecoveryMark, RevisionChoice};
 use coracle_core::snapshot::NewCluster;
 
 use super::progress::{CliRetryContext, report_to_log};
@@ -179,18 +178,11 @@ impl LatestBackup {
         let scratch = create_staging_dir(dir)?;
         let RestoredBackup { replay, position, members, temp_dir, .. } =
             Restorer::new(&self.0, catalog, cluster, &scratch).restore(RestoreTarget::Latest)?;
-        let revision = bumped_revision(self.0.highest_revision());
         let term = catalog.end_marker.as_ref().map_or(0, |end| end.term);
-        replay
-            .finish(
-                token,
-                Some(RecoveryMark::restore(Some(RevisionChoice::NewRevision(revision)))),
-                term,
-            )?
-            .close()?;
+        replay.finish(token, Some(self.0.recovery_mark(catalog, None)), term)?.close()?;
         let members = members.started_members();
         let state = StagedState { dir: dir.clone(), temp_dir };
-        Ok(StagedRestore { state, generation: history, position, revision, members })
+        Ok(StagedRestore { state, generation: history, position, members })
     }
 }
 
@@ -199,7 +191,6 @@ pub struct StagedRestore {
     state: StagedState,
     generation: Generation,
     position: Position,
-    revision: i64,
     members: Vec<Member>,
 }
 
@@ -217,7 +208,6 @@ impl StagedRestore {
     pub fn commit(self) -> io::Result<()> {
         self.state.commit(|| {
             tracing::warn!(history = %self.generation, end = %self.position,
-                new_revision = self.revision,
                 "restored the end of the backup; writes after it are lost");
         })
     }

@@ -7,7 +7,7 @@ use anyhow::{Result, bail, ensure};
 use coracle_backup::destination::Address;
 use coracle_ctl::args::ParsedArgs;
 
-use super::revisions::{RevisionEvidence, highest_old_revision};
+use super::revisions::highest_known_revision;
 use super::state::RestoreSource;
 use super::{Owner, print_line};
 use crate::utl::backup::write_snapshot;
@@ -23,6 +23,10 @@ pub fn hand_over(parsed: &ParsedArgs, dir: &DataDir, receiver: &WaitingMember) -
         name == first_member,
         "{name} gets its data from {first_member}; run this command on {first_member} only"
     );
+    ensure!(
+        !WaitingMember::is_outdated(dir),
+        "{name} runs an earlier release, which would not raise the revision; restart it first"
+    );
     let owner = Owner::of_path(&dir.snap);
     owner.map_or(Ok(()), Owner::check_can_chown)?;
     print_line(&format!("Member:     {name}, which is waiting in {}", dir.root.display()));
@@ -35,15 +39,7 @@ pub fn hand_over(parsed: &ParsedArgs, dir: &DataDir, receiver: &WaitingMember) -
     let backup_to = receiver.backup_to.as_deref().map(Address::parse).transpose()?;
     source.check_destination(&state, &receiver.peer_urls, backup_to.as_ref())?;
     // The member picks a random cluster ID when it restores.
-    let (old_data_revision, backup_to) = (highest_old_revision(dir), backup_to.as_ref());
-    let evidence = RevisionEvidence {
-        served_revision: None,
-        old_data_revision,
-        pending_restore_revision: 0,
-        backup_to,
-        is_complete: true,
-    };
-    let finished = source.finish(state, "", &evidence)?;
+    let finished = state.finish("", highest_known_revision(dir, backup_to.as_ref()))?;
     print_line(&finished.describe_revision());
     if is_dry_run {
         print_line("Dry run: nothing was changed.");

@@ -14,25 +14,29 @@ use std::io::Write;
 
 use anyhow::Result;
 use coracle_backup::destination::Address;
+use coracle_core::api::etcdserverpb::Member;
+use coracle_core::recovery::{ForceRejection, ForcedMember};
 use coracle_ctl::args::{Flag, FlagKind, ParsedArgs};
 
 pub use self::handover::hand_over;
 pub use self::owner::Owner;
 pub use self::replace::restore_member;
-use self::revisions::RevisionEvidence;
+pub(super) use self::revisions::highest_old_revision;
 use self::state::RestoreSource;
 use super::DataDir;
 use super::restore::placeholder_cluster;
+use super::revision_flags::{BUMP_REVISION, KEEP_REVISIONS, NEW_REVISION};
 
 /// The flags that `restore` has in addition to those of `serve`.
-pub static RESTORE_FLAGS: [Flag; 11] = [
+pub static RESTORE_FLAGS: [Flag; 12] = [
     Flag::text("time", "Restore a backup to this time, such as 14:05 or 10m ago"),
     Flag::int64("rev", "Restore a backup to this revision"),
     Flag::new("index", FlagKind::Uint64, "0", "Restore a backup up to this log index"),
     Flag::text("history", "Backup generation to use, as shown by `utl backup list`"),
     Flag::text("identity", "Private key file for an encrypted backup"),
-    Flag::int64("new-revision", "Bump the revision to this value"),
-    Flag::switch("keep-revisions", "Do not bump the revision or compact"),
+    BUMP_REVISION,
+    NEW_REVISION,
+    KEEP_REVISIONS,
     Flag::text("restore-id", "Unique ID of this restore; must match on all members"),
     Flag::switch("skip-hash-check", "Accept a copy of etcd's database, which has no checksum"),
     Flag::new(
@@ -43,6 +47,10 @@ pub static RESTORE_FLAGS: [Flag; 11] = [
     ),
     Flag::switch("dry-run", "Restore into $TMPDIR without changing anything"),
 ];
+
+/// Asks the other members of a survivor's cluster whether it may continue without them. Returns
+/// their objection, if any, and fails if it cannot ask.
+pub type CheckPeersFn = Box<dyn Fn(&ForcedMember, &[Member]) -> Result<Option<ForceRejection>>>;
 
 /// The settings that the member will use at its next start.
 pub struct MemberSettings {
@@ -64,17 +72,14 @@ pub struct MemberSettings {
     pub backup_identity: String,
     /// The service's user. If `None`, the owner of the existing data is used.
     pub owner: Option<Owner>,
+    pub check_peers: CheckPeersFn,
 }
 
 /// `--dry-run` without a member's settings: only reads the source.
 pub fn check_source(parsed: &ParsedArgs) -> Result<()> {
     let scratch = std::env::temp_dir();
     let source = RestoreSource::open(parsed, "", &scratch)?;
-    source.finish(
-        source.read(&placeholder_cluster()?, &scratch)?,
-        "",
-        &RevisionEvidence::default(),
-    )?;
+    source.read(&placeholder_cluster()?, &scratch)?.finish("", 0)?;
     print_line(
         "Dry run: nothing was changed. No member's settings were found, so none were checked.",
     );

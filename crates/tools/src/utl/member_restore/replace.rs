@@ -9,10 +9,11 @@ use anyhow::{Result, anyhow, bail, ensure};
 use coracle_core::api::etcdserverpb::Member;
 use coracle_core::cluster::MemberIdentity;
 use coracle_core::node::{DEFAULT_NAME, DEFAULT_PEER_URL};
+use coracle_core::recovery::RevisionChoice;
 use coracle_ctl::args::ParsedArgs;
 use coracle_native::disk::{NativeDisk, is_wal_file};
 
-use super::revisions::{RevisionEvidence, highest_old_revision};
+use super::revisions::highest_known_revision;
 use super::state::{FinalizedState, RestoreSource};
 use super::{MemberSettings, Owner, print_line};
 use crate::utl::data_dir::{create_restore_dir, list_files};
@@ -30,8 +31,6 @@ struct OldData {
     served_revision: Option<i64>,
     /// Whether a member has run on the data, but its WAL is not in the WAL directory.
     is_wal_missing: bool,
-    /// The data's revision if it is a restored state that has never had a leader; otherwise 0.
-    pending_restore_revision: i64,
     is_running: bool,
     members: Vec<Member>,
 }
@@ -46,7 +45,8 @@ pub fn restore_member(parsed: &ParsedArgs, settings: &MemberSettings) -> Result<
         name,
         settings.local_peer_urls(&members),
     )?;
-    let source = RestoreSource::open(parsed, &settings.backup_identity, &std::env::temp_dir())?;
+    let mut source = RestoreSource::open(parsed, &settings.backup_identity, &std::env::temp_dir())?;
+    source.detect_own_directory(dir);
     settings.owner.map_or(Ok(()), Owner::check_can_chown)?;
     let old = match OldData::read(dir) {
         Err(error) if is_dry_run && error.kind() == ErrorKind::WouldBlock => OldData {
@@ -55,8 +55,8 @@ pub fn restore_member(parsed: &ParsedArgs, settings: &MemberSettings) -> Result<
         },
         read => read.map_err(|error| unusable_dir_error(dir, error))?,
     };
-    settings.check_directories(&old, &source, members.len())?;
     let names = BTreeSet::from_iter(members.iter().map(|(name, _)| name.as_str()));
+    settings.check_directories(&old, &source, names.len())?;
     print_line(&format!("Member:     {name}, with the settings of {origin}"));
     print_line(&format!("Cluster:    {}", Vec::from_iter(names.iter().copied()).join(", ")));
     print_line(&format!("Replaces:   {} in {}", old.description, dir.root.display()));
@@ -66,6 +66,10 @@ pub fn restore_member(parsed: &ParsedArgs, settings: &MemberSettings) -> Result<
     let state = source.read(&cluster, &scratch)?;
     settings.check_single_member(&state.members)?;
     let peer_urls = Vec::from_iter(members.iter().map(|(_, url)| url.clone()));
+    // A dry run alongside a running member precedes the step that stops the cluster.
+    if !old.is_running {
+        source.check_peers(&state, &peer_urls, &settings.check_peers)?;
+    }
     source.check_destination(&state, &peer_urls, settings.backup_to.as_ref())?;
     // Default to the old cluster ID, so that all members that still have their data derive the same
     // restore ID without coordination.
@@ -74,10 +78,11 @@ pub fn restore_member(parsed: &ParsedArgs, settings: &MemberSettings) -> Result<
         given => given.to_owned(),
     };
     let mut arguments = state.arguments.clone();
-    let finished = source.finish(state, &restore_id, &old.revision_evidence(settings))?;
+    let seen = highest_known_revision(dir, settings.backup_to.as_ref());
+    let finished = state.finish(&restore_id, seen.max(old.served_revision.unwrap_or(0)))?;
     old.reject_stale_restore_command(&finished)?;
     print_line(&finished.describe_revision());
-    let FinalizedState { backend, new_revision, temp_dir } = finished;
+    let FinalizedState { backend, temp_dir, .. } = finished;
     backend.close()?;
     drop(backend);
     let Some(locked) = locked else {
@@ -86,8 +91,6 @@ pub fn restore_member(parsed: &ParsedArgs, settings: &MemberSettings) -> Result<
     };
     locked.commit(StagedState { dir: dir.clone(), temp_dir })?;
 
-    arguments
-        .push(new_revision.map_or("--keep-revisions".into(), |it| format!("--new-revision={it}")));
     arguments.push(format!("--restore-id={restore_id}"));
     let listed = Vec::from_iter(members.iter().map(|(name, url)| format!("{name}={url}")));
     arguments.push(format!("--initial-cluster={}", listed.join(",")));
@@ -95,13 +98,13 @@ pub fn restore_member(parsed: &ParsedArgs, settings: &MemberSettings) -> Result<
     arguments.extend(parsed.is_set("unit").then(|| format!("--unit={}", parsed.text("unit"))));
     for left in old.members.iter().filter(|it| !it.name.is_empty() && !names.contains(&*it.name)) {
         print_line(&format!(
-            "{} is not in the restored cluster. To add it again, empty its data directory.",
+            "{} is not in the restored cluster. To add it again, move its data aside.",
             left.name
         ));
     }
     let others = Vec::from_iter(names.into_iter().filter(|other| other != name));
-    let is_printed_command = parsed.is_set("restore-id") && parsed.is_set("new-revision");
-    if is_printed_command {
+    let is_pinned = parsed.is_set("restore-id") && (parsed.is_set("index") || parsed.is_set("rev"));
+    if is_pinned && !others.is_empty() {
         print_line("Start the members once all of them have been restored.");
     } else {
         print_next_steps(settings, &others, source.kind_to_copy(), &arguments);
@@ -178,10 +181,19 @@ impl MemberSettings {
             snap.display()
         );
         ensure!(
-            !source.has_database_in(snap),
-            "the source is the data that the restore replaces; copy it elsewhere first"
+            members == 1 || !source.is_own_directory(),
+            "the source is the data that the restore replaces. To continue with this member alone, \
+             add --initial-cluster={}; to restore several members, copy the directory elsewhere \
+             first",
+            self.sole_member_list()
         );
         Ok(())
+    }
+
+    /// The value of `--initial-cluster` that lists only this member.
+    fn sole_member_list(&self) -> String {
+        let own = self.initial_cluster.iter().flatten().filter(|(name, _)| *name == self.name);
+        Vec::from_iter(own.map(|(name, url)| format!("{name}={url}"))).join(",")
     }
 
     /// Without `--initial-cluster`, the restore creates a single-member cluster. Fails if that
@@ -231,7 +243,8 @@ impl OldData {
             return Ok(OldData::with_description("nothing"));
         }
         // Tolerate unreadable data: corruption is a common reason for a restore.
-        let Ok(StoppedMember { identity, replayed, .. }) = StoppedMember::read(dir, disk) else {
+        let Ok(StoppedMember { identity, replayed, .. }) = StoppedMember::read_remains(dir, disk)
+        else {
             let unreadable = OldData::with_description("unreadable data");
             let served_revision = stored_revision(dir);
             return Ok(OldData { is_wal_missing: !has_log, served_revision, ..unreadable });
@@ -247,21 +260,10 @@ impl OldData {
             cluster_id: Some(identity.cluster_id),
             served_revision: has_had_leader.then_some(revision),
             has_started: has_log,
-            is_wal_missing: false,
-            pending_restore_revision: if has_had_leader { 0 } else { revision },
+            is_wal_missing: has_had_leader && !has_log,
             is_running: false,
             members: replayed.raft.members.clone(),
         })
-    }
-
-    fn revision_evidence<'a>(&self, settings: &'a MemberSettings) -> RevisionEvidence<'a> {
-        RevisionEvidence {
-            served_revision: self.served_revision,
-            old_data_revision: highest_old_revision(&settings.dir),
-            pending_restore_revision: self.pending_restore_revision,
-            backup_to: settings.backup_to.as_ref(),
-            is_complete: !self.is_running,
-        }
     }
 
     /// Fails if the command printed by an earlier restore is reused after the cluster has run. The
@@ -275,11 +277,14 @@ impl OldData {
             !self.has_started || cluster_id != self.cluster_id,
             "this member has run since it was restored by this command; to restore again, {REMEDY}"
         );
-        let Some(served) = self.served_revision else { return Ok(()) };
-        ensure!(
-            new.new_revision.is_none_or(|revision| revision > served),
-            "--new-revision is not above {served}, which this member has served; {REMEDY}"
-        );
+        if let Some(served) = self.served_revision
+            && let Some(RevisionChoice::NewRevision(revision)) = new.mark.choice
+        {
+            ensure!(
+                revision > served,
+                "--new-revision is not above {served}, which this member has served; {REMEDY}"
+            );
+        }
         Ok(())
     }
 }

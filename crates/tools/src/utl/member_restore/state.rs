@@ -12,7 +12,7 @@ use coracle_backup::catalog::Catalog;
 use coracle_backup::destination::Address;
 use coracle_core::api::etcdserverpb::Member;
 use coracle_core::backend::Backend;
-use coracle_core::recovery::{RecoveryMark, RevisionChoice};
+use coracle_core::recovery::{ForcedMember, RecoveryMark, RevisionChoice};
 use coracle_core::snapshot::{BackupReplay, NewCluster, Sha256};
 use coracle_ctl::args::ParsedArgs;
 use coracle_native::disk::NativeDisk;
@@ -22,11 +22,12 @@ use futures_util::future::join_all;
 use tempfile::{NamedTempFile, TempDir};
 use tokio::time::timeout;
 
-use super::revisions::RevisionEvidence;
-use super::{directory, print_line};
+use super::directory::{self, Survivor};
+use super::{CheckPeersFn, print_line};
 use crate::utl::backup::{Backup, FormerMembers, Progress, RestoreTarget, Restorer, catch_signals};
 use crate::utl::data_dir::create_restore_dir;
-use crate::utl::source::count_keys;
+use crate::utl::revision_flags::{check_choice, choice_flag, describe_choice, revision_choice};
+use crate::utl::source::{count_keys, open_locked_overlay, open_overlay};
 use crate::utl::{DataDir, restore, snapshot_file};
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -36,6 +37,7 @@ pub(super) struct RestoreSource<'a> {
     parsed: &'a ParsedArgs,
     address: Address,
     target: RestoreTarget,
+    choice: Option<RevisionChoice>,
     kind: RestoreSourceKind,
     /// The copy of standard input, if that is the source.
     stdin_copy: Option<NamedTempFile>,
@@ -44,6 +46,8 @@ pub(super) struct RestoreSource<'a> {
 enum RestoreSourceKind {
     Snapshot,
     Directory(DataDir),
+    /// The directories of the member that is restored.
+    OwnDirectory(DataDir),
     Backup(Backup),
 }
 
@@ -56,9 +60,11 @@ pub(super) struct SourceState {
     pub(super) arguments: Vec<String>,
     /// A value that identifies the point in time. The cluster ID is derived from it.
     fingerprint: u64,
-    /// The highest revision and term known to the source.
-    highest_revision: i64,
+    mark: RecoveryMark,
+    /// The highest term known to the source.
     term: u64,
+    /// Set if the source is a data directory.
+    survivor: Option<Survivor>,
     /// The temporary data directory. It is the last field, so that its files are closed before it
     /// is removed.
     temp_dir: TempDir,
@@ -66,8 +72,9 @@ pub(super) struct SourceState {
 
 pub(super) struct FinalizedState {
     pub(super) backend: Arc<Backend>,
-    /// The bumped revision, or `None` with `--keep-revisions`.
-    pub(super) new_revision: Option<i64>,
+    pub(super) mark: RecoveryMark,
+    /// The revision of the state, before the raise.
+    pub(super) revision: i64,
     pub(super) temp_dir: TempDir,
 }
 
@@ -86,10 +93,7 @@ impl<'a> RestoreSource<'a> {
                  s3://BUCKET/PREFIX"
             );
         };
-        ensure!(
-            !(parsed.is_enabled("keep-revisions") && parsed.is_set("new-revision")),
-            "specify only one of --keep-revisions and --new-revision"
-        );
+        let choice = revision_choice(parsed)?;
         let stdin_copy = (argument == b"-").then(|| copy_stdin(scratch)).transpose()?;
         let address = match &stdin_copy {
             Some(copy) => Address::Directory(copy.path().to_owned()),
@@ -117,7 +121,7 @@ impl<'a> RestoreSource<'a> {
                 RestoreSourceKind::Backup(backup)
             }
         };
-        Ok(RestoreSource { parsed, address, target, kind, stdin_copy })
+        Ok(RestoreSource { parsed, address, target, choice, kind, stdin_copy })
     }
 
     /// What the operator must copy to the other members ("file" or "directory"), or `None` for a
@@ -125,14 +129,26 @@ impl<'a> RestoreSource<'a> {
     pub(super) fn kind_to_copy(&self) -> Option<&'static str> {
         match self.kind {
             RestoreSourceKind::Snapshot => Some("file"),
-            RestoreSourceKind::Directory(_) => Some("directory"),
+            RestoreSourceKind::Directory(_) | RestoreSourceKind::OwnDirectory(_) => {
+                Some("directory")
+            }
             RestoreSourceKind::Backup(_) => None,
         }
     }
 
-    pub(super) fn has_database_in(&self, snap: &Path) -> bool {
-        let RestoreSourceKind::Directory(dir) = &self.kind else { return false };
-        snap.canonicalize().is_ok_and(|snap| dir.snap.canonicalize().is_ok_and(|it| it == snap))
+    /// If the source is the member's own data, reads it from `own`, which knows the WAL directory.
+    /// Except in a dry run, the caller must hold the member's locks while it reads.
+    pub(super) fn detect_own_directory(&mut self, own: &DataDir) {
+        if let RestoreSourceKind::Directory(dir) = &self.kind
+            && let Ok(snap) = dir.snap.canonicalize()
+            && own.snap.canonicalize().is_ok_and(|it| it == snap)
+        {
+            self.kind = RestoreSourceKind::OwnDirectory(own.clone());
+        }
+    }
+
+    pub(super) fn is_own_directory(&self) -> bool {
+        matches!(self.kind, RestoreSourceKind::OwnDirectory(_))
     }
 
     pub(super) fn is_within(&self, directory: &Path) -> bool {
@@ -148,11 +164,8 @@ impl<'a> RestoreSource<'a> {
             RestoreSourceKind::Snapshot => {
                 self.read_snapshot(&self.address.to_string(), cluster, scratch)?
             }
-            RestoreSourceKind::Directory(dir) => {
-                let temp_dir = create_restore_dir(scratch)?;
-                let file = temp_dir.path().join("snapshot.db");
-                directory::export(dir, &file)?;
-                self.read_snapshot(&file.to_string_lossy(), cluster, scratch)?
+            RestoreSourceKind::Directory(dir) | RestoreSourceKind::OwnDirectory(dir) => {
+                self.read_directory(dir, cluster, scratch)?
             }
             RestoreSourceKind::Backup(backup) => self.read_backup(backup, cluster, scratch)?,
         };
@@ -162,6 +175,26 @@ impl<'a> RestoreSource<'a> {
             bucket => bucket.to_string(),
         };
         state.arguments.insert(0, source);
+        state.arguments.extend(self.choice.map(choice_flag));
+        Ok(state)
+    }
+
+    fn read_directory(
+        &self,
+        dir: &DataDir,
+        cluster: &NewCluster,
+        scratch: &Path,
+    ) -> Result<SourceState> {
+        let is_locked = self.is_own_directory() && !self.parsed.is_enabled("dry-run");
+        let disk = if is_locked { open_locked_overlay(dir)? } else { open_overlay(dir)? };
+        let temp_dir = create_restore_dir(scratch)?;
+        let file = temp_dir.path().join("snapshot.db");
+        let survivor = directory::export(dir, disk, &file)?;
+        let mut state = self.read_snapshot(&file.to_string_lossy(), cluster, scratch)?;
+        state.mark.committed_revision = survivor.committed_revision;
+        state.mark.highest_revision = state.mark.highest_revision.max(survivor.highest_revision);
+        state.term = survivor.term;
+        state.survivor = Some(survivor);
         Ok(state)
     }
 
@@ -195,7 +228,8 @@ impl<'a> RestoreSource<'a> {
             replay: restored.replay,
             arguments,
             fingerprint: position.command,
-            highest_revision: backup.highest_revision(),
+            mark: backup.recovery_mark(catalog, self.choice),
+            survivor: None,
             term: catalog.end_marker.as_ref().map_or(0, |end| end.term),
             temp_dir: restored.temp_dir,
         })
@@ -244,15 +278,48 @@ impl<'a> RestoreSource<'a> {
         arguments.extend(skips_hash.then(|| "--skip-hash-check".to_owned()));
         let members = FormerMembers::from_snapshot(&database)?.started_members();
         let fingerprint = checksum.into();
-        Ok(SourceState {
-            replay,
-            members,
-            arguments,
-            fingerprint,
+        let mark = RecoveryMark {
             highest_revision: revision,
-            term: 0,
-            temp_dir,
-        })
+            source: Some(snapshot_file::recovery_source(&database)?),
+            ..RecoveryMark::restore(self.choice)
+        };
+        let (term, survivor) = (0, None);
+        Ok(SourceState { replay, members, arguments, fingerprint, mark, term, survivor, temp_dir })
+    }
+
+    /// For a data directory: fails if other members of its cluster still have a quorum or a newer
+    /// log. A rehearsal, whose `peer_urls` are all new, takes nothing from them.
+    pub(super) fn check_peers(
+        &self,
+        state: &SourceState,
+        peer_urls: &[String],
+        check: &CheckPeersFn,
+    ) -> Result<()> {
+        let Some(Survivor { member, members, .. }) = &state.survivor else { return Ok(()) };
+        let (mut own, mut others) = (*member, members.clone());
+        if self.is_own_directory() {
+            others.retain(|other| other.id != own.identity.member_id);
+        } else if members.iter().flat_map(|it| &it.peer_ur_ls).any(|url| peer_urls.contains(url)) {
+            // The member whose directory was copied may be running too.
+            own = ForcedMember { is_voter: false, ..own };
+            own.identity.member_id = 0;
+        } else {
+            return Ok(());
+        }
+        match check(&own, &others) {
+            Ok(None) => Ok(()),
+            Ok(Some(rejection)) => bail!(
+                "nothing was changed: {rejection}. To discard the other members' data, stop them \
+                 first"
+            ),
+            Err(error) => match first_running_member(&Vec::from_iter(&others))? {
+                Some(running) => Err(error.context(format!(
+                    "{} is running, and cannot be asked whether it has newer data",
+                    running.name
+                ))),
+                None => Ok(()),
+            },
+        }
     }
 
     /// Fails if the restored cluster would take over the backup of a cluster that is still running,
@@ -283,37 +350,24 @@ impl<'a> RestoreSource<'a> {
         print_line(&format!("Backs up to {backup_to}, which no other running cluster may use."));
         Ok(())
     }
+}
 
-    /// Gives `state` its cluster ID and revision.
-    pub(super) fn finish(
-        &self,
-        state: SourceState,
-        restore_id: &str,
-        seen: &RevisionEvidence,
-    ) -> Result<FinalizedState> {
-        let restored = state.replay.store().current_revision();
-        let given = Some(self.parsed.int64("new-revision")).filter(|given| *given != 0);
-        ensure!(
-            given.is_none_or(|given| (restored + 1..i64::MAX / 2).contains(&given)),
-            "--new-revision must be above {restored} and below 2^62"
-        );
+impl SourceState {
+    /// Gives the state its cluster ID and its recovery mark. `seen` is the highest revision that is
+    /// known apart from the source.
+    pub(super) fn finish(self, restore_id: &str, seen: i64) -> Result<FinalizedState> {
+        let revision = self.replay.store().current_revision();
+        let highest_revision = self.mark.highest_revision.max(seen);
+        let mark = RecoveryMark { highest_revision, ..self.mark };
+        check_choice(mark, revision)?;
         // Every release must compute the same ID, because members may be restored by different
         // releases.
         let mut hash = Sha256::default();
-        hash.update(&state.fingerprint.to_be_bytes());
+        hash.update(&self.fingerprint.to_be_bytes());
         hash.update(restore_id.as_bytes());
         let origin = u64::from_be_bytes(hash.finish()[..8].try_into()?);
-        let cluster_id = |_| 0;
-        let new_revision = (!self.parsed.is_enabled("keep-revisions"))
-            .then(|| seen.choose_revision(given, state.highest_revision, cluster_id));
-        let backend = state.replay.finish(
-            origin,
-            Some(RecoveryMark::restore(Some(
-                new_revision.map_or(RevisionChoice::BumpRevision(0), RevisionChoice::NewRevision),
-            ))),
-            state.term,
-        )?;
-        Ok(FinalizedState { backend, new_revision, temp_dir: state.temp_dir })
+        let backend = self.replay.finish(origin, Some(mark), self.term)?;
+        Ok(FinalizedState { backend, mark, revision, temp_dir: self.temp_dir })
     }
 }
 
@@ -353,12 +407,7 @@ fn check_permission(path: &Path) -> Result<()> {
 
 impl FinalizedState {
     pub(super) fn describe_revision(&self) -> String {
-        match self.new_revision {
-            Some(revision) => {
-                format!("Revision:   bumped to {revision}; earlier ones are compacted")
-            }
-            None => "Revision:   unchanged".to_owned(),
-        }
+        format!("Revision:   {}", describe_choice(self.mark, self.revision))
     }
 }
 
