@@ -147,12 +147,41 @@ class RecoveryTest(ClusterTest):
         self.assertNotIn("waiting", self.n1.property("coracle", "StatusText"))
         self.await_health()
 
+    def test_a_survivor_with_a_configuration_file_recovers_from_quorum_loss(self) -> None:
+        self.form_cluster()
+        seen = self.revision()
+        lines = (line.partition("=") for line in manual.settings("n1").splitlines())
+        settings = {
+            name.removeprefix("ETCD_").lower().replace("_", "-"): value
+            for name, _, value in lines
+            if name.startswith("ETCD_")
+        }
+        settings["data-dir"] = "/var/lib/coracle"
+        for side, prefix in ("peer", "peer-"), ("client", ""):
+            files = [prefix + name for name in ("cert-file", "key-file", "trusted-ca-file")]
+            security = {name.removeprefix(prefix): settings.pop(name) for name in files}
+            security["client-cert-auth"] = settings.pop(prefix + "client-cert-auth") == "true"
+            settings[f"{side}-transport-security"] = security
+        self.n1.write("/etc/coracle/coracle.yaml", json.dumps(settings))
+        self.n1.write(SETTINGS, "ETCD_CONFIG_FILE=/etc/coracle/coracle.yaml\n")
+
+        stop, restore = manual.blocks("operations/recover.md", "Recover from quorum loss")[:2]
+        self.paste(stop)
+        self.fails(self.n1, restore.text, "has not lost its quorum")
+        for member in self.n2, self.n3:
+            member.run("systemctl stop coracle && rm -r /var/lib/coracle")
+        self.assertIn("The old files are in /var/lib/coracle/old-", self.paste(restore))
+        for member in self.n2, self.n3:
+            member.run("systemctl start coracle")
+        self.await_health()
+        self.assert_voters("n1", "n2", "n3")
+        self.assertEqual(self.value("greeting"), "hello")
+        self.assertGreater(self.revision(), seen + 1000)
+
     def test_a_forgotten_force_new_cluster_removes_no_member(self) -> None:
         self.form_cluster()
         self.each("systemctl stop coracle")
-        force = manual.blocks("operations/recover.md", "Recover from quorum loss")[1]
-        # Without the block's last line, which removes the setting.
-        self.n1.run("\n".join(force.text.splitlines()[:-1]))
+        self.n1.run(f"echo ETCD_FORCE_NEW_CLUSTER=true >> {SETTINGS} && systemctl start coracle")
         for member in self.n2, self.n3:
             member.run("rm -r /var/lib/coracle && systemctl start coracle")
         self.await_health()

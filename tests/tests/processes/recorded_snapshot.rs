@@ -35,6 +35,8 @@ fn restore(cluster: &Cluster, index: usize) -> Result<()> {
         format!("--data-dir={}", cluster.data_dir(index).display()),
         format!("--initial-cluster={}", cluster.initial_cluster()),
         format!("--initial-advertise-peer-urls=http://{}", cluster.peer_address(index)),
+        // The recorded responses include the history.
+        "--bump-revision=0".to_owned(),
     ];
     utl("restore", &flags.each_ref().map(String::as_str)).map(drop)
 }

@@ -27,6 +27,9 @@ enum Restorer {
     Etcdctl34,
 }
 
+/// Makes a restore keep the history, which these tests compare.
+const KEEP_HISTORY: &str = "--bump-revision=0";
+
 impl Restorer {
     fn is_available(self) -> bool {
         !matches!(self, Restorer::Etcdctl34) || programs::has_etcd34()
@@ -166,7 +169,8 @@ async fn check_restore_from_etcd(kind: ServerKind, release: EtcdctlRelease) -> R
     save_snapshot(&etcd, release, &path)?;
     drop(etcd);
     compare_snapshot_status(&path, expected.ranges[&0].len())?;
-    let mut cluster = start_restored(ServerKind::Coracle, 3, Restorer::Coracle, &path, &[])?;
+    let mut cluster =
+        start_restored(ServerKind::Coracle, 3, Restorer::Coracle, &path, &[KEEP_HISTORY])?;
     check_state(&cluster, &expected).await?;
     let revision = connect_member(&cluster, 1).await?.put("/after", b"1", 77).await?;
     ensure!(revision == expected.revision + 1, "the next revision is {revision}");
@@ -230,7 +234,8 @@ async fn mnt_07_a_coracle_snapshot_restores_into_etcd() -> Result<()> {
         if !restorer.is_available() {
             continue;
         }
-        let cluster = start_restored(kind, size, restorer, &path, &[])?;
+        let flags: &[&str] = if kind == ServerKind::Coracle { &[KEEP_HISTORY] } else { &[] };
+        let cluster = start_restored(kind, size, restorer, &path, flags)?;
         check_state(&cluster, &expected)
             .await
             .with_context(|| format!("{kind:?} by {restorer:?}"))?;
@@ -255,7 +260,7 @@ async fn mnt_07_a_member_is_restored_with_a_separate_wal_directory() -> Result<(
     let flag = format!("--wal-dir={}", wal.display());
     let restore = |cluster: &Cluster| -> Result<String> {
         let mut command = coracle_utl()?;
-        command.args(["snapshot", "restore"]).arg(&path).args([&flag, "--name"]);
+        command.args(["snapshot", "restore"]).arg(&path).args([&flag, KEEP_HISTORY, "--name"]);
         command.arg(cluster.name(0)).arg("--data-dir").arg(cluster.data_dir(0));
         command.args(["--initial-cluster", cluster.initial_cluster()]);
         let peer = format!("http://{}", cluster.peer_address(0));
@@ -330,7 +335,7 @@ async fn fs_01_a_data_directory_of_etcd_is_imported() -> Result<()> {
         let found = run(&mut command)?;
         ensure!(found == format!("{hash}, {revision}, {compacted}\n"), "{found}");
     }
-    let flags = ["--skip-hash-check"];
+    let flags = ["--skip-hash-check", KEEP_HISTORY];
     let mut cluster = start_restored(ServerKind::Coracle, 1, Restorer::Coracle, &database, &flags)?;
     check_state(&cluster, &expected).await?;
     // `hashkv` and `defrag` also work on a Coracle data directory.

@@ -98,7 +98,7 @@ fn expect_stored_content(backup: &Backup, flags: &str) -> Result<()> {
         let restored = backup.restore(kind, 1, flags)?.start_and_wait()?;
         assert_eq!(ctl(&restored, QUERIES)?, EXPECTED_OUTPUT, "{kind:?}");
         assert!(ctl(&restored, "lease list")?.starts_with("found 1 leases"));
-        assert_eq!(revision(&restored)?, 2_000_000_000);
+        assert!(expect_raised(&restored, 7)? > 1_000_000_000, "{kind:?}");
         expect_error(ctl(&restored, "get app/a --rev=7"), "compacted")?;
     }
     let earlier = backup

@@ -8,6 +8,7 @@ mod files;
 mod generations;
 mod long;
 mod operator_errors;
+mod revisions;
 mod s3;
 mod shared_destination;
 mod shutdown;
@@ -53,7 +54,7 @@ pub(crate) fn ctl(cluster: &Cluster, lines: &str) -> Result<String> {
     ctl_at(cluster, running_members(cluster).next().context("no member runs")?, lines)
 }
 
-fn ctl_at(cluster: &Cluster, member: usize, lines: &str) -> Result<String> {
+pub(crate) fn ctl_at(cluster: &Cluster, member: usize, lines: &str) -> Result<String> {
     let each = lines.split(';').map(|line| {
         let mut command = commands::coracle_ctl()?;
         command.current_dir(cluster.dir()).arg("--endpoints").arg(cluster.endpoint(member));
@@ -62,9 +63,21 @@ fn ctl_at(cluster: &Cluster, member: usize, lines: &str) -> Result<String> {
     each.collect()
 }
 
-fn revision(cluster: &Cluster) -> Result<i64> {
+pub(crate) fn revision(cluster: &Cluster) -> Result<i64> {
     let response: Value = serde_json::from_str(&ctl(cluster, "get x -w json")?)?;
     response["header"]["revision"].as_i64().context("a revision")
+}
+
+/// Checks that the cluster is above the revision `seen`, and that a watcher of the former cluster
+/// cannot resume after it. Returns the current revision.
+pub(crate) fn expect_raised(cluster: &Cluster, seen: i64) -> Result<i64> {
+    let current = revision(cluster)?;
+    ensure!(current > seen + 1, "revision {current} is not above {seen}");
+    // Read first, because a watch that is not cancelled would never return.
+    for command in ["get", "watch"] {
+        expect_error(ctl(cluster, &format!("{command} a --rev={}", seen + 1)), "compacted")?;
+    }
+    Ok(current)
 }
 
 pub(crate) fn metric(cluster: &Cluster, member: usize, name: &str) -> Result<f64> {
@@ -98,7 +111,7 @@ pub(crate) fn wait_for_backup(cluster: &Cluster, member: usize) -> Result<()> {
 }
 
 /// Returns all files under `dir`, sorted.
-fn files_in(dir: &Path) -> Result<Vec<PathBuf>> {
+pub(crate) fn files_in(dir: &Path) -> Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     for entry in fs::read_dir(dir)? {
         let path = entry?.path();

@@ -101,7 +101,8 @@ fn a_member_reloads_its_aws_profile_and_uses_no_other_credentials() -> Result<()
         if request.head.contains(&credential) { BucketAction::Serve } else { DENIED }
     });
     save_profile(&backup, "aws_access_key_id=source\naws_secret_access_key=s\nrole_arn=other")?;
-    let mut cluster = Cluster::new(ServerKind::Coracle, 1, "http", &[])?;
+    // A new cluster would wait until it can read the destination.
+    let mut cluster = Cluster::new(ServerKind::Coracle, 1, "http", &["--force-bootstrap"])?;
     backup.attach(&mut cluster);
     let cluster = cluster.start_and_wait()?;
     eventually("the cause", || Ok(diagnose(&cluster)?.contains("has role_arn")))?;

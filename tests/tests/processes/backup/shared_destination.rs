@@ -17,13 +17,15 @@ fn each_restore_has_new_revisions_and_its_own_generation() -> Result<()> {
     let (time, first) = (undo::revision_timestamp(&original, 2)?, backup.generations()?.remove(0));
     let restore_point =
         format!("--time={time} --history={}", first["history"].as_str().context("an ID")?);
-    for (size, raised) in [(3, 2_000_000_000), (1, 4_000_000_000)] {
+    let mut seen = revision(&original)?;
+    for size in [3, 1] {
         let restored = backup.attach_and_start(backup.restore(
             ServerKind::Coracle,
             size,
             &restore_point,
         )?)?;
-        assert_eq!((revision(&restored)?, &ctl(&restored, "get k")?[..]), (raised, "k\n1\n"));
+        assert_eq!(ctl(&restored, "get k")?, "k\n1\n");
+        seen = expect_raised(&restored, seen)? + 1;
         expect_error(ctl(&restored, "get k --rev=2"), "compacted")?;
         ctl(&restored, "put k 3")?;
         wait_for_backup(&restored, 0)?;
@@ -45,7 +47,7 @@ fn a_cloned_disk_forks_the_generation() -> Result<()> {
     let backup = Backup::new()?;
     let mut original = backup.start_cluster(1, &[])?;
     original.stop(0)?;
-    let copy = Cluster::new(ServerKind::Coracle, 1, "http", &["--force-new-cluster"])?;
+    let copy = Cluster::new(ServerKind::Coracle, 1, "http", &[])?;
     copy_dir(&original.data_dir(0), &copy.data_dir(0))?;
     let clusters = [backup.attach_and_start(original)?, backup.attach_and_start(copy)?];
     for (cluster, value) in clusters.iter().zip(["original", "copy"]) {
@@ -68,6 +70,25 @@ fn a_cloned_disk_forks_the_generation() -> Result<()> {
     found.sort();
     assert_eq!(found, ["false copy\n", "false original\n", "true "]);
     Ok(())
+}
+
+#[test]
+fn a_forced_copy_starts_its_own_generation_and_does_not_replace_an_idle_original() -> Result<()> {
+    let backup = Backup::new()?;
+    let mut original = backup.start_cluster(1, &[])?;
+    original.stop(0)?;
+    let copy = Cluster::new(ServerKind::Coracle, 1, "http", &["--force-new-cluster"])?;
+    copy_dir(&original.data_dir(0), &copy.data_dir(0))?;
+    original.restart(0)?;
+    original.wait_healthy()?;
+    wait_for_backup(&original, 0)?;
+    let _copy = backup.attach_and_start(copy)?;
+    eventually("the finding", || Ok(diagnose(&original)?.contains("this cluster lacks")))?;
+    eventually("two independent generations", || {
+        let all = backup.generations()?;
+        let is_head = |it: &Value| it["continued_by"][0].is_null() && it["is_forked"] == false;
+        Ok(all.len() == 2 && all.iter().all(is_head))
+    })
 }
 
 #[tokio::test]
@@ -104,7 +125,8 @@ async fn backup_files_are_private_and_tokens_and_alarms_are_not_restored() -> Re
 #[test]
 fn a_restore_point_never_selects_another_clusters_generation() -> Result<()> {
     let backup = Backup::new()?;
-    let (idle, busy) = (backup.start_cluster(1, &[])?, backup.start_cluster(1, &[])?);
+    let idle = backup.start_cluster(1, &[])?;
+    let busy = backup.start_cluster(1, &["--force-bootstrap"])?;
     ctl(&busy, "put k 2; put k 3")?;
     wait_for_backup(&busy, 0)?;
     for restore_point in

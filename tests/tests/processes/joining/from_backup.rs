@@ -134,7 +134,8 @@ fn restore_waits_for_backup_mount_decryption_key_and_log_files() -> Result<()> {
 fn bootstrap_without_restore_warns_and_keeps_the_earlier_generation() -> Result<()> {
     let mut machines = member_after_disk_loss("")?;
     let earlier = generation_dirs(&machines.path("backup"))?;
-    machines.members[0].flags.push("--start-from-backup=false".to_owned());
+    let overrides = ["--start-from-backup=false", "--force-bootstrap"];
+    machines.members[0].flags.extend(overrides.map(str::to_owned));
     machines.start(&[0])?;
     machines.expect_voters(&[0])?;
     ensure!(machines.ctl("get a")?.is_empty());
@@ -146,7 +147,7 @@ fn bootstrap_without_restore_warns_and_keeps_the_earlier_generation() -> Result<
     ensure!(report.contains("without the data of an earlier backup"), "{report}");
 
     machines.wipe(&[0])?;
-    machines.members[0].flags.pop();
+    machines.members[0].flags.retain(|flag| !overrides.contains(&flag.as_str()));
     machines.start(&[0])?;
     machines.expect_waiting(0, "none continues the others")?;
     let right = earlier[0].file_name().unwrap_or_default().to_string_lossy();

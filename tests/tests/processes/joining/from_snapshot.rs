@@ -5,13 +5,14 @@ use std::fs::{self, File};
 use std::process::Command;
 
 use anyhow::{Result, ensure};
+use coracle_tests::cluster::{Cluster, ServerKind};
 use coracle_tests::commands::run;
 use coracle_tests::programs;
 use coracle_tests::released::archive::read;
 
 use super::from_backup::{BACKUP_FLAGS, mount_backup_dir, put_and_back_up};
 use super::machines::Machines;
-use crate::backup::expect_error;
+use crate::backup::{ctl, expect_error, expect_raised};
 
 /// A stored snapshot, whose root user has the password that [`Machines`] uses.
 const SNAPSHOT: &str = "data/released/57013dc0/snapshot.db.gz";
@@ -62,6 +63,26 @@ fn members_wait_for_a_complete_snapshot_and_restore_it_only_once() -> Result<()>
     }
     machines.start(&all)?;
     machines.expect_waiting(0, WAIT_REASON)
+}
+
+#[test]
+fn each_start_from_a_snapshot_raises_the_revision() -> Result<()> {
+    let mut cluster = Cluster::start(ServerKind::Coracle, 1)?;
+    ctl(&cluster, "put a old; snapshot save saved.db; put a new")?;
+    cluster.add_flags(&Vec::from_iter(FLAGS.split(' ')));
+    let mut seen = 3;
+    for _ in 0..2 {
+        cluster.kill(0)?;
+        fs::remove_dir_all(cluster.data_dir(0).join("member"))?;
+        let mut receive = Command::new(programs::coracle()?);
+        receive.args(["utl", "snapshot", "receive", "--data-dir"]).arg(cluster.data_dir(0));
+        run(receive.stdin(File::open(cluster.dir().join("saved.db"))?))?;
+        cluster.restart(0)?;
+        cluster.wait_healthy()?;
+        seen = expect_raised(&cluster, seen)? + 1;
+        ensure!(ctl(&cluster, "get a; put a new")? == "a\nold\nOK\n");
+    }
+    Ok(())
 }
 
 #[test]

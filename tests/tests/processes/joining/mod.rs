@@ -6,7 +6,7 @@ mod join_policy;
 mod kills;
 mod long;
 mod machines;
-mod restore;
+pub(crate) mod restore;
 
 use std::fs;
 

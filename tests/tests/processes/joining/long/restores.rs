@@ -159,19 +159,21 @@ fn an_incomplete_restore_is_not_reported_as_quorum_loss() -> Result<()> {
 }
 
 #[test]
-fn a_second_restore_bumps_the_revision_above_the_members_backup() -> Result<()> {
-    let (mut machines, _) = production_cluster(1)?;
+fn a_second_restore_raises_the_revision_above_the_members_backup() -> Result<()> {
+    let (mut machines, mut seen) = production_cluster(1)?;
     let file = machines.path("saved.db").display().to_string();
     machines.ctl(&format!("snapshot save {file}"))?;
     machines.members[0].flags.retain(|flag| flag != "--start-from-backup");
     machines.members[0].flags.push("--start-from-snapshot".to_owned());
-    for expected in [2e9, 4e9] {
+    for _ in 0..2 {
         machines.wipe(&[0])?;
         fs::remove_dir_all(machines.path("log"))?;
         machines.start(&[0])?;
         machines.run_suggested_command(0, "needs a snapshot", &[("SOURCE", &file)])?;
         machines.expect_voters(&[0])?;
-        ensure!(put_and_back_up(&machines, "c")? == expected + 1.0);
+        let revision = put_and_back_up(&machines, "c")?;
+        ensure!(revision > seen + 1_000.0, "{revision} after {seen}");
+        seen = revision;
     }
     Ok(())
 }
@@ -198,11 +200,6 @@ fn member_restored_to_a_different_point_rejects_clients() -> Result<()> {
         // Member 0 was restored first, and keeps running until its peers are restored to the same
         // point.
         for index in 1..size {
-            // In a cluster of three, the other two members have elected a leader, so `coracle
-            // restore` would reject the printed revision on them. Wipe them first.
-            if size == 3 {
-                machines.wipe(&[index])?;
-            }
             restore(&format!(
                 "{} {}",
                 printed_arguments(&output)?,
