@@ -1,8 +1,11 @@
 //! Tests the operator tools in the laboratory's terminal, and their effect on simulated clients.
 
-use coracle_lab::protocol::{Action, ClientStatus, LabResponse, Request};
+use coracle_lab::protocol::{Action, ClientStatus, Condition, LabResponse, NodeNumber, Request};
 use coracle_tests::laboratory::{Laboratory, settings};
 use serde_json::{Value, json};
+
+/// The revision after a cluster's first recovery.
+const RAISED_REVISION: i64 = 2_000_000_000;
 
 fn add_client(lab: &mut Laboratory, client: Value) {
     lab.act(Action::AddClient(serde_json::from_value(client).expect("a client")));
@@ -63,12 +66,11 @@ fn the_shop_app_detects_writes_lost_by_restoring_an_old_snapshot() {
 #[test]
 fn force_new_cluster_recovers_from_quorum_loss_and_accepts_members() {
     let mut lab = lab_with_shop_app(2);
-    let stderr = lab.exec("restart node1 --force-new-cluster", None).stderr;
-    assert!(stderr.contains("stop all other nodes"), "{stderr}");
     run(&mut lab, &["stop node2 node3", "wipe node2 node3"]);
     wait_for_status(&mut lab, ClientStatus::Failing);
     run(&mut lab, &["restart node1 --force-new-cluster"]);
     wait_for_status(&mut lab, ClientStatus::Served);
+    assert!(lab.node(1).revision >= RAISED_REVISION);
     run(&mut lab, &["member add node4 --peer-urls=http://node4:2380", "start node4"]);
     lab.run(8_000);
     let state = lab.state();
@@ -76,6 +78,84 @@ fn force_new_cluster_recovers_from_quorum_loss_and_accepts_members() {
     assert_eq!(nodes, [(1, 2), (4, 2)]);
     assert_eq!(state.clients[0].status, ClientStatus::Served);
     assert_replays(&mut lab);
+}
+
+#[test]
+fn each_restore_raises_the_revision_unless_it_is_told_to_keep_it() {
+    let mut lab = Laboratory::new(settings(3, 1));
+    lab.leader();
+    run(&mut lab, &["put a 1", "put a 2", "snapshot save a.db --endpoints=node1:2379"]);
+    for (flags, revision) in [
+        ("", RAISED_REVISION),
+        ("", 2 * RAISED_REVISION),
+        ("--bump-revision=10 --mark-compacted", 13),
+        ("--bump-revision=0", 3),
+    ] {
+        let restore = format!("etcdutl snapshot restore a.db {flags}");
+        run(&mut lab, &["stop node1 node2 node3", "wipe node1 node2 node3", &restore]);
+        run(&mut lab, &["start node1 node2 node3"]);
+        let leader = lab.leader();
+        assert_eq!(run(&mut lab, &["get a"]), "a\n2\n");
+        assert_eq!(lab.node(leader).revision, revision, "{flags}");
+        let past = lab.exec("get a --rev=2", None);
+        assert_eq!(past.stderr.contains("compacted"), revision != 3, "{flags}: {past:?}");
+        run(&mut lab, &["put a 3"]);
+    }
+    assert_replays(&mut lab);
+}
+
+/// Restarts `node` with `--force-new-cluster`, and returns why it refuses to start.
+fn force_refusal(lab: &mut Laboratory, node: NodeNumber) -> String {
+    run(lab, &[&format!("restart node{node} --force-new-cluster")]);
+    lab.run_until(30_000, "a refusal", |lab| {
+        lab.nodes.iter().any(|it| it.id == node && matches!(it.condition, Condition::Stopped(_)))
+    });
+    run(lab, &[&format!("logs node{node}")])
+}
+
+#[test]
+fn a_forced_start_is_refused_beside_a_leader_or_a_newer_log() {
+    let mut lab = Laboratory::new(settings(3, 1));
+    let leader = lab.leader();
+    let (stale, newer) = (leader % 3 + 1, (leader + 1) % 3 + 1);
+    assert!(force_refusal(&mut lab, stale).contains("has a leader"));
+    run(&mut lab, &["put a 1", &format!("stop node{leader}")]);
+    lab.run(3_000);
+    assert!(force_refusal(&mut lab, stale).contains("has a newer log"));
+
+    run(&mut lab, &[&format!("start node{stale}")]);
+    assert_eq!(lab.leader(), newer);
+    assert_eq!(run(&mut lab, &["get a"]), "a\n1\n");
+    assert_eq!(lab.node(newer).revision, 2);
+    assert_replays(&mut lab);
+}
+
+#[test]
+fn wiped_nodes_wait_for_all_initial_members_unless_they_are_forced() {
+    for last in ["start node3", "restart node1 node2 --force-bootstrap"] {
+        let mut lab = Laboratory::new(settings(3, 1));
+        lab.leader();
+        run(&mut lab, &["stop node1 node2 node3", "wipe node1 node2 node3", "start node1 node2"]);
+        lab.run(5_000);
+        run(&mut lab, &["restart node1 node2"]);
+        lab.run(5_000);
+        let refused = lab.exec("get a --consistency=s", Some(1)).stderr;
+        assert!(refused.contains("waits for the initial members"), "{refused}");
+        assert!(run(&mut lab, &["logs node1"]).contains("--force-bootstrap"));
+        run(&mut lab, &[last]);
+        lab.leader();
+        run(&mut lab, &["put a 1"]);
+    }
+}
+
+#[test]
+fn a_node_without_a_quorum_saves_only_a_serializable_snapshot() {
+    let mut lab = Laboratory::new(settings(3, 1));
+    lab.leader();
+    run(&mut lab, &["stop node2 node3"]);
+    assert!(lab.exec("snapshot save a.db", None).stderr.contains("--consistency=s"));
+    assert_eq!(run(&mut lab, &["ls"]), "");
+    assert!(run(&mut lab, &["snapshot save a.db --consistency=s", "ls"]).starts_with("a.db"));
 }
 
 #[test]

@@ -196,3 +196,63 @@ fn a_run_that_cannot_be_reproduced_loses_nothing_when_it_is_saved_again() {
         assert_eq!(load(&continued).outcome, None);
     }
 }
+
+/// Loads a run in the format of 0.7.0 that writes `a` twice, and then has these commands at
+/// intervals of `pause_ms`. Also returns the commands as they were played.
+fn load_old_commands(lines: &[&str], pause_ms: u64) -> (Laboratory, Vec<String>) {
+    let time = |index: usize| (3_000 + index as u64 * pause_ms) * 1_000_000;
+    let all = ["put a 1", "put a 2"].iter().chain(lines).enumerate();
+    let exec = |(id, line)| json!([time(id), {"exec": {"id": id + 1, "line": line, "node": null}}]);
+    let Loaded { mut lab, .. } = load(&json!({
+        "version": 2, "release": "0.7.0", "settings": {}, "trace_hash": "0",
+        "actions": Vec::from_iter(all.map(exec)), "until": time(lines.len() + 2) + 5_000_000_000,
+    }));
+    let saved = save(&mut lab);
+    let line = |action: &&Value| action["exec"]["line"].as_str().expect("a command").to_owned();
+    let played = actions(&saved)[2..].iter().map(line).collect();
+    (lab, played)
+}
+
+#[test]
+fn old_snapshot_commands_need_no_quorum_and_keep_the_history() {
+    let lines = [
+        "stop node2 node3",
+        "etcdctl snapshot save -- a.db",
+        "stop node1",
+        "wipe node1 node2 node3",
+        "etcdutl snapshot restore a.db --bump-revision=0",
+        "etcdutl snapshot restore a.db",
+        "start node1 node2 node3",
+    ];
+    let (mut lab, played) = load_old_commands(&lines, 1_000);
+    assert_eq!(played[1], "etcdctl snapshot save --consistency=s -- a.db");
+    assert_eq!(played[4], "etcdutl snapshot restore a.db --bump-revision=0 --help");
+    assert_eq!(played[5], "etcdutl snapshot restore a.db --bump-revision=0");
+    assert_eq!(lab.exec("get a --rev=2", None).stdout, "a\n1\n");
+    let saved = save(&mut lab);
+    assert_eq!(load(&saved).outcome, None, "a migrated run is not migrated again");
+}
+
+#[test]
+fn an_old_start_of_two_wiped_nodes_still_bootstraps() {
+    let lines = ["stop node1 node2 node3", "wipe node1 node2 node3", "start node1", "start node2"];
+    let (mut lab, played) = load_old_commands(&lines, 2_000);
+    assert_eq!(played[2..], ["start node1 --force-bootstrap", "start node2 --force-bootstrap"]);
+    assert_eq!(lab.exec("put b 1", None).stdout, "OK\n");
+}
+
+#[test]
+fn an_old_forced_start_has_no_effect_beside_other_nodes() {
+    let (mut lab, _) = load_old_commands(&["restart node1 --force-new-cluster"], 1_000);
+    let nodes = lab.state().nodes;
+    assert!(nodes.iter().all(|it| it.condition == Condition::Up && it.voters.len() == 3));
+}
+
+#[test]
+fn commands_after_an_old_forced_start_wait_for_it() {
+    let force = "start node1 node2 --force-new-cluster";
+    let lines = ["stop node1 node2 node3", force, "put b 1 --command-timeout=200ms"];
+    let (mut lab, played) = load_old_commands(&lines, 400);
+    assert_eq!(played[1], "start node1 --force-new-cluster");
+    assert_eq!(lab.exec("get b", None).stdout, "b\n1\n");
+}

@@ -190,6 +190,8 @@ pub struct Conductor {
     /// The highest commit index so far; see
     /// [`Lab::highest_commit`](crate::protocol::Lab::highest_commit).
     highest_commit: u64,
+    /// The highest revision that any node has had, also in a cluster that was replaced since.
+    highest_revision: i64,
     reports: Vec<Report>,
     /// Whether a new UI frame must be reported, because the experiment has started or the speed was
     /// set since the last frame.
@@ -244,6 +246,7 @@ impl Conductor {
             membership_changes: Vec::new(),
             cancel_changes: None,
             highest_commit: 0,
+            highest_revision: 0,
             self_healing: false,
             links: Links::new(seed, boot.settings.network),
             rules: rules::DisabledRules::default(),
@@ -604,7 +607,10 @@ impl Conductor {
             tuning,
             disk: state.disk,
             tamper: state.pending_tampering.take(),
-            force_new_cluster: std::mem::take(&mut state.force_new_cluster),
+            force_new_cluster: state.force_new_cluster,
+            force_bootstrap: std::mem::take(&mut state.force_bootstrap),
+            accept_data_loss: false,
+            clock_ahead_ms: 0,
             is_wiped: state.is_wiped,
             self_healing: self_healing || state.self_healing,
             first_timeout: match first_leader.filter(|_| now == 0) {

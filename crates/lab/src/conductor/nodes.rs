@@ -24,10 +24,12 @@ pub(super) struct NodeState {
     pub(super) pending_tampering: Option<DiskTampering>,
     /// The content of the node's disk at its next start, after `wipe` or a restore.
     pub(super) image: Option<DiskImage>,
-    /// Whether the node's disk was wiped, and no start has succeeded since.
+    /// Whether the node's disk was wiped, and it has applied no entry since.
     pub(super) is_wiped: bool,
-    /// Whether the node's next start uses `--force-new-cluster`.
+    /// Whether the node is starting with `--force-new-cluster`, which it may still refuse.
     pub(super) force_new_cluster: bool,
+    /// Whether the node's next start uses `--force-bootstrap`.
+    pub(super) force_bootstrap: bool,
     /// Overrides the backend quota in the settings.
     pub(super) quota_bytes: Option<i64>,
     /// Overrides the election timeout in the settings.
@@ -66,6 +68,7 @@ impl NodeState {
             image: None,
             is_wiped: false,
             force_new_cluster: false,
+            force_bootstrap: false,
             quota_bytes: None,
             election_ms: None,
             self_healing: false,
@@ -108,6 +111,7 @@ impl NodeState {
     /// Clears the volatile state after the node's process has exited.
     pub(super) fn on_exit(&mut self, condition: Condition) {
         self.condition = condition;
+        self.force_new_cluster = false;
         self.next_timer = None;
         self.inputs.clear();
         self.status.election = None;
@@ -124,8 +128,8 @@ impl NodeState {
             if self.condition == Condition::Starting {
                 self.condition = Condition::Up;
             }
+            self.is_wiped &= status.applied == 0;
             self.status = status;
-            self.is_wiped = false;
         }
         stopped
     }

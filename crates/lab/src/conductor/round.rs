@@ -50,6 +50,8 @@ pub(super) enum DeferredEffect {
         reason: ExitReason,
     },
     MembershipChanged(MembershipChange, Result<(), String>),
+    /// The node has started with `--force-new-cluster`.
+    ClusterForced(NodeNumber),
     /// A call of a client has lost a packet, and both ends must close it.
     CallTimedOut(clients::CallKey),
     /// `peer` finds that the killed `node` refuses connections.
@@ -178,6 +180,7 @@ impl Conductor {
                     self.script.push(self.now, Step::Reached(Milestone::MembersSettled));
                 }
             }
+            Some((_, DeferredEffect::ClusterForced(node))) => self.on_cluster_forced(node),
             Some((_, DeferredEffect::PortClosed { node, peer })) => self.on_port_closed(node, peer),
             Some((_, DeferredEffect::CallTimedOut(call))) => self.time_out_call(call),
             None => {}
@@ -395,6 +398,7 @@ impl Conductor {
             }
             state.next_timer = next;
             self.highest_commit = self.highest_commit.max(status.commit);
+            self.highest_revision = self.highest_revision.max(status.revision);
             if status.store_hash.is_some() || state.condition == Condition::Starting {
                 self.pending_hashes.remove(&node);
             }
@@ -454,7 +458,12 @@ impl Conductor {
         if !matches!(event, Event::ElectionTimeout { .. }) {
             self.queries.request_recheck();
         }
-        if let Some(violation) = self.checker.on_event(node, event) {
+        // A forced node leaves the history that the checker knows.
+        if self.nodes.get(&node).is_some_and(|state| state.force_new_cluster) {
+            if matches!(event, Event::Started { .. }) {
+                self.defer(at, DeferredEffect::ClusterForced(node));
+            }
+        } else if let Some(violation) = self.checker.on_event(node, event) {
             records.push(Record { at, node, what: TraceEventKind::Violation(violation) });
         }
     }

@@ -9,10 +9,13 @@
 //! | with milestones | an exact one; then one that waits and steers elections ([`player`]) |
 //! | saved before 0.8.0 | the winners that its seed had ([`old_seeds`]); then others ([`search`]) |
 //!
+//! Commands whose defaults have changed since the run was saved get flags ([`old_commands`]).
+//!
 //! Requests that change the run wait until the replay has ended. The terminal shows the replayed
 //! commands and their output.
 
 mod ids;
+mod old_commands;
 mod old_seeds;
 mod player;
 mod search;

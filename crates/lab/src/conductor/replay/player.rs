@@ -7,6 +7,7 @@
 use std::collections::VecDeque;
 
 use super::ids::Translator;
+use super::old_commands;
 use crate::conductor::script::{Milestone, Note, Script, Steering, Step, TimedStep};
 use crate::conductor::{Conductor, Experiment};
 use crate::protocol::{Action, MILLISECOND, Nanos, NodeNumber};
@@ -51,6 +52,8 @@ pub struct Player {
     elected_at: Nanos,
     has_missed: bool,
     translator: Translator,
+    /// Whether the run was saved before 0.8.0.
+    has_old_commands: bool,
 }
 
 impl Player {
@@ -65,14 +68,16 @@ impl Player {
             elected_at: 0,
             has_missed: false,
             translator: Translator::default(),
+            has_old_commands: false,
         }
     }
 
     pub(super) fn new(saved: &Experiment, notes: &[Note], mode: Mode) -> Player {
         let mut script = Script::merge(&saved.actions, notes);
         script.0.retain(|it| mode == Mode::Exact || !matches!(it.step, Step::Steer(_)));
-        let translator = Translator::new(!saved.has_milestones());
-        Player { mode, translator, ..Player::exact(script, saved.until) }
+        let has_old_commands = !saved.has_milestones();
+        let translator = Translator::new(has_old_commands);
+        Player { mode, translator, has_old_commands, ..Player::exact(script, saved.until) }
     }
 
     /// Plays `saved` on a cluster that a script has prepared, without the saved run's own first
@@ -164,6 +169,10 @@ impl Player {
                 Step::Reached(_) => {}
                 Step::Act(mut action) => {
                     self.translator.translate(&mut action, conductor, self.delay);
+                    if self.has_old_commands {
+                        let extra = old_commands::migrate(&mut action, conductor);
+                        self.delay = self.delay.saturating_add_unsigned(extra);
+                    }
                     return Some(Step::Act(action));
                 }
                 step @ Step::Steer(_) => return Some(step),

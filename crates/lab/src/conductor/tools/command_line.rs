@@ -16,6 +16,7 @@ TOOLS OF THIS PAGE, for the machines node1 to node9 (`help tools`):
   start NAME...        Starts them, including a node after `member add`
   restart NAME...      Restarts them; start and restart take these flags:
     --force-new-cluster      the node continues as the only member
+    --force-bootstrap        a wiped node does not wait for all others
     --quota-backend-bytes=N  the node's quota
     --endpoints=NODE,...     the nodes that an application uses
   wipe NODE...         Deletes all data of stopped nodes
@@ -25,11 +26,12 @@ TOOLS OF THIS PAGE, for the machines node1 to node9 (`help tools`):
                        Writes the data of a new cluster to wiped nodes
     --initial-cluster=NODE,...  its members (default: the first ones)
     --name=NODE                 writes only the data of this member
-    --bump-revision=N --mark-compacted  increases the revision
+    --bump-revision=0           keeps the revision (default: raises it)
+    --bump-revision=N --mark-compacted  raises it by exactly N
 ";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Tool {
+pub(in crate::conductor) enum Tool {
     Help,
     Ps,
     Ls,
@@ -50,6 +52,7 @@ impl Tool {
             Tool::Firewall => &["flush"],
             Tool::Start | Tool::Restart => &[
                 "force-new-cluster",
+                "force-bootstrap",
                 "quota-backend-bytes=",
                 "initial-cluster-state=",
                 "endpoints=",
@@ -69,17 +72,17 @@ impl Tool {
     }
 }
 
-pub(super) struct ToolCommand {
-    pub(super) tool: Tool,
+pub(in crate::conductor) struct ToolCommand {
+    pub(in crate::conductor) tool: Tool,
     /// The arguments that are not flags.
-    pub(super) arguments: Vec<String>,
+    pub(in crate::conductor) arguments: Vec<String>,
     flags: Vec<(String, String)>,
 }
 
 impl ToolCommand {
     /// Parses a tool's command line. Returns `None` if the line is for etcdctl, and an error if it
     /// is invalid.
-    pub(super) fn parse(line: &str) -> Option<Result<ToolCommand, String>> {
+    pub(in crate::conductor) fn parse(line: &str) -> Option<Result<ToolCommand, String>> {
         let words = split_words(line).ok()?;
         let mut words: Vec<&str> = words.iter().map(String::as_str).collect();
         move_restore_before_flags(&mut words);
@@ -143,7 +146,7 @@ impl ToolCommand {
     }
 
     /// The value of a flag, which is an empty string for a boolean flag.
-    pub(super) fn flag(&self, name: &str) -> Option<&str> {
+    pub(in crate::conductor) fn flag(&self, name: &str) -> Option<&str> {
         self.flags.iter().rfind(|(flag, _)| flag == name).map(|(_, value)| value.as_str())
     }
 
@@ -184,7 +187,7 @@ fn move_restore_before_flags(words: &mut [&str]) {
 }
 
 /// Parses a node from `node2`, `2`, `node2:2379`, `http://node2:2379` or `node2=http://node2:2380`.
-pub(super) fn parse_node(word: &str) -> Option<NodeNumber> {
+pub(in crate::conductor) fn parse_node(word: &str) -> Option<NodeNumber> {
     let host = word.strip_prefix("http://").unwrap_or(word).split([':', '=']).next()?;
     let number = host.strip_prefix("node").unwrap_or(host).parse().ok()?;
     (1..=MAX_NODES).contains(&number).then_some(number)

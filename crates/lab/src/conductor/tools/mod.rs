@@ -16,7 +16,7 @@ mod processes;
 mod restore;
 
 pub use self::command_line::{TOOL_NAMES, TOOLS_HELP};
-use self::command_line::{Tool, ToolCommand, parse_node};
+pub(super) use self::command_line::{Tool, ToolCommand, parse_node};
 use super::Conductor;
 use crate::node::node_name;
 use crate::protocol::{Condition, NodeNumber};

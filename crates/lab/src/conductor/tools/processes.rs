@@ -94,7 +94,7 @@ impl Conductor {
     }
 
     /// Whether the node's disk is known to be empty.
-    pub(super) fn has_empty_disk(&self, node: NodeNumber) -> bool {
+    pub(in crate::conductor) fn has_empty_disk(&self, node: NodeNumber) -> bool {
         self.nodes.get(&node).is_none_or(|state| state.is_wiped && !state.has_process())
     }
 
@@ -107,6 +107,30 @@ impl Conductor {
                 "a membership change for {name} is in progress: use the laboratory's buttons"
             ));
         }
+        let (is_empty, joins) = (self.has_empty_disk(node), self.joins_if_empty(node, line)?);
+        let is_forced = line.flag("force-new-cluster").is_some();
+        if is_forced && is_empty {
+            return Err(format!("{name} has no data to start a cluster from"));
+        }
+        self.add_empty_node(node);
+        self.stop_node(node);
+        let state = self.node(node);
+        state.force_new_cluster = is_forced;
+        state.force_bootstrap = line.flag("force-bootstrap").is_some();
+        state.quota_bytes = quota.or(state.quota_bytes);
+        if is_empty {
+            state.joins_existing = joins;
+        }
+        self.spawn(node, None);
+        Ok(())
+    }
+
+    /// Whether `line` makes a node without data join a cluster, rather than bootstrap one.
+    pub(in crate::conductor) fn joins_if_empty(
+        &self,
+        node: NodeNumber,
+        line: &ToolCommand,
+    ) -> Result<bool, String> {
         let others = || self.nodes.values().filter(|other| other.number != node);
         // As on a real machine, an initial member restarts with its original bootstrap flags until
         // it is removed from the cluster.
@@ -114,38 +138,28 @@ impl Conductor {
             let lists_it = |other: &NodeState| other.status.voters.contains(&own.status.member);
             !own.joins_existing && others().filter(|other| other.is_running()).any(lists_it)
         });
-        let joins = match line.flag("initial-cluster-state") {
-            None => !keeps_flags && others().any(|other| !self.has_empty_disk(other.number)),
-            Some("existing") => true,
-            Some("new") => false,
-            Some(other) => return Err(format!("the state must be new or existing, not {other}")),
-        };
-        let (is_empty, is_forced) =
-            (self.has_empty_disk(node), line.flag("force-new-cluster").is_some());
-        if is_forced && is_empty {
-            return Err(format!("{name} has no data to start a cluster from"));
+        match line.flag("initial-cluster-state") {
+            None if line.flag("force-bootstrap").is_some() => Ok(false),
+            None => Ok(!keeps_flags && others().any(|other| !other.is_wiped)),
+            Some("existing") => Ok(true),
+            Some("new") => Ok(false),
+            Some(other) => Err(format!("the state must be new or existing, not {other}")),
         }
-        if is_forced && let Some(other) = others().find(|other| other.has_process()) {
-            let other = node_name(other.number);
-            return Err(format!(
-                "{other} is running: stop all other nodes first, or you will have two clusters"
-            ));
+    }
+
+    /// Continues with the cluster of `node`, whose peers have not objected to its forced start.
+    pub(in crate::conductor) fn on_cluster_forced(&mut self, node: NodeNumber) {
+        self.node(node).force_new_cluster = false;
+        self.reset_for_new_cluster(&[node]);
+        self.node(node).is_superseded = false;
+        self.disable_checks_beside_old_cluster();
+    }
+
+    /// Disables the safety checks if a node of the old cluster, with its own history, still runs.
+    pub(super) fn disable_checks_beside_old_cluster(&mut self) {
+        if self.nodes.values().any(|node| node.has_process() && node.is_superseded) {
+            self.checker.disable();
         }
-        self.add_empty_node(node);
-        self.stop_node(node);
-        if is_forced {
-            self.highest_commit = 0;
-            self.reset_for_new_cluster(&[node]);
-        }
-        let state = self.node(node);
-        state.force_new_cluster = is_forced;
-        state.is_superseded &= !is_forced;
-        state.quota_bytes = quota.or(state.quota_bytes);
-        if is_empty {
-            state.joins_existing = joins;
-        }
-        self.spawn(node, None);
-        Ok(())
     }
 
     /// Adds a node without data and without a process, unless it exists.
@@ -163,7 +177,7 @@ impl Conductor {
     /// diverge from the current one.
     pub(super) fn reset_for_new_cluster(&mut self, members: &[NodeNumber]) {
         self.checker.reset();
-        self.logs.clear_entries();
+        self.highest_commit = 0;
         self.clients.reset_health();
         let numbers: Vec<NodeNumber> = self.nodes.keys().copied().collect();
         for node in numbers {

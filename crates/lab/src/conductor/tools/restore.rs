@@ -23,10 +23,12 @@ impl Conductor {
         }
         let file = self.client.files().get(name);
         let file = file.ok_or_else(|| format!("there is no file {name}: `ls` lists them"))?;
-        let bump = line.number_flag("bump-revision")?.map(i64::unsigned_abs);
-        if bump.is_some() != line.flag("mark-compacted").is_some() {
-            return Err("--bump-revision and --mark-compacted must be used together".to_owned());
-        }
+        // The laboratory's clock is too early to choose the revision, so the leader estimates one.
+        // This keeps a second restore above the first, as a real clock does.
+        let mark = RecoveryMark {
+            highest_revision: self.highest_revision,
+            ..RecoveryMark::restore(revision_choice(line)?)
+        };
         let members =
             line.node_list_flag("initial-cluster")?.unwrap_or_else(|| self.initial_members.clone());
         let restored = line.node_list_flag("name")?.unwrap_or_else(|| members.clone());
@@ -39,14 +41,14 @@ impl Conductor {
         let image = |node| {
             let mut cluster =
                 NewCluster::new(&initial, token, &node_name(node), &[member_url(node)])?;
-            cluster.recovery = Some(RecoveryMark::restore(bump.map(RevisionChoice::BumpRevision)));
+            cluster.recovery = Some(mark);
             cluster.id_from_data = true;
             import(file.clone(), &cluster)
         };
         let images: Result<Vec<_>, _> = restored.iter().copied().map(image).collect();
         let images = images.map_err(|error| error.to_string())?;
         self.reset_for_new_cluster(&members);
-        self.highest_commit = 0;
+        self.logs.clear_entries();
         let mut output = String::new();
         for (node, image) in restored.into_iter().zip(images) {
             self.add_empty_node(node);
@@ -56,12 +58,21 @@ impl Conductor {
             state.joins_existing = true;
             output += &format!("restored {name} as the data of {}\n", node_name(node));
         }
-        // Nodes of the old cluster that are still running have a different history.
-        if self.nodes.values().any(|node| node.has_process() && node.is_superseded) {
-            self.checker.disable();
-        }
+        self.disable_checks_beside_old_cluster();
         Ok(output)
     }
+}
+
+/// The revision that the flags choose, or `None` for the default.
+fn revision_choice(line: &ToolCommand) -> Result<Option<RevisionChoice>, String> {
+    let parse = |value: &str| {
+        value.parse::<u64>().map_err(|_| format!("--bump-revision needs a number, not {value}"))
+    };
+    let bump = line.flag("bump-revision").map(parse).transpose()?;
+    if bump.is_some_and(|bump| bump > 0) != line.flag("mark-compacted").is_some() {
+        return Err("--mark-compacted and a --bump-revision above 0 need each other".to_owned());
+    }
+    Ok(bump.map(RevisionChoice::BumpRevision))
 }
 
 /// Builds the disk image of a member of `cluster` from the snapshot in `file`.
