@@ -62,3 +62,13 @@ test("a repair that loses orders is named, and the backup is not downloaded", as
   await comes(id(page, "advice").getByText("orders have been lost"));
   assert.equal(await state(page, "done").count(), 0);
 });
+
+test("a restore raises the revision, and the lesson explains it", async (t) => {
+  const page = await openSite(t, "#lesson=operations&step=restore", { viewport: LAYOUTS.laptop });
+  await prepared(page, "restore");
+  await type(page, "etcdutl snapshot restore monday.db");
+  await type(page, "start node1 node2 node3", 3_000);
+  assert.match(await type(page, "get /orders/ --prefix -w fields"), /"Revision" : 2000000000/);
+  await comes(state(page, "done"));
+  assert.match(await id(page, "lesson-after").innerText(), /raises the revision/);
+});

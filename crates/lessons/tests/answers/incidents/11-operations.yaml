@@ -22,6 +22,7 @@ snapshot:
   wrong:
     - [snapshot save backup.db]
     - ["snapshot save backup.db --endpoints=node1:2379"]
+    - ["snapshot save backup.db --endpoints=node1:2379 --consistency=s"]
     - [{exec: snapshot save backup.db, node: 1}, {heal: true}, {run: 3000}]
 restore:
   right:

@@ -30,7 +30,7 @@ sixth:
 seventh:
   right:
     - [member list --consistency=s, "start node{extra}", {run: 8000}, "member remove {id-b}"]
-    - - {exec: snapshot save now.db, node: "{a}"}
+    - - {exec: snapshot save now.db --consistency=s, node: "{a}"}
       - stop node1 node2 node3
       - wipe node1 node2 node3
       - etcdutl snapshot restore now.db
@@ -59,18 +59,19 @@ eighth:
       - {run: 7000}
       - "member add node{d} --peer-urls=http://node{d}:2380"
       - "start node{d}"
-    - - "snapshot save now.db --endpoints=node{b}:2379"
+    - - "snapshot save now.db --consistency=s --endpoints=node{b}:2379"
       - "stop node{b} node{c}"
       - "etcdutl snapshot restore now.db --initial-cluster=node{a},node{d},node{e}"
       - "start node{a} node{d} node{e}"
-    - - {exec: snapshot save now.db, node: "{b}"}
+    - - {exec: snapshot save now.db --consistency=s, node: "{b}"}
       - "stop node{b} node{c}"
       - "wipe node{b} node{c}"
       - etcdutl snapshot restore now.db --bump-revision 1000 --mark-compacted
       - start node1 node2 node3 node4 node5
   wrong:
     - ["stop node{c}", "restart node{b} --force-new-cluster"]
-    - - {exec: snapshot save now.db, node: "{c}"}
+    - ["restart node{c} --force-new-cluster"]
+    - - {exec: snapshot save now.db --consistency=s, node: "{c}"}
       - "stop node{b} node{c}"
       - "wipe node{b} node{c}"
       - etcdutl snapshot restore now.db

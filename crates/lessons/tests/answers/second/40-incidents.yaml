@@ -10,11 +10,11 @@ first:
 second:
   right:
     - ["logs shop", "get /locks/ --prefix -w json", "logs stocktake", "stop stocktake", {"run": 12000}]
-    - ["lease list", "lease timetolive 183c607a99be2c84 --keys", "lease revoke 183c607a99be2c84", {"run": 3000}]
-    - ["get --prefix /locks/stock", "etcdctl del /locks/stock/183c607a99be2c84", {"run": 3000}]
+    - ["lease list", "lease timetolive 7941aaa2cc393e79 --keys", "lease revoke 7941aaa2cc393e79", {"run": 3000}]
+    - ["get --prefix /locks/stock", "etcdctl del /locks/stock/7941aaa2cc393e79", {"run": 3000}]
   wrong:
     - ["restart shop", {"run": 3000}]
-    - ["lease revoke 4bcdf6c9a6e45555", {"run": 3000}]
+    - ["lease revoke 16b39033f5d3eee6", {"run": 3000}]
     - ["del /locks/stock", "stop mailer search", {"run": 3000}]
 third:
   right:

@@ -29,7 +29,7 @@ eighth:
   right:
     - [{"exec": "endpoint status -w table", "node": 4}, {"exec": "endpoint status -w table", "node": 5}, "stop node4", "restart node5 --force-new-cluster", {"run": 3000}, "wipe node4", {"exec": "member add node4 --peer-urls=http://node4:2380", "node": 5}, "start node4", {"run": 6000}, {"exec": "member add node1 --peer-urls=http://node1:2380", "node": 5}, "start node1", {"run": 6000}]
     - ["stop shop node4 node5", "start node5 --force-new-cluster", {"run": 3000}, {"exec": "member add node6 --peer-urls=http://node6:2380", "node": 5}, "start node6", {"run": 6000}, {"exec": "member add node7 --peer-urls=http://node7:2380", "node": 5}, "start node7", {"run": 6000}, "start shop --endpoints=node5,node6,node7"]
-    - [{"exec": "snapshot save rescue.db", "node": 5}, {"run": 3000}, "stop node4 node5", "etcdutl snapshot restore rescue.db --initial-cluster=node1,node2,node3", "start node1 node2 node3", {"run": 3000}, "restart shop --endpoints=node1,node2,node3"]
+    - [{"exec": "snapshot save rescue.db --consistency=s", "node": 5}, {"run": 3000}, "stop node4 node5", "etcdutl snapshot restore rescue.db --initial-cluster=node1,node2,node3", "start node1 node2 node3", {"run": 3000}, "restart shop --endpoints=node1,node2,node3"]
   wrong:
     - ["stop node5", "restart node4 --force-new-cluster", {"run": 3000}, "wipe node5", {"exec": "member add node5 --peer-urls=http://node5:2380", "node": 4}, "start node5", {"run": 6000}, {"exec": "member add node1 --peer-urls=http://node1:2380", "node": 4}, "start node1", {"run": 6000}]
     - ["stop node4 node5", "etcdutl snapshot restore nightly.db --initial-cluster=node1,node2,node3", "start node1 node2 node3", {"run": 3000}, "restart shop --endpoints=node1,node2,node3"]
