@@ -177,15 +177,8 @@ fn replay_log(
     let options = LogOptions { owner, ..LogOptions::default() };
     let CheckedLog { log, loss } =
         LogStore::open_for_backend(backend, host, options, tolerates_loss)?;
-    let has_lost_records = loss.is_some();
-    match loss {
-        // No peer has a better copy, so the rest of the log is worth reading.
-        Some(_) if tolerates_loss || members.list().len() == 1 => {
-            crate::log!(error, "the log has lost synced records at its end; writes may be missing");
-        }
-        Some(loss) => return Err(loss),
-        None => {}
-    }
+    // No peer of an only member has a better copy, so the rest of its log is worth reading.
+    let has_lost_records = report_loss(loss, tolerates_loss || members.list().len() == 1)?;
     let (vote, committed) = log.hard_state();
     let state = ReplicatedState::open(
         backend.clone(),
@@ -244,6 +237,18 @@ fn replay_log(
         uncommitted: Vec::new(),
     };
     Ok(ReplayedMember { state, raft, stored_index, has_lost_records, uncommitted })
+}
+
+/// Returns whether there is a `loss`, or fails with it unless it `is_tolerated`.
+fn report_loss(loss: Option<Fatal>, is_tolerated: bool) -> Result<bool, Fatal> {
+    match loss {
+        Some(_) if is_tolerated => {
+            crate::log!(error, "the log has lost synced records at its end; writes may be missing");
+            Ok(true)
+        }
+        Some(loss) => Err(loss),
+        None => Ok(false),
+    }
 }
 
 /// Whether this member is the only voter at `entry`, so that no leader can replace the entry.

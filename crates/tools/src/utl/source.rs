@@ -123,7 +123,7 @@ impl StoppedMember {
     }
 
     fn read_with(
-        replay: impl FnOnce(Arc<dyn Disk>, Backend, MemberIdentity) -> Result<ReplayedMember, Fatal>,
+        replay: fn(Arc<dyn Disk>, Backend, MemberIdentity) -> Result<ReplayedMember, Fatal>,
         dir: &DataDir,
         disk: OverlayDisk,
     ) -> Result<StoppedMember, Failure> {

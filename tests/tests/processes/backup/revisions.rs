@@ -1,10 +1,10 @@
-//! Tests that every kind of restore raises the revision, and that a backup continues across a raise.
+//! Tests that every kind of restore raises the revision, and that a backup spans a raise.
 
 use super::*;
 use crate::joining::restore::{member_flags, restore};
 use crate::snapshots::coracle_utl;
 
-/// A stopped member whose key `a` is `old` in `saved.db` and at revision 2, and `new` at revision 3.
+/// A stopped member whose key `a` is `old` at revision 2, which `saved.db` has, and then `new`.
 fn backed_up_member() -> Result<(Backup, Cluster)> {
     let backup = Backup::new()?;
     let mut cluster = backup.start_cluster(1, &[])?;
