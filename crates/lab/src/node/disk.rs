@@ -29,6 +29,14 @@ impl LabDisk {
     pub(super) fn new(inner: Arc<dyn Disk>, shared: Arc<SharedState>) -> LabDisk {
         LabDisk { inner, shared }
     }
+
+    /// Renames a synced file in one disk operation, as a file system does.
+    pub(super) fn rename_atomically(&self, from: &str, to: &str) -> io::Result<()> {
+        self.shared.check_planned_fault()?;
+        self.shared.lock().unsynced.untrack(from);
+        self.shared.lock().unsynced.untrack(to);
+        self.inner.rename(from, to)
+    }
 }
 
 fn io_error(text: &str) -> io::Error {

@@ -26,6 +26,18 @@ impl NodeProcess {
         Some(node.reporter().divergence_status())
     }
 
+    /// What the node reports of lost or endangered writes; `None` if it is not running.
+    pub fn recovery_status(&self) -> Option<coracle_core::node::RecoveryStatus> {
+        let node = self.shared.lock().node.clone()?;
+        Some(node.reporter().recovery_status())
+    }
+
+    /// Why the node serves no keys yet, if it is running.
+    pub fn startup_wait(&self) -> Option<coracle_core::node::StartupWait> {
+        let node = self.shared.lock().node.clone()?;
+        node.reporter().startup_wait()
+    }
+
     /// The result of a serializable `member list`, if the node is running.
     pub fn members(&self) -> Option<Vec<Member>> {
         let node = self.shared.lock().node.clone()?;

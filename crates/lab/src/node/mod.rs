@@ -7,6 +7,7 @@
 mod clock;
 mod disk;
 mod hang;
+mod identity;
 mod introspection;
 pub(crate) mod log;
 mod metrics;
@@ -44,9 +45,10 @@ use self::clock::Clock;
 pub(crate) use self::clock::NORMAL_RATE;
 use self::disk::LabDisk;
 use self::hang::HeldJobs;
+pub use self::identity::INODE_PREFIX;
 use self::platform::LabPlatform;
-pub use self::platform::node_at_url;
-pub(crate) use self::platform::{member_url, unix_seconds};
+pub(crate) use self::platform::unix_seconds;
+pub use self::platform::{member_url, node_at_url};
 use self::rpc::OpenCalls;
 use self::tamper::{save_copy, tamper};
 use self::timer::ElectionTimer;
@@ -490,6 +492,10 @@ impl NodeProcess {
         data: Vec<u8>,
     ) {
         let Ok(request) = PeerRequest::decode(Bytes::from(data)) else { return };
+        // A server's handshake rejects members of another cluster, such as a restored one.
+        if request.past.as_ref().is_some_and(|sender| sender.cluster_id != node.cluster_id()) {
+            return;
+        }
         let restarts_timer = platform::restarts_timer(&request);
         let shared = self.shared.clone();
         self.executor.spawn(TASK_TAG, async move {
@@ -621,6 +627,8 @@ fn config(setup: &NodeSetup) -> NodeConfig {
         compaction_batch_limit: if tuning.low_limits { 1 } else { COMPACTION_BATCH },
         bootstrap_timeout: Duration::from_secs(setup.is_wiped.into()),
         force_new_cluster: setup.force_new_cluster,
+        force_bootstrap: setup.force_bootstrap,
+        accept_data_loss: setup.accept_data_loss,
         max_learners: 9,
         wal: WalOptions {
             segment_bytes: tuning.segment_bytes.into(),

@@ -21,13 +21,13 @@ use prost::Message;
 
 use super::disk::LabDisk;
 use super::hang::DiskWorker;
+use super::identity::IdentityDisk;
 use super::passwords::LabPasswords;
 use super::{SharedState, TASK_TAG};
 use crate::conductor::derive_seed;
 use crate::protocol::{Body, MILLISECOND, Nanos, NodeNumber, NodeSetup, TimeoutBand};
 
-/// The wall-clock time at virtual time zero: 2026-01-01. The node uses it only to create
-/// identifiers.
+/// The wall-clock time at virtual time zero: 2026-01-01.
 const EPOCH_MILLIS: u64 = 1_767_225_600_000;
 
 /// Selects the random sequence of election timeouts. With this one, the default seed elects its
@@ -46,7 +46,7 @@ const PEER_SILENCE_MIN: Nanos = 2_000 * MILLISECOND;
 /// The platform of one node.
 pub(crate) struct LabPlatform {
     executor: Executor,
-    disk: Arc<LabDisk>,
+    disk: Arc<dyn Disk>,
     shared: Arc<SharedState>,
     number: NodeNumber,
     started_millis: u64,
@@ -66,7 +66,11 @@ impl LabPlatform {
         disk: Arc<LabDisk>,
         shared: Arc<SharedState>,
     ) -> LabPlatform {
-        let started_millis = EPOCH_MILLIS + shared.lock().now / 1_000_000;
+        let started_millis = EPOCH_MILLIS + setup.clock_ahead_ms + shared.lock().now / 1_000_000;
+        let disk: Arc<dyn Disk> = match setup.tuning.loses_unsynced {
+            true => Arc::new(IdentityDisk::new(disk, setup.seed)),
+            false => disk,
+        };
         let passwords = Arc::new(LabPasswords::new(executor.clone()));
         LabPlatform {
             executor,
@@ -150,7 +154,7 @@ pub(crate) fn unix_seconds(at: Nanos) -> u64 {
 }
 
 /// The peer URL of a node.
-pub(crate) fn member_url(number: NodeNumber) -> String {
+pub fn member_url(number: NodeNumber) -> String {
     format!("http://{}:2380", super::node_name(number))
 }
 

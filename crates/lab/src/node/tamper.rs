@@ -11,6 +11,7 @@ use coracle_core::node::REPLACE_FILE;
 use coracle_core::platform::{Disk, File};
 use prost::Message;
 
+use super::identity::INODE_PREFIX;
 use crate::protocol::DiskTampering;
 
 /// The name prefix of the WAL files.
@@ -106,7 +107,8 @@ fn corrupt_at(
     bit: u32,
     corrupt: impl Fn(&dyn File, u64) -> io::Result<()>,
 ) -> io::Result<()> {
-    let names = node_files(disk)?;
+    let mut names = node_files(disk)?;
+    names.retain(|name| !name.starts_with(INODE_PREFIX));
     let Some(name) = names.get(bit as usize % names.len().max(1)) else { return Ok(()) };
     let file = disk.open(name, false)?;
     let end = end_of_data(&*file)?;
@@ -124,7 +126,8 @@ fn node_files(disk: &dyn Disk) -> io::Result<Vec<String>> {
     Ok(names)
 }
 
-/// Copies the node's files, and replaces an earlier copy.
+/// Copies the node's files with their identities, as a block-level snapshot does, and replaces
+/// an earlier copy.
 pub(super) fn save_copy(disk: &dyn Disk) -> io::Result<()> {
     remove_copy(disk)?;
     let names = node_files(disk)?;

@@ -353,7 +353,8 @@ pub enum Fault {
     DiskError(u32),
     /// Stores a copy of the disk's current content.
     KeepCopy,
-    /// Crashes the node, and restores the copy of its disk.
+    /// Crashes the node, and restores the copy of its disk. The files keep their identities, as
+    /// after a block-level rollback.
     PutBack,
     /// Crashes the node, and flips a bit on its disk. The number selects the bit.
     FlipBit(u32),

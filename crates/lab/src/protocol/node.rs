@@ -26,6 +26,12 @@ pub struct NodeSetup {
     pub tamper: Option<DiskTampering>,
     /// The same as `--force-new-cluster`.
     pub force_new_cluster: bool,
+    /// The same as `--force-bootstrap`.
+    pub force_bootstrap: bool,
+    /// The same as `--accept-data-loss`.
+    pub accept_data_loss: bool,
+    /// How far the node's wall clock is ahead of the laboratory's, which starts on 2026-01-01.
+    pub clock_ahead_ms: u64,
     /// Whether a command has wiped the node's data. At startup, the node then asks its peers
     /// whether it has already run as a member.
     pub is_wiped: bool,
