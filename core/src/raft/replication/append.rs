@@ -65,6 +65,13 @@ impl<R: AsyncRuntime> Peer<R> {
         assert_eq!(vote.leader_id.voted_for, context.host.identity.member_id);
         assert!(vote.committed, "only a leader sends entries");
         context.log.only_voter().record_commit_sent(commit.map_or(0, |commit| commit.index));
+        // As a follower, this member may have heard of a commit beyond its log. If those entries
+        // were then lost everywhere, the receiver would try to apply entries that do not exist.
+        let commit = commit.filter(|commit| {
+            commit.index < context.log.first_index()
+                || context.log.term_at(commit.index) == Some(commit.leader_id.term)
+                || commit.leader_id.term == vote.leader_id.term
+        });
         let mut request = pb::AppendEntries {
             vote: Some(vote.into()),
             prev_log_id: previous.map(Into::into),
