@@ -133,6 +133,7 @@ impl Proposer {
         check_backlog(self.backlog(), self.config.limits.commit_apply_gap)?;
         let rejected = AtomicBool::new(false);
         let leaders = self.leader_state.changes_seen();
+        let raised = self.recoveries.raised_revision();
         let own_auditor = || self.auditor.as_ref().filter(|_| *who == Identity::Internal);
         let auditor = by.auditor().or_else(own_auditor);
         let audit = auditor.map(|auditor| PendingAudit::new(&**auditor, who, &encoded));
@@ -150,6 +151,13 @@ impl Proposer {
         };
         if let Some(audit) = audit {
             audit.finish(&outcome, is_in_no_log);
+        }
+        // A write that was in the log when a recovery began is applied before the raise, at a
+        // revision that the lost history may have used. Its client must not learn that revision.
+        let spans_recovery =
+            self.recoveries.is_pending() || self.recoveries.raised_revision() != raised;
+        if spans_recovery && outcome.is_ok() && *who != Identity::Internal {
+            return Err(Error::TimeoutDueToLeaderFail);
         }
         outcome
     }
