@@ -113,7 +113,7 @@ struct PeerLineage {
 /// Whether this member's empty data directory is new, or may have been wiped.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum WipeStatus {
-    /// The member started without data, and has not accepted a leader yet.
+    /// The member started without data or after a restore, and has not accepted a leader yet.
     New,
     /// A peer knows that this member had data before. Holds the log ID that the peer has applied.
     Wiped(LogId),
@@ -296,10 +296,12 @@ impl DivergenceDetector {
         let lineage = self.lineage.state();
         let compared = compare(&lineage, summary);
         let applied = lineage.applied;
+        // Only a leader's entries have a term.
+        let has_no_entries = lineage.last_log_id().term == 0;
         drop(lineage);
 
         let mut state = self.state.lock();
-        if state.wipe_status == WipeStatus::New && applied == 0 && summary.receiver_has_run {
+        if state.wipe_status == WipeStatus::New && has_no_entries && summary.receiver_has_run {
             let term = summary.terms.last().map_or(0, |last| last.term);
             state.wipe_status =
                 WipeStatus::Wiped(LogId { term, index: summary.applied, node_id: 0 });

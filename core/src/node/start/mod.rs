@@ -45,7 +45,7 @@ use crate::raft::{
     Consensus, ConsensusHost, ConsensusOptions, LogStore, RaftGroup, SlowApplyLogger, StateMachine,
     StateMachineContext, force_single_voter, runtime,
 };
-use crate::recovery::RecoveryMark;
+use crate::recovery::{RecoveryCause, RecoveryMark};
 use crate::trace::Event;
 use crate::watch::WatchOptions;
 
@@ -284,6 +284,7 @@ impl OpenedStorage {
         let is_waiting = self.log.term() == 0 && self.state.lineage.state().applied == 0;
         let is_new =
             self.log.is_new() && (self.bootstrap.directory == DirectoryStatus::Empty || is_waiting);
+        let is_new = is_new || self.is_newly_restored();
         DivergenceDetector::new(DetectorParams {
             runtime: self.runtime,
             identity: own,
@@ -296,6 +297,15 @@ impl OpenedStorage {
             lost_members: is_forced.then_some(lost),
             wipe_status: if is_new { WipeStatus::New } else { WipeStatus::HasData },
         })
+    }
+
+    /// Whether the member starts for the first time after a restore. If a peer knows that it has
+    /// run before, that peer is from an earlier restore of the same data, with the same cluster ID
+    /// and recovery mark. As leader, it would continue without a raise.
+    fn is_newly_restored(&self) -> bool {
+        self.state.recoveries.marks().iter().any(|mark| mark.cause() == RecoveryCause::Restore)
+            && self.log.is_unused()
+            && !self.state.members.has_started(self.bootstrap.identity.member_id)
     }
 
     fn into_handles(

@@ -244,6 +244,11 @@ impl LogStore {
         self.shared.state.lock().index.last().is_none()
     }
 
+    /// Whether the member has never voted for a member, or followed one.
+    pub(crate) fn is_unused(&self) -> bool {
+        self.is_new() && self.hard_state().0.is_none_or(|it| it.leader_id.voted_for == NO_MEMBER)
+    }
+
     /// Stores a vote for no member in the first term of the restored `backend`, unless the log
     /// already has a vote.
     pub async fn enter_first_term(&self, backend: &Backend) -> Result<(), Fatal> {
