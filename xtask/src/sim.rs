@@ -42,7 +42,8 @@ pub(crate) struct Options {
     #[arg(long)]
     no_shrink: bool,
     /// Skip the seeds whose plans lack one of these kinds of faults or situations, such as
-    /// `power-loss` or `torn-logs`.
+    /// `power-loss` or `torn-logs`. With `recoveries` or the name of an episode, only the seeds'
+    /// recovery runs are made.
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     with: Vec<String>,
     /// The same as `--with losses`: members are wiped or rolled back in addition to other faults.

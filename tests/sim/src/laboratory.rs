@@ -422,7 +422,7 @@ fn opens_log(output: &StepOutput) -> bool {
         && !events().any(|event| matches!(event, Event::Stopped { .. }))
 }
 
-fn disk_from_image(image: &DiskImage) -> io::Result<MemoryDisk> {
+pub(crate) fn disk_from_image(image: &DiskImage) -> io::Result<MemoryDisk> {
     let disk = MemoryDisk::default();
     for (name, bytes) in image.iter() {
         disk.open(name, true)?.write_at(0, bytes)?;
@@ -430,7 +430,7 @@ fn disk_from_image(image: &DiskImage) -> io::Result<MemoryDisk> {
     Ok(disk)
 }
 
-fn image_from_disk(disk: &MemoryDisk) -> io::Result<DiskImage> {
+pub(crate) fn image_from_disk(disk: &MemoryDisk) -> io::Result<DiskImage> {
     let read = |name: String| {
         let file = disk.open(&name, false)?;
         let mut bytes = vec![0; file.len()? as usize];

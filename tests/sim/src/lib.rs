@@ -10,11 +10,12 @@
 //! | [`run`] | runs a plan and checks the result |
 //! | [`check`], [`raft`], [`leases`], [`renewals`], [`durability`], [`probes`] | the checks |
 //! | `backlog` | the clients and the checks of runs in which members fall behind |
+//! | [`recoveries`] | separate runs with restores, forced members, copies and wipes |
 //! | [`membership`] | the member lists that the nodes report |
 //! | [`shrink`], [`report`], [`panics`] | turn a failure into something that can be examined |
 //!
 //! All faults are laboratory actions, so a run can be saved as an experiment that the web UI can
-//! load.
+//! load. Recovery runs are the exception.
 
 #![forbid(unsafe_code)]
 
@@ -36,6 +37,7 @@ pub mod plan;
 pub mod probes;
 pub mod quota_recovery;
 pub mod raft;
+pub mod recoveries;
 pub mod renewals;
 pub mod report;
 mod revocations;

@@ -11,8 +11,9 @@ use coracle_core::sync::Mutex;
 use coracle_lab::protocol::NodeNumber;
 use coracle_sim::panics::catch;
 use coracle_sim::plan::Selection;
+use coracle_sim::recoveries::RecoveryPlan;
 use coracle_sim::shrink::shrink;
-use coracle_sim::{Outcome, Plan, report, run_plan};
+use coracle_sim::{Outcome, Plan, Violation, report, run_plan};
 use mimalloc::MiMalloc;
 
 /// The simulator makes many small allocations; with this allocator it is twice as fast as with
@@ -59,7 +60,8 @@ struct Options {
     /// Stops after the first failure, without shrinking it or writing its files.
     #[arg(long)]
     until_failure: bool,
-    /// Skips the seeds whose plans lack one of these kinds of faults or situations.
+    /// Skips the seeds whose plans lack one of these kinds of faults or situations. With
+    /// `recoveries` or the name of an episode, only the seeds' recovery runs are made.
     #[arg(long, value_delimiter = ',')]
     with: Vec<String>,
 }
@@ -67,6 +69,11 @@ struct Options {
 impl Options {
     fn seeds(&self) -> u64 {
         self.seeds.unwrap_or(if self.seed.is_some() { 1 } else { DEFAULT_SEEDS })
+    }
+
+    /// The flag that reproduces `--nodes`, with a leading space.
+    fn nodes_flag(&self) -> String {
+        self.nodes.map(|nodes| format!(" --nodes {nodes}")).unwrap_or_default()
     }
 
     fn jobs(&self) -> usize {
@@ -85,24 +92,53 @@ struct Progress {
     /// The number of runs per fault kind, and per directed scenario (`situations`).
     faults: BTreeMap<String, u64>,
     situations: BTreeMap<String, u64>,
+    /// The number of episodes of each kind in the recovery runs.
+    episodes: BTreeMap<String, u64>,
+}
+
+/// The runs of one seed. `--with` selects one of the two.
+struct SeedPlans {
+    main: Option<Plan>,
+    recovery: Option<RecoveryPlan>,
 }
 
 impl Progress {
-    /// Selects and counts the next plan. Returns `None` if no more runs should start.
-    fn next_plan(&mut self, options: &Options) -> Option<Plan> {
+    /// Selects and counts the next seed's plans. Returns `None` if no more runs should start.
+    fn next_plans(&mut self, options: &Options) -> Option<SeedPlans> {
         let is_done = self.selection_error.is_some() || (options.until_failure && self.failed > 0);
         if is_done || self.started == options.seeds() {
             return None;
         }
-        let plan =
-            self.selection.next_plan().map_err(|why| self.selection_error = Some(why)).ok()?;
+        let plans = self.select(options).map_err(|why| self.selection_error = Some(why)).ok()?;
         self.started += 1;
-        for name in plan.fault_names() {
-            *self.faults.entry(name).or_default() += 1;
+        if let Some(plan) = &plans.main {
+            for name in plan.fault_names() {
+                *self.faults.entry(name).or_default() += 1;
+            }
+            let situation = plan.situation.clone().unwrap_or_else(|| "none".to_owned());
+            *self.situations.entry(situation).or_default() += 1;
         }
-        let situation = plan.situation.clone().unwrap_or_else(|| "none".to_owned());
-        *self.situations.entry(situation).or_default() += 1;
-        Some(plan)
+        for episode in plans.recovery.iter().flat_map(|plan| &plan.episodes) {
+            *self.episodes.entry(episode.kind.to_string()).or_default() += 1;
+        }
+        Some(plans)
+    }
+
+    fn select(&mut self, options: &Options) -> Result<SeedPlans, String> {
+        if options.with.iter().any(|name| RecoveryPlan::is_feature(name)) {
+            let recovery = Some(self.selection.next_recovery_plan()?);
+            return Ok(SeedPlans { main: None, recovery });
+        }
+        let main = self.selection.next_plan()?;
+        let recovery =
+            options.with.is_empty().then(|| RecoveryPlan::draw(main.seed, options.nodes));
+        Ok(SeedPlans { main: Some(main), recovery })
+    }
+
+    /// Counts a failed seed. Returns whether it is to be shrunk and written to files.
+    fn count_failure(&mut self, options: &Options) -> bool {
+        self.failed += 1;
+        self.failed <= MAX_DETAILED_FAILURES && !options.until_failure
     }
 }
 
@@ -118,6 +154,7 @@ fn main() -> ExitCode {
         selection_error: None,
         faults: BTreeMap::new(),
         situations: BTreeMap::new(),
+        episodes: BTreeMap::new(),
     });
     // Held while a failure is printed, so that the output of two failures does not interleave.
     let printing = Mutex::new(());
@@ -127,7 +164,7 @@ fn main() -> ExitCode {
             scope.spawn(|| run_worker(&options, &progress, &printing));
         }
     });
-    let Progress { selection, started, failed, selection_error, faults, situations } =
+    let Progress { selection, started, failed, selection_error, faults, situations, episodes } =
         progress.into_inner();
     if let Some(selection_error) = selection_error {
         eprintln!("{selection_error}");
@@ -135,6 +172,7 @@ fn main() -> ExitCode {
     }
     print_counts("Runs by the kinds of faults in their plans", &faults);
     print_counts("Runs by situation", &situations);
+    print_counts("Episodes of the recovery runs", &episodes);
     // `cargo xtask sim --bugs` reads this line.
     println!(
         "\n{started} seeds ran, of those from {first} to {}, in {:.0} s: {failed} violations.",
@@ -149,6 +187,9 @@ fn main() -> ExitCode {
 
 fn print_counts(title: &str, counts: &BTreeMap<String, u64>) {
     const COLUMNS: usize = 3;
+    if counts.is_empty() {
+        return;
+    }
     let cells: Vec<_> = counts.iter().map(|(name, runs)| format!("{runs:6} {name:24}")).collect();
     println!("\n{title}:");
     for row in cells.chunks(COLUMNS) {
@@ -158,28 +199,64 @@ fn print_counts(title: &str, counts: &BTreeMap<String, u64>) {
 
 fn run_worker(options: &Options, progress: &Mutex<Progress>, printing: &Mutex<()>) {
     loop {
-        let Some(plan) = progress.lock().next_plan(options) else { return };
-        let outcome = run_plan(&plan);
-        if options.traces {
-            println!("seed {}: {}", plan.seed, outcome.trace_hash);
+        let Some(plans) = progress.lock().next_plans(options) else { return };
+        if let Some(plan) = plans.main {
+            let outcome = run_plan(&plan);
+            if options.traces {
+                println!("seed {}: {}", plan.seed, outcome.trace_hash);
+            }
+            if !outcome.violations.is_empty() {
+                let in_full = progress.lock().count_failure(options);
+                let _guard = printing.lock();
+                report_failure(options, &plan, &outcome, in_full);
+                continue;
+            }
+            if options.write {
+                let _guard = printing.lock();
+                write_files(options, &plan);
+            }
         }
-        if !outcome.violations.is_empty() {
-            let failed = {
-                let mut progress = progress.lock();
-                progress.failed += 1;
-                progress.failed
-            };
+        let Some(plan) = plans.recovery else { continue };
+        if let Some(violation) = plan.run().violation {
+            let in_full = progress.lock().count_failure(options);
             let _guard = printing.lock();
-            report_failure(
-                options,
-                &plan,
-                &outcome,
-                failed <= MAX_DETAILED_FAILURES && !options.until_failure,
-            );
+            report_recovery_failure(options, &plan, &violation, in_full);
         } else if options.write {
             let _guard = printing.lock();
-            write_files(options, &plan);
+            write_recovery_trace(options, &plan);
         }
+    }
+}
+
+/// Like [`report_failure`], for a recovery run.
+fn report_recovery_failure(
+    options: &Options,
+    plan: &RecoveryPlan,
+    violation: &Violation,
+    in_full: bool,
+) {
+    // `cargo xtask sim --bugs` reads this line.
+    println!("\nSeed {} breaks {violation}", plan.seed);
+    println!("  cargo xtask sim --seed {} --with recoveries{}", plan.seed, options.nodes_flag());
+    if !in_full {
+        return;
+    }
+    let minimal = if options.no_shrink { plan.clone() } else { plan.shrink(violation.property) };
+    let kinds = Vec::from_iter(minimal.episodes.iter().map(|episode| episode.kind.to_string()));
+    println!(
+        "  {} of {} episodes are enough: {}",
+        kinds.len(),
+        plan.episodes.len(),
+        kinds.join(", ")
+    );
+    write_recovery_trace(options, &minimal);
+}
+
+/// Replays `plan` and writes its trace.
+fn write_recovery_trace(options: &Options, plan: &RecoveryPlan) {
+    match report::write_recovery(plan, &options.directory) {
+        Ok(trace) => println!("  The trace is in {}.", trace.display()),
+        Err(error) => println!("  The trace cannot be written: {error}"),
     }
 }
 
@@ -188,7 +265,7 @@ fn report_failure(options: &Options, plan: &Plan, outcome: &Outcome, in_full: bo
     let first = &outcome.violations[0];
     // `cargo xtask sim --bugs` reads this line.
     println!("\nSeed {} breaks {first}", plan.seed);
-    let nodes = options.nodes.map(|nodes| format!(" --nodes {nodes}")).unwrap_or_default();
+    let nodes = options.nodes_flag();
     println!("  cargo xtask sim --seed {} --minutes {}{nodes}", plan.seed, options.minutes);
     if !in_full {
         return;

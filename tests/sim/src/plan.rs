@@ -18,6 +18,7 @@ use coracle_lab::protocol::{Network, NodeNumber, Settings, StorageKind, Tuning};
 pub use self::backlog::Backlog;
 use self::directed::DirectedRun;
 pub use self::features::Selection;
+pub(crate) use self::features::kebab_case;
 use crate::fault::{Fault, FaultKind, UNTIL_HEALED, Victim, log_uniform, log_uniform_skewed};
 
 /// There are no faults before this time (virtual milliseconds), so that a first leader is elected.

@@ -8,6 +8,7 @@ use coracle_lab::protocol::{MessageKind, Record, Request, TraceEventKind};
 
 use crate::laboratory::Laboratory;
 use crate::plan::Plan;
+use crate::recoveries::RecoveryPlan;
 use crate::run::Run;
 
 /// Replays `plan` and writes its trace and its experiment to `directory`. Returns the paths of both
@@ -23,6 +24,19 @@ pub fn write(plan: &Plan, directory: &Path) -> std::io::Result<(PathBuf, PathBuf
     fs::write(&trace, text)?;
     fs::write(&experiment, saved)?;
     Ok((trace, experiment))
+}
+
+/// Replays a recovery run, writes its trace to `directory`, and returns the file's path.
+///
+/// # Errors
+/// Fails if the file cannot be written.
+pub fn write_recovery(plan: &RecoveryPlan, directory: &Path) -> std::io::Result<PathBuf> {
+    let outcome = plan.run();
+    let violation = outcome.violation.map(|it| format!("\n{it}\n")).unwrap_or_default();
+    fs::create_dir_all(directory)?;
+    let path = directory.join(format!("seed-{}-recovery.txt", plan.seed));
+    fs::write(&path, format!("{plan:?}\n{}{violation}", outcome.trace))?;
+    Ok(path)
 }
 
 /// Replays `plan`. Returns the readable trace and the experiment.

@@ -54,6 +54,11 @@ properties! {
     NoSilentDifference "no silent difference";
     LastCopy "last copy";
     Replacement "replacement";
+    UniqueRevisions "unique revisions";
+    ReportedLosses "reported losses";
+    ResumedWatches "resumed watches";
+    WorkingMajority "working majority";
+    NoEmptyStore "no empty store";
 }
 
 impl Property {

@@ -9,6 +9,7 @@ use std::process::Command;
 use coracle_lab::protocol::{Action, LabResponse, MILLISECOND, NetworkChange, Request, Settings};
 use coracle_sim::fault::{Fault, FaultKind, UNTIL_HEALED, Victim};
 use coracle_sim::laboratory::{Laboratory, settings};
+use coracle_sim::recoveries::RecoveryPlan;
 use coracle_sim::{Plan, Run};
 
 /// This environment variable makes the test process print only the trace's hash.
@@ -47,6 +48,23 @@ fn two_processes_give_the_same_trace() {
     let output = again.env(PRINT_HASH_VAR, "1").output().expect("it runs");
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(text.contains(&format!("trace hash: {hash}.")), "not {hash}: {text}");
+}
+
+#[test]
+fn a_recovery_run_is_deterministic() {
+    let plan = RecoveryPlan::draw(1, Some(3));
+    let outcome = plan.run();
+    assert_eq!(outcome.violation, None);
+    assert!(outcome.acknowledged_writes > 10, "{}", outcome.trace);
+    assert!(outcome == plan.run());
+}
+
+/// Each of these seeds has found a fault in the core, which a deliberate bug now reproduces.
+#[test]
+fn recovery_runs_that_once_failed_pass() {
+    for seed in [215, 290] {
+        assert_eq!(RecoveryPlan::draw(seed, None).run().violation, None, "seed {seed}");
+    }
 }
 
 #[test]

@@ -6,6 +6,7 @@ use std::fmt::Debug;
 use coracle_lab::protocol::NodeNumber;
 
 use super::Plan;
+use crate::recoveries::RecoveryPlan;
 
 /// The feature of a plan in which members are wiped or rolled back alongside other faults.
 const DATA_LOSS_FEATURE: &str = "losses";
@@ -14,7 +15,7 @@ const DATA_LOSS_FEATURE: &str = "losses";
 const MAX_SKIPPED_SEEDS: u64 = 100_000;
 
 /// The name of a variant on the command line: `torn-logs` for `TornLogs`.
-fn kebab_case(variant: impl Debug) -> String {
+pub(crate) fn kebab_case(variant: impl Debug) -> String {
     let mut name = String::new();
     for letter in format!("{variant:?}").chars() {
         if letter.is_uppercase() && !name.is_empty() {
@@ -72,6 +73,19 @@ impl Selection {
             self.required.join(" and "),
             Vec::from_iter(known).join(", ")
         ))
+    }
+
+    /// # Errors
+    /// Fails if no further recovery run has the required features.
+    pub fn next_recovery_plan(&mut self) -> Result<RecoveryPlan, String> {
+        for _ in 0..MAX_SKIPPED_SEEDS {
+            let plan = RecoveryPlan::draw(self.next_seed, self.nodes);
+            self.next_seed = self.next_seed.wrapping_add(1);
+            if self.required.iter().all(|name| plan.has_feature(name)) {
+                return Ok(plan);
+            }
+        }
+        Err(format!("No recovery run has {}.", self.required.join(" and ")))
     }
 }
 
