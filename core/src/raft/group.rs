@@ -74,6 +74,7 @@ raft_group! {
     async fn wait_applied_after(term: u64) -> ();
     async fn initialize(voters: BTreeSet<u64>) -> Result<(), ConsensusError>;
     async fn elect() -> ();
+    async fn campaign_after(term: u64) -> ();
     async fn transfer_leadership(successors: Vec<u64>) -> ();
     async fn purge_applied() -> ();
     async fn snapshot_if_log_grew(written: &'a mut u64) -> ();

@@ -55,6 +55,14 @@ impl RevisionRaise {
         })
     }
 
+    /// The term from which this command should be proposed: the seconds since the start of 2027,
+    /// which no cluster's elections outrun. The lost history may have had later terms than the
+    /// state, and Patroni takes a member with a lower term than it has seen for stale.
+    pub(crate) fn min_term(&self) -> u64 {
+        let seconds = self.unix_millis.saturating_sub(EPOCH_MILLIS) / 1_000;
+        if self.raises_revision() { seconds } else { 0 }
+    }
+
     /// Whether the command raises the revision, rather than only clearing marks.
     pub fn raises_revision(&self) -> bool {
         self.revision > self.former_revision

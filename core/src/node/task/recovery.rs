@@ -1,18 +1,20 @@
 //! Completes a [recovery](crate::recovery), on the leader.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::apply::ReplicatedState;
 use crate::node::handles::{FormerCluster, Handles};
 use crate::node::leader::state::LeaderState;
 use crate::node::leader::tracker::LeaderTracker;
+use crate::node::peers::client::PeerClient;
 use crate::node::peers::cluster_clock::ClusterClock;
 use crate::node::peers::probe::Prober;
 use crate::node::request_path::RequestPath;
 use crate::node::request_path::propose::Proposer;
 use crate::raft::RaftGroup;
-use crate::recovery::RevisionRaise;
+use crate::recovery::{RecoveryCause, RevisionRaise};
 
 /// Proposes a [`RevisionRaise`] whenever this member leads and has a recovery mark.
 pub(in crate::node) struct RevisionRaiser {
@@ -24,6 +26,8 @@ pub(in crate::node) struct RevisionRaiser {
     consensus: Arc<dyn RaftGroup>,
     leader_state: Arc<LeaderState>,
     former_cluster: Arc<FormerCluster>,
+    peers: Arc<PeerClient>,
+    election_timeout: Duration,
 }
 
 impl RevisionRaiser {
@@ -37,11 +41,15 @@ impl RevisionRaiser {
             consensus: handles.consensus.clone(),
             leader_state: handles.leader_state.clone(),
             former_cluster: handles.former_cluster.clone(),
+            peers: path.peers.clone(),
+            election_timeout: handles.config.election_timeout,
         }
     }
 
     pub(in crate::node) async fn run(self) {
         let recoveries = &self.state.recoveries;
+        // The clock keeps running, so a member skips terms only once for the same marks.
+        let mut skipped_for = Vec::new();
         loop {
             let role_changed = self.leader_state.changed();
             let role = self.leader_state.role();
@@ -50,25 +58,43 @@ impl RevisionRaiser {
                 recoveries.changed.notified().await;
             } else if role.is_leader {
                 drop(role_changed);
-                self.leader.while_leading(role.term, self.raise(role.term)).await;
+                let prepared = self.leader.while_leading(role.term, self.prepare(role.term)).await;
+                let Some(raise) = prepared.flatten() else { continue };
+                if role.term < raise.min_term() && skipped_for != raise.marks {
+                    self.consensus.campaign_after(raise.min_term()).await;
+                    skipped_for = raise.marks;
+                } else {
+                    self.leader.while_leading(role.term, self.propose(role.term, raise)).await;
+                }
             } else {
                 role_changed.await;
             }
         }
     }
 
-    /// Clears the current marks. The future must be dropped when this member stops leading `term`.
-    async fn raise(&self, term: u64) {
+    /// The command for the current marks; `None` if they have been cleared. The future must be
+    /// dropped when this member stops leading `term`.
+    async fn prepare(&self, term: u64) -> Option<RevisionRaise> {
         // An earlier leader's command may be in the log already.
         self.consensus.wait_applied_after(term - 1).await;
-        while self.former_cluster.is_being_removed() {
+        while self.former_cluster.is_being_removed() || self.awaits_unknown_peers() {
             // An error means that the node is stopping, which cancels this task.
             _ = self.leader.wait_before_retry().await;
         }
         self.prober.ensure_clock_reading().await;
         let (marks, current) = (self.state.recoveries.marks(), self.state.store.current_revision());
-        let now = self.cluster_clock.cluster_time();
-        let Some(raise) = RevisionRaise::for_marks(&marks, current, now) else { return };
+        RevisionRaise::for_marks(&marks, current, self.cluster_clock.cluster_time())
+    }
+
+    /// Whether members that were added after a copy was taken may yet connect. They would show that
+    /// this member has diverged, before it serves a client.
+    fn awaits_unknown_peers(&self) -> bool {
+        self.peers.local_uptime() < self.election_timeout * 2
+            && self.state.recoveries.marks().iter().any(|mark| mark.cause() == RecoveryCause::Copy)
+    }
+
+    /// Proposes `raise` until it is applied, or until the future is dropped.
+    async fn propose(&self, term: u64, raise: RevisionRaise) {
         // Retry the same command: an attempt that has timed out may still be applied, and only then
         // does the next one change nothing.
         let command = || CommandRequest::RevisionRaise(raise.clone());

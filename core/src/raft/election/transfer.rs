@@ -17,7 +17,7 @@ use crate::raft::convert::Malformed;
 use crate::raft::hedge::hedged_request;
 use crate::raft::replication::append::AppendOutcome;
 use crate::raft::runtime;
-use crate::raft::types::{LogId, Vote};
+use crate::raft::types::{LogId, NO_MEMBER, Vote};
 use crate::raft::{Consensus, PeerError};
 use crate::trace::{Event, Note};
 
@@ -127,5 +127,14 @@ impl<R: AsyncRuntime> Consensus<R> {
         );
         let result = self.raft.handle_transfer_leader(request).await;
         result.map_err(PeerError::failed)?.map_err(PeerError::failed)
+    }
+
+    /// Steps down into `term`, and transfers leadership to this member itself, so that its
+    /// followers vote at once. Raft lets a candidate choose any higher term.
+    pub async fn campaign_after(&self, term: u64) {
+        self.enter_term_without_voting(term).await;
+        let request = TransferLeaderRequest::new(Vote::new(term, NO_MEMBER), self.local_id, None);
+        // openraft ignores the request if this member has voted since.
+        _ = self.raft.handle_transfer_leader(request).await;
     }
 }
