@@ -264,7 +264,10 @@ impl Import {
         }
         if let Some(mut mark) = cluster.recovery {
             mark.id = cluster_id;
-            mark.source.get_or_insert_default().cluster_id = self.source_cluster_id;
+            let source = mark.source.get_or_insert_default();
+            if source.cluster_id == 0 {
+                source.cluster_id = self.source_cluster_id;
+            }
             for (bucket, key, value) in mark.records() {
                 self.restorer.put(bucket, key, value)?;
             }

@@ -786,7 +786,7 @@ pub struct VoteRequest {
     #[prost(bool, tag = "4")]
     pub leader_ended: bool,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct VoteResponse {
     #[prost(message, optional, tag = "1")]
     pub vote: ::core::option::Option<Vote>,
@@ -801,6 +801,9 @@ pub struct VoteResponse {
     /// lack entries that it has acknowledged.
     #[prost(bool, tag = "5")]
     pub is_copy: bool,
+    /// In the response to a pre-vote without a log id: the voters by the responder's last membership.
+    #[prost(uint64, repeated, tag = "6")]
+    pub voters: ::prost::alloc::vec::Vec<u64>,
 }
 /// One part of a Raft snapshot. The first one contains the metadata, the last one has `done` set.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -22,8 +22,9 @@ use crate::watch::Hub;
 const RECONNECT_INTERVAL_FACTOR: u32 = 3;
 
 const UNKNOWN_MEMBER_REMEDY: &str = "run `coracle ctl diagnose`; this member's table lacks the \
-    differing peers. Start the members that are down. If this is the only member, and those peers \
-    are left from a former cluster, stop them, and start it once with --force-new-cluster";
+    differing peers. Start the members that are down. If this is the only member, compare the \
+    data with `coracle utl diff`; only if those peers are left from a former cluster, stop them, \
+    and start it once with --force-new-cluster";
 
 pub(in crate::node) struct DivergenceResolver {
     pub detector: Arc<DivergenceDetector>,

@@ -186,7 +186,9 @@ async fn open<R: AsyncRuntime>(
     }
     let checked = open_log(config, platform, &shared, &start, &backend, &evidence)?;
     let log = checked.log.clone();
-    let host = StartHost { identity: start.identity, platform: &**platform, runtime };
+    let cluster_id = evidence.former_cluster_id.unwrap_or(start.identity.cluster_id);
+    let identity = MemberIdentity { cluster_id, ..start.identity };
+    let host = StartHost { identity, platform: &**platform, runtime };
     let plan = evidence.plan(config, &host, &state, checked).await?;
     log.trace_opened();
 

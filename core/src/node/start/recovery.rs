@@ -2,7 +2,7 @@
 //!
 //! | the member | continues |
 //! |---|---|
-//! | is forced beside other voters | if they allow it, with a raised revision |
+//! | is forced beside other members | if they allow it, with a raised revision |
 //! | is forced at other peer URLs | as a copy, under a new cluster ID and with a raised revision |
 //! | is the only voter, on a copy | with a raised revision |
 //! | is the only voter, and has lost records | only if it is forced, with a raised revision |
@@ -111,6 +111,8 @@ impl Evidence {
     ) -> Result<StartPlan, StartError> {
         let own_id = host.identity.member_id;
         let has_others = has_other_voters(&log, &state.backend, own_id)?;
+        // A copy without data is as good as an empty directory, which has its own guards.
+        let is_copy = self.is_copy && !(log.is_new() && load_applied(&state.backend)?.0.is_none());
         let mark = |cause: RecoveryCause| RecoveryMark {
             id: host.platform.random(),
             cause: cause.into(),
@@ -127,19 +129,23 @@ impl Evidence {
                     awaits_witnesses: false,
                 });
             }
-            if has_others && self.former_cluster_id.is_none() {
+            // An outdated flag also gives a member other peer URLs, but makes it no copy.
+            let is_separate = self.former_cluster_id.is_some()
+                && (self.is_copy || host.is_original_running(config, &state.members).await);
+            // A learner may have a newer log too.
+            if (has_others || !self.is_only_member) && !is_separate {
                 host.ask_other_members(config, state, &log).await?;
             }
             let is_forked = self.former_cluster_id.is_some();
-            let may_be_stale = has_others || is_forked || self.is_copy || loss.is_some();
+            let may_be_stale = has_others || is_forked || is_copy || loss.is_some();
             let mark = may_be_stale.then(|| mark(RecoveryCause::Force));
             return Ok(StartPlan { mark, continues_alone: true, awaits_witnesses: false });
         }
-        let is_alone = !has_others && (self.is_copy || self.is_overwritten);
+        let is_alone = !has_others && (is_copy || self.is_overwritten);
         let continues_alone = is_alone && log.ends_before(&state.backend)?;
         let is_stale = match loss {
             Some(loss) if !is_alone => return Err(loss.into()),
-            loss => is_alone && (self.is_copy || continues_alone || loss.is_some()),
+            loss => is_alone && (is_copy || continues_alone || loss.is_some()),
         };
         if is_stale {
             crate::log!(
@@ -149,7 +155,7 @@ impl Evidence {
             );
         }
         let mark = is_stale.then(|| mark(RecoveryCause::Copy));
-        Ok(StartPlan { mark, continues_alone, awaits_witnesses: self.is_copy && has_others })
+        Ok(StartPlan { mark, continues_alone, awaits_witnesses: is_copy && has_others })
     }
 }
 
@@ -162,12 +168,21 @@ pub(super) fn store_mark(state: &ReplicatedState, mark: RecoveryMark) -> Result<
 
 /// What a starting member needs to reach its peers.
 pub(super) struct StartHost<'a> {
+    /// The identity by which the peers know the member.
     pub identity: MemberIdentity,
     pub platform: &'a dyn Platform,
     pub runtime: Runtime,
 }
 
 impl StartHost<'_> {
+    /// Whether another process of this cluster responds at the member's recorded peer URLs.
+    async fn is_original_running(&self, config: &NodeConfig, members: &Members) -> bool {
+        let urls = members.get(self.identity.member_id).unwrap_or_default().peer_ur_ls;
+        let fetch = |url| fetch_members(self.platform, url, config.election_timeout);
+        let responses = join_all(urls.into_iter().map(fetch)).await;
+        responses.into_iter().flatten().any(|it| it.cluster_id == self.identity.cluster_id)
+    }
+
     async fn ask_other_members(
         &self,
         config: &NodeConfig,

@@ -17,6 +17,7 @@ use crate::node::failure::removal::RemovalNotices;
 use crate::node::failure::stop::{StopReason, StopSignal};
 use crate::node::handles::Handles;
 use crate::node::leader::state::LeaderState;
+use crate::node::leader::tracker::LeaderTracker;
 use crate::node::request_path::RequestPath;
 use crate::node::request_path::read_index::ReadIndexBatcher;
 use crate::platform::Runtime;
@@ -26,10 +27,18 @@ const OUTSIDER_REMEDY: &str = "--force-new-cluster has made it a second cluster,
     may have writes that the other lacks. Stop one of the two, keep its data, and compare \
     it with `coracle utl diff`";
 
+enum Verdict {
+    InWorkingQuorum,
+    /// The member has a leader, but is too slow to complete a read.
+    Undecided,
+    Removed,
+}
+
 /// Checks the notices in [`RemovalNotices`].
 pub(in crate::node) struct RemovalChecker {
     notices: Arc<RemovalNotices>,
     read_index: Arc<ReadIndexBatcher>,
+    leader: Arc<LeaderTracker>,
     leader_state: Arc<LeaderState>,
     backend: Arc<Backend>,
     members: Arc<Members>,
@@ -44,6 +53,7 @@ impl RemovalChecker {
         RemovalChecker {
             notices: handles.removal_notices.clone(),
             read_index: path.read_index.clone(),
+            leader: path.leader.clone(),
             leader_state: handles.leader_state.clone(),
             backend: handles.state.backend.clone(),
             members: handles.state.members.clone(),
@@ -61,13 +71,16 @@ impl RemovalChecker {
             if senders.is_empty() {
                 continue;
             }
-            let is_working = self.is_in_working_quorum(&senders).await;
+            let verdict = self.check(&senders).await;
             // A member that has applied its own removal stops in `membership.rs`.
             if self.members.is_removed(self.identity.member_id) {
                 return;
             }
-            if !is_working {
-                return self.stop.stop(StopReason::Removed);
+            match verdict {
+                Verdict::Removed => return self.stop.stop(StopReason::Removed),
+                // The senders repeat their notices.
+                Verdict::Undecided => continue,
+                Verdict::InWorkingQuorum => {}
             }
             for peer in senders {
                 self.notices.set_outsider(peer, true, &self.backend);
@@ -81,9 +94,9 @@ impl RemovalChecker {
         }
     }
 
-    /// Whether a linearizable read succeeds after the notices of `senders`. If they had applied a
-    /// removal that this cluster has committed, this member would have applied it by then.
-    async fn is_in_working_quorum(&self, senders: &BTreeSet<u64>) -> bool {
+    /// Tries a linearizable read after the notices of `senders`. If they had applied a removal that
+    /// this cluster has committed, this member would have applied it by the end of the read.
+    async fn check(&self, senders: &BTreeSet<u64>) -> Verdict {
         // Members that start together must not elect a leader in the meantime. That takes them at
         // least two election timeouts, because the sender does not report its log (rule 8).
         let timeout = match self.leader_state.has_heard_leader() {
@@ -98,6 +111,10 @@ impl RemovalChecker {
             }
         };
         let read = pin!(self.runtime.timeout(timeout, self.read_index.linearize()));
-        matches!(select(pin!(removed_by_leader), read).await, Either::Right((Ok(Ok(())), _)))
+        match select(pin!(removed_by_leader), read).await {
+            Either::Right((Ok(Ok(())), _)) => Verdict::InWorkingQuorum,
+            Either::Right(_) if self.leader.heard_leader().is_some() => Verdict::Undecided,
+            _ => Verdict::Removed,
+        }
     }
 }

@@ -190,6 +190,10 @@ fn separately_bootstrapped_clusters_are_detected_as_divergence() {
     let id = cluster.nodes[&c].cluster_id();
     cluster.kill(c);
     roll_back(&mut cluster, &[(a, Files::new()), (b, Files::new())]);
+    cluster.config_hook = |config| {
+        with_self_healing(config);
+        config.force_bootstrap = true;
+    };
     cluster.start(a);
     cluster.start(b);
     put_keys(&cluster, a, "later", 30);
@@ -440,8 +444,11 @@ fn removed_members_do_not_outvote_a_member_after_force_new_cluster() {
     let (mut cluster, [a, b, c]) = cluster_with_lost_commits(with_self_healing, 2);
     cluster.start(c);
     assert_rejects_clients(&cluster, c, Kind::Entries);
-    cluster.kill(c);
+    [a, b, c].into_iter().for_each(|tag| cluster.kill(tag));
     cluster.start_with(c, |config| config.force_new_cluster = true).unwrap();
+    cluster.run(SECOND);
+    cluster.start(a);
+    cluster.start(b);
     cluster.run(SECOND * 3);
     assert_eq!(count_keys(&cluster, c, "precious", false), Ok(20));
     for tag in [a, b] {

@@ -17,6 +17,7 @@ mod maintenance;
 mod members;
 mod persistent_faults;
 mod reads;
+mod recovery;
 mod requests;
 mod restarts;
 mod scripts;

@@ -40,6 +40,7 @@ fn after_force_new_cluster_a_member_does_not_contact_its_former_peers() {
         sent.to == forced
     });
     cluster.start_with(forced, |config| config.force_new_cluster = true).unwrap();
+    assert_eq!(calls.swap(0, Ordering::Relaxed), 2, "it asks each peer before it starts");
     cluster.run(SECOND * 3);
     assert_eq!(count_keys(&cluster, forced, "first", false), Ok(3));
     assert_eq!(calls.load(Ordering::Relaxed), 0);

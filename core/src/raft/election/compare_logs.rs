@@ -82,10 +82,10 @@ impl<R: AsyncRuntime> Context<R> {
         if voters.is_empty() {
             voters = self.host.members.voter_ids();
         }
-        let others = Vec::from_iter(voters.iter().copied().filter(|id| *id != own));
+        let (voters, last) = (Vec::from_iter(voters), self.log.last_log_id());
         let state = self.state();
         state.recovery.witnesses.as_ref().map_or(CopyStatus::Intact, |witnesses| {
-            witnesses.status(&others, voters.len(), self.now(), &self.timeouts)
+            witnesses.status(own, last, &voters, self.now(), &self.timeouts)
         })
     }
 
@@ -158,6 +158,12 @@ impl<R: AsyncRuntime> Context<R> {
                 return;
             }
             Ok(pb::PeerResponse { response: Some(Response::PreVote(reply)), .. }) => Ok(reply),
+            // A removed member must learn this before it can elect a leader with others like it.
+            Ok(pb::PeerResponse { response: Some(Response::Error(status)), .. })
+                if PeerError::from_wire(&status) == PeerError::Removed =>
+            {
+                return (self.host.on_removed)(id);
+            }
             Ok(_) | Err(TransportError::Timeout(_)) => return,
             Err(error) => Err(error),
         };

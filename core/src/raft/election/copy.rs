@@ -2,12 +2,15 @@
 //!
 //! The member may have acknowledged entries, and cast votes, after the copy was taken. Each was
 //! part of a quorum. So if every quorum contains a *witness*, a voter with intact data that
-//! responds, then rule 8 learns of all of them.
+//! responds, then rule 8 learns of all of them. The voters may have changed since the copy was
+//! taken, so this must also hold for the membership of each responder with a newer log.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use crate::api::coraclepb::VoteResponse;
 use crate::raft::timeouts::Timeouts;
+use crate::raft::types::LogId;
 
 /// How far a member has got with checking a copied directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,11 +36,19 @@ pub(super) struct Witnesses {
 struct VoterResponse {
     at: Duration,
     is_copy: bool,
+    last_log_id: Option<LogId>,
+    voters: Vec<u64>,
 }
 
 impl Witnesses {
-    pub(super) fn record_response(&mut self, voter: u64, is_copy: bool, now: Duration) {
-        self.responses.insert(voter, VoterResponse { at: now, is_copy });
+    pub(super) fn record_response(&mut self, voter: u64, response: &VoteResponse, now: Duration) {
+        let response = VoterResponse {
+            at: now,
+            is_copy: response.is_copy,
+            last_log_id: response.last_log_id.map(LogId::from),
+            voters: response.voters.clone(),
+        };
+        self.responses.insert(voter, response);
     }
 
     pub(super) fn forget(&mut self, voter: u64) {
@@ -54,24 +65,33 @@ impl Witnesses {
         self.has_independent_leader
     }
 
-    /// The status among `voter_count` voters, of which `others` are not this member.
+    /// The status of the member `own`, whose log ends at `last` and has these `voters`.
     pub(super) fn status(
         &self,
-        others: &[u64],
-        voter_count: usize,
+        own: u64,
+        last: Option<LogId>,
+        voters: &[u64],
         now: Duration,
         timeouts: &Timeouts,
     ) -> CopyStatus {
         let fresh = |id: &u64| self.responses.get(id).filter(|it| now < it.at + timeouts.response);
-        let witnesses = others.iter().filter_map(fresh).filter(|it| !it.is_copy).count();
-        let quorum = voter_count / 2 + 1;
-        let silent = Vec::from_iter(others.iter().filter(|id| fresh(id).is_none()).copied());
-        if voter_count.saturating_sub(witnesses) < quorum {
+        let newer = self.responses.values().filter(|it| it.last_log_id > last);
+        let (mut is_witnessed, mut silent) = (true, BTreeSet::new());
+        for voters in newer.map(|it| &it.voters[..]).chain([voters]) {
+            let witnesses = voters.iter().filter_map(fresh).filter(|it| !it.is_copy).count();
+            let quorum = voters.len() / 2 + 1;
+            if voters.len() - witnesses >= quorum {
+                is_witnessed = false;
+                silent
+                    .extend(voters.iter().copied().filter(|id| *id != own && fresh(id).is_none()));
+            }
+        }
+        if is_witnessed {
             CopyStatus::Witnessed
         } else if silent.is_empty() {
             CopyStatus::Unverifiable
         } else {
-            CopyStatus::Awaiting(silent)
+            CopyStatus::Awaiting(Vec::from_iter(silent))
         }
     }
 }
@@ -85,10 +105,11 @@ mod tests {
     fn status(voters: u64, intact: &[u64], copies: &[u64], seconds_later: u64) -> CopyStatus {
         let mut witnesses = Witnesses::default();
         for voter in intact.iter().chain(copies) {
-            witnesses.record_response(*voter, copies.contains(voter), Duration::ZERO);
+            let response = VoteResponse { is_copy: copies.contains(voter), ..<_>::default() };
+            witnesses.record_response(*voter, &response, Duration::ZERO);
         }
-        let (others, now) = (Vec::from_iter(2..=voters), Duration::from_secs(seconds_later));
-        witnesses.status(&others, voters as usize, now, &Timeouts::etcd_defaults())
+        let (voters, now) = (Vec::from_iter(1..=voters), Duration::from_secs(seconds_later));
+        witnesses.status(1, None, &voters, now, &Timeouts::etcd_defaults())
     }
 
     #[test]

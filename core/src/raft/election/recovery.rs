@@ -86,7 +86,7 @@ impl LogRecovery {
             self.terms.entry(voter).or_insert(vote.term);
         }
         self.last_log_ids.insert(voter, (response.last_log_id.map(LogId::from), now));
-        self.witnesses.iter_mut().for_each(|it| it.record_response(voter, response.is_copy, now));
+        self.witnesses.iter_mut().for_each(|it| it.record_response(voter, response, now));
     }
 
     /// Counts an unreachable voter as having an empty log, so that a majority need not wait for it.

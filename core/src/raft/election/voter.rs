@@ -142,6 +142,9 @@ impl<R: AsyncRuntime> Consensus<R> {
         let membership = metrics.membership_config.membership();
         let committed =
             metrics.local_committed.filter(|_| membership.get_node(&vote.node_id).is_some());
+        if request.last_log_id.is_none() {
+            response.voters = membership.voter_ids().collect();
+        }
         drop(metrics);
         response.committed = committed.map(Into::into);
         response.is_copy = self.context.is_copy();
