@@ -223,10 +223,8 @@ fn run_grpc_proxy(invocation: Invocation, arguments: &[String]) -> ExitCode {
 }
 
 const FORCE_ON_REMOVED_MEMBER_ERROR: &str = "--force-new-cluster cannot continue with a removed \
-                                  member. To create a new cluster from its data, run `coracle utl \
-                                  snapshot restore FILE --skip-hash-check \
-                                  --data-dir=NEW-DIRECTORY` with the member/snap/db-* file that \
-                                  does not end in .complete";
+    member. To create a new cluster from its data, run `coracle restore DATA_DIR \
+    --initial-cluster=NAME=PEER_URL`";
 
 /// Runs the server until a signal arrives or the node stops.
 fn run(config: Config) -> Result<ExitCode> {

@@ -54,6 +54,7 @@ fn cluster_with_lone_survivor() -> Result<Cluster> {
     for member in [1, 0] {
         cluster.kill(member)?;
     }
+    cluster.add_flags(&["--force-bootstrap"]);
     for member in [0, 1] {
         fs::remove_dir_all(cluster.data_dir(member))?;
         cluster.restart(member)?;

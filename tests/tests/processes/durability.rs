@@ -64,6 +64,8 @@ fn an_incomplete_last_entry_is_dropped_and_logged() -> Result<()> {
     let wal = newest_wal(&cluster)?;
     let cut = last_offset_of(&wal, &value(PUTS - 1))? + 3;
     OpenOptions::new().write(true).open(&wal)?.set_len(cut)?;
+    // A torn write was never synced, so `log-end` does not list it.
+    fs::remove_file(wal.with_file_name("log-end"))?;
 
     cluster.restart(0)?;
     cluster.wait_healthy()?;

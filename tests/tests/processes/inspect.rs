@@ -253,7 +253,7 @@ fn a_quarantined_database_can_be_read_and_restored() -> Result<()> {
     fs::write(&quarantined, &bytes)?;
     let restore = format!("snapshot restore {quarantined} --skip-hash-check --data-dir");
     expect_failure(dir, &format!("diff old {quarantined}"), 2, &restore)?;
-    ensure!(utl(dir, &format!("{restore} rescued"))?.code == Some(0));
+    ensure!(utl(dir, &format!("{restore} rescued"))?.code == Some(3));
     let result = utl(dir, "diff old rescued")?;
     ensure!(result.stdout.contains("key \"small\": only in first"), "{result:?}");
     ensure!(result.stdout.contains("different 0, equal 1;"), "{result:?}");

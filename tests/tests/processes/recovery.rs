@@ -1,15 +1,14 @@
 //! Tests disaster recovery procedures, including mistakes and failures along the way.
 
 use std::fs;
-use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use coracle_tests::cluster::{Cluster, ServerKind, copy_dir};
 use coracle_tests::commands::{self, run};
-use coracle_tests::programs;
 use coracle_tests::subprocess::free_port;
 use coracle_tests::wait::eventually;
 
+use crate::joining::restore::member_flags;
 use crate::snapshots::coracle_utl;
 
 fn ctl(cluster: &Cluster, member: usize, words: &[&str]) -> Result<String> {
@@ -148,13 +147,10 @@ fn removed_member_rejects_force_new_cluster_but_can_be_restored() -> Result<()> 
     // A removed member keeps running for one election timeout, and may report healthy meanwhile.
     let mut forced = forced.spawn_members()?;
     ensure!(forced.wait_for_exit(0)?.code() == Some(1), "{}", forced.log_tails());
-    ensure!(forced.log(0).contains("snapshot restore"), "{}", forced.log_tails());
-    let database = lost.data_dir(1).join("member/snap/db-0000000000000001");
+    ensure!(forced.log(0).contains("coracle restore"), "{}", forced.log_tails());
     let mut rescued = Cluster::start_prepared(ServerKind::Coracle, 1, &[], |new, member| {
-        let mut restore = Command::new(programs::coracle()?);
-        restore.args(["utl", "snapshot", "restore", "--skip-hash-check"]).arg(&database);
-        restore.arg("--data-dir").arg(new.data_dir(member));
-        ensure!(restore.output()?.status.success());
+        let flags = member_flags(new, member, new.initial_cluster());
+        crate::joining::restore::restore(&format!("{} {flags}", lost.data_dir(1).display()))?;
         Ok(())
     })?;
     check_snapshot_value_restored(&mut rescued)

@@ -94,6 +94,7 @@ async fn check_stored_snapshot(format: &Path) -> Result<()> {
     let mut restore = Command::new(programs::coracle()?);
     let peer_url = peer_url("default");
     restore.args(["utl", "snapshot", "restore", "snapshot.db", "--data-dir=default"]);
+    restore.arg("--bump-revision=0");
     restore.args(["--initial-advertise-peer-urls", &peer_url, "--initial-cluster"]);
     restore.arg(format!("default={peer_url}"));
     commands::run(restore.current_dir(dir.path()))?;

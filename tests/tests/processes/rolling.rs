@@ -18,8 +18,9 @@ use coracle_tests::cluster::{Cluster, ServerKind, http_get};
 use coracle_tests::commands;
 use coracle_tests::console::Console;
 use coracle_tests::grpc::{AuthClient, ClusterClient, KvClient, MaintenanceClient};
-use coracle_tests::next_release::run_with_protocol;
+use coracle_tests::next_release::{run_with_protocol, wait_for_newest_protocol};
 use coracle_tests::scale::{is_long, seed};
+use coracle_tests::subprocess::free_port;
 use coracle_tests::visible_state::{Member, VisibleState};
 use coracle_tests::wait::{eventually, eventually_async};
 use tokio::runtime::Runtime;
@@ -29,15 +30,22 @@ use tokio::runtime::Runtime;
 const FLAGS: [&str; 3] =
     ["--snapshot-count=100", "--snapshot-catchup-entries=10", "--strict-reconfig-check=false"];
 const MISSED_WRITES: usize = 800;
-/// The steps of the long version of the test, as (member, release to switch to): all members are
-/// upgraded, and then one is downgraded and upgraded again.
+/// The steps of an upgrade, as (member, release to switch to). One member is downgraded on the way,
+/// which is possible until the last one is upgraded.
 const UPGRADE_STEPS: [(usize, ServerKind); 5] = [
     (0, ServerKind::Coracle),
     (1, ServerKind::Coracle),
-    (2, ServerKind::Coracle),
     (1, ServerKind::Released),
     (1, ServerKind::Coracle),
+    (2, ServerKind::Coracle),
 ];
+
+/// Keeps a cluster on the previous release's protocol, as a member that is not upgraded yet does.
+fn hold_protocol(cluster: &Cluster) -> Result<()> {
+    let url = format!("http://127.0.0.1:{}", free_port()?);
+    crate::backup::ctl(cluster, &format!("member add unstarted --learner --peer-urls={url}"))
+        .map(drop)
+}
 
 fn expect_no_divergence(cluster: &Cluster) -> Result<()> {
     let logs = cluster.logs();
@@ -64,13 +72,8 @@ fn clients_are_not_disturbed_by_upgrades_and_downgrades() -> Result<()> {
     let mut cluster = Cluster::start_with(ServerKind::Released, 3, &FLAGS)?;
     let seed = seed()?;
     let load = Load::start(&cluster, LoadOptions::new(seed, ServerKind::Coracle))?;
-    let upgrade_and_downgrade = [(0, ServerKind::Coracle), (0, ServerKind::Released)];
-    let (steps, between) = if is_long() {
-        (&UPGRADE_STEPS[..], MISSED_WRITES)
-    } else {
-        (&upgrade_and_downgrade[..], 200)
-    };
-    for &(index, kind) in steps {
+    let between = if is_long() { MISSED_WRITES } else { 200 };
+    for (index, kind) in UPGRADE_STEPS {
         let step = || format!("member {index} becomes {kind:?}, seed {seed}");
         load.wait_for_operations(between).with_context(step)?;
         cluster.stop(index)?;
@@ -81,6 +84,7 @@ fn clients_are_not_disturbed_by_upgrades_and_downgrades() -> Result<()> {
         cluster.restart(index)?;
         cluster.wait_healthy().with_context(|| format!("{}\n{}", step(), cluster.log_tails()))?;
     }
+    wait_for_newest_protocol(&cluster)?;
     load.wait_for_operations(between)?;
     let (history, statistics) = load.finish().with_context(|| cluster.log_tails())?;
     println!("{statistics}");
@@ -102,7 +106,7 @@ fn clients_are_not_disturbed_by_upgrades_and_downgrades() -> Result<()> {
 fn both_releases_reach_the_same_state_from_log_and_snapshots() -> Result<()> {
     let mut mixed = MixedCluster::start()?;
     // The first step and the join below send a snapshot in each direction.
-    let steps = if is_long() { &UPGRADE_STEPS[..] } else { &UPGRADE_STEPS[..1] };
+    let steps = if is_long() { &UPGRADE_STEPS[..3] } else { &UPGRADE_STEPS[..1] };
     for &(index, kind) in steps {
         println!("member {index} becomes {kind:?}");
         mixed.cluster.stop(index)?;
@@ -129,6 +133,7 @@ fn a_cluster_upgrades_and_downgrades_with_the_leader_first_or_last() -> Result<(
     const LEADER_FIRST: [usize; 3] = [0, 1, 2];
     const LEADER_LAST: [usize; 3] = [1, 2, 0];
     let mut mixed = MixedCluster::start()?;
+    hold_protocol(&mixed.cluster)?;
     for order in [LEADER_FIRST, LEADER_LAST] {
         for kind in [ServerKind::Coracle, ServerKind::Released] {
             mixed.make_leader(0)?;
@@ -151,9 +156,11 @@ fn a_cluster_upgrades_and_downgrades_with_the_leader_first_or_last() -> Result<(
 fn upgraded_members_find_no_divergence_in_data_of_the_previous_release() -> Result<()> {
     use crate::backup::ctl;
     // An upgrade does not trigger a hash checkpoint, so set a short `--compare-interval`.
-    let flags = ["--election-timeout=1000", "--compare-interval=2s"];
+    let flags =
+        ["--election-timeout=1000", "--compare-interval=2s", "--strict-reconfig-check=false"];
     let mut cluster = Cluster::start_with(ServerKind::Released, 3, &flags)?;
     ctl(&cluster, "put a 1; put a 2; compact 3; lease grant 600; role add r; user add u:p")?;
+    hold_protocol(&cluster)?;
     cluster.migrate_to(ServerKind::Coracle)?;
     let hashes = |index| cluster.log(index).matches("hashed the stored data").count();
     let earlier = [0, 1, 2].map(hashes);
@@ -178,6 +185,7 @@ fn upgraded_members_find_no_divergence_in_data_of_the_previous_release() -> Resu
 fn timestamps_and_backups_do_not_prevent_a_downgrade() -> Result<()> {
     use crate::backup::{Backup, ctl, wait_for_backup};
     let (backup, mut cluster) = (Backup::new()?, Cluster::start(ServerKind::Released, 1)?);
+    hold_protocol(&cluster)?;
     backup.attach(&mut cluster);
     for (kind, key) in
         [(ServerKind::Coracle, "k2"), (ServerKind::Released, "k3"), (ServerKind::Coracle, "k4")]
@@ -234,7 +242,32 @@ fn both_releases_write_the_same_backup_generation_alternately() -> Result<()> {
     backup.utl("verify").map(drop)
 }
 
-/// In-process nodes pretend to support a newer protocol. The released binary must stop at the log
+/// A recovery cannot wait for negotiation, so the previous release must reject its state at once.
+#[test]
+#[ignore = "needs a released binary: cargo xtask test upgrade"]
+fn data_of_the_previous_release_is_forced_with_a_raised_revision() -> Result<()> {
+    use crate::backup::ctl;
+    let mut cluster = Cluster::start(ServerKind::Released, 3)?;
+    ctl(&cluster, "put a 1")?;
+    cluster.stop(0)?;
+    cluster.replace_program(0, ServerKind::Coracle);
+    cluster.add_flags(&["--force-new-cluster"]);
+    cluster.restart(0)?;
+    cluster.wait_for_exit(0)?;
+    ensure!(cluster.log(0).contains("is running an earlier release"), "{}", cluster.log_tails());
+
+    (0..3).try_for_each(|index| cluster.kill(index))?;
+    cluster.restart(0)?;
+    cluster.wait_healthy()?;
+    assert_eq!(ctl(&cluster, "get a")?, "a\n1\n");
+    ensure!(ctl(&cluster, "get a --rev=2").is_err(), "the history is not compacted");
+    cluster.stop(0)?;
+    let log = released_binary_log(&cluster.data_dir(0))?;
+    ensure!(log.contains("newer release of Coracle"), "{log}");
+    Ok(())
+}
+
+/// In-process nodes switch to the newer protocol. The released binary must stop at the log
 /// entry that introduces the protocol, and must not open data that was written after it.
 #[test]
 #[ignore = "needs a released binary: cargo xtask test upgrade"]
@@ -261,6 +294,7 @@ fn the_released_version_does_not_misread_a_newer_protocol() -> Result<()> {
 #[ignore = "needs a released binary: cargo xtask test upgrade"]
 fn large_values_and_defragmentation_do_not_prevent_a_downgrade() -> Result<()> {
     let (mut cluster, runtime) = (Cluster::start(ServerKind::Released, 1)?, Runtime::new()?);
+    hold_protocol(&cluster)?;
     let mut stored = Vec::new();
     let mut add_value = |cluster: &Cluster, defragments: bool| {
         runtime.block_on(async {

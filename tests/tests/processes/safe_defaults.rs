@@ -198,3 +198,12 @@ fn snapshot_save_works_with_etcd_and_its_root_user() -> Result<()> {
     }
     Ok(())
 }
+
+#[test]
+fn a_forgotten_force_new_cluster_does_not_skip_the_wait_next_to_a_backup() -> Result<()> {
+    let backup = used_destination()?;
+    let mut cluster = configure(1, backup.path())?;
+    cluster.add_flags(&["--force-new-cluster"]);
+    cluster.restart(0)?;
+    wait_for_log(&cluster, 0, HAS_BACKUP)
+}

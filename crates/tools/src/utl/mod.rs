@@ -58,6 +58,7 @@ pub use received_snapshot::{ReceivedSnapshot, StagedSnapshot, WaitingMarker, Wai
 pub use salvage::recovery_advice;
 use serde::Serialize;
 pub use staging::finish_restore;
+pub use swap::FORCED_FILE;
 pub use takeover::{Takeover, TakeoverError};
 
 /// The global flags.

@@ -15,6 +15,10 @@ use coracle_native::disk::{LOCK_FILE, is_wal_file};
 use super::data_dir::{DataDir, inherit_owner, list_files, rename, sync_parent, write_file};
 use super::staging::{READY_DIR, StagedState, finish_restore};
 
+/// The marker file in `member/` of a `--force-new-cluster` that has acted. It holds the member's
+/// peer URLs at that time.
+pub const FORCED_FILE: &str = "forced";
+
 const COMMITTED_DIR: &str = "restore.ready";
 /// A file in the staged state, with the name of the directory that gets the old data.
 const OLD_DIR_NAME_FILE: &str = "old-name";
@@ -63,7 +67,8 @@ pub(super) fn resume(dir: &DataDir) -> io::Result<()> {
     // `--wal-dir` may also contain other programs' files.
     keep(&dir.wal, "member/wal", |name| is_wal_file(name) || name.ends_with(".wal"))?;
     keep(&dir.snap, "member/snap", |name| name != LOCK_FILE)?;
-    keep(&member, "member", |name| name != LOCK_FILE)?;
+    // Without its marker, a forgotten `--force-new-cluster` would remove the other members.
+    keep(&member, "member", |name| name != LOCK_FILE && name != FORCED_FILE)?;
     dir.remove_staging()?;
     dir.remove_restore_markers();
     rename(&committed, &dir.snap.join(READY_DIR))

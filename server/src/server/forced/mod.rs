@@ -20,14 +20,13 @@ use coracle_core::api::etcdserverpb::MemberListRequest;
 use coracle_core::auth::Caller;
 use coracle_core::node::{Node, NodeConfig};
 use coracle_native::directory::Directory;
+use coracle_tools::utl::FORCED_FILE;
 
 use super::ServeError;
 use super::wait_status::{WaitReporter, WaitStatus};
 use crate::config::Config;
 use crate::console::MemberReporter;
 
-/// The marker file, which holds the member's peer URLs at the time the flag was applied.
-const MARKER_FILE: &str = "forced";
 /// The file that re-arms the flag for one start. It has a format line, and the other voter's peer
 /// URLs.
 const REARM_FILE: &str = "force-again";
@@ -55,7 +54,7 @@ pub(super) async fn limit_to_once(
     directory: &Directory,
 ) -> Result<ForceDecision, ServeError> {
     if !config.node.force_new_cluster {
-        for name in [REARM_FILE, MARKER_FILE] {
+        for name in [REARM_FILE, FORCED_FILE] {
             if let Err(error) = remove_file(directory, name) {
                 tracing::warn!(%error, "cannot remove member/{name}");
             }
@@ -71,7 +70,7 @@ pub(super) async fn limit_to_once(
 }
 
 async fn decide(config: &mut Config, directory: &Directory) -> Result<ForceDecision, ServeError> {
-    let Ok(marker) = directory.read(MARKER_FILE) else { return Ok(ForceDecision::Applied) };
+    let Ok(marker) = directory.read(FORCED_FILE) else { return Ok(ForceDecision::Applied) };
     // The peer URLs have changed since the flag was applied. Either the member has a new address
     // and must not force a cluster again, or this is a copy of its directory, which must not start
     // in its place.
@@ -124,7 +123,7 @@ async fn other_voter(member: &Node) -> Option<String> {
 /// Re-arms `--force-new-cluster` if one of two voters stops without a leader. Call this at the
 /// start of a clean stop, while the node is still running.
 pub(super) async fn rearm_if_leaderless(member: &Node, directory: Arc<Directory>) {
-    if member.has_leader() || directory.read(MARKER_FILE).is_err() {
+    if member.has_leader() || directory.read(FORCED_FILE).is_err() {
         return;
     }
     let Some(urls) = other_voter(member).await else { return };
@@ -177,7 +176,7 @@ fn operator_advice(has_two_voters: bool) -> &'static str {
 }
 
 fn marker_path(config: &Config) -> PathBuf {
-    config.data_dir.join("member").join(MARKER_FILE)
+    config.data_dir.join("member").join(FORCED_FILE)
 }
 
 /// Whether the running member was started with `--force-new-cluster`.
@@ -197,7 +196,7 @@ pub(super) fn wait_until_published(
         member.wait_until_published().await;
         let Some(marker) = marker.filter(|_| member.client_rejection().is_none()) else { return };
         let written =
-            tokio::task::spawn_blocking(move || directory.replace(MARKER_FILE, &marker)).await;
+            tokio::task::spawn_blocking(move || directory.replace(FORCED_FILE, &marker)).await;
         if let Ok(Err(error)) = written {
             tracing::error!(
                 %error,

@@ -66,7 +66,7 @@ pub(in crate::server) async fn wait_for_unused_destination(
         is_new
             || DataDirState::is_before_first_entry(&(disk.clone() as Arc<dyn Disk>), &config.node)
     };
-    if !flags.checks_destination() || config.node.force_new_cluster || !is_empty() {
+    if !flags.checks_destination() || !is_empty() {
         return Ok(());
     }
     // Invalid settings are no reason to wait.

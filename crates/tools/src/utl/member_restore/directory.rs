@@ -6,7 +6,7 @@ use std::path::Path;
 use anyhow::{Result, ensure};
 use coracle_core::api::coraclepb::LogId;
 use coracle_core::api::etcdserverpb::Member;
-use coracle_core::recovery::ForcedMember;
+use coracle_core::recovery::{ForcedMember, RecoverySource};
 use coracle_native::disk::is_wal_file;
 
 use super::print_line;
@@ -25,6 +25,7 @@ pub(super) struct Survivor {
     /// The fields of the restore's recovery mark.
     pub(super) committed_revision: i64,
     pub(super) highest_revision: i64,
+    pub(super) source: Option<RecoverySource>,
 }
 
 /// Writes the database of `dir` and all entries of its log to the snapshot `file`. `disk` has the
@@ -64,5 +65,6 @@ pub(super) fn export(dir: &DataDir, disk: OverlayDisk, file: &Path) -> Result<Su
         term: replayed.raft.term,
         committed_revision: earlier.chain(uncertain.then_some(committed)).min().unwrap_or(0),
         highest_revision: pending.iter().map(|mark| mark.highest_revision).max().unwrap_or(0),
+        source: pending.iter().find_map(|mark| mark.source),
     })
 }

@@ -193,6 +193,7 @@ impl<'a> RestoreSource<'a> {
         let mut state = self.read_snapshot(&file.to_string_lossy(), cluster, scratch)?;
         state.mark.committed_revision = survivor.committed_revision;
         state.mark.highest_revision = state.mark.highest_revision.max(survivor.highest_revision);
+        state.mark.source = survivor.source.or(state.mark.source);
         state.term = survivor.term;
         state.survivor = Some(survivor);
         Ok(state)
