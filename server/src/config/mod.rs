@@ -38,6 +38,9 @@ pub use self::outline::outline;
 pub(crate) use self::settings::HttpConfig;
 pub use self::settings::{Config, TracingConfig, Warning};
 
+/// The environment variable with which `coracle demo` and `coracle test` start their members.
+pub(crate) const SUPERVISION_VARIABLE: &str = "CORACLE_SUPERVISED";
+
 /// The action that the command line requests.
 #[derive(Debug)]
 pub enum ParsedCommand {

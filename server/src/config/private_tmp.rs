@@ -14,7 +14,7 @@ use anyhow::{Result, ensure};
 use coracle_backup::destination::Address;
 
 use super::Config;
-use crate::supervised::MODE_VARIABLE;
+use super::SUPERVISION_VARIABLE;
 
 /// The member's directories that systemd deletes when the service stops, each as `--flag=path`.
 fn find(config: &Config) -> Vec<String> {
@@ -54,7 +54,7 @@ fn is_service() -> bool {
     let main = env::var("SYSTEMD_EXEC_PID").ok().and_then(|id| id.parse().ok());
     let is_started = main.is_some_and(|id: u32| id == process::id() || id == parent_id());
     // systemd sets that variable only since version 248.
-    (is_started || parent_id() == 1) && env::var_os(MODE_VARIABLE).is_none()
+    (is_started || parent_id() == 1) && env::var_os(SUPERVISION_VARIABLE).is_none()
 }
 
 /// The ID of the mount that contains the directory, or will once it is created. Comparing paths

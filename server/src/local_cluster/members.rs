@@ -27,8 +27,9 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::traffic::TrafficInterceptor;
+use crate::config::SUPERVISION_VARIABLE;
 use crate::supervised::channel::{Channel, ReplyBody};
-use crate::supervised::{self, Command, MemberStatus, Notice, SupervisionMode};
+use crate::supervised::{Command, MemberStatus, Notice, SupervisionMode};
 use crate::system::children::{Child, ChildState, Children, current_exe_command};
 
 /// Timeout for a graceful stop: transferring leadership, flushing all data and closing.
@@ -164,7 +165,7 @@ impl Member {
         } else {
             SupervisionMode::Commands
         };
-        command.env(supervised::MODE_VARIABLE, mode.name());
+        command.env(SUPERVISION_VARIABLE, mode.name());
         // The kernel must kill the member if the supervisor dies: a frozen member cannot notice
         // that its socket has closed.
         die_with_parent(&mut command);

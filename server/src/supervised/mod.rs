@@ -27,9 +27,7 @@ use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 
 use self::channel::{Channel, Reply, RpcFailure};
-
-/// The environment variable with the [`SupervisionMode`].
-pub(crate) const MODE_VARIABLE: &str = "CORACLE_SUPERVISED";
+use crate::config::SUPERVISION_VARIABLE;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SupervisionMode {
@@ -131,13 +129,13 @@ static SUPERVISOR: OnceLock<Supervisor> = OnceLock::new();
 /// Connects to the supervisor, if one has started this process. The process exits when the
 /// supervisor does.
 pub fn connect() -> Result<()> {
-    let Some(name) = env::var_os(MODE_VARIABLE) else { return Ok(()) };
+    let Some(name) = env::var_os(SUPERVISION_VARIABLE) else { return Ok(()) };
     let socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
     let mode = [SupervisionMode::Commands, SupervisionMode::Intercept]
         .into_iter()
         .find(|mode| name == mode.name());
     let (Some(mode), Ok(_)) = (mode, socket.peer_addr()) else {
-        bail!("only `coracle demo` and `coracle test` may set {MODE_VARIABLE}; unset it");
+        bail!("only `coracle demo` and `coracle test` may set {SUPERVISION_VARIABLE}; unset it");
     };
     let (channel, outbox) = Channel::new();
     let supervisor = SUPERVISOR.get_or_init(|| Supervisor { mode, channel, node: <_>::default() });

@@ -36,7 +36,7 @@ use crate::node::overwritten::OverwrittenEntries;
 use crate::node::repair::{MemberFile, MissingState, RepairServer, StartError};
 use crate::node::response::budget::ResponseBudget;
 use crate::node::space::{Defragmenter, HistoryRetention, SpaceReclaimer};
-use crate::platform::{Clock, Platform, Runtime, Transport};
+use crate::platform::{Clock, Disk, Platform, Runtime, Transport};
 use crate::quota::Quota;
 use crate::raft::storage::log::{CheckedLog, LogHost, LogOptions, LogOwner, check_database};
 use crate::raft::storage::snapshot::load_applied;
@@ -180,14 +180,13 @@ async fn open<R: AsyncRuntime>(
     }
     let state = Arc::new(open_replicated_state(config, &**platform, &backend, &members)?);
     let shared = Arc::new(state_machine_context(config, platform, &failure_policy));
+    let identity = start.identity;
     let evidence = Evidence::gather(config, &**platform, &state, &mut start.identity).await?;
     if evidence.former_cluster_id.is_some() {
         start.directory = DirectoryStatus::OtherIdentity;
     }
     let checked = open_log(config, platform, &shared, &start, &backend, &evidence)?;
     let log = checked.log.clone();
-    let cluster_id = evidence.former_cluster_id.unwrap_or(start.identity.cluster_id);
-    let identity = MemberIdentity { cluster_id, ..start.identity };
     let host = StartHost { identity, platform: &**platform, runtime };
     let plan = evidence.plan(config, &host, &state, checked).await?;
     log.trace_opened();
@@ -203,11 +202,7 @@ async fn open<R: AsyncRuntime>(
         let failed = |source| Fatal::Io { action: "remove", file: REPLACE_FILE.into(), source };
         disk.remove(REPLACE_FILE).map_err(failed)?;
     }
-    if config.self_healing || disk.has_file_identities() {
-        log.enable_end_file(plan.awaits_witnesses)?;
-    } else if plan.mark.is_some() {
-        log.remove_end_file()?;
-    }
+    record_log_end(config, &*disk, &log, &plan)?;
     if config.self_healing {
         MemberFile::from_backend(start.identity, &backend, &members)?.store(&members, &*disk)?;
     }
@@ -216,8 +211,7 @@ async fn open<R: AsyncRuntime>(
     let overwritten = Arc::new(OverwrittenEntries::open(disk)?);
     let trusts_disks = config.trusts_disks || config.limits.trusts_disk;
     if members.list().len() > 1 && !plan.continues_alone && !trusts_disks {
-        let applied = state.lineage.state().applied;
-        overwritten.copy_uncommitted(&log, applied)?;
+        overwritten.copy_uncommitted(&log, state.lineage.state().applied)?;
     }
     Ok(OpenedStorage {
         removal_notices: Arc::new(RemovalNotices::load(&backend)?),
@@ -232,6 +226,21 @@ async fn open<R: AsyncRuntime>(
         previous_lease_promise,
         runtime,
     })
+}
+
+/// Keeps the file by which the next start detects lost records and a copy.
+fn record_log_end(
+    config: &NodeConfig,
+    disk: &dyn Disk,
+    log: &LogStore,
+    plan: &StartPlan,
+) -> Result<(), StartError> {
+    if config.self_healing || disk.has_file_identities() {
+        log.enable_end_file(plan.awaits_witnesses)?;
+    } else if plan.mark.is_some() {
+        log.remove_end_file()?;
+    }
+    Ok(())
 }
 
 impl OpenedStorage {

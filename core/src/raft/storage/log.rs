@@ -86,7 +86,7 @@ pub struct LogOptions {
     /// The approximate maximum size of one read, for a reader that accepts a partial result.
     pub read_bytes: usize,
     pub owner: LogOwner,
-    /// A cluster ID that the log may have instead of the owner's, because a recovery is changing it.
+    /// A cluster ID that the log may have instead of the owner's, which a recovery is changing.
     pub former_cluster_id: Option<u64>,
     /// Whether to leave written entries in the page cache because they are read again soon, for
     /// example by a continuous backup.
