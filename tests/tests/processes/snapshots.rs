@@ -11,6 +11,7 @@ use anyhow::{Context, Result, ensure};
 use coracle_tests::cluster::{Cluster, ServerKind, wait_for_membership_change};
 use coracle_tests::commands::{self, run};
 use coracle_tests::member::LONG_ELECTION_TIMEOUT;
+use coracle_tests::next_release::wait_for_newest_protocol;
 use coracle_tests::programs::{self, EtcdctlRelease};
 use coracle_tests::visible_state::{Member, VisibleState};
 use coracle_tests::wait::eventually;
@@ -213,6 +214,7 @@ async fn mnt_07_a_coracle_snapshot_restores_into_etcd() -> Result<()> {
     let coracle = Cluster::start(ServerKind::Coracle, 1)?;
     let expected = connect_member(&coracle, 0).await?.populate().await?;
     add_users(&coracle)?;
+    wait_for_newest_protocol(&coracle)?;
     for &release in EtcdctlRelease::available() {
         save_snapshot(&coracle, release, &path)?;
     }
