@@ -11,6 +11,7 @@ pub(crate) mod intercept;
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
 use std::{env, io, process, thread};
 
 use anyhow::{Context, Result, bail};
@@ -229,6 +230,10 @@ async fn stream_changes(node: &Node, from: i64) {
         let create = WatchCreateRequest { key, range_end, start_revision, ..<_>::default() };
         WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) }
     };
+    // A new member ends every watch until it has applied its first entry.
+    while node.client_rejection().is_some() {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
     let mut watch = node.watch(Caller::Internal).await;
     watch.request(everything(from));
     while let Some(response) = watch.next().await {
