@@ -14,7 +14,7 @@ use coracle_tests::programs;
 use coracle_tests::subprocess::ChildGuard;
 
 fn applications_dir() -> Result<PathBuf> {
-    programs::from_environment("CORACLE_APPLICATIONS", "a folder with postgres and kube-apiserver")
+    programs::from_environment("CORACLE_APPLICATIONS", "a directory with the applications")
 }
 
 fn spawn(command: &mut Command, log: &Path) -> Result<ChildGuard> {
