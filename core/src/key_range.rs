@@ -94,7 +94,7 @@ impl<'a> KeyRange<&'a [u8]> {
 
 /// A set of keys and ranges. Overlapping ranges are merged, so that lookups stay fast however many
 /// ranges a client specifies. `K` is a key, borrowed from a request or owned.
-#[derive(Debug)]
+#[derive(Debug, PartialEq)]
 pub struct KeySet<K> {
     /// Maps each range's start to its end.
     ranges: BTreeMap<K, RangeEnd<K>>,

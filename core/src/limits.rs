@@ -158,6 +158,8 @@ pub const MAX_LEASE_EXPIRIES_PER_SECOND: usize = 750;
 pub const LEASE_EXPIRY_RETRY: Duration = Duration::from_secs(3);
 /// Maximum number of simple tokens that a member stores; a new token evicts the oldest.
 pub const MAX_SIMPLE_TOKENS: usize = 65_536;
+/// How many logouts a member remembers, in order to end the watches of their tokens.
+pub const MAX_REVOKED_TOKENS: usize = 1024;
 /// Maximum number of passwords queued for hashing or verification; further requests are rejected.
 pub const MAX_PASSWORD_JOBS: usize = 64;
 /// Maximum password length. bcrypt ignores any further bytes, so longer passwords are rejected.

@@ -40,7 +40,7 @@ pub(crate) async fn check(
     if path == AUTHENTICATE_PATH {
         return Ok(Admission { caller, has_credentials: false });
     }
-    // The watchers of a saved stream were checked when they were created.
+    // The token of a saved stream may have expired. The stream rechecks its user's permissions.
     if head.saved.is_none() {
         node.authenticator().require_user_for_status(&caller).await?;
     }

@@ -257,7 +257,7 @@ fn poll_response(
     let waker = Waker::from(repoll.clone());
     while repoll.is_woken.swap(false, Ordering::Relaxed) {
         if let Poll::Ready(response) = watch.poll_next(&mut task::Context::from_waker(&waker)) {
-            return Poll::Ready(response.ok_or(Error::Stopped));
+            return Poll::Ready(response.ok_or_else(|| watch.close_reason()));
         }
     }
     *is_idle = may_idle;

@@ -7,6 +7,22 @@ impl ReplicatedState {
     /// Applies an Auth command. `index` is the entry's log index, which becomes part of a new
     /// token.
     pub(super) fn auth_command(&self, index: u64, request: Request) -> Outcome {
+        let may_remove_access = !matches!(
+            request,
+            Request::Authenticate(_)
+                | Request::UserAdd(_)
+                | Request::UserGrantRole(_)
+                | Request::RoleAdd(_)
+                | Request::PeerKeyUpdate(_)
+        );
+        let outcome = self.change_auth(index, request);
+        if may_remove_access && outcome.is_ok() {
+            self.hub.require_recheck();
+        }
+        outcome
+    }
+
+    fn change_auth(&self, index: u64, request: Request) -> Outcome {
         let auth = &self.auth;
         match request {
             Request::Authenticate(request) => {
@@ -26,6 +42,16 @@ impl ReplicatedState {
             Request::RoleDelete(request) => auth.role_delete(&request),
             Request::RoleGrantPermission(request) => auth.role_grant_permission(request),
             Request::RoleRevokePermission(request) => auth.role_revoke_permission(&request),
+            Request::TokenRevoke(request) => {
+                auth.revoke_token(request.index);
+                Ok(())
+            }
+            Request::PeerKeyUpdate(request) => {
+                if let Some(step) = request.step {
+                    auth.update_peer_key(step, &self.members.list());
+                }
+                Ok(())
+            }
         }
         .map(|()| Reply::AuthChanged)
     }

@@ -190,6 +190,7 @@ impl ReplicatedState {
         drop(view);
         let replaced = self.store.replace(keys, || {
             self.auth.replace(permissions);
+            self.hub.require_recheck();
             restored.install()
         });
         replaced.remove()?;
@@ -395,8 +396,10 @@ impl Authorizer<'_> {
             Request::Alarm(alarm) if alarm.action() == AlarmAction::Get => {
                 self.auth.check_user(self.who)
             }
-            // The password was verified before the proposal, and no permission is needed.
-            Request::Auth(AuthCommand { request: Some(AuthRequest::Authenticate(_)) }) => Ok(()),
+            // The password or token was verified before the proposal, and no permission is needed.
+            Request::Auth(AuthCommand {
+                request: Some(AuthRequest::Authenticate(_) | AuthRequest::TokenRevoke(_)),
+            }) => Ok(()),
             Request::Alarm(_)
             | Request::Compaction(_)
             | Request::LeaseCheckpoint(_)
@@ -464,6 +467,8 @@ fn auth_operation_name(command: &AuthCommand) -> &'static str {
         Some(AuthRequest::RoleDelete(_)) => "AuthRoleDelete",
         Some(AuthRequest::RoleGrantPermission(_)) => "AuthRoleGrantPermission",
         Some(AuthRequest::RoleRevokePermission(_)) => "AuthRoleRevokePermission",
+        Some(AuthRequest::TokenRevoke(_)) => "TokenRevoke",
+        Some(AuthRequest::PeerKeyUpdate(_)) => "PeerKeyUpdate",
         None => "unknown",
     }
 }

@@ -24,7 +24,9 @@
 //! (`platform::PasswordHasher`, `platform::TokenSigner`), and it reads no clock.
 
 mod identity;
+mod logins;
 mod manage;
+mod peer_key;
 mod permissions;
 mod store;
 #[cfg(test)]
@@ -32,6 +34,7 @@ mod tests;
 mod tokens;
 
 pub use identity::{Caller, Credentials, Identity};
+pub(crate) use logins::Login;
 pub use permissions::Permissions;
 pub use store::{AuthStore, LoadedAuth, StoredAuth};
 pub(crate) use store::{ENABLED_KEY, no_password_user_error};

@@ -9,7 +9,7 @@ use crate::key_range::{Interval, KeyRange, KeySet, SeekFn, intersection};
 
 /// A user's effective permissions. Adjacent and overlapping permissions count as one range
 /// (AUTH-05).
-#[derive(Debug, Default)]
+#[derive(Debug, Default, PartialEq)]
 pub struct Permissions {
     /// Whether the user has the role root, which permits everything.
     admin: bool,

@@ -9,9 +9,11 @@ use prost::Message;
 
 use super::{Identity, Permissions, SimpleTokens};
 use crate::api::authpb::{Role, User};
+use crate::api::coraclepb::{PeerKey, RevokedTokens};
 use crate::backend::{Backend, Bucket, Contents};
 use crate::error::{Error, Fatal, hex};
 use crate::key_range::KeyRange;
+use crate::notify::Notify;
 use crate::sync::Mutex;
 
 /// The keys in the `auth` bucket, and the values that etcd stores for enabled and disabled.
@@ -19,6 +21,9 @@ pub(crate) const ENABLED_KEY: &[u8] = b"authEnabled";
 const REVISION_KEY: &[u8] = b"authRevision";
 const ENABLED_VALUE: &[u8] = &[1];
 const DISABLED_VALUE: &[u8] = &[0];
+/// Keys in the `cluster` bucket, which snapshots for etcd and backups leave out.
+pub(super) const REVOKED_TOKENS_KEY: &[u8] = b"revokedTokens";
+pub(super) const PEER_KEY_KEY: &[u8] = b"peerKey";
 /// The revision of a store that was never changed. AUTH-04.
 const FIRST_REVISION: u64 = 1;
 
@@ -31,12 +36,16 @@ pub struct AuthStore {
     revision: AtomicU64,
     state: Mutex<AuthState>,
     pub tokens: SimpleTokens,
+    /// Notified when the peer key changes, or authentication is enabled or disabled.
+    pub(crate) peer_key_changed: Notify,
 }
 
 #[derive(Default)]
 pub(super) struct AuthState {
     pub(super) users: BTreeMap<String, User>,
     pub(super) roles: BTreeMap<String, Role>,
+    pub(super) revoked_tokens: RevokedTokens,
+    pub(super) peer_key: Option<PeerKey>,
     /// Cache of the effective permissions of the users that have made requests since the last
     /// change.
     permissions: BTreeMap<String, Arc<Permissions>>,
@@ -68,6 +77,12 @@ impl LoadedAuth {
         for (key, value) in contents.all_entries(Bucket::AuthRoles)? {
             state.roles.insert(decode_name(&key)?, decode("role", value)?);
         }
+        if let Some(value) = contents.get(Bucket::Cluster, REVOKED_TOKENS_KEY)? {
+            state.revoked_tokens = decode("list of revoked tokens", value)?;
+        }
+        if let Some(value) = contents.get(Bucket::Cluster, PEER_KEY_KEY)? {
+            state.peer_key = Some(decode("peer key", value)?);
+        }
         let enabled =
             contents.get(Bucket::Auth, ENABLED_KEY)?.is_some_and(|on| on == ENABLED_VALUE);
         let revision = match contents.get(Bucket::Auth, REVISION_KEY)? {
@@ -92,15 +107,19 @@ impl AuthStore {
             revision: AtomicU64::new(revision),
             state: Mutex::new(state),
             tokens: SimpleTokens::default(),
+            peer_key_changed: Notify::default(),
         })
     }
 
     /// Replaces the state with `loaded`, which came from a raft snapshot.
     pub fn replace(&self, loaded: LoadedAuth) {
         let mut state = self.lock();
-        // If the auth state changed at all, drop all tokens: their users may have new passwords, or
-        // may have been deleted and added again.
-        if loaded.revision != self.revision() || loaded.state.users != state.users {
+        // If the auth state changed at all, drop all tokens: their users may have new passwords,
+        // may have logged out, or may have been deleted and added again.
+        if loaded.revision != self.revision()
+            || loaded.state.users != state.users
+            || loaded.state.revoked_tokens != state.revoked_tokens
+        {
             self.tokens.clear();
         }
         *state = loaded.state;
@@ -163,6 +182,7 @@ impl AuthStore {
             self.tokens.clear();
         }
         self.enabled.store(enabled, Ordering::Release);
+        self.peer_key_changed.notify();
     }
 
     pub(super) fn persist_enabled(&self, enabled: bool) {

@@ -359,6 +359,17 @@ fn auth_03_a_raft_snapshot_with_the_same_users_keeps_tokens() {
 }
 
 #[test]
+fn auth_03_a_raft_snapshot_that_includes_a_logout_drops_the_token() {
+    let [lagging, leader] = [(); 2].map(|()| enabled_store(&[&[permission(Type::Read, "a", "")]]));
+    let request = Authenticate { name: "alice".to_owned(), letters: "x".repeat(TOKEN_LETTERS) };
+    let token = lagging.authenticate(3, &request).unwrap();
+    leader.revoke_token(3);
+    lagging.replace(LoadedAuth::load(&*leader.backend).unwrap());
+    let found = lagging.tokens.look_up(&token, 9, Duration::ZERO, Duration::from_secs(300));
+    assert_eq!(found, TokenLookup::Unknown);
+}
+
+#[test]
 fn users_and_roles_survive_a_restart_and_an_export() {
     let backend = backend();
     let store = AuthStore::open(backend.clone()).unwrap();

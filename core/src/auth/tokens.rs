@@ -109,6 +109,16 @@ impl SimpleTokens {
         self.changes.fetch_add(1, Ordering::Relaxed);
     }
 
+    pub(super) fn revoke(&self, index: u64) {
+        self.tokens.lock().remove(&index);
+        self.changes.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// The index of the entry that issued `token`; `None` if it is not a simple token.
+    pub(crate) fn index_of(token: &str) -> Option<u64> {
+        token.split_once('.')?.1.parse().ok()
+    }
+
     pub(super) fn clear(&self) {
         self.tokens.lock().clear();
         self.changes.fetch_add(1, Ordering::Relaxed);

@@ -66,6 +66,10 @@ impl Node {
         self.watch.watch(by)
     }
 
+    pub fn revoke_token(&self, by: &Caller) -> impl Future<Output = Result<bool, Error>> {
+        self.auth.revoke_token(by)
+    }
+
     pub fn keep_alive<'a>(&'a self, by: &'a Caller) -> NodeKeepAlive<'a> {
         self.lease.keep_alive(by)
     }

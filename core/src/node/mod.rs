@@ -21,7 +21,7 @@
 //! | `request_path` | proposals, forwarding, linearizable reads, authentication, member changes |
 //! | `replication` | the receivers of entries, snapshots and forwarded writes; commit stalls |
 //! | `task` | one struct for each background task |
-//! | `host` | reports, inspection, backup and hibernation for the host |
+//! | `host` | reports, inspection, backup, hibernation and the peer key, for the host |
 //! | `service` | one struct for each of etcd's services, and one for requests from peers |
 //! | [`Node`] | owns the parts |
 //! | `start`, `api` | opens the files and spawns the tasks; etcd's API as methods of [`Node`] |
@@ -98,6 +98,7 @@ pub use host::backup::BackupSource;
 pub use host::hibernation::Hibernation;
 pub use host::info::{NodeInfo, NodeProgress};
 pub use host::inspect::Inspector;
+pub use host::peer_key::PeerKeyRegistry;
 pub use host::report::{RecoveryStatus, Reporter};
 pub use leader::state::LeaderLossDetector;
 pub use peers::cluster_clock::ClusterClock;
@@ -142,6 +143,7 @@ pub struct Node {
     inspector: Arc<Inspector>,
     backup: Arc<BackupSource>,
     hibernation: Arc<Hibernation>,
+    peer_key: Arc<PeerKeyRegistry>,
     cluster_id_monitor: Arc<ClusterIdMonitor>,
 
     // Background tasks that other components also call.
@@ -198,6 +200,7 @@ impl Node {
             inspector: Inspector::new(base, path),
             backup: BackupSource::new(base, path),
             hibernation: Hibernation::new(base, path, &lease_expirer),
+            peer_key: PeerKeyRegistry::new(base, path),
             cluster_id_monitor: ClusterIdMonitor::new(base, path),
             role_monitor: RoleMonitor::new(
                 base,
@@ -249,6 +252,10 @@ impl Node {
 
     pub fn hibernation(&self) -> &Hibernation {
         &self.hibernation
+    }
+
+    pub fn peer_key(&self) -> &PeerKeyRegistry {
+        &self.peer_key
     }
 
     pub fn corruption_checker(&self) -> &CorruptionChecker {

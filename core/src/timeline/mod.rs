@@ -29,11 +29,18 @@ use crate::sync::Mutex;
 /// starts a new backup generation.
 const BACKUP_MARK_KEY: &[u8] = b"backup";
 
-/// Whether `command` is included in backups. A login is excluded, because it changes no stored data
-/// and contains a valid token.
+/// Whether `command` is included in backups. Tokens and the peer key are excluded, because they
+/// give access to the running cluster, and a restored one does not need them.
 pub fn is_backed_up(command: &Command) -> bool {
     match &command.request {
-        Some(Request::Auth(auth)) => !matches!(auth.request, Some(AuthRequest::Authenticate(_))),
+        Some(Request::Auth(auth)) => !matches!(
+            auth.request,
+            Some(
+                AuthRequest::Authenticate(_)
+                    | AuthRequest::TokenRevoke(_)
+                    | AuthRequest::PeerKeyUpdate(_)
+            )
+        ),
         Some(Request::Alarm(alarm)) => alarm.action() != AlarmAction::Get,
         request => request.is_some() && command.backup_mark.is_empty(),
     }

@@ -15,6 +15,7 @@ use super::prev_values::SharedPrevCache;
 use super::{History, RevisionEvents, WatchOptions, WatchStream, revision_bytes};
 use crate::key_range::KeyRange;
 use crate::limits::WATCH_BATCH_EVENTS;
+use crate::notify::Notify;
 use crate::sync::Mutex;
 
 /// Passes applied revisions to all watch streams of a member.
@@ -28,6 +29,10 @@ pub struct Hub {
     state: Mutex<HubState>,
     /// The number of events in responses so far.
     events: AtomicU64,
+    /// The number of changes so far that may have removed someone's access.
+    access_changes: AtomicU64,
+    /// Notified with each of them, for the task that wakes idle streams.
+    pub(crate) access_changed: Notify,
 }
 
 /// The hub's gauges and counters, for metrics.
@@ -117,7 +122,16 @@ impl Hub {
         };
         let prev_cache = SharedPrevCache::default();
         let state = Mutex::new(state);
-        Arc::new(Hub { history, options, prev_cache, state, events: AtomicU64::new(0) })
+        let (events, access_changes, access_changed) = Default::default();
+        Arc::new(Hub {
+            history,
+            options,
+            prev_cache,
+            state,
+            events,
+            access_changes,
+            access_changed,
+        })
     }
 
     /// A new stream without watchers; each RPC has one.
@@ -217,6 +231,29 @@ impl Hub {
     pub fn wake_streams(&self) {
         let streams: Vec<_> = self.state.lock().streams.values().cloned().collect();
         wake_all(streams);
+    }
+
+    /// Makes every stream recheck its watchers' permissions before it sends another event. Must be
+    /// called after the permissions have changed, and before the next revision is visible.
+    pub fn require_recheck(&self) {
+        self.access_changes.fetch_add(1, Memory::Release);
+        self.access_changed.notify();
+    }
+
+    pub(super) fn access_changes(&self) -> u64 {
+        self.access_changes.load(Memory::Acquire)
+    }
+
+    /// Wakes up to `limit` streams whose IDs are at least `from`. Returns the ID at which to
+    /// continue, if any streams remain.
+    pub(crate) fn wake_streams_from(&self, from: u64, limit: usize) -> Option<u64> {
+        let state = self.state.lock();
+        let mut streams = state.streams.range(from..);
+        let woken: Vec<_> = streams.by_ref().take(limit).map(|(_, it)| it.clone()).collect();
+        let next = streams.next().map(|(id, _)| *id);
+        drop(state);
+        wake_all(woken);
+        next
     }
 
     /// Ends all streams, because the member stops.

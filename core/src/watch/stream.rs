@@ -1,5 +1,7 @@
 //! One watch stream: its watchers, and the responses for its consumer.
 
+mod recheck;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -8,6 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
+use self::recheck::Recheck;
 use super::batch::{Batch, EventLocation, compacted_response};
 use super::catch_up::{CatchUp, CatchUpRead, read_missed_revisions};
 use super::hub::{Hub, StreamHandle, StreamPosition};
@@ -71,6 +74,10 @@ pub struct WatchStream {
     progress_requests: VecDeque<i64>,
     /// Watchers that should get a progress notification.
     progress_due: BTreeSet<u64>,
+    /// The number of [access changes](Hub::require_recheck) that the watchers have been, or are
+    /// being, checked against. `None` if they were restored.
+    access_changes: Option<u64>,
+    recheck: Option<Recheck>,
     next_serial: u64,
     next_watch_id: i64,
 }
@@ -88,6 +95,8 @@ enum PassOutcome {
 impl WatchStream {
     pub(super) fn new(hub: Arc<Hub>, handle: StreamHandle, cursor: i64) -> WatchStream {
         WatchStream {
+            access_changes: Some(hub.access_changes()),
+            recheck: None,
             hub,
             handle,
             cursor,
@@ -347,10 +356,15 @@ impl WatchStream {
     ) -> Poll<Option<Result<WatchResponse, Fatal>>> {
         self.handle.0.waker.register(context.waker());
         for _ in 0..PASSES_PER_POLL {
-            if !self.batch.is_fragmented()
-                && let Some(reply) = self.replies.pop_front()
-            {
-                return Poll::Ready(Some(Ok(reply)));
+            if !self.batch.is_fragmented() {
+                // This follows the pass that built the batch, so it sees every access change that
+                // preceded the batch's events.
+                let is_checked = self.replies.is_empty() && self.continue_recheck();
+                if let Some(reply) = self.replies.pop_front() {
+                    return Poll::Ready(Some(Ok(reply)));
+                } else if !is_checked {
+                    break;
+                }
             }
             match self.next_batch_response() {
                 Ok(Poll::Ready(None)) => {}
@@ -684,6 +698,7 @@ impl WatchStream {
             self.add(watcher);
         }
         self.next_watch_id = saved.next_watch_id;
+        self.access_changes = None;
     }
 }
 

@@ -238,6 +238,9 @@ impl Operations {
             Auth::Disable(_) => self.add("auth_disable", |op| op),
             // Skipped, because the command contains a token. A login is logged as a call.
             Auth::Authenticate(_) => {}
+            Auth::TokenRevoke(_) => self.add("logout", |op| op),
+            // Internal bookkeeping, and a secret.
+            Auth::PeerKeyUpdate(_) => {}
             Auth::UserAdd(it) => self.add("user_add", |op| op.string("name", &it.name)),
             Auth::UserDelete(it) => self.add("user_delete", |op| op.string("name", &it.name)),
             Auth::UserChangePassword(it) => {

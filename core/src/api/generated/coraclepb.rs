@@ -154,7 +154,7 @@ pub struct Asker {
 pub struct AuthCommand {
     #[prost(
         oneof = "auth_command::Request",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14"
     )]
     pub request: ::core::option::Option<auth_command::Request>,
 }
@@ -188,6 +188,52 @@ pub mod auth_command {
         RoleRevokePermission(
             super::super::etcdserverpb::AuthRoleRevokePermissionRequest,
         ),
+        /// The following need protocol 2.
+        #[prost(message, tag = "13")]
+        TokenRevoke(super::TokenRevoke),
+        #[prost(message, tag = "14")]
+        PeerKeyUpdate(super::PeerKeyUpdate),
+    }
+}
+/// A logout. It names the simple token by the index of the entry that issued it.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TokenRevoke {
+    #[prost(uint64, tag = "1")]
+    pub index: u64,
+}
+/// The indexes of the most recently revoked tokens, the oldest first.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RevokedTokens {
+    #[prost(uint64, repeated, tag = "1")]
+    pub indexes: ::prost::alloc::vec::Vec<u64>,
+}
+/// The random secret that members prove to each other if they have no certificates.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PeerKey {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub secret: ::prost::bytes::Bytes,
+    /// The members that have stored the secret durably.
+    #[prost(uint64, repeated, tag = "2")]
+    pub holders: ::prost::alloc::vec::Vec<u64>,
+    /// Set for good once every member that may have data is a holder.
+    #[prost(bool, tag = "3")]
+    pub is_required: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PeerKeyUpdate {
+    #[prost(oneof = "peer_key_update::Step", tags = "1, 2")]
+    pub step: ::core::option::Option<peer_key_update::Step>,
+}
+/// Nested message and enum types in `PeerKeyUpdate`.
+pub mod peer_key_update {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Step {
+        /// The secret, unless the cluster has one already.
+        #[prost(bytes, tag = "1")]
+        Create(::prost::bytes::Bytes),
+        /// The ID of a new holder.
+        #[prost(uint64, tag = "2")]
+        Confirm(u64),
     }
 }
 /// A login whose password was verified. The token is `letters`, a dot, and the entry's index.
@@ -398,6 +444,39 @@ pub struct Hello {
     /// Lets a member that has lost its data contact the sender. Omitted if it does not fit the frame.
     #[prost(string, repeated, tag = "8")]
     pub peer_urls: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Random bytes that make proofs valid only on this connection. Release 0.7.0 sends none.
+    #[prost(bytes = "bytes", tag = "9")]
+    pub nonce: ::prost::bytes::Bytes,
+    /// Set if the sender accepts only peers that prove the peer key.
+    #[prost(bool, tag = "10")]
+    pub requires_key: bool,
+    /// From the accepting side: its proof of the peer key, if it has one.
+    #[prost(bytes = "bytes", tag = "11")]
+    pub proof: ::prost::bytes::Bytes,
+    /// From an accepting side that requires the key: the bcrypt cost and salt of root's password.
+    #[prost(bytes = "bytes", tag = "12")]
+    pub password_salt: ::prost::bytes::Bytes,
+}
+/// The frames that follow the Hellos if the accepting side requires the peer key.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PeerCredential {
+    #[prost(oneof = "peer_credential::Kind", tags = "1, 2, 3")]
+    pub kind: ::core::option::Option<peer_credential::Kind>,
+}
+/// Nested message and enum types in `PeerCredential`.
+pub mod peer_credential {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Kind {
+        /// From the dialling side: its proof of the key.
+        #[prost(bytes, tag = "1")]
+        Proof(::prost::bytes::Bytes),
+        /// From a dialling side that lacks the key: root's password, encrypted with the password's hash.
+        #[prost(bytes, tag = "2")]
+        SealedPassword(::prost::bytes::Bytes),
+        /// The reply to a correct password: the key, encrypted in the same way.
+        #[prost(bytes, tag = "3")]
+        SealedKey(::prost::bytes::Bytes),
+    }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PeerRequest {

@@ -5,9 +5,11 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 use super::read_index::ReadIndexBatcher;
 use crate::apply::Authorizer;
-use crate::auth::{AuthStore, Caller, Credentials, Identity, SimpleTokens, TokenLookup};
+use crate::auth::{AuthStore, Caller, Credentials, Identity, ROOT_USER, SimpleTokens, TokenLookup};
 use crate::error::Error;
 use crate::lease::Lessor;
 use crate::node::config::NodeConfig;
@@ -152,6 +154,11 @@ impl Authenticator {
     /// Whether authentication is enabled and the user `name` exists.
     pub fn has_user(&self, name: &str) -> bool {
         !matches!(self.auth.password_hash(name), Err(Error::AuthFailed | Error::AuthNotEnabled))
+    }
+
+    /// The hash of root's password, if authentication is enabled and root has a password.
+    pub fn root_password_hash(&self) -> Option<Bytes> {
+        self.auth.password_hash(ROOT_USER).ok().map(|(hash, _)| hash)
     }
 
     pub fn tokens(&self) -> &SimpleTokens {

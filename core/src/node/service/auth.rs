@@ -7,10 +7,11 @@ use base64::engine::general_purpose::STANDARD;
 
 use crate::api::coraclepb::auth_command::Request as AuthRequest;
 use crate::api::coraclepb::command::Request as CommandRequest;
-use crate::api::coraclepb::{AuthCommand, Authenticate};
+use crate::api::coraclepb::{AuthCommand, Authenticate, TokenRevoke};
 use crate::api::etcdserverpb as pb;
 use crate::apply::Reply;
-use crate::auth::{AuthStore, Caller, Identity, SimpleTokens, no_password_user_error};
+use crate::auth::{AuthStore, Caller, Credentials, Identity, SimpleTokens, no_password_user_error};
+use crate::cluster::Members;
 use crate::error::{Code, Error};
 use crate::limits::MAX_PASSWORD_BYTES;
 use crate::mvcc::Store;
@@ -22,6 +23,7 @@ use crate::node::request_path::header::HeaderBuilder;
 use crate::node::request_path::propose::{Proposer, unexpected_reply};
 use crate::node::request_path::read_index::ReadIndexBatcher;
 use crate::platform::{PasswordHasher, Platform};
+use crate::protocol;
 
 /// Hashes passwords, and proposes changes of the auth store.
 pub(in crate::node) struct AuthService {
@@ -30,6 +32,7 @@ pub(in crate::node) struct AuthService {
     proposer: Arc<Proposer>,
     authenticator: Arc<Authenticator>,
     auth: Arc<AuthStore>,
+    members: Arc<Members>,
     store: Arc<Store>,
     platform: Arc<dyn Platform>,
     stop: Arc<StopSignal>,
@@ -43,6 +46,7 @@ impl AuthService {
             proposer: path.proposer.clone(),
             authenticator: path.authenticator.clone(),
             auth: handles.state.auth.clone(),
+            members: handles.state.members.clone(),
             store: handles.state.store.clone(),
             platform: handles.platform.clone(),
             stop: handles.stop.clone(),
@@ -213,6 +217,23 @@ impl AuthService {
             Reply::Token(token) => Ok(token.0),
             other => Err(unexpected_reply(other)),
         }
+    }
+
+    /// Logs the caller out. Returns whether its token is now invalid on every member: a signed token
+    /// cannot be revoked, and neither can any token while a member runs release 0.7.0.
+    pub(in crate::node) async fn revoke_token(&self, by: &Caller) -> Result<bool, Error> {
+        let who = self.authenticator.require_user(by).await?;
+        let (Caller::Client(Credentials { token: Some(token), .. }), Identity::User { .. }) =
+            (by, &who)
+        else {
+            return Ok(false);
+        };
+        let is_revocable = self.platform.token_signer().is_none()
+            && self.members.protocol.is_at_least(protocol::ACCESS_CONTROL);
+        let Some(index) = SimpleTokens::index_of(token).filter(|_| is_revocable) else {
+            return Ok(false);
+        };
+        self.change_auth(by, AuthRequest::TokenRevoke(TokenRevoke { index })).await.map(|()| true)
     }
 
     /// Auth.UserAdd.

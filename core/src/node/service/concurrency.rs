@@ -228,10 +228,10 @@ impl WaitQueue {
             watch_key(&mut watch, key, Bytes::new(), revision);
         }
         loop {
-            let response = watch.next().await.ok_or(Error::Stopped)?;
+            let response = watch.next().await.ok_or_else(|| watch.close_reason())?;
             let deleted = |event: &crate::api::mvccpb::Event| event.r#type() == EventType::Delete;
-            // The watch is cancelled if its revision is compacted. The caller then reads the keys
-            // again.
+            // The watch is cancelled if its revision is compacted or access is removed. The caller
+            // then reads the keys again.
             if response.canceled || response.events.iter().any(deleted) {
                 return Ok(());
             }

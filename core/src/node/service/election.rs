@@ -146,9 +146,11 @@ impl ElectionService {
         let mut watch = self.watch.watch(by.clone()).await;
         watch_key(&mut watch, key, range_end, revision);
         loop {
-            let response = watch.next().await.ok_or(Error::Stopped)?;
-            if response.canceled {
-                return Err(Error::Compacted);
+            let response = watch.next().await.ok_or_else(|| watch.close_reason())?;
+            match response {
+                WatchResponse { canceled: false, .. } => {}
+                WatchResponse { compact_revision: 0, .. } => return Err(Error::PermissionDenied),
+                _ => return Err(Error::Compacted),
             }
             let mut events = response.events.into_iter();
             if let Some(put) = events.find(|event| event.r#type() == EventType::Put) {
@@ -202,7 +204,8 @@ impl NodeObserver {
                 let leader = self.next_leader().await.map_err(to_etcd_client_error)?;
                 return Ok(leader);
             };
-            let response = watch.next().await.ok_or(to_etcd_client_error(Error::Stopped))?;
+            let response = watch.next().await;
+            let response = response.ok_or_else(|| to_etcd_client_error(watch.close_reason()))?;
             self.handle_watch_response(response);
         }
     }
@@ -225,8 +228,8 @@ impl NodeObserver {
         Ok(pending)
     }
 
-    /// Queues the values that the leader proclaimed. When its key is deleted, or a compaction
-    /// cancels the watch, the next call looks up the leader again.
+    /// Queues the values that the leader proclaimed. When its key is deleted or the watch is
+    /// cancelled, the next call looks up the leader again, which fails if access was removed.
     fn handle_watch_response(&mut self, response: WatchResponse) {
         if response.canceled {
             self.leader_watch = None;

@@ -14,3 +14,4 @@ pub(super) mod peer;
 mod range;
 pub(super) mod range_stream;
 pub(super) mod watch;
+mod watch_access;

@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use super::watch_access::{AccessChange, WatchAccess};
 use crate::api::etcdserverpb as pb;
 use crate::api::etcdserverpb::watch_request::RequestUnion;
-use crate::auth::{AuthStore, Caller};
-use crate::error::Error;
-use crate::key_range::KeyRange;
+use crate::auth::{AuthStore, Caller, Login};
+use crate::error::{Code, Error};
 use crate::node::config::NodeConfig;
 use crate::node::failure::storage::StorageFailurePolicy;
 use crate::node::gate::ClientGate;
@@ -24,7 +24,9 @@ use crate::watch::{Hub, SavedStream, WatchStream};
 pub struct NodeWatch {
     service: Arc<WatchService>,
     stream: WatchStream,
-    caller: Caller,
+    access: WatchAccess,
+    /// Set once the client has logged out, or its password has changed.
+    is_login_revoked: bool,
     /// The revision of the cluster's last recovery when the stream was opened.
     raised_revision: i64,
     /// The timer for the next progress notifications. WATCH-13.
@@ -40,6 +42,8 @@ pub struct SavedWatch {
     stream: SavedStream,
     #[prost(uint64, tag = "2")]
     progress_at: u64,
+    #[prost(message, optional, tag = "3")]
+    login: Option<Login>,
 }
 
 impl SavedWatch {
@@ -91,7 +95,8 @@ impl WatchService {
         NodeWatch {
             service: self.clone(),
             stream: self.hub.stream(),
-            caller,
+            access: WatchAccess::new(&self.auth, &self.authenticator, caller),
+            is_login_revoked: false,
             raised_revision: self.gate.recoveries.raised_revision(),
             progress_timer,
             progress_at,
@@ -116,30 +121,10 @@ impl NodeWatch {
     /// check.
     pub fn checked_request(&mut self, request: pb::WatchRequest) -> Result<(), Error> {
         if let Some(RequestUnion::CreateRequest(create)) = &request.request_union {
-            self.check_create(create).inspect_err(|error| self.reject_create(error))?;
+            self.access.check_create(create).inspect_err(|error| self.reject_create(error))?;
         }
         self.stream.request(request);
         Ok(())
-    }
-
-    /// A watcher needs read permission on its whole range when it is created. It is not cancelled
-    /// if that permission is revoked later. WATCH-17.
-    fn check_create(&self, request: &pb::WatchCreateRequest) -> Result<(), Error> {
-        let service = &self.service;
-        if request.start_revision < 0 {
-            // The stream rejects a negative start revision regardless of permissions.
-            return Ok(());
-        }
-        let who = match &self.caller {
-            Caller::Internal => return Ok(()),
-            Caller::Client(_) if !service.auth.is_enabled() => return Ok(()),
-            Caller::Client(credentials) => service
-                .authenticator
-                .identify_locally(credentials)?
-                .ok_or(Error::InvalidAuthToken)?,
-        };
-        let key = if request.key.is_empty() { &[0] } else { &request.key[..] };
-        service.auth.check_read(&who, &KeyRange::new(key, &request.range_end))
     }
 
     /// Responds with `error` to a create request that the host has rejected.
@@ -165,11 +150,14 @@ impl NodeWatch {
 
     /// See [`WatchStream::save`].
     pub fn save(&self) -> SavedWatch {
-        SavedWatch { stream: self.stream.save(), progress_at: self.progress_at }
+        let login = self.access.login.clone();
+        SavedWatch { stream: self.stream.save(), progress_at: self.progress_at, login }
     }
 
-    /// See [`WatchStream::resume`]. The permissions were checked when the watchers were created.
+    /// See [`WatchStream::resume`]. The token may have expired since, so the permissions are checked
+    /// for the saved user.
     pub fn resume(&mut self, saved: SavedWatch) {
+        self.access.login = saved.login;
         self.stream.resume(saved.stream);
         let left = saved.progress_at.saturating_sub(self.service.platform.unix_millis());
         self.progress_timer = self.service.runtime.sleep(Duration::from_millis(left));
@@ -210,14 +198,38 @@ impl NodeWatch {
 
     /// The error with which the stream has ended.
     pub fn close_reason(&self) -> Error {
+        if self.is_login_revoked {
+            // etcd's Go client retries on this code: it logs in again, and resumes its watchers if
+            // its password is still right.
+            let text = "the token of this stream was revoked; log in again";
+            return Error::Other(Code::Unavailable, text.to_owned());
+        }
         self.service.gate.rejection().unwrap_or(Error::Stopped)
     }
 
+    /// Ends the stream, or starts to cancel watchers, if the caller has lost access.
+    fn recheck_access(&mut self) {
+        match self.access.recheck() {
+            AccessChange::None => {}
+            AccessChange::LoginRevoked => self.is_login_revoked = true,
+            AccessChange::Restricted(permissions) => {
+                let reason = go_error_string(&Error::PermissionDenied);
+                self.stream.restrict(Box::new(move |range| permissions.may_read(range)), reason);
+            }
+        }
+    }
+
     /// The next response; `None` when the node stops or
-    /// [rejects](crate::node::Node::client_rejection) its clients.
+    /// [rejects](crate::node::Node::client_rejection) its clients, or the login is revoked.
     pub fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<pb::WatchResponse>> {
+        if self.stream.take_access_change() {
+            self.recheck_access();
+        }
         let gate = &self.service.gate;
-        if gate.rejection().is_some() || gate.recoveries.raised_revision() != self.raised_revision {
+        if self.is_login_revoked
+            || gate.rejection().is_some()
+            || gate.recoveries.raised_revision() != self.raised_revision
+        {
             return Poll::Ready(None);
         }
         while self.progress_timer.as_mut().poll(context).is_ready() {

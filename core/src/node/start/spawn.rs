@@ -18,6 +18,7 @@ use crate::node::task::recovery::RevisionRaiser;
 use crate::node::task::removal::RemovalChecker;
 use crate::node::task::startup_wait::StartupWaiter;
 use crate::node::task::tokens::TokenExpirer;
+use crate::node::task::watch_rechecks::wake_after_access_changes;
 
 /// Starts all tasks on the calling runtime.
 pub(super) fn spawn_all(node: &Node) {
@@ -42,6 +43,7 @@ pub(super) fn spawn_all(node: &Node) {
     spawner.spawn(MembershipReconciler::new(handles, request_path).run());
     spawner.spawn(node.publisher.clone().run());
     spawner.spawn(TokenExpirer::new(handles).run());
+    spawner.spawn(wake_after_access_changes(handles.state.hub.clone(), handles.runtime));
     spawner.spawn(AutoCompactor::new(handles, request_path).run());
     let checker = &node.corruption_checker;
     spawner.spawn(checker.clone().check_corruption_periodically());

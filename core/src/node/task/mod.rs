@@ -18,3 +18,4 @@ pub(super) mod role;
 pub(super) mod startup_wait;
 pub(super) mod tokens;
 pub(super) mod version;
+pub(super) mod watch_rechecks;

@@ -1,5 +1,6 @@
 //! Tests of timing-dependent node behaviour, run in virtual time.
 
+mod access;
 mod backlog;
 mod cancellation;
 mod catch_up;

@@ -121,12 +121,20 @@ fn encode_request(command: &Command) -> Option<Bytes> {
         Request::LeaseRevoke(request) => encode(9, request, &mut data),
         Request::Alarm(request) => encode(10, request, &mut data),
         Request::LeaseCheckpoint(request) => encode(11, request, &mut data),
-        // etcd recomputes this state at startup, and a restart invalidates all logins.
+        // etcd recomputes this state at startup or has no use for it, and a restart invalidates all
+        // logins.
         Request::MemberPublish(_)
         | Request::ProtocolSet(_)
         | Request::ClusterVersionSet(_)
         | Request::DowngradeInfoSet(_)
-        | Request::Auth(AuthCommand { request: Some(AuthRequest::Authenticate(_)) }) => {
+        | Request::Auth(AuthCommand {
+            request:
+                Some(
+                    AuthRequest::Authenticate(_)
+                    | AuthRequest::TokenRevoke(_)
+                    | AuthRequest::PeerKeyUpdate(_),
+                ),
+        }) => {
             return Some(Bytes::new());
         }
         _ => return None,

@@ -347,8 +347,7 @@ fn build_hello(own: Option<TransportIdentity>, to: u64, protocol: u32) -> Hello 
         to,
         release: protocol::RELEASE.to_owned(),
         newest_protocol: protocol::NEWEST,
-        answers_requests: false,
-        peer_urls: Vec::new(),
+        ..Hello::default()
     }
 }
 
