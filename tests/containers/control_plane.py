@@ -24,7 +24,8 @@ cp ~/.kube/config config
 API_SERVER = f"""kube-apiserver --bind-address=127.0.0.1 --advertise-address={GATEWAY}
     --tls-cert-file=certificate --tls-private-key-file=key --token-auth-file=tokens
     --service-account-issuer=example --service-account-key-file=key
-    --service-account-signing-key-file=key --disable-admission-plugins=ServiceAccount"""
+    --service-account-signing-key-file=key --disable-admission-plugins=ServiceAccount
+    --authorization-mode=RBAC"""
 CONTROLLERS = """kube-controller-manager --kubeconfig=config --secure-port=0 --leader-elect=false
     --controllers=statefulset,garbagecollector,pvc-protection,disruption"""
 

@@ -5,7 +5,7 @@ storage: { size: 20Gi, className: fast }
 tls:
   secret: tls
   clientCertAuth: false
-  issuer: { name: ca }
+  issuer: { create: true }
   dnsNames: [etcd.example]
   ipAddresses: [192.0.2.1]
 service: { type: LoadBalancer, annotations: { example.com/internal: true } }
@@ -20,6 +20,9 @@ backup:
 console: { write: true }
 prometheus: { labels: { release: monitoring } }
 admissionPolicy: true
+networkPolicy:
+  allowFrom: [{ namespaceSelector: { matchLabels: { team: shop } } }, { ipBlock: { cidr: 192.0.2.0/24 } }]
+  extraPorts: [9090]
 extraArgs: [--log-level=debug]
 extraEnv: [{ name: TZ, value: Europe/Berlin }]
 extraVolumes: [{ name: extra, emptyDir: {} }]

@@ -13,6 +13,7 @@ from support import CHART, VERSION, Failed, blocks, eventually, new_folder, shel
 
 STATEFUL_SET = "/apis/apps/v1/namespaces/default/statefulsets/coracle"
 SECURE = "--set tls.secret=coracle-tls,rootPassword.secret=coracle-root"
+NO_PASSWORD = "--set rootPassword.enabled=false,rootPassword.secret="
 SHOWN_LOG_LINES = 15
 # Declares a kind of another project, without its schema.
 DEFINITION = """

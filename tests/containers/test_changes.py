@@ -1,9 +1,8 @@
 """Helm and a real API server accept the chart, and refuse values and changes that would do harm."""
 
-import itertools
 import json
 
-from release import SECURE, STATEFUL_SET, ApiTest
+from release import NO_PASSWORD, SECURE, STATEFUL_SET, ApiTest
 from support import AGE_KEY, CHART, REPOSITORY, VERSION, Failed, blocks, eventually, released_chart
 
 WRONG_VALUES = {
@@ -15,10 +14,24 @@ WRONG_VALUES = {
     "limits.rules[0].user=a,limits.rules[0].watches=1": "watches",
     "backup.s3=/folder": "s3",
     "backup.s3=s3://bucket,backup.claim=claim": "only one",
-    "backup.credentialsSecret=keys": "no destination",
+    "backup.credentialsSecret=keys": "set backup.s3 or backup.claim",
     f"backup.s3=s3://bucket,backup.encryptTo={AGE_KEY}": "private key",
     f"fullnameOverride={'a' * 53}": "at most 52",
 }
+NETWORK_POLICIES = """
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: { name: deny }
+spec:
+  podSelector:
+    matchLabels: { app.kubernetes.io/name: coracle }
+    matchExpressions: [{ key: app, operator: NotIn, values: [coracle-other] }]
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: { name: egress }
+spec: { podSelector: {}, policyTypes: [Egress] }
+"""
 
 
 class ChangesTest(ApiTest):
@@ -50,8 +63,9 @@ class ChangesTest(ApiTest):
         self.helm(SECURE)
         self.wait_for_pods(3)
         self.refusal("--set replicas=1", "member remove")
-        self.refusal("--set tls.secret=", "make-mirror")
-        self.refusal("--set rootPassword.secret=", "auth disable")
+        self.refusal("--set tls.secret=", "tls.secret is empty")
+        self.refusal("--set tls.secret=,tls.enabled=false", "make-mirror")
+        self.refusal(NO_PASSWORD, "auth disable")
         self.refusal("--set fullnameOverride=other", "fullnameOverride=coracle")
         self.refusal("--set storage.className=fast", "cascade=orphan")
         self.refusal("--set storage.className=-", "cascade=orphan")
@@ -63,6 +77,47 @@ class ChangesTest(ApiTest):
         self.refusal(f"{SECURE} --set replicas=1", "member remove")
         self.refusal("", "make-mirror")
         self.helm(SECURE)
+
+    def test_only_an_explicit_value_ends_a_protection(self):
+        # Each has the flag that enables it, and the one that ends it.
+        protections = {
+            "backup.s3": ("--set backup.claim=a", "--set backup.enabled=false"),
+            "backup.encryptTo": (
+                f"--set backup.encryptTo={AGE_KEY},backup.startFromBackup=false",
+                "--set-json backup.encryptTo=[]",
+            ),
+            "auditLog": ("--set auditLog=true", "--set auditLog=false"),
+            "limits.rules": ("--set limits.rules[0].user=a", "--set-json limits.rules=[]"),
+            "networkPolicy.allowFrom": (
+                "--set-json networkPolicy.allowFrom=[]",
+                "--set networkPolicy.allowFrom=all",
+            ),
+        }
+        upgrade = f"helm upgrade --install coracle {CHART.name}"
+        self.helm(" ".join(on for on, _ in protections.values()))
+        with self.assertRaisesRegex(Failed, "backup.encryptTo"):
+            self.shell(f"{upgrade} --reset-then-reuse-values --set backup.encryptTo=null")
+        for name in protections:
+            others = [on for key, (on, _) in protections.items() if key != name]
+            # Without a destination, the key for encryption is an error of its own.
+            flags = " ".join(others[1:] if name == "backup.s3" else others)
+            with self.subTest(name), self.assertRaisesRegex(Failed, f"would drop {name}"):
+                self.shell(f"{upgrade} {flags}")
+        self.shell(f"{upgrade} {' '.join(off for _, off in protections.values())}")
+        self.shell(upgrade)
+
+    def test_the_network_policy_does_not_widen_an_earlier_one(self):
+        def admits_clients(name: str) -> bool:
+            self.shell(f"helm upgrade --install {name} {CHART.name} --set replicas=1")
+            return "2379" in self.shell(f"kubectl get networkpolicy {name}-members -o yaml")
+
+        self.assertTrue(admits_clients("coracle"))
+        self.shell("kubectl create -f -", input=NETWORK_POLICIES)
+        self.assertTrue(admits_clients("coracle"))
+        self.assertTrue(admits_clients("coracle-other"))
+        # The second run upgrades the release.
+        for _ in range(2):
+            self.assertFalse(admits_clients("coracle-closed"))
 
     def test_an_upgrade_from_the_previous_chart_keeps_the_pod_template(self):
         def template() -> dict:
@@ -87,48 +142,28 @@ class ChangesTest(ApiTest):
         patch = json.dumps({"spec": {"type": kind}})
         self.shell(f"kubectl patch service {name} -p '{patch}'")
 
-    def test_upgrades_keep_the_service_and_the_pods(self):
-        # The pinned tag keeps the pods' image across the charts' versions.
-        own = f"--set=replicas=1,image.tag={VERSION}"
+    def test_an_upgrade_asks_for_a_patched_type_and_a_rollback_restores_the_recorded_one(self):
         # --server-side=false applies changes as Helm 3 does.
-        cases = itertools.product(
-            ["--server-side=true", "--server-side=false"],
-            ["--reset-then-reuse-values", own],
-            ["ClusterIP", "NodePort"],
-        )
-        for number, (apply, values, kind) in enumerate(cases):
-            with self.subTest(apply=apply, values=values, type=kind):
-                name = f"coracle{number}"
+        for name, apply in {"coracle-a": "true --force-conflicts", "coracle-b": "false"}.items():
+            with self.subTest(apply):
+                # The pinned tag keeps the pods' image across the charts' versions.
+                flags = f"--set=replicas=1,image.tag={VERSION} --server-side={apply}"
+                upgrade = f"helm upgrade {name} {CHART.name} {flags}"
                 pods = f"kubectl get statefulset {name} -o jsonpath={{.spec.template}}"
-                self.shell(f"helm install {name} {released_chart()} {apply} {own}")
-                self.patch_service(name, kind)
+                self.shell(f"helm install {name} {released_chart()} {flags}")
+                self.patch_service(name, "NodePort")
                 before = self.exposure(name), self.shell(pods)
-                # The second upgrade starts from the manifest and the values of the first.
-                for _ in range(2):
-                    self.shell(f"helm upgrade {name} {CHART.name} {apply} {values}")
-                    self.assertEqual((self.exposure(name), self.shell(pods)), before)
-                self.assertNotIn("type: ClusterIP", self.shell(f"helm get manifest {name}"))
+                with self.assertRaisesRegex(Failed, "set service.type=NodePort"):
+                    self.shell(f"{upgrade} --reset-then-reuse-values")
+                notes = self.shell(f"{upgrade} --set=service.type=NodePort")
+                self.assertIn("The Service is exposed", notes)
+                self.assertEqual((self.exposure(name), self.shell(pods)), before)
 
-    def test_a_rollback_leaves_a_patched_type_alone(self):
-        charts = {"previous": released_chart(), "current": CHART.name}
-        cases = itertools.product(charts, ["--server-side=true", "--server-side=false"])
-        for number, (version, apply) in enumerate(cases):
-            with self.subTest(version, apply=apply):
-                name = f"coracle{number}"
-                upgrade = f"helm upgrade {name} {CHART.name} --set=replicas=1 {apply}"
-                rollback = f"helm rollback {name} {apply}"
-                self.shell(f"helm install {name} {charts[version]} --set=replicas=1 {apply}")
+                self.shell(upgrade)
                 self.patch_service(name, "LoadBalancer")
-                exposed = self.exposure(name)
-                self.assertIn("The Service is exposed", self.shell(upgrade))
-                self.assertNotRegex(self.shell(f"helm get manifest {name}"), r"(?m)^  type:")
-                for command in [rollback, upgrade, upgrade]:
-                    self.shell(command)
-                    self.assertEqual(self.exposure(name), exposed)
-                self.patch_service(name, "ClusterIP")
-                for command in [upgrade, rollback]:
-                    self.shell(command)
-                    self.assertEqual(self.exposure(name), ("ClusterIP", None))
+                self.shell(f"{upgrade} --set=service.type=LoadBalancer")
+                self.shell(f"helm rollback {name} --server-side={apply}")
+                self.assertEqual(self.exposure(name), ("ClusterIP", None))
 
     def test_an_exposed_service_can_be_closed(self):
         closed = ("ClusterIP", None)
@@ -159,7 +194,15 @@ class ChangesTest(ApiTest):
         self.refusal(self_signed, "is SelfSigned")
         self.refusal("--set tls.issuer.name=public", "uses ACME")
         self.helm(f"{self_signed},tls.issuer.skipCheck=true")
-        self.refusal("--set tls.issuer.name=,tls.issuer.kind=Issuer", "make-mirror")
+        self.refusal("--set tls.issuer.name=,tls.enabled=false", "make-mirror")
+
+        self.shell("kubectl create secret generic coracle-tls")
+        own = "--set tls.issuer.create=true,tls.issuer.name=,tls.issuer.kind=Issuer"
+        self.refusal(own, "would replace the CA")
+        self.shell("kubectl create secret generic coracle-ca")
+        self.helm(own)
+        self.shell("helm uninstall coracle && kubectl get certificate/coracle-ca issuer/coracle-ca")
+        self.helm(own)
 
     def test_a_release_upgrades_with_values_that_the_api_server_rewrites(self):
         self.helm("--set storage.size=1.1Gi,storage.className=-")
@@ -185,7 +228,11 @@ class ChangesTest(ApiTest):
         self.assertIsNone(user())
 
     def test_the_api_server_refuses_what_bypasses_the_chart(self):
-        self.helm("--set admissionPolicy=true")
+        self.helm()
+        # An installer with rights only in the namespace gets no policy; the first release keeps it.
+        self.shell("""kubectl create role tenant --verb='*' --resource='*.*'
+            kubectl create rolebinding tenant --role=tenant --user=tenant""")
+        self.shell(f"helm install coracle-tenant {CHART.name} --kube-as-user=tenant")
         self.helm("--set replicas=5")
         trial = "! kubectl scale statefulset coracle --replicas=0 --dry-run=server 2>&1"
         eventually("the policy", lambda: "remain voters" in self.shell(trial))

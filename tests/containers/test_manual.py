@@ -33,6 +33,9 @@ class KubernetesTest(MembersTest):
         self.shell(blocks("chart.md", "Install with TLS and a password")[1])
         self.acknowledged.add("greeting")
         self.settled(3)
+        self.shell(*blocks("chart.md", "Rotate the root password"))
+        self.login = f"--user=root:{(self.folder / 'password').read_text()}"
+        self.settled(3)
         self.lose_volumes(2)
         self.settled(3)
         self.ctl("endpoint health --cluster")
@@ -78,10 +81,10 @@ class KubernetesTest(MembersTest):
 
     def test_the_installation_with_cert_manager_and_renewals(self):
         self.define("cert-manager.io", "Certificate", "Issuer")
-        manifest, recipe = blocks("chart.md", "Install with cert-manager")
-        self.shell(manifest)
+        recipe, manifest = blocks("chart.md", "Install with cert-manager")
         # The pods cannot become ready before this test has issued the certificate.
         self.shell(recipe.replace("--wait", ""))
+        self.shell(manifest)
         root, issued, client = (issue(name) for name in ["coracle-ca", "coracle", "app"])
         members = self.settled(3)
         self.put("issued")

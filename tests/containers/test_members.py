@@ -2,7 +2,7 @@
 
 import json
 
-from release import SECURE, MembersTest
+from release import NO_PASSWORD, SECURE, MembersTest
 from support import Failed, blocks, eventually
 
 # A member reports only the first silent one.
@@ -38,7 +38,8 @@ class ChartTest(MembersTest):
         self.assertEqual(self.settled(5), restored)
 
     def test_one_member_grows_to_five_and_shrinks_by_the_printed_steps(self):
-        self.helm("--set replicas=1")
+        # The policy would reject the rollback below.
+        self.helm("--set replicas=1,admissionPolicy=false")
         one = self.settled(1)
         self.put("alone")
         self.helm("--set replicas=3")
@@ -116,9 +117,9 @@ class ChartTest(MembersTest):
         eventually("the limit", lambda: "too many requests" in self.shell(grant))
         self.assertEqual(len(self.node.pods), started)
 
-        orphan, disable = self.refusal("--set rootPassword.secret=", "auth disable")
+        orphan, disable = self.refusal(NO_PASSWORD, "auth disable")
         self.shell(orphan)
-        self.helm("--set rootPassword.secret=")
+        self.helm(NO_PASSWORD)
         self.settled(3)
         self.shell(disable.replace("PASSWORD", "$(cat password)"))
         self.login = ""

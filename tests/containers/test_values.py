@@ -24,6 +24,9 @@ OPENSHIFT = "--api-versions=security.openshift.io/v1"
 IDS = {"runAsUser", "runAsGroup", "fsGroup"}
 MIRROR = "global: {imageRegistry: mirror.example/all/}\n"
 BACKUP = "backup:\n  claim: backups\n  "
+ENCRYPTED = f"{BACKUP}encryptTo: [{AGE_KEY}]\n  identitySecret: age"
+TLS = "tls: {secret: a}\n"
+PASSWORD = "rootPassword: {secret: a}\n"
 RULE = "limits:\n  rules:\n  - user: batch\n    "
 NODE_POOL = """affinity:
   nodeAffinity:
@@ -74,9 +77,12 @@ SPELLINGS = {
     "tls: {issuer: {name: ca}, dnsNames: [etcd, localhost]}": "- localhost\n    - etcd\n  #",
     "tls: {issuer: {name: ca}, ipAddresses: [192.0.2.1]}": "ipAddresses:\n    - 192.0.2.1\n",
     "service: {type: LoadBalancer, annotations: {internal: true}}": (
-        'annotations:\n    internal: "true"\nspec:\n  type: LoadBalancer\n'
+        '    internal: "true"\nspec:\n  type: LoadBalancer\n'
     ),
-    "service: {type: ClusterIP}": "spec:\n  type: ClusterIP\n",
+    "": "spec:\n  type: ClusterIP\n",
+    "tls: {enabled: true, secret: a, issuer: {name: ''}}": "--client-cert-auth\n",
+    "rootPassword: {enabled: 'true', secret: a}": 'key: "password"',
+    "backup: {s3: 's3://a', credentialsSecret: false, encryptTo: []}": "--start-from-backup\n",
     "serviceAccount: {create: true}": "serviceAccountName: shop-coracle\n",
     "serviceAccount: {create: true, annotations: {id: 123456789012}}": 'id: "123456789012"\n',
     "serviceAccount: {create: true, name: own}": 'Account\nmetadata:\n  name: "own"',
@@ -104,13 +110,14 @@ SPELLINGS = {
 }
 # Values that mean the same as none.
 DEFAULTS = [
-    "tls:\nrootPassword:\nbackup:\nlimits:\nconsole:\nprometheus:",
+    "console:\nprometheus:",
     "service:\nserviceAccount:\naffinity: {podAntiAffinity: null}",
-    "tls: {clientCertAuth: null}\nbackup: {startFromBackup: null, encryptTo: null}",
+    "tls: {enabled: false, secret: '', clientCertAuth: null}\nrootPassword: {enabled: 'false'}",
+    "backup: {enabled: false, s3: '', startFromBackup: null, encryptTo: null}",
     "service: {type: null}\nserviceAccount: {create: 'false'}",
     "service: {type: ''}",
     "extraArgs:\nextraEnv:\npodLabels:\ntolerations:\naffinity:\nfullnameOverride:",
-    "image: {tag: null, pullSecrets: null}\nstorage: {className: null}\nlimits: {rules: null}",
+    "image: {tag: null, pullSecrets: null}\nstorage: {className: null}\nlimits: {rules: []}",
     "startFromSnapshot: 'false'\nadmissionPolicy: 'false'\nconsole: {enabled: 'false'}",
     "podSecurityContext: {enabled: true}\nquotaBytes: 2147483648",
     "global: {imageRegistry: '', imagePullSecrets: [], compatibility: other, more: 1}",
@@ -131,8 +138,8 @@ REFUSED = {
     "image: {pullSecrets: [{secret: a}]}": "pullSecrets",
     "extraArgs: [log-level=debug]": "neither a flag",
     "startFromSnapshot: 'no'": "startFromSnapshot",
-    "tls: {issuer: {kind: ClusterIssuer}}": "a kind but no name",
-    "tls: {dnsNames: [etcd]}": "set tls.issuer.name",
+    "tls: {secret: a, issuer: {kind: ClusterIssuer}}": "a kind but no name",
+    "tls: {secret: a, dnsNames: [etcd]}": "set tls.issuer.name",
     "tls: {issuer: {name: ca, kind: clusterissuer}}": "Issuer or ClusterIssuer",
     "tls: {issuer: {name: ca}, ipAddresses: [etcd]}": "not an IP address",
     "tls: {issuer: {name: ca}, dnsNames: [192.0.2.1]}": "to tls.ipAddresses",
@@ -229,7 +236,11 @@ UNUSUAL = [
     "resources: {requests: {cpu: '+.5', memory: ' 1Gi'}, limits: {cpu: 5e-1, memory: '2E9 '}}",
     "resources: {requests: {cpu: 100000u, memory: 1e9}, limits: {cpu: '1.', memory: 1G}}",
     "backup: {s3: 's3://$(backup.bucket-name)/a'}",
-    "backup: {retention: 500ms}",
+    "backup: {enabled: false, retention: 500ms}",
+    "tls: {secret: a}\nextraArgs: [--client-cert-auth=1, --client-crl-file=, --limits-file=/a]",
+    "tls: {secret: a}\nextraArgs: ['--listen-client-http-urls=http://127.0.0.1:2382']",
+    f"{ENCRYPTED}\nextraArgs: [--backup-encrypt-to=/more-keys]",
+    "backup: {s3: 's3://$(ETCD_BACKUP_T)'}\nextraEnv: [{name: ETCD_BACKUP_T, value: a}]",
     "limits: {rules: [{user: a, address: '::1'}, {user: a}, {user: '*'}, {address: '*'}]}",
     "limits: {rules: [{user: '*'}, {certificate: '*.a'}, {certificate: '*'}]}\ntls: {secret: a}",
     "affinity: {podAntiAffinity: {}, comment: a}",
@@ -239,7 +250,6 @@ RISKY = {
     "extraArgs: [--config-file, '/a/$(POD).yaml', --log-level=warning]": "--config-file",
     "extraEnv: [{name: ETCD_NAME, value: a}, {name: ETCD_CONFIG_FILE, value: /a}]": "--config-file",
     "extraArgs: ['--force-new-cluster=$(FORCE)']": "--force-new-cluster",
-    f"{BACKUP}encryptTo: ''": "not encrypted",
     # A webhook injects the volume, or its mount too.
     "extraVolumeMounts: [{name: a, mountPath: /a}]\nextraArgs: [--wal-dir=/a]": "unknown volume a",
     "extraArgs: [--data-dir=/bitnami/etcd]": "not in a persistent volume",
@@ -278,7 +288,52 @@ DECISIVE = [
     ("tls.issuer.name", ""),
     ("backup.startFromBackup", "backup: {s3: 's3://bucket'}"),
     ("service.annotations.internal", "service: {type: LoadBalancer}"),
+    ("tls", ""),
+    ("tls.enabled", ""),
+    ("rootPassword", ""),
+    ("rootPassword.key", PASSWORD),
+    ("backup", ""),
+    ("backup.credentialsSecret", "backup: {s3: 's3://bucket'}"),
+    ("auditLog", ""),
+    ("limits.rules", ""),
+    ("startFromSnapshot", ""),
+    ("admissionPolicy", ""),
+    ("networkPolicy.enabled", ""),
+    ("networkPolicy.allowFrom", ""),
+    ("podSecurityContext.runAsNonRoot", ""),
 ]
+# Values that ask for a protection which would not be in force, and what the error must name.
+DEFEATED = {
+    "tls: {enabled: true}": "tls.enabled has no effect",
+    "tls: {clientCertAuth: true}": "tls.clientCertAuth has no effect",
+    "tls: {enabled: false, issuer: {create: true}}": "tls.issuer.create has no effect",
+    "tls: {issuer: {create: true, name: other}}": "contradicts",
+    "tls: {issuer: {create: true}, secret: shop-coracle-ca}": "overwrite the CA",
+    "rootPassword: {key: other}": "rootPassword.key has no effect",
+    "rootPassword: {secrte: a}": "secrte",
+    f"{BACKUP}identitySecret: age\n  encryptTo: []": "set backup.encryptTo",
+    f"{BACKUP}encryptTo: ['']": "encryptTo",
+    "podSecurityContext: {runAsNonroot: true}": "runAsNonroot",
+    "networkPolicy: {enabled: false, allowFrom: []}": "allowFrom has no effect",
+    "networkPolicy: {allowFrom: [{podSelector: {matchLabel: {a: b}}}]}": "matchLabel",
+    "networkPolicy: {extraPorts: [2380]}": "open the peer port",
+    f"{TLS}extraArgs: [--client-cert-auth=false]": "set tls.clientCertAuth instead",
+    f"{TLS}extraArgs: [--peer-trusted-ca-file, '']": "overrides an earlier --peer-trusted",
+    f"{TLS}extraArgs: ['--listen-client-http-urls=http://0.0.0.0:80']": "bypasses TLS",
+    f"{TLS}extraArgs: [--config-file=/a]": "would override --cert-file",
+    f"{PASSWORD}extraArgs: [--root-password-file=/a]": "set rootPassword.secret instead",
+    f"{PASSWORD}extraVolumeMounts: [{{name: data, mountPath: /etc/coracle/root/password}}]": "hide",
+    f"{ENCRYPTED}\nextraArgs: [--backup-to=/tmp]\nimage: {{tag: 99.0.0}}": "set backup.s3",
+    "extraArgs: [--backup-encrypt-to=/keys]": "no effect without --backup-to",
+    "extraArgs: [--client-cert-auth]": "no effect without --trusted-ca-file",
+    "extraArgs: [--peer-client-cert-auth, --peer-trusted-ca-file=/a]": "bypasses TLS",
+    "extraArgs: [--cert-file=/a, --key-file=/b]": "no https URL",
+    "extraEnv: [{name: ETCD_BACKUP_ENCRYPT_TO, value: ''}]": "ENCRYPT_TO in extraEnv is empty",
+    "extraEnv: [{name: ETCD_ROOT_PASSWORD, value: a}]": "write ETCD_ROOT_PASSWORD_FILE",
+    "extraEnv: [{name: ETCD_ADUIT_LOG, value: stdout}]": "write ETCD_AUDIT_LOG",
+    "extraEnv: [{name: ETCD_CLIENT_CERT_AUTH, value: 1}, {name: ETCD_CLIENT_CERT_AUTH}]": "earlier",
+    "extraEnv: [{name: ETCD_AUDIT_LOG, valueFrom: {secretKeyRef: {optional: true}}}]": "optional",
+}
 
 
 class AloneTest(unittest.TestCase):
@@ -313,6 +368,11 @@ class AloneTest(unittest.TestCase):
             with self.subTest(key), self.assertRaisesRegex(Failed, f"{key}\\S* is empty"):
                 self.render(values, f"--set={self.prefix}{key}=null")
 
+    def test_a_blank_in_a_values_file_is_refused(self):
+        for section, key in {"tls": "secret", "rootPassword": "secret", "backup": "s3"}.items():
+            with self.subTest(section), self.assertRaisesRegex(Failed, f"{section}.{key}"):
+                self.render(f"{section}: {{{key}: }}")
+
     def test_only_an_own_anti_affinity_replaces_the_rule_that_spreads_members(self):
         spreading = "topologyKey: kubernetes.io/hostname"
         text = self.render(NODE_POOL)
@@ -334,9 +394,6 @@ class AloneTest(unittest.TestCase):
         listed = shell(re.search("(?m)^names=.*", recipe)[0] + '; echo "$names"')
         self.assertEqual(names, re.findall(r"DNS:([^,]+)", listed))
         self.assertLessEqual(set(SERVICE_NAMES), set(names))
-
-    def test_the_service_has_no_type_by_default(self):
-        self.assertNotRegex(self.render(""), r"(?m)^  type:")
 
     def test_the_audit_log_goes_to_standard_output(self):
         self.assertIn("--audit-log=stdout", str(self.render("auditLog: true")))
@@ -379,6 +436,40 @@ class DependencyTest(AloneTest):
         return run("helm", "template", "shop", self.parent, *flags)
 
 
+class ProtectionsTest(unittest.TestCase):
+    render = AloneTest.render
+
+    def test_an_unset_variable_does_not_decide_security_or_recovery(self):
+        for key, values in DECISIVE:
+            # The schema's errors have slashes in their paths, which the key's dots match.
+            with self.subTest(key), self.assertRaisesRegex(Failed, key):
+                self.render(values, f"--set={key}=")
+
+    def test_a_protection_that_would_not_be_in_force_is_refused(self):
+        for values, reason in DEFEATED.items():
+            with self.subTest(values), self.assertRaisesRegex(Failed, reason):
+                self.render(values)
+
+    def test_the_network_policy_admits_only_members_to_the_peer_port(self):
+        def rules(values: str) -> str:
+            text = self.render(values, "--show-only=templates/network-policy.yaml")
+            return " ".join(re.sub("#.*", "", text.split("ingress:")[1]).split())
+
+        def ports(*more: int) -> str:
+            return " ".join(
+                f"- {{ port: {it}, protocol: TCP }}" for it in [2379, 2381, 2390, *more]
+            )
+
+        members = '- from: - podSelector: matchLabels: { app: "shop-coracle" }'
+        self.assertEqual(rules(""), f"{members} - ports: {ports()}")
+        self.assertEqual(rules("networkPolicy: {allowFrom: []}"), members)
+        values = """networkPolicy: {allowFrom: [{podSelector: {}}], extraPorts: [9090]}
+extraArgs: ['--listen-client-http-urls=http://0.0.0.0:2382,http://127.0.0.1:2383']"""
+        expected = f"{members} - ports: {ports(2382, 9090)} from: - podSelector: {{}}"
+        self.assertEqual(rules(values), expected)
+        self.assertNotIn("NetworkPolicy", self.render("networkPolicy: {enabled: 'false'}"))
+
+
 class FlagsTest(unittest.TestCase):
     def test_the_chart_knows_the_flags_of_the_server(self):
         packed = run("tar", "-xOf", CHART, "coracle/flags.yaml")
@@ -390,9 +481,24 @@ class FlagsTest(unittest.TestCase):
 
 
 class NotesTest(unittest.TestCase):
+    def notes(self, values: str) -> str:
+        return run("helm", "install", "a", CHART, "--dry-run=client", "-f-", input=values)
+
     def warnings(self, values: str) -> list[str]:
-        text = run("helm", "install", "a", CHART, "--dry-run=client", "-f-", input=values)
-        return re.findall(r"(?m)^Warning: (.*)", text)
+        return re.findall(r"(?m)^Warning: (.*)", self.notes(values))
+
+    def test_the_notes_say_what_is_open(self):
+        openings = ["write all keys", "unencrypted", "gives all data", "does not restrict"]
+        cases = {
+            "networkPolicy: {enabled: false}": openings,
+            PASSWORD: ["unencrypted"],
+            TLS: ["write all keys"],
+            TLS + PASSWORD: [],
+        }
+        for values, expected in cases.items():
+            with self.subTest(values):
+                notes = self.notes(values)
+                self.assertEqual([it for it in openings if it in notes], expected)
 
     def test_risky_values_get_one_warning(self):
         for values, expected in RISKY.items():

@@ -1,5 +1,7 @@
 # The chart's settings. docs/chart.md in Coracle's manual has examples, and says which can change.
-# A blank key that decides TLS, the password or the backup is an error.
+#
+# Keys that decide security or recovery are commented out, because the chart tells a missing key
+# from a blank one. A blank one, such as "" from an unset variable, is an error.
 
 # The number of members: 1, 3 or 5. You can raise it later.
 replicas: 3
@@ -32,7 +34,7 @@ quotaBytes: 2Gi
 # Whether members with empty volumes and no backup wait for a snapshot of etcd or Coracle, instead
 # of beginning an empty cluster. It can stay set. Unset, it is false, but the chart refuses to begin
 # in a release that has volumes of etcd.
-startFromSnapshot:
+# startFromSnapshot: false
 
 # "space" discards the oldest history when the quota needs the room, but keeps the retention.
 # "periodic" keeps only the retention. With "revision", the retention is a number of revisions.
@@ -40,59 +42,78 @@ compaction:
   mode: space
   retention: 5m
 
-tls:
-  # A Secret with tls.crt, tls.key and ca.crt, for clients and between members. The certificate must
-  # be valid for servers and clients, and for *.NAME-peers, *.NAME-peers.NAMESPACE.svc and the names
-  # that clients use. TLS cannot be turned on or off later.
-  secret: ""
-  # With a name here, cert-manager issues and renews the certificate, and stores it in `secret`, by
-  # default NAME-tls. The issuer needs a dedicated root CA with a fixed key; docs/chart.md creates one.
-  issuer:
-    name: ""
-    # Issuer or ClusterIssuer; or the kind and the group of an external issuer.
-    kind: Issuer
-    group: cert-manager.io
-    # The chart reads the issuer to check its type. Skip that if you lack the permission.
-    skipCheck: false
-  # More names and addresses for cert-manager's certificate, such as those of a load balancer, or
-  # the Service's full name if the cluster's domain is not cluster.local.
-  dnsNames: []
-  ipAddresses: []
-  # Whether clients need a certificate from the authority in ca.crt.
-  clientCertAuth: true
+# TLS for clients and between members. `secret`, `issuer.name` or `issuer.create` enables it. It
+# cannot be enabled or disabled later.
+# tls:
+#   # Optional. True insists on TLS, and false allows blank keys.
+#   enabled: true
+#   # A Secret with tls.crt, tls.key and ca.crt. The certificate must be valid for servers and
+#   # clients, and for *.NAME-peers, *.NAME-peers.NAMESPACE.svc and the names that clients use.
+#   secret: coracle-tls
+#   # cert-manager issues and renews the certificate in `secret`, by default NAME-tls.
+#   issuer:
+#     # Creates the Issuer NAME-ca, with a root CA for this release alone.
+#     create: true
+#     # Or an existing issuer. It needs a dedicated root CA with a fixed key.
+#     name: my-ca
+#     # Issuer or ClusterIssuer; or the kind and the group of an external issuer.
+#     kind: Issuer
+#     group: cert-manager.io
+#     # The chart reads the issuer to check its type. Skip that if you lack the permission.
+#     skipCheck: false
+#   # More names and addresses for cert-manager's certificate, such as those of a load balancer, or
+#   # the Service's full name if the cluster's domain is not cluster.local.
+#   dnsNames: []
+#   ipAddresses: []
+#   # Whether clients need a certificate from the CA in ca.crt.
+#   clientCertAuth: true
 
 # The clients' Service.
 service:
-  # ClusterIP, NodePort or LoadBalancer. If empty, it is ClusterIP unless you have patched the Service.
+  # ClusterIP, NodePort or LoadBalancer. If empty, it is ClusterIP.
   type: ""
   annotations: {}
 
-rootPassword:
-  # A Secret with the password. The members create the user root, and turn authentication on.
-  secret: ""
-  key: password
+# Admits only members to the peer port.
+networkPolicy:
+  enabled: true
+  # Who may reach the client, metrics and console ports: "all", or a list like a NetworkPolicy's
+  # `from`. Unset, it is "all", or [] if other policies already select the members.
+  # allowFrom: [{ podSelector: { matchLabels: { app: shop } } }]
+  # More TCP ports for these clients, such as those of a sidecar.
+  extraPorts: []
 
-backup:
-  # The destination: either s3://BUCKET/PREFIX, or a PersistentVolumeClaim that all members can
-  # mount at once (ReadWriteMany).
-  s3: ""
-  claim: ""
-  # A Secret whose keys become variables, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
-  credentialsSecret: ""
-  retention: 168h
-  compress: false
-  # Public keys of age.
-  encryptTo: []
-  # Whether the members restore the backup when all their volumes are empty.
-  startFromBackup: true
-  # A Secret with age's private key under "identity". Starting from an encrypted backup needs it.
-  identitySecret: ""
+# With `secret`, the members create the user root, and enable authentication.
+# rootPassword:
+#   # Optional. True insists on a password, and false allows blank keys.
+#   enabled: true
+#   # A Secret with the password under `key`.
+#   secret: coracle-root
+#   key: password
+
+# `s3` or `claim` enables the backup.
+# backup:
+#   # Optional. True insists on a backup. False allows blank keys, and ends a running backup.
+#   enabled: true
+#   # The destination: either a bucket, or a PersistentVolumeClaim that all members can mount at
+#   # once (ReadWriteMany).
+#   s3: s3://BUCKET/PREFIX
+#   claim: backups
+#   # A Secret whose keys become variables, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+#   credentialsSecret: false
+#   retention: 168h
+#   compress: false
+#   # Public keys of age.
+#   encryptTo: []
+#   # Whether the members restore the backup when all their volumes are empty.
+#   startFromBackup: true
+#   # A Secret with age's private key under "identity". Starting from an encrypted backup needs it.
+#   identitySecret: coracle-age
 
 # Limits for callers, as in --limits-file. A change needs no restart.
 limits:
   mode: enforce
-  # For example: [{ user: batch, requests-per-second: 200 }]
-  rules: []
+  # rules: [{ user: batch, requests-per-second: 200 }]
 
 # A member that exceeds a memory limit is killed, so there is none by default.
 resources:
@@ -105,7 +126,7 @@ console:
 
 # One JSON line for each write, login and denial on standard output. The ordinary log is on
 # standard error; `kubectl logs` shows both.
-auditLog: false
+# auditLog: false
 
 # Objects for the Prometheus Operator, which must be installed.
 prometheus:
@@ -116,8 +137,9 @@ prometheus:
   labels: {}
 
 # Makes the API server refuse fewer replicas, also from `helm rollback`, `kubectl scale` and Argo CD.
-# It needs Kubernetes 1.30, and the right to create a ValidatingAdmissionPolicy.
-admissionPolicy: false
+# It needs Kubernetes 1.30, and the right to create a ValidatingAdmissionPolicy. Unset, it is true
+# unless the namespace has a RoleBinding, which suggests an installer without cluster-wide rights.
+# admissionPolicy: true
 
 # Further flags, such as --log-level=debug, and further entries for the pod. An ETCD_… variable
 # must not repeat a flag: for example, set quotaBytes instead of ETCD_QUOTA_BACKEND_BYTES.

@@ -4,10 +4,15 @@ It reads them as the server does. flags.yaml lists the server's flags.
 
 Values that can run must render, so anything uncertain passes: a $(VARIABLE), a
 configuration file, and what another image may accept. Risky flags that can run get a warning,
-except for those that disable a protection of the data.
+except for those that disable a protection; _protective_flags.tpl has most of these checks.
 */}}
 
+{{/* Also sets .Settings, once for all templates. */}}
 {{- define "coracle.checkFlags" -}}
+{{- if not .Settings }}{{ include "coracle.readFlags" . }}{{ end -}}
+{{- end -}}
+
+{{- define "coracle.readFlags" -}}
 {{- $flags := .Files.Get "flags.yaml" | fromYaml -}}
 {{- /* These two have no row in the server's table. */ -}}
 {{- $_ := set $flags "config-file" (dict "type" "string") -}}
@@ -15,21 +20,24 @@ except for those that disable a protection of the data.
 {{- /* `settings` maps each flag to its last value and that value's source. */ -}}
 {{- $state := dict "root" . "flags" $flags "settings" dict "image" (include "coracle.imageAge" .) -}}
 {{- include "coracle.readArguments" $state -}}
+{{- include "coracle.checkProtectiveVariables" $state -}}
 
 {{- $variables := dict -}}
 {{- range .Values.extraEnv -}}
   {{- $_ = set $variables .name . -}}
 {{- end -}}
-{{- if include "coracle.hasExtraFlag" (list .Values "config-file") -}}
-  {{- include "coracle.warn" (list . "--config-file replaces all of the chart's flags, including those for TLS, the password and the backup. The file must repeat them, and the members exit if it lacks limits-file.") -}}
-{{- end -}}
 {{- $file := get $state.settings "config-file" | default $variables.ETCD_CONFIG_FILE | default dict -}}
 {{- /* With a configuration file, the server only parses the command line. */ -}}
-{{- if not (or $file.value $file.valueFrom) -}}
+{{- if or $file.value $file.valueFrom -}}
+  {{- include "coracle.checkConfigFile" $state -}}
+{{- else -}}
   {{- range omit $variables "ETCD_CONFIG_FILE" "ETCD_VERSION" -}}
     {{- include "coracle.readVariable" (list $state .) -}}
   {{- end -}}
   {{- include "coracle.checkOverrides" $state -}}
+  {{- if not $state.mayHaveMoreSettings }}{{ include "coracle.checkPrerequisites" $state }}{{ end -}}
+  {{- include "coracle.checkListeners" (list $state "" (list "listen-client-urls" "listen-client-http-urls" "listen-console-urls")) -}}
+  {{- include "coracle.checkListeners" (list $state "peer-" (list "listen-peer-urls")) -}}
   {{- if ne $state.image "newer" -}}
     {{- range $name, $_ := $state.settings -}}
       {{- include "coracle.checkSetting" (list $state $name) -}}
@@ -37,6 +45,7 @@ except for those that disable a protection of the data.
     {{- include "coracle.checkTimers" $state -}}
   {{- end -}}
 {{- end -}}
+{{- $_ = set . "Settings" $state.settings -}}
 {{- end -}}
 
 {{/* These flags are for one start of one member. In a release, they would apply to every start. */}}
@@ -100,7 +109,7 @@ except for those that disable a protection of the data.
       {{- $isValue = true -}}
     {{- end -}}
     {{- $setting := dict "value" (include "coracle.unquoted" $value) "source" (printf "--%s in extraArgs" $name) "isOfChart" (lt $index $firstExtra) -}}
-    {{- $_ := set $.settings $name $setting -}}
+    {{- include "coracle.recordSetting" (list $ $name $setting) -}}
     {{- if not $setting.isOfChart }}{{ include "coracle.checkType" (list $ $name) }}{{ end -}}
   {{- end -}}
 {{- end -}}
@@ -124,8 +133,8 @@ except for those that disable a protection of the data.
 {{- else if $argument -}}
   {{- $fix := $argument.isOfChart | ternary (include "coracle.valueOfFlag" $name) "keep only one of them" -}}
   {{- fail (printf "%s conflicts with the flag --%s, so the members would exit: %s." $source $name $fix) -}}
-{{- else if and (or $value (has $name (list "backup-to" "root-password-file" "audit-log"))) (hasKey $state.flags $name) -}}
-  {{- $_ := set $state.settings $name (dict "value" $value "source" $source) -}}
+{{- else if and (or $value (include "coracle.rejectsBlank" $name)) (hasKey $state.flags $name) -}}
+  {{- include "coracle.recordSetting" (list $state $name (dict "value" $value "source" $source)) -}}
   {{- include "coracle.checkType" (list $state $name) -}}
 {{- end -}}
 {{- end -}}
@@ -150,6 +159,7 @@ except for those that disable a protection of the data.
   "backup-compress" "backup.compress"
   "backup-encrypt-to" "backup.encryptTo"
   "backup-identity" "backup.identitySecret"
+  "audit-log" "auditLog"
   "console-write" "console.write"
 -}}
 {{- with get $values . }}set {{ . }} instead{{ else }}remove it, because the chart sets that flag{{ end -}}
@@ -211,11 +221,6 @@ password.
   "log-level" (list "(?i)|debug|info|warn|error|d?panic|fatal" "debug, info, warn or error")
   "log-format" (list "|json|console" "json or console")
   "join" (list ".+" "the members' client URLs, or remove it")
-  "backup-encrypt-to" (list ".+" "a public key, or remove it")
-  "backup-to" (list ".+" "a destination, or remove it")
-  "root-password-file" (list ".+" "a file, or remove it")
-  "audit-log" (list ".+" "a file or stdout, or remove it")
-  "limits-file" (list ".+" "a file, or remove it")
   "auth-token" (list "simple.*|jwt.*sign-method.*" "simple, or jwt,sign-method=METHOD with a key")
   "logger" (list "zap" "zap")
   "tls-min-version" (list `|TLS1\.[23]` "TLS1.2 or TLS1.3")
@@ -284,6 +289,6 @@ password.
   {{- if regexMatch (printf "^--?%s(=|$)" $name) (toString .) }}true{{ end -}}
 {{- end -}}
 {{- range $values.extraEnv -}}
-  {{- if eq .name (print "ETCD_" $name | upper | replace "-" "_") }}true{{ end -}}
+  {{- if eq .name (include "coracle.variableOfFlag" $name) }}true{{ end -}}
 {{- end -}}
 {{- end -}}

@@ -23,6 +23,10 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end -}}
 
+{{- define "coracle.podLabels" -}}
+{{- merge (include "coracle.labels" . | fromYaml) (.Values.podLabels | default dict) | toYaml -}}
+{{- end -}}
+
 {{- define "coracle.metadata" -}}
 namespace: {{ .Release.Namespace | quote }}
 labels:

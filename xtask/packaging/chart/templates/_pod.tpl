@@ -33,6 +33,13 @@
     {{- fail (printf "The pod already has a volume at %s: choose another mountPath in extraVolumeMounts." .mountPath) -}}
   {{- end -}}
   {{- $mounted = append $mounted .mountPath -}}
+  {{- $path := print "/" .mountPath | clean -}}
+  {{- range $volume, $own := omit $paths "scratch" ($.Values.limits.rules | empty | ternary "limits" "") -}}
+    {{- /* A directory in the data volume can have its own volume, as for the WAL. */ -}}
+    {{- if or (eq $path $own) (and (ne $volume "data") (hasPrefix (print $own "/") $path)) -}}
+      {{- fail (printf "%s in extraVolumeMounts would hide files of the volume %s: choose another mountPath." $path $volume) -}}
+    {{- end -}}
+  {{- end -}}
 {{- end -}}
 {{- end -}}
 

@@ -10,13 +10,13 @@ release has left. `lookup` finds nothing under `helm template`.
 {{- end -}}
 {{- with .Values.tls -}}
   {{- if and (or .dnsNames .ipAddresses) (not .issuer.name) -}}
-    {{- fail "tls.dnsNames and tls.ipAddresses apply only to a certificate from cert-manager: set tls.issuer.name, or remove them." -}}
+    {{- fail "tls.dnsNames and tls.ipAddresses apply only to a certificate from cert-manager: set tls.issuer.name or tls.issuer.create, or remove them." -}}
   {{- end -}}
   {{- if and (eq .issuer.group "cert-manager.io") (not (has .issuer.kind (list "Issuer" "ClusterIssuer"))) -}}
     {{- fail (printf "cert-manager has no kind %s: set tls.issuer.kind to Issuer or ClusterIssuer, or name an external issuer's group in tls.issuer.group." .issuer.kind) -}}
   {{- end -}}
-  {{- if and (ne .issuer.kind "Issuer") (not .secret) -}}
-    {{- fail "tls.issuer has a kind but no name, so TLS would be disabled: set tls.issuer.name, or remove tls.issuer.kind." -}}
+  {{- if and (ne .issuer.kind "Issuer") (not .issuer.name) -}}
+    {{- fail "tls.issuer has a kind but no name, so nothing would renew the certificate: set tls.issuer.name, or remove tls.issuer.kind." -}}
   {{- end -}}
   {{- range .dnsNames -}}
     {{- if regexMatch (include "coracle.addressPattern" "") . -}}
@@ -37,6 +37,11 @@ release has left. `lookup` finds nothing under `helm template`.
   {{- end -}}
 {{- end -}}
 {{- include "coracle.checkRulesCanMatch" .Values -}}
+{{- with .Values.networkPolicy -}}
+  {{- if and (not .enabled) (kindIs "slice" .allowFrom) -}}
+    {{- fail "networkPolicy.allowFrom has no effect with networkPolicy.enabled=false: set it to all, or enable the policy." -}}
+  {{- end -}}
+{{- end -}}
 {{- with .Values.backup -}}
   {{- if and .s3 .claim -}}
     {{- fail "Set only one of backup.s3 and backup.claim." -}}
@@ -50,12 +55,8 @@ release has left. `lookup` finds nothing under `helm template`.
       {{- fail "A key in backup.encryptTo is incomplete or mistyped: copy the whole public key that age-keygen prints." -}}
     {{- end -}}
   {{- end -}}
-  {{- if and (or .encryptTo .credentialsSecret .identitySecret) (not (or .s3 .claim)) -}}
-    {{- fail "The backup has no destination. Set backup.s3 or backup.claim." -}}
-  {{- end -}}
-  {{- /* The default is [], so "" may come from `--set backup.encryptTo=$UNSET`. */ -}}
-  {{- if and (or .s3 .claim) (eq (toJson .encryptTo) `""`) -}}
-    {{- include "coracle.warn" (list $ "backup.encryptTo is an empty string, so the backup is not encrypted. Set it to a public key, or to [] for no encryption.") -}}
+  {{- if and .identitySecret (not .encryptTo) (not (include "coracle.hasExtraFlag" (list $.Values "backup-encrypt-to"))) -}}
+    {{- fail "backup.identitySecret only decrypts, so the backup would not be encrypted: set backup.encryptTo, or clear backup.identitySecret." -}}
   {{- end -}}
   {{- if and .encryptTo .startFromBackup (not .identitySecret) -}}
     {{- fail "Starting from an encrypted backup needs the private key. Set backup.identitySecret, or backup.startFromBackup=false." -}}
@@ -107,13 +108,37 @@ until all have it. An issuer that is not found may be created later, as by a par
 */}}
 {{- define "coracle.checkIssuer" -}}
 {{- $issuer := .Values.tls.issuer -}}
-{{- if and (eq $issuer.group "cert-manager.io") (not $issuer.skipCheck) (.Capabilities.APIVersions.Has "cert-manager.io/v1") -}}
+{{- if and (eq $issuer.group "cert-manager.io") (not $issuer.create) (not $issuer.skipCheck) (.Capabilities.APIVersions.Has "cert-manager.io/v1") -}}
   {{- $namespace := eq $issuer.kind "Issuer" | ternary .Release.Namespace "" -}}
   {{- $spec := (lookup "cert-manager.io/v1" $issuer.kind $namespace $issuer.name).spec | default dict -}}
   {{- if hasKey $spec "selfSigned" -}}
     {{- fail (printf "The issuer %s is SelfSigned, so each renewal would change the CA and partition the members: name a CA issuer in tls.issuer.name." $issuer.name) -}}
   {{- else if hasKey $spec "acme" -}}
     {{- fail (printf "The issuer %s uses ACME, which cannot certify names inside a cluster: name a CA issuer in tls.issuer.name." $issuer.name) -}}
+  {{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/* Members that trust another CA would reject each other and their clients. */}}
+{{- define "coracle.checkOwnCa" -}}
+{{- $name := include "coracle.name" . -}}
+{{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
+{{- range dig "spec" "template" "spec" "volumes" list $installed -}}
+  {{- if and (eq .name "tls") .secret -}}
+    {{- if and (lookup "v1" "Secret" $.Release.Namespace .secret.secretName) (not (lookup "v1" "Secret" $.Release.Namespace (print $name "-ca"))) -}}
+      {{- fail (printf "tls.issuer.create would replace the CA that the members trust: keep the former tls values, or first put that CA into the Secret %s-ca." $name) -}}
+    {{- end -}}
+  {{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/* The default type would cut off the clients of a Service that someone has exposed by hand. */}}
+{{- define "coracle.checkServiceType" -}}
+{{- if not .Values.service.type -}}
+  {{- $live := lookup "v1" "Service" .Release.Namespace (include "coracle.name" .) -}}
+  {{- $type := dig "spec" "type" "ClusterIP" $live -}}
+  {{- if not (has $type (list "ClusterIP" (dig "metadata" "annotations" "coracle/type" "" $live))) -}}
+    {{- fail (printf "The Service has the type %s: set service.type=%s to keep it, or service.type=ClusterIP to close it." $type $type) -}}
   {{- end -}}
 {{- end -}}
 {{- end -}}
@@ -155,7 +180,9 @@ until all have it. An issuer that is not found may be created later, as by a par
   {{- end -}}
 {{- end -}}
 
-{{- if not (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) -}}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
+  {{- include "coracle.checkKeptProtections" (list $ (first .spec.template.spec.containers)) -}}
+{{- else -}}
   {{- range (lookup "apps/v1" "StatefulSet" .Release.Namespace "").items -}}
     {{- $isOfRelease := eq (dig "metadata" "labels" "app.kubernetes.io/instance" "" .) $.Release.Name -}}
     {{- if and $isOfRelease (eq (dig "metadata" "annotations" "coracle/chart" "" .) $.Chart.Name) -}}

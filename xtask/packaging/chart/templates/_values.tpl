@@ -10,12 +10,12 @@ Any value that the schema does not require can be missing: Helm deletes one that
   {{- $values := deepCopy .Values -}}
   {{- $_ := set . "Values" $values -}}
   {{- $_ = set . "HasReadValues" true -}}
-  {{- range list "global" "tls" "rootPassword" "backup" "limits" "console" "prometheus" "service" "serviceAccount" -}}
+  {{- range list "global" "console" "prometheus" "service" "serviceAccount" -}}
     {{- $_ = set $values . (get $values . | default dict) -}}
   {{- end -}}
-  {{- include "coracle.checkEmptyValues" $values -}}
   {{- $_ = set $values "replicas" (int $values.replicas) -}}
   {{- include "coracle.readSwitches" $values -}}
+  {{- include "coracle.readProtections" . -}}
   {{- include "coracle.readTexts" $values -}}
   {{- include "coracle.readSizes" $values -}}
   {{- include "coracle.readResources" ($values.resources | default dict) -}}
@@ -23,76 +23,8 @@ Any value that the schema does not require can be missing: Helm deletes one that
   {{- include "coracle.readLimits" $values.limits -}}
   {{- include "coracle.readIssuer" . -}}
   {{- include "coracle.readServiceAccount" . -}}
-  {{- include "coracle.readServiceType" . -}}
+  {{- include "coracle.readAdmissionPolicy" . -}}
 {{- end -}}
-{{- end -}}
-
-{{/*
-A key without a value usually comes from an unset variable. Where it decides security or recovery,
-neither reading is safe: "off" drops a protection, and "on" would lock out the clients of a release
-that has run without it. A whole section that is null still means "none".
-*/}}
-{{- define "coracle.checkEmptyValues" -}}
-{{- $hasIssuer := (.tls.issuer | default dict).name -}}
-{{- $hasTls := or .tls.secret $hasIssuer -}}
-{{- $hasBackup := or .backup.s3 .backup.claim -}}
-{{- $rules := list
-  (list (and .tls (not $hasTls)) "tls.secret" .tls.secret `a Secret's name, or to "" for no TLS`)
-  (list .rootPassword "rootPassword.secret" .rootPassword.secret `a Secret's name, or to "" for no authentication`)
-  (list (and .backup (not $hasBackup)) "backup.s3" .backup.s3 `s3://BUCKET/PREFIX, or to "" for no backup`)
-  (list (and .backup (not $hasBackup)) "backup.claim" .backup.claim `a claim's name, or to "" for no backup`)
-  (list $hasBackup "backup.encryptTo" .backup.encryptTo "a list of public keys, or to [] for no encryption")
-  (list $hasTls "tls.clientCertAuth" .tls.clientCertAuth "true to require client certificates, or to false")
-  (list (and .tls (not $hasTls)) "tls.issuer.name" (.tls.issuer | default dict).name `an issuer's name, or to "" for no TLS`)
-  (list $hasBackup "backup.startFromBackup" .backup.startFromBackup "true to restore the backup when all volumes are lost, or to false")
--}}
-{{- /* An annotation decides whether a load balancer is internal or public. */ -}}
-{{- range $key, $value := .service.annotations -}}
-  {{- $rules = append $rules (list (eq (toString $.service.type) "LoadBalancer") (print "service.annotations." $key) $value "a string, or remove the key") -}}
-{{- end -}}
-{{- range $rules -}}
-  {{- if and (index . 0) (kindIs "invalid" (index . 2)) -}}
-    {{- fail (printf "%s is empty: set it to %s." (index . 1) (index . 3)) -}}
-  {{- end -}}
-{{- end -}}
-{{- end -}}
-
-{{/*
-Without service.type, the Service keeps a type that the user has patched in. The manifest omits the
-field, so that `helm rollback` leaves it alone too. But if the previous revision had the field, Helm's
-client-side apply would delete it, which means ClusterIP, so the manifest then has the patched type.
-*/}}
-{{- define "coracle.readServiceType" -}}
-{{- $service := .Values.service -}}
-{{- if not $service.type -}}
-  {{- $live := lookup "v1" "Service" .Release.Namespace (include "coracle.name" .) -}}
-  {{- $patched := include "coracle.patchedServiceType" $live -}}
-  {{- $_ := set $service "patchedType" $patched -}}
-  {{- if and $patched (not (dig "metadata" "annotations" "coracle/omits-type" "" $live)) -}}
-    {{- $_ = set $service "type" $patched -}}
-  {{- end -}}
-{{- end -}}
-{{- end -}}
-
-{{/*
-Takes a Service, and returns its type if a tool other than Helm has exposed it. A program that embeds
-Helm has its own field manager, which owns the release's annotation if it installed the release.
-*/}}
-{{- define "coracle.patchedServiceType" -}}
-{{- $installers := list -}}
-{{- $owners := list -}}
-{{- range dig "metadata" "managedFields" list . -}}
-  {{- $fields := .fieldsV1 | default dict -}}
-  {{- if or (contains "helm" (lower (toString .manager))) (hasKey (dig "f:metadata" "f:annotations" dict $fields) "f:meta.helm.sh/release-name") -}}
-    {{- $installers = append $installers .manager -}}
-  {{- end -}}
-  {{- if hasKey (dig "f:spec" dict $fields) "f:type" -}}
-    {{- $owners = append $owners .manager -}}
-  {{- end -}}
-{{- end -}}
-{{- range $installers }}{{ $owners = without $owners . }}{{ end -}}
-{{- $type := dig "spec" "type" "" . -}}
-{{- if and $owners (has $type (list "NodePort" "LoadBalancer")) }}{{ $type }}{{ end -}}
 {{- end -}}
 
 {{/* The other templates ask only tls.secret whether TLS is enabled. */}}
@@ -102,6 +34,15 @@ Helm has its own field manager, which owns the release's annotation if it instal
 {{- $_ := set $issuer "kind" ($issuer.kind | default "Issuer") -}}
 {{- $_ = set $issuer "group" ($issuer.group | default "cert-manager.io") -}}
 {{- $_ = set $tls "issuer" $issuer -}}
+{{- if $issuer.create -}}
+  {{- $own := print (include "coracle.name" .) "-ca" -}}
+  {{- if or (ne ($issuer.name | default $own) $own) (ne $issuer.kind "Issuer") (ne $issuer.group "cert-manager.io") -}}
+    {{- fail "tls.issuer.create contradicts tls.issuer.name, kind or group: use either the chart's CA or your own issuer." -}}
+  {{- else if eq (toString $tls.secret) $own -}}
+    {{- fail (printf "tls.secret would overwrite the CA in the Secret %s: choose another name." $own) -}}
+  {{- end -}}
+  {{- $_ = set $issuer "name" $own -}}
+{{- end -}}
 {{- if and $issuer.name (not $tls.secret) -}}
   {{- $_ = set $tls "secret" (print (include "coracle.name" .) "-tls") -}}
 {{- end -}}
@@ -118,8 +59,8 @@ Helm has its own field manager, which owns the release's annotation if it instal
 
 {{/* In a condition, the text "false" would count as true. */}}
 {{- define "coracle.readSwitches" -}}
-{{- range $section := list . .tls (.tls.issuer | default dict) .backup .console .prometheus .serviceAccount -}}
-  {{- range list "startFromSnapshot" "admissionPolicy" "auditLog" "clientCertAuth" "compress" "startFromBackup" "enabled" "write" "podMonitor" "rules" "create" "skipCheck" -}}
+{{- range $section := list . .tls (.tls | default dict).issuer .rootPassword .backup .networkPolicy .console .prometheus .serviceAccount | compact -}}
+  {{- range list "startFromSnapshot" "admissionPolicy" "auditLog" "clientCertAuth" "compress" "startFromBackup" "credentialsSecret" "enabled" "write" "podMonitor" "rules" "create" "skipCheck" -}}
     {{- if eq (get $section . | toString) "false" -}}
       {{- $_ := set $section . false -}}
     {{- end -}}
@@ -215,21 +156,18 @@ The bytes of a quantity, or 0 if there are too many for an int64. The API server
 {{- end -}}
 {{- $_ := set .compaction "retention" $retention -}}
 
-{{- if .backup -}}
-  {{- $time := `^(0|([0-9]*\.?[0-9]+ ?(ms|[smhdw]|(second|minute|hour|day|week)s?) ?)+)$` -}}
-  {{- $retention = include "coracle.text" .backup.retention -}}
-  {{- if not (regexMatch $time $retention) -}}
-    {{- fail (printf "backup.retention is %q. Write a time such as 168h or 30d, or 0 to keep everything." $retention) -}}
-  {{- else if and (or .backup.s3 .backup.claim) (regexMatch `^(0*[1-9][0-9]{0,2} ?ms|0*\.[0-9]*[1-9][0-9]* ?s) ?$` $retention) -}}
-    {{- fail (printf "backup.retention is %s, and the members need at least 1s: write a time such as 168h or 30d." $retention) -}}
-  {{- end -}}
+{{- $time := `^(0|([0-9]*\.?[0-9]+ ?(ms|[smhdw]|(second|minute|hour|day|week)s?) ?)+)$` -}}
+{{- $retention = include "coracle.text" .backup.retention -}}
+{{- if not (regexMatch $time $retention) -}}
+  {{- fail (printf "backup.retention is %q. Write a time such as 168h or 30d, or 0 to keep everything." $retention) -}}
+{{- else if regexMatch `^(0*[1-9][0-9]{0,2} ?ms|0*\.[0-9]*[1-9][0-9]* ?s) ?$` $retention -}}
+  {{- fail (printf "backup.retention is %s, and the members need at least 1s: write a time such as 168h or 30d." $retention) -}}
 {{- end -}}
 {{- end -}}
 
 {{/* The file of limits has 2MiB for Kubernetes' 2Mi. */}}
 {{- define "coracle.readLimits" -}}
 {{- $_ := set . "mode" (.mode | default "enforce") -}}
-{{- $_ = set . "rules" (.rules | default list) -}}
 {{- range $rule := .rules -}}
   {{- with get $rule "bytes-per-second" -}}
     {{- if kindIs "string" . -}}

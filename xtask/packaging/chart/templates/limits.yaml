@@ -7,4 +7,4 @@ metadata:
   {{- include "coracle.metadata" . | nindent 2 }}
 data:
   limits.yaml: |
-    {{- dict "mode" .Values.limits.mode "limits" .Values.limits.rules | toYaml | nindent 4 }}
+    {{- dict "mode" .Values.limits.mode "limits" (.Values.limits.rules | default list) | toYaml | nindent 4 }}

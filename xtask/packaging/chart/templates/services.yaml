@@ -1,4 +1,6 @@
 {{- include "coracle.readValues" . -}}
+{{- include "coracle.checkServiceType" . -}}
+{{- $type := .Values.service.type | default "ClusterIP" -}}
 apiVersion: v1
 kind: Service
 metadata:
@@ -19,16 +21,11 @@ kind: Service
 metadata:
   name: {{ include "coracle.name" . | quote }}
   {{- include "coracle.metadata" . | nindent 2 }}
-  {{- /* The next upgrade reads this annotation (coracle.readServiceType). */}}
-  {{- $own := empty .Values.service.type | ternary (dict "coracle/omits-type" "true") dict }}
-  {{- with merge $own (.Values.service.annotations | default dict) }}
+  {{- /* The next upgrade reads this annotation (coracle.checkServiceType). */}}
   annotations:
-    {{- toYaml . | nindent 4 }}
-  {{- end }}
+    {{- merge (dict "coracle/type" $type) (.Values.service.annotations | default dict) | toYaml | nindent 4 }}
 spec:
-  {{- with .Values.service.type }}
-  type: {{ . }}
-  {{- end }}
+  type: {{ $type }}
   selector: { {{ include "coracle.selector" . }} }
   ports:
     - { name: client, port: 2379, appProtocol: tcp }
