@@ -18,9 +18,11 @@ mod former_peers;
 mod health_probes;
 mod join;
 mod loopback_hostname;
+mod peer_key;
 mod peer_ports;
 mod peer_url_check;
 mod repair;
+mod root_rotation;
 mod root_user;
 pub mod start_failure;
 mod startup_log;
@@ -55,6 +57,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
 pub use self::check::check_settings;
+use self::root_rotation::RootRotation;
 use self::startup_log::ListenUrls;
 use crate::activity::SamplerHandle;
 use crate::audit::Audit;
@@ -170,6 +173,8 @@ struct RestartState {
     limits: Option<Arc<LimitsFile>>,
     audit: Arc<Audit>,
     force: forced::ForceDecision,
+    /// False after an in-process restart, when the settings may no longer be those in the files.
+    has_fresh_settings: bool,
 }
 
 impl RestartState {
@@ -213,7 +218,9 @@ impl Server {
             None => find_cluster_if_new(&mut config, &disk).await?,
         };
         let evidence = join::EvidenceFile::new(&disk);
-        let restart = RestartState { config, disk, journal: Arc::default(), limits, audit, force };
+        let (journal, has_fresh_settings) = (Arc::default(), true);
+        let restart =
+            RestartState { config, disk, journal, limits, audit, force, has_fresh_settings };
         let server = match Server::start_or_repair(restart, is_new).await {
             Ok(server) => server,
             Err(error) => {
@@ -239,6 +246,7 @@ impl Server {
         // members by now.
         restart.config.node.force_new_cluster = false;
         restart.config.node.joined_cluster = None;
+        restart.has_fresh_settings = false;
         if !self.stop_with_timeout().await {
             return Err(ServeError::StillWriting);
         }
@@ -318,7 +326,7 @@ impl Server {
         let services = Arc::new(Services { router, http, member: member.clone(), reporter });
         let monitoring = Front::start(monitoring, 1, &services)?;
         node.handle.spawn(wait_status::report_startup_wait(member.clone()).boxed());
-        wait_until_ready(&restart, &services, &node.handle).await?;
+        wait_until_ready(&restart, &services, &node.handle, is_new).await?;
         node.handle.spawn(peer_url_check::check_periodically(&config, member.clone()));
         let checked = services.clone();
         node.handle.spawn(async move { checked.http.check_health().await }.boxed());
@@ -405,9 +413,11 @@ async fn wait_until_ready(
     restart: &RestartState,
     services: &Services,
     node: &Handle,
+    is_new: bool,
 ) -> io::Result<()> {
     let (RestartState { config, disk, .. }, Services { member, reporter, .. }) =
         (restart, services);
+    let was_open = is_new || !member.authenticator().auth_enabled();
     if restart.force == forced::ForceDecision::Ignored {
         let election_timeout = config.node.election_timeout;
         node.spawn(
@@ -423,10 +433,23 @@ async fn wait_until_ready(
             // The message matches etcd's, because process supervisors wait for it.
             tracing::warn!("startEtcd: timed out waiting for the ready notification");
         }
-        if let Some(password) = config.root_password.clone() {
-            node.spawn(root_user::ensure_auth_enabled(member.clone(), password).boxed()).await?;
-        }
-        Ok(())
+        let Some(file) = config.root_password.clone() else { return Ok(()) };
+        let (member, password) = (member.clone(), file.at_start.clone());
+        let rotation = RootRotation::new(member.clone(), file, disk.member_directory());
+        let may_rotate = restart.has_fresh_settings;
+        // A member that has served with authentication must not wait for its peers.
+        let awaits_peer_key = was_open && peer_key::is_wanted(config);
+        let protect = async move {
+            root_user::ensure_auth_enabled(&member, &password).await;
+            if may_rotate {
+                rotation.rotate_if_changed().await;
+            }
+            tokio::spawn(rotation.track().boxed());
+            if awaits_peer_key {
+                peer_key::wait_until_required(&member).await;
+            }
+        };
+        Ok(node.spawn(protect.boxed()).await?)
     };
     tokio::select! {
         ready = ready => ready,
@@ -689,6 +712,8 @@ fn run_node(
                 election_timeout,
             );
             transport.set_peer_urls(&config.node.advertise_peer_urls);
+            peer_key::load(transport.auth(), &config, &disk.member_directory());
+            let wants_peer_key = peer_key::is_wanted(&config);
             let mut native =
                 NativePlatform::new(disk.clone(), Arc::new(transport), secrets, journal);
             native.auditor = audit.internal_auditor();
@@ -709,6 +734,7 @@ fn run_node(
             tokio::spawn(audit.start(&member, &name).boxed());
             protect_from_etcd(&disk, &config.data_dir, config.wal_dir.as_deref())?;
             startup_log::log_member(&member.info(), peers.reject_peers);
+            peer_key::follow(&member, wants_peer_key, disk.member_directory());
             serve_peers(&member, &peers.reporter, listeners, &handshakes, &stopping);
             let watched = member.clone();
             tokio::spawn(async move { watched.monitor_cluster_id().await }.boxed());
@@ -782,6 +808,7 @@ fn serve_peers(
     let (weak, stopped, shared) = (Arc::downgrade(member), stop_peers.clone(), reporter.clone());
     let reverse = NativePlatform::from_node(member).reverse_channels().clone();
     let foreign_callers = &NativePlatform::from_node(member).foreign_callers;
+    let auth = NativePlatform::from_node(member).peer_auth();
     reverse.set_handler(move |from, request| {
         let member = weak.upgrade().filter(|_| !stopped.is_cancelled())?;
         Some(match shared.handle_peer_request(&member, from, &request) {
@@ -820,6 +847,7 @@ fn serve_peers(
             handshakes,
             traffic,
             reverse_channels: reverse.clone(),
+            auth: auth.clone(),
             callers: foreign_callers.clone(),
             stopping,
         };

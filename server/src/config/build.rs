@@ -73,8 +73,9 @@ pub(super) fn build(mut values: FlagValues) -> Result<Config, String> {
     values.warn(texts);
     lints::check(&values)?;
     values.warn(lints::warnings(&values));
-    let root_password = join::root_password(&values)?;
-    let password_warning = root_password.as_deref().and_then(lints::suspicious_password);
+    let root_password = super::RootPassword::from_flags(&values)?;
+    let password_warning =
+        root_password.as_ref().and_then(|it| lints::suspicious_password(&it.at_start));
     values.warn(password_warning.map(|warning| format!("--root-password-file {warning}")));
     let directories = directories(&mut values, &node.name);
     let max_streams =

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use coracle_core::limits::MAX_PASSWORD_BYTES;
 use coracle_core::node::NodeConfig;
 use coracle_ctl::environment::{ConnectionConfig, Credentials, Tls};
 
+use super::root_password::RootPassword;
 use super::sources::FlagValues;
 
 const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -112,7 +112,7 @@ fn tls(values: &FlagValues) -> Result<Tls, String> {
 fn credentials(values: &FlagValues) -> Result<Option<Credentials>, String> {
     let user = |name: &str, password: &str| Credentials::User(name.into(), password.into());
     match (values.get("join-user"), values.get("join-password")) {
-        ("", "") => Ok(root_password(values)?.map(|password| user("root", &password))),
+        ("", "") => Ok(RootPassword::from_flags(values)?.map(|it| user("root", &it.at_start))),
         ("", _) => Err("--join-password needs --join-user".to_owned()),
         (both, "") => match both.split_once(':') {
             Some((name, password)) => Ok(Some(user(name, password))),
@@ -120,21 +120,4 @@ fn credentials(values: &FlagValues) -> Result<Option<Credentials>, String> {
         },
         (name, password) => Ok(Some(user(name, password))),
     }
-}
-
-/// The content of `--root-password-file`, without the byte order mark and line ending that editors
-/// add.
-pub(super) fn root_password(values: &FlagValues) -> Result<Option<String>, String> {
-    let Some(path) = values.non_empty("root-password-file") else { return Ok(None) };
-    let bytes = std::fs::read(path)
-        .map_err(|error| format!("cannot read --root-password-file={path}: {error}"))?;
-    let text = String::from_utf8(coracle_api::text::decode(&bytes).into_owned())
-        .map_err(|_| format!("--root-password-file={path} must be saved in UTF-8 or UTF-16"))?;
-    let password = text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
-    if password.is_empty() || password.contains('\n') || password.len() > MAX_PASSWORD_BYTES {
-        return Err(format!(
-            "--root-password-file={path} must have one line of 1 to {MAX_PASSWORD_BYTES} bytes"
-        ));
-    }
-    Ok(Some(password.to_owned()))
 }

@@ -282,7 +282,7 @@ fn a_password_file_is_decoded_and_keeps_spaces_and_quotes() {
     ] {
         std::fs::write(&file, content).unwrap();
         let read = config(&[&argument], &[]);
-        assert_eq!(read.root_password.as_deref(), Some(password));
+        assert_eq!(read.root_password.as_ref().unwrap().at_start, password);
         let text = warning_texts(&read).join("\n");
         assert_eq!(text.contains("--root-password-file has"), is_warned_of, "{password}: {text}");
     }

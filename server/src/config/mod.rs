@@ -23,6 +23,7 @@ mod memory;
 mod outline;
 #[doc(hidden)]
 pub mod private_tmp;
+mod root_password;
 mod row;
 pub mod settings;
 mod sources;
@@ -35,6 +36,7 @@ mod yaml;
 pub use self::auth::{AuthConfig, JwtConfig, TokenConfig};
 pub use self::join::JoinConfig;
 pub use self::outline::outline;
+pub use self::root_password::RootPassword;
 pub(crate) use self::settings::HttpConfig;
 pub use self::settings::{Config, TracingConfig, Warning};
 

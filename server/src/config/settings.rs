@@ -25,8 +25,7 @@ pub struct Config {
     /// contact it (`--former-peers-wait`).
     pub former_peers_wait: Duration,
     pub join: Option<JoinConfig>,
-    /// The content of `--root-password-file`.
-    pub root_password: Option<String>,
+    pub root_password: Option<super::RootPassword>,
     pub data_dir: PathBuf,
     /// The WAL directory, if `--wal-dir` sets one.
     pub wal_dir: Option<PathBuf>,

@@ -190,8 +190,8 @@ pub(super) const FLAGS: &[Flag] = &[
     etcd_flag(Auth, "auth-token", Text, "simple",
         "Token type: 'simple', or 'jwt,sign-method=M[,pub-key=F][,priv-key=F][,ttl=5m]'."),
     coracle_flag(Auth, "root-password-file", Text, "",
-        "If authentication is disabled at startup, enable it with the root password in this file. \
-         --join also logs in with it (not in etcd)."),
+        "Enable authentication with the root password in this file, or change the password if the \
+         file has changed. --join and empty members log in with it (not in etcd)."),
     etcd_flag(Auth, "bcrypt-cost", Number, "10", "bcrypt cost for password hashes, 4 to 31."),
     etcd_flag(Auth, "auth-token-ttl", Number, "300",
         "Idle time after which a simple token expires, in seconds."),

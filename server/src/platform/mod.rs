@@ -15,8 +15,9 @@ use coracle_core::platform::{Disk, PasswordHasher, Platform, TokenSigner, Transp
 use coracle_native::disk::NativeDisk;
 
 pub(crate) use self::transport::{
-    ACK_TIMEOUT, HandshakeThread, PeerListener, RecentCallers, ReverseChannels, TcpTransport,
-    TrafficCounters, TransportIdentity, read_hello,
+    ACK_TIMEOUT, HandshakeThread, HeldKey, KeySource, PeerAuth, PeerAuthSettings, PeerListener,
+    RecentCallers, ReverseChannels, RootPasswordCheck, TcpTransport, TrafficCounters,
+    TransportIdentity, read_hello,
 };
 use self::worker::ThreadWorker;
 use crate::secrets::Secrets;
@@ -65,6 +66,11 @@ impl NativePlatform {
     /// The state for sending requests over connections that peers have dialled.
     pub(crate) fn reverse_channels(&self) -> &ReverseChannels {
         self.transport.reverse_channels()
+    }
+
+    /// This member's credentials for its peers.
+    pub(crate) fn peer_auth(&self) -> &PeerAuth {
+        self.transport.auth()
     }
 
     /// Notifies `member` whenever a peer's process has exited.

@@ -96,6 +96,7 @@ impl PeerPorts {
                 handshakes: self.handshakes.clone(),
                 traffic: self.transport.traffic().clone(),
                 reverse_channels: self.transport.reverse_channels().clone(),
+                auth: self.transport.auth().clone(),
                 callers: self.callers.clone(),
                 stopping: stopping.clone(),
             };

@@ -6,7 +6,7 @@ use coracle_core::api::coraclepb::{PeerRequest, PeerResponse};
 use coracle_core::node::{Repair, StartError};
 
 use super::peer_ports::{PeerPorts, PeerResponder};
-use super::{RestartState, ServeError};
+use super::{RestartState, ServeError, peer_key};
 use crate::platform::NativePlatform;
 use crate::scheduling::BatchingRuntime;
 use crate::secrets::Secrets;
@@ -25,6 +25,7 @@ pub(super) async fn repair_if_corrupt(
     let RestartState { config, disk, journal, .. } = restart.clone();
     let secrets = Secrets::new(&config.auth).map_err(ServeError::Secrets)?;
     let ports = PeerPorts::bind(&config)?;
+    peer_key::load(ports.transport.auth(), &config, &disk.member_directory());
     let native = Arc::new(NativePlatform::new(disk, ports.transport.clone(), secrets, journal));
     let Some(repair) =
         Repair::for_error::<BatchingRuntime>(error, config.node, native).map(Arc::new)

@@ -49,6 +49,7 @@ mod recovery;
 mod references;
 mod released;
 mod rolling;
+mod root_password;
 mod safe_defaults;
 mod services;
 mod snapshots;

@@ -21,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 use super::calls::{InFlightCalls, OutgoingRequest, send_response};
 use super::frame::{self, FrameKind, FrameReader, MAX_FRAME_BYTES, MAX_HELLO_BYTES};
 use super::http_endpoints;
+use super::peer_auth::{Handshake, PeerAuth, is_between_members};
 use super::status::ConnectionEnds;
 use super::traffic::{PeerTraffic, TrafficCounters};
 use super::unidentified::UnidentifiedSlot;
@@ -51,9 +52,15 @@ pub(crate) struct PeerListener<H, K, V, P> {
     pub(crate) handshakes: HandshakeThread,
     pub(crate) traffic: TrafficCounters,
     pub(crate) reverse_channels: ReverseChannels,
+    pub(crate) auth: PeerAuth,
     /// Records which members dial this process. Used only while `identity` is zero.
     pub(crate) callers: RecentCallers,
     pub(crate) stopping: CancellationToken,
+}
+
+struct Hellos {
+    ours: Hello,
+    theirs: Hello,
 }
 
 impl<H, K, V, P, F> PeerListener<H, K, V, P>
@@ -125,9 +132,10 @@ where
             Err(error) if error.kind() == io::ErrorKind::InvalidData => {
                 tracing::warn!(?remote, %error, "rejected a peer connection");
             }
-            // An incompatible peer redials several times per second until it is upgraded.
+            // A peer that is incompatible or has no credential redials several times per second.
             Err(error)
-                if error.kind() == io::ErrorKind::Unsupported
+                if [io::ErrorKind::Unsupported, io::ErrorKind::PermissionDenied]
+                    .contains(&error.kind())
                     && self.traffic.peer(0).status.should_log_rejection() =>
             {
                 tracing::warn!(?remote, %error, "rejected a peer connection");
@@ -147,9 +155,13 @@ where
             }
             hello => hello?,
         };
-        let theirs = self.exchange_hellos(socket, hello).await?;
-        if theirs.cluster_id == 0 {
+        let Hellos { ours, theirs } = self.exchange_hellos(socket, hello).await?;
+        if theirs.cluster_id == 0 || (ours.requires_key && !is_between_members(&theirs)) {
             return self.serve_unknown_peer(socket, reader).await;
+        }
+        if ours.requires_key {
+            let handshake = Handshake { socket, reader: &mut reader, ours: &ours, theirs: &theirs };
+            timeout(HANDSHAKE_TIMEOUT, self.auth.admit(handshake)).await??;
         }
         drop(slot);
         self.serve_member(socket, reader, &theirs).await
@@ -264,7 +276,7 @@ where
 
     /// Replies to the peer's Hello with our own, and checks that the two are compatible. Fails with
     /// `Unsupported` if the releases or protocols are not.
-    async fn exchange_hellos(&self, socket: &Socket, frame: frame::Frame) -> io::Result<Hello> {
+    async fn exchange_hellos(&self, socket: &Socket, frame: frame::Frame) -> io::Result<Hellos> {
         if frame.kind != FrameKind::Hello {
             return Err(frame::invalid_data_error("no Hello".to_owned()));
         }
@@ -276,11 +288,12 @@ where
             return Err(io::ErrorKind::ConnectionRefused.into());
         }
         let ours = build_hello(Some(self.identity), theirs.from, (self.protocol)());
+        let ours = self.auth.respond(ours, &theirs);
         // Send our Hello even if the peer is rejected, so that the peer can see the mismatch.
         socket.push(&frame::encode(0, FrameKind::Hello, &ours).unwrap_or_default());
         let is_wanted = theirs.to == 0 || theirs.to == ours.from;
         let rejection = match check_hello(&theirs, &ours) {
-            Ok(()) if is_wanted => return Ok(theirs),
+            Ok(()) if is_wanted => return Ok(Hellos { ours, theirs }),
             Ok(()) => format!("looked for member {:x}, this is {:x}", theirs.to, ours.from),
             Err(mismatch) => mismatch.to_string(),
         };

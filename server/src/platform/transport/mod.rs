@@ -16,7 +16,8 @@
 //! another cluster or an unexpected member, or if its [`release`] is too old or does not support
 //! the cluster's [`protocol`]. A process that does not know its cluster yet sends cluster 0. It may
 //! send only `Members` requests, which are small, and must send at least one every
-//! [`UNKNOWN_PEER_IDLE_TIMEOUT`].
+//! [`UNKNOWN_PEER_IDLE_TIMEOUT`]. Members without certificates may then have to prove a key
+//! ([`peer_auth`]).
 //!
 //! Everything except handshakes runs on the node's runtime, so entries go from Raft to the socket
 //! without changing threads. A connection is dropped if the peer acknowledges nothing for
@@ -30,6 +31,8 @@ mod handshakes;
 mod http_endpoints;
 mod listener;
 mod peer;
+mod peer_auth;
+mod proofs;
 mod recent_callers;
 mod reverse;
 mod status;
@@ -69,6 +72,9 @@ use self::frame::FrameReader;
 pub(crate) use self::handshakes::HandshakeThread;
 pub(crate) use self::listener::PeerListener;
 use self::peer::{Dialler, Peer};
+pub(crate) use self::peer_auth::{
+    HeldKey, KeySource, PeerAuth, PeerAuthSettings, RootPasswordCheck,
+};
 pub(crate) use self::recent_callers::RecentCallers;
 pub(crate) use self::reverse::ReverseChannels;
 use self::traffic::PeerTraffic;
@@ -87,7 +93,7 @@ const DIAL_MARGIN: Duration = Duration::from_secs(1);
 /// Timeout for a TLS handshake, including the DNS lookup of the dialling peer's address.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 const HELLO_TIMEOUT: Duration = Duration::from_secs(2);
-/// Maximum size of the URLs in a Hello. The other fields need less than 100 bytes.
+/// Maximum size of the URLs in a Hello. The other fields need less than 150 bytes.
 const MAX_HELLO_URL_BYTES: usize = frame::MAX_HELLO_BYTES - 200;
 /// A connection is dropped if sent bytes stay unacknowledged for this long. etcd has the same
 /// timeout, so a link that is fast enough for etcd keeps its connections here too.
@@ -131,6 +137,7 @@ struct PeerPool {
     dial_timeout: Duration,
     traffic: TrafficCounters,
     reverse_channels: ReverseChannels,
+    auth: PeerAuth,
     on_peer_exit: PeerExitCallback,
     /// This member's own peer URLs, which it sends in its Hellos.
     peer_urls: OnceLock<Vec<String>>,
@@ -175,6 +182,7 @@ impl TcpTransport {
             dial_timeout,
             traffic,
             reverse_channels,
+            auth: PeerAuth::default(),
             on_peer_exit,
             peer_urls: OnceLock::new(),
             connections,
@@ -190,6 +198,11 @@ impl TcpTransport {
     /// The state for sending requests over connections that peers have dialled. Listeners share it.
     pub(crate) fn reverse_channels(&self) -> &ReverseChannels {
         &self.peers.reverse_channels
+    }
+
+    /// This member's credentials. Listeners share them.
+    pub(crate) fn auth(&self) -> &PeerAuth {
+        &self.peers.auth
     }
 
     /// Registers `callback`, which is called with the ID of each member whose process has probably
@@ -328,6 +341,7 @@ impl PeerPool {
             local_address: self.local_address,
             timeout: self.dial_timeout,
             reverse_channels: self.reverse_channels.clone(),
+            auth: self.auth.clone(),
             is_bulk,
             on_peer_exit: self.on_peer_exit.clone(),
         };

@@ -27,6 +27,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use super::calls::{CallResult, InFlightCalls, OutgoingRequest, send_response};
 use super::exit_detection::{PeerExitCallback, is_port_closed};
 use super::frame::{self, FrameKind, FrameReader, MAX_FRAME_BYTES, MAX_HELLO_BYTES};
+use super::peer_auth::{Handshake, PeerAuth};
 use super::status::ConnectionEnds;
 use super::traffic::PeerTraffic;
 use super::{
@@ -207,6 +208,7 @@ pub(super) struct Dialler {
     pub(super) local_address: Option<IpAddr>,
     pub(super) timeout: Duration,
     pub(super) reverse_channels: ReverseChannels,
+    pub(super) auth: PeerAuth,
     pub(super) is_bulk: bool,
     pub(super) on_peer_exit: PeerExitCallback,
 }
@@ -240,7 +242,8 @@ impl Dialler {
         let limit =
             if matches!(stream, Stream::Secure(_)) { HANDSHAKE_TIMEOUT } else { HELLO_TIMEOUT };
         let socket = Socket::new(stream);
-        let greeting = run_flushing(&socket, exchange_hellos(&socket, url, &self.hello));
+        let ours = self.auth.challenge(self.hello.clone());
+        let greeting = run_flushing(&socket, exchange_hellos(&socket, url, &ours));
         // A timeout here may be caused by an HTTP proxy that waits for a newline, which a Hello
         // does not contain.
         let said = timeout(limit, greeting).await.map_err(|_| {
@@ -249,7 +252,18 @@ impl Dialler {
                  request"
             ))
         })?;
-        let (reader, theirs) = said.map_err(failure)??;
+        let (mut reader, theirs) = said.map_err(failure)??;
+        let handshake =
+            Handshake { socket: &socket, reader: &mut reader, ours: &ours, theirs: &theirs };
+        let authenticated = run_flushing(&socket, self.auth.authenticate(handshake));
+        let authenticated =
+            timeout(HANDSHAKE_TIMEOUT, authenticated).await.map_err(io::Error::from);
+        authenticated.flatten().flatten().map_err(|error| match error.kind() {
+            io::ErrorKind::PermissionDenied => {
+                TransportError::Refused(PeerMismatch::Other(error.to_string()))
+            }
+            _ => unreachable_error(url, &error),
+        })?;
         Ok((socket, reader, theirs))
     }
 

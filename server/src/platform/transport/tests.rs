@@ -1,5 +1,7 @@
 //! Tests two transports over loopback: which requests are served, and which are rejected.
 
+mod credentials;
+
 use bytes::Bytes;
 use coracle_core::api::coraclepb as pb;
 use coracle_net::socket::AsyncListener;
@@ -71,6 +73,7 @@ fn serve_with_reverse_channels(
 ) {
     let peers = PeerListener {
         callers: Default::default(),
+        auth: PeerAuth::default(),
         identity: TransportIdentity { cluster_id: CLUSTER_ID, member_id: 2 },
         handler: handle_request,
         is_member: |id| id == 1,
