@@ -53,6 +53,9 @@ pub(crate) struct Options {
     /// Measure the overhead of the audit log instead.
     #[arg(long, group = "part")]
     audit: bool,
+    /// Measure latency while 100,000 watchers are rechecked after a role change instead.
+    #[arg(long, group = "part")]
+    recheck: bool,
     /// Compare only the server's CPU time per operation under h2load; write no report.
     #[arg(long, group = "part")]
     h2load: bool,
@@ -103,6 +106,7 @@ pub(crate) fn bench(options: &Options) -> Result<()> {
         _ if options.growth => "growth",
         _ if options.backup => "backup",
         _ if options.audit => "audit",
+        _ if options.recheck => "recheck",
         _ if options.h2load => "h2load",
         _ if options.scale => "scale",
         true => "summary",

@@ -11,6 +11,7 @@
 //! | `coracle-bench growth` | measures Coracle with stores of several gigabytes |
 //! | `coracle-bench capacity` | measures compaction and catch-up of large Kubernetes clusters |
 //! | `coracle-bench audit` | measures the overhead of the audit log |
+//! | `coracle-bench recheck` | measures latency while watchers' permissions are rechecked |
 //! | `coracle-bench load` | runs one workload against the endpoints of any server |
 //! | `coracle-bench compare` | runs the same workloads on both servers, and writes a report |
 //! | `coracle-bench h2load` | measures both servers' CPU per operation under nghttp2's h2load |
@@ -50,6 +51,7 @@ mod meter;
 mod overhead;
 mod patterns;
 mod process;
+mod recheck;
 mod report;
 mod scale;
 mod schedule;
@@ -91,6 +93,8 @@ enum Command {
     Backup(kubernetes::backup::Options),
     /// Measure the overhead of the audit log.
     Audit(audit::Options),
+    /// Measure latency while 100,000 watchers are rechecked after a role change.
+    Recheck(recheck::Options),
     /// Run one workload against running members.
     Load(load::Options),
     /// Run the same workloads on Coracle and etcd and write a report.
@@ -115,6 +119,7 @@ fn main() -> ExitCode {
         Command::Capacity(options) => kubernetes::capacity::main(&options),
         Command::Backup(options) => kubernetes::backup::main(&options),
         Command::Audit(options) => audit::main(&options),
+        Command::Recheck(options) => recheck::main(&options),
         Command::Load(options) => load::main(&options),
         Command::Compare(options) => compare::main(&options),
         Command::H2load(options) => h2load::main(&options),

@@ -29,6 +29,8 @@ pub(crate) const CATCH_UP_GOAL_SECTION: &str = "catch-up-goal";
 pub(crate) const BULK_WORK_SECTION: &str = "work";
 /// The section about the overhead of the audit log.
 pub(crate) const AUDIT_SECTION: &str = "audit";
+/// The section about rechecking watchers after a role change.
+pub(crate) const RECHECK_SECTION: &str = "recheck";
 /// The name prefix of the sections about backups.
 pub(crate) const BACKUP_SECTION_PREFIX: &str = "backup";
 
