@@ -14,12 +14,13 @@
 //! The JSON is that of proto3, with the options of etcd's gateway (GW-02, GW-03). Names in replies
 //! are as in the `.proto` file; requests may also use lowerCamelCase. 64-bit integers are strings,
 //! bytes are base64, enums are names. Fields with their default value are omitted, and unknown
-//! fields are ignored.
+//! fields are ignored, unless that could change a request's meaning (`mistakes.rs`).
 
 mod error;
 pub mod health;
 mod json_splitter;
 pub mod metrics;
+mod mistakes;
 pub mod openapi;
 mod reply_writer;
 pub mod responses;
@@ -79,6 +80,12 @@ pub struct Method {
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct MalformedMessage(String);
+
+impl From<serde_json::Error> for MalformedMessage {
+    fn from(error: serde_json::Error) -> MalformedMessage {
+        MalformedMessage(error.to_string())
+    }
+}
 
 /// The RPC for `path`, if there is one.
 pub fn find(path: &str) -> Option<&'static Method> {
@@ -143,12 +150,15 @@ impl Method {
     /// Encodes a request from its JSON. Empty input is an empty request.
     ///
     /// # Errors
-    /// Fails if `json` is not valid JSON, or does not match the request type.
+    /// Fails if `json` is not valid JSON, does not match the request type, or has an unknown enum
+    /// value or a misspelt comparison.
     pub fn request_from_json(&self, json: &[u8]) -> Result<Vec<u8>, MalformedMessage> {
         if json.trim_ascii().is_empty() {
             return Ok(Vec::new());
         }
-        from_json(&self.input, json)
+        let request = from_json(&self.input, json)?;
+        mistakes::check(&self.input, json)?;
+        Ok(request)
     }
 
     /// Converts an encoded request to JSON, for clients.
@@ -184,12 +194,10 @@ impl Method {
 
 /// Encodes a message from its JSON.
 fn from_json(kind: &MessageDescriptor, json: &[u8]) -> Result<Vec<u8>, MalformedMessage> {
-    let malformed = |error: serde_json::Error| MalformedMessage(error.to_string());
     let options = DeserializeOptions::new().deny_unknown_fields(false);
     let mut json = serde_json::Deserializer::from_slice(json);
-    let message = DynamicMessage::deserialize_with_options(kind.clone(), &mut json, &options)
-        .map_err(malformed)?;
-    json.end().map_err(malformed)?;
+    let message = DynamicMessage::deserialize_with_options(kind.clone(), &mut json, &options)?;
+    json.end()?;
     Ok(message.encode_to_vec())
 }
 

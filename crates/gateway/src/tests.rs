@@ -83,9 +83,8 @@ fn gw_03_requests_accept_all_proto3_json_variants() {
         assert_eq!(parse_request("/v3/kv/range", json), Ok(expected.clone()), "{json}");
     }
     assert_eq!(parse_request("/v3/kv/range", " \n"), Ok(pb::RangeRequest::default()));
-    // As in etcd since 3.6, an unknown enum name is treated like an unknown enum number.
-    let sideways = r#"{"sort_order":"SIDEWAYS"}"#;
-    assert_eq!(parse_request("/v3/kv/range", sideways), Ok(pb::RangeRequest::default()));
+    let unset = r#"{"sort_order":null}"#;
+    assert_eq!(parse_request("/v3/kv/range", unset), Ok(pb::RangeRequest::default()));
     assert_eq!(parse_request("/v3/kv/range", r#"{"key":null}"#), Ok(pb::RangeRequest::default()));
     let put = pb::PutRequest { key: "a".into(), ..Default::default() };
     let op = pb::RequestOp { request: Some(pb::request_op::Request::RequestPut(put)) };
@@ -115,6 +114,95 @@ fn gw_03_invalid_requests_are_rejected() {
     }
     let deep = "[".repeat(100_000);
     assert!(parse_request::<pb::TxnRequest>("/v3/kv/txn", &format!("{{\"x\":{deep}")).is_err());
+}
+
+/// The error for a request, which must be rejected.
+fn rejection(path: &str, json: &str) -> String {
+    find(path).unwrap().request_from_json(json.as_bytes()).expect_err(json).to_string()
+}
+
+/// A transaction by itself, and nested in each branch of others.
+fn at_each_depth(txn: &str) -> [String; 3] {
+    let nested = format!(r#"{{"compare":[{{"key":"aw=="}}],"success":[{{"request_txn":{txn}}}]}}"#);
+    let deeper = format!(r#"{{"failure":[{{"request_put":{{}}}},{{"requestTxn":{nested}}}]}}"#);
+    [txn.to_owned(), nested, deeper]
+}
+
+#[test]
+fn unknown_enum_values_are_rejected_in_every_request() {
+    for (path, json) in [
+        ("/v3/kv/range", r#"{"sort_order":"SIDEWAYS"}"#),
+        ("/v3/kv/range", r#"{"sortTarget":"mod"}"#),
+        ("/v3/kv/txn", r#"{"success":[{"request_range":{"sort_order":"DESC"}}]}"#),
+        ("/v3/watch", r#"{"create_request":{"filters":["NOPUT","NO_DELETE"]}}"#),
+        ("/v3/watch", r#"{"create_request":{"filters":[2]}}"#),
+        ("/v3/auth/role/grant", r#"{"perm":{"permType":"READ_WRITE"}}"#),
+        ("/v3/auth/role/grant", r#"{"perm":{"permType":-1}}"#),
+        ("/v3/maintenance/alarm", r#"{"action":"DEACTIVATE","alarm":""}"#),
+    ] {
+        assert!(rejection(path, json).starts_with("invalid value "), "{json}");
+    }
+    let long = format!(r#"{{"sort_order":"{}"}}"#, "é".repeat(10_000));
+    assert!(rejection("/v3/kv/range", &long).len() < 200);
+}
+
+#[test]
+fn a_misspelt_comparison_is_rejected() {
+    for (fields, expected) in [
+        (r#""result":"NOTEQUAL""#, r#""NOTEQUAL" for "result": use one of EQUAL, GREATER, LESS, "#),
+        (r#""result":4"#, r#"invalid value 4 for "result""#),
+        (r#""target":"MODIFIED""#, r#"invalid value "MODIFIED" for "target""#),
+        (r#""reslt":"LESS""#, r#"unknown field "reslt" in a comparison: use one of result, "#),
+        (r#""target":"MOD","mod_revison":7"#, r#"unknown field "mod_revison""#),
+        (r#""result":"LESS","result":"EQUAL""#, r#"duplicate field "result""#),
+        (r#""modRevision":"7""#, r#"with "mod_revision" needs "target": "MOD""#),
+        (r#""version":7,"target":"CREATE""#, r#"needs "target": "VERSION""#),
+        (r#""target":"VALUE","create_revision":0"#, r#"needs "target": "CREATE""#),
+        (r#""value":"""#, r#"needs "target": "VALUE""#),
+        (r#""lease":0"#, r#"needs "target": "LEASE""#),
+    ] {
+        let txn = format!(r#"{{"compare":[{{"key":"aw=="}},{{"key":"aw==",{fields}}}]}}"#);
+        for json in at_each_depth(&txn) {
+            let error = rejection("/v3/kv/txn", &json);
+            assert!(error.contains(expected), "{json}: {error}");
+        }
+    }
+}
+
+#[test]
+fn a_transaction_cannot_lose_its_comparisons() {
+    let unknown = "in a transaction without comparisons: use one of compare, success, failure";
+    for (txn, expected) in [
+        (r#"{"compares":[{"key":"aw=="}],"success":[]}"#, unknown),
+        (r#"{"compare":[],"if":[{"key":"aw=="}]}"#, unknown),
+        (r#"{"Compare":[{"key":"aw=="}],"compare":null}"#, unknown),
+        (r#"{"compare":[{"key":"aw=="}],"compare":[{"key":"bA=="}]}"#, "duplicate field"),
+    ] {
+        for json in at_each_depth(txn) {
+            let error = rejection("/v3/kv/txn", &json);
+            assert!(error.contains(expected), "{json}: {error}");
+        }
+    }
+}
+
+#[test]
+fn unambiguous_transactions_and_all_replies_are_parsed_leniently() {
+    let method = find("/v3/kv/txn").unwrap();
+    for txn in [
+        r#"{"compare":[{"key":"aw=="}],"newer":{"result":"X"}}"#,
+        r#"{"compare":null,"success":[{"request_put":{"key":"aw==","newer":1},"newer":1}]}"#,
+        r#"{"compare":[{"target":"MOD"},{"target":2,"result":3,"modRevision":"7","rangeEnd":""}]}"#,
+        r#"{"compare":[{"value":"","version":null,"target":"VALUE","result":null}]}"#,
+        r#"{"compare":[{"target":"LEASE","lease":"7"},{"version":7}]}"#,
+        // Each of these tests that the key does not exist, whichever target applies.
+        r#"{"compare":[{"create_revision":0},{"target":"CREATE","version":"0"}]}"#,
+    ] {
+        for json in at_each_depth(txn) {
+            method.request_from_json(json.as_bytes()).expect(&json);
+        }
+    }
+    let reply = br#"{"newer":1,"alarms":[{"alarm":"NEWER"},{"alarm":9}]}"#;
+    find("/v3/maintenance/alarm").unwrap().reply_from_json(reply).unwrap();
 }
 
 #[test]

@@ -52,7 +52,7 @@ impl JsonClient {
         Ok(JsonClient { client, messages, requests: 0 })
     }
 
-    /// Executes `operation` if the gateways of both servers have a path for it.
+    /// Executes `operation` if the gateways of both servers have a path for it, and accept it.
     pub async fn call(&mut self, operation: &Operation) -> Option<Result<Outcome>> {
         use Operation as Op;
         Some(match operation {
@@ -61,6 +61,7 @@ impl JsonClient {
             Op::DeleteRange(request) => {
                 self.unary("/v3/kv/deleterange", request, Outcome::DeleteRange).await
             }
+            Op::Txn(request) if has_invalid_comparison(request) => return None,
             Op::Txn(request) => self.unary("/v3/kv/txn", request, Outcome::Txn).await,
             Op::Compact(request) => {
                 self.unary("/v3/kv/compaction", request, Outcome::Compact).await
@@ -186,6 +187,28 @@ impl JsonClient {
             .skip_default_fields(true);
         Ok(to_value(&message, &options)?.to_string())
     }
+}
+
+/// Whether a comparison has an unknown enum number, or the operand of another target. Coracle
+/// treats these as etcd does over gRPC, and rejects them in JSON.
+fn has_invalid_comparison(txn: &TxnRequest) -> bool {
+    use compare::{CompareResult, CompareTarget, TargetUnion};
+    let is_valid = |compare: &Compare| {
+        let target = match compare.target_union {
+            None => compare.target(),
+            Some(TargetUnion::Version(_)) => CompareTarget::Version,
+            Some(TargetUnion::CreateRevision(_)) => CompareTarget::Create,
+            Some(TargetUnion::ModRevision(_)) => CompareTarget::Mod,
+            Some(TargetUnion::Value(_)) => CompareTarget::Value,
+            Some(TargetUnion::Lease(_)) => CompareTarget::Lease,
+        };
+        compare.target == target as i32 && CompareResult::try_from(compare.result).is_ok()
+    };
+    let nests_one = |operation: &RequestOp| match &operation.request {
+        Some(request_op::Request::RequestTxn(nested)) => has_invalid_comparison(nested),
+        _ => false,
+    };
+    !txn.compare.iter().all(is_valid) || txn.success.iter().chain(&txn.failure).any(nests_one)
 }
 
 /// Decodes a response and checks that encoding it again results in the same JSON.

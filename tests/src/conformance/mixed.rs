@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 
 use bytes::Bytes;
+use coracle_core::api::etcdserverpb::watch_create_request::FilterType;
 use coracle_core::api::etcdserverpb::*;
 
 use super::auth::AuthGenerator;
@@ -131,6 +132,8 @@ impl MixedGenerator {
         if request.start_revision == model.compacted {
             request.start_revision += 1;
         }
+        // Coracle's gateway rejects unknown enum numbers.
+        request.filters.retain(|&filter| FilterType::try_from(filter).is_ok());
         Operation::JsonWatch(request)
     }
 }

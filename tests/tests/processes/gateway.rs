@@ -49,6 +49,25 @@ async fn gw_03_request_size_limits_match_etcd() -> Result<()> {
 }
 
 #[tokio::test]
+async fn a_misspelt_request_gets_status_400_and_writes_nothing() -> Result<()> {
+    let cluster = Cluster::start_with(ServerKind::Coracle, 1, &FLAGS)?;
+    let mut client = HttpClient::new(&cluster.client_address(0));
+    let put = json!({"request_put": {"key": "YQ=="}});
+    let unsorted = json!({"request_range": {"key": "YQ==", "sort_order": 9}});
+    for (txn, message) in [
+        (json!({"compares": [{"key": "YQ==", "version": 1}], "success": [put]}), "unknown field"),
+        (json!({"compare": [{"key": "YQ==", "result": 4}], "success": [put]}), "invalid value 4"),
+        (json!({"success": [put], "failure": [unsorted]}), "etcdserver: invalid sort option"),
+    ] {
+        let reply = client.post("/v3/kv/txn", &txn.to_string()).await?;
+        ensure!(reply.status == 400 && reply.text().contains(message), "{}", reply.text());
+    }
+    let reply = client.post("/v3/kv/range", r#"{"key":"YQ=="}"#).await?;
+    assert_eq!(reply.json()["header"]["revision"], "1");
+    Ok(())
+}
+
+#[tokio::test]
 async fn gw_01_unknown_paths_and_methods_are_rejected() -> Result<()> {
     let cluster = Cluster::start_with(ServerKind::Coracle, 1, &FLAGS)?;
     let mut client = HttpClient::new(&cluster.client_address(0));
