@@ -10,7 +10,6 @@ import { copyFile, mkdtemp } from "node:fs/promises";
 import { join } from "node:path";
 import { bundle, execute, require, variable, withPackage, withWorkerd } from "./install.mjs";
 import { startLinks } from "./links.mjs";
-import { protectOldEtcd } from "./old-etcd.mjs";
 
 /** The time after which a runtime counts as stuck. */
 const RUN_MS = 400_000;
@@ -65,8 +64,7 @@ const RUNTIMES = Object.entries({ workerd: inWorkerd, Node: inNode, Chromium: in
 
 /** Tests each store in another runtime, and in the long run also in the remaining ones. */
 async function testStore(folder, argument, index) {
-  const [, storeUrl, secret] = /^([^,]*)(?:,(.*))?$/s.exec(argument);
-  const { url, close: closeProxy } = await protectOldEtcd(storeUrl);
+  const [, url, secret] = /^([^,]*)(?:,(.*))?$/s.exec(argument);
   for (const offset of isLong ? RUNTIMES.keys() : [0]) {
     const [runtime, runIn] = RUNTIMES[(index + offset) % RUNTIMES.length];
     const [{ control, close }, start] = [await startLinks(url), Date.now()];
@@ -77,11 +75,10 @@ async function testStore(folder, argument, index) {
     const seconds = ((Date.now() - start) / 1000).toFixed(1);
     const passed = results.length - failures.length;
     const summary = `${passed} passed, ${failures.length} failed, ${seconds} s`;
-    console.log(`${runtime}, ${storeUrl}: ${summary}`);
+    console.log(`${runtime}, ${url}: ${summary}`);
     for (const { name, error } of failures) console.log(`FAILED: ${name}\n${error}\n`);
     if (failures.length > 0 || passed === 0) process.exitCode = 1;
   }
-  closeProxy();
 }
 
 const stores = process.argv.slice(2);

@@ -353,6 +353,11 @@ const TESTS = {
     await fails(store.put(p, 7), { name: "TypeError" });
     await fails(store.txn({ if: [], success: [{ delete: p }] }), { name: "TypeError" });
     await fails(store.txn({ compare: [{ key: p, revision: 1 }] }), { name: "TypeError" });
+    for (const misspelt of [{ iss: "!=" }, { is: "<>" }, { is: null }, { modRevison: 1 }]) {
+      const compare = [{ key: p, version: 0, ...misspelt }];
+      await fails(store.txn({ compare, success: [{ delete: p }] }), { name: "TypeError" });
+    }
+    await fails(store.txn({ success: [{ delete: p }] }, { compare: [] }), { name: "TypeError" });
     const unknown = { key: p, modRevision: undefined };
     await fails(store.txn({ compare: [unknown] }), { name: "TypeError", message: /missing key/ });
     await fails(store.delete({ from: p, to: "\0" }), { name: "RangeError" });
@@ -573,6 +578,71 @@ const TESTS = {
     await Promise.all([store, store, open(), open()].map(contend));
     same([(await store.get(p)).value, new Set(tokens).size], ["12", 12]);
     same(tokens, tokens.toSorted((one, other) => one - other));
+  },
+
+  async "withLock guards each kind of write, and releases the lock"({ store, p }) {
+    const own = store.namespace(p);
+    const result = await own.withLock("l", async (locked) => {
+      same(locked.token, (await own.get(locked.key)).createRevision);
+      const { revision } = await locked.put("a", "1");
+      same((await locked.get("a")).modRevision, revision);
+      const compare = [{ key: "a", value: "2" }];
+      const other = await locked.txn({ compare, failure: [{ put: "b", value: "" }, { get: "a" }] });
+      same([other.succeeded, other.results[1].entries[0].key], [false, "a"]);
+      same(other.revision, (await own.get("b")).modRevision);
+      await locked.transact(async (tx) => tx.put("c", (await tx.get("a")).value));
+      return (await locked.delete({ from: "a", to: "c" })).deleted;
+    });
+    same([result, keysOf(await store.list(p))], [2, ["c"]]);
+    const failing = () => holds(false, "the work succeeds");
+    await fails(own.withLock("l", failing), { name: "Error", message: /work succeeds/ });
+    const late = await own.withLock("l", (locked) => locked);
+    await fails(late.put("d", ""), { name: "LostError" });
+    same(keysOf(await store.list(p)), ["c"]);
+  },
+
+  async "withLock writes nothing once its key is gone, and throws"({ store, p, open, relay }) {
+    // Without a watch, only the store knows that the lock is lost.
+    const blind = open(
+      relay((_, pass, path) => (path === "/v3/watch" ? new Promise(() => {}) : pass())),
+      { webSockets: false },
+    );
+    await store.put(`${p}a`, "kept");
+    const works = [
+      (locked) => locked.put(`${p}a`, "stale"),
+      (locked) => locked.delete({ prefix: p }),
+      (locked) => locked.txn({ compare: [{ key: p, version: 9 }], failure: [{ delete: `${p}a` }] }),
+      (locked) => locked.transact((tx) => tx.put(`${p}a`, "stale")),
+      (locked) => locked.put(`${p}a`, "stale").catch(() => "ignored"),
+      () => "no write",
+    ];
+    for (const work of works) {
+      const losing = (locked) => store.delete(locked.key).then(() => work(locked));
+      await fails(blind.withLock(`${p}l`, losing), { name: "LostError", outcomeUnknown: false });
+    }
+    same((await store.get(`${p}a`)).value, "kept");
+  },
+
+  async "an expired lease shows in its signal before any timer fires"({ p, open }) {
+    const reads = [
+      (signal) => signal.aborted,
+      (signal) => signal.reason?.name === "LostError",
+      (signal) => fails(Promise.try(() => signal.throwIfAborted()), { name: "LostError" }),
+      (_, held) => AbortSignal.any([held.signal]).aborted,
+    ];
+    let now = 0;
+    const store = open(undefined, { clock: { ...virtualClock(), now: () => now } });
+    const ttl = 3000;
+    for (const read of reads) {
+      const all = [store.lease({ ttl }), store.lock(`${p}l`, { ttl }), store.elect(p, "", { ttl })];
+      const [held, start] = [await Promise.all(all), now];
+      const signals = held.map(({ signal }) => signal);
+      now = start + ttl * 1000 - 1;
+      same(signals.map(({ aborted }) => aborted), [false, false, false]);
+      now += 1;
+      const seen = await Promise.all(held.map((each, index) => read(signals[index], each)));
+      holds(seen.every(Boolean), `${read} shows the expiry`);
+    }
   },
 
   async "waiters that abort or lose their lease leave the queue"({ store, p }) {

@@ -1,4 +1,5 @@
 // One address of a store, or one object with `fetch`, and a single HTTP request to it.
+import { AbandonedRequests, isReadOnlyTxn } from "./abandoned.js";
 import { answerIn } from "./answers.js";
 import { carrierOf, fetcherOf, unusable } from "./binding.js";
 import { readerOf } from "./body.js";
@@ -56,6 +57,7 @@ export class Endpoint {
   /** Whether a binding carries the requests to a URL. */
   #isCarried;
   sockets = new SocketRecord();
+  abandoned = new AbandonedRequests();
 
   /** @param {Address} address @param {import("./tls.js").Tls} [tls]
    * @param {Fetcher} [binding] */
@@ -121,6 +123,15 @@ export class Endpoint {
    * @param {() => void} [onData] is called for each part of a successful response
    */
   async exchange(scope, message, onData) {
+    // A fetcher with `SEND` is a simulated Coracle, whose clock may stand still.
+    if (isReadOnlyTxn(message) && !Object(this.fetcher)[SEND]) {
+      return await this.abandoned.run(scope, (own) => this.#exchange(own, message, onData));
+    }
+    return await this.#exchange(scope, message, onData);
+  }
+
+  /** @param {Scope} scope @param {Message} message @param {() => void} [onData] */
+  async #exchange(scope, message, onData) {
     const response = await this.send(scope, message);
     if (!response.ok) throw errorOfResponse(response.status, await scope.race(response.text()));
     return answerIn(message, await scope.race(textOf(response, onData)));

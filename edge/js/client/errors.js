@@ -95,6 +95,8 @@ export function withUnknownOutcome(cause) {
 
 /** etcd 3.5 gives these failures of a member the code `Unknown`. */
 const TRANSIENT = /^(context (deadline exceeded|canceled)|raft proposal dropped|raft: stopped)$/;
+/** etcd gives this the code `Unknown` too, and Coracle `ResourceExhausted`. */
+const OVERLOADED = "etcdserver: too many requests";
 /** etcd's gateway is a gRPC client of its own member, and presents the member's certificate. */
 const OWN_CERTIFICATE = /tls: .*certificate|x509: /;
 
@@ -110,6 +112,7 @@ export function errorIn(message) {
   if (TRANSIENT.test(error.message) && code === Code.Unknown) {
     return new EtcdError(Code.Unavailable, error.message);
   }
+  if (error.message === OVERLOADED) return new EtcdError(Code.ResourceExhausted, OVERLOADED);
   if (OWN_CERTIFICATE.test(error.message) && code === Code.Unavailable) {
     const advice = "the gateway needs a server certificate that also has the usage clientAuth";
     return new EtcdError(code, `${error.message}; ${advice}`);

@@ -59,6 +59,8 @@ const OPTIONS = ["secret", "user", "password", "ca", "cert", "key", "timeoutMs",
 const PROVEN_MS = 500;
 /** A new token can be refused too, if users or roles change meanwhile. */
 const LOGINS = 2;
+/** How long `close` waits for abandoned requests, which the process's exit would cancel. */
+const DRAIN_MS = 3000;
 const LOG_IN = "/v3/auth/authenticate";
 
 /** Status, member lists and serializable reads must also work without a majority.
@@ -86,6 +88,7 @@ function mayHideWrite({ status, mayPass }, { path }) {
 export class Gateway {
   #options;
   #endpoints;
+  #tls;
   #provenUntil = -Infinity;
   /** Whether the store has ever answered this client. */
   hasAnswered = false;
@@ -98,6 +101,7 @@ export class Gateway {
   constructor(target, options) {
     this.#options = checked(options, "connect", ...OPTIONS, "binding", "clock");
     const tls = tlsOf(options);
+    this.#tls = tls;
     const binding = options.binding ?? undefined;
     this.#endpoints = [target].flat().map((address) => new Endpoint(address, tls, binding));
     if (this.#endpoints.length === 0) throw new TypeError("the list of addresses is empty");
@@ -113,9 +117,18 @@ export class Gateway {
     if (!(this.timeoutMs > 0)) throw new RangeError("timeoutMs must be positive");
     /** Contains all work of the client. */
     this.scope = new Scope(this.clock);
-    this.scope.onEnd(() => tls?.close());
     this.monitor = new Monitor(this.scope);
     this.queues = queuesFor(options.clock);
+  }
+
+  /** Waits briefly for abandoned requests. If the client is closed, its connections are closed
+   * once these have finished. */
+  async drain() {
+    const finished = Promise.all(this.#endpoints.map(({ abandoned }) => abandoned.finished()));
+    if (this.scope.ended) void finished.then(() => this.#tls?.close());
+    const wait = new Scope(this.clock);
+    await Promise.race([finished, wait.sleep(DRAIN_MS)]);
+    wait.end();
   }
 
   /** Whether there are several endpoints, and the current one has not answered lately. */

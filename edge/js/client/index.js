@@ -5,12 +5,22 @@ import { Code, EtcdError } from "./errors.js";
 import { Gateway } from "./gateway.js";
 import { idOf, list, putRequest, range, txn } from "./kv.js";
 import { grant, leaseOf, revoke, Session } from "./lease.js";
-import { acquire, leadershipOf, lockOf, observe, queueOf, readLeader } from "./lock.js";
+import {
+  acquire,
+  heldWith,
+  leadershipOf,
+  lockOf,
+  observe,
+  queueOf,
+  readLeader,
+  whileHeld,
+} from "./lock.js";
 import { mirror } from "./mirror.js";
 import {
   checked,
   described,
   isRecord,
+  requireFunction,
   revisionIn,
   signalOf,
   withCountedArguments,
@@ -62,6 +72,13 @@ export { Code, CompactedError, EtcdError, LostError } from "./errors.js";
  */
 
 /**
+ * What the function of `withLock` gets. The store applies its writes only while the lock is held.
+ * @typedef {import("./lock.js").Held & Pick<Client, typeof LOCKED_METHODS[number]>} Locked
+ */
+
+const LOCKED_METHODS = /** @type {const} */ (["get", "list", "put", "delete", "txn", "transact"]);
+
+/**
  * Makes a client. It sends nothing until it is used.
  * `target` is a URL, a Worker's binding or another object with `fetch`, a function that makes such
  * an object, or a list with one of these for each member.
@@ -91,6 +108,7 @@ const REQUIRED = {
   transact: 1,
   txn: 1,
   watch: 1,
+  withLock: 2,
 };
 
 export class Client {
@@ -233,7 +251,26 @@ export class Client {
     await (own ? own.revoke(signal) : revoke(this.#transport, id, signal));
   }
 
-  /** Waits for a lock.
+  /**
+   * Runs `work` under a lock, and returns its result. Writes through its argument are guarded by the
+   * lock. Throws `LostError` if the lock was lost before `work` finished.
+   * @template T
+   * @param {string} name @param {(locked: Locked) => T | Promise<T>} work
+   * @param {LeaseOptions} [options] @returns {Promise<T>}
+   */
+  async withLock(name, work, options = {}) {
+    queueOf(name);
+    requireFunction(work, "withLock");
+    const session = await this.#session(options, "withLock");
+    const claim = await acquire(this.#transport, session, name, "", options.signal);
+    return await whileHeld(this.#transport, session, claim, (guarded) => {
+      const client = new Client(/** @type {any} */ (guarded));
+      const methods = LOCKED_METHODS.map((method) => [method, client[method].bind(client)]);
+      return work(heldWith(session, claim, Object.fromEntries(methods)));
+    });
+  }
+
+  /** Waits for a lock. Writes are not protected unless they compare its `guard`.
    * @param {string} name @param {LeaseOptions} [options] @returns {Promise<Lock>} */
   async lock(name, options = {}) {
     queueOf(name);
@@ -331,6 +368,7 @@ export class Client {
       await undefined;
       await this.#abandon(reason);
       this.#transport.scope.end(reason);
+      await this.#transport.gateway.drain();
     })();
     return this.#closing;
   }

@@ -1,7 +1,7 @@
 // Leases that renew themselves, and that report when they may have ended.
-import { Code, hasCode, isTransient, LostError } from "./errors.js";
+import { Code, hasCode, LostError } from "./errors.js";
 import { signalIn } from "./options.js";
-import { backoffMs } from "./scope.js";
+import { backoffMs, monotonicNow } from "./scope.js";
 
 /** @import { Scope } from "./scope.js" */
 /** @import { Transport } from "./transport.js" */
@@ -22,6 +22,8 @@ import { backoffMs } from "./scope.js";
 /** How long an abort or `close` waits for the revocation of a lease. It is enough to reach a
  * second member if the first is silent. */
 const ABANDON_MS = 1500;
+/** How soon after a system suspend the signal's listeners learn that the lease has expired. */
+const POLL_MS = 500;
 
 /** A repeated grant can leave an unused lease, which expires.
  * @param {Transport} transport @param {number} ttl @param {AbortSignal} [signal] */
@@ -49,11 +51,31 @@ export async function revoke(transport, id, signal) {
   }
 }
 
+/**
+ * Makes each read of a signal's state call `refresh` first. A timer alone would abort it too late
+ * for code that blocks the event loop.
+ * @param {AbortSignal} signal @param {() => void} refresh
+ */
+function refreshOnRead(signal, refresh) {
+  const inherited = Object.getPrototypeOf(signal);
+  for (const name of ["aborted", "reason", "throwIfAborted"]) {
+    // With a compatibility date before 2022-01-31, workerd's getters cannot be wrapped.
+    if (Object.hasOwn(signal, name)) continue;
+    const get = () => {
+      refresh();
+      return Reflect.get(inherited, name, signal);
+    };
+    Object.defineProperty(signal, name, { get, configurable: true });
+  }
+}
+
 /** Renews one lease until its scope ends. */
 export class Session {
   #transport;
   #sessions;
   #deadline = 0;
+  /** The same moment in `monotonicNow`, in case the system's time is set back. */
+  #monotonicDeadline = 0;
   #cancelExpiry = () => {};
   /** @type {Promise<void> | undefined} */
   #abandoned;
@@ -70,6 +92,8 @@ export class Session {
     /** @type {Scope} */
     this.scope = transport.scope.child();
     this.#confirm(sent, ttl);
+    refreshOnRead(this.scope.signal, () => this.#refresh());
+    if (monotonicNow(transport.clock) !== undefined) this.#poll();
     this.#renew(sent).catch((error) => this.scope.end(error));
   }
 
@@ -78,10 +102,29 @@ export class Session {
     return this.#transport.isWithin(transport);
   }
 
-  /** Throws if the lease may have ended. In a process that was suspended, the timer is late. */
+  /** Aborts when the lease may have expired or was released. */
+  get signal() {
+    this.#refresh();
+    return this.scope.signal;
+  }
+
+  /** Throws if the lease may have expired or was released. */
   check() {
-    if (this.#transport.clock.now() >= this.#deadline) this.#expire();
+    this.#refresh();
     this.scope.throwIfEnded();
+  }
+
+  /** Expires the lease if that is due. After a pause or a suspend, its timer is late. */
+  #refresh() {
+    if (this.scope.ended) return;
+    const { clock } = this.#transport;
+    const isDue = (monotonicNow(clock) ?? -Infinity) >= this.#monotonicDeadline;
+    if (isDue || clock.now() >= this.#deadline) this.#expire();
+  }
+
+  #poll() {
+    this.#refresh();
+    this.scope.after(POLL_MS, () => this.#poll());
   }
 
   /** @param {AbortSignal} [signal] */
@@ -96,15 +139,11 @@ export class Session {
     }
   }
 
-  /** Revokes the lease if that is possible. Callers do this in `finally`, where an error would hide
-   * their result, and without renewals the lease expires too. @param {AbortSignal} [signal] */
+  /** Revokes the lease if that is possible, and never throws. Callers do this in `finally`, where an
+   * error would hide their result, and without renewals the lease expires too.
+   * @param {AbortSignal} [signal] */
   async release(signal) {
-    if (this.#abandoned) return;
-    try {
-      await this.revoke(signal);
-    } catch (error) {
-      if (!isTransient(error)) throw error;
-    }
+    if (!this.#abandoned) await this.revoke(signal).catch(() => {});
   }
 
   /** Revokes the lease, and waits only briefly for that: without renewals it expires too.
@@ -130,7 +169,9 @@ export class Session {
   #confirm(sent, ttl) {
     this.#deadline = sent + ttl * 1000;
     this.#cancelExpiry();
-    const rest = Math.min(this.#deadline - this.#transport.clock.now(), ttl * 1000);
+    const { clock } = this.#transport;
+    const rest = Math.min(this.#deadline - clock.now(), ttl * 1000);
+    this.#monotonicDeadline = (monotonicNow(clock) ?? 0) + rest;
     this.#cancelExpiry = this.scope.after(rest, () => this.#expire());
   }
 
@@ -171,7 +212,9 @@ export class Session {
 export const leaseOf = (session) => ({
   id: session.id,
   ttl: session.ttl,
-  signal: session.scope.signal,
+  get signal() {
+    return session.signal;
+  },
   revoke: (options) => session.revoke(signalIn(options)),
   [Symbol.asyncDispose]: () => session.release(),
 });

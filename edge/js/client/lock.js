@@ -2,7 +2,8 @@
 // with the lowest create revision wins.
 import { encode, encodeKeys, entriesOf, revisionOf } from "./encoding.js";
 import { Code, EtcdError, hasCode, isTransient, LostError } from "./errors.js";
-import { range, txn } from "./kv.js";
+import { GuardedTransport } from "./guarded.js";
+import { putRequest, range, txn } from "./kv.js";
 import { signalIn, signalOf } from "./options.js";
 import { NoPlaceError, REREAD_MS } from "./places.js";
 import { backoffMs } from "./scope.js";
@@ -19,14 +20,16 @@ import { watch } from "./watch.js";
  * @typedef {object} Claim
  * @property {string} key
  * @property {string} lease the ID of the key's lease
- * @property {number} token the fencing token: each later holder has a higher one
- * @property {AbortSignal} signal aborts when the claim has ended, or may have ended
+ * @property {number} token the fencing token, which is the key's create revision: each later holder
+ *   has a higher one
  * @property {Comparison} guard holds in a transaction until the claim ends
  */
 
-/** @typedef {Claim & AsyncDisposable & { release: Release }} Lock */
+/** @typedef {Claim & { readonly signal: AbortSignal }} Held the signal aborts when the claim has
+ *   ended, or may have ended */
+/** @typedef {Held & AsyncDisposable & { release: Release }} Lock */
 /**
- * @typedef {Claim & AsyncDisposable & { resign: Release,
+ * @typedef {Held & AsyncDisposable & { resign: Release,
  *   proclaim(value: Data, options?: { signal?: AbortSignal }): Promise<void> }} Leadership
  */
 
@@ -35,6 +38,9 @@ export function queueOf(name) {
   if (typeof name !== "string" || name === "") throw new TypeError("a name must be a string that is not empty");
   return { prefix: `${name}/` };
 }
+
+/** @param {string} key */
+const deleted = (key) => new LostError(`the key ${key} was deleted`);
 
 /** Repeats a request for as long as the store is unavailable.
  * @template T @param {Scope} scope @param {() => Promise<T>} request */
@@ -74,23 +80,19 @@ async function until(transport, keys, options, isWanted) {
  * @param {Transport} transport @param {Scope} scope @param {string} name @param {Claim} claim
  */
 async function predecessor(transport, scope, name, { key, token }) {
-  const before = {
+  const request = {
     ...encodeKeys(queueOf(name)),
-    max_create_revision: token - 1,
+    max_create_revision: token,
     sort_target: "CREATE",
     sort_order: "DESCEND",
-    limit: 1,
+    limit: 2,
     keys_only: true,
   };
-  const request = {
-    compare: [{ key: encode(key), target: "CREATE", result: "EQUAL", create_revision: token }],
-    success: [{ request_range: before }],
-  };
-  const options = { signal: scope.signal, repeatable: true };
-  const answer = await insist(scope, () => transport.call("/v3/kv/txn", request, options));
-  if (!answer.succeeded) throw new LostError(`the key ${key} was deleted`);
-  /** @type {Entry | undefined} */
-  const ahead = entriesOf(answer.responses[0].response_range)[0];
+  const answer = await insist(scope, () => range(transport, request, scope.signal));
+  /** @type {(Entry | undefined)[]} */
+  const [own, ahead] = entriesOf(answer);
+  // After a restore, another key can have the same revision.
+  if (own?.createRevision !== token || encode(own.keyBytes) !== encode(key)) throw deleted(key);
   return { ahead, revision: revisionOf(answer) };
 }
 
@@ -103,7 +105,7 @@ async function monitor(transport, scope, name, claim, revision) {
   for (;;) {
     const { signal } = scope;
     const event = await until(transport, claim.key, { revision, only: "delete", signal }, Boolean);
-    if (event) throw new LostError(`the key ${claim.key} was deleted`);
+    if (event) throw deleted(claim.key);
     scope.throwIfEnded();
     ({ revision } = await predecessor(transport, scope, name, claim));
   }
@@ -129,7 +131,7 @@ export async function acquire(transport, session, name, value, signal) {
     const { results } = await insist(scope, () => txn(transport, joining, options));
     const token = results[results.length - 1].entries[0].createRevision;
     const guard = { key, createRevision: token };
-    const claim = { key, lease: session.id, token, guard, signal: session.scope.signal };
+    const claim = { key, lease: session.id, token, guard };
     for (;;) {
       const { ahead, revision } = await predecessor(transport, scope, name, claim);
       session.check();
@@ -153,30 +155,62 @@ export async function acquire(transport, session, name, value, signal) {
   }
 }
 
-/** @param {Session} session @param {Claim} claim @returns {Lock} */
-export const lockOf = (session, claim) => ({
+/** @template {object} T @param {Session} session @param {Claim} claim @param {T} methods
+ * @returns {Held & T} */
+export const heldWith = (session, claim, methods) => ({
   ...claim,
-  release: (options) => session.release(signalIn(options)),
-  [Symbol.asyncDispose]: () => session.release(),
+  get signal() {
+    return session.signal;
+  },
+  ...methods,
 });
+
+/** @param {Session} session @param {Claim} claim @returns {Lock} */
+export const lockOf = (session, claim) =>
+  heldWith(session, claim, {
+    release: (/** @type {unknown} */ options) => session.release(signalIn(options)),
+    [Symbol.asyncDispose]: () => session.release(),
+  });
 
 /** @param {Transport} transport @param {Session} session @param {Claim} claim
  * @returns {Leadership} */
-export const leadershipOf = (transport, session, claim) => ({
-  ...claim,
-  async proclaim(value, options = {}) {
-    const signal = signalOf(options, "proclaim");
+export const leadershipOf = (transport, session, claim) =>
+  heldWith(session, claim, {
+    /** @type {Leadership["proclaim"]} */
+    async proclaim(value, options = {}) {
+      const signal = signalOf(options, "proclaim");
+      const put = putRequest(claim.key, value, claim.lease);
+      await new GuardedTransport(transport, session, claim).call("/v3/kv/put", put, { signal });
+    },
+    resign: (/** @type {unknown} */ options) => session.release(signalIn(options)),
+    [Symbol.asyncDispose]: () => session.release(),
+  });
+
+/**
+ * Runs `work`, and then releases the claim. Throws `LostError` unless it was held throughout.
+ * @template T @param {Transport} transport @param {Session} session @param {Claim} claim
+ * @param {(guarded: Transport) => T | Promise<T>} work @returns {Promise<T>}
+ */
+export async function whileHeld(transport, session, claim, work) {
+  const guarded = new GuardedTransport(transport, session, claim);
+  try {
+    const result = await work(guarded);
+    await guarded.settled();
     session.check();
-    const put = { put: claim.key, value, lease: claim.lease };
-    const outcome = await txn(transport, { compare: [claim.guard], success: [put] }, { signal });
-    if (outcome.succeeded) return;
-    const error = new LostError(`the key ${claim.key} was deleted`);
-    await session.abandon(error);
-    throw error;
-  },
-  resign: (options) => session.release(signalIn(options)),
-  [Symbol.asyncDispose]: () => session.release(),
-});
+    // The watch may not yet have reported a deletion. If the read fails, the lease's TTL decides.
+    const answer = await range(transport, { key: encode(claim.key) }).catch(() => undefined);
+    if (answer && entriesOf(answer)[0]?.createRevision !== claim.token) throw deleted(claim.key);
+    return result;
+  } catch (cause) {
+    const { reason } = session.signal;
+    if (cause instanceof LostError || !(reason instanceof LostError)) throw cause;
+    // Work that the signal has aborted fails with an error of its own, such as `AbortError`.
+    const outcomeUnknown = Object(cause).outcomeUnknown === true;
+    throw Object.assign(new LostError(reason.message, { cause }), { outcomeUnknown });
+  } finally {
+    await session.release();
+  }
+}
 
 /**
  * @param {Transport} transport @param {string} name @param {AbortSignal} [signal]

@@ -119,6 +119,13 @@ export function revisionIn(given) {
   throw new Refusal(`a revision is a whole number that is not negative, not ${described(given)}`);
 }
 
+/** @param {unknown} work @param {string} call */
+export function requireFunction(work, call) {
+  // A call of a generator function runs none of its code.
+  if (typeof work === "function" && !/Generator/.test(classOf(work))) return;
+  throw new TypeError(`${call} needs a plain or async function, not ${described(work)}`);
+}
+
 /** Whether the last arguments come from `map`, `forEach`, `process.on` or `addEventListener`.
  * @param {unknown[]} rest */
 function areOfCallback([first, second]) {

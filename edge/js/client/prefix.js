@@ -25,13 +25,13 @@ export class Prefix {
     return { ...request, key: this.#add(request.key), range_end };
   }
 
-  /** @param {string} path @param {any} request */
+  /** @param {string} path @param {any} request @returns {object} */
   request(path, request) {
     if (path !== "/v3/kv/txn") return "key" in request ? this.range(request) : request;
     /** @param {object} operation */
     const confine = (operation) => {
       const [[kind, inner]] = Object.entries(operation);
-      return { [kind]: this.range(inner) };
+      return { [kind]: kind === "request_txn" ? this.request(path, inner) : this.range(inner) };
     };
     return {
       compare: request.compare?.map(this.range, this),

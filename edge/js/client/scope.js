@@ -19,6 +19,12 @@ export const systemClock = {
   clearTimeout: (timer) => clearTimeout(timer),
 };
 
+/** The real time that timers count: it ignores changes of the system's time, and may stand still
+ * while the system is suspended. Other clocks have only one time.
+ * @param {Clock} clock @returns {number | undefined} */
+export const monotonicNow = (clock) =>
+  clock === systemClock ? globalThis.performance?.now() : undefined;
+
 /** A longer timer would fire at once. */
 const TIMER_MS_MAX = 2 ** 31 - 1;
 

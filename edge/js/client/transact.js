@@ -2,7 +2,7 @@
 import { decode, encode, entriesOf, entryOf, revisionOf } from "./encoding.js";
 import { Code, CompactedError, EtcdError, LostError } from "./errors.js";
 import { encodeComparison, putRequest, range, txn } from "./kv.js";
-import { checked, described, signalOf, withCountedArguments } from "./options.js";
+import { checked, described, requireFunction, signalOf, withCountedArguments } from "./options.js";
 import { Turn } from "./turns.js";
 
 /** @import { Data, Entry } from "./encoding.js" */
@@ -138,10 +138,7 @@ export async function transact(transport, work, options) {
   checked(options, "transact", "attempts", "guard", "signal");
   const { attempts = 1000, guard, signal } = options;
   if (!(attempts >= 1)) throw new RangeError("attempts must be positive");
-  // A call of a generator function runs none of its code.
-  if (typeof work !== "function" || /Generator/.test(Object(work)[Symbol.toStringTag])) {
-    throw new TypeError(`transact needs a plain or async function, not ${described(work)}`);
-  }
+  requireFunction(work, "transact");
   if (guard) encodeComparison(guard);
   else if ("guard" in options) {
     throw new TypeError(`the guard is ${described(guard)}: omit it to write without a lock`);

@@ -25,5 +25,6 @@ const COMMANDS = {
     }),
   register: () => register(argument),
 };
-console.log(await COMMANDS[command]().then(() => "returned", (error) => `failed: ${error.message}`));
+const failure = ({ name, message }) => `failed: ${name === "LostError" ? "lock lost" : message}`;
+console.log(await COMMANDS[command]().then(() => "returned", failure));
 process.exit();

@@ -78,6 +78,7 @@ const callsWith = ({ lease, revision }) => [
   { name: "grant", given: [60, { signal }], seen: (id) => typeof id },
   { name: "revoke", given: [lease, { signal }] },
   { name: "lock", given: ["own/l", { ttl: 60, signal }], seen: ({ key }) => key.slice(0, 6) },
+  { name: "withLock", given: ["own/l", (it) => it.put("own/a", "new"), { ttl: 60, signal }] },
   {
     name: "elect",
     given: ["own/e", "first", { ttl: 60 }],

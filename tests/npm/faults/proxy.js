@@ -9,6 +9,7 @@ const REFUSALS = [
   { status: 429, body: "slow down" },
   { status: 429, body: '{"error":{"code":429,"message":"slow down"}}' },
   { status: 429, body: '{"code":8,"message":"etcdserver: too many requests"}' },
+  { status: 500, body: '{"code":2,"message":"etcdserver: too many requests"}' },
   { status: 408, body: "" },
 ];
 
@@ -29,7 +30,7 @@ for (const { status, body } of REFUSALS) {
     const written = client.put("once", "");
     if (status === 408) await assert.rejects(written, { outcomeUnknown: true });
     await store.advance(3000);
-    if (status === 429) assert.equal((await written.then(() => client.get("once"))).version, 1);
+    if (status !== 408) assert.equal((await written.then(() => client.get("once"))).version, 1);
     await store.connect().put("key", "1");
     assert.equal((await watch.next()).value.value, "1");
     await eventually(() => mirror.get("key"));

@@ -152,6 +152,18 @@ fn the_client_retries_on_a_rate_limit_but_not_on_a_full_quota() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs the package, etcd and openssl: cargo xtask test edge"]
+fn the_client_cancels_no_read_only_txn_and_etcd_survives() -> Result<()> {
+    run_script("cancellations.js", &[])
+}
+
+#[test]
+#[ignore = "needs the package: cargo xtask test edge"]
+fn an_expired_lock_never_looks_held_and_guards_its_writes() -> Result<()> {
+    run_script("locks.js", &[])
+}
+
+#[test]
 #[ignore = "needs the package: cargo xtask test edge"]
 fn the_client_rejects_non_store_responses_and_survives_proxy_errors() -> Result<()> {
     run_script("foreign.js", &[])?;

@@ -31,11 +31,19 @@ function wrap(object, name, around) {
 
 for (const name of Object.getOwnPropertyNames(Client.prototype)) {
   if (name === "constructor") continue;
-  wrap(Client.prototype, name, (call, [keys]) => {
-    const line = lineOf();
-    if (name === "lock") lockLines.add(line);
+  wrap(Client.prototype, name, (call, given) => {
+    const [[keys, work], line] = [given, lineOf()];
+    /** @type {(lock: { token: number }) => void} */
+    const report = ({ token }) => emit({ locked: { token, line } });
+    if (name === "lock" || name === "withLock") lockLines.add(line);
+    if (name === "withLock" && typeof work === "function") {
+      given[1] = (/** @type {{ token: number }} */ locked) => {
+        report(locked);
+        return work(locked);
+      };
+    }
     const result = call();
-    if (name === "lock") result.then(({ token }) => emit({ locked: { token, line } }), () => {});
+    if (name === "lock") result.then(report, () => {});
     if (name === "watch") {
       ofWatches.set(encodeKeys(keys).key, line);
       wrap(result, "next", (next) => traced(next(), line));

@@ -24,7 +24,7 @@ pub(crate) type Check<T = ()> = Result<T, String>;
 pub(crate) type ToolResult = Result<String, String>;
 
 /// The client library's high-level concurrency helpers, which would make most exercises trivial.
-const RECIPES: &[&str] = &["lock", "elect", "transact", "mirror"];
+const RECIPES: &[&str] = &["lock", "withLock", "elect", "transact", "mirror"];
 const NO_SUCH_TOOL_ERROR: &str = "The code uses a function that this exercise does not provide.";
 
 pub(crate) struct Plan {
