@@ -59,7 +59,7 @@ export async function revoke(transport, id, signal) {
 function refreshOnRead(signal, refresh) {
   const inherited = Object.getPrototypeOf(signal);
   for (const name of ["aborted", "reason", "throwIfAborted"]) {
-    // With a compatibility date before 2022-01-31, workerd's getters cannot be wrapped.
+    // The exercises' signals have own properties, which cannot be wrapped.
     if (Object.hasOwn(signal, name)) continue;
     const get = () => {
       refresh();

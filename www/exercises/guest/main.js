@@ -6,6 +6,7 @@ import { seedRandom } from "./platform.js";
 import { fireEarliest, untilEarliest } from "./timers.js";
 
 import * as library from "../../../edge/js/client/index.js";
+import { Session } from "../../../edge/js/client/lease.js";
 import { emit, fail } from "./host.js";
 import { endpointOf, receive } from "./network.js";
 import { argumentOf, finishTool } from "./tools.js";
@@ -16,6 +17,14 @@ import { argumentOf, finishTool } from "./tools.js";
  * @typedef {Start | Call | { type: "timer" } | import("./network.js").Part |
  *   import("./tools.js").ToolResult} Input
  */
+
+// A real process can be paused right after it checks a lease's signal, but a schedule pauses a
+// client only at its calls. So here only timers abort the signal, which exposes the same mistakes.
+Object.defineProperty(Session.prototype, "signal", {
+  get() {
+    return this.scope.signal;
+  },
+});
 
 const NODES = 3;
 /** @type {library.Client} */

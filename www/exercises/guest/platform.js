@@ -3,21 +3,13 @@
 import { emit, fail, lineOf, shown } from "./host.js";
 
 class Signal {
-  #aborted = false;
+  aborted = false;
   /** @type {unknown} */
-  #reason;
+  reason;
   /** @type {Function | null} */
   onabort = null;
   /** @type {Set<Function>} */
   #listeners = new Set();
-
-  get aborted() {
-    return this.#aborted;
-  }
-
-  get reason() {
-    return this.#reason;
-  }
 
   /** @param {string} type @param {Function} listener */
   addEventListener(type, listener) {
@@ -35,9 +27,8 @@ class Signal {
 
   /** @param {Signal} signal @param {unknown} reason */
   static end(signal, reason) {
-    if (signal.#aborted) return;
-    signal.#aborted = true;
-    signal.#reason = reason;
+    if (signal.aborted) return;
+    Object.assign(signal, { aborted: true, reason });
     const event = { type: "abort", target: signal };
     for (const listener of [signal.onabort, ...signal.#listeners]) {
       if (listener) (async () => listener(event))().catch(fail);
