@@ -15,7 +15,7 @@ const WRITES = {
   "/v3/kv/txn": { request: "request_txn", response: "response_txn" },
 };
 
-/** Wraps each write in a transaction that compares the guard, and throws `LostError` if it fails. */
+/** Wraps each write in a transaction with the guard, and throws `LostError` if that fails. */
 export class GuardedTransport extends Transport {
   #unguarded;
   #session;

@@ -252,8 +252,8 @@ export class Client {
   }
 
   /**
-   * Runs `work` under a lock, and returns its result. Writes through its argument are guarded by the
-   * lock. Throws `LostError` if the lock was lost before `work` finished.
+   * Runs `work` under a lock, and returns its result. Writes through its argument are guarded.
+   * Throws `LostError` if the lock was lost before `work` finished.
    * @template T
    * @param {string} name @param {(locked: Locked) => T | Promise<T>} work
    * @param {LeaseOptions} [options] @returns {Promise<T>}

@@ -139,8 +139,8 @@ export class Session {
     }
   }
 
-  /** Revokes the lease if that is possible, and never throws. Callers do this in `finally`, where an
-   * error would hide their result, and without renewals the lease expires too.
+  /** Revokes the lease if that is possible, and never throws. Callers do this in `finally`, where
+   * an error would hide their result, and without renewals the lease expires too.
    * @param {AbortSignal} [signal] */
   async release(signal) {
     if (!this.#abandoned) await this.revoke(signal).catch(() => {});

@@ -25,7 +25,10 @@ function silentStore(t) {
     requests,
     cancelled: () => requests.filter(({ request }) => request.signal.aborted).length,
     async advance(seconds) {
-      for (let step = 0; step < seconds * 2; step++) await turn().then(() => t.mock.timers.tick(500));
+      for (let step = 0; step < seconds * 2; step++) {
+        await turn();
+        t.mock.timers.tick(500);
+      }
       await turn();
     },
   };
@@ -76,8 +79,9 @@ test("abandoned transactions are bounded, and other requests are cancelled", asy
 const prefix = { key: btoa("jobs/"), range_end: btoa("jobs0") };
 // etcd reads every key for each of these ranges, which widens the window, but sends only one.
 const SLOW = { success: Array(20).fill({ requestRange: { ...prefix, limit: 1, sort_order: 2 } }) };
+const LARGE = { success: Array(2).fill({ get: { prefix: "jobs/" } }) };
 const CALLS = [
-  (client, options) => client.txn({ success: Array(2).fill({ get: { prefix: "jobs/" } }) }, options),
+  (client, options) => client.txn(LARGE, options),
   (client, options) => client.call("/v3/kv/txn", SLOW, options),
   (client, options) => client.lock("jobs", options),
   (client, options) => client.elect("jobs", "", options),
@@ -103,13 +107,14 @@ for (const [scheme, flags, tls] of [["http"], ["https", TLS_FLAGS, { ca, ...iden
       await sleep(ms);
       await Promise.all([call, client.close()]);
     }
-    if (!tls) await execute(process.execPath, ["--input-type=module", "--eval", exitAfterClose(url)]);
+    if (!tls) await exitAfterClose(url);
     assert.equal((await judge.list("jobs/", { limit: 1 })).entries.length, 1);
   });
 }
 
-function exitAfterClose(url) {
-  return `
+/** Runs a process that exits as soon as its client is closed. */
+async function exitAfterClose(url) {
+  const program = `
     import { connect } from "coracle";
     const client = connect("${url}");
     await client.get("connected");
@@ -117,4 +122,5 @@ function exitAfterClose(url) {
       .catch(() => {});
     await client.close();
     process.exit();`;
+  await execute(process.execPath, ["--input-type=module", "--eval", program]);
 }

@@ -4,8 +4,9 @@ import { once } from "node:events";
 import { test } from "node:test";
 import { connect, LostError } from "coracle";
 import { TestStore } from "coracle/testing";
+import { HANG_MS } from "./processes.js";
 
-const TTL = 600;
+const TTL = 6000;
 
 /** A client with the system's clock, whose requests go through `relay`. */
 function open(t, relay = (_, pass) => pass()) {
@@ -22,7 +23,8 @@ function shift(t, clock, seconds) {
   t.mock.method(clock, "now", () => now() + seconds * 1000);
 }
 
-test("listeners learn of a suspend long before the next keep-alive", { timeout: TTL * 100 }, async (t) => {
+// The test would time out before the next keep-alive.
+test("listeners learn of a suspend", { timeout: HANG_MS }, async (t) => {
   const { signal } = await open(t).lock("l", { ttl: TTL });
   const aborted = once(signal, "abort");
   shift(t, Date, TTL);

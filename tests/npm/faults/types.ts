@@ -22,7 +22,7 @@ await store.transact((tx) => Promise.all(["a"].map(tx.get)), options);
 (await store.transact<number>(() => 1, { guard: lock.guard })).toFixed();
 (await store.mirror("a/", { onChange: (_: Change[]) => {} })).get("a/b")?.value.trim();
 (await store.mirror("a/")).heardAt.toFixed();
-(await store.withLock("l", async ({ put, token }) => (await put("a", `${token}`)).revision)).toFixed();
+(await store.withLock("l", ({ put, token }) => put("a", token.toFixed()))).revision.toFixed();
 
 // @ts-expect-error: a revocation cannot be guarded
 await store.withLock("l", (locked) => locked.revoke("7"));
