@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use coracle_api::console::{Contender, Data, LeaseInfo, ListLocks, Lock, Locks};
+use coracle_api::console::{self, Contender, Data, LeaseInfo, ListLocks, Lock, Locks};
 use coracle_core::api::etcdserverpb::RangeRequest;
 use coracle_core::api::etcdserverpb::range_request::{SortOrder, SortTarget};
 use coracle_core::api::mvccpb::KeyValue;
@@ -152,15 +152,8 @@ async fn lock_names(
     lock_names
 }
 
-/// The name of the lock for which `key` contends. Some clients write the lease in decimal.
 fn lock_name_of(key: &[u8], lease: i64) -> Option<&[u8]> {
-    if key.len() > MAX_KEY_BYTES {
-        return None;
-    }
-    let slash = key.iter().rposition(|byte| *byte == b'/')?;
-    let end = str::from_utf8(&key[slash + 1..]).ok()?;
-    let is_lease = |radix| i64::from_str_radix(end, radix) == Ok(lease);
-    (is_lease(16) || is_lease(10)).then_some(&key[..slash])
+    console::lock_name_of(key, lease).filter(|_| key.len() <= MAX_KEY_BYTES)
 }
 
 /// Reads the holder and waiters of the lock `name`. Returns `None` if it has been released in the

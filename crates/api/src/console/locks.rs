@@ -10,6 +10,15 @@ use super::{CallerId, Data};
 /// a `google.protobuf.BytesValue` with the JSON.
 pub const LOCKS_RPC: &str = "/coraclepb.Console/Locks";
 
+/// The name of the lock for which `key` contends, if the key has the form `NAME/LEASE` and is
+/// attached to that `lease`. Some clients write the lease in decimal.
+pub fn lock_name_of(key: &[u8], lease: i64) -> Option<&[u8]> {
+    let slash = key.iter().rposition(|byte| *byte == b'/')?;
+    let end = str::from_utf8(&key[slash + 1..]).ok()?;
+    let is_lease = |radix| i64::from_str_radix(end, radix) == Ok(lease);
+    (lease != 0 && (is_lease(16) || is_lease(10))).then_some(&key[..slash])
+}
+
 /// Lists the locks and elections whose keys the caller may read. It needs no leader.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

@@ -90,6 +90,63 @@ fn an_undo_keeps_later_writes_and_does_not_recreate_locks() -> Result<()> {
         .map(drop)
 }
 
+/// Rewrites a plan as Coracle 0.7.0 saved it: in format 2, with ordinary lines for protected keys.
+fn convert_to_format_2(path: &Path) -> Result<()> {
+    let (mut converted, mut seed) = ("coracle undo 2\n".to_owned(), None);
+    for (text, _) in fs::read_to_string(path)?.lines().filter_map(|it| it.rsplit_once(" sum=")) {
+        let verb = if text.contains(" seen=0 ") { "create" } else { "change" };
+        let words = text.split(' ').filter(|word| !word.starts_with("protected="));
+        let text = Vec::from_iter(words).join(" ").replacen("skip", verb, 1);
+        let sum = crc32c::crc32c_append(seed.unwrap_or(0), text.as_bytes());
+        seed.get_or_insert(sum);
+        converted += &format!("{text} sum={sum:08x}\n");
+    }
+    Ok(fs::write(path, converted + "end\n")?)
+}
+
+#[test]
+fn an_undo_takes_no_held_key_and_revives_no_lock() -> Result<()> {
+    let cluster = Cluster::start(ServerKind::Coracle, 1)?;
+    let grant = || anyhow::Ok(ctl(&cluster, "lease grant 5000")?[6..22].to_owned());
+    let (one, two, three) = (grant()?, grant()?, grant()?);
+    for (name, apply) in
+        [("new", ""), ("forced", "--overwrite"), ("old", ""), ("both", "--overwrite")]
+    {
+        let values = || ctl(&cluster, &format!("get --prefix {name}/ --print-value-only"));
+        let mut lock = commands::coracle_ctl()?;
+        lock.args(["--endpoints", &cluster.endpoints(), "put", "--lease", &one]);
+        run(lock.args([&format!("{name}/lock/{one}"), ""]))?;
+        let keys = ["election/ONE", "late", "leader", "service"];
+        let puts = keys.map(|key| format!("put {name}/{key} one --lease=ONE").replace("ONE", &one));
+        ctl(&cluster, &puts.join("; "))?;
+        let before = revision(&cluster)?;
+        ctl(&cluster, &format!("del --prefix {name}/; put {name}/leader two --lease={two}"))?;
+
+        let plan = format!("--plan={name}");
+        let preview = ctl(&cluster, &format!("undo --prefix {name}/ --rev={before} {plan}"))?;
+        assert!(preview.contains("2 to create, 3 to skip"), "{preview}");
+        if ["old", "both"].contains(&name) {
+            convert_to_format_2(&cluster.dir().join(name))?;
+        }
+        ctl(&cluster, &format!("put {name}/late two --lease={two}"))?;
+        let applied = ctl(&cluster, &format!("undo --apply {apply} {plan}"))?;
+        assert!(applied.contains("reverted: 1, already reverted: 0, skipped: 4"), "{applied}");
+        assert_eq!(values()?, "two\ntwo\none\n", "{name}");
+        if name != "new" {
+            continue;
+        }
+
+        // The skipped file overrides only the holders that it names, and never restores a lock.
+        ctl(&cluster, &format!("put new/late three --lease={three}"))?;
+        ctl(&cluster, "undo --apply --plan=new.skipped")?;
+        assert_eq!(values()?, "three\ntwo\none\n");
+        ctl(&cluster, &format!("put new/late two --lease={two}"))?;
+        ctl(&cluster, "undo --apply --overwrite --plan=new.skipped")?;
+        assert_eq!(values()?, "one\ntwo\none\none\n");
+    }
+    Ok(())
+}
+
 #[test]
 fn an_interrupted_undo_from_the_backup_is_finished_with_its_plan() -> Result<()> {
     let backup = Backup::new()?;

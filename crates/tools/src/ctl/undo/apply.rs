@@ -1,7 +1,7 @@
 //! Applies a saved plan, with several keys per transaction, and then rereads the keys to verify
 //! them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -14,12 +14,13 @@ use coracle_api::etcdserverpb::response_op::Response;
 use coracle_api::etcdserverpb::{RangeRequest, RequestOp, ResponseOp, TxnRequest, TxnResponse};
 use coracle_api::go::quote;
 use coracle_api::mvccpb::KeyValue;
-use coracle_api::undo::{LEASE_EXPIRED, Outcome, Step};
+use coracle_api::undo::{LEASE_EXPIRED, Outcome, Protection, Step};
+use coracle_ctl::client::RpcError;
 
 use super::UndoSession;
 use super::kubernetes::ObjectMeta;
 use super::order::{PlanEntry, batches};
-use super::plan::{PlanReader, PlanWriter, is_skipped_lines_file, started_marker};
+use super::plan::{PlanReader, PlanWriter, PlannedStep, is_skipped_lines_file, started_marker};
 use crate::utl::backup::Progress;
 
 /// How long to wait before rechecking the keys, so that programs that watch them can react. The
@@ -38,6 +39,10 @@ struct UndoCounts {
     lease_expired: u64,
     denied: u64,
     too_large: u64,
+    /// Why each protected key was skipped, by its step's plan offset.
+    protected: BTreeMap<u64, Protection>,
+    /// Whether `--overwrite` would write one of the protected keys from the skipped file.
+    has_forcible_keys: bool,
     /// Keys that another program deleted or created again after the undo.
     reverted_again: u64,
     /// Keys that had a different value at the recheck.
@@ -52,8 +57,11 @@ impl UndoCounts {
     /// Formats a summary that counts each key of the plan once.
     fn summary(&self) -> String {
         let UndoCounts { restored, already_restored, .. } = self;
-        let skipped =
-            self.changed_since_preview + self.lease_expired + self.denied + self.too_large;
+        let skipped = self.changed_since_preview
+            + self.lease_expired
+            + self.denied
+            + self.too_large
+            + self.protected.len() as u64;
         let again = match self.reverted_again + self.overwritten + self.expired {
             0 => String::new(),
             count => format!(", changed again: {count}"),
@@ -102,6 +110,16 @@ enum StepResult {
     Written,
     AlreadyRestored,
     Skipped,
+}
+
+/// The steps of a batch that are not skipped before any write.
+#[derive(Default)]
+struct Screened {
+    /// The steps to execute, and their plan offsets.
+    steps: Vec<Step>,
+    offsets: Vec<u64>,
+    /// The plan offsets of the keys that need no write.
+    restored: Vec<u64>,
 }
 
 /// The state of a key when it is reread after the undo.
@@ -164,14 +182,18 @@ impl UndoSession<'_> {
         self.print(&counts.summary());
         counts.check_finished(!is_retry && !self.is_overwrite_enabled())?;
         counts.remaining_offsets.sort_unstable();
-        let kept = self.finish(&mut plan, &counts.remaining_offsets);
+        let kept = self.finish(&mut plan, &counts);
         if let Some(path) = kept.context("cannot finish the plan; it keeps its values")? {
             let path = path.display();
             self.print(&format!("The values of the keys that were not reverted are in {path}."));
-            if counts.changed_since_preview + counts.overwritten > 0 {
+            let command = format!("`undo --apply --overwrite --plan={path}`");
+            if counts.has_forcible_keys {
                 self.print(&format!(
-                    "To write them, run `undo --apply --overwrite --plan={path}`."
+                    "Its `skip` lines are for keys that clients may use as locks. Delete the lines \
+                     of the keys that must stay as they are, then write the rest with {command}."
                 ));
+            } else if counts.changed_since_preview + counts.overwritten > 0 {
+                self.print(&format!("To write them, run {command}."));
             }
         }
         self.remove_started_marker()
@@ -190,11 +212,14 @@ impl UndoSession<'_> {
     }
 
     /// Empties the plan, so that reapplying it cannot restore a key that is deleted later. Returns
-    /// the file in which the unapplied steps, at the offsets in `left`, are saved, if there are
-    /// any.
-    fn finish(&self, plan: &mut PlanReader, left: &[u64]) -> Result<Option<PathBuf>> {
+    /// the file in which the unapplied steps are saved, if there are any.
+    fn finish(&self, plan: &mut PlanReader, counts: &UndoCounts) -> Result<Option<PathBuf>> {
+        let left = &counts.remaining_offsets;
         let mut rest = PlanWriter::create(self.plan, &plan.origin)?;
-        left.iter().try_for_each(|offset| rest.push(&plan.read_at(*offset)?))?;
+        for offset in left {
+            let protection = counts.protected.get(offset).copied();
+            rest.push(&PlannedStep { protection, ..plan.read_at(*offset)? })?;
+        }
         if is_skipped_lines_file(self.plan) {
             if rest.keep_commented_out_steps()? == 0 && left.is_empty() {
                 fs::remove_file(self.plan)?;
@@ -216,12 +241,11 @@ impl UndoSession<'_> {
         let mut written = BTreeSet::new();
         for batch in &mut batches {
             count += batch.len();
-            let mut steps = read_steps(plan, batch)?;
-            if self.is_overwrite_enabled() {
-                self.accept_newer_writes(&mut steps).await?;
-            }
+            let Screened { steps, offsets, restored } =
+                self.screen(plan, batch, &mut counts).await?;
+            *batch = restored;
             let applied = self.apply_batch(&steps, &mut counts).await?;
-            for (offset, applied) in std::mem::take(batch).into_iter().zip(applied) {
+            for (offset, applied) in offsets.into_iter().zip(applied) {
                 match applied {
                     StepResult::Written => {
                         written.insert(offset);
@@ -247,7 +271,7 @@ impl UndoSession<'_> {
             let steps = read_steps(plan, batch)?;
             let found = self.read_keys(&steps).await?;
             for ((step, now), offset) in steps.iter().zip(found).zip(batch) {
-                match self.recheck(step, now) {
+                match self.recheck(step, now?) {
                     RecheckResult::Restored if written.contains(offset) => counts.restored += 1,
                     RecheckResult::Restored => counts.already_restored += 1,
                     RecheckResult::Expired => {
@@ -266,19 +290,55 @@ impl UndoSession<'_> {
         Ok(counts)
     }
 
-    /// Updates each step to expect its key's current `mod_revision`, unless the key is already
-    /// restored.
-    async fn accept_newer_writes(&self, steps: &mut [Step]) -> Result<()> {
-        let found = self.read_keys(steps).await?;
-        for (step, now) in steps.iter_mut().zip(found) {
-            let wanted = step.value.as_ref().map(|value| (value, step.lease));
-            // As in the preview, do not delete a key that has since been written with a lease.
-            let is_held = step.value.is_none() && now.as_ref().is_some_and(|now| now.lease != 0);
-            if !is_held && now.as_ref().map(|now| (&now.value, now.lease)) != wanted {
+    /// Reads the keys of the steps at the offsets in `batch`, and skips the protected ones. A plan
+    /// cannot be trusted with that: it may be of format 2, and `--overwrite` accepts newer writes.
+    /// Each step's comparison then fails if its key changes after this read.
+    async fn screen(
+        &self,
+        plan: &mut PlanReader,
+        batch: &[u64],
+        counts: &mut UndoCounts,
+    ) -> Result<Screened> {
+        let (mut steps, mut reported) = (Vec::new(), Vec::new());
+        for offset in batch {
+            let planned = plan.read_at(*offset)?;
+            steps.push(planned.step);
+            reported.push(planned.protection);
+        }
+        let found = self.read_keys(&steps).await?;
+        let may_force = self.is_overwrite_enabled() && is_skipped_lines_file(self.plan);
+        let mut screened = Screened::default();
+        for (((mut step, reported), now), &offset) in
+            steps.into_iter().zip(reported).zip(found).zip(batch)
+        {
+            let Ok(now) = now else {
+                self.print_skip(&step, "you lack permission to read it");
+                counts.denied += 1;
+                counts.remaining_offsets.push(offset);
+                continue;
+            };
+            if step.is_done(now.as_ref()) {
+                screened.restored.push(offset);
+                continue;
+            }
+            let current_lease = now.as_ref().map_or(0, |now| now.lease);
+            let protection = Protection::of(&step.key, step.lease, current_lease).or(reported);
+            // The operator can override only what the skipped file has told them.
+            let is_forced = may_force && protection == reported && step.can_be_forced();
+            if let Some(protection) = protection.filter(|_| !is_forced) {
+                self.print_skip(&step, &protection.to_string());
+                counts.protected.insert(offset, protection);
+                counts.has_forcible_keys |= step.can_be_forced();
+                counts.remaining_offsets.push(offset);
+                continue;
+            }
+            if self.is_overwrite_enabled() {
                 step.seen = now.map_or(0, |now| now.mod_revision);
             }
+            screened.steps.push(step);
+            screened.offsets.push(offset);
         }
-        Ok(())
+        Ok(screened)
     }
 
     /// Sends `txns` nested in one transaction, and returns their responses, or an empty list on any
@@ -303,6 +363,9 @@ impl UndoSession<'_> {
         steps: &[Step],
         counts: &mut UndoCounts,
     ) -> Result<Vec<StepResult>> {
+        if steps.is_empty() {
+            return Ok(Vec::new());
+        }
         let mut responses = self.send_batched(steps.iter().map(Step::txn)).await.into_iter();
         let mut applied = Vec::new();
         for step in steps {
@@ -312,7 +375,7 @@ impl UndoSession<'_> {
             };
             let skip = |count: &mut u64, reason: &str| {
                 *count += 1;
-                self.print(&format!("skip   {}: {reason}", quote(&step.key)));
+                self.print_skip(step, reason);
                 StepResult::Skipped
             };
             applied.push(match response.map(|response| step.outcome(&response)) {
@@ -337,21 +400,31 @@ impl UndoSession<'_> {
         Ok(applied)
     }
 
-    /// Reads the current state of each step's key.
-    async fn read_keys(&self, steps: &[Step]) -> Result<Vec<Option<KeyValue>>> {
+    fn print_skip(&self, step: &Step, reason: &str) {
+        self.print(&format!("skip   {}: {reason}", quote(&step.key)));
+    }
+
+    /// Reads the current state of each step's key. The inner error is a denied permission.
+    async fn read_keys(&self, steps: &[Step]) -> Result<Vec<Result<Option<KeyValue>, RpcError>>> {
         let read_txn = |step: &Step| {
-            let keys_only = step.value.is_none();
-            let range = RangeRequest { key: step.key.clone(), keys_only, ..<_>::default() };
+            // Not `keys_only`, whose results may lack the lease.
+            let range = RangeRequest { key: step.key.clone(), ..<_>::default() };
             let success = vec![RequestOp { request: Some(Request::RequestRange(range)) }];
             TxnRequest { success, ..TxnRequest::default() }
         };
         let mut responses = self.send_batched(steps.iter().map(read_txn)).await.into_iter();
         let mut keys = Vec::new();
         for step in steps {
-            keys.push(first_key_value(match responses.next() {
-                Some(response) => response,
-                None => self.with_timeout(self.undo.client.txn(read_txn(step))).await?,
-            }));
+            let response = match responses.next() {
+                Some(response) => Ok(response),
+                None => self.with_timeout(self.undo.client.txn(read_txn(step))).await,
+            };
+            match response {
+                Err(error) if !error.is(Error::PermissionDenied) => {
+                    return Err(error).with_context(|| quote(&step.key));
+                }
+                response => keys.push(response.map(first_key_value)),
+            }
         }
         Ok(keys)
     }

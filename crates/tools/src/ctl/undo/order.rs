@@ -34,7 +34,7 @@ pub(super) struct PlanEntry {
 impl PlanEntry {
     pub(super) fn new(
         offset: u64,
-        PlannedStep { step, create_revision }: &PlannedStep,
+        PlannedStep { step, create_revision, .. }: &PlannedStep,
     ) -> PlanEntry {
         PlanEntry {
             offset,
@@ -149,13 +149,15 @@ mod tests {
         let metadata = json!({ "uid": created.to_string(), "ownerReferences": owners });
         let value = json!({ "metadata": metadata, "data": "x".repeat(padding) }).to_string();
         let step = Step { key: "k".into(), value: Some(value.into()), ..Step::default() };
-        PlanEntry::new(created, &PlannedStep { step, create_revision: created as i64 })
+        PlanEntry::new(
+            created,
+            &PlannedStep { step, create_revision: created as i64, protection: None },
+        )
     }
 
     #[test]
     fn order_is_standalone_keys_then_owners_then_dependents() {
-        let deletion =
-            PlanEntry::new(0, &PlannedStep { step: Step::default(), create_revision: 0 });
+        let deletion = PlanEntry::new(0, &PlannedStep::default());
         let entries = [
             deletion,
             object(2, &[5], 0),

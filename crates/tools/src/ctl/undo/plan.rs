@@ -1,16 +1,18 @@
 //! The undo plan file. It is text, with one line per key:
 //!
 //! ```text
-//! coracle undo 2
+//! coracle undo 3
 //! cluster=8e9e05c52164694d revision=27 sum=5f1c09a2
 //! create "app/colour" lease=0 seen=0 created=5 value=Ymx1ZQ== sum=0b7d3e41
+//! skip "app/leader" lease=1a seen=9 created=6 protected=2b value=b25l sum=7c20e5d3
 //! end
 //! ```
 //!
 //! The operator may delete a key's line, add comments after `#`, and save the file as UTF-16.
-//! Checksums detect any other change, including a line from another plan. In format 1, the first
-//! line was followed by binary records, each with a length and a checksum: a response header, the
-//! steps, and an empty terminator.
+//! Checksums detect any other change, including a line from another plan. `protected` is the lease
+//! that held the key, or `lock`; format 2 had no such lines. In format 1, the first line was
+//! followed by binary records, each with a length and a checksum: a response header, the steps, and
+//! an empty terminator.
 //!
 //! The lines that an undo has skipped are saved as a separate plan, such as `undo.plan.skipped`.
 //! That file may hold the only copy of their values, so neither a preview nor another undo
@@ -26,12 +28,13 @@ use base64::engine::general_purpose::STANDARD;
 use coracle_api::etcdserverpb::ResponseHeader;
 use coracle_api::go::{quote, scan_quoted};
 use coracle_api::text;
-use coracle_api::undo::Step;
+use coracle_api::undo::{Protection, Step};
 use crc32c::crc32c_append;
 use prost::Message;
 use tempfile::NamedTempFile;
 
-const FIRST_LINE: &str = "coracle undo 2";
+const FIRST_LINE: &str = "coracle undo 3";
+const FIRST_LINE_V2: &str = "coracle undo 2";
 const FIRST_LINE_V1: &str = "coracle undo 1";
 const LAST_LINE: &str = "end";
 const EDITING_HINT: &str = "# To leave a key alone, delete its line or put # before it.";
@@ -42,10 +45,13 @@ const SKIPPED_FILES_MAX: u32 = 10_000;
 /// Limits how much is read of a file that turns out not to be a plan.
 const LEADING_COMMENT_BYTES_MAX: u64 = 64 << 10;
 
-/// A step, and the `create_revision` of the key that it restores; 0 if that is unknown.
+#[derive(Default)]
 pub(super) struct PlannedStep {
     pub(super) step: Step,
+    /// The `create_revision` of the key that the step restores; 0 if that is unknown.
     pub(super) create_revision: i64,
+    /// The protection that was reported to the operator when the line was written.
+    pub(super) protection: Option<Protection>,
 }
 
 /// The path of the marker file that exists while the plan at `path` is partly applied.
@@ -102,13 +108,18 @@ impl PlanWriter {
 
     pub(super) fn push(
         &mut self,
-        PlannedStep { step, create_revision: created }: &PlannedStep,
+        PlannedStep { step, create_revision: created, protection }: &PlannedStep,
     ) -> Result<()> {
         let Step { key, value, lease, seen } = step;
         let value = value.as_ref().map_or("-".to_owned(), |value| STANDARD.encode(value));
-        let start = format!("{} {}", step.verb(), quote(key));
+        let (verb, protected) = match protection {
+            None => (step.verb(), String::new()),
+            Some(Protection::Held { lease }) => ("skip", format!(" protected={lease:x}")),
+            Some(Protection::Lock) => ("skip", " protected=lock".to_owned()),
+        };
+        let start = format!("{verb} {}", quote(key));
         self.write_line(&format!(
-            "{start} lease={lease:x} seen={seen} created={created} value={value}"
+            "{start} lease={lease:x} seen={seen} created={created}{protected} value={value}"
         ))?;
         Ok(())
     }
@@ -201,7 +212,7 @@ fn open_file(path: &Path) -> Result<OpenedPlan> {
     let mut line = 0;
     let first = next_line(&mut (&mut file).take(LEADING_COMMENT_BYTES_MAX), &mut line)?;
     match first.as_deref() {
-        Some(FIRST_LINE) => Ok(OpenedPlan { file, format: Format::Text, line }),
+        Some(FIRST_LINE | FIRST_LINE_V2) => Ok(OpenedPlan { file, format: Format::Text, line }),
         Some(FIRST_LINE_V1) => Ok(OpenedPlan { file, format: Format::Records, line }),
         _ => bail!("{shown} is not a plan; a plan starts with {FIRST_LINE:?}"),
     }
@@ -273,7 +284,7 @@ impl PlanReader {
     pub(super) fn next(&mut self) -> Result<Option<PlannedStep>> {
         if let Format::Records = self.format {
             let step: Step = self.read_record()?;
-            return Ok((!step.key.is_empty()).then_some(PlannedStep { step, create_revision: 0 }));
+            return Ok((!step.key.is_empty()).then_some(PlannedStep { step, ..<_>::default() }));
         }
         let cut = || format!("the plan lacks its last line, {LAST_LINE:?}, so it may be truncated");
         let line = self.next_line()?.with_context(cut)?;
@@ -329,9 +340,15 @@ fn parse_step(text: &str) -> Option<PlannedStep> {
         "-" => None,
         encoded => Some(STANDARD.decode(encoded).ok()?.into()),
     };
-    let lease = u64::from_str_radix(field(rest, "lease")?, 16).ok()?.cast_signed();
+    let parse_lease = |text| u64::from_str_radix(text, 16).ok().map(u64::cast_signed);
+    let lease = parse_lease(field(rest, "lease")?)?;
+    let protection = match field(rest, "protected") {
+        None => None,
+        Some("lock") => Some(Protection::Lock),
+        Some(holder) => Some(Protection::Held { lease: parse_lease(holder)? }),
+    };
     let step = Step { key: key.into(), value, lease, seen: field(rest, "seen")?.parse().ok()? };
-    Some(PlannedStep { step, create_revision: field(rest, "created")?.parse().ok()? })
+    Some(PlannedStep { step, create_revision: field(rest, "created")?.parse().ok()?, protection })
 }
 
 #[cfg(test)]
@@ -361,7 +378,7 @@ mod tests {
         let mut writer = PlanWriter::create(&path, &ResponseHeader::default())?;
         sample_steps()
             .into_iter()
-            .try_for_each(|step| writer.push(&PlannedStep { step, create_revision: 2 }))?;
+            .try_for_each(|step| writer.push(&PlannedStep { step, ..<_>::default() }))?;
         writer.save()?;
         fs::write(&path, edit(&fs::read_to_string(&path)?))?;
         let mut reader = PlanReader::open(&path)?;
@@ -440,7 +457,7 @@ mod tests {
             ("\nend\n", "\n", "lacks its last line"),
             ("\ndelete", "\nend\ndelete", "continues after"),
             ("cluster=", "#", "line 4 of the plan"),
-            ("coracle undo 2\n", "", "is not a plan"),
+            ("coracle undo 3\n", "", "is not a plan"),
         ] {
             let found = read_after_edit(|text| text.replace(from, to)).unwrap_err().to_string();
             assert!(found.contains(error), "{from}: {found}");

@@ -147,14 +147,20 @@ impl UndoSession<'_> {
                 leases.insert(id, self.with_timeout(request).await?.ttl >= 0);
             }
             progress.report(|| format!("compared {compared} keys"))?;
+            let create_revision = then.as_ref().map_or(0, |kv| kv.create_revision);
+            let mut push =
+                |step, protection| plan.push(&PlannedStep { step, create_revision, protection });
             let (verb, note) =
                 match decide(then.as_ref(), now.as_ref(), leases.get(&id) != Some(&false)) {
                     Decision::Unchanged => continue,
                     Decision::Skip(reason) => ("skip", format!(": {reason}")),
+                    Decision::Protected(step, protection) => {
+                        push(step, Some(protection))?;
+                        ("skip", format!(": {protection}"))
+                    }
                     Decision::Change(step) => {
                         let verb = step.verb();
-                        let create_revision = then.as_ref().map_or(0, |kv| kv.create_revision);
-                        plan.push(&PlannedStep { step, create_revision })?;
+                        push(step, None)?;
                         (verb, if id == 0 { String::new() } else { format!(" with lease {id:x}") })
                     }
                 };
