@@ -25,16 +25,34 @@ test("the console's first screen leads to a deleted prefix, and brings it back",
   await shows("value", "name: b");
   await isUsable();
   await follow("Bring back…");
-  await shows("plan", /create 3 keys, delete 1 key.*\/shop\/lock: its lease has ended/);
+  await shows("plan", /create 3 keys\. .*Delete 1 key affected by other changes/);
+  await shows("skipped", "/shop/lock: its lease has ended");
   const lines = await page.getByTestId("plan").getByText("/shop/b").first().evaluate(
     (key) => key.offsetHeight / Number.parseFloat(getComputedStyle(key).fontSize));
   assert.ok(lines < 2, "the preview breaks a short key");
   await isUsable();
-  await page.getByLabel("Delete 1 key").uncheck();
   await put("/shop/c", "newer");
   await click("apply");
   await shows("past", /changed 2 keys.*Skipped 1 key.*\/shop\/c/);
   assert.deepEqual(Object.values(await stored()), ["name: a", "name: b", "newer", "kept"]);
+});
+
+test("bringing back a deletion selects none of the other changes under its prefix", async (t) => {
+  const { page, put, ctl, go, shows, click, stored } = await operator(t);
+  for (const name of ["a", "b", "edited", "retired"]) await put(`/shop/${name}`, "old");
+  await ctl(["del", "/shop/a", "/shop/c"]);
+  await put("/shop/edited", "new");
+  await ctl(["del", "/shop/retired"]);
+  await go("history");
+  await page.getByText("deleted 2 keys").click();
+  await page.getByRole("link", { name: "Bring back the previous state" }).click();
+  await shows("plan", "This would create 2 keys. ");
+  await go("");
+  await page.getByTestId("deletions").getByRole("link", { name: "Bring back" }).click();
+  await shows("plan", /create 2 keys\. .*Create 1 key affected.*retired.*Change 1 key affected/);
+  await click("apply");
+  await shows("status", "Done: changed 2 keys");
+  assert.deepEqual(await stored(), { "/shop/a": "old", "/shop/b": "old", "/shop/edited": "new" });
 });
 
 test("a deletion without a shared prefix has no link to an undo of the whole store", async (t) => {

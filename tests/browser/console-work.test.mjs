@@ -105,7 +105,10 @@ test("the console searches, exports and imports any keys", async (t) => {
   await choose(await ctl(["get", "--prefix", "/", "-w", "json"]));
   await shows("status", "nothing to change");
   await choose(await ctl(["get", "--prefix", "/b/", "--keys-only", "-w", "json"]));
-  await shows("plan", /This would empty 1 key.*The file has no values/);
+  await shows("skipped", /\/b\/item: the file has no value for it/);
+  assert.equal(await page.getByTestId("apply").count(), 0);
+  await choose(JSON.stringify({ kvs: [{ key: btoa("marker") }] }));
+  await shows("plan", /would change no keys.*Create 1 key with an empty value.*--keys-only/);
   await choose(await ctl(["get", "--prefix", "/", "--limit=2", "-w", "json"]));
   await shows("problem", "truncated by --limit");
   const kvs = [{ key: btoa("huge"), value: btoa("x".repeat(1_600_000)) }, { key: btoa("next") }];
@@ -113,6 +116,28 @@ test("the console searches, exports and imports any keys", async (t) => {
   await shows("plan", /would create 1 key.*skips 1 key larger than --max-request-bytes.*huge/);
   await choose('{"kvs":[{"key":"L2IvaXRlbQ==","value":"MQ=="}]}');
   await shows("plan", "This would change 1 key");
+});
+
+test("an import restores a registration with its lease, but no lock or held key", async (t) => {
+  const { page, ctl, go, shows, click, stored } = await operator(t);
+  const grant = async () => (await ctl(["lease", "grant", "600"])).split(" ")[1];
+  const [first, second, expired] = [await grant(), await grant(), await grant()];
+  for (const key of [`jobs/${first}`, "leader", "service"]) {
+    await ctl(["put", key, "first", `--lease=${first}`]);
+  }
+  await ctl(["put", "stale", "x", `--lease=${expired}`]);
+  await go("keys");
+  const [download] = await Promise.all([page.waitForEvent("download"), click("export")]);
+  await ctl(["del", "a", "z"]);
+  await ctl(["lease", "revoke", expired]);
+  await ctl(["put", "leader", "second", `--lease=${second}`]);
+  await page.getByTestId("import-file").setInputFiles(await download.path());
+  await shows("plan", /would create 1 key\. .*service.*Create 1 key permanently.*stale/);
+  await shows("skipped", /jobs.*belongs to a lock.*leader: another lease/);
+  await click("apply");
+  await shows("status", "Done: changed 1 key");
+  assert.deepEqual(await stored(), { leader: "second", service: "first" });
+  assert.match(await ctl(["lease", "timetolive", "--keys", first]), /\[service\]/);
 });
 
 test("the console manages leases, users and roles with the caller's rights", async (t) => {
@@ -158,6 +183,7 @@ test("the console manages leases, users and roles with the caller's rights", asy
   await shows("list-roles", /^Rolesappmay read the prefix \/app\/$/);
 
   // A new password ends the user's tokens. The edit is there again after the next login.
+  await ctl("--user=root:r role grant-permission app readwrite /app/ --prefix".split(" "));
   await click("to-keys");
   await click("new-key");
   await page.getByTestId("edit-value").fill("draft");

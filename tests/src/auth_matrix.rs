@@ -447,8 +447,9 @@ pub fn console_rows(address: &str) -> Vec<Row> {
             }
         })
     }
-    let edit = |key, value| console::Edit { key: data(key), value, mod_revision: 0 };
-    let compare = |key| console::CompareKeys { pairs: vec![(data(key), data("v"))] };
+    let edit = |key, value| console::Edit { key: data(key), value, ..Default::default() };
+    let imported = |key| console::ImportedKey { key: data(key), ..Default::default() };
+    let compare = |key| console::CompareKeys { kvs: vec![imported(key)] };
     let edits = |key| console::EditKeys { edits: vec![edit(key, Some(data("v")))] };
     let undo = |key| console::Undo { revision: 1, keys: vec![(data(key), 0)] };
     let lease = |id: i64| format!("{id:x}");
@@ -460,6 +461,8 @@ pub fn console_rows(address: &str) -> Vec<Row> {
             Nothing,
             console::LogIn { name: string("alice"), password: string("secret") },
         ),
+        route(address, User, console::LogOut {}),
+        route(address, User, console::GetRights {}),
         route(address, User, console::GetCluster::default()),
         route(address, User, console::GetTimeline::default()),
         route(address, User, console::GetClients::default()),

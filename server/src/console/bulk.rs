@@ -2,8 +2,9 @@
 
 use bytes::Bytes;
 use coracle_api::console::{
-    CompareKeys, Data, EditKeys, Export, GetKey, KeyComparison, KeyPage, Search,
+    CompareKeys, Data, EditKeys, Export, GetKey, ImportedKey, KeyComparison, KeyPage, Search,
 };
+use coracle_api::undo::Protection;
 use coracle_core::api::etcdserverpb::RangeRequest;
 use coracle_core::auth::Caller;
 use coracle_core::error::{Code, Error};
@@ -94,16 +95,22 @@ impl Console {
     pub(super) async fn compare(
         &self,
         by: &Caller,
-        CompareKeys { pairs }: CompareKeys,
+        CompareKeys { kvs }: CompareKeys,
     ) -> Result<Vec<KeyComparison>, RouteError> {
-        check_batch_size(pairs.len())?;
+        check_batch_size(kvs.len())?;
+        let rights = self.member.inspector().permissions(by).await?;
         let mut compared = Vec::new();
-        for (key, value) in pairs {
-            let kv = self.key(by, GetKey { key, revision: 0 }).await?;
-            let mod_revision = kv.as_ref().map_or(0, |kv| kv.mod_revision);
+        for ImportedKey { key, value, lease } in kvs {
+            let now = self.key(by, GetKey { key: key.clone(), revision: 0 }).await?;
+            let protection = Protection::of(&key, lease, now.as_ref().map_or(0, |now| now.lease));
+            // An existing key keeps its lease, so only a new one is attached to `lease`.
+            let attached = if now.is_none() { lease } else { 0 };
+            let denial = || self.denial_reason(rights.as_deref(), &key, attached).map(String::from);
             compared.push(KeyComparison {
-                mod_revision,
-                is_equal: kv.is_some_and(|kv| kv.value == value),
+                mod_revision: now.as_ref().map_or(0, |now| now.mod_revision),
+                is_equal: now.is_some_and(|now| now.value == value),
+                lease_exists: self.member.lessor().exists(lease),
+                skip_reason: protection.map(|it| it.to_string()).or_else(denial),
             });
             yield_now().await;
         }
@@ -122,10 +129,12 @@ impl Console {
         while let Some(part) = parts.pop() {
             match self.member.kv().guarded_write(by, edit_txn(part)).await {
                 Ok(response) if response.succeeded => {}
-                Ok(_) | Err(Error::TooManyOps | Error::RequestTooLarge) if part.len() > 1 => {
+                Ok(_) | Err(Error::TooManyOps | Error::RequestTooLarge | Error::LeaseNotFound)
+                    if part.len() > 1 =>
+                {
                     parts.extend(part.rchunks(part.len().div_ceil(2)));
                 }
-                Ok(_) | Err(Error::RequestTooLarge) => {
+                Ok(_) | Err(Error::RequestTooLarge | Error::LeaseNotFound) => {
                     skipped.extend(part.iter().map(|edit| edit.key.clone()))
                 }
                 Err(error) => return Err(error.into()),

@@ -189,13 +189,16 @@ impl Console {
         let is_later = |id: &i64| list.after.is_none_or(|after| *id > after);
         let mut ids: Vec<i64> = all.iter().map(|lease| lease.id).filter(is_later).collect();
         ids.sort_unstable();
+        let rights = self.member.inspector().permissions(by).await?;
+        let rights = rights.as_deref();
         let lease = |&id: &i64| async move {
             let request = LeaseTimeToLiveRequest { id, keys: true };
             let mut found = self.member.lease_time_to_live(by, request).await?;
             found.keys.sort_unstable();
             let keys = found.keys.iter().take(MAX_LEASE_KEYS).map(|key| key[..].into()).collect();
             let (ttl, granted_ttl) = (found.ttl, found.granted_ttl);
-            Ok::<_, Error>(Lease { id, ttl, granted_ttl, keys, key_count: found.keys.len() as u64 })
+            let (key_count, can_manage) = (found.keys.len() as u64, self.may_use_lease(rights, id));
+            Ok::<_, Error>(Lease { id, ttl, granted_ttl, keys, key_count, can_manage })
         };
         let mut leases = try_join_all(ids.iter().take(MAX_LEASES).map(lease)).await?;
         // Drop leases that have expired or been revoked in the meantime.
@@ -219,13 +222,14 @@ impl Console {
 /// Builds one transaction that compares the keys' mod revisions and applies the edits atomically.
 pub(super) fn edit_txn(edits: &[Edit]) -> TxnRequest {
     let mut request = TxnRequest::default();
-    for Edit { key, value, mod_revision } in edits {
+    for Edit { key, value, mod_revision, lease } in edits {
         let key = Bytes::copy_from_slice(key);
         request.compare.push(Compare::equal(key.clone(), TargetUnion::ModRevision(*mod_revision)));
         let write = match value {
             Some(Data(value)) => Operation::RequestPut(PutRequest {
                 key,
                 value: value.clone().into(),
+                lease: *lease,
                 ignore_lease: *mod_revision != 0,
                 ..Default::default()
             }),

@@ -17,6 +17,7 @@ mod locks;
 mod past_changes;
 mod preview;
 mod recovery;
+mod rights;
 pub(crate) mod site;
 mod undo;
 
@@ -25,9 +26,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use coracle_api::console::{
     AdminRequest, CompareKeys, Disconnect, Edit, EditKeys, Export, GetCallers, GetChanges,
-    GetClients, GetCluster, GetDeletions, GetHistory, GetKey, GetPastChanges, GetSession,
-    GetTimeline, GetUsage, ListAccounts, ListKeys, ListLeases, ListLocks, LogIn, PlanUndo, Route,
-    Search, Session, Token, Undo,
+    GetClients, GetCluster, GetDeletions, GetHistory, GetKey, GetPastChanges, GetRights,
+    GetSession, GetTimeline, GetUsage, ListAccounts, ListKeys, ListLeases, ListLocks, LogIn,
+    LogOut, PlanUndo, Revocation, Route, Search, Session, Token, Undo,
 };
 use coracle_core::api::etcdserverpb::AuthenticateRequest;
 use coracle_core::audit::Auditor;
@@ -52,8 +53,14 @@ use crate::front::body::{HttpReply, RequestBody, full};
 /// The method name under which the console's calls appear in the audit log.
 const AUDIT_METHOD: &str = "Console";
 /// The routes that a learner rejects, because they rely on RPCs that learners do not serve (W-07).
-const VOTER_ONLY_ROUTES: [&str; 5] =
-    [LogIn::NAME, PlanUndo::NAME, GetChanges::NAME, ListLeases::NAME, ListAccounts::NAME];
+const VOTER_ONLY_ROUTES: [&str; 6] = [
+    LogIn::NAME,
+    LogOut::NAME,
+    PlanUndo::NAME,
+    GetChanges::NAME,
+    ListLeases::NAME,
+    ListAccounts::NAME,
+];
 /// The routes that need a voter and `--console-write`.
 const WRITE_ROUTES: [&str; 4] = [Edit::NAME, Undo::NAME, EditKeys::NAME, AdminRequest::NAME];
 
@@ -121,12 +128,14 @@ impl Console {
         let remote = call.head.extensions.get::<RemoteInfo>().cloned().unwrap_or_default();
         let rule = match call.name.as_str() {
             name if WRITE_ROUTES.contains(&name) => AuditRule::Write,
-            Disconnect::NAME | Export::NAME => AuditRule::Action,
+            Disconnect::NAME | Export::NAME | LogOut::NAME => AuditRule::Action,
             LogIn::NAME => AuditRule::Login,
             _ => AuditRule::Read,
         };
         let auditor = audit.call_auditor(|| AUDIT_METHOD, rule, &remote);
         let by = caller(&call, auditor.clone().map(|it| it as _));
+        // After a logout, the token no longer identifies its user.
+        let departing = (call.name == LogOut::NAME).then(|| audit.user_of(&by)).flatten();
         let result = self.route(&call, &by).await;
         let error = result.as_ref().err().map(|RouteError(failure)| failure.message.as_str());
         let error = error.map(|it| {
@@ -137,7 +146,7 @@ impl Console {
                 AuditRule::Login => {
                     audit.known_user(serde_json::from_slice::<LogIn>(&call.body).ok()?.name)
                 }
-                _ => audit.user_of(&by),
+                _ => departing.clone().or_else(|| audit.user_of(&by)),
             };
             let (method, operations) =
                 (&format!("{AUDIT_METHOD}/{}", call.name), &Operations::default);
@@ -167,6 +176,8 @@ impl Console {
         match call.name.as_str() {
             GetSession::NAME => call.run(|_: GetSession| self.session(by)).await,
             LogIn::NAME => call.run(|request| self.log_in(call, request)).await,
+            LogOut::NAME => call.run(|_: LogOut| self.log_out(call, by)).await,
+            GetRights::NAME => call.run(|_: GetRights| self.rights(by)).await,
             GetCluster::NAME => {
                 call.run(|request| self.reporter.cluster(&self.member, by, request).err_into())
                     .await
@@ -212,8 +223,8 @@ impl Console {
             Ok(Identity::User { name, .. }) => Some(name),
             _ => None,
         };
-        let (auth_enabled, can_write) =
-            (self.member.authenticator().auth_enabled(), self.settings.can_write);
+        let auth_enabled = self.member.authenticator().auth_enabled();
+        let can_write = self.settings.can_write && !self.member.reporter().is_learner();
         let max_put_bytes = Some(self.settings.max_put_bytes);
         Ok(Session { auth_enabled, user, can_write, is_demo: false, max_put_bytes })
     }
@@ -228,6 +239,16 @@ impl Console {
         let _permit = self.reporter.callers.admit_console_login(address, call.body.len()).await?;
         let request = AuthenticateRequest { name, password };
         Ok(Token { token: self.member.authenticate(&caller(call, None), request).await?.token })
+    }
+
+    async fn log_out(&self, call: &RouteCall, by: &Caller) -> Result<Revocation, RouteError> {
+        // A JWT has three parts, and a simple token two.
+        let parts = call.header("authorization").ok_or(Error::UserEmpty)?.split('.').count();
+        Ok(match self.member.revoke_token(by).await? {
+            true => Revocation::Revoked,
+            false if parts == 3 => Revocation::SignedToken,
+            false => Revocation::UpgradePending,
+        })
     }
 }
 

@@ -9,7 +9,6 @@ use coracle_api::undo::{Decision, Outcome, Step, decide};
 use coracle_core::api::etcdserverpb::{LeaseTimeToLiveRequest, RangeRequest};
 use coracle_core::auth::Caller;
 use coracle_core::error::Error;
-use coracle_core::key_range::KeyRange;
 use coracle_core::platform::yield_now;
 use futures_util::future::try_join_all;
 
@@ -32,19 +31,21 @@ impl Console {
         let (keys, next) = self.candidate_keys(by, &plan).await?;
         let (mut steps, mut leases) = (Vec::new(), LeaseCache::new());
         let rights = self.member.inspector().permissions(by).await?;
-        let is_denied =
-            |key: &[u8]| rights.as_ref().is_some_and(|it| !it.may_write(&KeyRange::Key(key)));
         for key in keys {
+            let skip = |reason: String| (UndoAction::Skip, Some(reason), 0);
             let (action, reason, seen) =
                 match self.decide_key_undo(by, &key, plan.revision, &mut leases).await? {
                     Decision::Unchanged => continue,
-                    Decision::Change(_) if is_denied(&key) => {
-                        (UndoAction::Skip, Some("you lack permission to write it".to_owned()), 0)
-                    }
-                    Decision::Change(step) => (step.action(), None, step.seen),
-                    Decision::Skip(reason) => (UndoAction::Skip, Some(reason.to_owned()), 0),
+                    Decision::Change(step) => self
+                        .denial_reason(rights.as_deref(), &key, step.lease)
+                        .map_or((step.action(), None, step.seen), |reason| skip(reason.into())),
+                    Decision::Protected(_, protection) => skip(protection.to_string()),
+                    Decision::Skip(reason) => skip(reason.into()),
                 };
-            steps.push(UndoStep { key, action, reason, seen });
+            // Read after the decision, so that a write in between counts as a later change.
+            let latest = self.member.inspector().changes_of_key(by, &key, i64::MAX, 1).await?;
+            let changed_at = latest.first().map_or(0, |change| change.main);
+            steps.push(UndoStep { key, action, reason, seen, changed_at });
         }
         Ok(UndoPlan { steps, next })
     }

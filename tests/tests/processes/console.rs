@@ -45,7 +45,7 @@ async fn list_keys(console: &Console, prefix: &[u8]) -> Result<Vec<String>> {
 }
 
 fn edit(key: &str, value: Option<&str>, mod_revision: i64) -> Edit {
-    Edit { key: data(key), value: value.map(data), mod_revision }
+    Edit { key: data(key), value: value.map(data), mod_revision, lease: 0 }
 }
 
 #[tokio::test]

@@ -2,10 +2,10 @@
 
 use anyhow::Result;
 use coracle_api::console::*;
-use coracle_core::api::etcdserverpb::CompactionRequest;
+use coracle_core::api::etcdserverpb::{CompactionRequest, LeaseGrantRequest, PutRequest};
 use coracle_tests::auth_matrix::{self, delete, put, token_of, with_token};
 use coracle_tests::console::{Console, data};
-use coracle_tests::grpc::KvClient;
+use coracle_tests::grpc::{KvClient, LeaseClient};
 use futures_util::future::try_join_all;
 
 use super::console::start;
@@ -16,7 +16,7 @@ async fn create_keys(
     keys: impl Iterator<Item = String>,
     value: &str,
 ) -> Result<i64> {
-    let edit = |key: String| Edit { key: data(&key), value: Some(data(value)), mod_revision: 0 };
+    let edit = |key: String| Edit { key: data(&key), value: Some(data(value)), ..<_>::default() };
     for edits in keys.map(edit).collect::<Vec<_>>().chunks(128) {
         assert_eq!(console.call(&EditKeys { edits: edits.to_vec() }).await?, []);
     }
@@ -133,11 +133,48 @@ async fn an_undo_reports_the_keys_that_the_user_may_not_write() -> Result<()> {
     )?;
     let login = LogIn { name: "ann".into(), password: "a".into() };
     let ann = console.with_header("authorization", &console.call(&login).await?.token);
+    let only_a2 = KeyInterval { start: data("a2"), end: Some(data("a2\0")) };
+    assert_eq!(ann.call(&GetRights {}).await?.editable, [only_a2]);
     let plan = ann.call(&PlanUndo { revision: 3, ..<_>::default() }).await?;
     let actions = plan.steps.iter().map(|step| step.action);
     assert!(actions.eq([UndoAction::Skip, UndoAction::Create]), "{plan:?}");
     let both = Undo { revision: 3, keys: vec![(data("a1"), 0), (data("a2"), 0)] };
     assert_eq!(ann.call(&both).await?, [data("a1")]);
     assert_eq!(crate::backup::ctl(&cluster, "--user=ann:a get --prefix a")?, "a2\nv\n");
+    Ok(())
+}
+
+#[tokio::test]
+async fn neither_an_undo_nor_an_import_takes_a_held_key_or_revives_a_lock() -> Result<()> {
+    let (_cluster, console, channel) = start(&["--console-write"]).await?;
+    let mut kv = KvClient::new(channel.clone());
+    for id in [0x1f, 0x2f] {
+        LeaseClient::new(channel.clone()).lease_grant(LeaseGrantRequest { ttl: 600, id }).await?;
+    }
+    let keys = ["jobs/1f", "leader", "service"];
+    for key in keys {
+        kv.put(PutRequest { lease: 0x1f, ..put(key) }).await?;
+    }
+    kv.delete_range(delete("a", "z")).await?;
+    kv.put(PutRequest { lease: 0x2f, ..put("leader") }).await?;
+    let reasons = [
+        Some("it belongs to a lock or an election"),
+        Some("another lease, 2f, holds it now"),
+        None,
+    ];
+
+    let kvs = keys.map(|key| ImportedKey { key: data(key), value: data("old"), lease: 0x1f });
+    let compared = console.call(&CompareKeys { kvs: kvs.into() }).await?;
+    assert!(compared.iter().map(|it| it.skip_reason.as_deref()).eq(reasons), "{compared:?}");
+    let plan = console.call(&PlanUndo { revision: 4, ..<_>::default() }).await?;
+    assert!(plan.steps.iter().map(|it| it.reason.as_deref()).eq(reasons), "{plan:?}");
+    assert!(plan.steps.iter().map(|it| it.changed_at).eq([5, 6, 5]), "{plan:?}");
+
+    let all = Undo { revision: 4, keys: keys.map(data).into_iter().zip([0, 6, 0]).collect() };
+    assert_eq!(console.call(&all).await?, [data("jobs/1f"), data("leader")]);
+    let expired = Edit { key: data("gone"), value: Some(data("v")), mod_revision: 0, lease: 3 };
+    assert_eq!(console.call(&EditKeys { edits: vec![expired] }).await?, [data("gone")]);
+    let stored = console.call(&Export::default()).await?.kvs;
+    assert!(stored.iter().map(|kv| kv.lease).eq([0x2f, 0x1f]), "{stored:?}");
     Ok(())
 }

@@ -108,7 +108,7 @@ impl Demo {
 }
 
 fn create_edit(key: &str) -> Edit {
-    Edit { key: data(key), value: Some(data("v")), mod_revision: 0 }
+    Edit { key: data(key), value: Some(data("v")), ..Edit::default() }
 }
 
 /// Whether the process is running. Zombies do not count: an orphan stays in the process table until

@@ -116,6 +116,7 @@ async fn import_and_undo_accept_the_largest_value_that_a_put_accepts() -> Result
         key: data(key),
         value: Some(Data(vec![2; size])),
         mod_revision,
+        lease: 0,
     };
     assert_eq!(console.call(&EditKeys { edits: vec![edit("large", size, 2)] }).await?, []);
     assert_eq!(console.call(&Undo { revision: 2, keys: vec![(data("large"), 3)] }).await?, []);

@@ -2,18 +2,20 @@
 //!
 //! Tokens are kept in session storage, so they survive a reload but not closing the tab.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use coracle_api::console::{
-    DEMO_MEMBER_HEADER, DEMO_TOKEN_HEADER, ErrorResponse, GetCluster, GetSession, Route,
+    DEMO_MEMBER_HEADER, DEMO_TOKEN_HEADER, ErrorResponse, GetCluster, GetSession, LogOut, Route,
 };
 use coracle_api::error::Error as StoreError;
 use coracle_lab::protocol::NodeNumber;
-use coracle_web::dom::{self, url};
+use coracle_web::dom::{self, Listener, url};
 use wasm_bindgen::{JsCast, JsValue};
 use yew::Callback;
+use yew::platform::spawn_local;
 
+use crate::logout::{self, LogoutStatus, Tabs};
 use crate::{browser, strings};
 
 /// The session storage key of the user's token.
@@ -79,7 +81,11 @@ struct Inner {
     user_token: RefCell<Option<String>>,
     /// The routes that have a poll in flight.
     polling: RefCell<Vec<&'static str>>,
-    on_token_change: Callback<()>,
+    /// How often the user's token has changed.
+    token_changes: Cell<u32>,
+    logout_status: RefCell<Option<LogoutStatus>>,
+    tabs: Tabs,
+    on_change: Callback<()>,
 }
 
 impl PartialEq for Api {
@@ -89,13 +95,17 @@ impl PartialEq for Api {
 }
 
 impl Api {
-    /// Creates the client. `on_token_change` is called whenever a token changes.
-    pub(crate) fn new(on_token_change: Callback<()>) -> Api {
+    /// Creates the client. `on_change` is called whenever the user's token or the status of
+    /// its logout changes.
+    pub(crate) fn new(on_change: Callback<()>) -> Api {
         let api = Api(Rc::new(Inner {
             demo_token: RefCell::new(dom::stored_in_session(DEMO_TOKEN_HEADER)),
             user_token: RefCell::new(dom::stored_in_session(USER_TOKEN_KEY)),
             polling: RefCell::default(),
-            on_token_change,
+            token_changes: Cell::new(0),
+            logout_status: RefCell::default(),
+            tabs: Tabs::new(),
+            on_change,
         }));
         api.take_demo_token();
         api
@@ -117,8 +127,49 @@ impl Api {
 
     pub(crate) fn set_user_token(&self, token: Option<String>) {
         dom::store_in_session(USER_TOKEN_KEY, token.as_deref());
+        logout::record_login_state(token.is_some());
         self.0.user_token.replace(token);
-        self.0.on_token_change.emit(());
+        self.0.token_changes.update(|count| count + 1);
+        self.set_logout_status(None);
+    }
+
+    pub(crate) fn token_changes(&self) -> u32 {
+        self.0.token_changes.get()
+    }
+
+    pub(crate) fn logout_status(&self) -> Option<LogoutStatus> {
+        self.0.logout_status.borrow().clone()
+    }
+
+    fn set_logout_status(&self, status: Option<LogoutStatus>) {
+        self.0.logout_status.replace(status);
+        self.0.on_change.emit(());
+    }
+
+    /// Logs out in this tab and in all others.
+    pub(crate) fn log_out(&self) {
+        self.0.tabs.announce_logout();
+        self.log_out_this_tab();
+    }
+
+    /// Logs out whenever another tab does, until the listener is dropped.
+    pub(crate) fn follow_logouts(&self) -> Option<Listener> {
+        let api = self.clone();
+        self.0.tabs.on_logout(move || api.log_out_this_tab())
+    }
+
+    /// Forgets the token at once, whether or not the cluster can then revoke it.
+    fn log_out_this_tab(&self) {
+        let Some(token) = self.0.user_token.take() else { return };
+        self.set_user_token(None);
+        self.set_logout_status(Some(LogoutStatus::Pending));
+        let (api, token_changes) = (self.clone(), self.token_changes());
+        spawn_local(async move {
+            let result = api.call_with_token(Some(token), None, &LogOut {}).await;
+            if api.token_changes() == token_changes {
+                api.set_logout_status(Some(LogoutStatus::from_result(result)));
+            }
+        });
     }
 
     pub(crate) async fn call<R: Route>(&self, request: &R) -> Result<R::Response, Error> {
@@ -131,14 +182,33 @@ impl Api {
         member: Option<NodeNumber>,
         request: &R,
     ) -> Result<R::Response, Error> {
+        if self.has_user_token() && logout::has_missed_logout() {
+            self.log_out_this_tab();
+            return Err(Error::ClientSide(strings::logout::LOGGED_OUT.into()));
+        }
+        let token = self.0.user_token.borrow().clone();
+        self.call_with_token(token, member, request).await
+    }
+
+    async fn call_with_token<R: Route>(
+        &self,
+        token: Option<String>,
+        member: Option<NodeNumber>,
+        request: &R,
+    ) -> Result<R::Response, Error> {
         // Encoding our own types cannot fail.
         let body = serde_json::to_string(request).unwrap_or_default();
-        let response = self.post(R::NAME, member, &body).await?;
+        let response = self.post(R::NAME, token, member, &body).await?;
         serde_json::from_str(&response).map_err(|_| Error::UnexpectedResponse(200))
     }
 
-    async fn post(&self, route: &str, member: Option<u8>, body: &str) -> Result<String, Error> {
-        let token = self.0.user_token.borrow().clone();
+    async fn post(
+        &self,
+        route: &str,
+        token: Option<String>,
+        member: Option<u8>,
+        body: &str,
+    ) -> Result<String, Error> {
         let headers = [
             ("Authorization", token.clone()),
             (DEMO_TOKEN_HEADER, self.0.demo_token.borrow().clone()),
@@ -147,8 +217,8 @@ impl Api {
         let headers: Vec<_> = headers.into_iter().filter_map(|it| Some((it.0, it.1?))).collect();
         let is_state = [GetCluster::NAME, GetSession::NAME].contains(&route);
         let timeout_ms = if is_state { STATE_TIMEOUT_MS } else { REQUEST_TIMEOUT_MS };
-        let response =
-            browser::post_json(&format!("console/{route}"), &headers, body, timeout_ms).await;
+        let (url, outlives_page) = (format!("console/{route}"), route == LogOut::NAME);
+        let response = browser::post_json(&url, &headers, body, timeout_ms, outlives_page).await;
         let (status, text) = response.map_err(|_| Error::NoResponse)?;
         if status == 200 {
             return Ok(text);

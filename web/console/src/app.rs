@@ -11,6 +11,7 @@ use coracle_web::dom::{self, url};
 use yew::platform::spawn_local;
 use yew::prelude::*;
 
+use crate::access::{Access, use_polled_access};
 use crate::accounts::AccountsView;
 use crate::activity::{Charts, ClientsView, TimelineCache};
 use crate::api::{Api, Error};
@@ -19,6 +20,7 @@ use crate::history::HistoryView;
 use crate::keys::{ChangeList, KeyBrowser, Leases, LockList, unsaved};
 use crate::location::{Location, View};
 use crate::login::Login;
+use crate::logout::LogoutStatus;
 use crate::overview::{self, BackupLagHistory, Overview};
 use crate::poll::{use_api, use_poll, use_poller};
 use crate::strings::health::{Health, health};
@@ -30,14 +32,11 @@ const SESSION_POLL_MS: u32 = 2_000;
 
 #[component]
 pub(crate) fn App() -> Html {
-    let token_changes = use_mut_ref(|| 0_u32);
     let update = use_force_update();
-    let api = use_memo((), |()| {
-        let token_changes = token_changes.clone();
-        Api::new(Callback::from(move |()| {
-            *token_changes.borrow_mut() += 1;
-            update.force_update();
-        }))
+    let api = use_memo((), |()| Api::new(Callback::from(move |()| update.force_update())));
+    use_effect_with(Api::clone(&api), |api| {
+        let listener = api.follow_logouts();
+        move || drop(listener)
     });
     let control = ViewControl::clone(&use_state(ViewControl::live));
     let actions = ActionSink(use_callback((), {
@@ -50,7 +49,7 @@ pub(crate) fn App() -> Html {
                 <ContextProvider<Api> context={Api::clone(&api)}>
                     // The Yew key changes with the token, which remounts `Page` and drops the
                     // previous user's data.
-                    <><Page key={*token_changes.borrow()} /></>
+                    <><Page key={api.token_changes()} logout={api.logout_status()} /></>
                 </ContextProvider<Api>>
             </ContextProvider<ActionSink>>
         </ContextProvider<ViewControl>>
@@ -68,8 +67,13 @@ fn inject_fault(api: &Api, control: ViewControl, action: &Action) {
     });
 }
 
+#[derive(Properties, PartialEq)]
+struct PageProps {
+    logout: Option<LogoutStatus>,
+}
+
 #[component]
-fn Page() -> Html {
+fn Page(PageProps { logout }: &PageProps) -> Html {
     let api = use_api();
     let location = use_state_eq(|| Location::parse(&url::fragment()));
     let current = use_mut_ref(Location::default);
@@ -108,6 +112,7 @@ fn Page() -> Html {
                 identity={Option::clone(&identity).filter(|_| !needs_login)} />
             <Notices />
             <main>
+                { logout.as_ref().map(LogoutStatus::render) }
                 if let Some(session) = polled.value.filter(|_| !needs_login) {
                     <Views {session} location={Location::clone(&location)} {onnavigate}
                         {onidentity} />
@@ -141,6 +146,7 @@ fn Views(props: &ViewsProps) -> Html {
             onnavigate.emit(Location { prefix, ..location.clone() });
         });
     let ClusterState { observation, health, backup_lag, error, age_secs } = use_cluster();
+    let access = use_polled_access(session);
     let cache = TimelineCache::clone(&use_state(TimelineCache::default));
     let onidentity = onidentity.clone();
     use_effect_with(observation.as_deref().map(ClusterIdentity::new), move |it| {
@@ -152,7 +158,7 @@ fn Views(props: &ViewsProps) -> Html {
     let content = match (location.view, observation) {
         (View::Overview, Some(observation)) => {
             html! {
-                <Overview {observation} {health} {backup_lag} {cache} {is_unreachable} {session} />
+                <Overview {observation} {health} {backup_lag} {cache} {is_unreachable} />
             }
         }
         (View::Overview, None) => widgets::loading(None),
@@ -167,30 +173,26 @@ fn Views(props: &ViewsProps) -> Html {
             }
         }
         (View::Keys, _) => {
-            html! {
-                <KeyBrowser location={location.clone()} can_write={session.can_write} {onprefix} />
-            }
+            html! { <KeyBrowser location={location.clone()} {onprefix} /> }
         }
         (View::Changes, _) => html! { <ChangeList prefix={location.prefix.clone()} {onprefix} /> },
-        (View::History, _) => {
-            html! { <HistoryView location={location.clone()} can_write={session.can_write} /> }
-        }
+        (View::History, _) => html! { <HistoryView location={location.clone()} /> },
         (View::Leases, _) => html! {
             <div class="stack">
                 <LockList prefix={location.prefix.clone()} {onprefix} />
-                <Leases can_write={session.can_write} />
+                <Leases />
             </div>
         },
         (View::Users, _) => html! { <AccountsView {session} /> },
     };
     html! {
-        <>
+        <ContextProvider<Access> context={access}>
             if let Some(error) = &error { { outage_banner(error, age_secs) } }
             if is_stale && !is_unreachable {
                 <p class="banner is-bad outage" role="alert">{ strings::MAY_BE_STALE }</p>
             }
             <div class={classes!("views", is_unreachable.then_some("is-old"))}>{ content }</div>
-        </>
+        </ContextProvider<Access>>
     }
 }
 

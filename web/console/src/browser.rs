@@ -11,12 +11,14 @@ use web_sys::{
 };
 use yew::{Event, MouseEvent, NodeRef, TargetCast};
 
-/// Returns the response's status and body. Fails if it is not complete within `timeout_ms`.
+/// Returns the response's status and body. Fails if it is not complete within `timeout_ms`. With
+/// `outlives_page`, the browser completes the request even if the tab is closed.
 pub(crate) async fn post_json(
     url: &str,
     headers: &[(&str, String)],
     body: &str,
     timeout_ms: u32,
+    outlives_page: bool,
 ) -> Result<(u16, String), JsValue> {
     let request_headers = Headers::new()?;
     request_headers.set("Content-Type", "application/json")?;
@@ -28,6 +30,7 @@ pub(crate) async fn post_json(
     options.set_headers(&request_headers);
     options.set_body(&body.into());
     options.set_signal(Some(&AbortSignal::timeout_with_u32(timeout_ms)));
+    Reflect::set(&options, &"keepalive".into(), &outlives_page.into())?;
     let response = JsFuture::from(window().fetch_with_str_and_init(url, &options)).await?;
     let response: Response = response.dyn_into()?;
     let text = JsFuture::from(response.text()?).await?;

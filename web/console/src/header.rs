@@ -69,11 +69,13 @@ pub(super) fn Header(props: &Props) -> Html {
             </a>
         }
     };
-    // A user who is authenticated by a client certificate cannot log out.
-    let can_log_out = api.has_user_token() && session.user.is_some();
+    // A user who is authenticated by a client certificate cannot log out. Others can even
+    // while the server is not responding.
+    let can_log_out =
+        api.has_user_token() && props.session.as_ref().is_none_or(|it| it.user.is_some());
     let log_out = Callback::from(move |_| {
         if unsaved::confirm_discard() {
-            api.set_user_token(None);
+            api.log_out();
         }
     });
     html! {

@@ -1,6 +1,7 @@
 //! The console's navigation state, and its encoding as a URL fragment.
 
 use std::fmt::Write;
+use std::ops::RangeInclusive;
 
 use coracle_api::console::{CallerId, Data, Grouping, TimelineEventKind};
 
@@ -104,6 +105,38 @@ impl HistoryTab {
     }
 }
 
+/// What the user has asked to undo. The preview preselects only these keys.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum UndoScope {
+    /// Every change since the point in time.
+    #[default]
+    Everything,
+    /// The revision that follows the point in time.
+    NextChange,
+    /// The deletions from the point in time up to `last_revision`.
+    Deletion { last_revision: i64 },
+}
+
+impl UndoScope {
+    fn id(self) -> String {
+        match self {
+            UndoScope::Everything => String::new(),
+            UndoScope::NextChange => "change".into(),
+            UndoScope::Deletion { last_revision } => format!("deletion-{last_revision}"),
+        }
+    }
+
+    /// An invalid ID selects nothing, rather than everything.
+    fn from_id(id: &str) -> UndoScope {
+        let last_revision = id.strip_prefix("deletion-").and_then(|it| it.parse().ok());
+        match id {
+            "" => UndoScope::Everything,
+            "change" => UndoScope::NextChange,
+            _ => UndoScope::Deletion { last_revision: last_revision.unwrap_or(0) },
+        }
+    }
+}
+
 pub(crate) const GROUPINGS: [Grouping; 4] =
     [Grouping::Each, Grouping::User, Grouping::Certificate, Grouping::Address];
 
@@ -137,6 +170,7 @@ pub(crate) struct Location {
     pub(crate) time: Option<i64>,
     pub(crate) revision: Option<i64>,
     pub(crate) history_tab: HistoryTab,
+    pub(crate) undo_scope: UndoScope,
 }
 
 impl Location {
@@ -153,6 +187,18 @@ impl Location {
     /// The location of the "History" view for a prefix at a revision.
     pub(crate) fn at_revision(prefix: &[u8], revision: i64, history_tab: HistoryTab) -> Location {
         Location { revision: Some(revision), history_tab, ..Location::new(View::History, prefix) }
+    }
+
+    /// The location of the keys with `prefix` as they were before the deletions in `revisions`.
+    pub(crate) fn before_deletion(prefix: &[u8], revisions: RangeInclusive<i64>) -> Location {
+        Location {
+            undo_scope: UndoScope::Deletion { last_revision: *revisions.end() },
+            ..Location::at_revision(prefix, revisions.start() - 1, HistoryTab::Keys)
+        }
+    }
+
+    pub(crate) fn with_tab(&self, history_tab: HistoryTab) -> Location {
+        Location { history_tab, ..self.clone() }
     }
 
     /// The location of the preview of an undo that reverts one key to a revision.
@@ -197,6 +243,7 @@ impl Location {
                 .into_iter()
                 .find(|history_tab| history_tab.id() == text("show"))
                 .unwrap_or_default(),
+            undo_scope: UndoScope::from_id(&text("only")),
         }
     }
 
@@ -229,6 +276,7 @@ impl Location {
         add("time", &decimal_bytes(self.time));
         add("revision", &decimal_bytes(self.revision));
         add("show", self.history_tab.id().as_bytes());
+        add("only", self.undo_scope.id().as_bytes());
         text
     }
 }
@@ -262,6 +310,8 @@ mod tests {
             "#charts&tab=disks",
             "#clients&user=%C3%A4&certificate=b&address=c&lease=7f&group=user&sort=read_bytes",
             "#history&key=a&time=1800000000&revision=7&show=undo",
+            "#history&revision=7&show=undo&only=change",
+            "#history&revision=7&show=keys&only=deletion-9",
         ] {
             assert_eq!(Location::parse(fragment).fragment(), fragment);
         }

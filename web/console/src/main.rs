@@ -7,6 +7,7 @@
 //! | module | holds |
 //! |---|---|
 //! | [`app`], [`header`], [`login`] | the application shell around the views |
+//! | [`access`], [`logout`] | what the user may change, and logging out in all tabs |
 //! | [`overview`], [`lab_state`] | the overview, and the conversion to the laboratory's state |
 //! | [`activity`] | the views "Charts" and "Clients" |
 //! | [`keys`] | the views "Keys", "Changes" and "Leases" |
@@ -19,6 +20,7 @@
 //! | [`location`], [`escapes`], [`strings`] | URL fragments, byte escaping, and UI strings |
 //! | [`browser`] | wrappers for the browser APIs that only the console needs |
 
+mod access;
 mod accounts;
 mod activity;
 mod api;
@@ -34,6 +36,7 @@ mod lab_state;
 mod load;
 mod location;
 mod login;
+mod logout;
 mod overview;
 mod poll;
 mod strings;

@@ -31,6 +31,35 @@ pub struct Grant {
     pub range_end: Data,
 }
 
+/// Requests the keys that the caller may edit. It needs a leader, unless the caller has the `root`
+/// role.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GetRights {}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rights {
+    /// The keys that the caller may both read and write: an edit compares the key's revision.
+    pub editable: Vec<KeyInterval>,
+}
+
+/// The keys from `start` up to, but excluding, `end`. The default contains all keys.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyInterval {
+    pub start: Data,
+    pub end: Option<Data>,
+}
+
+impl KeyInterval {
+    pub fn contains(&self, key: &[u8]) -> bool {
+        *self.start <= *key && self.end.as_deref().is_none_or(|end| key < end)
+    }
+
+    /// Whether the interval contains any key that starts with `prefix`.
+    pub fn overlaps_prefix(&self, prefix: &[u8]) -> bool {
+        self.contains(prefix) || self.start.starts_with(prefix)
+    }
+}
+
 /// One RPC that changes a user, a role or a lease. The response has the ID of a new lease. Lease
 /// IDs are hexadecimal strings, as etcdctl prints them.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -38,10 +38,18 @@ pub struct KeyPage {
     pub next: Option<Data>,
 }
 
-/// Compares key-value pairs with those in the store.
+/// Compares the keys of a file with those in the store.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CompareKeys {
-    pub pairs: Vec<(Data, Data)>,
+    pub kvs: Vec<ImportedKey>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ImportedKey {
+    pub key: Data,
+    pub value: Data,
+    /// The lease that the key had; 0 for none.
+    pub lease: i64,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,10 +57,14 @@ pub struct KeyComparison {
     /// The key's `mod_revision` in the store; 0 if the key does not exist.
     pub mod_revision: i64,
     pub is_equal: bool,
+    /// Whether the lease that the key had exists in this cluster.
+    pub lease_exists: bool,
+    /// Why the key must not be imported.
+    pub skip_reason: Option<String>,
 }
 
 /// Applies a batch of edits. The response lists the keys that were skipped because they have
-/// changed or are too large.
+/// changed or are too large, or because their lease has expired.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EditKeys {
     pub edits: Vec<Edit>,

@@ -169,6 +169,8 @@ pub struct Lease {
     /// The first few of the `key_count` attached keys.
     pub keys: Vec<Data>,
     pub key_count: u64,
+    /// Whether the caller may write all attached keys, which renewing and revoking require.
+    pub can_manage: bool,
 }
 
 /// Creates, changes or deletes a key with compare-and-swap: nothing is written if the key has
@@ -181,6 +183,9 @@ pub struct Edit {
     pub value: Option<Data>,
     /// The key's `mod_revision` when the caller read it; 0 if it did not exist.
     pub mod_revision: i64,
+    /// The lease of a key that is created; 0 for none.
+    #[serde(default)]
+    pub lease: i64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

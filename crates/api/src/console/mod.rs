@@ -70,6 +70,8 @@ macro_rules! routes {
 routes! {
     "session" GetSession => Session,
     "login" LogIn => Token,
+    "logout" LogOut => Revocation,
+    "rights" GetRights => Rights,
     "cluster" GetCluster => Cluster,
     "timeline" GetTimeline => MemberResponses<Timeline>,
     "clients" GetClients => MemberResponses<Clients>,
@@ -134,6 +136,21 @@ pub struct LogIn {
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Token {
     pub token: String,
+}
+
+/// Invalidates the request's token. It needs a leader.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogOut {}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Revocation {
+    /// No member accepts the token any more.
+    Revoked,
+    /// The token is a JWT, which no member stores, so it remains valid.
+    SignedToken,
+    /// The token remains valid, because some members may run a release that cannot revoke it.
+    UpgradePending,
 }
 
 /// A key or a value, which is base64 in JSON.

@@ -84,6 +84,8 @@ pub struct UndoStep {
     pub reason: Option<String>,
     /// The key's `mod_revision` now; 0 if it does not exist.
     pub seen: i64,
+    /// The revision of the key's latest put or deletion.
+    pub changed_at: i64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

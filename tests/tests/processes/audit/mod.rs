@@ -138,7 +138,7 @@ async fn write_over_all_routes(cluster: &AuditedCluster) -> Result<()> {
         tokio_tungstenite::client_async(format!("ws://{address}/v3/kv/put"), stream).await?;
     socket.send(Message::text(r#"{"key":"YXBwL2I="}"#)).await?;
     socket.next().await.context("a response")??;
-    let edit = Edit { key: data("edited"), value: Some(data("1")), mod_revision: 0 };
+    let edit = Edit { key: data("edited"), value: Some(data("1")), ..<_>::default() };
     cluster.consoles[1 % size].call(&edit).await?;
 
     let mut locks = LockClient::new(cluster.channel(2)?);

@@ -2,6 +2,7 @@
 
 use coracle_api::console::AdminRequest;
 use coracle_api::hidden::escape_hidden;
+use coracle_core::auth::{ROOT_ROLE, ROOT_USER};
 use yew::prelude::*;
 
 use crate::controls::{Button, Job, job};
@@ -13,6 +14,8 @@ use crate::{browser, widgets};
 pub(super) struct AccountManager {
     /// Called with [`Change::success_message`] after a change succeeds.
     pub(super) ondone: Callback<String>,
+    /// Whether authentication is enabled, so that the user `root` must keep the role `root`.
+    pub(super) is_root_required: bool,
 }
 
 #[derive(Clone)]
@@ -51,8 +54,18 @@ impl AccountManager {
         })
     }
 
-    /// A button that deletes or revokes `what` after a confirmation.
+    /// A button that deletes or revokes `what` after a confirmation, unless the cluster cannot do
+    /// without it.
     pub(super) fn remove_button(&self, what: &str, request: AdminRequest) -> Html {
+        let removes_root = match &request {
+            AdminRequest::DeleteUser { user } => user == ROOT_USER,
+            AdminRequest::DeleteRole { role } => role == ROOT_ROLE,
+            AdminRequest::RevokeRole { user, role } => user == ROOT_USER && role == ROOT_ROLE,
+            _ => false,
+        };
+        if removes_root && self.is_root_required {
+            return Html::default();
+        }
         let (id, label, success_message) = match request {
             AdminRequest::DeleteUser { .. } | AdminRequest::DeleteRole { .. } => {
                 ("delete", text::DELETE, text::deleted_message(what))

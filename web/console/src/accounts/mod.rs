@@ -8,10 +8,12 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use coracle_api::console::{Accounts, ListAccounts, Session};
+use coracle_core::auth::ROOT_ROLE;
 use coracle_web::dom;
 use yew::prelude::*;
 
 use self::entry::AccountManager;
+use crate::access::use_access;
 use crate::load::use_load;
 use crate::strings::accounts as text;
 use crate::{browser, widgets};
@@ -45,8 +47,10 @@ pub(crate) fn AccountsView(Props { session }: &Props) -> Html {
     let request = use_state(ListAccounts::default);
     let latest = use_mut_ref(LastChange::default);
     let update = use_force_update();
-    let key = (ListAccounts::clone(&request), latest.borrow().clone());
-    let loaded = use_load(key, async |api, (request, last_change)| {
+    // Reload when the user's rights change, because it may have gained or lost the root role.
+    let access = use_access();
+    let key = (ListAccounts::clone(&request), latest.borrow().clone(), access);
+    let loaded = use_load(key, async |api, (request, last_change, _)| {
         Ok(LoadedAccounts { accounts: api.call(request).await?, last_change: last_change.clone() })
     });
     // Announce a change only once the lists reflect it.
@@ -65,8 +69,8 @@ pub(crate) fn AccountsView(Props { session }: &Props) -> Html {
                 });
                 update.force_update();
             });
-            let manager =
-                (session.can_write && accounts.is_admin).then_some(AccountManager { ondone });
+            let manager = (session.can_write && accounts.is_admin)
+                .then_some(AccountManager { ondone, is_root_required: session.auth_enabled });
             widgets::section(id, title, render(accounts, manager.as_ref()))
         };
     let lists = loaded.render(|LoadedAccounts { accounts, .. }| {
@@ -100,7 +104,7 @@ pub(crate) fn AccountsView(Props { session }: &Props) -> Html {
 }
 
 fn role_datalist(accounts: &Accounts) -> Html {
-    let names = accounts.roles.iter().map(|(name, _)| name.as_str()).chain([roles::ROOT_ROLE]);
+    let names = accounts.roles.iter().map(|(name, _)| name.as_str()).chain([ROOT_ROLE]);
     let option = |name: &str| html! { <option value={name.to_owned()} /> };
     let options = BTreeSet::from_iter(names).into_iter().map(option);
     html! { <datalist id={ROLE_DATALIST_ID}>{ for options }</datalist> }

@@ -1,6 +1,7 @@
 //! The list of roles, and the forms that change them.
 
 use coracle_api::console::{Accounts, AdminRequest, Data, Grant};
+use coracle_core::auth::ROOT_ROLE;
 use coracle_ctl::prefix_range;
 use yew::prelude::*;
 
@@ -9,9 +10,6 @@ use crate::browser::{input_text, selected_index};
 use crate::controls::{Field, Form};
 use crate::strings::{self, accounts as text};
 use crate::{escapes, widgets};
-
-/// The role that has full access, regardless of its permissions.
-pub(super) const ROOT_ROLE: &str = "root";
 
 pub(super) fn list(accounts: &Accounts, manager: Option<&AccountManager>) -> Html {
     let entries = accounts.roles.iter().map(|(role, grants)| entry(role, grants, manager));

@@ -7,7 +7,7 @@ use coracle_api::console::{Deletion, MemberResponses, Timeline, TimelineEvent, T
 use coracle_web::icon::{Icon, icon};
 use yew::prelude::*;
 
-use crate::location::{HistoryTab, Location, View};
+use crate::location::{Location, View};
 use crate::strings::activity::format_time;
 use crate::strings::keys::key_count;
 use crate::strings::{charts as text, escape_hidden};
@@ -125,7 +125,7 @@ pub(super) fn EventList(Props { events, location, is_restricted, onselect }: &Pr
 pub(crate) fn location_before_deletion(deletion: &Deletion) -> Location {
     match deletion.revision {
         0 => Location::new(View::History, &deletion.prefix),
-        revision => Location::at_revision(&deletion.prefix, revision - 1, HistoryTab::Keys),
+        revision => Location::before_deletion(&deletion.prefix, revision..=revision),
     }
 }
 

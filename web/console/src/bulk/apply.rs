@@ -1,11 +1,12 @@
 //! Applies a plan, and shows its progress.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use coracle_api::console::Data;
 use yew::prelude::*;
 
-use super::plan::{Effect, Plan, batches};
+use super::plan::{Group, Plan, batches};
 use crate::api::Error;
 use crate::load::use_task;
 use crate::strings::bulk as text;
@@ -14,7 +15,7 @@ use crate::{browser, widgets};
 #[derive(Clone, Properties, PartialEq)]
 pub(super) struct Props {
     pub(super) plan: Rc<Plan>,
-    pub(super) selected: Vec<Effect>,
+    pub(super) selected: BTreeSet<Group>,
 }
 
 #[derive(Default)]
@@ -34,7 +35,7 @@ pub(super) fn ApplyPlan(props: &Props) -> Html {
     let report = message.setter();
     let finish = outcome.setter();
     use_task((), async move |api| {
-        let steps: Vec<_> = plan.steps.iter().filter(|it| selected.contains(&it.effect)).collect();
+        let steps: Vec<_> = plan.steps.iter().filter(|it| selected.contains(&it.group)).collect();
         let mut outcome = Outcome::default();
         let mut done = 0;
         for batch in batches(&steps, |it| it.key.len() + it.value.len()) {

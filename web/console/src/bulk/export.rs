@@ -1,6 +1,8 @@
 //! Exports the keys under a prefix at one revision, in the format of `etcdctl get --prefix -w
 //! json`.
 
+use std::num::NonZeroI64;
+
 use coracle_api::console::{Data, Export};
 use serde::Serialize;
 use yew::prelude::*;
@@ -26,8 +28,8 @@ pub(crate) struct Props {
 struct Entry {
     key: Data,
     value: Data,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    leased: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lease: Option<NonZeroI64>,
 }
 
 #[component]
@@ -45,9 +47,9 @@ async fn export(api: &Api, mut request: Export, report: &Callback<String>) -> Re
         let page = api.call(&request).await?;
         let mut lines = String::new();
         for kv in page.kvs {
-            let entry = Entry { key: kv.key, value: kv.value, leased: kv.lease != 0 };
+            let entry = Entry { key: kv.key, value: kv.value, lease: NonZeroI64::new(kv.lease) };
             lines += if keys == 0 { "\n" } else { ",\n" };
-            lines += &serde_json::to_string(&entry).expect("strings and a flag always serialize");
+            lines += &serde_json::to_string(&entry).expect("strings and a number always serialize");
             keys += 1;
         }
         bytes += lines.len();

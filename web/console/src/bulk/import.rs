@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use coracle_api::console::{CompareKeys, Data, GetSession};
+use coracle_api::console::{CompareKeys, Data, GetSession, ImportedKey, KeyComparison};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::Value;
@@ -13,7 +13,7 @@ use web_sys::File;
 use yew::prelude::*;
 
 use super::FILE_BYTES_MAX;
-use super::plan::{Effect, Plan, Source, Step, batches};
+use super::plan::{Caveat, Effect, Group, Plan, SkippedKey, Source, Step, batches};
 use super::preview::Preview;
 use crate::api::{Api, Error};
 use crate::browser;
@@ -38,54 +38,71 @@ async fn preview(api: &Api, file: &File, report: &Callback<String>) -> Result<Ht
     }
     let entries = parse(&browser::read_file(file).await?)
         .map_err(|reason| Error::ClientSide(text::invalid_export(&file.name(), &reason)))?;
-    let count = entries.len();
+    let (count, has_values) = (entries.len(), entries.iter().any(|it| !it.value.is_empty()));
     let max_bytes = api.call(&GetSession {}).await?.max_put_bytes.unwrap_or(u64::MAX);
     let (entries, too_large): (Vec<_>, Vec<_>) =
         entries.into_iter().partition(|it| (it.key.len() + it.value.len()) as u64 <= max_bytes);
     report.emit(text::comparing_file(count));
     let mut compared = Vec::new();
     for batch in batches(&entries, |it| it.key.len() + it.value.len()) {
-        let pairs = batch.iter().map(|it| (it.key.clone(), it.value.clone())).collect();
-        compared.extend(api.call(&CompareKeys { pairs }).await?);
+        let kvs = batch.iter().map(Entry::to_request).collect();
+        compared.extend(api.call(&CompareKeys { kvs }).await?);
     }
-    // etcdctl omits empty values, so a file without values may still be a complete export.
-    let has_only_keys = entries.iter().all(|it| it.value.is_empty());
-    let mut steps = Vec::new();
-    let mut leased = 0;
-    for (entry, stored) in entries.into_iter().zip(compared).filter(|(_, it)| !it.is_equal) {
-        let effect = match stored.mod_revision {
-            0 => Effect::Create,
-            _ if entry.value.is_empty() => Effect::ClearValue,
-            _ => Effect::Change,
-        };
-        leased += usize::from(entry.is_leased && effect == Effect::Create);
-        steps.push(Step {
-            key: entry.key,
-            value: entry.value,
-            mod_revision: stored.mod_revision,
-            effect,
-        });
-    }
-    let changed = steps.len();
+    let plan = plan(entries.into_iter().zip(compared), has_values);
+    let equal = count - plan.steps.len() - plan.skipped.len() - too_large.len();
     Ok(html! {
-        <Preview plan={Rc::new(Plan { source: Source::File, steps })} can_write=true>
-            { muted_text(&text::file_summary(&file.name(), count,
-                count - changed - too_large.len())) }
+        <Preview plan={Rc::new(plan)}>
+            { muted_text(&text::file_summary(&file.name(), count, equal)) }
             if !too_large.is_empty() {
                 { widgets::error_message(Some(&text::too_large(too_large.len(), max_bytes))) }
                 { widgets::truncated_key_list(too_large.iter().map(|it| widgets::key(&it.key))) }
             }
-            if has_only_keys && changed > 0 { { muted_text(text::KEYS_ONLY_HINT) } }
-            if leased > 0 { { muted_text(&text::leases_dropped(leased)) } }
+            if !has_values && equal < count { { muted_text(text::KEYS_ONLY_HINT) } }
         </Preview>
     })
+}
+
+/// Decides what to do with each entry. etcdctl omits empty values, so a file without any value may
+/// be a complete export or the output of `--keys-only`. It can therefore create keys if the user
+/// selects them, but never erases a value.
+fn plan(entries: impl Iterator<Item = (Entry, KeyComparison)>, has_values: bool) -> Plan {
+    let (mut steps, mut skipped) = (Vec::new(), Vec::new());
+    for (Entry { key, value, lease, is_leased }, stored) in entries.filter(|(_, it)| !it.is_equal) {
+        let KeyComparison { mod_revision, lease_exists, skip_reason, .. } = stored;
+        let is_new = mod_revision == 0;
+        let would_erase = !is_new && !has_values;
+        if let Some(reason) = skip_reason.or(would_erase.then(|| text::NO_VALUE_IN_FILE.into())) {
+            skipped.push(SkippedKey { key, reason });
+            continue;
+        }
+        let effect = match is_new {
+            true => Effect::Create,
+            false if value.is_empty() => Effect::ClearValue,
+            false => Effect::Change,
+        };
+        let caveat = match is_new && is_leased && !lease_exists {
+            true => Some(Caveat::NoLease),
+            false => (!has_values).then_some(Caveat::NoValue),
+        };
+        let lease = if is_new && lease_exists { lease } else { 0 };
+        steps.push(Step { key, value, mod_revision, lease, group: Group { caveat, effect } });
+    }
+    Plan { source: Source::File, steps, skipped }
 }
 
 #[derive(Debug)]
 struct Entry {
     key: Data,
     value: Data,
+    /// The key's lease; 0 if it had none, or if the file does not name it.
+    lease: i64,
     is_leased: bool,
+}
+
+impl Entry {
+    fn to_request(&self) -> ImportedKey {
+        ImportedKey { key: self.key.clone(), value: self.value.clone(), lease: self.lease }
+    }
 }
 
 #[derive(Deserialize)]
@@ -106,7 +123,7 @@ struct ExportEntry {
     value: String,
     /// A number from etcdctl, or a string from the JSON gateway.
     lease: Value,
-    /// The console's exports have this flag instead of `lease`.
+    /// Exports of Coracle 0.7.0 and older have this flag instead of `lease`.
     leased: bool,
 }
 
@@ -132,14 +149,20 @@ fn parse(json: &str) -> Result<Vec<Entry>, String> {
         if !keys.insert(raw.key) {
             return Err(text::duplicate_key(number));
         }
-        let has_lease = !raw.lease.is_null() && raw.lease != 0 && raw.lease != "0";
-        entries.push(Entry {
-            key: Data(key),
-            value: Data(value),
-            is_leased: has_lease || raw.leased,
-        });
+        let is_leased = raw.leased || !raw.lease.is_null() && raw.lease != 0 && raw.lease != "0";
+        let named = raw.lease.as_i64().or_else(|| raw.lease.as_str()?.parse().ok());
+        let lease = named.or_else(|| lease_in_name(&key).filter(|_| is_leased)).unwrap_or(0);
+        entries.push(Entry { key: Data(key), value: Data(value), lease, is_leased });
     }
     Ok(entries)
+}
+
+/// The lease ID at the end of a lock's key, for a file that does not name the key's lease.
+fn lease_in_name(key: &[u8]) -> Option<i64> {
+    let end = str::from_utf8(key.rsplit(|byte| *byte == b'/').next()?).ok()?;
+    let id = end.parse().or_else(|_| i64::from_str_radix(end, 16)).ok()?;
+    // The IDs that a cluster assigns are larger than counters and port numbers.
+    (id > i64::from(u32::MAX)).then_some(id)
 }
 
 #[cfg(test)]
@@ -153,6 +176,17 @@ mod tests {
         let leased: Vec<_> = parse(json).unwrap().iter().map(|it| it.is_leased).collect();
         assert_eq!(leased, [true, true, true, false, false]);
         assert!(parse(r#"{"header":{}}"#).unwrap().is_empty());
+    }
+
+    #[test]
+    fn a_lock_key_is_recognised_in_an_export_without_lease_ids() {
+        let lease = |key: &str| {
+            let key = BASE64_STANDARD.encode(key);
+            parse(&format!(r#"{{"kvs":[{{"key":"{key}","leased":true}}]}}"#)).unwrap()[0].lease
+        };
+        assert_eq!(lease("jobs/694d7a3c1b2e0f05"), 0x694d_7a3c_1b2e_0f05);
+        assert_eq!(lease("jobs/7587869753155676165"), 7_587_869_753_155_676_165);
+        assert_eq!([lease("services/8080"), lease("services/web")], [0, 0]);
     }
 
     #[test]

@@ -13,6 +13,7 @@ const BATCH_BYTES_MAX: usize = 192 << 10;
 pub(super) struct Plan {
     pub(super) source: Source,
     pub(super) steps: Vec<Step>,
+    pub(super) skipped: Vec<SkippedKey>,
 }
 
 /// Where the new values come from.
@@ -29,10 +30,19 @@ pub(super) struct Step {
     pub(super) value: Data,
     /// The key's `mod_revision` at preview time. The member skips the key if it has changed since.
     pub(super) mod_revision: i64,
+    /// The lease to which an import attaches a new key; 0 for none.
+    pub(super) lease: i64,
+    pub(super) group: Group,
+}
+
+/// The steps that one checkbox of the preview selects. The preselected groups sort first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Group {
+    pub(super) caveat: Option<Caveat>,
     pub(super) effect: Effect,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Effect {
     Create,
     Change,
@@ -40,9 +50,22 @@ pub(super) enum Effect {
     Delete,
 }
 
-impl Effect {
-    pub(super) const ALL: [Effect; 4] =
-        [Effect::Create, Effect::Change, Effect::ClearValue, Effect::Delete];
+/// Why the user probably did not mean a step, so that it is not preselected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Caveat {
+    /// The key's latest change is not the one that the user asked to undo.
+    OtherChange,
+    /// The key's lease no longer exists, so the key would never expire.
+    NoLease,
+    /// The file has no values at all.
+    NoValue,
+}
+
+/// A key that differs, but is never written.
+#[derive(PartialEq, Eq)]
+pub(super) struct SkippedKey {
+    pub(super) key: Data,
+    pub(super) reason: String,
 }
 
 impl Source {
@@ -54,6 +77,7 @@ impl Source {
                     key: step.key.clone(),
                     value: Some(step.value.clone()),
                     mod_revision: step.mod_revision,
+                    lease: step.lease,
                 });
                 api.call(&EditKeys { edits: edits.collect() }).await
             }

@@ -1,11 +1,13 @@
 //! Previews a plan, and lets the user select which kinds of changes to apply.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use yew::prelude::*;
 
 use super::apply::ApplyPlan;
-use super::plan::{Effect, Plan, Source, Step};
+use super::plan::{Caveat, Effect, Group, Plan, SkippedKey, Source, Step};
+use crate::access::use_access;
 use crate::controls::{Details, checkbox};
 use crate::strings::bulk as text;
 use crate::values::{Diff, DiffSide};
@@ -14,8 +16,8 @@ use crate::{escapes, widgets};
 #[derive(Properties, PartialEq)]
 pub(super) struct Props {
     pub(super) plan: Rc<Plan>,
-    pub(super) can_write: bool,
     /// Notes shown below the plan.
+    #[prop_or_default]
     pub(super) children: Html,
 }
 
@@ -26,32 +28,35 @@ enum Stage {
 }
 
 #[component]
-pub(super) fn Preview(Props { plan, can_write, children }: &Props) -> Html {
+pub(super) fn Preview(Props { plan, children }: &Props) -> Html {
+    let access = use_access();
     let stage = use_state(|| Stage::Selecting);
-    let selected = use_state(|| Effect::ALL.to_vec());
+    let groups = BTreeSet::from_iter(plan.steps.iter().map(|step| step.group));
+    let selected =
+        use_state(|| BTreeSet::from_iter(groups.iter().copied().filter(|it| it.caveat.is_none())));
+    let notes = html! { <>{ skipped_list(&plan.skipped) }{ children.clone() }</> };
     match *stage {
         Stage::Cancelled => return Html::default(),
-        Stage::Applying => return html! { <ApplyPlan {plan} selected={selected.to_vec()} /> },
+        Stage::Applying => {
+            return html! { <ApplyPlan {plan} selected={BTreeSet::clone(&selected)} /> };
+        }
         Stage::Selecting if plan.steps.is_empty() => {
-            return html! { <>{ widgets::status(text::NO_CHANGE) }{ children.clone() }</> };
+            return html! { <>{ widgets::status(text::NO_CHANGE) }{ notes }</> };
         }
         Stage::Selecting => {}
     }
     let mut selected_labels = Vec::new();
-    let mut groups = Vec::new();
-    for effect in Effect::ALL {
-        let steps: Vec<_> = plan.steps.iter().filter(|step| step.effect == effect).collect();
-        if steps.is_empty() {
-            continue;
-        }
-        let label = text::effect_summary(effect_label(effect), steps.len());
-        let is_selected = selected.contains(&effect);
+    let mut lists = Vec::new();
+    for group in groups {
+        let steps: Vec<_> = plan.steps.iter().filter(|step| step.group == group).collect();
+        let label = group_label(group, steps.len());
+        let is_selected = selected.contains(&group);
         let selected = selected.clone();
         let choose = move |is_selected: bool| {
-            let others = selected.iter().copied().filter(|other| *other != effect);
-            selected.set(others.chain(is_selected.then_some(effect)).collect());
+            let others = selected.iter().copied().filter(|other| *other != group);
+            selected.set(others.chain(is_selected.then_some(group)).collect());
         };
-        groups.push(html! {
+        lists.push(html! {
             <div class="stack">
                 { checkbox(&label, is_selected, choose) }
                 { widgets::truncated_key_list(
@@ -67,28 +72,50 @@ pub(super) fn Preview(Props { plan, can_write, children }: &Props) -> Html {
     html! {
         <div class="stack plan" data-testid="plan">
             { widgets::status(&text::plan_summary(&selected_labels)) }
-            if *can_write {
+            if access.can_edit_any() {
                 <div class="actions">
-                    <button type="button" class="primary" data-testid="apply" {onclick}>
+                    <button type="button" class="primary" data-testid="apply" {onclick}
+                        disabled={selected.is_empty()}>
                         { label }
                     </button>
                     { widgets::button("cancel-plan", text::CANCEL, cancel) }
                 </div>
             } else {
-                { widgets::muted_text(text::READ_ONLY) }
+                { access.read_only_note() }
             }
-            { for groups }
-            { children.clone() }
+            { for lists }
+            { notes }
         </div>
     }
 }
 
-fn effect_label(effect: Effect) -> &'static str {
-    match effect {
+fn group_label(Group { caveat, effect }: Group, keys: usize) -> String {
+    let verb = match effect {
         Effect::Create => text::CREATE,
         Effect::Change => text::CHANGE,
         Effect::ClearValue => text::CLEAR_VALUE,
         Effect::Delete => text::DELETE,
+    };
+    let qualifier = match caveat {
+        None => "",
+        Some(Caveat::OtherChange) => text::FROM_OTHER_CHANGES,
+        Some(Caveat::NoLease) => text::WITHOUT_LEASE,
+        Some(Caveat::NoValue) => text::WITHOUT_VALUE,
+    };
+    text::effect_summary(verb, keys) + qualifier
+}
+
+fn skipped_list(skipped: &[SkippedKey]) -> Html {
+    let item = |SkippedKey { key, reason }: &SkippedKey| {
+        html! { <span>{ widgets::key(key) }{ ": " }{ reason }</span> }
+    };
+    html! {
+        if !skipped.is_empty() {
+            <div class="stack" data-testid="skipped">
+                { widgets::muted_text(&text::effect_summary(text::SKIP, skipped.len())) }
+                { widgets::truncated_key_list(skipped.iter().map(item)) }
+            </div>
+        }
     }
 }
 

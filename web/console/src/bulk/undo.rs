@@ -5,12 +5,12 @@ use std::rc::Rc;
 use coracle_api::console::{Data, PlanUndo, UndoAction, UndoStep};
 use yew::prelude::*;
 
-use super::plan::{Effect, Plan, Source, Step};
+use super::plan::{Caveat, Effect, Group, Plan, SkippedKey, Source, Step};
 use super::preview::Preview;
 use crate::api::{Api, Error};
 use crate::load::use_progress;
+use crate::location::UndoScope;
 use crate::strings::bulk as text;
-use crate::widgets;
 
 /// The maximum number of keys in a preview, and of bytes in their names. Previews are held in
 /// memory.
@@ -20,15 +20,15 @@ const KEY_BYTES_MAX: usize = 64 << 20;
 #[derive(Clone, Properties, PartialEq)]
 pub(crate) struct Props {
     pub(crate) target: PlanUndo,
-    pub(crate) can_write: bool,
+    pub(crate) scope: UndoScope,
 }
 
 #[component]
 pub(crate) fn UndoPreview(props: &Props) -> Html {
-    let Props { target, can_write } = props.clone();
+    let Props { target, scope } = props.clone();
     use_progress(async move |api, report| {
-        let source = Source::Revision(target.revision);
-        Ok(preview(source, fetch_undo_steps(&api, target, &report).await?, can_write))
+        let plan = plan(target.revision, scope, fetch_undo_steps(&api, target, &report).await?);
+        Ok(html! { <Preview plan={Rc::new(plan)} /> })
     })
 }
 
@@ -55,31 +55,28 @@ async fn fetch_undo_steps(
     }
 }
 
-fn preview(source: Source, undo_steps: Vec<UndoStep>, can_write: bool) -> Html {
+fn plan(revision: i64, scope: UndoScope, undo_steps: Vec<UndoStep>) -> Plan {
     let mut steps = Vec::new();
     let mut skipped = Vec::new();
-    for step in undo_steps {
-        let effect = match step.action {
+    for UndoStep { key, action, reason, seen, changed_at } in undo_steps {
+        let effect = match action {
             UndoAction::Create => Effect::Create,
             UndoAction::Change => Effect::Change,
             UndoAction::Delete => Effect::Delete,
             UndoAction::Skip => {
-                skipped.push(step);
+                skipped.push(SkippedKey { key, reason: reason.unwrap_or_default() });
                 continue;
             }
         };
-        steps.push(Step { key: step.key, value: Data::default(), mod_revision: step.seen, effect });
-    }
-    let skip_reason = |step: &UndoStep| {
-        let reason = step.reason.as_deref().unwrap_or_default();
-        html! { <span>{ widgets::key(&step.key) }{ ": " }{ reason }</span> }
-    };
-    html! {
-        <Preview plan={Rc::new(Plan { source, steps })} {can_write}>
-            if !skipped.is_empty() {
-                { widgets::muted_text(&text::effect_summary(text::SKIP, skipped.len())) }
-                { widgets::truncated_key_list(skipped.iter().map(skip_reason)) }
+        let is_meant = match scope {
+            UndoScope::Everything => true,
+            UndoScope::NextChange => changed_at == revision + 1,
+            UndoScope::Deletion { last_revision } => {
+                effect == Effect::Create && changed_at <= last_revision
             }
-        </Preview>
+        };
+        let group = Group { caveat: (!is_meant).then_some(Caveat::OtherChange), effect };
+        steps.push(Step { key, value: Data::default(), mod_revision: seen, lease: 0, group });
     }
+    Plan { source: Source::Revision(revision), steps, skipped }
 }

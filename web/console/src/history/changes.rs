@@ -3,10 +3,11 @@
 use coracle_api::console::{Data, GetPastChanges, PastChange};
 use yew::prelude::*;
 
+use crate::access::UndoLink;
 use crate::api::{Api, Error};
 use crate::controls::Details;
 use crate::load::use_load;
-use crate::location::{HistoryTab, Location, View};
+use crate::location::{HistoryTab, Location, UndoScope, View};
 use crate::strings::history as text;
 use crate::strings::keys::more_keys;
 use crate::values::{Diff, DiffSide};
@@ -140,15 +141,17 @@ fn single_key_details(key: &Data, revision: i64) -> Html {
                 to={DiffSide::AtRevision(revision)} />
             <div class="actions">
                 { widgets::link(&current, text::OPEN_KEY) }
-                { widgets::link(&Location::undo_key(key, revision - 1), text::UNDO_KEY) }
+                <UndoLink target={Location::undo_key(key, revision - 1)} label={text::UNDO_KEY} />
             </div>
         </>
     }
 }
 
 fn multi_key_details(change: &PastChange) -> Html {
-    let before =
-        |history_tab| Location::at_revision(&change.prefix, change.revision - 1, history_tab);
+    let before = |history_tab| Location {
+        undo_scope: UndoScope::NextChange,
+        ..Location::at_revision(&change.prefix, change.revision - 1, history_tab)
+    };
     let more = (change.puts + change.deletions).saturating_sub(change.keys.len() as u64);
     let item = |key: &Data| {
         html! {
@@ -161,7 +164,7 @@ fn multi_key_details(change: &PastChange) -> Html {
         <>
             <div class="actions">
                 { widgets::link(&before(HistoryTab::Keys), text::KEYS_BEFORE) }
-                { widgets::link(&before(HistoryTab::Undo), text::UNDO_KEYS) }
+                <UndoLink target={before(HistoryTab::Undo)} label={text::UNDO_KEYS} />
             </div>
             <div>{ for change.keys.iter().map(item) }</div>
             if more > 0 { { widgets::muted_text(&more_keys(more)) } }

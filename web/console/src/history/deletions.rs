@@ -3,6 +3,7 @@
 use coracle_api::console::{Data, GetDeletions, PastChange};
 use yew::prelude::*;
 
+use crate::access::UndoLink;
 use crate::location::{HistoryTab, Location};
 use crate::poll::{refresh_delay, use_poll};
 use crate::strings::history as text;
@@ -29,11 +30,10 @@ pub(crate) fn DeletedKeys(props: &Props) -> Html {
 }
 
 fn item(change: &PastChange) -> Html {
-    let before =
-        |history_tab| Location::at_revision(&change.prefix, change.revision - 1, history_tab);
-    // If the deleted keys have no common prefix, "previous keys" would list the whole store, and an
-    // undo would revert every later change in it. In that case, link to the list of changes
-    // instead, which names the deleted keys.
+    let keys = Location::before_deletion(&change.prefix, change.revision..=change.last_revision);
+    let before = |history_tab| keys.with_tab(history_tab);
+    // If the deleted keys have no common prefix, "previous keys" would list the whole store. In
+    // that case, link to the list of changes instead, which names the deleted keys.
     let has_prefix = !matches!(&*change.prefix, b"" | b"/");
     html! {
         <li key={before(HistoryTab::Undo).fragment()}>
@@ -45,7 +45,7 @@ fn item(change: &PastChange) -> Html {
                 <div class="actions">
                     if has_prefix {
                         { widgets::link(&before(HistoryTab::Keys), text::SHOW_DELETED) }
-                        { widgets::link(&before(HistoryTab::Undo), text::UNDO) }
+                        <UndoLink target={before(HistoryTab::Undo)} label={text::UNDO} />
                     } else {
                         { widgets::link(&before(HistoryTab::Changes), text::SHOW_DELETED) }
                     }

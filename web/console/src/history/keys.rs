@@ -5,6 +5,7 @@ use std::rc::Rc;
 use coracle_api::console::{Data, GetKey, Search};
 use yew::prelude::*;
 
+use crate::access::UndoLink;
 use crate::bulk::Exporter;
 use crate::controls::Details;
 use crate::keys::SearchResults;
@@ -58,7 +59,7 @@ fn ValueAtRevision(ValueProps { request }: &ValueProps) -> Html {
         html! {
             if let Some(kv) = kv {
                 <Value {kv} />
-                <div class="actions">{ widgets::link(&undo, text::UNDO_VALUE) }</div>
+                <div class="actions"><UndoLink target={undo} label={text::UNDO_VALUE} /></div>
             }
         }
     })

@@ -26,11 +26,10 @@ use crate::{browser, escapes, widgets};
 #[derive(Properties, PartialEq)]
 pub(crate) struct Props {
     pub(crate) location: Location,
-    pub(crate) can_write: bool,
 }
 
 #[component]
-pub(crate) fn HistoryView(Props { location, can_write }: &Props) -> Html {
+pub(crate) fn HistoryView(Props { location }: &Props) -> Html {
     let view = use_node_ref();
     let resubmits = use_state(|| 0_u32);
     // Changing the Yew key remounts the content, which cancels its tasks.
@@ -52,7 +51,7 @@ pub(crate) fn HistoryView(Props { location, can_write }: &Props) -> Html {
         <>
             <SelectionForm location={location.clone()} {onselect} />
             <div class="stack">
-                <PointInTime key={key.clone()} location={location.clone()} {can_write} />
+                <PointInTime key={key.clone()} location={location.clone()} />
             </div>
         </>
     };
@@ -96,10 +95,12 @@ impl Fields {
     /// name, the new name is treated as a prefix.
     fn read(&self, shown: &Location) -> Location {
         let name = escapes::parse_lenient(&browser::input_text(&self.prefix));
+        let revision = browser::input_number(&self.revision);
         let next = Location {
             view: View::History,
             time: browser::parse_time(&browser::input_text(&self.time)),
-            revision: browser::input_number(&self.revision),
+            revision,
+            undo_scope: if revision == shown.revision { shown.undo_scope } else { <_>::default() },
             history_tab: shown.history_tab,
             ..Location::default()
         };

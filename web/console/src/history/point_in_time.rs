@@ -6,6 +6,7 @@ use yew::prelude::*;
 use super::Props;
 use super::changes::ChangesAround;
 use super::keys::KeysAtRevision;
+use crate::access::use_access;
 use crate::api::Error;
 use crate::bulk::UndoPreview;
 use crate::load::use_load;
@@ -14,7 +15,8 @@ use crate::strings::history as text;
 use crate::{browser, widgets};
 
 #[component]
-pub(super) fn PointInTime(Props { location, can_write }: &Props) -> Html {
+pub(super) fn PointInTime(Props { location }: &Props) -> Html {
+    let access = use_access();
     let prefix = location.key_or_prefix().clone();
     let request = GetPastChanges {
         prefix,
@@ -40,7 +42,7 @@ pub(super) fn PointInTime(Props { location, can_write }: &Props) -> Html {
     };
     let tab = |history_tab, label| {
         widgets::tab_link(
-            &Location { history_tab, ..location.clone() },
+            &location.with_tab(history_tab),
             label,
             history_tab == location.history_tab,
         )
@@ -50,11 +52,13 @@ pub(super) fn PointInTime(Props { location, can_write }: &Props) -> Html {
             <div class="actions shows">
                 { tab(HistoryTab::Changes, text::CHANGES) }
                 { tab(HistoryTab::Keys, text::KEYS_AT_REVISION) }
-                { tab(HistoryTab::Undo, text::UNDO) }
+                if access.can_undo(location) || location.history_tab == HistoryTab::Undo {
+                    { tab(HistoryTab::Undo, text::UNDO) }
+                }
             </div>
             if let Some(warning) = &warning { <p class="warning">{ warning }</p> }
             if warning.is_none() || location.history_tab == HistoryTab::Changes {
-                { content(location, past, *can_write) }
+                { content(location, past) }
             }
         </>
     }
@@ -72,7 +76,7 @@ fn oldest_changes(location: &Location, error: &Error) -> Html {
     }
 }
 
-fn content(location: &Location, past: &PastChanges, can_write: bool) -> Html {
+fn content(location: &Location, past: &PastChanges) -> Html {
     let prefix = location.key_or_prefix().clone();
     let revision = past.revision;
     let point_in_time = text::point_in_time(past);
@@ -90,8 +94,8 @@ fn content(location: &Location, past: &PastChanges, can_write: bool) -> Html {
                 PlanUndo { prefix, is_key: !location.key.is_empty(), revision, from: None };
             html! {
                 <>
-                    <p>{ text::undo_heading(&target, &point_in_time) }</p><UndoPreview {target}
-                        {can_write} />
+                    <p>{ text::undo_heading(&target, location.undo_scope, &point_in_time) }</p>
+                    <UndoPreview {target} scope={location.undo_scope} />
                 </>
             }
         }

@@ -10,6 +10,7 @@ use super::key::KeyView;
 use super::prefix::PrefixField;
 use super::toolbar::Toolbar;
 use super::unsaved;
+use crate::access::use_access;
 use crate::history::DeletedKeys;
 use crate::location::{Location, View};
 use crate::poll::use_poll;
@@ -19,13 +20,13 @@ use crate::{escapes, widgets};
 #[derive(Properties, PartialEq)]
 pub(crate) struct Props {
     pub(crate) location: Location,
-    pub(crate) can_write: bool,
     pub(crate) onprefix: Callback<Data>,
 }
 
 #[component]
 pub(crate) fn KeyBrowser(props: &Props) -> Html {
-    let Props { location, can_write, onprefix } = props;
+    let Props { location, onprefix } = props;
+    let access = use_access();
     let is_creating = use_state_eq(has_unsaved_new_key);
     use_effect_with(location.key.clone(), {
         let is_creating = is_creating.setter();
@@ -48,11 +49,12 @@ pub(crate) fn KeyBrowser(props: &Props) -> Html {
             <section class="box key-list" aria-label={text::KEYS}>
                 <div class="tools">
                     <PrefixField prefix={location.prefix.clone()} {onprefix} />
-                    if *can_write { { widgets::button("new-key", text::NEW_KEY, create) } }
+                    if access.can_edit_under(&location.prefix) {
+                        { widgets::button("new-key", text::NEW_KEY, create) }
+                    }
                 </div>
                 <Toolbar key={escapes::single_line(&location.prefix)}
-                    prefix={location.prefix.clone()}
-                    {can_write} />
+                    prefix={location.prefix.clone()} />
                 <>
                     <List key={escapes::single_line(&location.prefix)}
                         location={location.clone()} />
@@ -68,8 +70,7 @@ pub(crate) fn KeyBrowser(props: &Props) -> Html {
                     </a>
                     <>
                         <KeyView key={escapes::single_line(&location.key)}
-                            name={location.key.clone()}
-                            {can_write} />
+                            name={location.key.clone()} />
                     </>
                 } else {
                     <p class="faint">{ text::SELECT_KEY_HINT }</p>

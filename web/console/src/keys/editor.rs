@@ -10,8 +10,9 @@ use yew::platform::spawn_local;
 use yew::prelude::*;
 
 use super::unsaved::{self, UnsavedEdit};
+use crate::access::{Access, use_access};
 use crate::poll::use_api;
-use crate::strings::keys as text;
+use crate::strings::{keys as text, permissions};
 use crate::values::Value;
 use crate::{browser, escapes, widgets};
 
@@ -73,6 +74,12 @@ impl Draft {
         }
     }
 
+    /// Whether the user is known to lack permission for the key that the draft names.
+    fn is_denied(&self, access: &Access) -> bool {
+        let key = escapes::parse(&self.key).filter(|key| !key.is_empty());
+        matches!(access, Access::Known(_)) && key.is_some_and(|key| !access.can_edit(&key))
+    }
+
     fn is_dirty(&self) -> bool {
         self.original.each_ref() != [&self.key, &self.value]
     }
@@ -106,7 +113,7 @@ impl Draft {
             Some(conflicting) => conflicting.as_ref().map_or(0, |kv| kv.mod_revision),
             None => self.mod_revision,
         };
-        Ok(Edit { key: Data(key), value: Some(Data(value)), mod_revision })
+        Ok(Edit { key: Data(key), value: Some(Data(value)), mod_revision, lease: 0 })
     }
 }
 
@@ -129,7 +136,7 @@ fn use_draft(name: &Data, base: &Option<Rc<KeyValue>>) -> Rc<RefCell<Draft>> {
 
 #[component]
 pub(super) fn Editor(Props { name, base, onclose }: &Props) -> Html {
-    let (api, update) = (use_api(), use_force_update());
+    let (api, access, update) = (use_api(), use_access(), use_force_update());
     let draft = use_draft(name, base);
     let form = use_node_ref();
     let onclose = while_mounted(form.clone(), onclose.clone());
@@ -172,7 +179,6 @@ pub(super) fn Editor(Props { name, base, onclose }: &Props) -> Html {
         })
     };
     let draft = draft.borrow();
-    let cancel = move || _ = unsaved::confirm_discard().then(|| onclose.emit(None));
     html! {
         <form class="editor" data-testid="editor" ref={form} {onsubmit}>
             if base.is_none() {
@@ -191,13 +197,24 @@ pub(super) fn Editor(Props { name, base, onclose }: &Props) -> Html {
                 { conflict_notice(conflicting.as_ref()) }
             }
             { widgets::error_message(draft.error.as_deref()) }
+            { buttons(&draft, &access, onclose) }
+        </form>
+    }
+}
+
+fn buttons(draft: &Draft, access: &Access, onclose: Callback<Option<Data>>) -> Html {
+    let is_denied = draft.is_denied(access);
+    let cancel = move || _ = unsaved::confirm_discard().then(|| onclose.emit(None));
+    html! {
+        <>
+            if is_denied { { widgets::permission_notice(permissions::CANNOT_WRITE_NAME) } }
             <div class="actions">
-                <button class="primary" data-testid="save" disabled={draft.is_saving}>
+                <button class="primary" data-testid="save" disabled={draft.is_saving || is_denied}>
                     { draft.save_label() }
                 </button>
                 { widgets::button("cancel", text::CANCEL, cancel) }
             </div>
-        </form>
+        </>
     }
 }
 

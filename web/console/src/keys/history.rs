@@ -5,6 +5,7 @@ use std::rc::Rc;
 use coracle_api::console::{Data, GetHistory, KeyHistory, Version};
 use yew::prelude::*;
 
+use crate::access::UndoLink;
 use crate::browser::format_local_time;
 use crate::location::Location;
 use crate::poll::{until_success, use_poll};
@@ -97,7 +98,9 @@ fn revision_diff(key: &Data, [from, to]: [DiffEndpoint; 2]) -> Html {
                     from={DiffSide::AtRevision(from.read_at)}
                     to={DiffSide::AtRevision(to.read_at)} />
             </div>
-            <div class="actions">{ widgets::link(&undo, text::undo_label(from.revision)) }</div>
+            <div class="actions">
+                <UndoLink target={undo} label={text::undo_label(from.revision)} />
+            </div>
         </div>
     }
 }

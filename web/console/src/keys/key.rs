@@ -10,6 +10,7 @@ use super::POLL_INTERVAL_MS;
 use super::editor::Editor;
 use super::history::KeyHistoryView;
 use super::unsaved;
+use crate::access::use_access;
 use crate::poll::{until_success, use_api, use_poll};
 use crate::strings::keys as text;
 use crate::values::Value;
@@ -18,11 +19,11 @@ use crate::{escapes, widgets};
 #[derive(Properties, PartialEq)]
 pub(super) struct Props {
     pub(super) name: Data,
-    pub(super) can_write: bool,
 }
 
 #[component]
-pub(super) fn KeyView(Props { name, can_write }: &Props) -> Html {
+pub(super) fn KeyView(Props { name }: &Props) -> Html {
+    let access = use_access();
     // The key-value pair as it was when the user started editing it.
     let edited = use_state(|| unsaved::get()?.base.filter(|base| base.key == *name));
     let edits = use_state(|| 0);
@@ -52,13 +53,13 @@ pub(super) fn KeyView(Props { name, can_write }: &Props) -> Html {
                     <p class="faint" data-testid="about-key">{ text::key_metadata(&kv) }</p>
                     { widgets::poll_error(history.error.as_ref().or(current.error.as_ref())) }
                     <Value kv={kv.clone()} />
-                    if *can_write {
+                    if access.can_edit(name) {
                         <div class="actions">
                             { widgets::button("edit", text::EDIT, edit) }
                             <DeleteButton {kv} {onclose} />
                         </div>
                     } else {
-                        <p class="faint" data-testid="read-only">{ text::READ_ONLY }</p>
+                        { access.read_only_note() }
                     }
                 </>
             }
@@ -95,7 +96,7 @@ fn DeleteButton(DeleteButtonProps { kv, onclose }: &DeleteButtonProps) -> Html {
         }
     };
     let delete = |mod_revision: i64| {
-        let edit = Edit { key: kv.key.clone(), value: None, mod_revision };
+        let edit = Edit { key: kv.key.clone(), value: None, mod_revision, lease: 0 };
         let (api, problem, onclose, close) =
             (api.clone(), problem.setter(), onclose.clone(), set_pending(None));
         move || {

@@ -6,18 +6,16 @@ use yew::prelude::*;
 
 use super::POLL_INTERVAL_MS;
 use super::lease_actions::{LeaseActions, NewLease};
+use crate::access::use_access;
 use crate::poll::use_poll;
 use crate::strings::keys as text;
 use crate::widgets;
 
-#[derive(Properties, PartialEq)]
-pub(crate) struct Props {
-    pub(crate) can_write: bool,
-}
-
 #[component]
-pub(crate) fn Leases(props: &Props) -> Html {
-    let row = |lease| row(lease, props.can_write);
+pub(crate) fn Leases() -> Html {
+    // The API lets every user manage leases without keys, but they are of no use to a reader.
+    let can_write = use_access().can_edit_any();
+    let row = |lease| row(lease, can_write);
     let cursors = use_state(Vec::new);
     let polled =
         use_poll(ListLeases { after: cursors.last().copied() }, 0, |_, _| Some(POLL_INTERVAL_MS));
@@ -34,7 +32,7 @@ pub(crate) fn Leases(props: &Props) -> Html {
             } else {
                 { widgets::loading(polled.error.as_ref()) }
             }
-            if props.can_write { <NewLease /> }
+            if can_write { <NewLease /> }
         </section>
     }
 }
@@ -53,7 +51,9 @@ fn row(lease: &Lease, can_write: bool) -> Html {
                 // remount the open form.
                 { keys.collect::<Html>() }
                 if more > 0 { <small>{ overflow_label(more) }</small> }
-                if can_write { <LeaseActions lease={id} keys={lease.key_count} /> }
+                if can_write && lease.can_manage {
+                    <LeaseActions lease={id} keys={lease.key_count} />
+                }
             </td>
         </tr>
     }

@@ -6,6 +6,7 @@ use web_sys::File;
 use yew::prelude::*;
 
 use super::SearchResults;
+use crate::access::use_access;
 use crate::bulk::{Exporter, Importer};
 use crate::location::{Location, View};
 use crate::strings::keys as text;
@@ -14,7 +15,6 @@ use crate::{browser, escapes, widgets};
 #[derive(Properties, PartialEq)]
 pub(super) struct Props {
     pub(super) prefix: Data,
-    pub(super) can_write: bool,
 }
 
 enum Transfer {
@@ -23,7 +23,8 @@ enum Transfer {
 }
 
 #[component]
-pub(super) fn Toolbar(Props { prefix, can_write }: &Props) -> Html {
+pub(super) fn Toolbar(Props { prefix }: &Props) -> Html {
+    let access = use_access();
     let query = use_state_eq(Data::default);
     let transfer = use_state(|| None);
     // Each export or import gets a new Yew key, which unmounts the previous one and so cancels it.
@@ -60,7 +61,7 @@ pub(super) fn Toolbar(Props { prefix, can_write }: &Props) -> Html {
                     placeholder={text::SEARCH} autocapitalize="off" autocomplete="off"
                     spellcheck="false" />
                 { widgets::button("export", text::EXPORT, export) }
-                if *can_write {
+                if access.can_edit_any() {
                     { widgets::button("import", text::IMPORT, choose_file) }
                     <input type="file" hidden=true data-testid="import-file" ref={file_field}
                         {onchange} />

@@ -8,8 +8,10 @@ use coracle_web::icon::{Icon, icon};
 use yew::platform::spawn_local;
 use yew::prelude::*;
 
+use crate::access::use_access;
 use crate::location::{HistoryTab, Location, Tab, View};
 use crate::strings::health::Health;
+use crate::strings::history::SHOW_DELETED;
 use crate::strings::warnings::{AdviceLayout, DetailsView, Severity, Warning, warnings};
 use crate::strings::{overview as text, permissions};
 use crate::widgets;
@@ -192,10 +194,31 @@ fn details_link(finding: &Warning, class: &'static str) -> Html {
         Some(DetailsView::Charts) => (Location { tab, ..recent(View::Charts) }, text::SEE_CHARTS),
         Some(DetailsView::Clients) => (recent(View::Clients), text::SEE_CLIENTS),
         Some(DetailsView::Undo(prefix, revision)) => {
-            (Location::at_revision(prefix, *revision, HistoryTab::Undo), text::SEE_UNDO)
+            let before = Location::before_deletion(prefix, revision + 1..=revision + 1);
+            return html! { <DeletionLink {before} {class} /> };
         }
     };
+    forward_link(&location, label, class)
+}
+
+fn forward_link(location: &Location, label: &str, class: &'static str) -> Html {
     html! { <a {class} href={location.fragment()}>{ label }{ icon(Icon::Forward) }</a> }
+}
+
+#[derive(Properties, PartialEq)]
+struct DeletionLinkProps {
+    before: Location,
+    class: &'static str,
+}
+
+/// A link to the undo of a deletion, or to the deleted keys if the user cannot restore them.
+#[component]
+fn DeletionLink(DeletionLinkProps { before, class }: &DeletionLinkProps) -> Html {
+    let access = use_access();
+    match access.can_undo(before) {
+        true => forward_link(&before.with_tab(HistoryTab::Undo), text::SEE_UNDO, class),
+        false => forward_link(before, SHOW_DELETED, class),
+    }
 }
 
 fn commands(control: &ViewControl, finding: &Warning) -> Html {

@@ -19,7 +19,7 @@ mod usage;
 
 use std::rc::Rc;
 
-use coracle_api::console::{GetTimeline, MemberResponses, Session, Timeline};
+use coracle_api::console::{GetTimeline, MemberResponses, Timeline};
 use coracle_ctl::findings::observation::Observation;
 use coracle_web::cluster_view::components::log_table::LogTable;
 use coracle_web::cluster_view::components::popover::{Popover, PopoverPlacer};
@@ -51,12 +51,11 @@ pub(super) struct Props {
     pub(super) cache: TimelineCache,
     /// Whether the server has stopped responding.
     pub(super) is_unreachable: bool,
-    pub(super) session: Rc<Session>,
 }
 
 #[component]
 pub(super) fn Overview(
-    Props { observation, health, backup_lag, cache, is_unreachable, session }: &Props,
+    Props { observation, health, backup_lag, cache, is_unreachable }: &Props,
 ) -> Html {
     let actions = use_actions();
     let slowest =
@@ -65,8 +64,7 @@ pub(super) fn Overview(
     use_popover();
     let content = {
         let observation = observation.clone();
-        let can_write = session.can_write;
-        Callback::from(move |selection| panels::panel(&observation, &selection, can_write))
+        Callback::from(move |selection| panels::panel(&observation, &selection))
     };
     html! {
         <div class="overview">

@@ -12,10 +12,14 @@ use coracle_web::strings::panels;
 use yew::platform::spawn_local;
 use yew::prelude::*;
 
+use crate::access::use_access;
 use crate::poll::use_api;
 use crate::strings::{self, overview as text};
 
-pub(super) fn panel(observation: &Observation, selection: &Selection, can_write: bool) -> Html {
+/// The prefix of the keys that [`TryWrite`] creates.
+const TEST_PREFIX: &str = "/demo/";
+
+pub(super) fn panel(observation: &Observation, selection: &Selection) -> Html {
     let member =
         |node: NodeNumber| observation.cluster.members.get(usize::from(node).checked_sub(1)?);
     match *selection {
@@ -23,7 +27,7 @@ pub(super) fn panel(observation: &Observation, selection: &Selection, can_write:
             <>
                 if member.process.is_some() { <NodeActions {node} /> }
                 <div class="inspect" data-testid="member-panel">
-                    if member.process.is_some() && can_write {
+                    if member.process.is_some() {
                         <><TryWrite key={node} {node} name={strings::member_name(member)} /></>
                     }
                     <h2>{ strings::member_name(member) }</h2>
@@ -87,6 +91,10 @@ fn TryWrite(props: &TryWriteProps) -> Html {
     let (api, node) = (use_api(), props.node);
     // The write's outcome: an identifier for style sheets and tests, and a message for the user.
     let outcome = use_state(|| ("none", String::new()));
+    let access = use_access();
+    if !access.can_edit(TEST_PREFIX.as_bytes()) {
+        return Html::default();
+    }
     let onclick = {
         let (outcome, value) = (outcome.clone(), text::test_write_value(&props.name));
         Callback::from(move |_| {
@@ -97,8 +105,8 @@ fn TryWrite(props: &TryWriteProps) -> Html {
             let (api, outcome) = (api.clone(), outcome.setter());
             let value = Some(Data(value.clone().into_bytes()));
             spawn_local(async move {
-                let (key, started) = (format!("/demo/{}", dom::random_seed()), dom::now());
-                let edit = Edit { key: key.as_bytes().into(), value, mod_revision: 0 };
+                let (key, started) = (format!("{TEST_PREFIX}{}", dom::random_seed()), dom::now());
+                let edit = Edit { key: key.as_bytes().into(), value, ..Edit::default() };
                 let result = api.call_member(Some(node), &edit).await;
                 let took_ms = dom::now() - started;
                 outcome.set(match result {

@@ -5,6 +5,7 @@ use coracle_web::icon::{Icon, icon};
 use yew::prelude::*;
 
 use super::trends;
+use crate::access::UndoLink;
 use crate::activity::{DAY_SECS, events, responses};
 use crate::location::{HistoryTab, Location, View};
 use crate::strings::charts::{DELETIONS_HIDDEN, headline};
@@ -42,14 +43,11 @@ fn item(event: &TimelineEvent) -> Html {
     let heading = headline(event);
     let link = event.deletion.as_ref().map(|deletion| {
         let before = events::location_before_deletion(deletion);
-        // Offer an undo only if the deleted keys have a common prefix; otherwise it would revert
-        // every later change in the store.
+        // Offer an undo only if the deleted keys have a common prefix; otherwise its preview would
+        // compare the whole store.
         match before.revision.is_some() && !matches!(&*deletion.prefix, b"" | b"/") {
-            true => widgets::link(&Location { history_tab: HistoryTab::Undo, ..before }, UNDO),
-            false => widgets::link(
-                &Location { history_tab: HistoryTab::Changes, ..before },
-                SHOW_DELETED,
-            ),
+            true => html! { <UndoLink target={before.with_tab(HistoryTab::Undo)} label={UNDO} /> },
+            false => widgets::link(&before.with_tab(HistoryTab::Changes), SHOW_DELETED),
         }
     });
     html! {

@@ -12,7 +12,7 @@ pub(crate) const ACCESS_LEVELS: [&str; 3] = ["read", "write", "read and write"];
 pub(crate) const OWN_PERMISSIONS_NOTE: &str =
     "These are your own permissions. Only the root role can see and change everyone's.";
 pub(crate) const READ_ONLY: &str =
-    "This console is read-only. Start it with --console-write to allow changes.";
+    "This console is read-only. Changes need a voting member with --console-write.";
 pub(crate) const LIST_TRUNCATED: &str =
     "Only the first 100 names are listed. Search to find others.";
 pub(crate) const USERS: &str = "Users";

@@ -13,12 +13,14 @@ pub(crate) const NO_CHANGE: &str = "There is nothing to change.";
 pub(crate) const IMPORT: &str = "Import";
 pub(crate) const UNDO: &str = "Bring back";
 pub(crate) const CANCEL: &str = "Cancel";
-pub(crate) const READ_ONLY: &str =
-    "This console is read-only. Start it with --console-write to allow this change.";
 pub(crate) const CREATE: &str = "Create";
 pub(crate) const CHANGE: &str = "Change";
 pub(crate) const CLEAR_VALUE: &str = "Empty";
 pub(crate) const DELETE: &str = "Delete";
+pub(crate) const FROM_OTHER_CHANGES: &str = " affected by other changes";
+pub(crate) const WITHOUT_LEASE: &str = " permanently, without the former lease";
+pub(crate) const WITHOUT_VALUE: &str = " with an empty value";
+pub(crate) const NO_VALUE_IN_FILE: &str = "the file has no value for it";
 pub(crate) const WRITING: &str = "Writing…";
 pub(crate) const NAVIGATION_WARNING: &str = "Leaving this view cancels the operation.";
 pub(crate) const COMPARING: &str = "Comparing…";
@@ -64,10 +66,6 @@ pub(crate) fn too_large(number: usize, max_bytes: u64) -> String {
         key_count(number),
         format_size(max_bytes)
     )
-}
-
-pub(crate) fn leases_dropped(number: usize) -> String {
-    format!("{} had a lease, and will be created without one.", key_count(number))
 }
 
 pub(crate) fn compare_progress(number: usize) -> String {

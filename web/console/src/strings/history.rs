@@ -5,6 +5,7 @@ use yew::{Html, html};
 
 use super::keys::key_count;
 use crate::browser::format_local_time;
+use crate::location::UndoScope;
 use crate::widgets::key;
 
 pub(crate) const HISTORY: &str = "History";
@@ -61,12 +62,15 @@ pub(crate) fn compacted_up_to(revision: i64) -> String {
     format!("Changes up to revision {revision} are compacted.")
 }
 
-pub(crate) fn undo_heading(target: &PlanUndo, point_in_time: &str) -> Html {
-    let what = match target.is_key {
-        true => "the key ",
-        false if target.prefix.is_empty() => ALL_KEYS,
-        false => "the prefix ",
+pub(crate) fn undo_heading(target: &PlanUndo, scope: UndoScope, point_in_time: &str) -> Html {
+    let (subject, joint) = match scope {
+        UndoScope::Everything if target.is_key => ("", "the key "),
+        UndoScope::Everything if target.prefix.is_empty() => (ALL_KEYS, ""),
+        UndoScope::Everything => ("", "the prefix "),
+        UndoScope::NextChange => ("the changed keys", WITH_PREFIX),
+        UndoScope::Deletion { .. } => ("the deleted keys", WITH_PREFIX),
     };
+    let what = [subject, if target.prefix.is_empty() { "" } else { joint }].concat();
     html! {
         <>{ "Bring " }{ what }{ key(&target.prefix) }{ format!(" back to {point_in_time}.") }</>
     }

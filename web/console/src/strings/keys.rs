@@ -19,7 +19,7 @@ pub(crate) const PAST_CHANGES: &str = "Past changes";
 pub(crate) const CONFIRM_DISCARD: &str = "Your edit is not saved. Discard it?";
 pub(crate) const SELECT_KEY_HINT: &str = "Choose a key to see its value and its history.";
 pub(crate) const READ_ONLY: &str =
-    "This console is read-only. Start it with --console-write to allow edits.";
+    "This console is read-only. Edits need a voting member with --console-write.";
 pub(crate) const BACK: &str = "Back to the list";
 pub(crate) const NO_KEY: &str = "This key does not currently exist.";
 pub(crate) const ESCAPING_HINT: &str = "Not plain text: \\xNN is a byte, \\r a carriage return, \

@@ -6,6 +6,7 @@
 //! | [`overview`] | the labels of the overview |
 //! | [`charts`] | the strings of charts and events |
 //! | [`permissions`] | the messages for users who lack a permission |
+//! | [`logout`] | what became of the token at a logout |
 //! | [`keys`] | the labels of keys, changes and leases |
 //! | [`callers`] | the labels of connected callers, and of locks |
 //! | [`accounts`], [`activity`], [`bulk`], [`history`], [`values`] | those modules' strings |
@@ -19,6 +20,7 @@ pub(crate) mod charts;
 pub(crate) mod health;
 pub(crate) mod history;
 pub(crate) mod keys;
+pub(crate) mod logout;
 pub(crate) mod overview;
 pub(crate) mod permissions;
 pub(crate) mod values;

@@ -7,6 +7,10 @@ use coracle_api::console::{
 
 pub(crate) const SLOW_REQUESTS_RESTRICTED: &str =
     "Only the root role sees the keys and callers of slow requests.";
+pub(crate) const CANNOT_WRITE: &str =
+    "Your roles do not allow you to change this. “Users” lists your permissions.";
+pub(crate) const CANNOT_WRITE_NAME: &str =
+    "Your roles cannot write a key with this name. “Users” lists your permissions.";
 pub(crate) const FINDINGS_RESTRICTED: &str = "Without the root role, you see no findings about \
     other callers, no deletions, and only the keys that you can read.";
 
