@@ -55,7 +55,7 @@ use crate::lineage::Lineage;
 use crate::mvcc::{CommittedTxn, LoadedKeySpace, Store, TxnChanges};
 use crate::quota::{self, Quota};
 use crate::recovery::Recoveries;
-use crate::timeline::{Timeline, is_backed_up};
+use crate::timeline::{Timeline, is_backed_up, may_hold_secret};
 use crate::watch::{Hub, RevisionEvents, WatchOptions};
 
 /// The result of applying one entry. An error is the same on every member, and is returned to the
@@ -262,10 +262,14 @@ impl ReplicatedState {
             return Err(unknown_command_error());
         };
         let operation = operation_name(&request);
+        let is_confidential = may_hold_secret(&request);
         let outcome = match rejection {
             Some(rejected) => Err(rejected),
             None => self.execute(index, request, is_awaited)?,
         };
+        if is_confidential && outcome.is_err() {
+            self.timeline.record_rejection(index)?;
+        }
         if advances_timeline {
             self.timeline.advance(index, &command);
         } else {

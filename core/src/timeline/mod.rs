@@ -4,6 +4,7 @@
 //! covers. No command's outcome depends on them, so they need no protocol upgrade. Data written
 //! before 0.3.0 has no timestamps, and a member returns an error when asked for them.
 
+mod rejections;
 #[cfg(test)]
 mod tests;
 mod times;
@@ -13,6 +14,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message;
 
+pub(crate) use self::rejections::may_hold_secret;
 use self::times::RevisionTimes;
 pub(crate) use self::times::{TIMES_PREFIX, time_records};
 use crate::api::coraclepb::auth_command::Request as AuthRequest;
@@ -88,6 +90,23 @@ impl Timeline {
         let time = (command.unix_millis != 0).then_some(unix_millis);
         state.times.advance(&self.backend, revision, time);
         state.position = Some(Position { index, command: command.id, revision, unix_millis });
+    }
+
+    /// Records that the entry at `index`, which [`may_hold_secret`], was rejected. Call this before
+    /// [`Timeline::advance`], which lets the backup read the entry.
+    pub(crate) fn record_rejection(&self, index: u64) -> Result<(), Fatal> {
+        // A generation begins with a snapshot after its mark, so it has no earlier entries.
+        self.backup_mark().map_or(Ok(()), |_| rejections::record(&self.backend, index))
+    }
+
+    /// Replaces each rejected command with a no-op. `commands` are the applied entries from
+    /// `first_index` on. The result ends before an entry whose outcome is no longer known.
+    pub(crate) fn redact_rejected(
+        &self,
+        first_index: u64,
+        commands: Vec<Bytes>,
+    ) -> Result<Vec<Bytes>, Fatal> {
+        rejections::redact(&self.backend, first_index, commands)
     }
 
     pub(crate) fn apply_backup_mark(&self, encoded: &Bytes) {

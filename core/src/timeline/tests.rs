@@ -86,3 +86,36 @@ fn the_first_of_two_backup_marks_with_the_same_sequence_wins() {
     timeline.reload().unwrap();
     assert_eq!(timeline.backup_mark().map(|mark| mark.member), Some(7));
 }
+
+#[test]
+fn rejected_commands_become_no_ops_until_their_record_is_reused() {
+    let state = new_state();
+    let mark = BackupMark { sequence: 1, ..BackupMark::default() };
+    state.timeline.apply_backup_mark(&mark.encode_to_vec().into());
+    // A put with a lease is rejected, because no lease exists.
+    let command = |id: u64, is_rejected: bool| {
+        let (key, value, lease) = ("k".into(), "secret".into(), is_rejected.into());
+        let request = Some(Request::Put(PutRequest { key, value, lease, ..<_>::default() }));
+        Command { id, request, unix_millis: id, ..Command::default() }
+    };
+    let apply_and_redact = |indexes: std::ops::Range<u64>, is_rejected: fn(u64) -> bool| {
+        let (mut logged, mut expected) = (Vec::new(), Vec::new());
+        for index in indexes.clone() {
+            let mut command = command(index, is_rejected(index));
+            logged.push(Bytes::from(command.encode_to_vec()));
+            if state.apply_unawaited(index, command.clone()).unwrap().is_err() {
+                command.request = Some(Request::LeaseCheckpoint(Default::default()));
+            }
+            expected.push(Bytes::from(command.encode_to_vec()));
+        }
+        state.backend.flush().unwrap();
+        assert_ne!(logged, expected);
+        assert_eq!(state.timeline.redact_rejected(indexes.start, logged).unwrap(), expected);
+    };
+    // These entries span two records.
+    apply_and_redact(4_080..4_120, |index| index % 3 == 0);
+    let later = rejections::RING_ENTRIES;
+    apply_and_redact(later + 4_080..later + 4_090, |index| index % 5 == 0);
+    let readable = |index| state.timeline.redact_rejected(index, vec![Bytes::new()]).unwrap().len();
+    assert_eq!([4_080, 4_100].map(readable), [0, 1]);
+}

@@ -111,11 +111,13 @@ impl BackupSource {
     }
 
     /// Returns the first applied entries in `range`, each as its encoded command, or as empty bytes
-    /// if it has none. Returns nothing if the log lacks the first entry. Reads the disk on the
-    /// calling thread.
+    /// if it has none. A rejected command with a value or a password hash is returned as a no-op.
+    /// Returns nothing if the log lacks the first entry. Reads the disk on the calling thread.
     pub fn applied_commands(&self, range: Range<u64>) -> Vec<Bytes> {
         let last = self.position().map_or(0, |position| position.index);
-        self.log.commands(range.start..range.end.min(last + 1), LOG_READ_BYTES)
+        let commands = self.log.commands(range.start..range.end.min(last + 1), LOG_READ_BYTES);
+        let redacted = self.state.timeline.redact_rejected(range.start, commands);
+        self.failure_policy.or_stop(redacted).unwrap_or_default()
     }
 
     /// Commits a command that changes nothing but the position.

@@ -8,6 +8,7 @@ mod files;
 mod generations;
 mod long;
 mod operator_errors;
+mod rejected;
 mod revisions;
 mod s3;
 mod shared_destination;
