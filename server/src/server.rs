@@ -210,7 +210,8 @@ impl Server {
         let limits = config.limits_file.as_deref().map(|path| LimitsFile::open(path, &config));
         let limits = limits.transpose().map_err(ServeError::Limits)?.map(Arc::new);
         let disk = open_disk(&config)?;
-        let audit = Audit::open(config.audit_log.as_ref()).map_err(ServeError::AuditLog)?;
+        let audit = Audit::open(config.audit_log.as_ref(), disk.member_directory());
+        let audit = audit.map_err(ServeError::AuditLog)?;
         let force = Box::pin(forced::limit_to_once(&mut config, &disk.member_directory())).await?;
         let was_etcd = takeover::run(&config, &disk).await?;
         let is_new = match config.join.clone() {

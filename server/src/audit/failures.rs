@@ -4,6 +4,8 @@
 //! and its repetitions as one count. Each new key draws on a per-address budget and a global one.
 //! Once a budget is exhausted, failures are counted without their method and keys, and finally
 //! without their client.
+//!
+//! A kill loses the counts, so the first few repetitions of a wrong password get their own lines.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
@@ -25,6 +27,9 @@ const GLOBAL_BUDGET: LineBudget = LineBudget { burst: 1_000, refill: 10 };
 const BYTES_PER_UNIT: usize = 1_000;
 /// Maximum number of clients counted separately per window once a budget is exhausted.
 const MAX_COARSE_KEYS: usize = 16;
+
+/// Failed logins with the same deduplication key that get their own line in each window.
+const LOGIN_LINES: u64 = 10;
 
 /// A client is reported as failing after this many denials, each within [`STREAK_TIMEOUT`] of the
 /// previous one.
@@ -53,6 +58,8 @@ pub(super) struct Failure {
 pub(super) struct RepeatedFailure {
     pub(super) failure: Failure,
     pub(super) count: u64,
+    /// How many more repetitions get their own line instead of being counted.
+    lines_left: u64,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -140,6 +147,10 @@ impl FailureAggregator {
             self.extend_streak(&dedup_key.client, now);
         }
         if let Some(repeated) = self.repeats.get_mut(&dedup_key) {
+            if repeated.lines_left > 0 {
+                repeated.lines_left -= 1;
+                return Some(failure);
+            }
             repeated.count += 1;
             return None;
         }
@@ -150,9 +161,11 @@ impl FailureAggregator {
         {
             self.spent_globally += cost;
             self.spent_by_address.insert(dedup_key.client.address, by_address + cost);
+            let is_login = failure.error == Error::AuthFailed.message();
+            let lines_left = if is_login { LOGIN_LINES - 1 } else { 0 };
             self.repeats.insert(
                 dedup_key,
-                RepeatedFailure { failure: failure.clone().without_port(), count: 0 },
+                RepeatedFailure { failure: failure.clone().without_port(), count: 0, lines_left },
             );
             return Some(failure);
         }
@@ -168,7 +181,8 @@ impl FailureAggregator {
             }
         }
         let (dedup_key, failure) = (coarse.dedup_key(), coarse.without_port());
-        self.repeats.entry(dedup_key).or_insert(RepeatedFailure { failure, count: 0 }).count += 1;
+        let new = RepeatedFailure { failure, count: 0, lines_left: 0 };
+        self.repeats.entry(dedup_key).or_insert(new).count += 1;
         None
     }
 

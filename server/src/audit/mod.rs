@@ -3,6 +3,9 @@
 //! The node reports a write when it proposes it ([`CallAuditor`]). A call that never reaches the
 //! Raft log is reported when it finishes ([`Audit::record_finished_call`]), according to the
 //! method's [`AuditRule`]. Any client can cause failures, so these are [aggregated](failures).
+//!
+//! A call responds only after [`Audit::written`], so that a kill cannot lose the line of an
+//! acknowledged call.
 
 mod failures;
 mod line;
@@ -11,7 +14,7 @@ mod operations;
 mod tests;
 
 use std::io;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
@@ -26,13 +29,16 @@ use coracle_core::node::Node;
 use coracle_core::rpcs::AuditRule;
 use coracle_core::sync::Mutex;
 use coracle_gateway::metrics::MetricsPage;
-use coracle_native::logging::lossy::{LogTarget, LossyLog, STOP_EVENT};
+use coracle_native::directory::Directory;
+use coracle_native::logging::lossy::{LogTarget, LossyLog, QueuedLine};
 use coracle_net::socket::RemoteInfo;
 use prost::Message;
+use tokio::runtime::Handle;
 
 use self::failures::{DEDUP_WINDOW, Failure, FailureAggregator};
 use self::line::{AuditLine, Outcome};
 pub(crate) use self::operations::Operations;
+use crate::scheduling::wake_batching::wake_together;
 
 /// How long shutdown waits for the audit log to flush, in case its disk hangs.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
@@ -43,8 +49,7 @@ pub(crate) const CANCELED: &str = "context canceled";
 pub(crate) struct Audit {
     /// `None` without `--audit-log`.
     log: Option<LossyLog>,
-    /// Whether the existing audit log lacked a final stop event at startup, which indicates a
-    /// crash.
+    /// Whether the next start event must report a gap.
     is_start_after_crash: AtomicBool,
     /// Preformatted JSON fields with the cluster ID and the member name.
     member_fields: OnceLock<String>,
@@ -52,6 +57,10 @@ pub(crate) struct Audit {
     /// Weak, because the node owns the `Audit` through its platform.
     member: Mutex<Weak<Node>>,
 }
+
+/// Identifies a line for [`Audit::written`]. Later lines are greater, and the default is no line.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct LineNumber(u64);
 
 /// A finished call, or a stream event that should be logged.
 pub(crate) struct FinishedCall<'a> {
@@ -65,12 +74,15 @@ pub(crate) struct FinishedCall<'a> {
 }
 
 impl Audit {
-    pub(crate) fn open(target: Option<&LogTarget>) -> io::Result<Arc<Audit>> {
-        let (log, tail) = target.map(LossyLog::open).transpose()?.unzip();
-        let is_clean = |tail: &str| tail.lines().last().is_none_or(|it| it.contains(STOP_EVENT));
+    /// `directory` is the member's, which records a stall across a crash.
+    pub(crate) fn open(
+        target: Option<&LogTarget>,
+        directory: Arc<Directory>,
+    ) -> io::Result<Arc<Audit>> {
+        let log = target.map(|it| LossyLog::open(it, directory, wake_together)).transpose()?;
         Ok(Arc::new(Audit {
+            is_start_after_crash: log.as_ref().is_some_and(LossyLog::follows_crash).into(),
             log,
-            is_start_after_crash: AtomicBool::new(tail.is_some_and(|tail| !is_clean(&tail))),
             member_fields: OnceLock::new(),
             failures: Mutex::default(),
             member: Mutex::default(),
@@ -111,6 +123,13 @@ impl Audit {
         }
     }
 
+    /// Waits until a kill can no longer lose `line` without a gap record. The wait is bounded.
+    pub(crate) async fn written(&self, line: LineNumber) {
+        if let Some(log) = self.log.as_ref().filter(|_| line != LineNumber::default()) {
+            log.written(line.0).await;
+        }
+    }
+
     pub(crate) fn has_log(&self) -> bool {
         self.log.is_some()
     }
@@ -134,6 +153,7 @@ impl Audit {
                 method: method(),
                 remote,
                 has_failed: AtomicBool::new(false),
+                last_line: AtomicU64::new(0),
                 waiting_user: OnceLock::new(),
             })
         })
@@ -152,10 +172,10 @@ impl Audit {
         member.authenticator().has_user(&name).then_some(name)
     }
 
-    pub(crate) fn record_finished_call(&self, call: &FinishedCall<'_>) {
+    pub(crate) fn record_finished_call(&self, call: &FinishedCall<'_>) -> LineNumber {
         let Some(error) = call.error else {
             if matches!(call.rule, AuditRule::Read | AuditRule::Write) {
-                return;
+                return LineNumber::default();
             }
             let user = (call.user)();
             if call.rule == AuditRule::Login {
@@ -170,7 +190,7 @@ impl Audit {
             let operations = (call.operations)();
             // A read-only transaction is not audited as a write.
             if is_denial || !operations.only_reads() {
-                self.record_failure(Failure::new(
+                return self.record_failure(Failure::new(
                     call.method,
                     (call.user)(),
                     call.remote,
@@ -179,22 +199,23 @@ impl Audit {
                 ));
             }
         }
+        LineNumber::default()
     }
 
-    fn record_failure(&self, failure: Failure) {
+    fn record_failure(&self, failure: Failure) -> LineNumber {
         let first = self.failures.lock().add(failure, Instant::now());
-        first.iter().for_each(|failure| self.report(failure, 1));
+        first.map(|failure| self.report(&failure, 1)).unwrap_or_default()
     }
 
     fn log_repeated_failures(&self) {
         let repeated = self.failures.lock().end_window(Instant::now());
-        repeated.iter().for_each(|it| self.report(&it.failure, it.count));
+        repeated.iter().for_each(|it| _ = self.report(&it.failure, it.count));
     }
 
-    fn report(&self, failure: &Failure, count: u64) {
+    fn report(&self, failure: &Failure, count: u64) -> LineNumber {
         let Failure { method, user, remote, error, operations } = failure;
         let denial = from_auth_message(error);
-        self.write(|line| {
+        let line = self.write(|line| {
             let outcome = match denial {
                 Some(_) => Outcome::Denied,
                 None if error == CANCELED => Outcome::Unknown,
@@ -204,7 +225,7 @@ impl Audit {
             line.number("count", count).operations(operations);
         });
         let message = match denial {
-            None => return,
+            None => return line,
             // These messages match etcd's.
             Some(Error::AuthFailed) => "invalid authentication was requested",
             Some(Error::InvalidAuthToken) => "invalid auth token",
@@ -213,14 +234,21 @@ impl Audit {
         let address = remote.address.map(line::format_address);
         let certificate = remote.common_name.as_deref();
         tracing::warn!(remote = address, user, certificate, method, error, count, "{message}");
+        line
     }
 
-    fn write(&self, fill: impl FnOnce(&mut AuditLine)) {
-        if let Some(log) = &self.log {
-            let mut line = AuditLine::new(self.member_fields.get().map_or("", String::as_str));
-            fill(&mut line);
-            log.push(&line.finish());
+    fn write(&self, fill: impl FnOnce(&mut AuditLine)) -> LineNumber {
+        let Some(log) = &self.log else { return LineNumber::default() };
+        let mut line = AuditLine::new(self.member_fields.get().map_or("", String::as_str));
+        fill(&mut line);
+        let QueuedLine { number, wakeup } = log.push(&line.finish());
+        // Wake the writer only after this thread's other ready tasks have added their lines.
+        if let Some(wakeup) = wakeup
+            && let Ok(runtime) = Handle::try_current()
+        {
+            runtime.spawn(async move { drop(wakeup) });
         }
+        LineNumber(number)
     }
 
     fn write_command(
@@ -230,7 +258,7 @@ impl Audit {
         remote: &RemoteInfo,
         operations: &Operations,
         verdict: AuditVerdict<'_>,
-    ) {
+    ) -> LineNumber {
         self.write(|line| {
             line.caller(method, user, remote);
             match verdict {
@@ -246,7 +274,7 @@ impl Audit {
                 line.number("revision", revision);
             }
             line.operations(operations);
-        });
+        })
     }
 
     pub(crate) fn status(&self) -> Option<AuditLog> {
@@ -280,6 +308,7 @@ pub(crate) struct CallAuditor {
     method: &'static str,
     remote: RemoteInfo,
     has_failed: AtomicBool,
+    last_line: AtomicU64,
     /// The user of a `Lock` or `Campaign` call. If the call is cancelled, the cluster deletes its
     /// key, and the deletion is attributed to this user.
     waiting_user: OnceLock<String>,
@@ -289,6 +318,11 @@ impl CallAuditor {
     /// Whether a line has already reported that the call did not succeed.
     pub(crate) fn has_reported_failure(&self) -> bool {
         self.has_failed.load(Ordering::Relaxed)
+    }
+
+    /// The line of the call's last command.
+    pub(crate) fn last_line(&self) -> LineNumber {
+        LineNumber(self.last_line.load(Ordering::Relaxed))
     }
 }
 
@@ -302,7 +336,7 @@ impl Auditor for CallAuditor {
             self.waiting_user.get_or_init(|| user.to_owned());
         }
         let (method, remote) = (self.method, &self.remote);
-        match verdict {
+        let LineNumber(line) = match verdict {
             // Aggregated, because a client may retry a rejected command forever.
             AuditVerdict::Rejected(error) => {
                 let user = user.map(str::to_owned);
@@ -312,12 +346,13 @@ impl Auditor for CallAuditor {
                     remote,
                     error.message(),
                     operations,
-                ));
+                ))
             }
             // Skip reads that go through the Raft log, such as listing alarms.
-            _ if operations.only_reads() => {}
+            _ if operations.only_reads() => return,
             _ => self.audit.write_command(method, user, remote, &operations, verdict),
-        }
+        };
+        self.last_line.fetch_max(line, Ordering::Relaxed);
     }
 }
 

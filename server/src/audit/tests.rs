@@ -151,3 +151,11 @@ fn a_line_has_the_current_time() {
         assert!((&*before..=&*after).contains(&time), "{before} {time} {after}");
     }
 }
+
+#[test]
+fn only_the_first_wrong_passwords_of_a_window_have_their_own_lines() {
+    let (mut failures, now) = (FailureAggregator::default(), Instant::now());
+    let failure = denied_failure(1, 0, &Error::AuthFailed);
+    assert_eq!((0..25).filter_map(|_| failures.add(failure.clone(), now)).count(), 10);
+    assert_eq!(failures.end_window(now)[0].count, 15);
+}

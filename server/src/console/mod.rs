@@ -141,6 +141,7 @@ impl Console {
         let error = error.map(|it| {
             if it.starts_with(site::INVALID_REQUEST) { site::INVALID_REQUEST } else { it }
         });
+        let mut line = auditor.as_ref().map(|it| it.last_line()).unwrap_or_default();
         if error.is_none() || !auditor.is_some_and(|it| it.has_reported_failure()) {
             let user = || match rule {
                 AuditRule::Login => {
@@ -150,15 +151,16 @@ impl Console {
             };
             let (method, operations) =
                 (&format!("{AUDIT_METHOD}/{}", call.name), &Operations::default);
-            audit.record_finished_call(&FinishedCall {
+            line = line.max(audit.record_finished_call(&FinishedCall {
                 method,
                 rule,
                 remote: &remote,
                 user: &user,
                 operations,
                 error,
-            });
+            }));
         }
+        audit.written(line).await;
         result
     }
 

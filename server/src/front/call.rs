@@ -43,7 +43,7 @@ use super::traces::{CallTrace, TracedRequest};
 pub(crate) use super::wire::framed;
 use super::wire::{Inbound, Outbound, Responder};
 use crate::activity::StreamClient;
-use crate::audit::{Audit, Operations};
+use crate::audit::{Audit, LineNumber, Operations};
 use crate::callers::{CallerSession, ClientConnection, Permit, RequestClass};
 
 /// The largest message that etcd sends and that gRPC clients accept, in bytes.
@@ -179,8 +179,24 @@ impl Call {
         Some(self.audit.as_ref()?.auditor.clone()?)
     }
 
-    fn audit_end(&self, error: Option<&str>) {
-        self.audit.iter().for_each(|it| it.report_end(&self.remote, &|| credentials(self), error));
+    fn audit_end(&self, error: Option<&str>) -> LineNumber {
+        let report = |it: &CallAudit| it.report_end(&self.remote, &|| credentials(self), error);
+        self.audit.as_ref().map(report).unwrap_or_default()
+    }
+
+    /// Like [`Call::audit_end`], and then waits until the call's lines are written. Release the
+    /// call's [`Permit`] first, or a slow audit log would shrink the write window.
+    fn audit_end_and_wait(&self, error: Option<&Error>) -> impl Future<Output = ()> + use<'_> {
+        let line = self.audit_end(error.map(Error::message));
+        let audit = self.audit.as_ref().filter(|_| line != LineNumber::default());
+        let counters = &self.counters;
+        async move {
+            if let Some(audit) = audit {
+                let waiting = CancelOnDrop(counters);
+                audit.written(line).await;
+                waiting.disarm();
+            }
+        }
     }
 
     /// Counts this call in `counters` from now on. `trace` creates the call's trace from its
@@ -212,6 +228,10 @@ impl Call {
     /// Ends the call with an error.
     pub(crate) fn reject(self, status: Status) {
         self.audit_end(Some(&status.message));
+        self.send_error(status);
+    }
+
+    fn send_error(self, status: Status) {
         self.counters.record_end(Some(&status));
         self.responder.reject(status);
     }
@@ -286,11 +306,12 @@ impl Call {
             Ok(Response::Long(response)) => permit.record_success(&|| response.encoded_len()),
             Err(error) => permit.record_failure(error),
         }
+        self.audit_end_and_wait(result.as_ref().err()).await;
         match result {
             Ok(Response::Whole(response)) => self.send_response(&response),
             // Boxed, so that the future of a short call stays small.
             Ok(Response::Long(response)) => Box::pin(self.send_chunked_response(response)).await,
-            Err(error) => self.reject(error.into()),
+            Err(error) => self.send_error(error.into()),
         }
     }
 
@@ -336,7 +357,6 @@ impl Call {
     }
 
     fn send_response(self, response: &impl Message) {
-        self.audit_end(None);
         self.counters.record_end(None);
         let size = self.responder.send_response(response);
         self.counters.record_sent(size);

@@ -9,7 +9,7 @@ use coracle_core::rpcs::AuditRule;
 use coracle_net::socket::RemoteInfo;
 use prost::Message;
 
-use crate::audit::{Audit, CANCELED, CallAuditor, FinishedCall, Operations};
+use crate::audit::{Audit, CANCELED, CallAuditor, FinishedCall, LineNumber, Operations};
 
 #[derive(Clone)]
 pub(super) struct CallAudit {
@@ -33,17 +33,25 @@ impl CallAudit {
         CallAudit { audit: audit.clone(), path, rule, auditor, request: Bytes::new() }
     }
 
-    /// Reports the end of the call. `by` is evaluated only if the call is logged.
+    /// Reports the end of the call, and returns its last line. `by` is evaluated only if the call
+    /// is logged.
     pub(super) fn report_end(
         &self,
         remote: &RemoteInfo,
         by: &dyn Fn() -> Caller,
         error: Option<&str>,
-    ) {
+    ) -> LineNumber {
         let operations = || Operations::from_call(method_name(self.path), self.request.clone());
-        if !(error.is_some() && self.auditor.as_ref().is_some_and(|it| it.has_reported_failure())) {
-            self.report(remote, by, &operations, error);
+        let last_command = self.auditor.as_ref().map(|it| it.last_line()).unwrap_or_default();
+        if error.is_some() && self.auditor.as_ref().is_some_and(|it| it.has_reported_failure()) {
+            return last_command;
         }
+        self.report(remote, by, &operations, error).max(last_command)
+    }
+
+    /// See [`Audit::written`].
+    pub(super) fn written(&self, line: LineNumber) -> impl Future<Output = ()> {
+        self.audit.written(line)
     }
 
     /// Returns a guard that audits a login or administrative action if the call is cancelled,
@@ -62,7 +70,7 @@ impl CallAudit {
         by: &dyn Fn() -> Caller,
         operations: &dyn Fn() -> Operations,
         error: Option<&str>,
-    ) {
+    ) -> LineNumber {
         let (method, rule) = (method_name(self.path), self.rule);
         let user = || match rule {
             AuditRule::Login => {
@@ -77,7 +85,7 @@ impl CallAudit {
             user: &user,
             operations,
             error,
-        });
+        })
     }
 }
 
@@ -97,6 +105,12 @@ impl StreamAudit {
     /// Reports one request of the stream.
     pub(crate) fn report(&self, operations: &dyn Fn() -> Operations, error: Option<&str>) {
         self.call.report(&self.remote, &|| self.by.clone(), operations, error);
+    }
+
+    /// Reports that the call was permitted, and waits until its line is written.
+    pub(crate) async fn report_success(&self) {
+        let line = self.call.report(&self.remote, &|| self.by.clone(), &Operations::default, None);
+        self.call.written(line).await;
     }
 }
 

@@ -11,7 +11,6 @@ use coracle_core::platform::yield_now;
 use prost::Message;
 
 use super::CallContext;
-use crate::audit::Operations;
 use crate::callers::WatcherPermits;
 use crate::front::call::{RequestReceiver, ResponseSender, StreamAbort};
 
@@ -46,7 +45,9 @@ pub(super) async fn snapshot(
     let mut snapshot = responses.unless_client_gone(context.member.snapshot(&by)).await??;
     // Write the audit record before the first byte is sent, because an incomplete download also
     // discloses data.
-    responses.audit.take().iter().for_each(|audit| audit.report(&Operations::default, None));
+    if let Some(audit) = responses.audit.take() {
+        audit.report_success().await;
+    }
     while let Some(blob) = responses.unless_client_gone(snapshot.next()).await? {
         let blob = blob?;
         responses.unless_client_gone(context.throttle(&blob)).await?;

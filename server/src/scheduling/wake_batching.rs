@@ -92,14 +92,7 @@ pub(crate) fn runtime() -> io::Result<Runtime> {
 /// Runs `future` on `runtime`, with wake batching enabled on the current thread until it completes.
 pub(crate) fn block_on<F: Future>(runtime: &Runtime, future: F) -> F::Output {
     let inbox = Arc::new(Inbox::default());
-    let batch = WakeBatch {
-        inbox: inbox.clone(),
-        filled_inboxes: Vec::new(),
-        wakes: 0,
-        polls: 0,
-        flushed_at: Instant::now(),
-    };
-    WAKE_BATCH.set(Some(batch));
+    WAKE_BATCH.set(Some(WakeBatch::new(inbox.clone())));
     let output = runtime.block_on(async {
         let delivery = tokio::spawn(deliver_wakes(inbox).boxed());
         let alarm = tokio::spawn(
@@ -117,9 +110,21 @@ pub(crate) fn block_on<F: Future>(runtime: &Runtime, future: F) -> F::Output {
         output
     });
     // From now on this thread wakes others immediately, because it no longer parks.
-    let last = WAKE_BATCH.take();
-    notify_inboxes(last.map(|mut batch| batch.take_inboxes()).unwrap_or_default());
+    end_batching();
     output
+}
+
+/// Wakes several tasks from a thread without wake batching, notifying each of their threads once.
+pub(crate) fn wake_together(wakers: Vec<Waker>) {
+    if wakers.len() > 1 {
+        WAKE_BATCH.set(Some(WakeBatch::new(Arc::default())));
+    }
+    wakers.into_iter().for_each(Waker::wake);
+    end_batching();
+}
+
+fn end_batching() {
+    notify_inboxes(WAKE_BATCH.take().map(|mut batch| batch.take_inboxes()).unwrap_or_default());
 }
 
 /// Spawns a task that other threads wake through the current thread's inbox. On a thread without
@@ -197,6 +202,11 @@ enum WakeRoute {
 }
 
 impl WakeBatch {
+    fn new(inbox: Arc<Inbox>) -> WakeBatch {
+        let flushed_at = Instant::now();
+        WakeBatch { inbox, filled_inboxes: Vec::new(), wakes: 0, polls: 0, flushed_at }
+    }
+
     fn wake(&mut self, task: &Arc<TaskWaker>) -> WakeRoute {
         if Arc::ptr_eq(&self.inbox, &task.inbox) {
             return WakeRoute::Local;

@@ -90,6 +90,10 @@ impl Programs {
         Programs { dir: self.dir.join(name), ..self.clone() }
     }
 
+    pub(crate) fn with_coracle(&self, coracle: PathBuf) -> Programs {
+        Programs { coracle, ..self.clone() }
+    }
+
     /// This system's offline utility: `etcdutl`, from etcd's directory, or `coracle utl`.
     pub(crate) fn utl_command(&self, system: System) -> Command {
         match system {

@@ -6,9 +6,9 @@ use crate::load::RunResult;
 use crate::report::two_digits;
 
 /// One row of the table.
-pub(crate) struct Variant {
+pub(crate) struct Variant<S> {
     pub(crate) name: &'static str,
-    pub(crate) flags: Vec<String>,
+    pub(crate) settings: S,
 }
 
 /// The results of one variant, one for each round.
@@ -18,18 +18,18 @@ struct Samples {
     cpu: Vec<f64>,
 }
 
-/// Calls `measure` with the flags of each variant in each round, in rotating order, and compares
-/// the other variants with the first.
-pub(crate) fn table(
+/// Calls `measure` with the settings of each variant in each round, in rotating order, and
+/// compares the other variants with the first.
+pub(crate) fn table<S: Clone>(
     feature: &str,
-    variants: &[Variant],
+    variants: &[Variant<S>],
     rounds: u8,
-    measure: impl Fn(Vec<String>) -> Result<RunResult>,
+    measure: impl Fn(S) -> Result<RunResult>,
 ) -> Result<String> {
     let mut results = vec![Samples::default(); variants.len()];
     for round in 0..usize::from(rounds) {
         for index in (round..round + variants.len()).map(|it| it % variants.len()) {
-            let outcome = measure(variants[index].flags.clone())?;
+            let outcome = measure(variants[index].settings.clone())?;
             results[index].puts_per_second.push(outcome.per_second());
             results[index].cpu.push(outcome.server_cpu_per_operation());
         }

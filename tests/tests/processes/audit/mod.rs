@@ -1,5 +1,6 @@
 //! Tests the audit log of real members.
 
+mod crashes;
 mod deletions;
 
 use std::collections::BTreeMap;

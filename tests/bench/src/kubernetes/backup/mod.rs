@@ -117,11 +117,11 @@ fn compress_and_encrypt_flags() -> Result<Vec<String>> {
 fn overhead_table(options: &Options) -> Result<String> {
     let to = format!("--backup-to={}/backup", options.programs.dir().display());
     let variants = [
-        Variant { name: "none", flags: Vec::new() },
-        Variant { name: "plain", flags: vec![to.clone()] },
+        Variant { name: "none", settings: Vec::new() },
+        Variant { name: "plain", settings: vec![to.clone()] },
         Variant {
             name: "compressed and encrypted",
-            flags: [vec![to], compress_and_encrypt_flags()?].concat(),
+            settings: [vec![to], compress_and_encrypt_flags()?].concat(),
         },
     ];
     overhead::table("backup", &variants, options.rounds, |flags| {
