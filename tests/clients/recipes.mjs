@@ -168,6 +168,19 @@ describe("the recipes", { concurrency: true }, () => {
   });
 });
 
+test("fencing tokens: each holder gets the create revision of its key", async (t) => {
+  const holders = await enqueue(t, "locks/report", "fence", ["go", "python", "go", "python"]);
+  for (const [turn, { createRevision }] of (await queue("locks/report")).entries()) {
+    await holders[turn].prints(`${createRevision}`);
+    holders[turn].reply();
+    await holders[turn].prints("returned");
+  }
+});
+
+test("Go does not retry the revocation of a lease that is gone", async (t) => {
+  await start(t, "go", "revoked").prints("1");
+});
+
 test("the JSON gateway: the watch replays the put and the swap", async (t) => {
   const script = source("sh").replace("http://127.0.0.1:2379", member.url);
   const words = ["-c", script.replace("curl -N", "exec curl -N")];
@@ -184,11 +197,16 @@ test("Python's session reports the loss while a keep-alive hangs", async (t) => 
   await instance.prints("lost");
 });
 
-test("Python's session survives a restart of the member", async (t) => {
+test("Python's session survives a restart of the member, and Go can stop waiting", async (t) => {
+  await store.put("scheduler/leader", "");
+  const waiter = start(t, "go", "cancel");
+  await eventually(async () => (await queue("scheduler")).length === 2);
   const instance = start(t, "python", "hold");
   await instance.prints("held");
   const { lease } = await store.get("held");
   await member.stop();
+  waiter.reply();
+  await waiter.prints("failed: context canceled");
   await sleep(PYTHON_TTL_MS / 10);
   const restarted = startMember("coracle", {
     "data-dir": `${folder}/${new URL(member.url).port}`,

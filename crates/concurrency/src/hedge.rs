@@ -17,13 +17,16 @@ pub(crate) const HEDGE_DELAY: Duration = Duration::from_millis(500);
 /// Pause between a failure and the next attempt.
 pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// Retry deadline: once this time has passed, the next failure is returned.
-const RETRY_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const RETRY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of attempts in flight besides the first, which is kept in case the cluster is
 /// just slow.
 const MAX_EXTRA_ATTEMPTS: usize = 16;
 
 /// The text of `etcd-client`'s error when a lease to be renewed does not exist.
 const LEASE_NOT_FOUND: &str = "lease not found";
+/// An overloaded server's rejection. etcd sends it with the code `Unknown`, and Coracle with
+/// `ResourceExhausted`.
+pub(crate) const TOO_MANY_REQUESTS: &str = "etcdserver: too many requests";
 
 /// The first response to a hedged request.
 pub(crate) struct HedgedResponse<T> {
@@ -81,7 +84,8 @@ pub(crate) async fn get(client: &Client, key: &[u8], options: &GetOptions) -> Re
     Ok(hedge(client, HEDGE_DELAY, attempt).await?.response)
 }
 
-/// Sends a transaction with hedging. The transaction must be idempotent.
+/// Sends a transaction with hedging. The transaction must be idempotent. It must also contain a
+/// write, because etcd 3.5.0 to 3.5.6 crash if a read-only transaction is cancelled.
 pub(crate) async fn txn(client: &Client, txn: &Txn) -> Result<HedgedResponse<TxnResponse>> {
     let attempt = |mut client: Client| {
         let txn = txn.clone();
@@ -101,6 +105,7 @@ pub(crate) fn is_transient(error: &Error) -> bool {
     match error {
         Error::Client(GRpcStatus(status)) => {
             TRANSIENT_CODES.contains(&status.code().into())
+                || status.message() == TOO_MANY_REQUESTS
                 || status.message() == "etcdserver: rpc not supported for learner"
         }
         Error::Client(IoError(_) | TransportError(_) | WatchError(_) | LeaseKeepAliveError(_)) => {

@@ -11,10 +11,11 @@ use std::time::Duration;
 
 use etcd_client::{
     Client, Compare, CompareOp, GetOptions, GetResponse, KeyValue, PutOptions, Txn, TxnOp,
-    TxnOpResponse,
+    TxnOpResponse, TxnResponse,
 };
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout_at};
 
+use super::hedge::{RETRY_PAUSE, RETRY_TIMEOUT, TOO_MANY_REQUESTS};
 use super::{Error, Result, hedge};
 
 /// The client-side timeout of a commit. It exceeds a responsive member's own request timeout, which
@@ -123,7 +124,7 @@ impl Stm {
         Ok(kv.map(|kv| kv.value().to_vec()))
     }
 
-    /// The value of the first of `keys` that exists. All are read in one request.
+    /// The value of the first of `keys` that exists. All of them count as read.
     ///
     /// # Errors
     /// A server error.
@@ -183,15 +184,13 @@ impl Stm {
         }
         // The first read pins the revision of later reads, even if it was prefetched.
         self.pin_revision();
-        let missing: Vec<&[u8]> =
-            keys.iter().copied().filter(|&key| !self.reads.contains_key(key)).collect();
-        if !missing.is_empty() {
-            let gets: Vec<TxnOp> =
-                missing.iter().map(|&key| TxnOp::get(key, Some(self.options()))).collect();
-            let answer = hedge::txn(&self.client, &Txn::new().and_then(gets)).await?.response;
-            self.record_reads(missing.into_iter().map(<[u8]>::to_vec), answer.op_responses())?;
+        for &key in keys {
+            if !self.reads.contains_key(key) {
+                let response = hedge::get(&self.client, key, &self.options()).await?;
+                self.record_read(key.to_vec(), response)?;
+                self.pin_revision();
+            }
         }
-        self.pin_revision();
         self.reads.get(keys[0]).ok_or(Error::Incomplete("a read has an answer"))
     }
 
@@ -222,13 +221,18 @@ impl Stm {
     ) -> Result<()> {
         let mut responses = responses.into_iter();
         for key in keys {
-            let Some(TxnOpResponse::Get(mut answer)) = responses.next() else {
+            let Some(TxnOpResponse::Get(answer)) = responses.next() else {
                 return Err(Error::Incomplete("a read in a transaction has an answer"));
             };
-            let revision = revision(&answer)?;
-            let kv = answer.take_kvs().into_iter().next();
-            self.reads.insert(key, CachedRead { kv, revision });
+            self.record_read(key, answer)?;
         }
+        Ok(())
+    }
+
+    fn record_read(&mut self, key: Vec<u8>, mut response: GetResponse) -> Result<()> {
+        let revision = revision(&response)?;
+        let kv = response.take_kvs().into_iter().next();
+        self.reads.insert(key, CachedRead { kv, revision });
         Ok(())
     }
 
@@ -265,16 +269,20 @@ impl Stm {
         let conditions = self.conditions();
         let keys: Vec<Vec<u8>> = self.reads.keys().cloned().collect();
         let again: Vec<TxnOp> = keys.iter().map(|key| TxnOp::get(key.clone(), None)).collect();
-        let writes: Vec<TxnOp> = std::mem::take(&mut self.writes)
+        let mut writes: Vec<TxnOp> = std::mem::take(&mut self.writes)
             .into_iter()
             .map(|(key, write)| match write {
                 BufferedWrite::Put(value, options) => TxnOp::put(key, value, options),
                 BufferedWrite::Delete => TxnOp::delete(key, None),
             })
             .collect();
+        // etcd 3.5.0 to 3.5.6 crash if a read-only transaction is cancelled, as by a timeout. A
+        // nested transaction counts as a write, even if it is empty.
+        if writes.is_empty() && !again.is_empty() {
+            writes.push(TxnOp::txn(Txn::new()));
+        }
         let txn = Txn::new().when(conditions).and_then(writes).or_else(again);
-        let timed_out = |_| etcd_client::Error::IoError(ErrorKind::TimedOut.into());
-        let answer = timeout(COMMIT_TIMEOUT, self.client.txn(txn)).await.map_err(timed_out)??;
+        let answer = self.send_commit(txn).await?;
         if answer.succeeded() {
             return Ok(true);
         }
@@ -283,6 +291,24 @@ impl Stm {
         self.record_reads(keys.into_iter(), answer.op_responses())?;
         self.prefetched = std::mem::take(&mut self.reads);
         Ok(false)
+    }
+
+    /// Retries only the rejection of an overloaded server, which has executed nothing.
+    async fn send_commit(&mut self, txn: Txn) -> Result<TxnResponse> {
+        let timed_out = |_| etcd_client::Error::IoError(ErrorKind::TimedOut.into());
+        let started = Instant::now();
+        loop {
+            let sent = timeout_at(started + COMMIT_TIMEOUT, self.client.txn(txn.clone()));
+            match sent.await.map_err(timed_out)? {
+                Err(etcd_client::Error::GRpcStatus(status))
+                    if status.message() == TOO_MANY_REQUESTS
+                        && started.elapsed() < RETRY_TIMEOUT =>
+                {
+                    sleep(RETRY_PAUSE).await;
+                }
+                response => return Ok(response?),
+            }
+        }
     }
 }
 

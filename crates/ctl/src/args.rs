@@ -242,6 +242,8 @@ pub struct ParsedArgs {
     pub arguments: Vec<Vec<u8>>,
     /// How many arguments preceded a `--`, if there was one.
     pub(crate) args_before_dashes: Option<usize>,
+    /// How many arguments preceded the last flag.
+    pub(crate) args_before_last_flag: usize,
     /// The name that the program was called by, which selects the wording of errors.
     pub(crate) invocation: Invocation,
 }
@@ -266,8 +268,10 @@ impl ParsedArgs {
                 parsed.args_before_dashes = Some(parsed.arguments.len());
                 parsed.arguments.extend(words.by_ref().cloned());
             } else if let Some(name) = word.strip_prefix(b"--") {
+                parsed.args_before_last_flag = parsed.arguments.len();
                 parsed.parse_long(sets, name, &mut words)?;
             } else if word.len() > 1 && word[0] == b'-' {
+                parsed.args_before_last_flag = parsed.arguments.len();
                 parsed.parse_shorts(sets, &word[1..], &mut words)?;
             } else {
                 parsed.arguments.push(word.clone());
@@ -282,10 +286,10 @@ impl ParsedArgs {
         word: &[u8],
         words: &mut impl Iterator<Item = &'a Vec<u8>>,
     ) -> Result<(), FlagError> {
-        let word = String::from_utf8_lossy(word);
+        let word = flag_text(word)?;
         let (name, value) = match word.split_once('=') {
             Some((name, value)) => (name, Some(value.to_string())),
-            None => (word.as_ref(), None),
+            None => (word, None),
         };
         if name.is_empty() || name.starts_with('-') {
             return Err(FlagError::Bad(format!("bad flag syntax: --{word}")));
@@ -299,7 +303,7 @@ impl ParsedArgs {
         let value = match (value, flag.kind) {
             (Some(value), _) => value,
             (None, FlagKind::Bool) => "true".into(),
-            (None, _) => to_string_lossy(words.next())
+            (None, _) => next_value(words)?
                 .ok_or_else(|| FlagError::Bad(format!("flag needs an argument: --{name}")))?,
         };
         self.set(flag, value)
@@ -312,7 +316,7 @@ impl ParsedArgs {
         group: &[u8],
         words: &mut impl Iterator<Item = &'a Vec<u8>>,
     ) -> Result<(), FlagError> {
-        let group = String::from_utf8_lossy(group);
+        let group = flag_text(group)?;
         let mut rest = group.chars();
         while let Some(letter) = rest.next() {
             let Some(flag) = find_flag(sets, |flag| flag.short == Some(letter)) else {
@@ -332,7 +336,7 @@ impl ParsedArgs {
                 continue;
             }
             let value = match rest.as_str() {
-                "" => to_string_lossy(words.next()).ok_or_else(|| {
+                "" => next_value(words)?.ok_or_else(|| {
                     FlagError::Bad(format!("flag needs an argument: '{letter}' in -{letter}"))
                 })?,
                 value => value.into(),
@@ -381,6 +385,11 @@ impl ParsedArgs {
 
     pub fn is_set(&self, name: &str) -> bool {
         self.values.iter().any(|(flag, _)| flag.name == name)
+    }
+
+    /// The flags that have been set.
+    pub(crate) fn given_flags(&self) -> impl Iterator<Item = &'static Flag> {
+        self.values.iter().map(|(flag, _)| *flag)
     }
 
     /// A flag's value as a string: the last one given, or its default. Empty for a flag that the
@@ -432,8 +441,16 @@ fn find_flag(sets: &[&'static [Flag]], predicate: impl Fn(&Flag) -> bool) -> Opt
     sets.iter().copied().flatten().find(|flag| predicate(flag))
 }
 
-fn to_string_lossy(word: Option<&Vec<u8>>) -> Option<String> {
-    word.map(|word| String::from_utf8_lossy(word).into_owned())
+/// Flags are strings, so other bytes would become another value.
+fn flag_text(word: &[u8]) -> Result<&str, FlagError> {
+    str::from_utf8(word)
+        .map_err(|_| FlagError::Bad(format!("{} is not valid UTF-8", crate::go::quote(word))))
+}
+
+fn next_value<'a>(
+    words: &mut impl Iterator<Item = &'a Vec<u8>>,
+) -> Result<Option<String>, FlagError> {
+    words.next().map(|word| flag_text(word).map(str::to_owned)).transpose()
 }
 
 /// Descends from `root` along the first words that are not flags, and removes them from `words`.

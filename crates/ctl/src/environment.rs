@@ -86,6 +86,26 @@ pub struct UndoError {
     pub rpc: Option<RpcError>,
 }
 
+/// How a host treats arguments that etcdctl drops or reinterprets.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Strictness {
+    /// Rejects them all.
+    Strict,
+    /// Warns of those that a working script may contain, and rejects the rest.
+    Compatible,
+    /// Only warns, without a pause, so that a stored command keeps its effect and its timing.
+    Lenient,
+}
+
+/// A program to run.
+#[derive(Debug)]
+pub struct Program {
+    /// Its name and its arguments.
+    pub words: Vec<Vec<u8>>,
+    /// Additional environment variables.
+    pub variables: Vec<(&'static str, Vec<u8>)>,
+}
+
 /// When a [`Job`] receives `SIGTERM` and `SIGKILL`, on the clock of [`Environment::now`].
 #[derive(Clone, Copy, Debug)]
 pub struct JobDeadline {
@@ -98,7 +118,7 @@ pub struct Job {
     /// Replaces the deadline. Once the job has received `SIGTERM`, the kill time can only move
     /// earlier.
     pub set_deadline: Box<dyn Fn(JobDeadline)>,
-    /// Resolves when the job's processes have exited. Deadlines and signals reach the job only
+    /// Resolves when the program has exited or was stopped. Deadlines and signals reach the job only
     /// while this is polled.
     pub outcome: LocalBoxFuture<'static, JobOutcome>,
 }
@@ -131,6 +151,13 @@ pub trait Environment {
     /// The name under which the program was invoked.
     fn invocation(&self) -> Invocation {
         Invocation::Etcd
+    }
+
+    fn strictness(&self) -> Strictness {
+        match self.invocation() {
+            Invocation::Coracle => Strictness::Strict,
+            Invocation::Etcd => Strictness::Compatible,
+        }
     }
 
     /// Writes to standard output, without buffering across calls.
@@ -203,27 +230,15 @@ pub trait Environment {
         false
     }
 
-    /// Runs a program with additional environment variables, this process's output streams and no
-    /// input. Returns its exit code, or the negated number of the signal that killed it. Fails on
-    /// hosts that cannot run programs.
-    fn execute(
-        &self,
-        command: &[String],
-        variables: &[(String, String)],
-    ) -> LocalBoxFuture<'_, Result<i32, String>> {
-        let _ = (command, variables);
+    /// Runs a program with this process's output streams and no input. Returns its exit code, or
+    /// the negated number of the signal that killed it. Fails on hosts that cannot run programs.
+    fn execute(&self, _: Program) -> LocalBoxFuture<'_, Result<i32, String>> {
         Box::pin(std::future::ready(Err("programs cannot be run here".into())))
     }
 
-    /// Starts a program as [`Environment::execute`] does, and forwards signals to it. The host
+    /// Starts a program that shares this process's terminal, and forwards signals to it. The host
     /// stops it and its descendants at the deadline, and if this process exits.
-    fn start_job(
-        &self,
-        command: &[String],
-        variables: &[(String, String)],
-        deadline: JobDeadline,
-    ) -> Result<Job, String> {
-        let _ = (command, variables, deadline);
+    fn start_job(&self, _: Program, _: JobDeadline) -> Result<Job, String> {
         Err("programs cannot be run here".into())
     }
 

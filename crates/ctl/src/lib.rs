@@ -47,7 +47,7 @@ use futures_util::future::{Either, select};
 
 use args::{Command, FlagError, GLOBAL_FLAGS, ParsedArgs, first_argument, resolve_command};
 use commands::{CommandFn, Context, Failure, ROOT, hints};
-use environment::Environment;
+use environment::{Environment, Strictness};
 pub use outline::{FlagOutline, Outline, describe_flag, outline};
 
 /// Exit code of a command that the user interrupted, as for a program killed by `SIGINT`.
@@ -64,7 +64,7 @@ pub async fn run(arguments: Vec<Vec<u8>>, environment: &dyn Environment) -> i32 
     if path.len() == 1
         && let Some(index) = first_argument(command, &words)
     {
-        return report_unknown_command(&words[index], environment);
+        return report_unknown_command(&path, &words[index], environment);
     }
     let invocation = environment.invocation();
     let print_help =
@@ -99,17 +99,22 @@ pub async fn run(arguments: Vec<Vec<u8>>, environment: &dyn Environment) -> i32 
     let Some(run) = command.run else {
         if command.name == "help" {
             print_help(&help_topic(parsed.arguments, environment));
-        } else {
-            print_help(&path);
-            if let Some(hint) =
-                parsed.arguments.first().and_then(|it| replacement_hint(&path, it, invocation))
-            {
-                environment.stderr(hint.as_bytes());
-            }
+            return 0;
         }
+        let Some(name) = parsed.arguments.first() else {
+            print_help(&path);
+            return 0;
+        };
+        if environment.strictness() == Strictness::Strict {
+            return report_unknown_command(&path, name, environment);
+        }
+        // etcdctl prints the group's help, and succeeds.
+        print_help(&path);
+        environment.stderr(format!("Warning: unknown command {}\n", go::quote(name)).as_bytes());
         return 0;
     };
-    execute(run, Context { environment, parsed, handles_interrupts: Cell::new(false) }).await
+    let name = Vec::from_iter(path.iter().skip(1).map(|command| command.name)).join(" ");
+    execute(&name, run, Context { environment, parsed, handles_interrupts: Cell::new(false) }).await
 }
 
 /// The full names of the command and its subcommands that `words` select, such as `lease`, `grant`.
@@ -118,16 +123,20 @@ pub fn command_names(words: &[String]) -> Vec<&'static str> {
     resolve_command(&ROOT, &mut words).iter().skip(1).map(|command| command.name).collect()
 }
 
-async fn execute(run: CommandFn, context: Context<'_>) -> i32 {
+async fn execute(name: &str, run: CommandFn, context: Context<'_>) -> i32 {
     if context.parsed.is_enabled("debug") {
         for flag in &GLOBAL_FLAGS {
             let (variable, value) = (flag.env_var(), context.parsed.display_value(flag));
             context.eprint(&format!("{variable}={value}"));
         }
     }
+    let checked = Box::pin(async {
+        context.check_command_line(name)?;
+        run(&context).await
+    });
     // An interrupt cancels every command that does not handle it, both in a shell and in the web
     // UI.
-    let outcome = match select(run(&context), context.environment.interrupted()).await {
+    let outcome = match select(checked, context.environment.interrupted()).await {
         Either::Left((outcome, _)) => outcome,
         Either::Right(((), rest)) if context.handles_interrupts.get() => rest.await,
         Either::Right(_) => {
@@ -157,14 +166,15 @@ fn help_topic(mut words: Vec<Vec<u8>>, environment: &dyn Environment) -> Vec<&'s
     path
 }
 
-fn report_unknown_command(name: &[u8], environment: &dyn Environment) -> i32 {
+fn report_unknown_command(path: &[&Command], name: &[u8], environment: &dyn Environment) -> i32 {
     let name = String::from_utf8_lossy(name);
     let invocation = environment.invocation();
-    let program = invocation.ctl_command();
+    let program = help::command_line(path, invocation);
     let mut message = format!("Error: unknown command \"{name}\" for \"{program}\"\n");
-    let similar = ROOT.subcommands.iter().filter(|command| is_similar(command.name, &name));
+    let known = path.last().copied().unwrap_or(&ROOT).subcommands;
+    let similar = known.iter().filter(|command| is_similar(command.name, &name));
     let similar: Vec<_> = similar.map(|command| format!("\t{}\n", command.name)).collect();
-    if let Some(hint) = replacement_hint(&[&ROOT], name.as_bytes(), invocation) {
+    if let Some(hint) = replacement_hint(path, name.as_bytes(), invocation) {
         message.push_str(&hint);
     } else if !similar.is_empty() {
         message.push_str(&format!("\nDid you mean this?\n{}\n", similar.concat()));

@@ -12,7 +12,7 @@ pub struct Process {
     pub pid: Pid,
     parent: i32,
     pub(crate) group: i32,
-    session: i32,
+    pub(crate) session: i32,
     pub is_zombie: bool,
 }
 

@@ -31,6 +31,22 @@ func main() {
 		})
 	case "lock":
 		err = runLocked(ctx, cli, func() string { return ask("locked") })
+	case "fence":
+		err = runFenced(ctx, cli, func(_ context.Context, token int64) error {
+			ask(fmt.Sprint(token))
+			return nil
+		})
+	case "cancel":
+		ctx, cancel := context.WithCancel(ctx)
+		go func() { input.Scan(); cancel() }()
+		err = lead(ctx, cli, argument, func(context.Context, clientv3.Cmp) {})
+	case "revoked":
+		attempts := 0
+		_, err = withRetries(ctx, func(ctx context.Context) (any, error) {
+			attempts++
+			return cli.Revoke(ctx, 7)
+		})
+		fmt.Println(attempts)
 	case "lead":
 		err = lead(ctx, cli, argument, func(ctx context.Context, _ clientv3.Cmp) {
 			done := make(chan string, 1)

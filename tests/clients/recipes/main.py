@@ -43,6 +43,7 @@ command, argument = sys.argv[1:]
 COMMANDS = {
     "watch": lambda: recipes.watch_prefix(argument, lambda values: ask(json.dumps(values))),
     "lock": lambda: recipes.run_locked(lambda: ask("locked")),
+    "fence": lambda: recipes.run_fenced(lambda _lost, token: ask(token)),
     "hang": hang,
     "hold": hold,
     "lead": lambda: recipes.lead(argument, work),

@@ -3,10 +3,12 @@
 use std::fs;
 use std::net::{SocketAddr, TcpStream, UdpSocket};
 use std::ops::Range;
+use std::os::fd::FromRawFd;
 use std::os::unix::fs::symlink;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, Command};
+use std::ptr::null_mut;
 
 use anyhow::{Context, Result};
 use coracle_api::sync::Mutex;
@@ -65,6 +67,32 @@ pub fn restore_keyboard_signals(command: &mut Command) -> &mut Command {
             Ok(())
         })
     }
+}
+
+/// Makes `command` the leader of a session with a new pseudoterminal, and returns its keyboard.
+pub fn attach_terminal(command: &mut Command) -> Result<fs::File> {
+    let (mut master, mut slave) = (0, 0);
+    // SAFETY: the call fills the two descriptors, which nothing else owns.
+    let (keyboard, terminal) = unsafe {
+        let opened = libc::openpty(&mut master, &mut slave, null_mut(), null_mut(), null_mut());
+        anyhow::ensure!(opened == 0, "openpty: {}", std::io::Error::last_os_error());
+        (fs::File::from_raw_fd(master), fs::File::from_raw_fd(slave))
+    };
+    command
+        .stdin(terminal.try_clone()?)
+        .stdout(terminal.try_clone()?)
+        .stderr(terminal.try_clone()?);
+    // SAFETY: the calls are async-signal-safe, and take only integers.
+    unsafe {
+        restore_keyboard_signals(command).pre_exec(|| {
+            libc::signal(libc::SIGTSTP, libc::SIG_DFL);
+            libc::setsid();
+            libc::ioctl(0, libc::TIOCSCTTY, 0);
+            Ok(())
+        });
+    }
+    // Unlike the original, the copy is not inherited.
+    Ok(keyboard.try_clone()?)
 }
 
 /// A command that runs Coracle under the name `etcd`, through a symlink in `dir`.

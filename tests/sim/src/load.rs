@@ -501,7 +501,8 @@ fn etcdctl_args(write: &Write) -> String {
             format!("put {} {} --prev-kv", bytes_to_string(key), bytes_to_string(value))
         }
         Write::Delete { key, range_end } => {
-            format!("del {} {} --prev-kv", bytes_to_string(key), bytes_to_string(range_end))
+            let range = if range_end.is_empty() { "" } else { "--range" };
+            format!("del {} {} {range} --prev-kv", bytes_to_string(key), bytes_to_string(range_end))
         }
     }
 }

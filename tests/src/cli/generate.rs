@@ -218,6 +218,7 @@ fn with_key_range(command: &str, key: &[u8], range_end: &[u8]) -> Option<Line> {
     match range_end {
         [] => {}
         [0] => line.args.push(b"--from-key".to_vec()),
+        _ if key.is_empty() => return None,
         end => line.args.push(to_argument(end)?),
     }
     Some(line)

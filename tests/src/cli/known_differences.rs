@@ -6,6 +6,7 @@
 //! | the fields and messages in [`super::v35_output`] | 3.7 prints them differently |
 //! | the help text before an error about a flag | 3.7 has more flags |
 //! | `lease revoke -w protobuf` | 3.5.1's error message contains a Go struct |
+//! | warnings about arguments | 3.5.1 drops or reinterprets them silently |
 //! | `took` of `-w fields` | it is a duration |
 //! | the byte 0x7f in quotes | 3.5.1's version of Go prints `\u007f`, later ones `\x7f` |
 //!
@@ -14,11 +15,33 @@
 //!
 //! The command matrix and the generator omit: flags that 3.5.1 does not have (`get --min-mod-rev`,
 //! `del --range`), the error of a rejected `move-leader` (3.5.1 does not print it), `member update`
-//! of a learner (3.5.1 makes it a voter), and lists that are ordered by random ids.
+//! of a learner (3.5.1 makes it a voter), arguments that 3.5.1 drops from a write (`put a b c`),
+//! and lists that are ordered by random ids.
 
 /// The JSON fields that only newer releases print, each as the string that precedes its value.
 const NEWER_FIELDS: [&str; 4] =
     [",\"storageVersion\":", ",\"dbSizeQuota\":", ",\"downgradeInfo\":", ",\"hash_revision\":"];
+
+/// Whether the line warns of an argument that etcdctl 3.5 accepts silently.
+pub(crate) fn is_argument_warning(line: &str) -> bool {
+    let causes = [" will be deleted. ", " does not use the argument ", "unknown command "];
+    line.starts_with("Warning: ") && causes.iter().any(|cause| line.contains(cause))
+}
+
+/// The flag that confirms a `del` of many keys, and so avoids its pause.
+pub(super) fn confirmation(args: &[Vec<u8>]) -> Option<&'static str> {
+    match args {
+        [name, key, flag, ..]
+            if name == b"del"
+                && key.is_empty()
+                && (flag == b"--prefix" || flag == b"--from-key") =>
+        {
+            Some("--all")
+        }
+        [name, _, end, ..] if name == b"del" && !end.starts_with(b"-") => Some("--range"),
+        _ => None,
+    }
+}
 
 /// Removes the known differences from the output lines.
 pub(super) fn normalise(lines: Vec<String>) -> Vec<String> {
@@ -27,7 +50,11 @@ pub(super) fn normalise(lines: Vec<String>) -> Vec<String> {
         true => lines.iter().position(|line| line.starts_with("Error: ")).unwrap_or(0),
         false => 0,
     };
-    let mut lines: Vec<String> = lines[from..].iter().map(|line| normalise_line(line)).collect();
+    let mut lines: Vec<String> = lines[from..]
+        .iter()
+        .filter(|line| !is_argument_warning(line))
+        .map(|line| normalise_line(line))
+        .collect();
     // In `-w fields`, a lease's keys are the only list.
     let is_key = |line: &String| line.starts_with("\"Key\" : ");
     for keys in lines.chunk_by_mut(|one, other| is_key(one) && is_key(other)) {

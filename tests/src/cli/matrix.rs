@@ -81,7 +81,7 @@ const SINGLE_FORMAT_LINES: [&str; 43] = [
     "user list -w fields",
     "put",
     "put a",
-    "put a b c",
+    "put a b",
     "put a 1 --lease=xyz",
     "put a 1 --ignore-value",
     "del",

@@ -13,7 +13,7 @@
 //! [`crate::conformance`] also runs command lines on two servers, among its other operations.
 
 pub mod generate;
-mod known_differences;
+pub(crate) mod known_differences;
 pub mod matrix;
 mod protobuf;
 pub(crate) mod v35_output;
@@ -178,6 +178,9 @@ impl Shell {
             .envs(commands::timeout_variables())
             .envs(line.env_vars.iter().copied())
             .args(line.args.iter().map(|word| self.resolve_placeholders(word)))
+            .args(
+                known_differences::confirmation(&line.args).filter(|_| program == Program::Coracle),
+            )
             .current_dir(&self.dir)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())

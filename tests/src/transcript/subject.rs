@@ -2,6 +2,8 @@
 
 use anyhow::{Result, bail};
 
+use crate::cli::known_differences::is_argument_warning;
+
 /// The system under test: a cluster, and a CLI that runs etcdctl's commands against it.
 pub(super) trait Subject {
     /// Strings specific to this cluster, each with its placeholder in transcripts.
@@ -48,7 +50,7 @@ impl Output {
             .flat_map(|bytes| {
                 String::from_utf8_lossy(bytes).lines().map(escape_control_chars).collect::<Vec<_>>()
             })
-            .filter(|line| !line.starts_with("{\"level\":"))
+            .filter(|line| !line.starts_with("{\"level\":") && !is_argument_warning(line))
             .collect();
         match self.code {
             Some(0) => {}

@@ -234,6 +234,13 @@ fn old_snapshot_commands_need_no_quorum_and_keep_the_history() {
 }
 
 #[test]
+fn stored_commands_with_doubtful_arguments_keep_their_effect() {
+    let lines = ["put b/1 x", "put c/1 x", "del a c/1", "put b/2 two words"];
+    let (mut lab, _) = load_old_commands(&lines, 500);
+    assert_eq!(lab.exec("get a z", None).stdout, "b/2\ntwo\nc/1\nx\n");
+}
+
+#[test]
 fn an_old_start_of_two_wiped_nodes_still_bootstraps() {
     let lines = ["stop node1 node2 node3", "wipe node1 node2 node3", "start node1", "start node2"];
     let (mut lab, played) = load_old_commands(&lines, 2_000);

@@ -1,21 +1,24 @@
-//! Tests `coracle ctl lock NAME COMMAND` as a runner for cron jobs, with the flags that etcdctl
-//! lacks. Each job holds an `flock` that its children inherit, which shows whether any of them is
-//! still alive.
+//! Tests `coracle ctl lock NAME COMMAND` as a runner for cron jobs and interactive commands. Each
+//! job holds an `flock` that its children inherit, which shows whether any of them is still alive.
 
 use std::fs::{self, File};
+use std::io::{self, Read, Write};
+use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 use coracle_tests::cluster::{Cluster, ServerKind};
-use coracle_tests::commands;
-use coracle_tests::subprocess::{ChildGuard, restore_keyboard_signals};
+use coracle_tests::subprocess::{ChildGuard, attach_terminal, restore_keyboard_signals};
 use coracle_tests::wait::eventually;
+use coracle_tests::{commands, programs};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 const EXIT_LOCK_HELD: Option<i32> = Some(75);
 const EXIT_LOCK_LOST: Option<i32> = Some(76);
+const CTRL_C: &[u8] = b"\x03";
+const CTRL_Z: &[u8] = b"\x1a";
 
 /// A shell script that spawns three children that ignore `SIGTERM`: one in the job's process group,
 /// one in another group, and a daemon.
@@ -40,7 +43,7 @@ impl Job {
              touch started; {rest}"
         );
         let mut command = ctl(endpoints, &format!("lock {arguments} -- sh -c"))?;
-        restore_keyboard_signals(&mut command).arg(script).current_dir(&directory);
+        restore_keyboard_signals(&mut command).arg(script).current_dir(&directory).process_group(0);
         let running =
             ChildGuard(command.stderr(File::create(directory.path().join("stderr"))?).spawn()?);
         let job = Job { running, directory };
@@ -62,6 +65,10 @@ impl Job {
 
     fn lease(&self) -> Result<String> {
         Ok(self.read("key")?.rsplit('/').next().context("no key")?.to_owned())
+    }
+
+    fn supervisor(&self) -> Result<Pid> {
+        Pid::from_raw(self.read("parent")?.parse()?).context("no parent")
     }
 
     fn signal(&self, signal: Signal) -> Result<()> {
@@ -107,18 +114,94 @@ fn a_run_is_skipped_or_times_out_while_the_lock_is_held() -> Result<()> {
 }
 
 #[test]
-fn by_default_a_lost_lock_warns_once_and_keeps_the_jobs_exit_code() -> Result<()> {
+fn a_job_that_is_never_stopped_gets_one_warning_and_does_not_succeed() -> Result<()> {
     let cluster = Cluster::start(ServerKind::Coracle, 1)?;
     let endpoints = &cluster.endpoints();
-    let rest = "until [ -e end ]; do sleep 0.01; done; exit 3";
-    let mut job = Job::start(endpoints, "--ttl=600 job", "", rest)?;
-    ctl_ok(endpoints, &format!("lease revoke {}", job.lease()?))?;
-    eventually("the warning", || Ok(!job.read("stderr")?.is_empty()))?;
-    fs::write(job.path("end"), "")?;
-    assert_eq!(job.exit_code()?, Some(3));
-    let expected = "Warning: lock \"job\" is lost: its lease or its key is gone; the command keeps \
-                    running (--stop-on-loss would stop it)\nError: exit status 3";
-    assert_eq!(job.read("stderr")?, expected);
+    for (own, code, error) in
+        [(3, 3, "exit status 3"), (0, 76, "the command has finished, but the lock was lost")]
+    {
+        let rest = format!("until [ -e end ]; do sleep 0.01; done; exit {own}");
+        let mut job = Job::start(endpoints, "--stop-on-loss=false --ttl=600 job", "", &rest)?;
+        ctl_ok(endpoints, &format!("lease revoke {}", job.lease()?))?;
+        eventually("the warning", || Ok(!job.read("stderr")?.is_empty()))?;
+        fs::write(job.path("end"), "")?;
+        assert_eq!(job.exit_code()?, Some(code));
+        let warning = "Warning: lock \"job\" is lost: its lease or its key is gone; the command \
+                       keeps running";
+        assert_eq!(job.read("stderr")?, format!("{warning}\nError: {error}"));
+    }
+    Ok(())
+}
+
+#[test]
+fn lock_and_elect_without_a_command_fail_when_their_key_is_deleted() -> Result<()> {
+    let cluster = Cluster::start(ServerKind::Coracle, 1)?;
+    let endpoints = &cluster.endpoints();
+    for line in ["lock --ttl=600 job", "elect job me"] {
+        let mut holder = ChildGuard(ctl(endpoints, line)?.stdout(Stdio::piped()).spawn()?);
+        let mut output = holder.0.stdout.take().context("a pipe")?;
+        output.read_exact(&mut [0])?;
+        ctl_ok(endpoints, "del job/ --prefix")?;
+        assert_eq!(eventually("its exit", || Ok(holder.0.try_wait()?))?.code(), Some(1));
+    }
+    Ok(())
+}
+
+#[test]
+fn the_token_is_the_create_revision_and_no_revision_reaches_the_next_token() -> Result<()> {
+    let cluster = Cluster::start(ServerKind::Coracle, 1)?;
+    let endpoints = &cluster.endpoints();
+    ctl_ok(endpoints, "put job/holder x")?;
+    let mut waiters = Vec::new();
+    for count in [2, 3] {
+        let mut command = ctl(endpoints, "lock --ttl=600 job -- sh -c")?;
+        command.arg("echo $ETCD_LOCK_TOKEN $ETCD_LOCK_REV").stdout(Stdio::piped());
+        waiters.push(ChildGuard(command.spawn()?));
+        eventually("the waiter", || {
+            Ok(ctl_ok(endpoints, "get job/ --prefix")?.matches("job/").count() == count)
+        })?;
+    }
+    ctl_ok(endpoints, "del job/holder")?;
+    // The last holder gets the current revision, as from etcdctl.
+    for (waiter, expected) in waiters.iter_mut().zip(["3 3\n", "4 6\n"]) {
+        assert_eq!(io::read_to_string(waiter.0.stdout.take().context("a pipe")?)?, expected);
+    }
+    Ok(())
+}
+
+#[test]
+fn a_job_keeps_its_terminal() -> Result<()> {
+    let (cluster, directory) = (Cluster::start(ServerKind::Coracle, 1)?, TempDir::new()?);
+    let script = "trap 'exit 130' INT; echo $$ >pid; read line; echo $line >stdin
+        read line </dev/tty; sleep 600 & echo $line >tty; wait";
+    fs::write(directory.path().join("job"), script)?;
+    let mut shell = commands::isolated("sh");
+    shell.arg("-i").current_dir(&directory).env("CORACLE", programs::coracle()?);
+    shell.env("ETCDCTL_ENDPOINTS", cluster.endpoints()).envs(commands::timeout_variables());
+    let mut keyboard = attach_terminal(&mut shell)?;
+    let _shell = ChildGuard(shell.spawn()?);
+    let line_in = |name: &str| {
+        eventually(name, || {
+            let text = fs::read_to_string(directory.path().join(name)).unwrap_or_default();
+            Ok(text.strip_suffix('\n').map(str::to_owned))
+        })
+    };
+    keyboard.write_all(b"\"$CORACLE\" ctl lock --ttl=600 job sh job\n")?;
+    let stat = format!("/proc/{}/stat", line_in("pid")?);
+    let is_suspended = || Ok(fs::read_to_string(&stat)?.contains(") T "));
+    keyboard.write_all(b"one\n")?;
+    assert_eq!(line_in("stdin")?, "one");
+
+    keyboard.write_all(CTRL_Z)?;
+    eventually("the suspension", is_suspended)?;
+    keyboard.write_all(b"fg; echo $? >code\n")?;
+    eventually("the resumption", || Ok(!is_suspended()?))?;
+    keyboard.write_all(b"two\n")?;
+    assert_eq!(line_in("tty")?, "two");
+
+    keyboard.write_all(CTRL_C)?;
+    assert_eq!(line_in("code")?, "130");
+    assert_eq!(ctl_ok(&cluster.endpoints(), "get job/ --prefix")?, "");
     Ok(())
 }
 
@@ -127,12 +210,7 @@ fn a_revoked_lease_or_a_deleted_key_stops_the_job_with_all_its_children() -> Res
     let cluster = Cluster::start(ServerKind::Coracle, 1)?;
     let endpoints = &cluster.endpoints();
     for is_revoked in [true, false] {
-        let mut job = Job::start(
-            endpoints,
-            "--stop-on-loss --ttl=600 job",
-            CHILDREN_IGNORING_SIGTERM,
-            "wait",
-        )?;
+        let mut job = Job::start(endpoints, "--ttl=600 job", CHILDREN_IGNORING_SIGTERM, "wait")?;
         match is_revoked {
             true => ctl_ok(endpoints, &format!("lease revoke {}", job.lease()?))?,
             false => ctl_ok(endpoints, "del job/ --prefix")?,
@@ -155,13 +233,13 @@ fn signals_reach_the_job_and_its_children_exit_before_the_unlock() -> Result<()>
             "trap 'exit 9' {name}; timeout 600 sh -c 'touch up; exec sleep 600' &
             until [ -e up ]; do sleep 0.01; done"
         );
-        let mut job = Job::start(endpoints, "--stop-on-loss --ttl=600 job", &setup, "wait")?;
+        let mut job = Job::start(endpoints, "--ttl=600 job", &setup, "wait")?;
         job.signal(signal)?;
         assert_eq!(job.exit_code()?, Some(9));
         assert!(!job.is_alive()?);
         assert_eq!(ctl_ok(endpoints, "get job/ --prefix")?, "");
     }
-    let output = ctl(endpoints, "lock --stop-on-loss job ./none")?.output()?;
+    let output = ctl(endpoints, "lock job ./none")?.output()?;
     assert_eq!(output.stderr, b"Error: fork/exec ./none: no such file or directory\n");
     assert_eq!(output.status.code(), Some(1));
     Ok(())
@@ -171,12 +249,16 @@ fn signals_reach_the_job_and_its_children_exit_before_the_unlock() -> Result<()>
 fn children_may_finish_after_the_job_and_a_suspended_job_gets_signals() -> Result<()> {
     let cluster = Cluster::start(ServerKind::Coracle, 1)?;
     let endpoints = &cluster.endpoints();
-    let child = "(while [ -e /proc/$$ ]; do sleep 0.01; done; sleep 0.2; echo whole >output) &";
-    let mut job = Job::start(endpoints, "--stop-on-loss --ttl=600 job", child, "exit 0")?;
-    assert_eq!((job.exit_code()?, &*job.read("output")?), (Some(0), "whole"));
+    let child = "(until [ -e end ]; do sleep 0.01; done; echo whole >output) &";
+    let mut job = Job::start(endpoints, "--ttl=600 job", child, "exit 0")?;
+    assert_eq!(job.exit_code()?, Some(0));
+    fs::write(job.path("end"), "")?;
+    eventually("the child's exit", || Ok(!job.is_alive()?))?;
+    assert_eq!(job.read("output")?, "whole");
 
-    let mut job = Job::start(endpoints, "--stop-on-loss --ttl=600 job", "", "kill -TTIN $$")?;
-    eventually("the warning", || Ok(job.read("stderr")?.contains("is suspended")))?;
+    let mut job = Job::start(endpoints, "--ttl=600 job", "echo $$ >pid", "kill -STOP $$")?;
+    let stat = format!("/proc/{}/stat", job.read("pid")?);
+    eventually("the suspension", || Ok(fs::read_to_string(&stat)?.contains(") T ")))?;
     job.signal(Signal::TERM)?;
     assert_eq!(job.exit_code()?, Some(255));
     Ok(())
@@ -202,13 +284,12 @@ fn the_wait_timeout_also_applies_during_an_outage() -> Result<()> {
 fn a_job_does_not_outlive_a_killed_lock_command_or_supervisor() -> Result<()> {
     let cluster = Cluster::start(ServerKind::Coracle, 1)?;
     let endpoints = &cluster.endpoints();
-    let job = Job::start(endpoints, "--stop-on-loss --ttl=600 one", "sleep 600 &", "wait")?;
+    let job = Job::start(endpoints, "--ttl=600 one", CHILDREN_IGNORING_SIGTERM, "wait")?;
     job.signal(Signal::KILL)?;
     eventually("the job's exit", || Ok(!job.is_alive()?))?;
 
-    let mut job =
-        Job::start(endpoints, "--stop-on-loss --ttl=600 two", CHILDREN_IGNORING_SIGTERM, "wait")?;
-    kill_process(Pid::from_raw(job.read("parent")?.parse()?).context("no parent")?, Signal::KILL)?;
+    let mut job = Job::start(endpoints, "--ttl=600 two", CHILDREN_IGNORING_SIGTERM, "wait")?;
+    kill_process(job.supervisor()?, Signal::KILL)?;
     assert_eq!(job.exit_code()?, Some(1));
     assert!(!job.is_alive()?);
     Ok(())
@@ -220,10 +301,11 @@ mod long {
     use std::sync::Arc;
     use std::sync::atomic::{AtomicBool, Ordering};
     use std::thread;
-    use std::time::Duration;
+    use std::time::{Duration, Instant};
 
     use coracle_tests::member::DEFAULT_ELECTION_TIMEOUT;
     use coracle_tests::relay::{Delivery, Direction, LinkPolicy, Relay};
+    use rustix::process::kill_process_group;
 
     use super::*;
 
@@ -249,39 +331,70 @@ mod long {
         }
     }
 
-    /// Isolates a lock holder, or pauses its `lock` process, and checks that its job does not
-    /// overlap with the next holder's. `run` selects the point in the keep-alive cycle at which the
-    /// fault is injected.
-    fn check_lock_loss(cluster: &Cluster, run: usize, pauses: bool) -> Result<()> {
+    #[derive(Clone, Copy, Debug, PartialEq)]
+    enum Fault {
+        Isolate,
+        KillCtl,
+        PauseCtl,
+        /// Pauses `ctl`, its supervisor and the job.
+        PauseHost,
+    }
+
+    /// Checks that the job of a holder with default flags does not overlap with the next holder's,
+    /// or stops within a second if nothing could stop it earlier. `run` selects the point in the
+    /// keep-alive cycle at which the fault is injected.
+    fn check_lock_loss(cluster: &Cluster, run: usize, fault: Fault) -> Result<()> {
         let (listener, is_isolated) =
             (TcpListener::bind("127.0.0.1:0")?, Arc::<AtomicBool>::default());
         let endpoint = listener.local_addr()?.to_string();
         let member = cluster.client_address(run % cluster.size()).parse()?;
         let _relay = Relay::start(listener, member, Blackhole(is_isolated.clone()))?;
-        let arguments = format!("--stop-on-loss --command-timeout=5s --ttl=5 job-{run}");
+        thread::sleep(Duration::from_millis(250) * u32::try_from(run % BATCH_RUNS)?);
+        // The harness raises the command timeout.
+        let arguments = format!("--command-timeout=5s job-{run}");
         let mut job = Job::start(&endpoint, &arguments, CHILDREN_IGNORING_SIGTERM, "wait")?;
+        let (group, supervisor) = (Pid::from_child(&job.running.0), job.supervisor()?);
+        let signal_host =
+            |signal| kill_process(supervisor, signal).and(kill_process_group(group, signal));
         thread::sleep(Duration::from_millis(37) * u32::try_from(run)?);
-        match pauses {
-            true => job.signal(Signal::STOP)?,
-            false => is_isolated.store(true, Ordering::SeqCst),
+        match fault {
+            Fault::Isolate => is_isolated.store(true, Ordering::SeqCst),
+            Fault::KillCtl => job.signal(Signal::KILL)?,
+            Fault::PauseCtl => job.signal(Signal::STOP)?,
+            Fault::PauseHost => signal_host(Signal::STOP)?,
         }
         let mut successor = ctl(&cluster.endpoints(), &format!("lock job-{run} -- flock -n"))?;
         let output = successor.arg(job.path("alive")).arg("true").output()?;
-        ensure!(output.status.success(), "run {run}: the jobs overlap: {output:?}");
-        job.signal(Signal::CONT)?;
-        ensure!(job.exit_code()? == EXIT_LOCK_LOST, "run {run}: {}", job.read("stderr")?);
+        if fault == Fault::PauseHost {
+            ensure!(output.stderr == b"Error: exit status 1\n", "run {run}: {output:?}");
+            let resumed = Instant::now();
+            signal_host(Signal::CONT)?;
+            eventually("the job's exit", || Ok(!job.is_alive()?))?;
+            let delay = resumed.elapsed();
+            ensure!(delay < Duration::from_secs(1), "run {run}: stopped after {delay:?}");
+        } else {
+            ensure!(output.status.success(), "run {run}, {fault:?}: the jobs overlap: {output:?}");
+            job.signal(Signal::CONT)?;
+        }
+        let expected = if fault == Fault::KillCtl { None } else { EXIT_LOCK_LOST };
+        ensure!(job.exit_code()? == expected, "run {run}: {}", job.read("stderr")?);
         Ok(())
     }
 
+    /// How many holders are tested at once.
+    const BATCH_RUNS: usize = 40;
+
     #[test]
     #[ignore = "needs --long and etcd"]
-    fn jobs_never_overlap_when_the_holder_is_isolated_or_paused() -> Result<()> {
+    fn jobs_never_overlap_when_the_holder_is_isolated_killed_or_paused() -> Result<()> {
+        let others = [Fault::KillCtl, Fault::PauseCtl, Fault::PauseHost].repeat(10);
+        let runs = Vec::from_iter([Fault::Isolate; 50].into_iter().chain(others).enumerate());
         for kind in [ServerKind::Coracle, ServerKind::Etcd] {
             let cluster = &Cluster::start(kind, 3)?;
-            for batch in Vec::from_iter(0..60).chunks(10) {
+            for batch in runs.chunks(BATCH_RUNS) {
                 thread::scope(|scope| {
                     let start =
-                        |&run| scope.spawn(move || check_lock_loss(cluster, run, run >= 50));
+                        |&(run, fault)| scope.spawn(move || check_lock_loss(cluster, run, fault));
                     let runs = Vec::from_iter(batch.iter().map(start));
                     runs.into_iter().try_for_each(|run| run.join().expect("no panic"))
                 })?;
@@ -297,8 +410,7 @@ mod long {
             let cluster = Cluster::start_with(kind, 3, &[DEFAULT_ELECTION_TIMEOUT])?;
             let endpoints = &cluster.endpoints();
             // Use several jobs, so that their keep-alives hit the election at different times.
-            let start =
-                |name| Job::start(endpoints, &format!("--stop-on-loss {name}"), "", "sleep 600");
+            let start = |name| Job::start(endpoints, name, "", "sleep 600");
             let jobs = ["job", "a", "b", "c", "d", "e", "f", "g"].map(start);
             for member in 0..3 {
                 cluster.pause(member)?;
@@ -317,11 +429,16 @@ mod long {
 
     #[test]
     #[ignore = "needs --long"]
-    fn by_default_a_job_and_its_lock_survive_quorum_loss() -> Result<()> {
+    fn a_job_that_is_never_stopped_and_its_lock_survive_quorum_loss() -> Result<()> {
         let mut cluster = Cluster::start_with(ServerKind::Coracle, 3, &[DEFAULT_ELECTION_TIMEOUT])?;
         let endpoints = &cluster.endpoints();
         let rest = "until [ -e end ]; do sleep 0.1; done";
-        let mut job = Job::start(endpoints, "--command-timeout=5s job", "", rest)?;
+        let mut job = Job::start(
+            endpoints,
+            "--stop-on-loss=false --command-timeout=5s --ttl=10 job",
+            "",
+            rest,
+        )?;
         cluster.kill(1)?;
         cluster.kill(2)?;
         eventually("the warning", || Ok(job.read("stderr")?.contains("may be lost")))?;

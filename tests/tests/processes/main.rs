@@ -16,6 +16,7 @@ mod conformance;
 mod console;
 mod console_keys;
 mod ctl;
+mod ctl_safety;
 mod demo;
 mod discovery;
 mod divergence;

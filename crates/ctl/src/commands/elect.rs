@@ -59,27 +59,21 @@ async fn campaign(
     name: &[u8],
     proposal: &[u8],
 ) -> Result<(), Failure> {
-    let expired = || Failure::error("elect: session expired");
+    let expired = Failure::error("elect: session expired");
     let entry = session.enqueue(name, proposal).await?;
     match session.run(entry.wait(None)).await {
         SessionEvent::Done(Ok(WaitOutcome::Acquired(elected))) => {
-            context.show(&Output::Get(elected))?
+            session.hold(&entry, elected, expired).await
         }
-        SessionEvent::Done(Ok(_)) | SessionEvent::Expired | SessionEvent::Overdue => {
-            return Err(expired());
-        }
+        SessionEvent::Done(Ok(_)) | SessionEvent::Expired | SessionEvent::Overdue => Err(expired),
         SessionEvent::Done(Err(failure)) => {
             entry.dequeue_best_effort().await;
-            return Err(failure);
+            Err(failure)
         }
         SessionEvent::Signalled => {
             entry.dequeue().await?;
-            return Err(canceled_error());
+            Err(canceled_error())
         }
-    }
-    match session.run(std::future::pending::<()>()).await {
-        SessionEvent::Expired | SessionEvent::Overdue => Err(expired()),
-        _ => Ok(entry.dequeue().await?),
     }
 }
 

@@ -259,7 +259,9 @@ pub(super) fn is_transient(error: &RpcError) -> bool {
     // etcd sends its own timeout of a forwarded request with the code `Unknown`.
     let is_timeout = error.code == DEADLINE_EXCEEDED || error.is_deadline_exceeded();
     let is_unavailable = matches!(error.code, UNAVAILABLE | INTERNAL);
-    (is_timeout || is_unavailable) && !error.is(Error::NotSupportedForLearner)
+    // etcd sends this error with the code `Unknown`, so only its message identifies it.
+    let is_overloaded = error.is(Error::RequestTooManyRequests);
+    (is_timeout || is_unavailable || is_overloaded) && !error.is(Error::NotSupportedForLearner)
 }
 
 fn may_succeed_elsewhere(error: &RpcError) -> bool {

@@ -43,7 +43,6 @@ pub(super) static FLAGS: [Flag; 16] = [
 
 async fn get(context: &Context<'_>) -> Result<(), Failure> {
     let mut request = build_request(&context.parsed)?;
-    context.warn_of_extra_arguments();
     let time = revision::parse_time_flag(context, &context.parsed)?;
     let client = context.client().await?;
     if let Some(time) = time {

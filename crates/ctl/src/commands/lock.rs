@@ -8,11 +8,12 @@ use futures_util::future::{Either, select};
 
 use super::failover::FailoverClient;
 use super::renewal::{LeaseValidity, RENEWALS_PER_TTL};
-use super::session::{QueueEntry, Session, SessionEvent, WaitOutcome, canceled_error};
+use super::session::{
+    Acquisition, Dequeued, QueueEntry, Session, SessionEvent, WaitOutcome, canceled_error,
+};
 use super::{Context, ExitStatus, Failure};
 use crate::args::{Command, Flag, FlagKind};
-use crate::environment::{JobDeadline, JobOutcome};
-use crate::format::Output;
+use crate::environment::{JobDeadline, JobOutcome, Program};
 use crate::go::{format_duration, format_exit_status, quote};
 
 pub(super) const COMMAND: Command = Command::new("lock", "Acquires a named lock")
@@ -22,12 +23,19 @@ pub(super) const COMMAND: Command = Command::new("lock", "Acquires a named lock"
 
 static FLAGS: [Flag; 4] = [
     Flag::switch("no-wait", "exit with code 75 if the lock is held (not in etcd)"),
-    Flag::switch(
+    Flag::new(
         "stop-on-loss",
+        FlagKind::Bool,
+        "true",
         "stop the command and its children before the lease can expire, and exit with code 76 \
          (not in etcd)",
     ),
-    Flag::new("ttl", FlagKind::Int64, "10", "timeout for session"),
+    Flag::new(
+        "ttl",
+        FlagKind::Int64,
+        "10",
+        "timeout for session; the default with a command is 30",
+    ),
     Flag::new(
         "wait-timeout",
         FlagKind::Duration,
@@ -42,7 +50,9 @@ static FLAGS: [Flag; 4] = [
 /// rest of the TTL allows for clock drift and scheduling delays.
 const TERMINATE_PERCENT: u32 = 70;
 const KILL_PERCENT: u32 = 90;
-/// Keep-alives per TTL with `--stop-on-loss`. The higher rate lets a program outlast an outage of
+/// The default TTL with a program, in seconds. It lets the program outlast several elections.
+const JOB_TTL: i64 = 30;
+/// Keep-alives per TTL with a program. The higher rate lets a program outlast an outage of
 /// 60 % of the TTL, instead of 37 %.
 const JOB_RENEWALS_PER_TTL: u32 = 10;
 /// The time between `SIGTERM` and `SIGKILL` once the lock is lost. It is short because the next
@@ -55,7 +65,7 @@ async fn lock(context: &Context<'_>) -> Result<(), Failure> {
             "lock takes a lock name argument and an optional command to execute",
         ));
     };
-    if context.parsed.is_enabled("stop-on-loss") && command.is_empty() {
+    if context.parsed.is_set("stop-on-loss") && command.is_empty() {
         return Err(Failure::arguments("--stop-on-loss needs a command after the lock's name"));
     }
     let max_wait = parse_wait_timeout(context)?;
@@ -63,12 +73,14 @@ async fn lock(context: &Context<'_>) -> Result<(), Failure> {
         Some(_) => FailoverClient::connect(context).await?,
         None => FailoverClient::wait_for_member(context).await?,
     };
-    let per_ttl = if context.parsed.is_enabled("stop-on-loss") {
-        JOB_RENEWALS_PER_TTL
-    } else {
-        RENEWALS_PER_TTL
-    };
-    let mut session = Session::start(&cluster, context.parsed.int64("ttl"), per_ttl).await?;
+    let mut session = match (command, context.parsed.int64("ttl")) {
+        ([], ttl) => Session::start(&cluster, ttl, RENEWALS_PER_TTL),
+        (_, ttl) if context.parsed.is_set("ttl") => {
+            Session::start(&cluster, ttl, JOB_RENEWALS_PER_TTL)
+        }
+        _ => Session::start(&cluster, JOB_TTL, JOB_RENEWALS_PER_TTL),
+    }
+    .await?;
     let entry = session.enqueue(name, b"").await?;
     let event = match session.run(entry.wait(max_wait)).await {
         // A program that starts after the signal would never receive it.
@@ -80,18 +92,11 @@ async fn lock(context: &Context<'_>) -> Result<(), Failure> {
         event => event,
     };
     let failure = match event {
-        SessionEvent::Done(Ok(WaitOutcome::Acquired(owned))) if command.is_empty() => {
-            context.show(&Output::Get(owned))?;
-            return match session.run(pending::<()>()).await {
-                SessionEvent::Expired | SessionEvent::Overdue => {
-                    Err(Failure::error("session expired"))
-                }
-                _ => Ok(entry.dequeue().await?),
-            };
+        SessionEvent::Done(Ok(WaitOutcome::Acquired(acquisition))) if command.is_empty() => {
+            return session.hold(&entry, acquisition, Failure::error("session expired")).await;
         }
-        SessionEvent::Done(Ok(WaitOutcome::Acquired(owned))) => {
-            let revision = owned.header.unwrap_or_default().revision;
-            let holder = LockHolder { context, name, session, entry, revision };
+        SessionEvent::Done(Ok(WaitOutcome::Acquired(acquisition))) => {
+            let holder = LockHolder { context, name, session, entry, acquisition };
             return holder.execute(command).await;
         }
         SessionEvent::Done(Ok(WaitOutcome::KeyDeleted))
@@ -139,8 +144,7 @@ struct LockHolder<'a> {
     name: &'a [u8],
     session: Session<'a>,
     entry: QueueEntry<'a>,
-    /// The revision at which the acquisition of the lock was observed.
-    revision: i64,
+    acquisition: Acquisition,
 }
 
 /// Why a holder cannot rely on its lock any more.
@@ -155,19 +159,24 @@ enum LockLoss {
 impl LockHolder<'_> {
     /// Runs the program and releases the lock when it has exited; returns the program's exit code.
     async fn execute(mut self, command: &[Vec<u8>]) -> Result<(), Failure> {
-        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        let command: Vec<_> = command.iter().map(|word| text(word)).collect();
-        let variables = [
-            ("ETCD_LOCK_KEY".to_owned(), text(&self.entry.key)),
-            ("ETCD_LOCK_REV".to_owned(), self.revision.to_string()),
+        let number = |number: i64| number.to_string().into_bytes();
+        let variables = vec![
+            ("ETCD_LOCK_KEY", self.entry.key.clone()),
+            // etcdctl passes the current revision, which can exceed the token of the next holder.
+            ("ETCD_LOCK_REV", number(self.acquisition.revision)),
+            ("ETCD_LOCK_TOKEN", number(self.entry.revision)),
         ];
+        let program = Program { words: command.to_vec(), variables };
         let exited = match self.context.parsed.is_enabled("stop-on-loss") {
-            true => self.run_until_loss(&command, &variables).await?,
-            false => self.run_to_completion(&command, &variables).await,
+            true => self.run_until_loss(program).await?,
+            false => self.run_to_completion(program).await?,
         };
         let released = self.entry.dequeue().await;
         match exited {
-            Ok(0) => Ok(released?),
+            Ok(0) => match released? {
+                Dequeued::Released => Ok(()),
+                Dequeued::AlreadyGone => Err(finished_without_lock()),
+            },
             // Go reports -1 as the exit code of a program that was killed by a signal.
             Ok(code) => {
                 Err(Failure::new(ExitStatus::Program(code.max(-1)), format_exit_status(code)))
@@ -177,17 +186,16 @@ impl LockHolder<'_> {
     }
 
     /// Runs the program to completion even if the lock is lost, in which case it warns once.
-    /// Signals are left for the program to handle.
+    /// Signals are left for the program to handle. The outer error reports the loss of the lock.
     async fn run_to_completion(
         &mut self,
-        command: &[String],
-        variables: &[(String, String)],
-    ) -> Result<i32, String> {
-        let mut program = self.context.environment.execute(command, variables);
-        let mut deleted = pin!(self.entry.wait_for_deletion(self.revision + 1));
-        let loss = loop {
+        program: Program,
+    ) -> Result<Result<i32, String>, Failure> {
+        let mut program = self.context.environment.execute(program);
+        let mut deleted = pin!(self.entry.wait_for_deletion(self.acquisition.next_revision()));
+        let mut loss = loop {
             match self.session.step(KILL_PERCENT, select(&mut program, &mut deleted)).await {
-                Some(SessionEvent::Done(Either::Left((exited, _)))) => return exited,
+                Some(SessionEvent::Done(Either::Left((exited, _)))) => return Ok(exited),
                 Some(SessionEvent::Done(Either::Right(_)) | SessionEvent::Expired) => {
                     break LockLoss::Confirmed;
                 }
@@ -195,13 +203,16 @@ impl LockHolder<'_> {
                 Some(SessionEvent::Signalled) | None => {}
             }
         };
-        self.context.eprint(&format!(
-            "Warning: {}; the command keeps running (--stop-on-loss would stop it)",
-            self.describe(loss)
-        ));
+        self.context
+            .eprint(&format!("Warning: {}; the command keeps running", self.describe(loss)));
         loop {
-            if let SessionEvent::Done(exited) = self.session.run(&mut program).await {
-                return exited;
+            match self.session.run(&mut program).await {
+                SessionEvent::Done(Ok(0)) if loss == LockLoss::Confirmed => {
+                    return Err(finished_without_lock());
+                }
+                SessionEvent::Done(exited) => return Ok(exited),
+                SessionEvent::Expired => loss = LockLoss::Confirmed,
+                SessionEvent::Signalled | SessionEvent::Overdue => {}
             }
         }
     }
@@ -209,11 +220,7 @@ impl LockHolder<'_> {
     /// Runs the program under a deadline that each keep-alive extends. The host enforces the
     /// deadline even if this process is stopped or killed. The outer error reports the loss of the
     /// lock.
-    async fn run_until_loss(
-        &mut self,
-        command: &[String],
-        variables: &[(String, String)],
-    ) -> Result<Result<i32, String>, Failure> {
+    async fn run_until_loss(&mut self, program: Program) -> Result<Result<i32, String>, Failure> {
         let environment = self.context.environment;
         // After an outage, the lock may be acquired when the deadline has already passed, so wait
         // for a keep-alive before starting the program.
@@ -227,11 +234,11 @@ impl LockHolder<'_> {
             }
         }
         let mut deadline = job_deadline(self.session.validity());
-        let mut job = match environment.start_job(command, variables, deadline) {
+        let mut job = match environment.start_job(program, deadline) {
             Ok(job) => job,
             Err(error) => return Ok(Err(error)),
         };
-        let mut deleted = pin!(self.entry.wait_for_deletion(self.revision + 1));
+        let mut deleted = pin!(self.entry.wait_for_deletion(self.acquisition.next_revision()));
         let mut loss = None;
         let end = loop {
             let step = match loss {
@@ -301,6 +308,10 @@ impl LockHolder<'_> {
             }
         }
     }
+}
+
+fn finished_without_lock() -> Failure {
+    Failure::new(ExitStatus::LockLost, "the command has finished, but the lock was lost")
 }
 
 fn job_deadline(validity: LeaseValidity) -> JobDeadline {

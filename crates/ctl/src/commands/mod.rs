@@ -36,6 +36,7 @@ mod locks;
 #[cfg(feature = "native")]
 mod make_mirror;
 mod member;
+mod mistakes;
 mod move_leader;
 #[cfg(feature = "native")]
 mod options;
@@ -68,7 +69,6 @@ use crate::client::{Client, Reply, RpcError};
 use crate::environment::{ConnectionConfig, Credentials, Environment, Tls};
 use crate::format::{Format, Output, Style, render};
 use crate::go::quote;
-use crate::invocation::Invocation;
 
 /// The etcdctl release that these commands mirror, and its API version.
 pub(crate) const VERSION: &str = "3.7.1";
@@ -142,7 +142,7 @@ pub(crate) enum ExitStatus {
     BadArguments,
     /// `lock` timed out waiting for the lock (`EX_TEMPFAIL`).
     LockHeld,
-    /// `lock --stop-on-loss` has stopped its program.
+    /// `lock` lost the lock while its program ran.
     LockLost,
     /// The exit code of the program that the command ran, or the result of `diagnose`.
     Program(i32),
@@ -246,8 +246,8 @@ impl Context<'_> {
     /// one.
     pub(crate) fn only_argument(&self, usage_error: &str) -> Result<String, Failure> {
         match self.arguments() {
-            [argument] => Ok(String::from_utf8_lossy(argument).into_owned()),
-            _ => Err(Failure::arguments(usage_error)),
+            [argument] => argument_text(argument),
+            _ => Err(self.count_error(1, usage_error)),
         }
     }
 
@@ -255,30 +255,28 @@ impl Context<'_> {
     /// two.
     pub(crate) fn two_arguments(&self, usage_error: &str) -> Result<[String; 2], Failure> {
         match self.arguments() {
-            [one, other] => {
-                Ok([one, other].map(|argument| String::from_utf8_lossy(argument).into_owned()))
-            }
-            _ => Err(Failure::arguments(usage_error)),
+            [one, other] => Ok([argument_text(one)?, argument_text(other)?]),
+            _ => Err(self.count_error(2, usage_error)),
         }
+    }
+
+    /// The error of a command that takes `count` arguments. etcdctl's often says that one is
+    /// missing when there are too many.
+    fn count_error(&self, count: usize, usage_error: &str) -> Failure {
+        let failure = Failure::arguments(usage_error);
+        let Some(extra) = self.arguments().get(count) else { return failure };
+        let hint = format!(
+            "unexpected argument {}; quote an argument that contains spaces, and run the command \
+             once for each item",
+            quote(extra)
+        );
+        failure.with_hint(self.environment.invocation(), hint)
     }
 
     pub(crate) fn no_arguments(&self, usage_error: &str) -> Result<(), Failure> {
         match self.arguments() {
             [] => Ok(()),
             _ => Err(Failure::arguments(usage_error)),
-        }
-    }
-
-    /// Warns of arguments after the second, which `put` and `get` ignore. etcdctl does so silently.
-    fn warn_of_extra_arguments(&self) {
-        if let Some(extra) = self.arguments().get(2)
-            && self.environment.invocation() == Invocation::Coracle
-        {
-            self.eprint(&format!(
-                "Warning: the arguments from {} on are ignored; quote a key or value that \
-                 contains spaces",
-                quote(extra)
-            ));
         }
     }
 
@@ -551,6 +549,12 @@ impl Context<'_> {
     pub(crate) fn eprint(&self, line: &str) {
         self.environment.stderr(format!("{line}\n").as_bytes());
     }
+}
+
+/// A name or a path, which would become another one if invalid bytes were replaced.
+fn argument_text(argument: &[u8]) -> Result<String, Failure> {
+    String::from_utf8(argument.to_vec())
+        .map_err(|_| Failure::arguments(format!("{} is not valid UTF-8", quote(argument))))
 }
 
 fn connection_failure(error: RpcError) -> Failure {

@@ -35,7 +35,6 @@ pub(super) static FLAGS: [Flag; 4] = [
 
 async fn put(context: &Context<'_>) -> Result<(), Failure> {
     let request = request(&context.parsed, Some(context.environment)).await?;
-    context.warn_of_extra_arguments();
     let client = context.client().await?;
     let response = context.with_command_timeout(client.put(request)).await?;
     context.show(&Output::Put(response))

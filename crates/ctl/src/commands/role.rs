@@ -7,7 +7,7 @@ use coracle_api::etcdserverpb::{
     AuthRoleListRequest, AuthRoleRevokePermissionRequest,
 };
 
-use super::{Context, Failure, from_key_range, prefix_range};
+use super::{Context, Failure, argument_text, from_key_range, prefix_range};
 use crate::args::{Command, Flag, ParsedArgs};
 use crate::format::Output;
 
@@ -93,7 +93,7 @@ async fn grant_permission(context: &Context<'_>) -> Result<(), Failure> {
     if range.is_empty() {
         return Err(grant_usage_error());
     }
-    let (name, kind) = (lossy_string(role), lossy_string(kind));
+    let (name, kind) = (argument_text(role)?, lossy_string(kind));
     // As in Go's client, the permission type is case-insensitive.
     let perm_kind = match kind.to_ascii_uppercase().as_str() {
         "READ" => Type::Read,
@@ -126,7 +126,7 @@ async fn revoke_permission(context: &Context<'_>) -> Result<(), Failure> {
     if range.is_empty() {
         return Err(Failure::arguments(usage_error));
     }
-    let role = lossy_string(role);
+    let role = argument_text(role)?;
     let (key, range_end) = permission_range(&context.parsed, range)?;
     let client = context.client().await?;
     // As in etcdctl, the message shows the key as it was given.

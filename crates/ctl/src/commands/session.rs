@@ -22,11 +22,13 @@ use futures_util::future::{Either, LocalBoxFuture, select};
 use futures_util::stream::{self, LocalBoxStream};
 use futures_util::{FutureExt, StreamExt};
 
-use super::failover::{FailoverClient, HEDGE_DELAY, attempt};
+use super::failover::{Attempt, FailoverClient, HEDGE_DELAY, attempt};
 use super::renewal::{LeaseRenewer, LeaseValidity, Renewal, sleep_until};
 use super::watches::Watches;
 use super::{Failure, prefix_range};
 use crate::client::{Reply, RpcError};
+use crate::format::Output;
+use crate::go::quote;
 
 /// How often a waiter rereads the queue even though its watch has reported nothing. A member whose
 /// disk hangs may respond to pings and keep-alives, but deliver no events.
@@ -126,6 +128,26 @@ impl<'a> Session<'a> {
         }
     }
 
+    /// Prints the acquired key, and holds it until a signal. Fails with `expired` once the key is
+    /// gone, or its lease may have expired.
+    pub(super) async fn hold(
+        &mut self,
+        entry: &QueueEntry<'_>,
+        acquisition: Acquisition,
+        expired: Failure,
+    ) -> Result<(), Failure> {
+        let (context, deleted) =
+            (self.cluster.context, entry.wait_for_deletion(acquisition.next_revision()));
+        context.show(&Output::Get(acquisition.key))?;
+        if let SessionEvent::Signalled = self.run(deleted).await {
+            entry.dequeue().await?;
+            return Ok(());
+        }
+        let hint =
+            format!("{} is lost: it was deleted, or its lease was not renewed", quote(&entry.key));
+        Err(expired.with_hint(context.environment.invocation(), hint))
+    }
+
     /// Like [`Session::run`], but returns `None` after each keep-alive. A keep-alive is overdue
     /// after `percent` of the TTL.
     pub(super) async fn step<T>(
@@ -215,8 +237,8 @@ pub(super) struct QueueEntry<'a> {
     /// The prefix of all keys in the queue.
     prefix: Vec<u8>,
     pub(super) key: Vec<u8>,
-    /// The key's create revision, which is its position in the queue.
-    revision: i64,
+    /// The key's create revision, which is its position in the queue and its fencing token.
+    pub(super) revision: i64,
     ttl: Duration,
     /// Set if the request that creates the key was sent more than once. A delayed duplicate could
     /// recreate the key after its deletion, unless the lease is revoked.
@@ -225,10 +247,32 @@ pub(super) struct QueueEntry<'a> {
 
 /// The outcome of [`QueueEntry::wait`].
 pub(super) enum WaitOutcome {
-    /// The key is first in the queue. Contains the range response for that key.
-    Acquired(RangeResponse),
+    /// The key is first in the queue.
+    Acquired(Acquisition),
     KeyDeleted,
     TimedOut,
+}
+
+pub(super) struct Acquisition {
+    /// The range response for the key.
+    pub(super) key: RangeResponse,
+    /// A revision that is at least the key's create revision, and below that of every later holder.
+    /// It is the current one if nobody else is waiting.
+    pub(super) revision: i64,
+}
+
+impl Acquisition {
+    /// The first revision at which the key may have been deleted.
+    pub(super) fn next_revision(&self) -> i64 {
+        self.key.header.unwrap_or_default().revision + 1
+    }
+}
+
+/// The outcome of [`QueueEntry::dequeue`].
+pub(super) enum Dequeued {
+    /// The key existed until now, as far as is known.
+    Released,
+    AlreadyGone,
 }
 
 impl QueueEntry<'_> {
@@ -258,9 +302,13 @@ impl QueueEntry<'_> {
             max_create_revision: self.revision - 1,
             ..RangeRequest::default()
         };
-        loop {
+        let revision = loop {
             let response = self.cluster.call_with_retry(attempt!(range, before)).await?;
-            let Some(predecessor) = response.kvs.into_iter().next() else { break };
+            let read_at = response.header.unwrap_or_default().revision;
+            let Some(predecessor) = response.kvs.into_iter().next() else {
+                // The count ignores the filter, and so covers the whole queue.
+                break if response.count == 1 { read_at } else { self.revision };
+            };
             let now = environment.now();
             if deadline.is_some_and(|deadline| now >= deadline) {
                 return Ok(WaitOutcome::TimedOut);
@@ -270,15 +318,14 @@ impl QueueEntry<'_> {
                 Some(limit) => sleep_until(environment, limit),
                 None => Box::pin(pending()),
             };
-            let start_revision = response.header.unwrap_or_default().revision + 1;
-            let deleted = pin!(self.watch_deletion(predecessor.key, start_revision));
+            let deleted = pin!(self.watch_deletion(predecessor.key, read_at + 1));
             if let Either::Left((deleted, _)) = select(deleted, limit).await {
                 deleted?;
             }
-        }
+        };
         let own = self.read().await?;
         Ok(if self.is_present_in(&own) {
-            WaitOutcome::Acquired(own)
+            WaitOutcome::Acquired(Acquisition { key: own, revision })
         } else {
             WaitOutcome::KeyDeleted
         })
@@ -323,7 +370,7 @@ impl QueueEntry<'_> {
     /// Deletes the key, so that the next waiter need not wait for the lease to expire. If the
     /// cluster is unavailable for a whole TTL, only prints a warning, because lease expiry then
     /// deletes the key.
-    pub(super) async fn dequeue(&self) -> Result<(), RpcError> {
+    pub(super) async fn dequeue(&self) -> Result<Dequeued, RpcError> {
         let context = self.cluster.context;
         let limit = self.ttl.max(context.parsed.duration("command-timeout"));
         match select(self.delete(), context.environment.sleep(limit)).await {
@@ -334,7 +381,7 @@ impl QueueEntry<'_> {
                 self.cluster.last_error()
             )),
         }
-        Ok(())
+        Ok(Dequeued::Released)
     }
 
     /// Makes a best-effort attempt to delete the key after a failure, with a timeout so that the
@@ -343,13 +390,13 @@ impl QueueEntry<'_> {
         let _ = self.cluster.context.with_command_timeout(self.delete()).await;
     }
 
-    fn delete(&self) -> Reply<'_, ()> {
+    fn delete(&self) -> Reply<'_, Dequeued> {
         Box::pin(async {
             if let Some(id) = self.lease_to_revoke {
                 let revoke = LeaseRevokeRequest { id };
                 return match self.cluster.hedge(HEDGE_DELAY, attempt!(lease_revoke, revoke)).await {
                     Err(error) if !error.is(Error::LeaseNotFound) => Err(error),
-                    _ => Ok(()),
+                    _ => Ok(Dequeued::Released),
                 };
             }
             let delete = DeleteRangeRequest { key: self.key.clone().into(), ..Default::default() };
@@ -358,7 +405,16 @@ impl QueueEntry<'_> {
                 success: vec![OpRequest::RequestDeleteRange(delete).into()],
                 failure: Vec::new(),
             };
-            self.cluster.hedge(HEDGE_DELAY, attempt!(txn, request)).await.map(drop)
+            let attempts = Cell::new(0);
+            let attempt: Attempt<'_, '_, _> = &|client| {
+                attempts.update(|count| count + 1);
+                let request = request.clone();
+                Box::pin(async move { client.txn(request).await })
+            };
+            let response = self.cluster.hedge(HEDGE_DELAY, attempt).await?;
+            // After a retry, an earlier attempt may have deleted the key.
+            let was_gone = !response.succeeded && attempts.get() == 1;
+            Ok(if was_gone { Dequeued::AlreadyGone } else { Dequeued::Released })
         })
     }
 }

@@ -27,6 +27,7 @@ use coracle_api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUni
 use coracle_api::etcdserverpb::{Compare, RequestOp, TxnRequest, request_op};
 
 use super::line_reader::LineReader;
+use super::mistakes::Mistake;
 use super::words::first_word;
 use super::{Context, ExitStatus, Failure, del, get, put};
 use crate::args::{Command, Flag, ParsedArgs};
@@ -64,9 +65,9 @@ async fn txn(context: &Context<'_>) -> Result<(), Failure> {
         compare.push(parse_compare(&line)?);
     }
     prompt("success requests (get, put, del):");
-    let mut success = Vec::new();
+    let (mut success, mut unconfirmed) = (Vec::new(), Vec::new());
     while let Some(line) = input.next_section_line().await? {
-        success.push(parse_operation(&line).await?);
+        success.push(parse_operation(context, &line, &mut unconfirmed).await?);
     }
     prompt("failure requests (get, put, del):");
     let mut failure = Vec::new();
@@ -75,13 +76,16 @@ async fn txn(context: &Context<'_>) -> Result<(), Failure> {
     while let Some(line) = input.next_line().await?
         && !line.text.is_empty()
     {
-        failure.push(parse_operation(&line).await?);
+        failure.push(parse_operation(context, &line, &mut unconfirmed).await?);
     }
     // Read the connection settings first, because without a terminal the password is the next line
     // of the input.
     let connection = context.connection().await?;
     input.expect_end().await?;
     let client = context.client_for(connection).await?;
+    for deletion in unconfirmed {
+        deletion.warn(context, &*client).await?;
+    }
     let request = TxnRequest { compare, success, failure };
     let response = context.with_command_timeout(client.txn(request)).await?;
     context.show(&Output::Txn(response))
@@ -228,8 +232,12 @@ fn scan_parts(input: &[u8]) -> CompareParts<'_> {
 static OPERATIONS: Command =
     Command { subcommands: &[del::COMMAND, get::COMMAND, put::COMMAND], ..Command::new("", "") };
 
-/// Parses one operation.
-async fn parse_operation(line: &Line) -> Result<RequestOp, Failure> {
+/// Parses one operation. Adds a deletion that needs a warning to `unconfirmed`.
+async fn parse_operation(
+    context: &Context<'_>,
+    line: &Line,
+    unconfirmed: &mut Vec<del::Unconfirmed>,
+) -> Result<RequestOp, Failure> {
     let shown = String::from_utf8_lossy(&line.text);
     let words = operation_words(line)?;
     let [name, words @ ..] = words.as_slice() else {
@@ -248,11 +256,21 @@ async fn parse_operation(line: &Line) -> Result<RequestOp, Failure> {
             command.name
         )));
     }
+    context.check_usage(command.name, &parsed)?;
+    if let Some(flag) = ["print-value-only", "stream"].into_iter().find(|it| parsed.is_enabled(it))
+    {
+        let text = format!("--{flag} has no effect in a transaction; omit it");
+        context.report(Mistake::Tolerable(text))?;
+    }
     let request = match command.name {
         "put" => request_op::Request::RequestPut(put::request(&parsed, None).await?),
         "get" if parsed.is_set("time") => return Err(unknown()),
         "get" => request_op::Request::RequestRange(get::build_request(&parsed)?),
-        _ => request_op::Request::RequestDeleteRange(del::build_request(&parsed)?),
+        _ => {
+            let deletion = del::parse(context, &parsed)?;
+            unconfirmed.extend(deletion.unconfirmed);
+            request_op::Request::RequestDeleteRange(deletion.request)
+        }
     };
     Ok(RequestOp { request: Some(request) })
 }
@@ -286,7 +304,7 @@ fn is_end_of_operation(words: &[Vec<u8>], rest: &[u8]) -> bool {
     let Some(command) = OPERATIONS.subcommand(name) else { return true };
     let Ok(parsed) = ParsedArgs::parse(&[command.flags], words) else { return true };
     match parsed.arguments.as_slice() {
-        [] => false,
+        [] => parsed.is_enabled("all"),
         [_] if command.name == put::COMMAND.name => parsed.is_enabled("ignore-value"),
         // If a stray `;` were parsed as the range end, `del /a ;` would delete most keys.
         [_] if next.starts_with(b";") => true,

@@ -8,6 +8,7 @@ use coracle_api::etcdserverpb::{
 use coracle_api::hidden::escape_hidden;
 
 use super::line_reader::LineReader;
+use super::mistakes::Mistake;
 use super::{Context, Failure};
 use crate::args::{Command, Flag, FlagKind};
 use crate::format::Output;
@@ -87,7 +88,13 @@ async fn new_password(context: &Context<'_>, name: &str) -> Result<String, Failu
         let line = LineReader::new(context.environment).next_line().await;
         let line = line.map_err(Failure::arguments)?.unwrap_or_default();
         let line = String::from_utf8_lossy(&line).into_owned();
-        return Ok(line.split_whitespace().next().unwrap_or_default().to_owned());
+        let mut words = line.split_whitespace();
+        let password = words.next().unwrap_or_default();
+        if words.next().is_some() {
+            let text = "--interactive=false reads only the first word of the password; omit it";
+            context.report(Mistake::Harmful(text.to_owned()))?;
+        }
+        return Ok(password.to_owned());
     }
     let read_password = async |prompt: String| {
         let input = context.environment.read_password(&prompt).await;

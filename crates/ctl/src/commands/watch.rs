@@ -12,12 +12,14 @@ use coracle_api::mvccpb::Event;
 use futures_util::future::{Either, select};
 
 use super::failover::FailoverClient;
+use super::mistakes::Mistake;
 use super::revision;
 use super::watches::Watches;
-use super::words::split_words;
+use super::words::{Words, split_words};
 use super::{Context, ExitStatus, Failure, prefix_range};
 use crate::args::{Command, Flag, FlagError, ParsedArgs};
 use crate::client::RpcError;
+use crate::environment::Program;
 use crate::format::Output;
 use crate::go::{format_exit_status, quote};
 
@@ -90,7 +92,17 @@ async fn handle_input_line(
     };
     let line = line.strip_suffix(b"\n").unwrap_or(&line);
     let shown = String::from_utf8_lossy(line);
-    let words = split_words(line)?;
+    let Words { words, has_open_quote } = split_words(line)?;
+    // A rejected line does not end the session.
+    let is_rejected = |checked: Result<(), Failure>| {
+        let Err(Failure { message, .. }) = checked else { return false };
+        context.eprint(&format!("Invalid command {shown} ({})", message.unwrap_or_default()));
+        true
+    };
+    let rejects = |text: &str| is_rejected(context.report(Mistake::Tolerable(text.to_owned())));
+    if has_open_quote && rejects("unterminated quote; close it on the same line") {
+        return Ok(());
+    }
     match words.split_first().map(|(name, rest)| (name.as_slice(), rest)) {
         None => {
             context.eprint(&format!("Invalid command: {shown} (watch and progress supported)"));
@@ -105,6 +117,9 @@ async fn handle_input_line(
                     FlagError::Bad(message) => Failure::arguments(message),
                     FlagError::Help => Failure::arguments("pflag: help requested"),
                 })?;
+            if is_rejected(context.check_usage("watch", &parsed)) {
+                return Ok(());
+            }
             match Watcher::parse(&parsed, env_range)? {
                 Ok(watcher) => {
                     printer.add(revision::parse_time_flag(context, &parsed)?, watcher).await?
@@ -112,6 +127,7 @@ async fn handle_input_line(
                 Err(error) => context.eprint(&format!("Invalid command {shown} ({error})")),
             }
         }
+        Some((b"progress", [_, ..])) if rejects("progress takes no arguments") => {}
         Some((b"progress", _)) => printer.watches.request_progress(),
         Some(_) => {
             context.eprint(&format!("Invalid command {shown} (only support watch)"));
@@ -145,7 +161,7 @@ impl EnvRange {
 struct Watcher {
     request: WatchCreateRequest,
     /// The program to run for each event; empty for none.
-    command: Vec<String>,
+    command: Vec<Vec<u8>>,
 }
 
 impl Watcher {
@@ -181,7 +197,6 @@ impl Watcher {
             [key, ..] if prefix => prefix_range(key),
             [key, ..] => (key.to_vec(), Vec::new()),
         };
-        let text = |word: &Vec<u8>| String::from_utf8_lossy(word).into_owned();
         Ok(Ok(Watcher {
             request: WatchCreateRequest {
                 key: key.into(),
@@ -193,7 +208,7 @@ impl Watcher {
                 watch_id: 0,
                 fragment: false,
             },
-            command: command.iter().map(text).collect(),
+            command: command.to_vec(),
         }))
     }
 }
@@ -204,7 +219,7 @@ struct Printer<'a> {
     cluster: &'a FailoverClient<'a>,
     watches: Watches<'a>,
     /// The program to run for each event, by watch ID.
-    commands: BTreeMap<i64, Vec<String>>,
+    commands: BTreeMap<i64, Vec<Vec<u8>>>,
 }
 
 impl<'a> Printer<'a> {
@@ -275,23 +290,25 @@ impl<'a> Printer<'a> {
 
     async fn run_event_command(
         &self,
-        command: &[String],
+        command: &[Vec<u8>],
         revision: i64,
         event: &Event,
     ) -> Result<(), Failure> {
         let kv = event.kv.clone().unwrap_or_default();
         let variables = [
-            ("ETCD_WATCH_REVISION".to_string(), revision.to_string()),
-            ("ETCD_WATCH_EVENT_TYPE".into(), quote(event.r#type().as_str_name().as_bytes())),
-            ("ETCD_WATCH_KEY".into(), quote(&kv.key)),
-            ("ETCD_WATCH_VALUE".into(), quote(&kv.value)),
+            ("ETCD_WATCH_REVISION", revision.to_string()),
+            ("ETCD_WATCH_EVENT_TYPE", quote(event.r#type().as_str_name().as_bytes())),
+            ("ETCD_WATCH_KEY", quote(&kv.key)),
+            ("ETCD_WATCH_VALUE", quote(&kv.value)),
         ];
-        let error = match self.context.environment.execute(command, &variables).await {
+        let variables = variables.map(|(name, value)| (name, value.into_bytes())).into();
+        let program = Program { words: command.to_vec(), variables };
+        let error = match self.context.environment.execute(program).await {
             Ok(0) => return Ok(()),
             Ok(code) => format_exit_status(code),
             Err(error) => error,
         };
-        let words: Vec<_> = command.iter().map(|word| quote(word.as_bytes())).collect();
+        let words: Vec<_> = command.iter().map(|word| quote(word)).collect();
         self.context.eprint(&format!("command [{}] error ({error})", words.join(" ")));
         Err(Failure::silent())
     }

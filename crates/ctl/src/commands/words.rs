@@ -33,16 +33,24 @@ pub(super) fn first_word(text: &[u8]) -> Result<Word<'_>, Failure> {
     })
 }
 
-/// Splits a line into words. An unterminated quote is skipped.
-pub(super) fn split_words(line: &[u8]) -> Result<Vec<Vec<u8>>, Failure> {
-    let mut words = Vec::new();
+/// The words of a line.
+#[derive(Default)]
+pub(super) struct Words {
+    pub(super) words: Vec<Vec<u8>>,
+    /// Whether an unterminated quote was skipped.
+    pub(super) has_open_quote: bool,
+}
+
+pub(super) fn split_words(line: &[u8]) -> Result<Words, Failure> {
+    let mut found = Words::default();
     let mut rest = line.trim_ascii_start();
     while !rest.is_empty() {
         let word = first_word(rest)?;
-        words.extend(word.value);
+        found.has_open_quote |= word.value.is_none();
+        found.words.extend(word.value);
         rest = word.rest.trim_ascii_start();
     }
-    Ok(words)
+    Ok(found)
 }
 
 /// Whether `text`, which follows a double quote, contains the closing quote.
@@ -73,7 +81,7 @@ mod tests {
             (r#"put k """#, vec![b"put", b"k", b""]),
             ("put k ''", vec![b"put", b"k", b""]),
         ] {
-            assert_eq!(split_words(line.as_bytes()).expect(line), words, "{line}");
+            assert_eq!(split_words(line.as_bytes()).expect(line).words, words, "{line}");
         }
         assert!(split_words(br#"put "\q" v"#).is_err());
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use coracle_core::platform::step::{Executor, StepRuntime};
 use coracle_ctl::client::{Client, RpcError};
-use coracle_ctl::environment::{ConnectionConfig, Environment, FileWriter};
+use coracle_ctl::environment::{ConnectionConfig, Environment, FileWriter, Strictness};
 use futures_util::future::LocalBoxFuture;
 use openraft_rt::AsyncRuntime;
 
@@ -89,6 +89,11 @@ impl Terminal {
 }
 
 impl Environment for Terminal {
+    /// Links, lessons and homework store their commands as they were typed.
+    fn strictness(&self) -> Strictness {
+        Strictness::Lenient
+    }
+
     fn stdout(&self, data: &[u8]) {
         self.write(OutputStream::Stdout, data);
     }

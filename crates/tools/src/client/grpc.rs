@@ -24,7 +24,7 @@ use coracle_core::sync::Mutex;
 use coracle_ctl::client::{BidiStream, Client, Effect, Reply, ReplyStream, RpcError};
 use coracle_ctl::environment::{ConnectionConfig, Credentials};
 use futures_util::stream::BoxStream;
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{StreamExt, TryFutureExt, TryStreamExt, stream};
 use http::uri::PathAndQuery;
 use tokio::time::sleep;
 use tonic::client::Grpc;
@@ -34,6 +34,8 @@ use tonic::{Request, Status};
 
 use super::channels::{Channels, causes, is_unsent, normalized_code};
 use super::codec::{BytesCodec, decode, decode_replies, decode_reply, duplex, encode};
+use super::overload;
+use super::read_only_txn::{Padding, is_affected, is_read_only};
 
 /// The largest request that etcd's client sends by default, in bytes.
 const DEFAULT_SEND_BYTES: usize = 2 * 1024 * 1024;
@@ -117,11 +119,14 @@ impl GrpcClient {
     async fn log_in(&self) -> Result<(), RpcError> {
         let Some((name, password)) = self.user.clone() else { return Ok(()) };
         let request = encode(&AuthenticateRequest { name, password });
-        let response = self.call_with_failover(None, None, "Authenticate", request);
-        let token = match response.await {
+        let attempt = || -> Reply<'_, _> {
+            let response = self.call_with_failover(None, None, "Authenticate", request.clone());
+            Box::pin(response.map_err(status_error))
+        };
+        let token = match overload::retry(&attempt).await {
             // Without authentication there is no token, and none is needed.
-            Err(status) if store_error(&status) == Error::AuthNotEnabled => return Ok(()),
-            response => decode::<AuthenticateResponse>(response.map_err(status_error))?.token,
+            Err(error) if error.is(Error::AuthNotEnabled) => return Ok(()),
+            response => decode::<AuthenticateResponse>(response)?.token,
         };
         self.set_token(&token)
     }
@@ -133,10 +138,35 @@ impl GrpcClient {
         Ok(())
     }
 
-    /// Makes a unary call, and retries it with a new token if the current one is stale. That is
-    /// safe for every call, because the server checks the token first.
+    /// Makes a unary call, which the caller may cancel.
     async fn call(&self, effect: Effect, rpc: &str, message: Bytes) -> Result<Bytes, RpcError> {
         self.limits.check_send_size(&message)?;
+        let send = async |effect, rpc, message: Bytes| {
+            overload::retry(&|| Box::pin(self.call_with_login(effect, rpc, message.clone()))).await
+        };
+        if rpc == "Txn"
+            && let Ok(mut txn) = decode::<TxnRequest>(Ok(message.clone()))
+            && is_read_only(&txn)
+            && let Ok(status) =
+                decode::<StatusResponse>(send(Effect::Reads, "Status", Bytes::new()).await)
+            && is_affected(&status.version)
+        {
+            let padding = Padding::add(&mut txn);
+            let mut response = decode::<TxnResponse>(send(effect, rpc, encode(&txn)).await)?;
+            padding.remove(&mut response);
+            return Ok(encode(&response));
+        }
+        send(effect, rpc, message).await
+    }
+
+    /// Makes a unary call, and retries it with a new token if the current one is stale. That is
+    /// safe for every call, because the server checks the token first.
+    async fn call_with_login(
+        &self,
+        effect: Effect,
+        rpc: &str,
+        message: Bytes,
+    ) -> Result<Bytes, RpcError> {
         let mut attempts = 1;
         loop {
             let token = self.token.lock().clone();

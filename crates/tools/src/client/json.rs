@@ -255,6 +255,11 @@ impl JsonClient {
     }
 
     async fn call(&self, path: GatewayPath, request: Bytes) -> Result<Bytes, RpcError> {
+        super::overload::retry(&|| Box::pin(self.call_once(GatewayPath(path.0), request.clone())))
+            .await
+    }
+
+    async fn call_once(&self, path: GatewayPath, request: Bytes) -> Result<Bytes, RpcError> {
         let mut socket = self.open(path.0).await?;
         socket.send(path.encode_request(&request)?).await.map_err(unknown_error)?;
         let reply = pin!(path.decode_responses(socket)).next().await;

@@ -6,7 +6,9 @@ mod dial;
 mod fetch;
 mod grpc;
 mod json;
+mod overload;
 pub(crate) mod plain_port;
+mod read_only_txn;
 mod upload;
 mod upstream;
 

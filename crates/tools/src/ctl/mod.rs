@@ -24,7 +24,7 @@ use bytes::Bytes;
 use coracle_ctl::Invocation;
 use coracle_ctl::client::{Client, RpcError};
 use coracle_ctl::environment::{ConnectionConfig, Environment, FileWriter, Tls};
-use coracle_ctl::environment::{Job, JobDeadline, UndoArgs, UndoError};
+use coracle_ctl::environment::{Job, JobDeadline, Program, UndoArgs, UndoError};
 use coracle_net::srv;
 use futures_util::FutureExt;
 use futures_util::future::{LocalBoxFuture, Shared};
@@ -52,8 +52,7 @@ pub fn run(
         }
     };
     if arguments.first().is_some_and(|first| first == supervisor::SUPERVISOR_ARG) {
-        let command = arguments[1..].iter().map(|word| word.to_string_lossy().into_owned());
-        let supervised = runtime.block_on(supervisor::supervise(command.collect()));
+        let supervised = runtime.block_on(supervisor::supervise(&arguments[1..]));
         return supervised.map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS);
     }
     let (is_interrupted, has_reported_json_fallback) = Default::default();
@@ -219,22 +218,12 @@ impl Environment for NativeEnvironment {
         })
     }
 
-    fn execute(
-        &self,
-        command: &[String],
-        variables: &[(String, String)],
-    ) -> LocalBoxFuture<'_, Result<i32, String>> {
-        let (command, variables) = (command.to_vec(), variables.to_vec());
-        Box::pin(run_blocking(|| process::execute(command, variables)))
+    fn execute(&self, program: Program) -> LocalBoxFuture<'_, Result<i32, String>> {
+        Box::pin(run_blocking(|| process::execute(program)))
     }
 
-    fn start_job(
-        &self,
-        command: &[String],
-        variables: &[(String, String)],
-        deadline: JobDeadline,
-    ) -> Result<Job, String> {
-        supervisor::start(command, variables, deadline)
+    fn start_job(&self, program: Program, deadline: JobDeadline) -> Result<Job, String> {
+        supervisor::start(program, deadline)
             .map_err(|error| format!("cannot start the command's supervisor: {error}"))
     }
 

@@ -325,6 +325,12 @@ impl Command {
         self.subcommands.iter().filter(|command| !command.short.is_empty())
     }
 
+    /// Whether the command would ignore an argument that is not a flag.
+    pub(super) fn ignores_arguments(&self) -> bool {
+        // `receive` has its own error.
+        self.arguments.is_empty() && !["help", "receive"].contains(&self.name)
+    }
+
     /// Whether the argument `word` is a flag, of this command or a subcommand, that takes the next
     /// argument as its value.
     pub(super) fn takes_value(&self, word: &[u8]) -> bool {

@@ -152,6 +152,21 @@ pub fn run(invocation: Invocation, arguments: &[String]) -> ExitCode {
         print_error(&unknown_command(invocation, name));
         return ExitCode::FAILURE;
     }
+    if let Some(extra) = parsed.arguments.first().filter(|_| command.ignores_arguments()) {
+        let extra = String::from_utf8_lossy(extra);
+        let problem = match command.visible_subcommands().next() {
+            Some(_) => format!("unknown command {extra:?}"),
+            None => format!(
+                "unexpected argument {extra:?}; write each value as --flag=VALUE, and quote it if it contains spaces"
+            ),
+        };
+        // etcdutl ignores it, so a working script may have one.
+        let is_in_etcd = ["defrag", "migrate", "snapshot", "version"].contains(&command.name);
+        if invocation == Invocation::Coracle || !is_in_etcd {
+            return misused(&problem);
+        }
+        print_error(&format!("Warning: {problem}"));
+    }
     if let Some(describe) = command.describe {
         return finish(command, describe(invocation));
     }

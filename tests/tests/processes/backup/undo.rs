@@ -236,7 +236,7 @@ fn a_commented_out_line_or_an_oversized_value_does_not_block_other_keys() -> Res
         let mut put = commands::coracle_ctl()?;
         run(put.args(["--endpoints", &cluster.endpoints(), "put", key]).stdin(File::open(value)?))?;
     }
-    ctl(&cluster, "del a z; undo a z --rev=6")?;
+    ctl(&cluster, "del a z --range; undo a z --rev=6")?;
     // The first large value exceeds this limit, and the second also exceeds gRPC's message limit.
     cluster.stop(0)?;
     cluster.add_flags(&["--max-request-bytes=10000"]);

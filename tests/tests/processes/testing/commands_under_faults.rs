@@ -88,7 +88,7 @@ mod long {
         "$ctl put config/a 1; read=$($ctl get config/ --prefix -w fields | grep '^\"Revision') \
          && $ctl watch config/ --prefix --rev=$((${read##* } + 1))",
         "$ctl lock job",
-        "$ctl lock --stop-on-loss job sleep 1",
+        "$ctl lock job sleep 1",
         "$ctl elect scheduler copy-$CORACLE_COPY",
         "$ctl elect --listen scheduler",
         "id=$($ctl lease grant 10 | cut -d' ' -f2) \

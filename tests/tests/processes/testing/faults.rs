@@ -152,7 +152,7 @@ async fn lose_response_affects_only_writes_that_change_the_store() -> Result<()>
     assert_eq!(cluster.ctl(FIRST_ENDPOINT, "get a")?, "a\n1\n");
     cluster.fault("lose-response a")?;
     assert!(
-        error_message(cluster.ctl(FIRST_ENDPOINT, "del 0 z"))
+        error_message(cluster.ctl(FIRST_ENDPOINT, "del 0 z --range"))
             .contains("etcdserver: request timed out")
     );
     assert_eq!(cluster.ctl(FIRST_ENDPOINT, "get a")?, "");

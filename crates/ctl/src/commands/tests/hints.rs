@@ -42,6 +42,7 @@ fn errors_suggest_a_fix_and_keep_the_etcdctl_exit_code() {
         assert!(coracle.stderr.contains(fix), "{line}: {}", coracle.stderr);
         assert!(!coracle.stderr.contains("strconv"), "{line}: {}", coracle.stderr);
         assert!(!etcd.stderr.contains(fix), "{line}: {}", etcd.stderr);
-        assert_eq!(coracle.code, etcd.code, "{line}");
+        // etcdctl succeeds after an unknown subcommand.
+        assert_eq!(coracle.code, etcd.code.max(1), "{line}");
     }
 }

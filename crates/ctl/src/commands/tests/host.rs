@@ -21,7 +21,7 @@ use crate::client::{
     BidiStream, Client, HANDSHAKE_FAILED, Reply, ReplyStream, RequestSender, RpcError,
 };
 use crate::environment::{
-    ConnectionConfig, Credentials, Environment, FileWriter, TERMINAL_OUTPUT_ERROR,
+    ConnectionConfig, Credentials, Environment, FileWriter, Program, TERMINAL_OUTPUT_ERROR,
 };
 
 /// An ordered event log: requests (their `Debug` output), file operations, executed programs and
@@ -255,11 +255,11 @@ impl Environment for Host {
         ready(Ok(Box::new(client) as Box<dyn Client>)).boxed_local()
     }
 
-    fn execute(
-        &self,
-        command: &[String],
-        variables: &[(String, String)],
-    ) -> LocalBoxFuture<'_, Result<i32, String>> {
+    fn execute(&self, program: Program) -> LocalBoxFuture<'_, Result<i32, String>> {
+        let text = |bytes| String::from_utf8(bytes).unwrap();
+        let command = Vec::from_iter(program.words.into_iter().map(text));
+        let variables =
+            Vec::from_iter(program.variables.into_iter().map(|(name, it)| (name, text(it))));
         self.log.borrow_mut().push(format!("execute {command:?} {variables:?}"));
         ready(Ok(self.script.program_exit_code)).boxed_local()
     }

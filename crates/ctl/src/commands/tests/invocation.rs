@@ -37,15 +37,3 @@ fn ctl_01_version_prints_the_release_after_etcdctls_lines() {
     let etcds = run("version", Script::default()).stdout;
     assert_eq!(run_as_coracle("version").stdout, format!("{etcds}Coracle version: {RELEASE}\n"));
 }
-
-#[test]
-fn ctl_01_only_coracle_warns_of_ignored_arguments() {
-    for line in ["put k two words", "get a b words"] {
-        let (result, etcds) = (run_as_coracle(line), run(line, Script::default()));
-        assert!(
-            result.stderr.starts_with("Warning: the arguments from \"words\" on"),
-            "{result:?}"
-        );
-        assert_eq!((result.code, result.log, etcds.stderr), (0, etcds.log, String::new()));
-    }
-}

@@ -7,6 +7,7 @@ mod endpoints;
 mod hints;
 mod host;
 mod invocation;
+mod mistakes;
 mod snapshot;
 mod streams;
 mod txn;
@@ -101,7 +102,6 @@ fn ctl_05_an_all_0xff_prefix_gives_an_unbounded_range() {
 fn ctl_05_put_and_del_flags_map_to_requests() {
     let put = PutRequest { key: "foo".into(), value: "bar".into(), ..Default::default() };
     assert_sends("put foo bar", &put);
-    assert_sends("put foo bar baz", &put);
     assert_sends("put foo bar --lease 1f", PutRequest { lease: 31, ..put.clone() });
     assert_sends("put foo --prev-kv bar", PutRequest { prev_kv: true, ..put.clone() });
     assert_sends("put -- foo -v", PutRequest { value: "-v".into(), ..put.clone() });
@@ -418,6 +418,10 @@ fn cc_01_a_session_without_a_ttl_uses_the_go_default() {
         let log = run(&format!("lock --ttl={ttl} foo"), Script::default()).log;
         assert_eq!(log[0], format!("{:?}", LeaseGrantRequest { ttl: granted, id: 0 }));
     }
+    for (line, ttl) in [("lock foo", 10), ("lock foo job", 30), ("lock --ttl=10 foo job", 10)] {
+        let log = run(line, Script::default()).log;
+        assert_eq!(log[0], format!("{:?}", LeaseGrantRequest { ttl, id: 0 }));
+    }
 }
 
 #[cfg(feature = "native")]
@@ -434,8 +438,8 @@ fn a_signal_that_arrives_with_the_lock_keeps_the_command_from_starting() {
         run(line, script)
     };
     let has_executed = |result: &RunResult| result.log.iter().any(|it| it.starts_with("execute"));
-    assert!(has_executed(&with_interrupt_at("lock foo job", 3)));
-    for line in ["lock foo job", "lock --stop-on-loss foo job"] {
+    assert!(has_executed(&with_interrupt_at("lock --stop-on-loss=false foo job", 3)));
+    for line in ["lock foo job", "lock --stop-on-loss=false foo job"] {
         let result = with_interrupt_at(line, 2);
         assert_eq!((result.code, &*result.stderr), (1, "Error: context canceled\n"), "{line}");
         assert!(!has_executed(&result), "{result:?}");

@@ -32,7 +32,7 @@ revoke:
     - [watch / --prefix, "lease revoke {lease} --keys", "etcdctl --endpoints=node2:2379 lease revoke {lease}", lease list]
   wrong:
     - [{exec: txn, input: "\ndel /services/web-1\ndel /health/web-1\n\n\n"}, get / --prefix]
-    - [del /health/web-1 /services/web-2]
+    - [del --range /health/web-1 /services/web-2]
     - [del /services/ --prefix, "lease revoke {lease}"]
 who-notices:
   right:

@@ -1,14 +1,12 @@
 //! Finds and signals all processes that a command has started.
 //!
-//! A process group is not enough: `timeout` and shells with job control create their own. On Linux,
-//! this process becomes a subreaper, adopting orphans, and finds its descendants in `/proc`. On
-//! other systems it can signal only the command's process group.
+//! A process group cannot identify them: the command shares that of `ctl`, and `timeout` and shells
+//! with job control create their own. On Linux, this process becomes a subreaper, adopting orphans,
+//! and finds its descendants in `/proc`. On other systems it can signal only the command itself.
 
 use std::time::{Duration, Instant};
 
-use rustix::process::{
-    Pid, Signal, WaitOptions, kill_process, kill_process_group, test_kill_process_group, wait,
-};
+use rustix::process::{Pid, Signal, WaitOptions, kill_process, wait};
 
 use crate::supervision::{Process, ProcessScope, descendants};
 
@@ -16,72 +14,90 @@ use crate::supervision::{Process, ProcessScope, descendants};
 const KILL_TIMEOUT: Duration = Duration::from_secs(2);
 const KILL_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// A command, which leads a process group, and all other descendants of this process.
+/// A command, and all other descendants of this process.
 pub(super) struct ProcessTree {
-    pub(super) leader: Pid,
-    /// The leader's exit code, or the negative number of the signal that has killed it.
+    command: Pid,
+    /// The command's exit code, or the negative number of the signal that has killed it.
     exit_code: Option<i32>,
-    /// Whether the process group still exists. Once it is empty, the kernel may reuse its ID.
-    has_group: bool,
-    /// Set when a child was suspended for using the terminal from the background.
-    pub(super) wants_terminal: bool,
+    /// The process group and the session in which the command started.
+    group: i32,
+    session: i32,
 }
 
 impl ProcessTree {
-    pub(super) fn new(leader: Pid) -> ProcessTree {
-        ProcessTree { leader, exit_code: None, has_group: true, wants_terminal: false }
+    /// This process must still be in the command's process group and session.
+    pub(super) fn new(command: Pid) -> ProcessTree {
+        // SAFETY: the calls take only integers. libc is used because rustix rejects the ID 0, which
+        // stands for a group or session in another PID namespace.
+        let (group, session) = unsafe { (libc::getpgrp(), libc::getsid(0)) };
+        ProcessTree { command, exit_code: None, group, session }
     }
 
-    /// Reaps all children that have exited. Returns the leader's code if it is among them.
+    /// Reaps all children that have exited. Returns the command's code once it has exited.
     pub(super) fn reap(&mut self) -> Option<i32> {
-        while let Ok(Some((pid, status))) = wait(WaitOptions::NOHANG | WaitOptions::UNTRACED) {
-            self.wants_terminal |=
-                matches!(status.stopping_signal(), Some(libc::SIGTTIN | libc::SIGTTOU));
-            if pid == self.leader && self.exit_code.is_none() {
+        while let Ok(Some((pid, status))) = wait(WaitOptions::NOHANG) {
+            if pid == self.command && self.exit_code.is_none() {
                 self.exit_code = status.exit_status().or(status.terminating_signal().map(|it| -it));
             }
         }
-        self.has_group &= test_kill_process_group(self.leader) != Err(rustix::io::Errno::SRCH);
         self.exit_code
     }
 
+    /// The command, unless it has exited, and the other descendants that match.
+    fn select(&mut self, matches: impl Fn(&Process) -> bool) -> Vec<Pid> {
+        let command = self.reap().is_none().then_some(self.command);
+        let others = descendants(ProcessScope::All).into_iter().filter(matches).map(|it| it.pid);
+        command.into_iter().chain(others.filter(|pid| Some(*pid) != command)).collect()
+    }
+
+    fn in_scope(&mut self, scope: ProcessScope) -> Vec<Pid> {
+        let session = self.session;
+        self.select(|process| scope == ProcessScope::All || process.session == session)
+    }
+
     pub(super) fn is_running(&mut self, scope: ProcessScope) -> bool {
-        self.reap();
-        self.has_group || !descendants(scope).is_empty()
+        self.reap().is_none() || !self.in_scope(scope).is_empty()
     }
 
     pub(super) fn signal(&mut self, scope: ProcessScope, signal: Signal) {
-        self.reap();
-        if self.has_group {
-            _ = kill_process_group(self.leader, signal);
-        }
-        let is_elsewhere =
-            |process: &&Process| !self.has_group || process.group != self.leader.as_raw_pid();
-        for process in descendants(scope).iter().filter(is_elsewhere) {
-            _ = kill_process(process.pid, signal);
-        }
+        send(&self.in_scope(scope), signal);
+    }
+
+    /// Signals the processes that a signal from the terminal would reach.
+    pub(super) fn signal_group(&mut self, signal: Signal) {
+        let group = self.group;
+        send(&self.select(|process| process.group == group), signal);
     }
 
     /// Sends `SIGKILL` repeatedly until no process is left, because a process may fork just before
     /// it is killed. The error names a survivor.
     pub(super) async fn kill(&mut self, scope: ProcessScope) -> Result<(), String> {
         let started = Instant::now();
-        while self.is_running(scope) {
+        loop {
+            let left = self.in_scope(scope);
+            let Some(survivor) = left.first() else { return Ok(()) };
             if started.elapsed() > KILL_TIMEOUT {
-                let pid = descendants(scope).first().map_or(self.leader, |process| process.pid);
                 return Err(format!(
                     "process {} has survived SIGKILL; it belongs to another user, or hangs in I/O",
-                    pid.as_raw_pid()
+                    survivor.as_raw_pid()
                 ));
             }
-            self.signal(scope, Signal::KILL);
+            send(&left, Signal::KILL);
             tokio::time::sleep(KILL_POLL_INTERVAL).await;
         }
-        Ok(())
+    }
+}
+
+/// Also resumes the processes, because a suspended one handles no signal.
+fn send(processes: &[Pid], signal: Signal) {
+    for signal in [signal, Signal::CONT] {
+        for process in processes {
+            _ = kill_process(*process, signal);
+        }
     }
 }
 
 /// Kills all descendants of this process.
 pub(super) async fn kill_all() -> Result<(), String> {
-    ProcessTree { has_group: false, ..ProcessTree::new(Pid::INIT) }.kill(ProcessScope::All).await
+    ProcessTree { exit_code: Some(0), ..ProcessTree::new(Pid::INIT) }.kill(ProcessScope::All).await
 }

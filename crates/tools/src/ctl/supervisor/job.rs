@@ -1,40 +1,49 @@
 //! The supervisor process: starts the command, and terminates it when its deadline expires.
 
-use std::io::{self, Write};
-use std::os::fd::AsFd;
+use std::ffi::OsString;
+use std::io;
+use std::os::fd::FromRawFd;
 use std::os::unix::net::UnixStream;
-use std::os::unix::process::CommandExt;
 use std::time::Duration;
 
 use coracle_ctl::environment::JobOutcome;
-use rustix::process::{Pid, Signal, kill_process_group};
+use rustix::io::{FdFlags, fcntl_setfd};
+use rustix::process::{Pid, Signal, setsid};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
 use tokio::net::unix::OwnedReadHalf;
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal::unix::{self, SignalKind, signal};
 use tokio::time::sleep;
 
 use super::descendants::ProcessTree;
-use super::{ControlMessage, forwarded_signals, monotonic_now};
+use super::signals::{ReceivedSignal, Signals};
+use super::{ControlMessage, monotonic_now};
 use crate::ctl::process;
 use crate::supervision::{ProcessScope, adopt_orphans, die_with_parent};
 
-/// How often to check whether signalled processes have exited.
-const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// How long the command's children may outlive it, for example to compress its output.
-const CHILD_GRACE_PERIOD: Duration = Duration::from_secs(10);
+/// How often to check the deadline, because timers do not advance while the host is suspended.
+const CLOCK_INTERVAL: Duration = Duration::from_millis(250);
+/// The time between `SIGTERM` and `SIGKILL` once `ctl` has exited. It is short because nothing
+/// watches the lock's key any more.
+const GRACE_WITHOUT_CTL: Duration = Duration::from_secs(1);
+/// A shell exits with a higher code if a signal has killed its command.
+const SHELL_SIGNAL_OFFSET: i32 = 128;
 
-/// Runs `command`, with the socket to `ctl` as standard input.
-pub(in crate::ctl) async fn supervise(command: Vec<String>) -> io::Result<()> {
-    let socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
+/// Runs a command. `arguments` are the descriptor of the socket to `ctl`, and the command.
+pub(in crate::ctl) async fn supervise(arguments: &[OsString]) -> io::Result<()> {
+    let (descriptor, command) = arguments.split_first().ok_or(io::ErrorKind::InvalidInput)?;
+    let descriptor = descriptor.to_string_lossy().parse::<u16>().map_err(io::Error::other)?;
+    // SAFETY: `ctl` has left this descriptor open for the supervisor, and nothing else uses it.
+    let socket = unsafe { UnixStream::from_raw_fd(descriptor.into()) };
+    fcntl_setfd(&socket, FdFlags::CLOEXEC)?;
     socket.set_nonblocking(true)?;
     let (reader, mut writer) = tokio::net::UnixStream::from_std(socket)?.into_split();
     // A service manager such as systemd signals every process of a unit. Ignore direct signals, and
     // act only on those that `ctl` forwards.
-    drop(forwarded_signals()?);
+    let _ignored = Signals::catch()?;
     let mut control = ControlChannel::new(reader);
     let report = match control.next().await {
         Some(ControlMessage::Deadline { .. }) if !control.is_past_deadline() => {
-            run(&command, &mut control).await
+            run(command, &mut control).await
         }
         _ => Ok(JobOutcome::Stopped),
     };
@@ -51,7 +60,7 @@ struct ControlChannel {
     lines: Option<Lines<BufReader<OwnedReadHalf>>>,
     sigterm_at: Duration,
     sigkill_at: Duration,
-    /// Whether a termination signal has been forwarded to the command.
+    /// Whether a termination signal has reached `ctl`.
     is_interrupted: bool,
 }
 
@@ -76,12 +85,13 @@ impl ControlChannel {
             Some(ControlMessage::Deadline { terminate, kill }) => {
                 (self.sigterm_at, self.sigkill_at) = (terminate, kill);
             }
-            Some(ControlMessage::Signal(number)) => {
+            Some(ControlMessage::Signal(ReceivedSignal { number, .. })) => {
                 self.is_interrupted |= ![libc::SIGUSR1, libc::SIGUSR2].contains(&number);
             }
             None => {
                 self.lines = None;
                 self.sigterm_at = self.sigterm_at.min(monotonic_now());
+                self.sigkill_at = self.sigkill_at.min(monotonic_now() + GRACE_WITHOUT_CTL);
             }
         }
         message
@@ -92,68 +102,59 @@ impl ControlChannel {
     }
 }
 
-async fn run(command: &[String], control: &mut ControlChannel) -> Result<JobOutcome, String> {
+async fn run(command: &[OsString], control: &mut ControlChannel) -> Result<JobOutcome, String> {
     let failed = |error: io::Error| format!("cannot supervise the command: {error}");
     adopt_orphans().map_err(failed)?;
     let mut exits = signal(SignalKind::child()).map_err(failed)?;
-    let child = process::spawn(command, |command| {
-        command.process_group(0);
-        die_with_parent(command);
-    })?;
-    // With `stty tostop`, a warning would otherwise suspend this process.
-    // SAFETY: the call takes plain numbers, and nothing else here handles this signal.
-    unsafe { libc::signal(libc::SIGTTOU, libc::SIG_IGN) };
+    let child = process::spawn(command, die_with_parent)?;
     let mut tree = ProcessTree::new(Pid::from_child(&child));
-    let mut linger_end = None;
+    // Escape Ctrl-Z and other signals to the job. A new process group would do that too, but the
+    // kernel would then hang up the job's group when the command exits while `ctl` is suspended.
+    setsid().map_err(|error| failed(error.into()))?;
     let code = loop {
         // Check the deadline first: if the whole machine was paused, the command may have exited
         // after the lock was lost.
         if control.is_past_deadline() {
             break None;
         }
-        let mut pause = control.sigterm_at.saturating_sub(monotonic_now());
         if let Some(code) = tree.reap() {
-            if control.is_interrupted || !tree.is_running(ProcessScope::ExceptDaemons) {
-                break Some(code);
-            }
-            if monotonic_now() >= *linger_end.get_or_insert(monotonic_now() + CHILD_GRACE_PERIOD) {
-                warn("stopping the processes that the command has left behind");
-                break Some(code);
-            }
-            pause = pause.min(POLL_INTERVAL * 10);
+            break Some(code);
         }
-        if std::mem::take(&mut tree.wants_terminal) {
-            warn("the command is suspended, because --stop-on-loss keeps it from the terminal");
-        }
+        let pause = control.sigterm_at.saturating_sub(monotonic_now()).min(CLOCK_INTERVAL);
         tokio::select! {
+            biased;
+            message = control.next() => forward_signal(message, &mut tree),
             _ = exits.recv() => {}
             () = sleep(pause) => {}
-            message = control.next() => forward_signal(message, tree.leader),
         }
     };
-    // The command's remaining child processes must not outlive the lock either. Daemons are exempt
-    // if the command exited before the deadline, because it started them on purpose.
-    let scope = if code.is_some() { ProcessScope::ExceptDaemons } else { ProcessScope::All };
-    Ok(match stop(&mut tree, scope, control).await {
+    let scope = match code {
+        None => ProcessScope::All,
+        // `SIGKILL` may have hit the whole job, including `ctl`.
+        Some(code) if code == -libc::SIGKILL => ProcessScope::All,
+        // The children of an interrupted command would go on with its work after the unlock. It
+        // has started its daemons on purpose.
+        Some(code)
+            if !(0..=SHELL_SIGNAL_OFFSET).contains(&code)
+                || code != 0 && control.is_interrupted =>
+        {
+            ProcessScope::ExceptDaemons
+        }
+        Some(code) => return Ok(JobOutcome::Exited(code)),
+    };
+    Ok(match stop(&mut tree, scope, control, exits).await {
         Ok(()) => code.map_or(JobOutcome::Stopped, JobOutcome::Exited),
         Err(cause) => JobOutcome::Survived(cause),
     })
 }
 
-fn forward_signal(message: Option<ControlMessage>, group: Pid) {
-    if let Some(ControlMessage::Signal(number)) = message
+fn forward_signal(message: Option<ControlMessage>, tree: &mut ProcessTree) {
+    if let Some(ControlMessage::Signal(ReceivedSignal { number, is_from_keyboard: false })) =
+        message
         && let Some(signal) = Signal::from_named_raw(number)
     {
-        _ = kill_process_group(group, signal);
-        // A suspended process handles no signal until it is resumed.
-        _ = kill_process_group(group, Signal::CONT);
+        tree.signal_group(signal);
     }
-}
-
-/// Prints a warning from another thread, because a blocked standard error must not delay enforcing
-/// the deadline. Only process exit waits for the warning to be written.
-fn warn(text: &'static str) {
-    tokio::task::spawn_blocking(move || writeln!(io::stderr(), "Warning: {text}"));
 }
 
 /// Sends `SIGTERM`, and `SIGKILL` to the processes that have not exited in time.
@@ -161,16 +162,18 @@ async fn stop(
     tree: &mut ProcessTree,
     scope: ProcessScope,
     control: &mut ControlChannel,
+    mut exits: unix::Signal,
 ) -> Result<(), String> {
     let grace = control.sigkill_at.saturating_sub(control.sigterm_at);
     // Later keep-alives do not extend this deadline.
     let limit = control.sigkill_at.min(monotonic_now().saturating_add(grace));
     tree.signal(scope, Signal::TERM);
-    tree.signal(scope, Signal::CONT);
     while monotonic_now() < limit.min(control.sigkill_at) && tree.is_running(scope) {
+        let pause = limit.min(control.sigkill_at).saturating_sub(monotonic_now());
         tokio::select! {
-            () = sleep(POLL_INTERVAL) => {}
-            message = control.next() => forward_signal(message, tree.leader),
+            _ = exits.recv() => {}
+            () = sleep(pause.min(CLOCK_INTERVAL)) => {}
+            message = control.next() => forward_signal(message, tree),
         }
     }
     tree.kill(scope).await

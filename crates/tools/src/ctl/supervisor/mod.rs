@@ -1,42 +1,41 @@
-//! Runs the command of `lock --stop-on-loss` under a deadline.
+//! Runs the command of `lock` under a deadline.
 //!
 //! `ctl` starts a second copy of itself, the supervisor, which starts the command. The two exchange
 //! JSON lines over a socket. `ctl` extends the deadline after each keep-alive. The supervisor
 //! enforces the deadline independently, so it terminates the command in time even if `ctl` is
 //! suspended, killed or blocked on its output.
+//!
+//! The command stays in the process group of `ctl`, so the terminal and the shell's job control
+//! treat the two as one job. Only the supervisor moves to another session.
 
 mod descendants;
 mod job;
+mod signals;
 
+use std::ffi::OsString;
 use std::io;
-use std::os::fd::OwnedFd;
+use std::os::fd::AsRawFd;
+use std::os::unix::ffi::OsStringExt;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use coracle_ctl::environment::{Job, JobDeadline, JobOutcome};
-use futures_util::StreamExt;
-use futures_util::stream::{self, LocalBoxStream};
-use rustix::process::Signal;
+use coracle_ctl::environment::{Job, JobDeadline, JobOutcome, Program};
+use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::time::{ClockId, clock_gettime};
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
 pub(super) use self::job::supervise;
-use crate::supervision::{adopt_orphans, is_ignored};
+use self::signals::{ReceivedSignal, Signals};
+use crate::supervision::adopt_orphans;
 
-/// The hidden command-line argument that starts the process as the supervisor. The command follows
-/// it.
+/// The hidden command-line argument that starts the process as the supervisor. The descriptor of
+/// its socket and the command follow it.
 pub(super) const SUPERVISOR_ARG: &str = "__supervise-lock-command";
-
-/// The signals that `ctl` forwards. The command has its own process group, so signals from the
-/// terminal do not reach it directly.
-const FORWARDED_SIGNALS: [Signal; 6] =
-    [Signal::HUP, Signal::INT, Signal::QUIT, Signal::TERM, Signal::USR1, Signal::USR2];
 
 /// A message from `ctl` to the supervisor.
 #[derive(Serialize, Deserialize)]
@@ -47,31 +46,43 @@ enum ControlMessage {
         terminate: Duration,
         kill: Duration,
     },
-    Signal(i32),
+    Signal(ReceivedSignal),
 }
 
-/// The current time of the system-wide monotonic clock, which is comparable across processes.
+/// The current time of a system-wide monotonic clock, which is comparable across processes. On
+/// Linux it includes the time for which the host was suspended, during which leases expire too.
 pub(super) fn monotonic_now() -> Duration {
-    Duration::try_from(clock_gettime(ClockId::Monotonic)).unwrap_or_default()
+    #[cfg(target_os = "linux")]
+    let clock = ClockId::Boottime;
+    #[cfg(not(target_os = "linux"))]
+    let clock = ClockId::Monotonic;
+    Duration::try_from(clock_gettime(clock)).unwrap_or_default()
+}
+
+/// Whether standard input is a terminal that this process may read.
+fn is_in_foreground() -> bool {
+    // SAFETY: the calls take only integers.
+    unsafe { libc::tcgetpgrp(libc::STDIN_FILENO) == libc::getpgrp() }
 }
 
 /// Starts the supervisor. `deadline` and its later updates are times of [`monotonic_now`].
-pub(super) fn start(
-    command: &[String],
-    variables: &[(String, String)],
-    deadline: JobDeadline,
-) -> io::Result<Job> {
+pub(super) fn start(program: Program, deadline: JobDeadline) -> io::Result<Job> {
     let (ours, theirs) = UnixStream::pair()?;
     ours.set_nonblocking(true)?;
     let socket = tokio::net::UnixStream::from_std(ours)?;
-    let signals = forwarded_signals()?;
+    fcntl_setfd(&theirs, FdFlags::empty())?;
+    let signals = Signals::catch()?;
     // If the supervisor is killed, its orphans become children of this process.
     adopt_orphans()?;
-    let mut supervisor = Command::new(own_executable()?);
-    // `argv[0]` makes the binary run as `ctl`. The supervisor gets its own process group, so that
-    // it survives signals sent to this process's group.
-    supervisor.arg0("etcdctl").arg(SUPERVISOR_ARG).args(command).envs(variables.iter().cloned());
-    let mut supervisor = supervisor.stdin(OwnedFd::from(theirs)).process_group(0).spawn()?;
+    let mut supervisor = Command::new(own_executable()?)
+        // With another name, it survives when `ctl` is killed by name.
+        .arg0("lock-supervisor")
+        .args(["ctl", SUPERVISOR_ARG, &theirs.as_raw_fd().to_string()])
+        .args(program.words.into_iter().map(OsString::from_vec))
+        .envs(program.variables.into_iter().map(|(name, it)| (name, OsString::from_vec(it))))
+        // As with etcdctl, the command does not consume the input of a script that runs `lock`.
+        .stdin(if is_in_foreground() { Stdio::inherit() } else { Stdio::null() })
+        .spawn()?;
     let (sender, mut deadlines) = watch::channel(deadline);
     deadlines.mark_changed();
     let end = async move {
@@ -98,7 +109,7 @@ pub(super) fn start(
 async fn exchange(
     socket: tokio::net::UnixStream,
     mut deadlines: watch::Receiver<JobDeadline>,
-    mut signals: LocalBoxStream<'static, Signal>,
+    signals: Signals,
 ) -> Option<JobOutcome> {
     let (reader, mut writer) = socket.into_split();
     let mut reports = BufReader::new(reader).lines();
@@ -110,24 +121,12 @@ async fn exchange(
                 let JobDeadline { terminate, kill } = *deadlines.borrow_and_update();
                 ControlMessage::Deadline { terminate, kill }
             }
-            Some(signal) = signals.next() => ControlMessage::Signal(signal.as_raw()),
+            Ok(signal) = signals.next() => ControlMessage::Signal(signal),
         };
         let line = serde_json::to_string(&message).ok()? + "\n";
         // Ignore write errors: if the supervisor has exited, the next read returns its exit report.
         _ = writer.write_all(line.as_bytes()).await;
     }
-}
-
-/// Installs handlers for [`FORWARDED_SIGNALS`]. A signal that is already ignored, as under `nohup`,
-/// stays ignored, so that the command inherits that disposition.
-fn forwarded_signals() -> io::Result<LocalBoxStream<'static, Signal>> {
-    let mut streams = Vec::new();
-    for number in FORWARDED_SIGNALS.into_iter().filter(|number| !is_ignored(*number)) {
-        let mut received = signal(SignalKind::from_raw(number.as_raw()))?;
-        let next = move |context: &mut std::task::Context<'_>| received.poll_recv(context);
-        streams.push(stream::poll_fn(next).map(move |()| number).boxed_local());
-    }
-    Ok(stream::select_all(streams).boxed_local())
 }
 
 /// The path of this executable. On Linux, it works even if an upgrade replaced the file while

@@ -34,6 +34,18 @@ pub(in crate::utl) fn restore(parsed: &ParsedArgs) -> Result<String, Failure> {
             ));
         }
     };
+    let member_flags = [
+        "initial-advertise-peer-urls",
+        "initial-cluster",
+        "initial-cluster-token",
+        "name",
+        "wal-dir",
+    ];
+    if let Some(flag) = member_flags.iter().find(|flag| parsed.is_set(flag))
+        && parsed.text("data-dir").is_empty()
+    {
+        return Err(Failure::arguments(format!("--{flag} has no effect with --snapshot; omit it")));
+    }
     Ok(run(parsed, &RestoreRequest { backup: Backup::from_args(parsed)?, target, choice })?)
 }
 
