@@ -78,8 +78,8 @@ impl<'a> Mutex<'a> {
         self.position.as_ref().map(|position| position.key.as_slice())
     }
 
-    /// The revision at which this session entered the queue. This is the lock's fencing token, which
-    /// grows from owner to owner; `coracle ctl lock` passes it as `ETCD_LOCK_TOKEN`.
+    /// The revision at which this session entered the queue. This is the lock's fencing token,
+    /// which grows from owner to owner; `coracle ctl lock` passes it as `ETCD_LOCK_TOKEN`.
     pub fn revision(&self) -> Option<i64> {
         self.position.as_ref().map(|position| position.revision)
     }

@@ -118,8 +118,8 @@ pub struct Job {
     /// Replaces the deadline. Once the job has received `SIGTERM`, the kill time can only move
     /// earlier.
     pub set_deadline: Box<dyn Fn(JobDeadline)>,
-    /// Resolves when the program has exited or was stopped. Deadlines and signals reach the job only
-    /// while this is polled.
+    /// Resolves when the program has exited or was stopped. Deadlines and signals reach the job
+    /// only while this is polled.
     pub outcome: LocalBoxFuture<'static, JobOutcome>,
 }
 

@@ -41,8 +41,8 @@ impl Program {
         Ok(command)
     }
 
-    /// How many watchers the holder of a lock has: Coracle's watches its own key.
-    fn holder_watchers(self) -> usize {
+    /// How many watchers a holder or a waiter has on its own key.
+    fn own_key_watchers(self) -> usize {
         usize::from(matches!(self, Program::Coracle))
     }
 
@@ -160,13 +160,13 @@ fn ctl_02_a_lock_is_held_until_a_signal() {
             ensure!(key.starts_with("l/") && holder.read_line()?.is_empty(), "{key}");
             let mut waiting = program.start(cluster, &["lock", "l"])?;
             wait_for_keys(cluster, "l/", 2)?;
-            wait_for_watchers(cluster, 1 + program.holder_watchers())?;
+            wait_for_watchers(cluster, 1 + 2 * program.own_key_watchers())?;
             waiting.signal(signal)?;
             let (status, error_text) = waiting.wait_for_exit()?;
             ensure!(status.code() == Some(1), "{status}");
             ensure!(error_text == "Error: context canceled\n", "{error_text}");
             wait_for_keys(cluster, "l/", 1)?;
-            wait_for_watchers(cluster, program.holder_watchers())?;
+            wait_for_watchers(cluster, program.own_key_watchers())?;
             holder.signal(signal)?;
             let (status, error_text) = holder.wait_for_exit()?;
             ensure!(status.success() && error_text.is_empty(), "{status} {error_text}");
@@ -222,7 +222,7 @@ fn cc_03_a_leader_is_elected_observed_and_replaced() {
         let mut second = program.start(cluster, &["elect", "e", "two"])?;
         let mut third = program.start(cluster, &["elect", "e", "three"])?;
         wait_for_keys(cluster, "e/", 3)?;
-        wait_for_watchers(cluster, 3 + program.holder_watchers())?;
+        wait_for_watchers(cluster, 3 + 3 * program.own_key_watchers())?;
         third.signal(Signal::INT)?;
         let (status, error_text) = third.wait_for_exit()?;
         ensure!(status.code() == Some(1), "{status}");

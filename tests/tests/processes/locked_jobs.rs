@@ -141,6 +141,12 @@ fn lock_and_elect_without_a_command_fail_when_their_key_is_deleted() -> Result<(
         let mut holder = ChildGuard(ctl(endpoints, line)?.stdout(Stdio::piped()).spawn()?);
         let mut output = holder.0.stdout.take().context("a pipe")?;
         output.read_exact(&mut [0])?;
+        let keys = || ctl_ok(endpoints, "get job/ --prefix --keys-only --sort-by=CREATE");
+        let mut waiter = ChildGuard(ctl(endpoints, line)?.spawn()?);
+        let key =
+            eventually("the waiter", || Ok(keys()?.split_whitespace().nth(1).map(String::from)))?;
+        ctl_ok(endpoints, &format!("del {key}"))?;
+        assert_eq!(eventually("the waiter's exit", || Ok(waiter.0.try_wait()?))?.code(), Some(1));
         ctl_ok(endpoints, "del job/ --prefix")?;
         assert_eq!(eventually("its exit", || Ok(holder.0.try_wait()?))?.code(), Some(1));
     }

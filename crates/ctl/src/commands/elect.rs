@@ -38,7 +38,7 @@ async fn elect(context: &Context<'_>) -> Result<(), Failure> {
     let cluster = FailoverClient::wait_for_member(context).await?;
     let mut session = Session::start(&cluster, DEFAULT_TTL, RENEWALS_PER_TTL).await?;
     if let Some(proposal) = proposal {
-        return campaign(context, &mut session, name, proposal).await;
+        return campaign(&mut session, name, proposal).await;
     }
     let mut observing = Box::pin(observe(&cluster, name));
     loop {
@@ -53,12 +53,7 @@ async fn elect(context: &Context<'_>) -> Result<(), Failure> {
     }
 }
 
-async fn campaign(
-    context: &Context<'_>,
-    session: &mut Session<'_>,
-    name: &[u8],
-    proposal: &[u8],
-) -> Result<(), Failure> {
+async fn campaign(session: &mut Session<'_>, name: &[u8], proposal: &[u8]) -> Result<(), Failure> {
     let expired = Failure::error("elect: session expired");
     let entry = session.enqueue(name, proposal).await?;
     match session.run(entry.wait(None)).await {

@@ -302,12 +302,17 @@ impl QueueEntry<'_> {
             max_create_revision: self.revision - 1,
             ..RangeRequest::default()
         };
-        let revision = loop {
+        loop {
             let response = self.cluster.call_with_retry(attempt!(range, before)).await?;
             let read_at = response.header.unwrap_or_default().revision;
+            let own = self.read().await?;
+            if !self.is_present_in(&own) {
+                return Ok(WaitOutcome::KeyDeleted);
+            }
             let Some(predecessor) = response.kvs.into_iter().next() else {
                 // The count ignores the filter, and so covers the whole queue.
-                break if response.count == 1 { read_at } else { self.revision };
+                let revision = if response.count == 1 { read_at } else { self.revision };
+                return Ok(WaitOutcome::Acquired(Acquisition { key: own, revision }));
             };
             let now = environment.now();
             if deadline.is_some_and(|deadline| now >= deadline) {
@@ -318,17 +323,11 @@ impl QueueEntry<'_> {
                 Some(limit) => sleep_until(environment, limit),
                 None => Box::pin(pending()),
             };
-            let deleted = pin!(self.watch_deletion(predecessor.key, read_at + 1));
+            let deleted = pin!(self.watch_deletion(Some(predecessor.key), read_at + 1));
             if let Either::Left((deleted, _)) = select(deleted, limit).await {
                 deleted?;
             }
-        };
-        let own = self.read().await?;
-        Ok(if self.is_present_in(&own) {
-            WaitOutcome::Acquired(Acquisition { key: own, revision })
-        } else {
-            WaitOutcome::KeyDeleted
-        })
+        }
     }
 
     async fn read(&self) -> Result<RangeResponse, RpcError> {
@@ -342,7 +341,7 @@ impl QueueEntry<'_> {
 
     /// Resolves when the key is known to have been deleted, at `start_revision` or later.
     pub(super) async fn wait_for_deletion(&self, mut start_revision: i64) {
-        while self.watch_deletion(self.key.clone().into(), start_revision).await != Ok(true) {
+        while self.watch_deletion(None, start_revision).await != Ok(true) {
             match self.read().await {
                 Ok(own) if !self.is_present_in(&own) => return,
                 Ok(own) => start_revision = own.header.unwrap_or_default().revision + 1,
@@ -352,11 +351,17 @@ impl QueueEntry<'_> {
         }
     }
 
-    /// Waits for the key's deletion. Returns false if the watch was cancelled first: a compaction
-    /// may have hidden the event, so the caller must read again.
-    async fn watch_deletion(&self, key: Bytes, start_revision: i64) -> Result<bool, RpcError> {
+    /// Waits for the deletion of this key or of `predecessor`. Returns false if a watch was
+    /// cancelled first: a compaction may have hidden the event, so the caller must read again.
+    async fn watch_deletion(
+        &self,
+        predecessor: Option<Bytes>,
+        start_revision: i64,
+    ) -> Result<bool, RpcError> {
         let mut watches = Watches::open_without_leader(self.cluster);
-        watches.add(WatchCreateRequest { key, start_revision, ..WatchCreateRequest::default() });
+        for key in predecessor.into_iter().chain([self.key.clone().into()]) {
+            watches.add(WatchCreateRequest { key, start_revision, ..<_>::default() });
+        }
         loop {
             let reply = watches.next().await?;
             let is_deleted = reply.events.iter().any(|event| event.r#type() == EventType::Delete);

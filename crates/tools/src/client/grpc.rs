@@ -119,11 +119,11 @@ impl GrpcClient {
     async fn log_in(&self) -> Result<(), RpcError> {
         let Some((name, password)) = self.user.clone() else { return Ok(()) };
         let request = encode(&AuthenticateRequest { name, password });
-        let attempt = || -> Reply<'_, _> {
-            let response = self.call_with_failover(None, None, "Authenticate", request.clone());
-            Box::pin(response.map_err(status_error))
+        let attempt = || {
+            self.call_with_failover(None, None, "Authenticate", request.clone())
+                .map_err(status_error)
         };
-        let token = match overload::retry(&attempt).await {
+        let token = match overload::retry(attempt).await {
             // Without authentication there is no token, and none is needed.
             Err(error) if error.is(Error::AuthNotEnabled) => return Ok(()),
             response => decode::<AuthenticateResponse>(response)?.token,
@@ -142,7 +142,7 @@ impl GrpcClient {
     async fn call(&self, effect: Effect, rpc: &str, message: Bytes) -> Result<Bytes, RpcError> {
         self.limits.check_send_size(&message)?;
         let send = async |effect, rpc, message: Bytes| {
-            overload::retry(&|| Box::pin(self.call_with_login(effect, rpc, message.clone()))).await
+            overload::retry(|| self.call_with_login(effect, rpc, message.clone())).await
         };
         if rpc == "Txn"
             && let Ok(mut txn) = decode::<TxnRequest>(Ok(message.clone()))

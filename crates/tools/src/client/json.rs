@@ -255,8 +255,7 @@ impl JsonClient {
     }
 
     async fn call(&self, path: GatewayPath, request: Bytes) -> Result<Bytes, RpcError> {
-        super::overload::retry(&|| Box::pin(self.call_once(GatewayPath(path.0), request.clone())))
-            .await
+        super::overload::retry(|| self.call_once(path, request.clone())).await
     }
 
     async fn call_once(&self, path: GatewayPath, request: Bytes) -> Result<Bytes, RpcError> {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use coracle_api::error::Error;
-use coracle_ctl::client::{Reply, RpcError};
+use coracle_ctl::client::RpcError;
 use tokio::time::{Instant, sleep};
 
 /// Shorter than the default `--command-timeout`, so that the user sees the rejection, which says
@@ -15,7 +15,10 @@ const DELAY_MAX: Duration = Duration::from_millis(500);
 
 /// Retries `call` after `too many requests`, which is safe for writes too. Only the message
 /// identifies that error, because etcd sends it with the code `Unknown`.
-pub(super) async fn retry<'a>(call: &dyn Fn() -> Reply<'a, Bytes>) -> Result<Bytes, RpcError> {
+pub(super) async fn retry<F>(call: impl Fn() -> F) -> Result<Bytes, RpcError>
+where
+    F: Future<Output = Result<Bytes, RpcError>>,
+{
     let (deadline, mut delay) = (Instant::now() + RETRY_TIMEOUT, FIRST_DELAY);
     loop {
         let sent_at = Instant::now();
@@ -43,9 +46,8 @@ mod tests {
         let busy = |code| error(code, "etcdserver: too many requests");
         for last in [Ok(Bytes::new()), error(8, "etcdserver: mvcc: database space exceeded")] {
             let responses = RefCell::new(vec![last.clone(), busy(8), busy(2)]);
-            let call =
-                || -> Reply<'_, _> { Box::pin(ready(responses.borrow_mut().pop().unwrap())) };
-            assert_eq!(retry(&call).await, last);
+            let call = || ready(responses.borrow_mut().pop().unwrap());
+            assert_eq!(retry(call).await, last);
         }
     }
 }

@@ -157,7 +157,8 @@ pub fn run(invocation: Invocation, arguments: &[String]) -> ExitCode {
         let problem = match command.visible_subcommands().next() {
             Some(_) => format!("unknown command {extra:?}"),
             None => format!(
-                "unexpected argument {extra:?}; write each value as --flag=VALUE, and quote it if it contains spaces"
+                "unexpected argument {extra:?}; write each value as --flag=VALUE, and quote it if \
+                 it contains spaces"
             ),
         };
         // etcdutl ignores it, so a working script may have one.

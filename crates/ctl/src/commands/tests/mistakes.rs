@@ -106,8 +106,8 @@ fn ctl_05_etcdctl_pauses_before_a_range_deletion_that_no_flag_confirms() {
     let result = run("del a z", script);
     assert_eq!(
         result.stderr,
-        "Warning: Keys between \"a\" and \"z\" will be deleted. Please interrupt the command within \
-         next 2 seconds to cancel. You can provide `--range` flag to avoid the delay.\n"
+        "Warning: Keys between \"a\" and \"z\" will be deleted. Please interrupt the command \
+         within next 2 seconds to cancel. You can provide `--range` flag to avoid the delay.\n"
     );
     assert!(result.code == 130 && result.log.is_empty(), "{result:?}");
 }
