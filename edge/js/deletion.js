@@ -19,7 +19,7 @@ export const isDeletion = (request) =>
  * The response for a caller that may not delete the store; undefined if it may.
  * @param {import("./runner.js").Runner} runner @param {Request} request
  */
-export async function refusalOfDeletion(runner, { url, headers }) {
+export async function refusalOfDeletion(runner, { url, headers, cf }) {
   if (!runner.settings.is_named) {
     const text = "only a store with a name can be deleted: use /store/NAME, or delete all keys";
     return errorResponse(400, 3, text);
@@ -31,7 +31,7 @@ export async function refusalOfDeletion(runner, { url, headers }) {
     return errorResponse(400, 3, text);
   }
   // Listing users needs the same rights: the secret, or with authentication the role root.
-  const listing = new Request(new URL("/v3/auth/user/list", url), { method: "POST", headers });
+  const listing = new Request(new URL("/v3/auth/user/list", url), { method: "POST", headers, cf });
   const response = await serve(runner, listing);
   return response.ok ? void (await response.body?.cancel()) : response;
 }

@@ -27,6 +27,7 @@ const SMALL_BODY_BYTES = 8 * 1024;
  * @property {ReadableStream<Uint8Array> | null} body
  * @property {() => Promise<ArrayBuffer>} [arrayBuffer]
  * @property {AbortSignal} [signal]
+ * @property {unknown} [cf] what the runtime knows about the client's connection
  */
 
 /**
@@ -68,6 +69,8 @@ export function headOf(request, secret) {
     path: parsePath(url).path,
     query: url.search.slice(1),
     host: url.hostname,
+    // A request that a Worker creates has neither, and one that it forwards keeps at least one.
+    is_from_network: Boolean(request.cf || headers.get("host")),
     token:
       socketToken(headers, secret) ??
       headers.get("grpc-metadata-token") ??

@@ -16,14 +16,14 @@ const INVALID_ARGUMENT = 3;
 export function namespaceOf(env) {
   const { jurisdiction } = settingsOf(env);
   if (env.MEMBER === undefined) {
-    throw new SettingsError("MEMBER", env.MEMBER, "the name of the binding for the class Member");
+    throw SettingsError.ofValue("MEMBER", env.MEMBER, "the name of the binding for the class Member");
   }
   if (jurisdiction === undefined) return env.MEMBER;
   try {
     return env.MEMBER.jurisdiction(/** @type {DurableObjectJurisdiction} */ (jurisdiction));
   } catch (error) {
     const expected = `one that this runtime has, such as eu on the platform (${error})`;
-    throw new SettingsError("CORACLE_JURISDICTION", jurisdiction, expected);
+    throw SettingsError.ofValue("CORACLE_JURISDICTION", jurisdiction, expected);
   }
 }
 

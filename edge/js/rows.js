@@ -13,6 +13,19 @@ const AFTER = "~";
 export const hasRows = (sql) =>
   sql.exec("SELECT name FROM sqlite_master WHERE name = 'files'").toArray().length > 0;
 
+/** Reads one of the member's notes without the member.
+ * @param {SqlStorage} sql @param {string} name */
+export function readNote(sql, name) {
+  try {
+    const [row] = sql.exec("SELECT data FROM notes WHERE name = ?", name).toArray();
+    return row && new Uint8Array(/** @type {ArrayBuffer} */ (row.data));
+  } catch (error) {
+    // Looking the table up first would read more billed rows.
+    if (String(error).includes("no such table")) return undefined;
+    throw error;
+  }
+}
+
 /**
  * A table is created by its first write, so that a refused request leaves no stored object behind.
  * @param {SqlStorage} sql @returns {import("./glue.js").Rows}

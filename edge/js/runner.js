@@ -38,6 +38,7 @@ import { load } from "./glue.js";
  * @property {string} secret
  * @property {boolean} is_named
  * @property {import("./settings.js").Settings["retention"]} retention
+ * @property {number} [quota]
  */
 
 /** After a failure, requests fail for this long before the member starts again. */
@@ -67,6 +68,8 @@ export class Runner {
   suspend;
   /** The bytes of JavaScript's memory that the member's WebSockets take. */
   socketBytes = 0;
+  /** @type {string | undefined} Why an empty store must reject requests; see layouts.js. */
+  dataElsewhere;
 
   /** @param {Platform} platform @param {MemberSettings} settings */
   constructor(platform, settings) {
@@ -248,7 +251,8 @@ export class Runner {
   /** Begins a request, and returns its number. @param {object} head @param {Call} call */
   ask(head, call) {
     const number = ++this.#lastNumber;
-    this.#tell((member) => member.ask(number, JSON.stringify(head)));
+    const text = JSON.stringify({ ...head, data_elsewhere: this.dataElsewhere });
+    this.#tell((member) => member.ask(number, text));
     this.#calls.set(number, call);
     return number;
   }

@@ -1,5 +1,6 @@
 // The settings of a deployment, and the names and addresses of its stores and members.
 import { DEFAULT_STORE } from "./client/name.js";
+import { intendedName } from "./spelling.js";
 
 /**
  * @typedef {object} Variables the variables in wrangler.json
@@ -10,6 +11,7 @@ import { DEFAULT_STORE } from "./client/name.js";
  * @property {string} [CORACLE_JURISDICTION]
  * @property {string} [CORACLE_AUTO_COMPACTION_MODE]
  * @property {string | number} [CORACLE_AUTO_COMPACTION_RETENTION]
+ * @property {string | number} [CORACLE_QUOTA_BACKEND_BYTES]
  */
 
 /**
@@ -20,41 +22,121 @@ import { DEFAULT_STORE } from "./client/name.js";
  * @property {string[]} locations one for each member, or none
  * @property {string | undefined} jurisdiction the platform checks its name
  * @property {{ millis: number } | { revisions: number } | null} retention
+ * @property {number | undefined} quota in bytes
  */
 
 /** The regions that the platform accepts as hints. */
-const LOCATIONS = ["wnam", "enam", "sam", "weur", "eeur", "apac", "oc", "afr", "me"];
+const LOCATIONS = "wnam enam sam weur eeur apac apac-ne apac-se oc afr me".split(" ");
+/** @type {Record<string, string[] | undefined>} The regions that each jurisdiction overlaps. */
+const LOCATIONS_WITHIN = {
+  eu: ["weur", "eeur"],
+  us: ["wnam", "enam"],
+  fedramp: ["wnam", "enam"],
+  "fedramp-high": ["wnam", "enam"],
+};
 /** @type {Record<string, number>} */
 const MILLIS = { h: 3_600_000, m: 60_000, s: 1_000 };
+/** The platform's largest storage limit for an object. */
+const QUOTA_BYTES_MAX = 10e9;
+/** These concern security or the data's location, so a blank value does not mean unset. */
+const NEVER_BLANK = /** @type {const} */ ([
+  "CORACLE_SECRET",
+  "CORACLE_MEMBERS",
+  "CORACLE_JURISDICTION",
+  "CORACLE_LOCATIONS",
+]);
+/** The names whose typos are errors. Those near CORACLE_URL are often an application's own. */
+const CHECKED_NAMES = [
+  ...NEVER_BLANK,
+  "CORACLE_QUOTA_BACKEND_BYTES",
+  "CORACLE_AUTO_COMPACTION_MODE",
+  "CORACLE_AUTO_COMPACTION_RETENTION",
+];
+/** The names that need no further check. Each request reads the settings several times. */
+const acceptedNames = new Set(CHECKED_NAMES);
 
-/** A variable has a value that it must not have. */
+/** The settings are invalid. The message names the variable. */
 export class SettingsError extends Error {
   /** @param {string} name @param {unknown} value @param {string} expected */
-  constructor(name, value, expected) {
-    super(`${name} is ${JSON.stringify(value)}, but must be ${expected}`);
+  static ofValue(name, value, expected) {
+    return new SettingsError(`${name} is ${JSON.stringify(value)}, but must be ${expected}`);
   }
 }
 
 /** @param {Variables} env @returns {Settings} */
 export function settingsOf(env) {
-  const members = Number(String(env.CORACLE_MEMBERS ?? "") || 1);
-  if (members !== 1 && members !== 3) {
-    throw new SettingsError("CORACLE_MEMBERS", env.CORACLE_MEMBERS, "1 or 3");
+  checkNames(env);
+  const blank = NEVER_BLANK.find((name) => isBlank(env[name]));
+  if (blank) throw new SettingsError(`${blank} is blank: give it a value, or remove it`);
+  const count = String(env.CORACLE_MEMBERS ?? 1);
+  if (count !== "1" && count !== "3") {
+    throw SettingsError.ofValue("CORACLE_MEMBERS", env.CORACLE_MEMBERS, "1 or 3");
   }
-  const locations = String(env.CORACLE_LOCATIONS ?? "").match(/[^\s,]+/g) ?? [];
-  const isKnown = locations.every((location) => LOCATIONS.includes(location.split("-")[0]));
-  if (!isKnown || (locations.length > 0 && locations.length !== members)) {
-    const expected = `${members} of ${LOCATIONS.join(", ")}, one for each member`;
-    throw new SettingsError("CORACLE_LOCATIONS", env.CORACLE_LOCATIONS, expected);
-  }
+  const members = count === "1" ? 1 : 3;
+  const jurisdiction = env.CORACLE_JURISDICTION?.toString();
   return {
     members,
-    secret: String(env.CORACLE_SECRET ?? ""),
-    url: String(env.CORACLE_URL ?? "http://localhost:8787"),
-    locations,
-    jurisdiction: String(env.CORACLE_JURISDICTION ?? "") || undefined,
+    secret: secretOf(env),
+    url: urlOf(env),
+    locations: locationsOf(env, members, jurisdiction),
+    jurisdiction,
     retention: retentionOf(env),
+    quota: quotaOf(env),
   };
+}
+
+/** @param {unknown} value */
+const isBlank = (value) => value === null || (typeof value === "string" && value.trim() === "");
+
+/** Rejects a variable that is nearly a setting. @param {Variables} env */
+function checkNames(env) {
+  for (const [name, value] of Object.entries(env)) {
+    // A binding may have any name, such as CORACLE_MEMBER.
+    if (acceptedNames.has(name) || !["string", "number"].includes(typeof value)) continue;
+    const intended = intendedName(name, CHECKED_NAMES);
+    if (intended) throw new SettingsError(`${name} is not a setting: did you mean ${intended}?`);
+    acceptedNames.add(name);
+  }
+}
+
+/** Its errors are public, and so omit the value. @param {Variables} env */
+function secretOf({ CORACLE_SECRET: secret }) {
+  if (secret === undefined) return "";
+  // A Secrets Store binding is an object, and anyone could guess the string of one.
+  if (typeof secret !== "string" && typeof secret !== "number") {
+    throw new SettingsError("CORACLE_SECRET must be a string: set it with `wrangler secret put`");
+  }
+  // A header could not carry any other secret.
+  if (/^(?! |Bearer )[ -~]*[!-~]$/.test(`${secret}`)) return `${secret}`;
+  const form = 'printable ASCII, without "Bearer " or surrounding spaces';
+  throw new SettingsError(`CORACLE_SECRET must be ${form}`);
+}
+
+/** Clients send their credentials to the URLs in the member list. @param {Variables} env */
+function urlOf(env) {
+  const url = String(env.CORACLE_URL || "http://localhost:8787");
+  if (/^https?:\/\/[^\s/?#@][^\s?#@]*$/.test(url) && URL.canParse(url)) return url;
+  throw new SettingsError("CORACLE_URL must be the Worker's URL, such as https://example.com");
+}
+
+/** @param {Variables} env @param {number} members @param {string | undefined} jurisdiction */
+function locationsOf({ CORACLE_LOCATIONS: value }, members, jurisdiction) {
+  if (value === undefined) return [];
+  const locations = String(value).match(/[^\s,]+/g) ?? [];
+  const within = LOCATIONS_WITHIN[jurisdiction ?? ""];
+  const allowed = within ?? LOCATIONS;
+  if (locations.length === members && locations.every((it) => allowed.includes(it))) return locations;
+  const reason = within ? `, because CORACLE_JURISDICTION is ${jurisdiction}` : "";
+  const expected = `${members} of ${allowed.join(", ")}, one for each member${reason}`;
+  throw SettingsError.ofValue("CORACLE_LOCATIONS", value, expected);
+}
+
+/** As in etcd, 0 selects the default. @param {Variables} env */
+function quotaOf({ CORACLE_QUOTA_BACKEND_BYTES: value }) {
+  const text = String(value ?? "");
+  if (/^\d*$/.test(text) && Number(text) <= QUOTA_BYTES_MAX) return Number(text) || undefined;
+  const expected = `a number of bytes up to ${QUOTA_BYTES_MAX}`;
+  throw SettingsError.ofValue("CORACLE_QUOTA_BACKEND_BYTES", value, expected);
 }
 
 /** As etcd's flags: a duration, or a number of hours or revisions. @param {Variables} env */
@@ -62,12 +144,12 @@ function retentionOf(env) {
   const mode = env.CORACLE_AUTO_COMPACTION_MODE || "periodic";
   const text = String(env.CORACLE_AUTO_COMPACTION_RETENTION ?? "") || "0";
   if (mode !== "periodic" && mode !== "revision") {
-    throw new SettingsError("CORACLE_AUTO_COMPACTION_MODE", mode, "periodic or revision");
+    throw SettingsError.ofValue("CORACLE_AUTO_COMPACTION_MODE", mode, "periodic or revision");
   }
   const isNumber = /^\d{1,9}$/.test(text);
   if (!isNumber && (mode === "revision" || !/^(\d{1,9}[hms])+$/.test(text))) {
     const expected = mode === "revision" ? "a number" : "a duration such as 1h30m";
-    throw new SettingsError("CORACLE_AUTO_COMPACTION_RETENTION", text, expected);
+    throw SettingsError.ofValue("CORACLE_AUTO_COMPACTION_RETENTION", text, expected);
   }
   if (mode === "revision") return Number(text) > 0 ? { revisions: Number(text) } : null;
   const parts = [...(isNumber ? `${text}h` : text).matchAll(/(\d+)(\w)/g)];

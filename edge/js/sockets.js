@@ -4,7 +4,7 @@
 // therefore gets the state of its stream as an attachment, from which the next object continues.
 import { CONFIRMED, PING, PROGRESS_REQUEST } from "./client/ping.js";
 import { Confirmations } from "./confirmations.js";
-import { UNAVAILABLE, headOf } from "./http.js";
+import { UNAVAILABLE, headOf, serve } from "./http.js";
 import { socketBytes } from "./isolate.js";
 
 /** The longest message to a client, by the number of members. A socket cannot send one in parts.
@@ -22,11 +22,18 @@ const ROOM_BYTES = 256 * 1024;
 /** Shorter requests, such as renewals, are not refused for the sockets of others. */
 const SMALL_BYTES = 8 * 1024;
 const LINE_BREAK = 10;
+/** gRPC's code. */
+const UNAUTHENTICATED = 16;
+
+/** @typedef {ReturnType<typeof headOf>} Head */
+
+/** @param {Head} head @param {string} secret */
+const hasSecret = ({ token }, secret) => secret !== "" && token?.replace(/^Bearer /, "") === secret;
 
 /**
  * @typedef {object} Session
  * @property {number} call
- * @property {object} head
+ * @property {Head} head
  * @property {Promise<void>} fed the end of the requests that wait
  * @property {Line} line
  * @property {number} [reported] once the client has pinged: the revision of its last progress
@@ -62,9 +69,13 @@ export class Sockets {
 
   /** @param {Request} request */
   accept(request) {
+    const head = { ...headOf(request, this.runner.settings.secret), is_socket: true };
+    // A page without credentials gets its error in place of the handshake.
+    const isLogin = head.path.endsWith("/auth/authenticate");
+    if (head.origin && !head.token && !isLogin) return serve(this.runner, request);
     const [client, server] = Object.values(new WebSocketPair());
     this.ctx.acceptWebSocket(server);
-    this.#begin(server, { ...headOf(request, this.runner.settings.secret), is_socket: true });
+    this.#begin(server, head);
     const headers = new Headers();
     if (request.headers.has("sec-websocket-protocol")) {
       headers.set("sec-websocket-protocol", "Bearer");
@@ -98,9 +109,11 @@ export class Sockets {
   /** Continues the streams of an earlier object. */
   resume() {
     for (const socket of this.dormant) {
-      const { head, saved } = socket.deserializeAttachment() ?? {};
+      const { head, saved, usesSecret } = socket.deserializeAttachment() ?? {};
       if (head === undefined) close(socket, 1012, "the store has restarted");
-      else this.#begin(socket, head, [...saved]);
+      else if (usesSecret && !hasSecret(head, this.runner.settings.secret)) {
+        this.#refuse(socket, "the store's secret has changed", UNAUTHENTICATED);
+      } else this.#begin(socket, head, [...saved]);
     }
     this.dormant.clear();
   }
@@ -113,7 +126,8 @@ export class Sockets {
       for (const [socket, { call, head }] of this.#sessions) {
         const saved = member.savedStream(call);
         if (saved === undefined) return false;
-        socket.serializeAttachment({ head, saved });
+        const usesSecret = hasSecret(head, this.runner.settings.secret);
+        socket.serializeAttachment({ head, saved, usesSecret });
       }
       this.runner.suspend = () => {
         for (const socket of this.#sessions.keys()) this.dormant.add(socket);
@@ -132,7 +146,7 @@ export class Sockets {
     for (const socket of this.#sessions.keys()) socket.serializeAttachment(null);
   }
 
-  /** @param {WebSocket} socket @param {object} head @param {number[]} [saved] */
+  /** @param {WebSocket} socket @param {Head} head @param {number[]} [saved] */
   #begin(socket, head, saved) {
     const { runner } = this;
     const [line, decoder] = [{ text: "", bytes: 0 }, new TextDecoder()];

@@ -6,6 +6,7 @@ import { Deletion, isDeletion, refusalOfDeletion } from "./deletion.js";
 import { CORS, UNAVAILABLE, errorResponse, isSocket, serve } from "./http.js";
 import { Identity } from "./identity.js";
 import { Tenant } from "./isolate.js";
+import { Layouts, USAGE_QUESTION } from "./layouts.js";
 import { Peers, TICKET, unknownTicket } from "./peers.js";
 import { forward, namespaceOf, refusalOfName, stubOf } from "./routing.js";
 import { hasRows, sqlRows } from "./rows.js";
@@ -18,7 +19,7 @@ import {
   parsePath,
   settingsOf,
 } from "./settings.js";
-import { Sockets } from "./sockets.js";
+import { Sockets, close } from "./sockets.js";
 
 /** @typedef {import("./settings.js").Variables & { MEMBER: DurableObjectNamespace<Member> }} Env */
 
@@ -80,6 +81,7 @@ export class Member extends DurableObject {
   #keepAwake;
   #hasWarned = false;
   #identity = new Identity(this.ctx, this.#env);
+  #layouts = new Layouts(this.ctx, this.#env);
   #deletion = new Deletion(this.ctx.storage, {
     stop: () => this.#stop(),
     others: () => {
@@ -112,6 +114,11 @@ export class Member extends DurableObject {
   /** The object's name, or else its ID, which is the name of a store from `newUniqueId`. */
   get #name() {
     return this.#identity.name ?? this.ctx.id.toString();
+  }
+
+  /** The name of the object's store. */
+  get #store() {
+    return memberOf(this.#name)?.store ?? this.#name;
   }
 
   get #env() {
@@ -217,6 +224,7 @@ export class Member extends DurableObject {
     const parts = this.#parts;
     this.#parts = this.#alarmAt = this.#inheritedAlarm = this.#busySince = undefined;
     this.#identity.forgetStored();
+    this.#layouts.forget();
     clearTimeout(this.#keepAwake ?? null);
     // A client would repeat a call after `Unavailable`, and so create the store again.
     parts?.sockets.resume();
@@ -255,13 +263,18 @@ export class Member extends DurableObject {
 
   /** @param {Request} request */
   fetch(request) {
-    return respond(request, () => {
+    return respond(request, async () => {
+      if (request.headers.has(USAGE_QUESTION)) {
+        return this.#layouts.reply(request, this.#deletion.isBegun);
+      }
       const ticket = request.headers.get(TICKET);
       if (ticket !== null) return this.#parts?.peers.accept(ticket) ?? unknownTicket();
       this.#identity.learnFrom(request);
       const ofThree = memberOf(this.#name);
       const refusal = ofThree && refusalOfName(request, this.#env, ofThree);
       if (refusal) return refusal;
+      const mayBeDisplaced = this.#member !== undefined && !this.#layouts.isUsed;
+      const elsewhere = mayBeDisplaced ? await this.#layouts.rejection(this.#store) : undefined;
       if (this.#leadsDeletion && isDeletion(request)) return this.#deletion.run();
       if (this.#deletion.isBegun) {
         return errorResponse(503, UNAVAILABLE, "the store is being deleted: try again later");
@@ -269,6 +282,7 @@ export class Member extends DurableObject {
       const member = this.#member;
       if (member === undefined) return this.#passOn(request);
       return member.tenant.inTurn(() => {
+        member.runner.dataElsewhere = elsewhere;
         if (isDeletion(request)) return this.#delete(request, member.runner);
         return isSocket(request) ? member.sockets.accept(request) : serve(member.runner, request);
       });
@@ -281,11 +295,11 @@ export class Member extends DurableObject {
     const own = this.ctx.id.jurisdiction;
     if (jurisdiction && own && own !== jurisdiction) {
       const expected = `${own} for a store that is opened through that jurisdiction`;
-      throw new SettingsError("CORACLE_JURISDICTION", jurisdiction, expected);
+      throw SettingsError.ofValue("CORACLE_JURISDICTION", jurisdiction, expected);
     }
     if (members === 1 && hasRows(this.ctx.storage.sql)) {
       const expected = "empty for this store, whose data is outside that jurisdiction";
-      throw new SettingsError("CORACLE_JURISDICTION", jurisdiction, expected);
+      throw SettingsError.ofValue("CORACLE_JURISDICTION", jurisdiction, expected);
     }
     // A refusal would lock the users of an existing store out.
     if (own && !jurisdiction && !this.#hasWarned) {
@@ -293,7 +307,7 @@ export class Member extends DurableObject {
       console.warn(`this store's three members may be outside ${own}: see CORACLE_JURISDICTION`);
     }
     const isById = this.#identity.name === undefined;
-    return forward(request, this.#env, memberOf(this.#name)?.store ?? this.#name, { isById });
+    return forward(request, this.#env, this.#store, { isById });
   }
 
   /** Called by another member before it opens a socket.
@@ -308,7 +322,8 @@ export class Member extends DurableObject {
   /** @param {WebSocket} socket @param {string | ArrayBuffer} data */
   webSocketMessage(socket, data) {
     const member = this.#member;
-    return member?.tenant.inTurn(() => member.sockets.receive(socket, data));
+    if (member === undefined) return close(socket, 1012, "the store is no longer here");
+    return member.tenant.inTurn(() => member.sockets.receive(socket, data));
   }
 
   /** @param {WebSocket} socket */

@@ -47,17 +47,17 @@ pub(crate) async fn check(
     Ok(Admission { caller, has_credentials: true })
 }
 
-/// Checks the request's secret. If no secret is configured, only programs on this machine have
-/// access: they must use a local host name, and must not be cross-origin web pages.
+/// Checks the request's secret. If no secret is configured, only a Worker's own requests have
+/// access. A Worker that forwards a request may drop its headers, so the URL must be local too.
 pub(crate) fn check_secret(secret: &str, head: &RequestHead) -> Result<(), Error> {
     let rejection = |text: &str| Err(Error::Other(Code::Unauthenticated, text.to_owned()));
     if secret.is_empty() {
         let is_local = ["localhost", "127.0.0.1", "[::1]"].contains(&head.host.as_str());
-        return match is_local && head.origin.is_none() {
+        return match is_local && !head.is_from_network && head.origin.is_none() {
             true => Ok(()),
             false => rejection(
-                "this store has neither users nor a secret, so it serves only programs on its own \
-                 machine: set CORACLE_SECRET",
+                "this store has neither users nor a secret, so it serves only Workers that have \
+                 its binding: set CORACLE_SECRET",
             ),
         };
     }

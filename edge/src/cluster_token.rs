@@ -9,7 +9,6 @@
 
 use std::time::Duration;
 
-use coracle_core::platform::Disk;
 use coracle_core::platform::step::StepRuntime;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -36,8 +35,7 @@ fn local_token(context: &Context) -> Option<String> {
     if let Some(stored) = context.disk.rows().read_metadata(METADATA_KEY) {
         return Some(String::from_utf8_lossy(&stored).into_owned());
     }
-    let is_blank = context.disk.list().is_ok_and(|files| files.is_empty());
-    (!is_blank || !context.settings.is_named).then(|| fixed_token(context))
+    (!context.disk.is_blank() || !context.settings.is_named).then(|| fixed_token(context))
 }
 
 /// The response to [`Content::ClusterToken`].

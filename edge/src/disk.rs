@@ -216,6 +216,11 @@ impl PageDisk {
         self.0.lock().files.keys().cloned().collect()
     }
 
+    /// Whether no member has run on this disk.
+    pub(crate) fn is_blank(&self) -> bool {
+        self.0.lock().files.keys().all(|name| is_staged(name))
+    }
+
     /// The underlying database, for access to metadata.
     pub(crate) fn rows(&self) -> &dyn RowStore {
         &*self.0.rows

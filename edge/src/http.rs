@@ -19,7 +19,7 @@ use openraft_rt::AsyncRuntime;
 use crate::body::Body;
 use crate::member::{Context, EdgeNode};
 use crate::outbox::Responder;
-use crate::{access, by_id, ranges, restore, rpc, streams};
+use crate::{access, by_id, ranges, restore, rpc, streams, usage};
 
 /// The request line and the relevant headers, as passed by the host.
 #[derive(Clone, Debug, Default, serde::Deserialize)]
@@ -31,6 +31,8 @@ pub struct RequestHead {
     pub query: String,
     /// The host in the request's URL, without its port.
     pub host: String,
+    /// Whether the request arrived over HTTP, so that its sender chose the host.
+    pub is_from_network: bool,
     /// The token from `Authorization`, from gRPC's metadata headers, or from a WebSocket's
     /// protocol.
     pub token: Option<String>,
@@ -46,6 +48,9 @@ pub struct RequestHead {
     pub needs_leader: bool,
     /// Whether the request was forwarded by an object that does not know its name; see `by_id.rs`.
     pub is_by_id: bool,
+    /// The error message for an empty store, if the store has data under other settings; see
+    /// `usage.rs`.
+    pub data_elsewhere: Option<String>,
     pub is_socket: bool,
     /// The saved stream state, for a WebSocket that was open when the object last hibernated.
     pub saved: Option<Vec<u8>>,
@@ -85,6 +90,10 @@ async fn route(
     if head.is_by_id {
         by_id::require_files(context)?;
     }
+    let is_restore = path == "/restore" || path.starts_with("/restore/");
+    if let Some(reason) = head.data_elsewhere.as_ref().filter(|_| !is_restore) {
+        usage::require_data(context, reason).await?;
+    }
     if let Some(page) = serve_public_endpoint(context, head, &path).await? {
         reply.send_whole(page);
         return Ok(());
@@ -104,7 +113,7 @@ async fn route(
     }
     match path.as_str() {
         "/metrics" => reply.send_whole(metrics_response(context, &node)),
-        _ if path == "/restore" || path.starts_with("/restore/") => {
+        _ if is_restore => {
             require_post(head)?;
             // With authentication enabled, a restore requires the root role, which this call
             // checks.

@@ -20,11 +20,12 @@
 //! | `outbox` | outputs: responses, and messages to other members |
 //! | `http`, `access`, `body` | HTTP requests: routes, who may send them, and their bodies |
 //! | `by_id` | requests that reached an object by its ID, without the store's name |
+//! | `usage` | whether the store has data, which objects under other settings ask |
 //! | `rpc`, `streams`, `ranges` | etcd's RPCs as methods of the node |
 //! | `memory`, `budget` | which requests fit into the memory, and which wait for it |
 //! | `isolate` | memory sharing with other stores in the same isolate |
 //! | `metadata`, `hibernation` | state stored besides the files, and when the member hibernates |
-//! | `compaction` | automatic compaction |
+//! | `compaction`, `quota` | automatic compaction, and the storage quota |
 //! | `call_metrics` | RPC counters |
 //! | [`disk`] | the member's files as pages in rows |
 //! | `platform`, `peers` | the node's platform: clock, random numbers, passwords, other members |
@@ -50,12 +51,14 @@ mod object;
 mod outbox;
 mod peers;
 mod platform;
+mod quota;
 mod ranges;
 mod restore;
 mod rpc;
 mod streams;
 #[cfg(test)]
 mod tests;
+mod usage;
 
 pub use http::RequestHead;
 pub use memory::MemoryGauge;

@@ -9,7 +9,6 @@ use bytes::Bytes;
 use coracle_core::cluster::MemberIdentity;
 use coracle_core::error::Error;
 use coracle_core::node::{Limits, NodeConfig, StopReason};
-use coracle_core::platform::Disk;
 use coracle_core::platform::step::{Executor, StepRuntime, Tag};
 use coracle_core::sync::Mutex;
 use coracle_core::wal::WalOptions;
@@ -34,7 +33,7 @@ use crate::peers::{self, Peers, peer_url};
 use crate::platform::{EdgePlatform, random};
 use crate::restore::{self, ActiveRestore};
 use crate::streams::SharedStream;
-use crate::{cluster_token, compaction};
+use crate::{cluster_token, compaction, quota};
 
 /// The node of a member at the edge.
 pub(crate) type EdgeNode = coracle_step_node::StepNode;
@@ -51,6 +50,8 @@ const LARGE_VALUE_BYTES: usize = usize::MAX;
 /// Log entries between two snapshots, and entries retained for members that lag behind.
 const SNAPSHOT_ENTRIES: u64 = 2_000;
 const CATCHUP_ENTRIES: u64 = 500;
+/// The same in bytes. The log counts towards the platform's storage limit, but not the quota.
+const SNAPSHOT_LOG_BYTES: u64 = 32 * 1024 * 1024;
 /// How long a token lives after its last use; etcd's default.
 pub(crate) const TOKEN_TTL: Duration = Duration::from_secs(300);
 /// The interval between backend flushes. It is long, because each flush writes about twelve billed
@@ -79,12 +80,14 @@ pub struct MemberSettings {
     /// The URL for clients.
     pub url: String,
     /// The secret that clients must send while authentication is disabled. If it is empty, only
-    /// programs on this machine have access.
+    /// Workers with a binding have access.
     pub secret: String,
     /// Whether the store has a name. A caller then needs the secret to create it.
     pub is_named: bool,
     /// The retention for automatic compaction; `None` disables it.
     pub retention: Option<Retention>,
+    /// The storage quota in bytes; `None` leaves the choice to `quota.rs`.
+    pub quota: Option<i64>,
 }
 
 /// A member and its open requests.
@@ -229,8 +232,7 @@ impl Member {
         let outbox = Outbox::default();
         let (own, identity) = oneshot::channel();
         let peers = Peers::new(outbox.clone(), identity);
-        let (stored, is_blank) =
-            (StatusSummary::read(disk.rows()), disk.list().is_ok_and(|it| it.is_empty()));
+        let (stored, is_blank) = (StatusSummary::read(disk.rows()), disk.is_blank());
         let summary =
             if is_blank && settings.is_named { Some(StatusSummary::BLANK) } else { stored.clone() };
         let ((start, start_requested), (started, node)) = (oneshot::channel(), oneshot::channel());
@@ -536,9 +538,17 @@ async fn run(
         start_millis: context.start_millis,
     };
     let initial_cluster_token = cluster_token::agree_on_token(&context).await;
-    let config = NodeConfig { initial_cluster_token, ..node_config(&context.settings) };
+    let quota = quota::at_start(&context);
+    let config = NodeConfig {
+        initial_cluster_token,
+        quota_backend_bytes: quota.unwrap_or_default(),
+        ..node_config(&context.settings)
+    };
     let node =
         coracle_step_node::start(config, Arc::new(edge)).await.map_err(|it| it.to_string())?;
+    if quota.is_none() {
+        quota::choose_by_size(&context, &node);
+    }
     // Clients will see the raised revision, and a second raise would choose another one.
     if node.reporter().startup_wait().is_some() {
         context.disk.stop_deferring();
@@ -594,6 +604,7 @@ pub(crate) fn node_config(settings: &MemberSettings) -> NodeConfig {
         // Trust the disk: the platform checks its own storage.
         limits: Limits {
             large_value_bytes: LARGE_VALUE_BYTES,
+            snapshot_log_bytes: SNAPSHOT_LOG_BYTES,
             trusts_disk: true,
             // No limit here: `memory.rs` accounts for the memory of requests.
             buffered_read_bytes: None,

@@ -12,6 +12,8 @@
 //! | `restored-memory` | the same for a restored state, until the member adopts that state |
 //! | `cluster-token` | the token from which a named store's IDs are derived |
 //! | `compaction` | the schedule of automatic compaction |
+//! | `quota` | the store's quota in the absence of a setting |
+//! | `usage` | whether the store has had data |
 //!
 //! A member can open its files without any metadata.
 
@@ -26,6 +28,8 @@ use prost::Message;
 
 use crate::disk::RowStore;
 use crate::member::{Context, EdgeNode, TOKEN_TTL};
+use crate::quota;
+use crate::usage::Usage;
 
 const SUMMARY_KEY: &str = "summary";
 const LEASE_PREFIX: &str = "lease-";
@@ -95,10 +99,15 @@ pub(crate) fn store_restored_memory(rows: &dyn RowStore, bytes: usize) {
 /// Removes the metadata of the state that a restore has replaced.
 pub(crate) fn reset_after_restore(rows: &dyn RowStore) {
     let memory = rows.read_metadata(RESTORED_MEMORY_KEY);
+    let quota = rows.read_metadata(quota::METADATA_KEY);
     rows.remove_metadata("");
     if let Some(memory) = memory {
         rows.write_metadata(MEMORY_KEY, &memory);
     }
+    if let Some(quota) = quota {
+        rows.write_metadata(quota::METADATA_KEY, &quota);
+    }
+    Usage::Used.write(rows);
 }
 
 /// The stored deadlines of leases, in the member's time.
@@ -193,11 +202,18 @@ pub(crate) struct MetadataWriter {
     last_token_write: ((u64, u64), Duration),
     /// The stored memory estimate, once it has been read.
     memory_estimate: Option<usize>,
+    /// The stored usage, once it has been read.
+    usage: Option<Usage>,
 }
 
 impl MetadataWriter {
     pub(crate) fn new(summary: Option<StatusSummary>) -> MetadataWriter {
-        MetadataWriter { summary, last_token_write: Default::default(), memory_estimate: None }
+        MetadataWriter {
+            summary,
+            last_token_write: Default::default(),
+            memory_estimate: None,
+            usage: None,
+        }
     }
 
     /// Stores the metadata that a step has changed. `is_last` means that this is the last step
@@ -206,6 +222,7 @@ impl MetadataWriter {
         let (rows, now) = (context.disk.rows(), context.now());
         store_leases(context, node);
         self.store_memory_estimate(context);
+        self.store_usage(rows, node);
         let (versions, (stored, at)) =
             (node.authenticator().tokens().change_counters(), self.last_token_write);
         let is_due = is_last || now >= at + TOKEN_USE_INTERVAL;
@@ -231,6 +248,16 @@ impl MetadataWriter {
         }
         if context.settings.members == 1 {
             self.store_summary(context, node);
+        }
+    }
+
+    fn store_usage(&mut self, rows: &dyn RowStore, node: &EdgeNode) {
+        self.usage = self.usage.or_else(|| Usage::read(rows));
+        if self.usage != Some(Usage::Used)
+            && let Some(usage) = Usage::of(node)
+            && self.usage.replace(usage) != Some(usage)
+        {
+            usage.write(rows);
         }
     }
 

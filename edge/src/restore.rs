@@ -3,7 +3,8 @@
 //! The member writes the snapshot to a file, and converts it to a new state in files whose names
 //! have a prefix ([`StagingDisk`]). If that succeeds, it marks the new state as complete and
 //! restarts with it ([`files_to_keep`]). Until then, any failure leaves the current state
-//! unchanged. A snapshot arrives in one request, or in parts ([`upload`]).
+//! unchanged. A snapshot arrives in one request, or in parts ([`upload`]). A store that has data is
+//! replaced only with `replace=true`.
 //!
 //! In a store of three members, the member that received the request sends the snapshot to the
 //! other two:
@@ -47,10 +48,10 @@ use crate::http::{AdmittedRequest, with_timeout};
 use crate::isolate::isolate_full_error;
 use crate::member::{self, Context, FinalOutput};
 use crate::memory::IndexEstimate;
-use crate::metadata;
 use crate::outbox::Responder;
 use crate::peers::{Content, Preparation, SnapshotChunk};
 use crate::platform::random;
+use crate::{metadata, quota, usage};
 
 /// The name prefix of all files staged for a restore.
 const STAGING_PREFIX: &str = "restored-";
@@ -67,6 +68,10 @@ const HASH_BYTES: usize = 32;
 /// The largest snapshot. Its conversion is one step, and must fit into the platform's 30 seconds of
 /// CPU time for a request.
 const SNAPSHOT_BYTES_MAX: u64 = 256 * 1024 * 1024;
+/// The rows that a restore writes and deletes in each member, per MiB of the snapshot.
+const ROWS_PER_MIB: u64 = 768;
+/// The rows that Cloudflare's Free plan lets an account write in a day.
+const FREE_PLAN_DAILY_ROWS: u64 = 100_000;
 /// The size of the chunks that are sent to other members.
 const CHUNK_BYTES: u64 = 256 * 1024;
 /// Timeouts for one chunk, and for the conversion of the snapshot. The clock is frozen during a
@@ -172,6 +177,35 @@ fn restore_error(error: impl ToString) -> Error {
     Error::Other(Code::InvalidArgument, format!("nothing was restored: {}", error.to_string()))
 }
 
+/// The client's choices for a restore.
+#[derive(Clone, Copy)]
+struct RestoreOptions {
+    /// The exact amount to add to the snapshot's revision.
+    bump: Option<u64>,
+    may_replace: bool,
+}
+
+impl RestoreOptions {
+    fn parse(query: &Query<'_>) -> Result<RestoreOptions, Error> {
+        let bump = query.all("bump-revision").next().map(|text| text.parse()).transpose();
+        let replace = query.all("replace").next().map_or(Ok(false), |text| text.parse());
+        Ok(RestoreOptions {
+            bump: bump.map_err(|_| restore_error("bump-revision must be a number"))?,
+            may_replace: replace.map_err(|_| restore_error("replace must be true or false"))?,
+        })
+    }
+
+    /// Rejects a restore that would replace data unasked.
+    async fn check_replacement(self, context: &Context) -> Result<(), Error> {
+        if self.may_replace || !usage::has_data(&*context.node().await?).await? {
+            return Ok(());
+        }
+        let text = "nothing was restored: this store has data; to discard it, pass --replace, or \
+                    replace=true over HTTP";
+        Err(Error::Other(Code::FailedPrecondition, text.to_owned()))
+    }
+}
+
 /// The restore in progress.
 pub(crate) struct ActiveRestore {
     restore_id: u64,
@@ -205,8 +239,7 @@ fn claim_restore(context: &Context, restore_id: u64, is_coordinator: bool) -> Re
 struct RestoreGuard<'a> {
     context: &'a Context,
     restore_id: u64,
-    /// Whether the other members may have staged files that they should delete if the restore ends
-    /// now.
+    /// Whether the members may have staged files that they should delete if the restore ends now.
     is_preparing: bool,
 }
 
@@ -216,7 +249,12 @@ impl Drop for RestoreGuard<'_> {
         for other in self.context.peer_numbers().filter(|_| self.is_preparing) {
             self.context.peers.notify(other, Content::Forget(self.restore_id));
         }
-        self.context.active_restore().take_if(|active| active.restore_id == self.restore_id);
+        let ended =
+            self.context.active_restore().take_if(|active| active.restore_id == self.restore_id);
+        if ended.is_some() && self.is_preparing {
+            // Removing a listed file cannot fail.
+            let _ = StagingDisk(self.context.disk.clone()).clear();
+        }
     }
 }
 
@@ -228,11 +266,13 @@ impl<'a> RestoreGuard<'a> {
     }
 
     /// Restores the staged snapshot in all members. This member must then be restarted.
-    async fn restore(mut self, bump: Option<u64>) -> Result<(), Error> {
+    async fn restore(mut self, options: RestoreOptions) -> Result<(), Error> {
         let (context, number) = (self.context, self.restore_id);
         let staging = StagingDisk(context.disk.clone());
         self.is_preparing = true;
-        prepare_all(context, &staging, number, bump).await?;
+        prepare_all(context, &staging, number, options.bump).await?;
+        // Check again, because the store has kept accepting writes.
+        options.check_replacement(context).await?;
         // From here on the restore cannot be cancelled.
         self.is_preparing = false;
         for other in context.peer_numbers() {
@@ -257,12 +297,16 @@ pub(crate) async fn serve(
         "/restore" => {
             let length = head.length.as_deref().and_then(|text| text.parse().ok());
             check_size_limit(length.unwrap_or(0))?;
-            restore_body(context, body, parse_bump(&query)?).await?;
+            restore_body(context, body, RestoreOptions::parse(&query)?).await?;
             context.restart_after(FinalOutput::Response(reply.call));
         }
         "/restore/begin" => {
-            let id = upload::begin(context, &query)?.to_string();
-            response = ok_response(JSON, serde_json::json!({ "upload": id }).to_string());
+            let upload = upload::begin(context, &query).await?;
+            let mut begun = serde_json::json!({ "upload": upload.id.to_string() });
+            if let Some(warning) = free_plan_warning(context, upload.size) {
+                begun["warning"] = warning.into();
+            }
+            response = ok_response(JSON, begun.to_string());
         }
         "/restore/part" => upload::add_part(context, &query, body).await?,
         "/restore/finish" => match upload::finish(context, node, &query).await? {
@@ -275,9 +319,16 @@ pub(crate) async fn serve(
     Ok(())
 }
 
-fn parse_bump(query: &Query<'_>) -> Result<Option<u64>, Error> {
-    let requested = query.all("bump-revision").next().map(|text| text.parse());
-    requested.transpose().map_err(|_| restore_error("bump-revision must be a number"))
+/// A store cannot know its account's plan, so it warns instead of rejecting the snapshot.
+fn free_plan_warning(context: &Context, length: u64) -> Option<String> {
+    let rows = (length * ROWS_PER_MIB * u64::from(context.settings.members)) >> 20;
+    (rows > FREE_PLAN_DAILY_ROWS).then(|| {
+        format!(
+            "this restore writes about {rows} rows, and Cloudflare's Free plan allows \
+             {FREE_PLAN_DAILY_ROWS} a day; on that plan, cancel it now, or all stores fail until \
+             00:00 UTC"
+        )
+    })
 }
 
 fn check_size_limit(length: u64) -> Result<(), Error> {
@@ -304,7 +355,12 @@ async fn next_chunk(body: &mut Body) -> Result<Option<Bytes>, Error> {
 }
 
 /// Restores a snapshot that is the body of one request.
-async fn restore_body(context: &Context, mut body: Body, bump: Option<u64>) -> Result<(), Error> {
+async fn restore_body(
+    context: &Context,
+    mut body: Body,
+    options: RestoreOptions,
+) -> Result<(), Error> {
+    options.check_replacement(context).await?;
     let (guard, staging) =
         (RestoreGuard::acquire(context, random())?, StagingDisk(context.disk.clone()));
     // Files of an upload or of an interrupted restore may be left over.
@@ -316,7 +372,7 @@ async fn restore_body(context: &Context, mut body: Body, bump: Option<u64>) -> R
         staging.append_chunk(length, &data).map_err(restore_error)?;
         length += data.len() as u64;
     }
-    guard.restore(bump).await
+    guard.restore(options).await
 }
 
 /// When the stored upload expires, in Unix milliseconds.
@@ -526,6 +582,7 @@ fn import(context: &Context, staging: &StagingDisk, preparation: Preparation) ->
     let Preparation { restoration, bump, highest_revision } = preparation;
     let config = &restored_node_config(context, restoration);
     let file = staging.open(SNAPSHOT_FILE, false).map_err(restore_error)?;
+    let length = file.len().map_err(restore_error)?;
     let database = Database::open(SnapshotPages(file)).map_err(restore_error)?;
     let mut cluster = restored_cluster(config)?;
     let mark = RecoveryMark::restore(bump.map(RevisionChoice::BumpRevision));
@@ -542,6 +599,7 @@ fn import(context: &Context, staging: &StagingDisk, preparation: Preparation) ->
         context.disk.rows(),
         context.memory.snapshot_data_bytes(&estimate),
     );
+    quota::make_room_for_snapshot(context.disk.rows(), length);
     staging.remove(SNAPSHOT_FILE).map_err(restore_error)?;
     let ready = format!("{READY_PREFIX}{:x}", cluster_id(cluster.members()));
     staging.open(&ready, true).map_err(restore_error)?;

@@ -3,6 +3,7 @@
 mod hibernation;
 mod leases;
 mod limits;
+mod quota;
 mod upload;
 mod wake_cost;
 
@@ -301,7 +302,7 @@ fn without_authentication_a_store_requires_its_secret() {
 }
 
 #[test]
-fn without_a_secret_only_local_clients_are_served() {
+fn without_a_secret_only_bindings_are_served() {
     let mut store = TestStore::start("");
     let from = |host: &str, origin: Option<&str>| RequestHead {
         method: "POST".to_owned(),
@@ -314,6 +315,7 @@ fn without_a_secret_only_local_clients_are_served() {
         (1, from("127.0.0.1", None), 200),
         (2, from("coracle.example", None), 401),
         (3, from("localhost", Some("https://example.com")), 401),
+        (4, RequestHead { is_from_network: true, ..from("localhost", None) }, 401),
     ] {
         store.member.start_request(call, head);
         store.member.push_body(call, Bytes::from_static(b"{\"key\":\"YQ==\"}"));
@@ -350,9 +352,7 @@ fn snapshot_restore_replaces_the_data() {
     store.call("/v3/kv/put", "", put_request("dHdv"));
     let restore = |store: &mut TestStore, snapshot: &[u8]| {
         store.last_call += 1;
-        let (method, path) = ("POST".to_owned(), "/restore".to_owned());
-        let head =
-            RequestHead { method, path, host: "localhost".to_owned(), ..RequestHead::default() };
+        let head = upload::post_request_head("/restore?replace=true");
         store.member.start_request(store.last_call, head);
         for chunk in snapshot.chunks(10_000) {
             store.member.push_body(store.last_call, Bytes::copy_from_slice(chunk));
@@ -599,7 +599,7 @@ fn a_snapshot_is_restored_in_all_members_or_in_none() {
     let range = json!({ "key": "YQ==" });
     // One member is isolated, so nothing changes.
     cluster.isolated = Some(2);
-    let rejected = cluster.send_request(0, "/restore", &snapshot);
+    let rejected = cluster.send_request(0, "/restore?replace=true", &snapshot);
     let (status, response, _) = cluster.await_response(rejected);
     assert_eq!(status, 400, "{response}");
     cluster.isolated = None;
@@ -609,7 +609,7 @@ fn a_snapshot_is_restored_in_all_members_or_in_none() {
             "dHdv"
         );
     }
-    let restored = cluster.send_request(1, "/restore", &snapshot);
+    let restored = cluster.send_request(1, "/restore?replace=true", &snapshot);
     assert_eq!(cluster.await_response(restored).0, 200);
     for index in 0..3 {
         assert_eq!(
@@ -628,7 +628,7 @@ fn a_member_that_missed_adopt_still_adopts_the_restored_state() {
     let mut cluster = TestCluster::start();
     cluster.retry_until_ok(0, "/v3/kv/put", &put_request("dHdv"));
     cluster.misses_adopt = Some(2);
-    let restored = cluster.send_request(0, "/restore", &snapshot);
+    let restored = cluster.send_request(0, "/restore?replace=true", &snapshot);
     assert_eq!(cluster.await_response(restored).0, 200);
     let (found, _) = cluster.retry_until_ok(2, "/v3/kv/range", &json!({ "key": "YQ==" }));
     assert_eq!(found["kvs"][0]["value"], "b25l");

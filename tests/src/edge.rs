@@ -29,6 +29,7 @@ const ENTRY_SCRIPT: &str = include_str!("edge/js/breakable.js");
 const LIMITS_SCRIPT: &str = include_str!("edge/js/hosted.js");
 const LIMIT_EXCEEDED_MESSAGE: &str = "hosted limit exceeded";
 const CLOCK_SCRIPT: &str = include_str!("edge/js/clock.js");
+const BINDING_SCRIPT: &str = include_str!("edge/js/binding.js");
 const CONFIG_FILE: &str = "wrangler.json";
 
 /// Links the Worker from `app` into `dir`, and writes the test scripts that wrap it.
@@ -39,6 +40,7 @@ fn prepare(app: &Path, dir: &Path) -> Result<()> {
     fs::write(dir.join("breakable.js"), ENTRY_SCRIPT)?;
     fs::write(dir.join("hosted.js"), LIMITS_SCRIPT)?;
     fs::write(dir.join("clock.js"), CLOCK_SCRIPT)?;
+    fs::write(dir.join("binding.js"), BINDING_SCRIPT)?;
     let text = fs::read_to_string(app.join(CONFIG_FILE))?;
     let mut configuration: Value = serde_json::from_str(&text)?;
     configuration["main"] = "breakable.js".into();
@@ -54,6 +56,7 @@ pub struct EdgeStore {
     dir: TempDir,
     port: u16,
     members: u8,
+    /// If it is empty, the store has no secret, and takes all requests for a Worker's own.
     secret: String,
     /// Additional environment variables, one per line.
     env_vars: String,
@@ -155,12 +158,11 @@ impl EdgeStore {
     pub fn launch(&mut self) -> Result<()> {
         self.kill();
         let variables = self.dir.path().join("variables");
-        let text = format!(
-            "CORACLE_SECRET={}\nCORACLE_MEMBERS={}\nCORACLE_URL=http://{}\n",
-            self.secret,
-            self.members,
-            self.address()
-        );
+        let mut text =
+            format!("CORACLE_MEMBERS={}\nCORACLE_URL=http://{}\n", self.members, self.address());
+        if !self.secret.is_empty() {
+            text += &format!("CORACLE_SECRET={}\n", self.secret);
+        }
         fs::write(&variables, text + &self.env_vars)?;
         let log = fs::File::options().create(true).append(true).open(self.log_path())?;
         let inspector = format!("127.0.0.1:{}", free_port()?);

@@ -16,7 +16,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use clap::builder::RangedU64ValueParser;
+use clap::builder::{NonEmptyStringValueParser, RangedU64ValueParser};
 
 use crate::build::bindgen;
 use crate::files::{copy_all, files_below, remove_dir};
@@ -40,8 +40,8 @@ pub(crate) struct Options {
     /// The port to listen on at 127.0.0.1.
     #[arg(long, default_value_t = 8787)]
     port: u16,
-    /// The secret that clients must send; empty for none [default: a new one, which is printed].
-    #[arg(long)]
+    /// The secret that clients must send [default: a new one, which is printed].
+    #[arg(long, value_parser = NonEmptyStringValueParser::new())]
     secret: Option<String>,
     /// The number of members, 1 or 3, each in its own Durable Object.
     #[arg(long, default_value_t = 1, value_parser = RangedU64ValueParser::<u8>::new().range(1..=3))]
@@ -238,10 +238,7 @@ impl Server {
 }
 
 fn print_next_steps(url: &str, secret: &str) {
-    let header = match secret {
-        "" => String::new(),
-        secret => format!("-H 'Authorization: {secret}' "),
-    };
+    let header = format!("-H 'Authorization: {secret}' ");
     println!(
         "
 etcd's JSON gateway, with keys and values in base64. In another terminal:

@@ -67,6 +67,15 @@ pub struct Tls {
     pub server_name: Option<String>,
 }
 
+/// The flags of `snapshot upload`.
+#[derive(Clone, Copy, Debug)]
+pub struct UploadOptions {
+    /// The exact amount to add to the snapshot's revision.
+    pub bump_revision: Option<u64>,
+    /// Whether a store that has data may be replaced.
+    pub may_replace: bool,
+}
+
 /// The validated arguments of the `undo` command.
 pub struct UndoArgs<'a> {
     pub client: &'a dyn Client,
@@ -286,7 +295,7 @@ pub trait Environment {
         &'a self,
         _connection: ConnectionConfig,
         _path: &'a str,
-        _bump_revision: Option<u64>,
+        _options: UploadOptions,
     ) -> LocalBoxFuture<'a, Result<(), String>> {
         Box::pin(std::future::ready(Err("snapshots cannot be uploaded here".into())))
     }

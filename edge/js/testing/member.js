@@ -109,6 +109,8 @@ export class TestMember {
 
   /** @param {Request} request */
   async fetch(request) {
+    // The caller has the store itself, even if it passes on the request of an HTTP server.
+    request.headers.delete("host");
     const { body, ...head } = await this.answer(request);
     return new Response(body, head);
   }

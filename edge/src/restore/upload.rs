@@ -2,7 +2,7 @@
 //!
 //! | `POST` | effect |
 //! |---|---|
-//! | `/restore/begin?size=BYTES[&bump-revision=N]` | responds with `{"upload": ID}` |
+//! | `/restore/begin?size=BYTES[&bump-revision=N][&replace=true]` | responds with `{"upload": ID}` |
 //! | `/restore/part?upload=ID&offset=BYTES` | stores the body; a part may be sent again |
 //! | `/restore/finish?upload=ID` | restores the snapshot |
 //!
@@ -20,8 +20,8 @@ use coracle_gateway::responses::Query;
 use prost::Message;
 
 use super::{
-    RestoreGuard, SNAPSHOT_FILE, StagingDisk, check_length, next_chunk, parse_bump, restore_error,
-    restored_cluster, restored_node_config,
+    RestoreGuard, RestoreOptions, SNAPSHOT_FILE, StagingDisk, check_length, next_chunk,
+    restore_error, restored_cluster, restored_node_config,
 };
 use crate::body::Body;
 use crate::member::{Context, EdgeNode};
@@ -35,15 +35,17 @@ const TTL: Duration = Duration::from_secs(3600);
 #[derive(Clone, Copy, PartialEq, Message)]
 pub(super) struct Upload {
     #[prost(fixed64, tag = "1")]
-    id: u64,
+    pub(super) id: u64,
     /// The length of the whole snapshot.
     #[prost(uint64, tag = "2")]
-    size: u64,
+    pub(super) size: u64,
     #[prost(uint64, optional, tag = "3")]
     bump: Option<u64>,
     /// When the upload expires, in Unix milliseconds.
     #[prost(uint64, tag = "4")]
     pub(super) expires_at: u64,
+    #[prost(bool, tag = "5")]
+    may_replace: bool,
 }
 
 impl Upload {
@@ -75,17 +77,19 @@ fn numeric_parameter(query: &Query<'_>, name: &str) -> Result<u64, Error> {
     number.ok_or_else(|| restore_error(format!("the parameter {name} must be a number")))
 }
 
-/// Starts an upload, and returns its ID.
-pub(super) fn begin(context: &Context, query: &Query<'_>) -> Result<u64, Error> {
-    let (size, bump) = (numeric_parameter(query, "size")?, parse_bump(query)?);
+/// Starts an upload.
+pub(super) async fn begin(context: &Context, query: &Query<'_>) -> Result<Upload, Error> {
+    let (size, options) = (numeric_parameter(query, "size")?, RestoreOptions::parse(query)?);
     check_length(size)?;
-    let upload = Upload { id: random(), size, bump, expires_at: 0 };
+    options.check_replacement(context).await?;
+    let RestoreOptions { bump, may_replace } = options;
+    let upload = Upload { id: random(), size, bump, expires_at: 0, may_replace };
     // Take the guard first, because the staged files may belong to a restore that must not be
     // interrupted.
     let _guard = RestoreGuard::acquire(context, upload.id)?;
     let staging = StagingDisk(context.disk.clone());
     staging.clear().and_then(|()| upload.renew(context, &staging)).map_err(restore_error)?;
-    Ok(upload.id)
+    Ok(upload)
 }
 
 /// Stores a part. It may overlap earlier ones; the snapshot's hash detects wrong bytes.
@@ -145,7 +149,7 @@ pub(super) async fn finish(
         return Err(Error::Other(Code::Unavailable, text.to_owned()));
     }
     let staging = StagingDisk(context.disk.clone());
-    let Upload { size, bump, .. } = Upload::find(&staging, id)?;
+    let Upload { size, bump, may_replace, .. } = Upload::find(&staging, id)?;
     let received =
         staging.open(SNAPSHOT_FILE, true).and_then(|file| file.len()).map_err(restore_error)?;
     if received < size {
@@ -155,6 +159,6 @@ pub(super) async fn finish(
     // Delete the upload record, so that the restore cannot be retried: a second attempt could give
     // members different revisions under the same cluster ID.
     staging.remove(UPLOAD_RECORD).map_err(restore_error)?;
-    guard.restore(bump).await?;
+    guard.restore(RestoreOptions { bump, may_replace }).await?;
     Ok(FinishOutcome::Restored)
 }

@@ -27,7 +27,7 @@ impl Response {
     }
 }
 
-fn post_request_head(target: &str) -> RequestHead {
+pub(super) fn post_request_head(target: &str) -> RequestHead {
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
     let (method, host) = ("POST".to_owned(), "localhost".to_owned());
     RequestHead { method, host, path: path.into(), query: query.into(), ..RequestHead::default() }
@@ -50,7 +50,7 @@ impl TestStore {
     }
 
     fn begin_upload(&mut self, size: usize) -> String {
-        let begun = self.post(&format!("/restore/begin?size={size}"), b"").expect_ok();
+        let begun = self.post(&format!("/restore/begin?size={size}&replace=true"), b"").expect_ok();
         begun["upload"].as_str().unwrap().to_owned()
     }
 
@@ -118,7 +118,7 @@ impl TestStore {
     }
 
     /// Restores `snapshot`, and returns the new revision.
-    fn restore(&mut self, query: &str, snapshot: &[u8]) -> i64 {
+    pub(super) fn restore(&mut self, query: &str, snapshot: &[u8]) -> i64 {
         self.post(&format!("/restore{query}"), snapshot).expect_ok();
         self.restart();
         self.revision()
@@ -136,7 +136,7 @@ fn a_raised_revision_survives_eviction_and_hibernation() {
         }
         let (snapshot, mut last) = (store.snapshot(), store.revision());
         for _ in 0..2 {
-            let raised = store.restore("", &snapshot);
+            let raised = store.restore("?replace=true", &snapshot);
             assert!(raised > last + 1_000_000_000, "{raised} after {last}");
             // A raise that was not stored would be repeated with this later time.
             store.wake_at(store.now.max(1_800_000_000_000) + 1_000);
@@ -157,12 +157,80 @@ fn a_raised_revision_survives_eviction_and_hibernation() {
 #[test]
 fn an_explicit_bump_is_exact_but_never_lowers_the_revision() {
     let (mut store, snapshot) = store_and_snapshot();
-    store.post("/restore?bump-revision=0", &snapshot).assert_rejected(400, "tokens would repeat");
+    store
+        .post("/restore?replace=true&bump-revision=0", &snapshot)
+        .assert_rejected(400, "tokens would repeat");
     assert_eq!(store.get("YQ=="), "dHdv");
     assert_eq!(TestStore::start("").restore("?bump-revision=0", &snapshot), 2);
-    assert_eq!(store.restore("?bump-revision=100", &snapshot), 102);
+    assert_eq!(store.restore("?replace=true&bump-revision=100", &snapshot), 102);
     let raised = store.snapshot();
-    assert_eq!(store.restore("?bump-revision=0", &raised), 102);
+    assert_eq!(store.restore("?replace=true&bump-revision=0", &raised), 102);
+}
+
+#[test]
+fn a_used_store_is_replaced_only_on_request() {
+    let (_, snapshot) = store_and_snapshot();
+    let begin = format!("/restore/begin?size={}", snapshot.len());
+    for (path, request) in [
+        ("/v3/kv/put", put_request("dHdv")),
+        ("/v3/lease/grant", json!({ "TTL": 100 })),
+        ("/v3/auth/role/add", json!({ "name": "reader" })),
+    ] {
+        let mut store = TestStore::start("");
+        let begun = store.post(&begin, b"").expect_ok();
+        let id = begun["upload"].as_str().unwrap();
+        store.upload_part(id, 0, &snapshot).expect_ok();
+        store.call_ok(path, "", request);
+        store.finish(id).assert_rejected(400, "--replace");
+        for target in [&begin, "/restore", "/restore?replace=false"] {
+            store.post(target, &snapshot).assert_rejected(400, "--replace");
+        }
+        store.post("/restore?replace=yes", &snapshot).assert_rejected(400, "true or false");
+        assert!(!store.member.is_replaced() && !store.has_staged_files(), "{path}");
+    }
+}
+
+#[test]
+fn finish_is_retried_although_it_has_filled_the_store() {
+    let (mut store, snapshot) = (TestStore::start(""), store_and_snapshot().1);
+    let begun = store.post(&format!("/restore/begin?size={}", snapshot.len()), b"").expect_ok();
+    let id = begun["upload"].as_str().unwrap();
+    store.upload_part(id, 0, &snapshot).expect_ok();
+    for _ in 0..2 {
+        store.finish(id).expect_ok();
+        store.restart();
+        assert_eq!(store.get("YQ=="), "b25l");
+    }
+}
+
+#[test]
+fn a_write_to_another_member_stops_an_unconfirmed_replacement() {
+    let (mut cluster, snapshot) = (TestCluster::start(), store_and_snapshot().1);
+    let begin = format!("/restore/begin?size={}", snapshot.len());
+    let (begun, _) = cluster.retry_until_ok(0, &begin, &json!({}));
+    let id = begun["upload"].as_str().unwrap();
+    let part = cluster.send_request(0, &format!("/restore/part?upload={id}&offset=0"), &snapshot);
+    assert_eq!(cluster.await_response(part).0, 200);
+    cluster.retry_until_ok(2, "/v3/kv/put", &put_request("dHdv"));
+    let finish = cluster.send_request(0, &format!("/restore/finish?upload={id}"), b"");
+    let (status, json, _) = cluster.await_response(finish);
+    Response { status, json }.assert_rejected(400, "--replace");
+    for index in 0..3 {
+        let (found, _) = cluster.retry_until_ok(index, "/v3/kv/range", &json!({ "key": "YQ==" }));
+        assert_eq!(found["kvs"][0]["value"], "dHdv");
+        assert!(!cluster.rows[index].0.lock().files.keys().any(|name| is_staged(name)));
+    }
+}
+
+#[test]
+fn an_upload_begins_with_a_warning_if_it_exceeds_the_free_plan() {
+    let mut store = TestStore::start("");
+    let mut warning = |mib: usize| {
+        let begin = format!("/restore/begin?size={}", (mib << 20) + 32);
+        store.post(&begin, b"").expect_ok()["warning"].take()
+    };
+    assert_eq!(warning(130), Value::Null);
+    assert!(warning(131).as_str().unwrap().contains("about 100608 rows"));
 }
 
 #[test]
@@ -252,7 +320,7 @@ fn an_alarm_deletes_an_abandoned_upload() {
 fn a_single_request_that_stalls_or_is_cancelled_leaves_no_files() {
     let (mut store, snapshot) = store_and_snapshot();
     for call in [100, 101] {
-        store.member.start_request(call, post_request_head("/restore"));
+        store.member.start_request(call, post_request_head("/restore?replace=true"));
         store.member.push_body(call, Bytes::copy_from_slice(&snapshot[..5_000]));
         store.member.step(store.now);
         assert!(store.has_staged_files());
@@ -290,7 +358,7 @@ fn cluster_restores_upload_and_cleans_up_interrupted_restore() {
     let mut cluster = TestCluster::start();
     cluster.retry_until_ok(0, "/v3/kv/put", &put_request("dHdv"));
     let upload = |cluster: &mut TestCluster| {
-        let begin = format!("/restore/begin?size={}", snapshot.len());
+        let begin = format!("/restore/begin?size={}&replace=true", snapshot.len());
         let id =
             cluster.retry_until_ok(0, &begin, &json!({})).0["upload"].as_str().unwrap().to_owned();
         let part =

@@ -1,6 +1,7 @@
 // The deployed store with a path for addresses.js: POST /test runs one call through a new stub.
 import { connect } from "coracle";
 import worker, { Member as Deployed } from "coracle/worker";
+import { asBinding } from "../hosted/binding.js";
 import unsafe from "workerd:unsafe";
 
 export class Member extends Deployed {
@@ -52,7 +53,7 @@ export default {
   async fetch(request, env) {
     const { pathname } = new URL(request.url);
     if (pathname === "/unique") return new Response(env.MEMBER.newUniqueId().toString());
-    if (pathname !== "/test") return worker.fetch(request, env);
+    if (pathname !== "/test") return worker.fetch(asBinding(request, env), env);
     const call = await request.json();
     const target = TARGETS[call.by](env.MEMBER, call);
     if (call.action in OF_OBJECT) return Response.json((await OF_OBJECT[call.action](target, call)) ?? null);

@@ -1,5 +1,6 @@
 // The deployed store with a meter for what the platform bills: GET /meter?name=OBJECT
 import worker, { Member as Deployed } from "coracle/worker";
+import { asBinding } from "../hosted/binding.js";
 
 /** A member that is awake runs a step at least twice a second. */
 const STEP_GAP_MS = 700;
@@ -63,7 +64,7 @@ export class Member extends Deployed {
 export default {
   fetch(request, env) {
     const { pathname, searchParams } = new URL(request.url);
-    if (pathname !== "/meter") return worker.fetch(request, env);
+    if (pathname !== "/meter") return worker.fetch(asBinding(request, env), env);
     return Response.json(meterOf(env.MEMBER.idFromName(searchParams.get("name"))));
   },
 };

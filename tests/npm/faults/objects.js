@@ -72,14 +72,14 @@ const TESTS = {
     for (const _ of [1, 2]) {
       await store.put("key", "new");
       const held = await store.lock("lock", { ttl: 600 });
-      assert.equal(await restore("restored/restore"), 200);
+      assert.equal(await restore("restored/restore?replace=true"), 200);
       assert.ok((await token(store)) > held.token);
       assert.equal((await store.get("key")).value, "old");
       await eventually(() => held.signal.aborted);
     }
-    assert.equal(await restore("restored/restore?bump-revision=x"), 400);
-    assert.equal(await restore("restored/restore?bump-revision=1"), 400);
-    assert.equal(await restore(`restored/restore?bump-revision=${1e15}`), 200);
+    assert.equal(await restore("restored/restore?replace=true&bump-revision=x"), 400);
+    assert.equal(await restore("restored/restore?replace=true&bump-revision=1"), 400);
+    assert.equal(await restore(`restored/restore?replace=true&bump-revision=${1e15}`), 200);
     assert.ok((await token(store)) > 1e15);
     await store.deleteStore();
   },

@@ -12,13 +12,13 @@ function configure({ durable_objects, migrations }) {
   migrations[0].new_sqlite_classes.push("MemberInEu");
 }
 
-function deploy({ members, jurisdiction = "", data }, work) {
-  const vars = { CORACLE_MEMBERS: `${members}`, CORACLE_JURISDICTION: jurisdiction };
+function deploy({ members, jurisdiction, data }, work) {
+  const vars = { CORACLE_MEMBERS: `${members}`, CORACLE_JURISDICTION: jurisdiction, CORACLE_SECRET: "s" };
   const prepare = (app) => cpSync("faults/jurisdiction-worker.js", `${app}/main.js`);
   return withEdge({ main: "main.js", prepare, vars, configure, data }, async (url) => {
     const clients = [];
     const open = (path, base = url) => {
-      clients.push(connect(base + path, { timeoutMs: HANG_MS }));
+      clients.push(connect(base + path, { secret: "s", timeoutMs: HANG_MS }));
       return clients.at(-1);
     };
     const created = async (path, value) => {
@@ -70,6 +70,36 @@ async function madeAgain(t, { url, open, created }) {
   await eventually(() => mirror.get("key").value === "new");
 }
 
+async function assertDisplaced(store, message) {
+  const calls = [() => store.get("key"), () => store.put("key", ""), () => store.deleteStore()];
+  for (const call of [...calls, () => store.watch("key").ready]) {
+    await assert.rejects(call, { code: Code.FailedPrecondition, message });
+  }
+}
+
+/** A store that has only been read has objects too, but no data to protect. */
+async function otherMembers(members) {
+  const [data, other] = [mkdtempSync(`${folder}/data-`), 4 - members];
+  await deploy({ members: other, data }, ({ open }) => open("").get("key"));
+  await deploy({ members, data }, async ({ open, created }) => {
+    await created("", "kept");
+    await open("/store/users").call("/v3/auth/role/add", { name: "reader" });
+    await (await created("/store/deleted", "gone")).deleteStore();
+  });
+  await deploy({ members: other, data }, async ({ url, open, created, states }) => {
+    for (const path of ["", "/store/users"]) {
+      await assertDisplaced(open(path), new RegExp(`with CORACLE_MEMBERS=${members}`));
+      assert.equal((await fetch(`${url}${path}/health`)).ok, false);
+    }
+    assert.equal(await states("MEMBER", "users"), "empty");
+    await created("/store/deleted", "new");
+  });
+  await deploy({ members, data }, async ({ open, states }) => {
+    assert.equal((await open("").get("key")).value, "kept");
+    assert.equal(await states("MEMBER", "deleted"), "empty");
+  });
+}
+
 async function jurisdictions(members) {
   const data = mkdtempSync(`${folder}/data-`);
   await deploy({ members, data }, async ({ created, states }) => {
@@ -91,9 +121,11 @@ async function jurisdictions(members) {
     // The former members must not contact those with their names in the jurisdiction.
     assert.equal(await states("MEMBER", "old"), "stopped");
     if (members === 1) await assert.rejects(open("/test/MEMBER/old").get("key"), /data is outside/);
-    await (await created("/store/old", "inside")).deleteStore();
+    await assertDisplaced(open("/store/old"), /and no CORACLE_JURISDICTION/);
+    assert.equal(await states("EU", "old"), "empty");
   });
   await deploy({ members, data }, async ({ open }) => {
+    await assertDisplaced(open("/store/named"), /and CORACLE_JURISDICTION=eu/);
     assert.equal((await open("/store/old").get("key")).value, "outside");
     assert.equal((await open("/test/EU/opened").get("key")).value, "without the setting");
   });
@@ -105,6 +137,7 @@ describe("stores", { concurrency: 2 }, () => {
     test(`a store that is made again is another cluster (${members})`, (t) =>
       deploy({ members }, (tools) => madeAgain(t, tools)));
     test(`a jurisdiction has all members (${members})`, () => jurisdictions(members));
+    test(`another number of members serves no empty store (${members})`, () => otherMembers(members));
   }
   test("an unknown jurisdiction is named", () =>
     deploy({ members: 1, jurisdiction: "moon" }, ({ open }) =>

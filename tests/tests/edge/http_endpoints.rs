@@ -127,7 +127,8 @@ fn metric_families(page: &str) -> BTreeMap<String, Vec<String>> {
 #[ignore = "needs workerd: cargo xtask test edge"]
 async fn metrics_equal_those_of_the_native_server() -> Result<()> {
     let store = EdgeStore::start(1, "").await?;
-    let native = Cluster::start_with(ServerKind::Coracle, 1, &FLAGS)?;
+    let flags = [&FLAGS[..], &["--quota-backend-bytes=209715200"]].concat();
+    let native = Cluster::start_with(ServerKind::Coracle, 1, &flags)?;
     let mut pages = Vec::new();
     for address in [native.client_address(0), store.address()] {
         let mut client = HttpClient::new(&address);

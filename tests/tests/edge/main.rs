@@ -212,7 +212,7 @@ async fn snapshots_are_restored_from_etcd_and_saved_for_the_native_server() -> R
     Ok(())
 }
 
-/// Changing the number of members starts a separate store, and a snapshot transfers the data.
+/// Changing the number of members selects other objects, which serve only after a restore.
 #[tokio::test]
 #[ignore = "needs workerd: cargo xtask test edge"]
 async fn a_snapshot_migrates_a_store_to_three_members() -> Result<()> {
@@ -226,15 +226,19 @@ async fn a_snapshot_migrates_a_store_to_three_members() -> Result<()> {
     let snapshot = fs::read(&file)?;
 
     store.set_members(3);
-    store.restart().await?;
+    store.launch()?;
     let mut client = store.client();
-    let found = client.post("/v3/kv/range", range).await?.json();
-    ensure!(found["count"].is_null(), "three members are another store: {found}");
+    let assert_displaced = async || {
+        let reply = store.client().post("/v3/kv/range", range).await?;
+        ensure!(reply.text().contains("written with CORACLE_MEMBERS=1"), "{}", reply.text());
+        Ok(())
+    };
+    assert_displaced().await?;
     let mut corrupt = snapshot.clone();
     corrupt[5_000] ^= 1;
     let rejected = client.send(Method::POST, "/restore", &[], corrupt).await?;
     assert_eq!(rejected.status.as_u16(), 400, "{}", rejected.text());
-    ensure!(client.post("/v3/kv/put", r#"{"key":"Yg=="}"#).await?.status.is_success(), "a put");
+    assert_displaced().await?;
     let restored = client.send(Method::POST, "/restore", &[], snapshot).await?;
     ensure!(restored.status.is_success(), "{}\n{}", restored.text(), store.log_text());
     for member in 1..=3 {

@@ -195,6 +195,12 @@ fn a_closed_client_lets_node_exit_and_happy_dom_runs_the_store() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs workerd and Chromium: cargo xtask test edge"]
+fn a_missing_invalid_or_former_secret_admits_nobody() -> Result<()> {
+    run_script("access.js", &[])
+}
+
+#[test]
 #[ignore = "needs workerd: cargo xtask test edge"]
 fn edge_stores_are_isolated_from_each_other() -> Result<()> {
     run_script("separate.js", &[])

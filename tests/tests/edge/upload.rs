@@ -102,6 +102,27 @@ async fn invalid_uploads_are_rejected_immediately() -> Result<()> {
     Ok(())
 }
 
+#[tokio::test]
+#[ignore = "needs workerd: cargo xtask test edge"]
+async fn commands_discard_no_data_by_mistake() -> Result<()> {
+    let store = EdgeStore::start(1, "").await?;
+    let url = format!("http://{}", store.address());
+    let file = &*store.dir().join("snapshot.db").to_string_lossy().into_owned();
+    ctl(&url, &["put", "a", "saved"])?;
+    ctl(&url, &["snapshot", "save", file])?;
+    ctl(&url, &["put", "a", "newer"])?;
+    for command in [&["del", "a"][..], &["watch", "a"], &["lock", "a", "true"]] {
+        let error = ctl(&format!("{url}/stores/shop"), command).unwrap_err();
+        assert!(error.to_string().contains("selects no store"), "{error}");
+    }
+    let error = ctl(&url, &["snapshot", "upload", file]).unwrap_err();
+    assert!(error.to_string().contains("pass --replace"), "{error}");
+    assert_eq!(ctl(&url, &["get", "a"])?, "a\nnewer\n");
+    ctl(&url, &["snapshot", "upload", "--replace", file])?;
+    assert_eq!(ctl(&url, &["get", "a"])?, "a\nsaved\n");
+    Ok(())
+}
+
 /// Runs the manual's "Test a snapshot" for the store at `path`. `after_save` is a command line that
 /// runs before the upload. Returns the scratch store's path, or the output if the check fails.
 fn test_snapshot(store: &EdgeStore, path: &str, login: &str, after_save: &str) -> Result<String> {
@@ -140,7 +161,7 @@ async fn the_documented_snapshot_test_detects_a_snapshot_of_another_store() -> R
     run("/store/shop", "put a shop")?;
     for path in ["/shop", "/stores/shop"] {
         let output = test_snapshot(&store, path, "", "").unwrap_err().to_string();
-        assert!(output.starts_with("Warning: using the default store"), "{output}");
+        assert!(output.starts_with("Error: the path of "), "{output}");
     }
     assert!(test_snapshot(&store, "/store/typo", "", "").is_err());
     test_snapshot(&store, "", "", "")?;

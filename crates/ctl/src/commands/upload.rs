@@ -4,9 +4,10 @@ use futures_util::future::{Either, pending, select};
 
 use super::{Context, Failure};
 use crate::args::{Command, Flag, FlagKind};
+use crate::environment::UploadOptions;
 
 pub(super) const COMMAND: Command =
-    Command::new("upload", "Replaces all data of an edge store with a snapshot (not in etcd)")
+    Command::new("upload", "Restores a snapshot in an edge store (not in etcd)")
         .usage("<filename>")
         .long(
             "Sends the file in parts to a store in a Durable Object, and waits until the store\n\
@@ -15,12 +16,20 @@ pub(super) const COMMAND: Command =
         .flags(&FLAGS)
         .run(|context| Box::pin(upload(context)));
 
-static FLAGS: [Flag; 1] = [Flag::new(
-    "bump-revision",
-    FlagKind::Uint64,
-    "0",
-    "Add exactly this to the snapshot's revision; 0 keeps its history (default: by the clock)",
-)];
+static FLAGS: [Flag; 2] = [
+    Flag::new(
+        "bump-revision",
+        FlagKind::Uint64,
+        "0",
+        "Add exactly this to the snapshot's revision; 0 keeps its history (default: by the clock)",
+    ),
+    Flag::new(
+        "replace",
+        FlagKind::Bool,
+        "false",
+        "Discard the keys, leases and users that the store has",
+    ),
+];
 
 async fn upload(context: &Context<'_>) -> Result<(), Failure> {
     let path = context.only_argument("snapshot upload expects one argument <filename>")?;
@@ -29,8 +38,9 @@ async fn upload(context: &Context<'_>) -> Result<(), Failure> {
         return Err(Failure::arguments("snapshot upload needs exactly one endpoint"));
     };
     let (environment, parsed) = (context.environment, &context.parsed);
-    let bump = parsed.is_set("bump-revision").then(|| parsed.uint64("bump-revision"));
-    let uploaded = environment.upload_snapshot(connection.clone(), &path, bump);
+    let bump_revision = parsed.is_set("bump-revision").then(|| parsed.uint64("bump-revision"));
+    let options = UploadOptions { bump_revision, may_replace: parsed.is_enabled("replace") };
+    let uploaded = environment.upload_snapshot(connection.clone(), &path, options);
     let timeout = match parsed.is_set("command-timeout") {
         true => environment.sleep(parsed.duration("command-timeout")),
         false => Box::pin(pending()),

@@ -49,32 +49,25 @@ pub struct JsonClient {
     prefix: String,
 }
 
-/// An endpoint's path, without trailing slashes.
-fn endpoint_path(endpoint: &str) -> &str {
-    let address = endpoint.split_once("://").map_or(endpoint, |(_, rest)| rest);
-    let address = address.split(['?', '#']).next().unwrap_or_default();
-    address.find('/').map_or("", |start| address[start..].trim_end_matches('/'))
-}
-
-/// The prefix of an endpoint's path, up to and including the segments that select a store or a
-/// member at the edge: `/store/NAME`, `/member/NUMBER`, or both. A path without them is ignored.
-fn routing_prefix(endpoint: &str) -> &str {
-    let path = endpoint_path(endpoint);
-    match path.rsplit('/').nth(1) {
-        Some("store" | "member") => path,
-        _ => "",
+/// The path of an endpoint, which must be empty or end with the segments that select a store or a
+/// member at the edge: `/store/NAME`, `/member/NUMBER`, or both. Ignoring any other path, or a
+/// query, would send the requests to the default store.
+fn routing_prefix(endpoint: &str) -> Result<&str, RpcError> {
+    let endpoint = unquoted(endpoint);
+    let scheme = endpoint.split_once(':').map_or("", |(scheme, _)| scheme);
+    if ["unix", "unixs"].iter().any(|unix| scheme.eq_ignore_ascii_case(unix)) {
+        return Ok("");
     }
-}
-
-/// Returns a warning if the endpoint's path selects no store and is ignored. Requests then reach
-/// the default store.
-pub(crate) fn ignored_path_warning(endpoint: &str) -> Option<String> {
-    (routing_prefix(endpoint) != endpoint_path(endpoint)).then(|| {
-        format!(
-            "the path of {} selects no store: use /store/NAME, or no path for the default store",
-            unquoted(endpoint)
-        )
-    })
+    let address = endpoint.split_once("://").map_or(endpoint, |(_, rest)| rest);
+    let start = address.find(['/', '?', '#']).unwrap_or(address.len());
+    let path = address[start..].trim_end_matches('/');
+    let selects = matches!(path.rsplit('/').nth(1), Some("store" | "member"));
+    if path.is_empty() || (selects && !path.contains(['?', '#'])) {
+        return Ok(path);
+    }
+    let advice = "use /store/NAME with a percent-encoded name, or no path for the default store";
+    let text = format!("the path of {endpoint} selects no store: {advice}");
+    Err(rpc_error(Code::InvalidArgument, text))
 }
 
 /// The URL path of an RPC on the JSON gateway.
@@ -182,9 +175,10 @@ impl JsonClient {
     /// A client of the first endpoint. Logs in if there are credentials.
     pub async fn connect(connection: &ConnectionConfig) -> Result<JsonClient, RpcError> {
         let endpoint = connection.endpoints.first().map_or("", String::as_str);
+        connection.endpoints.iter().try_for_each(|endpoint| routing_prefix(endpoint).map(drop))?;
         let (_, dialer) = Dialers::for_http1(&connection.tls)?.endpoint(endpoint)?;
         let mut client =
-            JsonClient { dialer, token: None, prefix: routing_prefix(endpoint).to_owned() };
+            JsonClient { dialer, token: None, prefix: routing_prefix(endpoint)?.to_owned() };
         if client.dialer.is_secure() {
             client.check_tls(endpoint).await?;
         }
@@ -348,12 +342,24 @@ mod tests {
     fn only_store_and_member_paths_become_the_routing_prefix() {
         for (endpoint, prefix) in [
             ("example.com:80", ""),
-            ("https://example.com/v3", ""),
+            ("https://example.com/", ""),
+            ("unix:///run/etcd.sock", ""),
+            ("unixs:run/etcd.sock", ""),
             ("https://example.com/member/2/", "/member/2"),
-            ("https://example.com/app/store/a%2Fb?x=/", "/app/store/a%2Fb"),
+            ("https://example.com/app/store/a%2Fb", "/app/store/a%2Fb"),
             ("example.com/store/a/member/3", "/store/a/member/3"),
         ] {
-            assert_eq!(routing_prefix(endpoint), prefix);
+            assert_eq!(routing_prefix(endpoint), Ok(prefix));
+        }
+    }
+
+    #[test]
+    fn a_path_that_selects_no_store_is_rejected() {
+        let paths = "/v3 /shop /stores/shop /Store/shop /store /store/ /store//shop /store/a/b \
+                     /store/shop/v3 /store/shop/member/ /store/a?b /store/a#b ?store=shop";
+        for path in paths.split(' ') {
+            let error = routing_prefix(&format!("https://example.com{path}")).unwrap_err();
+            assert!(error.message.contains("selects no store"), "{path}");
         }
     }
 }

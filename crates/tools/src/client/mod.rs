@@ -17,6 +17,5 @@ pub use self::dial::{Dialers, is_hosted};
 pub use self::fetch::get;
 pub use self::grpc::{GrpcClient, rpc_error};
 pub use self::json::JsonClient;
-pub(crate) use self::json::ignored_path_warning;
 pub(crate) use self::upload::upload;
 pub use self::upstream::{Metadata, ResponseStream, Upstream};

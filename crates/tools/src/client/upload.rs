@@ -10,19 +10,21 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use bytes::Bytes;
 use coracle_api::error::Code;
 use coracle_ctl::client::RpcError;
-use coracle_ctl::environment::ConnectionConfig;
+use coracle_ctl::environment::{ConnectionConfig, UploadOptions};
 use http::Method;
 use serde::Deserialize;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::fetch;
 use super::grpc::rpc_error;
-use super::json::{JsonClient, ignored_path_warning};
+use super::json::JsonClient;
 
 /// The size of each part. It is far below Cloudflare's request limit of 100 MB, so that a retry is
 /// cheap.
 const PART_BYTES: u64 = 4 * 1024 * 1024;
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// The codes with which `finish` reports that nothing was restored.
+const REJECTIONS: [u32; 2] = [Code::InvalidArgument as u32, Code::FailedPrecondition as u32];
 
 #[derive(Clone, Copy)]
 struct RequestTimeouts {
@@ -46,21 +48,18 @@ const FINISH_TIMEOUTS: RequestTimeouts =
 #[derive(Deserialize)]
 struct BeginResponse {
     upload: String,
+    warning: Option<String>,
 }
 
 /// Replaces the data of the store at the connection's endpoint with the snapshot at `path`, and
-/// waits until the store serves it.
+/// waits until the store serves it. `warn` gets the store's warning before any data is sent.
 pub(crate) async fn upload(
     connection: &ConnectionConfig,
     path: &str,
-    bump_revision: Option<u64>,
+    UploadOptions { bump_revision, may_replace }: UploadOptions,
+    warn: impl Fn(&str),
 ) -> Result<()> {
     let endpoint = connection.endpoints.first().map_or("", String::as_str);
-    // Other commands only warn about an ignored path, but here a typo would overwrite the default
-    // store.
-    if let Some(reason) = ignored_path_warning(endpoint) {
-        bail!(reason);
-    }
     let file = File::open(path).with_context(|| format!("open {path}"))?;
     let metadata = file.metadata().with_context(|| format!("stat {path}"))?;
     ensure!(metadata.is_file(), "{path} is not a regular file");
@@ -72,7 +71,7 @@ pub(crate) async fn upload(
         send(&client, Method::POST, &path, body, timeouts).await
     };
     let bump = bump_revision.map(|amount| format!("&bump-revision={amount}")).unwrap_or_default();
-    let begin = format!("/restore/begin?size={size}{bump}");
+    let begin = format!("/restore/begin?size={size}{bump}&replace={may_replace}");
     let begin_response = match post(begin, Bytes::new(), BEGIN_TIMEOUTS).await {
         Err(error) if error.code == Code::Unimplemented as u32 => bail!(
             "{endpoint} does not accept uploads: use `coracle restore` for a native cluster, or \
@@ -81,7 +80,11 @@ pub(crate) async fn upload(
         response => response?,
     };
     let foreign = |_| anyhow!("{endpoint} is not an edge store: its response has no upload ID");
-    let BeginResponse { upload } = serde_json::from_str(&begin_response).map_err(foreign)?;
+    let BeginResponse { upload, warning } =
+        serde_json::from_str(&begin_response).map_err(foreign)?;
+    if let Some(warning) = warning {
+        warn(&warning);
+    }
     for offset in (0..size).step_by(PART_BYTES as usize) {
         let mut part = vec![0; PART_BYTES.min(size - offset) as usize];
         file.read_exact_at(&mut part, offset).with_context(|| format!("read {path}"))?;
@@ -91,7 +94,7 @@ pub(crate) async fn upload(
     }
     match post(format!("/restore/finish?upload={upload}"), Bytes::new(), FINISH_TIMEOUTS).await {
         Ok(_) => {}
-        Err(error) if error.code == Code::InvalidArgument as u32 => return Err(error.into()),
+        Err(error) if REJECTIONS.contains(&error.code) => return Err(error.into()),
         Err(error) => bail!("the store has not confirmed the restore, so check its data: {error}"),
     }
     // The snapshot has replaced the users, so poll an endpoint that needs no credentials.

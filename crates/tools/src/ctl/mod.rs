@@ -208,11 +208,6 @@ impl Environment for NativeEnvironment {
             }
             if !self.has_reported_json_fallback.replace(true) {
                 self.stderr(b"The server does not support gRPC; using its JSON gateway.\n");
-                if let Some(reason) =
-                    first.and_then(|endpoint| crate::client::ignored_path_warning(endpoint))
-                {
-                    self.stderr(format!("Warning: using the default store; {reason}\n").as_bytes());
-                }
             }
             Ok(Box::new(JsonClient::connect(&connection).await?) as Box<dyn Client>)
         })
@@ -265,10 +260,11 @@ impl Environment for NativeEnvironment {
         &'a self,
         connection: ConnectionConfig,
         path: &'a str,
-        bump_revision: Option<u64>,
+        options: coracle_ctl::environment::UploadOptions,
     ) -> LocalBoxFuture<'a, Result<(), String>> {
         Box::pin(async move {
-            let uploaded = crate::client::upload(&connection, path, bump_revision).await;
+            let warn = |text: &str| self.stderr(format!("Warning: {text}\n").as_bytes());
+            let uploaded = crate::client::upload(&connection, path, options, warn).await;
             uploaded.map_err(|error| format!("{error:#}"))
         })
     }

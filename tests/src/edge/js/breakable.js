@@ -9,6 +9,7 @@
 //   hoard      keeps so many bytes in JavaScript that the isolate passes its limit
 //   usage      answers with the object's starts and rows, and the memory of all modules
 //   tick       moves the clock by NUMBER milliseconds; see clock.js
+import { asBinding } from "./binding.js";
 import { convertAlarms, tick } from "./clock.js";
 import { CallDepth, memory, meterStorage, recordOf, runningRecord } from "./hosted.js";
 import worker, { Member as Deployed } from "./worker.js";
@@ -156,7 +157,7 @@ export default {
     if (action === undefined) {
       while (evicted.size > 0) await scheduler.wait(1);
       unanswered += 1;
-      return worker.fetch(request, env).finally(() => {
+      return worker.fetch(asBinding(request, env), env).finally(() => {
         unanswered -= 1;
       });
     }
