@@ -86,7 +86,7 @@ fn dispatch() -> ExitCode {
         (_, Some(testing::SENTINEL_COMMAND)) => testing::run_sentinel(),
         (_, Some("fault")) => testing::fault_command::run(&arguments[1..]),
         (_, Some("serve")) => serve(invocation, &arguments[1..]),
-        (_, Some("check-settings")) => with_config(invocation, &arguments[1..], run_check_settings),
+        (_, Some("check-settings")) => run_check_settings(invocation, &arguments[1..]),
         (_, Some("ctl")) => run_ctl(invocation, &arguments[1..], raw_arguments.split_off(1)),
         (_, Some("utl")) => utl::run(invocation, &arguments[1..]),
         (_, Some("restore")) => finish(restore::run(&arguments[1..])),
@@ -131,20 +131,23 @@ fn serve(invocation: Invocation, arguments: &[String]) -> ExitCode {
     // without speeding up requests. A kernel that rejects this call has no huge pages.
     #[cfg(target_os = "linux")]
     let _ = rustix::thread::disable_transparent_huge_pages(true);
-    with_config(invocation, arguments, start_server)
+    with_config(invocation, config::parse(arguments, &environment()), start_server)
 }
 
-/// Parses a member's configuration, and runs `command` with it if it is valid.
+/// The environment without variables that are not UTF-8, which cannot be Coracle's settings.
+fn environment() -> Vec<(String, String)> {
+    env::vars_os()
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
+        .collect()
+}
+
+/// Runs `command` with a member's configuration if it is valid.
 fn with_config(
     invocation: Invocation,
-    arguments: &[String],
+    parsed: Result<ParsedCommand, ConfigError>,
     command: fn(Config) -> ExitCode,
 ) -> ExitCode {
-    // Skip variables that are not UTF-8, which cannot be Coracle's settings.
-    let environment: Vec<_> = env::vars_os()
-        .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
-        .collect();
-    let config = match config::parse(arguments, &environment) {
+    let config = match parsed {
         Ok(ParsedCommand::Serve(config)) => *config,
         Ok(ParsedCommand::Help { usage, flags }) => {
             print_error(usage);
@@ -158,9 +161,20 @@ fn with_config(
     command(config)
 }
 
-fn run_check_settings(config: Config) -> ExitCode {
-    logging::start_default();
-    finish(check_settings(&config))
+fn run_check_settings(invocation: Invocation, arguments: &[String]) -> ExitCode {
+    let check = |config: Config| {
+        logging::start_default();
+        finish(check_settings(&config))
+    };
+    let unit = match arguments {
+        [flag, unit] if flag == "--unit" => Some(unit.as_str()),
+        [flag] => flag.strip_prefix("--unit="),
+        _ => None,
+    };
+    match unit {
+        Some(unit) => restore::adopt_unit(unit).map_or_else(fail, check),
+        None => with_config(invocation, config::parse_unenforced(arguments, &environment()), check),
+    }
 }
 
 fn start_server(config: Config) -> ExitCode {

@@ -5,7 +5,7 @@ import re
 import shutil
 
 import manual
-from cluster import ClusterTest, Load
+from cluster import ClusterTest, Load, MachinesTest
 from machine import SHARED
 from support import REPOSITORY, WORK, run
 
@@ -91,3 +91,23 @@ class UpgradeTest(ClusterTest):
             load.await_writes()
             load.check()
         self.assertEqual(n3.property("coracle", "MainPID"), "0")
+
+
+class RejectedSettingsTest(MachinesTest):
+    def test_a_member_is_not_restarted_into_an_error(self) -> None:
+        pack_released()
+        member = self.boot(1)
+        install = manual.blocks("operations/upgrade.md")[1].text
+        member.run(INSTALL_RELEASED)
+        member.write("/etc/coracle/coracle.env", "ETCD_CLIENT_CERT_AUTH=true\n")
+        member.run("systemctl start coracle")
+        process = member.property("coracle", "MainPID")
+        report = member.run(f"exec 2>&1\n{install}")
+        self.assertIn("--client-cert-auth needs --trusted-ca-file", report)
+        self.assertIn("NOT restarted", report)
+        self.assertEqual(member.property("coracle", "MainPID"), process)
+        member.run("coracle ctl put a 1")
+        member.write("/etc/coracle/coracle.env", "")
+        member.run("coracle check-settings --unit=coracle && dpkg-reconfigure coracle")
+        process = member.property("coracle", "MainPID")
+        member.run(f"test /proc/{process}/exe -ef /usr/bin/coracle && coracle ctl put a 2")

@@ -80,6 +80,11 @@ pub enum UsageError {
     Flag(String),
     #[error("no endpoints found")]
     NoEndpoints,
+    #[error(
+        "--trusted-ca-file has no effect: it only verifies the members of --discovery-srv, without \
+         --insecure-discovery; remove it, and let the members check client certificates"
+    )]
+    UnusedCa,
 }
 
 /// Parses the arguments after `gateway`; `None` if they ask for help.
@@ -99,6 +104,10 @@ pub fn parse(
         return Err(UsageError::Command { name, invocation });
     }
     let text = |name| parsed.text(name).to_owned();
+    let verifies = !text("discovery-srv").is_empty() && !parsed.is_enabled("insecure-discovery");
+    if !verifies && !text("trusted-ca-file").is_empty() {
+        return Err(UsageError::UnusedCa);
+    }
     Ok(Some(GatewayConfig {
         endpoints: parse_endpoints(parsed.text("endpoints"))?,
         listen_address: text("listen-addr"),
@@ -313,6 +322,10 @@ mod tests {
         let config = parse_args(&["start", "--discovery-srv=x.org", "--insecure-discovery"]);
         let config = config.unwrap().unwrap();
         assert_eq!((config.discovery_srv.as_str(), config.insecure_discovery), ("x.org", true));
+        for other in ["--discovery-srv=", "--insecure-discovery"] {
+            let words = ["start", "--trusted-ca-file=ca", "--discovery-srv=x.org", other];
+            assert_eq!(parse_args(&words), Err(UsageError::UnusedCa));
+        }
         assert_eq!(parse_args(&[]), Ok(None));
         assert_eq!(parse_args(&["start", "-h"]), Ok(None));
         let before = parse_args(&["--endpoints", "c:3", "start"]).unwrap().unwrap();

@@ -54,10 +54,11 @@ fn outlines() -> [Outline; 4] {
         ..command("links", "Creates etcd, etcdctl and etcdutl links to this program")
     };
     let check = Outline {
-        usage: "[FLAGS OF SERVE]",
+        usage: "[FLAGS OF SERVE | --unit=NAME]",
         long: "Reads the flags, environment variables and referenced files as serve does, and \
-               prints the data directory. It does not open that directory, and ports may be in \
-               use. Run it as the member's user.",
+               prints every problem, or the data directory. It does not open that directory, and \
+               ports may be in use. Run it as the member's user, or as root with --unit to check \
+               the settings of a systemd unit.",
         ..command("check-settings", "Validates the settings of serve without starting a member")
     };
     let demo = Outline {

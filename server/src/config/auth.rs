@@ -1,10 +1,12 @@
 //! Parses the authentication flags: `--auth-token`, `--bcrypt-cost` and `--auth-token-ttl`.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use coracle_api::go;
 
 use super::Warning;
+use super::protections::is_requested;
 use super::sources::FlagValues;
 
 /// The costs that bcrypt supports, and etcd's default.
@@ -51,8 +53,33 @@ pub(super) fn read(values: &mut FlagValues) -> Result<AuthConfig, String> {
     Ok(AuthConfig { token, bcrypt_cost: cost as u32 })
 }
 
+/// The settings that ask for stronger password hashes or shorter-lived tokens than they provide.
+pub(super) fn weakened_settings(values: &FlagValues) -> Vec<String> {
+    let mut found = Vec::new();
+    let cost = values.number("bcrypt-cost");
+    if cost > *BCRYPT_COSTS.end() {
+        found.push(format!("--bcrypt-cost={cost} is too high; specify 4 to 31"));
+    }
+    let (token, ttl) = (values.get("auth-token"), values.number("auth-token-ttl"));
+    match parse_token(token) {
+        Ok(TokenConfig::Simple) if token.contains(',') => found.push(
+            "the options of --auth-token have no effect on simple tokens; use jwt, or remove them"
+                .to_owned(),
+        ),
+        Ok(TokenConfig::Jwt(_))
+            if is_requested(values, "auth-token-ttl") && !token.contains(",ttl=") =>
+        {
+            found.push(format!(
+                "--auth-token-ttl has no effect on jwt tokens; add ttl={ttl}s to --auth-token"
+            ));
+        }
+        _ => {}
+    }
+    found
+}
+
 /// Parses `simple`, or `jwt` followed by options `key=value`, separated by commas.
-fn parse_token(text: &str) -> Result<TokenConfig, String> {
+pub(super) fn parse_token(text: &str) -> Result<TokenConfig, String> {
     let mut parts = text.split(',');
     let kind = parts.next().unwrap_or_default();
     let invalid = |why: String| Err(format!("auth: invalid auth options: {why}"));
@@ -62,10 +89,14 @@ fn parse_token(text: &str) -> Result<TokenConfig, String> {
         priv_key: None,
         ttl: DEFAULT_JWT_TTL,
     };
+    let mut seen = BTreeSet::new();
     for option in parts {
         let Some((name, value)) = option.split_once('=') else {
             return invalid(format!("--auth-token has {option:?}, which is not option=value"));
         };
+        if !seen.insert(name) {
+            return invalid(format!("--auth-token has the option {name:?} twice"));
+        }
         let value = value.to_owned();
         match name {
             "sign-method" => jwt.sign_method = value,

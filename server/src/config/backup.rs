@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use coracle_api::text;
 use coracle_backup::destination::Address;
-use coracle_backup::encoding::EncodingFlags;
+use coracle_backup::encoding::Encoding;
 use coracle_backup::writer::Options;
 
 use super::sources::FlagValues;
@@ -30,14 +31,25 @@ pub(super) fn writer_options(values: &FlagValues) -> Result<Options, String> {
     })
 }
 
-pub(super) fn encoding(values: &FlagValues) -> Result<EncodingFlags, String> {
-    if values.is_given(ENCRYPT_TO_FLAG) && values.get(ENCRYPT_TO_FLAG).trim().is_empty() {
-        let text = "--backup-encrypt-to is empty; specify a public key, or omit the flag for an \
-                    unencrypted backup";
+/// Whether any source gives `--backup-encrypt-to` a value that is not empty.
+pub(super) fn has_key_setting(values: &FlagValues) -> bool {
+    values.backup_keys.iter().any(|value| !text::unquoted(value).is_empty())
+}
+
+pub(super) fn encoding(values: &FlagValues) -> Result<Encoding, String> {
+    let encoding = Encoding::from_flags(values.boolean("backup-compress"), &values.backup_keys)
+        .map_err(|error| {
+            format!("cannot use --backup-encrypt-to or --backup-compress: {error:#}")
+        })?;
+    // An empty flag after other keys is a missing recipient. `protections` reports a setting that
+    // is only empty, with its source.
+    let ends_empty = values.is_given(ENCRYPT_TO_FLAG) && values.get(ENCRYPT_TO_FLAG).is_empty();
+    if has_key_setting(values) && (encoding.public_keys.is_empty() || ends_empty) {
+        let text = "--backup-encrypt-to names no key; set it to the output of `age-keygen -y`, or \
+                    remove it";
         return Err(text.to_owned());
     }
-    EncodingFlags::read(values.boolean("backup-compress"), &values.backup_keys)
-        .map_err(|error| format!("cannot use --backup-encrypt-to or --backup-compress: {error:#}"))
+    Ok(encoding)
 }
 
 pub(super) fn log_bytes(values: &FlagValues) -> u64 {

@@ -118,6 +118,7 @@ pub(super) fn build(mut values: FlagValues) -> Result<Config, String> {
         log,
         gates: std::mem::take(&mut values.gates),
         warnings: std::mem::take(&mut values.warnings),
+        missing_protections: Vec::new(),
         node,
     })
 }

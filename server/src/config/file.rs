@@ -2,7 +2,7 @@
 //!
 //! Keys are flag names, except in a few nested groups. They are case-insensitive, as in Go's JSON.
 
-use std::fs;
+use std::{fs, mem};
 
 use coracle_api::go::format_io_error;
 use coracle_api::{go, text};
@@ -10,10 +10,13 @@ use serde::Deserialize;
 use yaml_serde::{Deserializer, Number};
 
 use super::flags;
+use super::protections::Cause;
 use super::row::{Flag, FlagKind};
 use super::sources::FlagValues;
 use super::yaml::{Entry, Yaml};
-use super::{ConfigError, Warning, backup, lints};
+use super::{ConfigError, Warning, backup, lints, misspelling};
+
+const TLS_GROUPS: [&str; 2] = ["client-transport-security", "peer-transport-security"];
 
 /// Reads the configuration file, which replaces all flags and environment variables.
 pub(super) fn read(path: &str) -> Result<FlagValues, ConfigError> {
@@ -35,13 +38,19 @@ pub(super) fn read(path: &str) -> Result<FlagValues, ConfigError> {
         "loaded server configuration from {path}: other configuration command line flags and \
          environment variables will be ignored if provided"
     )));
-    if documents.any(|document| !matches!(document, Ok(Yaml::Null))) {
+    // The iterator repeats a syntax error for ever.
+    let mut has_failed = false;
+    let later = documents.take_while(|it| !mem::replace(&mut has_failed, it.is_err()));
+    for document in later.filter(|document| !matches!(document, Ok(Yaml::Null))) {
         values.warnings.push(Warning::Text(format!(
             "{path} has settings after `---`; as in etcd, only its first document is used"
         )));
+        if let Ok(document) = document {
+            discard(&mut values, "", "", "", document, Cause::LaterDocument);
+        }
     }
     match parsed {
-        Yaml::Mapping(entries) => read_group(&mut values, entries, ""),
+        Yaml::Mapping(entries) => read_group(&mut values, entries, "", yaml),
         Yaml::Null => Ok(()),
         _ => Err("expected flag names with values".to_owned()),
     }
@@ -49,15 +58,21 @@ pub(super) fn read(path: &str) -> Result<FlagValues, ConfigError> {
     Ok(values)
 }
 
-/// Stores the entries of a nested group in `values`; `group` is empty for the top level.
-fn read_group(values: &mut FlagValues, mut entries: Vec<Entry>, group: &str) -> Result<(), String> {
+/// Stores the entries of a nested group in `values`; `group` is empty for the top level. `yaml` is
+/// the file's text.
+fn read_group(
+    values: &mut FlagValues,
+    mut entries: Vec<Entry>,
+    group: &str,
+    yaml: &str,
+) -> Result<(), String> {
     // Process nested groups last, so that their settings override the same flags outside the group,
     // where etcd ignores them.
     entries.sort_by_key(|entry| is_group(group, &entry.key.to_ascii_lowercase()));
     let mut entries = entries.into_iter();
     while let Some(Entry { key: written, value, is_merged }) = entries.next() {
         let key = written.to_ascii_lowercase();
-        let dotted = if group.is_empty() { written.clone() } else { format!("{group}.{written}") };
+        let dotted = dotted(group, &written);
         if let Some(last) = entries.as_slice().iter().rfind(|later| later.key == written) {
             let keys = flags::find(&flag_name(group, &key))
                 .filter(|it| it.name == backup::ENCRYPT_TO_FLAG);
@@ -68,65 +83,95 @@ fn read_group(values: &mut FlagValues, mut entries: Vec<Entry>, group: &str) -> 
                     "{dotted} is set again further down in the configuration file, or by a later \
                      `<<`; as in etcd, the last value counts"
                 )));
+                discard(values, group, &key, &dotted, value, Cause::Repeated);
             }
-            continue;
-        }
-        if is_group(group, &key) {
+        } else if is_group(group, &key) {
             match value {
-                Yaml::Mapping(entries) => read_group(values, entries, &key)?,
+                Yaml::Mapping(entries) => read_group(values, entries, &key, yaml)?,
                 Yaml::Null => {}
                 _ => return Err(format!("invalid {written}")),
             }
-            continue;
-        }
-        let Some(flag) = flags::find(&flag_name(group, &key)) else {
-            let text = format!("unknown key {dotted:?} in the configuration file");
-            values.warnings.push(Warning::Text(text));
-            continue;
-        };
-        let is_null = value == Yaml::Null;
-        let value = flag_value(flag, value).ok_or_else(|| {
-            format!(
-                "invalid value for {dotted}: write it as for the flag --{}, not as a mapping",
-                flag.name
-            )
-        })?;
-        values.backup_keys.extend((flag.name == backup::ENCRYPT_TO_FLAG).then(|| value.clone()));
-        if value.is_empty() && !lints::empty_counts_as_set(flag.name) {
-            if lints::takes_one_value(flag) && !values.is_given(flag.name) {
-                values.warn([lints::empty_value_warning(
-                    &format!("{dotted} in the configuration file"),
-                    flag,
-                )]);
-            } else if !is_null && !flag.canonical().default.is_empty() {
-                values.warnings.push(Warning::Text(format!(
-                    "{dotted} is empty in the configuration file, so its default applies"
-                )));
+        } else if let Some(flag) = flags::find(&flag_name(group, &key)) {
+            read_value(values, flag, &dotted, value)?;
+        } else {
+            values.warn([format!("unknown key {dotted:?} in the configuration file")]);
+            // A mapping with an anchor is a template for other keys.
+            if !(matches!(value, Yaml::Mapping(_)) && yaml.contains(&format!("{written}: &"))) {
+                discard(values, group, &key, &dotted, value, Cause::UnknownKey);
             }
-            continue;
         }
-        flag.check(&value)
-            .map_err(|error| format!("invalid value {value:?} for {dotted}: {error}"))?;
-        if values.is_given(flag.name) && values.get(flag.name) != value {
-            values.warnings.push(Warning::Text(format!(
-                "{dotted} overrides another key of the configuration file for --{}",
-                flag.name
-            )));
-        }
-        values.set(flag, value)?;
     }
     Ok(())
 }
 
+fn read_value(
+    values: &mut FlagValues,
+    flag: &'static Flag,
+    dotted: &str,
+    value: Yaml,
+) -> Result<(), String> {
+    let is_null = value == Yaml::Null;
+    let value = flag_value(flag, value).ok_or_else(|| {
+        format!(
+            "invalid value for {dotted}: write it as for the flag --{}, not as a mapping",
+            flag.name
+        )
+    })?;
+    values.backup_keys.extend((flag.name == backup::ENCRYPT_TO_FLAG).then(|| value.clone()));
+    // `join` rejects an empty `--join`, so that value is stored.
+    if value.is_empty() && flag.name != "join" {
+        let source = in_file(dotted);
+        if lints::takes_one_value(flag) && !values.is_given(flag.name) {
+            let warns = !lints::rejects_empty(flag.name);
+            values.warn(warns.then(|| lints::empty_value_warning(&source, flag)));
+        } else if !is_null && !flag.canonical().default.is_empty() {
+            values.warnings.push(Warning::Text(format!(
+                "{dotted} is empty in the configuration file, so its default applies"
+            )));
+        }
+        values.discard(flag, &source, &value, Cause::Empty);
+        return Ok(());
+    }
+    flag.check(&value).map_err(|error| format!("invalid value {value:?} for {dotted}: {error}"))?;
+    if values.is_given(flag.name) && values.get(flag.name) != value {
+        values.warnings.push(Warning::Text(format!(
+            "{dotted} overrides another key of the configuration file for --{}",
+            flag.name
+        )));
+        let earlier = values.string(flag.name);
+        values.discard(flag, &in_file(flag.name), &earlier, Cause::Repeated);
+    }
+    values.set(flag, value)
+}
+
+/// Records the settings that `key` of `group`, or the keys below it, were meant to make. `path` is
+/// the key with its parents, as written.
+fn discard(values: &mut FlagValues, group: &str, key: &str, path: &str, value: Yaml, cause: Cause) {
+    let name = flag_name(group, key);
+    let names = [name.as_str(), key, path];
+    if let Some(flag) = names.into_iter().find_map(misspelling::flag_of_key) {
+        let value = flag_value(flag, value).unwrap_or_else(|| "a mapping".to_owned());
+        values.discard(flag, &in_file(path), &value, cause);
+    } else if let Yaml::Mapping(entries) = value {
+        let meant = TLS_GROUPS.into_iter().find(|it| misspelling::typos("", it, key).is_some());
+        let group = meant.unwrap_or(if is_group(group, key) { key } else { group });
+        for Entry { key, value, .. } in entries {
+            discard(values, group, &key.to_ascii_lowercase(), &dotted(path, &key), value, cause);
+        }
+    }
+}
+
+fn dotted(parent: &str, key: &str) -> String {
+    if parent.is_empty() { key.to_owned() } else { format!("{parent}.{key}") }
+}
+
+fn in_file(key: &str) -> String {
+    format!("{key} in the configuration file")
+}
+
 fn is_group(group: &str, key: &str) -> bool {
     match group {
-        "" => matches!(
-            key,
-            "client-transport-security"
-                | "peer-transport-security"
-                | "socket-options"
-                | "discovery-config"
-        ),
+        "" => TLS_GROUPS.contains(&key) || matches!(key, "socket-options" | "discovery-config"),
         "discovery-config" => matches!(key, "secure" | "auth"),
         _ => false,
     }

@@ -55,6 +55,11 @@ fn parse_with(
     }
 }
 
+fn enforce(config: Config) -> Result<Config, String> {
+    let missing = config.missing_protections.join("\n");
+    if missing.is_empty() { Ok(config) } else { Err(missing) }
+}
+
 /// The error, or all warnings.
 fn diagnostics(result: Result<Config, String>) -> String {
     result.map_or_else(|error| error, |config| warning_texts(&config).join("\n"))
@@ -68,14 +73,14 @@ fn settings_debug_string(config: Config) -> String {
 fn cfg_01_an_empty_setting_is_reported() {
     for (flag, source) in single_value_flags().flat_map(|flag| SOURCES.map(|source| (flag, source)))
     {
-        let result = parse_with(source, flag, " ", &[]);
+        let result = parse_with(source, flag, " ", &[]).and_then(enforce);
         let is_rejected = result.is_err();
         let text = diagnostics(result).to_lowercase().replace('_', "-");
         let has_cause = |line: &str| line.contains("is empty") || line.contains("it must be");
         let is_named = text.lines().any(|line| line.contains(flag.name) && has_cause(line));
         // Except for `--join-password`: a password may consist of spaces.
         assert!(is_named || flag.name == "join-password", "{} {source:?}: {text}", flag.name);
-        let is_protection = lints::lost_protection(flag.name).is_some();
+        let is_protection = lints::rejects_empty(flag.name);
         assert!(is_rejected || !is_protection, "{} {source:?}: {text}", flag.name);
         // Templates often leave variables and file keys empty, so the others must not be rejected.
         let may_be_rejected =
@@ -157,7 +162,7 @@ fn cfg_01_a_setting_overridden_by_the_config_file_is_reported() {
     for flag in single_value_flags() {
         let variable = flags::env_variable(flag.name);
         let argument = format!("--{}={}", flag.name, non_default_value(flag));
-        if let Some(loss) = lints::lost_protection(flag.name) {
+        if let Some(loss) = protections::find(flag.name).map(|it| it.loss) {
             let (_, text) = error(&[&from_file, &argument], &[]);
             assert!(
                 text.contains(&format!("--{} has no", flag.name)) && text.contains(loss),
@@ -166,9 +171,15 @@ fn cfg_01_a_setting_overridden_by_the_config_file_is_reported() {
             let (_, text) = error(&[&from_file], &[(&variable, non_default_value(flag))]);
             assert!(text.contains(&variable) && text.contains(loss), "{text}");
             // Another value in the file keeps the protection.
-            std::fs::write(&file, format!("{}: ./{}", flag.name, non_default_value(flag))).unwrap();
+            let other = match flag.kind {
+                FlagKind::Text => format!("./{}", non_default_value(flag)),
+                FlagKind::Bool => "t".to_owned(),
+                _ => format!("1{}", non_default_value(flag)),
+            };
+            std::fs::write(&file, format!("{}: '{other}'", flag.name)).unwrap();
         }
         let read = config(&[&from_file, &argument], &[(&variable, non_default_value(flag))]);
+        assert!(!read.missing_protections.concat().contains("--config-file"), "{}", flag.name);
         for source in [format!("--{}", flag.name), variable] {
             let warning = format!("{source} has no effect: --config-file");
             assert!(warning_texts(&read).iter().any(|it| it.starts_with(&warning)), "{source}");
@@ -182,23 +193,21 @@ fn cfg_01_all_backup_keys_are_used_and_an_empty_key_list_is_detected() {
     const OTHER_KEY: &str = "age1yudcqka49klralwygfhl93glsktzwtm57u4hzt5l79am0mjked5q4d7p87";
     let flag = flags::find(backup::ENCRYPT_TO_FLAG).unwrap();
     let key = non_default_value(flag);
-    assert!(parse_with(SettingSource::Argument, flag, "", &[]).unwrap_err().contains("is empty"));
-    for (source, value) in
-        [(SettingSource::Argument, ","), (SettingSource::Variable, ""), (SettingSource::File, "")]
-    {
-        assert!(parse_with(source, flag, value, &[]).unwrap().backup_encoding.is_key_list_empty);
+    for (source, value) in SOURCES.iter().flat_map(|source| [(*source, ""), (*source, ",")]) {
+        let text = parse_with(source, flag, value, &[]).and_then(enforce).unwrap_err();
+        assert!(text.contains("is empty") || text.contains("names no key"), "{text}");
     }
     let first = format!("--{}={OTHER_KEY}", flag.name);
     for source in [SettingSource::Argument, SettingSource::File] {
         let read = parse_with(source, flag, key, &[&first]).unwrap().backup_encoding;
-        assert_eq!(read.configured.public_keys, [key, OTHER_KEY]);
+        assert_eq!(read.public_keys, [key, OTHER_KEY]);
     }
     let file = tempfile::NamedTempFile::new().unwrap();
     let from_file = format!("--config-file={}", file.path().display());
     let read = config(&[&from_file, &first], &[("ETCD_BACKUP_ENCRYPT_TO", key)]).backup_encoding;
-    assert_eq!(read.configured.public_keys, [key, OTHER_KEY]);
+    assert_eq!(read.public_keys, [key, OTHER_KEY]);
     let swallowed = config(&["--data-dir", &first], &[]).backup_encoding;
-    assert_eq!(swallowed.configured.public_keys, [OTHER_KEY]);
+    assert_eq!(swallowed.public_keys, [OTHER_KEY]);
 }
 
 #[test]
@@ -248,7 +257,6 @@ fn a_suspicious_setting_is_accepted_with_a_warning() {
     for (arguments, warning) in [
         (&["--self-healing=no", "--scrub-interval=1h"][..], "--scrub-interval has no effect with"),
         (&["--enable-grpc-gateway=false", "--gateway-error-key"], "--gateway-error-key has no"),
-        (&[JOIN, "--join-cacert=ca.pem"], "--join-cacert has no effect because --join has no"),
         (&[JOIN, "--backup-to=b", "--start-from-backup"], "--start-from-backup has no effect"),
         (
             &[JOIN, "--join-user=root:secret", "--join-password=secret"],

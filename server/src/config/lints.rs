@@ -1,45 +1,38 @@
 //! Lints for Coracle-specific settings that have no effect, or probably not the intended one.
 //!
-//! A setting that would silently drop a protection, or that cannot be intended, is an error. The
-//! others get a warning: templates leave values empty, one file often serves members with different
-//! features, and an odd password or backup name may be the one that is stored. No message includes
-//! a password.
+//! A value that cannot be intended is an error, and `protections` rejects those that drop a
+//! protection. The others get a warning: templates leave values empty, one file often serves
+//! members with different features, and an odd password or backup name may be the one that is
+//! stored. No message includes a password.
 
 use std::time::Duration;
 
 use coracle_api::{go, text};
 
-use super::row::{Flag, FlagKind};
+use super::protection_table::IfEmpty;
+use super::row::{Flag, FlagKind, HelpSection};
 use super::sources::FlagValues;
 use super::table::FLAGS;
-use super::{backup, flags};
+use super::{backup, flags, protections};
 
 /// A shorter duration is probably a number of seconds or hours without its unit.
 const MIN_PLAUSIBLE_DURATION: Duration = Duration::from_millis(1);
 
-/// The flags whose loss silently drops a protection, each with what would be lost.
-const PROTECTIONS: [(&str, &str); 4] = [
-    ("root-password-file", "enable no authentication"),
-    ("backup-to", "make no backup"),
-    ("audit-log", "write no audit log"),
-    ("limits-file", "apply no limits"),
-];
-
-/// What a member would fail to do without the flag `name`, if it is a protection.
-pub(super) fn lost_protection(name: &str) -> Option<&'static str> {
-    PROTECTIONS.iter().find(|(flag, _)| *flag == name).map(|(_, loss)| *loss)
-}
-
-/// Whether an empty environment variable or configuration file value for the flag `name` counts as
-/// set, so that it is rejected instead of ignored.
-pub(super) fn empty_counts_as_set(name: &str) -> bool {
-    name == "join" || lost_protection(name).is_some()
+/// Whether an empty value of the flag `name` is an error from every source, so that it needs no
+/// warning.
+pub(super) fn rejects_empty(name: &str) -> bool {
+    name == "join" || protections::find(name).is_some_and(|it| it.if_empty == IfEmpty::Error)
 }
 
 /// Whether `flag` is Coracle-specific and single-valued, so that an empty or repeated value loses a
 /// setting.
 pub(super) fn takes_one_value(flag: &Flag) -> bool {
     flag.is_coracle_only && flag.name != backup::ENCRYPT_TO_FLAG
+}
+
+/// Whether a warning is logged if another value replaces one of `flag`.
+pub(super) fn warns_if_overridden(flag: &Flag) -> bool {
+    takes_one_value(flag) || matches!(flag.section, HelpSection::Security | HelpSection::Auth)
 }
 
 /// The warning about an empty value. `source` names the flag, the variable or the file's key.
@@ -65,54 +58,29 @@ pub(super) fn check_has_value(flag: &Flag, next: &str) -> Result<(), String> {
     })
 }
 
-/// Warnings about flags and variables that are ignored in favour of the configuration file, whose
-/// content is `values`. Fails if a protection is lost that way.
-pub(super) fn file_override_warnings(
+/// The warning about a flag or variable, named `source`, that is ignored in favour of the
+/// configuration file, whose content is `values`.
+pub(super) fn file_override_warning(
     values: &FlagValues,
-    given: &[(&'static Flag, String)],
-    environment: &[(String, String)],
-) -> Result<Vec<String>, String> {
-    let mut warnings = Vec::new();
-    for flag in FLAGS.iter().filter(|flag| takes_one_value(flag)) {
-        let name = flag.name;
-        let variable = flags::env_variable(name);
-        let argument = given.iter().find(|(it, _)| it.name == name);
-        let argument = argument.map(|(_, value)| (format!("--{name}"), value));
-        let inherited = environment.iter().find(|(it, _)| *it == variable);
-        let inherited = inherited.map(|(_, value)| (variable, value));
-        for (source, value) in argument.into_iter().chain(inherited) {
-            if ["", values.get(name)].contains(&flag.trim_value(value)) {
-                continue;
-            }
-            let text = format!(
-                "{source} has no effect: --config-file replaces all flags and variables; set \
-                 {name} in that file"
-            );
-            if let Some(loss) = lost_protection(name).filter(|_| values.get(name).is_empty()) {
-                return Err(format!("{text}, or this member would {loss}"));
-            }
-            warnings.push(text);
-        }
-    }
-    Ok(warnings)
+    flag: &Flag,
+    source: &str,
+    value: &str,
+) -> Option<String> {
+    (warns_if_overridden(flag) && !["", values.get(flag.name)].contains(&value)).then(|| {
+        format!(
+            "{source} has no effect: --config-file replaces all flags and variables; set {} in \
+             that file",
+            flag.name
+        )
+    })
 }
 
-/// Rejects empty protections and implausible durations among the effective values.
+/// Rejects implausible durations among the effective values.
 pub(super) fn check(values: &FlagValues) -> Result<(), String> {
-    for flag in FLAGS.iter().filter(|flag| flag.is_coracle_only && values.is_given(flag.name)) {
-        let (name, value) = (flag.name, values.get(flag.name));
-        if let Some(loss) = lost_protection(name).filter(|_| value.is_empty()) {
-            return Err(format!(
-                "--{name} is empty, so this member would {loss}; specify a value, or remove the \
-                 flag, {} or the key in the configuration file",
-                flags::env_variable(name)
-            ));
-        }
-        if flag.kind == FlagKind::Duration {
-            check_duration(name, value, values.duration(name))?;
-        }
-    }
-    Ok(())
+    let durations = FLAGS.iter().filter(|it| it.is_coracle_only && it.kind == FlagKind::Duration);
+    durations.filter(|flag| values.is_given(flag.name)).try_for_each(|Flag { name, .. }| {
+        check_duration(name, values.get(name), values.duration(name))
+    })
 }
 
 fn check_duration(name: &str, written: &str, duration: Duration) -> Result<(), String> {
@@ -136,8 +104,7 @@ pub(super) fn warnings(values: &FlagValues) -> Vec<String> {
         let name = flag.name;
         if values.get(name).is_empty() {
             warnings.extend(
-                (!empty_counts_as_set(name))
-                    .then(|| empty_value_warning(&format!("--{name}"), flag)),
+                (!rejects_empty(name)).then(|| empty_value_warning(&format!("--{name}"), flag)),
             );
         } else if let Some(cause) = no_effect_reason(values, flag) {
             warnings.push(format!("--{name} has no effect {cause}"));
@@ -156,17 +123,12 @@ fn no_effect_reason(values: &FlagValues, flag: &Flag) -> Option<&'static str> {
         _ => false,
     };
     let lacks = |other: &str| values.get(other).is_empty();
-    let joins_with_tls = text::split_addresses(values.get("join"))
-        .any(|url| ["https:", "unixs:"].iter().any(|it| url.to_ascii_lowercase().starts_with(it)));
     match name {
         _ if is_disabled => None,
         _ if name.starts_with("backup-") && lacks("backup-to") => {
             Some("without --backup-to: this member makes no backup")
         }
         _ if name.starts_with("join-") && lacks("join") => Some("without --join"),
-        "join-cacert" | "join-cert" | "join-key" if !joins_with_tls => {
-            Some("because --join has no https URL")
-        }
         "backup-identity" if !values.boolean("start-from-backup") => {
             Some("without --start-from-backup; --backup-encrypt-to enables encryption")
         }

@@ -1,9 +1,10 @@
 //! Configuration: etcd's flags, `ETCD_…` variables and configuration file, with etcd's checks.
 //!
 //! `table` lists the flags, `sources` and `file` read their values, `build` and its helpers
-//! interpret them, `lints` warns about mistakes in Coracle-specific flags, and [`settings`] holds
-//! the result. This module depends only on its arguments, the files that they name and the
-//! container image's volume; it binds, creates and logs nothing.
+//! interpret them, `protections` rejects security and backup settings without effect, `lints` warns
+//! about other mistakes, and [`settings`] holds the result. This module depends only on its
+//! arguments, the files that they name and the container image's volume; it binds, creates and logs
+//! nothing.
 
 mod auth;
 mod backup;
@@ -20,9 +21,14 @@ mod lint_tests;
 mod lints;
 mod log;
 mod memory;
+mod misspelling;
 mod outline;
 #[doc(hidden)]
 pub mod private_tmp;
+mod protection_table;
+#[cfg(test)]
+mod protection_tests;
+mod protections;
 mod root_password;
 mod row;
 pub mod settings;
@@ -30,8 +36,11 @@ mod sources;
 mod table;
 #[cfg(test)]
 mod tests;
+mod tls_rules;
 pub(crate) mod value_syntax;
 mod yaml;
+
+use coracle_net::tls::TlsPolicy;
 
 pub use self::auth::{AuthConfig, JwtConfig, TokenConfig};
 pub use self::join::JoinConfig;
@@ -39,6 +48,7 @@ pub use self::outline::outline;
 pub use self::root_password::RootPassword;
 pub(crate) use self::settings::HttpConfig;
 pub use self::settings::{Config, TracingConfig, Warning};
+pub(crate) use self::tls_rules::plain_endpoint;
 
 /// The environment variable with which `coracle demo` and `coracle test` start their members.
 pub(crate) const SUPERVISION_VARIABLE: &str = "CORACLE_SUPERVISED";
@@ -101,16 +111,39 @@ pub fn parse(
     arguments: &[String],
     environment: &[(String, String)],
 ) -> Result<ParsedCommand, ConfigError> {
-    match sources::collect_values(arguments, environment)? {
-        Ok(values) => {
-            Ok(ParsedCommand::Serve(Box::new(build::build(values).map_err(ConfigError::Verify)?)))
+    match parse_unenforced(arguments, environment)? {
+        ParsedCommand::Serve(config) if !config.missing_protections.is_empty() => {
+            Err(ConfigError::Verify(config.missing_protections.join("\n")))
         }
-        Err(parsed) => Ok(parsed),
+        parsed => Ok(parsed),
     }
 }
 
+/// Like [`parse`], but only lists [`Config::missing_protections`]. It is for commands that start no
+/// member.
+pub fn parse_unenforced(
+    arguments: &[String],
+    environment: &[(String, String)],
+) -> Result<ParsedCommand, ConfigError> {
+    let values = match sources::collect_values(arguments, environment)? {
+        Ok(values) => values,
+        Err(parsed) => return Ok(parsed),
+    };
+    let missing_protections = protections::missing(&values);
+    match build::build(values) {
+        Ok(config) => Ok(ParsedCommand::Serve(Box::new(Config { missing_protections, ..config }))),
+        Err(error) => {
+            Err(ConfigError::Verify([vec![error], missing_protections].concat().join("\n")))
+        }
+    }
+}
+
+const UNSEEN_SETTINGS_NOTE: &str = "Coracle does not start if a security setting has no effect. \
+    Only flags are visible from here, so run `coracle check-settings` with each member's \
+    environment variables or --config-file";
+
 /// Checks the command line in a running etcd's `/debug/vars`. Returns the warnings about it, or the
-/// reason why a Coracle member would not start with it.
+/// reasons why a Coracle member would not start with it.
 pub fn check_etcd_flags(vars: &str) -> Result<Vec<String>, String> {
     let vars: serde_json::Value = serde_json::from_str(vars).unwrap_or_default();
     let words = vars["cmdline"].as_array().into_iter().flatten().skip(1);
@@ -120,16 +153,24 @@ pub fn check_etcd_flags(vars: &str) -> Result<Vec<String>, String> {
     }
     // The configuration file is on another machine, so it cannot be checked.
     if words.iter().any(|word| word.trim_start_matches('-').starts_with("config-file")) {
-        return Ok(vec![
-            "the settings in --config-file were not checked; compare them with flags.md".to_owned(),
-        ]);
+        return Ok(vec![format!(
+            "the settings in --config-file were not checked. {UNSEEN_SETTINGS_NOTE}"
+        )]);
     }
     let values = sources::collect_values(&words, &[])
         .map_err(|error| error.to_string())?
         .unwrap_or_default();
+    let mut errors = protections::missing(&values);
+    errors.extend(auth::parse_token(values.get("auth-token")).err());
+    let (min, max) = (values.get("tls-min-version"), values.get("tls-max-version"));
+    let policy = TlsPolicy::new(&values.list("cipher-suites"), min, max);
+    errors.extend(policy.err().map(|error| error.to_string()));
+    if !errors.is_empty() {
+        return Err(format!("{}\n  ({UNSEEN_SETTINGS_NOTE})", errors.join("\n  ")));
+    }
     let texts = values
         .warnings
         .into_iter()
         .filter_map(|warning| if let Warning::Text(text) = warning { Some(text) } else { None });
-    Ok(texts.chain(values.gates.warnings()).collect())
+    Ok(texts.chain(values.gates.warnings()).chain([UNSEEN_SETTINGS_NOTE.to_owned()]).collect())
 }

@@ -43,9 +43,11 @@ fn read(file: &Path) -> Result<String, String> {
     let text = String::from_utf8(coracle_api::text::decode(&bytes).into_owned())
         .map_err(|_| format!("--root-password-file={path} must be saved in UTF-8 or UTF-16"))?;
     let password = text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']);
-    if password.is_empty() || password.contains('\n') || password.len() > MAX_PASSWORD_BYTES {
+    if password.trim().is_empty() || password.contains('\n') || password.len() > MAX_PASSWORD_BYTES
+    {
         return Err(format!(
-            "--root-password-file={path} must have one line of 1 to {MAX_PASSWORD_BYTES} bytes"
+            "--root-password-file={path} must have one line of 1 to {MAX_PASSWORD_BYTES} bytes \
+             that is not blank"
         ));
     }
     Ok(password.to_owned())

@@ -39,7 +39,7 @@ pub struct Config {
     pub console_write: bool,
     pub backup_to: Option<coracle_backup::destination::Address>,
     pub backup: coracle_backup::writer::Options,
-    pub backup_encoding: coracle_backup::encoding::EncodingFlags,
+    pub backup_encoding: coracle_backup::encoding::Encoding,
     pub activity_history: bool,
     pub limits_file: Option<PathBuf>,
     pub max_concurrent_streams: u32,
@@ -68,6 +68,9 @@ pub struct Config {
     pub audit_log: Option<coracle_native::logging::lossy::LogTarget>,
     /// Warnings to log as soon as logging is initialized.
     pub warnings: Vec<Warning>,
+    /// Why the member must not start: one message for each protection that its settings ask for
+    /// but do not provide. Only [`parse_unenforced`](super::parse_unenforced) returns any.
+    pub missing_protections: Vec<String>,
 }
 
 impl Config {

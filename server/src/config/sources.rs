@@ -4,15 +4,17 @@
 //! A value is checked when it is read, so that the error names the flag, the variable or the key.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use coracle_api::go;
 
 use super::flags;
 use super::gates::{self, FeatureGates};
+use super::protections::{Cause, UnusedValue};
 use super::row::{Flag, FlagEffect, FlagKind};
 use super::table::FLAGS;
 use super::value_syntax;
-use super::{ConfigError, ParsedCommand, Warning, backup, file, lints};
+use super::{ConfigError, ParsedCommand, Warning, backup, file, lints, misspelling};
 
 /// The values by flag name, and the warnings to log later.
 #[derive(Debug, Default)]
@@ -26,6 +28,8 @@ pub(super) struct FlagValues {
     pub(super) has_container_dir: bool,
     /// Every value of `--backup-encrypt-to` from any source, even if it is empty or overridden.
     pub(super) backup_keys: Vec<String>,
+    /// The values that the sources have discarded, which may ask for a protection.
+    pub(super) unused: Vec<UnusedValue>,
     pub(super) warnings: Vec<Warning>,
 }
 
@@ -51,6 +55,12 @@ impl FlagValues {
 
     pub(super) fn warn(&mut self, texts: impl IntoIterator<Item = String>) {
         self.warnings.extend(texts.into_iter().map(Warning::Text));
+    }
+
+    /// Records that `source` gives `flag` a value that is not used.
+    pub(super) fn discard(&mut self, flag: &'static Flag, source: &str, value: &str, cause: Cause) {
+        let (source, value) = (source.to_owned(), flag.trim_value(value).to_owned());
+        self.unused.push(UnusedValue { flag, source, value, cause });
     }
 
     /// Stores a validated value.
@@ -129,17 +139,27 @@ pub(super) fn collect_values(
         Ok(flags) => flags,
         Err(parsed) => return Ok(Err(parsed)),
     };
-    let variable = environment.iter().find(|(name, _)| name == CONFIG_FILE_VARIABLE);
-    let path = flags.config_file.as_ref().or(variable.map(|(_, path)| path));
-    let mut values = match path.filter(|path| !path.is_empty()) {
+    let variable = |wanted| environment.iter().find(|(name, _)| name == wanted).map(|(_, it)| it);
+    let mut named = flags.config_file.iter().chain(variable(CONFIG_FILE_VARIABLE));
+    let path = named.find(|path| !path.is_empty());
+    let mut values = match path {
         Some(path) => {
             let mut values = file::read(path)?;
-            let warnings = lints::file_override_warnings(&values, &flags.flags, environment);
-            values.warn(warnings.map_err(ConfigError::Verify)?);
+            discard_for_file(&mut values, &flags.flags, environment);
             values
         }
-        None => from_flags_and_environment(flags.flags, environment)?,
+        None => from_flags_and_environment(&flags.flags, environment)?,
     };
+    // etcd ignores `--config`, which is easily mistaken for `--config-file`.
+    let obsolete = flags.flags.iter().filter(|(flag, _)| flag.name == "config").map(|(_, it)| it);
+    let variables = [CONFIG_FILE_VARIABLE, "ETCD_CONFIG"].into_iter().filter_map(variable);
+    for other in flags.unread_files.iter().chain(obsolete).chain(variables) {
+        if Some(other) != path {
+            discard_file(&mut values, other);
+        }
+    }
+    discard_misspelt_variables(&mut values, environment);
+    values.unused.extend(flags.unused);
     let keys = environment
         .iter()
         .filter(|(name, _)| *name == flags::env_variable(backup::ENCRYPT_TO_FLAG));
@@ -155,12 +175,54 @@ pub(super) fn collect_values(
 
 const CONFIG_FILE_VARIABLE: &str = "ETCD_CONFIG_FILE";
 
+fn flag_of_variable(variable: &str) -> Option<&'static Flag> {
+    variable.strip_prefix("ETCD_")?;
+    FLAGS.iter().find(|flag| flags::env_variable(flag.name) == variable)
+}
+
+/// Records the flags and variables that the configuration file replaces.
+fn discard_for_file(
+    values: &mut FlagValues,
+    given: &[(&'static Flag, String)],
+    environment: &[(String, String)],
+) {
+    let arguments = given.iter().map(|(flag, value)| (*flag, format!("--{}", flag.name), value));
+    let variables = environment
+        .iter()
+        .filter_map(|(name, value)| Some((flag_of_variable(name)?, name.clone(), value)));
+    for (flag, source, value) in arguments.chain(variables) {
+        values.warn(lints::file_override_warning(values, flag, &source, flag.trim_value(value)));
+        values.discard(flag, &source, value, Cause::ConfigFile);
+    }
+}
+
+/// Records the settings in `path`, a configuration file that is named but not used.
+fn discard_file(values: &mut FlagValues, path: &str) {
+    // Reading a pipe could block.
+    let Some(Ok(other)) = Path::new(path).is_file().then(|| file::read(path)) else { return };
+    for flag in FLAGS.iter().filter(|flag| other.is_given(flag.name)) {
+        let source = format!("{} in {path}", flag.name);
+        values.discard(flag, &source, other.get(flag.name), Cause::UnreadFile);
+    }
+}
+
+fn discard_misspelt_variables(values: &mut FlagValues, environment: &[(String, String)]) {
+    for (variable, value) in environment.iter().filter(|(it, _)| flag_of_variable(it).is_none()) {
+        if let Some(flag) = misspelling::flag_of_variable(variable) {
+            values.discard(flag, variable, value, Cause::MisspeltVariable);
+        }
+    }
+}
+
 #[derive(Default)]
 struct CommandLine {
     /// The flags in command-line order; the last value of a repeated flag wins.
     flags: Vec<(&'static Flag, String)>,
     backup_keys: Vec<String>,
     config_file: Option<String>,
+    /// The values of `--config-file` that do not count.
+    unread_files: Vec<String>,
+    unused: Vec<UnusedValue>,
     version: bool,
     warnings: Vec<String>,
 }
@@ -213,13 +275,28 @@ fn read_flags(arguments: &[String]) -> Result<Result<CommandLine, ParsedCommand>
                 .cloned()
                 .ok_or_else(|| ConfigError::Usage(format!("flag needs an argument: -{name}")))?,
         };
-        // If `$UNSET` is empty in `--other $UNSET --backup-encrypt-to=KEY`, the first flag consumes
-        // the second as its value.
-        let swallowed = value.strip_prefix(&format!("--{}=", backup::ENCRYPT_TO_FLAG));
-        read.backup_keys.extend(swallowed.map(str::to_owned));
+        record_consumed_flag(&mut read, &value);
         record_flag(&mut read, name, flag, value)?;
     }
     if read.version { Ok(Err(ParsedCommand::Version)) } else { Ok(Ok(read)) }
+}
+
+/// Records `value` if it is itself a flag: in `--other $UNSET --client-cert-auth`, the first flag
+/// consumes the second as its value.
+fn record_consumed_flag(read: &mut CommandLine, value: &str) {
+    let Some(body) = value.strip_prefix("--").or(value.strip_prefix('-')) else { return };
+    let (name, value) = body.split_once('=').unwrap_or((body, "true"));
+    read.backup_keys.extend((name == backup::ENCRYPT_TO_FLAG).then(|| value.to_owned()));
+    read.unread_files.extend((name == "config-file").then(|| value.to_owned()));
+    if let Some(flag) = flags::find(name) {
+        read.discard(flag, value.to_owned(), Cause::ConsumedAsValue);
+    }
+}
+
+impl CommandLine {
+    fn discard(&mut self, flag: &'static Flag, value: String, cause: Cause) {
+        self.unused.push(UnusedValue { flag, source: format!("--{}", flag.name), value, cause });
+    }
 }
 
 fn record_flag(
@@ -235,7 +312,7 @@ fn record_flag(
         if name == "version" {
             read.version = go::parse_bool(&value).map_err(|_| invalid_bool("parse error"))?;
         } else {
-            read.config_file = Some(value);
+            read.unread_files.extend(read.config_file.replace(value));
         }
         return Ok(());
     };
@@ -249,8 +326,10 @@ fn record_flag(
         }
     })?;
     let earlier = read.flags.extract_if(.., |(earlier, _)| earlier.name == flag.name).last();
-    if lints::takes_one_value(flag) && earlier.is_some_and(|(_, earlier)| earlier != value) {
-        read.warnings.push(lints::repeated_flag_warning(flag));
+    if let Some((_, earlier)) = earlier.filter(|(_, earlier)| *earlier != value) {
+        let warning = lints::warns_if_overridden(flag).then(|| lints::repeated_flag_warning(flag));
+        read.warnings.extend(warning);
+        read.discard(flag, earlier, Cause::Repeated);
     }
     read.flags.push((flag, value));
     Ok(())
@@ -262,13 +341,16 @@ fn invalid_flag_message(argument: &str) -> String {
 
 /// Collects the values of the flags, and of the `ETCD_…` variables for flags that are not given.
 fn from_flags_and_environment(
-    flags: Vec<(&'static Flag, String)>,
+    flags: &[(&'static Flag, String)],
     environment: &[(String, String)],
 ) -> Result<FlagValues, ConfigError> {
     let mut values = FlagValues::default();
     let on_command_line: Vec<_> = flags.iter().map(|(flag, _)| flag.name).collect();
     for (flag, value) in flags {
-        values.set(flag, value).map_err(ConfigError::Verify)?;
+        if value.is_empty() {
+            values.discard(flag, &format!("--{}", flag.name), value, Cause::Empty);
+        }
+        values.set(flag, value.clone()).map_err(ConfigError::Verify)?;
     }
     for (variable, value) in environment {
         if !variable.starts_with("ETCD_") || variable == CONFIG_FILE_VARIABLE {
@@ -278,8 +360,10 @@ fn from_flags_and_environment(
             values.warnings.push(Warning::SpecialVariable(value.clone()));
             continue;
         }
-        let Some(flag) = FLAGS.iter().find(|flag| flags::env_variable(flag.name) == *variable)
-        else {
+        let Some(flag) = flag_of_variable(variable) else {
+            values.warn((variable == "ETCD_ROOT_PASSWORD" && !value.is_empty()).then(|| {
+                format!("{variable} does not enable authentication; use --root-password-file")
+            }));
             // The value is not shown, because it may be a password.
             values.warnings.push(Warning::UnknownVariable(variable.clone()));
             continue;
@@ -288,10 +372,11 @@ fn from_flags_and_environment(
             return Err(ConfigError::Shadowed { variable: variable.clone() });
         }
         let value = flag.trim_value(value);
-        if value.is_empty() && !lints::empty_counts_as_set(flag.name) {
-            values.warn(
-                lints::takes_one_value(flag).then(|| lints::empty_value_warning(variable, flag)),
-            );
+        // `join` rejects an empty `--join`, so that value is stored.
+        if value.is_empty() && flag.name != "join" {
+            let warns = lints::takes_one_value(flag) && !lints::rejects_empty(flag.name);
+            values.warn(warns.then(|| lints::empty_value_warning(variable, flag)));
+            values.discard(flag, variable, value, Cause::Empty);
             continue;
         }
         flag.check(value).map_err(|error| {

@@ -9,7 +9,16 @@ use super::row::{FlagEffect, FlagKind};
 use super::table::FLAGS;
 use super::*;
 
+/// Reads settings that may be incomplete; `protection_tests` covers whether they take effect.
 pub(super) fn try_parse(
+    arguments: &[&str],
+    environment: &[(&str, &str)],
+) -> Result<ParsedCommand, ConfigError> {
+    parse_by(parse_unenforced, arguments, environment)
+}
+
+fn parse_by(
+    parse: impl Fn(&[String], &[(String, String)]) -> Result<ParsedCommand, ConfigError>,
     arguments: &[&str],
     environment: &[(&str, &str)],
 ) -> Result<ParsedCommand, ConfigError> {
@@ -36,7 +45,7 @@ pub(super) fn warning_texts(config: &Config) -> Vec<&str> {
 }
 
 pub(super) fn error(arguments: &[&str], environment: &[(&str, &str)]) -> (u8, String) {
-    let error = try_parse(arguments, environment).unwrap_err();
+    let error = parse_by(parse, arguments, environment).unwrap_err();
     (error.exit_status(), error.to_string())
 }
 
@@ -709,7 +718,7 @@ fn cfg_01_every_flag_can_be_set_from_every_source() {
 
 impl Config {
     pub(super) fn without_warnings(self) -> Config {
-        Config { warnings: Vec::new(), ..self }
+        Config { warnings: Vec::new(), missing_protections: Vec::new(), ..self }
     }
 }
 

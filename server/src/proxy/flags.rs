@@ -14,6 +14,7 @@ use coracle_net::srv;
 use coracle_net::tls::{self, Acceptor, ListenerKind, TlsFlags, TlsPolicy};
 use coracle_net::urls::{Address, Url};
 
+use crate::config;
 use crate::config::settings::KeepaliveConfig;
 use crate::front::{HttpEndpoints, ListenerSettings};
 
@@ -22,6 +23,16 @@ pub(super) const NO_EFFECT_HELP: &str = "has no effect";
 pub(super) const UPSTREAM_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
 /// gRPC's default limit on the size of a message that a server receives.
 const DEFAULT_MAX_RECEIVE_BYTES: usize = 4 << 20;
+/// The flags whose loss leaves clients or members less protected.
+const PROTECTIONS: [&str; 7] = [
+    "cert-file",
+    "auto-tls",
+    "trusted-ca-file",
+    "client-crl-file",
+    "tls-min-version",
+    "cacert",
+    "namespace",
+];
 
 pub(crate) static FLAGS: &[Flag] = &[
     Flag::new(
@@ -129,7 +140,48 @@ pub fn parse(invocation: Invocation, arguments: &[String]) -> Result<Option<Pars
         !registers || !flags.text("advertise-client-url").is_empty(),
         "invalid advertise-client-url \"\""
     );
+    check_protections(&flags, &words)?;
     Ok(Some(flags))
+}
+
+/// Fails if a flag that protects the proxy or its connections would have no effect. `words` is the
+/// command line from which `flags` was parsed.
+fn check_protections(flags: &ParsedArgs, words: &[Vec<u8>]) -> Result<()> {
+    // `--insecure-skip-tls-verify false` enables that flag.
+    if let Some(word) = flags.arguments.get(1) {
+        bail!("unexpected argument \"{}\"; write flags as --flag=value", word.escape_ascii());
+    }
+    for flag in FLAGS.iter().filter(|flag| flag.kind == Text) {
+        let next = flags.text(flag.name).strip_prefix("--").and_then(|it| it.split('=').next());
+        if let Some(other) = FLAGS.iter().find(|other| Some(other.name) == next) {
+            bail!("--{} has no value: the next argument is the flag --{}", flag.name, other.name);
+        }
+    }
+    let is_on = |flags: &ParsedArgs, name: &str| match name {
+        "auto-tls" => flags.is_enabled(name) || !flags.text("cert-file").is_empty(),
+        "tls-min-version" => flags.text(name) == "TLS1.3",
+        _ => !flags.text(name).is_empty(),
+    };
+    let prefixes = (1..words.len()).flat_map(|end| ParsedArgs::parse(&[FLAGS], &words[..end]));
+    for earlier in prefixes {
+        let lost = PROTECTIONS.into_iter().find(|it| is_on(&earlier, it) && !is_on(flags, it));
+        if let Some(name) = lost {
+            bail!("--{name} is overridden by a later flag that disables it; set it only once");
+        }
+    }
+    ensure!(
+        !is_on(flags, "client-crl-file") || is_on(flags, "trusted-ca-file"),
+        "--client-crl-file needs --trusted-ca-file; set it to the CA that signs the certificates"
+    );
+    ensure!(
+        !is_on(flags, "cacert") || !flags.is_enabled("insecure-skip-tls-verify"),
+        "--cacert has no effect with --insecure-skip-tls-verify; remove one of them"
+    );
+    let unused = ["cacert", "cert"].into_iter().find(|name| is_on(flags, name));
+    if let Some((name, url)) = unused.zip(config::plain_endpoint(flags.text("endpoints"))) {
+        bail!("--{name} has no effect on {url} in --endpoints; change http to https");
+    }
+    Ok(())
 }
 
 /// Reads the flag `name` as a size in bytes, where 0 means the default.
@@ -241,4 +293,33 @@ fn tls_acceptor(flags: &ParsedArgs, host: &str) -> Result<Option<Arc<Acceptor>>>
     }
     let files = TlsFlags { cert_file, key_file, trusted_ca_file, crl_file, ..TlsFlags::default() };
     Ok(Some(Arc::new(Acceptor::new(&files, ListenerKind::Clients, &policy)?)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_protection_without_effect_is_rejected() {
+        let read = |line: &str| {
+            let words = Vec::from_iter(format!("start {line}").split(' ').map(str::to_owned));
+            parse(Invocation::Coracle, &words).map(drop).map_err(|error| error.to_string())
+        };
+        for (line, error) in [
+            ("--cert-file=c --key-file=k --client-crl-file=r", "needs --trusted-ca-file"),
+            ("--trusted-ca-file=ca --trusted-ca-file=", "--trusted-ca-file is overridden"),
+            ("--auto-tls --auto-tls=false", "--auto-tls is overridden"),
+            ("--namespace a/ --namespace=", "--namespace is overridden"),
+            ("--namespace --trusted-ca-file=ca", "--namespace has no value"),
+            ("--insecure-skip-tls-verify false", "unexpected argument"),
+            ("--cacert=ca --insecure-skip-tls-verify", "--cacert has no effect"),
+            ("--cacert=ca --endpoints=http://127.0.0.1:7", "--cacert has no effect"),
+        ] {
+            let text = read(line).unwrap_err();
+            assert!(text.contains(error), "{line}: {text}");
+        }
+        for line in ["--cert-file= --namespace=", "--cacert=a --cacert=b --endpoints=127.0.0.1:7"] {
+            assert_eq!(read(line), Ok(()), "{line}");
+        }
+    }
 }

@@ -7,7 +7,7 @@ use std::fs::OpenOptions;
 use std::io::{self, ErrorKind};
 use std::path::{self, Path};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use coracle_native::logging::LogOutput;
 use coracle_native::logging::lossy::LogTarget;
 use coracle_net::socket::SocketOptions;
@@ -23,21 +23,39 @@ use crate::secrets::Secrets;
 use crate::security::TlsSetup;
 
 /// Validates `config` and logs its warnings. Returns a line for each of the member's directories,
-/// which `coracle-from-etcd` compares with those that etcd has open.
+/// which `coracle-from-etcd` compares with those that etcd has open. The error has a line for each
+/// problem.
 pub fn check_settings(config: &Config) -> Result<String> {
     config.warnings.iter().for_each(startup_log::log_warning);
-    private_tmp::check(config)?;
-    Secrets::new(&config.auth).map_err(ServeError::Secrets)?;
-    if let Some(path) = &config.limits_file {
-        LimitsFile::open(path, config).map_err(ServeError::Limits)?;
+    let limits = config.limits_file.as_ref().map(|path| LimitsFile::open(path, config));
+    let outcomes = [
+        private_tmp::check(config),
+        Secrets::new(&config.auth).map(drop).map_err(|error| ServeError::Secrets(error).into()),
+        limits.transpose().map(drop).map_err(|error| ServeError::Limits(error).into()),
+        backup::destination(config).map(drop).map_err(|error| ServeError::Backup(error).into()),
+        check_tls(config),
+        check_addresses(config),
+        check_logs(config),
+    ];
+    let mut problems = config.missing_protections.clone();
+    problems.extend(outcomes.into_iter().filter_map(Result::err).map(|error| format!("{error:#}")));
+    ensure!(problems.is_empty(), "{}", problems.join("\nError: "));
+    let mut directories = format!("data-dir={}\n", path::absolute(&config.data_dir)?.display());
+    if let Some(wal_dir) = &config.wal_dir {
+        directories += &format!("wal-dir={}\n", path::absolute(wal_dir)?.display());
     }
-    backup::destination(config).map_err(ServeError::Backup)?;
+    Ok(directories)
+}
+
+fn check_tls(config: &Config) -> Result<()> {
     // Use a scratch directory, because `--auto-tls` writes its certificates into the data
     // directory.
     let scratch = tempfile::tempdir().context("cannot create a temporary directory")?;
     let scratch_config = Config { data_dir: scratch.path().to_owned(), ..config.clone() };
-    TlsSetup::new(&scratch_config).map_err(ServeError::Tls)?;
-    check_addresses(config)?;
+    Ok(TlsSetup::new(&scratch_config).map(drop).map_err(ServeError::Tls)?)
+}
+
+fn check_logs(config: &Config) -> Result<()> {
     for output in &config.log.outputs {
         if let LogOutput::File { path, .. } = output {
             let shown = path.display();
@@ -48,11 +66,7 @@ pub fn check_settings(config: &Config) -> Result<String> {
         check_writable(path)
             .with_context(|| format!("cannot write --audit-log={}", path.display()))?;
     }
-    let mut directories = format!("data-dir={}\n", path::absolute(&config.data_dir)?.display());
-    if let Some(wal_dir) = &config.wal_dir {
-        directories += &format!("wal-dir={}\n", path::absolute(wal_dir)?.display());
-    }
-    Ok(directories)
+    Ok(())
 }
 
 /// Checks that the listen addresses can be bound. A port that is in use is accepted: the process

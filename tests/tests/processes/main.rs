@@ -53,6 +53,7 @@ mod rolling;
 mod root_password;
 mod safe_defaults;
 mod services;
+mod settings;
 mod snapshots;
 mod startup;
 mod stopping;

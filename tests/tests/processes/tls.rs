@@ -190,6 +190,20 @@ const TLS_CASES: &[TlsCase] = &[
         ],
     },
     TlsCase {
+        name: "auto TLS with client certificates",
+        scheme: "https",
+        flags: "--auto-tls --client-cert-auth --trusted-ca-file=$D/ca.pem",
+        applies_to_etcd: false,
+        attempts: &[
+            ("https", SKIP_VERIFY, false),
+            (
+                "https",
+                "--cacert=$STORE/fixtures/client/cert.pem --cert=$D/client.pem --key=$D/client.key",
+                true,
+            ),
+        ],
+    },
+    TlsCase {
         name: "a unix socket",
         scheme: "unix",
         flags: "",

@@ -25,9 +25,8 @@ fn markdown() -> String {
          Each flag `--a-b` can also be set as the environment variable `ETCD_A_B`, or as the key \
          `a-b` in the `--config-file`.\nFlags marked \"not in etcd\" also accept `yes` and `no`, \
          sizes such as `512MiB`, and durations such as `7d`.\nA warning is logged if one of them \
-         is empty, repeated or has no effect.\nA member does not start if `--root-password-file`, \
-         `--backup-to`, `--audit-log` or `--limits-file` is empty, or is lost because the \
-         `--config-file` lacks it.\n\n\
+         is empty, repeated or has no effect.\nA member does not start if a security or backup \
+         setting [would have no effect](operations/settings.md).\n\n\
          A test generates this page from `server/src/config/table.rs`.\n",
     );
     let mut table = |title: &str, flags: &mut dyn Iterator<Item = &Flag>| {

@@ -15,31 +15,15 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 /// `age-keygen -o` prints this before the key.
 const PUBLIC_KEY_LABEL: &str = "Public key:";
 
-/// The encoding that a member's `--backup-encrypt-to` and `--backup-compress` specify.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct EncodingFlags {
-    /// The encoding with all keys that are configured.
-    pub configured: Encoding,
-    /// Whether `--backup-encrypt-to` is set but yields no public key.
-    pub is_key_list_empty: bool,
-}
-
-impl From<Encoding> for EncodingFlags {
-    fn from(configured: Encoding) -> EncodingFlags {
-        EncodingFlags { configured, is_key_list_empty: false }
-    }
-}
-
-impl EncodingFlags {
-    /// Parses the flags. `given` has the values from all sources, even those that etcd's rules
-    /// would override, because a dropped key could leave the backup unreadable or unencrypted.
-    pub fn read(is_compressed: bool, given: &[String]) -> Result<EncodingFlags> {
+impl Encoding {
+    /// Parses `--backup-compress` and `--backup-encrypt-to`. `given` has the keys from all sources,
+    /// even those that etcd's rules would override, because a dropped key could leave the backup
+    /// unreadable or unencrypted.
+    pub fn from_flags(is_compressed: bool, given: &[String]) -> Result<Encoding> {
         // Resolve each word once, because a file may be a pipe, which can be read only once.
         let words = BTreeSet::from_iter(given.iter().flat_map(|value| split_words(value)));
         let keys = words.into_iter().map(resolve_keys).collect::<Result<Vec<_>>>()?.concat();
-        let configured = Encoding::new(is_compressed, keys.iter().map(String::as_str))?;
-        let is_key_list_empty = !given.is_empty() && configured.public_keys.is_empty();
-        Ok(EncodingFlags { configured, is_key_list_empty })
+        Encoding::new(is_compressed, keys.iter().map(String::as_str))
     }
 }
 
@@ -74,9 +58,9 @@ mod tests {
         age::pq::Identity::generate().to_public().to_string()
     }
 
-    fn read(given: &[&str]) -> Result<EncodingFlags> {
+    fn read(given: &[&str]) -> Result<Encoding> {
         let all = Vec::from_iter(given.iter().map(|value| value.to_string()));
-        EncodingFlags::read(false, &all)
+        Encoding::from_flags(false, &all)
     }
 
     #[test]
@@ -96,8 +80,7 @@ mod tests {
             &[&format!("Public key: {one}"), &other],
             &[&one, "", &other, ""],
         ] {
-            let flags = read(given).unwrap();
-            assert!(flags.configured == both && !flags.is_key_list_empty, "{}", given.len());
+            assert!(read(given).unwrap() == both, "{}", given.len());
         }
     }
 
@@ -124,15 +107,13 @@ mod tests {
         writer.write_all(new_key().as_bytes()).unwrap();
         drop(writer);
         let path = format!("/dev/fd/{}", reader.as_raw_fd());
-        let flags = read(&[&path, &path]).unwrap();
-        assert!(flags.configured.layers().is_encrypted);
+        assert!(read(&[&path, &path]).unwrap().layers().is_encrypted);
     }
 
     #[test]
-    fn empty_key_list_differs_from_unset_flag() {
-        assert!(!read(&[]).unwrap().is_key_list_empty);
+    fn blank_values_and_comments_yield_no_key() {
         for given in [&[""][..], &[" "], &[","], &["[]"], &["\"\""], &["# Ann"]] {
-            assert!(read(given).unwrap().is_key_list_empty, "{given:?}");
+            assert!(read(given).unwrap().public_keys.is_empty(), "{given:?}");
         }
     }
 }

@@ -17,7 +17,6 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use self::codecs::PrivateKeys;
-pub use self::flags::EncodingFlags;
 use crate::destination::{Chunks, Reader};
 
 /// A stream of a file's chunks during encoding.

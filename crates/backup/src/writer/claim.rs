@@ -20,10 +20,6 @@ const FLAG_MISMATCH_ADVICE: &str = "give all members the same --backup-encrypt-t
                            --backup-compress; to change them, run `coracle ctl backup end` \
                            afterwards";
 
-const NO_KEY_MESSAGE: &str = "--backup-encrypt-to is given but names no key, so no backup is \
-                      started; set it to the output of `age-keygen -y`, or remove it for an \
-                      unencrypted backup";
-
 pub(super) struct Claimant {
     writer: Arc<Writer>,
     /// The ID of the next generation that this member starts. Retries use the same ID.
@@ -65,12 +61,9 @@ impl Claimant {
         let history = Generation(mark.history);
         match check_compatibility(seen, &self.writer.encoding) {
             Compatibility::NoGeneration if seen.is_none() => {
-                self.require_key(mark)?;
                 self.reject_plaintext().and_then(|()| self.start_generation(mark))
             }
-            Compatibility::NoGeneration => {
-                self.require_key(mark).and_then(|()| self.start_generation(mark))
-            }
+            Compatibility::NoGeneration => self.start_generation(mark),
             Compatibility::Continue => self.resume(mark),
             Compatibility::Replace => {
                 self.probe(history)?;
@@ -91,7 +84,7 @@ impl Claimant {
         generation: Generation,
         layers: EncodingLayers,
     ) -> anyhow::Error {
-        match self.writer.encoding.configured.layers() {
+        match self.writer.encoding.layers() {
             own if own == layers => {
                 anyhow!("the generation {generation} has different keys; {FLAG_MISMATCH_ADVICE}")
             }
@@ -139,31 +132,11 @@ impl Claimant {
         link_to_earlier(NewGeneration { own: &end, last, recovery }, others, is_foreign)
     }
 
-    /// If `--backup-encrypt-to` is set but empty, fails unless the new generation succeeds an
-    /// unencrypted one. Deployment templates leave the variable empty on purpose, and such a
-    /// cluster's backup must continue.
-    fn require_key(&self, mark: BackupMark) -> Result<()> {
-        if !self.writer.encoding.is_key_list_empty {
-            return Ok(());
-        }
-        ensure!(mark.keys == 0, NO_KEY_MESSAGE);
-        // Infer the previous generation from the destination if the mark does not record it: a
-        // restored cluster has no mark, and an ended mark written before 0.5.0 lacks the
-        // generation.
-        if mark.last_generation() == 0 {
-            let others = self.other_generations(self.next_generation)?;
-            let former = predecessor(&others, &self.links_to(&others, mark));
-            let is_plain = |it: &Catalog| it.read_error.is_none() && !it.layers.is_encrypted;
-            ensure!(former.is_some_and(is_plain), NO_KEY_MESSAGE);
-        }
-        Ok(())
-    }
-
     /// Fails if this member would write unencrypted files alongside an encrypted generation. A
     /// restored cluster has no backup mark that records the encryption.
     fn reject_plaintext(&self) -> Result<()> {
         let destination = &*self.writer.destination;
-        if self.writer.encoding.configured.layers().is_encrypted {
+        if self.writer.encoding.layers().is_encrypted {
             return Ok(());
         }
         for generation in generations(destination)? {
@@ -198,7 +171,7 @@ impl Claimant {
         // or query all members for it.
         let retention_millis = (former.sequence == 0).then(|| writer.options.retention_millis());
         let end = EndMarker {
-            encoding: writer.encoding.configured.clone(),
+            encoding: writer.encoding.clone(),
             retention_millis,
             ..EndMarker::default()
         };
@@ -254,7 +227,7 @@ impl Claimant {
         }
         // Read the markers before proposing the claim. Once the claim is applied, this member has
         // applied every entry that its own cluster's markers refer to.
-        let encoding = &writer.encoding.configured;
+        let encoding = &writer.encoding;
         let markers = self.read_markers(history, encoding)?;
         // The original cluster may still be writing the generation.
         if writer.is_copy_of(&markers.intact) {

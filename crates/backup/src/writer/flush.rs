@@ -29,7 +29,7 @@ pub(super) fn flush(writer: &Writer, claimant: &mut Claimant, marker: &str) -> R
     if check_compatibility(Some(mark), &writer.encoding) != Compatibility::Continue {
         return Err(claimant.encoding_mismatch(generation, mark_layers(mark)));
     }
-    let encoding = &writer.encoding.configured;
+    let encoding = &writer.encoding;
     let markers = claimant.read_markers(generation, encoding)?;
     let is_foreign =
         |position: Position| position.index <= own.index && writer.is_foreign_position(position);

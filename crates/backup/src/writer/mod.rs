@@ -55,7 +55,7 @@ use self::other_generations::ReportedGenerations;
 pub use self::retention::PeerRetention;
 use self::uploader::Uploader;
 use crate::destination::Destination;
-use crate::encoding::EncodingFlags;
+use crate::encoding::Encoding;
 use crate::format::{EndMarker, KvHash, Position};
 
 /// The polling interval of the backup threads.
@@ -134,7 +134,7 @@ pub struct Writer {
     source: Box<dyn BackupSource>,
     destination: Arc<dyn Destination>,
     options: Options,
-    encoding: EncodingFlags,
+    encoding: Encoding,
     /// The member's local directory in which a snapshot is spooled before its upload.
     dir: Arc<Directory>,
     state: Mutex<WriterState>,
@@ -175,8 +175,6 @@ struct LastErrors {
 struct LagWatchState {
     warned_at: Option<Duration>,
     lagging_ticks: u32,
-    /// The last warning logged about unused encryption keys.
-    unused_keys: Option<String>,
 }
 
 /// The threads of a [`Writer`]. They exit after this is dropped or stopped.
@@ -232,7 +230,7 @@ impl Writer {
         source: Box<dyn BackupSource>,
         destination: Arc<dyn Destination>,
         options: Options,
-        encoding: EncodingFlags,
+        encoding: Encoding,
         dir: Arc<Directory>,
     ) -> Writer {
         Writer {
@@ -251,7 +249,6 @@ impl Writer {
         let saved = self.source.mark().and_then(|mark| mark.saved);
         let is_writer = self.is_writer();
         let lag = self.observe_lag();
-        let unused_keys = self.unused_keys();
         let state = self.state();
         let ReportedGenerations { orphans, rivals, sharing_destination, forked } =
             state.other_generations.clone();
@@ -269,19 +266,10 @@ impl Writer {
             lost_files: state.lost_files.len() as u64,
             loss: state.lost_files.first().cloned(),
             retention_ms: Some(self.options.retention_millis()),
-            unused_keys,
+            unused_keys: None,
             error: [upload, snapshot, audit].into_iter().find_map(Option::clone),
         };
         (backup, state.counts)
-    }
-
-    /// See [`Backup::unused_keys`].
-    fn unused_keys(&self) -> Option<String> {
-        let compatibility = schedule::check_compatibility(self.source.mark(), &self.encoding);
-        let text = "--backup-encrypt-to is given but names no key, so the backup continues \
-                    unencrypted; set it to the output of `age-keygen -y`, or remove it";
-        (self.encoding.is_key_list_empty && compatibility == schedule::Compatibility::Continue)
-            .then(|| text.to_owned())
     }
 
     fn state(&self) -> MutexGuard<'_, WriterState> {
@@ -370,11 +358,6 @@ impl Writer {
     /// Measures the lag, warns about it, and renews the mark. Unlike the uploader, this never
     /// waits for the destination.
     fn check_lag(&self, watch: &mut LagWatchState) {
-        let unused_keys = self.unused_keys();
-        if unused_keys != watch.unused_keys {
-            unused_keys.iter().for_each(|text| tracing::warn!("{text}"));
-            watch.unused_keys = unused_keys;
-        }
         let lag = self.observe_lag();
         let state = self.state();
         let progressed = state.last_progress_at.filter(|_| state.errors.upload.is_none());

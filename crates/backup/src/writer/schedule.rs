@@ -6,7 +6,7 @@ use std::time::Duration;
 use coracle_core::api::coraclepb::BackupMark;
 
 use super::Options;
-use crate::encoding::{EncodingFlags, EncodingLayers};
+use crate::encoding::{Encoding, EncodingLayers};
 
 /// The least time that a writer has to replicate a mark before other members claim the backup.
 const MARK_GRACE_PERIOD: Duration = Duration::from_millis(1_500);
@@ -38,14 +38,10 @@ pub(super) fn mark_layers(mark: BackupMark) -> EncodingLayers {
     EncodingLayers { is_encrypted: mark.keys != 0, is_compressed: mark.is_compressed }
 }
 
-/// Compares `flags` with the generation of `mark`. Of two members with different flags, only one
+/// Compares `own` with the generation of `mark`. Of two members with different flags, only one
 /// replaces the other's generation, so generations do not flap during a rolling restart.
-pub(super) fn check_compatibility(
-    mark: Option<BackupMark>,
-    flags: &EncodingFlags,
-) -> Compatibility {
+pub(super) fn check_compatibility(mark: Option<BackupMark>, own: &Encoding) -> Compatibility {
     let Some(mark) = mark.filter(|mark| !mark.is_ended) else { return Compatibility::NoGeneration };
-    let own = &flags.configured;
     let keeps_keys = mark.keys == 0 || mark.keys == own.keys_checksum();
     if own.layers() > mark_layers(mark) && keeps_keys {
         Compatibility::Replace

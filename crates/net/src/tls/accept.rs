@@ -133,7 +133,8 @@ fn server_config(
     let builder = if requires_client_cert {
         let trusted = match contents.get(2) {
             Some(content) => certificates(content)?,
-            None => native_certificates()?,
+            // The system's CAs would admit anyone who owns a domain.
+            None => return Err("client certificates cannot be verified without a CA file".into()),
         };
         let algorithms = policy.provider.signature_verification_algorithms;
         let trust_store = TrustStore::new(trusted);

@@ -12,6 +12,7 @@ use std::env;
 use std::path::{self, Path};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
+use coracle_backup::destination::Address;
 use coracle_ctl::args::{FlagError, ParsedArgs};
 use coracle_ctl::{Outline, describe_flag};
 use coracle_net::urls::parse_initial_cluster;
@@ -90,6 +91,21 @@ pub fn run(arguments: &[String]) -> Result<String> {
     Ok(String::new())
 }
 
+/// The configuration that the systemd unit `unit` will next start with. This process takes over the
+/// unit's working directory and S3 settings, so it must have no other threads yet.
+pub fn adopt_unit(unit: &str) -> Result<Config> {
+    let service = SystemdService::find(unit);
+    let service = service.with_context(|| format!("systemd has no startable unit {unit}"))?;
+    let config = service.config(&SettingMap::new());
+    let config = config.with_context(|| format!("cannot use {}", service.unit))?;
+    if let Some(Address::Directory(dir)) = &config.backup_to {
+        service.check_is_kept("backup-to", dir)?;
+    }
+    service.enter_working_directory()?;
+    service.export_s3_settings();
+    Ok(config)
+}
+
 /// Values of `serve` flags or of environment variables, by name.
 type SettingMap = BTreeMap<String, String>;
 
@@ -107,7 +123,7 @@ fn configure(
         environment.remove(&format!("ETCD_{}", name.replace('-', "_").to_uppercase()));
     }
     let config::ParsedCommand::Serve(mut config) =
-        config::parse(&arguments, &Vec::from_iter(environment))?
+        config::parse_unenforced(&arguments, &Vec::from_iter(environment))?
     else {
         bail!("these arguments do not start a member");
     };
@@ -140,7 +156,8 @@ fn split_arguments(arguments: &[String]) -> Result<(Vec<Vec<u8>>, SettingMap)> {
         let value = value.or((!takes_value).then_some("true"));
         let value = value.or_else(|| words.next().map(String::as_str)).unwrap_or_default();
         // In a script, an empty value usually comes from an unset variable.
-        let is_required = ["data-dir", "config-file", "name", "initial-cluster"].contains(&name);
+        let is_required =
+            ["data-dir", "config-file", "name", "initial-cluster", "backup-to"].contains(&name);
         ensure!(!(is_required && value.is_empty()), "--{name} is empty; specify a value");
         overrides.insert(name.to_owned(), value.to_owned());
     }
@@ -219,6 +236,12 @@ fn member_settings(
         "with --force-new-cluster, each restored member would form a cluster of its own; remove it \
          from the settings of {origin}"
     );
+    // A command line has only some of the member's settings.
+    if is_from_unit || overrides.contains_key("config-file") {
+        for problem in &config.missing_protections {
+            eprintln!("Warning: the member will not start until you correct this: {problem}");
+        }
+    }
     let for_peers = config.clone();
     let initial_cluster = match (overrides.get("initial-cluster"), config.initial_cluster_error) {
         (Some(text), _) => Some(parse_initial_cluster(text).map_err(|it| anyhow!("{it}"))),

@@ -12,7 +12,7 @@ use coracle_core::cluster::describe_member;
 use coracle_core::platform::{PeerTarget, Transport};
 use coracle_core::protocol;
 use coracle_core::recovery::{ForceRejection, ForcedMember, PeerAnswer};
-use coracle_net::tls::{Connector, TlsPolicy};
+use coracle_net::tls::{Connector, TlsFlags, TlsPolicy};
 use futures_util::future::join_all;
 
 use crate::config::Config;
@@ -35,7 +35,9 @@ pub(super) fn check(
     );
     // Unlike a member's own set-up, this creates no certificate in the data directory.
     let policy = TlsPolicy::new(&tls.cipher_suites, &tls.min_version, &tls.max_version)?;
-    let connector = Connector::for_peers(&tls.peer, &policy)?;
+    // As in a member, a certificate file overrides `--peer-auto-tls`, which verifies no peer.
+    let auto = tls.peer.auto && tls.peer.cert_file.is_empty();
+    let connector = Connector::for_peers(&TlsFlags { auto, ..tls.peer.clone() }, &policy)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let election_timeout = config.node.election_timeout;
     let transport = TcpTransport::new(

@@ -12,8 +12,8 @@ use coracle_tools::utl::Owner;
 use super::{SettingMap, configure, environment_file, is_env_var_set};
 use crate::config::Config;
 
-/// Variables that systemd sets only when it starts the service. Their values are unknown, so this
-/// module expands `${NAME}` to the placeholder `${NAME?}`.
+/// Variables that systemd sets only when it starts the service. Unless the service is running,
+/// their values are unknown, so this module expands `${NAME}` to the placeholder `${NAME?}`.
 const RUNTIME_VARIABLES: &str = "STATE_DIRECTORY CACHE_DIRECTORY LOGS_DIRECTORY RUNTIME_DIRECTORY \
     CONFIGURATION_DIRECTORY CREDENTIALS_DIRECTORY HOME USER LOGNAME TMPDIR INVOCATION_ID";
 /// Wrapper programs that change neither the paths nor the environment of the command they run.
@@ -61,13 +61,15 @@ impl SystemdService {
             variables
                 .insert(name.into(), if it.contains('\\') { unknown(name) } else { it.into() });
         }
-        variables.extend(RUNTIME_VARIABLES.split(' ').map(|name| (name.into(), unknown(name))));
+        let running = self.property("MainPID").map(|id| format!("/proc/{id}/environ"));
+        let running = running.and_then(|path| fs::read_to_string(path).ok()).unwrap_or_default();
+        for name in RUNTIME_VARIABLES.split(' ') {
+            let value = find_variable(&running, name).unwrap_or_else(|| unknown(name));
+            variables.insert(name.into(), value);
+        }
         let init = fs::read_to_string("/proc/1/environ");
         for name in words("PassEnvironment")? {
-            let value = init.as_ref().map_or(Some(unknown(&name)), |all| {
-                all.split('\0')
-                    .find_map(|it| Some(it.strip_prefix(&name)?.strip_prefix('=')?.into()))
-            });
+            let value = init.as_ref().map_or(Some(unknown(&name)), |all| find_variable(all, &name));
             variables.extend(value.filter(|_| !variables.contains_key(&name)).map(|it| (name, it)));
         }
         if let [name] = &words("StateDirectory")?[..] {
@@ -159,11 +161,8 @@ impl SystemdService {
             binds.any(|it| it.trim_start_matches('-').split(':').next() != it.split(':').nth(1));
         ensure!(!(has_file && moves), "BindReadOnlyPaths= may replace its configuration file");
         // Resolve relative paths against the service's working directory.
-        let (own, unit_dir) =
-            (env::current_dir()?, self.property("WorkingDirectory").unwrap_or("/"));
-        let unit_dir = unit_dir.trim_start_matches(['!', '-']);
-        let home = self.passwd_field(5).filter(|_| unit_dir == "~");
-        env::set_current_dir(home.as_deref().unwrap_or(unit_dir)).context("WorkingDirectory=")?;
+        let own = env::current_dir()?;
+        self.enter_working_directory()?;
         let config = configure(overrides, arguments, environment);
         env::set_current_dir(own).context("run `cd /` first")?;
         let mut config = config?;
@@ -178,10 +177,23 @@ impl SystemdService {
         for (flag, path) in [("data-dir", &*config.data_dir), ("wal-dir", wal_dir)] {
             let text = path.to_string_lossy();
             ensure!(!text.contains("?}"), "--{flag} is known only at the start: {text}");
-            let is_temporary = path.starts_with("/tmp") || path.starts_with("/var/tmp");
-            ensure!(!(is_temporary && is_on("PrivateTmp")), "PrivateTmp= deletes its --{flag}");
+            self.check_is_kept(flag, path)?;
         }
         Ok(config)
+    }
+
+    pub(super) fn enter_working_directory(&self) -> Result<()> {
+        let dir = self.property("WorkingDirectory").unwrap_or("/").trim_start_matches(['!', '-']);
+        let home = self.passwd_field(5).filter(|_| dir == "~");
+        env::set_current_dir(home.as_deref().unwrap_or(dir)).context("WorkingDirectory=")
+    }
+
+    /// Fails if systemd deletes `path`, the value of `flag`, whenever the service stops.
+    pub(super) fn check_is_kept(&self, flag: &str, path: &Path) -> Result<()> {
+        let is_private = self.property("PrivateTmp").is_some_and(|value| value != "no");
+        let is_temporary = path.starts_with("/tmp") || path.starts_with("/var/tmp");
+        ensure!(!(is_temporary && is_private), "PrivateTmp= deletes its --{flag}");
+        Ok(())
     }
 
     /// Fails unless the service is stopped. Unlike the data directory's lock, this check also
@@ -236,6 +248,11 @@ impl SystemdService {
             home.inspect(|home| env::set_var("HOME", home));
         }
     }
+}
+
+/// The value of `name` in `environ`, the content of `/proc/PID/environ`.
+fn find_variable(environ: &str, name: &str) -> Option<String> {
+    environ.split('\0').find_map(|it| Some(it.strip_prefix(name)?.strip_prefix('=')?.into()))
 }
 
 fn getent_field(database: &str, name: &str, field: usize) -> Option<String> {

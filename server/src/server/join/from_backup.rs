@@ -71,7 +71,7 @@ pub(super) async fn run_on_detached_thread<T: Send + 'static>(
 /// Warns if `--backup-identity` cannot decrypt the backup. Runs at every start, so that a wrong key
 /// is found before a disaster.
 pub(super) fn check_key(config: &Config, join: &JoinConfig) {
-    let encoding = &config.backup_encoding.configured;
+    let encoding = &config.backup_encoding;
     let fits = |it: Identity| encoding.layers().check(Some(&it), &encoding.public_keys).is_ok();
     if join.starts_from_backup
         && encoding.layers().is_encrypted

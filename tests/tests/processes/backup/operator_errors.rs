@@ -24,7 +24,7 @@ fn the_writer_uses_the_longest_retention_of_any_member() -> Result<()> {
 }
 
 #[test]
-fn diagnose_reports_a_lost_file_and_an_empty_encryption_key() -> Result<()> {
+fn diagnose_reports_a_lost_file_and_an_empty_encryption_key_stops_the_start() -> Result<()> {
     let mut backup = Backup::new()?;
     let mut cluster = backup.start_cluster(1, &["--backup-snapshot-interval=1s"])?;
     let snapshots = || {
@@ -34,19 +34,12 @@ fn diagnose_reports_a_lost_file_and_an_empty_encryption_key() -> Result<()> {
     eventually("snapshots", || Ok(ctl(&cluster, "put k v").and_then(|_| snapshots())?.len() >= 3))?;
     cluster.stop(0)?;
     fs::remove_file(&snapshots()?[0])?;
-    backup.env_vars.push("ETCD_BACKUP_ENCRYPT_TO=".to_owned());
-    let cluster = backup.attach_and_start(cluster)?;
+    let mut cluster = backup.attach_and_start(cluster)?;
     expect_finding(&cluster, "has lost files")?;
     assert_eq!(metric(&cluster, 0, "coracle_backup_lost_files")?, 1.0);
-    expect_finding(&cluster, "names no key, so the backup continues unencrypted")?;
 
-    let mut other = Backup::new()?;
-    other.env_vars = backup.env_vars.clone();
-    let mut new = Cluster::new(ServerKind::Coracle, 1, "http", &[])?;
-    other.attach(&mut new);
-    let new = new.start_and_wait()?;
-    ctl(&new, "put k v")?;
-    expect_finding(&new, "names no key, so no backup is started")?;
-    assert_eq!(files_in(&other.files_dir())?, [] as [PathBuf; 0]);
-    Ok(())
+    cluster.stop(0)?;
+    backup.env_vars.push("ETCD_BACKUP_ENCRYPT_TO=".to_owned());
+    backup.attach(&mut cluster);
+    expect_error(cluster.start_and_wait().map(|_| String::new()), "ETCD_BACKUP_ENCRYPT_TO is empty")
 }

@@ -327,5 +327,11 @@ fn fs_01_check_takeover_lists_differences_and_problems() -> Result<()> {
     cluster.stop(2)?;
     let (passes, text) = check(&cluster)?;
     ensure!(!passes && text.contains("PROBLEM: n3") && text.contains("v2 API keys"), "{text}");
+    let (passes, text) =
+        check(&Cluster::start_with(ServerKind::Etcd, 1, &["--client-cert-auth"])?)?;
+    ensure!(
+        !passes && text.contains("needs --trusted-ca-file") && text.contains("https"),
+        "{text}"
+    );
     Ok(())
 }

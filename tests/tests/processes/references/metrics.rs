@@ -103,7 +103,8 @@ fn check_rules(page: &str) -> Result<()> {
 fn the_metrics_reference_lists_all_coracle_metrics() -> Result<()> {
     let dir = tempfile::tempdir()?;
     let flag = format!("--backup-to={}", dir.path().display());
-    let cluster = Cluster::start_with(ServerKind::Coracle, 1, &[&flag, "--peer-auto-tls"])?;
+    let cluster = Cluster::new(ServerKind::Coracle, 1, "https", &[&flag, "--peer-auto-tls"])?;
+    let cluster = cluster.start_and_wait()?;
     let page = eventually("the backup's metrics", || {
         let page = http_get(&cluster.client_address(0), "/metrics")?;
         Ok(page.contains(BACKUP_PREFIX).then_some(page))

@@ -17,7 +17,7 @@ use prost::Message;
 use tempfile::TempDir;
 
 use crate::destination::Destination;
-use crate::encoding::EncodingFlags;
+use crate::encoding::Encoding;
 use crate::format::{EndMarker, KvHash, Position};
 use crate::writer::uploader::Uploader;
 use crate::writer::{
@@ -221,7 +221,7 @@ pub(super) struct Member {
     /// Changes to the destination, options and encoding take effect at the next start.
     pub(super) destination: Arc<dyn Destination>,
     pub(super) options: Options,
-    pub(super) encoding: EncodingFlags,
+    pub(super) encoding: Encoding,
     pub(super) is_paused: bool,
     process: Option<Process>,
     dir: TempDir,
@@ -253,7 +253,7 @@ impl Cluster {
         let member = |destination| Member {
             destination,
             options,
-            encoding: EncodingFlags::default(),
+            encoding: Encoding::default(),
             is_paused: false,
             process: None,
             dir: TempDir::new().unwrap(),

@@ -1,7 +1,7 @@
-//! Tests members whose `--backup-encrypt-to` has keys, is unset, or is set but empty.
+//! Tests members whose `--backup-encrypt-to` has different keys, or is unset.
 
 use super::*;
-use crate::encoding::{Encoding, EncodingFlags};
+use crate::encoding::Encoding;
 
 fn new_key() -> Encoding {
     let key = age::pq::Identity::generate().to_public().to_string();
@@ -9,7 +9,7 @@ fn new_key() -> Encoding {
 }
 
 fn restart_with(cluster: &mut Cluster, member: usize, encoding: &Encoding) {
-    cluster.members[member].encoding = encoding.clone().into();
+    cluster.members[member].encoding = encoding.clone();
     cluster.start(member);
     cluster.write_for(12);
 }
@@ -63,60 +63,4 @@ fn restored_cluster_adds_no_plaintext_to_encrypted_destination() {
     assert_eq!(count_plaintext_files(&links[0]), plain);
     end_backup(&restored);
     settle_and_count_gaps(&mut restored, &links[0]);
-}
-
-fn empty_key_list_flags() -> EncodingFlags {
-    EncodingFlags { is_key_list_empty: true, ..EncodingFlags::default() }
-}
-
-fn unused_keys_warning(cluster: &Cluster) -> String {
-    cluster.status(0).0.unused_keys.unwrap_or_default()
-}
-
-#[test]
-fn empty_key_list_blocks_first_backup_and_encryption_downgrade() {
-    for was_encrypted in [false, true] {
-        let (mut cluster, links) = start(1, OPTIONS);
-        restart_with(&mut cluster, 0, &new_key());
-        // Keep only the earlier, unencrypted generation.
-        let encrypted = Generation(cluster.mark().history).to_string();
-        links[0].files.lock().retain(|name, _| was_encrypted && !name.starts_with(&encrypted));
-        if !was_encrypted {
-            cluster.shared().applied.mark = None;
-        }
-        let plain = count_plaintext_files(&links[0]);
-        cluster.members[0].encoding = empty_key_list_flags();
-        cluster.start(0);
-        for _ in 0..2 {
-            cluster.write_for(20);
-            assert!(
-                cluster.status(0).0.lag_ms > 10_000 && count_plaintext_files(&links[0]) == plain
-            );
-            end_backup(&cluster);
-        }
-        assert!(backup_error(&cluster, 0).contains("names no key"));
-    }
-}
-
-#[test]
-fn empty_key_list_continues_unencrypted_backup_with_warning() {
-    let (mut cluster, links) = start(1, OPTIONS);
-    cluster.members[0].encoding = empty_key_list_flags();
-    cluster.start(0);
-    for _ in 0..2 {
-        cluster.write_for(10);
-        assert_eq!(settle_and_count_gaps(&mut cluster, &links[0]), 0);
-        assert!(unused_keys_warning(&cluster).contains("continues unencrypted"));
-        end_backup(&cluster);
-        links[0].files.lock().clear();
-    }
-    cluster.write_for(10);
-    cluster.kill(0);
-    let unreachable = MemoryDestination::default();
-    unreachable.set_fault(Some(Fault::Down));
-    let mut restored = shared_destination::restored_cluster(&unreachable);
-    restored.members[0].destination = Arc::new(links[0].clone());
-    restored.members[0].encoding = empty_key_list_flags();
-    restored.start(0);
-    assert_eq!(settle_and_count_gaps(&mut restored, &links[0]), 0);
 }
