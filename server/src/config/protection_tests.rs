@@ -195,8 +195,8 @@ fn a_blank_misspelt_or_overridden_setting_never_drops_a_protection() {
             context.clone().and(source, &format!("{name}={blank}")).expect(if_blank, name);
         }
 
-        let (start, end) = name.split_at(name.len() - 2);
-        let swapped = start.chars().chain(end.chars().rev()).collect();
+        let (start, end) = name.split_at(2);
+        let swapped = start.chars().rev().chain(end.chars()).collect();
         for typo in [swapped, format!("{name}s"), format!("{}_", name.replace('-', "_"))] {
             let (misspelt, typo) = (format!("{typo}={value}"), typo.replace('_', "-"));
             let (alone, redundant) =

@@ -41,5 +41,6 @@ fn diagnose_reports_a_lost_file_and_an_empty_encryption_key_stops_the_start() ->
     cluster.stop(0)?;
     backup.env_vars.push("ETCD_BACKUP_ENCRYPT_TO=".to_owned());
     backup.attach(&mut cluster);
-    expect_error(cluster.start_and_wait().map(|_| String::new()), "ETCD_BACKUP_ENCRYPT_TO is empty")
+    let cluster = cluster.spawn_members()?;
+    eventually("the error", || Ok(cluster.log(0).contains("ETCD_BACKUP_ENCRYPT_TO is empty")))
 }
