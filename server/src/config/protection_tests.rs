@@ -342,9 +342,12 @@ fn a_protection_that_the_command_line_loses_is_rejected() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, "audit-log: stdout").unwrap();
     let path = file.path().to_str().unwrap();
-    for (source, name) in
-        [(Source::Flag, "config-file"), (Source::Variable, "config-file"), (Source::Flag, "config")]
-    {
+    for (source, name) in [
+        (Source::Flag, "config-file"),
+        (Source::Variable, "config-file"),
+        (Source::Flag, "config"),
+        (Source::Variable, "configfile"),
+    ] {
         let settings = Settings::new(source, &format!("{name}={path}"));
         settings.and(Source::File, "name=a").expect_error("is not read");
     }

@@ -139,8 +139,8 @@ pub(super) fn collect_values(
         Ok(flags) => flags,
         Err(parsed) => return Ok(Err(parsed)),
     };
-    let variable = |wanted| environment.iter().find(|(name, _)| name == wanted).map(|(_, it)| it);
-    let mut named = flags.config_file.iter().chain(variable(CONFIG_FILE_VARIABLE));
+    let variable = environment.iter().find(|(name, _)| name == CONFIG_FILE_VARIABLE);
+    let mut named = flags.config_file.iter().chain(variable.map(|(_, path)| path));
     let path = named.find(|path| !path.is_empty());
     let mut values = match path {
         Some(path) => {
@@ -152,7 +152,10 @@ pub(super) fn collect_values(
     };
     // etcd ignores `--config`, which is easily mistaken for `--config-file`.
     let obsolete = flags.flags.iter().filter(|(flag, _)| flag.name == "config").map(|(_, it)| it);
-    let variables = [CONFIG_FILE_VARIABLE, "ETCD_CONFIG"].into_iter().filter_map(variable);
+    let names_file = |name: &str| {
+        name == "ETCD_CONFIG" || misspelling::typos("etcd", "config-file", name).is_some()
+    };
+    let variables = environment.iter().filter(|(name, _)| names_file(name)).map(|(_, it)| it);
     for other in flags.unread_files.iter().chain(obsolete).chain(variables) {
         if Some(other) != path {
             discard_file(&mut values, other);
