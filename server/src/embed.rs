@@ -26,8 +26,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::config::{self, Config, ConfigError, ParsedCommand};
 use crate::server::{ServeError, Server};
-use crate::system::descriptors;
 use crate::system::ports::ReservedPorts;
+use crate::system::{descriptors, private_files};
 
 /// The maximum size of a [`Cluster`].
 const MAX_MEMBERS: usize = 15;
@@ -127,7 +127,7 @@ impl Member {
             let url = url(ports.reserve()?);
             all.extend(CLIENT_FLAGS.map(|name| format!("--{name}={url}")));
         }
-        let data = lacks(&["data-dir"]).then(|| TempDir::with_prefix("coracle-")).transpose()?;
+        let data = lacks(&["data-dir"]).then(|| private_files::temp_dir("coracle-")).transpose()?;
         all.extend(data.iter().map(|data| format!("--data-dir={}", data.path().display())));
         all.extend(flags.iter().map(|flag| (*flag).to_owned()));
         let ParsedCommand::Serve(config) = config::parse(&all, &[])? else {

@@ -80,6 +80,7 @@ use crate::scheduling::BatchingRuntime;
 use crate::scheduling::wake_batching;
 use crate::secrets::Secrets;
 use crate::security::TlsSetup;
+use crate::security::browsers::BrowserRejection;
 use crate::security::expiry::CertificateExpiries;
 use crate::supervised;
 
@@ -317,10 +318,8 @@ impl Server {
             member.clone(),
             router.clone(),
             &reporter,
-            &config.http,
-            config.gates.clone(),
+            &config,
             config.node.max_request_bytes + GRPC_OVERHEAD_BYTES,
-            config.max_concurrent_streams,
         );
         http.console =
             console.map(|settings| Console::new(settings, member.clone(), reporter.clone()));
@@ -893,6 +892,10 @@ impl Handler for Services {
             LOCKS_RPC => Ok(reporter().handle_locks_rpc(member(), query(call, LOCKS_RPC)).boxed()),
             _ => self.router.route(path, call),
         }
+    }
+
+    fn check_browser(&self, head: &http::request::Parts) -> Result<(), BrowserRejection> {
+        self.http.check_browser(head)
     }
 
     fn callers(&self) -> Option<&Arc<Callers>> {

@@ -46,7 +46,8 @@ function etcdctl(endpoints) {
   };
 }
 
-/// Starts `coracle demo`. Returns the address of its console, and etcdctl for its members.
+/// Starts `coracle demo`. Returns the address of its console, the `client` URL of a member, and
+/// etcdctl for its members.
 export async function demo(t, flags = []) {
   const child = start(t, ["demo", "--", electionTimeout(3), ...flags], "SIGTERM");
   const [, endpoints, url] = await until("the demo prints its address", () => {
@@ -54,7 +55,7 @@ export async function demo(t, flags = []) {
     if (!found) throw new Error(child.output);
     return found;
   });
-  return { url, ctl: etcdctl(endpoints) };
+  return { url, client: `http://${endpoints.split(",")[0]}`, ctl: etcdctl(endpoints) };
 }
 
 /// The URL of a free port. It is below those of outgoing connections, and the test holds the UDP

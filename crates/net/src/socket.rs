@@ -17,9 +17,9 @@ use std::{fs, net};
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
-use tokio_rustls::TlsStream;
 
 use crate::dial::ResolvedAddress;
+use crate::tls::SecureStream;
 use crate::urls::{self, Address};
 
 const LISTEN_BACKLOG: i32 = 1024;
@@ -207,7 +207,7 @@ impl PlainStream {
 #[derive(Debug)]
 pub enum Stream {
     Plain(PlainStream),
-    Secure(Box<TlsStream<PlainStream>>),
+    Secure(Box<SecureStream>),
 }
 
 /// Implements `AsyncRead` and `AsyncWrite` by delegating to the inner stream.
@@ -276,6 +276,8 @@ delegate!(Stream { Plain Secure });
 pub struct RemoteInfo {
     /// Whether the connection is encrypted.
     pub secure: bool,
+    /// Whether the client presented a certificate.
+    pub has_certificate: bool,
     /// The common name in the client's verified certificate, if there is one; never empty.
     pub common_name: Option<Arc<str>>,
     /// The client's address; `None` for a unix socket.

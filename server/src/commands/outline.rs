@@ -69,6 +69,14 @@ fn outlines() -> [Outline; 4] {
                 ..bool_flag("data-dir", "Keep data and logs in this directory.")
             },
             bool_flag("fresh", "Delete the previous demo's data first."),
+            FlagOutline {
+                takes_value: true,
+                ..bool_flag("client-ports", "The three client ports, instead of 2379,22379,32379.")
+            },
+            FlagOutline {
+                takes_value: true,
+                ..bool_flag("console-port", "The port of the web UI, instead of 8080.")
+            },
         ],
         ..command("demo", "Starts a local three-member cluster with a web UI for injecting faults")
     };

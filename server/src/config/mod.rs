@@ -46,7 +46,6 @@ pub use self::auth::{AuthConfig, JwtConfig, TokenConfig};
 pub use self::join::JoinConfig;
 pub use self::outline::outline;
 pub use self::root_password::RootPassword;
-pub(crate) use self::settings::HttpConfig;
 pub use self::settings::{Config, TracingConfig, Warning};
 pub(crate) use self::tls_rules::plain_endpoint;
 

@@ -183,8 +183,9 @@ pub(super) const FLAGS: &[Flag] = &[
     security("tls-min-version", Text, "TLS1.2", "Minimum TLS version: 'TLS1.2' or 'TLS1.3'."),
     security("tls-max-version", Text, "",
         "Maximum TLS version: 'TLS1.2' or 'TLS1.3' (no limit if empty)."),
-    etcd_flag(Security, "cors", List, "*",
-        "Origins allowed to send cross-origin requests; '*' allows all."),
+    etcd_flag(Security, "cors", List, "",
+        "Origins whose web pages may call the member; '*' allows all. If empty, other origins \
+         are allowed only while authentication is enabled."),
     etcd_flag(Security, "host-whitelist", List, "*",
         "Host names allowed in plain HTTP requests; '*' allows all."),
     etcd_flag(Auth, "auth-token", Text, "simple",

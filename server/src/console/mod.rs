@@ -37,7 +37,6 @@ use coracle_core::error::{Code, Error};
 use coracle_core::node::Node;
 use coracle_core::rpcs::AuditRule;
 use coracle_net::socket::RemoteInfo;
-use coracle_net::urls::Url;
 use futures_util::TryFutureExt;
 use http::header::LOCATION;
 use http::{HeaderValue, Request, Response, StatusCode};
@@ -49,6 +48,7 @@ use self::site::{RouteCall, RouteError, Site};
 use crate::audit::{FinishedCall, Operations};
 use crate::config::Config;
 use crate::front::body::{HttpReply, RequestBody, full};
+use crate::security::browsers::KnownHosts;
 
 /// The method name under which the console's calls appear in the audit log.
 const AUDIT_METHOD: &str = "Console";
@@ -81,15 +81,10 @@ impl ConsoleSettings {
         if !assets.has_index_page() {
             tracing::warn!("{}", assets::MISSING_UI_MESSAGE);
         }
-        let advertised = config.node.advertise_client_urls.iter();
-        let advertised = advertised.filter_map(|url| Some(Url::parse(url).ok()?.host().to_owned()));
-        // Ignore `*`, the default of `--host-whitelist`: the console accepts only explicitly listed
-        // host names.
-        let listed = config.http.host_whitelist.iter().filter(|name| *name != "*").cloned();
         // Leave room for base64, which adds a third.
         let max_body_bytes = 2 * config.node.max_request_bytes;
         Ok(Some(ConsoleSettings {
-            site: Site::new(assets, advertised.chain(listed).collect(), max_body_bytes),
+            site: Site::new(assets, KnownHosts::of_member(config), max_body_bytes),
             can_write: config.console_write,
             max_put_bytes: config.node.max_request_bytes as u64,
         }))

@@ -1,10 +1,8 @@
 //! The console's HTTP layer, for both a member and the demo: request validation, static files, and
 //! JSON encoding.
 //!
-//! Any web page can make a browser send its client certificate or connect to loopback. So a request
-//! must name a known host (to prevent DNS rebinding) and must not be cross-origin.
+//! Every request must follow the rules for [`browsers`], whichever program sent it.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,10 +11,8 @@ use coracle_api::console::{ErrorResponse, LogIn, PATH_PREFIX, Route};
 use coracle_core::error::{Code, Error};
 use coracle_gateway::http_status;
 use coracle_gateway::responses::{JSON, error, ok_response};
-use coracle_net::socket::RemoteInfo;
 use futures_util::stream::{self, StreamExt};
-use http::header::{CACHE_CONTROL, CONTENT_TYPE, HOST, ORIGIN};
-use http::uri::Authority;
+use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode, request};
 use http_body_util::{BodyExt, Limited};
 use serde::Serialize;
@@ -25,6 +21,7 @@ use tokio::time::timeout;
 
 use super::assets::WebAssets;
 use crate::front::body::{HttpReply, RequestBody, ResponseBody, full, streaming};
+use crate::security::browsers::{self, KnownHosts};
 
 /// Maximum number of concurrent requests.
 const MAX_CONCURRENT_REQUESTS: usize = 64;
@@ -104,15 +101,14 @@ pub(crate) fn json(message: &impl Serialize) -> Bytes {
 /// Serves the static files, and dispatches API requests to their routes.
 pub(crate) struct Site {
     assets: WebAssets,
-    /// The accepted host names, in addition to IP addresses and `localhost`.
-    hosts: Vec<String>,
+    hosts: KnownHosts,
     max_body_bytes: usize,
     request_permits: Semaphore,
     unsent_bytes: Arc<Semaphore>,
 }
 
 impl Site {
-    pub(crate) fn new(assets: WebAssets, hosts: Vec<String>, max_body_bytes: usize) -> Site {
+    pub(crate) fn new(assets: WebAssets, hosts: KnownHosts, max_body_bytes: usize) -> Site {
         let (request_permits, unsent_bytes) =
             (Semaphore::new(MAX_CONCURRENT_REQUESTS), Semaphore::new(MAX_UNSENT_BYTES).into());
         Site { assets, hosts, max_body_bytes, request_permits, unsent_bytes }
@@ -144,10 +140,8 @@ impl Site {
     }
 
     fn check_host(&self, head: &request::Parts) -> Result<(), String> {
-        let authority = authority(head).parse::<Authority>().ok();
-        let host = authority.as_ref().map_or("", |it| it.host().trim_matches(['[', ']']));
-        let mut names = self.hosts.iter().map(String::as_str).chain(["localhost"]);
-        if host.parse::<IpAddr>().is_ok() || names.any(|name| name.eq_ignore_ascii_case(host)) {
+        let host = browsers::host(head);
+        if self.hosts.contains(&host) {
             return Ok(());
         }
         Err(format!(
@@ -206,29 +200,10 @@ fn chunked_body(bytes: Bytes, permit: impl Send + 'static) -> ResponseBody {
     }))
 }
 
-/// The host and port that the client has used.
-fn authority(head: &request::Parts) -> &str {
-    let header = head.headers.get(HOST).and_then(|host| host.to_str().ok());
-    head.uri.authority().map(Authority::as_str).or(header).unwrap_or_default()
-}
-
-/// Whether a browser sent the request on behalf of a page from another origin.
-pub(crate) fn is_cross_origin(head: &request::Parts) -> bool {
-    let header = |name| head.headers.get(name).map(|value| value.to_str().unwrap_or_default());
-    let is_secure = head.extensions.get::<RemoteInfo>().is_some_and(|remote| remote.secure);
-    // A proxy may have terminated TLS, so `https` is accepted on a plain connection too.
-    let is_own = |origin: &str| {
-        let plain = origin.strip_prefix("http://").filter(|_| !is_secure);
-        plain.or(origin.strip_prefix("https://")) == Some(authority(head))
-    };
-    let site = header(HeaderName::from_static("sec-fetch-site"));
-    !(header(ORIGIN).is_none_or(is_own) && site.is_none_or(|site| site == "same-origin"))
-}
-
 /// Rejects cross-origin requests. A browser sends JSON cross-origin only after a CORS preflight,
 /// which fails here; the headers are checked as well.
 fn check_request(head: &request::Parts) -> Result<(), RouteError> {
-    if is_cross_origin(head) {
+    if browsers::is_cross_origin(head) {
         let text =
             "the console accepts only same-origin requests; a proxy must forward the Host header";
         return Err(RouteError::new(Code::PermissionDenied, text));

@@ -2,6 +2,7 @@
 //! needs to reuse them.
 
 use std::fs::{self, File};
+use std::io::Write;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::{fmt, io};
@@ -13,6 +14,7 @@ use tempfile::TempDir;
 use super::MEMBER_COUNT;
 use crate::local_cluster::members::name;
 use crate::system::ports::ReservedPorts;
+use crate::system::private_files;
 
 const IDENTITY_FILE: &str = "demo.json";
 const LOCK_FILE: &str = "demo.lock";
@@ -40,12 +42,13 @@ impl DemoDir {
         let (path, temporary) = match persistent {
             Some(path) => (path.to_owned(), None),
             None => {
-                let made = TempDir::with_prefix("coracle-demo-");
+                let made = private_files::temp_dir("coracle-demo-");
                 let made = made.context("cannot create a temporary directory; set --data-dir")?;
                 (made.path().to_owned(), Some(made))
             }
         };
-        let lock = fs::create_dir_all(&path).and_then(|()| File::create(path.join(LOCK_FILE)));
+        let lock = private_files::create_dir_all(&path)
+            .and_then(|()| private_files::append(&path.join(LOCK_FILE)));
         let lock = lock.with_context(|| format!("cannot use the directory {}", path.display()))?;
         lock.try_lock().map_err(|_| {
             anyhow!(
@@ -105,7 +108,8 @@ impl DemoDir {
             }
             let identity =
                 ClusterIdentity { peer_ports, token: format!("{:x}", rand::random::<u64>()) };
-            let written = fs::write(&file, serde_json::to_vec(&identity)?);
+            let json = serde_json::to_vec(&identity)?;
+            let written = private_files::create(&file).and_then(|mut file| file.write_all(&json));
             written.with_context(|| format!("cannot write {}", file.display()))?;
             return Ok((identity, listeners));
         }

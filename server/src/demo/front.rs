@@ -31,6 +31,7 @@ use crate::local_cluster::LocalCluster;
 use crate::local_cluster::api::{self, listener_settings, round_trip};
 use crate::local_cluster::members::name;
 use crate::local_cluster::network::{self, PartitionMode};
+use crate::security::browsers::KnownHosts;
 use crate::system::children::ChildState;
 
 /// Timeouts for a member's report, and for other requests. The second exceeds the member's own
@@ -53,7 +54,7 @@ impl Demo {
         cluster: Arc<LocalCluster>,
         console_ports: Vec<u16>,
     ) -> Demo {
-        let site = Site::new(page, Vec::new(), 2 * MAX_REQUEST_BYTES);
+        let site = Site::new(page, KnownHosts::default(), 2 * MAX_REQUEST_BYTES);
         Demo { cluster, console_ports, site, preferred_member: AtomicUsize::new(0) }
     }
 

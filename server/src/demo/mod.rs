@@ -9,13 +9,16 @@ mod directory;
 mod front;
 
 use std::io::Write;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpListener};
+use std::num::NonZeroU16;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
+use coracle_tools::supervision::is_ignored;
 use futures_util::future::{join_all, select_all};
+use rustix::process::Signal;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
 
@@ -41,18 +44,22 @@ Starts a local three-member cluster and a web UI with its console, lessons and a
 Use the console to crash, pause and disconnect members. Press Ctrl-C to stop the demo.
 
 Usage:
-  coracle demo [--data-dir DIR [--fresh]] [-- FLAGS]
+  coracle demo [flags] [-- FLAGS]
 
 Flags:
-  --data-dir DIR  Keep data and logs in DIR. By default they are deleted on exit.
-  --fresh         Delete the previous demo's data in DIR first.
-  -- FLAGS        Extra flags for each member, such as --quota-backend-bytes=10000000.
+  --data-dir DIR        Keep data and logs in DIR. By default they are deleted on exit.
+  --fresh               Delete the previous demo's data in DIR first.
+  --client-ports A,B,C  The members' client ports. By default 2379,22379,32379, or free ones.
+  --console-port PORT   The port of the web UI. By default 8080, or a free one.
+  -- FLAGS              Extra flags for each member, such as --quota-backend-bytes=10000000.
 ";
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Options {
     data_dir: Option<PathBuf>,
     fresh: bool,
+    client_ports: Option<[u16; MEMBER_COUNT]>,
+    console_port: Option<u16>,
     member_flags: Vec<String>,
 }
 
@@ -67,6 +74,16 @@ pub fn parse(arguments: &[String]) -> Result<Option<Options>> {
                 let dir = value.or_else(|| arguments.next()).filter(|it| !it.is_empty());
                 options.data_dir = Some(dir.context("--data-dir needs a directory")?.into());
             }
+            ("--client-ports", value) => {
+                let ports = value.or_else(|| arguments.next()).and_then(parse_ports);
+                let text = "--client-ports needs three different ports, such as 2379,22379,32379";
+                options.client_ports = Some(ports.context(text)?);
+            }
+            ("--console-port", value) => {
+                let ports = value.or_else(|| arguments.next()).and_then(parse_ports);
+                let [port] = ports.context("--console-port needs a port, such as 8080")?;
+                options.console_port = Some(port);
+            }
             ("--", None) => options.member_flags.extend(arguments.by_ref().map(str::to_owned)),
             _ => bail!("unknown argument {argument:?}; put member flags after `--`"),
         }
@@ -74,21 +91,48 @@ pub fn parse(arguments: &[String]) -> Result<Option<Options>> {
     Ok(Some(options))
 }
 
+/// Parses `N` different ports, separated by commas.
+fn parse_ports<const N: usize>(text: &str) -> Option<[u16; N]> {
+    let ports = text.split(',').map(|port| port.trim().parse().ok().map(NonZeroU16::get));
+    let ports: [u16; N] = ports.collect::<Option<Vec<_>>>()?.try_into().ok()?;
+    (0..N).all(|index| !ports[..index].contains(&ports[index])).then_some(ports)
+}
+
+/// Reserves the ports that the user chose, and returns the listener for `--console-port`.
+fn reserve_chosen_ports(
+    options: &Options,
+    ports: &mut ReservedPorts,
+) -> Result<Option<TcpListener>> {
+    let mut listen = |flag: &str, port: u16| {
+        let listener = ports.listen_on_chosen(port);
+        listener.with_context(|| format!("cannot listen on port {port}; change {flag}"))
+    };
+    let web_ui = options.console_port.map(|port| listen("--console-port", port)).transpose()?;
+    for port in options.client_ports.into_iter().flatten() {
+        listen("--client-ports", port)?;
+    }
+    Ok(web_ui)
+}
+
 /// Runs the demo until a signal arrives.
 pub fn run(options: &Options) -> Result<()> {
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
-        let kinds = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()];
-        let mut signals = kinds.map(signal).into_iter().collect::<Result<Vec<_>, _>>()?;
+        // Under `nohup`, SIGHUP stays ignored, and the members inherit that.
+        let hangup = (!is_ignored(Signal::HUP)).then(SignalKind::hangup);
+        let kinds = [SignalKind::interrupt(), SignalKind::terminate()].into_iter().chain(hangup);
+        let mut signals = kinds.map(signal).collect::<Result<Vec<_>, _>>()?;
         let mut signalled =
             async || _ = select_all(signals.iter_mut().map(|it| Box::pin(it.recv()))).await;
 
         let (page, mut ports) = (WebAssets::load()?, ReservedPorts::default());
         let has_page = page.has_index_page();
+        // Fail before `--fresh` deletes anything.
+        let web_ui = reserve_chosen_ports(options, &mut ports)?;
         let dir = DemoDir::open(options.data_dir.as_deref(), options.fresh)?;
-        let (layout, console_ports) = plan_cluster(&dir, &mut ports, &options.member_flags)?;
+        let (layout, console_ports) = plan_cluster(&dir, &mut ports, options)?;
         let cluster = LocalCluster::new(layout, &Children::start_reaper()?)?;
         let demo = Arc::new(Demo::new(page, cluster.clone(), console_ports));
-        let (front, address) = demo.serve(ports.listen(WEB_UI_PORT)?)?;
+        let (front, address) = demo.serve(web_ui.map_or_else(|| ports.listen(WEB_UI_PORT), Ok)?)?;
         let supervise = async {
             cluster.start_members()?;
             wait_for_leader(&cluster).await?;
@@ -121,12 +165,13 @@ pub fn run(options: &Options) -> Result<()> {
 fn plan_cluster(
     dir: &DemoDir,
     ports: &mut ReservedPorts,
-    flags: &[String],
+    options: &Options,
 ) -> Result<(ClusterSpec, Vec<u16>)> {
     let (identity, peer_relays) = dir.identity(ports)?;
     let (mut members, mut console_ports) = (Vec::new(), Vec::new());
-    let is_usual = ports.reserve_all(&CLIENT_PORTS);
-    for (index, usual) in CLIENT_PORTS.into_iter().enumerate() {
+    let client_ports =
+        options.client_ports.or_else(|| ports.reserve_all(&CLIENT_PORTS).then_some(CLIENT_PORTS));
+    for index in 0..MEMBER_COUNT {
         let console_port = ports.reserve()?;
         let own = [
             format!("--listen-console-urls={}", url(console_port)),
@@ -141,9 +186,9 @@ fn plan_cluster(
         members.push(MemberSpec {
             data: dir.data_dir(index),
             log: dir.log_path(index),
-            client_port: if is_usual { usual } else { ports.reserve()? },
+            client_port: client_ports.map_or_else(|| ports.reserve(), |all| Ok(all[index]))?,
             peer_port: ports.reserve()?,
-            flags: [&own, flags].concat(),
+            flags: [&own[..], &options.member_flags].concat(),
         });
     }
     let layout = ClusterSpec {

@@ -33,6 +33,8 @@ pub(super) struct CallOptions {
     pub(super) timeout: Option<Duration>,
     /// Whether messages may be compressed with gzip.
     pub(super) gzip: bool,
+    /// Whether there is an `Origin` header, which browsers add to every POST.
+    pub(super) has_origin: bool,
 }
 
 /// Whether the request is meant as gRPC, or as a variant such as gRPC-Web.
@@ -67,6 +69,7 @@ pub(super) fn parse_call_options(head: &RequestHead) -> Result<CallOptions, Head
                 return Err(rejection(400, Code::Internal, "second host", value));
             }
             b"host" => has_host = true,
+            b"origin" => options.has_origin = true,
             _ if name.ends_with(b"-bin") && !is_base64(value) => {
                 let text = "malformed binary metadata in header";
                 return Err(rejection(400, Code::Internal, text, name));

@@ -372,6 +372,11 @@ impl<H: Handler> ConnectionDriver<H> {
         let metadata = Metadata::Http2(head.clone());
         let call = Call::new(metadata, messages, Responder::Http2(respond), deadline)
             .with_client(remote, self.client_connection.clone());
+        if options.has_origin
+            && let Err(status) = self.check_browser(&head)
+        {
+            return call.reject(status);
+        }
         let path = head.path().split(|byte| *byte == b'?').next().unwrap_or_default();
         match self.handler.grpc(&String::from_utf8_lossy(path), call) {
             Ok(mut work) => {
@@ -387,6 +392,13 @@ impl<H: Handler> ConnectionDriver<H> {
             }
             Err((call, status)) => call.reject(status),
         }
+    }
+
+    fn check_browser(&self, head: &RequestHead) -> Result<(), Status> {
+        let request = http_request(head, self.remote.clone())
+            .ok_or_else(|| Status::new(Code::InvalidArgument, "malformed request headers"))?;
+        let checked = self.handler.check_browser(&request.into_parts().0);
+        checked.map_err(|rejection| Status::new(Code::PermissionDenied, rejection.message))
     }
 }
 

@@ -64,6 +64,7 @@ pub(crate) use self::http2::unknown_method;
 use crate::callers::{Callers, ClientConnection};
 use crate::config::settings::KeepaliveConfig;
 use crate::scheduling::{ConnectionControl, wake_batching};
+use crate::security::browsers::{BrowserPolicy, BrowserRejection};
 use crate::system::socket::{Socket, log_handshake_failure};
 
 /// Handles the gRPC calls and HTTP requests that the front receives.
@@ -83,6 +84,11 @@ pub(crate) trait Handler: Send + Sync + 'static {
         settings: ListenerSettings,
         request: http::Request<RequestBody>,
     ) -> impl Future<Output = HttpReply> + Send;
+
+    /// Checks a gRPC call that has an `Origin` header, and so comes from a web page.
+    fn check_browser(&self, head: &http::request::Parts) -> Result<(), BrowserRejection> {
+        BrowserPolicy::default().check(head)
+    }
 
     /// The registry in which client connections are tracked, if any.
     fn callers(&self) -> Option<&Arc<Callers>> {

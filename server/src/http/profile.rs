@@ -6,7 +6,6 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::os::unix::ffi::OsStringExt;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
@@ -32,15 +31,10 @@ const MAX_SECONDS: u64 = 600;
 pub(super) async fn respond(path: &str, query: &Query<'_>) -> Response<Bytes> {
     match path.strip_prefix("/debug/pprof/") {
         Some("") => ok_response(super::TEXT_PLAIN, INDEX_PAGE),
-        Some("cmdline") => ok_response(super::TEXT_PLAIN, command_line()),
+        Some("cmdline") => ok_response(super::TEXT_PLAIN, super::vars::command_line().join("\0")),
         Some("profile") => profile(query).await,
         _ => error(StatusCode::NOT_FOUND, "Unknown profile"),
     }
-}
-
-fn command_line() -> Vec<u8> {
-    let words: Vec<_> = std::env::args_os().map(OsStringExt::into_vec).collect();
-    words.join(&0)
 }
 
 async fn profile(query: &Query<'_>) -> Response<Bytes> {

@@ -17,9 +17,8 @@ pub(super) fn vars(info: &NodeInfo) -> Response<Bytes> {
         info if info.leader == 0 => "StateCandidate",
         _ => "StateFollower",
     };
-    let arguments = std::env::args_os().map(|it| it.to_string_lossy().into_owned());
     let vars = json!({
-        "cmdline": redact_passwords(arguments),
+        "cmdline": command_line(),
         "file_descriptor_limit": process.max_fds,
         "memstats": { "Sys": process.virtual_bytes, "HeapAlloc": process.resident_bytes },
         "raft.status": {
@@ -39,8 +38,12 @@ pub(super) fn vars(info: &NodeInfo) -> Response<Bytes> {
     )
 }
 
-/// Redacts the values of flags that can contain a password, because this endpoint needs no
-/// authentication.
+/// The arguments of this process, without passwords.
+pub(super) fn command_line() -> Vec<String> {
+    redact_passwords(std::env::args_os().map(|it| it.to_string_lossy().into_owned()))
+}
+
+/// Redacts the values of flags that can contain a password, which may be another cluster's.
 fn redact_passwords(arguments: impl Iterator<Item = String>) -> Vec<String> {
     const REDACTED: &str = "***";
     let is_flag = |text: &str| {

@@ -4,6 +4,7 @@
 //! Browsers use it to send while they receive, which `fetch` cannot do. The session ends when the
 //! call ends; if the client disconnects first, the call is dropped.
 
+use std::future::ready;
 use std::pin::pin;
 use std::sync::Arc;
 
@@ -28,8 +29,8 @@ use tokio_tungstenite::tungstenite::{Error, Message};
 
 use super::gateway::Gateway;
 use super::{error, full_response};
-use crate::console::site::is_cross_origin;
 use crate::front::body::{self, HttpReply, ResponseBody, full};
+use crate::security::browsers::is_cross_origin;
 
 /// The subprotocol that carries a token, because browsers do not let pages set other headers.
 const BEARER: &str = "Bearer";
@@ -47,8 +48,15 @@ fn has_token(headers: &HeaderMap, name: HeaderName, token: &str) -> bool {
     values.flat_map(|value| value.split(',')).any(|part| part.trim().eq_ignore_ascii_case(token))
 }
 
+/// Returns whether a client may still send requests. If not, its next message closes the socket.
+type SendPermission = Box<dyn Fn() -> bool + Send + Sync>;
+
 /// Accepts the upgrade to WebSocket.
-pub(super) fn accept(gateway: &Arc<Gateway>, mut head: request::Parts) -> HttpReply {
+pub(super) fn accept(
+    gateway: &Arc<Gateway>,
+    mut head: request::Parts,
+    may_send: SendPermission,
+) -> HttpReply {
     let key = head.headers.get(SEC_WEBSOCKET_KEY);
     let version = head.headers.get(SEC_WEBSOCKET_VERSION).map(HeaderValue::as_bytes);
     let (Some(key), Some(b"13"), "GET") = (key, version, head.method.as_str()) else {
@@ -77,7 +85,7 @@ pub(super) fn accept(gateway: &Arc<Gateway>, mut head: request::Parts) -> HttpRe
     }
     head.method = Method::POST;
     let gateway = gateway.clone();
-    let session = move |upgraded: Upgraded| Box::pin(serve(gateway, head, upgraded)) as _;
+    let session = move |upgraded: Upgraded| Box::pin(serve(gateway, head, upgraded, may_send)) as _;
     HttpReply { response, upgrade_handler: Some(Box::new(session)) }
 }
 
@@ -102,13 +110,19 @@ fn cookie_token(head: &request::Parts) -> Option<HeaderValue> {
     HeaderValue::try_from(format!("{BEARER} {token}")).ok().filter(|_| !token.is_empty())
 }
 
-async fn serve(gateway: Arc<Gateway>, head: request::Parts, upgraded: Upgraded) {
+async fn serve(
+    gateway: Arc<Gateway>,
+    head: request::Parts,
+    upgraded: Upgraded,
+    may_send: SendPermission,
+) {
     let limit = gateway.max_json_bytes();
     let config =
         WebSocketConfig::default().max_message_size(Some(limit)).max_frame_size(Some(limit));
     let socket =
         WebSocketStream::from_raw_socket(TokioIo::new(upgraded), Role::Server, Some(config)).await;
     let (mut sink, texts) = socket.split();
+    let texts = texts.take_while(move |_| ready(may_send()));
     let (sender, requests) = mpsc::channel(1);
     let respond = async {
         let response = gateway.respond(&head, body::streaming(requests)).await;

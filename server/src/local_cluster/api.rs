@@ -1,7 +1,5 @@
 //! The HTTP API for fault injection: `POST /faults/VERB`, with the cluster's token and JSON
 //! arguments.
-//!
-//! A cross-origin page cannot send the token without a CORS preflight, which fails here.
 
 use std::io;
 use std::sync::Arc;
@@ -26,6 +24,7 @@ use crate::config::settings::KeepaliveConfig;
 use crate::console::site::json;
 use crate::front::body::{HttpReply, RequestBody, full};
 use crate::front::{HttpEndpoints, ListenerSettings};
+use crate::security::browsers::BrowserPolicy;
 
 pub(crate) const PATH: &str = "/faults/";
 const MAX_BODY_BYTES: usize = 64 << 10;
@@ -119,6 +118,8 @@ impl LocalCluster {
         request: Request<RequestBody>,
     ) -> Result<FaultOutcome, HttpError> {
         let (head, body) = request.into_parts();
+        let checked = BrowserPolicy::default().check(&head);
+        checked.map_err(|rejection| http_error(StatusCode::FORBIDDEN, rejection.message))?;
         let token = head.headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
         if !token
             .and_then(|it| it.strip_prefix("Bearer "))

@@ -31,6 +31,7 @@ use crate::config::SUPERVISION_VARIABLE;
 use crate::supervised::channel::{Channel, ReplyBody};
 use crate::supervised::{Command, MemberStatus, Notice, SupervisionMode};
 use crate::system::children::{Child, ChildState, Children, current_exe_command};
+use crate::system::private_files;
 
 /// Timeout for a graceful stop: transferring leadership, flushing all data and closing.
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
@@ -108,7 +109,7 @@ impl Member {
         traffic: Option<Arc<TrafficInterceptor>>,
     ) -> Result<Member> {
         let MemberSpec { data, log, client_port, peer_port, flags } = plan;
-        File::create(&log).with_context(|| format!("cannot write {}", log.display()))?;
+        private_files::create(&log).with_context(|| format!("cannot write {}", log.display()))?;
         let peers =
             relays.iter().enumerate().map(|(i, port)| format!("{}={}", name(i), url(*port)));
         let mut arguments = vec![
@@ -147,7 +148,7 @@ impl Member {
         if process.is_restart_disabled || self.stage() != MemberStage::Down {
             return Ok(());
         }
-        let log = File::options().create(true).append(true).open(&self.log)?;
+        let log = private_files::append(&self.log)?;
         let (socket, inherited) = UnixStream::pair()?;
         let mut command = current_exe_command()?;
         command.args(&self.arguments).process_group(0);

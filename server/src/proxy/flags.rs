@@ -17,6 +17,7 @@ use coracle_net::urls::{Address, Url};
 use crate::config;
 use crate::config::settings::KeepaliveConfig;
 use crate::front::{HttpEndpoints, ListenerSettings};
+use crate::security::browsers::KnownHosts;
 
 pub(super) const NO_EFFECT_HELP: &str = "has no effect";
 /// How long a call waits for any member to become reachable.
@@ -239,6 +240,15 @@ pub(super) async fn connection_config(flags: &ParsedArgs) -> Result<ConnectionCo
         },
         credentials: None,
     })
+}
+
+/// The host names under which the proxy listens or advertises itself.
+pub(super) fn known_hosts(flags: &ParsedArgs) -> KnownHosts {
+    let as_url = |name| match flags.text(name) {
+        url if url.contains("://") => url.to_owned(),
+        address => format!("http://{address}"),
+    };
+    KnownHosts::from_urls(&["advertise-client-url", "listen-addr", "metrics-addr"].map(as_url))
 }
 
 /// Binds the sockets for clients and for metrics.

@@ -21,6 +21,7 @@ const HEALTH_TIMEOUT: Duration = Duration::from_secs(1);
 impl Proxy {
     pub(super) async fn serve_http(&self, head: &request::Parts) -> Response<Bytes> {
         match head.uri.path() {
+            _ if let Err(rejection) = self.browsers.check(head) => rejection.response(),
             "/health" | "/proxy/health" if head.method != Method::GET => method_not_allowed(),
             "/health" | "/proxy/health" => self.health().await,
             "/metrics" => {

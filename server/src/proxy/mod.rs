@@ -36,6 +36,7 @@ use crate::front::call::{
 };
 use crate::front::{Front, Handler, ListenerSettings, unknown_method};
 use crate::rpc::{self, Method};
+use crate::security::browsers::BrowserPolicy;
 use crate::system::{descriptors, sd_notify};
 
 const RANGE_PATH: &str = "/etcdserverpb.KV/Range";
@@ -45,6 +46,7 @@ struct Proxy {
     flags: ParsedArgs,
     upstream: Upstream,
     namespace: Namespace,
+    browsers: BrowserPolicy,
     methods: BTreeMap<&'static str, (&'static Method, Arc<RpcCounters>)>,
     /// The highest revision seen in a range response, for `--experimental-serializable-ordering`.
     max_revision: AtomicI64,
@@ -73,6 +75,7 @@ async fn serve(flags: ParsedArgs) -> Result<()> {
     let proxy = Arc::new(Proxy {
         upstream,
         namespace: Namespace(flags.text("namespace").to_owned().into()),
+        browsers: BrowserPolicy::same_origin(flags::known_hosts(&flags)),
         methods: rpc::SERVICES
             .into_iter()
             .flatten()

@@ -1,6 +1,7 @@
 //! `--namespace`: adds a prefix to the keys in requests, and removes it from those in responses.
 
 use bytes::{Buf, Bytes};
+use coracle_api::error::Code;
 use coracle_api::etcdserverpb::request_op::Request;
 use coracle_api::etcdserverpb::response_op::Response;
 use coracle_api::etcdserverpb::watch_request::RequestUnion;
@@ -67,6 +68,11 @@ impl Namespace {
             }
             "Proclaim" => {
                 rewrite_message(encoded, |it: &mut ProclaimRequest| leader(&mut it.leader))
+            }
+            "Snapshot" => {
+                let text = "a snapshot contains the keys outside the proxy's --namespace; save it \
+                            from a member";
+                Err(Status::new(Code::PermissionDenied, text))
             }
             "Resign" => rewrite_message(encoded, |it: &mut ResignRequest| leader(&mut it.leader)),
             _ => Ok(encoded),

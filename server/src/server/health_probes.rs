@@ -15,6 +15,7 @@ use crate::front::body::{HttpReply, RequestBody, full};
 use crate::front::call::{Call, Status};
 use crate::front::{Front, Handler, HttpEndpoints, ListenerSettings};
 use crate::security::TlsSetup;
+use crate::security::browsers::BrowserPolicy;
 
 /// Serves the metrics ports until it is dropped, which frees them.
 pub(super) struct HealthProbeServer(Option<Front>);
@@ -32,8 +33,9 @@ impl HealthProbeServer {
             false,
             HttpEndpoints::Metrics,
         )?;
-        let front = (!ports.is_empty())
-            .then(|| Front::start(ports, 1, &Arc::new(ProbeHandler(status.clone()))));
+        let browsers = BrowserPolicy::of_member(config);
+        let handler = Arc::new(ProbeHandler { status: status.clone(), browsers });
+        let front = (!ports.is_empty()).then(|| Front::start(ports, 1, &handler));
         Ok(HealthProbeServer(front.transpose()?))
     }
 }
@@ -46,7 +48,10 @@ impl Drop for HealthProbeServer {
     }
 }
 
-struct ProbeHandler(WaitStatus);
+struct ProbeHandler {
+    status: WaitStatus,
+    browsers: BrowserPolicy,
+}
 
 impl Handler for ProbeHandler {
     fn grpc(
@@ -62,11 +67,13 @@ impl Handler for ProbeHandler {
         _: ListenerSettings,
         request: http::Request<RequestBody>,
     ) -> HttpReply {
-        let page = match request.uri().path() {
-            "/livez" => only_get(request.method(), || ok_response(TEXT_PLAIN, "ok\n")),
+        let (head, _body) = request.into_parts();
+        let page = match head.uri.path() {
+            _ if let Err(rejection) = self.browsers.check(&head) => rejection.response(),
+            "/livez" => only_get(&head.method, || ok_response(TEXT_PLAIN, "ok\n")),
             _ => {
-                let text =
-                    format!("the member is waiting for its cluster or its data\n{}", self.0.get());
+                let status = self.status.get();
+                let text = format!("the member is waiting for its cluster or its data\n{status}");
                 error(StatusCode::SERVICE_UNAVAILABLE, text.trim_end())
             }
         };

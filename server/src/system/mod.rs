@@ -3,6 +3,7 @@
 pub(crate) mod children;
 pub mod descriptors;
 pub(crate) mod ports;
+pub(crate) mod private_files;
 pub(crate) mod process;
 pub mod sd_notify;
 pub(crate) mod socket;

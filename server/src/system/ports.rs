@@ -24,6 +24,14 @@ impl ReservedPorts {
         Ok(listener)
     }
 
+    /// Listens on a port that the user chose, even if its UDP port is taken.
+    pub(crate) fn listen_on_chosen(&mut self, port: u16) -> io::Result<TcpListener> {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port))?;
+        listener.set_nonblocking(true)?;
+        self.0.extend(UdpSocket::bind((Ipv4Addr::LOCALHOST, port)));
+        Ok(listener)
+    }
+
     /// Listens on `preferred`, or on another port if that is in use.
     pub(crate) fn listen(&mut self, preferred: u16) -> io::Result<TcpListener> {
         self.listen_on(preferred).or_else(|_| self.listen_on_random_port())

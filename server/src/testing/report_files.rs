@@ -1,7 +1,6 @@
 //! Writes the report of `coracle test --faults` as HTML and JSON.
 
 use std::io::{ErrorKind, Write};
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -59,10 +58,11 @@ fn fonts() -> Vec<Font> {
     fonts.into_iter().flatten().collect()
 }
 
-/// A temporary file next to `path`, with the permissions that the umask gives.
+/// A temporary file next to `path`, which only its owner can read: a report contains keys, values
+/// and the program's output.
 fn temp_file_for(path: &Path) -> io::Result<NamedTempFile> {
     let directory = path.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(".".as_ref());
-    tempfile::Builder::new().permissions(fs::Permissions::from_mode(0o666)).tempfile_in(directory)
+    NamedTempFile::new_in(directory)
 }
 
 fn write_error_message(path: &Path) -> String {

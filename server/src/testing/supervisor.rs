@@ -2,7 +2,7 @@
 
 use std::env;
 use std::ffi::OsString;
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, DirBuilder};
 use std::os::unix::fs::DirBuilderExt;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
@@ -36,6 +36,7 @@ use crate::local_cluster::recorder::Recorder;
 use crate::local_cluster::{ClusterSpec, LocalCluster};
 use crate::system::children::Children;
 use crate::system::ports::ReservedPorts;
+use crate::system::private_files;
 
 /// A file with the process ID of each started copy, one per line. The launcher reads it to find out
 /// whether a signal to its process group has reached the command.
@@ -111,9 +112,10 @@ impl TestRun<'_> {
     fn plan_cluster(&mut self) -> Result<ClusterSpec> {
         let TestRun { options, directory, ports, .. } = self;
         let flags = MEMBER_FLAGS.map(str::to_owned).into_iter().chain(options.member_flags.clone());
-        let record = env::var_os(RECORD_VARIABLE).map(File::create).transpose();
-        let record =
-            record.with_context(|| format!("cannot create the file in {RECORD_VARIABLE}"))?;
+        let record = env::var_os(RECORD_VARIABLE).map(|path| private_files::create(path.as_ref()));
+        let record = record
+            .transpose()
+            .with_context(|| format!("cannot create the file in {RECORD_VARIABLE}"))?;
         let mut layout = ClusterSpec {
             recorder: options.steps.is_some().then(|| Arc::new(Recorder::new(record))),
             members: Vec::new(),

@@ -141,6 +141,11 @@ impl Cluster {
         Ok(self)
     }
 
+    /// Adds flags for the next start of member `index` alone.
+    pub fn add_member_flags(&mut self, index: usize, flags: &str) {
+        self.members[index].flags.extend(flags.split_whitespace().map(str::to_owned));
+    }
+
     /// The number of members, running or not.
     pub fn size(&self) -> usize {
         self.members.len()

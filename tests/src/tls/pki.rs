@@ -13,6 +13,7 @@
 //! | `client.pem` | client certificate, common name `client`, host `client.example` |
 //! | `other.pem` | client certificate, common name `other`, host `other.example` |
 //! | `revoked.pem` | revoked client certificate, listed in `crl.der` and `crl.pem` |
+//! | `revoked-peer.pem` | like `peer.pem`, with the same revoked serial number |
 //! | `client-expired.pem` | expired client certificate |
 //! | `alice.pem`, `root.pem`, `nameless.pem` | client certificates; the last has no common name |
 //! | `stranger.pem` | client certificate of the other CA |
@@ -33,7 +34,7 @@ use rcgen::{
 use tempfile::TempDir;
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
-const REVOKED_SERIAL: &[u8] = &[0x7f, 1, 2, 3];
+pub const REVOKED_SERIAL: &[u8] = &[0x7f, 1, 2, 3];
 
 /// The test PKI. Its directory is deleted when this value is dropped.
 pub struct Pki {
@@ -93,6 +94,7 @@ impl Pki {
             ("client", CLIENT),
             ("other", Template { common_name: "other", hosts: &["other.example"], ..CLIENT }),
             ("revoked", Template { serial: Some(REVOKED_SERIAL), ..CLIENT }),
+            ("revoked-peer", Template { serial: Some(REVOKED_SERIAL), ..PEER }),
             ("client-expired", Template { is_expired: true, ..CLIENT }),
             ("alice", Template { common_name: "alice", ..CLIENT }),
             ("root", Template { common_name: "root", ..CLIENT }),

@@ -19,7 +19,8 @@ const SECRET: &str = "open/sesame==";
 #[ignore = "needs workerd, Chromium and etcd: cargo xtask test edge"]
 async fn npm_client_tests_pass_in_every_runtime_against_every_store() -> Result<()> {
     let edge = EdgeStore::start_in_real_time(1, SECRET).await?;
-    let native = Cluster::start(ServerKind::Coracle, 1)?;
+    // The page of the run in Chromium gets its port later.
+    let native = Cluster::start_with(ServerKind::Coracle, 1, &["--cors=*"])?;
     let etcd = Cluster::start(ServerKind::Etcd, 1)?;
     let stores = [
         format!("http://{},{SECRET}", edge.address()),

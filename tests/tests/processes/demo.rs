@@ -3,6 +3,7 @@
 
 use std::fs::{self, File};
 use std::net::UdpSocket;
+use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::{Command, Output};
 use std::time::Instant;
@@ -14,7 +15,7 @@ use coracle_tests::console::{Console, data};
 use coracle_tests::http::HttpClient;
 use coracle_tests::member::{self, LONG_ELECTION_TIMEOUT};
 use coracle_tests::programs;
-use coracle_tests::subprocess::ChildGuard;
+use coracle_tests::subprocess::{ChildGuard, free_port};
 use coracle_tests::wait::eventually;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
@@ -246,6 +247,39 @@ async fn coracle_fault_supports_only_member_faults() -> Result<()> {
     Ok(())
 }
 
+#[test]
+fn under_nohup_the_demo_survives_a_hangup_on_its_given_ports_with_private_files() -> Result<()> {
+    let dir = TempDir::new()?;
+    let [a, b, c, console] = [free_port()?, free_port()?, free_port()?, free_port()?];
+    let ports = [format!("--client-ports={a},{b},{c}"), format!("--console-port={console}")];
+    let mut nohup = Command::new("nohup");
+    nohup.arg(programs::coracle()?).args(["demo", "--data-dir=kept"]).args(&ports);
+    nohup.current_dir(&dir).env_remove("CORACLE_PAGE_DIR");
+    let (running, output) = start(nohup, dir.path(), "endpoints: ")?;
+    assert!(output.contains(&format!("endpoints: 127.0.0.1:{a},127.0.0.1:{b},127.0.0.1:{c}\n")));
+    assert!(output.contains(&format!("--url 127.0.0.1:{console} ")), "{output}");
+
+    let members = output.lines().filter_map(|line| line.split_once(", process ")?.1.parse().ok());
+    let processes = Vec::from_iter(members.chain([running.0.id()]));
+    assert_eq!(processes.len(), 4);
+    for process in processes {
+        // The lowest bit of the mask is SIGHUP.
+        let status = fs::read_to_string(format!("/proc/{process}/status"))?;
+        let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:\t"));
+        assert_eq!(u64::from_str_radix(ignored.context("no mask")?, 16)? & 1, 1);
+    }
+
+    for (flag, port) in ports.iter().zip([a, console]) {
+        let second = command(dir.path(), &[flag])?.output()?;
+        assert!(failure_stderr(&second).contains(&format!("cannot listen on port {port}")));
+    }
+    let kept = dir.path().join("kept");
+    for path in fs::read_dir(&kept)?.flatten().map(|entry| entry.path()).chain([kept]) {
+        assert_eq!(fs::metadata(&path)?.mode() & 0o077, 0, "{}", path.display());
+    }
+    Ok(())
+}
+
 fn failure_stderr(output: &Output) -> String {
     assert!(!output.status.success(), "{output:?}");
     String::from_utf8_lossy(&output.stderr).into_owned()
@@ -274,6 +308,9 @@ fn help_is_short_and_argument_errors_suggest_a_fix() -> Result<()> {
         (&["--quota-backend-bytes=1"][..], "put member flags after `--`"),
         (&["--data-dir=own", "--fresh"], "own/member-2 was not created by a demo"),
         (&["--data-dir"], "--data-dir needs a directory"),
+        (&["--client-ports=1,2"], "--client-ports needs three different ports"),
+        (&["--client-ports", "1,2,1"], "--client-ports needs three different ports"),
+        (&["--console-port=0"], "--console-port needs a port"),
         (&["--", "--unheard-of"], "flag provided but not defined: -unheard-of"),
     ] {
         let error = failure_stderr(&command(dir.path(), arguments)?.output()?);

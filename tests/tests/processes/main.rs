@@ -49,6 +49,7 @@ mod recorded_snapshot;
 mod recovery;
 mod references;
 mod released;
+mod revocation;
 mod rolling;
 mod root_password;
 mod safe_defaults;
@@ -63,6 +64,7 @@ mod tls;
 mod traces;
 mod transcripts;
 mod unsupported_peers;
+mod web_pages;
 mod wire;
 
 /// Runs the asynchronous part of a test, and panics if it fails.

@@ -26,7 +26,9 @@ use regex::Regex;
 use tokio::time::timeout;
 
 use crate::large_data::call;
+use crate::revocation::{CRL_FLAGS, ends_revoked_watches};
 use crate::snapshots::{add_users, connect_member, etcdctl};
+use crate::web_pages::rejects_other_pages;
 
 struct Proxy {
     address: String,
@@ -150,6 +152,19 @@ async fn locks_and_elections_stay_in_the_namespace() -> Result<()> {
     ensure!(LeaderResponse::decode(observed)?.kv.is_some_and(|kv| kv.key == "e/7"));
     ensure!(etcdctl(&cluster, "get ! --from-key")? == "app/e/7\n2\n");
     Ok(())
+}
+
+#[tokio::test]
+async fn the_proxy_rejects_snapshots_in_a_namespace_other_pages_and_revoked_clients() -> Result<()>
+{
+    let (pki, cluster) = (Pki::new()?, Cluster::start(ServerKind::Coracle, 1)?);
+    let proxy = Proxy::start(programs::coracle()?, &cluster, "--namespace=app/")?;
+    let (code, message) =
+        proxy.client().await?.expect_error("/etcdserverpb.Maintenance/Snapshot", &()).await;
+    ensure!(code == tonic::Code::PermissionDenied && message.contains("--namespace"), "{message}");
+    rejects_other_pages(&proxy.address, "/metrics").await?;
+    let secure = Proxy::start(programs::coracle()?, &cluster, &pki.expand(CRL_FLAGS))?;
+    ends_revoked_watches(&secure.address, &pki).await
 }
 
 #[test]

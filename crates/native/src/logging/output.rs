@@ -165,8 +165,8 @@ struct LogFile {
 
 impl LogFile {
     fn open(path: PathBuf, rotation: Option<LogRotation>) -> io::Result<LogFile> {
-        // etcd's permissions: zap's for a plain file, lumberjack's for one with rotation.
-        let mode = if rotation.is_some() { 0o600 } else { 0o644 };
+        // The log contains keys. With rotation, the mode is that of etcd's lumberjack.
+        let mode = if rotation.is_some() { 0o600 } else { 0o640 };
         let file = OpenOptions::new().create(true).append(true).mode(mode).open(&path)?;
         let size = file.metadata()?.len();
         Ok(LogFile { path, rotation, file, size, retry_at_size: 0 })
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn log_01_file_without_rotation_is_world_readable() {
+    fn log_01_files_are_not_world_readable() {
         let dir = temp_dir("modes");
         // Applies this process's umask to `mode`.
         let masked = |mode: u32| {
@@ -314,7 +314,7 @@ mod tests {
             OpenOptions::new().create(true).append(true).mode(mode).open(&path).unwrap();
             fs::metadata(&path).unwrap().permissions().mode()
         };
-        for (rotation, mode) in [(None, 0o644), (Some(ROTATION), 0o600)] {
+        for (rotation, mode) in [(None, 0o640), (Some(ROTATION), 0o600)] {
             let path = dir.join("etcd.log");
             LogFile::open(path.clone(), rotation).unwrap();
             assert_eq!(fs::metadata(&path).unwrap().permissions().mode(), masked(mode));

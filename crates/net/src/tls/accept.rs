@@ -11,7 +11,9 @@ use tokio_rustls::{TlsAcceptor, TlsStream};
 use super::files::{certificates, identity};
 use super::policy::TlsPolicy;
 use super::reload::{FileContents, Reloadable};
-use super::verify::{self, AllowedNames, ClientVerifier, CrlFile};
+use super::revocation::CrlFile;
+use super::stream::SecureStream;
+use super::verify::{self, AllowedNames, ClientVerifier};
 use super::x509::{Certificate, TrustStore};
 use crate::socket::RemoteInfo;
 use crate::socket::{PlainStream, Stream};
@@ -58,10 +60,7 @@ impl Acceptor {
             paths.push(files.trusted_ca_file.clone());
         }
         let checks_address = side == ListenerKind::Peers && !files.skip_client_san_verification;
-        let crl = match files.crl_file.as_str() {
-            "" => None,
-            path => Some(Arc::new(CrlFile::new(path))),
-        };
+        let crl = CrlFile::follow(&files.crl_file)?;
         let make = {
             let (files, policy, crl) = (files.clone(), policy.clone(), crl.clone());
             move |contents: &FileContents| {
@@ -82,7 +81,7 @@ impl Acceptor {
         }
         let stream = TlsAcceptor::from(config).accept(stream).await?;
         let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default();
-        let mut common_name = None;
+        let (has_certificate, mut common_name) = (!certificates.is_empty(), None);
         if let Some(certificate) = certificates.first() {
             if let (true, Some(address)) = (self.checks_address, address) {
                 let checked = verify::check_address(certificate, address.ip()).await;
@@ -93,8 +92,8 @@ impl Acceptor {
                 common_name = parsed.common_name.map(Arc::from);
             }
         }
-        let stream = Stream::Secure(Box::new(TlsStream::Server(stream)));
-        Ok((stream, RemoteInfo { secure: true, common_name, address: None }))
+        let stream = SecureStream::wrap(TlsStream::Server(stream), self.crl.as_ref())?;
+        Ok((stream, RemoteInfo { secure: true, has_certificate, common_name, address: None }))
     }
 }
 

@@ -12,6 +12,8 @@ use super::files;
 use super::go_error_text;
 use super::policy::TlsPolicy;
 use super::reload::{FileContents, Reloadable};
+use super::revocation::CrlFile;
+use super::stream::SecureStream;
 use super::verify::{AllowedNames, ServerTrust, ServerVerifier};
 use super::x509::TrustStore;
 use crate::socket::{PlainStream, Stream};
@@ -35,6 +37,8 @@ pub struct Identity {
 #[derive(Debug)]
 pub struct Connector {
     config: Reloadable<Arc<ClientConfig>>,
+    /// Also applies to the peers that a member dials, because requests pass in both directions.
+    crl: Option<Arc<CrlFile>>,
 }
 
 impl Connector {
@@ -64,7 +68,8 @@ impl Connector {
             skip_verify: files.auto,
             protocol: None,
         };
-        Connector::with_allowed_names(identity, allowed_names(files), policy)
+        let connector = Connector::with_allowed_names(identity, allowed_names(files), policy)?;
+        Ok(Connector { crl: CrlFile::follow(&files.crl_file)?, ..connector })
     }
 
     fn with_allowed_names(
@@ -83,17 +88,21 @@ impl Connector {
         let make = move |contents: &FileContents| {
             client_config(contents, &identity, &allowed, &policy).map(Arc::new)
         };
-        Ok(Connector { config: Reloadable::load(paths, make).map_err(SetupError::File)? })
+        let config = Reloadable::load(paths, make).map_err(SetupError::File)?;
+        Ok(Connector { config, crl: None })
     }
 
     /// Performs a handshake with the server at `host`. The caller must apply a timeout.
     pub async fn connect(&self, stream: PlainStream, host: &str) -> io::Result<Stream> {
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
         let connector = TlsConnector::from(self.config.current().await?);
+        if let Some(crl) = &self.crl {
+            crl.refresh().await?;
+        }
         let connected = connector.connect(name, stream).await;
         let stream = connected
             .map_err(|error| io::Error::new(handshake_error_kind(&error), go_error_text(&error)))?;
-        Ok(Stream::Secure(Box::new(TlsStream::Client(stream))))
+        SecureStream::wrap(TlsStream::Client(stream), self.crl.as_ref())
     }
 }
 

@@ -9,8 +9,8 @@
 //! - `files`: certificates and keys, in the usual file formats.
 //! - `x509`: whether a certificate and its chain are valid, by Go's rules.
 //! - `aws_lc`: calls into the C library, mainly for signatures.
-//! - `verify`: etcd's additional checks: allowed names, certificate revocation lists (CRLs),
-//!   addresses.
+//! - `verify`: etcd's additional checks: allowed names and addresses.
+//! - `revocation`, `stream`: certificate revocation lists (CRLs), which also end open connections.
 //! - `self_signed`: `--auto-tls`.
 //!
 //! The TLS library is rustls with aws-lc-rs, the only one of its two crypto providers that supports
@@ -28,7 +28,9 @@ mod files;
 pub mod pem;
 mod policy;
 mod reload;
+mod revocation;
 mod self_signed;
+mod stream;
 #[cfg(test)]
 mod tests;
 mod verify;
@@ -43,6 +45,7 @@ pub use self::accept::{Acceptor, ListenerKind};
 pub use self::connect::{Connector, Identity};
 pub use self::policy::TlsPolicy;
 pub use self::self_signed::self_signed;
+pub use self::stream::SecureStream;
 pub use self::x509::public_key;
 
 /// An error in setting up TLS. The messages match etcd's.

@@ -8,7 +8,6 @@ use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use coracle_api::sync::Mutex;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -18,13 +17,11 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, SignatureScheme,
 };
-use tokio::task::spawn_blocking;
 use tokio_rustls::rustls;
 
 use super::aws_lc;
-use super::pem;
-use super::reload::read_file;
-use super::x509::{CertRejection, Certificate, KeyPurpose, RevocationList, TrustStore, public_key};
+use super::revocation::CrlFile;
+use super::x509::{CertRejection, Certificate, KeyPurpose, TrustStore, public_key};
 use crate::dns;
 
 /// Allow-lists that restrict which CA-signed certificates are accepted.
@@ -69,78 +66,6 @@ fn parse_all<'a>(sent: &'a [CertificateDer<'_>]) -> Result<Vec<Certificate<'a>>,
 fn reject<T>(text: impl AsRef<str>) -> Result<T, Error> {
     let other = OtherError(Arc::new(io::Error::other(text.as_ref())));
     Err(CertificateError::Other(other).into())
-}
-
-/// The certificate revocation list (CRL) file, which is reread before every handshake.
-#[derive(Debug)]
-pub(super) struct CrlFile {
-    path: String,
-    /// Serialises reads of the CRL file.
-    read_lock: Arc<tokio::sync::Mutex<()>>,
-    parsed: Mutex<Result<ParsedCrl, String>>,
-}
-
-/// The CRL file's last content, and the list parsed from it.
-type ParsedCrl = (Vec<u8>, RevocationList);
-
-impl CrlFile {
-    pub(super) fn new(path: &str) -> CrlFile {
-        let parsed = Mutex::new(Err(format!("{path} was not read yet")));
-        CrlFile { path: path.to_owned(), read_lock: Arc::default(), parsed }
-    }
-
-    /// Reads the file on a blocking thread. Fails only when the runtime shuts down: other errors
-    /// are reported by [`CrlFile::check`].
-    pub(super) async fn refresh(self: &Arc<Self>) -> io::Result<()> {
-        let reading = self.read_lock.clone().lock_owned().await;
-        let revoked = self.clone();
-        let read = move || {
-            let _reading = reading;
-            revoked.read();
-        };
-        Ok(spawn_blocking(read).await?)
-    }
-
-    fn read(&self) {
-        let parsed = match read_file(&self.path) {
-            Ok(content) if self.parsed.lock().as_ref().is_ok_and(|(had, _)| *had == content) => {
-                return;
-            }
-            Ok(content) => parse_crl(&content)
-                .map(|list| (content, list))
-                .map_err(|error| format!("{}: {error}", self.path)),
-            Err(error) => Err(error),
-        };
-        *self.parsed.lock() = parsed;
-    }
-
-    /// Fails if one of `certificates` is revoked or the list could not be read: without the list, a
-    /// revoked certificate could be accepted.
-    fn check<'a>(
-        &self,
-        certificates: impl Iterator<Item = &'a Certificate<'a>>,
-    ) -> Result<(), Error> {
-        let parsed = self.parsed.lock();
-        let (_, list) = parsed.as_ref().or_else(reject)?;
-        for certificate in certificates {
-            if let Some(serial) = list.find(certificate) {
-                let digits: String = serial.iter().map(|byte| format!("{byte:02x}")).collect();
-                return reject(format!("transport: certificate serial {digits} revoked"));
-            }
-        }
-        Ok(())
-    }
-}
-
-/// Parses a CRL in PEM or DER.
-fn parse_crl(content: &[u8]) -> Result<RevocationList, String> {
-    let der = pem::blocks(content)
-        .into_iter()
-        .find(|block| block.label == "X509 CRL")
-        .map(|block| block.der);
-    let der = der.as_deref().unwrap_or(content);
-    RevocationList::parse(der)
-        .map_err(|error| format!("not a certificate revocation list: {error}"))
 }
 
 /// Verifies the signature of a handshake, which must use one of the `offered` schemes.
@@ -219,8 +144,9 @@ impl ClientCertVerifier for ClientVerifier {
         let (leaf, intermediates) = (Certificate::parse(end_entity)?, parse_all(intermediates)?);
         self.trust_store.verify(&leaf, &intermediates, KeyPurpose::Client, now)?;
         self.allowed.check(&leaf)?;
-        if let Some(revoked) = &self.crl {
-            revoked.check(std::iter::once(&leaf).chain(&intermediates))?;
+        if let Some(crl) = &self.crl {
+            let chain = std::iter::once(&leaf).chain(&intermediates);
+            crl.check(&Vec::from_iter(chain.map(Certificate::serial_number))).or_else(reject)?;
         }
         Ok(ClientCertVerified::assertion())
     }

@@ -292,10 +292,11 @@ pub(super) fn write_file(
 
 fn write_and_rename(path: &Path, fill: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {
     let partial = path.with_file_name("partial.tmp");
-    let mut options = OpenOptions::new();
-    let mut file = options.write(true).create(true).truncate(true).mode(0o600).open(&partial)?;
+    // A leftover file would keep its mode and owner. If it cannot be removed, `open` fails.
+    _ = fs::remove_file(&partial);
+    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&partial)?;
     if let Err(error) = fill(&mut file).and_then(|()| file.sync_all()) {
-        // Free the space, which the member may need. If this fails, the next attempt overwrites the
+        // Free the space, which the member may need. If this fails, the next attempt removes the
         // file.
         _ = fs::remove_file(&partial);
         return Err(error);

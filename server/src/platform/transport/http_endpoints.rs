@@ -20,6 +20,7 @@ use hyper_util::rt::TokioIo;
 use serde::Serialize;
 
 use super::frame::invalid_data_error;
+use crate::security::browsers::{BrowserPolicy, KnownHosts};
 use crate::system::socket::CoalescingIo;
 
 /// Maximum size of a request, in bytes.
@@ -36,10 +37,14 @@ pub(super) async fn serve(
     version: String,
     cluster: MembersResponse,
 ) -> io::Result<()> {
+    let urls = cluster.members.iter().flat_map(|it| it.peer_ur_ls.iter().chain(&it.client_ur_ls));
+    let browsers = BrowserPolicy::same_origin(KnownHosts::from_urls(urls));
     let service = service_fn(move |request: Request<Incoming>| {
-        let page = match request.uri().path() {
-            "/version" => only_get(request.method(), || ok_response(JSON, version.clone())),
-            "/members" => only_get(request.method(), || members_response(&cluster)),
+        let (head, _) = request.into_parts();
+        let page = match head.uri.path() {
+            _ if let Err(rejection) = browsers.check(&head) => rejection.response(),
+            "/version" => only_get(&head.method, || ok_response(JSON, version.clone())),
+            "/members" => only_get(&head.method, || members_response(&cluster)),
             "/raft/probing" => probing_response(),
             _ => not_found(),
         };

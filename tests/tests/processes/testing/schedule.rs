@@ -1,6 +1,7 @@
 //! Tests `coracle test --faults`, with shell scripts as the programs under test.
 
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 
 use anyhow::Result;
 use serde_json::Value;
@@ -37,6 +38,9 @@ fn pause_holder_expires_the_lease_and_the_exited_copy_is_restarted() -> Result<(
     assert!(read("coracle-report.html")?.contains("&lt;lost&gt;"));
     let json: Value = serde_json::from_str(&read("coracle-report.json")?)?;
     assert_eq!(json["findings"][0]["kind"], "exit");
+    for name in ["coracle-report.html", "coracle-report.json"] {
+        assert_eq!(fs::metadata(directory.path().join(name))?.mode() & 0o777, 0o600);
+    }
     let starts = read("starts")?;
     let mut starts = Vec::from_iter(starts.lines().map(|line| Vec::from_iter(line.split(' '))));
     starts.sort();

@@ -21,7 +21,7 @@ pub(super) use self::certificate::Certificate;
 pub use self::certificate::public_key;
 pub(super) use self::certificate::validity_period;
 pub(super) use self::chain::{KeyPurpose, TrustStore};
-pub(super) use self::revocation_list::RevocationList;
+pub(super) use self::revocation_list::{RevocationList, SerialNumber};
 
 /// Why a certificate is rejected. The messages start like Go's, because users search for those.
 #[derive(Debug, thiserror::Error)]

@@ -4,6 +4,7 @@
 //! trusted because the operator configured it.
 
 use std::collections::BTreeSet;
+use std::fmt;
 
 use der::asn1::{AnyRef, IntRef};
 use der::{Decode, Reader, Tag, TagMode, TagNumber};
@@ -12,8 +13,8 @@ use super::Certificate;
 use super::asn1::{Algorithm, Extension, RevokedCertificate, SignedObject};
 
 /// The revoked serial numbers.
-#[derive(Debug)]
-pub(in crate::tls) struct RevocationList(BTreeSet<Vec<u8>>);
+#[derive(Debug, Default)]
+pub(in crate::tls) struct RevocationList(BTreeSet<SerialNumber>);
 
 impl RevocationList {
     pub(in crate::tls) fn parse(der: &[u8]) -> der::Result<RevocationList> {
@@ -32,14 +33,28 @@ impl RevocationList {
         })
     }
 
-    /// The certificate's serial number, if it is in the list.
-    pub(in crate::tls) fn find(&self, certificate: &Certificate<'_>) -> Option<&[u8]> {
-        self.0.get(&normalize_serial(certificate.body.serial)).map(Vec::as_slice)
+    pub(in crate::tls) fn contains(&self, serial: &SerialNumber) -> bool {
+        self.0.contains(serial)
     }
 }
 
-/// The serial number's absolute value without leading zeros, which is what etcd compares.
-fn normalize_serial(serial: IntRef<'_>) -> Vec<u8> {
+/// A serial number's absolute value without leading zeros, which is what etcd compares.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::tls) struct SerialNumber(Vec<u8>);
+
+impl fmt::Display for SerialNumber {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+    }
+}
+
+impl Certificate<'_> {
+    pub(in crate::tls) fn serial_number(&self) -> SerialNumber {
+        normalize_serial(self.body.serial)
+    }
+}
+
+fn normalize_serial(serial: IntRef<'_>) -> SerialNumber {
     let mut bytes = serial.as_bytes().to_vec();
     if matches!(bytes[..], [0x80..=0xff, ..]) {
         let mut carry = true;
@@ -47,5 +62,5 @@ fn normalize_serial(serial: IntRef<'_>) -> Vec<u8> {
             (*byte, carry) = (!*byte).overflowing_add(carry.into());
         }
     }
-    bytes.into_iter().skip_while(|byte| *byte == 0).collect()
+    SerialNumber(bytes.into_iter().skip_while(|byte| *byte == 0).collect())
 }
