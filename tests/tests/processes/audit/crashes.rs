@@ -57,7 +57,8 @@ async fn call(method: &str, member: &Member, console: &Console) -> Result<()> {
             socket.next().await.context("a response")??;
         }
         "Console" => {
-            console.call(&Edit { key: data("b"), value: Some(data("1")), mod_revision: 0 }).await?;
+            let edit = Edit { key: data("b"), value: Some(data("1")), mod_revision: 0, lease: 0 };
+            console.call(&edit).await?;
         }
         "Lock" => {
             LockClient::new(channel).lock(LockRequest { name: "l".into(), lease: 1 }).await?;
