@@ -453,14 +453,11 @@ pub fn console_rows(address: &str) -> Vec<Row> {
     let edits = |key| console::EditKeys { edits: vec![edit(key, Some(data("v")))] };
     let undo = |key| console::Undo { revision: 1, keys: vec![(data(key), 0)] };
     let lease = |id: i64| format!("{id:x}");
+    let log_in = console::LogIn { name: string("alice"), password: string("secret") };
     let absent_caller = console::CallerId { user: string("absent"), ..Default::default() };
     vec![
         route(address, Nothing, console::GetSession {}),
-        route(
-            address,
-            Nothing,
-            console::LogIn { name: string("alice"), password: string("secret") },
-        ),
+        route(address, Nothing, log_in),
         route(address, User, console::LogOut {}),
         route(address, User, console::GetRights {}),
         route(address, User, console::GetCluster::default()),

@@ -5,8 +5,7 @@ pub(crate) const LOGGED_OUT: &str = "You are logged out.";
 pub(crate) const REVOKED: &str = "You are logged out, and your token is revoked.";
 pub(crate) const JWT: &str = "You are logged out, but your token is a JWT, which cannot be \
     revoked. A copy of it stays valid until it expires, or until your password is changed.";
-const REMAINING_VALIDITY: &str = "A copy of it may stay valid until it has been unused for \
-    --auth-token-ttl (5 minutes by default), or until your password is changed.";
+const REMAINING_VALIDITY: &str = "A copy of it may still work until your password is changed.";
 
 pub(crate) fn upgrade_pending() -> String {
     format!(
