@@ -48,7 +48,7 @@ async function logIn(page, { url }, name) {
   await page.getByTestId("login").getByLabel("User").fill(name);
   await page.getByLabel("Password").fill("secret");
   await page.keyboard.press("Enter");
-  await page.getByTestId("user").waitFor();
+  await page.getByTestId("user").waitFor({ state: "attached" });
   return page.evaluate(() => sessionStorage.getItem("coracle-user-token"));
 }
 
