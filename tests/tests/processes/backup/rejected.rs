@@ -8,6 +8,7 @@ use coracle_core::api::etcdserverpb::{
 };
 use coracle_tests::auth_matrix::{self, new_user, token_of, with_token};
 use coracle_tests::grpc::{AuthClient, KvClient};
+use coracle_tests::member::DEFAULT_ELECTION_TIMEOUT;
 use tonic::transport::Channel;
 
 use super::failover::IS_WRITER_METRIC;
@@ -87,7 +88,7 @@ fn a_restarted_member_that_takes_over_omits_rejected_values() -> Result<()> {
     ensure!(!contains(&backup, ACCEPTED)?);
 
     backup.set_reachable(true)?;
-    cluster.add_flags(&["--backup-max-lag=1s"]);
+    cluster.add_flags(&["--backup-max-lag=1s", DEFAULT_ELECTION_TIMEOUT]);
     others.into_iter().try_for_each(|index| cluster.restart(index))?;
     cluster.wait_healthy()?;
     wait_for_backup(&cluster, others[0])?;
