@@ -213,7 +213,7 @@ mod tests {
         let (method, host) = lines.next().unwrap().split_once(' ').unwrap();
         let mut request = http::Request::builder().method(method).header("host", host);
         for (name, value) in lines.map(|line| line.split_once(": ").unwrap()) {
-            request = request.header(name, value);
+            request = request.header(name, value.as_bytes());
         }
         request.body(()).unwrap().into_parts().0
     }
