@@ -18,7 +18,7 @@ import { objectName } from "./settings.js";
  * @property {DurableObjectId[]} ids those of the store's members
  */
 
-/** A question has the ID of its object in this header. Only code with the binding can compute it. */
+/** A question has the ID of its object in this header. Computing it needs the binding. */
 export const USAGE_QUESTION = "x-coracle-usage";
 /** @type {DurableObjectJurisdiction[]} */
 const JURISDICTIONS = ["eu", "us", "fedramp", "fedramp-high"];

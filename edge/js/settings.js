@@ -125,7 +125,8 @@ function locationsOf({ CORACLE_LOCATIONS: value }, members, jurisdiction) {
   const locations = String(value).match(/[^\s,]+/g) ?? [];
   const within = LOCATIONS_WITHIN[jurisdiction ?? ""];
   const allowed = within ?? LOCATIONS;
-  if (locations.length === members && locations.every((it) => allowed.includes(it))) return locations;
+  const areAllowed = locations.every((location) => allowed.includes(location));
+  if (areAllowed && locations.length === members) return locations;
   const reason = within ? `, because CORACLE_JURISDICTION is ${jurisdiction}` : "";
   const expected = `${members} of ${allowed.join(", ")}, one for each member${reason}`;
   throw SettingsError.ofValue("CORACLE_LOCATIONS", value, expected);

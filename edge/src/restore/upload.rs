@@ -2,7 +2,7 @@
 //!
 //! | `POST` | effect |
 //! |---|---|
-//! | `/restore/begin?size=BYTES[&bump-revision=N][&replace=true]` | responds with `{"upload": ID}` |
+//! | `/restore/begin?size=BYTES[&bump-revision=N][&replace=true]` | returns `{"upload": ID}` |
 //! | `/restore/part?upload=ID&offset=BYTES` | stores the body; a part may be sent again |
 //! | `/restore/finish?upload=ID` | restores the snapshot |
 //!

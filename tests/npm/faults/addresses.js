@@ -51,10 +51,12 @@ describe("addresses", { concurrency: 2 }, () => {
       assert.equal(await act("get", "idFromString", { id }), "own");
     }));
 
-  test("an ID opens no second store of three members, and does not hide the name", () =>
-    deploy({ members: 3 }, async ({ act, open }) => {
+  test("an ID opens no second store of three members, and does not hide the name", async () => {
+    const deployment = { members: 3, data: mkdtempSync(`${folder}/data-`) };
+    // New members ask the object of the store's name for data, which tells it that name.
+    await deploy(deployment, ({ open }) => create(open(NAME)));
+    await deploy(deployment, async ({ act, open }) => {
       const store = open(NAME);
-      await create(store);
       for (const by of BY_NAME) {
         assertRejected(await act("get", "idFromString"));
         assertRejected(await act("put", "idFromString", { value: "lost" }));
@@ -69,7 +71,8 @@ describe("addresses", { concurrency: 2 }, () => {
         assert.equal(await act("hasData", "getByName"), false);
         await act("evict", "getByName");
       }
-    }));
+    });
+  });
 
   test("three members keep an existing store from newUniqueId, and create none", () =>
     deploy({ members: 3 }, async ({ act, open, unique }) => {

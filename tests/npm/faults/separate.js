@@ -71,8 +71,7 @@ async function madeAgain(t, { url, open, created }) {
 }
 
 async function assertDisplaced(store, message) {
-  const calls = [() => store.get("key"), () => store.put("key", ""), () => store.deleteStore()];
-  for (const call of [...calls, () => store.watch("key").ready]) {
+  for (const call of [() => store.get("key"), () => store.put("key", ""), () => store.watch("key").ready]) {
     await assert.rejects(call, { code: Code.FailedPrecondition, message });
   }
 }
@@ -91,6 +90,7 @@ async function otherMembers(members) {
       await assertDisplaced(open(path), new RegExp(`with CORACLE_MEMBERS=${members}`));
       assert.equal((await fetch(`${url}${path}/health`)).ok, false);
     }
+    await assert.rejects(open("/store/users").deleteStore(), { code: Code.FailedPrecondition });
     assert.equal(await states("MEMBER", "users"), "empty");
     await created("/store/deleted", "new");
   });
@@ -107,8 +107,9 @@ async function jurisdictions(members) {
     await created("/test/EU/opened", "without the setting");
     await eventually(async () => (await states("MEMBER", "old")) === "running");
   });
+  // A new store wakes the objects outside by name, so only the next deployment has none in memory.
+  await deploy({ members, data, jurisdiction: "eu" }, ({ created }) => created("/store/named", "inside"));
   await deploy({ members, data, jurisdiction: "eu" }, async ({ open, created, states }) => {
-    await created("/store/named", "inside");
     await assert.rejects(open("/test/ID_MEMBER/named").put("key", "lost"), /getByName/);
     await created("/test/MEMBER/new", "inside");
     for (const path of ["/store/new", "/test/EU/new"]) {

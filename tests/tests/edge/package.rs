@@ -259,6 +259,12 @@ mod long {
     }
 
     #[test]
+    #[ignore = "needs workerd: cargo xtask test edge --long"]
+    fn a_full_store_can_be_restored_and_a_larger_one_stays_writable() -> Result<()> {
+        run_script("quota.js", &[])
+    }
+
+    #[test]
     #[ignore = "needs Bun and Deno: cargo xtask test edge --long"]
     fn the_client_and_the_test_store_run_in_bun_and_deno() -> Result<()> {
         run_script("runtimes.js", &["bun", "deno"])
