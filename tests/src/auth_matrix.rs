@@ -452,6 +452,7 @@ pub fn console_rows(address: &str) -> Vec<Row> {
     let compare = |key| console::CompareKeys { kvs: vec![imported(key)] };
     let edits = |key| console::EditKeys { edits: vec![edit(key, Some(data("v")))] };
     let undo = |key| console::Undo { revision: 1, keys: vec![(data(key), 0)] };
+    let plan = console::PlanUndo { prefix: data("z/held"), is_key: true, revision: 1, from: None };
     let lease = |id: i64| format!("{id:x}");
     let log_in = console::LogIn { name: string("alice"), password: string("secret") };
     let absent_caller = console::CallerId { user: string("absent"), ..Default::default() };
@@ -484,11 +485,7 @@ pub fn console_rows(address: &str) -> Vec<Row> {
         route(address, User, console::GetPastChanges::default()),
         route(address, User, console::GetDeletions::default()),
         route(address, User, console::PlanUndo::default()),
-        route(
-            address,
-            OtherKeys,
-            console::PlanUndo { prefix: data("z/held"), is_key: true, revision: 1, from: None },
-        ),
+        route(address, OtherKeys, plan),
         route(address, Keys, undo("a/own")),
         route(address, OtherKeys, undo("z/held")),
         route(address, User, console::ListAccounts::default()),

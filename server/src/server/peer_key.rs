@@ -1,5 +1,5 @@
-//! Creates the cluster's peer key if authentication comes from `--root-password-file` and peers have
-//! no certificates, and keeps the transport's copy of it up to date.
+//! Creates the cluster's peer key if authentication comes from `--root-password-file` and peers
+//! have no certificates, and keeps the transport's copy of it up to date.
 //!
 //! Every member stores and requires a key that the cluster has, whatever its own flags: one open
 //! peer port would give the key away.

@@ -11,8 +11,8 @@
 //! hash alone, as in a backup, is not accepted.
 //!
 //! Later frames are not authenticated: only TLS protects against an attacker on the network path.
-//! Connections are checked only when they open. Whoever connected before the key was required could
-//! read the key itself.
+//! Connections are checked only when they open. A process that connected before the key was
+//! required could read the key itself.
 
 use std::io;
 use std::sync::{Arc, OnceLock};
@@ -98,7 +98,7 @@ impl PeerAuth {
         self.0.settings.get_or_init(|| settings);
     }
 
-    /// Only the first call has an effect. Until then, this member gives the key to nobody.
+    /// Only the first call has an effect. Until then, this member does not hand out the key.
     pub(crate) fn set_password_check(&self, check: RootPasswordCheck) {
         self.0.password_check.get_or_init(|| check);
     }
