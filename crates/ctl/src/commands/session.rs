@@ -257,7 +257,7 @@ pub(super) struct Acquisition {
     /// The range response for the key.
     pub(super) key: RangeResponse,
     /// A revision that is at least the key's create revision, and below that of every later holder.
-    /// It is the current one if nobody else is waiting.
+    /// It is the current one if no other session is waiting.
     pub(super) revision: i64,
 }
 
