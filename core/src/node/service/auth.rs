@@ -219,8 +219,8 @@ impl AuthService {
         }
     }
 
-    /// Logs the caller out. Returns whether its token is now invalid on every member: a signed token
-    /// cannot be revoked, and neither can any token while a member runs release 0.7.0.
+    /// Logs the caller out. Returns whether its token is now invalid on every member: a signed
+    /// token cannot be revoked, and neither can any token while a member runs release 0.7.0.
     pub(in crate::node) async fn revoke_token(&self, by: &Caller) -> Result<bool, Error> {
         let who = self.authenticator.require_user(by).await?;
         let (Caller::Client(Credentials { token: Some(token), .. }), Identity::User { .. }) =

@@ -154,8 +154,8 @@ impl NodeWatch {
         SavedWatch { stream: self.stream.save(), progress_at: self.progress_at, login }
     }
 
-    /// See [`WatchStream::resume`]. The token may have expired since, so the permissions are checked
-    /// for the saved user.
+    /// See [`WatchStream::resume`]. The token may have expired since, so the permissions are
+    /// checked for the saved user.
     pub fn resume(&mut self, saved: SavedWatch) {
         self.access.login = saved.login;
         self.stream.resume(saved.stream);

@@ -189,7 +189,7 @@ fn watch_17_an_expired_token_ends_no_watch_even_across_hibernation() {
     cluster.put(1, "a/k", "secret");
     cluster.put(1, "b/k", "value");
     let mut resumed = node.watch(alice).block_on(&cluster);
-    resumed.resume(saved);
+    async { resumed.resume(saved) }.block_on(&cluster);
     for watch in [&mut watch, &mut resumed] {
         let seen = [next(&cluster, watch), next(&cluster, watch)];
         assert_eq!(seen, [Seen::Denied(0), Seen::Event(1)]);
