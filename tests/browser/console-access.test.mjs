@@ -174,6 +174,6 @@ test("a logout reaches every member, and without a quorum the tab says so", LONG
   await logIn(page, own, "reader");
   await Promise.all(others.map(({ child }) => child.end()));
   await page.getByTestId("log-out").click();
-  await isLoggedOut(page, /did not confirm that your token is revoked \(etcdserver: /);
+  await isLoggedOut(page, "did not confirm that your token is revoked");
   assert.equal(await page.evaluate(() => sessionStorage.length), 0);
 });

@@ -32,7 +32,7 @@ pub(crate) const EVENT_TYPES: &str = "Event types";
 pub(crate) const NO_EVENTS: &str = "None in this period.";
 pub(crate) const EVENTS: &str = "Events";
 pub(crate) const UNDER_PREFIX: &str = " under ";
-pub(crate) const SHOW_DELETED: &str = "Show them or bring them back";
+pub(crate) const SHOW_DELETED: &str = "Show them";
 pub(crate) const DELETIONS_HIDDEN: &str = "Only the root role sees deletions here.";
 
 pub(crate) fn tab_title(tab: Tab) -> &'static str {
