@@ -45,8 +45,8 @@
 //!   of them;
 //! - a stream whose consumer is not reading holds at most one batch.
 //!
-//! This module does not handle watch permissions, the rest of the response header, timers (the
-//! caller calls [`WatchStream::progress_tick`]), or encoding.
+//! This module does not decide on permissions, and does not handle the rest of the response header,
+//! timers (the caller calls [`WatchStream::progress_tick`]), or encoding.
 //!
 //! Sources: etcd's `server/storage/mvcc/watchable_store.go`, and its issues #15220 (progress before
 //! events), #17529 (starvation of catching-up watchers), #16839 (memory).

@@ -36,7 +36,8 @@ pub(crate) enum BlockedReason {
     OnlyRejectingMembers { diagnose: String },
     #[error(
         "{0}; joining needs a user with the root role: specify --join-user and --join-password, \
-         --root-password-file, or that user's --join-cert and --join-key"
+         --root-password-file, or that user's --join-cert and --join-key. To rotate root's \
+         password, restart a member that has data first"
     )]
     AuthRejected(String),
     #[error(

@@ -63,7 +63,15 @@ impl RootRotation {
 
     async fn try_rotate(&self) -> Result<(), Error> {
         let (member, password) = (&self.member, &self.file.at_start);
-        while let Some(hash) = member.authenticator().root_password_hash() {
+        loop {
+            let Some(hash) = member.authenticator().root_password_hash() else {
+                tracing::warn!(
+                    remedy = "use peer certificates, or add root again with a password",
+                    "--root-password-file has no effect, and does not protect the peer port, \
+                     because root was added without a password"
+                );
+                break;
+            };
             let comparison = Comparison { password: password.clone(), hash: hash.clone() };
             if self.remember_if_equal(comparison).await? {
                 break;

@@ -106,6 +106,32 @@ fn an_empty_member_needs_the_password_and_one_with_data_does_not() -> Result<()>
 }
 
 #[test]
+fn an_added_member_joins_after_a_restart_with_the_right_password() -> Result<()> {
+    let mut cluster = start(ServerKind::Coracle)?;
+    fs::write(password_file(&cluster), "a guess")?;
+    let endpoints = cluster.endpoints();
+    let added = cluster.join(|url| {
+        let add = format!("member add n4 --learner --peer-urls={url}");
+        eventually(&add, || Ok(run(&mut ctl_at(&endpoints, "first", &add)?))).map(drop)
+    })?;
+    wait_for_log(&cluster, added, "rejects the password in --root-password-file", 1)?;
+    cluster.kill(added)?;
+    fs::write(password_file(&cluster), "first")?;
+    cluster.restart(added)?;
+    wait_for_log(&cluster, added, KEY_REQUIRED, 1)
+}
+
+#[test]
+fn a_root_without_a_password_is_reported() -> Result<()> {
+    let mut cluster = Cluster::start(ServerKind::Coracle, 1)?;
+    let enable = "user add root --no-password; user grant-role root root; auth enable";
+    crate::backup::ctl(&cluster, enable)?;
+    cluster.add_flags(&[&format!("--root-password-file={}", password_file(&cluster).display())]);
+    restart_with(&mut cluster, 0, "first")?;
+    wait_for_log(&cluster, 0, "does not protect the peer port", 1)
+}
+
+#[test]
 fn a_changed_file_changes_the_password_once() -> Result<()> {
     let mut cluster = start(ServerKind::Coracle)?;
     for member in 0..3 {

@@ -20,7 +20,7 @@ use crate::cluster::{
 };
 use crate::error::Fatal;
 use crate::node::config::{InitialClusterState, NodeConfig};
-use crate::node::repair::StartError;
+use crate::node::repair::{MemberFile, StartError};
 use crate::node::version::{ETCD_VERSION, LOCAL_VERSION};
 use crate::platform::Runtime;
 use crate::platform::{Clock, Platform, parse_peer_url};
@@ -84,7 +84,10 @@ pub(super) async fn bootstrap(
         } else {
             DirectoryStatus::OtherIdentity
         };
-        let initial_voters = seed_on_restart(config, identity, initial, members);
+        let known = MemberFile::load(&*platform.disk());
+        let known = known.filter(|file| file.owner.member_id == identity.member_id);
+        let known = known.map(|file| file.others).unwrap_or_default();
+        let initial_voters = seed_on_restart(config, identity, initial, known, members);
         return Ok(Bootstrap { identity, initial_voters, directory });
     }
     check_initial_cluster(config)?;
@@ -179,26 +182,29 @@ fn confirm_identity(
 }
 
 /// Seeds the member table of a member that stopped before it had applied the membership entries.
+/// `known` are the peers in its member file, which it must be able to dial for the peer key.
 /// Returns the voters if this is an initial member, since the cluster may not have been
 /// bootstrapped yet.
 fn seed_on_restart(
     config: &NodeConfig,
     identity: MemberIdentity,
     initial: Vec<Member>,
+    mut known: Vec<Member>,
     members: &Members,
 ) -> BTreeSet<u64> {
-    if cluster_id(&initial) != identity.cluster_id {
+    if cluster_id(&initial) == identity.cluster_id {
+        if initial.iter().any(|member| member.id == identity.member_id) {
+            let initial_voters = initial.iter().map(|member| member.id).collect();
+            members.set_seeds(initial, true);
+            return initial_voters;
+        }
+        // This member was added later, to replace the initial member of the same name.
+        known = initial;
+        known.retain(|member| member.name != config.name);
+    } else if known.is_empty() {
         return BTreeSet::new();
     }
-    if initial.iter().any(|member| member.id == identity.member_id) {
-        let initial_voters = initial.iter().map(|member| member.id).collect();
-        members.set_seeds(initial, true);
-        return initial_voters;
-    }
     if members.is_empty() {
-        // This member was added later, to replace the initial member of the same name.
-        let mut known = initial;
-        known.retain(|member| member.name != config.name);
         known.push(Member {
             id: identity.member_id,
             name: config.name.clone(),
