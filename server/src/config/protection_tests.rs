@@ -92,7 +92,7 @@ const ROWS: &[Row] = &[
     row("peer-skip-client-san-verification=true", &[], Unset, Unset),
     row("self-signed-cert-validity=5", &[], Unset, Unset),
     row("tls-max-version=TLS1.2", &[], Unset, Unset),
-    row("auth-token=jwt,sign-method=HS256", &[], Unset, Unset),
+    row("auth-token=jwt,sign-method=HS256", &[], Unset, Rejected),
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -267,6 +267,11 @@ fn a_setting_that_another_contradicts_is_rejected() {
         ),
         (&["container=true cert-file=c key-file=k"], "--listen-client-urls has no https URL"),
         (&[CA, "client-cert-auth=true listen-metrics-urls=https://[::]:9"], "has no https URL"),
+        (
+            &[CA, "container=true listen-metrics-urls=https://[::]:9"],
+            "other hosts would bypass --trusted-ca-file",
+        ),
+        (&[TLS, CA, "client-cert-allowed-hostname=,"], "has only commas"),
         (&[PEER_TLS, PEER_CA, "peer-auto-tls=true"], "--peer-auto-tls disables"),
         (&["join=http://127.0.0.1:7 join-cacert=ca"], "--join-cacert has no effect"),
         (&["join=https://a:7,http://b:7 join-cacert=ca"], "no effect on http://b:7"),

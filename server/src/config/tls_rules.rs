@@ -58,6 +58,11 @@ pub(super) fn violations(values: &FlagValues) -> Vec<String> {
         );
     }
     found.extend(outgoing_violations(values));
+    let lists = [CLIENTS, PEERS].into_iter().flat_map(|side| side.restrictions);
+    let lists = lists.filter(|name| !values.get(name).trim().is_empty() && !is_on(name));
+    found.extend(
+        lists.map(|name| format!("--{name} has only commas; list the names, or remove it")),
+    );
     found
 }
 
@@ -83,7 +88,9 @@ impl Side {
                     demands.join(", --")
                 )
             }));
-            return found;
+            if !demands.is_empty() {
+                return found;
+            }
         }
         // A CA file alone requires certificates too. A cluster that moves to TLS without downtime
         // needs it alongside a plain URL, and says so with an explicit `false`.

@@ -7,10 +7,11 @@ use std::fs::OpenOptions;
 use std::io::{self, ErrorKind};
 use std::path::{self, Path};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use coracle_native::logging::LogOutput;
 use coracle_native::logging::lossy::LogTarget;
 use coracle_net::socket::SocketOptions;
+use coracle_net::tls::check_crl_file;
 use coracle_net::urls::Address;
 use rustix::fs::{Access, access};
 
@@ -34,6 +35,8 @@ pub fn check_settings(config: &Config) -> Result<String> {
         limits.transpose().map(drop).map_err(|error| ServeError::Limits(error).into()),
         backup::destination(config).map(drop).map_err(|error| ServeError::Backup(error).into()),
         check_tls(config),
+        check_crl("client-crl-file", &config.tls.client.crl_file),
+        check_crl("peer-crl-file", &config.tls.peer.crl_file),
         check_addresses(config),
         check_logs(config),
     ];
@@ -53,6 +56,11 @@ fn check_tls(config: &Config) -> Result<()> {
     let scratch = tempfile::tempdir().context("cannot create a temporary directory")?;
     let scratch_config = Config { data_dir: scratch.path().to_owned(), ..config.clone() };
     Ok(TlsSetup::new(&scratch_config).map(drop).map_err(ServeError::Tls)?)
+}
+
+fn check_crl(flag: &str, path: &str) -> Result<()> {
+    let checked = if path.is_empty() { Ok(()) } else { check_crl_file(path) };
+    checked.map_err(|error| anyhow!("cannot use --{flag}={path}: {error}"))
 }
 
 fn check_logs(config: &Config) -> Result<()> {

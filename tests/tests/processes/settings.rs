@@ -17,6 +17,7 @@ fn check_settings_lists_every_problem_and_a_member_does_not_start() -> Result<()
         .args(["check-settings", "--listen-client-urls=unix://a", "--listen-peer-urls=unix://b"])
         .args(["--advertise-client-urls=http://localhost:7", "--cipher-suites=NONE"])
         .args(flags)
+        .args(["--peer-crl-file=/no/list"])
         .env("ETCD_ROOT_PASWORD_FILE", "password")
         .output()?;
     let (report, log) =
@@ -27,7 +28,7 @@ fn check_settings_lists_every_problem_and_a_member_does_not_start() -> Result<()
     {
         ensure!(is_reported(text) && log.contains(text), "{text}: {report}\n{log}");
     }
-    for text in ["ETCD_ROOT_PASWORD_FILE", "/none", "unexpected TLS cipher suite"] {
+    for text in ["ETCD_ROOT_PASWORD_FILE", "/none", "unexpected TLS cipher suite", "/no/list"] {
         ensure!(is_reported(text), "{text}: {report}");
     }
     Ok(())
@@ -40,7 +41,7 @@ is-active) echo $STATE; [ $STATE = active ] ;;
 try-restart) echo restarted ;;
 show) printf '%s\n' LoadState=loaded PrivateTmp=yes MainPID=$PPID "WorkingDirectory=$UNIT" \
     "EnvironmentFiles=$UNIT/settings (ignore_errors=yes)" \
-    "ExecStart={ path=/bin/x ; argv[]=coracle serve --data-dir=/no/data $FLAGS ; pid=0 }" ;;
+    "ExecStart={ path=/bin/x ; argv[]=coracle serve --data-dir=/no/data${FLAGS:+ $FLAGS} ; pid=0 }" ;;
 esac"#;
 
 #[test]

@@ -448,8 +448,12 @@ fn tls_01_certificates_and_cas_are_reloaded_without_a_restart() -> Result<()> {
     ensure!(copied != before && copied != renamed);
     // Replace the certificate revocation list.
     ensure!(get_version(&endpoint, &pki.expand(REVOKED_CLIENT)).is_err());
+    let revoking = fs::read(path("crl.pem"))?;
     pki.revoke(&[])?;
     get_version(&endpoint, &pki.expand(REVOKED_CLIENT))?;
+    // Every list in a PEM file counts.
+    fs::write(path("crl.der"), [fs::read(path("crl.pem"))?, revoking].concat())?;
+    ensure!(get_version(&endpoint, &pki.expand(REVOKED_CLIENT)).is_err());
     // Rotate the CA: first trust both, then only the new one.
     ensure!(get_version(&endpoint, &pki.expand(UNTRUSTED_CLIENT)).is_err());
     let both = [fs::read(path("ca.pem"))?, fs::read(path("other-ca.pem"))?].concat();

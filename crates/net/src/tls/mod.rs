@@ -44,6 +44,7 @@ use tokio_rustls::rustls::{self, AlertDescription};
 pub use self::accept::{Acceptor, ListenerKind};
 pub use self::connect::{Connector, Identity};
 pub use self::policy::TlsPolicy;
+pub use self::revocation::check_crl_file;
 pub use self::self_signed::self_signed;
 pub use self::stream::SecureStream;
 pub use self::x509::public_key;

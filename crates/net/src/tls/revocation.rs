@@ -194,14 +194,22 @@ fn reload_periodically(crl: &Weak<CrlFile>, requests: &Receiver<()>) {
 }
 
 /// Parses a CRL in PEM or DER.
+/// Fails unless `path` is a readable CRL. A listener would reject every certificate without one.
+pub fn check_crl_file(path: &str) -> Result<(), String> {
+    let content = std::fs::read(path).map_err(|error| error.to_string())?;
+    parse_crl(&content).map(drop)
+}
+
+/// Reads a DER list, or all lists of a PEM file, which may have one for each CA.
 fn parse_crl(content: &[u8]) -> Result<RevocationList, String> {
-    let der = pem::blocks(content)
-        .into_iter()
-        .find(|block| block.label == "X509 CRL")
-        .map(|block| block.der);
-    let der = der.as_deref().unwrap_or(content);
-    RevocationList::parse(der)
-        .map_err(|error| format!("not a certificate revocation list: {error}"))
+    let blocks = pem::blocks(content);
+    let lists = blocks.iter().filter(|block| block.label == "X509 CRL");
+    let mut lists = Vec::from_iter(lists.map(|block| &block.der[..]));
+    if lists.is_empty() {
+        lists.push(content);
+    }
+    let merged = lists.into_iter().map(RevocationList::parse).collect::<Result<_, _>>();
+    merged.map_err(|error| format!("not a certificate revocation list: {error}"))
 }
 
 /// Fails the I/O of one connection once a certificate of its remote end is revoked.

@@ -38,6 +38,12 @@ impl RevocationList {
     }
 }
 
+impl FromIterator<RevocationList> for RevocationList {
+    fn from_iter<I: IntoIterator<Item = RevocationList>>(lists: I) -> RevocationList {
+        RevocationList(lists.into_iter().flat_map(|list| list.0).collect())
+    }
+}
+
 /// A serial number's absolute value without leading zeros, which is what etcd compares.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::tls) struct SerialNumber(Vec<u8>);
