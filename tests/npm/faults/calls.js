@@ -161,8 +161,8 @@ test("a mirror keeps keys apart that are no text, and ends when it is refused", 
   assert.deepEqual(copy.entries().map(({ value }) => value), ["254", "255"]);
   await client.call("/v3/auth/user/add", { name: "root", options: { no_password: true } });
   await client.call("/v3/auth/user/grant", { user: "root", role: "root" });
+  const aborted = once(copy.signal, "abort");
   await client.call("/v3/auth/enable");
-  store.reset();
-  await store.until(once(copy.signal, "abort"));
-  assert.throws(copy.entries, /user name is empty/);
+  await store.until(aborted);
+  assert.throws(copy.entries, /permission denied/);
 });

@@ -86,15 +86,15 @@ const TESTS = {
 
   async "a store is deleted with the secret, or by root"({ open, isGone }) {
     const [store, clock] = [open("gone"), new Clock()];
-    const watch = open("gone", { clock }).watch("quiet");
-    await Promise.all([watch.ready, store.get("key")]);
-    // A regular read of the watch that arrives after the deletion would create the store again.
-    clock.isStopped = true;
     await store.put("key", "");
     await assert.rejects(open("gone", { secret: "x" }).deleteStore(), { code: Code.Unauthenticated });
     await assert.rejects(open("member-1").deleteStore(), /only a store with a name/);
     await store.call("/v3/auth/user/add", { name: "ada", password: "a" });
     await enableAuth(store);
+    const watch = open("gone", { ...ROOT, clock }).watch("quiet");
+    await watch.ready;
+    // A regular read of the watch that arrives after the deletion would create the store again.
+    clock.isStopped = true;
     await assert.rejects(open("gone").deleteStore(), /invalid auth token/);
     await assert.rejects(open("gone", { user: "ada", password: "a" }).deleteStore(), /permission/);
     assert.equal(await isGone("gone"), false);

@@ -20,7 +20,7 @@ use super::watch::Expectation;
 
 /// The index of the event log's watch stream, which comes after the streams that the generator
 /// uses.
-const LOG_STREAM: usize = STREAMS;
+pub(super) const LOG_STREAM: usize = STREAMS;
 /// The watch id of the event log's watcher: the first id that a server assigns.
 const LOG_WATCH_ID: i64 = 0;
 
@@ -63,14 +63,14 @@ impl EventLog {
         EventLog { entries: Vec::new(), watchers: Vec::new(), catching_up: false }
     }
 
-    /// Starts the log's watcher on both servers.
+    /// Starts the log's watcher on both servers, after the events that it has.
     pub async fn start(&mut self, reference: &mut Server, subject: &mut Server) -> Result<()> {
         let everything = Operation::WatchCreate {
             stream: LOG_STREAM,
             request: WatchCreateRequest {
                 key: Bytes::from_static(b"\0"),
                 range_end: Bytes::from_static(b"\0"),
-                start_revision: 1,
+                start_revision: self.entries.last().map_or(1, |entry| entry.revision + 1),
                 prev_kv: true,
                 ..Default::default()
             },

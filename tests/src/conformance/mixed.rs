@@ -7,6 +7,7 @@ use coracle_core::api::etcdserverpb::watch_create_request::FilterType;
 use coracle_core::api::etcdserverpb::*;
 
 use super::auth::AuthGenerator;
+use super::event_log::LOG_STREAM;
 use super::generate::Generator;
 use super::model::Model;
 use super::operation::Operation;
@@ -85,10 +86,14 @@ impl MixedGenerator {
     /// then watches of past revisions.
     fn end_of_round(&mut self) -> Operation {
         if self.rng.percent(AUTH_SESSION_PERCENT) {
+            // Unlike etcd, Coracle cancels anonymous watchers when authentication is enabled, so
+            // their events are compared first, and the streams are reopened afterwards.
+            self.queue.push_back(Operation::Settle);
             for operation in self.auth.session(SESSION_REQUESTS) {
                 let operation = self.maybe_as_auth_command_line(operation);
                 self.queue.push_back(operation);
             }
+            self.queue.extend((0..=LOG_STREAM).map(|stream| Operation::WatchReset { stream }));
             self.queue.push_back(read_revision());
         }
         self.queue.push_back(Operation::Settle);

@@ -45,7 +45,7 @@ use crate::cli::Program;
 use crate::cluster::{Cluster, ServerKind};
 use crate::member::LONG_ELECTION_TIMEOUT;
 use coverage::Coverage;
-use event_log::EventLog;
+use event_log::{EventLog, LOG_STREAM};
 use generate::{STREAMS, hashes_comparable};
 use mixed::MixedGenerator;
 use model::Model;
@@ -217,6 +217,9 @@ impl Comparison {
         }
         self.coverage.count(&operation, &expected);
         self.event_log.track(&operation, &expected, &self.model);
+        if matches!(operation, Operation::WatchReset { stream: LOG_STREAM }) {
+            self.event_log.start(&mut self.reference, &mut self.subject).await?;
+        }
         self.observe(&operation, &mut expected);
         self.recent_operations.push_back((index, operation, expected));
         if self.recent_operations.len() > REPORT_CONTEXT_OPERATIONS {

@@ -173,7 +173,7 @@ async fn only_small_reads_of_the_health_key_bypass_rate_limits() -> Result<()> {
 }
 
 #[tokio::test]
-async fn root_disconnects_a_deleted_users_watches_on_another_member() -> Result<()> {
+async fn root_disconnects_a_user_and_a_deleted_user_on_another_member() -> Result<()> {
     let mut cluster = Cluster::start_with(ServerKind::Coracle, 3, &["--bcrypt-cost=4"])?;
     let console = Console::enable_on_member(&mut cluster, 0, &["--console-write"])?;
     let connect =
@@ -198,17 +198,28 @@ async fn root_disconnects_a_deleted_users_watches_on_another_member() -> Result<
     let [listed] = own.members.remove(1).answer.unwrap().callers.try_into().unwrap();
     assert_eq!((listed.who.user.as_str(), listed.connections, listed.watchers), ("alice", 2, 2));
 
-    let deletion = with_token(AuthUserDeleteRequest { name: "alice".into() }, root.clone());
-    coracle_tests::grpc::AuthClient::new(first).user_delete(deletion).await?;
     let console = console.with_header("authorization", root.as_ref().unwrap().to_str()?);
     assert!(console.expect_error(&Disconnect::default()).await?.contains("specify a user"));
     let who = CallerId { user: "alice".into(), ..CallerId::default() };
-    let ended = console.call(&Disconnect { who }).await?.members.remove(1).answer.unwrap();
+    let ended = console.call(&Disconnect { who: who.clone() }).await?.members.remove(1);
+    let ended = ended.answer.unwrap();
     assert_eq!([ended.connections, ended.shared_connections, ended.watchers], [1, 1, 2]);
-    KvClient::new(shared).put(with_token(put("a"), root)).await?;
+    KvClient::new(shared).put(with_token(put("a"), root.clone())).await?;
     assert_eq!(streams[0].message().await?.unwrap().events.len(), 1);
     assert_eq!(streams[1].message().await.unwrap_err().code(), Code::Unavailable);
     assert!(streams[2].message().await.is_err());
+
+    // Deleting a user cancels its watchers, but leaves its connection open.
+    let alice = token_of("alice", &first).await?;
+    let request = with_token(stream::iter([create_watch_request("a")]), alice);
+    let mut events = WatchClient::new(connect(1).await?).watch(request).await?.into_inner();
+    assert!(!events.message().await?.unwrap().canceled);
+    let deletion = with_token(AuthUserDeleteRequest { name: "alice".into() }, root);
+    coracle_tests::grpc::AuthClient::new(first).user_delete(deletion).await?;
+    assert!(events.message().await?.unwrap().cancel_reason.contains("permission denied"));
+    let ended = console.call(&Disconnect { who }).await?.members.remove(1).answer.unwrap();
+    assert_eq!([ended.connections, ended.watchers], [1, 0]);
+    assert!(events.message().await.is_err());
     Ok(())
 }
 

@@ -115,8 +115,12 @@ async fn etcdctl_gets_the_same_responses_as_through_etcds_proxy() -> Result<()> 
             transcript(programs::etcd()?, flags).await?,
             transcript(programs::coracle()?, flags).await?,
         );
-        let different: Vec<_> =
+        let mut different: Vec<_> =
             theirs.iter().zip(&ours).filter(|(theirs, ours)| theirs != ours).collect();
+        // etcd's proxy hands out a snapshot of all namespaces.
+        let is_refusal = |ours: &str| ours.contains("the keys outside the proxy's --namespace");
+        let refused = different.extract_if(.., |(_, ours)| is_refusal(ours)).count();
+        ensure!(refused == usize::from(flags.contains("--namespace")));
         ensure!(different.is_empty(), "{flags}: {different:#?}");
     }
     Ok(())

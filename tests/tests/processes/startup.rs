@@ -116,7 +116,9 @@ async fn log_01_slow_requests_are_logged_with_client_and_keys() -> Result<()> {
     let mut client = HttpClient::new(&cluster.client_address(0));
     client.post("/v3/kv/put", r#"{"key":"L2E=","value":"c2VjcmV0"}"#).await?;
     client.post("/v3/kv/range", r#"{"key":"L2E=","range_end":"L2I="}"#).await?;
-    let log = cluster.log(0);
+    // Another thread writes the log, and this is the end of the last line.
+    let last = r#"range_end:\"/b\" "}"#;
+    let log = eventually(last, || Ok(Some(cluster.log(0)).filter(|log| log.contains(last))))?;
     for fields in [
         r#""msg":"apply request took too long","took":"#,
         r#""prefix":"","request":"put:<key:\"/a\" value_size:6 >","response":""#,
