@@ -156,13 +156,14 @@ fn is_from_browser(head: &request::Parts) -> bool {
             origin.split_once("://").is_none_or(|(_, named)| named != authority(head))
         }
         Some(_) => true,
-        // Firefox lets a page replace `User-Agent`. Node and Deno also send `Accept-Language`, but
-        // Node adds `Sec-Fetch-Mode`, and Deno omits `Connection`.
+        // Firefox lets a page replace `User-Agent` and imitate the values that Node sends, but not
+        // their order: Node sends `Connection` first, and Deno omits it.
         None => {
+            let mut names = head.headers.keys();
             matches!(head.method, Method::GET | Method::HEAD)
-                && has("accept-language")
                 && header(head, "connection") == Some("keep-alive")
-                && !has("sec-fetch-mode")
+                && names.any(|name| name == "accept-language")
+                && names.any(|name| name == "connection")
         }
     }
 }
@@ -229,8 +230,8 @@ mod tests {
         let node = "user-agent: node|accept-language: *";
         for request in [
             "GET etcd.svc:2379|user-agent: Go-http-client/1.1",
-            &format!("GET etcd.svc:2379|{node}|connection: keep-alive|sec-fetch-mode: cors"),
-            &format!("GET etcd.svc:2379|{node}|{HANDSHAKE}|sec-fetch-mode: websocket"),
+            &format!("GET etcd.svc:2379|connection: keep-alive|{node}"),
+            &format!("GET etcd.svc:2379|{HANDSHAKE}|{node}"),
             "GET etcd.svc:2379|user-agent: Deno/2.9.10|accept-language: *",
             "GET etcd.svc:2379|user-agent: Bun/1.5.0|connection: keep-alive",
             "GET etcd.svc:2379|user-agent: Mozilla/5.0 (Windows NT 10.0) PowerShell/7.5",
