@@ -6,7 +6,8 @@ import { test } from "node:test";
 import { assert, browser, newTab } from "./harness.mjs";
 import { cluster, demo } from "./members.mjs";
 
-const REJECTED = /Failed to load|CORS|WebSocket/;
+/// The browser reports rejected requests, and a console header that it ignores on plain HTTP.
+const REJECTED = /Failed to load|CORS|WebSocket|Cross-Origin-Opener-Policy/;
 const args = ["--no-proxy-server", "--host-resolver-rules=MAP *.test 127.0.0.1"];
 
 /**
