@@ -161,7 +161,7 @@ async fn the_documented_snapshot_test_detects_a_snapshot_of_another_store() -> R
     run("/store/shop", "put a shop")?;
     for path in ["/shop", "/stores/shop"] {
         let output = test_snapshot(&store, path, "", "").unwrap_err().to_string();
-        assert!(output.starts_with("Error: the path of "), "{output}");
+        assert!(output.contains("\nError: the path of "), "{output}");
     }
     assert!(test_snapshot(&store, "/store/typo", "", "").is_err());
     test_snapshot(&store, "", "", "")?;
