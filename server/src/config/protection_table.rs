@@ -55,7 +55,7 @@ pub(super) const PROTECTIONS: &[Protection] = &[
     optional("cors", "not restrict origins to that list"),
     optional("host-whitelist", "accept any host name"),
     optional("bcrypt-cost", "hash passwords at a lower cost"),
-    optional("auth-token", "issue simple tokens"),
+    // Not `auth-token`: Bitnami's chart sets that variable even beside a configuration file.
     optional("auth-token-ttl", "keep tokens valid for longer"),
     optional("join-cacert", "not verify its cluster with that CA"),
     optional("discovery-cacert", "not verify the discovery service with that CA"),

@@ -92,7 +92,7 @@ const ROWS: &[Row] = &[
     row("peer-skip-client-san-verification=true", &[], Unset, Unset),
     row("self-signed-cert-validity=5", &[], Unset, Unset),
     row("tls-max-version=TLS1.2", &[], Unset, Unset),
-    row("auth-token=jwt,sign-method=HS256", &[], Unset, Rejected),
+    row("auth-token=jwt,sign-method=HS256", &[], Unset, Unset),
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq)]

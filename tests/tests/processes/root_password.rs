@@ -4,9 +4,9 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, RwLock};
 
 use anyhow::{Result, ensure};
+use coracle_core::sync::{Mutex, RwLock};
 use coracle_tests::cluster::{Cluster, ServerKind};
 use coracle_tests::commands::{self, run};
 use coracle_tests::member::DEFAULT_ELECTION_TIMEOUT;
@@ -169,24 +169,24 @@ fn an_upgrade_with_stale_files_closes_the_peer_port_without_a_failed_request() -
     let results = Mutex::new(Vec::new());
     let load = || {
         for number in (0..).take_while(|_| !is_done.load(Ordering::Relaxed)) {
-            let targets = targets.read().unwrap();
+            let targets = targets.read();
             let put = ctl_at(&targets[number % targets.len()], "second", "put k v");
             let result = put.and_then(|mut put| run(&mut put));
-            results.lock().unwrap().push(result);
+            results.lock().push(result);
         }
     };
     let wait_for_puts = || {
-        let wanted = results.lock().unwrap().len() + 6;
-        eventually("puts", || Ok(results.lock().unwrap().len() >= wanted))
+        let wanted = results.lock().len() + 6;
+        eventually("puts", || Ok(results.lock().len() >= wanted))
     };
     let mut upgrade = || {
         for member in 0..3 {
             wait_for_puts()?;
-            targets.write().unwrap().remove(member);
+            targets.write().remove(member);
             cluster.replace_program(member, ServerKind::Coracle);
             restart_with(&mut cluster, member, "first")?;
             cluster.wait_healthy()?;
-            targets.write().unwrap().clone_from(&all);
+            targets.write().clone_from(&all);
         }
         (0..3).try_for_each(|member| wait_for_log(&cluster, member, KEY_REQUIRED, 1))?;
         wait_for_puts()
@@ -197,5 +197,5 @@ fn an_upgrade_with_stale_files_closes_the_peer_port_without_a_failed_request() -
         is_done.store(true, Ordering::Relaxed);
         upgraded
     })?;
-    results.into_inner()?.into_iter().try_for_each(|result| result.map(drop))
+    results.into_inner().into_iter().try_for_each(|result| result.map(drop))
 }
