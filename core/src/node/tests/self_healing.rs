@@ -105,14 +105,15 @@ fn a_new_member_that_restarted_before_it_caught_up_repairs_its_log() {
     cluster.add_learner(4, a);
     cluster.kill(4);
     cluster.partition(&[1, 2, 3], &[4]);
-    // A restart seeds the member table from the flags only if they list the initial members.
+    // With flags that do not list the initial members, only the member file has the peers.
     let alone = |config: &mut NodeConfig| {
         with_self_healing(config);
         config.initial_cluster.retain(|(name, _)| *name == config.name);
     };
     cluster.start_with(4, alone).unwrap();
     cluster.run(SECOND * 3);
-    assert_eq!(cluster.nodes[&4].handles.state.members.list(), []);
+    assert!(cluster.nodes[&4].handles.state.members.is_empty());
+    assert_eq!(cluster.nodes[&4].peer_ids().len(), 3);
     cluster.kill(4);
     cluster.heal();
     cluster.disk(4).remove(&format!("wal-{:016x}", 1)).unwrap();

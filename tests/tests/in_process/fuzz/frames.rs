@@ -48,7 +48,7 @@ fn exchange(socket: &Path, bytes: &[u8], awaits_hello: bool) -> Vec<u8> {
     response
 }
 
-/// The Hello that the member sends to a peer that has no cluster ID.
+/// The Hello that the member sends to a peer that has no cluster ID, with a fixed nonce.
 fn member_hello(socket: &Path) -> Hello {
     let unknown_peer = Hello {
         protocol: protocol::OLDEST,
@@ -57,7 +57,8 @@ fn member_hello(socket: &Path) -> Hello {
         ..Hello::default()
     };
     let frame = Frame { kind: HELLO, payload: unknown_peer.encode_to_vec() };
-    Hello::decode(&exchange(socket, &frame.encode(), true)[HEADER_BYTES..]).unwrap()
+    let hello = Hello::decode(&exchange(socket, &frame.encode(), true)[HEADER_BYTES..]).unwrap();
+    Hello { nonce: vec![7; hello.nonce.len()].into(), ..hello }
 }
 
 fn mutated(mutator: &mut Mutator, hello: &Hello) -> Vec<u8> {
