@@ -124,11 +124,11 @@ pub struct JobDeadline {
 
 /// A program and its descendants, from [`Environment::start_job`].
 pub struct Job {
-    /// Replaces the deadline. Once the job has received `SIGTERM`, the kill time can only move
-    /// earlier.
+    /// Replaces the deadline at once. After the job has received `SIGTERM`, the kill time can only
+    /// move earlier.
     pub set_deadline: Box<dyn Fn(JobDeadline)>,
-    /// Resolves when the program has exited or was stopped. Deadlines and signals reach the job
-    /// only while this is polled.
+    /// Resolves when the program has exited or was stopped. Signals reach the job only while this
+    /// is polled.
     pub outcome: LocalBoxFuture<'static, JobOutcome>,
 }
 
@@ -308,7 +308,7 @@ pub trait Environment {
     /// Resolves when the user interrupts the command (Ctrl-C), or at once if they already have.
     fn interrupted(&self) -> LocalBoxFuture<'static, ()>;
 
-    /// Called when an interrupt has cancelled a command that does not handle interrupts. A host
-    /// with signals may let the signal terminate the process.
+    /// Called when an interrupt has ended a command, or the program that it runs. A host with
+    /// signals may let the signal terminate the process.
     fn on_unhandled_interrupt(&self) {}
 }

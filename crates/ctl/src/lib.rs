@@ -46,6 +46,7 @@ use coracle_api::{go, text};
 use futures_util::future::{Either, select};
 
 use args::{Command, FlagError, GLOBAL_FLAGS, ParsedArgs, first_argument, resolve_command};
+use commands::mistakes::{FLAG_AFTER_COMMAND, has_command_before_bad_flag};
 use commands::{CommandFn, Context, Failure, ROOT, hints};
 use environment::{Environment, Strictness};
 pub use outline::{FlagOutline, Outline, describe_flag, outline};
@@ -72,28 +73,7 @@ pub async fn run(arguments: Vec<Vec<u8>>, environment: &dyn Environment) -> i32 
     let mut parsed = match ParsedArgs::parse_as(invocation, &[command.flags, &GLOBAL_FLAGS], &words)
     {
         Ok(parsed) => parsed,
-        Err(FlagError::Help) => {
-            print_help(&path);
-            return 0;
-        }
-        Err(FlagError::Bad(message)) => {
-            #[cfg(feature = "native")]
-            if command.name == "undo" {
-                commands::undo::discard_stale_plan(&words, environment);
-            }
-            let text = match invocation {
-                Invocation::Etcd => {
-                    print_help(&path);
-                    format!("Error: {message}\n\nError: {message}\n")
-                }
-                Invocation::Coracle => {
-                    let command = help::command_line(&path, invocation);
-                    format!("Error: {message}\nRun '{command} --help' for usage.\n")
-                }
-            };
-            environment.stderr(text.as_bytes());
-            return 1;
-        }
+        Err(error) => return report_flag_error(error, &path, &words, environment),
     };
     parsed.fill_from_env(|name| environment.env_var(name));
     let Some(run) = command.run else {
@@ -115,6 +95,48 @@ pub async fn run(arguments: Vec<Vec<u8>>, environment: &dyn Environment) -> i32 
     };
     let name = Vec::from_iter(path.iter().skip(1).map(|command| command.name)).join(" ");
     execute(&name, run, Context { environment, parsed, handles_interrupts: Cell::new(false) }).await
+}
+
+/// Prints the help or the error that the flags in `words` have caused, and returns the exit code.
+fn report_flag_error(
+    error: FlagError,
+    path: &[&Command],
+    words: &[Vec<u8>],
+    environment: &dyn Environment,
+) -> i32 {
+    let (command, invocation) = (path.last().copied().unwrap_or(&ROOT), environment.invocation());
+    let print_help = || environment.stdout(help::help(path, invocation).as_bytes());
+    let is_for_job = command.name == "lock"
+        && environment.strictness() != Strictness::Lenient
+        && has_command_before_bad_flag(&[command.flags, &GLOBAL_FLAGS], words);
+    let message = match error {
+        // The help would report success for a job that never ran, as in `lock NAME df -h`.
+        FlagError::Help if is_for_job => FLAG_AFTER_COMMAND.to_owned(),
+        FlagError::Help => {
+            print_help();
+            return 0;
+        }
+        FlagError::Bad(message) if is_for_job && invocation == Invocation::Coracle => {
+            format!("{message}; {FLAG_AFTER_COMMAND}")
+        }
+        FlagError::Bad(message) => message,
+    };
+    #[cfg(feature = "native")]
+    if command.name == "undo" {
+        commands::undo::discard_stale_plan(words, environment);
+    }
+    let text = match invocation {
+        Invocation::Etcd => {
+            print_help();
+            format!("Error: {message}\n\nError: {message}\n")
+        }
+        Invocation::Coracle => {
+            let command = help::command_line(path, invocation);
+            format!("Error: {message}\nRun '{command} --help' for usage.\n")
+        }
+    };
+    environment.stderr(text.as_bytes());
+    1
 }
 
 /// The full names of the command and its subcommands that `words` select, such as `lease`, `grant`.

@@ -3,17 +3,18 @@
 //! Unknown fields are ignored, so that newer clients work. That is unsafe where a dropped word
 //! changes a write's condition: `"reslt"` would mean `EQUAL`, and `"compares"` no condition at all.
 //! The parser can only ignore all unknown names or none, so this is a second pass over the JSON. It
-//! runs after the parser has checked all types, and builds no tree.
+//! runs after the parser has checked all types, and builds no tree of the request.
 
 use std::fmt;
 
 use coracle_core::humanize::truncated;
 use prost_reflect::{EnumDescriptor, FieldDescriptor, Kind, MessageDescriptor};
 use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 const COMPARE: &str = "etcdserverpb.Compare";
 const TXN: &str = "etcdserverpb.TxnRequest";
+const OPERATION: &str = "etcdserverpb.RequestOp";
 /// The field with the operand of each comparison target, indexed by the target's number.
 const OPERANDS: [&str; 5] = ["version", "create_revision", "mod_revision", "value", "lease"];
 /// These operands are all zero if and only if the key does not exist.
@@ -25,7 +26,13 @@ const QUOTED_CHARS_MAX: usize = 40;
 
 /// Checks `json`, which has already been parsed as a message of this `kind`.
 pub(crate) fn check(kind: &MessageDescriptor, json: &[u8]) -> serde_json::Result<()> {
-    Messages(kind).deserialize(&mut serde_json::Deserializer::from_slice(json)).map(drop)
+    let mut json = serde_json::Deserializer::from_slice(json);
+    Messages(kind).deserialize(&mut json)?;
+    // etcd ignores text after the request, but one brace too many can leave the comparisons there.
+    if kind.full_name() == TXN && json.end().is_err() {
+        return Err(Error::custom("text follows the end of the transaction: check its braces"));
+    }
+    Ok(())
 }
 
 /// Checks a message, a list of messages or `null`, and returns the number of messages.
@@ -65,6 +72,12 @@ impl<'de> Visitor<'de> for Messages<'_> {
         while let Some(name) = object.next_key::<String>()? {
             match kind.get_field_by_name(&name).or_else(|| kind.get_field_by_json_name(&name)) {
                 Some(field) => seen.read(field, &mut object)?,
+                None if [TXN, OPERATION].contains(&kind.full_name()) => {
+                    if is_part_of_transaction(&object.next_value()?) {
+                        seen.misplaced.get_or_insert_with(|| name.clone());
+                    }
+                    seen.unknown.get_or_insert(name);
+                }
                 None => {
                     object.next_value::<IgnoredAny>()?;
                     seen.unknown.get_or_insert(name);
@@ -76,6 +89,12 @@ impl<'de> Visitor<'de> for Messages<'_> {
     }
 }
 
+/// Whether `value` is a list of comparisons or operations.
+fn is_part_of_transaction(value: &Value) -> bool {
+    let objects = value.as_array().into_iter().flatten().filter_map(Value::as_object);
+    objects.flat_map(Map::keys).any(|name| name == "key" || name.starts_with("request"))
+}
+
 /// What one JSON object contains, as far as it affects a transaction's condition.
 #[derive(Default)]
 struct Seen {
@@ -84,6 +103,8 @@ struct Seen {
     duplicate: Option<FieldDescriptor>,
     /// The first unknown field.
     unknown: Option<String>,
+    /// The first unknown field that holds comparisons or operations.
+    misplaced: Option<String>,
     comparisons: usize,
     /// The number of a comparison's target.
     target: usize,
@@ -146,12 +167,14 @@ impl Seen {
             COMPARE => ("a comparison", true),
             TXN if self.comparisons == 0 => ("a transaction without comparisons", true),
             TXN => ("a transaction", false),
+            OPERATION => ("an operation", false),
             _ => return Ok(()),
         };
         if let Some(field) = &self.duplicate {
             return Err(format!("duplicate field \"{}\" in {place}: remove one", field.name()));
         }
-        if let Some(name) = self.unknown.as_ref().filter(|_| is_strict) {
+        if let Some(name) = self.unknown.as_ref().filter(|_| is_strict).or(self.misplaced.as_ref())
+        {
             let name = truncated(name, QUOTED_CHARS_MAX);
             let known = one_of(kind.fields().map(|field| field.name().to_owned()));
             return Err(format!("unknown field {name:?} in {place}: use {known}"));

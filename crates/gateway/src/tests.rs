@@ -177,12 +177,17 @@ fn a_transaction_cannot_lose_its_comparisons() {
         (r#"{"compare":[],"if":[{"key":"aw=="}]}"#, unknown),
         (r#"{"Compare":[{"key":"aw=="}],"compare":null}"#, unknown),
         (r#"{"compare":[{"key":"aw=="}],"compare":[{"key":"bA=="}]}"#, "duplicate field"),
+        (r#"{"success":[{"compare":[{"key":"aw=="}],"request_put":{}}]}"#, "in an operation"),
+        (r#"{"compare":[{"key":"aw=="}],"compares":[{"key":"bA=="}]}"#, "in a transaction:"),
+        (r#"{"compare":[{"key":"aw=="}],"sucess":[{"requestPut":{}}]}"#, "in a transaction:"),
     ] {
         for json in at_each_depth(txn) {
             let error = rejection("/v3/kv/txn", &json);
             assert!(error.contains(expected), "{json}: {error}");
         }
     }
+    let closed_early = r#"{"success":[]},"compare":[{"key":"aw=="}]}"#;
+    assert!(rejection("/v3/kv/txn", closed_early).contains("check its braces"));
 }
 
 #[test]

@@ -36,12 +36,23 @@ fn a_read_only_transaction_goes_through_the_log_of_an_affected_etcd() -> Result<
 }
 
 #[test]
+fn lock_does_not_take_a_flag_of_its_command_as_its_own() -> Result<()> {
+    for line in ["lock job df -h", "lock --ttl 5 job psql --help", "lock job sh -c true"] {
+        let output = commands::coracle_ctl()?.args(line.split(' ')).output()?;
+        assert_eq!(output.status.code(), Some(1), "{line}");
+        assert!(String::from_utf8(output.stderr)?.contains("NAME -- COMMAND"), "{line}");
+    }
+    commands::run(commands::coracle_ctl()?.args(["lock", "job", "-h"])).map(drop)
+}
+
+#[test]
 fn utl_rejects_arguments_that_it_would_ignore() -> Result<()> {
     for (line, error) in [
         ("defrag --data-dir my dir", "unexpected argument \"dir\""),
         ("to-etcd --data-dir=none --dry-run false", "unexpected argument \"false\""),
         ("snapshot restroe a.db", "unknown command \"restroe\""),
         ("backup restore none --snapshot=a.db --name=a", "--name has no effect"),
+        ("snapshot restore a.db --data-dir=", "--data-dir is empty"),
     ] {
         let mut command = commands::isolated(programs::coracle()?);
         let output = command.arg("utl").args(line.split(' ')).output()?;

@@ -3,7 +3,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
-use std::os::unix::process::CommandExt;
+use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
@@ -12,7 +12,7 @@ use coracle_tests::cluster::{Cluster, ServerKind};
 use coracle_tests::subprocess::{ChildGuard, attach_terminal, restore_keyboard_signals};
 use coracle_tests::wait::eventually;
 use coracle_tests::{commands, programs};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use tempfile::TempDir;
 
 const EXIT_LOCK_HELD: Option<i32> = Some(75);
@@ -252,6 +252,57 @@ fn signals_reach_the_job_and_its_children_exit_before_the_unlock() -> Result<()>
 }
 
 #[test]
+fn a_deleted_key_stops_the_job_while_the_output_is_blocked() -> Result<()> {
+    let (cluster, directory) = (Cluster::start(ServerKind::Coracle, 1)?, TempDir::new()?);
+    let (endpoints, (_reader, writer)) = (&cluster.endpoints(), io::pipe()?);
+    rustix::io::ioctl_fionbio(&writer, true)?;
+    while (&writer).write_all(&[0; 4096]).is_ok() {}
+    rustix::io::ioctl_fionbio(&writer, false)?;
+    let mut lock = ctl(endpoints, "lock --ttl=6000 job -- sh -c")?;
+    lock.arg("trap 'touch stopped; exit' TERM; sleep 600 & touch started; wait");
+    let _lock = ChildGuard(lock.current_dir(&directory).stderr(writer).spawn()?);
+    eventually("the job's start", || Ok(directory.path().join("started").exists()))?;
+    ctl_ok(endpoints, "del job/ --prefix")?;
+    eventually("the job's stop", || Ok(directory.path().join("stopped").exists()))?;
+    Ok(())
+}
+
+#[test]
+fn a_signal_reaches_the_job_once_and_a_reload_spares_its_children() -> Result<()> {
+    let cluster = Cluster::start(ServerKind::Coracle, 1)?;
+    let setup = "trap '' TERM; sleep 600 & child=$!; trap 'echo term >>log' TERM
+        trap 'echo usr1 >>log' USR1; touch log";
+    let rest = "while kill -0 $child; do wait $child; done";
+    let job = Job::start(&cluster.endpoints(), "--ttl=600 job", setup, rest)?;
+    let expect = |log: &str| eventually(log, || Ok(job.read("log")? == log));
+    job.signal(Signal::USR1)?;
+    expect("usr1")?;
+    kill_process_group(Pid::from_child(&job.running.0), Signal::TERM)?;
+    expect("usr1\nterm")?;
+    // Signals are forwarded in order, so a second `SIGTERM` would precede this one.
+    job.signal(Signal::USR1)?;
+    expect("usr1\nterm\nusr1")?;
+    job.signal(Signal::TERM)?;
+    expect("usr1\nterm\nusr1\nterm")?;
+    Ok(())
+}
+
+#[test]
+fn a_job_reads_piped_input_and_an_interrupt_reaches_the_calling_shell() -> Result<()> {
+    let cluster = Cluster::start(ServerKind::Coracle, 1)?;
+    let mut lock = ctl(&cluster.endpoints(), "lock --ttl=600 job -- cat")?;
+    restore_keyboard_signals(&mut lock).stdin(Stdio::piped()).stdout(Stdio::piped());
+    let mut lock = ChildGuard(lock.spawn()?);
+    lock.0.stdin.as_mut().context("a pipe")?.write_all(b"x")?;
+    lock.0.stdout.as_mut().context("a pipe")?.read_exact(&mut [0])?;
+    kill_process(Pid::from_child(&lock.0), Signal::INT)?;
+    let status = eventually("its exit", || Ok(lock.0.try_wait()?))?;
+    assert_eq!(status.signal(), Some(Signal::INT.as_raw()));
+    assert_eq!(ctl_ok(&cluster.endpoints(), "get job/ --prefix")?, "");
+    Ok(())
+}
+
+#[test]
 fn children_may_finish_after_the_job_and_a_suspended_job_gets_signals() -> Result<()> {
     let cluster = Cluster::start(ServerKind::Coracle, 1)?;
     let endpoints = &cluster.endpoints();
@@ -311,7 +362,6 @@ mod long {
 
     use coracle_tests::member::DEFAULT_ELECTION_TIMEOUT;
     use coracle_tests::relay::{Delivery, Direction, LinkPolicy, Relay};
-    use rustix::process::kill_process_group;
 
     use super::*;
 

@@ -4,6 +4,7 @@ use std::future::pending;
 use std::pin::pin;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use futures_util::future::{Either, select};
 
 use super::failover::FailoverClient;
@@ -12,6 +13,7 @@ use super::session::{
     Acquisition, Dequeued, QueueEntry, Session, SessionEvent, WaitOutcome, canceled_error,
 };
 use super::{Context, ExitStatus, Failure};
+use crate::Invocation;
 use crate::args::{Command, Flag, FlagKind};
 use crate::environment::{JobDeadline, JobOutcome, Program};
 use crate::go::{format_duration, format_exit_status, quote};
@@ -58,6 +60,7 @@ const JOB_RENEWALS_PER_TTL: u32 = 10;
 /// The time between `SIGTERM` and `SIGKILL` once the lock is lost. It is short because the next
 /// holder may already be running.
 const GRACE_AFTER_LOSS: Duration = Duration::from_secs(1);
+const KILLED_BY_SIGINT: i32 = -2;
 
 async fn lock(context: &Context<'_>) -> Result<(), Failure> {
     let [name, command @ ..] = context.arguments() else {
@@ -172,6 +175,14 @@ impl LockHolder<'_> {
             false => self.run_to_completion(program).await?,
         };
         let released = self.entry.dequeue().await;
+        // A shell continues its script after Ctrl-C unless the foreground process dies of it.
+        let environment = self.context.environment;
+        if exited == Ok(KILLED_BY_SIGINT)
+            && environment.invocation() == Invocation::Coracle
+            && environment.interrupted().now_or_never().is_some()
+        {
+            environment.on_unhandled_interrupt();
+        }
         match exited {
             Ok(0) => match released? {
                 Dequeued::Released => Ok(()),

@@ -6,9 +6,12 @@
 //! | tolerable | error | warning | warning |
 
 use super::{Context, Failure};
-use crate::args::{FlagKind, ParsedArgs};
+use crate::args::{Flag, FlagKind, ParsedArgs};
 use crate::environment::{Environment, Strictness};
 use crate::go::quote;
+
+pub(crate) const FLAG_AFTER_COMMAND: &str = "a flag or -- after the command goes to lock, not to \
+    the command; write `lock [flags] NAME -- COMMAND [arguments]`";
 
 /// A part of a command line that would not do what it says. Contains the cause and the fix.
 pub(super) enum Mistake {
@@ -81,6 +84,12 @@ fn is_on_command_line(environment: &dyn Environment, parsed: &ParsedArgs, name: 
     })
 }
 
+/// Whether `words`, which `lock` cannot parse, contain the start of a command before the bad flag.
+pub(crate) fn has_command_before_bad_flag(flags: &[&'static [Flag]], words: &[Vec<u8>]) -> bool {
+    let valid = (0..words.len()).rev().find_map(|end| ParsedArgs::parse(flags, &words[..end]).ok());
+    valid.is_some_and(|parsed| parsed.arguments.len() > 1)
+}
+
 /// Covers the commands whose arguments etcdctl does not count.
 fn extra_argument(command: &str, parsed: &ParsedArgs) -> Option<Mistake> {
     const ONE_RANGE: &str = "give one key, or the start and the end of one range";
@@ -128,10 +137,25 @@ fn misread_argument(command: &str, parsed: &ParsedArgs) -> Option<Mistake> {
         ("lock" | "elect", [name, ..]) if name.is_empty() => {
             tolerable("the name is empty, so every key under / counts as a waiter; give a name")
         }
-        ("lock", _) if parsed.args_before_last_flag > 1 => tolerable(
-            "a flag after the command goes to lock, not to the command; write \
-             `lock [flags] NAME -- COMMAND [arguments]`",
-        ),
+        ("lock", _) if parsed.args_before_last_flag > 1 || parsed.args_before_dashes > Some(1) => {
+            tolerable(FLAG_AFTER_COMMAND)
+        }
+        ("lock", [_]) if parsed.args_before_dashes == Some(1) => {
+            tolerable("no command follows --; give one, or omit -- to hold the lock until a signal")
+        }
+        ("del", [key, end]) if parsed.is_enabled("range") && end <= key && end != b"\0" => {
+            tolerable("the range is empty; write its start before its end, which is exclusive")
+        }
+        ("role grant-permission", [_, _, key])
+            if key.is_empty() && !parsed.is_enabled("prefix") && !parsed.is_enabled("from-key") =>
+        {
+            tolerable("the key is empty; for all keys, write \"\" --prefix")
+        }
+        ("lease grant", [ttl])
+            if String::from_utf8_lossy(ttl).parse::<i64>().is_ok_and(|ttl| ttl <= 0) =>
+        {
+            tolerable("the lease would get the server's minimum TTL; give a positive number")
+        }
         ("lock", _) if parsed.int64("ttl") == 0 => {
             tolerable("--ttl=0 means 60 seconds; give a positive number")
         }

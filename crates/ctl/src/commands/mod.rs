@@ -36,7 +36,7 @@ mod locks;
 #[cfg(feature = "native")]
 mod make_mirror;
 mod member;
-mod mistakes;
+pub(crate) mod mistakes;
 mod move_leader;
 #[cfg(feature = "native")]
 mod options;

@@ -218,7 +218,7 @@ impl Environment for NativeEnvironment {
     }
 
     fn start_job(&self, program: Program, deadline: JobDeadline) -> Result<Job, String> {
-        supervisor::start(program, deadline)
+        supervisor::start(program, deadline, self.invocation)
             .map_err(|error| format!("cannot start the command's supervisor: {error}"))
     }
 

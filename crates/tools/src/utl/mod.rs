@@ -168,6 +168,10 @@ pub fn run(invocation: Invocation, arguments: &[String]) -> ExitCode {
         }
         print_error(&format!("Warning: {problem}"));
     }
+    let has_blank_target = parsed.is_set("data-dir") && parsed.text("data-dir").is_empty();
+    if has_blank_target && command.name == "restore" && invocation == Invocation::Coracle {
+        return misused("--data-dir is empty; give a directory, or omit the flag");
+    }
     if let Some(describe) = command.describe {
         return finish(command, describe(invocation));
     }

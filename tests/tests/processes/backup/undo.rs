@@ -136,12 +136,21 @@ fn an_undo_takes_no_held_key_and_revives_no_lock() -> Result<()> {
             continue;
         }
 
-        // The skipped file overrides only the holders that it names, and never restores a lock.
-        ctl(&cluster, &format!("put new/late three --lease={three}"))?;
+        // The skipped file overrides only the holders that its uncommented lines name, and never
+        // restores a lock.
+        let (force, skipped) =
+            ("undo --apply --overwrite --plan=new.skipped", cluster.dir().join("new.skipped"));
+        let uncomment =
+            || fs::write(&skipped, fs::read_to_string(&skipped)?.replace("# skip", "skip"));
+        ctl(&cluster, &format!("{force}; put new/late three --lease={three}"))?;
+        uncomment()?;
         ctl(&cluster, "undo --apply --plan=new.skipped")?;
         assert_eq!(values()?, "three\ntwo\none\n");
         ctl(&cluster, &format!("put new/late two --lease={two}"))?;
-        ctl(&cluster, "undo --apply --overwrite --plan=new.skipped")?;
+        uncomment()?;
+        let forced = ctl(&cluster, force)?;
+        assert!(forced.contains("took   \"new/leader\" from lease "), "{forced}");
+        assert!(ctl(&cluster, force)?.contains("remove the `#`"));
         assert_eq!(values()?, "one\ntwo\none\none\n");
     }
     Ok(())

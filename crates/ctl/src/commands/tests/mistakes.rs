@@ -63,6 +63,12 @@ fn ctl_01_coracle_rejects_ineffective_arguments_and_etcdctl_warns() {
         ("member list learners", "", "it takes none"),
         ("lease list 1f", "", "it takes none"),
         ("lock job curl --user=a:b", "", "NAME -- COMMAND"),
+        ("lock job git checkout -- main", "", "NAME -- COMMAND"),
+        ("lock job --", "", "no command follows"),
+        ("del --range c a", "", "its start before its end"),
+        ("role grant-permission r read ''", "", "write \"\" --prefix"),
+        ("lease grant 0", "", "give a positive number"),
+        ("lease grant -- -5", "", "give a positive number"),
         ("lock ''", "", "give a name"),
         ("lock job --ttl=0", "", "give a positive number"),
     ] {

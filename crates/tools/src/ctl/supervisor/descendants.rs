@@ -63,10 +63,19 @@ impl ProcessTree {
         send(&self.in_scope(scope), signal);
     }
 
-    /// Signals the processes that a signal from the terminal would reach.
-    pub(super) fn signal_group(&mut self, signal: Signal) {
+    /// Sends a signal that `ctl` has received to the processes that have not received it too.
+    pub(super) fn forward(&mut self, number: i32, has_reached_group: bool) {
+        let Some(signal) = Signal::from_named_raw(number) else { return };
         let group = self.group;
-        send(&self.select(|process| process.group == group), signal);
+        // SAFETY: the call takes only an integer.
+        let is_in_group = unsafe { libc::getpgid(self.command.as_raw_pid()) } == group;
+        if has_reached_group && is_in_group {
+            return;
+        }
+        // The others often ask for a reload or for progress, and would kill the command's workers.
+        let is_for_group =
+            !has_reached_group && [Signal::INT, Signal::QUIT, Signal::TERM].contains(&signal);
+        send(&self.select(|process| is_for_group && process.group == group), signal);
     }
 
     /// Sends `SIGKILL` repeatedly until no process is left, because a process may fork just before

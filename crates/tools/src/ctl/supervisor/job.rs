@@ -15,7 +15,7 @@ use tokio::signal::unix::{self, SignalKind, signal};
 use tokio::time::sleep;
 
 use super::descendants::ProcessTree;
-use super::signals::{ReceivedSignal, Signals};
+use super::signals::Signals;
 use super::{ControlMessage, monotonic_now};
 use crate::ctl::process;
 use crate::supervision::{ProcessScope, adopt_orphans, die_with_parent};
@@ -37,13 +37,13 @@ pub(in crate::ctl) async fn supervise(arguments: &[OsString]) -> io::Result<()> 
     fcntl_setfd(&socket, FdFlags::CLOEXEC)?;
     socket.set_nonblocking(true)?;
     let (reader, mut writer) = tokio::net::UnixStream::from_std(socket)?.into_split();
-    // A service manager such as systemd signals every process of a unit. Ignore direct signals, and
-    // act only on those that `ctl` forwards.
-    let _ignored = Signals::catch()?;
+    // A service manager such as systemd signals every process of a unit. Once the command runs,
+    // ignore direct signals, and act only on those that `ctl` forwards.
+    let signals = Signals::catch()?;
     let mut control = ControlChannel::new(reader);
     let report = match control.next().await {
         Some(ControlMessage::Deadline { .. }) if !control.is_past_deadline() => {
-            run(command, &mut control).await
+            run(command, &mut control, &signals).await
         }
         _ => Ok(JobOutcome::Stopped),
     };
@@ -85,9 +85,8 @@ impl ControlChannel {
             Some(ControlMessage::Deadline { terminate, kill }) => {
                 (self.sigterm_at, self.sigkill_at) = (terminate, kill);
             }
-            Some(ControlMessage::Signal(ReceivedSignal { number, .. })) => {
-                self.is_interrupted |= ![libc::SIGUSR1, libc::SIGUSR2].contains(&number);
-            }
+            Some(ControlMessage::Interrupted) => self.is_interrupted = true,
+            Some(ControlMessage::Signal { .. }) => {}
             None => {
                 self.lines = None;
                 self.sigterm_at = self.sigterm_at.min(monotonic_now());
@@ -102,7 +101,11 @@ impl ControlChannel {
     }
 }
 
-async fn run(command: &[OsString], control: &mut ControlChannel) -> Result<JobOutcome, String> {
+async fn run(
+    command: &[OsString],
+    control: &mut ControlChannel,
+    signals: &Signals,
+) -> Result<JobOutcome, String> {
     let failed = |error: io::Error| format!("cannot supervise the command: {error}");
     adopt_orphans().map_err(failed)?;
     let mut exits = signal(SignalKind::child()).map_err(failed)?;
@@ -111,6 +114,10 @@ async fn run(command: &[OsString], control: &mut ControlChannel) -> Result<JobOu
     // Escape Ctrl-Z and other signals to the job. A new process group would do that too, but the
     // kernel would then hang up the job's group when the command exits while `ctl` is suspended.
     setsid().map_err(|error| failed(error.into()))?;
+    // These may have reached the group before the command was in it.
+    while let Some(signal) = signals.try_next() {
+        tree.forward(signal.number, false);
+    }
     let code = loop {
         // Check the deadline first: if the whole machine was paused, the command may have exited
         // after the lock was lost.
@@ -149,11 +156,8 @@ async fn run(command: &[OsString], control: &mut ControlChannel) -> Result<JobOu
 }
 
 fn forward_signal(message: Option<ControlMessage>, tree: &mut ProcessTree) {
-    if let Some(ControlMessage::Signal(ReceivedSignal { number, is_from_keyboard: false })) =
-        message
-        && let Some(signal) = Signal::from_named_raw(number)
-    {
-        tree.signal_group(signal);
+    if let Some(ControlMessage::Signal { number, has_reached_group }) = message {
+        tree.forward(number, has_reached_group);
     }
 }
 

@@ -4,18 +4,31 @@ use std::io;
 use std::os::unix::net::UnixDatagram;
 
 use rustix::process::Signal;
-use serde::{Deserialize, Serialize};
 
 use crate::supervision::is_ignored;
 
 const FORWARDED: [Signal; 6] =
     [Signal::HUP, Signal::INT, Signal::QUIT, Signal::TERM, Signal::USR1, Signal::USR2];
 
-#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(super) fn is_forwarded(number: i32) -> bool {
+    FORWARDED.iter().any(|signal| signal.as_raw() == number)
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct ReceivedSignal {
     pub(super) number: i32,
     /// Whether it came from Ctrl-C or Ctrl-\, and so has reached the command too.
     pub(super) is_from_keyboard: bool,
+}
+
+impl ReceivedSignal {
+    fn decode([number, is_from_keyboard]: [u8; 2]) -> ReceivedSignal {
+        ReceivedSignal { number: number.into(), is_from_keyboard: is_from_keyboard != 0 }
+    }
+
+    pub(super) fn is_termination(self) -> bool {
+        ![libc::SIGUSR1, libc::SIGUSR2].contains(&self.number)
+    }
 }
 
 /// The signals of [`FORWARDED`]. They stay caught when this is dropped.
@@ -47,6 +60,13 @@ impl Signals {
     pub(super) async fn next(&self) -> io::Result<ReceivedSignal> {
         let mut message = [0; 2];
         self.0.recv(&mut message).await?;
-        Ok(ReceivedSignal { number: message[0].into(), is_from_keyboard: message[1] != 0 })
+        Ok(ReceivedSignal::decode(message))
+    }
+
+    /// A signal that has already arrived, even if the runtime has not noticed it yet.
+    pub(super) fn try_next(&self) -> Option<ReceivedSignal> {
+        let mut message = [0; 2];
+        rustix::io::read(&self.0, &mut message).ok()?;
+        Some(ReceivedSignal::decode(message))
     }
 }

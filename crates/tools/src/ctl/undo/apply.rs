@@ -120,6 +120,8 @@ struct Screened {
     offsets: Vec<u64>,
     /// The plan offsets of the keys that need no write.
     restored: Vec<u64>,
+    /// What to print after taking a key from its holder, by its step's plan offset.
+    forced: BTreeMap<u64, String>,
 }
 
 /// The state of a key when it is reread after the undo.
@@ -165,6 +167,9 @@ impl UndoSession<'_> {
         let PlanIndex { entries, last_key } = PlanIndex::build(&mut plan)?;
         let Some(key) = last_key else {
             self.print("The plan has nothing left to do.");
+            if is_skipped_lines_file(self.plan) {
+                self.print("To write a key whose line starts with `#`, remove the `#`.");
+            }
             return self.remove_started_marker();
         };
         let request =
@@ -187,13 +192,14 @@ impl UndoSession<'_> {
             let path = path.display();
             self.print(&format!("The values of the keys that were not reverted are in {path}."));
             let command = format!("`undo --apply --overwrite --plan={path}`");
+            if counts.changed_since_preview + counts.overwritten > 0 {
+                self.print(&format!("To write them, run {command}."));
+            }
             if counts.has_forcible_keys {
                 self.print(&format!(
-                    "Its `skip` lines are for keys that clients may use as locks. Delete the lines \
-                     of the keys that must stay as they are, then write the rest with {command}."
+                    "Its `# skip` lines are for keys that clients may use as locks. To write one \
+                     anyway, remove its `#` and run {command}."
                 ));
-            } else if counts.changed_since_preview + counts.overwritten > 0 {
-                self.print(&format!("To write them, run {command}."));
             }
         }
         self.remove_started_marker()
@@ -218,7 +224,11 @@ impl UndoSession<'_> {
         let mut rest = PlanWriter::create(self.plan, &plan.origin)?;
         for offset in left {
             let protection = counts.protected.get(offset).copied();
-            rest.push(&PlannedStep { protection, ..plan.read_at(*offset)? })?;
+            let step = PlannedStep { protection, ..plan.read_at(*offset)? };
+            match protection {
+                Some(_) => rest.push_commented_out(&step)?,
+                None => rest.push(&step)?,
+            }
         }
         if is_skipped_lines_file(self.plan) {
             if rest.keep_commented_out_steps()? == 0 && left.is_empty() {
@@ -241,13 +251,16 @@ impl UndoSession<'_> {
         let mut written = BTreeSet::new();
         for batch in &mut batches {
             count += batch.len();
-            let Screened { steps, offsets, restored } =
+            let Screened { steps, offsets, restored, forced } =
                 self.screen(plan, batch, &mut counts).await?;
             *batch = restored;
             let applied = self.apply_batch(&steps, &mut counts).await?;
             for (offset, applied) in offsets.into_iter().zip(applied) {
                 match applied {
                     StepResult::Written => {
+                        if let Some(line) = forced.get(&offset) {
+                            self.print(line);
+                        }
                         written.insert(offset);
                         batch.push(offset);
                     }
@@ -331,6 +344,12 @@ impl UndoSession<'_> {
                 counts.has_forcible_keys |= step.can_be_forced();
                 counts.remaining_offsets.push(offset);
                 continue;
+            }
+            if let Some(Protection::Held { lease }) =
+                Protection::of(&step.key, step.lease, current_lease)
+            {
+                let line = format!("took   {} from lease {lease:x}", quote(&step.key));
+                screened.forced.insert(offset, line);
             }
             if self.is_overwrite_enabled() {
                 step.seen = now.map_or(0, |now| now.mod_revision);

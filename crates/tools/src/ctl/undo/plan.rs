@@ -16,7 +16,7 @@
 //!
 //! The lines that an undo has skipped are saved as a separate plan, such as `undo.plan.skipped`.
 //! That file may hold the only copy of their values, so neither a preview nor another undo
-//! overwrites it.
+//! overwrites it. Its `skip` lines are commented out, so that only an edit can force them.
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, BufWriter, ErrorKind, Read, Seek, SeekFrom, Write};
@@ -122,6 +122,12 @@ impl PlanWriter {
             "{start} lease={lease:x} seen={seen} created={created}{protected} value={value}"
         ))?;
         Ok(())
+    }
+
+    /// Writes a step that takes effect only if the operator removes its `#`.
+    pub(super) fn push_commented_out(&mut self, step: &PlannedStep) -> Result<()> {
+        write!(self.file, "# ")?;
+        self.push(step)
     }
 
     /// Copies the commented-out steps from the file that this plan replaces, and returns their
