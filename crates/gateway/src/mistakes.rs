@@ -26,13 +26,7 @@ const QUOTED_CHARS_MAX: usize = 40;
 
 /// Checks `json`, which has already been parsed as a message of this `kind`.
 pub(crate) fn check(kind: &MessageDescriptor, json: &[u8]) -> serde_json::Result<()> {
-    let mut json = serde_json::Deserializer::from_slice(json);
-    Messages(kind).deserialize(&mut json)?;
-    // etcd ignores text after the request, but one brace too many can leave the comparisons there.
-    if kind.full_name() == TXN && json.end().is_err() {
-        return Err(Error::custom("text follows the end of the transaction: check its braces"));
-    }
-    Ok(())
+    Messages(kind).deserialize(&mut serde_json::Deserializer::from_slice(json)).map(drop)
 }
 
 /// Checks a message, a list of messages or `null`, and returns the number of messages.

@@ -186,8 +186,6 @@ fn a_transaction_cannot_lose_its_comparisons() {
             assert!(error.contains(expected), "{json}: {error}");
         }
     }
-    let closed_early = r#"{"success":[]},"compare":[{"key":"aw=="}]}"#;
-    assert!(rejection("/v3/kv/txn", closed_early).contains("check its braces"));
 }
 
 #[test]

@@ -258,7 +258,7 @@ fn metadata(headers: &HeaderMap) -> HeaderMap {
 }
 
 /// Reads the first JSON request from a body and encodes it as protobuf. The rest of the body is
-/// ignored.
+/// ignored, except after a transaction, where one brace too many can leave the comparisons.
 async fn read_single_request(
     method: &Method,
     body: RequestBody,
@@ -266,6 +266,10 @@ async fn read_single_request(
 ) -> Result<Vec<u8>, Status> {
     let mut values = JsonValueReader::new(body, limit);
     let json = values.next().await?.unwrap_or_default();
+    if method.name() == "Txn" && values.next().await?.is_some() {
+        let message = "text follows the end of the transaction: check its braces";
+        return Err(Status::new(Code::InvalidArgument, message));
+    }
     method
         .request_from_json(&json)
         .map_err(|error| Status::new(Code::InvalidArgument, error.to_string()))

@@ -62,6 +62,9 @@ async fn a_misspelt_request_gets_status_400_and_writes_nothing() -> Result<()> {
         let reply = client.post("/v3/kv/txn", &txn.to_string()).await?;
         ensure!(reply.status == 400 && reply.text().contains(message), "{}", reply.text());
     }
+    let closed_early = format!(r#"{{"success":[{put}]}},"compare":[{{"key":"YQ=="}}]}}"#);
+    let reply = client.post("/v3/kv/txn", &closed_early).await?;
+    ensure!(reply.status == 400 && reply.text().contains("check its braces"), "{}", reply.text());
     let reply = client.post("/v3/kv/range", r#"{"key":"YQ=="}"#).await?;
     assert_eq!(reply.json()["header"]["revision"], "1");
     Ok(())

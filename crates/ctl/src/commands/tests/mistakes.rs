@@ -66,7 +66,6 @@ fn ctl_01_coracle_rejects_ineffective_arguments_and_etcdctl_warns() {
         ("lock job git checkout -- main", "", "NAME -- COMMAND"),
         ("lock job --", "", "no command follows"),
         ("del --range c a", "", "its start before its end"),
-        ("role grant-permission r read ''", "", "write \"\" --prefix"),
         ("lease grant 0", "", "give a positive number"),
         ("lease grant -- -5", "", "give a positive number"),
         ("lock ''", "", "give a name"),
@@ -80,6 +79,8 @@ fn ctl_01_coracle_rejects_ineffective_arguments_and_etcdctl_warns() {
         );
         assert!(!result.log.is_empty(), "{result:?}");
     }
+    let grant = run_as(Invocation::Coracle, "role grant-permission r read ''", "");
+    assert_rejected(&grant, "write \"\" --prefix");
 }
 
 #[test]
