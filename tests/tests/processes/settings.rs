@@ -41,7 +41,7 @@ is-active) echo $STATE; [ $STATE = active ] ;;
 try-restart) echo restarted ;;
 show) printf '%s\n' LoadState=loaded PrivateTmp=yes MainPID=$PPID "WorkingDirectory=$UNIT" \
     "EnvironmentFiles=$UNIT/settings (ignore_errors=yes)" \
-    "ExecStart={ path=/bin/x ; argv[]=coracle serve --data-dir=/no/data${FLAGS:+ $FLAGS} ; pid=0 }" ;;
+    "ExecStart={ path=/bin/x ; argv[]=coracle serve --data-dir=/no${FLAGS:+ $FLAGS} ; pid=0 }" ;;
 esac"#;
 
 #[test]
