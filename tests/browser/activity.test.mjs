@@ -36,7 +36,7 @@ function diagnose(endpoint) {
 }
 
 test("on a dark phone, the keyboard leads from a deletion to its caller's prefixes", async (t) => {
-  const [{ url, ctl }] = await cluster(t, ["ada"]);
+  const [{ url, ctl }] = await cluster(t, ["ada"], ["--console-write"]);
   const prefix = "/app/<img>&%41/";
   const puts = Array.from({ length: 12 }, (_, number) => `put ${prefix}deep/${number} x\n`);
   await ctl(["txn"], `\n${puts.join("")}\n\n`);

@@ -58,7 +58,7 @@ test("bringing back a deletion selects none of the other changes under its prefi
 test("a deletion without a shared prefix has no link to an undo of the whole store", async (t) => {
   const { page, put, ctl, go, shows } = await operator(t);
   for (const key of ["m1", "m2", "n1", "n2"]) await put(key, "x");
-  await ctl(["del", "--range", "m", "o"]);
+  await ctl(["del", "m", "o"]);
   await go("");
   await shows("deletions", "4 keys were deleted");
   const links = page.getByTestId("deletions").getByRole("link");

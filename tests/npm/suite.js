@@ -127,22 +127,31 @@ function realTime(store, p) {
 
 /** The time between two checks of a watch's connection. */
 const CHECK_MS = 2000;
-/** Lets a client handle what a scripted store has sent, which needs no I/O. */
+/** Lets a client handle what it has read from a scripted store. */
 const turn = () => new Promise((resolve) => setTimeout(resolve, 0));
 
-/** A store whose watches send what the test gives to `connections[n].send`. */
+/** A store whose watches send what the test gives to `connections[n].send`. `report` sends
+ * progress, and waits until the client has read it, which takes I/O in workerd. */
 function scripted(revision = 1) {
   const connections = [];
   const fetch = async (request) => {
     if (!request.url.endsWith("/v3/watch")) return Response.json({ header: { revision } });
     const { create_request } = await request.json();
+    let onPull = () => {};
     const start = (stream) => {
       const write = (text) => stream.enqueue(new TextEncoder().encode(text));
       const send = (revision, result) =>
         write(`${JSON.stringify({ result: { header: { revision }, ...result } })}\n`);
-      connections.push({ ...create_request, write, send, end: () => stream.close() });
+      const report = async (revision) => {
+        await new Promise((resolve) => {
+          onPull = resolve;
+          send(revision, {});
+        });
+        await turn();
+      };
+      connections.push({ ...create_request, write, send, report, end: () => stream.close() });
     };
-    return new Response(new ReadableStream({ start }));
+    return new Response(new ReadableStream({ start, pull: () => onPull() }, { highWaterMark: 0 }));
   };
   const connection = async (index) => {
     await until(() => connections[index]);
@@ -496,8 +505,7 @@ const TESTS = {
     await watch.ready;
     for (const revision of [20, 30, 40]) {
       clock.advance(90_000);
-      first.send(revision, {});
-      await turn();
+      await first.report(revision);
     }
     first.end();
     same((await script.connection(1)).start_revision, 30);
@@ -512,8 +520,7 @@ const TESTS = {
       await watch.ready;
       for (const revision of [20, 30]) {
         clock.advance(CHECK_MS);
-        first.send(revision, {});
-        await turn();
+        await first.report(revision);
       }
       first.end();
       const second = await script.connection(1);
