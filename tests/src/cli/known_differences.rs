@@ -24,7 +24,12 @@ const NEWER_FIELDS: [&str; 4] =
 
 /// Whether the line warns of an argument that etcdctl 3.5 accepts silently.
 pub(crate) fn is_argument_warning(line: &str) -> bool {
-    let causes = [" will be deleted. ", " does not use the argument ", "unknown command "];
+    let causes = [
+        " will be deleted. ",
+        " does not use the argument ",
+        "unknown command ",
+        "the range is empty",
+    ];
     line.starts_with("Warning: ") && causes.iter().any(|cause| line.contains(cause))
 }
 
