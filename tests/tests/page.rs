@@ -17,7 +17,7 @@ const SKIPPED_TRANSCRIPTS: [(&str, &str); 2] = [
 /// Steps whose output is expected to differ in a browser: transcript, substring of the step,
 /// reason.
 const EXPECTED_DIFFERENCES: [(&str, &str, &str); 9] = [
-    ("auth", "add bob --interactive=false", "the terminal warns that it drops the second word"),
+    ("auth", "< bp more", "the terminal warns that it drops the second word"),
     ("endpoint", "127.0.0.1:1 ", "the error says that no simulated node has this address"),
     ("hashkv", "endpoint hashkv -w json", "etcdctl 3.5 does not know the field `hash_revision`"),
     ("json", "endpoint status -w json", "etcdctl 3.5 lacks the status fields of 3.6"),
