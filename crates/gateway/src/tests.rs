@@ -121,7 +121,7 @@ fn rejection(path: &str, json: &str) -> String {
     find(path).unwrap().request_from_json(json.as_bytes()).expect_err(json).to_string()
 }
 
-/// A transaction by itself, and nested in each branch of others.
+/// A transaction at the top level, and nested in each branch of others.
 fn at_each_depth(txn: &str) -> [String; 3] {
     let nested = format!(r#"{{"compare":[{{"key":"aw=="}}],"success":[{{"request_txn":{txn}}}]}}"#);
     let deeper = format!(r#"{{"failure":[{{"request_put":{{}}}},{{"requestTxn":{nested}}}]}}"#);

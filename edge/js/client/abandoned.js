@@ -18,7 +18,7 @@ export function isReadOnlyTxn({ path, request }) {
   return [success ?? [], failure ?? []].flat().every((it) => it?.request_range ?? it?.requestRange);
 }
 
-/** The requests to one endpoint that are still open although nobody waits for them. */
+/** The requests to one endpoint that are still open although their callers have left. */
 export class AbandonedRequests {
   /** @type {Set<{ finished: Promise<unknown>, until: number }>} */
   #open = new Set();

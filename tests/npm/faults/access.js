@@ -1,4 +1,4 @@
-// Nobody gets into a store at the edge because its secret is missing, blank, misspelt or former.
+// An edge store rejects callers if its secret is missing, blank, misspelt or outdated.
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { cpSync } from "node:fs";
