@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use coracle_core::error::{Code, Error};
 use coracle_core::limits::{GRPC_OVERHEAD_BYTES, MAX_REQUEST_BYTES};
-use coracle_gateway::JsonSplitter;
+use coracle_gateway::{JsonSplitter, MalformedMessage};
 use futures_channel::mpsc;
 use futures_util::StreamExt;
 
@@ -105,6 +105,38 @@ impl Body {
         next
     }
 
+    /// The encoded request of a unary `call`. Its memory stays reserved until the body is dropped.
+    pub(crate) async fn single(
+        &mut self,
+        call: &Call<'_>,
+        is_socket: bool,
+    ) -> Result<Bytes, Error> {
+        let request = self.next(call).await?.unwrap_or_default();
+        // The rest needs no reservation, because no chunk of it is kept. It has one timeout as a
+        // whole, so that endless whitespace cannot hold the request's reservation.
+        let limit = self.reservation.as_ref().map(|_| CHUNK_TIMEOUT);
+        let invalid =
+            |error: MalformedMessage| Error::Other(Code::InvalidArgument, error.to_string());
+        let check_rest = async {
+            while self.reader.check_trailing_text(call.method, is_socket).map_err(invalid)?
+                && !self.is_eof
+            {
+                self.buffer_chunk().await?;
+            }
+            Ok(request)
+        };
+        with_timeout(limit, check_rest).await.inspect_err(|_| call.receive_failed())
+    }
+
+    async fn buffer_chunk(&mut self) -> Result<(), Error> {
+        let Some(chunk) = self.next_chunk().await else {
+            self.is_eof = true;
+            return Ok(());
+        };
+        let pushed = self.reader.push(&chunk, JSON_MAX);
+        pushed.map_err(|text| Error::Other(Code::ResourceExhausted, text))
+    }
+
     async fn read(&mut self, call: &Call<'_>) -> Result<Option<Bytes>, Error> {
         // Keep the reservation while at least `SMALL_BYTES` of pipelined requests are buffered.
         if self.reserved_length == 0 && self.reader.buffered() < SMALL_BYTES {
@@ -134,13 +166,7 @@ impl Body {
             let window = self.reserved_length.saturating_sub(length).min(LARGE_WINDOW_BYTES);
             self.flow.window.store(window, Ordering::Relaxed);
             let limit = self.reservation.as_ref().map(|_| CHUNK_TIMEOUT);
-            match with_timeout(limit, async { Ok(self.next_chunk().await) }).await? {
-                Some(chunk) => {
-                    let pushed = self.reader.push(&chunk, JSON_MAX);
-                    pushed.map_err(|text| Error::Other(Code::ResourceExhausted, text))?;
-                }
-                None => self.is_eof = true,
-            }
+            with_timeout(limit, self.buffer_chunk()).await?;
         };
         self.reserved_length = 0;
         self.flow.window.store(0, Ordering::Relaxed);

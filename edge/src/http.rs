@@ -232,7 +232,7 @@ async fn gateway(
         return Ok(());
     }
     let response = async {
-        let message = body.next(&call).await?.unwrap_or_default();
+        let message = body.single(&call, head.is_socket).await?;
         let reservation =
             context.memory.admit(node, method.name(), &message, context.now()).await?;
         if ranges::LONG_RESPONSE_METHODS.contains(&method.name()) {

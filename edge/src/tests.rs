@@ -1,5 +1,6 @@
 //! Tests a member outside a Durable Object, with its rows in an in-memory map.
 
+mod body;
 mod hibernation;
 mod leases;
 mod limits;

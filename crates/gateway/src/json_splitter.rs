@@ -2,6 +2,8 @@
 
 use bytes::{Buf, Bytes, BytesMut};
 
+use crate::{MalformedMessage, Method};
+
 /// A buffer that has never exceeded this size is reused for the next values.
 const MAX_REUSED_BUFFER_BYTES: usize = 4 * 1024;
 
@@ -20,6 +22,8 @@ pub struct JsonSplitter {
     in_string: bool,
     /// Whether the last byte was a backslash in a string.
     escaped: bool,
+    /// Whether the last chunk ended with a newline, which a host appends to each WebSocket message.
+    is_at_line_end: bool,
 }
 
 impl JsonSplitter {
@@ -37,6 +41,7 @@ impl JsonSplitter {
         }
         self.buffer.extend_from_slice(bytes);
         self.peak_len = self.peak_len.max(length);
+        self.is_at_line_end = bytes.ends_with(b"\n");
         Ok(())
     }
 
@@ -93,6 +98,28 @@ impl JsonSplitter {
     pub fn take_remainder(&mut self) -> Option<Bytes> {
         let rest = std::mem::take(self).buffer.freeze();
         (!rest.trim_ascii().is_empty()).then_some(rest)
+    }
+
+    /// Checks the text after the only request of a call to `method`, and returns whether the next
+    /// chunk must be checked too. A WebSocket stays open, so only the request's message counts.
+    ///
+    /// # Errors
+    /// etcd ignores this text, but one brace too many can leave a transaction's comparisons there.
+    /// So only whitespace may follow a transaction.
+    pub fn check_trailing_text(
+        &mut self,
+        method: &Method,
+        is_socket: bool,
+    ) -> Result<bool, MalformedMessage> {
+        if method.name() != "Txn" {
+            return Ok(false);
+        }
+        self.begin_value();
+        if !self.buffer.is_empty() {
+            let text = "text follows the end of the transaction: check its braces";
+            return Err(MalformedMessage(text.to_owned()));
+        }
+        Ok(!(is_socket && self.is_at_line_end))
     }
 
     fn split_value(&mut self) -> Bytes {

@@ -14,7 +14,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use coracle_core::error::Code;
 use coracle_gateway::{
-    ErrorFormat, JsonSplitter, Method, error_line, error_reply, http_status, parse_timeout,
+    ErrorFormat, JsonSplitter, MalformedMessage, Method, error_line, error_reply, http_status,
+    parse_timeout,
 };
 use coracle_net::socket::RemoteInfo;
 use futures_util::stream::BoxStream;
@@ -25,6 +26,7 @@ use http_body_util::BodyExt;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
+use super::websocket::is_upgrade_request;
 use super::{JSON, ok_response};
 use crate::callers::ClientConnection;
 use crate::front::body::{
@@ -95,7 +97,8 @@ impl Gateway {
         let requests = if method.client_streams() {
             request_stream(method, body, self.max_json_bytes())
         } else {
-            match read_single_request(method, body, self.max_json_bytes()).await {
+            let is_socket = is_upgrade_request(&head.headers);
+            match read_single_request(method, body, is_socket, self.max_json_bytes()).await {
                 Ok(request) => stream::iter([Ok(framed(&request))]).boxed(),
                 Err(status) => return self.error(&status),
             }
@@ -257,22 +260,22 @@ fn metadata(headers: &HeaderMap) -> HeaderMap {
     metadata
 }
 
-/// Reads the first JSON request from a body and encodes it as protobuf. The rest of the body is
-/// ignored, except after a transaction, where one brace too many can leave the comparisons.
+/// Reads the first JSON request from a body and encodes it as protobuf.
 async fn read_single_request(
     method: &Method,
     body: RequestBody,
+    is_socket: bool,
     limit: usize,
 ) -> Result<Vec<u8>, Status> {
+    let invalid = |error: MalformedMessage| Status::new(Code::InvalidArgument, error.to_string());
     let mut values = JsonValueReader::new(body, limit);
     let json = values.next().await?.unwrap_or_default();
-    if method.name() == "Txn" && values.next().await?.is_some() {
-        let message = "text follows the end of the transaction: check its braces";
-        return Err(Status::new(Code::InvalidArgument, message));
+    while values.reader.check_trailing_text(method, is_socket).map_err(invalid)?
+        && !values.reached_eof
+    {
+        values.read_chunk().await?;
     }
-    method
-        .request_from_json(&json)
-        .map_err(|error| Status::new(Code::InvalidArgument, error.to_string()))
+    method.request_from_json(&json).map_err(invalid)
 }
 
 /// Streams the JSON requests of a body as they arrive, encoded as protobuf and framed.
@@ -315,12 +318,17 @@ impl JsonValueReader {
             if self.reached_eof {
                 return Ok(self.reader.take_remainder());
             }
-            match self.body.frame().await {
-                Some(Ok(frame)) => self.push(&frame.into_data().unwrap_or_default())?,
-                Some(Err(error)) => return Err(Status::new(Code::Canceled, error.to_string())),
-                None => self.reached_eof = true,
-            }
+            self.read_chunk().await?;
         }
+    }
+
+    async fn read_chunk(&mut self) -> Result<(), Status> {
+        match self.body.frame().await {
+            Some(Ok(frame)) => self.push(&frame.into_data().unwrap_or_default())?,
+            Some(Err(error)) => return Err(Status::new(Code::Canceled, error.to_string())),
+            None => self.reached_eof = true,
+        }
+        Ok(())
     }
 
     fn push(&mut self, chunk: &[u8]) -> Result<(), Status> {

@@ -382,6 +382,16 @@ async fn gw_07_unary_calls_over_websocket() -> Result<()> {
     while let Some(Ok(message)) = socket.next().await {
         assert!(message.is_close(), "{message:?}");
     }
+    // A transaction ends with its message, although the socket stays open.
+    for (txn, is_valid) in
+        [(r#"{"success":[]} "#, true), (r#"{"success":[]},"compare":[]}"#, false)]
+    {
+        let mut socket = open_websocket(&cluster, "/v3/kv/txn", None).await?;
+        socket.send(Message::text(txn)).await?;
+        let reply = read_json_message(&mut socket).await?;
+        assert_eq!(reply["succeeded"] == true, is_valid, "{reply}");
+        assert_eq!(reply.to_string().contains("check its braces"), !is_valid, "{reply}");
+    }
     // The server cancels the watch when its client disconnects.
     let mut watch = open_websocket(&cluster, "/v3/watch", None).await?;
     watch.send(Message::text(r#"{"create_request":{"key":"YQ=="}}"#)).await?;
