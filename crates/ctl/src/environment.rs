@@ -122,6 +122,11 @@ pub struct JobDeadline {
     pub kill: Duration,
 }
 
+impl JobDeadline {
+    /// The job is never stopped, even if this process exits.
+    pub const NEVER: JobDeadline = JobDeadline { terminate: Duration::MAX, kill: Duration::MAX };
+}
+
 /// A program and its descendants, from [`Environment::start_job`].
 pub struct Job {
     /// Replaces the deadline at once. After the job has received `SIGTERM`, the kill time can only

@@ -1,6 +1,8 @@
 //! Tests `coracle ctl lock NAME COMMAND` as a runner for cron jobs and interactive commands. Each
 //! job holds an `flock` that its children inherit, which shows whether any of them is still alive.
 
+mod terminal;
+
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::os::unix::process::{CommandExt, ExitStatusExt};
@@ -9,7 +11,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 use coracle_tests::cluster::{Cluster, ServerKind};
-use coracle_tests::subprocess::{ChildGuard, attach_terminal, restore_keyboard_signals};
+use coracle_tests::subprocess::{ChildGuard, restore_keyboard_signals};
 use coracle_tests::wait::eventually;
 use coracle_tests::{commands, programs};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
@@ -17,8 +19,6 @@ use tempfile::TempDir;
 
 const EXIT_LOCK_HELD: Option<i32> = Some(75);
 const EXIT_LOCK_LOST: Option<i32> = Some(76);
-const CTRL_C: &[u8] = b"\x03";
-const CTRL_Z: &[u8] = b"\x1a";
 
 /// A shell script that spawns three children that ignore `SIGTERM`: one in the job's process group,
 /// one in another group, and a daemon.
@@ -134,6 +134,28 @@ fn a_job_that_is_never_stopped_gets_one_warning_and_does_not_succeed() -> Result
 }
 
 #[test]
+fn a_job_that_is_never_stopped_gets_signals_and_outlives_a_killed_lock_command() -> Result<()> {
+    let cluster = Cluster::start(ServerKind::Coracle, 1)?;
+    let (endpoints, arguments) = (&cluster.endpoints(), "--stop-on-loss=false --ttl=600 job");
+    let until_end = "until [ -e end ]; do sleep 0.01; done; echo whole >output";
+    let finish = |job: &Job| {
+        fs::write(job.path("end"), "")?;
+        eventually("the last exit", || Ok(!job.is_alive()?))?;
+        job.read("output")
+    };
+    let mut job = Job::start(endpoints, arguments, &format!("({until_end}) &"), "wait")?;
+    job.signal(Signal::HUP)?;
+    assert_eq!(job.exit_code()?, Some(255));
+    assert_eq!(finish(&job)?, "whole");
+
+    let mut job = Job::start(endpoints, arguments, "", until_end)?;
+    job.signal(Signal::KILL)?;
+    assert_eq!(job.exit_code()?, None);
+    assert_eq!(finish(&job)?, "whole");
+    Ok(())
+}
+
+#[test]
 fn lock_and_elect_without_a_command_fail_when_their_key_is_deleted() -> Result<()> {
     let cluster = Cluster::start(ServerKind::Coracle, 1)?;
     let endpoints = &cluster.endpoints();
@@ -172,42 +194,6 @@ fn the_token_is_the_create_revision_and_no_revision_reaches_the_next_token() -> 
     for (waiter, expected) in waiters.iter_mut().zip(["3 3\n", "4 6\n"]) {
         assert_eq!(io::read_to_string(waiter.0.stdout.take().context("a pipe")?)?, expected);
     }
-    Ok(())
-}
-
-#[test]
-fn a_job_keeps_its_terminal() -> Result<()> {
-    let (cluster, directory) = (Cluster::start(ServerKind::Coracle, 1)?, TempDir::new()?);
-    let script = "trap 'exit 130' INT; echo $$ >pid; read line; echo $line >stdin
-        read line </dev/tty; sleep 600 & echo $line >tty; wait";
-    fs::write(directory.path().join("job"), script)?;
-    let mut shell = commands::isolated("sh");
-    shell.arg("-i").current_dir(&directory).env("CORACLE", programs::coracle()?);
-    shell.env("ETCDCTL_ENDPOINTS", cluster.endpoints()).envs(commands::timeout_variables());
-    let mut keyboard = attach_terminal(&mut shell)?;
-    let _shell = ChildGuard(shell.spawn()?);
-    let line_in = |name: &str| {
-        eventually(name, || {
-            let text = fs::read_to_string(directory.path().join(name)).unwrap_or_default();
-            Ok(text.strip_suffix('\n').map(str::to_owned))
-        })
-    };
-    keyboard.write_all(b"\"$CORACLE\" ctl lock --ttl=600 job sh job\n")?;
-    let stat = format!("/proc/{}/stat", line_in("pid")?);
-    let is_suspended = || Ok(fs::read_to_string(&stat)?.contains(") T "));
-    keyboard.write_all(b"one\n")?;
-    assert_eq!(line_in("stdin")?, "one");
-
-    keyboard.write_all(CTRL_Z)?;
-    eventually("the suspension", is_suspended)?;
-    keyboard.write_all(b"fg; echo $? >code\n")?;
-    eventually("the resumption", || Ok(!is_suspended()?))?;
-    keyboard.write_all(b"two\n")?;
-    assert_eq!(line_in("tty")?, "two");
-
-    keyboard.write_all(CTRL_C)?;
-    assert_eq!(line_in("code")?, "130");
-    assert_eq!(ctl_ok(&cluster.endpoints(), "get job/ --prefix")?, "");
     Ok(())
 }
 
@@ -299,6 +285,21 @@ fn a_job_reads_piped_input_and_an_interrupt_reaches_the_calling_shell() -> Resul
     let status = eventually("its exit", || Ok(lock.0.try_wait()?))?;
     assert_eq!(status.signal(), Some(Signal::INT.as_raw()));
     assert_eq!(ctl_ok(&cluster.endpoints(), "get job/ --prefix")?, "");
+    Ok(())
+}
+
+#[test]
+fn etcdctl_leaves_piped_input_to_the_calling_script() -> Result<()> {
+    let cluster = Cluster::start(ServerKind::Coracle, 1)?;
+    let (reader, mut writer) = io::pipe()?;
+    writer.write_all(b"next line\n")?;
+    drop(writer);
+    let mut lock = commands::isolated(programs::coracle()?);
+    lock.arg0("etcdctl").envs(commands::timeout_variables()).stdin(reader.try_clone()?);
+    lock.args(["--endpoints", &cluster.endpoints(), "lock", "--ttl=600", "job", "cat"]);
+    let output = lock.output()?;
+    assert_eq!((output.status.code(), &*output.stdout), (Some(0), &b""[..]));
+    assert_eq!(io::read_to_string(reader)?, "next line\n");
     Ok(())
 }
 

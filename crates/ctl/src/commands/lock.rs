@@ -197,12 +197,20 @@ impl LockHolder<'_> {
     }
 
     /// Runs the program to completion even if the lock is lost, in which case it warns once.
-    /// Signals are left for the program to handle. The outer error reports the loss of the lock.
+    /// The outer error reports the loss of the lock.
     async fn run_to_completion(
         &mut self,
         program: Program,
     ) -> Result<Result<i32, String>, Failure> {
-        let mut program = self.context.environment.execute(program);
+        let job = match self.context.environment.start_job(program, JobDeadline::NEVER) {
+            Ok(job) => job,
+            Err(error) => return Ok(Err(error)),
+        };
+        let mut program = job.outcome.map(|outcome| match outcome {
+            JobOutcome::Exited(code) => Ok(code),
+            JobOutcome::Failed(error) | JobOutcome::Survived(error) => Err(error),
+            JobOutcome::Stopped => Err("the command was stopped".to_owned()),
+        });
         let mut deleted = pin!(self.entry.wait_for_deletion(self.acquisition.next_revision()));
         let mut loss = loop {
             match self.session.step(KILL_PERCENT, select(&mut program, &mut deleted)).await {

@@ -21,7 +21,8 @@ use crate::client::{
     BidiStream, Client, HANDSHAKE_FAILED, Reply, ReplyStream, RequestSender, RpcError,
 };
 use crate::environment::{
-    ConnectionConfig, Credentials, Environment, FileWriter, Program, TERMINAL_OUTPUT_ERROR,
+    ConnectionConfig, Credentials, Environment, FileWriter, Job, JobDeadline, JobOutcome, Program,
+    TERMINAL_OUTPUT_ERROR,
 };
 
 /// An ordered event log: requests (their `Debug` output), file operations, executed programs and
@@ -264,6 +265,12 @@ impl Environment for Host {
         ready(Ok(self.script.program_exit_code)).boxed_local()
     }
 
+    fn start_job(&self, program: Program, _: JobDeadline) -> Result<Job, String> {
+        let code = self.execute(program).now_or_never().expect("programs exit at once")?;
+        let outcome = ready(JobOutcome::Exited(code)).boxed_local();
+        Ok(Job { set_deadline: Box::new(drop), outcome })
+    }
+
     fn interrupted(&self) -> LocalBoxFuture<'static, ()> {
         match self.script.interrupt_at {
             Some(at) => self.clock.sleep(at),
@@ -354,6 +361,7 @@ impl Client for ScriptedClient {
         hash_kv HashKvRequest HashKvResponse;
         move_leader MoveLeaderRequest MoveLeaderResponse;
         downgrade DowngradeRequest DowngradeResponse;
+        user_add AuthUserAddRequest AuthUserAddResponse;
     }
 
     fn range(&self, request: RangeRequest) -> Reply<'_, RangeResponse> {

@@ -438,8 +438,8 @@ fn a_signal_that_arrives_with_the_lock_keeps_the_command_from_starting() {
         run(line, script)
     };
     let has_executed = |result: &RunResult| result.log.iter().any(|it| it.starts_with("execute"));
-    assert!(has_executed(&with_interrupt_at("lock --stop-on-loss=false foo job", 3)));
     for line in ["lock foo job", "lock --stop-on-loss=false foo job"] {
+        assert!(has_executed(&with_interrupt_at(line, 3)), "{line}");
         let result = with_interrupt_at(line, 2);
         assert_eq!((result.code, &*result.stderr), (1, "Error: context canceled\n"), "{line}");
         assert!(!has_executed(&result), "{result:?}");

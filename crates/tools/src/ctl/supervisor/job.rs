@@ -6,7 +6,7 @@ use std::os::fd::FromRawFd;
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
-use coracle_ctl::environment::JobOutcome;
+use coracle_ctl::environment::{JobDeadline, JobOutcome};
 use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::process::{Pid, Signal, setsid};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
@@ -75,8 +75,8 @@ impl ControlChannel {
         }
     }
 
-    /// Receives the next message. Returns `None` once, when `ctl` has exited; the command must then
-    /// stop. Cancel safe.
+    /// Receives the next message. Returns `None` once, when `ctl` has exited; a command with a
+    /// deadline must then stop. Cancel safe.
     async fn next(&mut self) -> Option<ControlMessage> {
         let Some(lines) = &mut self.lines else { return std::future::pending().await };
         let line = lines.next_line().await.ok().flatten();
@@ -87,6 +87,7 @@ impl ControlChannel {
             }
             Some(ControlMessage::Interrupted) => self.is_interrupted = true,
             Some(ControlMessage::Signal { .. }) => {}
+            None if !self.has_deadline() => self.lines = None,
             None => {
                 self.lines = None;
                 self.sigterm_at = self.sigterm_at.min(monotonic_now());
@@ -94,6 +95,10 @@ impl ControlChannel {
             }
         }
         message
+    }
+
+    fn has_deadline(&self) -> bool {
+        self.sigterm_at != JobDeadline::NEVER.terminate
     }
 
     fn is_past_deadline(&self) -> bool {
@@ -137,6 +142,7 @@ async fn run(
     };
     let scope = match code {
         None => ProcessScope::All,
+        Some(code) if !control.has_deadline() => return Ok(JobOutcome::Exited(code)),
         // `SIGKILL` may have hit the whole job, including `ctl`.
         Some(code) if code == -libc::SIGKILL => ProcessScope::All,
         // The children of an interrupted command would go on with its work after the unlock. It
