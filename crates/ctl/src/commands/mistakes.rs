@@ -159,6 +159,20 @@ fn misread_argument(command: &str, parsed: &ParsedArgs) -> Option<Mistake> {
         ("lock", _) if parsed.int64("ttl") == 0 => {
             tolerable("--ttl=0 means 60 seconds; give a positive number")
         }
+        ("user add", _) if is_blank("new-user-password") => {
+            tolerable("--new-user-password is empty; give a password, or omit the flag")
+        }
+        // Certificates have names such as `system:node`. The text omits what may be a password.
+        ("user add", [name])
+            if name.contains(&b':')
+                && parsed.args_before_dashes != Some(0)
+                && (parsed.is_enabled("no-password") || parsed.is_set("new-user-password")) =>
+        {
+            tolerable(
+                "with --no-password or --new-user-password, all of NAME:PASSWORD becomes the name; \
+                 omit the flag, or write `user add [flags] -- NAME` for a name with a colon",
+            )
+        }
         ("check perf" | "check datascale", _) if is_blank("prefix") => {
             harmful("--prefix is empty, so the check would delete all keys; give a prefix")
         }

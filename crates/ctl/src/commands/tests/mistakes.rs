@@ -68,6 +68,9 @@ fn ctl_01_coracle_rejects_ineffective_arguments_and_etcdctl_warns() {
         ("del --range c a", "", "its start before its end"),
         ("lease grant 0", "", "give a positive number"),
         ("lease grant -- -5", "", "give a positive number"),
+        ("user add u:p --no-password", "", "user add [flags] -- NAME"),
+        ("user add u:p --new-user-password=q", "", "user add [flags] -- NAME"),
+        ("user add u:p --new-user-password=", "", "give a password"),
         ("lock ''", "", "give a name"),
         ("lock job --ttl=0", "", "give a positive number"),
     ] {
@@ -81,6 +84,18 @@ fn ctl_01_coracle_rejects_ineffective_arguments_and_etcdctl_warns() {
     }
     let grant = run_as(Invocation::Coracle, "role grant-permission r read ''", "");
     assert_rejected(&grant, "write \"\" --prefix");
+}
+
+#[test]
+fn ctl_01_a_user_name_may_contain_a_colon_after_two_dashes() {
+    for flag in ["--no-password", "--new-user-password=p"] {
+        let warned = run_as(Invocation::Etcd, &format!("user add system:node {flag}"), "");
+        assert!(warned.log[0].contains("name: \"system:node\""), "{warned:?}");
+        for invocation in [Invocation::Coracle, Invocation::Etcd] {
+            let result = run_as(invocation, &format!("user add {flag} -- system:node"), "");
+            assert_eq!((&result.log, &*result.stderr), (&warned.log, ""));
+        }
+    }
 }
 
 #[test]
