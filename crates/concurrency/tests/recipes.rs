@@ -1,8 +1,8 @@
 //! Tests the recipes against a server, including interoperability with Go's recipes: `etcdctl lock`
 //! and `etcdctl elect` wait in the same queues.
 //!
-//! `ENDPOINT` is the address of a server that only this test uses, and `GO_ETCDCTL` the path of
-//! etcd's own etcdctl.
+//! `ENDPOINT` is the address of a server that only this test uses, `GO_ETCDCTL` the path of etcd's
+//! own etcdctl, and `CORACLE_BIN` that of `coracle`.
 
 use std::env;
 use std::process::Stdio;
@@ -217,6 +217,45 @@ async fn cc_02_etcdctl_lock_waits_in_the_same_queue() -> Result<()> {
     assert_eq!(read_line(&mut lines).await, "mine");
     assert!(with_timeout(follower.wait()).await.expect("it ends").success());
     Ok(())
+}
+
+#[tokio::test]
+async fn cc_02_coracle_ctl_gives_the_same_fencing_token() -> Result<()> {
+    let client = client().await;
+    let (one, three) = (session(&client).await, session(&client).await);
+    let (mut first, mut third) = (Mutex::new(&one, "cc02/token"), Mutex::new(&three, "cc02/token"));
+    first.lock().await?;
+    let first_token = first.revision();
+    let mut ctl =
+        Command::new(env::var("CORACLE_BIN").expect("CORACLE_BIN is the path of coracle"))
+            .args(["ctl", "--endpoints", &endpoint(), "lock", "cc02/token", "--", "sh", "-c"])
+            .arg("echo ${ETCD_LOCK_KEY##*/}; echo $ETCD_LOCK_TOKEN; exec cat")
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .kill_on_drop(true)
+            .spawn()
+            .expect("coracle starts");
+    let mut lines = BufReader::new(ctl.stdout.take().expect("its output")).lines();
+    wait_for_queue_length(&client, "cc02/token", 2).await;
+
+    // The third holder is queued before `ctl` gets the lock, so the current revision is no token.
+    let second = async {
+        wait_for_queue_length(&client, "cc02/token", 3).await;
+        first.unlock().await?;
+        let lease = i64::from_str_radix(&read_line(&mut lines).await, 16).expect("a lease ID");
+        let token = Some(read_line(&mut lines).await.parse().expect("a number"));
+        // A session with the lease of `ctl` holds the same lock.
+        let shared = Session::of_lease(&client, lease).await?;
+        let mut same = Mutex::new(&shared, "cc02/token");
+        same.try_lock().await?;
+        assert_eq!(same.revision(), token);
+        // `wait` closes the command's input.
+        assert!(with_timeout(ctl.wait()).await.expect("it exits").success());
+        Ok(token)
+    };
+    let (second_token, ()) = tokio::try_join!(second, with_timeout(third.lock()))?;
+    assert!(first_token < second_token && second_token < third.revision());
+    third.unlock().await
 }
 
 #[tokio::test]

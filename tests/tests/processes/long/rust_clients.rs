@@ -5,7 +5,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use coracle_tests::clients::{run, start};
-use coracle_tests::programs::{from_environment, scratch_dir};
+use coracle_tests::programs::{coracle, from_environment, scratch_dir};
 
 /// Builds the command `cargo VERB` for a project that uses `etcd-client`. The projects share one
 /// target directory.
@@ -32,7 +32,7 @@ fn etcd_client_crate_works_with_coracle() -> Result<()> {
 }
 
 /// Runs the tests of the `concurrency` crate (`crates/concurrency/tests/recipes.rs`), in which
-/// etcdctl competes for the same locks and elections.
+/// etcdctl and `coracle ctl` compete for the same locks and elections.
 #[test]
 #[ignore = "needs --long and protoc"]
 fn concurrency_crate_passes_its_recipe_tests() -> Result<()> {
@@ -40,10 +40,11 @@ fn concurrency_crate_passes_its_recipe_tests() -> Result<()> {
     let cluster = start()?;
     let mut command = cargo("test", Path::new("../crates/concurrency"))?;
     command.env("ENDPOINT", cluster.endpoint(0)).env("GO_ETCDCTL", etcdctl);
+    command.env("CORACLE_BIN", coracle()?);
     let output = command.output().context("cannot start cargo")?;
     let stdout = String::from_utf8_lossy(&output.stdout);
     ensure!(
-        output.status.success() && stdout.contains("test result: ok. 11 passed"),
+        output.status.success() && stdout.contains("test result: ok. 12 passed"),
         "{}\n{stdout}\n{}\n{}",
         output.status,
         String::from_utf8_lossy(&output.stderr),
