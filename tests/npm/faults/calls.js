@@ -156,13 +156,21 @@ test("a mirror keeps keys apart that are no text, and ends when it is refused", 
   const store = new TestStore();
   const client = store.connect();
   const copy = await client.mirror("");
+  const absent = store.connect();
+  const absentCopy = await absent.mirror("");
   for (const byte of [255, 254]) await client.put(Uint8Array.of(byte), String(byte));
   await store.advance(0);
   assert.deepEqual(copy.entries().map(({ value }) => value), ["254", "255"]);
   await client.call("/v3/auth/user/add", { name: "root", options: { no_password: true } });
   await client.call("/v3/auth/user/grant", { user: "root", role: "root" });
   const aborted = once(copy.signal, "abort");
+  absent.disconnect();
   await client.call("/v3/auth/enable");
   await store.until(aborted);
   assert.throws(copy.entries, /permission denied/);
+  // A mirror that had no watch to cancel is rejected when it reconnects.
+  assert.equal(absentCopy.entries().length, 2);
+  absent.reconnect();
+  await store.until(once(absentCopy.signal, "abort"));
+  assert.throws(absentCopy.entries, /user name is empty/);
 });
