@@ -268,8 +268,6 @@ pub struct Backup {
     pub loss: Option<String>,
     /// This member's `--backup-retention`. `None` without `--backup-to`.
     pub retention_ms: Option<u64>,
-    /// Why the files are not encrypted as this member's `--backup-encrypt-to` specifies.
-    pub unused_keys: Option<String>,
     /// Why this member's last backup attempt failed. Only administrators see the cause.
     pub error: Option<String>,
 }

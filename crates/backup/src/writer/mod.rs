@@ -266,7 +266,6 @@ impl Writer {
             lost_files: state.lost_files.len() as u64,
             loss: state.lost_files.first().cloned(),
             retention_ms: Some(self.options.retention_millis()),
-            unused_keys: None,
             error: [upload, snapshot, audit].into_iter().find_map(Option::clone),
         };
         (backup, state.counts)

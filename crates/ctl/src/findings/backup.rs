@@ -16,7 +16,6 @@ pub(super) fn findings(observation: &Observation) -> impl Iterator<Item = Warnin
     [
         check_backup_failure,
         check_lost_files,
-        check_encryption_mismatch,
         check_retention_mismatch,
         check_forked_backup,
         check_orphaned_generation,
@@ -139,18 +138,6 @@ fn check_lost_files(observation: &Observation) -> Option<Warning> {
         escape_hidden(loss)
     );
     Some(warning(FindingKind::LostBackupFiles, title, advice))
-}
-
-fn check_encryption_mismatch(observation: &Observation) -> Option<Warning> {
-    let (member, cause) =
-        backup_reports(observation).find_map(|(at, it)| Some((at, it.unused_keys.as_ref()?)))?;
-    let title =
-        format!("The backup's encryption does not match the settings of {}", member_name(member));
-    Some(warning(
-        FindingKind::BackupKeys,
-        title,
-        format!("Its log says: {}.", escape_hidden(cause)),
-    ))
 }
 
 fn check_retention_mismatch(observation: &Observation) -> Option<Warning> {

@@ -34,7 +34,6 @@ finding_kinds! {
     BackupDryRun = "backup-dry-run":
         "`--start-from-backup` [would fail](operations/restore.md#automatic-dry-runs) after \
          data loss.",
-    BackupKeys = "backup-keys": "The backup's encryption does not match a member's settings.",
     BackupRetention = "backup-retention": "Members disagree on `--backup-retention`.",
     BootstrapFlags = "bootstrap-flags":
         "Members disagree on `--start-from-backup`, `--start-from-snapshot`, \
