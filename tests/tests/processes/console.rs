@@ -7,18 +7,25 @@ use std::net::TcpStream;
 use anyhow::{Context, Result};
 use bytes::Bytes;
 use coracle_api::console::*;
-use coracle_core::api::etcdserverpb::{CompactionRequest, LeaseGrantRequest, PutRequest};
+use coracle_core::api::etcdserverpb::watch_request::RequestUnion;
+use coracle_core::api::etcdserverpb::{
+    CompactionRequest, LeaseGrantRequest, PutRequest, WatchCreateRequest, WatchRequest,
+};
 use coracle_core::trace::Change;
 use coracle_tests::auth_matrix::{self, delete, put, token_of, with_token};
 use coracle_tests::cluster::{Cluster, ServerKind};
 use coracle_tests::console::{Console, data};
-use coracle_tests::grpc::{KvClient, LeaseClient};
+use coracle_tests::grpc::{KvClient, LeaseClient, WatchClient};
+use coracle_tests::next_release::wait_for_newest_protocol;
 use coracle_tests::subprocess::free_port;
 use coracle_tests::tls::pki::Pki;
 use coracle_tests::tls::server::{Server, startup_error};
 use coracle_tests::tls::{channel, client};
-use coracle_tests::wait::eventually;
+use coracle_tests::wait::{DEADLINE, eventually};
+use futures_util::{StreamExt, stream};
 use http::Method;
+use tokio::time::timeout;
+use tonic::Code;
 use tonic::transport::Channel;
 
 pub(crate) async fn start(flags: &[&str]) -> Result<(Cluster, Console, Channel)> {
@@ -181,6 +188,49 @@ async fn a_user_sees_only_the_names_of_keys_that_it_may_read() -> Result<()> {
             keys.iter().flat_map(|it| it.first()).collect();
         assert_eq!(initials.into_iter().map(|it| char::from(*it)).collect::<String>(), wanted);
         assert_eq!(usage.total.keys, user.call(&ListKeys::default()).await?.count);
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn auth_03_a_logout_ends_the_watches_of_its_token_on_every_member() -> Result<()> {
+    let flags = ["--unsafe-no-fsync", "--bcrypt-cost=4", "--log-level=info"];
+    let mut cluster = Cluster::new(ServerKind::Coracle, 3, "http", &flags)?;
+    let address = format!("127.0.0.1:{}", free_port()?);
+    cluster.add_member_flags(0, &format!("--listen-console-urls=http://{address}"));
+    let cluster = cluster.start_and_wait()?;
+    wait_for_newest_protocol(&cluster)?;
+    let channel = Channel::from_shared(cluster.endpoint(0))?.connect().await?;
+    auth_matrix::prepare(&channel).await?;
+    let console = Console::new(&address);
+    let log_in = LogIn { name: "alice".to_owned(), password: "secret".to_owned() };
+    let leaving = console.call(&log_in).await?.token;
+    let staying = console.call(&log_in).await?.token;
+
+    let watch = async |index, token: &str| {
+        let create = WatchCreateRequest { key: "a".into(), ..WatchCreateRequest::default() };
+        let create = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
+        let requests = stream::iter([create]).chain(stream::pending());
+        let channel = Channel::from_shared(cluster.endpoint(index))?.connect().await?;
+        let request = with_token(requests, Some(token.parse()?));
+        let mut responses = WatchClient::new(channel).watch(request).await?.into_inner();
+        let first = responses.message().await?.context("no response")?;
+        assert!(first.created && !first.canceled, "{first:?}");
+        anyhow::Ok(responses)
+    };
+    let (mut revoked, mut kept) = (Vec::new(), Vec::new());
+    for index in 0..cluster.size() {
+        revoked.push(watch(index, &leaving).await?);
+        kept.push(watch(index, &staying).await?);
+    }
+    assert_eq!(console.with_token(Some(leaving)).call(&LogOut {}).await?, Revocation::Revoked);
+    let root = token_of("root", &channel).await?;
+    KvClient::new(channel).put(with_token(put("a"), root)).await?;
+    for (index, (mut revoked, mut kept)) in revoked.into_iter().zip(kept).enumerate() {
+        let end = timeout(DEADLINE, revoked.message()).await?;
+        assert!(end.as_ref().is_err_and(|it| it.code() == Code::Unavailable), "{index}: {end:?}");
+        let response = timeout(DEADLINE, kept.message()).await??.context("the watch ended")?;
+        assert_eq!(response.events.len(), 1, "{index}: {response:?}");
     }
     Ok(())
 }
