@@ -103,6 +103,8 @@ SPELLINGS = {
     f"{MIRROR}image: {{repository: own.example/a/coracle}}": '"mirror.example/all/a/coracle:',
     f"{MIRROR}image: {{repository: a/coracle}}": '"mirror.example/all/a/coracle:',
     f"{MIRROR}image: {{repository: mirror.example/all/coracle}}": '"mirror.example/all/coracle:',
+    f"{TLS}extraArgs: [--tls-min-version=TLS1.3]": "--tls-min-version=TLS1.3",
+    "extraArgs: [--tls-min-version=TLS1.2, --tls-max-version=TLS1.3]": "--tls-max-version=TLS1.3",
     "image: {pullSecrets: a}": "imagePullSecrets:\n        - name: a\n      con",
     "global: {imagePullSecrets: [a, {name: b}]}\nimage: {pullSecrets: [{name: a}, c]}": (
         "imagePullSecrets:\n        - name: a\n        - name: b\n        - name: c\n      con"
@@ -328,6 +330,10 @@ DEFEATED = {
     "extraArgs: [--client-cert-auth]": "no effect without --trusted-ca-file",
     "extraArgs: [--peer-client-cert-auth, --peer-trusted-ca-file=/a]": "bypasses TLS",
     "extraArgs: [--cert-file=/a, --key-file=/b]": "no https URL",
+    "extraArgs: [--peer-client-cert-file=/a, --peer-client-key-file=/b]": "no https URL",
+    "extraArgs: [--tls-min-version=TLS1.3]": "tls-min-version has no effect",
+    "extraEnv: [{name: ETCD_TLS_MAX_VERSION, value: TLS1.2}]": "tls-max-version has no effect",
+    "extraArgs: [--cipher-suites=TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384]": "suites has no effect",
     "extraEnv: [{name: ETCD_BACKUP_ENCRYPT_TO, value: ''}]": "ENCRYPT_TO in extraEnv is empty",
     "extraEnv: [{name: ETCD_ROOT_PASSWORD, value: a}]": "write ETCD_ROOT_PASSWORD_FILE",
     "extraEnv: [{name: ETCD_ADUIT_LOG, value: stdout}]": "write ETCD_AUDIT_LOG",
@@ -372,6 +378,14 @@ class AloneTest(unittest.TestCase):
         for section, key in {"tls": "secret", "rootPassword": "secret", "backup": "s3"}.items():
             with self.subTest(section), self.assertRaisesRegex(Failed, f"{section}.{key}"):
                 self.render(f"{section}: {{{key}: }}")
+
+    def test_an_empty_section_is_refused(self):
+        for section in ["tls", "rootPassword", "backup"]:
+            with self.subTest(section), self.assertRaisesRegex(Failed, f"{section} is empty"):
+                self.render(f"{section}: {{}}")
+        with self.assertRaisesRegex(Failed, "tls.issuer.name is empty"):
+            self.render("tls: {issuer: {}}")
+        self.assertEqual(self.render("tls: {secret: a, issuer: {}}"), self.render(TLS))
 
     def test_only_an_own_anti_affinity_replaces_the_rule_that_spreads_members(self):
         spreading = "topologyKey: kubernetes.io/hostname"

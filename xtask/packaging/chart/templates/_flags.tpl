@@ -44,6 +44,7 @@ except for those that disable a protection; _protective_flags.tpl has most of th
     {{- end -}}
     {{- include "coracle.checkTimers" $state -}}
   {{- end -}}
+  {{- include "coracle.checkTlsPolicy" $state -}}
 {{- end -}}
 {{- $_ = set . "Settings" $state.settings -}}
 {{- end -}}

@@ -56,16 +56,14 @@ disabled section has no source, and `enabled` is false only if the user has said
 {{- $name := .name -}}
 {{- $given := get .root.Values $name -}}
 {{- $toDisable := printf "or set %s.enabled=false" $name -}}
-{{- /* Helm 4 deletes the nulls in a parent chart's values.yaml, and leaves their empty sections. */ -}}
-{{- if and (hasKey .root.Values $name) (not $given) (or (kindIs "invalid" $given) (not .root.Chart.IsRoot)) -}}
+{{- /* An empty map counts too. Helm can leave one behind when it deletes a null key. */ -}}
+{{- if and (hasKey .root.Values $name) (not $given) -}}
   {{- fail (printf "%s is empty: set %s.%s, %s." $name $name (join (printf " or %s." $name) .sources) $toDisable) -}}
 {{- end -}}
 {{- $section := $given | default dict -}}
 {{- $keys := omit $section "issuer" -}}
 {{- range $key, $value := $section.issuer }}{{ $_ := set $keys (print "issuer." $key) $value }}{{ end -}}
-{{- if and (hasKey $section "issuer") (not $section.issuer) -}}
-  {{- if or (kindIs "invalid" $section.issuer) (not .root.Chart.IsRoot) }}{{ $_ := set $keys "issuer.name" "" }}{{ end -}}
-{{- end -}}
+{{- if and (hasKey $section "issuer") (not $section.issuer) }}{{ $_ := set $keys "issuer.name" "" }}{{ end -}}
 {{- $source := "" -}}
 {{- range .sources }}{{ if get $keys . }}{{ $source = . }}{{ end }}{{ end -}}
 

@@ -134,9 +134,30 @@ adjacent characters, or only by its last word.
   {{- end -}}
 {{- end -}}
 {{- $urls := first (last .) -}}
-{{- range list "cert-file" "key-file" "trusted-ca-file" "auto-tls" -}}
+{{- $files := list "cert-file" "key-file" "trusted-ca-file" "auto-tls" -}}
+{{- if $prefix }}{{ $files = concat $files (list "client-cert-file" "client-key-file") }}{{ end -}}
+{{- range $files -}}
   {{- if and (not $mayHaveTls) (include "coracle.effect" (get $state.settings (print $prefix .))) -}}
     {{- fail (printf "--%s%s has no effect, because --%s has no https URL: use the tls values, or add such a URL." $prefix . $urls) -}}
+  {{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/* The members accept the values of etcd's sample configuration file without TLS. */}}
+{{- define "coracle.checkTlsPolicy" -}}
+{{- $mayHaveTls := .mayHaveMoreSettings -}}
+{{- range $name, $setting := .settings -}}
+  {{- if regexMatch "^listen-.+-urls$" $name -}}
+    {{- range regexFindAll `[^\s,]+` (lower $setting.value) -1 -}}
+      {{- if not (regexMatch "^(http|unix):" .) }}{{ $mayHaveTls = true }}{{ end -}}
+    {{- end -}}
+  {{- end -}}
+{{- end -}}
+{{- $sample := dict "tls-min-version" "TLS1.2" "tls-max-version" "TLS1.3" "cipher-suites" "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384" -}}
+{{- range $name, $accepted := $sample -}}
+  {{- $value := dig $name "value" "" $.settings | nospace -}}
+  {{- if not (or $mayHaveTls (has $value (list "" $accepted)) (contains "$(" $value)) -}}
+    {{- fail (printf "--%s has no effect, because the members have no https URL: use the tls values, or remove it." $name) -}}
   {{- end -}}
 {{- end -}}
 {{- end -}}
