@@ -3,8 +3,9 @@
 //! Only `apply` knows whether a command is permitted, and the entry may be uploaded much later, by
 //! any member. So every member stores one bit per entry, atomically with its applied state.
 //!
-//! A record covers a *block* of consecutive entries. Its value is the block's number and a bitmap
-//! without trailing zero bytes. The records form a ring, which bounds their total size to 9 MB.
+//! A record covers a *block* of consecutive entries. Its value is the format number, the block's
+//! number and a bitmap without trailing zero bytes. The records form a ring, which bounds their
+//! total size to 9 MB.
 
 use bytes::Bytes;
 use prost::Message;
@@ -17,6 +18,7 @@ use crate::error::Fatal;
 
 /// The key prefix in the `meta` bucket. A restore drops these records, because it starts a new log.
 const PREFIX: &[u8] = b"rejections/";
+const FORMAT: u8 = 1;
 const BLOCK_ENTRIES: u64 = 4_096;
 const RING_BLOCKS: u64 = 16_384;
 /// The number of entries after which a record is reused: far more than a log retains by default.
@@ -45,7 +47,16 @@ impl Block {
     fn load(backend: &Backend, index: u64) -> Result<Option<Block>, Fatal> {
         let number = index / BLOCK_ENTRIES;
         let record = backend.get(Bucket::Meta, &key(number))?.unwrap_or_default();
-        let bitmap = match record.split_first_chunk() {
+        let content = match record.split_first() {
+            None => &[][..],
+            Some((&FORMAT, content)) => content,
+            // To skip the record would put rejected values into the backup.
+            Some((&format, _)) => {
+                let file = "the database's record of rejected entries".to_owned();
+                return Err(Fatal::Newer { file, format: format.into(), known: FORMAT.into() });
+            }
+        };
+        let bitmap = match content.split_first_chunk() {
             Some((stored, _)) if u64::from_be_bytes(*stored) > number => return Ok(None),
             Some((stored, bitmap)) if u64::from_be_bytes(*stored) == number => bitmap.to_vec(),
             _ => Vec::new(),
@@ -78,7 +89,7 @@ fn key(block: u64) -> Bytes {
 pub(super) fn record(backend: &Backend, index: u64) -> Result<(), Fatal> {
     if let Some(mut block) = Block::load(backend, index)? {
         block.insert(index);
-        let record = [&block.number.to_be_bytes()[..], &block.bitmap].concat();
+        let record = [&[FORMAT][..], &block.number.to_be_bytes(), &block.bitmap].concat();
         backend.put(Bucket::Meta, key(block.number), record.into());
     }
     Ok(())

@@ -119,3 +119,18 @@ fn rejected_commands_become_no_ops_until_their_record_is_reused() {
     let readable = |index| state.timeline.redact_rejected(index, vec![Bytes::new()]).unwrap().len();
     assert_eq!([4_080, 4_100].map(readable), [0, 1]);
 }
+
+#[test]
+fn rejection_records_have_a_format_number_and_a_newer_one_is_an_error() {
+    let state = new_state();
+    let (backend, key) = (&state.backend, Bytes::from_static(b"rejections/\0\x01"));
+    rejections::record(backend, 4_098).unwrap();
+    let stored = backend.get(Bucket::Meta, &key).unwrap().unwrap();
+    assert_eq!(stored[..], [1, 0, 0, 0, 0, 0, 0, 0, 1, 0b100]);
+
+    backend.put(Bucket::Meta, key, Bytes::from_static(&[2]));
+    let read = state.timeline.redact_rejected(4_098, vec![Bytes::new()]).map(drop);
+    for result in [read, rejections::record(backend, 4_099)] {
+        assert!(matches!(result, Err(Fatal::Newer { format: 2, known: 1, .. })), "{result:?}");
+    }
+}

@@ -1,8 +1,9 @@
 //! The gap marker: a file that exists while requests are acknowledged without their lines.
 //!
 //! A stalled destination cannot record its own gap, so the marker is in the member's directory. If
-//! a start finds it, the previous process may have lost such lines. It holds the timestamp of the
-//! oldest one, or nothing if the disk is full. Its own thread writes it, because that can hang too.
+//! a start finds it, the previous process may have lost such lines. It holds a format line and
+//! the timestamp of the oldest one, or nothing if the disk is full. Its own thread writes it,
+//! because that can hang too.
 
 use std::io::{self, Write};
 use std::sync::{Arc, Condvar, PoisonError};
@@ -14,17 +15,20 @@ use coracle_core::sync::Mutex;
 use crate::directory::Directory;
 
 pub(super) const FILE_NAME: &str = "audit-gap";
+const FORMAT_LINE: &str = "1\n";
 
-/// The timestamp in the marker, which is empty if it is unknown; `None` without a marker.
+/// The timestamp in the marker, which is empty if it is unknown; `None` without a marker. A marker
+/// in another format still reports a gap.
 pub(super) fn read(directory: &Directory) -> Option<String> {
-    let is_timestamp = |text: &String| {
+    let is_timestamp = |text: &&str| {
         text.len() < 40 && text.bytes().all(|it| it.is_ascii_digit() || b"-:.TZ".contains(&it))
     };
     match directory.read(FILE_NAME) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
         read => {
             let text = read.ok().and_then(|bytes| String::from_utf8(bytes).ok());
-            Some(text.filter(is_timestamp).unwrap_or_default())
+            let since = text.as_deref().and_then(|text| text.strip_prefix(FORMAT_LINE));
+            Some(since.filter(is_timestamp).unwrap_or_default().to_owned())
         }
     }
 }
@@ -102,7 +106,8 @@ impl Shared {
             drop(state);
             let result = match &wanted {
                 Some(since) => {
-                    directory.create(FILE_NAME).map(|mut file| _ = file.write_all(since.as_bytes()))
+                    let text = format!("{FORMAT_LINE}{since}");
+                    directory.create(FILE_NAME).map(|mut file| _ = file.write_all(text.as_bytes()))
                 }
                 None => directory.remove(FILE_NAME),
             };

@@ -143,7 +143,7 @@ fn a_stall_is_marked_before_a_caller_continues_and_is_awaited_only_once() {
     let marker = path.with_file_name(marker::FILE_NAME);
     // This line is larger than the pipe.
     push_and_wait(&log, &format!("{{\"ts\":\"7\"}}{}\n", " ".repeat(2 << 20)));
-    assert_eq!(fs::read_to_string(&marker).unwrap(), "7");
+    assert_eq!(fs::read_to_string(&marker).unwrap(), "1\n7");
     assert!((0..10).all(|number| !push_and_wait(&log, &line(number))));
 
     assert_eq!(reader.as_mut().unwrap().lines().take(11).count(), 11);
@@ -153,10 +153,22 @@ fn a_stall_is_marked_before_a_caller_continues_and_is_awaited_only_once() {
 }
 
 #[test]
+fn a_marker_that_is_empty_or_in_another_format_still_reports_a_gap() {
+    let path = std::env::temp_dir().join(format!("coracle-formats-{}", std::process::id()));
+    fs::create_dir_all(&path).unwrap();
+    let directory = Directory::open(&path).unwrap();
+    for (content, since) in [("1\n7", "7"), ("2\n7", ""), ("7", ""), ("", "")] {
+        fs::write(path.join(marker::FILE_NAME), content).unwrap();
+        assert_eq!(marker::read(&directory).as_deref(), Some(since), "{content:?}");
+    }
+    fs::remove_dir_all(path).unwrap();
+}
+
+#[test]
 fn a_marker_stays_until_its_gap_is_reported() {
     let (failing, path) = open("inherited", |path| {
         std::os::unix::fs::symlink("/dev/full", path).unwrap();
-        fs::write(path.with_file_name(marker::FILE_NAME), "7").unwrap();
+        fs::write(path.with_file_name(marker::FILE_NAME), "1\n7").unwrap();
     });
     push_and_wait(&failing, &line(0));
     drop(failing);
