@@ -87,11 +87,11 @@ const ROWS: &[Row] = &[
     // The loss of these admits no additional caller.
     row("client-cert-file=c", &[], Unset, Unset),
     row("client-key-file=k", &[], Unset, Unset),
-    row("peer-client-cert-file=c", &[], Unset, Unset),
-    row("peer-client-key-file=k", &[], Unset, Unset),
+    row("peer-client-cert-file=c", &[PEER_TLS], Unset, Unset),
+    row("peer-client-key-file=k", &[PEER_TLS], Unset, Unset),
     row("peer-skip-client-san-verification=true", &[], Unset, Unset),
     row("self-signed-cert-validity=5", &[], Unset, Unset),
-    row("tls-max-version=TLS1.2", &[], Unset, Unset),
+    row("tls-max-version=TLS1.2", &[TLS], Unset, Unset),
     row("auth-token=jwt,sign-method=HS256", &[], Unset, Unset),
 ];
 
@@ -215,6 +215,30 @@ fn a_blank_misspelt_or_overridden_setting_never_drops_a_protection() {
             let all = format!("{} {}", row.context.join(" "), row.setting);
             alone.and(Source::File, &all).expect(Unset, name);
         }
+    }
+}
+
+#[test]
+fn a_tls_setting_without_an_https_url_is_rejected() {
+    const DIALS_TLS: &str = "name=a initial-cluster=a=http://localhost:2380,b=https://b:8";
+    const METRICS_TLS: &str = "listen-metrics-urls=https://0.0.0.0:9";
+    let needs_tls = |row: &&Row| row.context.iter().any(|it| [TLS, PEER_TLS].contains(it));
+    for source in [Source::Flag, Source::Variable, Source::File] {
+        for row in ROWS.iter().filter(needs_tls) {
+            let alone = Settings::new(source, row.setting);
+            alone.expect(Rejected, name_of(row));
+            alone.expect_error("no https URL");
+        }
+        let policy = "tls-min-version=TLS1.3 tls-max-version=TLS1.2 \
+                      cipher-suites=TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256";
+        for urls in [TLS, PEER_TLS, DIALS_TLS, METRICS_TLS] {
+            for setting in policy.split(' ') {
+                Settings::new(source, urls).and(source, setting).expect(Unset, setting);
+            }
+        }
+        let certificate = Settings::new(source, "peer-client-cert-file=c peer-client-key-file=k");
+        certificate.clone().and(source, TLS).expect(Rejected, "peer-client-cert-file");
+        certificate.and(source, DIALS_TLS).expect(Unset, DIALS_TLS);
     }
 }
 
@@ -370,7 +394,8 @@ fn usual_settings_of_etcd_are_accepted() {
     let sample = format!(
         "data-dir:\ncors:\ndiscovery:\nclient-transport-security: {group}\n\
          peer-transport-security: {group}\nself-signed-cert-validity: 1\n\
-         cipher-suites: [TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256]\n\
+         cipher-suites: [TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256, \
+         TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384]\n\
          tls-min-version: TLS1.2\ntls-max-version: TLS1.3"
     );
     let bitnami = "root-password= root-password=secret conf-file=/etcd.yaml start-from-snapshot=no \

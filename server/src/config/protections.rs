@@ -72,6 +72,8 @@ fn is_request(flag: &Flag, value: &str) -> bool {
         _ if value.is_empty() => false,
         ("bcrypt-cost", _) => number > default,
         ("auth-token-ttl", _) => number < default && number != Some(0),
+        // The default has no limit, which amounts to the newest version.
+        ("tls-max-version", _) => value != "TLS1.3",
         ("cors" | "host-whitelist", _) if text::split_list(value).any(|it| it == "*") => false,
         ("cors", _) => value.contains("://"),
         (_, FlagKind::List) => text::split_list(value).next().is_some(),

@@ -15,8 +15,8 @@ use super::sources::FlagValues;
 /// The flags of the client ports or of the peer port.
 struct Side {
     listeners: &'static [&'static str],
-    /// The flags that provide the member's certificate.
-    identity: [&'static str; 3],
+    /// The flags that provide the member's certificates.
+    identity: &'static [&'static str],
     ca: &'static str,
     cert_auth: &'static str,
     /// The flags that reject some of the CA's certificates.
@@ -25,7 +25,7 @@ struct Side {
 
 const CLIENTS: Side = Side {
     listeners: &["listen-client-urls", "listen-client-http-urls"],
-    identity: ["cert-file", "key-file", "auto-tls"],
+    identity: &["cert-file", "key-file", "auto-tls"],
     ca: "trusted-ca-file",
     cert_auth: "client-cert-auth",
     restrictions: ["client-crl-file", "client-cert-allowed-cn", "client-cert-allowed-hostname"],
@@ -33,22 +33,34 @@ const CLIENTS: Side = Side {
 
 const PEERS: Side = Side {
     listeners: &["listen-peer-urls"],
-    identity: ["peer-cert-file", "peer-key-file", "peer-auto-tls"],
+    identity: &[
+        "peer-cert-file",
+        "peer-key-file",
+        "peer-auto-tls",
+        "peer-client-cert-file",
+        "peer-client-key-file",
+    ],
     ca: "peer-trusted-ca-file",
     cert_auth: "peer-client-cert-auth",
     restrictions: ["peer-crl-file", "peer-cert-allowed-cn", "peer-cert-allowed-hostname"],
 };
 
+/// etcd's sample configuration file lists these alongside `http` URLs, and is widely copied.
+const SAMPLE_CIPHER_SUITES: [&str; 2] =
+    ["TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256", "TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384"];
+
 pub(super) fn violations(values: &FlagValues) -> Vec<String> {
-    let serves_other_tls = ["listen-metrics-urls", "listen-console-urls"]
-        .iter()
-        .any(|name| urls(values, name).iter().any(|url| url.secure));
+    let serves_other_tls = has_tls_url(values, &["listen-metrics-urls", "listen-console-urls"]);
     let members = parse_initial_cluster(values.get("initial-cluster")).unwrap_or_default();
     let dials_tls = members.iter().any(|(name, url)| {
         name != values.get("name") && Url::parse(url).is_ok_and(|url| url.secure)
     });
     let mut found = CLIENTS.violations(values, serves_other_tls);
     found.extend(PEERS.violations(values, dials_tls));
+    let serves_tls = [CLIENTS, PEERS].iter().any(|side| has_tls_url(values, side.listeners));
+    if !(serves_tls || serves_other_tls || dials_tls) {
+        found.extend(idle_policy_settings(values));
+    }
     let is_on = |name: &str| is_requested(values, name);
     if is_on("peer-auto-tls") && !is_on("peer-cert-file") && is_on(PEERS.ca) {
         found.push(
@@ -78,9 +90,9 @@ impl Side {
                 format!("--{name} needs --{ca}; set it to the CA that signs the certificates")
             }));
         }
-        if !listeners.iter().flat_map(|name| urls(values, name)).any(|url| url.secure) {
-            demands
-                .extend([ca].into_iter().chain(identity).filter(|it| is_on(it) && !has_other_use));
+        if !has_tls_url(values, listeners) {
+            let files = [ca].into_iter().chain(identity.iter().copied());
+            demands.extend(files.filter(|it| is_on(it) && !has_other_use));
             found.extend((!demands.is_empty()).then(|| {
                 format!(
                     "--{} has no https URL, so --{} would have no effect; change http to https",
@@ -112,6 +124,18 @@ impl Side {
         }
         found
     }
+}
+
+/// The restrictions on TLS versions and cipher suites, for a member that uses no TLS.
+fn idle_policy_settings(values: &FlagValues) -> Vec<String> {
+    let is_request = |name: &&str| match *name {
+        "cipher-suites" if values.list(name) == SAMPLE_CIPHER_SUITES => false,
+        _ => is_requested(values, name),
+    };
+    let idle = ["tls-min-version", "tls-max-version", "cipher-suites"].into_iter();
+    let text = "has no effect, because this member has no https URL; change http to https, or \
+                remove it";
+    idle.filter(is_request).map(|name| format!("--{name} {text}")).collect()
 }
 
 /// Checks the connections that a member makes as a client.
@@ -146,6 +170,10 @@ pub(crate) fn plain_endpoint(list: &str) -> Option<Url> {
     let all = Vec::from_iter(text::split_addresses(list).map(parse));
     let has_tls = all.contains(&None);
     all.into_iter().flatten().find(|url| !has_tls || !is_local(url))
+}
+
+fn has_tls_url(values: &FlagValues, listeners: &[&str]) -> bool {
+    listeners.iter().flat_map(|name| urls(values, name)).any(|url| url.secure)
 }
 
 fn urls(values: &FlagValues, name: &str) -> Vec<Url> {
