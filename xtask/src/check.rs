@@ -131,9 +131,10 @@ enum Part {
 /// The last part that runs by default. Later parts run only if named, or with `--long`.
 const LAST_DEFAULT: Part = Part::Sim;
 /// Maps a Rust test to its part by the first matching name prefix. All other tests are in `unit`.
-const TEST_NAME_PREFIXES: [(&str, Part); 17] = [
+const TEST_NAME_PREFIXES: [(&str, Part); 18] = [
     ("source::", Part::Source),
     ("processes::rolling::", Part::Upgrade),
+    ("processes::root_password::an_upgrade_", Part::Upgrade),
     ("processes::conformance::long::sequences_1", Part::Conformance1),
     ("processes::conformance::long::sequences_2", Part::Conformance2),
     ("processes::conformance::long::sequences_3", Part::Conformance3),

@@ -451,8 +451,11 @@ async fn start_member_of_release(release: &'static str) -> PeerTarget {
     tokio::spawn(async move {
         while let Ok((mut stream, _)) = listener.accept().await {
             let mut reader = FrameReader::default();
-            read_frame(&mut reader, &mut stream).await.expect("a greeting");
-            stream.write_all(&hello_of_release(release, 2, 1)).await.unwrap();
+            // The transport redials when this mock hangs up, and may close that connection unused.
+            if read_frame(&mut reader, &mut stream).await.is_none() {
+                continue;
+            }
+            _ = stream.write_all(&hello_of_release(release, 2, 1)).await;
             let Some(request) = read_frame(&mut reader, &mut stream).await else { continue };
             let response = handle_request(1, frame::decode(request.payload).unwrap()).await;
             let response =
