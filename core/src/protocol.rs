@@ -30,7 +30,7 @@ pub const NEWEST: u32 = 2;
 /// The protocol that has the command `RevisionRaise`. A [recovery](crate::recovery) sets it without
 /// negotiation, which would wait for every member.
 pub const RECOVERY: u32 = 2;
-/// The protocol that has the commands `TokenRevoke` and `PeerKeyUpdate`.
+/// The protocol that has the commands `TokenRevoke`, `PeerKeyUpdate` and `RootPasswordRotate`.
 pub const ACCESS_CONTROL: u32 = 2;
 /// The protocol of a cluster whose state has no protocol number.
 pub const OLDEST: u32 = 1;

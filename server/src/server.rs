@@ -145,6 +145,11 @@ pub enum ServeError {
          members in --initial-cluster. It will not bootstrap a cluster, because {0}"
     )]
     FormerCluster(String),
+    #[error(
+        "--root-password-file has no effect, because root was added without a password: remove the \
+         flag, or add root again with a password"
+    )]
+    PasswordlessRoot,
     #[error("cannot start a thread: {0}")]
     Thread(#[from] io::Error),
     #[error(transparent)]
@@ -414,7 +419,7 @@ async fn wait_until_ready(
     services: &Services,
     node: &Handle,
     is_new: bool,
-) -> io::Result<()> {
+) -> Result<(), ServeError> {
     let (RestartState { config, disk, .. }, Services { member, reporter, .. }) =
         (restart, services);
     let was_open = is_new || !member.authenticator().auth_enabled();
@@ -440,7 +445,7 @@ async fn wait_until_ready(
         // A member that has served with authentication must not wait for its peers.
         let awaits_peer_key = was_open && peer_key::is_wanted(config);
         let protect = async move {
-            root_user::ensure_auth_enabled(&member, &password).await;
+            root_user::ensure_auth_enabled(&member, &password).await?;
             if may_rotate {
                 rotation.rotate_if_changed().await;
             }
@@ -448,8 +453,9 @@ async fn wait_until_ready(
             if awaits_peer_key {
                 peer_key::wait_until_required(&member).await;
             }
+            Ok(())
         };
-        Ok(node.spawn(protect.boxed()).await?)
+        node.spawn(protect.boxed()).await.map_err(io::Error::from)?
     };
     tokio::select! {
         ready = ready => ready,

@@ -36,6 +36,7 @@ impl ReplicatedState {
             Request::UserAdd(request) => auth.user_add(request),
             Request::UserDelete(request) => auth.user_delete(&request),
             Request::UserChangePassword(request) => auth.user_change_password(request),
+            Request::RootPasswordRotate(request) => auth.rotate_root_password(request),
             Request::UserGrantRole(request) => auth.user_grant_role(request),
             Request::UserRevokeRole(request) => auth.user_revoke_role(&request),
             Request::RoleAdd(request) => auth.role_add(request),

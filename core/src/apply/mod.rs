@@ -473,6 +473,7 @@ fn auth_operation_name(command: &AuthCommand) -> &'static str {
         Some(AuthRequest::RoleRevokePermission(_)) => "AuthRoleRevokePermission",
         Some(AuthRequest::TokenRevoke(_)) => "TokenRevoke",
         Some(AuthRequest::PeerKeyUpdate(_)) => "PeerKeyUpdate",
+        Some(AuthRequest::RootPasswordRotate(_)) => "RootPasswordRotate",
         None => "unknown",
     }
 }

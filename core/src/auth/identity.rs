@@ -4,6 +4,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use super::Login;
 use crate::api::coraclepb::Requester;
 use crate::audit::Auditor;
 
@@ -26,6 +27,8 @@ pub struct Credentials {
     pub common_name: Option<String>,
     /// Receives an audit record for each command that is proposed for this client.
     pub auditor: Option<Arc<dyn Auditor>>,
+    /// Takes the place of the token in a call that may outlast it. Only the node sets it.
+    pub login: Option<Box<Login>>,
 }
 
 impl Caller {

@@ -13,7 +13,7 @@ use crate::limits::MAX_REVOKED_TOKENS;
 
 /// How the client of a stream has proved that it is a user.
 #[derive(Clone, PartialEq, Message)]
-pub(crate) struct Login {
+pub struct Login {
     #[prost(string, tag = "1")]
     pub(crate) user: String,
     /// A checksum of the password's salted hash; `None` for a certificate.

@@ -9,7 +9,7 @@ use super::store::check_has_password;
 use super::{AuthStore, ROOT_ROLE, ROOT_USER};
 use crate::api::authpb::permission::Type;
 use crate::api::authpb::{Permission, Role, User};
-use crate::api::coraclepb::Authenticate;
+use crate::api::coraclepb::{Authenticate, RootPasswordRotate};
 use crate::api::etcdserverpb as pb;
 use crate::error::Error;
 
@@ -99,6 +99,23 @@ impl AuthStore {
         self.commit_revision(&mut state);
         self.tokens.revoke_user_tokens(&request.name);
         Ok(())
+    }
+
+    /// Applies `RootPasswordRotate`.
+    pub(crate) fn rotate_root_password(&self, request: RootPasswordRotate) -> Result<(), Error> {
+        if self.lock().users.get(ROOT_USER).is_none_or(|it| it.password != request.former_hash) {
+            return Err(Error::AuthOldRevision);
+        }
+        self.user_change_password(pb::AuthUserChangePasswordRequest {
+            name: ROOT_USER.into(),
+            hashed_password: request.hash,
+            ..Default::default()
+        })
+    }
+
+    /// Whether root exists and was added without a password, which it can never get.
+    pub(crate) fn is_root_passwordless(&self) -> bool {
+        self.lock().users.get(ROOT_USER).is_some_and(|root| check_has_password(root).is_err())
     }
 
     /// Grants a role to a user. Idempotent. AUTH-09.

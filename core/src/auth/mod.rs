@@ -34,7 +34,7 @@ mod tests;
 mod tokens;
 
 pub use identity::{Caller, Credentials, Identity};
-pub(crate) use logins::Login;
+pub use logins::Login;
 pub use permissions::Permissions;
 pub use store::{AuthStore, LoadedAuth, StoredAuth};
 pub(crate) use store::{ENABLED_KEY, no_password_user_error};

@@ -70,6 +70,13 @@ impl Node {
         self.auth.revoke_token(by)
     }
 
+    pub fn rotate_root_password(
+        &self,
+        rotation: crate::api::coraclepb::RootPasswordRotate,
+    ) -> impl Future<Output = Result<(), Error>> {
+        self.auth.rotate_root_password(rotation)
+    }
+
     pub fn keep_alive<'a>(&'a self, by: &'a Caller) -> NodeKeepAlive<'a> {
         self.lease.keep_alive(by)
     }

@@ -28,12 +28,14 @@ pub(super) const RING_ENTRIES: u64 = BLOCK_ENTRIES * RING_BLOCKS;
 /// Whether `request` may contain a value or a password hash. Such a request changes nothing if it
 /// fails, so a no-op can replace it.
 pub(crate) fn may_hold_secret(request: &Request) -> bool {
-    use AuthRequest::{UserAdd, UserChangePassword};
+    use AuthRequest::{RootPasswordRotate, UserAdd, UserChangePassword};
     matches!(
         request,
         Request::Put(_)
             | Request::Txn(_)
-            | Request::Auth(AuthCommand { request: Some(UserAdd(_) | UserChangePassword(_)) })
+            | Request::Auth(AuthCommand {
+                request: Some(UserAdd(_) | UserChangePassword(_) | RootPasswordRotate(_))
+            })
     )
 }
 

@@ -246,6 +246,7 @@ impl Operations {
             Auth::UserChangePassword(it) => {
                 self.add("user_passwd", |op| op.string("name", &it.name))
             }
+            Auth::RootPasswordRotate(_) => self.add("user_passwd", |op| op.string("name", "root")),
             Auth::UserGrantRole(it) => {
                 self.add("user_grant_role", |op| {
                     op.string("name", &it.user).string("role", &it.role)

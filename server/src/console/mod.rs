@@ -255,5 +255,10 @@ fn caller(call: &RouteCall, auditor: Option<Arc<dyn Auditor>>) -> Caller {
     let token = call.header("authorization").map(|it| it.strip_prefix("Bearer ").unwrap_or(it));
     let remote = call.head.extensions.get::<RemoteInfo>();
     let common_name = remote.and_then(|remote| remote.common_name.as_deref()).map(str::to_owned);
-    Caller::Client(Credentials { token: token.map(str::to_owned), common_name, auditor })
+    Caller::Client(Credentials {
+        token: token.map(str::to_owned),
+        common_name,
+        auditor,
+        login: None,
+    })
 }

@@ -10,7 +10,7 @@ pub(crate) fn credentials(call: &Call) -> Caller {
     let gateway = call.metadata("grpcgateway-accept").is_some();
     let common_name = call.client_common_name().filter(|_| !gateway).map(str::to_owned);
     let token = token(call).map(str::to_owned);
-    Caller::Client(Credentials { token, common_name, auditor: call.auditor() })
+    Caller::Client(Credentials { token, common_name, auditor: call.auditor(), login: None })
 }
 
 /// The token of a call: `token`, or `authorization` with or without `Bearer` (W-06).

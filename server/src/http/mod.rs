@@ -227,7 +227,7 @@ impl HttpService {
         // A browser presents its user's certificate for any page.
         let remote = head.extensions.get::<RemoteInfo>().filter(|_| !is_cross_origin(head));
         let common_name = remote.and_then(|it| it.common_name.as_deref()).map(str::to_owned);
-        let by = Caller::Client(Credentials { token, common_name, auditor: None });
+        let by = Caller::Client(Credentials { token, common_name, ..Credentials::default() });
         match self.member.inspector().permissions(&by).await? {
             Some(_restricted) => Err(Error::PermissionDenied),
             None => Ok(()),

@@ -12,9 +12,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
-use coracle_core::api::etcdserverpb as pb;
-use coracle_core::auth::Caller::Internal;
-use coracle_core::auth::ROOT_USER;
+use coracle_core::api::coraclepb::RootPasswordRotate;
 use coracle_core::error::Error;
 use coracle_core::node::Node;
 use coracle_core::platform::PasswordHasher;
@@ -53,25 +51,20 @@ impl RootRotation {
     pub(super) async fn rotate_if_changed(&self) {
         let mut waiting = WaitReporter::new(WaitStatus::default());
         while let Err(error) = self.try_rotate().await {
-            waiting.report(
-                "waiting to change root's password before serving clients",
-                &format!("{error}. That needs a leader; start the other members"),
-            );
+            let reason = match error {
+                Error::NotCapable => "That needs all members to run this release; upgrade the \
+                                      others, or put the former password back into the file"
+                    .to_owned(),
+                error => format!("{error}. That needs a leader; start the other members"),
+            };
+            waiting.report("waiting to change root's password before serving clients", &reason);
             waiting.back_off().await;
         }
     }
 
     async fn try_rotate(&self) -> Result<(), Error> {
         let (member, password) = (&self.member, &self.file.at_start);
-        loop {
-            let Some(hash) = member.authenticator().root_password_hash() else {
-                tracing::warn!(
-                    remedy = "use peer certificates, or add root again with a password",
-                    "--root-password-file has no effect, and does not protect the peer port, \
-                     because root was added without a password"
-                );
-                break;
-            };
+        while let Some(hash) = member.authenticator().root_password_hash() {
             let comparison = Comparison { password: password.clone(), hash: hash.clone() };
             if self.remember_if_equal(comparison).await? {
                 break;
@@ -83,15 +76,12 @@ impl RootRotation {
                 );
                 break;
             }
-            let hashed_password = STANDARD.encode(self.hasher.hash(password.clone()).await?);
-            // This read is linearizable, so the hash is current afterwards.
-            member.auth_status(&Internal, pb::AuthStatusRequest {}).await?;
-            if member.authenticator().root_password_hash() == Some(hash) {
-                let name = ROOT_USER.into();
-                let change =
-                    pb::AuthUserChangePasswordRequest { name, hashed_password, ..<_>::default() };
-                member.user_change_password(&Internal, change).await?;
-                tracing::info!("changed root's password to that of --root-password-file");
+            let (former_hash, hash) = (hash, self.hasher.hash(password.clone()).await?);
+            match member.rotate_root_password(RootPasswordRotate { former_hash, hash }).await {
+                Ok(()) => tracing::info!("changed root's password to that of --root-password-file"),
+                // Another change came first, and this member has applied it by now.
+                Err(Error::AuthOldRevision) => {}
+                Err(error) => return Err(error),
             }
         }
         Ok(())

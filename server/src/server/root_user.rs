@@ -8,6 +8,7 @@ use coracle_core::auth::{ROOT_ROLE, ROOT_USER};
 use coracle_core::error::Error;
 use coracle_core::node::Node;
 
+use super::ServeError;
 use super::wait_status::{WaitReporter, WaitStatus};
 
 const WAITING_MESSAGE: &str = "waiting to turn authentication on before serving clients";
@@ -17,11 +18,13 @@ const FOLLOWER_DELAY: Duration = Duration::from_secs(2);
 
 /// Returns once authentication is enabled. Several members may run this concurrently, and any of
 /// them may be killed between two steps.
-pub(super) async fn ensure_auth_enabled(member: &Node, password: &str) {
+pub(super) async fn ensure_auth_enabled(member: &Node, password: &str) -> Result<(), ServeError> {
     let mut waiting = WaitReporter::new(WaitStatus::default());
     let began = Instant::now();
-    while !member.authenticator().auth_enabled() {
-        if !member.info().is_leader && began.elapsed() < FOLLOWER_DELAY {
+    while !member.authenticator().is_root_passwordless() {
+        if member.authenticator().auth_enabled() {
+            return Ok(());
+        } else if !member.info().is_leader && began.elapsed() < FOLLOWER_DELAY {
             waiting.back_off().await;
         } else if let Err(error) = enable_auth(member, password).await {
             waiting.report(
@@ -31,12 +34,15 @@ pub(super) async fn ensure_auth_enabled(member: &Node, password: &str) {
             waiting.back_off().await;
         }
     }
+    Err(ServeError::PasswordlessRoot)
 }
 
 async fn enable_auth(member: &Node, password: &str) -> Result<(), Error> {
     // Check through the API first: a lagging member must not reset the password if authentication
     // is already enabled.
-    if member.auth_status(&Internal, pb::AuthStatusRequest {}).await?.enabled {
+    if member.auth_status(&Internal, pb::AuthStatusRequest {}).await?.enabled
+        || member.authenticator().is_root_passwordless()
+    {
         return Ok(());
     }
     let user = pb::AuthUserAddRequest {

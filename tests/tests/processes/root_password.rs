@@ -107,7 +107,12 @@ fn an_empty_member_needs_the_password_and_one_with_data_does_not() -> Result<()>
 
 #[test]
 fn an_added_member_joins_after_a_restart_with_the_right_password() -> Result<()> {
+    ["--self-healing=true", "--self-healing=false"].into_iter().try_for_each(join_after_a_restart)
+}
+
+fn join_after_a_restart(flag: &str) -> Result<()> {
     let mut cluster = start(ServerKind::Coracle)?;
+    cluster.add_flags(&[flag]);
     fs::write(password_file(&cluster), "a guess")?;
     let endpoints = cluster.endpoints();
     let added = cluster.join(|url| {
@@ -122,13 +127,36 @@ fn an_added_member_joins_after_a_restart_with_the_right_password() -> Result<()>
 }
 
 #[test]
-fn a_root_without_a_password_is_reported() -> Result<()> {
-    let mut cluster = Cluster::start(ServerKind::Coracle, 1)?;
-    let enable = "user add root --no-password; user grant-role root root; auth enable";
-    crate::backup::ctl(&cluster, enable)?;
-    cluster.add_flags(&[&format!("--root-password-file={}", password_file(&cluster).display())]);
-    restart_with(&mut cluster, 0, "first")?;
-    wait_for_log(&cluster, 0, "does not protect the peer port", 1)
+fn a_member_does_not_start_if_root_can_have_no_password() -> Result<()> {
+    let add = "user add root --no-password; user grant-role root root";
+    for commands in [add.to_owned(), format!("{add}; auth enable")] {
+        let mut cluster = Cluster::start(ServerKind::Coracle, 1)?;
+        crate::backup::ctl(&cluster, &commands)?;
+        cluster.stop(0)?;
+        fs::write(password_file(&cluster), "first")?;
+        cluster
+            .add_flags(&[&format!("--root-password-file={}", password_file(&cluster).display())]);
+        cluster.restart(0)?;
+        ensure!(!cluster.wait_for_exit(0)?.success());
+        let log = cluster.log(0);
+        ensure!(log.contains("--root-password-file has no effect, because root was added"), log);
+        ensure!(log.matches(SERVING).count() == 1 && !log.contains("turned authentication on"));
+    }
+    Ok(())
+}
+
+#[test]
+fn the_key_and_the_remembered_hash_are_stored_in_format_1() -> Result<()> {
+    let cluster = start(ServerKind::Coracle)?;
+    wait_for_log(&cluster, 0, KEY_REQUIRED, 1)?;
+    let read = |name| fs::read_to_string(cluster.data_dir(0).join("member").join(name));
+    let key: serde_json::Value = serde_json::from_str(&read("peer-key")?)?;
+    let secret: [u8; 32] = serde_json::from_value(key["secret"].clone())?;
+    ensure!(key == serde_json::json!({ "format": 1, "secret": secret, "is_required": true }));
+    let record = read("root-password")?;
+    let digest = record.strip_prefix("1 ").and_then(|rest| rest.strip_suffix("=\n"));
+    ensure!(digest.is_some_and(|digest| digest.len() == 43), record);
+    Ok(())
 }
 
 #[test]

@@ -154,7 +154,7 @@ pub struct Asker {
 pub struct AuthCommand {
     #[prost(
         oneof = "auth_command::Request",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15"
     )]
     pub request: ::core::option::Option<auth_command::Request>,
 }
@@ -193,7 +193,17 @@ pub mod auth_command {
         TokenRevoke(super::TokenRevoke),
         #[prost(message, tag = "14")]
         PeerKeyUpdate(super::PeerKeyUpdate),
+        #[prost(message, tag = "15")]
+        RootPasswordRotate(super::RootPasswordRotate),
     }
+}
+/// Changes root's password, unless it has changed since the proposer read `former_hash`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RootPasswordRotate {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub former_hash: ::prost::bytes::Bytes,
+    #[prost(string, tag = "2")]
+    pub hash: ::prost::alloc::string::String,
 }
 /// A logout. It names the simple token by the index of the entry that issued it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

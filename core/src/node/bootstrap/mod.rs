@@ -88,6 +88,11 @@ pub(super) async fn bootstrap(
         let known = known.filter(|file| file.owner.member_id == identity.member_id);
         let known = known.map(|file| file.others).unwrap_or_default();
         let initial_voters = seed_on_restart(config, identity, initial, known, members);
+        if members.is_empty() && config.initial_cluster_state == InitialClusterState::Existing {
+            // Without a member file, only the peers can tell whom to dial for the peer key. If they
+            // are down, the member waits for a leader to dial it.
+            _ = join(runtime, config, platform, clock, members).await;
+        }
         return Ok(Bootstrap { identity, initial_voters, directory });
     }
     check_initial_cluster(config)?;

@@ -89,6 +89,12 @@ impl Authenticator {
         // between the two reads counts as a different user.
         let revision = self.auth.revision();
         let user = |name: String| Ok(Some(Identity::User { name, revision }));
+        if let Some(login) = &credentials.login {
+            return match self.auth.is_revoked(login) {
+                true => Err(Error::InvalidAuthToken),
+                false => user(login.user.clone()),
+            };
+        }
         match (&credentials.token, &credentials.common_name) {
             (Some(token), _) => match self.platform.token_signer() {
                 Some(signer) => {
@@ -107,6 +113,24 @@ impl Authenticator {
             }
             _ => Ok(Some(Identity::Anonymous)),
         }
+    }
+
+    /// Returns a caller that stays logged in when its token expires, for the later reads of a call
+    /// that waits. A caller without a valid token is returned unchanged.
+    pub(in crate::node) fn outlasting_token(&self, by: &Caller) -> Caller {
+        if let Caller::Client(credentials @ Credentials { token: Some(_), login: None, .. }) = by
+            && let Ok(Some(who)) = self.identify_locally(credentials)
+            && let Identity::User { name, .. } = &who
+            && let login = self.auth.login(name, credentials)
+            // A stale token may be older than the password that the login has just recorded.
+            && !self.auth.is_stale(&who)
+        {
+            return Caller::Client(Credentials {
+                login: Some(login.into()),
+                ..credentials.clone()
+            });
+        }
+        by.clone()
     }
 
     fn look_up_token(&self, token: &str) -> TokenLookup {
@@ -159,6 +183,11 @@ impl Authenticator {
     /// The hash of root's password, if authentication is enabled and root has a password.
     pub fn root_password_hash(&self) -> Option<Bytes> {
         self.auth.password_hash(ROOT_USER).ok().map(|(hash, _)| hash)
+    }
+
+    /// Whether root was added without a password, even if authentication is disabled.
+    pub fn is_root_passwordless(&self) -> bool {
+        self.auth.is_root_passwordless()
     }
 
     pub fn tokens(&self) -> &SimpleTokens {

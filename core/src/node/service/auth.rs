@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 
 use crate::api::coraclepb::auth_command::Request as AuthRequest;
 use crate::api::coraclepb::command::Request as CommandRequest;
-use crate::api::coraclepb::{AuthCommand, Authenticate, TokenRevoke};
+use crate::api::coraclepb::{AuthCommand, Authenticate, RootPasswordRotate, TokenRevoke};
 use crate::api::etcdserverpb as pb;
 use crate::apply::Reply;
 use crate::auth::{AuthStore, Caller, Credentials, Identity, SimpleTokens, no_password_user_error};
@@ -234,6 +234,18 @@ impl AuthService {
             return Ok(false);
         };
         self.change_auth(by, AuthRequest::TokenRevoke(TokenRevoke { index })).await.map(|()| true)
+    }
+
+    /// Changes root's password if it still has the former hash. Otherwise the error is
+    /// `AuthOldRevision`.
+    pub(in crate::node) async fn rotate_root_password(
+        &self,
+        rotation: RootPasswordRotate,
+    ) -> Result<(), Error> {
+        if !self.members.protocol.is_at_least(protocol::ACCESS_CONTROL) {
+            return Err(Error::NotCapable);
+        }
+        self.change_auth(&Caller::Internal, AuthRequest::RootPasswordRotate(rotation)).await
     }
 
     /// Auth.UserAdd.

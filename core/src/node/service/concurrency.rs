@@ -185,6 +185,7 @@ impl WaitQueue {
         name: &[u8],
         queue_key: &QueueKey,
     ) -> Result<Option<pb::ResponseHeader>, Error> {
+        let by = &self.kv.authenticator.outlasting_token(by);
         loop {
             let before = pb::RangeRequest {
                 sort_order: SortOrder::Descend as i32,

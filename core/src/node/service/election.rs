@@ -213,6 +213,7 @@ impl NodeObserver {
     /// Waits for a leader, then starts to watch its key.
     async fn next_leader(&mut self) -> Result<pb::LeaderResponse, Error> {
         let found = self.service.kv.range(&self.caller, first_key_request(&self.name)).await?;
+        self.caller = self.service.kv.authenticator.outlasting_token(&self.caller);
         let revision = found.header.map_or(0, |header| header.revision);
         let pending = match found.kvs.into_iter().next() {
             Some(kv) => pb::LeaderResponse { header: found.header, kv: Some(kv) },

@@ -11,10 +11,12 @@ use crate::api::authpb::permission::Type;
 use crate::api::coraclepb::auth_command::Request as Auth;
 use crate::api::coraclepb::command::Request;
 use crate::api::coraclepb::{AuthCommand, Authenticate};
+use crate::api::coraclepb::{RootPasswordRotate, TokenRevoke};
 use crate::api::etcdserverpb::watch_request::RequestUnion;
+use crate::api::v3lockpb;
 use crate::api::{etcdserverpb as pb, v3electionpb};
 use crate::apply::Reply;
-use crate::auth::{Caller, Credentials, Identity, TOKEN_LETTERS};
+use crate::auth::{Caller, Credentials, Identity, SimpleTokens, TOKEN_LETTERS};
 use crate::error::{Code, Error};
 use crate::node::NodeWatch;
 use crate::platform::step::Tag;
@@ -227,6 +229,55 @@ fn observe_ends_when_access_is_removed_with_or_without_a_leader() {
         cluster.put(1, "a/1", "secret");
         assert_eq!(cluster.wait(next).unwrap_err().message(), "etcdserver: permission denied");
     }
+}
+
+#[test]
+fn an_expired_token_ends_neither_observe_nor_a_waiting_lock_but_a_logout_does() {
+    let cluster = cluster_with_auth(1);
+    wait_for_protocol(&cluster);
+    propose(&cluster, grant('b', Type::Readwrite));
+    cluster.put(1, "a/1", "first");
+    cluster.put(1, "b/holder", "");
+    let (node, alice) = (cluster.nodes[&1].clone(), log_in(&cluster));
+    let mut observer =
+        node.observe(alice.clone(), v3electionpb::LeaderRequest { name: "a".into() });
+    observer.next().block_on(&cluster).unwrap();
+    let (waiter, by) = (node.clone(), alice.clone());
+    let request = v3lockpb::LockRequest { name: "b".into(), lease: 0 };
+    let lock = cluster.spawn_on(1, async move { waiter.lock(&by, request).await });
+    cluster.run(Duration::from_secs(10));
+    let expired = node.authenticator().require_user(&alice).block_on(&cluster);
+    assert_eq!(expired, Err(Error::InvalidAuthToken));
+
+    let delete = |key: &'static str| {
+        let request = pb::DeleteRangeRequest { key: key.into(), ..Default::default() };
+        node.delete_range(&Caller::Internal, request).block_on(&cluster).unwrap();
+    };
+    delete("b/holder");
+    assert!(cluster.wait(lock).unwrap().key.starts_with(b"b/"));
+    cluster.put(1, "a/2", "second");
+    delete("a/1");
+    assert_eq!(observer.next().block_on(&cluster).unwrap().kv.unwrap().value, "second");
+
+    let Caller::Client(Credentials { token: Some(token), .. }) = alice else { unreachable!() };
+    let index = SimpleTokens::index_of(&token).unwrap();
+    propose(&cluster, Auth::TokenRevoke(TokenRevoke { index }));
+    cluster.put(1, "a/2", "secret");
+    assert!(observer.next().block_on(&cluster).is_err());
+}
+
+#[test]
+fn a_rotation_does_not_undo_a_password_that_was_set_after_its_comparison() {
+    let cluster = cluster_with_auth(1);
+    wait_for_protocol(&cluster);
+    let node = &cluster.nodes[&1];
+    let rotate = |former: &'static str, hash: &str| {
+        let rotation = RootPasswordRotate { former_hash: former.into(), hash: hash.into() };
+        let outcome = node.rotate_root_password(rotation).block_on(&cluster);
+        (outcome, node.authenticator().root_password_hash().unwrap())
+    };
+    assert_eq!(rotate("hash", "second"), (Ok(()), "second".into()));
+    assert_eq!(rotate("hash", "third"), (Err(Error::AuthOldRevision), "second".into()));
 }
 
 fn wait_for_protocol(cluster: &Cluster) {
