@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::api::coraclepb::Lineage;
 use crate::backend::Backend;
-use crate::cluster::MemberIdentity;
+use crate::cluster::{MemberIdentity, bootstrap_members, cluster_id};
 use crate::error::Fatal;
 use crate::node::config::NodeConfig;
 use crate::node::repair::{MEMBER_FILE, MemberFile};
@@ -37,20 +37,24 @@ impl DataDirState {
         }
     }
 
-    /// Whether the member has started before, but has never had an entry or a vote, as when it was
-    /// stopped while it waited for the other initial members.
-    pub fn is_before_first_entry(disk: &Arc<dyn Disk>, config: &NodeConfig) -> bool {
-        let has_applied = || {
+    /// Whether the member was stopped while it waited to bootstrap an empty cluster, before it had
+    /// an entry or a vote. One that has joined another cluster, such as a restored one, never
+    /// bootstraps.
+    pub fn awaits_bootstrap(disk: &Arc<dyn Disk>, config: &NodeConfig) -> bool {
+        let initial = bootstrap_members(&config.initial_cluster, &config.initial_cluster_token);
+        let has_empty_cluster = || {
             let backend = Backend::open_keeping_older(disk.clone(), config.backend_options())?;
-            let has_applied = load_applied(&backend)?.0.is_some();
-            backend.close().map(|()| has_applied)
+            let is_empty = load_applied(&backend)?.0.is_none()
+                && MemberIdentity::load(&backend)?
+                    .is_none_or(|own| own.cluster_id == cluster_id(&initial));
+            backend.close().map(|()| is_empty)
         };
         // The member file usually saves reading the log.
         MemberFile::load(&**disk).is_none_or(|file| file.lineage == Lineage::default())
             && matches!(wal::exists_on(&**disk), Ok(true))
             && is_blank_log(disk.clone(), &config.wal)
             && matches!(Backend::has_files(&**disk), Ok(true))
-            && matches!(has_applied(), Ok(false))
+            && matches!(has_empty_cluster(), Ok(true))
     }
 
     /// Prepares `disk` for a member that gets its data from the cluster. Even an empty log is

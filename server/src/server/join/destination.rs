@@ -62,10 +62,8 @@ pub(in crate::server) async fn wait_for_unused_destination(
     // A restarted member ignores `--initial-cluster-state`.
     flags.may_bootstrap_empty =
         !is_new || config.node.initial_cluster_state == InitialClusterState::New;
-    let is_empty = || {
-        is_new
-            || DataDirState::is_before_first_entry(&(disk.clone() as Arc<dyn Disk>), &config.node)
-    };
+    let is_empty =
+        || is_new || DataDirState::awaits_bootstrap(&(disk.clone() as Arc<dyn Disk>), &config.node);
     if !flags.checks_destination() || !is_empty() {
         return Ok(());
     }

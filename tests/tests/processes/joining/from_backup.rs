@@ -80,6 +80,29 @@ fn scaled_up_cluster_is_restored_each_time_all_members_are_wiped() -> Result<()>
 }
 
 #[test]
+fn a_member_that_follows_a_restore_restarts_before_its_first_entry() -> Result<()> {
+    let all = [0, 1, 2];
+    let mut machines = Machines::new(3, 3, &format!("{BACKUP_FLAGS} --former-peers-wait=0s"))?;
+    mount_backup_dir(&machines)?;
+    machines.start(&all)?;
+    machines.expect_voters(&all)?;
+    put_and_back_up(&machines, "a")?;
+    machines.wipe(&all)?;
+    // The restored member must not campaign yet, or it would send its state.
+    machines.restart_with(0, "--election-timeout=20000")?;
+    machines.start(&[1, 2])?;
+    machines.wait_for_any_log(1, &["serving peer traffic"])?;
+    machines.members[1].kill();
+    machines.start(&[1])?;
+    machines.wait_for_any_log(1, &["serving peer traffic", "has a backup"])?;
+    ensure!(!machines.has_logged(1, "has a backup"), machines.members[1].log_tail());
+    machines.restart_with(0, "--election-timeout=1000")?;
+    machines.expect_voters(&all)?;
+    ensure!(machines.ctl("get a")? == "a\n1\n");
+    Ok(())
+}
+
+#[test]
 fn first_member_waits_if_it_lacks_backup_files_that_a_peer_sees() -> Result<()> {
     let all = [0, 1, 2];
     let mut machines = Machines::new(3, 3, &format!("{BACKUP_FLAGS} --former-peers-wait=0s"))?;
