@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::io;
+use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -11,7 +12,7 @@ use super::checked_file::CheckedFile;
 use super::contents::PAGE_ENTRIES;
 use super::layer::Layer;
 use super::read_cache::{CommitSeq, ReadCache};
-use super::record::{CHECKSUM_BYTES, LOCATOR_TAG, Record, checksum, stored_locator};
+use super::record::{CHECKSUM_BYTES, Record, stored_locator};
 use super::removal::remove_all;
 use super::size::SimulatedSize;
 use super::values::{self, Epoch, Locator, StoredValue, ValueFile};
@@ -554,27 +555,32 @@ impl DatabaseFile {
             remove_all(&mut table, &Vec::from_iter(deleted), |key, old| {
                 on_removed(key, old, size)
             })?;
-            for (key, value) in entries {
-                let Some(value) = value else { continue };
-                // A revision is written only once; in other buckets a write may replace a value.
-                if bucket != Bucket::Key
-                    && let Some(old) = table.get(&key[..])?
-                {
+            let mut record = Vec::new();
+            let mut encode = |key: &Bytes, value: &Bytes, record: &mut Vec<u8>| {
+                let is_large = bucket == Bucket::Key && value.len() >= self.large_value_bytes;
+                let locator = is_large.then(|| added.next().expect("a large value has a locator"));
+                locator.map_or(Record::Value(value), Record::Locator).encode(bucket, key, record);
+            };
+            let last = table.last()?.map(|(key, _)| key.value().to_vec());
+            let mut puts = entries.filter_map(|(key, it)| Some((key, it.as_ref()?))).peekable();
+            while let Some((key, value)) =
+                puts.next_if(|(key, _)| Some(&key[..]) <= last.as_deref())
+            {
+                encode(key, value, &mut record);
+                if let Some(old) = table.insert(&key[..], &record[..])? {
                     on_removed(key, old.value(), size);
                 }
-                let is_large = bucket == Bucket::Key && value.len() >= self.large_value_bytes;
-                let locator = is_large.then(|| added.next()).flatten().map(|at| at.encode());
-                assert_eq!(locator.is_some(), is_large, "a large value has no locator");
-                let (mark, record) = match &locator {
-                    Some(locator) => (LOCATOR_TAG, &locator[..]),
-                    None => (0, &value[..]),
-                };
-                let mut stored = table.insert_reserve(&key[..], record.len() + CHECKSUM_BYTES)?;
-                stored.as_mut()[..record.len()].copy_from_slice(record);
-                let checksum = checksum(bucket as u8 + mark, key, record).to_le_bytes();
-                stored.as_mut()[record.len()..].copy_from_slice(&checksum);
                 size.add(bucket, key, value.len());
             }
+            // A cursor builds whole leaves from the keys after the last one: every new revision,
+            // and all of a restore or a defragmentation.
+            let mut cursor = table.upper_bound_mut(Bound::<&[u8]>::Unbounded)?;
+            for (key, value) in puts {
+                encode(key, value, &mut record);
+                cursor.insert_before(&key[..], &record[..])?;
+                size.add(bucket, key, value.len());
+            }
+            cursor.close()?;
         }
         assert_eq!(added.len(), 0, "a written value is not referenced");
         if let Some(Some(protocol)) = layer.entries(Bucket::Cluster).get(protocol::PROTOCOL_KEY) {

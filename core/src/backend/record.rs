@@ -19,6 +19,17 @@ pub(super) enum Record<'a> {
 }
 
 impl Record<'_> {
+    /// Replaces the contents of `stored` with this record and its checksum.
+    pub(super) fn encode(self, bucket: Bucket, key: &[u8], stored: &mut Vec<u8>) {
+        let (tag, content) = match self {
+            Record::Value(value) => (0, value),
+            Record::Locator(locator) => (LOCATOR_TAG, &locator.encode()[..]),
+        };
+        stored.clear();
+        stored.extend_from_slice(content);
+        stored.extend(checksum(bucket as u8 + tag, key, content).to_le_bytes());
+    }
+
     /// Parses the record in `stored`; `None` if it fails its checksum.
     pub(super) fn verify<'a>(bucket: Bucket, key: &[u8], stored: &'a [u8]) -> Option<Record<'a>> {
         // Try the locator first: few values have a locator's length, so this rarely computes two
