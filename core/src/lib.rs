@@ -12,7 +12,7 @@
 //!    `Context::log_end_reported`, `Consensus::leader_exited`
 //! 2. `Backend::batch`, `Backend::file_number_lock`, the Raft log's `Shared::state`
 //! 3. `Store::writer`
-//! 4. `Store::compaction`
+//! 4. `Store::compaction`, and then one of `Store::hash_passes`
 //! 5. `Store::index`
 //! 6. `AuthStore::state`, `Members::table`, `Alarms::raised`, `Timeline::state`,
 //!    `Lineage::state`, `Recoveries::state`, `ValueFile::space`

@@ -4,13 +4,13 @@
 //! A compaction is first *scheduled*: applying its entry stores its revision in the backend, and
 //! from then on requests for older revisions fail. Its steps then
 //!
-//! 1. hash everything up to the revision, so that members can be compared later (MNT-06);
+//! 1. complete the hashes that began before it was scheduled, and still need that history;
 //! 2. collect the [`Garbage`] of the changed keys, and delete it from the backend in ascending
 //!    order;
 //! 3. remove the garbage from the index, where it is kept until now so that hashing can exclude it;
 //! 4. record that the compaction is *finished*.
 //!
-//! After a crash, a compaction resumes at step 2, with all keys, and no hash is recorded.
+//! After a crash, a compaction resumes at step 2, with all keys.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -18,7 +18,6 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 
 use super::garbage::{GARBAGE_CAPACITY, Garbage};
-use super::hash::HashPass;
 use super::revision::Revision;
 use super::store::{NEVER_COMPACTED, Store, decode_revision};
 use crate::backend::{Backend, Bucket, Contents};
@@ -35,14 +34,12 @@ pub(super) struct Compaction {
     stage: CompactionStage,
     /// Earlier compactions have removed everything up to this revision.
     finished_revision: i64,
-    /// The newest compaction that is queued behind this one: its revision, and the previous compact
-    /// revision.
-    queued: Option<(i64, i64)>,
+    /// The revision of the newest compaction that is queued behind this one.
+    queued: Option<i64>,
 }
 
 enum CompactionStage {
-    Hashing(HashPass),
-    /// Hashing is done, and the compaction waits until the removal may begin.
+    /// The compaction waits until the removal may begin.
     AwaitingRemoval,
     Deleting(Garbage),
     /// Removes the garbage from the index, from this key on.
@@ -62,19 +59,14 @@ pub enum CompactionStep {
 }
 
 impl Compaction {
-    fn new(revision: i64, previous: i64, finished_revision: i64) -> Compaction {
-        let stage = CompactionStage::Hashing(HashPass::new(previous, revision));
+    fn new(revision: i64, finished_revision: i64) -> Compaction {
+        let stage = CompactionStage::AwaitingRemoval;
         Compaction { revision, stage, finished_revision, queued: None }
     }
 
     /// A compaction that was interrupted by a restart.
     pub(super) fn resumed(revision: i64) -> Compaction {
-        Compaction {
-            revision,
-            stage: CompactionStage::AwaitingRemoval,
-            finished_revision: NEVER_COMPACTED,
-            queued: None,
-        }
+        Compaction::new(revision, NEVER_COMPACTED)
     }
 }
 
@@ -114,8 +106,8 @@ impl Store {
         match compaction.as_mut() {
             // Queue behind the running compaction: if each compaction replaced the previous one,
             // frequent compactions would never remove anything.
-            Some(current) => current.queued = Some((revision, previous)),
-            None => *compaction = Some(Compaction::new(revision, previous, previous)),
+            Some(current) => current.queued = Some(revision),
+            None => *compaction = Some(Compaction::new(revision, previous)),
         }
         drop(compaction);
         self.compaction_ready.notify();
@@ -139,15 +131,10 @@ impl Store {
             return Ok(CompactionStep::Finished);
         };
         let revision = current.revision;
-        if let CompactionStage::Hashing(pass) = &mut current.stage {
-            if !pass.step(self)? {
+        if let CompactionStage::AwaitingRemoval = current.stage {
+            if self.advance_hash_before(revision)? {
                 return Ok(CompactionStep::Scanning);
             }
-            self.record_compaction_hash(pass.result());
-            current.stage = CompactionStage::AwaitingRemoval;
-            return Ok(CompactionStep::InProgress);
-        }
-        if let CompactionStage::AwaitingRemoval = current.stage {
             if self.removed_revision() < revision && !may_remove(revision) {
                 return Ok(CompactionStep::Blocked);
             }
@@ -177,7 +164,7 @@ impl Store {
         }
         self.store_meta_revision(FINISHED_COMPACTION_KEY, revision);
         let next = current.queued;
-        *compaction = next.map(|(next, previous)| Compaction::new(next, previous, revision));
+        *compaction = next.map(|next| Compaction::new(next, revision));
         Ok(next.map_or(CompactionStep::Finished, |_| CompactionStep::InProgress))
     }
 

@@ -1,6 +1,7 @@
 //! Hashes of the store, for comparing members with each other and with etcd.
 
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 
@@ -11,19 +12,18 @@ use crate::backend::{BackendView, Bucket, Pager, StoredValue};
 use crate::error::{ApplyResult, Error, Fatal};
 use crate::key_range::KeyRange;
 use crate::limits::RANGE_SLICE_KEYS;
+use crate::sync::Mutex;
 
 /// The number of pages that one hashing step reads.
 const PAGES_PER_STEP: usize = 4;
 /// The limits of one hashing step: the number of entries, and their approximate size in bytes.
 const STEP_LIMITS: (usize, usize) = (4_096, 4 << 20);
-/// How many compactions' hashes are kept; the same as in etcd.
-const MAX_COMPACTION_HASHES: usize = 10;
 
 /// The hash of the key space up to a revision (MNT-06).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HashKv {
     pub hash: u32,
-    /// The compact revision when the hash was computed; -1 if there was no compaction.
+    /// The compact revision when the hash began; -1 if there was no compaction.
     pub compact_revision: i64,
     /// The revision up to which the changes were hashed.
     pub hash_revision: i64,
@@ -34,7 +34,7 @@ pub struct HashKv {
 pub struct HashKvSteps {
     /// The requested revision; 0 is the newest.
     revision: i64,
-    pass: Option<HashPass>,
+    pass: Option<Arc<Mutex<HashPass>>>,
     /// The store's count of installed raft snapshots when the pass began.
     snapshot_installs: u64,
     reads_large_values: bool,
@@ -56,6 +56,7 @@ pub(super) struct HashPass {
     next_key: Vec<u8>,
     /// A buffer for reading large values. If `None`, their stored checksums are trusted instead.
     buffer: Option<Vec<u8>>,
+    is_complete: bool,
 }
 
 enum HiddenSearch {
@@ -83,61 +84,52 @@ impl HashKvSteps {
         if std::mem::replace(&mut self.snapshot_installs, replacements) != replacements {
             self.pass = None;
         }
-        // Restart if a compaction has removed changes that belong to this hash.
-        let current = |pass: &HashPass| pass.compact_revision == store.compact_revision();
-        let mut pass = match self.pass.take().filter(current) {
+        let pass = match &self.pass {
             Some(pass) => pass,
-            None => match HashPass::begin(store, self.revision) {
-                Ok(pass) => HashPass { buffer: self.reads_large_values.then(Vec::new), ..pass },
+            None => match self.begin(store) {
+                Ok(pass) => self.pass.insert(pass),
                 Err(rejected) => return Ok(Some(Err(rejected))),
             },
         };
-        if pass.step(store)? && current(&pass) {
-            return Ok(Some(Ok(pass.result())));
-        }
-        self.pass = Some(pass);
-        Ok(None)
+        let mut pass = pass.lock();
+        pass.step(store)?;
+        let HashPass { hash, compact_revision, hash_revision, is_complete, .. } = *pass;
+        Ok(is_complete.then_some(Ok(HashKv { hash, compact_revision, hash_revision })))
     }
-}
 
-impl HashPass {
-    fn begin(store: &Store, revision: i64) -> Result<HashPass, Error> {
+    fn begin(&self, store: &Store) -> Result<Arc<Mutex<HashPass>>, Error> {
+        // No compaction may be scheduled and begin its removal before the pass is registered.
+        let _compaction = store.compaction.lock();
         let compact_revision = store.compact_revision();
         let current = store.current_revision();
-        if revision > 0 && revision < compact_revision {
+        if self.revision > 0 && self.revision < compact_revision {
             return Err(Error::Compacted);
         }
-        if revision > current {
+        if self.revision > current {
             return Err(Error::FutureRev);
         }
-        let hash_revision = if revision == 0 { current } else { revision };
-        Ok(HashPass::new(compact_revision, hash_revision))
-    }
-
-    /// Creates a pass that does not read large values.
-    pub(super) fn new(compact_revision: i64, hash_revision: i64) -> HashPass {
-        let hash = crc32c::crc32c(Bucket::Key.name().as_bytes());
-        HashPass {
+        let pass = Arc::new(Mutex::new(HashPass {
             compact_revision,
-            hash_revision,
+            hash_revision: if self.revision == 0 { current } else { self.revision },
             visible_at: None,
-            hash,
+            hash: crc32c::crc32c(Bucket::Key.name().as_bytes()),
             hidden: SortedRuns::default(),
             search: match compact_revision < 0 {
                 true => HiddenSearch::Complete,
                 false => HiddenSearch::After(None),
             },
             next_key: Vec::new(),
-            buffer: None,
-        }
+            buffer: self.reads_large_values.then(Vec::new),
+            is_complete: false,
+        }));
+        let mut passes = store.hash_passes.lock();
+        passes.retain(|other| other.strong_count() > 0);
+        passes.push(Arc::downgrade(&pass));
+        Ok(pass)
     }
+}
 
-    /// The result after the last page.
-    pub(super) fn result(&self) -> HashKv {
-        let HashPass { hash, compact_revision, hash_revision, .. } = *self;
-        HashKv { hash, compact_revision, hash_revision }
-    }
-
+impl HashPass {
     /// The revision that decides which changes up to the compact revision are hashed. etcd hashes
     /// those visible at the hash revision or, if no key is live there, those visible at the compact
     /// revision.
@@ -149,8 +141,13 @@ impl HashPass {
         })
     }
 
-    /// Hashes the next batch of changes. Returns true when the pass is complete.
-    pub(super) fn step(&mut self, store: &Store) -> Result<bool, Fatal> {
+    fn step(&mut self, store: &Store) -> Result<(), Fatal> {
+        self.is_complete = self.is_complete || self.hash_next_page(store)?;
+        Ok(())
+    }
+
+    /// Returns whether that was the last page.
+    fn hash_next_page(&mut self, store: &Store) -> Result<bool, Fatal> {
         self.find_hidden(store);
         let HiddenSearch::Complete = self.search else { return Ok(false) };
         let page = store.backend.scan_stored(
@@ -255,24 +252,17 @@ impl Store {
         }
     }
 
-    /// The hash at `revision` that was taken before the compaction at that revision. Available only
-    /// for the last few compactions that began after this member started. etcd returns this hash
-    /// since 3.5.7. It does not cover the data that is stored now.
-    pub fn hash_before_compaction(&self, revision: i64) -> Option<HashKv> {
-        let hashes = self.compaction_hashes.lock();
-        // A store can be compacted at 0, but a request for 0 means the current revision.
-        let is_requested = |hash: &&HashKv| revision > 0 && hash.hash_revision == revision;
-        hashes.iter().find(is_requested).copied()
-    }
-
-    /// Keeps the hash of changes that a compaction is about to remove, because it cannot be
-    /// computed afterwards.
-    pub(super) fn record_compaction_hash(&self, hash: HashKv) {
-        let mut hashes = self.compaction_hashes.lock();
-        hashes.push_back(hash);
-        if hashes.len() > MAX_COMPACTION_HASHES {
-            hashes.pop_front();
+    /// Does a step of a hash whose history a compaction at `revision` would remove. Returns false
+    /// if there is none. Later hashes exclude that history, so they cannot starve the compaction.
+    pub(super) fn advance_hash_before(&self, revision: i64) -> Result<bool, Fatal> {
+        let passes = Vec::from_iter(self.hash_passes.lock().iter().filter_map(Weak::upgrade));
+        for pass in passes {
+            let mut pass = pass.lock();
+            if pass.compact_revision < revision && !pass.is_complete {
+                return pass.step(self).map(|()| true);
+            }
         }
+        Ok(false)
     }
 
     fn has_live_keys_at(&self, revision: i64) -> bool {

@@ -1,15 +1,14 @@
 //! The store: index, backend, the current revision and the compact revision.
 
-use std::collections::VecDeque;
 use std::ops::Bound;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
-use std::sync::{Arc, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, RwLockReadGuard, RwLockWriteGuard, Weak};
 
 use bytes::Bytes;
 use prost::Message;
 
 use super::compaction::{self, Compaction};
-use super::hash::HashKv;
+use super::hash::HashPass;
 use super::index::{Index, VisibleChange};
 use super::load::build_index;
 use super::operations::{OperationCounts, Operations};
@@ -46,8 +45,8 @@ pub struct Store {
     pub(super) compaction: Mutex<Option<Compaction>>,
     /// Notified when there is a compaction to run.
     pub(super) compaction_ready: Notify,
-    /// The hashes of the last compactions, each computed before anything was removed.
-    pub(super) compaction_hashes: Mutex<VecDeque<HashKv>>,
+    /// The hashes in progress, which a compaction completes before it removes their history.
+    pub(super) hash_passes: Mutex<Vec<Weak<Mutex<HashPass>>>>,
     /// How many stored revisions compactions have removed since the store was opened.
     pub(super) compacted_keys: AtomicU64,
     pub(super) deleted_keys: AtomicU64,
@@ -88,7 +87,7 @@ impl Store {
             writer: Mutex::new(()),
             compaction: Mutex::new(loaded.compaction),
             compaction_ready: Notify::default(),
-            compaction_hashes: Mutex::default(),
+            hash_passes: Mutex::default(),
             compacted_keys: AtomicU64::new(0),
             deleted_keys: AtomicU64::new(0),
             snapshot_installs: AtomicU64::new(0),

@@ -482,7 +482,7 @@ fn cmp_02_crash_during_compaction_preserves_keys_and_hash() {
         assert_eq!(visible(&store), expected, "resumed after {steps} steps");
         assert_eq!(backend.all_entries(Bucket::Key).unwrap().len(), 2);
         if !is_interrupted {
-            return assert!(steps > 14, "each of the 14 removed changes has its own step");
+            return assert_eq!(steps, 14, "each of the 14 removed changes has its own step");
         }
     }
 }
@@ -674,52 +674,33 @@ fn mnt_06_incremental_hash_covers_a_single_revision() {
     let (expected, steps) = (store.hash_kv(0).unwrap(), started());
     write(&store, &[("k0001", "later")]);
     assert_eq!(finish(steps), expected, "what is written meanwhile is not in it");
-    // A concurrent compaction restarts the hash, and changes removed between steps do not affect
-    // it.
-    let steps = started();
+    // A hash keeps the compact revision at which it began, whatever is removed between its steps.
+    let (before, earlier) = (store.hash_kv(0).unwrap(), started());
     store.compact(5_000).unwrap();
-    let mut steps = [steps, HashKvSteps::new(0)];
-    for steps in &mut steps {
-        assert_eq!(steps.step(&store).unwrap(), None);
-        store.compact_step(COMPACTION_BATCH).unwrap();
+    let (after, mut later) = (store.hash_kv(0).unwrap(), started());
+    while store.removed_revision() < 5_000 {
+        store.compact_step(100).unwrap();
     }
-    let expected = store.hash_kv(0).unwrap();
-    assert_eq!(steps.map(finish), [expected.clone(), expected]);
+    later.step(&store).unwrap();
+    store.compact(6_002).unwrap();
+    while store.compact_step(COMPACTION_BATCH).unwrap() {}
+    assert_eq!([earlier, later].map(finish), [before, after]);
 }
 
 #[test]
-fn mnt_06_the_hash_from_before_a_compaction_is_kept() {
-    let disk = MemoryDisk::default();
-    let (backend, store) = open(&disk);
-    store.compact(0).unwrap();
-    while store.compact_step(COMPACTION_BATCH).unwrap() {}
-    assert_eq!(store.hash_before_compaction(0), None, "0 is now");
-    let (mut compactions, mut hashes) = (Vec::new(), Vec::new());
-    for round in 0..12 {
-        for _ in 0..5 {
-            write(&store, &[("a", "1"), ("b", "1")]);
-        }
-        let revision = if round % 2 == 0 { delete(&store, "a") } else { store.current_revision() };
-        compactions.push(revision);
-        hashes.push(Some(store.hash_kv(revision).unwrap().unwrap()));
-        store.compact(revision).unwrap();
-        while store.compact_step(COMPACTION_BATCH).unwrap() {}
-        assert_eq!(store.hash_before_compaction(revision), hashes[round]);
-        assert_ne!(store.hash_kv(revision).unwrap().ok(), hashes[round], "what there is now");
-    }
-    let kept = compactions.iter().map(|revision| store.hash_before_compaction(*revision));
-    hashes[..2].fill(None);
-    assert_eq!(kept.collect::<Vec<_>>(), hashes, "the last ten are kept");
-    assert_eq!(store.hash_before_compaction(compactions[5] + 1), None);
-    // A compaction that resumes after a restart records no hash, because it may already have
-    // removed some changes.
-    let revision = write(&store, &[("a", "1")]);
-    store.compact(revision).unwrap();
-    backend.flush().unwrap();
-    drop((backend, store));
-    let (_, store) = open(&disk);
-    while store.compact_step(COMPACTION_BATCH).unwrap() {}
-    assert_eq!(store.hash_before_compaction(revision), None);
+fn cmp_02_the_steps_of_a_compaction_do_not_depend_on_unchanged_keys() {
+    let steps = [1_000, 30_000].map(|keys| {
+        let (_, store) = open(&MemoryDisk::default());
+        let mut txn = store.write();
+        (0..keys).for_each(|n| _ = txn.put(format!("k{n}").into(), Bytes::new(), 0));
+        txn.commit();
+        let compact = |_| {
+            store.compact(write(&store, &[("hot", "v")])).unwrap();
+            (0..).take_while(|_| store.compact_step(COMPACTION_BATCH).unwrap()).count()
+        };
+        [0, 1, 2].map(compact)[2]
+    });
+    assert_eq!(steps, [0, 0]);
 }
 
 #[test]

@@ -213,7 +213,7 @@ impl Generator {
                     1 if model.compacted > 1 => self.rng.between(1, model.compacted - 1),
                     _ => 0,
                 };
-                // 3.5.1 does not store the hashes of compactions (DIFF-H2).
+                // Since 3.5.7, etcd stores the hashes of compactions (DIFF-H2).
                 let revision = if model.compactions.contains(&revision) { 0 } else { revision };
                 Operation::HashKv(HashKvRequest { revision })
             }
