@@ -19,6 +19,20 @@ impl Backend {
         self.state().pending.deleted_revisions()
     }
 
+    /// Whether a flush has yet to free the space of deleted revisions.
+    pub(crate) fn has_unflushed_deletions(&self) -> bool {
+        let state = self.state();
+        let mut layers = [Some(&state.pending), state.flushing.as_deref()].into_iter().flatten();
+        layers.any(|layer| layer.deleted_revisions() > 0)
+    }
+
+    /// Whether another `bytes` of revisions fit without raising [`Backend::flushed_size`].
+    pub(crate) fn has_room_for(&self, bytes: u64) -> bool {
+        let added = self.unflushed_revision_bytes() + bytes;
+        let state = self.state();
+        state.database.size().projected_total(added) <= state.database.size().projected_total(0)
+    }
+
     /// The number of writes that have not been flushed yet.
     pub(crate) fn unflushed_records(&self) -> usize {
         let state = self.state();

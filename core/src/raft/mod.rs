@@ -189,6 +189,7 @@ pub(crate) use replication::window::send_spacing;
 pub use status::{RaftProgress, RaftStatus, Role};
 pub use storage::catch_up::LogSpace;
 pub use storage::force::{force_single_voter, has_other_voters};
+pub use storage::headroom::Headroom;
 pub use storage::log::LogStore;
 pub use storage::slow::SlowApplyLogger;
 pub use storage::state_machine::{StateMachine, StateMachineContext};

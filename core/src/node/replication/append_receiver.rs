@@ -90,6 +90,11 @@ impl AppendReceiver {
         message: pb::AppendEntries,
     ) -> Result<pb::AppendEntriesResponse, PeerError> {
         let (silence, cannot_commit) = (message.quorum_silence_millis, message.cannot_commit);
+        let previous = message.prev_log_id.map_or(0, |id| id.index);
+        let commit = message.leader_commit.map_or(0, |id| id.index);
+        if !message.entries.is_empty() && commit > previous {
+            self.shared.headroom.record_missed_commit(commit);
+        }
         if message.call_back {
             self.leader_link.request_checks();
         }

@@ -29,7 +29,7 @@ use crate::node::leader::state::LeaderState;
 use crate::notify::Notify;
 use crate::platform::Runtime;
 use crate::platform::{Clock, Platform, Transport};
-use crate::quota::Quota;
+use crate::quota::{PUT_OVERHEAD, Quota};
 
 /// A member has enough headroom while its database is at most this percentage of the quota.
 const LOW_WATERMARK_PERCENT: u64 = 80;
@@ -146,6 +146,9 @@ impl SpaceReclaimer {
     /// Waits while the member reclaims space for a write of `cost` bytes. Returns whether the write
     /// now fits.
     pub(super) async fn wait_for_space(&self, cost: u64) -> bool {
+        if self.quota.has_capacity(self.defragmenter.backend.size(), cost) {
+            return true;
+        }
         self.defragmenter.retention.release();
         let compacts = matches!(self.config.auto_compaction, Some(AutoCompaction::Space(_)));
         let defragments = || {
@@ -164,6 +167,15 @@ impl SpaceReclaimer {
             self.runtime.sleep(SPACE_POLL_INTERVAL).await;
         }
         true
+    }
+
+    /// Waits, however long it takes, for a running defragmentation. Returns whether the database is
+    /// within its quota afterwards.
+    pub(super) async fn wait_for_defragmentation(&self) -> bool {
+        while self.defragmenter.metrics.defrag_inflight.get() > 0 {
+            self.runtime.sleep(SPACE_POLL_INTERVAL).await;
+        }
+        self.quota.has_capacity(self.defragmenter.backend.size(), PUT_OVERHEAD)
     }
 
     pub(super) async fn run_auto_defragment(&self) {

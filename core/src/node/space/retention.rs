@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::api::etcdserverpb::AlarmType;
+use crate::apply::ReplicatedState;
 use crate::backend::Backend;
 use crate::cluster::Alarms;
 use crate::error::Fatal;
@@ -32,17 +33,17 @@ const PINNED_QUOTA_PERCENT: u64 = 70;
 const FLUSHES_AHEAD: u64 = 4;
 
 pub(in crate::node) struct HistoryRetention {
-    pub store: Arc<Store>,
-    pub hub: Arc<Hub>,
-    pub backend: Arc<Backend>,
-    pub quota: Arc<Quota>,
-    pub alarms: Arc<Alarms>,
-    pub clock: Clock,
-    pub state: Mutex<RetentionState>,
+    store: Arc<Store>,
+    hub: Arc<Hub>,
+    backend: Arc<Backend>,
+    quota: Arc<Quota>,
+    alarms: Arc<Alarms>,
+    clock: Clock,
+    state: Mutex<RetentionState>,
 }
 
 #[derive(Default)]
-pub(in crate::node) struct RetentionState {
+struct RetentionState {
     /// The last compaction that watchers have delayed.
     pin: Option<HistoryPin>,
     /// Watchers cannot delay compactions up to this revision.
@@ -58,6 +59,18 @@ struct HistoryPin {
 }
 
 impl HistoryRetention {
+    pub(in crate::node) fn new(state: &ReplicatedState, clock: &Clock) -> HistoryRetention {
+        HistoryRetention {
+            store: state.store.clone(),
+            hub: state.hub.clone(),
+            backend: state.backend.clone(),
+            quota: state.quota.clone(),
+            alarms: state.alarms.clone(),
+            clock: clock.clone(),
+            state: Mutex::default(),
+        }
+    }
+
     /// Runs one step of the pending compaction, which removes about `batch` changes. It blocks, so
     /// it must run on the backend's worker.
     pub(in crate::node) fn compact_step(&self, batch: usize) -> Result<CompactionStep, Fatal> {

@@ -42,8 +42,8 @@ use crate::raft::storage::log::{CheckedLog, LogHost, LogOptions, LogOwner, check
 use crate::raft::storage::snapshot::load_applied;
 use crate::raft::types::AsyncRuntime;
 use crate::raft::{
-    Consensus, ConsensusHost, ConsensusOptions, LogStore, RaftGroup, SlowApplyLogger, StateMachine,
-    StateMachineContext, force_single_voter, runtime,
+    Consensus, ConsensusHost, ConsensusOptions, Headroom, LogStore, RaftGroup, SlowApplyLogger,
+    StateMachine, StateMachineContext, force_single_voter, runtime,
 };
 use crate::recovery::{RecoveryCause, RecoveryMark};
 use crate::trace::Event;
@@ -55,6 +55,7 @@ struct OpenedStorage {
     state: Arc<ReplicatedState>,
     log: LogStore,
     shared: Arc<StateMachineContext>,
+    retention: Arc<HistoryRetention>,
     failure_policy: Arc<StorageFailurePolicy>,
     stop: Arc<StopSignal>,
     removal_notices: Arc<RemovalNotices>,
@@ -179,7 +180,8 @@ async fn open<R: AsyncRuntime>(
         file()?.store(&members, &*disk)?;
     }
     let state = Arc::new(open_replicated_state(config, &**platform, &backend, &members)?);
-    let shared = Arc::new(state_machine_context(config, platform, &failure_policy));
+    let retention = Arc::new(HistoryRetention::new(&state, &clock));
+    let shared = Arc::new(state_machine_context(config, platform, &failure_policy, &retention));
     let identity = start.identity;
     let evidence = Evidence::gather(config, &**platform, &state, &mut start.identity).await?;
     if evidence.former_cluster_id.is_some() {
@@ -221,6 +223,7 @@ async fn open<R: AsyncRuntime>(
         state,
         log,
         shared,
+        retention,
         failure_policy,
         stop,
         previous_lease_promise,
@@ -263,6 +266,7 @@ impl OpenedStorage {
             clock: shared.clock.clone(),
             trace: platform.trace(),
         };
+        shared.headroom.record_missed_commit(log.last_committed().map_or(0, |id| id.index));
         let step_keys = config.limits.step_keys;
         let (log_end, entries) = (log.durable_end(), log.entry_reader());
         let machine =
@@ -393,18 +397,9 @@ impl OpenedStorage {
         leader_state: &Arc<LeaderState>,
         transport: &Arc<dyn Transport>,
     ) -> SpaceReclaimer {
-        let retention = HistoryRetention {
-            store: self.state.store.clone(),
-            hub: self.state.hub.clone(),
-            backend: self.state.backend.clone(),
-            quota: self.state.quota.clone(),
-            alarms: self.state.alarms.clone(),
-            clock: self.shared.clock.clone(),
-            state: Default::default(),
-        };
         let defragmenter = Defragmenter {
             runtime: self.runtime,
-            retention: Arc::new(retention),
+            retention: self.retention.clone(),
             requests: Arc::default(),
             backend: self.state.backend.clone(),
             store: self.state.store.clone(),
@@ -601,12 +596,15 @@ fn state_machine_context(
     config: &NodeConfig,
     platform: &Arc<dyn Platform>,
     failure_policy: &Arc<StorageFailurePolicy>,
+    retention: &Arc<HistoryRetention>,
 ) -> StateMachineContext {
-    let failure_policy = failure_policy.clone();
+    let (failure_policy, retention) = (failure_policy.clone(), retention.clone());
+    let batch = config.compaction_batch_limit;
     StateMachineContext {
         applied: Default::default(),
         forwarded: Default::default(),
         command_ids: Default::default(),
+        headroom: Headroom::new(Box::new(move || retention.compact_step(batch))),
         worker: platform.worker("backend"),
         on_fatal: Arc::new(move |fatal| failure_policy.fail(fatal)),
         trace: platform.trace(),

@@ -17,6 +17,7 @@ use crate::node::request_path::propose::Proposer;
 use crate::node::request_path::read_index::ReadIndexBatcher;
 use crate::node::space::SpaceReclaimer;
 use crate::quota::{Quota, put_cost};
+use crate::raft::StateMachineContext;
 
 /// Checks writes against alarms and the quota.
 pub struct QuotaGuard {
@@ -28,6 +29,7 @@ pub struct QuotaGuard {
     quota: Arc<Quota>,
     identity: MemberIdentity,
     space: Arc<SpaceReclaimer>,
+    shared: Arc<StateMachineContext>,
 }
 
 impl QuotaGuard {
@@ -41,6 +43,7 @@ impl QuotaGuard {
             quota: handles.state.quota.clone(),
             identity: handles.identity,
             space: handles.space.clone(),
+            shared: handles.shared.clone(),
         })
     }
 
@@ -73,9 +76,16 @@ impl QuotaGuard {
         {
             return Ok(());
         }
-        // If there is no leader to raise the alarm, the request is rejected anyway.
-        let _ = self.raise_no_space().await;
+        if !self.is_catching_up() {
+            // If there is no leader to raise the alarm, the request is rejected anyway.
+            let _ = self.raise_no_space().await;
+        }
         Err(Error::NoSpace)
+    }
+
+    /// Whether this member's size is that of a past state, which a later entry may have compacted.
+    fn is_catching_up(&self) -> bool {
+        self.shared.applied.get() < self.shared.headroom.catch_up_end()
     }
 
     async fn raise_no_space(&self) -> Result<(), Error> {
@@ -94,7 +104,13 @@ impl QuotaGuard {
     pub(in crate::node) async fn watch_quota(self: Arc<Self>) {
         loop {
             self.quota.exceeded.notified().await;
+            let was_catching_up = self.is_catching_up();
+            self.shared.applied.wait(self.shared.headroom.catch_up_end()).await;
             if self.space.wait_for_space(put_cost(&pb::PutRequest::default())).await {
+                continue;
+            }
+            // The others have defragmented while this member was away, and no client waits here.
+            if was_catching_up && self.space.wait_for_defragmentation().await {
                 continue;
             }
             while !self.alarms.is_raised(AlarmType::Nospace) && self.raise_no_space().await.is_err()

@@ -61,6 +61,46 @@ fn compaction_triggers_rolling_defragmentation_and_writes_resume() {
 }
 
 #[test]
+fn a_returning_member_compacts_before_it_applies_more() {
+    let mut cluster = Cluster::with_config(3, |config| config.quota_backend_bytes = 1_000_000);
+    put(&cluster, 1).unwrap();
+    cluster.stop(3);
+    cluster.run(SECOND * 5);
+    for _ in 0..8 {
+        (0..50).for_each(|_| _ = put(&cluster, 1).unwrap());
+        compact(&cluster, 1);
+        cluster.run(SECOND);
+    }
+    cluster.start(3);
+    let revision = put(&cluster, 1).unwrap();
+    cluster.run_until("the catch-up", |nodes| nodes[&3].info().revision == revision);
+    cluster.run(SECOND * 5);
+    let size = |tag| cluster.nodes[&tag].handles.state.backend.size();
+    assert!(size(3) <= size(1) * 11 / 10, "{} and {}", size(3), size(1));
+    assert!(cluster.nodes.values().all(|node| node.info().alarms.is_empty()));
+}
+
+#[test]
+fn a_returning_member_raises_no_alarm_for_a_size_that_the_cluster_has_left_behind() {
+    let mut cluster = Cluster::with_config(3, small_quota);
+    cluster.stop(3);
+    cluster.run(SECOND * 5);
+    fill_to_quota(&cluster);
+    compact(&cluster, 1);
+    cluster.run_until("no alarm", |nodes| nodes[&1].info().alarms.is_empty());
+    let revision = put(&cluster, 1).unwrap();
+    let smaller = |config: &mut NodeConfig| {
+        (config.self_healing, config.quota_backend_bytes) = (true, 800_000);
+    };
+    cluster.start_with(3, smaller).unwrap();
+    for _ in 0..1_000 {
+        cluster.run(SECOND / 50);
+        assert!(cluster.nodes[&1].info().alarms.is_empty());
+    }
+    assert_eq!(put(&cluster, 3), Ok(revision + 1));
+}
+
+#[test]
 fn majority_disarms_nospace_and_a_rejoining_full_member_raises_it() {
     let mut cluster = Cluster::with_config(3, small_quota);
     fill_to_quota(&cluster);

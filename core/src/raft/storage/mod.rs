@@ -7,6 +7,7 @@
 pub mod applied;
 pub(super) mod catch_up;
 pub(super) mod force;
+pub mod headroom;
 pub mod log;
 pub(super) mod purge;
 pub(super) mod slow;

@@ -14,7 +14,8 @@ use openraft::storage::{EntryResponder, RaftStateMachine, Snapshot, SnapshotMeta
 use openraft::{AsyncRuntime, EntryPayload, OptionalSend, RaftSnapshotBuilder};
 
 use super::applied::AppliedIndex;
-use super::log::{DurableEnd, EntryReader};
+use super::headroom::Headroom;
+use super::log::{DurableEnd, EntryReader, entry_bytes};
 use super::slow::{SlowApplyLogger, succeeded};
 use super::snapshot::{self, RaftSnapshot};
 use crate::api::coraclepb::Command;
@@ -25,7 +26,7 @@ use crate::lineage::AppliedCommand;
 use crate::metrics::NodeMetrics;
 use crate::platform::{Clock, Worker, yield_now};
 use crate::raft::types::{
-    CommittedLeaderId, LogId, Membership, Payload, StoredMembership, TypeConfig,
+    CommittedLeaderId, Entry, LogId, Membership, Payload, StoredMembership, TypeConfig,
 };
 use crate::sync::Mutex;
 use crate::trace::{Change, Event, Trace, change_of_command};
@@ -86,6 +87,7 @@ pub struct StateMachineContext {
     pub applied: AppliedIndex,
     pub forwarded: ForwardedProposals,
     pub command_ids: CommandIds,
+    pub headroom: Headroom,
     pub worker: Arc<dyn Worker>,
     pub on_fatal: Arc<dyn Fn(Fatal) + Send + Sync>,
     pub trace: Trace,
@@ -196,6 +198,19 @@ impl StateMachine {
         crate::platform::run_on_worker(&self.shared.worker, move || backend.flush()).await
     }
 
+    fn lacks_headroom(&self, entry: &Entry) -> bool {
+        self.shared.headroom.is_lacking(&self.state, entry.log_id.index, entry_bytes(entry) as u64)
+    }
+
+    async fn compact_before(&self, entry: &Entry) -> Result<(), Fatal> {
+        if !self.lacks_headroom(entry) {
+            return Ok(());
+        }
+        let (state, shared) = (self.state.clone(), self.shared.clone());
+        let step = move || shared.headroom.reclaim_step(&state);
+        crate::platform::run_in_steps(&self.shared.worker, step).await
+    }
+
     /// Takes the first entries out of `committed`, which is not empty, and reads their payloads
     /// from the log: openraft passes only their log IDs (`log/read.rs`).
     fn read_batch<R: AsyncRuntime>(
@@ -223,6 +238,7 @@ impl StateMachine {
                 yield_now().await;
             }
             self.flush_if_full().await?;
+            self.compact_before(&group[0].0).await?;
             let is_next_long = self.apply_batch(group, ApplyThread::Node)?;
             if let Some(long) = group.pop_front_if(|_| is_next_long && !self.is_over_limit()) {
                 let mut machine = self.clone();
@@ -256,8 +272,8 @@ impl StateMachine {
     }
 
     /// Applies consecutive entries, then responds to all of them. On the node's thread, it stops
-    /// after one step's work, when a flush is needed, and before a long-running entry. Returns
-    /// whether it stopped before a long-running entry.
+    /// after one step's work, when a flush or a compaction is needed, and before a long-running
+    /// entry. Returns whether it stopped before a long-running entry.
     fn apply_batch<R: AsyncRuntime>(
         &mut self,
         group: &mut EntryBatch<R>,
@@ -284,7 +300,9 @@ impl StateMachine {
                 let permitted = self.state.check_permissions(decoded, is_awaited);
                 if let Ok(command @ Command { request: Some(_), .. }) = &permitted.command {
                     let pauses = has_begun
-                        && (self.work_since_yield >= self.step_keys || self.is_over_limit());
+                        && (self.work_since_yield >= self.step_keys
+                            || self.is_over_limit()
+                            || self.lacks_headroom(&entry));
                     is_next_long = !pauses && !self.charge_work(command, thread);
                     if pauses || is_next_long {
                         group.push_front((entry, responder));
@@ -565,7 +583,7 @@ mod tests {
     use crate::platform::MemoryDisk;
     use crate::platform::step::StepRuntime;
     use crate::quota::Quota;
-    use crate::raft::types::{Entry, ProposedCommand};
+    use crate::raft::types::ProposedCommand;
     use crate::watch::WatchOptions;
 
     /// A worker that runs its jobs at once.
@@ -583,6 +601,7 @@ mod tests {
         let members = Arc::new(Members::open(backend.clone()).unwrap());
         let shared = StateMachineContext {
             command_ids: Default::default(),
+            headroom: Headroom::new(Box::new(|| unreachable!("no test compacts"))),
             applied: AppliedIndex::default(),
             forwarded: ForwardedProposals::default(),
             worker: Arc::new(InlineWorker),
