@@ -154,9 +154,8 @@ async fn open<R: AsyncRuntime>(
     config: &mut NodeConfig,
     platform: &Arc<dyn Platform>,
 ) -> Result<OpenedStorage, StartError> {
-    let disk = platform.disk();
+    let (disk, stop) = (platform.disk(), Arc::new(StopSignal::default()));
     let (clock, runtime) = (Clock::from_platform(platform), runtime::<R>());
-    let stop = Arc::new(StopSignal::default());
     let backend = open_backend(config, platform)?;
     config.force_new_cluster |= interrupted_force(&backend)?.is_some();
     let config = &*config;
@@ -201,8 +200,7 @@ async fn open<R: AsyncRuntime>(
     let previous_lease_promise = start.store(config, &backend)?;
     log.adopt_owner().await?;
     if is_to_be_replaced {
-        let failed = |source| Fatal::Io { action: "remove", file: REPLACE_FILE.into(), source };
-        disk.remove(REPLACE_FILE).map_err(failed)?;
+        remove_replace_file(&*disk)?;
     }
     record_log_end(config, &*disk, &log, &plan)?;
     if config.self_healing {
@@ -229,6 +227,11 @@ async fn open<R: AsyncRuntime>(
         previous_lease_promise,
         runtime,
     })
+}
+
+fn remove_replace_file(disk: &dyn Disk) -> Result<(), Fatal> {
+    let failed = |source| Fatal::Io { action: "remove", file: REPLACE_FILE.into(), source };
+    disk.remove(REPLACE_FILE).map_err(failed)
 }
 
 /// Keeps the file by which the next start detects lost records and a copy.
