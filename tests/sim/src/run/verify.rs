@@ -164,6 +164,10 @@ impl<'a> Run<'a> {
             if command.exit_code == Some(0) {
                 break;
             }
+            // Time stands still after a violation, so the deadline would never pass.
+            if self.has_failed() {
+                return Err(Vec::new());
+            }
             if now >= end {
                 let detail = format!("the last write is not confirmed: {}", command.stderr);
                 return Err(vec![Violation::new(Property::Recovery, detail)]);
