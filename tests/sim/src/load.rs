@@ -15,7 +15,7 @@ use crate::check::{Guard, Operation, Outcome, Request, ResponseBody, Write};
 use crate::commands::{Command, CommandLine};
 use crate::fault::log_uniform;
 use crate::leases::Lease;
-use crate::plan::Plan;
+use crate::plan::{Backlog, Plan};
 
 /// All clients write the same few keys, so that their operations conflict.
 const KEYS: u64 = 6;
@@ -54,6 +54,8 @@ pub struct Load {
     round_trip_us: u64,
     /// Whether the load exhausts the quota, by writing large values and never compacting.
     fills_quota: bool,
+    /// Whether every value has some kilobytes, so that few writes add up to several quotas.
+    has_only_large_values: bool,
     /// See [`Plan::compacts_deletions`].
     compacts_deletions: bool,
     value_count: u64,
@@ -116,6 +118,7 @@ impl Load {
             min_think_time: 0,
             round_trip_us: plan.round_trip_us(),
             fills_quota: plan.settings.tuning.quota_bytes > 0,
+            has_only_large_values: plan.backlog == Some(Backlog::ReturningFollower),
             compacts_deletions: plan.compacts_deletions,
             value_count: 0,
             mod_revisions: BTreeMap::new(),
@@ -220,6 +223,7 @@ impl Load {
     fn unique_value(&mut self) -> Bytes {
         self.value_count += 1;
         let length = match self.random.chance(if self.fills_quota { 40 } else { 5 }) {
+            _ if self.has_only_large_values => 2_000 + self.random.next_below(4_000) as usize,
             true => log_uniform(&mut self.random, 10, 20_000) as usize,
             false => 0,
         };

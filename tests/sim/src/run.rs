@@ -18,7 +18,7 @@ use crate::fault::Fault;
 use crate::laboratory::Laboratory;
 use crate::load::Load;
 use crate::panics::catch;
-use crate::plan::Plan;
+use crate::plan::{Backlog, Plan};
 use crate::quota_recovery::QuotaRecovery;
 use crate::users::{ROOT, Users};
 use crate::violation::{Property, Violation};
@@ -92,6 +92,9 @@ impl<'a> Run<'a> {
         let mut watchers = Watchers::new(plan.seed, plan.settings.nodes);
         if plan.compacts_deletions {
             watchers.restart_often();
+        }
+        if plan.backlog == Some(Backlog::ReturningFollower) {
+            watchers.keep_one_connected();
         }
         Run {
             baseline_memory,

@@ -39,6 +39,7 @@ properties! {
     TimelyExpiry "timely expiry";
     ReadingWatchers "reading watchers";
     WatchersWithinQuota "watchers within the quota";
+    CatchUpWithinQuota "catch-up within the quota";
     EqualStates "equal states";
     RunningMembers "running members";
     Recovery "recovery";

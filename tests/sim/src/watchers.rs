@@ -34,6 +34,8 @@ pub struct Watchers {
     watched_revision: i64,
     /// The probability, in percent, that a partial watcher restarts in each tick.
     restart_percent: u64,
+    /// See [`Watchers::keep_one_connected`].
+    keeps_one_connected: bool,
     pub violations: Vec<Violation>,
 }
 
@@ -112,12 +114,26 @@ impl Watchers {
             watchers.push(Watcher::new(name, key, end, random.chance(50)));
         }
         let (history, violations) = (BTreeMap::new(), Vec::new());
-        Watchers { random, watchers, history, watched_revision: 1, restart_percent: 1, violations }
+        Watchers {
+            random,
+            watchers,
+            history,
+            watched_revision: 1,
+            restart_percent: 1,
+            keeps_one_connected: false,
+            violations,
+        }
     }
 
     /// Makes the partial watchers restart about three times per second.
     pub fn restart_often(&mut self) {
         self.restart_percent = 30;
+    }
+
+    /// Makes one watcher of all keys leave a member that is down, instead of waiting for it. If all
+    /// of them waited, clients could not compact during the outage.
+    pub fn keep_one_connected(&mut self) {
+        self.keeps_one_connected = true;
     }
 
     /// The revision up to which all changes are known.
@@ -145,13 +161,14 @@ impl Watchers {
         restarts_at: Option<i64>,
     ) {
         let now = lab.conductor.now();
-        for watcher in &mut self.watchers {
+        for (index, watcher) in self.watchers.iter_mut().enumerate() {
+            let usable = if index == 0 && self.keeps_one_connected { up } else { existing };
             match watcher.command {
                 Some((id, node)) if watcher.reconnect_at <= now => {
                     // Some watchers restart even though their member is still running.
                     let may_restart = restarts_at.is_some() && !watcher.watches_all();
                     if may_restart && self.random.chance(self.restart_percent)
-                        || !existing.contains(&node)
+                        || !usable.contains(&node)
                     {
                         lab.interrupt(id);
                         watcher.reconnect_at = Nanos::MAX;

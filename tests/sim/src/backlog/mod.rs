@@ -5,6 +5,7 @@
 
 mod grants;
 mod holders;
+mod quota;
 mod readers;
 mod writers;
 
@@ -68,5 +69,6 @@ pub(crate) fn clients(plan: &Plan) -> Vec<Box<dyn ClientGroup>> {
             vec![Box::new(readers::SlowReaders::new(plan))]
         }
         Backlog::GrantStorm => vec![holders, Box::new(grants::GrantStorm::new(plan))],
+        Backlog::ReturningFollower => vec![Box::new(quota::QuotaMonitor::default())],
     }
 }

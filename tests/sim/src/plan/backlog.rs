@@ -17,6 +17,10 @@ const SLOW_BACKEND_REMAINDERS: [u64; 6] = [31, 32, 34, 35, 62, 63];
 pub(crate) const FIRST_FAULT_MS: u64 = 8_000;
 /// The time between two rounds of faults.
 const FAULT_PERIOD_MS: u64 = 20_000;
+/// How long the follower of [`Backlog::ReturningFollower`] is down, and how long it then runs
+/// before the next round. The leader may wait 18 s before it resends a lost megabyte of entries.
+const OUTAGE_MS: u64 = 30_000;
+const CATCH_UP_MS: u64 = 20_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Backlog {
@@ -32,6 +36,9 @@ pub enum Backlog {
     WatchersAtQuota,
     /// Clients grant short leases at all members, faster than the leader can revoke them.
     GrantStorm,
+    /// A follower is down while clients write and compact several times the quota, and then catches
+    /// up from the log.
+    ReturningFollower,
 }
 
 impl Backlog {
@@ -42,6 +49,7 @@ impl Backlog {
             55 => Some(Backlog::SlowWatchers),
             56 => Some(Backlog::WatchersAtQuota),
             57 => Some(Backlog::GrantStorm),
+            60 => Some(Backlog::ReturningFollower),
             _ => None,
         }
     }
@@ -86,9 +94,25 @@ impl Backlog {
                 tuning.low_limits = false;
                 settings.disk_latency_us = 80_000 + random.next_below(40_000) as u32;
             }
+            Backlog::ReturningFollower => {
+                (plan.clients, plan.compacts_deletions) = (8, true);
+                // The running members must stay far below this, even if the clients happen not to
+                // compact for some seconds.
+                tuning.quota_bytes = 800_000;
+                // Members keep as much log as the quota or one segment. It must cover the outage,
+                // or the follower receives a snapshot instead.
+                tuning.segment_bytes = 8 << 20;
+                // The limits decide how many entries arrive at once, and how many revisions a step
+                // of a compaction removes.
+                tuning.low_limits = random.chance(50);
+            }
         }
-        let starts = (FIRST_FAULT_MS..plan.duration_ms.saturating_sub(FAULT_PERIOD_MS))
-            .step_by(FAULT_PERIOD_MS as usize);
+        let period = match self {
+            Backlog::ReturningFollower => OUTAGE_MS + CATCH_UP_MS,
+            _ => FAULT_PERIOD_MS,
+        };
+        let starts =
+            (FIRST_FAULT_MS..plan.duration_ms.saturating_sub(period)).step_by(period as usize);
         plan.faults =
             starts.enumerate().flat_map(|(round, start)| self.faults(round, start)).collect();
     }
@@ -112,6 +136,11 @@ impl Backlog {
             Backlog::QueuedWrites if round.is_multiple_of(2) => vec![slow(Victim::Leader, 7_000)],
             Backlog::QueuedWrites => {
                 [0, 1].map(|index| slow(Victim::Follower(index), 7_000)).into()
+            }
+            Backlog::ReturningFollower => {
+                let victim = Victim::Follower((round % 2) as u8);
+                let end = begin + OUTAGE_MS;
+                vec![Fault { kind: FaultKind::Crash, victim, begin, end, amount: 0 }]
             }
             Backlog::SlowWatchers | Backlog::WatchersAtQuota | Backlog::GrantStorm => Vec::new(),
         }
