@@ -3,10 +3,10 @@
 use std::io;
 use std::sync::Arc;
 
-use tokio_rustls::rustls::ServerConfig;
 use tokio_rustls::rustls::pki_types::CertificateDer;
-use tokio_rustls::rustls::server::NoServerSessionStorage;
-use tokio_rustls::{TlsAcceptor, TlsStream};
+use tokio_rustls::rustls::server::{self, ClientHello, NoServerSessionStorage};
+use tokio_rustls::rustls::{NamedGroup, ServerConfig};
+use tokio_rustls::{LazyConfigAcceptor, TlsStream};
 
 use super::files::{certificates, identity};
 use super::policy::TlsPolicy;
@@ -33,11 +33,27 @@ pub enum ListenerKind {
 /// Performs the server's side of handshakes.
 #[derive(Debug)]
 pub struct Acceptor {
-    config: Reloadable<Arc<ServerConfig>>,
+    config: Reloadable<ServerConfigs>,
     crl: Option<Arc<CrlFile>>,
     checks_address: bool,
     /// Whether a certificate's common name identifies a user: only with `client-cert-auth`.
     uses_cn_as_user: bool,
+}
+
+/// rustls prefers P-384 to X25519 and P-256, whatever the provider's order. Clients send no key
+/// share for it, so it would cost most handshakes a round trip and half as much CPU time again.
+#[derive(Clone, Debug)]
+struct ServerConfigs {
+    without_p384: Arc<ServerConfig>,
+    complete: Arc<ServerConfig>,
+}
+
+impl ServerConfigs {
+    fn choose(self, hello: &ClientHello<'_>) -> Arc<ServerConfig> {
+        let is_fast = |group| matches!(group, &NamedGroup::X25519 | &NamedGroup::secp256r1);
+        let has_fast_group = hello.named_groups().unwrap_or_default().iter().any(is_fast);
+        if has_fast_group { self.without_p384 } else { self.complete }
+    }
 }
 
 impl Acceptor {
@@ -64,7 +80,12 @@ impl Acceptor {
         let make = {
             let (files, policy, crl) = (files.clone(), policy.clone(), crl.clone());
             move |contents: &FileContents| {
-                server_config(contents, &files, side, &policy, crl.clone()).map(Arc::new)
+                let config = |policy| server_config(contents, &files, side, policy, crl.clone());
+                let fast_policy = policy.without_p384();
+                Ok(ServerConfigs {
+                    without_p384: config(&fast_policy)?.into(),
+                    complete: config(&policy)?.into(),
+                })
             }
         };
         let config = Reloadable::load(paths, make).map_err(SetupError::File)?;
@@ -75,11 +96,13 @@ impl Acceptor {
     /// timeout.
     pub async fn accept(&self, stream: PlainStream) -> io::Result<(Stream, RemoteInfo)> {
         let address = stream.remote_address();
-        let config = self.config.current().await?;
+        let configs = self.config.current().await?;
         if let Some(crl) = &self.crl {
             crl.refresh().await?;
         }
-        let stream = TlsAcceptor::from(config).accept(stream).await?;
+        let handshake = LazyConfigAcceptor::new(server::Acceptor::default(), stream).await?;
+        let config = configs.choose(&handshake.client_hello());
+        let stream = handshake.into_stream(config).await?;
         let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default();
         let (has_certificate, mut common_name) = (!certificates.is_empty(), None);
         if let Some(certificate) = certificates.first() {

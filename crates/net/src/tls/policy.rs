@@ -63,8 +63,7 @@ const WEAK_SUITES: &[&str] = &[
     "TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA256",
 ];
 
-/// The rustls crypto provider, with the key exchanges in Go's order. The default order has P-384
-/// before X25519, which makes a handshake without the post-quantum exchange several times slower.
+/// The rustls crypto provider, with the key exchanges in Go's order, in which a client offers them.
 fn provider() -> CryptoProvider {
     let kx_groups =
         vec![kx_group::X25519MLKEM768, kx_group::X25519, kx_group::SECP256R1, kx_group::SECP384R1];
@@ -118,6 +117,12 @@ impl TlsPolicy {
             policy.restrict_suites(cipher_suites).map_err(SetupError::Flags)?;
         }
         Ok(policy)
+    }
+
+    pub(super) fn without_p384(&self) -> TlsPolicy {
+        let mut provider = CryptoProvider::clone(&self.provider);
+        provider.kx_groups.retain(|group| group.name() != kx_group::SECP384R1.name());
+        TlsPolicy { provider: Arc::new(provider), ..self.clone() }
     }
 
     /// Restricts the TLS 1.2 suites to `names`, in that order.

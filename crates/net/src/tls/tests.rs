@@ -48,6 +48,33 @@ async fn client_and_server_connect_and_exchange_data() {
     assert!(client.is_err() && server.is_err());
 }
 
+#[tokio::test]
+async fn p384_is_used_only_if_the_client_has_no_faster_group() {
+    use tokio_rustls::rustls::crypto::aws_lc_rs::default_provider;
+    use tokio_rustls::rustls::crypto::aws_lc_rs::kx_group::{SECP256R1, SECP384R1, X25519};
+    use tokio_rustls::rustls::pki_types::pem::PemObject;
+    use tokio_rustls::rustls::{ClientConfig, HandshakeKind, RootCertStore, crypto};
+
+    let dir = TempDir::new().unwrap();
+    let (acceptor, _) = self_signed_pair(dir.path());
+    let (cert_file, _) = self_signed(dir.path(), &["127.0.0.1".to_owned()], 1).unwrap();
+    for kx_groups in [vec![X25519, SECP384R1], vec![SECP256R1, SECP384R1], vec![SECP384R1]] {
+        let (expected, mut roots) = (kx_groups[0].name(), RootCertStore::empty());
+        roots.add(CertificateDer::from_pem_file(&cert_file).unwrap()).unwrap();
+        let provider = crypto::CryptoProvider { kx_groups, ..default_provider() };
+        let builder = ClientConfig::builder_with_provider(provider.into());
+        let builder = builder.with_safe_default_protocol_versions().unwrap();
+        let config = builder.with_root_certificates(roots).with_no_client_auth();
+        let connector = tokio_rustls::TlsConnector::from(std::sync::Arc::new(config));
+        let (client, server) = socket_pair().await;
+        let connected = connector.connect("127.0.0.1".try_into().unwrap(), client);
+        let (client, _server) = tokio::join!(connected, acceptor.accept(server));
+        let (_, session) = client.unwrap().into_inner();
+        assert_eq!(session.negotiated_key_exchange_group().unwrap().name(), expected);
+        assert_eq!(session.handshake_kind(), Some(HandshakeKind::Full));
+    }
+}
+
 #[test]
 fn tls_01_an_existing_certificate_and_key_are_reused() {
     let dir = TempDir::new().unwrap();
