@@ -29,10 +29,13 @@ pub(crate) struct Options {
     #[arg(long, group = "part")]
     distance: bool,
     /// Compare only compaction under Kubernetes' node leases, and snapshot transfer over a
-    /// high-latency link. With `-- --goal leases` (45 minutes) or `-- --goal catch-up` (10
-    /// minutes), test only Coracle at full scale instead, which needs 55 GB of disk space.
+    /// high-latency link. With `-- --goal leases` (45 minutes), `replicated-leases` or `catch-up`
+    /// (10 minutes each), test only Coracle at full scale instead, which needs 55 GB of disk space.
     #[arg(long, group = "part")]
     capacity: bool,
+    /// Compare only three members at 500, 2,000 and 5,000 updates per second.
+    #[arg(long, group = "part")]
+    steady: bool,
     /// Compare only a light client's performance while another floods; measure the rate limits.
     #[arg(long, group = "part")]
     floods: bool,
@@ -100,6 +103,7 @@ pub(crate) fn bench(options: &Options) -> Result<()> {
         _ if options.patterns => "patterns",
         _ if options.distance => "distance",
         _ if options.capacity => "capacity",
+        _ if options.steady => "steady",
         _ if options.floods => "floods",
         _ if options.faults => "faults",
         _ if options.work => "work",

@@ -89,6 +89,8 @@ enum Command {
     Growth(kubernetes::growth::Options),
     /// Measure compaction and catch-up of large Kubernetes clusters.
     Capacity(kubernetes::capacity::Options),
+    /// Measure three members of both at 500, 2,000 and 5,000 updates per second.
+    Steady(kubernetes::capacity::Options),
     /// Measure the overhead of a continuous backup, and how long restores take.
     Backup(kubernetes::backup::Options),
     /// Measure the overhead of the audit log.
@@ -117,6 +119,7 @@ fn main() -> ExitCode {
         Command::Work(options) => work::main(&options),
         Command::Growth(options) => kubernetes::growth::main(&options),
         Command::Capacity(options) => kubernetes::capacity::main(&options),
+        Command::Steady(options) => kubernetes::capacity::compare_steady(&options),
         Command::Backup(options) => kubernetes::backup::main(&options),
         Command::Audit(options) => audit::main(&options),
         Command::Recheck(options) => recheck::main(&options),

@@ -41,6 +41,11 @@ pub(crate) fn bytes_written(processes: &[u32]) -> Result<u64> {
     processes.iter().map(|process| proc_field(*process, "io", "wchar:")).sum()
 }
 
+/// The bytes that these processes have caused to be sent to storage.
+pub(crate) fn bytes_stored(processes: &[u32]) -> Result<u64> {
+    processes.iter().map(|process| proc_field(*process, "io", "write_bytes:")).sum()
+}
+
 /// The number after `label` in a file of `/proc/PID`.
 fn proc_field(process: u32, file: &str, label: &str) -> Result<u64> {
     let text = fs::read_to_string(format!("/proc/{process}/{file}"))

@@ -24,7 +24,10 @@ pub(crate) const GROWTH_SECTION: &str = "growth";
 /// The sections about compaction and catch-up of large Kubernetes clusters.
 pub(crate) const CAPACITY_SECTION: &str = "capacity";
 pub(crate) const LEASES_GOAL_SECTION: &str = "leases-goal";
+pub(crate) const REPLICATED_GOAL_SECTION: &str = "replicated-leases-goal";
 pub(crate) const CATCH_UP_GOAL_SECTION: &str = "catch-up-goal";
+/// The section about three members under steady loads.
+pub(crate) const STEADY_SECTION: &str = "steady";
 /// The section about bulk deletions and lease expiry.
 pub(crate) const BULK_WORK_SECTION: &str = "work";
 /// The section about the overhead of the audit log.

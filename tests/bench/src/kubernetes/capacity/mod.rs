@@ -5,6 +5,7 @@
 
 mod catch_up;
 mod compaction;
+mod steady;
 mod writer;
 
 use std::path::{Path, PathBuf};
@@ -41,6 +42,8 @@ impl Options {
 enum Goal {
     /// One member with 10 million objects in 32 GB takes 13,000 lease updates/s for 30 minutes.
     Leases,
+    /// Three members take 13,000 lease updates/s for 10 minutes.
+    ReplicatedLeases,
     /// Members rejoin a cluster that stores 5 GB and takes 50 MB/s.
     CatchUp,
 }
@@ -98,6 +101,9 @@ pub(crate) fn main(options: &Options) -> Result<()> {
     };
     let (part, checks) = match goal {
         Goal::Leases => (report::LEASES_GOAL_SECTION, compaction::check_goal(programs, *fraction)?),
+        Goal::ReplicatedLeases => {
+            (report::REPLICATED_GOAL_SECTION, steady::check_goal(programs, *fraction)?)
+        }
         Goal::CatchUp => {
             (report::CATCH_UP_GOAL_SECTION, catch_up::check_goal(programs, *fraction)?)
         }
@@ -110,6 +116,15 @@ pub(crate) fn main(options: &Options) -> Result<()> {
     }
     ensure!(!checks.iter().any(Check::is_missed), "a goal was missed");
     Ok(())
+}
+
+/// Compares three members under steady loads, and writes the table.
+pub(crate) fn compare_steady(Options { programs, output, .. }: &Options) -> Result<()> {
+    programs.prepare()?;
+    let mut table = Table::default();
+    steady::compare(programs, &mut table)?;
+    document::print(&table.to_string());
+    document::write(output, report::STEADY_SECTION, &table.to_string())
 }
 
 /// Fails unless the file system of the data directories has this many free bytes.

@@ -46,7 +46,7 @@ impl Keys {
         Keys { prefix: "/registry/pods/default/webs-", count, value_bytes }
     }
 
-    fn key(&self, number: usize) -> Bytes {
+    pub(super) fn key(&self, number: usize) -> Bytes {
         format!("{}{:08x}", self.prefix, (number as u32).wrapping_mul(0x9e37_79b1)).into()
     }
 
@@ -157,7 +157,7 @@ impl Writer {
     }
 }
 
-fn revision_of(response: TxnResponse) -> Result<i64> {
+pub(super) fn revision_of(response: TxnResponse) -> Result<i64> {
     anyhow::ensure!(response.succeeded, "a key does not have the revision of its last update");
     Ok(response.header.context("a response without header")?.revision)
 }
