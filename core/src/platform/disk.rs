@@ -85,6 +85,11 @@ pub trait File: Send + Sync + 'static {
     /// Writes all of `data` at `offset`, and extends the file if necessary (a gap reads as zeroes).
     fn write_at(&self, offset: u64, data: &[u8]) -> io::Result<()>;
 
+    /// The size of the writes that preallocate space which small writes will overwrite.
+    fn preallocation_write_bytes(&self) -> u64 {
+        256 * 1024
+    }
+
     /// Shortens the file to `length` bytes, or extends it with zeroes.
     fn set_len(&self, length: u64) -> io::Result<()>;
 

@@ -56,11 +56,11 @@ const FORMAT_VERSION: u32 = 1;
 /// The size of a `Start` record's prefix, which holds the format version and the previous segment's
 /// end offset, and precedes the caller's state.
 const START_PREFIX_BYTES: usize = 8;
-/// Zeroes are written in chunks of at most this many bytes.
-const ZERO_CHUNK_BYTES: u64 = 256 * 1024;
 /// After a record of this many bytes, space is preallocated sparsely instead of with zeroes: for
 /// such records, writing every byte twice costs more than the syncs that allocate blocks.
 const LARGE_RECORD_BYTES: usize = 2_000;
+/// The same holds for a batch of small records that fills a block.
+const LARGE_BATCH_BYTES: usize = 4_096;
 
 /// Synced records are evicted from the page cache in multiples of this many bytes.
 const CACHE_DROP_BYTES: u64 = 1024 * 1024;
@@ -274,7 +274,9 @@ impl Wal {
         let written = self.file.write_at(start, bytes);
         written.map_err(|error| io_error("write", self.newest, error))?;
         if end > self.zeroed_to {
-            self.preallocate(end, batch.largest_record() >= LARGE_RECORD_BYTES)?;
+            let is_large =
+                batch.largest_record() >= LARGE_RECORD_BYTES || batch.len() >= LARGE_BATCH_BYTES;
+            self.preallocate(end, is_large)?;
         }
         self.end = end;
         Ok(())
@@ -290,10 +292,10 @@ impl Wal {
         if sparse {
             return self.file.set_len(to).map_err(|error| io_error("write", self.newest, error));
         }
-        let zeroes = vec![0; (to - from).min(ZERO_CHUNK_BYTES) as usize];
+        let zeroes = vec![0; (to - from).min(self.file.preallocation_write_bytes()) as usize];
         let mut at = from;
         while at < to {
-            let chunk = &zeroes[..(to - at).min(ZERO_CHUNK_BYTES) as usize];
+            let chunk = &zeroes[..(to - at).min(zeroes.len() as u64) as usize];
             let written = self.file.write_at(at, chunk);
             written.map_err(|error| io_error("write", self.newest, error))?;
             at += chunk.len() as u64;

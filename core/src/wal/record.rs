@@ -18,6 +18,8 @@
 
 use bytes::Buf;
 
+use crate::checksum::extend_checksum;
+
 /// The size of the header before the payload.
 pub(super) const HEADER_BYTES: usize = 20;
 /// Records start at multiples of this.
@@ -103,7 +105,7 @@ impl Header {
     /// checksum.
     pub(super) fn payload<'a>(&self, bytes: &'a [u8]) -> Option<&'a [u8]> {
         let padded = bytes.get(HEADER_BYTES..record_bytes(self.length))?;
-        (crc32c::crc32c_append(self.header_crc, padded) == self.payload_crc)
+        (extend_checksum(self.header_crc, padded) == self.payload_crc)
             .then(|| &padded[..self.length])
     }
 }
@@ -195,7 +197,7 @@ impl Batch {
             header[8..12].copy_from_slice(&(durable_to as u32).to_le_bytes());
             let header_crc = position_crc(segment, offset, &header[..12]);
             header[12..16].copy_from_slice(&header_crc.to_le_bytes());
-            let payload_crc = crc32c::crc32c_append(header_crc, payload);
+            let payload_crc = extend_checksum(header_crc, payload);
             header[16..20].copy_from_slice(&payload_crc.to_le_bytes());
         }
         &self.bytes

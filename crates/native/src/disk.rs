@@ -300,6 +300,12 @@ impl File for NativeFile {
         self.file.write_all_at(data, offset)
     }
 
+    /// Linux caches a larger write in one folio, all of which each later sync counts as written,
+    /// and has to scan for dirty blocks.
+    fn preallocation_write_bytes(&self) -> u64 {
+        4096
+    }
+
     fn set_len(&self, length: u64) -> io::Result<()> {
         self.file.set_len(length)
     }
