@@ -189,3 +189,7 @@ pub const WATCH_STREAM_REPLIES: usize = 128;
 /// How long a leader may delay a commit notification to piggyback it on the next entries. tokio
 /// rounds timers up, so the actual delay is about twice as long.
 pub const COMMIT_NOTICE_DELAY: Duration = Duration::from_millis(1);
+/// The longest interval between two batches of a native leader under a steady load.
+pub const MAX_PACING_INTERVAL: Duration = Duration::from_millis(3);
+/// How far a native follower may lag if neither a quorum nor a client waits for it.
+pub const LAZY_REPLICATION_DELAY: Duration = Duration::from_millis(10);

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use redb::{ReadOnlyTable, ReadableDatabase, ReadableTable, TableDefinition};
 
+use super::changes::{BucketChanges, Changes, Put};
 use super::checked_file::CheckedFile;
 use super::contents::PAGE_ENTRIES;
-use super::layer::Layer;
 use super::read_cache::{CommitSeq, ReadCache};
 use super::record::{CHECKSUM_BYTES, Record, stored_locator};
 use super::removal::remove_all;
@@ -52,7 +52,7 @@ const RECOUNT_BATCH_BYTES: usize = 16 << 20;
 /// redb's cache size: this many bytes, or the file's length at startup divided by
 /// `PAGE_CACHE_DIVISOR` if that is more. That is enough for the tree's branch pages and the pages
 /// of a commit.
-const PAGE_CACHE_BYTES: usize = 8 << 20;
+const PAGE_CACHE_BYTES: usize = 1 << 20;
 const PAGE_CACHE_DIVISOR: u64 = 32;
 
 /// A database file at one commit. Reads return the data of that commit.
@@ -298,12 +298,13 @@ impl Database {
         self.file.read_cache.evict_unused();
     }
 
-    /// Whether `layer` only appends revisions after the last one in this commit.
-    fn is_append_only(&self, layer: &Layer) -> Result<bool, Fatal> {
-        let Some(first) = layer.entries(Bucket::Key).keys().next() else { return Ok(true) };
+    /// Whether `revisions` only appends after the last one in this commit.
+    fn is_append_only(&self, revisions: &BucketChanges<'_>) -> Result<bool, Fatal> {
+        let firsts = [revisions.deleted.first().copied(), revisions.puts.first().map(|it| it.key)];
+        let Some(first) = firsts.into_iter().flatten().min() else { return Ok(true) };
         let last = self.tables[Bucket::Key as usize].last();
         let last = last.map_err(|error| self.file.to_fatal(error.into()))?;
-        Ok(last.is_none_or(|(last, _)| last.value() < &first[..]))
+        Ok(last.is_none_or(|(last, _)| last.value() < first))
     }
 
     fn find_in_table(&self, bucket: Bucket, key: &[u8]) -> Result<Option<StoredValue>, Fatal> {
@@ -350,6 +351,18 @@ impl Database {
 
     /// Calls `visit` for all entries of a bucket, in key order, until it fails.
     pub(super) fn visit(&self, bucket: Bucket, visit: &mut VisitFn<'_>) -> Result<(), Fatal> {
+        self.visit_page(bucket, &[], usize::MAX, visit).map(drop)
+    }
+
+    /// Like [`Database::visit`], from the key `from` until the entries total `bytes`, but at least
+    /// for one. Returns the next key, if there is one.
+    pub(super) fn visit_page(
+        &self,
+        bucket: Bucket,
+        from: &[u8],
+        bytes: usize,
+        visit: &mut VisitFn<'_>,
+    ) -> Result<Option<Bytes>, Fatal> {
         // Batch consecutive large values, so that adjacent ones are read together.
         let (mut batch, mut buffer) = (Vec::new(), Vec::new());
         let mut read = |batch: &mut Vec<(Bytes, StoredValue)>, visit: &mut VisitFn<'_>| {
@@ -358,7 +371,7 @@ impl Database {
             batch.clear();
             Ok::<_, Fatal>(())
         };
-        self.visit_records(bucket, &mut |key, record| {
+        let next = self.visit_records(bucket, from, bytes, &mut |key, record| {
             if let Record::Locator(locator) = record {
                 batch.push((Bytes::copy_from_slice(key), StoredValue::Located(locator)));
                 if batch.len() < PAGE_ENTRIES {
@@ -373,23 +386,34 @@ impl Database {
                 Record::Locator(_) => Ok(()),
             }
         })?;
-        read(&mut batch, visit)
+        read(&mut batch, visit).map(|()| next)
     }
 
-    fn visit_records(&self, bucket: Bucket, visit: &mut VisitRecord<'_>) -> Result<(), Fatal> {
-        let entries = self.tables[bucket as usize].range(..);
+    fn visit_records(
+        &self,
+        bucket: Bucket,
+        from: &[u8],
+        bytes: usize,
+        visit: &mut VisitRecord<'_>,
+    ) -> Result<Option<Bytes>, Fatal> {
+        let (entries, mut read) = (self.tables[bucket as usize].range(from..), 0);
         for entry in entries.map_err(|error| self.file.to_fatal(error.into()))? {
             let (key, stored) = entry.map_err(|error| self.file.to_fatal(error.into()))?;
-            visit(key.value(), self.file.verify_record(bucket, key.value(), stored.value())?)?;
+            if read > 0 && read >= bytes {
+                return Ok(Some(Bytes::copy_from_slice(key.value())));
+            }
+            let record = self.file.verify_record(bucket, key.value(), stored.value())?;
+            read += key.value().len() + record.value_length();
+            visit(key.value(), record)?;
         }
-        Ok(())
+        Ok(None)
     }
 
     /// The locators of all large values.
     fn locators(&self) -> Result<Vec<Locator>, Fatal> {
         let mut locators = Vec::new();
         if self.file.values.file().is_some() {
-            self.visit_records(Bucket::Key, &mut |_, record| {
+            self.visit_records(Bucket::Key, &[], usize::MAX, &mut |_, record| {
                 if let Record::Locator(locator) = record {
                     locators.push(locator);
                 }
@@ -399,20 +423,20 @@ impl Database {
         Ok(locators)
     }
 
-    /// Writes `layer` in one durable transaction; returns the database after it.
-    pub(super) fn commit(&self, layer: &Layer) -> Result<Database, Fatal> {
-        self.write(layer, false, redb::Durability::Immediate)
+    /// Writes `changes` in one durable transaction; returns the database after them.
+    pub(super) fn commit(&self, changes: &Changes<'_>) -> Result<Database, Fatal> {
+        self.write(changes, false, redb::Durability::Immediate)
     }
 
     /// Like [`Database::commit`], for a new file that is not complete yet and so has no free pages.
-    pub(super) fn commit_packed(&self, layer: &Layer) -> Result<Database, Fatal> {
-        self.write(layer, true, redb::Durability::Immediate)
+    pub(super) fn commit_packed(&self, changes: &Changes<'_>) -> Result<Database, Fatal> {
+        self.write(changes, true, redb::Durability::Immediate)
     }
 
-    /// Writes `layer` without making it durable; the next [`Database::commit_packed`] does that.
+    /// Writes `changes` without making them durable; the next [`Database::commit_packed`] does that.
     /// Only for a file that is not complete yet.
-    pub(super) fn stage(&self, layer: &Layer) -> Result<Database, Fatal> {
-        self.write(layer, true, redb::Durability::None)
+    pub(super) fn stage(&self, changes: &Changes<'_>) -> Result<Database, Fatal> {
+        self.write(changes, true, redb::Durability::None)
     }
 
     /// Fsyncs the staged writes, so that the final fsync is short.
@@ -424,14 +448,15 @@ impl Database {
 
     fn write(
         &self,
-        layer: &Layer,
+        changes: &Changes<'_>,
         packed: bool,
         durability: redb::Durability,
     ) -> Result<Database, Fatal> {
         let (file, mut size) = (&self.file, self.size.clone());
-        let commit = self.commit.next(!self.is_append_only(layer)?);
+        let revisions = &changes[Bucket::Key as usize];
+        let commit = self.commit.next(!self.is_append_only(revisions)?);
         let is_first_value = file.values.file().is_none();
-        let large = layer.entries(Bucket::Key).values().flatten();
+        let large = revisions.puts.iter().map(|put| put.value);
         let large: Vec<_> = large.filter(|value| value.len() >= file.large_value_bytes).collect();
         file.values.reclaim()?;
         let added = file.values.write(&large, || self.locators())?;
@@ -454,7 +479,7 @@ impl Database {
             if matches!(durability, redb::Durability::Immediate) {
                 assert!(file.values.is_synced(), "a value must be durable before its locator");
             }
-            removed = file.write_layer(&write, layer, added, &mut size)?;
+            removed = file.write_changes(&write, changes, added, &mut size)?;
             size.commit(packed);
             write_size(&write, &size)?;
             Ok(write.commit()?)
@@ -529,45 +554,40 @@ impl DatabaseFile {
         read().map_err(|error| self.to_fatal(error))
     }
 
-    /// Writes `layer` into the tables of `write`, with the locators `added` in place of its large
-    /// values, and updates `size`. Returns the locators of the removed values.
-    fn write_layer(
+    /// Writes `changes` into the tables of `write`, with the locators `added` in place of their
+    /// large values, and updates `size`. Returns the locators of the removed values.
+    fn write_changes(
         &self,
         write: &redb::WriteTransaction,
-        layer: &Layer,
+        changes: &Changes<'_>,
         added: Vec<Locator>,
         size: &mut SimulatedSize,
     ) -> Result<Vec<Locator>, redb::Error> {
         let (mut added, mut removed) = (added.into_iter(), Vec::new());
-        for bucket in Bucket::ALL {
-            if layer.entries(bucket).is_empty() {
+        for (bucket, BucketChanges { deleted, puts }) in Bucket::ALL.into_iter().zip(changes) {
+            if deleted.is_empty() && puts.is_empty() {
                 continue;
             }
             let mut table = write.open_table(table_definition(bucket))?;
-            let mut on_removed = |key: &Bytes, old: &[u8], size: &mut SimulatedSize| {
+            let mut on_removed = |key: &[u8], old: &[u8], size: &mut SimulatedSize| {
                 let locator = stored_locator(bucket, key, old);
                 let inline = old.len().saturating_sub(CHECKSUM_BYTES);
                 size.remove(bucket, key, locator.map_or(inline, |locator| locator.length()));
                 removed.extend(locator);
             };
-            let entries = layer.entries(bucket).iter();
-            let deleted = entries.clone().filter(|(_, value)| value.is_none()).map(|(key, _)| key);
-            remove_all(&mut table, &Vec::from_iter(deleted), |key, old| {
-                on_removed(key, old, size)
-            })?;
+            remove_all(&mut table, deleted, |key, old| on_removed(key, old, size))?;
             let mut record = Vec::new();
-            let mut encode = |key: &Bytes, value: &Bytes, record: &mut Vec<u8>| {
+            let mut encode = |key: &[u8], value: &[u8], record: &mut Vec<u8>| {
                 let is_large = bucket == Bucket::Key && value.len() >= self.large_value_bytes;
                 let locator = is_large.then(|| added.next().expect("a large value has a locator"));
                 locator.map_or(Record::Value(value), Record::Locator).encode(bucket, key, record);
             };
-            let last = table.last()?.map(|(key, _)| key.value().to_vec());
-            let mut puts = entries.filter_map(|(key, it)| Some((key, it.as_ref()?))).peekable();
-            while let Some((key, value)) =
-                puts.next_if(|(key, _)| Some(&key[..]) <= last.as_deref())
-            {
+            let appended = table
+                .last()?
+                .map_or(0, |(last, _)| puts.partition_point(|put| put.key <= last.value()));
+            for &Put { key, value } in &puts[..appended] {
                 encode(key, value, &mut record);
-                if let Some(old) = table.insert(&key[..], &record[..])? {
+                if let Some(old) = table.insert(key, &record[..])? {
                     on_removed(key, old.value(), size);
                 }
                 size.add(bucket, key, value.len());
@@ -575,16 +595,17 @@ impl DatabaseFile {
             // A cursor builds whole leaves from the keys after the last one: every new revision,
             // and all of a restore or a defragmentation.
             let mut cursor = table.upper_bound_mut(Bound::<&[u8]>::Unbounded)?;
-            for (key, value) in puts {
+            for &Put { key, value } in &puts[appended..] {
                 encode(key, value, &mut record);
-                cursor.insert_before(&key[..], &record[..])?;
+                cursor.insert_before(key, &record[..])?;
                 size.add(bucket, key, value.len());
             }
             cursor.close()?;
         }
         assert_eq!(added.len(), 0, "a written value is not referenced");
-        if let Some(Some(protocol)) = layer.entries(Bucket::Cluster).get(protocol::PROTOCOL_KEY) {
-            let protocol = protocol[..].try_into().map_or(0, u64::from_le_bytes);
+        let cluster = &changes[Bucket::Cluster as usize].puts;
+        if let Some(put) = cluster.iter().find(|put| put.key == protocol::PROTOCOL_KEY) {
+            let protocol = put.value.try_into().map_or(0, u64::from_le_bytes);
             raise_format(write, format_for_protocol(protocol))?;
         }
         Ok(removed)

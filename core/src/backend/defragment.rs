@@ -147,15 +147,15 @@ impl DefragCopy {
             if copied >= STEP_BYTES {
                 return Ok(true);
             }
-            let page = database.scan(*bucket, &self.next_key, usize::MAX, STEP_BYTES - copied)?;
-            match page.last() {
-                Some((last, _)) => self.next_key = [last, &[0][..]].concat().into(),
-                None => (self.bucket, self.next_key) = (self.bucket + 1, Bytes::new()),
-            }
-            for (key, value) in page {
-                copied += key.len() + value.len();
-                self.write(*bucket, key, Some(value));
-            }
+            let from = self.next_key.clone();
+            let next =
+                database.visit_page(*bucket, &from, STEP_BYTES - copied, &mut |key, value| {
+                    copied += key.len() + value.len();
+                    self.write(*bucket, key, Some(value));
+                    Ok(())
+                })?;
+            self.bucket += usize::from(next.is_none());
+            self.next_key = next.unwrap_or_default();
         }
         Ok(false)
     }
@@ -165,20 +165,17 @@ impl DefragCopy {
         for (number, bucket) in Bucket::ALL.into_iter().enumerate().take(self.bucket + 1) {
             for (key, value) in layer.entries(bucket) {
                 if number < self.bucket || *key < self.next_key {
-                    self.write(bucket, key.clone(), value.clone());
+                    self.write(bucket, key, value.as_deref());
                 }
             }
         }
     }
 
     /// Adds an entry to the copy, or removes it if `value` is `None`.
-    fn write(&mut self, bucket: Bucket, key: Bytes, value: Option<Bytes>) {
-        let Ok(restorer) = &mut self.restorer else { return };
-        let written = match value {
-            Some(value) => restorer.put(bucket, key, value),
-            None => restorer.remove(bucket, key),
-        };
-        if let Err(cause) = written {
+    fn write(&mut self, bucket: Bucket, key: &[u8], value: Option<&[u8]>) {
+        if let Ok(restorer) = &mut self.restorer
+            && let Err(cause) = restorer.change(bucket, key, value)
+        {
             self.restorer = Err(cause);
         }
     }

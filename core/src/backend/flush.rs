@@ -35,7 +35,7 @@ impl Backend {
             state.flushing = Some(layer.clone());
             (layer, state.database.clone())
         };
-        let committed = database.commit(&layer).inspect_err(|_| self.mark_failed())?;
+        let committed = database.commit(&layer.changes()).inspect_err(|_| self.mark_failed())?;
         if let Some(copy) = writing.as_mut() {
             copy.mirror_flush(&layer);
         }
@@ -94,6 +94,11 @@ impl Backend {
                 state.write_cache.set(key, value);
             }
         }
+    }
+
+    /// Evicts the revisions below the stored key `key` from the write cache.
+    pub(crate) fn evict_written_below(&self, key: &[u8]) {
+        while self.state_mut().write_cache.evict_below(key, CACHE_FILL_BATCH) {}
     }
 
     pub(super) fn check_not_failed(&self) -> Result<(), Fatal> {

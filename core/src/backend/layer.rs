@@ -7,6 +7,7 @@ use std::ops::Bound;
 use bytes::Bytes;
 
 use super::Bucket;
+use super::changes::{BucketChanges, Changes};
 use super::size::entry_bytes;
 
 /// The memory overhead of an entry: two `Bytes` handles and a slot in the B-tree.
@@ -62,6 +63,14 @@ impl Layer {
     /// All writes to `bucket` in key order.
     pub(super) fn entries(&self, bucket: Bucket) -> &BTreeMap<Bytes, Option<Bytes>> {
         &self.buckets[bucket as usize]
+    }
+
+    pub(super) fn changes(&self) -> Changes<'_> {
+        self.buckets.each_ref().map(|entries| {
+            let mut changes = BucketChanges::default();
+            entries.iter().for_each(|(key, value)| changes.push(key, value.as_deref()));
+            changes
+        })
     }
 
     /// Approximate memory of the layer in bytes.

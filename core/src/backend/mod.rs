@@ -35,6 +35,7 @@
 
 pub mod applied;
 mod bucket;
+mod changes;
 mod checked_file;
 mod clean_shutdown;
 mod client_views;
@@ -75,6 +76,7 @@ pub(crate) mod write_checksum;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, RwLockReadGuard, RwLockWriteGuard};
 
+use crate::notify::Notify;
 use crate::sync::{Mutex, RwLock};
 
 pub use bucket::Bucket;
@@ -110,6 +112,7 @@ pub struct Backend {
     file_number_lock: Mutex<()>,
     client_views: Mutex<ClientViews>,
     pub(crate) write_checksum: WriteChecksum,
+    flush_due: Notify,
     /// Set after a failure that leaves the file's contents unknown.
     failed: AtomicBool,
 }

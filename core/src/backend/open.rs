@@ -85,6 +85,7 @@ impl Backend {
             file_number_lock: Mutex::new(()),
             client_views: Mutex::default(),
             write_checksum: WriteChecksum::default(),
+            flush_due: Default::default(),
             failed: AtomicBool::new(false),
         })
     }

@@ -30,6 +30,13 @@ impl Record<'_> {
         stored.extend(checksum(bucket as u8 + tag, key, content).to_le_bytes());
     }
 
+    pub(super) fn value_length(self) -> usize {
+        match self {
+            Record::Value(value) => value.len(),
+            Record::Locator(locator) => locator.length(),
+        }
+    }
+
     /// Parses the record in `stored`; `None` if it fails its checksum.
     pub(super) fn verify<'a>(bucket: Bucket, key: &[u8], stored: &'a [u8]) -> Option<Record<'a>> {
         // Try the locator first: few values have a locator's length, so this rarely computes two

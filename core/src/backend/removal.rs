@@ -3,7 +3,6 @@
 //! redb rewrites a leaf for each key that is removed individually, but only once for all keys that
 //! `retain_in` rejects. That call visits its whole range, so it is given only dense runs of keys.
 
-use bytes::Bytes;
 use redb::ReadableTable;
 
 type Table<'a> = redb::Table<'a, &'static [u8], &'static [u8]>;
@@ -18,14 +17,14 @@ const MAX_RUN_KEYS: usize = 512;
 /// value.
 pub(super) fn remove_all(
     table: &mut Table<'_>,
-    mut keys: &[&Bytes],
-    mut removed: impl FnMut(&Bytes, &[u8]),
+    mut keys: &[&[u8]],
+    mut removed: impl FnMut(&[u8], &[u8]),
 ) -> Result<(), redb::Error> {
     assert!(keys.is_sorted(), "the keys to remove must ascend");
     while !keys.is_empty() {
         let (run, rest) = keys.split_at(run_length(table, &keys[..keys.len().min(MAX_RUN_KEYS)])?);
         let mut pending = run.iter().peekable();
-        table.retain_in(&run[0][..]..=&run[run.len() - 1][..], |key, value| {
+        table.retain_in(run[0]..=run[run.len() - 1], |key, value| {
             while pending.next_if(|missing| missing[..] < *key).is_some() {}
             pending.next_if(|next| next[..] == *key).map(|key| removed(key, value)).is_none()
         })?;
@@ -36,9 +35,9 @@ pub(super) fn remove_all(
 
 /// The length of the leading run of `keys` that are at most `MAX_GAP` entries apart in the table;
 /// at least one.
-fn run_length(table: &Table<'_>, keys: &[&Bytes]) -> Result<usize, redb::Error> {
+fn run_length(table: &Table<'_>, keys: &[&[u8]]) -> Result<usize, redb::Error> {
     let (mut length, mut gap) = (1, 0);
-    let mut entries = table.range(&keys[0][..]..)?;
+    let mut entries = table.range(keys[0]..)?;
     while length < keys.len() && gap <= MAX_GAP {
         let Some(entry) = entries.next() else { return Ok(keys.len()) };
         let (key, _) = entry?;
@@ -53,6 +52,8 @@ fn run_length(table: &Table<'_>, keys: &[&Bytes]) -> Result<usize, redb::Error> 
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
+
+    use bytes::Bytes;
 
     use super::*;
     use crate::platform::SplitMix64;
@@ -74,11 +75,12 @@ mod tests {
                 table.insert(&key[..], &key[..]).unwrap();
             }
             let mut removed = Vec::new();
-            let on_removed = |key: &Bytes, value: &[u8]| {
+            let on_removed = |key: &[u8], value: &[u8]| {
                 assert_eq!(key, value);
-                removed.push(key.clone());
+                removed.push(Bytes::copy_from_slice(key));
             };
-            remove_all(&mut table, &Vec::from_iter(&keys), on_removed).unwrap();
+            remove_all(&mut table, &Vec::from_iter(keys.iter().map(|key| &key[..])), on_removed)
+                .unwrap();
             assert!(removed.iter().eq(stored.intersection(&keys)), "{percent}%");
             let left = table.iter().unwrap().map(|entry| entry.unwrap().0.value().to_vec());
             assert!(left.eq(stored.difference(&keys).map(|key| key.to_vec())), "{percent}%");

@@ -3,18 +3,22 @@
 use std::mem::take;
 use std::sync::Arc;
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::Buf;
 
+use super::changes::ChangeBuffer;
 use super::database::Database;
-use super::layer::Layer;
 use super::snapshot::{END_MARKER, FRAME_HEADER_BYTES, RECORD_HEADER_BYTES};
 use super::{BackendOptions, Bucket, Entries, files, local_records};
+use crate::checksum::checksum;
 use crate::error::Fatal;
 use crate::limits::PEER_MESSAGE_BYTES;
 use crate::platform::Disk;
 
-/// How many bytes are buffered before they are written to the file.
-const STAGE_BYTES: usize = 8 << 20;
+/// How many bytes are buffered before they are written to the file. A buffer that fits into the
+/// CPU's cache is faster than a larger one.
+pub(super) const STAGE_BYTES: usize = 512 << 10;
+/// The files are synced after this many bytes, so that the final sync is short.
+const SYNC_BYTES: usize = 16 << 20;
 
 /// Writes a new database file. If it is dropped before [`Restorer::finish`], the file is removed.
 pub struct Restorer {
@@ -22,14 +26,14 @@ pub struct Restorer {
     number: u64,
     /// The new database; `None` once the final commit has begun.
     database: Option<Database>,
-    layer: Layer,
-    /// The size at which `layer` is written.
+    buffer: ChangeBuffer,
+    /// The size at which `buffer` is written.
     stage_bytes: usize,
     /// The files are synced when `unsynced_bytes` reaches this.
     sync_bytes: usize,
     unsynced_bytes: usize,
     /// Received bytes of an incomplete frame.
-    partial_frame: BytesMut,
+    partial_frame: Vec<u8>,
     record_count: u64,
     has_end_marker: bool,
     /// The receiving member's local records, which replace the sender's.
@@ -51,11 +55,11 @@ impl Restorer {
             disk,
             number,
             database,
-            layer: Layer::default(),
+            buffer: ChangeBuffer::default(),
             stage_bytes,
-            sync_bytes: stage_bytes,
+            sync_bytes: options.pending_bytes.min(SYNC_BYTES),
             unsynced_bytes: 0,
-            partial_frame: BytesMut::new(),
+            partial_frame: Vec::new(),
             record_count: 0,
             has_end_marker: false,
             local_records: Entries::new(),
@@ -65,12 +69,6 @@ impl Restorer {
     /// The number of the new file.
     pub(super) fn number(&self) -> u64 {
         self.number
-    }
-
-    /// Sets a smaller write buffer, without syncing more often.
-    pub(crate) fn with_stage_bytes(mut self, bytes: usize) -> Restorer {
-        self.stage_bytes = bytes;
-        self
     }
 
     /// Replaces the sender's local records with `local`.
@@ -84,21 +82,31 @@ impl Restorer {
     ///
     /// Fails if the bytes are corrupt, after which the restorer must not be used.
     pub fn write_chunk(&mut self, bytes: &[u8]) -> Result<(), Fatal> {
-        self.partial_frame.extend_from_slice(bytes);
-        while self.partial_frame.len() >= FRAME_HEADER_BYTES {
-            let mut header = &self.partial_frame[..FRAME_HEADER_BYTES];
-            let (length, checksum) = (header.get_u32_le(), header.get_u32_le());
+        let mut partial = take(&mut self.partial_frame);
+        // A chunk usually consists of whole frames, which need no copy.
+        if partial.is_empty() {
+            partial.extend_from_slice(self.write_frames(bytes)?);
+        } else {
+            partial.extend_from_slice(bytes);
+            let written = partial.len() - self.write_frames(&partial)?.len();
+            partial.drain(..written);
+        }
+        self.partial_frame = partial;
+        Ok(())
+    }
+
+    /// Writes the complete frames at the start of `bytes`, and returns the rest.
+    fn write_frames<'a>(&mut self, mut bytes: &'a [u8]) -> Result<&'a [u8], Fatal> {
+        while let Some((mut header, rest)) = bytes.split_at_checked(FRAME_HEADER_BYTES) {
+            let (length, expected) = (header.get_u32_le(), header.get_u32_le());
             let end = length == END_MARKER;
             let length = if end { 8 } else { length as usize };
             if self.has_end_marker || length > PEER_MESSAGE_BYTES {
                 return Err(corrupt_snapshot("it has trailing data or an oversized frame"));
             }
-            if self.partial_frame.len() < FRAME_HEADER_BYTES + length {
-                break;
-            }
-            self.partial_frame.advance(FRAME_HEADER_BYTES);
-            let mut payload = self.partial_frame.split_to(length).freeze();
-            if crc32c::crc32c(&payload) != checksum {
+            let Some((mut payload, rest)) = rest.split_at_checked(length) else { break };
+            bytes = rest;
+            if checksum(payload) != expected {
                 return Err(corrupt_snapshot("a frame fails its checksum"));
             }
             if end {
@@ -110,10 +118,10 @@ impl Restorer {
                 self.write_records(payload)?;
             }
         }
-        Ok(())
+        Ok(bytes)
     }
 
-    fn write_records(&mut self, mut payload: Bytes) -> Result<(), Fatal> {
+    fn write_records(&mut self, mut payload: &[u8]) -> Result<(), Fatal> {
         while !payload.is_empty() {
             if payload.len() < RECORD_HEADER_BYTES {
                 return Err(corrupt_snapshot("a record is truncated"));
@@ -131,9 +139,11 @@ impl Restorer {
                      {number}, which this one does not know; start that release here too"
                 )));
             };
-            let (key, value) = (payload.split_to(key), payload.split_to(value));
+            let (record, rest) = payload.split_at(key + value);
+            let (key, value) = record.split_at(key);
+            payload = rest;
             self.record_count += 1;
-            if !local_records::is_local(bucket, &key) {
+            if !local_records::is_local(bucket, key) {
                 self.put(bucket, key, value)?;
             }
         }
@@ -141,25 +151,30 @@ impl Restorer {
     }
 
     /// Adds one entry.
-    pub(crate) fn put(&mut self, bucket: Bucket, key: Bytes, value: Bytes) -> Result<(), Fatal> {
-        self.layer.put(bucket, key, value);
-        self.stage_if_full()
+    pub(crate) fn put(
+        &mut self,
+        bucket: Bucket,
+        key: impl AsRef<[u8]>,
+        value: impl AsRef<[u8]>,
+    ) -> Result<(), Fatal> {
+        self.change(bucket, key.as_ref(), Some(value.as_ref()))
     }
 
-    /// Removes an entry that was added before.
-    pub(super) fn remove(&mut self, bucket: Bucket, key: Bytes) -> Result<(), Fatal> {
-        self.layer.delete(bucket, key);
-        self.stage_if_full()
-    }
-
-    fn stage_if_full(&mut self) -> Result<(), Fatal> {
-        if self.layer.bytes() < self.stage_bytes {
+    /// Adds an entry, or removes one that was added before if there is no `value`.
+    pub(super) fn change(
+        &mut self,
+        bucket: Bucket,
+        key: &[u8],
+        value: Option<&[u8]>,
+    ) -> Result<(), Fatal> {
+        self.buffer.push(bucket, key, value);
+        if self.buffer.bytes() < self.stage_bytes {
             return Ok(());
         }
-        let layer = take(&mut self.layer);
         let Some(database) = &mut self.database else { return Ok(()) };
-        *database = database.stage(&layer)?;
-        self.unsynced_bytes += layer.bytes();
+        *database = database.stage(&self.buffer.changes())?;
+        self.unsynced_bytes += self.buffer.bytes();
+        self.buffer.clear();
         if self.unsynced_bytes >= self.sync_bytes {
             database.sync_staged()?;
             self.unsynced_bytes = 0;
@@ -189,7 +204,7 @@ impl Restorer {
         };
         let number = self.number;
         // This commit also makes the earlier staged commits durable.
-        let committed = database.commit_packed(&self.layer)?;
+        let committed = database.commit_packed(&self.buffer.changes())?;
         drop(database);
         // Close before marking the file complete: the next opener needs exclusive access, and
         // closing writes to the file.

@@ -14,8 +14,6 @@
 //! The position of free pages is not simulated: [`HOLE_DIVISOR`] estimates the gaps that are too
 //! small for large leaves.
 
-use bytes::Bytes;
-
 use super::Bucket;
 
 const PAGE_BYTES: u64 = 4096;
@@ -44,6 +42,15 @@ const DISK_SLACK_BYTES: u64 = 16 << 20;
 /// it cannot overflow.
 const MAX_RECORDED_BYTES: u64 = 1 << 56;
 
+/// A stored revision, padded with zeroes.
+type LeafKey = [u8; 18];
+
+fn leaf_key(key: &[u8]) -> LeafKey {
+    let (mut padded, length) = (LeafKey::default(), key.len().min(size_of::<LeafKey>()));
+    padded[..length].copy_from_slice(&key[..length]);
+    padded
+}
+
 /// The simulated size, and the changes since the last [`SimulatedSize::commit`].
 #[derive(Clone, Default)]
 pub(super) struct SimulatedSize {
@@ -58,7 +65,7 @@ pub(super) struct SimulatedSize {
     /// The largest size that the file has needed so far.
     total_bytes: u64,
     /// The entries in the last leaf, with their sizes.
-    last_leaf_entries: Vec<(Bytes, u64)>,
+    last_leaf_entries: Vec<(LeafKey, u64)>,
     /// The size of the last leaf at the last commit.
     last_leaf_bytes: u64,
     added_bytes: u64,
@@ -67,10 +74,10 @@ pub(super) struct SimulatedSize {
 
 impl SimulatedSize {
     /// Accounts for a new entry. Revisions are appended to the key bucket's last leaf.
-    pub(super) fn add(&mut self, bucket: Bucket, key: &Bytes, value: usize) {
+    pub(super) fn add(&mut self, bucket: Bucket, key: &[u8], value: usize) {
         let bytes = entry_bytes(key, value);
         if bucket == Bucket::Key {
-            self.last_leaf_entries.push((key.clone(), bytes));
+            self.last_leaf_entries.push((leaf_key(key), bytes));
             self.added_bytes += bytes;
         } else {
             self.other_bucket_bytes += bytes;
@@ -78,12 +85,12 @@ impl SimulatedSize {
     }
 
     /// Subtracts an entry that was deleted or replaced.
-    pub(super) fn remove(&mut self, bucket: Bucket, key: &Bytes, value: usize) {
+    pub(super) fn remove(&mut self, bucket: Bucket, key: &[u8], value: usize) {
         let bytes = entry_bytes(key, value);
         if bucket != Bucket::Key {
             self.other_bucket_bytes = self.other_bucket_bytes.saturating_sub(bytes);
-        } else if self.last_leaf_entries.first().is_some_and(|(first, _)| first <= key) {
-            self.last_leaf_entries.retain(|(last, _)| last != key);
+        } else if self.last_leaf_entries.first().is_some_and(|(first, _)| *first <= leaf_key(key)) {
+            self.last_leaf_entries.retain(|(last, _)| *last != leaf_key(key));
         } else {
             self.removed_bytes += bytes;
         }
@@ -121,7 +128,7 @@ impl SimulatedSize {
     /// Splits full leaves off the last leaf, as bbolt does. The remaining entries form the new last
     /// leaf.
     fn split_last_leaf(&mut self) {
-        let sum = |entries: &[(Bytes, u64)]| entries.iter().map(|(_, bytes)| bytes).sum::<u64>();
+        let sum = |entries: &[(LeafKey, u64)]| entries.iter().map(|(_, bytes)| bytes).sum::<u64>();
         let (mut rest, mut bytes) =
             (&self.last_leaf_entries[..], HEADER_BYTES + sum(&self.last_leaf_entries));
         while rest.len() > MAX_UNSPLIT_ENTRIES && bytes >= PAGE_BYTES {
@@ -218,7 +225,7 @@ fn scale(number: u64, numerator: u64, denominator: u64) -> u64 {
 }
 
 /// The bytes of an entry in its leaf.
-pub(super) fn entry_bytes(key: &Bytes, value: usize) -> u64 {
+pub(super) fn entry_bytes(key: &[u8], value: usize) -> u64 {
     HEADER_BYTES + (key.len() + value) as u64
 }
 
@@ -240,8 +247,8 @@ mod tests {
         (1_000_000, 64, 1, 55),
     ];
 
-    fn key(n: u64) -> Bytes {
-        Bytes::from([&n.to_be_bytes()[..], b"_00000000"].concat())
+    fn key(n: u64) -> Vec<u8> {
+        [&n.to_be_bytes()[..], b"_00000000"].concat()
     }
 
     #[test]

@@ -12,6 +12,7 @@ use bytes::Bytes;
 
 use super::database::Database;
 use super::{Bucket, Contents, Entries, Locator, StoredValue, VisitFn, local_records};
+use crate::checksum::checksum;
 use crate::error::Fatal;
 use crate::limits::PEER_SNAPSHOT_CHUNK_BYTES;
 use crate::sync::Mutex;
@@ -73,6 +74,18 @@ impl BackendView {
         bytes: usize,
     ) -> Result<Vec<(Bytes, StoredValue)>, Fatal> {
         self.database()?.scan_stored(bucket, from, usize::MAX, bytes)
+    }
+
+    /// Calls `visit` for the entries from the key `from` until they total `bytes`, but at least for
+    /// one. Returns the next key, if there is one.
+    pub fn visit_page(
+        &self,
+        bucket: Bucket,
+        from: &[u8],
+        bytes: usize,
+        visit: &mut VisitFn<'_>,
+    ) -> Result<Option<Bytes>, Fatal> {
+        self.database()?.visit_page(bucket, from, bytes, visit)
     }
 
     /// Appends the value at `locator`, which must be from this view, to `buffer`.
@@ -139,27 +152,23 @@ impl Iterator for Chunks {
                 break;
             };
             let room = full - chunk.len();
-            let page = match self.view.scan(*at, &from, usize::MAX, room) {
-                Ok(page) => page,
+            // Leave space for the records' headers, and for the value that crosses the limit.
+            chunk.reserve(room + room / 4);
+            let next = self.view.visit_page(*at, &from, room, &mut |key, value| {
+                if !local_records::is_local(*at, key) {
+                    chunk.push(*at as u8);
+                    chunk.extend((key.len() as u32).to_le_bytes());
+                    chunk.extend((value.len() as u32).to_le_bytes());
+                    chunk.extend_from_slice(key);
+                    chunk.extend_from_slice(value);
+                    self.record_count += 1;
+                }
+                Ok(())
+            });
+            match next {
+                Ok(Some(next)) => from = next,
+                Ok(None) => (bucket, from) = (bucket + 1, Bytes::new()),
                 Err(fatal) => return Some(Err(fatal)),
-            };
-            if page.is_empty() {
-                (bucket, from) = (bucket + 1, Bytes::new());
-            }
-            for (key, value) in page {
-                if chunk.len() >= full {
-                    break;
-                }
-                from = [&key, &[0][..]].concat().into();
-                if local_records::is_local(*at, &key) {
-                    continue;
-                }
-                chunk.push(bucket as u8);
-                chunk.extend((key.len() as u32).to_le_bytes());
-                chunk.extend((value.len() as u32).to_le_bytes());
-                chunk.extend_from_slice(&key);
-                chunk.extend_from_slice(&value);
-                self.record_count += 1;
             }
         }
         let payload = chunk.len() - FRAME_HEADER_BYTES;
@@ -168,7 +177,7 @@ impl Iterator for Chunks {
             return Some(Ok(self.end_frame()));
         }
         self.position = Some((bucket, from));
-        let checksum = crc32c::crc32c(&chunk[FRAME_HEADER_BYTES..]);
+        let checksum = checksum(&chunk[FRAME_HEADER_BYTES..]);
         chunk[..4].copy_from_slice(&(payload as u32).to_le_bytes());
         chunk[4..FRAME_HEADER_BYTES].copy_from_slice(&checksum.to_le_bytes());
         Some(Ok(chunk.into()))

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use super::{Backend, Bucket, files};
 use crate::platform::Disk;
 
-/// The fixed cost of a commit: it writes about this many bytes, however little it contains.
-const COMMIT_OVERHEAD_BYTES: usize = 48 * 1024;
+/// A commit of fewer bytes is mostly overhead: about 48 kB of pages, and up to three syncs.
+const SMALL_COMMIT_BYTES: usize = 512 * 1024;
 
 impl Backend {
     /// Bytes written since the last flush began.
@@ -40,7 +40,7 @@ impl Backend {
         layers.flat_map(|layer| Bucket::ALL.map(|bucket| layer.entries(bucket).len())).sum()
     }
 
-    /// Whether the next flush can be postponed: the commit's overhead would far exceed its payload,
+    /// Whether the next flush can be postponed: the commit's overhead would exceed its payload,
     /// and it would neither free a compaction's space nor persist a change of members, users or
     /// alarms.
     pub(crate) fn can_postpone_flush(&self) -> bool {
@@ -50,7 +50,7 @@ impl Backend {
             Bucket::Meta | Bucket::Lease => true,
             _ => pending.entries(bucket).is_empty(),
         };
-        pending.bytes() < COMMIT_OVERHEAD_BYTES && Bucket::ALL.into_iter().all(can_wait)
+        pending.bytes() < SMALL_COMMIT_BYTES && Bucket::ALL.into_iter().all(can_wait)
     }
 
     /// The size that etcd's database file would have after the same writes. It shrinks only through

@@ -8,6 +8,8 @@ use super::*;
 use crate::error::Fatal;
 use crate::platform::{Disk, Fault, FaultyDisk, MemoryDisk, SplitMix64};
 
+use super::restore::STAGE_BYTES;
+
 const OPTIONS: BackendOptions = BackendOptions {
     cache_bytes: 1 << 20,
     write_cache_bytes: 0,
@@ -191,24 +193,23 @@ fn format_1_values_stay_readable_and_migrate_on_defragmentation() {
 
 #[test]
 fn staged_writes_share_an_fsync_and_survive_power_loss() {
-    let restore = |stage_bytes| {
+    let restore = |value_bytes| {
         let disk = FaultyDisk::default();
-        let restorer = Restorer::create(Arc::new(disk.clone()), OPTIONS).unwrap();
-        let mut restorer = restorer.with_stage_bytes(stage_bytes);
+        let mut restorer = Restorer::create(Arc::new(disk.clone()), OPTIONS).unwrap();
         for number in 0..20 {
-            restorer.put(Bucket::Key, key(number), value(number, 5_000)).unwrap();
+            restorer.put(Bucket::Key, key(number), value(number, value_bytes)).unwrap();
         }
         restorer.complete().unwrap();
         disk
     };
     // Each value fills the staging buffer and is written at once, so the final commit writes no
     // values itself.
-    let disk = restore(1_000);
+    let disk = restore(STAGE_BYTES);
     assert!(
-        disk.sync_count() <= restore(1 << 20).sync_count() + 1,
+        disk.sync_count() <= restore(5_000).sync_count() + 1,
         "20 stages need at most one more sync"
     );
-    let expected = Vec::from_iter((0..20).map(|number| (key(number), value(number, 5_000))));
+    let expected = Vec::from_iter((0..20).map(|number| (key(number), value(number, STAGE_BYTES))));
     for seed in 0..10 {
         let backend = Backend::open(Arc::new(disk.crash(seed)), OPTIONS).unwrap();
         assert!(backend.all_entries(Bucket::Key).unwrap() == expected);

@@ -167,7 +167,7 @@ impl ValueFile {
     /// [`ValueFile::sync`]. `stored` returns the locators of the last commit.
     pub(super) fn write(
         &self,
-        values: &[&Bytes],
+        values: &[&[u8]],
         stored: impl FnOnce() -> Result<Vec<Locator>, Fatal>,
     ) -> Result<Vec<Locator>, Fatal> {
         if values.is_empty() {
@@ -395,7 +395,7 @@ fn contiguous_runs(locators: &[Locator]) -> impl Iterator<Item = &[Locator]> {
 /// Writes each value at its locator, and adjacent ones together; returns the locators.
 fn write_runs<'a>(
     file: &dyn File,
-    values: impl Iterator<Item = (Locator, &'a &'a Bytes)>,
+    values: impl Iterator<Item = (Locator, &'a &'a [u8])>,
 ) -> io::Result<Vec<Locator>> {
     let (mut locators, mut run, mut start) = (Vec::new(), Vec::new(), 0);
     for (locator, value) in values {

@@ -6,6 +6,10 @@ use bytes::Bytes;
 
 use super::{Backend, Bucket, Entries};
 
+/// A flush of this many bytes gains nothing from waiting for more, and each new page of memory
+/// costs more than writing it to a file.
+const EAGER_FLUSH_BYTES: usize = 8 << 20;
+
 impl Backend {
     /// Begins a batch: flushes are blocked until [`BatchGuard::end`]. If the guard is dropped
     /// earlier, after an error or a panic, none of the batch's writes ever becomes durable.
@@ -18,7 +22,18 @@ impl Backend {
     /// Writes `value` at `key`. Reads see it immediately; it is durable after the next flush.
     pub fn put(&self, bucket: Bucket, key: Bytes, value: Bytes) {
         self.write_checksum.record(bucket, &key, Some(&value));
-        self.state_mut().pending.put(bucket, key, value);
+        let mut state = self.state_mut();
+        state.pending.put(bucket, key, value);
+        if state.pending.bytes() >= EAGER_FLUSH_BYTES {
+            self.flush_due.notify();
+        }
+    }
+
+    /// Waits until a flush should begin before its time. Only one task may wait.
+    pub(crate) async fn wait_until_flush_due(&self) {
+        while self.pending_bytes() < EAGER_FLUSH_BYTES {
+            self.flush_due.notified().await;
+        }
     }
 
     /// Writes all `entries` atomically.

@@ -47,10 +47,24 @@ impl WriteCache {
             self.bytes = self.bytes + length(value) - length(&old);
         }
         while self.bytes > self.capacity {
-            let Some(oldest) = self.entries.pop_front() else { break };
-            self.bytes -= oldest.key.len() + length(&oldest.value) + ENTRY_OVERHEAD;
+            self.evict_oldest();
         }
         assert_eq!(self.entries.is_empty(), self.bytes == 0, "the cache's size is miscounted");
+    }
+
+    /// Evicts up to `limit` of the entries below `key`; returns whether any of them is left.
+    pub(super) fn evict_below(&mut self, key: &[u8], limit: usize) -> bool {
+        let count = self.position(key).unwrap_or_else(|at| at);
+        (0..count.min(limit)).for_each(|_| self.evict_oldest());
+        if count <= limit {
+            self.entries.shrink_to(4 * self.entries.len());
+        }
+        count > limit
+    }
+
+    fn evict_oldest(&mut self) {
+        let Entry { key, value, .. } = self.entries.pop_front().expect("the cache has an entry");
+        self.bytes -= key.len() + value.map_or(0, |value| value.len()) + ENTRY_OVERHEAD;
     }
 
     /// The value of `key`, if the cache has it; `Some(None)` if it was deleted.

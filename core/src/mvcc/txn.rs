@@ -69,6 +69,8 @@ impl TxnChanges {
     fn push(&mut self, kind: EventType, kv: KeyValue, max_events: usize) {
         match self {
             TxnChanges::Events(events) if events.len() < max_events => {
+                // Most revisions have one event, and the watch hub keeps thousands of them.
+                events.reserve_exact(usize::from(events.is_empty()));
                 events.push(Event { r#type: kind as i32, kv: Some(kv), prev_kv: None });
             }
             TxnChanges::Events(events) => {

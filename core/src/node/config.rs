@@ -67,6 +67,12 @@ pub struct NodeConfig {
     /// How long a commit index update may be delayed to piggyback on the next entries (rule 14 of
     /// [`crate::raft`]). Zero: no delay.
     pub commit_notice_delay: Duration,
+    /// The longest interval between two batches of overlapping proposals (rule 26). Zero: none is
+    /// held back.
+    pub max_pacing_interval: Duration,
+    /// How long messages to a follower may wait if neither a quorum nor a client needs them (rule
+    /// 27). Zero: all followers are treated alike.
+    pub lazy_replication_delay: Duration,
     /// `--snapshot-count`: applied entries between raft snapshots.
     pub snapshot_count: u64,
     /// `--snapshot-catchup-entries`: entries kept in the log behind a raft snapshot.
@@ -306,6 +312,8 @@ impl NodeConfig {
             election_jitter: None,
             min_resend_delay: Duration::ZERO,
             commit_notice_delay: limits::COMMIT_NOTICE_DELAY,
+            max_pacing_interval: Duration::ZERO,
+            lazy_replication_delay: Duration::ZERO,
             lease_reads: false,
             self_healing: false,
             scrub_interval: Duration::ZERO,

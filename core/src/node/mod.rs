@@ -400,6 +400,13 @@ impl Node {
         self.handles.log.release_cached(index);
     }
 
+    /// Evicts the revisions below `revision` that are in memory only because they were written.
+    pub fn evict_written_revisions(&self, revision: i64) {
+        let key = crate::mvcc::Revision::put(revision, 0).stored_key();
+        self.handles.state.backend.evict_written_below(key.as_ref());
+        self.handles.state.hub.evict_unwatched_below(revision);
+    }
+
     /// Evicts the cached revisions that have not been read since the previous call.
     pub async fn evict_unread(&self) {
         let backend = self.handles.state.backend.clone();

@@ -19,6 +19,7 @@ use super::election::write_gate::WriteGate;
 use super::error::{ConsensusError, ProposeError};
 use super::network::NetworkFactory;
 use super::options::{ConsensusOptions, openraft_config};
+use super::replication::pacing::Pacer;
 use super::storage::log::{LogStore, RaftLog};
 use super::storage::state_machine::{ApplyProgress, StateMachine};
 use super::types::{Membership, Metrics, NO_MEMBER, Payload, ProposedCommand, TypeConfig};
@@ -46,6 +47,7 @@ pub struct Consensus<R: AsyncRuntime> {
     pub(super) context: Arc<Context<R>>,
     pub(super) metrics: Metrics<R>,
     pub(super) write_gate: WriteGate,
+    pacer: Pacer,
     /// Signalled when the leader's process is found to have exited.
     pub(super) leader_exited: Mutex<WatchSenderOf<TypeConfig<R>, ()>>,
     pub(super) apply_progress: Box<dyn Fn() -> ApplyProgress + Send + Sync>,
@@ -77,6 +79,7 @@ impl<R: AsyncRuntime> Consensus<R> {
             context,
             metrics,
             write_gate,
+            pacer: Pacer::new(options.max_pacing_interval),
             leader_exited,
             apply_progress,
         })
@@ -94,6 +97,7 @@ impl<R: AsyncRuntime> Consensus<R> {
 
     /// Proposes an encoded command on the leader.
     pub async fn propose(&self, command: Bytes, wait_for: WaitFor) -> ProposalResult {
+        let _pending = self.pacer.admit(super::runtime::<R>(), &self.context.host.clock).await;
         let permit = self.write_gate.enter().ok_or(ProposeError::NotAccepted)?;
         let (responder, proposed) = responder::<R>(wait_for);
         self.raft

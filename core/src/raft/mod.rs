@@ -160,6 +160,17 @@
 //!     voter that responds and is no copy; a refused connection is no response. It also follows a
 //!     leader that has kept a quorum without it. Otherwise only a [recovery](crate::recovery) ends
 //!     the wait.
+//!
+//! ## Batching under a steady load
+//!
+//! CPU time follows the number of replication rounds, not the number of entries.
+//!
+//! 26. A leader appends overlapping proposals once per interval, which follows the measured latency
+//!     and has an upper limit. It does so only while that does not slow their arrival down. A
+//!     proposal that overlaps with no other is appended at once.
+//! 27. A follower whose acknowledgement a majority did not need is a *spare*. While small entries
+//!     follow each other closely, it gets them in delayed batches, unless it has watchers or has
+//!     recently forwarded a request.
 
 mod consensus;
 mod context;

@@ -19,6 +19,10 @@ pub struct ConsensusOptions {
     pub min_resend_delay: Duration,
     /// How long a commit notice may wait for the next entries (rule 14).
     pub commit_notice_delay: Duration,
+    /// The longest interval between two batches of overlapping proposals (rule 26).
+    pub max_pacing_interval: Duration,
+    /// How long messages may wait that neither a quorum nor a client needs (rule 27).
+    pub lazy_delay: Duration,
     pub snapshot_count: u64,
     pub snapshot_catchup_entries: u64,
     /// Whether to retain extra log for members that are down or lagging; see

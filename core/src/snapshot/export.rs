@@ -149,13 +149,13 @@ impl Export {
                 }
             }
             BucketContent::Stored(bucket) => {
-                let page = self.view.scan(*bucket, &self.resume_key, usize::MAX, STEP_BYTES)?;
-                for (key, value) in &page {
-                    self.writer.put(key, value).map_err(encoding_error)?;
+                let mut put = |key: &[u8], value: &[u8]| {
                     fed += key.len() + value.len();
-                }
-                if let Some((last, _)) = page.last() {
-                    self.resume_key = [last, &[0][..]].concat().into();
+                    self.writer.put(key, value).map_err(encoding_error)
+                };
+                let next = self.view.visit_page(*bucket, &self.resume_key, STEP_BYTES, &mut put)?;
+                if let Some(next) = next {
+                    self.resume_key = next;
                     return Ok(fed);
                 }
             }

@@ -144,9 +144,7 @@ impl Import {
     /// nothing back, so small buffers are enough.
     pub fn with_small_buffers(disk: Arc<dyn Disk>) -> Result<Import, Fatal> {
         let options = BackendOptions { cache_bytes: SMALL_BUFFER_BYTES, ..BackendOptions::DEFAULT };
-        Ok(Import::from_restorer(
-            Restorer::create(disk, options)?.with_stage_bytes(SMALL_BUFFER_BYTES),
-        ))
+        Import::with_options(disk, options)
     }
 
     fn from_restorer(restorer: Restorer) -> Import {

@@ -265,6 +265,16 @@ impl Hub {
         wake_all(streams);
     }
 
+    /// Evicts the revisions below `revision` from the ring, unless there are streams. A later
+    /// watcher reads them from the store.
+    pub(crate) fn evict_unwatched_below(&self, revision: i64) {
+        let mut state = self.state.lock();
+        let count = if state.streams.is_empty() { revision - state.oldest_revision() } else { 0 };
+        let count = state.ring.len().min(count.try_into().unwrap_or(0));
+        let evicted = Vec::from_iter(state.ring.drain(..count));
+        state.ring_bytes -= evicted.iter().map(|it| revision_bytes(it)).sum::<usize>();
+    }
+
     /// Returns the hub's gauges and counters, for metrics.
     pub fn stats(&self) -> HubStats {
         let state = self.state.lock();

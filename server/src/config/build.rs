@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use coracle_api::go;
-use coracle_core::limits::LARGEST_REQUEST_BYTES;
+use coracle_core::limits::{LARGEST_REQUEST_BYTES, LAZY_REPLICATION_DELAY, MAX_PACING_INTERVAL};
 use coracle_core::node::{AutoCompaction, InitialClusterState, NodeConfig};
 use coracle_native::logging::LogOutput;
 use coracle_net::tls::TlsFlags;
@@ -210,6 +210,8 @@ fn node_config(values: &FlagValues) -> Result<(NodeConfig, Option<String>), Stri
         heartbeat_interval: Duration::from_millis(heartbeat),
         election_timeout: Duration::from_millis(election),
         min_resend_delay: MIN_RESEND_DELAY,
+        max_pacing_interval: MAX_PACING_INTERVAL,
+        lazy_replication_delay: LAZY_REPLICATION_DELAY,
         snapshot_count: values.number_or_default("snapshot-count"),
         snapshot_catchup_entries: values.number_or_default("snapshot-catchup-entries"),
         keeps_log_for_lagging: !sets_catchup_entries(values),

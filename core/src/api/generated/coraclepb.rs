@@ -816,6 +816,9 @@ pub struct AppendEntriesResponse {
     /// The leader lease: for this long the receiver votes for no other leader, even if it restarts.
     #[prost(uint64, tag = "6")]
     pub lease_millis: u64,
+    /// Whether clients watch keys at the receiver, so that it must apply entries promptly.
+    #[prost(bool, tag = "7")]
+    pub has_watchers: bool,
 }
 /// Nested message and enum types in `AppendEntriesResponse`.
 pub mod append_entries_response {
@@ -923,6 +926,9 @@ pub struct SnapshotResponse {
     /// The receiver buffers chunks that begin at most this many bytes after the next one it needs.
     #[prost(uint64, tag = "2")]
     pub window_bytes: u64,
+    /// How long the receiver has recently taken to write a chunk; 0 if that is unknown.
+    #[prost(uint64, tag = "3")]
+    pub write_micros: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TransferLeader {

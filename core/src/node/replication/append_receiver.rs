@@ -18,12 +18,14 @@ use crate::node::peers::leader_reachability::LeaderLink;
 use crate::node::request_path::RequestPath;
 use crate::platform::Clock;
 use crate::raft::{LogStore, PeerError, RaftGroup, StateMachineContext};
+use crate::watch::Hub;
 
 /// Passes the leader's AppendEntries messages to Raft, and records the leader status that they
 /// carry.
 pub(in crate::node) struct AppendReceiver {
     commit_monitor: Arc<CommitMonitor>,
     clock: Clock,
+    hub: Arc<Hub>,
     consensus: Arc<dyn RaftGroup>,
     log: LogStore,
     shared: Arc<StateMachineContext>,
@@ -41,6 +43,7 @@ impl AppendReceiver {
         Arc::new(AppendReceiver {
             commit_monitor: commit_monitor.clone(),
             clock: handles.clock.clone(),
+            hub: handles.state.hub.clone(),
             consensus: handles.consensus.clone(),
             log: handles.log.clone(),
             shared: handles.shared.clone(),
@@ -108,6 +111,7 @@ impl AppendReceiver {
         }
         Ok(pb::AppendEntriesResponse {
             cannot_call_leader: self.leader_link.cannot_reach(from),
+            has_watchers: self.hub.stats().watchers > 0,
             ..response?
         })
     }

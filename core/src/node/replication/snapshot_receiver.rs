@@ -11,6 +11,7 @@
 //! defragmentation, so it is removed when there is a newer leader or no more chunks arrive.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
@@ -124,6 +125,8 @@ pub(in crate::node) struct SnapshotReceiver {
     metrics: Arc<NodeMetrics>,
     spawner: Spawner,
     window_bytes: u64,
+    /// The moving average of the time that writing a chunk takes.
+    write_micros: AtomicU64,
     incoming: IncomingSnapshot,
 }
 
@@ -139,6 +142,7 @@ impl SnapshotReceiver {
             metrics: handles.metrics.clone(),
             spawner: handles.spawner.clone(),
             window_bytes: handles.config.snapshot_window_bytes(),
+            write_micros: AtomicU64::new(0),
             incoming: IncomingSnapshot::default(),
         })
     }
@@ -148,14 +152,17 @@ impl SnapshotReceiver {
         self: &Arc<Self>,
         from: u64,
         chunk: pb::SnapshotChunk,
-    ) -> Result<pb::Vote, PeerError> {
+    ) -> Result<pb::SnapshotResponse, PeerError> {
         // With pipelined chunks, one is almost always being written. The write must outlive its
         // request, or every broken connection would abort the transfer.
         let (sender, taken) = oneshot::channel();
         self.spawner.spawn_on(self, |receiver| async move {
             _ = sender.send(receiver.receive_chunk(from, chunk).await);
         });
-        taken.await.unwrap_or(Err(PeerError::SnapshotAborted("the member is stopping")))
+        let vote =
+            taken.await.map_err(|_| PeerError::SnapshotAborted("the member is stopping"))??;
+        let write_micros = self.write_micros.load(Ordering::Relaxed);
+        Ok(pb::SnapshotResponse { vote: Some(vote), window_bytes: self.window_bytes, write_micros })
     }
 
     async fn receive_chunk(
@@ -244,7 +251,7 @@ impl SnapshotReceiver {
             return Ok(vote);
         }
         let next = chunk.offset + chunk.data.len() as u64;
-        let backend = self.backend.clone();
+        let (backend, began) = (self.backend.clone(), self.clock.now());
         let written = run_on_worker(&self.worker, move || {
             let new = || backend.restorer().map(Box::new);
             let mut restorer = restorer.map_or_else(new, Ok)?;
@@ -252,6 +259,9 @@ impl SnapshotReceiver {
             Ok(restorer)
         });
         let restorer = written.await.map_err(PeerError::failed)?;
+        let took = self.clock.since(began).as_micros() as u64;
+        let mean = self.write_micros.load(Ordering::Relaxed);
+        self.write_micros.store(mean - mean / 8 + took / 8, Ordering::Relaxed);
         guard.finish(|transfer| {
             (transfer.next_offset, transfer.restorer) = (next, Some(restorer));
             transfer.progressed_at = self.clock.now();

@@ -206,7 +206,7 @@ impl MaintenanceService {
     ) -> Result<pb::HashKvResponse, Error> {
         self.state.auth.check_admin(&self.authenticator.identify_for_status(by).await?)?;
         let start = self.clock.now();
-        let hash = self.corruption_checker.local_hash(request.revision).await;
+        let hash = self.corruption_checker.hash_for_client(request.revision).await;
         self.metrics.hash_kv.observe_duration(self.clock.since(start));
         hash.map(|hash| self.corruption_checker.hash_kv_response(hash))
     }

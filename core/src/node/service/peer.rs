@@ -201,10 +201,7 @@ impl PeerService {
             }
             Request::Snapshot(chunk) => {
                 let received = Box::pin(self.snapshot_receiver.receive_snapshot(from, chunk)).await;
-                let window_bytes = self.config.snapshot_window_bytes();
-                received.map_or_else(raft, |vote| {
-                    Response::Snapshot(pb::SnapshotResponse { vote: Some(vote), window_bytes })
-                })
+                received.map_or_else(raft, Response::Snapshot)
             }
             Request::Propose(message) => {
                 self.consensus.expedite_notices(from);

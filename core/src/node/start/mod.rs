@@ -569,6 +569,8 @@ fn consensus_options(
         election_jitter: config.election_jitter,
         min_resend_delay: config.min_resend_delay,
         commit_notice_delay: config.commit_notice_delay,
+        max_pacing_interval: config.max_pacing_interval,
+        lazy_delay: config.lazy_replication_delay,
         snapshot_count: config.snapshot_count,
         snapshot_catchup_entries: config.snapshot_catchup_entries,
         keeps_log_for_lagging: config.keeps_log_for_lagging,

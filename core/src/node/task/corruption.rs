@@ -264,8 +264,19 @@ impl CorruptionChecker {
 
     /// The hash of this member's data up to `revision` (0: the current one).
     pub(in crate::node) async fn local_hash(&self, revision: i64) -> Result<HashKv, Error> {
+        self.run_hash(HashKvSteps::new(revision)).await
+    }
+
+    /// Like [`Self::local_hash`], but relies on the checksums of large values if the scrub verifies
+    /// them. A corrupt value never changes the hash, because reading it fails.
+    pub(in crate::node) async fn hash_for_client(&self, revision: i64) -> Result<HashKv, Error> {
+        let steps = HashKvSteps::new(revision);
+        let is_scrubbed = self.config.self_healing && !self.config.scrub_interval.is_zero();
+        self.run_hash(if is_scrubbed { steps.trusting_checksums() } else { steps }).await
+    }
+
+    async fn run_hash(&self, mut steps: HashKvSteps) -> Result<HashKv, Error> {
         let store = self.store.clone();
-        let mut steps = HashKvSteps::new(revision);
         let hash = run_in_steps(&self.shared.worker, move || steps.step(&store)).await;
         self.failure_policy.or_stop(hash)?
     }

@@ -75,7 +75,8 @@ impl BackendFlusher {
                 select(applied, self.runtime.sleep(IDLE_TICK)).await;
                 continue;
             }
-            self.runtime.sleep(self.config.backend_batch_interval).await;
+            let interval = self.config.backend_batch_interval;
+            _ = self.runtime.timeout(interval, self.backend.wait_until_flush_due()).await;
             if self.postpones_flush(&mut spaced_until) {
                 // Persists the commit index, so that after a crash these entries replay without a
                 // leader.

@@ -383,7 +383,7 @@ fn small_writes_share_flushes_and_survive_a_crash_before_a_flush() {
     cluster.run(Duration::from_secs(30));
     assert_eq!(flushes_for(6, 700), 6, "the first ones after a pause");
     assert_eq!(flushes_for(120, 700), 10);
-    assert_eq!(flushes_for(2, 100_000), 2);
+    assert_eq!(flushes_for(2, 600_000), 2);
     assert_eq!(flushes_for(1, 700), 0);
     cluster.kill(only);
     cluster.start(only);

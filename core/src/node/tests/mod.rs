@@ -2,6 +2,7 @@
 
 mod access;
 mod backlog;
+mod batching;
 mod cancellation;
 mod catch_up;
 mod clocks;

@@ -61,9 +61,8 @@ fn assert_consistent_and_available(cluster: &Cluster) {
     cluster.run(SECOND);
     assert!(cluster.nodes.keys().all(|tag| cluster.is_available(*tag)));
     cluster.run(SECOND / 10);
-    let hash = |tag| {
-        cluster.nodes[tag].hash_kv(&Internal, Default::default()).block_on(cluster).unwrap().hash
-    };
+    // Unlike the RPC, the store's hash always reads the large values.
+    let hash = |tag| cluster.nodes[tag].handles.state.store.hash_kv(0).unwrap().unwrap().hash;
     let hashes: Vec<u32> = cluster.nodes.keys().map(hash).collect();
     assert!(hashes.iter().all(|hash| *hash == hashes[0]), "{hashes:?}");
 }

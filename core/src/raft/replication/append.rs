@@ -113,6 +113,7 @@ impl<R: AsyncRuntime> Peer<R> {
         self.with_contact(|contact| {
             contact.last_heard = context.now();
             contact.cannot_reach_leader = response.cannot_call_leader;
+            contact.has_watchers = response.has_watchers;
         });
         if outcome == AppendOutcome::Stored {
             let stored = end.map_or(0, |end| end.index);

@@ -2,9 +2,13 @@
 //!
 //! A fixed window would either leave a high-latency link idle, or fill the queue of a slow link and
 //! delay the heartbeats. So the window starts at one chunk, and doubles with each round trip as
-//! long as chunks take little longer than a small request.
+//! long as chunks take little longer than a small request. Both members hold the chunks in flight in
+//! memory, so it stops at twice what the receiver can write in a round trip.
 
 use std::time::Duration;
+
+/// The chunks beyond what the link holds, which keep both disks busy.
+const SPARE_CHUNKS: f64 = 2.0;
 
 pub(super) struct ChunkWindow {
     bytes: u64,
@@ -36,15 +40,19 @@ impl ChunkWindow {
     }
 
     /// Records a response. The receiver accepts chunks that begin at most `advertised` bytes after
-    /// the next one that it needs.
-    pub(super) fn acknowledge(&mut self, took: Duration, advertised: u64) {
+    /// the next one that it needs, and writes one per `write_time`, which is zero if unknown.
+    pub(super) fn acknowledge(&mut self, took: Duration, write_time: Duration, advertised: u64) {
         self.min_round_trip = self.min_round_trip.min(took);
+        let needed = match write_time.is_zero() {
+            true => f64::INFINITY,
+            false => 2.0 * self.min_round_trip.div_duration_f64(write_time) + SPARE_CHUNKS,
+        };
         let bytes = match took - self.min_round_trip {
             delay if delay < self.congestion_threshold / 2 => self.bytes + self.chunk_bytes,
             delay if delay < self.congestion_threshold => self.bytes,
             _ => self.bytes.saturating_sub(self.chunk_bytes),
         };
-        self.bytes = bytes.min(advertised);
+        self.bytes = bytes.min(advertised).min((needed * self.chunk_bytes as f64) as u64);
     }
 }
 
@@ -66,8 +74,18 @@ mod tests {
             (400, 99, 25),
             (700, 99, 15),
         ] {
-            window.acknowledge(millis(took), advertised);
+            window.acknowledge(millis(took), Duration::ZERO, advertised);
             assert_eq!(window.bytes, expected, "{took} ms");
+        }
+    }
+
+    #[test]
+    fn window_holds_only_what_the_receiver_can_write_in_two_round_trips() {
+        let millis = Duration::from_millis;
+        for (round_trip, expected) in [(0, 2), (10, 12), (100, 32)] {
+            let mut window = ChunkWindow::new(1, millis(round_trip), millis(500));
+            (0..100).for_each(|_| window.acknowledge(millis(round_trip + 2), millis(2), 32));
+            assert_eq!(window.bytes, expected, "{round_trip} ms");
         }
     }
 }

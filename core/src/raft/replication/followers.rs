@@ -1,6 +1,7 @@
 //! The leader's per-follower state: last contact, latency and replication load.
 
 use std::collections::BTreeMap;
+use std::task::Waker;
 use std::time::Duration;
 
 use super::notices::NoticePolicy;
@@ -20,6 +21,8 @@ pub(in crate::raft) struct Followers {
     pub requests_reachability_check: bool,
     /// Whether heartbeats tell the followers that commits have been stalled for a long time.
     pub is_commit_stalled: bool,
+    /// Wakes the pipeline to a member if it is holding entries back (rule 27).
+    pub lazy_pipelines: BTreeMap<u64, Waker>,
     /// The last term in which this member stepped down.
     stepped_down_term: Option<u64>,
 }
@@ -38,6 +41,7 @@ pub(in crate::raft) struct FollowerContact {
     /// up.
     pub snapshot_index: Option<u64>,
     pub notice_policy: NoticePolicy,
+    pub has_watchers: bool,
     /// When the oldest unacknowledged entries were sent, and the size of all unacknowledged
     /// entries.
     backlog: Option<(Duration, usize)>,
@@ -67,6 +71,7 @@ impl FollowerContact {
     /// and a sync, so it is overdue only after an election timeout.
     fn new(now: Duration, election_timeout: Duration) -> FollowerContact {
         FollowerContact {
+            has_watchers: false,
             last_heard: now,
             round_trip: election_timeout,
             store_time: StoreTime::default(),

@@ -4,6 +4,7 @@
 //! closely, the next entries carry the commit index anyway, so a notice is deferred to piggyback on
 //! them.
 
+use std::task::Waker;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -51,6 +52,10 @@ impl NoticePolicy {
         self.is_deferring = false;
     }
 
+    pub(super) fn is_expedited_after(&self, time: Duration) -> bool {
+        self.expedited_until > time
+    }
+
     /// Stops deferring notices until `time`. Returns whether a notice is already deferred.
     fn expedite_until(&mut self, time: Duration) -> bool {
         self.expedited_until = time;
@@ -59,14 +64,16 @@ impl NoticePolicy {
 }
 
 impl<R: AsyncRuntime> Consensus<R> {
-    /// On the leader: sends commit notices to `member` immediately, because it has a client waiting
-    /// for a commit.
+    /// On the leader: sends entries and commit notices to `member` immediately, because it has a
+    /// client waiting for a commit.
     pub fn expedite_notices(&self, member: u64) {
         let context = &self.context;
         let until = context.now() + context.timeouts.heartbeat;
         let is_deferred = {
-            let contacts = &mut context.state().followers.contacts;
-            contacts
+            let followers = &mut context.state().followers;
+            followers.lazy_pipelines.remove(&member).into_iter().for_each(Waker::wake);
+            followers
+                .contacts
                 .get_mut(&member)
                 .is_some_and(|contact| contact.notice_policy.expedite_until(until))
         };

@@ -20,7 +20,7 @@ use std::pin::pin;
 use std::task::Poll;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, select};
 use futures_util::stream::{BoxStream, unfold};
 use futures_util::{FutureExt, StreamExt};
 use openraft::AsyncRuntime;
@@ -29,7 +29,7 @@ use openraft::raft::{AppendError, AppendResult};
 
 use super::append::{AppendCallResult, AppendMessage, AppendOutcome};
 use super::notices::DeferredNotice;
-use super::window::{SendOutcome, send_spacing};
+use super::window::{SMALL_MESSAGE_BYTES, SendOutcome, send_spacing};
 use crate::limits::MAX_PIPELINE_DEPTH;
 use crate::platform::TransportError;
 use crate::raft::network::{Network, RpcResult, unexpected_response};
@@ -95,6 +95,10 @@ pub(in crate::raft) struct Pipeline<'a, R: AsyncRuntime> {
     /// because the next heartbeat carries the index too.
     notices: VecDeque<AppendFuture>,
     deferred_notice: Option<DeferredNotice>,
+    /// When the last two messages with entries were sent, the newer one first.
+    entries_sent_at: [Duration; 2],
+    /// Whether the last acknowledgement was of a small message, and no majority needed it.
+    is_spare: bool,
 }
 
 impl<'a, R: AsyncRuntime> Pipeline<'a, R> {
@@ -113,6 +117,8 @@ impl<'a, R: AsyncRuntime> Pipeline<'a, R> {
             entries: VecDeque::new(),
             notices: VecDeque::new(),
             deferred_notice: None,
+            entries_sent_at: [Duration::ZERO; 2],
+            is_spare: false,
         });
         Box::pin(unfold(Some(pipeline), |pipeline| async {
             let mut pipeline = pipeline?;
@@ -179,9 +185,15 @@ impl<'a, R: AsyncRuntime> Pipeline<'a, R> {
             .entries
             .back()
             .map_or(now, |(last, _)| last.sent_at + send_spacing(self.entries.len()));
-        let (is_early, acknowledged_at) = (has_room && now < spaced, self.last_acked_at);
-        let resumed_at = self.resumed_at;
+        let lazy_wait = self.lazy_wait(now).filter(|_| has_room);
+        let is_early = lazy_wait.is_some() || (has_room && now < spaced);
+        let (acknowledged_at, resumed_at) = (self.last_acked_at, self.resumed_at);
+        let peer = &self.network.peer;
         let mut timer = pin!(async {
+            if let Some(wait) = lazy_wait {
+                select(pin!(R::sleep(wait)), pin!(peer.wait_for_client())).await;
+                return PipelineEvent::MaySend;
+            }
             let Some(oldest) = oldest else { return std::future::pending().await };
             if is_early {
                 R::sleep(spaced - now).await;
@@ -217,6 +229,15 @@ impl<'a, R: AsyncRuntime> Pipeline<'a, R> {
             timer.poll_unpin(cx)
         })
         .await
+    }
+
+    /// How much longer the next message waits because the member is a spare. A write after a pause
+    /// does not start a wait, which would only delay its commit notice.
+    fn lazy_wait(&self, now: Duration) -> Option<Duration> {
+        let [last, previous] = self.entries_sent_at;
+        let delay = self.is_spare.then(|| self.network.peer.lazy_delay())?;
+        let wait = (last + delay).saturating_sub(now).min(delay);
+        (!wait.is_zero() && last < previous + delay * 2).then_some(wait)
     }
 
     fn blocks_overdue_log_purge(&self) -> bool {
@@ -258,8 +279,8 @@ impl<'a, R: AsyncRuntime> Pipeline<'a, R> {
             return;
         }
         // This message supersedes a deferred notice, because its commit index is newer.
-        let (replaced, delay) =
-            (self.deferred_notice.take(), peer.context.options.commit_notice_delay);
+        let replaced = self.deferred_notice.take();
+        let delay = peer.context.options.commit_notice_delay.max(peer.lazy_delay());
         if message.entries.is_empty() {
             if peer.with_contact(|contact| contact.notice_policy.should_defer(sent_at)) {
                 let timer = replaced.map_or_else(|| R::sleep(delay).boxed(), |it| it.timer);
@@ -270,6 +291,7 @@ impl<'a, R: AsyncRuntime> Pipeline<'a, R> {
             return;
         }
         peer.with_contact(|contact| contact.notice_policy.record_entries_sent(sent_at, delay));
+        self.entries_sent_at = [sent_at, self.entries_sent_at[0]];
         if !self.entries.is_empty() {
             (sent.kind, message.is_pipelined) = (MessageKind::Pipelined, true);
         } else if is_first
@@ -304,6 +326,8 @@ impl<'a, R: AsyncRuntime> Pipeline<'a, R> {
             (self.last_acked, self.last_acked_at) =
                 (sent.last_log_id, self.network.peer.context.now());
             self.entries.retain(|(other, _)| other.last_log_id > sent.last_log_id);
+            self.is_spare = sent.bytes < SMALL_MESSAGE_BYTES
+                && self.network.peer.is_spare(sent.vote, sent.last_log_id);
             self.adjust_window(sent, SendOutcome::Responded(self.last_acked_at - sent.sent_at));
             self.record_backlog();
         }

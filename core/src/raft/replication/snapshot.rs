@@ -64,6 +64,7 @@ struct SendAttempt {
 struct ChunkAck {
     vote: Vote,
     window_bytes: u64,
+    write_time: Duration,
     latency: Duration,
 }
 
@@ -189,7 +190,7 @@ impl<R: AsyncRuntime> Peer<R> {
             if Some(reply.vote) != first.vote.map(Vote::from) {
                 return Ok(Some(reply.vote));
             }
-            window.acknowledge(reply.latency, reply.window_bytes);
+            window.acknowledge(reply.latency, reply.write_time, reply.window_bytes);
         }
     }
 
@@ -237,9 +238,14 @@ impl<R: AsyncRuntime> Peer<R> {
             self.with_contact(|contact| contact.record_load(Duration::ZERO, load as usize));
             let SendAttempt { response, completed_at } = self.await_response(&mut oldest).await;
             match response {
-                Ok(Response::Snapshot(pb::SnapshotResponse { vote: Some(vote), window_bytes })) => {
+                Ok(Response::Snapshot(pb::SnapshotResponse {
+                    vote: Some(vote),
+                    window_bytes,
+                    write_micros,
+                })) => {
+                    let write_time = Duration::from_micros(write_micros);
                     let latency = completed_at.saturating_sub(sent);
-                    return Ok(ChunkAck { vote: vote.into(), window_bytes, latency });
+                    return Ok(ChunkAck { vote: vote.into(), window_bytes, write_time, latency });
                 }
                 Ok(Response::Error(status))
                     if PeerError::from_wire(&status) == PeerError::ChunkInProgress =>

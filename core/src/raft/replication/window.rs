@@ -9,7 +9,7 @@ use crate::raft::timeouts::Timeouts;
 const INITIAL_WINDOW: usize = 8;
 /// A late response to a message below this size indicates a slow disk or a high-latency link, not
 /// congestion.
-const SMALL_MESSAGE_BYTES: usize = 32 * 1024;
+pub(super) const SMALL_MESSAGE_BYTES: usize = 32 * 1024;
 /// Over a link with at least this throughput, in bytes per second, entries are sent only once.
 const SLOW_LINK_RATE: u64 = 64 * 1024;
 /// Down to this throughput, in bytes per second, the timeout for entries grows until they arrive.

@@ -598,6 +598,7 @@ fn config(setup: &NodeSetup) -> NodeConfig {
     let initial = setup.initial.iter().map(|number| (node_name(*number), member_url(*number)));
     let tuning = &setup.tuning;
     let catchup_entries = tuning.catchup_entries.unwrap_or(setup.snapshot_count / 5);
+    let if_native = |delay| if tuning.keeps_log_for_lagging { delay } else { Duration::ZERO };
     NodeConfig {
         initial_cluster: initial.collect(),
         initial_cluster_state: match setup.existing {
@@ -609,6 +610,8 @@ fn config(setup: &NodeSetup) -> NodeConfig {
         election_timeout: Duration::from_millis(setup.election_ms.into()),
         election_jitter: tuning.election_spread_ms.map(|it| Duration::from_millis(it.into())),
         keeps_log_for_lagging: tuning.keeps_log_for_lagging,
+        max_pacing_interval: if_native(coracle_core::limits::MAX_PACING_INTERVAL),
+        lazy_replication_delay: if_native(coracle_core::limits::LAZY_REPLICATION_DELAY),
         snapshot_count: setup.snapshot_count.into(),
         snapshot_catchup_entries: catchup_entries.into(),
         quota_backend_bytes: tuning.quota_bytes,

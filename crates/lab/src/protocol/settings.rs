@@ -75,7 +75,8 @@ pub struct Tuning {
     pub compare_seconds: Option<u32>,
     /// Limits the random part of election timeouts.
     pub election_spread_ms: Option<u32>,
-    /// Whether the log is kept for lagging members, as in the native server.
+    /// Whether the log is kept for lagging members and replicated in batches, as in the native
+    /// server.
     pub keeps_log_for_lagging: bool,
     /// Whether nodes start with empty disks and record the members in the log, as servers do,
     /// instead of starting from an initial state.
