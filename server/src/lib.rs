@@ -52,4 +52,6 @@ mod system;
 
 pub use self::commands::{links, outline, restore, suggestion};
 pub use self::server::start_failure;
+#[doc(hidden)]
+pub use self::system::allocator::StaggeredAllocator;
 pub use self::system::{descriptors, sd_notify};

@@ -2,7 +2,6 @@
 //! `grpc-proxy`, `links`, `check-settings`, `version`. Called as `etcd`, `etcdctl` or `etcdutl`, it
 //! behaves as that program.
 
-mod allocator;
 #[cfg(all(target_arch = "x86_64", target_os = "linux", any(target_env = "musl", test)))]
 mod memory_functions;
 
@@ -19,7 +18,7 @@ use coracle_ctl::Invocation;
 use coracle_native::logging::{self as logging, FATAL};
 use coracle_server::config::{self, Config, ConfigError, ParsedCommand};
 use coracle_server::server::{Server, check_settings};
-use coracle_server::{demo, descriptors, links, outline, proxy};
+use coracle_server::{StaggeredAllocator, demo, descriptors, links, outline, proxy};
 use coracle_server::{restore, sd_notify, start_failure, suggestion, supervised, testing};
 use futures_util::FutureExt;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -28,7 +27,7 @@ use {coracle_tools::tcp_gateway, coracle_tools::utl};
 /// Parts of every request are allocated and freed on different threads; `Cargo.toml` explains the
 /// choice of allocator.
 #[global_allocator]
-static ALLOCATOR: allocator::StaggeredAllocator = allocator::StaggeredAllocator;
+static ALLOCATOR: StaggeredAllocator = StaggeredAllocator;
 
 const COMMANDS_HELP: &str = "\
 Coracle is an etcd-compatible key-value store.

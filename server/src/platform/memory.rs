@@ -1,26 +1,35 @@
-//! Shrinks caches periodically, to return memory to the operating system after a load spike.
+//! Shrinks caches periodically, so that a member keeps little more in memory than it is using.
 
 use std::sync::Weak;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use coracle_core::node::Node;
 
-/// The interval between cache shrinks. The Raft log cache keeps an applied entry for one to two
-/// intervals.
-const SHRINK_INTERVAL: Duration = Duration::from_secs(2);
-/// The eviction period of the read cache, in multiples of `SHRINK_INTERVAL`. Revisions that were
-/// not read during a period are evicted.
-const READ_CACHE_INTERVALS: usize = 15;
+use crate::system::allocator::PurgePolicy;
+
+/// An applied entry and its revision stay in memory for one to two of these intervals.
+const SHRINK_INTERVAL: Duration = Duration::from_millis(200);
+/// The interval while no entries are applied.
+const IDLE_INTERVAL: Duration = Duration::from_secs(1);
+/// Revisions that were not read for this long are evicted from the read cache.
+const READ_CACHE_PERIOD: Duration = Duration::from_secs(30);
 
 /// Shrinks the caches of `member` periodically, until `member` is dropped.
 pub(crate) async fn release_caches(member: Weak<Node>) {
-    let mut applied = 0;
-    for count in (1..=READ_CACHE_INTERVALS).cycle() {
-        tokio::time::sleep(SHRINK_INTERVAL).await;
+    let (mut applied, mut revision, mut purge_policy) = (0, 0, PurgePolicy::default());
+    let (mut interval, mut period_began) = (IDLE_INTERVAL, Instant::now());
+    loop {
+        tokio::time::sleep(interval).await;
         let Some(member) = member.upgrade() else { return };
         member.evict_log_entries(applied);
-        applied = member.progress().applied;
-        if count == READ_CACHE_INTERVALS {
+        member.evict_written_revisions(revision);
+        let progress = member.progress();
+        let is_writing = progress.applied != applied;
+        purge_policy.update(is_writing);
+        interval = if is_writing { SHRINK_INTERVAL } else { IDLE_INTERVAL };
+        (applied, revision) = (progress.applied, progress.revision);
+        if period_began.elapsed() >= READ_CACHE_PERIOD {
+            period_began = Instant::now();
             member.evict_unread().await;
         }
     }

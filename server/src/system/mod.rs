@@ -1,5 +1,6 @@
 //! Operating system facilities: file descriptors, sockets, ports and process statistics.
 
+pub(crate) mod allocator;
 pub(crate) mod children;
 pub mod descriptors;
 pub(crate) mod ports;

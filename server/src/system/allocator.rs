@@ -3,11 +3,17 @@
 //! A value is copied from buffer to buffer, each time after a header of a different length.
 //! mimalloc page-aligns large buffers, so the destination's page offset is often just a few bytes
 //! above the source's. In that case AMD's Zen 3 copies 25 times more slowly than usual.
+//!
+//! mimalloc keeps free pages for a second, so that large buffers rarely cause page faults. But small
+//! objects that move into such pages keep all of them resident, which under a steady load of small
+//! writes is a quarter of a member's memory. [`PurgePolicy`] chooses between the two.
 
 use std::alloc::{GlobalAlloc, Layout};
+use std::ffi::c_long;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use libmimalloc_sys::{mi_malloc, mi_malloc_aligned_at, mi_zalloc_aligned_at};
+use libmimalloc_sys::{mi_option_purge_delay, mi_option_set};
 use mimalloc::MiMalloc;
 
 /// Buffers of at least this many bytes get an offset.
@@ -17,13 +23,46 @@ const MIN_STAGGERED_BYTES: usize = 6 * 1024;
 const OFFSET_STEP: usize = 64;
 const OFFSET_SPAN: usize = 1024;
 
-pub(crate) struct StaggeredAllocator;
+/// mimalloc's default for how long it keeps free pages.
+const PURGE_DELAY_MILLIS: c_long = 1_000;
+/// Free pages are kept if more bytes of large buffers were allocated between two updates.
+const BUSY_BYTES: usize = 6 << 20;
+
+/// Grows by a little more than the size of each staggered buffer, and wraps around.
+static STAGGERED_BYTES: AtomicUsize = AtomicUsize::new(0);
+
+/// The global allocator of the `coracle` program.
+pub struct StaggeredAllocator;
+
+/// Decides how long the allocator keeps free pages.
+#[derive(Default)]
+pub(crate) struct PurgePolicy {
+    staggered_bytes: usize,
+}
+
+impl PurgePolicy {
+    /// Purges at once from now on if the member `is_writing` with few large buffers. An idle member
+    /// keeps the delay, so that a burst does not begin with page faults.
+    pub(crate) fn update(&mut self, is_writing: bool) {
+        let delay = self.delay_millis(is_writing, STAGGERED_BYTES.load(Ordering::Relaxed));
+        // SAFETY: the option is valid, and mimalloc stores options atomically.
+        unsafe { mi_option_set(mi_option_purge_delay, delay) };
+    }
+
+    fn delay_millis(&mut self, is_writing: bool, staggered_bytes: usize) -> c_long {
+        let allocated = staggered_bytes.wrapping_sub(self.staggered_bytes);
+        self.staggered_bytes = staggered_bytes;
+        if is_writing && allocated <= BUSY_BYTES { 0 } else { PURGE_DELAY_MILLIS }
+    }
+}
 
 /// The page offset for the next buffer; `None` if `layout` is too small or too strictly aligned.
 fn next_offset(layout: Layout) -> Option<usize> {
-    static OFFSET_COUNTER: AtomicUsize = AtomicUsize::new(0);
     let is_staggered = layout.size() >= MIN_STAGGERED_BYTES && layout.align() <= OFFSET_STEP;
-    is_staggered.then(|| OFFSET_COUNTER.fetch_add(OFFSET_STEP, Ordering::Relaxed) % OFFSET_SPAN)
+    is_staggered.then(|| {
+        let step = layout.size().next_multiple_of(OFFSET_SPAN) + OFFSET_STEP;
+        STAGGERED_BYTES.fetch_add(step, Ordering::Relaxed) % OFFSET_SPAN
+    })
 }
 
 // SAFETY: all blocks come from mimalloc, which frees and resizes them however they were aligned. An
@@ -68,6 +107,15 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
+
+    #[test]
+    fn pages_are_purged_at_once_only_under_small_writes() {
+        let mut policy = PurgePolicy { staggered_bytes: usize::MAX };
+        assert_eq!(policy.delay_millis(true, 1_000), 0);
+        assert_eq!(policy.delay_millis(false, 2_000), PURGE_DELAY_MILLIS);
+        assert_eq!(policy.delay_millis(true, 2 * BUSY_BYTES), PURGE_DELAY_MILLIS);
+        assert_eq!(policy.delay_millis(true, 3 * BUSY_BYTES), 0);
+    }
 
     #[test]
     fn large_buffers_are_staggered_and_keep_their_content() {
