@@ -4,9 +4,9 @@
 //! mimalloc page-aligns large buffers, so the destination's page offset is often just a few bytes
 //! above the source's. In that case AMD's Zen 3 copies 25 times more slowly than usual.
 //!
-//! mimalloc keeps free pages for a second, so that large buffers rarely cause page faults. But small
-//! objects that move into such pages keep all of them resident, which under a steady load of small
-//! writes is a quarter of a member's memory. [`PurgePolicy`] chooses between the two.
+//! mimalloc keeps free pages for a second, so that large buffers rarely cause page faults. But
+//! small objects that move into such pages keep all of them resident, which under a steady load of
+//! small writes is a quarter of a member's memory. [`PurgePolicy`] chooses between the two.
 
 use std::alloc::{GlobalAlloc, Layout};
 use std::ffi::c_long;
@@ -107,6 +107,9 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
+
+    #[global_allocator]
+    static ALLOCATOR: StaggeredAllocator = StaggeredAllocator;
 
     #[test]
     fn pages_are_purged_at_once_only_under_small_writes() {
