@@ -191,5 +191,5 @@ pub const WATCH_STREAM_REPLIES: usize = 128;
 pub const COMMIT_NOTICE_DELAY: Duration = Duration::from_millis(1);
 /// The longest interval between two batches of a native leader under a steady load.
 pub const MAX_PACING_INTERVAL: Duration = Duration::from_millis(3);
-/// How far a native follower may lag if neither a quorum nor a client waits for it.
+/// How long entries, and then their commit notice, may wait for a follower without clients.
 pub const LAZY_REPLICATION_DELAY: Duration = Duration::from_millis(10);

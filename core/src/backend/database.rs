@@ -433,7 +433,7 @@ impl Database {
         self.write(changes, true, redb::Durability::Immediate)
     }
 
-    /// Writes `changes` without making them durable; the next [`Database::commit_packed`] does that.
+    /// Writes `changes`, which the next [`Database::commit_packed`] makes durable.
     /// Only for a file that is not complete yet.
     pub(super) fn stage(&self, changes: &Changes<'_>) -> Result<Database, Fatal> {
         self.write(changes, true, redb::Durability::None)

@@ -252,6 +252,11 @@ impl Store {
         }
     }
 
+    /// Whether a hash is running. It does not wait for the current step.
+    pub(crate) fn is_hashing(&self) -> bool {
+        self.hash_passes.lock().iter().any(|pass| pass.strong_count() > 0)
+    }
+
     /// Does a step of a hash whose history a compaction at `revision` would remove. Returns false
     /// if there is none. Later hashes exclude that history, so they cannot starve the compaction.
     pub(super) fn advance_hash_before(&self, revision: i64) -> Result<bool, Fatal> {

@@ -170,7 +170,7 @@
 //!     proposal that overlaps with no other is appended at once.
 //! 27. A follower whose acknowledgement a majority did not need is a *spare*. While small entries
 //!     follow each other closely, it gets them in delayed batches, unless it has watchers or has
-//!     recently forwarded a request.
+//!     recently forwarded a request. The commit notices of any such follower wait as long.
 
 mod consensus;
 mod context;

@@ -95,8 +95,12 @@ impl AppendReceiver {
         let (silence, cannot_commit) = (message.quorum_silence_millis, message.cannot_commit);
         let previous = message.prev_log_id.map_or(0, |id| id.index);
         let commit = message.leader_commit.map_or(0, |id| id.index);
-        if !message.entries.is_empty() && commit > previous {
-            self.shared.headroom.record_missed_commit(commit);
+        let headroom = &self.shared.headroom;
+        // A healthy follower may also get committed entries, but then all of them in one message.
+        let is_behind = commit > previous + message.entries.len() as u64
+            || self.shared.applied.get() < headroom.catch_up_end();
+        if !message.entries.is_empty() && is_behind {
+            headroom.record_missed_commit(commit);
         }
         if message.call_back {
             self.leader_link.request_checks();

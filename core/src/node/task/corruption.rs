@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 
 use crate::api::coraclepb::command::Request as CommandRequest;
 use crate::api::coraclepb::peer_request::Request as PeerMessage;
@@ -252,9 +252,10 @@ impl CorruptionChecker {
 
     /// Compares the hashes at `revision`; returns whether every member had one to compare.
     async fn check_compact_hash(&self, revision: i64) -> Result<bool, Error> {
-        let own = self.local_hash(revision).await?;
-        let peers = self.peer_hashes(revision, PEER_HASH_TIMEOUT).await;
-        let hashes = comparable_hashes(self.identity.member_id, own, &peers);
+        // The peers begin at once, because the next compaction would make them refuse.
+        let (own, peers) =
+            join(self.local_hash(revision), self.peer_hashes(revision, PEER_HASH_TIMEOUT)).await;
+        let hashes = comparable_hashes(self.identity.member_id, own?, &peers);
         let members = self.members.list().len();
         for member in minority_members(&hashes, members) {
             self.raise_corrupt_alarm(member).await;

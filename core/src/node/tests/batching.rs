@@ -1,4 +1,4 @@
-//! Tests that batching under a steady load saves messages, and delays nobody who would notice.
+//! Tests that batching under a steady load saves messages, and delays no waiting client.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,6 +12,7 @@ use crate::api::etcdserverpb as pb;
 use crate::api::etcdserverpb::watch_request::RequestUnion;
 use crate::auth::Caller;
 use crate::limits::{LAZY_REPLICATION_DELAY, MAX_PACING_INTERVAL};
+use crate::mvcc::HashKvSteps;
 use crate::node::NodeConfig;
 use crate::platform::step::Tag;
 use crate::sync::Mutex;
@@ -155,4 +156,44 @@ fn a_member_with_watchers_is_no_spare() {
     trio.cluster.run(millis(3_000));
     trio.write(100, Duration::from_micros(2_500));
     assert_eq!(trio.appends_to(trio.spare), 100);
+}
+
+#[test]
+fn a_hash_that_delays_a_compaction_delays_no_write() {
+    let cluster = Cluster::with_config(3, |config| {
+        native_timing(config);
+        config.quota_backend_bytes = 40_000_000;
+    });
+    let leader = cluster.leader();
+    let store = |tag| &cluster.nodes[&tag].handles.state.store;
+    while cluster.nodes[&leader].handles.state.backend.size() < 36_500_000 {
+        cluster.put(leader, "filler", vec![1; 500_000]);
+        cluster.run(millis(200));
+    }
+    cluster.run(millis(3_000));
+    let _hashes = [1, 2, 3].map(|tag| {
+        cluster.slow_down(tag, "backend", millis(500));
+        let mut hash = HashKvSteps::new(0);
+        assert!(hash.step(store(tag)).unwrap().is_none());
+        hash
+    });
+    let compact =
+        pb::CompactionRequest { revision: store(leader).current_revision(), physical: false };
+    let node = cluster.nodes[&leader].clone();
+    let _compacted =
+        cluster.spawn_on(leader, async move { node.compact(&Caller::Internal, compact).await });
+    cluster.run(millis(10));
+    let began = cluster.executor.now();
+    (1..=3).for_each(|tag| cluster.put(tag, "more", vec![1; 500_000]));
+    assert!(cluster.executor.now() - began < millis(50), "{:?}", cluster.executor.now() - began);
+    assert!([1, 2, 3].into_iter().all(|tag| store(tag).compaction_pending()));
+}
+
+#[test]
+fn the_spare_does_not_count_as_catching_up() {
+    let trio = Trio::new();
+    let headroom = &trio.cluster.nodes[&trio.spare].handles.shared.headroom;
+    let before = headroom.catch_up_end();
+    trio.write(400, Duration::from_micros(2_500));
+    assert_eq!(headroom.catch_up_end(), before);
 }

@@ -2,8 +2,8 @@
 //!
 //! A fixed window would either leave a high-latency link idle, or fill the queue of a slow link and
 //! delay the heartbeats. So the window starts at one chunk, and doubles with each round trip as
-//! long as chunks take little longer than a small request. Both members hold the chunks in flight in
-//! memory, so it stops at twice what the receiver can write in a round trip.
+//! long as chunks take little longer than a small request. Both members hold the chunks in flight
+//! in memory, so it stops at twice what the receiver can write in a round trip.
 
 use std::time::Duration;
 

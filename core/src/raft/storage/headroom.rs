@@ -4,6 +4,9 @@
 //! history in the background. Its database would grow far beyond the leader's, and exceed the
 //! quota. So before an entry may grow the database, a pending compaction frees space for it. A
 //! member that is up to date waits for that only near its quota, because its clients wait too.
+//!
+//! A compaction first completes running hashes, which takes as long as reading the whole store.
+//! Only a member that is catching up and has used much of its quota waits for that.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -16,6 +19,9 @@ use crate::mvcc::CompactionStep;
 const CATCH_UP_QUOTA_DIVISOR: u64 = 64;
 /// The database of a member that is up to date may grow to this percentage of the quota.
 const CURRENT_QUOTA_PERCENT: u64 = 90;
+/// While it is hashed, the database of a member that is catching up may grow to this fraction of
+/// the quota.
+const HASHING_QUOTA_DIVISOR: u64 = 2;
 /// Applying resumes once this many bytes fit, even if the compaction is not finished.
 const HEADROOM_BYTES: u64 = 8 << 20;
 
@@ -52,13 +58,25 @@ impl Headroom {
         };
         backend.size() + bytes > free_growth
             && !backend.has_room_for(bytes)
+            && !self.yields_to_hash(state, index)
             && (backend.has_unflushed_deletions() || store.compaction_pending())
     }
 
-    /// Frees some space; returns `None` if there is more to do. Blocks, so it must run on the
+    fn yields_to_hash(&self, state: &ReplicatedState, index: u64) -> bool {
+        let quota = u64::try_from(state.quota.bytes()).unwrap_or(u64::MAX);
+        let is_at_risk =
+            index <= self.catch_up_end() && state.backend.size() > quota / HASHING_QUOTA_DIVISOR;
+        !is_at_risk && state.store.is_hashing()
+    }
+
+    /// Frees space for `index`; `None` means more to do. Blocks, so it must run on the
     /// backend's worker. History that watchers pin stays, within a limit of its own.
-    pub(super) fn reclaim_step(&self, state: &ReplicatedState) -> Result<Option<()>, Fatal> {
-        if state.backend.has_room_for(HEADROOM_BYTES) {
+    pub(super) fn reclaim_step(
+        &self,
+        state: &ReplicatedState,
+        index: u64,
+    ) -> Result<Option<()>, Fatal> {
+        if state.backend.has_room_for(HEADROOM_BYTES) || self.yields_to_hash(state, index) {
             return Ok(Some(()));
         }
         match (self.compact_step)()? {

@@ -207,7 +207,8 @@ impl StateMachine {
             return Ok(());
         }
         let (state, shared) = (self.state.clone(), self.shared.clone());
-        let step = move || shared.headroom.reclaim_step(&state);
+        let index = entry.log_id.index;
+        let step = move || shared.headroom.reclaim_step(&state, index);
         crate::platform::run_in_steps(&self.shared.worker, step).await
     }
 
