@@ -18,8 +18,13 @@ use crate::sync::Mutex;
 /// The length of a measurement. It doubles whenever pacing has slowed the clients down.
 const MIN_MEASUREMENT: Duration = Duration::from_millis(100);
 const MAX_MEASUREMENT: Duration = Duration::from_millis(1_600);
-/// How long a measurement is valid.
-const PACING_PERIOD: Duration = Duration::from_secs(4);
+/// How long a measurement is valid. One that was too low hides that pacing slows the clients down,
+/// so the period grows only while measurements agree, to within a fraction.
+const MIN_PERIOD: Duration = Duration::from_millis(250);
+const MAX_PERIOD: Duration = Duration::from_secs(4);
+const AGREEMENT_FRACTION: f64 = 0.2;
+/// With more pending proposals than this, the rounds are large without pacing.
+const MAX_OVERLAP: f64 = 48.0;
 /// The interval between rounds, as a multiple of the measured latency.
 const LATENCY_FACTOR: f64 = 2.0;
 /// The fraction of the measured rate that must still arrive, apart from random variation.
@@ -37,18 +42,29 @@ struct LoadMeter {
     /// The sum of the proposals that were pending at each arrival.
     overlaps: u64,
     measurement: Duration,
+    period: Duration,
+    /// The arrivals per second of the last measurement.
+    per_second: f64,
 }
 
 #[derive(Clone, Copy)]
 enum Phase {
     Measuring,
-    Pacing { per_second: f64, interval: Duration },
+    Pacing { interval: Duration },
 }
 
 impl LoadMeter {
     fn new(max_interval: Duration) -> LoadMeter {
-        let (phase, began, measurement) = (Phase::Measuring, Duration::ZERO, MIN_MEASUREMENT);
-        LoadMeter { max_interval, phase, began, arrivals: 0, overlaps: 0, measurement }
+        LoadMeter {
+            max_interval,
+            phase: Phase::Measuring,
+            began: Duration::ZERO,
+            arrivals: 0,
+            overlaps: 0,
+            measurement: MIN_MEASUREMENT,
+            period: MIN_PERIOD,
+            per_second: 0.0,
+        }
     }
 
     /// Records a proposal that finds `pending` others. Returns the interval between rounds.
@@ -60,40 +76,45 @@ impl LoadMeter {
         self.overlaps += pending;
         match self.phase {
             Phase::Measuring => Duration::ZERO,
-            Phase::Pacing { interval, .. } => interval,
+            Phase::Pacing { interval } => interval,
         }
     }
 
     fn next_phase(&mut self, elapsed: Duration) -> Option<Phase> {
-        let Phase::Pacing { per_second, interval } = self.phase else {
+        let Phase::Pacing { interval } = self.phase else {
             return (elapsed >= self.measurement).then(|| self.phase_after_measuring(elapsed));
         };
-        let expected = per_second * elapsed.as_secs_f64();
-        let variation = 2.0 * expected.sqrt() + per_second * interval.as_secs_f64();
+        let expected = self.per_second * elapsed.as_secs_f64();
+        let variation = 2.0 * expected.sqrt() + self.per_second * interval.as_secs_f64();
         let arrivals = self.arrivals as f64;
         let has_changed = !(expected * MIN_RATE_FRACTION - variation..expected * 2.0 + variation)
             .contains(&arrivals);
-        if !has_changed && elapsed < PACING_PERIOD {
+        if !has_changed && elapsed < self.period {
             return None;
         }
         self.measurement = match elapsed < self.measurement * 4 && has_changed {
             true => (self.measurement * 2).min(MAX_MEASUREMENT),
             false => MIN_MEASUREMENT,
         };
+        self.period = if has_changed { MIN_PERIOD } else { (self.period * 4).min(MAX_PERIOD) };
         Some(Phase::Measuring)
     }
 
-    fn phase_after_measuring(&self, elapsed: Duration) -> Phase {
+    fn phase_after_measuring(&mut self, elapsed: Duration) -> Phase {
         let per_second = self.arrivals as f64 / elapsed.as_secs_f64();
+        if (per_second - self.per_second).abs() > per_second * AGREEMENT_FRACTION {
+            self.period = MIN_PERIOD;
+        }
+        self.per_second = per_second;
         let overlap = self.overlaps as f64 / self.arrivals.max(1) as f64;
         // Little's law. It is NaN without arrivals, which fails the comparisons below.
         let (latency, longest) = (overlap / per_second, self.max_interval.as_secs_f64());
         let interval = (latency * LATENCY_FACTOR).min(longest);
-        match overlap >= 1.0
+        match (1.0..=MAX_OVERLAP).contains(&overlap)
             && per_second * interval >= 2.0
             && latency < longest * MAX_LATENCY_FACTOR
         {
-            true => Phase::Pacing { per_second, interval: Duration::from_secs_f64(interval) },
+            true => Phase::Pacing { interval: Duration::from_secs_f64(interval) },
             false => Phase::Measuring,
         }
     }
@@ -230,8 +251,25 @@ mod tests {
     }
 
     #[test]
+    fn a_slow_start_does_not_keep_such_clients_paced() {
+        let (clients, mut elapsed) = (8, 0);
+        let paced = paced_percent(|interval| {
+            let is_slow = elapsed < 110_000 || !interval.is_zero();
+            let gap = if is_slow { 4_000 } else { 2_000 } / clients;
+            elapsed += gap;
+            [gap, clients - 1]
+        });
+        assert!(paced <= 3, "{paced} %");
+    }
+
+    #[test]
+    fn a_load_that_fills_its_rounds_is_never_paced() {
+        assert_eq!(paced_percent(|_| [50, 99]), 0);
+    }
+
+    #[test]
     fn lone_writes_and_distant_members_are_never_paced() {
         assert_eq!(paced_percent(|_| [100, 0]), 0);
-        assert_eq!(paced_percent(|_| [500, 80]), 0);
+        assert_eq!(paced_percent(|_| [500, 40]), 0);
     }
 }
