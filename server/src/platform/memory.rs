@@ -24,9 +24,9 @@ pub(crate) async fn release_caches(member: Weak<Node>) {
         member.evict_log_entries(applied);
         member.evict_written_revisions(revision);
         let progress = member.progress();
-        let is_writing = progress.applied != applied;
-        purge_policy.update(is_writing);
-        interval = if is_writing { SHRINK_INTERVAL } else { IDLE_INTERVAL };
+        let entries = progress.applied.saturating_sub(applied);
+        purge_policy.update(entries);
+        interval = if entries == 0 { IDLE_INTERVAL } else { SHRINK_INTERVAL };
         (applied, revision) = (progress.applied, progress.revision);
         if period_began.elapsed() >= READ_CACHE_PERIOD {
             period_began = Instant::now();

@@ -25,8 +25,10 @@ const OFFSET_SPAN: usize = 1024;
 
 /// mimalloc's default for how long it keeps free pages.
 const PURGE_DELAY_MILLIS: c_long = 1_000;
-/// Free pages are kept if more bytes of large buffers were allocated between two updates.
+/// Free pages are kept if more bytes of large buffers were allocated between two updates, or more
+/// entries were applied.
 const BUSY_BYTES: usize = 6 << 20;
+const BUSY_ENTRIES: u64 = 800;
 
 /// Grows by a little more than the size of each staggered buffer, and wraps around.
 static STAGGERED_BYTES: AtomicUsize = AtomicUsize::new(0);
@@ -41,18 +43,19 @@ pub(crate) struct PurgePolicy {
 }
 
 impl PurgePolicy {
-    /// Purges at once from now on if the member `is_writing` with few large buffers. An idle member
-    /// keeps the delay, so that a burst does not begin with page faults.
-    pub(crate) fn update(&mut self, is_writing: bool) {
-        let delay = self.delay_millis(is_writing, STAGGERED_BYTES.load(Ordering::Relaxed));
+    /// Purges at once from now on if the member has applied a few `entries` since the last update.
+    /// An idle member keeps the delay, so that a burst does not begin with page faults.
+    pub(crate) fn update(&mut self, entries: u64) {
+        let delay = self.delay_millis(entries, STAGGERED_BYTES.load(Ordering::Relaxed));
         // SAFETY: the option is valid, and mimalloc stores options atomically.
         unsafe { mi_option_set(mi_option_purge_delay, delay) };
     }
 
-    fn delay_millis(&mut self, is_writing: bool, staggered_bytes: usize) -> c_long {
+    fn delay_millis(&mut self, entries: u64, staggered_bytes: usize) -> c_long {
         let allocated = staggered_bytes.wrapping_sub(self.staggered_bytes);
         self.staggered_bytes = staggered_bytes;
-        if is_writing && allocated <= BUSY_BYTES { 0 } else { PURGE_DELAY_MILLIS }
+        let is_light = (1..=BUSY_ENTRIES).contains(&entries) && allocated <= BUSY_BYTES;
+        if is_light { 0 } else { PURGE_DELAY_MILLIS }
     }
 }
 
@@ -114,10 +117,11 @@ mod tests {
     #[test]
     fn pages_are_purged_at_once_only_under_small_writes() {
         let mut policy = PurgePolicy { staggered_bytes: usize::MAX };
-        assert_eq!(policy.delay_millis(true, 1_000), 0);
-        assert_eq!(policy.delay_millis(false, 2_000), PURGE_DELAY_MILLIS);
-        assert_eq!(policy.delay_millis(true, 2 * BUSY_BYTES), PURGE_DELAY_MILLIS);
-        assert_eq!(policy.delay_millis(true, 3 * BUSY_BYTES), 0);
+        assert_eq!(policy.delay_millis(400, 1_000), 0);
+        assert_eq!(policy.delay_millis(0, 2_000), PURGE_DELAY_MILLIS);
+        assert_eq!(policy.delay_millis(400, 2 * BUSY_BYTES), PURGE_DELAY_MILLIS);
+        assert_eq!(policy.delay_millis(400, 3 * BUSY_BYTES), 0);
+        assert_eq!(policy.delay_millis(4_000, 3 * BUSY_BYTES), PURGE_DELAY_MILLIS);
     }
 
     #[test]
