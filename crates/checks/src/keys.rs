@@ -86,6 +86,17 @@ pub(crate) fn directory(key: &[u8]) -> &[u8] {
     key.iter().rposition(|byte| *byte == b'/').map_or(key, |slash| &key[..=slash])
 }
 
+/// The directory of `key`, or a top-level key, with `#` for each word that has a digit,
+/// so that the keys of one purpose are equal although they contain IDs.
+pub(crate) fn family(key: &[u8]) -> Vec<u8> {
+    let is_same_class = |a: &u8, b: &u8| a.is_ascii_alphanumeric() == b.is_ascii_alphanumeric();
+    let stem = if directory(key) == b"/" { key } else { directory(key) };
+    let words = stem.chunk_by(is_same_class);
+    let words =
+        words.map(|word| if word.iter().any(u8::is_ascii_digit) { &b"#"[..] } else { word });
+    words.flatten().copied().collect()
+}
+
 pub(crate) fn format_key(key: &[u8]) -> String {
     format_bytes(key, MAX_KEY_DISPLAY_BYTES)
 }

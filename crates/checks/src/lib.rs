@@ -2,12 +2,12 @@
 //! --faults`.
 //!
 //! ```text
-//! Event ──► History ──► rules ──► Report ──► terminal, JSON, HTML
+//! Event ──► History ──► rules ──► Report ──► terminal, JSON, HTML, JUnit XML
 //! ```
 //!
-//! Recorded requests show what a program did, not what it intended. Only a missed change and a lost
-//! update are therefore errors; any finding that depends on a deadline is a warning. This crate
-//! never reads a clock or waits, so the rules can be tested on recorded runs.
+//! Recorded requests show what a program did, not what it intended. A finding is an error if it
+//! shows harm or a client that does not recover, and a warning if the program may have meant it.
+//! This crate never reads a clock or waits, so the rules can be tested on recorded runs.
 
 #![forbid(unsafe_code)]
 

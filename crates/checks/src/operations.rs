@@ -77,15 +77,15 @@ fn flatten(request: Request, response: Response, operations: &mut Vec<Operation>
 
 /// The operations that a call requests, across all branches of its transactions.
 #[derive(Default)]
-pub(crate) struct RequestedOps {
-    pub(crate) comparisons: Vec<Compare>,
-    pub(crate) reads: Vec<RangeRequest>,
-    pub(crate) puts: Vec<PutRequest>,
-    pub(crate) deletions: Vec<KeyRange>,
+pub struct RequestedOps {
+    pub comparisons: Vec<Compare>,
+    pub reads: Vec<RangeRequest>,
+    pub puts: Vec<PutRequest>,
+    pub deletions: Vec<KeyRange>,
 }
 
 impl RequestedOps {
-    pub(crate) fn from_request(method: &str, request: &Bytes) -> RequestedOps {
+    pub fn from_request(method: &str, request: &Bytes) -> RequestedOps {
         let mut requested = RequestedOps::default();
         as_operation(method, request).into_iter().for_each(|request| requested.add(request));
         requested

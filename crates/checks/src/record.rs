@@ -31,6 +31,29 @@ pub enum EventKind {
         status: String,
         output: Vec<String>,
     },
+    /// The supervisor is about to kill a copy, so its next exit is no finding.
+    Killing {
+        copy: usize,
+    },
+    /// A copy declared that it holds `name`. Unless it named a process, its exit ends the hold.
+    Holds {
+        copy: usize,
+        name: String,
+        names_process: bool,
+    },
+    Releases {
+        copy: usize,
+        name: String,
+    },
+    /// The user's `--check` command ended. `failure` is its status, unless it succeeded.
+    Asserted {
+        failure: Option<String>,
+        output: Vec<String>,
+    },
+    /// How many connections each copy has open between two faults.
+    Connections {
+        counts: Vec<usize>,
+    },
     Begin {
         copy: usize,
         member: usize,
@@ -86,10 +109,19 @@ pub enum EventKind {
         verb: String,
         object: String,
     },
+    /// `skipped` says why the fault was not injected. With `is_ineffective`, it would have applied
+    /// to the program.
     StepEnded {
         skipped: Option<String>,
+        #[serde(default)]
+        is_ineffective: bool,
     },
     Impaired {
+        target: Target,
+        impairment: Impairment,
+    },
+    /// A fault without a duration, which leaves other faults active.
+    Struck {
         target: Target,
         impairment: Impairment,
     },
@@ -136,6 +168,8 @@ pub enum Impairment {
     Disconnected,
     ResponseLost,
     RenewalsHeld,
+    Killed,
+    TokensExpired,
 }
 
 impl Impairment {
@@ -150,6 +184,8 @@ impl Impairment {
             Impairment::Disconnected => "disconnected",
             Impairment::ResponseLost => "response lost",
             Impairment::RenewalsHeld => "renewals held",
+            Impairment::Killed => "killed",
+            Impairment::TokensExpired => "tokens expired",
         }
     }
 }

@@ -11,7 +11,7 @@ use coracle_api::etcdserverpb::range_request::SortTarget;
 use coracle_api::v3lockpb::LockRequest;
 
 use super::{Change, History, RunId};
-use crate::keys::{KeyRange, directory};
+use crate::keys::{KeyRange, directory, format_key};
 use crate::operations::{RequestedOps, decode};
 
 #[derive(Default)]
@@ -36,6 +36,10 @@ pub(crate) struct LockTenure<'a> {
 }
 
 impl LockTenure<'_> {
+    pub(crate) fn name(&self) -> String {
+        format_key(self.lock.start.strip_suffix(b"/").unwrap_or(&self.lock.start))
+    }
+
     pub(crate) fn includes_revision(&self, revision: i64) -> bool {
         self.from.revision <= revision && self.until.is_none_or(|end| revision < end.revision)
     }
@@ -97,6 +101,11 @@ impl Locks {
 }
 
 impl History {
+    /// The key ranges of everything that may be a lock, even with one contender.
+    pub(crate) fn lock_ranges(&self) -> impl Iterator<Item = KeyRange> {
+        self.locks.lock_ranges(1)
+    }
+
     /// All lock tenures, sorted by lock and then by time.
     pub(crate) fn tenures(&self) -> Vec<LockTenure<'_>> {
         let mut tenures = Vec::new();

@@ -1,5 +1,6 @@
 //! The decoded history of a fault test, built incrementally from the recorded events.
 
+mod holds;
 mod locks;
 mod observations;
 mod store;
@@ -14,21 +15,26 @@ use coracle_api::messages::HeaderOnly;
 use coracle_api::v3electionpb::ResignRequest;
 use coracle_api::v3lockpb::UnlockRequest;
 
+use self::holds::Declarations;
+pub(crate) use self::holds::Hold;
 pub(crate) use self::locks::LockTenure;
 use self::locks::Locks;
-pub(crate) use self::observations::Observation;
 use self::observations::Observations;
+pub(crate) use self::observations::{Observation, Read};
 pub(crate) use self::store::Change;
 use self::store::Store;
 pub use self::targeting::{ProtectedWrite, WriteFilter};
 pub(crate) use self::watches::{EndCause, Watch};
-use crate::keys::KeyRange;
+use crate::keys::{KeyRange, family};
 use crate::operations::{Operation, RequestedOps, decode, executed_operations};
-use crate::record::{CallId, CallOutcome, Event, EventKind, Impairment, Micros, Target};
+use crate::record::{CallId, CallOutcome, Event, EventKind, Impairment, Micros, SECOND, Target};
 
 /// Maximum size of the record, counted as the size of its messages plus [`EVENT_BYTES`] per event.
 pub const MAX_BYTES: usize = 512 << 20;
 const EVENT_BYTES: usize = 200;
+/// The longest TTL of a lease that the test lets expire. Sessions of etcd's Go client have 60
+/// seconds by default.
+pub const MAX_TTL: Micros = 90 * SECOND;
 
 /// An index into [`History::runs`]. A run is one process of a program copy, from its start to its
 /// exit, and is checked separately.
@@ -36,7 +42,10 @@ pub(crate) type RunId = usize;
 
 pub(crate) struct Run {
     pub(crate) copy: usize,
+    pub(crate) started_at: Micros,
     pub(crate) exit: Option<Exit>,
+    /// Whether the supervisor has killed the process.
+    pub(crate) is_killed: bool,
     pub(crate) observations: Observations,
     /// The index of the run's latest watch on each range.
     pub(crate) latest_watches: BTreeMap<KeyRange, usize>,
@@ -61,6 +70,64 @@ pub(crate) struct Call {
     pub(crate) request: Bytes,
     pub(crate) response: Option<CallResponse>,
     pub(crate) end: Option<(Micros, CallOutcome)>,
+    /// `None` unless the call reads or writes keys.
+    pub(crate) activity: Option<Activity>,
+}
+
+impl Call {
+    pub(crate) fn requested(&self) -> RequestedOps {
+        RequestedOps::from_request(&self.method, &self.request)
+    }
+
+    /// Whether the client has received a response.
+    pub(crate) fn has_succeeded(&self) -> bool {
+        self.response.as_ref().is_some_and(|response| !response.is_lost)
+    }
+
+    /// The error that the member returned.
+    pub(crate) fn error(&self) -> Option<&str> {
+        match &self.end {
+            Some((_, CallOutcome::Failed(error))) => Some(error),
+            _ => None,
+        }
+    }
+}
+
+/// A kind of work that a program may repeat: reading or writing the keys of one family.
+#[derive(Clone)]
+pub(crate) struct Activity {
+    pub(crate) is_write: bool,
+    pub(crate) family: Vec<u8>,
+    pub(crate) key: Bytes,
+}
+
+impl Activity {
+    fn of(requested: &RequestedOps) -> Option<Activity> {
+        let puts = requested.puts.iter().map(|put| &put.key);
+        let written = puts.chain(requested.deletions.iter().map(|range| &range.start)).next();
+        let key = written.or(requested.reads.first().map(|read| &read.key))?;
+        Some(Activity { is_write: written.is_some(), family: family(key), key: key.clone() })
+    }
+}
+
+/// A request to create a watch that the member rejected.
+pub(crate) struct RejectedWatch {
+    pub(crate) at: Micros,
+    pub(crate) call: CallId,
+    pub(crate) reason: String,
+}
+
+/// A run of the user's `--check` command.
+pub(crate) struct Assertion {
+    pub(crate) at: Micros,
+    pub(crate) failure: Option<String>,
+    pub(crate) output: Vec<String>,
+}
+
+/// The open connections of each copy between two faults.
+pub(crate) struct ConnectionSample {
+    pub(crate) at: Micros,
+    pub(crate) counts: Vec<usize>,
 }
 
 pub(crate) struct CallResponse {
@@ -74,13 +141,24 @@ pub(crate) struct Lease {
     /// The run that last granted or renewed the lease.
     pub(crate) run: RunId,
     pub(crate) ttl: i64,
+    pub(crate) granted_at: Micros,
     pub(crate) renewed_at: Option<Micros>,
     /// The longest time between two renewals.
     pub(crate) max_renewal_interval: Option<Micros>,
     /// When the client requested the lease's revocation.
     revoked_at: Option<Micros>,
-    /// Whether the supervisor has deliberately let the lease expire.
-    is_expiry_forced: bool,
+    /// When the supervisor began to let the lease expire.
+    forced_at: Option<Micros>,
+}
+
+impl Lease {
+    pub(crate) fn duration(&self) -> Micros {
+        self.ttl.unsigned_abs().saturating_mul(SECOND)
+    }
+
+    pub(crate) fn is_revoked_by(&self, time: Micros) -> bool {
+        self.revoked_at.is_some_and(|at| at <= time)
+    }
 }
 
 pub(crate) struct Renewal {
@@ -100,6 +178,7 @@ pub(crate) struct FaultStep {
     pub(crate) object: String,
     pub(crate) began_at: Micros,
     pub(crate) skip_reason: Option<String>,
+    pub(crate) is_ineffective: bool,
 }
 
 /// The period during which a fault impaired a program copy or a member.
@@ -136,16 +215,33 @@ pub struct History {
     pub(crate) steps: Vec<FaultStep>,
     pub(crate) outages: Vec<Outage>,
     pub(crate) leaderships: Vec<Leadership>,
+    pub(crate) rejected_watches: Vec<RejectedWatch>,
+    pub(crate) assertions: Vec<Assertion>,
+    pub(crate) connections: Vec<ConnectionSample>,
     pub(crate) is_stopped: bool,
+    declarations: Declarations,
     /// For each key, the times at which clients requested its deletion as a single key.
     deletions: HashMap<Bytes, Vec<Micros>>,
     streams: HashMap<CallId, watches::WatchStream>,
     /// The merged responses of each `RangeStream` call in progress.
     range_streams: HashMap<CallId, RangeResponse>,
     bytes: usize,
+    /// A lower limit than [`MAX_BYTES`].
+    max_bytes: Option<usize>,
 }
 
 impl History {
+    /// A history of at most `max_bytes` that begins after `revision`, with an empty store.
+    pub fn starting_after(revision: i64, max_bytes: usize) -> History {
+        let mut history = History { max_bytes: Some(max_bytes), ..History::default() };
+        history.store.revision = revision;
+        history
+    }
+
+    fn max_bytes(&self) -> usize {
+        self.max_bytes.unwrap_or(MAX_BYTES)
+    }
+
     /// Applies an event. Events must be applied in chronological order.
     pub fn apply(&mut self, Event { at, kind }: Event) {
         if self.is_stopped {
@@ -157,10 +253,11 @@ impl History {
             | EventKind::Response { message, .. }
             | EventKind::Changes { message } => message.0.len(),
             EventKind::Begin { .. } | EventKind::End { .. } => 0,
+            EventKind::Holds { name, .. } | EventKind::Releases { name, .. } => name.len(),
             _ => return self.apply_run_event(at, kind),
         };
         self.bytes += size + EVENT_BYTES;
-        if self.bytes <= MAX_BYTES {
+        if self.bytes <= self.max_bytes() {
             self.apply_call_event(at, kind);
         }
     }
@@ -179,8 +276,8 @@ impl History {
 
     /// Why the record is too incomplete to be checked, or `None` if it is complete.
     pub fn incomplete_reason(&self) -> Option<String> {
-        if self.bytes > MAX_BYTES {
-            let limit = MAX_BYTES >> 20;
+        if self.bytes > self.max_bytes() {
+            let limit = self.max_bytes() >> 20;
             return Some(format!("the record exceeded {limit} MiB; run fewer faults at a time"));
         }
         let text = "the record lacks revisions, which the program compacted before they were read";
@@ -188,11 +285,12 @@ impl History {
     }
 
     fn apply_run_event(&mut self, at: Micros, kind: EventKind) {
-        let open = self.outages.iter_mut().filter(|outage| outage.until.is_none());
         match kind {
             EventKind::Started { copy } => self.runs.push(Run {
                 copy,
+                started_at: at,
                 exit: None,
+                is_killed: false,
                 observations: Observations::default(),
                 latest_watches: BTreeMap::new(),
             }),
@@ -200,6 +298,16 @@ impl History {
                 if let Some(run) = self.runs.iter_mut().rfind(|run| run.copy == copy) {
                     run.exit = Some(Exit { at, status, output });
                 }
+            }
+            EventKind::Killing { copy } => {
+                let run = self.runs.iter_mut().rfind(|run| run.copy == copy);
+                run.into_iter().for_each(|run| run.is_killed = true);
+            }
+            EventKind::Asserted { failure, output } => {
+                self.assertions.push(Assertion { at, failure, output });
+            }
+            EventKind::Connections { counts } => {
+                self.connections.push(ConnectionSample { at, counts });
             }
             EventKind::Rewritten { revision } => _ = self.rewrites.insert(revision),
             EventKind::Held { call } => self.delays.push(WriteDelay { call, released_at: None }),
@@ -209,20 +317,40 @@ impl History {
             }
             EventKind::Expiring { leases } => {
                 for id in leases {
-                    self.leases.entry(id).and_modify(|lease| lease.is_expiry_forced = true);
+                    self.leases.entry(id).and_modify(|lease| lease.forced_at = Some(at));
                 }
             }
+            EventKind::Stopped { revision } => {
+                self.store.has_gap |= self.store.revision < revision;
+                self.is_stopped = true;
+            }
+            kind => self.apply_fault_event(at, kind),
+        }
+    }
+
+    fn apply_fault_event(&mut self, at: Micros, kind: EventKind) {
+        let open = self.outages.iter_mut().filter(|outage| outage.until.is_none());
+        match kind {
             EventKind::StepBegan { name, verb, object } => {
-                self.steps.push(FaultStep { name, verb, object, began_at: at, skip_reason: None });
+                let (skip_reason, is_ineffective) = (None, false);
+                self.steps.push(FaultStep {
+                    name,
+                    verb,
+                    object,
+                    began_at: at,
+                    skip_reason,
+                    is_ineffective,
+                });
             }
-            EventKind::StepEnded { skipped } => {
-                self.steps
-                    .last_mut()
-                    .into_iter()
-                    .for_each(|step| step.skip_reason = skipped.clone());
+            EventKind::StepEnded { skipped, is_ineffective } => {
+                if let Some(step) = self.steps.last_mut() {
+                    (step.skip_reason, step.is_ineffective) = (skipped, is_ineffective);
+                }
             }
-            EventKind::Impaired { target, impairment } => {
-                let (majority_available_at, until, send_times) = Default::default();
+            EventKind::Impaired { target, impairment }
+            | EventKind::Struck { target, impairment } => {
+                let until = matches!(kind, EventKind::Struck { .. }).then_some(at);
+                let (majority_available_at, send_times) = Default::default();
                 self.outages.push(Outage {
                     target,
                     impairment,
@@ -240,10 +368,6 @@ impl History {
             }
             EventKind::Healed => open.for_each(|outage| outage.until = Some(at)),
             EventKind::Leader { member } => self.leaderships.push(Leadership { from: at, member }),
-            EventKind::Stopped { revision } => {
-                self.store.has_gap |= self.store.revision < revision;
-                self.is_stopped = true;
-            }
             _ => {}
         }
     }
@@ -251,8 +375,8 @@ impl History {
     fn apply_call_event(&mut self, at: Micros, kind: EventKind) {
         match kind {
             EventKind::Begin { copy, member, method, timeout, sent: first_sent_at } => {
-                let run = self.runs.iter().rposition(|run| run.copy == copy).unwrap_or_default();
-                let (request, response, end) = Default::default();
+                let run = self.latest_run(copy);
+                let (request, response, end, activity) = Default::default();
                 let began_at = at;
                 let call = Call {
                     run,
@@ -264,6 +388,7 @@ impl History {
                     request,
                     response,
                     end,
+                    activity,
                 };
                 self.calls.push(call);
             }
@@ -285,6 +410,10 @@ impl History {
                 let response = decode::<pb::WatchResponse>(&message.0).unwrap_or_default();
                 self.store.apply(at, response.events);
             }
+            EventKind::Holds { copy, name, names_process } => {
+                self.declarations.record_hold(at, self.latest_run(copy), name, names_process);
+            }
+            EventKind::Releases { copy, name } => self.record_release(at, copy, &name),
             _ => {}
         }
     }
@@ -296,6 +425,7 @@ impl History {
         }
         let (run, copy) = (call.run, self.runs[call.run].copy);
         let requested = RequestedOps::from_request(&call.method, &message);
+        call.activity = Activity::of(&requested);
         self.locks.record_call(&call.method, &message);
         self.locks.record_operations(copy, &requested, |lease| self.leases.contains_key(&lease));
         let single = requested.deletions.into_iter().filter(KeyRange::is_single);
@@ -335,7 +465,7 @@ impl History {
             "LeaseGrant" => {
                 let pb::LeaseGrantResponse { id, ttl, .. } = decode(message).unwrap_or_default();
                 let run = call.run;
-                let lease = Lease { run, ttl, ..Lease::default() };
+                let lease = Lease { run, ttl, granted_at: at, ..Lease::default() };
                 self.leases.insert(id, lease);
             }
             "RangeStream" => {
@@ -376,7 +506,12 @@ impl History {
             request,
             response,
             member,
-            Observation { at, revision, call },
+            Observation {
+                at,
+                revision,
+                call,
+                has_values: !(request.keys_only || request.count_only),
+            },
         );
     }
 
@@ -391,12 +526,14 @@ impl History {
         let put = self.store.last_change_at(&deletion.key, deletion.revision - 1)?;
         let lease = self.leases.get(&put.lease).filter(|_| deletion.value.is_none())?;
         let mut requests = self.deletions.get(&deletion.key).into_iter().flatten();
-        let is_requested = lease.revoked_at.is_some_and(|at| at <= deletion.at)
+        let is_requested = lease.is_revoked_by(deletion.at)
             || requests.any(|at| (put.at..=deletion.at).contains(at))
             || self.writer_of(deletion).is_some();
+        let is_forced = lease.forced_at.is_some_and(|at| at <= deletion.at)
+            && self.writer_of(deletion).is_none();
         // A forced expiry counts even if the client revoked the lease, which it may do just before
         // the expiry once its keep-alives fail.
-        (lease.is_expiry_forced || !is_requested).then_some(put)
+        (is_forced || !is_requested).then_some(put)
     }
 
     /// The fault injection step that was running at `time`; `None` before the first one.
@@ -413,5 +550,29 @@ impl History {
     /// When a run exited, or the current time if it is still running.
     pub(crate) fn run_end_time(&self, run: RunId) -> Micros {
         self.runs[run].exit.as_ref().map_or(self.now, |exit| exit.at)
+    }
+
+    fn latest_run(&self, copy: usize) -> RunId {
+        self.runs.iter().rposition(|run| run.copy == copy).unwrap_or_default()
+    }
+
+    /// Whether no fault was active at `time`.
+    pub(crate) fn is_fault_free(&self, time: Micros) -> bool {
+        self.heal_time(time) == Some(time)
+    }
+
+    /// The longest time without a fault between `from` and `until`.
+    pub(crate) fn longest_rest(&self, mut from: Micros, until: Micros) -> Micros {
+        let mut longest = 0;
+        for outage in self.outages.iter().filter(|outage| outage.from < until) {
+            longest = outage.from.saturating_sub(from).max(longest);
+            from = from.max(outage.until.unwrap_or(until));
+        }
+        longest.max(until.saturating_sub(from))
+    }
+
+    /// The longest TTL among the leases that the test may let expire.
+    pub fn longest_ttl(&self) -> Micros {
+        self.leases.values().map(Lease::duration).filter(|ttl| *ttl <= MAX_TTL).max().unwrap_or(0)
     }
 }

@@ -15,11 +15,17 @@ pub(crate) struct Observation {
     pub(crate) at: Micros,
     pub(crate) revision: i64,
     pub(crate) call: CallId,
+    /// False for a read of only keys, or of their number.
+    pub(crate) has_values: bool,
 }
 
 pub(crate) struct Read {
     pub(crate) range: KeyRange,
     pub(crate) member: usize,
+    /// Whether the limit cut the response short.
+    pub(crate) has_more: bool,
+    /// Whether the member may have returned its own, older state as the current one.
+    pub(crate) is_serializable: bool,
     pub(crate) observation: Observation,
 }
 
@@ -31,7 +37,7 @@ pub(crate) struct Observations {
     ranges: BTreeMap<KeyRange, Vec<Observation>>,
     /// The reads of single keys.
     keys: HashMap<Bytes, Vec<Observation>>,
-    /// The keys returned by partial reads, which omit other keys or the values.
+    /// The keys returned by partial reads, which omit other keys.
     partial_reads: HashMap<Bytes, Vec<Observation>>,
     events: HashMap<Bytes, Vec<Observation>>,
 }
@@ -56,7 +62,13 @@ impl Observations {
                 }
             }
         }
-        self.reads.push(Read { range, member, observation });
+        self.reads.push(Read {
+            range,
+            member,
+            has_more: response.more,
+            is_serializable: request.serializable && request.revision == 0,
+            observation,
+        });
     }
 
     pub(super) fn record_event(&mut self, key: Bytes, observation: Observation) {
@@ -102,7 +114,7 @@ impl Observations {
     }
 }
 
-/// The part of `range` for which a read returned every key and value.
+/// The part of `range` for which a read proved which keys exist.
 fn observed_range(
     range: &KeyRange,
     request: &RangeRequest,
@@ -114,10 +126,8 @@ fn observed_range(
         [min_mod_revision, max_mod_revision, min_create_revision, max_create_revision] != [0; 4];
     let is_by_key =
         request.sort_target() == SortTarget::Key && request.sort_order() != SortOrder::Descend;
-    // A request for the first or last key does not count as a list, even if there is only one key.
-    let is_first_or_last = request.limit > 0 && !is_by_key && !range.is_single();
     match response.kvs.last() {
-        _ if request.count_only || request.keys_only || is_filtered || is_first_or_last => None,
+        _ if is_filtered || (response.more && !is_by_key) => None,
         Some(last) if response.more => {
             Some(KeyRange { start: range.start.clone(), end: KeyRange::single(&last.key).end })
         }

@@ -61,6 +61,11 @@ impl Store {
         }
     }
 
+    /// All keys that have ever existed.
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &Bytes> {
+        self.by_key.keys()
+    }
+
     /// The changes after `revision`, in revision order.
     pub(crate) fn changes_after(&self, revision: i64) -> &[Change] {
         &self.changes[self.changes.partition_point(|change| change.revision <= revision)..]

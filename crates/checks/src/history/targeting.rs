@@ -3,11 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use coracle_api::etcdserverpb::watch_request::RequestUnion;
+use coracle_api::etcdserverpb::{RangeRequest, WatchRequest};
 
-use super::{Change, History, RunId};
+use super::{Change, History, LockTenure, MAX_TTL, RunId};
 use crate::keys::KeyRange;
-use crate::operations::RequestedOps;
+use crate::operations::{RequestedOps, decode};
 use crate::record::{CallId, Micros};
+
+/// How many other reads may lie between two pages of a list.
+const MAX_INTERLEAVED_READS: usize = 16;
 
 /// A lock holder's write to a key that the lock may protect.
 #[derive(Clone)]
@@ -22,21 +27,25 @@ pub struct ProtectedWrite {
     pub(crate) value: Option<Bytes>,
 }
 
-/// Selects which of a lock holder's writes to delay.
+/// Selects which write to delay. Unless stated otherwise, it is a lock holder's.
 pub enum WriteFilter {
     Any,
     /// A write that follows a read of its key. Only such a write can prove a lost update.
     AfterRead,
     /// A write of this key without a comparison.
     Unguarded(Bytes),
+    /// Like `Unguarded`, but the writer need not hold a lock.
+    Unlocked(Bytes),
 }
 
 impl WriteFilter {
-    pub fn accepts(&self, write: &ProtectedWrite) -> bool {
+    fn accepts(&self, write: &ProtectedWrite) -> bool {
         match self {
             WriteFilter::Any => true,
             WriteFilter::AfterRead => write.follows_read,
-            WriteFilter::Unguarded(key) => write.key == key && !write.has_comparison,
+            WriteFilter::Unguarded(key) | WriteFilter::Unlocked(key) => {
+                write.key == key && !write.has_comparison
+            }
         }
     }
 }
@@ -53,11 +62,7 @@ impl History {
                 let Some(call) = self.writer_of(change).filter(|it| it.run == tenure.run) else {
                     continue;
                 };
-                if change.lease == 0
-                    && RequestedOps::from_request(&call.method, &call.request)
-                        .comparisons
-                        .is_empty()
-                {
+                if change.lease == 0 && call.requested().comparisons.is_empty() {
                     writers.entry((&change.key, &tenure.lock)).or_default().insert(call.run);
                 }
             }
@@ -76,7 +81,7 @@ impl History {
         writers.into_keys().map(|(key, _)| key).min_by_key(|key| !is_read(key)).cloned()
     }
 
-    /// The program copy that holds a lock, or else the one with the oldest leased key.
+    /// The program copy that holds a declared name or a lock, or else the one with the oldest leased key.
     pub fn lock_holder_copy(&self) -> Option<usize> {
         let oldest = || {
             let everything = KeyRange { start: Bytes::new(), end: None };
@@ -84,11 +89,116 @@ impl History {
                 self.store.live(&everything).filter(|it| self.leases.contains_key(&it.lease));
             Some(self.leases[&leased.min_by_key(|key| key.create_revision)?.lease].run)
         };
-        Some(self.runs[self.holders().map(|(run, _)| run).next().or_else(oldest)?].copy)
+        let holder = self.holders().map(|(run, _)| run).next();
+        Some(self.runs[self.declared_holder().or(holder).or_else(oldest)?].copy)
+    }
+
+    /// Whether a copy other than `copy` holds a lock.
+    pub fn has_other_holder(&self, copy: usize) -> bool {
+        self.holders().any(|(run, _)| self.runs[run].copy != copy)
+    }
+
+    /// The write that the call requests, if `filter` selects it.
+    pub fn selected_write(&self, id: CallId, filter: &WriteFilter) -> Option<ProtectedWrite> {
+        let write = match filter {
+            WriteFilter::Unlocked(_) => self.protected_write(id),
+            _ => self.write_under_lock(id),
+        };
+        write.filter(|write| filter.accepts(write))
+    }
+
+    /// A key that several runs read, and write without a lock.
+    pub fn shared_key(&self) -> Option<Bytes> {
+        let tenures = self.tenures();
+        let mut first_writers = BTreeMap::new();
+        let mut changes = self.store.changes_after(0).iter().rev().filter(|it| it.lease == 0);
+        let shared = changes.find(|change| {
+            self.writer_of(change).is_some_and(|call| {
+                let is_own = |it: &&LockTenure<'_>| it.run == call.run;
+                self.runs[call.run].observations.reads_of(&change.key).next().is_some()
+                    && !tenures
+                        .iter()
+                        .filter(is_own)
+                        .any(|it| it.includes_revision(change.revision))
+                    && call.requested().comparisons.iter().all(|it| it.key != change.key)
+                    && *first_writers.entry(&change.key).or_insert(call.run) != call.run
+            })
+        });
+        shared.map(|change| change.key.clone())
+    }
+
+    /// Up to `limit` key prefixes under which the program has written repeatedly during
+    /// the last `period`.
+    pub fn busy_prefixes(&self, period: Micros, limit: usize) -> Vec<Bytes> {
+        let recent = self.calls.iter().rev().take_while(|it| it.began_at + period > self.now);
+        let writes =
+            recent.filter(|call| call.has_succeeded()).filter_map(|it| it.activity.as_ref());
+        let mut counts = BTreeMap::<&[u8], usize>::new();
+        for activity in writes.filter(|activity| activity.is_write) {
+            let stem = activity.family.split(|byte| *byte == b'#').next().unwrap_or_default();
+            *counts.entry(stem).or_default() += 1;
+        }
+        counts.retain(|_, count| *count > 1);
+        counts.into_keys().take(limit).map(Bytes::copy_from_slice).collect()
+    }
+
+    /// The range in which a change just before this request would be lost to the client: that of
+    /// a watch from the current revision which follows a read or a failed watch, or the earlier
+    /// pages of a list that is not pinned to a revision.
+    pub fn vulnerable_range(&self, id: CallId, request: &Bytes) -> Option<KeyRange> {
+        let call = self.calls.get(id)?;
+        let run = &self.runs[call.run];
+        match call.method.as_str() {
+            "Watch" => {
+                let Some(RequestUnion::CreateRequest(create)) =
+                    decode::<WatchRequest>(request)?.request_union
+                else {
+                    return None;
+                };
+                let range = KeyRange::new(&create.key, &create.range_end);
+                let previous = run.latest_watches.get(&range).map(|it| &self.watches[*it]);
+                let has_view = run.observations.covering_read(&range).is_some()
+                    || previous.is_some_and(|watch| watch.failure().is_some());
+                (create.start_revision == 0 && has_view).then_some(range)
+            }
+            "Range" => {
+                let page = decode::<RangeRequest>(request).filter(|it| it.revision == 0)?;
+                let range = KeyRange::new(&page.key, &page.range_end);
+                let mut recent = run.observations.reads.iter().rev().take(MAX_INTERLEAVED_READS);
+                let earlier = recent.find(|read| read.range.end == range.end)?;
+                (earlier.has_more && earlier.range.start < range.start).then(|| KeyRange {
+                    start: earlier.range.start.clone(),
+                    end: Some(range.start),
+                })
+            }
+            _ => None,
+        }
+    }
+
+    /// The time since a run first used an RPC on a family of keys; zero before any response.
+    pub fn since_new_work(&self) -> Micros {
+        let mut seen = BTreeSet::new();
+        let first_responses = self.calls.iter().filter_map(|call| {
+            let kind = (call.run, &call.method, call.activity.as_ref().map(|it| &it.family));
+            call.response.as_ref().filter(|_| seen.insert(kind)).map(|response| response.at)
+        });
+        let latest = first_responses.max();
+        latest.map_or(0, |at| self.now - at)
+    }
+
+    pub fn has_authenticated(&self) -> bool {
+        self.calls.iter().any(|call| call.method == "Authenticate" && call.has_succeeded())
+    }
+
+    /// Whether a copy renews a lease that outlasts every fault.
+    pub fn renews_long_lease(&self) -> bool {
+        let mut held = self.holders().filter_map(|(_, key)| self.leases.get(&key.lease));
+        held.any(|lease| lease.duration() > MAX_TTL)
+            || self.leases.values().any(|it| it.duration() > MAX_TTL && it.renewed_at.is_some())
     }
 
     /// The write that the call requests, if its run holds a lock.
-    pub fn write_under_lock(&self, id: CallId) -> Option<ProtectedWrite> {
+    fn write_under_lock(&self, id: CallId) -> Option<ProtectedWrite> {
         let call = self.calls.get(id)?;
         let write = self.protected_write(id)?;
         let (_, lock_key) = self.holders().find(|(run, _)| *run == call.run)?;
@@ -101,8 +211,7 @@ impl History {
     /// The call's first write that is neither to a lock key nor a leased heartbeat.
     pub(crate) fn protected_write(&self, id: CallId) -> Option<ProtectedWrite> {
         let call = self.calls.get(id)?;
-        let RequestedOps { puts, deletions, comparisons, .. } =
-            RequestedOps::from_request(&call.method, &call.request);
+        let RequestedOps { puts, deletions, comparisons, .. } = call.requested();
         let puts = puts.into_iter().filter(|put| put.lease == 0 && !put.ignore_value);
         let deletions = deletions.into_iter().filter(KeyRange::is_single);
         let mut writes =
@@ -121,6 +230,11 @@ impl History {
     /// Whether another run has written a different value to the key since `write` was sent.
     pub fn is_overwritten(&self, write: &ProtectedWrite) -> bool {
         self.intervening_change(write, self.now).is_some_and(|change| change.value != write.value)
+    }
+
+    /// Whether another run has written the key since `write` was sent.
+    pub fn is_overtaken(&self, write: &ProtectedWrite) -> bool {
+        self.intervening_change(write, self.now).is_some()
     }
 
     /// The last change to the key of `write` between when the write was sent and `time`, if another
@@ -185,15 +299,5 @@ impl History {
             (key.lease != 0, own.last().map(|change| change.revision))
         });
         quietest.map(|key| key.key.clone())
-    }
-
-    /// The ranges of the open watches.
-    pub fn watched_ranges(&self) -> Vec<KeyRange> {
-        let open =
-            self.watches.iter().filter(|watch| watch.end.is_none() && watch.passes_filters(true));
-        let mut ranges = Vec::from_iter(open.map(|watch| watch.range.clone()));
-        ranges.sort();
-        ranges.dedup();
-        ranges
     }
 }

@@ -7,7 +7,7 @@ use coracle_api::etcdserverpb::watch_create_request::FilterType;
 use coracle_api::etcdserverpb::watch_request::RequestUnion;
 use coracle_api::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
 
-use super::{History, Observation, RunId};
+use super::{History, Observation, RejectedWatch, RunId};
 use crate::keys::KeyRange;
 use crate::operations::decode;
 use crate::record::{CallId, CallOutcome, Micros};
@@ -27,6 +27,8 @@ pub(crate) struct Watch {
     /// The index of the run's previous watch of the same range.
     pub(crate) previous: Option<usize>,
     pub(crate) last_event_at: Option<Micros>,
+    /// The newest revision that the member has reported on this watch.
+    pub(crate) reached_revision: i64,
     pub(crate) end: Option<WatchEnd>,
 }
 
@@ -53,6 +55,10 @@ impl Watch {
     /// How the watch ended, unless it is still open or the client cancelled it.
     pub(crate) fn failure(&self) -> Option<&WatchEnd> {
         self.end.as_ref().filter(|end| end.cause != EndCause::Client)
+    }
+
+    pub(crate) fn is_compacted(&self) -> bool {
+        self.failure().is_some_and(|end| end.cause == EndCause::Compacted)
     }
 
     pub(crate) fn is_open_at(&self, time: Micros) -> bool {
@@ -97,14 +103,17 @@ impl History {
         let stream = self.streams.entry(call).or_default();
         let (run_id, member) = (self.calls[call].run, self.calls[call].member);
         let run = &mut self.runs[run_id];
-        // Do not record a watch that the member rejected, for example for lack of permissions.
+        let revision = response.header.unwrap_or_default().revision;
+        if response.created && response.canceled {
+            let reason = response.cancel_reason.clone();
+            self.rejected_watches.push(RejectedWatch { at, call, reason });
+        }
         if let Some(creation) =
             response.created.then(|| stream.pending_creates.pop_front()).flatten()
             && !response.canceled
         {
             let PendingCreate { at: requested_at, request, baseline } = creation;
             let range = KeyRange::new(&request.key, &request.range_end);
-            let now = response.header.unwrap_or_default().revision + 1;
             stream.open.insert(response.watch_id, self.watches.len());
             let previous = run.latest_watches.insert(range.clone(), self.watches.len());
             self.watches.push(Watch {
@@ -115,7 +124,7 @@ impl History {
                 start_revision: if request.start_revision > 0 {
                     request.start_revision
                 } else {
-                    now
+                    revision + 1
                 },
                 request,
                 requested_at,
@@ -123,14 +132,26 @@ impl History {
                 baseline,
                 previous,
                 last_event_at: None,
+                reached_revision: revision,
                 end: None,
             });
         }
+        // A response to a progress request concerns all watches of the stream.
+        let concerned =
+            stream.open.iter().filter(|(id, _)| [**id, -1].contains(&response.watch_id));
+        for (_, &index) in concerned.filter(|_| !response.canceled) {
+            let reached = &mut self.watches[index].reached_revision;
+            *reached = revision.max(*reached);
+        }
         let Some(&index) = stream.open.get(&response.watch_id) else { return };
         for kv in response.events.into_iter().filter_map(|event| event.kv) {
-            self.watches[index].last_event_at = Some(at);
-            run.observations
-                .record_event(kv.key, Observation { at, revision: kv.mod_revision, call });
+            let watch = &mut self.watches[index];
+            watch.last_event_at = Some(at);
+            watch.reached_revision = watch.reached_revision.max(kv.mod_revision);
+            run.observations.record_event(
+                kv.key,
+                Observation { at, revision: kv.mod_revision, call, has_values: true },
+            );
         }
         if response.canceled && !response.created {
             stream.open.remove(&response.watch_id);

@@ -5,7 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use coracle_api::hidden::escape_hidden;
 
-use super::{CheckResult, Report, ReportedFinding, Status, format_time};
+use super::{CheckResult, Report, ReportedFinding, Status, Verdict, format_time};
 use crate::pluralize;
 use crate::record::SECOND;
 use crate::rules::{Row, Severity};
@@ -69,11 +69,12 @@ fn render_column(class: &str, heading: &str, items: String) -> String {
 impl Report {
     /// Renders the report as HTML. With empty `fonts`, it uses the system's fonts.
     pub fn html(&self, fonts: &[Font]) -> String {
-        let (verdict, class) = if self.passed { ("Passed", "good") } else { ("Failed", "bad") };
-        let tally = if self.problem.is_some() {
-            "nothing was checked".into()
-        } else {
-            self.format_counts()
+        let verdict = self.verdict.name();
+        let (class, tally) = match self.verdict {
+            _ if self.problem.is_some() => ("bad", "nothing was checked".to_owned()),
+            Verdict::Passed => ("good", self.format_counts()),
+            Verdict::Failed => ("bad", self.format_counts()),
+            Verdict::Inconclusive => ("open", "not everything could be checked".to_owned()),
         };
         let injected = self.faults.iter().filter(|fault| fault.skipped.is_none()).count();
         let extent = format!(
@@ -84,12 +85,11 @@ impl Report {
             pluralize(self.requests, "request", "requests"),
             (self.duration + SECOND / 2) / SECOND
         );
-        let summary = match &self.problem {
-            Some(problem) => {
-                format!("<section class=\"card problem\">{}.</section>", capitalize(problem))
-            }
-            None => self.summary(),
+        let card = |text: &String| {
+            format!("<section class=\"card problem\">{}.</section>", capitalize(text))
         };
+        let mut summary = String::from_iter(self.problem.iter().chain(&self.obstacles).map(card));
+        summary.extend(self.problem.is_none().then(|| self.summary()));
         let findings = self.findings.iter().enumerate().map(|(index, it)| it.html(index + 1));
         format!(
             "<!doctype html>\n<html lang=\"en\">\n<meta charset=\"utf-8\">\n\
@@ -121,8 +121,8 @@ impl Report {
                 &finding.badge(number),
                 &title,
                 match finding.severity {
-                    Severity::Error => "error: the requests prove it, so the run fails",
-                    Severity::Warning => "warning: the requests only suggest a bug",
+                    Severity::Error => "error: this fails the run",
+                    Severity::Warning => "warning: the program may have meant it",
                 },
             )
         });
@@ -157,6 +157,8 @@ impl Report {
             |class, text: &str| format!("<span><i class=\"{class}\"></i>{}</span>", escape(text));
         let legend = [
             self.timeline.lock.as_ref().map(|lock| entry("held", &format!("holds {lock}"))),
+            self.timeline.has_holds.then(|| entry("declared", "declared hold")),
+            self.timeline.has_overlaps.then(|| entry("overlap", "two holders")),
             Some(entry("leads", "Raft leader")),
             Some(entry("struck survived", "fault")),
             (!self.findings.is_empty()).then(|| entry("struck", "fault with a finding")),
@@ -215,7 +217,7 @@ impl ReportedFinding {
 
     fn html(&self, number: usize) -> String {
         let examples = self.recipe.examples().into_iter().map(|example| {
-            let code = render_pre_block(example.code.lines());
+            let code = render_pre_block(example.code.trim_end().lines());
             format!(
                 "<details name=\"recipe-{number}\"><summary>{}</summary>{code}</details>",
                 example.language

@@ -7,8 +7,7 @@ use crate::record::SECOND;
 use crate::rules::{Row, Severity};
 
 impl Report {
-    /// Renders the report for a terminal. `files` says where the HTML and JSON reports were
-    /// written.
+    /// Renders the report for a terminal. `files` says where the report files were written.
     pub fn terminal(&self, files: Option<&str>) -> String {
         let mut lines = Vec::from_iter(self.findings.iter().flat_map(ReportedFinding::lines));
         let mut list = |label: &str, items: Vec<String>| {
@@ -28,25 +27,18 @@ impl Report {
             "ignored:",
             self.checks_with(Status::Ignored).map(|it| it.subject.to_owned()).collect(),
         );
+        list("could not check:", self.obstacles.clone());
         list("report:", files.into_iter().map(str::to_owned).collect());
-        let verdict = if self.passed { "PASSED" } else { "FAILED" };
+        let (verdict, seconds) =
+            (self.verdict.name().to_uppercase(), (self.duration + SECOND / 2) / SECOND);
         lines.push(String::new());
-        lines.push(match &self.problem {
-            Some(problem) => format!("{verdict}: {problem}"),
-            None => format!(
-                "{verdict}: {}, {} passed, {} had nothing to check, in {} s",
-                self.format_counts(),
-                self.checks_with(Status::Passed).count(),
-                self.checks_with(Status::NotChecked).count(),
-                (self.duration + SECOND / 2) / SECOND
-            ),
-        });
+        lines.push(format!("{verdict}: {} ({seconds} s)", self.headline()));
         lines.iter().map(|line| escape_hidden(line.trim_end()) + "\n").collect()
     }
 }
 
 impl ReportedFinding {
-    fn lines(&self) -> Vec<String> {
+    pub(super) fn lines(&self) -> Vec<String> {
         let severity = if self.severity == Severity::Error { "error" } else { "warning" };
         let mut lines = vec![
             format!("{severity}[{}]: {}", self.kind.name(), self.title),
@@ -72,7 +64,7 @@ impl ReportedFinding {
         lines.extend(self.output.iter().map(|line| format!("   > {line}")));
         lines.push(format!("   = fix:    {}", self.fix));
         lines.push(format!("   = recipe: {} in the manual", self.recipe.link()));
-        lines.push(format!("   = repeat: {}", self.repeat));
+        lines.extend((!self.repeat.is_empty()).then(|| format!("   = repeat: {}", self.repeat)));
         lines.push(String::new());
         lines
     }

@@ -1,13 +1,13 @@
 //! Draws a run's timeline as SVG: fault labels above one lane per program copy and member.
 
+use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use super::Setup;
 use super::html::escape;
-use crate::history::{FaultStep, History, LockTenure};
-use crate::keys::format_key;
+use crate::history::{FaultStep, History, Hold, LockTenure};
 use crate::record::{Micros, SECOND, Target};
-use crate::rules::{Finding, FindingKind, Severity};
+use crate::rules::{Finding, FindingKind, Severity, overlaps};
 
 const WIDTH: f64 = 1168.0;
 const MARGIN_LEFT: f64 = 96.0;
@@ -26,6 +26,8 @@ pub(super) struct Timeline {
     pub(super) svg: String,
     /// The lock's name, or a generic label if there are several locks.
     pub(super) lock: Option<String>,
+    pub(super) has_holds: bool,
+    pub(super) has_overlaps: bool,
 }
 
 /// The horizontal extent of a fault.
@@ -61,8 +63,10 @@ macro_rules! draw {
 impl Timeline {
     pub(super) fn new(history: &History, setup: &Setup, findings: &[Finding]) -> Timeline {
         let (copies, members) = (setup.copies, setup.members);
-        let faults_with_findings =
-            findings.iter().filter_map(|it| Some(history.step_at(it.at)?.began_at)).collect();
+        let faults_with_findings = findings
+            .iter()
+            .filter_map(|it| Some(history.step_at(it.cause.until)?.began_at))
+            .collect();
         let mut canvas =
             Canvas { history, copies, members, faults_with_findings, svg: String::new() };
         let (narrow, long): (Vec<_>, Vec<_>) = canvas
@@ -83,11 +87,17 @@ impl Timeline {
         canvas.draw_waits(findings);
         let spans = canvas.tenure_spans();
         let lock = canvas.draw_tenures(&spans, findings);
+        let has_overlaps = canvas.draw_holds();
         canvas.draw_leaders();
         canvas.draw_rewrites();
         canvas.draw_axis(&narrow);
         canvas.draw_findings(&spans, findings);
-        Timeline { svg: canvas.svg + "</svg>", lock }
+        Timeline {
+            svg: canvas.svg + "</svg>",
+            lock,
+            has_holds: history.has_declarations(),
+            has_overlaps,
+        }
     }
 }
 
@@ -281,11 +291,43 @@ impl<'a> Canvas<'a> {
                 self.text("end taker big halo", from - 6.0, y, first);
             }
         }
-        let lock = &tenures.first()?.lock;
-        Some(match tenures.iter().all(|tenure| tenure.lock == *lock) {
-            true => format_key(lock.start.strip_suffix(b"/").unwrap_or(&lock.start)),
+        let first = tenures.first()?;
+        Some(match tenures.iter().all(|tenure| tenure.lock == first.lock) {
+            true => first.name(),
             false => "a lock".to_owned(),
         })
+    }
+
+    /// Draws the declared holds below the lanes, and returns whether any of them overlap.
+    fn draw_holds(&mut self) -> bool {
+        let (history, mut has_overlaps) = (self.history, false);
+        let y =
+            |canvas: &Self, hold: Hold| canvas.y(Target::Copy(history.runs[hold.run].copy)) + 14.0;
+        for (name, holds) in history.holds() {
+            let mut drawn = BTreeMap::new();
+            for &hold in &holds {
+                let (from, to) = (self.x(hold.from), self.x(hold.until));
+                // Skip what is narrower than a pixel, because a name can pass on thousands of times.
+                if drawn.get(&hold.run).is_none_or(|end| to > end + 1.0) {
+                    drawn.insert(hold.run, to);
+                    self.bar("declared", (from, to), y(self, hold), 5.0, &format!("holds {name}"));
+                }
+            }
+            for overlap in overlaps(history, &holds) {
+                has_overlaps = true;
+                let span = (self.x(overlap.from), self.x(overlap.until));
+                for hold in [overlap.former, overlap.successor] {
+                    self.bar(
+                        "overlap",
+                        span,
+                        y(self, hold),
+                        7.0,
+                        &format!("two holders of {name}"),
+                    );
+                }
+            }
+        }
+        has_overlaps
     }
 
     fn draw_leaders(&mut self) {

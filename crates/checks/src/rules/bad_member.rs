@@ -3,9 +3,7 @@
 //! A frozen member reports its calls only when it resumes. Whether a client had already abandoned a
 //! call is therefore inferred from the events just after the member resumes.
 
-use super::{
-    Check, Coverage, Finding, FindingKind, Recipe, Row, Severity, copy_name, format_seconds,
-};
+use super::{Check, Coverage, Finding, FindingKind, Row, Severity, copy_name, format_seconds};
 use crate::history::{Call, History, Outage, RunId, Watch};
 use crate::pluralize;
 use crate::record::{CallOutcome, Impairment, Micros, SECOND, Target};
@@ -13,6 +11,9 @@ use crate::record::{CallOutcome, Impairment, Micros, SECOND, Target};
 /// How long a client may wait for a frozen or isolated member. This allows for gRPC's minimum
 /// keepalive interval of 10 s, plus the keepalive timeout.
 pub const MAX_MEMBER_WAIT: Micros = 15 * SECOND;
+/// How long keepalive pings may take to detect a frozen member. Kubernetes pings after 30 s, with a
+/// timeout of 10 s.
+pub const MAX_FROZEN_WAIT: Micros = 41 * SECOND;
 /// The time within which a resumed member reports the calls that it received while frozen.
 const RESUME_WINDOW: Micros = SECOND;
 
@@ -51,11 +52,14 @@ fn outage_episodes(history: &History) -> impl Iterator<Item = OutageEpisode<'_>>
     })
 }
 
-/// Whether a program copy is currently waiting for an isolated member, in which case the supervisor
-/// keeps the fault active.
+/// Whether a program copy is currently waiting for a bad member, in which case the supervisor keeps
+/// the fault active. A frozen member does not report cancellations, so only its streams count.
 pub fn is_any_copy_waiting(history: &History) -> bool {
     let mut current = outage_episodes(history).filter(|episode| episode.outage.until.is_none());
-    current.any(|episode| episode.waits().iter().any(|wait| wait.until == history.now))
+    current.any(|episode| {
+        let mut waits = episode.waits().into_iter().filter(|wait| wait.until == history.now);
+        waits.any(|wait| !episode.is_frozen() || wait.kind == WaitKind::Stream)
+    })
 }
 
 pub(super) fn check(history: &History) -> Check {
@@ -66,7 +70,12 @@ pub(super) fn check(history: &History) -> Check {
         used += usize::from(has_call || !episode.outage.send_times.is_empty());
         waits.retain(|wait| wait.until >= wait.since + MAX_MEMBER_WAIT);
         waits.sort_by_key(|wait| {
-            (wait.run, episode.is_frozen() == (wait.kind == WaitKind::Retries), wait.since)
+            (
+                wait.run,
+                !episode.never_gave_up(wait),
+                episode.is_frozen() == (wait.kind == WaitKind::Retries),
+                wait.since,
+            )
         });
         waits.dedup_by_key(|wait| wait.run);
         findings.extend(waits.into_iter().map(|wait| episode.finding(wait)));
@@ -235,7 +244,17 @@ impl OutageEpisode<'_> {
         })
     }
 
+    /// Whether the client would have waited for ever. One that retries recovers when its endpoint
+    /// does, which may be a load balancer.
+    fn never_gave_up(&self, wait: &ClientWait) -> bool {
+        let patience = if self.is_frozen() { MAX_FROZEN_WAIT } else { MAX_MEMBER_WAIT };
+        wait.kind != WaitKind::Retries
+            && wait.until == self.until
+            && wait.until >= wait.since + patience
+    }
+
     fn finding(&self, wait: ClientWait) -> Finding {
+        let severity = if self.never_gave_up(&wait) { Severity::Error } else { Severity::Warning };
         let (history, member) = (self.history, self.member + 1);
         let (copy, state) = (copy_name(history, wait.run), self.outage.impairment.name());
         let (from, until) = (format_seconds(self.outage.from), format_seconds(self.until));
@@ -255,11 +274,8 @@ impl OutageEpisode<'_> {
         let samples = served.first().into_iter().chain(served.last().filter(|_| served.len() > 1));
         let evidence = [proof].into_iter().chain(samples.map(|call| Row::for_call(history, call)));
         Finding {
-            kind: FindingKind::BadMember,
-            severity: Severity::Warning,
-            copies: vec![history.runs[wait.run].copy],
+            severity,
             key: wait.key,
-            at: wait.since,
             until: Some(wait.until),
             action: format!(
                 "stayed on {} {state} member",
@@ -287,9 +303,7 @@ impl OutageEpisode<'_> {
                      and open the stream on another member when it fails"
                 }
             },
-            recipe: Recipe::Connect,
-            earlier_fault: None,
-            output: Vec::new(),
+            ..Finding::error(FindingKind::BadMember, history, wait.run, wait.since)
         }
     }
 }

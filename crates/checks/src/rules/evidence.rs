@@ -5,7 +5,7 @@ use coracle_api::v3lockpb::LockRequest;
 use serde::Serialize;
 
 use super::copy_name;
-use crate::history::{Call, Change, EndCause, History, Watch};
+use crate::history::{Call, Change, EndCause, History, LockTenure, Watch};
 use crate::keys::{KeyRange, format_key, format_value};
 use crate::operations::{RequestedOps, decode};
 use crate::record::{CallOutcome, Micros};
@@ -32,7 +32,23 @@ pub struct Row {
 }
 
 impl Row {
-    pub(super) fn for_call(history: &History, call: &Call) -> Row {
+    /// A row for something other than a request.
+    pub(super) fn for_event(at: Micros, from: String, request: String) -> Row {
+        let (member, revision, result, is_proof, is_injected) = Default::default();
+        Row { at, from, member, request, revision, result, is_proof, is_injected }
+    }
+
+    pub(super) fn for_acquisition(history: &History, tenure: &LockTenure<'_>) -> Row {
+        Row {
+            at: tenure.from.at,
+            from: copy_name(history, tenure.run),
+            request: format!("lock {}", tenure.name()),
+            revision: Some(tenure.from.revision),
+            ..Row::for_change(history, tenure.key_put).with_result("acquired")
+        }
+    }
+
+    pub(crate) fn for_call(history: &History, call: &Call) -> Row {
         let result = match (&call.response, &call.end) {
             (Some(response), _) if response.is_lost => "applied, but the test lost the response",
             (Some(_), _) => "ok",
@@ -115,8 +131,7 @@ impl Row {
 fn format_as_etcdctl(call: &Call) -> String {
     let lock = || decode::<LockRequest>(&call.request).map(|request| format_key(&request.name));
     let get = |it: &RangeRequest| format!("get {}", KeyRange::new(&it.key, &it.range_end));
-    let RequestedOps { comparisons, reads, puts, deletions } =
-        RequestedOps::from_request(&call.method, &call.request);
+    let RequestedOps { comparisons, reads, puts, deletions } = call.requested();
     let written = puts.first().map(|put| &put.key);
     let puts = puts.iter().map(|it| match it.lease != 0 && !comparisons.is_empty() {
         // Omit the value of a lock key, which only identifies the holder.

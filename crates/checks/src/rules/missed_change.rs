@@ -1,13 +1,11 @@
-//! Detects a client that missed a change between reading a range and starting to watch it.
+//! A client's view converges: each watch begins where its read, or its previous watch, has ended.
 //!
-//! A watch without a preceding read is reported only if it resumed an earlier watch, and only as a
-//! warning, because the program may want nothing but notifications.
+//! A gap is a bug even if no key in the range happened to change during it.
 
 use std::collections::BTreeSet;
 
-use super::{
-    Check, Coverage, Finding, FindingKind, Recipe, Row, Severity, copy_name, format_seconds,
-};
+use super::lost_watch::RELIST_ADVICE;
+use super::{Check, Coverage, Finding, FindingKind, Recipe, Row, copy_name, format_seconds};
 use crate::history::{Change, EndCause, History, Watch};
 use crate::keys::{KeyRange, format_key};
 use crate::pluralize;
@@ -23,13 +21,20 @@ pub(super) fn check(history: &History) -> Check {
     let mut reported: BTreeSet<(usize, &KeyRange)> = BTreeSet::new();
     for watch in &history.watches {
         let copy = history.runs[watch.run].copy;
-        if reported.contains(&(copy, &watch.range)) {
+        // A watch that ends within the grace period cannot leave the client stale for long.
+        let is_brief =
+            watch.end.as_ref().is_some_and(|end| end.at < watch.created_at + GRACE_PERIOD);
+        if is_brief || reported.contains(&(copy, &watch.range)) {
             continue;
         }
-        let Some(change) = find_missed_change(history, watch) else { continue };
-        if history.now < deadline(watch, change) {
+        let change = find_missed_change(history, watch);
+        if (change.is_none() && !leaves_gap(history, watch)) || is_polling(history, watch) {
+            continue;
+        }
+        let deadline = change.map_or(watch.created_at + GRACE_PERIOD, |it| deadline(watch, it));
+        if history.now < deadline {
             is_pending |= watch.end.is_none() && history.runs[watch.run].exit.is_none();
-        } else if watch.is_open_at(deadline(watch, change)) {
+        } else if watch.is_open_at(deadline) {
             reported.insert((copy, &watch.range));
             findings.push(finding(history, watch, change));
         }
@@ -63,9 +68,6 @@ fn known_revision(history: &History, watch: &Watch) -> Option<i64> {
 /// Finds a change that `watch` skipped, and that the client did not observe by other means.
 fn find_missed_change<'a>(history: &'a History, watch: &Watch) -> Option<&'a Change> {
     let (store, known) = (&history.store, known_revision(history, watch)?);
-    // Ignore a watch that ended within the grace period, because it cannot have left the client
-    // stale for long.
-    watch.end.as_ref().is_none_or(|end| end.at >= watch.created_at + GRACE_PERIOD).then_some(())?;
     let exists =
         |key, revision| store.last_change_at(key, revision).is_some_and(|it| it.value.is_some());
     let skipped = store
@@ -80,26 +82,66 @@ fn find_missed_change<'a>(history: &'a History, watch: &Watch) -> Option<&'a Cha
                 .is_some_and(|it| it.revision == change.revision)
             && (change.value.is_some() || exists(&change.key, known))
     });
-    skipped
-        .find(|change| !has_observed_change(history, watch, change))
-        .filter(|_| !is_polling(history, watch))
+    skipped.find(|change| !has_observed_change(history, watch, change))
+}
+
+/// Whether the client would have missed a change just before `watch`.
+fn leaves_gap(history: &History, watch: &Watch) -> bool {
+    let follows_read = watch.baseline.is_some() && watch.request.start_revision == 0;
+    (follows_read || resumes_too_late(history, watch))
+        && !is_read_again(history, watch)
+        && !has_other_watch(history, watch)
+}
+
+/// Whether `watch` replaces a failed one, without a read, beyond the revision that had reached.
+fn resumes_too_late(history: &History, watch: &Watch) -> bool {
+    let Some(previous) = watch.previous.map(|index| &history.watches[index]) else { return false };
+    let Some(end) = previous.failure() else { return false };
+    let reached = match previous.is_compacted() {
+        true if previous.last_event_at.is_none() => previous.start_revision - 1,
+        _ => previous.reached_revision.max(previous.start_revision - 1),
+    };
+    // A client may replace a silent watch, and read, before the member reports its end.
+    let since = end.at.min(previous.last_event_at.unwrap_or(previous.requested_at));
+    let reads = history.runs[watch.run].observations.reads_since(since).iter();
+    let mut reads = reads.take_while(|read| read.observation.at <= watch.created_at);
+    (watch.request.start_revision == 0 || watch.start_revision > reached + 1)
+        && !reads.any(|read| read.range.overlaps(&watch.range))
+}
+
+/// Until when the client's reads are its own idea, and not forced by a later fault.
+fn own_reads_end(watch: &Watch) -> Micros {
+    match &watch.end {
+        None => Micros::MAX,
+        Some(end) if end.cause == EndCause::Client => end.at + GRACE_PERIOD,
+        Some(end) => end.at,
+    }
+}
+
+fn is_read_again(history: &History, watch: &Watch) -> bool {
+    let reads = history.runs[watch.run].observations.reads_since(watch.requested_at).iter();
+    let mut reads = reads.take_while(|read| read.observation.at <= own_reads_end(watch));
+    reads.any(|read| read.range.overlaps(&watch.range))
+}
+
+/// Whether another watch of the run was reporting the same changes when `watch` began.
+fn has_other_watch(history: &History, watch: &Watch) -> bool {
+    history.watches.iter().any(|other| {
+        other.run == watch.run
+            && other.created_at < watch.created_at
+            && other.is_open_at(watch.created_at)
+            && other.range.covers(&watch.range)
+    })
 }
 
 fn has_observed_change(history: &History, watch: &Watch, change: &Change) -> bool {
     let (observations, deadline) = (&history.runs[watch.run].observations, deadline(watch, change));
-    // Only reads that the client made on its own count: a read forced by a later fault does not,
-    // and neither does the event of a later rewrite by the supervisor.
-    let own_reads_end = match &watch.end {
-        None => Micros::MAX,
-        Some(end) if end.cause == EndCause::Client => end.at + GRACE_PERIOD,
-        Some(end) => end.at,
-    };
     let is_read = observations.reads_of(&change.key).any(|read| {
         // Accept a read made while the watch was being created: the supervisor may have delayed the
         // creation, and the client need not wait for it.
         let is_concurrent = (watch.requested_at..=watch.created_at).contains(&read.at);
         is_concurrent
-            || (read.revision >= change.revision && read.at <= own_reads_end.max(deadline))
+            || (read.revision >= change.revision && read.at <= own_reads_end(watch).max(deadline))
     });
     let is_news = |revision: i64| {
         revision == change.revision
@@ -132,14 +174,14 @@ fn is_polling(history: &History, watch: &Watch) -> bool {
         });
         // Ignore reads during a fault: a frozen member reports the end of a watch late, so the
         // watch may only appear to be open.
-        let is_fault_free = |at: Micros| history.heal_time(at) == Some(at);
-        reads.any(|read| read.range.covers(&watch.range) && is_fault_free(read.observation.at))
+        reads.any(|read| {
+            read.range.covers(&watch.range) && history.is_fault_free(read.observation.at)
+        })
     })
 }
 
-fn finding(history: &History, watch: &Watch, change: &Change) -> Finding {
-    let (copy, key, range) =
-        (copy_name(history, watch.run), format_key(&change.key), watch.range.name());
+fn finding(history: &History, watch: &Watch, change: Option<&Change>) -> Finding {
+    let (copy, range) = (copy_name(history, watch.run), watch.range.name());
     let previous = watch.previous.map(|index| &history.watches[index]);
     // If the previous watch failed after the read, it is the one that was resumed incorrectly.
     let failed = previous.filter(|it| {
@@ -149,14 +191,19 @@ fn finding(history: &History, watch: &Watch, change: &Change) -> Finding {
         revision: Some(read.revision),
         ..Row::for_call(history, &history.calls[read.call])
     });
-    let skip = format!("skipped revision {}, which changed {key}", change.revision);
+    let skip = match change {
+        Some(it) => {
+            format!("skipped revision {}, which changed {}", it.revision, format_key(&it.key))
+        }
+        None => "skipped whatever had changed meanwhile".to_owned(),
+    };
     let proof = Row::for_watch(history, watch).into_proof(match watch.request.start_revision {
         0 => format!("started from now, and so {skip}"),
         _ => skip,
     });
     let mut evidence = Vec::from_iter(read);
     evidence.extend(failed.and_then(|failed| Row::for_failure(history, failed)));
-    evidence.push(Row::for_change(history, change));
+    evidence.extend(change.map(|change| Row::for_change(history, change)));
     evidence.sort_by_key(|row| row.at);
     evidence.push(proof);
     let before = match watch.baseline {
@@ -166,65 +213,69 @@ fn finding(history: &History, watch: &Watch, change: &Change) -> Finding {
     let stale =
         format_seconds(watch.end.as_ref().map_or(history.now, |end| end.at) - watch.created_at);
     Finding {
-        kind: FindingKind::MissedChange,
-        severity: if watch.baseline.is_some() { Severity::Error } else { Severity::Warning },
-        copies: vec![history.runs[watch.run].copy],
-        key: Some(change.key.clone()),
-        at: watch.created_at,
-        until: None,
-        action: format!("missed a change of {key}"),
+        key: Some(change.map_or(&watch.range.start, |change| &change.key).clone()),
+        action: match change {
+            Some(change) => format!("missed a change of {}", format_key(&change.key)),
+            None => format!("left a gap in its watch of {range}"),
+        },
         label: "misses a change".to_owned(),
         explanation: vec![
             format!("{copy} {before}, but then watched from revision {}", watch.start_revision),
-            format!("for {stale}, nothing told it of revision {}", change.revision),
+            match change {
+                Some(change) => {
+                    format!("for {stale}, nothing told it of revision {}", change.revision)
+                }
+                None => format!("for {stale}, it did not read the range to find a skipped change"),
+            },
         ],
         evidence,
         fix: match failed.and_then(Watch::failure).map(|end| &end.cause) {
-            None => "start the watch at the revision in the read's response header, plus one",
-            Some(EndCause::Compacted) => {
-                "after a compaction error, read the range again, and watch from that read's \
-                 revision plus one"
+            None if watch.request.start_revision > 0 => {
+                "read all pages at the first one's revision, and watch from that revision plus one"
             }
+            None => "start the watch at the revision in the read's response header, plus one",
+            Some(EndCause::Compacted) => RELIST_ADVICE,
             Some(_) => {
                 "resume a failed watch at the last event's revision plus one, or read the range \
                  again and watch from that read's revision plus one"
             }
         },
         recipe: Recipe::Configuration,
-        earlier_fault: None,
-        output: Vec::new(),
+        ..Finding::error(FindingKind::MissedChange, history, watch.run, watch.created_at)
     }
 }
 
 fn coverage(history: &History) -> Coverage {
-    let watches = Vec::from_iter(history.watches.iter().filter(|watch| {
-        let mut reads = history.runs[watch.run].observations.reads_since(watch.requested_at).iter();
-        let is_read = known_revision(history, watch).is_some()
-            || reads.any(|it| it.range.covers(&watch.range));
-        is_read && !history.locks.covers(&watch.range)
-    }));
-    let rewritten =
-        history.rewrites.iter().filter_map(|it| history.store.changes_after(it - 1).first());
-    let races = rewritten.filter(|change| {
-        watches.iter().filter(|watch| watch.range.contains(&change.key)).any(|watch| {
-            let observations = &history.runs[watch.run].observations;
-            let mut seen =
-                observations.events_of(&change.key).chain(observations.reads_of(&change.key));
-            seen.any(|observation| observation.revision >= change.revision)
-        })
-    });
-    let idle = |reason: &str| Coverage::NotChecked(reason.to_owned());
-    match races.count() {
-        _ if history.watches.is_empty() => idle("no copy opened a watch"),
-        _ if history.watches.iter().all(|it| history.locks.covers(&it.range)) => {
-            idle("the copies watched only locks")
-        }
-        _ if watches.is_empty() => idle("no copy read a whole range that it watched"),
-        0 if !history.rewrites.is_empty() => idle("no rewrite fell between a read and its watch"),
-        0 => idle("the watched ranges had no keys; create one before the program starts"),
-        races => Coverage::Checked(format!(
-            "the copies saw {}",
-            pluralize(races, "rewritten key", "rewritten keys")
-        )),
+    let is_read = |watch: &Watch| {
+        let mut reads = history.runs[watch.run].observations.reads.iter();
+        reads.any(|read| read.range.overlaps(&watch.range))
+    };
+    let watches = history.watches.iter().filter(|watch| !history.locks.covers(&watch.range));
+    let is_always_empty = |watch: &Watch| history.store.changes_in_range(&watch.range).is_empty();
+    let latest = history.runs.iter().flat_map(|run| run.latest_watches.values());
+    let mut latest = latest.map(|index| &history.watches[*index]);
+    if let Some(watch) =
+        latest.find(|it| !history.locks.covers(&it.range) && !is_read(it) && is_always_empty(it))
+    {
+        let remedy = format!(
+            "the watch of {} had no key to report; create one with --setup",
+            watch.range.name()
+        );
+        return Coverage::Blocked { key: watch.range.start.clone(), remedy };
     }
+    let is_judged = |watch: &&Watch| {
+        let is_brief =
+            watch.end.as_ref().is_some_and(|end| end.at < watch.created_at + GRACE_PERIOD);
+        is_read_again(history, watch)
+            || (known_revision(history, watch).is_some()
+                && !(is_brief && leaves_gap(history, watch)))
+    };
+    let otherwise = match watches.clone().next() {
+        _ if history.watches.is_empty() => "no copy opened a watch",
+        None => "the copies watched only locks",
+        Some(_) => "no lasting watch followed a read or a failed watch",
+    };
+    let gapless =
+        |count| format!("{} without a gap", pluralize(count, "watch began", "watches began"));
+    Coverage::counted(watches.filter(is_judged).count(), gapless, otherwise)
 }

@@ -1,17 +1,13 @@
 //! Detects a client that lost its lock and then overwrote the next holder's write.
 //!
 //! The rule checks the outcome, not the transaction's comparisons, because comparing the data
-//! protects a write as well as comparing the lock key does. The finding is an error only if the
-//! client had read the key under the lock, which proves a lost update.
+//! protects a write as well as comparing the lock key does.
 
 use coracle_api::etcdserverpb::compare::{CompareResult, TargetUnion};
 
-use super::{
-    Check, Coverage, Finding, FindingKind, Recipe, Row, Severity, copy_name, format_seconds,
-};
+use super::{Check, Coverage, Finding, FindingKind, Recipe, Row, copy_name, format_seconds};
 use crate::history::{Call, Change, History, LockTenure, Observation};
 use crate::keys::{KeyRange, format_key};
-use crate::operations::RequestedOps;
 use crate::record::{Impairment, Target};
 
 /// A former holder's late write, and the successor's write that it replaced.
@@ -86,7 +82,7 @@ fn find_overwrites<'a>(
             seen.any(|it| it.revision >= overwritten_write.revision && it.at <= call.began_at);
         let under_lock = observations
             .reads_of(&late_write.key)
-            .filter(|it| former_holder.includes_revision(it.revision));
+            .filter(|it| it.has_values && former_holder.includes_revision(it.revision));
         let under_lock =
             under_lock.filter(|read| !fills_cache(history, former_holder, late_write, read));
         let read = under_lock.max_by_key(|read| read.at).copied();
@@ -119,7 +115,7 @@ fn fills_cache(
     read: &Observation,
 ) -> bool {
     let call = &history.calls[read.call];
-    let ranges = RequestedOps::from_request(&call.method, &call.request).reads.into_iter();
+    let ranges = call.requested().reads.into_iter();
     let mut ranges = ranges.map(|it| KeyRange::new(&it.key, &it.range_end));
     let is_watched =
         history.watches.iter().any(|it| it.run == former.run && it.range.contains(&late.key));
@@ -136,8 +132,7 @@ fn is_expected_value(
     replaced: &Change,
 ) -> bool {
     let known = read.and_then(|read| history.store.last_change_at(&replaced.key, read.revision));
-    let mut comparisons =
-        RequestedOps::from_request(&call.method, &call.request).comparisons.into_iter();
+    let mut comparisons = call.requested().comparisons.into_iter();
     known.is_some_and(|known| known.value == replaced.value)
         || comparisons.any(|it| {
             let is_equal = it.key == replaced.key && it.result() == CompareResult::Equal;
@@ -145,27 +140,15 @@ fn is_expected_value(
         })
 }
 
-fn acquisition_row(history: &History, tenure: &LockTenure<'_>) -> Row {
-    let name = tenure.lock.start.strip_suffix(b"/").unwrap_or(&tenure.lock.start);
-    let row = Row::for_change(history, tenure.key_put);
-    Row {
-        at: tenure.from.at,
-        from: copy_name(history, tenure.run),
-        request: format!("lock {}", format_key(name)),
-        revision: Some(tenure.from.revision),
-        ..row.with_result("acquired")
-    }
-}
-
 fn finding(history: &History, tenures: &[LockTenure<'_>], overwrite: &Overwrite<'_>) -> Finding {
     let &Overwrite { former_holder, successor, overwritten_write, late_write, call, read } =
         overwrite;
     let (copy, other) = (copy_name(history, former_holder.run), copy_name(history, successor.run));
     let index = history.runs[former_holder.run].copy;
-    let mut evidence = vec![acquisition_row(history, former_holder)];
+    let mut evidence = vec![Row::for_acquisition(history, former_holder)];
     evidence.extend(read.map(|read| Row::for_call(history, &history.calls[read.call])));
     evidence.push(
-        acquisition_row(history, successor)
+        Row::for_acquisition(history, successor)
             .with_result(format!("acquired, after {copy}'s lease had expired")),
     );
     evidence.push(Row::for_change(history, overwritten_write));
@@ -192,12 +175,7 @@ fn finding(history: &History, tenures: &[LockTenure<'_>], overwrite: &Overwrite<
         former_holder.lock.is_single() && first.is_some_and(|call| call.method == "Put");
     Finding {
         earlier_fault: is_unrecognised.then_some("expire-lease"),
-        kind: FindingKind::UnguardedWrite,
-        severity: if read.is_some() { Severity::Error } else { Severity::Warning },
-        copies: vec![index],
         key: Some(late_write.key.clone()),
-        at: late_write.at,
-        until: None,
         action: format!("wrote {} after it had lost the lock", format_key(&late_write.key)),
         label: "writes anyway".to_owned(),
         explanation,
@@ -205,7 +183,7 @@ fn finding(history: &History, tenures: &[LockTenure<'_>], overwrite: &Overwrite<
         fix: "write in a transaction that compares the lock key's create revision, so that the \
               write fails once the lock is lost",
         recipe: Recipe::Locks,
-        output: Vec::new(),
+        ..Finding::error(FindingKind::UnguardedWrite, history, former_holder.run, late_write.at)
     }
 }
 
@@ -225,7 +203,10 @@ fn coverage(history: &History, tenures: &[LockTenure<'_>]) -> Coverage {
             Coverage::Checked("a former holder's write was released late".to_owned())
         }
         Some(Some(false)) => idle("the next holder wrote only the same value"),
-        Some(None) if history.runs.iter().all(|run| run.copy == 0) => idle("it needs --copies=2"),
+        Some(None) if history.runs.iter().all(|run| run.copy == 0) => Coverage::Blocked {
+            key: tenures[0].lock.start.clone(),
+            remedy: "a lock is tested against a second holder; pass --copies=2 or more".to_owned(),
+        },
         Some(None) => idle("the next holder did not write the delayed write's key"),
         None if !history.steps.iter().any(|step| step.name == "pause-holder") => {
             idle("it needs the fault pause-holder")

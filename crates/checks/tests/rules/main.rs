@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used)] // `unwrap` is also allowed in the helpers of these tests.
 
+mod properties;
 mod recorded;
 mod script;
 mod scripted;
+mod verdicts;

@@ -8,7 +8,9 @@ use coracle_api::etcdserverpb::{self as pb, RangeRequest, ResponseHeader, WatchC
 use coracle_api::mvccpb::{Event as StoreEvent, KeyValue};
 use coracle_checks::history::History;
 use coracle_checks::keys::KeyRange;
-use coracle_checks::record::{Blob, CallId, CallOutcome, Event, EventKind, Micros, SECOND};
+use coracle_checks::record::{
+    Blob, CallId, CallOutcome, Event, EventKind, Impairment, Micros, SECOND, Target,
+};
 use coracle_checks::report::{Report, Setup};
 use prost::Message;
 
@@ -110,13 +112,13 @@ impl Script {
     }
 
     /// Sends a put, and returns a closure that applies it and responds.
-    pub(crate) fn send_put(
+    pub(crate) fn send_put<'a>(
         &mut self,
         copy: usize,
-        key: &'static str,
-        value: &'static str,
+        key: &'a str,
+        value: &'a str,
         lease: i64,
-    ) -> impl FnOnce(&mut Script) + use<> {
+    ) -> impl FnOnce(&mut Script) + use<'a> {
         let put = pb::PutRequest { key: bytes(key), value: bytes(value), lease, ..<_>::default() };
         let call = self.send(copy, "Put", &put);
         move |script| {
@@ -126,8 +128,45 @@ impl Script {
         }
     }
 
-    pub(crate) fn put(&mut self, copy: usize, key: &'static str, value: &'static str, lease: i64) {
+    pub(crate) fn put(&mut self, copy: usize, key: &str, value: &str, lease: i64) {
         self.send_put(copy, key, value, lease)(self);
+    }
+
+    /// Applies a put, but fails it with a timeout.
+    pub(crate) fn put_and_lose_response(&mut self, copy: usize, key: &str, value: &str) {
+        let put = pb::PutRequest { key: bytes(key), value: bytes(value), ..<_>::default() };
+        let call = self.send(copy, "Put", &put);
+        self.change(key, Some(value), 0);
+        let message = blob(&pb::PutResponse { header: self.header(), prev_kv: None });
+        self.record(EventKind::Response { call, message, is_lost: true });
+        self.end(call, CallOutcome::Failed("etcdserver: request timed out".to_owned()));
+    }
+
+    pub(crate) fn delete(&mut self, copy: usize, key: &str) {
+        let request = pb::DeleteRangeRequest { key: bytes(key), ..<_>::default() };
+        let call = self.send(copy, "DeleteRange", &request);
+        self.change(key, None, 0);
+        self.respond(
+            call,
+            &pb::DeleteRangeResponse { header: self.header(), deleted: 1, prev_kvs: Vec::new() },
+        );
+        self.end(call, CallOutcome::Finished);
+    }
+
+    /// Begins a step whose fault lasts for `seconds`.
+    pub(crate) fn outage(&mut self, target: Target, impairment: Impairment, seconds: u64) {
+        self.begin_fault();
+        self.record(EventKind::Impaired { target, impairment });
+        self.wait(seconds);
+        self.record(EventKind::Healed);
+    }
+
+    pub(crate) fn reject_as_compacted(&mut self, watch: CallId) {
+        let (header, compact_revision) = (self.header(), self.revision);
+        self.respond(
+            watch,
+            &pb::WatchResponse { header, canceled: true, compact_revision, ..<_>::default() },
+        );
     }
 
     pub(crate) fn get(&mut self, copy: usize, request: RangeRequest) {

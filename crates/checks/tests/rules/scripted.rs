@@ -11,11 +11,11 @@ use coracle_checks::rules::run_checks;
 
 use crate::script::{Script, bytes, prefix_request};
 
-const NO_FINDINGS: [&str; 0] = [];
+pub(crate) const NO_FINDINGS: [&str; 0] = [];
 const MISSED_CHANGE_ERROR: [&str; 1] = ["error[missed-change]"];
 
 /// Runs `program` on a script whose store contains `c/a` and `c/b`.
-fn run(program: impl FnOnce(&mut Script)) -> Script {
+pub(crate) fn run(program: impl FnOnce(&mut Script)) -> Script {
     let mut script = Script::new();
     script.change("c/a", Some("1"), 0);
     script.change("c/b", Some("1"), 0);
@@ -31,7 +31,7 @@ fn watch_late(script: &mut Script) -> usize {
 }
 
 #[test]
-fn missed_change_error_requires_a_full_range_read() {
+fn missed_change_requires_a_read_that_returns_all_keys() {
     let page = |from| RangeRequest { key: bytes(from), limit: 1, ..prefix_request("c/") };
     let oldest =
         RangeRequest { sort_target: SortTarget::Create.into(), limit: 5, ..prefix_request("c/") };
@@ -40,9 +40,10 @@ fn missed_change_error_requires_a_full_range_read() {
         (vec![prefix_request("c")], &MISSED_CHANGE_ERROR),
         (vec![page("c/"), page("c/a\0")], &MISSED_CHANGE_ERROR),
         (vec![page("c/")], &NO_FINDINGS),
-        (vec![oldest], &NO_FINDINGS),
-        (vec![RangeRequest { count_only: true, ..prefix_request("c/") }], &NO_FINDINGS),
-        (vec![RangeRequest { keys_only: true, ..prefix_request("c/") }], &NO_FINDINGS),
+        (vec![oldest.clone()], &MISSED_CHANGE_ERROR),
+        (vec![RangeRequest { limit: 1, ..oldest }], &NO_FINDINGS),
+        (vec![RangeRequest { count_only: true, ..prefix_request("c/") }], &MISSED_CHANGE_ERROR),
+        (vec![RangeRequest { keys_only: true, ..prefix_request("c/") }], &MISSED_CHANGE_ERROR),
         (vec![], &NO_FINDINGS),
     ] {
         let script = run(|script| {
@@ -54,11 +55,11 @@ fn missed_change_error_requires_a_full_range_read() {
 }
 
 #[test]
-fn change_observed_by_other_means_is_not_flagged() {
+fn only_a_read_closes_the_gap_before_a_watch() {
     type FollowUp = fn(&mut Script, usize);
     let cases: [(&str, FollowUp, &[&str]); 7] = [
         ("a read follows", |it, _| it.get(0, prefix_request("c/")), &NO_FINDINGS),
-        ("its own write", |it, _| it.put(0, "c/b", "2", 0), &NO_FINDINGS),
+        ("its own write", |it, _| it.put(0, "c/b", "2", 0), &MISSED_CHANGE_ERROR),
         ("another copy's read", |it, _| it.get(1, prefix_request("c/")), &MISSED_CHANGE_ERROR),
         (
             "a later event",
@@ -66,7 +67,7 @@ fn change_observed_by_other_means_is_not_flagged() {
                 let event = it.change("c/b", Some("2"), 0);
                 it.deliver(watch, event);
             },
-            &NO_FINDINGS,
+            &MISSED_CHANGE_ERROR,
         ),
         (
             "only the test's next rewrite",
@@ -90,6 +91,7 @@ fn change_observed_by_other_means_is_not_flagged() {
                 it.wait(30);
                 it.end(watch, CallOutcome::Severed);
                 it.get(0, prefix_request("c/"));
+                it.watch(0, "c/", it.revision + 1);
             },
             &MISSED_CHANGE_ERROR,
         ),
@@ -123,15 +125,19 @@ fn filtered_and_transient_changes_are_not_missed() {
         script.rewrite("c/a");
         let (RangeRequest { key, range_end, .. }, filters) =
             (prefix_request("c/"), vec![FilterType::Noput.into()]);
-        script.create_watch(0, WatchCreateRequest { key, range_end, filters, ..<_>::default() });
+        let start_revision = script.revision + 1;
+        script.create_watch(
+            0,
+            WatchCreateRequest { key, range_end, filters, start_revision, ..<_>::default() },
+        );
     });
     assert_eq!(script.findings(), NO_FINDINGS);
 }
 
 #[test]
-fn watch_without_read_warns_only_if_resuming_skips_a_change() {
+fn watch_without_read_fails_only_if_resuming_skips_a_change() {
     for (outcome, resumes_in_place, expected) in [
-        (CallOutcome::Severed, false, &["warning[missed-change]"][..]),
+        (CallOutcome::Severed, false, &["error[missed-change]"][..]),
         (CallOutcome::Severed, true, &NO_FINDINGS),
         (CallOutcome::Cancelled, false, &NO_FINDINGS),
     ] {
@@ -146,7 +152,7 @@ fn watch_without_read_warns_only_if_resuming_skips_a_change() {
 }
 
 /// Builds a run in which the first program copy holds the lock `l`, and the second waits for it.
-fn run_with_lock() -> Script {
+pub(crate) fn run_with_lock() -> Script {
     run(|script| {
         for (copy, key) in ["l/1", "l/2"].into_iter().enumerate() {
             script.grant(copy, copy as i64 + 1, true);
@@ -164,13 +170,13 @@ fn run_with_lock() -> Script {
 }
 
 #[test]
-fn unguarded_write_severity_depends_on_reads_and_values() {
+fn unguarded_write_depends_on_reads_and_values() {
     let key = || RangeRequest { key: bytes("c/a"), ..RangeRequest::default() };
     for (case, expected) in [
         ("lost update", &["error[unguarded-write]"][..]),
-        ("no read", &["warning[unguarded-write]"]),
+        ("no read", &["error[unguarded-write]"]),
         ("a list of everything", &["error[unguarded-write]"]),
-        ("a list for its cache", &["warning[unguarded-write]"]),
+        ("a list for its cache", &["error[unguarded-write]"]),
         ("the value that it read", &NO_FINDINGS),
         ("a heartbeat that it reads", &NO_FINDINGS),
         ("same value", &NO_FINDINGS),
@@ -266,7 +272,7 @@ fn check_stays_pending_just_after_a_watch_is_resumed() {
 
 #[test]
 fn a_lease_abandoned_before_the_first_fault_may_expire() {
-    for (silence, expected) in [(1, &["warning[not-recovered]"][..]), (3, &NO_FINDINGS)] {
+    for (silence, expected) in [(1, &["error[not-recovered]"][..]), (3, &NO_FINDINGS)] {
         let mut script = Script::before_faults();
         script.grant(0, 7, true);
         script.put(0, "busy", "", 7);
@@ -282,8 +288,8 @@ fn a_lease_abandoned_before_the_first_fault_may_expire() {
 #[test]
 fn only_a_renewed_non_lock_key_must_be_registered_again() {
     for (is_renewed, returns_as, expected) in [
-        (true, None, &["warning[not-recovered]"][..]),
-        (true, Some("other/8"), &["warning[not-recovered]"]),
+        (true, None, &["error[not-recovered]"][..]),
+        (true, Some("other/8"), &["error[not-recovered]"]),
         (true, Some("s/8/address"), &NO_FINDINGS),
         (false, None, &NO_FINDINGS),
     ] {
@@ -301,7 +307,7 @@ fn only_a_renewed_non_lock_key_must_be_registered_again() {
 #[test]
 fn only_a_watch_ended_by_a_fault_must_be_restored() {
     for (range, outcome, expected) in [
-        ("c/", CallOutcome::Severed, &["warning[not-recovered]"][..]),
+        ("c/", CallOutcome::Severed, &["error[not-recovered]"][..]),
         ("c/", CallOutcome::Cancelled, &NO_FINDINGS),
         ("l/", CallOutcome::Severed, &NO_FINDINGS),
     ] {
@@ -375,7 +381,7 @@ fn findings_are_ignored_by_kind_and_prefix() {
 }
 
 #[test]
-fn an_incomplete_or_oversized_record_is_not_checked_and_fails() {
+fn an_incomplete_or_oversized_record_is_inconclusive() {
     let (mut gap, mut large) = (run_with_missed_change(), run_with_missed_change());
     gap.revision += 1;
     gap.change("x", Some("1"), 0);
@@ -387,7 +393,7 @@ fn an_incomplete_or_oversized_record_is_not_checked_and_fails() {
     for report in [gap.report(&[]), large.report(&[])] {
         assert!(!report.passed && report.findings.is_empty());
         assert_eq!(report.checks[0].status, Status::NotChecked);
-        assert!(report.terminal(None).contains("FAILED: not checked: the record "));
+        assert!(report.terminal(None).contains("INCONCLUSIVE: the record "));
     }
 }
 
@@ -396,6 +402,7 @@ fn report_lists_skipped_checks_without_watches_or_locks() {
     let report = run(|script| script.put(0, "c/a", "2", 0)).report(&[]);
     let passed = report.checks.iter().filter(|check| check.status == Status::Passed);
     assert_eq!(Vec::from_iter(passed.map(|check| check.subject)), ["exits"]);
+    assert!(report.terminal(None).contains("PASSED: no findings under 1 fault; checked exits"));
     assert!(report.terminal(None).contains("nothing to check:  missed changes (no copy opened"));
 }
 
