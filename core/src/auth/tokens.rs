@@ -119,7 +119,8 @@ impl SimpleTokens {
         token.split_once('.')?.1.parse().ok()
     }
 
-    pub(super) fn clear(&self) {
+    /// Makes all tokens invalid, as their expiry would.
+    pub fn clear(&self) {
         self.tokens.lock().clear();
         self.changes.fetch_add(1, Ordering::Relaxed);
     }

@@ -25,7 +25,7 @@ use tokio::time::sleep;
 use self::directory::DemoDir;
 use self::front::Demo;
 use crate::console::assets::{self, WebAssets};
-use crate::local_cluster::members::{Member, MemberSpec, MemberStage, url};
+use crate::local_cluster::members::{Member, MemberSpec, MemberStage, Scheme, url};
 use crate::local_cluster::{ClusterSpec, LocalCluster};
 use crate::system::children::{ChildState, Children, current_exe_path};
 use crate::system::ports::ReservedPorts;
@@ -186,6 +186,7 @@ fn plan_cluster(
         members.push(MemberSpec {
             data: dir.data_dir(index),
             log: dir.log_path(index),
+            scheme: Scheme::Http,
             client_port: client_ports.map_or_else(|| ports.reserve(), |all| Ok(all[index]))?,
             peer_port: ports.reserve()?,
             flags: [&own[..], &options.member_flags].concat(),

@@ -44,12 +44,13 @@ const fn verb(name: &'static str, usage: &'static str, help: &'static str) -> Fa
     FaultVerb { name, usage, help }
 }
 
-pub(crate) const VERBS: [FaultVerb; 15] = [
+pub(crate) const VERBS: [FaultVerb; 20] = [
     verb("crash", "MEMBER", "Kill a member with SIGKILL"),
     verb("restart", "[MEMBER]", "Restart a member, or all that are down"),
     verb("freeze", "MEMBER", "Stop a member with SIGSTOP"),
     verb("isolate", "MEMBER", "Cut a member off from its peers, but not from clients"),
     verb("partition", "MEMBER,... ...", "Cut groups of members off from the others"),
+    verb("lose-quorum", "", "Cut all members off from each other"),
     verb("latency", "[MEMBER] DURATION", "Delay each direction of a member's links, or of all"),
     verb("move-leader", "[MEMBER]", "Transfer the leadership"),
     verb("heal", "[MEMBER]", "End the faults of a member, or all faults"),
@@ -58,9 +59,36 @@ pub(crate) const VERBS: [FaultVerb; 15] = [
     verb("lose-response", "[PREFIX]", "Apply the next write, but fail it with a timeout"),
     verb("expire-lease", "[PREFIX]", "Let the oldest key's lease expire, or all leases"),
     verb("compact", "", "Disconnect the clients and compact the history of their watches"),
+    verb("expire-tokens", "", "Invalidate the tokens of all logins"),
+    verb("pause-holder", "", "Stop a copy's process until its leases have expired"),
+    verb("kill-copy", "", "Kill a copy's process with SIGKILL"),
+    verb("findings", "", "Check the requests since the last reset, as --faults does"),
     verb("reset", "", "Heal everything and empty the store"),
     verb("status", "", "Show the members and the leader"),
 ];
+
+/// A name of `--faults` that stands for a verb with an argument.
+pub(crate) struct Alias {
+    pub(crate) name: &'static str,
+    pub(crate) verb: &'static str,
+    pub(crate) member: Option<&'static str>,
+}
+
+const fn alias(name: &'static str, verb: &'static str, member: Option<&'static str>) -> Alias {
+    Alias { name, verb, member }
+}
+
+pub(crate) const ALIASES: [Alias; 7] = [
+    alias("crash-leader", "crash", Some("leader")),
+    alias("isolate-leader", "isolate", Some("leader")),
+    alias("freeze-follower", "freeze", Some("follower")),
+    alias("add-latency", "latency", None),
+    alias("disconnect-copy", "disconnect", None),
+    alias("cut-off-copy", "cut-off", None),
+    alias("compact-history", "compact", None),
+];
+/// The delay of `add-latency`.
+pub(crate) const LATENCY_MS: u32 = 100;
 
 /// Looks up a verb by name. The error lists the valid verbs.
 pub(crate) fn find_verb(name: &str) -> Result<&'static FaultVerb, String> {
@@ -131,6 +159,8 @@ impl LocalCluster {
         }
         let name = head.uri.path().strip_prefix(PATH);
         let name = name.ok_or_else(|| format!("the path of a fault is {PATH}VERB"));
+        let alias = ALIASES.iter().find(|alias| Ok(alias.name) == name);
+        let name = name.map(|name| alias.map_or(name, |alias| alias.verb));
         let verb = name.and_then(find_verb).map_err(|it| http_error(StatusCode::NOT_FOUND, it))?;
         if head.method != Method::POST {
             return Err(http_error(StatusCode::METHOD_NOT_ALLOWED, "a fault needs a POST"));
@@ -140,7 +170,7 @@ impl LocalCluster {
         let body = body.ok().and_then(Result::ok).map(|body| body.to_bytes());
         let body =
             body.ok_or_else(|| invalid("the body is incomplete or over 64 KiB".to_owned()))?;
-        let (fault, wait) = parse(verb.name, &body)
+        let (fault, wait) = parse(verb.name, alias, &body)
             .map_err(|error| invalid(format!("invalid arguments for {}: {error}", verb.name)))?;
         // Spawn the fault as a task, so that a client that disconnects cannot leave a restart half
         // done.
@@ -154,11 +184,16 @@ impl LocalCluster {
     }
 }
 
-fn parse(verb: &str, body: &[u8]) -> serde_json::Result<(Fault, WaitMode)> {
+fn parse(verb: &str, alias: Option<&Alias>, body: &[u8]) -> serde_json::Result<(Fault, WaitMode)> {
     let mut arguments: Map<String, Value> = match body.trim_ascii() {
         [] => Map::new(),
         body => serde_json::from_slice(body)?,
     };
+    if let Some(member) = alias.and_then(|alias| alias.member) {
+        arguments.entry("member").or_insert(member.into());
+    } else if alias.is_some_and(|alias| alias.verb == "latency") {
+        arguments.entry("ms").or_insert(LATENCY_MS.into());
+    }
     let waits = arguments.remove("wait").map(serde_json::from_value).transpose()?.unwrap_or(true);
     let wait = if waits { WaitMode::UntilSettled } else { WaitMode::UntilInjected };
     Ok((serde_json::from_value(json!({ verb: arguments }))?, wait))

@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::POLL_INTERVAL;
-use super::members::{Member, MemberStage, url};
+use super::members::{Member, MemberStage, Scheme};
 use super::pipe::{Delivery, READ_BYTES, forward};
 use super::traffic::TrafficInterceptor;
 
@@ -48,6 +48,7 @@ pub(crate) struct Relay {
     pub(crate) copy: usize,
     pub(crate) member: usize,
     pub(crate) port: u16,
+    scheme: Scheme,
     target_port: u16,
     link: watch::Sender<ClientLink>,
     /// Signals the open connections to close: each holds a receiver, and closes when the value
@@ -78,6 +79,7 @@ impl ClientRelays {
                     copy,
                     member: member.index,
                     port,
+                    scheme: member.scheme,
                     target_port: member.client_port,
                     link: watch::Sender::default(),
                     close_signal: Mutex::default(),
@@ -104,7 +106,13 @@ impl ClientRelays {
 
     /// The relay URLs of a copy of the program, in member order.
     pub(crate) fn endpoints(&self, copy: usize) -> Vec<String> {
-        self.relays(Some(copy), None).map(|relay| url(relay.port)).collect()
+        self.relays(Some(copy), None).map(|relay| relay.scheme.url(relay.port)).collect()
+    }
+
+    /// How many connections each copy of the program has open.
+    pub(crate) fn connection_counts(&self) -> Vec<usize> {
+        let count = |relay: &Relay| relay.close_signal.lock().receiver_count();
+        (0..self.copy_count).map(|copy| self.relays(Some(copy), None).map(count).sum()).collect()
     }
 
     /// Whether each relay is listening if and only if its member is serving.

@@ -16,6 +16,7 @@ use std::{env, mem};
 
 use anyhow::{Context, Result, anyhow};
 use bytes::Bytes;
+use coracle_api::etcdserverpb::{RangeRequest, RangeResponse};
 use coracle_core::error::{Code, Error};
 use coracle_core::sync::Mutex;
 use coracle_tools::supervision::die_with_parent;
@@ -49,10 +50,27 @@ pub(crate) fn url(port: u16) -> String {
     format!("http://127.0.0.1:{port}")
 }
 
+/// Whether clients connect with TLS.
+#[derive(Clone, Copy)]
+pub(crate) enum Scheme {
+    Http,
+    Https,
+}
+
+impl Scheme {
+    pub(crate) fn url(self, port: u16) -> String {
+        match self {
+            Scheme::Http => url(port),
+            Scheme::Https => format!("https://127.0.0.1:{port}"),
+        }
+    }
+}
+
 /// How a member is started. Other members reach `peer_port` through a relay.
 pub(crate) struct MemberSpec {
     pub(crate) data: PathBuf,
     pub(crate) log: PathBuf,
+    pub(crate) scheme: Scheme,
     pub(crate) client_port: u16,
     pub(crate) peer_port: u16,
     /// Extra flags, in addition to those for the member's name, directory, URLs and initial
@@ -72,6 +90,7 @@ pub(crate) enum MemberStage {
 pub(crate) struct Member {
     pub(crate) index: usize,
     pub(crate) name: String,
+    pub(crate) scheme: Scheme,
     pub(crate) client_port: u16,
     pub(crate) arguments: Vec<String>,
     pub(crate) log: PathBuf,
@@ -108,7 +127,7 @@ impl Member {
         children: Children,
         traffic: Option<Arc<TrafficInterceptor>>,
     ) -> Result<Member> {
-        let MemberSpec { data, log, client_port, peer_port, flags } = plan;
+        let MemberSpec { data, log, scheme, client_port, peer_port, flags } = plan;
         private_files::create(&log).with_context(|| format!("cannot write {}", log.display()))?;
         let peers =
             relays.iter().enumerate().map(|(i, port)| format!("{}={}", name(i), url(*port)));
@@ -116,8 +135,8 @@ impl Member {
             "serve".to_owned(),
             format!("--name={}", name(index)),
             format!("--data-dir={}", data.display()),
-            format!("--listen-client-urls={}", url(client_port)),
-            format!("--advertise-client-urls={}", url(client_port)),
+            format!("--listen-client-urls={}", scheme.url(client_port)),
+            format!("--advertise-client-urls={}", scheme.url(client_port)),
             format!("--listen-peer-urls={}", url(peer_port)),
             format!("--initial-advertise-peer-urls={}", url(relays[index])),
             format!("--initial-cluster={}", Vec::from_iter(peers).join(",")),
@@ -127,6 +146,7 @@ impl Member {
         Ok(Member {
             index,
             name: name(index),
+            scheme,
             client_port,
             arguments,
             log,
@@ -179,7 +199,7 @@ impl Member {
             let handle = |notice, payload, reply| match notice {
                 Notice::Started => {
                     stage.send_replace(MemberStage::Started);
-                    if let Some(recorder) = traffic.as_ref().and_then(|it| it.recorder.as_ref()) {
+                    if let Some(recorder) = traffic.as_ref().map(|it| &it.recorder) {
                         let from = recorder.with_history(|history| history.revision()) + 1;
                         instance.channel.notify(&Command::Follow { from }, Bytes::new());
                     }
@@ -304,6 +324,15 @@ impl Member {
 
     pub(super) async fn campaign(&self) -> Result<(), Error> {
         self.request(Command::Campaign, Bytes::new(), STATUS_TIMEOUT).await.map(drop)
+    }
+
+    pub(crate) async fn revision(&self) -> Result<i64, Error> {
+        let read = RangeRequest { key: "-".into(), serializable: true, ..RangeRequest::default() };
+        Ok(self.call::<RangeResponse>("Range", &read).await?.header.unwrap_or_default().revision)
+    }
+
+    pub(super) async fn expire_tokens(&self) -> Result<(), Error> {
+        self.request(Command::ExpireTokens, Bytes::new(), STATUS_TIMEOUT).await.map(drop)
     }
 
     /// Executes the unary RPC `method`, such as `Put`, with all permissions.

@@ -16,12 +16,13 @@ pub(crate) mod members;
 pub(crate) mod network;
 mod pipe;
 pub(crate) mod recorder;
+mod script;
 mod settle;
 pub(crate) mod traffic;
 mod writes;
 
 use std::net::TcpListener;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use anyhow::Result;
@@ -34,7 +35,7 @@ use self::members::{Member, MemberSpec};
 use self::network::Network;
 use self::recorder::Recorder;
 use self::traffic::TrafficInterceptor;
-use crate::system::children::Children;
+use crate::system::children::{Child, Children};
 
 /// The interval for polling lease expiry, and for retrying a failed accept or bind.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -47,6 +48,7 @@ pub(crate) struct ClusterSpec {
     pub(crate) cluster_token: String,
     /// For each copy of the client program, a reserved port for each member. Empty in the demo.
     pub(crate) client_relays: Vec<Vec<u16>>,
+    /// `None` in the demo.
     pub(crate) recorder: Option<Arc<Recorder>>,
 }
 
@@ -56,6 +58,8 @@ pub(crate) struct LocalCluster {
     pub(crate) clients: Option<ClientRelays>,
     /// The bearer token that authorizes fault injection.
     pub(crate) token: String,
+    /// The main process of each copy, unless `--faults` runs the copies or there is no command.
+    pub(crate) programs: OnceLock<Vec<Child>>,
     /// Serializes faults, which could otherwise interfere. For example, a leader change would renew
     /// a lease that is meant to expire.
     fault_lock: Mutex<()>,
@@ -74,10 +78,8 @@ impl LocalCluster {
         let relay_ports = peer_relays.iter().map(|relay| Ok(relay.local_addr()?.port()));
         let relay_ports = relay_ports.collect::<Result<Vec<_>>>()?;
         let peer_ports = Vec::from_iter(plans.iter().map(|plan| plan.peer_port));
-        let client_ports = Vec::from_iter(plans.iter().map(|plan| plan.client_port));
         let traffic =
-            Some(Arc::new(TrafficInterceptor::new(&client_ports, &client_relays, recorder)));
-        let traffic = traffic.filter(|_| !client_relays.is_empty());
+            recorder.map(|it| Arc::new(TrafficInterceptor::new(&plans, &client_relays, it)));
         let member = |(index, plan)| {
             let (children, traffic) = (children.clone(), traffic.clone());
             Member::new(index, plan, &relay_ports, &cluster_token, children, traffic)
@@ -88,6 +90,7 @@ impl LocalCluster {
             clients: traffic.map(|traffic| ClientRelays::start(&client_relays, &members, traffic)),
             members,
             token: format!("{:032x}", rand::random::<u128>()),
+            programs: OnceLock::new(),
             fault_lock: Mutex::new(()),
             interrupt: Notify::new(),
             runtime: Handle::current(),

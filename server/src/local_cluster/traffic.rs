@@ -10,14 +10,15 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use coracle_api::etcdserverpb::{self as pb, LeaseGrantResponse, LeaseKeepAliveRequest};
+use coracle_api::messages::HeaderOnly;
 use coracle_checks::record::{Blob, CallOutcome, EventKind, Impairment, Micros, Target};
 use coracle_core::error::{Code, Error};
 use coracle_core::sync::Mutex;
 use prost::Message;
 
-use super::members::url;
+use super::members::MemberSpec;
 use super::recorder::{RecordedCall, Recorder};
-use super::writes::modifies_prefix;
+use super::writes::{lost_response_error, modifies_prefix, reads_linearizably};
 use crate::supervised::Notice;
 use crate::supervised::channel::{Reply, RpcFailure};
 
@@ -60,6 +61,8 @@ struct OpenCall {
     /// The latest request.
     request: Bytes,
     recorded: Option<RecordedCall>,
+    /// The term of the member's leader when the call began, if it had one.
+    leader_term: Option<u64>,
 }
 
 /// An armed `lose-response` fault: the next matching write loses its response.
@@ -96,8 +99,7 @@ pub(crate) struct TrafficInterceptor {
     /// member.
     relay_urls: Vec<HashMap<String, String>>,
     state: Mutex<TrafficState>,
-    /// Records the run; set only with `--faults`.
-    pub(crate) recorder: Option<Arc<Recorder>>,
+    pub(crate) recorder: Arc<Recorder>,
 }
 
 /// A relay's connection to a member. Its calls are attributed to the relay's program copy until
@@ -121,11 +123,11 @@ impl Connection {
             .clients
             .get(&self.source)
             .filter(|_| state.frozen_member == Some(self.source.member));
-        if let Some((recorder, copy)) = self.traffic.recorder.as_ref().zip(client.map(|it| it.copy))
+        if let Some(copy) = client.map(|it| it.copy)
             && state.copies[copy].last_attempt.is_none_or(|last| now - last > MIN_ATTEMPT_INTERVAL)
         {
             state.copies[copy].last_attempt = Some(now);
-            recorder.record(EventKind::Sent { copy });
+            self.traffic.recorder.record(EventKind::Sent { copy });
         }
     }
 
@@ -163,14 +165,15 @@ impl Drop for HeldRenewals<'_> {
 }
 
 impl TrafficInterceptor {
-    /// `relay_ports` has, for each program copy, a relay port for each of the `member_ports`.
+    /// `relay_ports` has, for each program copy, a relay port for each of the `members`.
     pub(super) fn new(
-        member_ports: &[u16],
+        members: &[MemberSpec],
         relay_ports: &[Vec<u16>],
-        recorder: Option<Arc<Recorder>>,
+        recorder: Arc<Recorder>,
     ) -> TrafficInterceptor {
         let urls = |own: &Vec<u16>| {
-            member_ports.iter().zip(own).map(|(member, own)| (url(*member), url(*own))).collect()
+            let pairs = members.iter().zip(own);
+            pairs.map(|(it, own)| (it.scheme.url(it.client_port), it.scheme.url(*own))).collect()
         };
         let copies = vec![CopyActivity::default(); relay_ports.len()];
         let state = Mutex::new(TrafficState { copies, ..TrafficState::default() });
@@ -196,29 +199,25 @@ impl TrafficInterceptor {
     /// Handles a member's notification about a client call.
     pub(super) fn handle(&self, member: usize, notice: Notice, payload: Bytes, reply: Reply) {
         let mut state = self.state.lock();
-        let (id, recorder) = (|number| CallId { member, number }, self.recorder.as_deref());
+        let (id, recorder) = (|number| CallId { member, number }, &*self.recorder);
         match notice {
-            Notice::Begin { call, port, method, timeout } => {
-                state.on_call_start(
-                    id(call),
-                    SourcePort { member, port },
-                    method,
-                    timeout,
-                    recorder,
-                );
+            Notice::Begin { call, port, method, timeout, leader_term } => {
+                let (source, request) = (SourcePort { member, port }, Bytes::new());
+                let opened =
+                    OpenCall { source, copy: None, method, request, recorded: None, leader_term };
+                state.on_call_start(id(call), opened, timeout, recorder);
             }
             Notice::Request { call } => state.on_request(id(call), payload, reply, recorder),
             Notice::Response { call } => {
                 let verdict = state.on_response(id(call), payload.clone(), &self.relay_urls);
-                if let Some((recorder, call)) = recorder.zip(state.calls.get(&id(call)))
+                if let Some(call) = state.calls.get(&id(call))
                     && let Some(RecordedCall { call: number, copy, .. }) = call.recorded
+                    && !matches!(verdict, Some(Err(Error::LeaderChanged)))
                 {
                     let is_lost = matches!(verdict, Some(Err(_)));
                     recorder.record_response(number, &call.method, &payload, is_lost);
                     if is_lost {
-                        let (target, impairment) = (Target::Copy(copy), Impairment::ResponseLost);
-                        recorder.record(EventKind::Impaired { target, impairment });
-                        recorder.record(EventKind::Healed);
+                        recorder.record_moment(Target::Copy(copy), Impairment::ResponseLost);
                     }
                 }
                 if let Some(verdict) = verdict {
@@ -246,18 +245,14 @@ impl TrafficInterceptor {
                     },
                 );
             }
-            Notice::Changes => {
-                recorder.inspect(|it| it.record(EventKind::Changes { message: Blob(payload) }));
-            }
+            Notice::Changes => recorder.record(EventKind::Changes { message: Blob(payload) }),
             Notice::Started | Notice::Serving => {}
         }
     }
 
     fn record_end(&self, call: &OpenCall, ending: CallOutcome) {
-        if let Some((recorder, RecordedCall { call, .. })) =
-            self.recorder.as_ref().zip(call.recorded)
-        {
-            recorder.record(EventKind::End { call, ending });
+        if let Some(RecordedCall { call, .. }) = call.recorded {
+            self.recorder.record(EventKind::End { call, ending });
         }
     }
 
@@ -277,7 +272,7 @@ impl TrafficInterceptor {
     }
 
     /// Arms a `lose-response` fault. Returns false if [`MAX_ARMED_LOSSES`] are already armed.
-    pub(super) fn arm(&self, loss: ResponseLoss) -> bool {
+    pub(crate) fn arm(&self, loss: ResponseLoss) -> bool {
         let losses = &mut self.state.lock().armed_losses;
         let has_room = losses.len() < MAX_ARMED_LOSSES;
         losses.extend(has_room.then_some(loss));
@@ -302,8 +297,13 @@ impl TrafficInterceptor {
         self.state.lock().lease_owners.get(&lease).copied()
     }
 
-    pub(super) fn clear_lease_owners(&self) {
-        self.state.lock().lease_owners.clear();
+    /// Forgets the leases and the record of the previous test. The store is empty at `revision`.
+    pub(super) fn reset(&self, revision: i64) {
+        let mut state = self.state.lock();
+        state.lease_owners.clear();
+        if self.recorder.restart(revision, state.copies.len()) {
+            state.calls.values_mut().for_each(|call| call.recorded = None);
+        }
     }
 
     /// The number of calls that a copy of the tested program has made.
@@ -328,51 +328,30 @@ impl TrafficState {
     fn on_call_start(
         &mut self,
         id: CallId,
-        source: SourcePort,
-        method: String,
+        mut call: OpenCall,
         timeout: Option<Micros>,
-        recorder: Option<&Recorder>,
+        recorder: &Recorder,
     ) {
-        let (client, member) = (self.clients.get(&source).copied(), id.member);
-        let copy = client.map(|client| client.copy);
-        if let Some(activity) = copy.map(|copy| &mut self.copies[copy]) {
-            activity.calls += 1;
-            activity.latest_member = Some(member);
+        if let Some(&RelayedClient { copy, first_sent_at, .. }) = self.clients.get(&call.source) {
+            let (member, method) = (id.member, call.method.clone());
+            self.copies[copy].calls += 1;
+            self.copies[copy].latest_member = Some(member);
+            let sent = first_sent_at.map(|time| recorder.micros_since_start(time));
+            let begin = EventKind::Begin { copy, member, method, timeout, sent };
+            let recorded = RecordedCall { call: recorder.record_call_start(begin), copy, member };
+            (call.copy, call.recorded) = (Some(copy), Some(recorded));
         }
-        let recorded =
-            recorder.zip(client).map(|(recorder, RelayedClient { copy, first_sent_at, .. })| {
-                let (method, first_sent_at) = (
-                    method.clone(),
-                    first_sent_at.map(|first_sent_at| recorder.micros_since_start(first_sent_at)),
-                );
-                let call = recorder.record_call_start(EventKind::Begin {
-                    copy,
-                    member,
-                    method,
-                    timeout,
-                    sent: first_sent_at,
-                });
-                RecordedCall { call, copy, member }
-            });
-        self.calls.insert(id, OpenCall { source, copy, method, request: Bytes::new(), recorded });
+        self.calls.insert(id, call);
     }
 
-    fn on_request(
-        &mut self,
-        id: CallId,
-        request: Bytes,
-        reply: Reply,
-        recorder: Option<&Recorder>,
-    ) {
+    fn on_request(&mut self, id: CallId, request: Bytes, reply: Reply, recorder: &Recorder) {
         let Some(call) = self.calls.get_mut(&id) else { return };
         if self.clients.get(&call.source).is_some_and(|client| client.is_severed) {
             return reply.send(Err(Error::Other(Code::Canceled, "context canceled".to_owned())));
         }
         call.request = request.clone();
-        let reply = match recorder.zip(call.recorded) {
-            Some((recorder, recorded)) => {
-                recorder.record_request(recorded, &call.method, &request, reply)
-            }
+        let reply = match call.recorded {
+            Some(recorded) => recorder.record_request(recorded, &call.method, &request, reply),
             None => Some(reply),
         };
         let Some(reply) = reply else { return };
@@ -403,7 +382,12 @@ impl TrafficState {
         };
         if let Some(index) = self.armed_losses.iter().position(matches) {
             self.armed_losses.remove(index);
-            return Some(Err(Error::Timeout));
+            return Some(Err(lost_response_error(&call.method)));
+        }
+        // etcd fails the reads that are waiting when it learns of a new leader.
+        let term = || Some(HeaderOnly::decode(response.clone()).ok()?.header?.raft_term);
+        if reads_linearizably(&call.method, &call.request) && term() > call.leader_term {
+            return Some(Err(Error::LeaderChanged));
         }
         match call.method.as_str() {
             "LeaseGrant" => {

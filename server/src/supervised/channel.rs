@@ -35,7 +35,12 @@ impl From<Error> for RpcFailure {
 
 impl From<RpcFailure> for Error {
     fn from(failure: RpcFailure) -> Error {
-        Error::from_wire(failure.code, failure.message)
+        let known = Error::from_wire(failure.code, failure.message.clone());
+        // One message can have several codes, depending on the service.
+        match known.code() as u32 == failure.code {
+            true => known,
+            false => Error::Other(Code::from_number(failure.code), failure.message),
+        }
     }
 }
 

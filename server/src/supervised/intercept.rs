@@ -21,7 +21,7 @@ use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt, TryStreamExt};
 
 use super::channel::{Channel, ReplyBody, RpcFailure};
-use super::{Notice, SUPERVISOR, SupervisionMode};
+use super::{Notice, SUPERVISOR, is_under_test, leader_term};
 use crate::front::call::{Call, ResponseSender, Status, StreamAbort, framed};
 use crate::front::local::{LocalCall, LocalRequests};
 
@@ -38,7 +38,7 @@ pub(crate) struct Interceptor(&'static Channel);
 
 impl Interceptor {
     pub(crate) fn for_process() -> Option<Interceptor> {
-        let supervisor = SUPERVISOR.get().filter(|it| it.mode == SupervisionMode::Intercept)?;
+        let supervisor = SUPERVISOR.get().filter(|_| is_under_test())?;
         Some(Interceptor(&supervisor.channel))
     }
 
@@ -86,7 +86,13 @@ impl InterceptedCall {
         let timeout = client.metadata("grpc-timeout").and_then(coracle_gateway::parse_timeout);
         let timeout = timeout.map(|timeout| timeout.as_micros().try_into().unwrap_or(u64::MAX));
         channel.notify(
-            &Notice::Begin { call, port, method: method.to_owned(), timeout },
+            &Notice::Begin {
+                call,
+                port,
+                method: method.to_owned(),
+                timeout,
+                leader_term: leader_term(),
+            },
             Bytes::new(),
         );
         InterceptedCall {

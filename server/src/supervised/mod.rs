@@ -52,6 +52,8 @@ pub(crate) enum Command {
     /// Replies with a [`MemberStatus`] as JSON.
     Status,
     Campaign,
+    /// Forgets all simple tokens.
+    ExpireTokens,
     /// Sends all changes from this revision on as [`Notice::Changes`], until the node stops.
     Follow {
         from: i64,
@@ -77,6 +79,8 @@ pub(crate) enum Notice {
         method: String,
         /// The client's `grpc-timeout` in microseconds.
         timeout: Option<u64>,
+        /// The term of the member's leader; `None` if it has none.
+        leader_term: Option<u64>,
     },
     /// The payload is a request or response of the call, which waits for the supervisor's reply. An
     /// empty reply lets the message pass, a payload replaces it, and an error fails the call.
@@ -165,6 +169,17 @@ pub(crate) fn notify_node_started(
     }
 }
 
+/// Whether this member belongs to `coracle test`, and so must be no gentler to clients than etcd.
+pub(crate) fn is_under_test() -> bool {
+    SUPERVISOR.get().is_some_and(|supervisor| supervisor.mode == SupervisionMode::Intercept)
+}
+
+fn leader_term() -> Option<u64> {
+    let node = SUPERVISOR.get()?.node.lock().as_ref()?.node.upgrade()?;
+    let info = node.info();
+    (info.leader != 0).then_some(info.term)
+}
+
 /// Notifies the supervisor that the member is serving clients.
 pub(crate) fn notify_serving() {
     if let Some(supervisor) = SUPERVISOR.get() {
@@ -209,6 +224,10 @@ async fn execute(
         }
         Command::Campaign => {
             node.campaign().await;
+            Ok(Bytes::new())
+        }
+        Command::ExpireTokens => {
+            node.authenticator().tokens().clear();
             Ok(Bytes::new())
         }
         Command::Follow { from } => {

@@ -20,9 +20,11 @@ use coracle_tools::supervision::die_with_parent;
 use futures_util::FutureExt;
 use futures_util::future::{join_all, select_all};
 use rustix::process::Signal;
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::declarations::Declarations;
+use super::hooks::{HookResult, run_hook};
 use super::options::Options;
 use super::program::{CopyEnvironment, SpawnError};
 use super::warn;
@@ -56,6 +58,8 @@ pub(super) struct ProgramCopy {
     recorder: Arc<Recorder>,
     child: Mutex<Option<Child>>,
     exits: Mutex<Vec<ExitStatus>>,
+    /// While this is true, the copy is not restarted, and its remaining processes keep running.
+    is_killed: watch::Sender<bool>,
     output: Arc<OutputTail>,
 }
 
@@ -64,6 +68,7 @@ struct OutputTail {
     lines: Mutex<VecDeque<String>>,
     /// Printed before each line, if the output is shown.
     prefix: Option<String>,
+    declarations: Arc<Declarations>,
 }
 
 impl ProgramCopies {
@@ -81,9 +86,11 @@ impl ProgramCopies {
             recorder: recorder.clone(),
             child: Mutex::default(),
             exits: Mutex::default(),
+            is_killed: watch::Sender::new(false),
             output: Arc::new(OutputTail {
                 lines: Mutex::default(),
                 prefix: options.shows_output.then(|| format!("copy {} | ", index + 1)),
+                declarations: Declarations::new(index, recorder.clone()),
             }),
         };
         ProgramCopies { copies: environments.into_iter().enumerate().map(copy).collect() }
@@ -120,6 +127,8 @@ impl ProgramCopy {
         self.recorder.record(EventKind::Started { copy: self.index });
         let child = {
             let mut command = self.environment.command(&self.argv);
+            // Python would otherwise buffer its output, and so delay its declarations.
+            command.env("PYTHONUNBUFFERED", "1");
             command.stdin(Stdio::null()).stdout(writer.try_clone()?).stderr(writer);
             die_with_parent(command.process_group(0));
             self.children.spawn(&mut command).map_err(|cause| SpawnError::new(&command, cause))?
@@ -131,14 +140,48 @@ impl ProgramCopy {
             drop(reading);
         })?;
         let status = child.wait_for_exit().await;
+        let record_exit = || {
+            let (status, output) = (status.to_string(), self.last_lines(EXIT_OUTPUT_LINES));
+            self.recorder.record(EventKind::Exited { copy: self.index, status, output });
+        };
+        let was_killed = *self.is_killed.borrow();
+        if was_killed {
+            record_exit();
+            // This cannot fail, because `self` holds the sender.
+            _ = self.is_killed.subscribe().wait_for(|is_killed| !is_killed).await;
+        }
         // Kill the copy's children, which would otherwise keep its ports and leases.
         child.signal_group(Signal::KILL);
         *self.child.lock() = None;
         _ = timeout(OUTPUT_DRAIN_TIMEOUT, read).await;
         self.exits.lock().push(status);
-        let (status, output) = (status.to_string(), self.last_lines(EXIT_OUTPUT_LINES));
-        self.recorder.record(EventKind::Exited { copy: self.index, status, output });
+        if !was_killed {
+            record_exit();
+        }
         Ok(())
+    }
+
+    /// Kills only the main process, as the OOM killer would. The copy stays down until
+    /// [`ProgramCopy::allow_restart`].
+    pub(super) async fn kill(&self) {
+        let Some(child) = self.child.lock().clone() else { return };
+        self.is_killed.send_replace(true);
+        self.recorder.record(EventKind::Killing { copy: self.index });
+        child.signal(Signal::KILL);
+        child.wait_for_exit().await;
+    }
+
+    pub(super) fn kill_children(&self) {
+        self.child.lock().iter().for_each(|child| child.signal_group(Signal::KILL));
+    }
+
+    pub(super) fn allow_restart(&self) {
+        self.is_killed.send_replace(false);
+    }
+
+    /// Runs a shell command with this copy's placeholders and variables.
+    pub(super) async fn run_hook(&self, script: &str) -> Result<HookResult> {
+        run_hook(script, &self.environment, &self.children).await
     }
 
     pub(super) fn exits(&self) -> Vec<ExitStatus> {
@@ -177,6 +220,7 @@ impl OutputTail {
         while (&mut pipe).take(MAX_LINE_BYTES).read_until(b'\n', &mut line).is_ok_and(|it| it > 0) {
             let text = sanitize_line(&line);
             line.clear();
+            self.declarations.record_line(&text);
             self.prefix.iter().for_each(|prefix| warn(&format!("{prefix}{text}")));
             let mut lines = self.lines.lock();
             if lines.len() == MAX_OUTPUT_LINES {
@@ -188,7 +232,7 @@ impl OutputTail {
 }
 
 /// A line of output without its colours, and with all other control characters escaped.
-fn sanitize_line(line: &[u8]) -> String {
+pub(super) fn sanitize_line(line: &[u8]) -> String {
     let line = String::from_utf8_lossy(line.trim_ascii_end()).replace('\t', "  ");
     let mut parts = line.split("\x1b[");
     let mut text = parts.next().unwrap_or_default().to_owned();

@@ -13,8 +13,10 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::options::describe_flags;
-use super::{EXIT_USAGE_ERROR, TOKEN_VARIABLE, URL_VARIABLE, print_line, warn};
-use crate::local_cluster::api::{ErrorBody, FaultVerb, PATH, VERBS, find_verb, round_trip};
+use super::{EXIT_USAGE_ERROR, TOKEN_VARIABLE, URL_VARIABLE, print_line, verdict_exit_code, warn};
+use crate::local_cluster::api::{
+    ALIASES, ErrorBody, FaultVerb, LATENCY_MS, PATH, VERBS, find_verb, round_trip,
+};
 use crate::local_cluster::faults::{Fault, FaultOutcome, MAX_LEASE_TTL};
 
 /// Timeout for the response. It exceeds the cluster's own timeouts, whose errors are more
@@ -54,9 +56,11 @@ fn usage() -> String {
     };
     let (verbs, flags) =
         (String::from_iter(VERBS.iter().map(row)), describe_flags(&outline().flags));
+    let aliases = ALIASES.map(|alias| alias.name).join(", ");
     format!(
         "Usage: coracle fault VERB [ARGUMENT]... [flags]\n\n{ABOUT}\n\n\
-         Verbs:\n{verbs}\nFlags:\n{flags}"
+         Verbs:\n{verbs}\nThe other names of --faults work too, and last until `heal`:\n  \
+         {aliases}\n\nFlags:\n{flags}"
     )
 }
 
@@ -85,7 +89,9 @@ pub fn run(arguments: &[String]) -> ExitCode {
     match send(&parsed, &fault) {
         Ok(outcome) => {
             print(&outcome, &fault, parsed.is_enabled("json"));
-            ExitCode::SUCCESS
+            let verdict =
+                outcome.report.and_then(|it| serde_json::from_value(it["verdict"].clone()).ok());
+            ExitCode::from(verdict.map_or(0, verdict_exit_code))
         }
         Err(error) => fail(error, 1),
     }
@@ -93,8 +99,10 @@ pub fn run(arguments: &[String]) -> ExitCode {
 
 fn parse_fault(parsed: &ParsedArgs) -> Result<Fault> {
     let words = Vec::from_iter(parsed.arguments.iter().map(|word| String::from_utf8_lossy(word)));
-    let verb = find_verb(&words[0]).map_err(|text| anyhow!(text))?;
-    let words = Vec::from_iter(words[1..].iter().map(|word| word.to_string()));
+    let alias = ALIASES.iter().find(|alias| alias.name == words[0]);
+    let verb = find_verb(alias.map_or(&words[0], |it| it.verb)).map_err(|text| anyhow!(text))?;
+    let member = alias.and_then(|alias| alias.member).into_iter();
+    let words = Vec::from_iter(member.chain(words[1..].iter().map(|it| &**it)).map(str::to_owned));
     let mut copy = parsed.is_set("copy").then(|| parsed.uint64("copy") as usize);
     let mut lease = parsed.is_set("lease").then(|| parsed.text("lease").to_owned());
     let first = words.first().cloned();
@@ -106,6 +114,8 @@ fn parse_fault(parsed: &ParsedArgs) -> Result<Fault> {
             let group = |list: &String| list.split(',').map(|it| it.trim().to_owned()).collect();
             Fault::Partition { groups: words.iter().map(group).collect() }
         }
+        ("lose-quorum", []) => Fault::LoseQuorum {},
+        ("latency", []) if alias.is_some() => Fault::Latency { member: None, ms: LATENCY_MS },
         ("latency", [duration]) => Fault::Latency { member: None, ms: parse_millis(duration)? },
         ("latency", [_, duration]) => Fault::Latency { member: first, ms: parse_millis(duration)? },
         ("restart", [] | [_]) => Fault::Restart { member: first },
@@ -118,6 +128,10 @@ fn parse_fault(parsed: &ParsedArgs) -> Result<Fault> {
             Fault::ExpireLease { prefix: first, lease: lease.take(), copy: copy.take() }
         }
         ("compact", []) => Fault::Compact { copy: copy.take() },
+        ("expire-tokens", []) => Fault::ExpireTokens {},
+        ("pause-holder", []) => Fault::PauseHolder { copy: copy.take() },
+        ("kill-copy", []) => Fault::KillCopy { copy: copy.take() },
+        ("findings", []) => Fault::Findings {},
         ("reset", []) => Fault::Reset {},
         ("status", []) => Fault::Status {},
         _ => {
@@ -171,10 +185,8 @@ impl FaultEndpoint {
 
 fn send(parsed: &ParsedArgs, fault: &Fault) -> Result<FaultOutcome> {
     let FaultEndpoint { address, token } = FaultEndpoint::from_flags(parsed)?;
-    let tagged = json!(fault);
-    let (verb, arguments) =
-        tagged.as_object().and_then(|it| it.iter().next()).context("no verb")?;
-    let mut arguments = arguments.clone();
+    let verb = fault.verb();
+    let mut arguments = json!(fault)[&verb].take();
     arguments["wait"] = json!(!parsed.is_enabled("no-wait"));
     let body = arguments.to_string();
     let request = format!(
@@ -182,8 +194,11 @@ fn send(parsed: &ParsedArgs, fault: &Fault) -> Result<FaultOutcome> {
          Content-Length: {}\r\n\r\n{body}",
         body.len()
     );
-    let expiry =
-        if matches!(fault, Fault::ExpireLease { .. }) { MAX_LEASE_TTL } else { <_>::default() };
+    let expiry = if matches!(fault, Fault::ExpireLease { .. } | Fault::PauseHolder { .. }) {
+        MAX_LEASE_TTL
+    } else {
+        <_>::default()
+    };
     let exchanged = async {
         let stream = timeout(CONNECT_TIMEOUT, TcpStream::connect(&address)).await.ok();
         let stream = stream.and_then(Result::ok).with_context(|| {
@@ -222,6 +237,7 @@ fn print(outcome: &FaultOutcome, fault: &Fault, as_json: bool) {
         | Fault::Freeze { .. }
         | Fault::Isolate { .. }
         | Fault::Partition { .. }
+        | Fault::LoseQuorum {}
         | Fault::Heal { .. } => print_line(&format!("{}; {leader}", outcome.message)),
         _ => print_line(&outcome.message),
     }

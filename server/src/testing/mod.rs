@@ -10,9 +10,12 @@
 
 mod cleanup;
 mod copies;
+mod declarations;
 pub mod fault_command;
+mod hooks;
 mod launcher;
 pub(crate) mod options;
+mod pauses;
 mod program;
 mod races;
 mod report_files;
@@ -28,6 +31,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::{ExitCode, ExitStatus};
 
 use anyhow::Result;
+use coracle_checks::report::Verdict;
 
 use self::options::Options;
 
@@ -42,6 +46,7 @@ const URL_VARIABLE: &str = "CORACLE_FAULT_URL";
 const TOKEN_VARIABLE: &str = "CORACLE_FAULT_TOKEN";
 
 const EXIT_USAGE_ERROR: u8 = 2;
+const EXIT_INCONCLUSIVE: u8 = 3;
 /// The exit codes of `coracle test` itself. As in `env` and `timeout`, they are 125 to 127, so that
 /// they do not clash with the tested command's usual codes.
 const EXIT_INTERNAL_FAILURE: u8 = 125;
@@ -81,6 +86,14 @@ fn block_on(work: impl Future<Output = Result<u8>>) -> ExitCode {
             warn(&format!("Error: {error:#}"));
             ExitCode::from(EXIT_INTERNAL_FAILURE)
         }
+    }
+}
+
+fn verdict_exit_code(verdict: Verdict) -> u8 {
+    match verdict {
+        Verdict::Passed => 0,
+        Verdict::Failed => 1,
+        Verdict::Inconclusive => EXIT_INCONCLUSIVE,
     }
 }
 

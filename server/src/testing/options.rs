@@ -18,10 +18,13 @@ const MAX_WARM_UP: Duration = Duration::from_hours(1);
 
 const ABOUT: &str = "\
 Starts a private cluster, runs COMMAND, and exits with its exit code. The command finds the
-members in ETCD_ENDPOINTS and ETCDCTL_ENDPOINTS, and injects faults with `coracle fault`.
+members in ETCD_ENDPOINTS, and injects faults with `coracle fault`.
 Without a command, prints one line of JSON and runs until standard input closes.
 
-Arguments may contain {endpoints}, {hosts}, {endpoint}, {endpoint-port}, {copy} and {dir}.";
+Arguments may contain {endpoints}, {hosts}, {endpoint}, {endpoint-port}, {copy} and {dir},
+and with --tls also {ca-file}, {cert-file} and {key-file}.
+
+With --faults, it exits with 0 if the run passed, 1 if it failed, or 3 if it was inconclusive.";
 
 pub(crate) fn outline() -> Outline {
     let switch = |name, help| FlagOutline { name, help, ..FlagOutline::default() };
@@ -36,15 +39,22 @@ pub(crate) fn outline() -> Outline {
             flag("members", "3", "The number of members: 1, 3 or 5"),
             flag("copies", "1", "Run this many copies, each with its own endpoints and directory"),
             flag("member-flag", "", "A flag of `coracle serve` for each member; repeatable"),
+            switch(
+                "tls",
+                "Serve clients with TLS, and require the certificate that they are given",
+            ),
+            flag("setup", "", "A shell command that prepares the store before COMMAND starts"),
             switch("faults", "Run a long-lived program through each fault; --faults=LIST selects"),
             switch("strict", "With --faults, also fail for warnings"),
             flag("ignore", "", "With --faults, ignore findings: KIND or KIND:PREFIX; repeatable"),
+            flag("report", DEFAULT_REPORT_NAME, "With --faults, the name of the report files"),
             flag(
-                "report",
-                DEFAULT_REPORT_NAME,
-                "With --faults, the name of the HTML and JSON files",
+                "ready",
+                "",
+                "With --faults, a shell command that succeeds once a copy has started",
             ),
-            flag("warm-up", "3s", "With --faults, the time from connecting to the first fault"),
+            flag("check", "", "With --faults, a shell command that must succeed after each fault"),
+            flag("warm-up", "3s", "With --faults, the time from being ready to the first fault"),
             switch("show-output", "With --faults, print the program's output"),
         ],
         ..Outline::default()
@@ -70,11 +80,21 @@ pub(super) fn describe_flags(flags: &[FlagOutline]) -> String {
     flags.iter().map(row).collect()
 }
 
+/// The user's shell commands.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Hooks {
+    pub(super) setup: Option<String>,
+    pub(super) ready: Option<String>,
+    pub(super) check: Option<String>,
+}
+
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Options {
     pub(super) members: usize,
     pub(super) copies: usize,
     pub(super) member_flags: Vec<String>,
+    pub(super) uses_tls: bool,
+    pub(super) hooks: Hooks,
     /// The faults to inject while the program runs; `None` without `--faults`.
     pub(super) steps: Option<Vec<Step>>,
     /// The value of `--faults`, if it has one.
@@ -102,6 +122,8 @@ impl Options {
             members: 3,
             copies: 1,
             member_flags: Vec::new(),
+            uses_tls: false,
+            hooks: Hooks::default(),
             steps: None,
             faults_value: None,
             arguments: Vec::from_iter(others.map(|(_, word)| shell_quote(word))).join(" "),
@@ -126,6 +148,10 @@ impl Options {
                 "--members" => options.members = parse_members(&value()?)?,
                 "--copies" => options.copies = parse_copies(&value()?)?,
                 "--member-flag" => options.member_flags.push(value()?),
+                "--tls" if attached.is_none() => options.uses_tls = true,
+                "--setup" => set_hook(&mut options.hooks.setup, name, value()?)?,
+                "--ready" => set_hook(&mut options.hooks.ready, name, value()?)?,
+                "--check" => set_hook(&mut options.hooks.check, name, value()?)?,
                 "--faults" => {
                     options.steps = Some(parse_steps(attached)?);
                     options.faults_value = attached.map(str::to_owned);
@@ -141,7 +167,7 @@ impl Options {
                 _ if parse_steps(Some(&word)).is_ok() => bail!("write --faults={word}, with `=`"),
                 _ => bail!("put `--` before the command, as in `coracle test -- {word}`"),
             }
-            if !matches!(name, "--members" | "--copies" | "--member-flag") {
+            if !matches!(name, "--members" | "--copies" | "--member-flag" | "--tls" | "--setup") {
                 needs_faults = Some(name.to_owned());
             }
         }
@@ -154,6 +180,12 @@ impl Options {
         );
         Ok(Some(options))
     }
+}
+
+fn set_hook(hook: &mut Option<String>, flag: &str, script: String) -> Result<()> {
+    ensure!(!script.trim().is_empty(), "{flag} is empty; give it a shell command");
+    ensure!(hook.replace(script).is_none(), "{flag} is given twice; join the commands with &&");
+    Ok(())
 }
 
 fn parse_members(text: &str) -> Result<usize> {
@@ -240,6 +272,9 @@ mod tests {
             ("--faults= -- a", "choose from"),
             ("--warm-up=5 --faults -- a", "like 10s"),
             ("--show-output -- a", "only with --faults"),
+            ("--check=true -- a", "only with --faults"),
+            ("--faults --check= -- a", "--check is empty"),
+            ("--setup=a --setup=b -- a", "join the commands"),
             ("--strict -- a", "only with --faults"),
             ("--faults --ignore=crash -- a", "use missed-change, "),
             ("--fault -- a", "unknown flag --fault"),

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
-use std::os::unix::fs::symlink;
+use std::os::unix::fs::{PermissionsExt, symlink};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs, io};
 
 use anyhow::{Context, Result};
+use coracle_net::tls::TestCertificates;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::{Value, json};
 
@@ -17,11 +18,33 @@ use super::{
     DIRECTORY_VARIABLE, EXIT_CANNOT_EXECUTE, EXIT_NOT_FOUND, TOKEN_VARIABLE, URL_VARIABLE,
 };
 use crate::local_cluster::LocalCluster;
-use crate::local_cluster::members::url;
 use crate::system::children::current_exe_path;
 use crate::system::descriptors;
 
-const ETCDCTL_ENDPOINTS: &str = "ETCDCTL_ENDPOINTS";
+const ENDPOINTS_VARIABLE: &str = "ETCD_ENDPOINTS";
+const DIRECT_ENDPOINTS_VARIABLE: &str = "CORACLE_DIRECT_ENDPOINTS";
+/// etcd's etcdctl rejects a flag whose variable is set too. So its variables get this prefix, which
+/// `coracle ctl` understands, and which a wrapper removes unless the flag is given.
+const CTL_PREFIX: &str = "CORACLE_TEST_";
+
+/// A setting of the cluster that both the program and etcdctl need.
+struct Setting {
+    variable: &'static str,
+    flag: &'static str,
+}
+
+const SETTINGS: [Setting; 4] = [
+    Setting { variable: ENDPOINTS_VARIABLE, flag: "endpoints" },
+    Setting { variable: "CORACLE_TLS_CA", flag: "cacert" },
+    Setting { variable: "CORACLE_TLS_CERT", flag: "cert" },
+    Setting { variable: "CORACLE_TLS_KEY", flag: "key" },
+];
+
+impl Setting {
+    fn etcdctl_variable(&self) -> String {
+        format!("ETCDCTL_{}", self.flag.to_uppercase())
+    }
+}
 
 /// The inherited process settings that the supervisor changes for itself, and restores for the
 /// program under test.
@@ -55,6 +78,7 @@ impl InheritedSettings {
 }
 
 /// The environment of one copy of the program: its endpoints, directory and variables.
+#[derive(Clone)]
 pub(super) struct CopyEnvironment {
     /// The copy's number, starting at 1.
     number: usize,
@@ -62,7 +86,7 @@ pub(super) struct CopyEnvironment {
     endpoints: Vec<String>,
     directory: PathBuf,
     inherited: InheritedSettings,
-    variables: BTreeMap<&'static str, OsString>,
+    variables: BTreeMap<String, OsString>,
 }
 
 /// Builds the environment of each copy, and creates its directory under `directory`.
@@ -71,74 +95,128 @@ pub(super) fn create_environments(
     fault_url: &str,
     directory: &Path,
     inherited: InheritedSettings,
+    certificates: Option<&TestCertificates>,
 ) -> Result<Vec<CopyEnvironment>> {
-    // Prepend to `PATH` a directory that contains only the `coracle` executable, so that `coracle
-    // fault` runs this build and no other program is shadowed.
+    // Prepend to `PATH` a directory that contains only `coracle`, so that `coracle fault` runs
+    // this build, and the wrapper of an installed etcdctl.
     let programs = directory.join("bin");
     fs::create_dir(&programs)?;
     symlink(current_exe_path()?, programs.join("coracle"))?;
     let path = env::var_os("PATH").unwrap_or_else(|| "/usr/local/bin:/usr/bin:/bin".into());
+    wrap_etcdctl(&path, &programs)?;
     let path = env::join_paths([programs].into_iter().chain(env::split_paths(&path)));
     let path = path.context("TMPDIR must not contain a colon")?;
-    let direct = Vec::from_iter(cluster.members.iter().map(|member| url(member.client_port)));
+    let direct = Vec::from_iter(cluster.members.iter().map(|it| it.scheme.url(it.client_port)));
     let clients = cluster.clients.as_ref().context("the cluster has no clients")?;
     let environment = |index: usize| {
         let (number, endpoints) = (index + 1, clients.endpoints(index));
         let directory = directory.join(format!("copy-{number}"));
         fs::create_dir(&directory)?;
-        let variables = BTreeMap::from([
-            ("ETCD_ENDPOINTS", endpoints.join(",").into()),
-            (ETCDCTL_ENDPOINTS, endpoints.join(",").into()),
-            ("CORACLE_DIRECT_ENDPOINTS", direct.join(",").into()),
+        let own: [(&str, OsString); 6] = [
+            (DIRECT_ENDPOINTS_VARIABLE, direct.join(",").into()),
             ("CORACLE_COPY", number.to_string().into()),
             (DIRECTORY_VARIABLE, directory.clone().into()),
             (URL_VARIABLE, fault_url.into()),
             (TOKEN_VARIABLE, cluster.token.clone().into()),
             ("PATH", path.clone()),
-        ]);
-        Ok(CopyEnvironment { number, endpoints, directory, inherited, variables })
+        ];
+        let variables = own.map(|(name, value)| (name.to_owned(), value)).into();
+        let mut environment =
+            CopyEnvironment { number, endpoints, directory, inherited, variables };
+        let files =
+            certificates.into_iter().flat_map(|it| [&it.ca, &it.client_cert, &it.client_key]);
+        let values =
+            [environment.endpoints.join(",").into()].into_iter().chain(files.map(Into::into));
+        SETTINGS.iter().zip(values).for_each(|(setting, value)| environment.set(setting, value));
+        Ok(environment)
     };
     (0..clients.copy_count).map(environment).collect()
+}
+
+/// If `path` has an etcdctl, writes a script to `programs` that runs it on the test's cluster.
+fn wrap_etcdctl(path: &OsStr, programs: &Path) -> io::Result<()> {
+    let mut candidates = env::split_paths(path).map(|directory| directory.join("etcdctl"));
+    let Some(etcdctl) = candidates.find(|file| file.is_file()) else { return Ok(()) };
+    symlink(std::path::absolute(etcdctl)?, programs.join(".etcdctl"))?;
+    let defaults = SETTINGS.iter().map(|setting| {
+        let (flag, name) = (setting.flag, setting.etcdctl_variable());
+        format!(
+            "case \" $* \" in *' --{flag}'[\\ =]*) ;; \
+             *) export {name}=\"${{{name}-${CTL_PREFIX}{name}}}\" ;; esac\n"
+        )
+    });
+    let script = programs.join("etcdctl");
+    let defaults = String::from_iter(defaults);
+    fs::write(
+        &script,
+        format!("#!/bin/sh\n{defaults}exec \"$(readlink \"${{0%/*}}/.etcdctl\")\" \"$@\"\n"),
+    )?;
+    fs::set_permissions(script, fs::Permissions::from_mode(0o755))
 }
 
 /// The JSON line that `coracle test` prints if it has no command.
 pub(super) fn environments_json(environments: &[CopyEnvironment]) -> Value {
     let first = &environments[0];
-    let text = |name| first.variables[name].to_string_lossy();
-    let variables = first.variables.keys().map(|name| ((*name).to_owned(), json!(text(name))));
+    let text = |name: &str| first.variables[name].to_string_lossy();
+    let variables = first.variables.keys().map(|name| (name.clone(), json!(text(name))));
     json!({
         "endpoints": first.endpoints,
-        "direct_endpoints": Vec::from_iter(text(&"CORACLE_DIRECT_ENDPOINTS").split(',')),
+        "direct_endpoints": Vec::from_iter(text(DIRECT_ENDPOINTS_VARIABLE).split(',')),
         "copies": Vec::from_iter(environments.iter().map(|environment| &environment.endpoints)),
-        "url": text(&URL_VARIABLE),
-        "token": text(&TOKEN_VARIABLE),
+        "url": text(URL_VARIABLE),
+        "token": text(TOKEN_VARIABLE),
         "env": Value::Object(variables.collect()),
     })
 }
 
 impl CopyEnvironment {
+    fn set(&mut self, setting: &Setting, value: OsString) {
+        self.variables.insert(format!("{CTL_PREFIX}{}", setting.etcdctl_variable()), value.clone());
+        self.variables.insert(setting.variable.to_owned(), value);
+    }
+
+    /// This environment with the endpoints that bypass the relays.
+    pub(super) fn direct(&self) -> CopyEnvironment {
+        let (mut direct, urls) = (self.clone(), &self.variables[DIRECT_ENDPOINTS_VARIABLE]);
+        direct.endpoints = urls.to_string_lossy().split(',').map(str::to_owned).collect();
+        direct.set(&SETTINGS[0], urls.clone());
+        direct
+    }
+
     /// Builds the copy's command. `argv` is the program and its arguments, with placeholders.
     pub(super) fn command(&self, argv: &[OsString]) -> Command {
         let values = self.placeholders();
         let mut command = Command::new(substitute(&argv[0], &values));
         command.args(argv[1..].iter().map(|word| substitute(word, &values)));
         self.inherited.restore_for(command.envs(&self.variables));
-        // etcdctl 3.5 rejects `--endpoints` if `ETCDCTL_ENDPOINTS` is set too.
-        let has_flag = |word: &OsString| word.to_string_lossy().contains("--endpoints");
-        let names_etcdctl = |word: &OsString| word.to_string_lossy().contains("etcdctl");
-        if argv.iter().any(has_flag) && argv.iter().any(names_etcdctl) {
-            command.env_remove(ETCDCTL_ENDPOINTS);
+        let mentions = |text: &str| argv.iter().any(|word| word.to_string_lossy().contains(text));
+        for setting in &SETTINGS {
+            // An inherited value would lead to another cluster. A path bypasses the wrapper.
+            let name = setting.etcdctl_variable();
+            command.env_remove(&name).env_remove(format!("{CTL_PREFIX}{name}"));
+            if let Some(value) = self.variables.get(setting.variable) {
+                command.env(format!("{CTL_PREFIX}{name}"), value);
+                if mentions("/etcdctl") && !mentions(&format!("--{}", setting.flag)) {
+                    command.env(name, value);
+                }
+            }
         }
         command
     }
 
-    fn placeholders(&self) -> [(&'static str, OsString); 6] {
+    fn placeholders(&self) -> [(&'static str, OsString); 9] {
         // Assign the single-endpoint placeholders round-robin, so that the copies are spread over
         // the members.
         let own = &self.endpoints[(self.number - 1) % self.endpoints.len()];
         let endpoints = self.endpoints.join(",");
+        let file = |index: usize| {
+            self.variables.get(SETTINGS[index].variable).cloned().unwrap_or_default()
+        };
         [
-            ("{hosts}", endpoints.replace("http://", "").into()),
+            ("{ca-file}", file(1)),
+            ("{cert-file}", file(2)),
+            ("{key-file}", file(3)),
+            ("{hosts}", endpoints.replace("http://", "").replace("https://", "").into()),
             ("{endpoints}", endpoints.into()),
             ("{endpoint}", own.into()),
             ("{endpoint-port}", own.rsplit(':').next().unwrap_or_default().into()),

@@ -1,52 +1,50 @@
-//! Provokes the race between a client's read and its next watch, which random faults would miss.
+//! Provokes the race between a client's read and its next page or watch, which random faults miss.
 //!
-//! Before a watch starts, one key in its range is rewritten with its current value. An arbitrary
-//! value could break a program that decodes it.
+//! One key is rewritten with its current value, because an arbitrary value could break a program
+//! that decodes it. That happens only before a request that may skip it, so a program that pins its
+//! pages and watches to a revision never sees such a write.
 
 use std::collections::HashMap;
 use std::time::Duration;
 
-use coracle_api::etcdserverpb::{PutRequest, PutResponse, RangeRequest, RangeResponse};
+use coracle_api::etcdserverpb::{PutRequest, PutResponse};
 use coracle_checks::keys::KeyRange;
 use coracle_checks::record::EventKind;
+use coracle_checks::rules::{FindingKind, IgnoreRule};
 use futures_util::{StreamExt, stream};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 use crate::local_cluster::LocalCluster;
 use crate::local_cluster::members::Member;
-use crate::local_cluster::recorder::{HeldWatch, Recorder};
+use crate::local_cluster::recorder::Recorder;
 
-/// The longest time a watch is held, for example when its member has just lost its leader.
+/// The longest time a request is held, for example when its member has just lost its leader.
 const MAX_HOLD_TIME: Duration = Duration::from_secs(1);
-/// The minimum intervals between provoked races on one copy's key range, since a program may
-/// respond to each event with a new watch. A watch with a start revision cannot miss the rewrite,
-/// so its interval is longer.
-const INTERVAL_WITHOUT_REVISION: Duration = Duration::from_millis(250);
-const INTERVAL_WITH_REVISION: Duration = Duration::from_secs(5);
-const CHECK_INTERVAL: Duration = Duration::from_millis(2);
+/// The minimum interval between provoked races on one copy's key range, since a program may respond
+/// to each event with a new watch.
+const MIN_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Provokes a race for each new watch, until the future is dropped.
-pub(super) async fn race_watches(cluster: &LocalCluster, recorder: &Recorder) {
-    let (mut held, mut next_races) = (recorder.hold_watches(), HashMap::new());
-    let races = stream::poll_fn(|cx| held.poll_recv(cx)).for_each_concurrent(None, |watch| {
-        let HeldWatch { recorded, request, .. } = &watch;
-        let (range, now) = (KeyRange::new(&request.key, &request.range_end), Instant::now());
-        let pause = if request.start_revision == 0 {
-            INTERVAL_WITHOUT_REVISION
-        } else {
-            INTERVAL_WITH_REVISION
-        };
+/// Provokes the races until the future is dropped.
+pub(super) async fn race_reads(
+    cluster: &LocalCluster,
+    recorder: &Recorder,
+    ignores: &[IgnoreRule],
+) {
+    let (mut held, mut next_races) = (recorder.hold_reads(), HashMap::new());
+    let races = stream::poll_fn(|cx| held.poll_recv(cx)).for_each_concurrent(None, |read| {
+        let now = Instant::now();
         next_races.retain(|_, next| *next > now);
-        let race_key = (recorded.copy, range.clone(), pause);
+        let race_key = (read.recorded.copy, read.range.clone());
         let is_due = !next_races.contains_key(&race_key);
-        next_races.entry(race_key).or_insert(now + pause);
-        let member = &cluster.members[recorded.member];
+        next_races.entry(race_key).or_insert(now + MIN_INTERVAL);
+        let member = &cluster.members[read.recorded.member];
         async move {
             if is_due && member.status().await.is_some_and(|status| status.leader.is_some()) {
-                // Ignore a failed rewrite: the report then says that there was nothing to check.
-                _ = timeout(MAX_HOLD_TIME, rewrite_key(member, recorder, &range)).await;
+                // Ignore a failed rewrite: the rules also find a gap in which nothing changed.
+                _ = timeout(MAX_HOLD_TIME, rewrite_key(member, recorder, &read.range, ignores))
+                    .await;
             }
-            drop(watch);
+            drop(read);
         }
     });
     races.await;
@@ -54,28 +52,19 @@ pub(super) async fn race_watches(cluster: &LocalCluster, recorder: &Recorder) {
 
 /// Rewrites a key in `range` with its current value, if there is one. `member` has applied the
 /// write when this returns.
-pub(super) async fn rewrite_key(
+async fn rewrite_key(
     member: &Member,
     recorder: &Recorder,
     range: &KeyRange,
+    ignores: &[IgnoreRule],
 ) -> Option<()> {
-    recorded_revision(member, recorder).await?;
+    recorder.reach(member.revision().await.ok()?).await;
     let key = recorder.with_history(|history| history.least_active_key(range))?;
+    if ignores.iter().any(|ignore| ignore.matches(FindingKind::MissedChange, Some(&key))) {
+        return None;
+    }
     let put = PutRequest { key, ignore_value: true, ignore_lease: true, ..PutRequest::default() };
     let revision = member.call::<PutResponse>("Put", &put).await.ok()?.header?.revision;
     recorder.record(EventKind::Rewritten { revision });
     Some(())
-}
-
-/// The member's revision, after waiting up to [`MAX_HOLD_TIME`] for the recording to reach it.
-pub(super) async fn recorded_revision(member: &Member, recorder: &Recorder) -> Option<i64> {
-    let read = RangeRequest { key: "-".into(), serializable: true, ..RangeRequest::default() };
-    let revision = member.call::<RangeResponse>("Range", &read).await.ok()?.header?.revision;
-    let deadline = Instant::now() + MAX_HOLD_TIME;
-    while recorder.with_history(|history| history.revision()) < revision
-        && Instant::now() < deadline
-    {
-        sleep(CHECK_INTERVAL).await;
-    }
-    Some(revision)
 }

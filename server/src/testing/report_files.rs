@@ -1,24 +1,27 @@
-//! Writes the report of `coracle test --faults` as HTML and JSON.
+//! Writes the report of `coracle test --faults` as HTML, JSON and JUnit XML, with its requests.
 
 use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use anyhow::{Context, Result};
-use coracle_checks::report::{Font, Report};
+use coracle_checks::history::History;
+use coracle_checks::report::{Font, Report, request_lines};
 use tempfile::NamedTempFile;
 
 use crate::console::assets::WebAssets;
 
-/// The paths of the HTML and the JSON file; `None` if the user wants neither.
-pub(super) struct ReportFiles(Option<[PathBuf; 2]>);
+const EXTENSIONS: [&str; 4] = [".html", ".json", ".xml", ".requests.jsonl"];
+
+/// The path for each of the [`EXTENSIONS`]; `None` if the user wants no files.
+pub(super) struct ReportFiles(Option<[PathBuf; 4]>);
 
 impl ReportFiles {
     /// Checks before the run that the files can be written. An earlier run's files are deleted, so
     /// that they are not taken for the result of this one if it is interrupted.
     pub(super) fn prepare(name: &str) -> Result<ReportFiles> {
-        let stem = name.strip_suffix(".html").or(name.strip_suffix(".json")).unwrap_or(name);
-        let paths = ["html", "json"].map(|extension| PathBuf::from(format!("{stem}.{extension}")));
+        let stem = EXTENSIONS.iter().find_map(|it| name.strip_suffix(it)).unwrap_or(name);
+        let paths = EXTENSIONS.map(|extension| PathBuf::from(format!("{stem}{extension}")));
         let paths = (!name.is_empty()).then_some(paths);
         for path in paths.iter().flatten() {
             let deleted = fs::remove_file(path).or_else(|error| match error.kind() {
@@ -33,9 +36,15 @@ impl ReportFiles {
     }
 
     /// Writes the report files. Returns a line with their paths, if there are any.
-    pub(super) fn write(&self, report: &Report) -> Result<Option<String>> {
-        let Some([html, json]) = &self.0 else { return Ok(None) };
-        for (path, text) in [(html, report.html(&fonts())), (json, report.json())] {
+    pub(super) fn write(&self, report: &Report, history: &History) -> Result<Option<String>> {
+        let Some(paths @ [html, json, junit, requests]) = &self.0 else { return Ok(None) };
+        let texts = [
+            report.html(&fonts()),
+            report.json(),
+            report.junit(),
+            request_lines(history).collect(),
+        ];
+        for (path, text) in paths.iter().zip(texts) {
             // Write atomically, so that parallel runs in one directory do not mix their files'
             // contents.
             let write = || {
@@ -45,7 +54,8 @@ impl ReportFiles {
             };
             write().with_context(|| write_error_message(path))?;
         }
-        Ok(Some(format!("{} (timeline, recipes), {}", html.display(), json.display())))
+        let [html, json, junit, requests] = [html, json, junit, requests].map(|it| it.display());
+        Ok(Some(format!("{html} (timeline, recipes), {json}, {junit}, {requests}")))
     }
 }
 

@@ -2,31 +2,38 @@
 
 use std::future::pending;
 use std::io::{self, Write};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use coracle_checks::history::History;
 use coracle_checks::pluralize;
 use coracle_checks::record::{EventKind, SECOND};
-use coracle_checks::report::{NO_FAULT, Report, Setup};
-use coracle_checks::rules::{Severity, run_checks};
-use tokio::time::{Instant, sleep};
+use coracle_checks::report::{Abort, NO_FAULT, Report, Setup};
+use coracle_checks::rules::Severity;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::copies::{ProgramCopies, ProgramCopy};
+use super::hooks::HookResult;
 use super::options::Options;
 use super::report_files::ReportFiles;
-use super::steps::{FaultInjector, Step, wait_until};
-use super::{print_line, races};
+use super::signals::{Signals, signal_exit_code};
+use super::steps::{FaultInjector, Skip, Step};
+use super::{print_line, races, verdict_exit_code};
 use crate::local_cluster::LocalCluster;
-use crate::local_cluster::recorder::Recorder;
+use crate::local_cluster::recorder::{Recorder, wait_until};
 
+/// A program that is still doing new things is starting. The warm-up lasts up to `MAX_EXTRA_WARM_UP`
+/// longer, until it has done nothing new for `MAX_QUIET_TIME`.
+const MAX_EXTRA_WARM_UP: Duration = Duration::from_secs(20);
+const MAX_QUIET_TIME: Duration = Duration::from_secs(3);
+/// How long `--ready` may keep failing, and the pause between two attempts.
+const READY_TIMEOUT: Duration = Duration::from_secs(300);
+const READY_INTERVAL: Duration = Duration::from_millis(250);
 /// Timeouts for a copy's first request: at the start, and after a restart.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(60);
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the program runs undisturbed after each fault.
 const RECOVERY_TIME: Duration = Duration::from_secs(2);
-/// Timeout for pending checks to be decided. It is longer than any rule waits for a copy.
-const VERDICT_TIMEOUT: Duration = Duration::from_secs(20);
 const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How many lines of output are shown after a failed start, and how many go into the report files.
 const SHOWN_OUTPUT_LINES: usize = 20;
@@ -41,13 +48,14 @@ struct Schedule<'a> {
 /// Runs the copies through `steps`, and prints and writes the report. Returns the run's exit code.
 pub(super) async fn run(
     cluster: &LocalCluster,
-    recorder: &Recorder,
     copies: &ProgramCopies,
     steps: &[Step],
     options: &Options,
+    signals: &mut Signals,
 ) -> Result<u8> {
     let files = ReportFiles::prepare(&options.report_name)?;
-    let traffic = &*cluster.clients.as_ref().context("the cluster has no clients")?.traffic;
+    let traffic = &*cluster.clients()?.traffic;
+    let recorder: &Recorder = &traffic.recorder;
     let setup = Setup {
         arguments: options.arguments.clone(),
         selected_faults: options.faults_value.clone(),
@@ -55,7 +63,8 @@ pub(super) async fn run(
         members: options.members,
         is_strict: options.is_strict,
         ignores: options.ignore_rules.clone(),
-        unix_seconds: SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs() as i64,
+        unix_seconds: recorder.unix_seconds,
+        is_scripted: false,
     };
     let injector = FaultInjector { cluster, traffic, recorder, copies: &copies.copies };
     let schedule = Schedule { injector, options, setup };
@@ -65,23 +74,32 @@ pub(super) async fn run(
         pluralize(options.copies, "copy", "copies"),
         pluralize(options.members, "member", "members")
     ));
-    let problem = tokio::select! {
+    let mut received = None;
+    let abort = tokio::select! {
         biased;
-        problem = schedule.run(steps) => problem?,
+        signal = signals.next() => {
+            received = Some(signal);
+            Some(Abort::Interrupted)
+        }
+        problem = schedule.run(steps) => problem?.map(Abort::Broken),
         () = schedule.record_leader_changes() => pending().await,
         error = copies.keep_running() => return Err(error),
     };
-    let revision = races::recorded_revision(cluster.leader().await?, recorder).await;
-    recorder.finish(revision.context("the leader does not respond")?)?;
+    // After a signal, a fault may still be active, and the report must not wait for a leader.
+    let revision = match received {
+        Some(_) => recorder.with_history(History::revision),
+        None => cluster.leader().await?.revision().await.context("the leader does not respond")?,
+    };
+    recorder.reach(revision).await;
+    recorder.finish(revision)?;
     let output = copies.copies.iter().map(|copy| copy.last_lines(REPORTED_OUTPUT_LINES)).collect();
-    let report =
-        recorder.with_history(|history| Report::new(history, &schedule.setup, problem, output));
-    let written = files.write(&report);
+    let report = recorder.with_history(|it| Report::new(it, &schedule.setup, abort, output));
+    let written = recorder.with_history(|history| files.write(&report, history));
     print_line(&format!(
         "\n{}",
         report.terminal(written.as_ref().ok().and_then(Option::as_deref)).trim()
     ));
-    written.map(|_| u8::from(!report.passed))
+    written.map(|_| received.map_or(verdict_exit_code(report.verdict), signal_exit_code))
 }
 
 impl Schedule<'_> {
@@ -90,10 +108,10 @@ impl Schedule<'_> {
         let FaultInjector { cluster, recorder, .. } = self.injector;
         let mut with_findings = Vec::new();
         let all = async {
-            if let Some(problem) = self.warm_up().await {
+            if let Some(problem) = self.warm_up().await? {
                 return Ok(Some(problem));
             }
-            self.await_verdict().await;
+            self.judge().await?;
             if let Some(result) = self.worst_severity(NO_FAULT) {
                 with_findings.push(NO_FAULT);
                 print_line(&format!("{}{result}", progress_line("start", 0)));
@@ -106,19 +124,19 @@ impl Schedule<'_> {
         };
         let problem = tokio::select! {
             biased;
-            () = races::race_watches(cluster, recorder) => pending().await,
+            () = races::race_reads(cluster, recorder, &self.options.ignore_rules) => pending().await,
             problem = all => problem?,
         };
         // Let pending checks finish without further provoked races: a program that polls needs time
         // to catch up.
         if problem.is_none() {
-            self.await_verdict().await;
+            recorder.await_verdict().await;
         }
         for fault in with_findings.into_iter().filter(|fault| self.worst_severity(fault).is_none())
         {
             let line = if fault == NO_FAULT { "start" } else { fault };
             print_line(&format!(
-                "the finding at {line} is withdrawn: the program has caught up since"
+                "the finding at {line} is withdrawn: later requests have shown it to be harmless"
             ));
         }
         Ok(problem)
@@ -126,8 +144,8 @@ impl Schedule<'_> {
 
     /// Waits until every copy has connected and warmed up; returns the reason if one fails to.
     /// Injecting faults would prove nothing about a program that already fails without them.
-    async fn warm_up(&self) -> Option<String> {
-        let FaultInjector { copies, traffic, .. } = self.injector;
+    async fn warm_up(&self) -> Result<Option<String>> {
+        let FaultInjector { copies, traffic, recorder, .. } = self.injector;
         let has_connected = |copy: &ProgramCopy| traffic.call_count(copy.index) > 0;
         let failed = || {
             copies.iter().find_map(|copy| {
@@ -138,21 +156,73 @@ impl Schedule<'_> {
             })
         };
         let silent = || copies.iter().find(|copy| !has_connected(copy));
+        let unready = tokio::select! {
+            unready = self.first_unready() => unready?,
+            true = wait_until(READY_TIMEOUT * 2, || failed().is_some()) => None,
+        };
+        if unready.is_some() {
+            return Ok(unready);
+        }
         if wait_until(CONNECT_TIMEOUT, || failed().is_some() || silent().is_none()).await {
-            wait_until(self.options.warm_up, || failed().is_some()).await;
+            let warm_up = self.options.warm_up;
+            wait_until(warm_up, || failed().is_some()).await;
+            let is_warm = |history: &History| {
+                u128::from(history.since_new_work()) >= warm_up.min(MAX_QUIET_TIME).as_micros()
+            };
+            wait_until(MAX_EXTRA_WARM_UP, || failed().is_some() || recorder.with_history(is_warm))
+                .await;
         }
         let never = format!("never connected in {} s", CONNECT_TIMEOUT.as_secs());
-        let (copy, what) = failed().or(silent().map(|copy| (copy, never)))?;
+        let Some((copy, what)) = failed().or(silent().map(|copy| (copy, never))) else {
+            return Ok(None);
+        };
         for line in
             copy.last_lines(SHOWN_OUTPUT_LINES).iter().filter(|_| !self.options.shows_output)
         {
             print_line(&format!("copy {} | {line}", copy.index + 1));
         }
-        Some(format!(
+        Ok(Some(format!(
             "copy {} {what}; the program must keep running, and take its endpoints from \
              ETCD_ENDPOINTS or {{endpoints}}",
             copy.index + 1
-        ))
+        )))
+    }
+
+    /// Waits until `--ready` has succeeded for each copy; returns the reason if it does not.
+    async fn first_unready(&self) -> Result<Option<String>> {
+        let Some(script) = &self.options.hooks.ready else { return Ok(None) };
+        for copy in self.injector.copies {
+            let mut last_line = String::new();
+            let attempts = async {
+                while let HookResult { failure: Some(status), mut output } =
+                    copy.run_hook(script).await?
+                {
+                    last_line = output.pop().unwrap_or(status);
+                    sleep(READY_INTERVAL).await;
+                }
+                anyhow::Ok(())
+            };
+            if timeout(READY_TIMEOUT, attempts).await.ok().transpose()?.is_none() {
+                let (number, seconds) = (copy.index + 1, READY_TIMEOUT.as_secs());
+                return Ok(Some(format!(
+                    "--ready failed for copy {number} for {seconds} s: {last_line}"
+                )));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Waits until no check is pending, because the next fault could mask a result. Then samples the
+    /// connections, and runs `--check`.
+    async fn judge(&self) -> Result<()> {
+        let FaultInjector { cluster, recorder, copies, .. } = self.injector;
+        recorder.await_verdict().await;
+        recorder.record(EventKind::Connections { counts: cluster.clients()?.connection_counts() });
+        if let Some(script) = &self.options.hooks.check {
+            let HookResult { failure, output } = copies[0].run_hook(script).await?;
+            recorder.record(EventKind::Asserted { failure, output });
+        }
+        Ok(())
     }
 
     /// Runs one fault and prints its result. Returns whether it has led to a finding.
@@ -168,6 +238,8 @@ impl Schedule<'_> {
         _ = write!(io::stdout(), "{before}").and_then(|()| io::stdout().flush());
         let [name, verb, object] = [names.name, names.verb, names.object].map(str::to_owned);
         recorder.record(EventKind::StepBegan { name, verb, object });
+        let exits = || self.injector.copies.iter().map(|copy| copy.exits().len()).sum::<usize>();
+        let exits_before = exits();
         let skipped =
             self.injector.run(step).await.inspect_err(|_| print_line(&format!("{after}failed")))?;
         if skipped.is_none() {
@@ -175,22 +247,23 @@ impl Schedule<'_> {
         }
         wait_until(RECONNECT_TIMEOUT, || !recorder.with_history(History::is_any_copy_starting))
             .await;
-        self.await_verdict().await;
-        recorder.record(EventKind::StepEnded { skipped: skipped.map(str::to_owned) });
+        if exits() > exits_before
+            && let Some(problem) = self.first_unready().await?
+        {
+            let (failure, output) = (Some(problem), Vec::new());
+            recorder.record(EventKind::Asserted { failure, output });
+        }
+        self.judge().await?;
+        let is_ineffective = matches!(skipped, Some(Skip::Ineffective(_)));
+        let skipped = skipped.map(|(Skip::NotApplicable(it) | Skip::Ineffective(it))| it);
+        recorder
+            .record(EventKind::StepEnded { skipped: skipped.map(str::to_owned), is_ineffective });
         let result = self.worst_severity(names.name);
         match (result, skipped) {
             (None, Some(reason)) => print_line(&format!("{after}skipped: {reason}")),
             (result, _) => print_line(&format!("{after}{}", result.unwrap_or("ok"))),
         }
         Ok(result.is_some())
-    }
-
-    /// Waits until no check is pending. A copy may still recover in time to pass a check, and
-    /// injecting the next fault now could mask the result.
-    async fn await_verdict(&self) {
-        let is_decided =
-            |history: &History| run_checks(history).iter().all(|check| !check.is_pending);
-        wait_until(VERDICT_TIMEOUT, || self.injector.recorder.with_history(is_decided)).await;
     }
 
     /// The severity of the worst finding for `fault` so far.

@@ -12,12 +12,14 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use coracle_core::error::Code;
 use coracle_net::socket::Listener;
+use coracle_net::tls::TestCertificates;
 use coracle_tools::supervision::die_with_parent;
 use futures_util::future::{BoxFuture, join_all};
 use http::Request;
 use tokio::time::sleep;
 
 use super::copies::ProgramCopies;
+use super::hooks::{HookResult, run_hook};
 use super::launcher::DIRECTORY_PREFIX;
 use super::options::Options;
 use super::program::{self, CopyEnvironment, InheritedSettings, SpawnError};
@@ -31,7 +33,7 @@ use crate::front::call::{Call, Status};
 use crate::front::{Front, Handler, ListenerSettings};
 use crate::local_cluster::api::listener_settings;
 use crate::local_cluster::faults::{Fault, WaitMode};
-use crate::local_cluster::members::{MemberSpec, name, url};
+use crate::local_cluster::members::{MemberSpec, Scheme, name, url};
 use crate::local_cluster::recorder::Recorder;
 use crate::local_cluster::{ClusterSpec, LocalCluster};
 use crate::system::children::Children;
@@ -55,6 +57,7 @@ struct TestRun<'a> {
     inherited: InheritedSettings,
     children: Children,
     ports: ReservedPorts,
+    certificates: Option<TestCertificates>,
 }
 
 /// Runs the supervisor. `arguments` are the launcher's process ID and group ID, the run's
@@ -81,6 +84,7 @@ pub(super) async fn run(arguments: &[OsString]) -> Result<u8> {
         inherited,
         children,
         ports: ReservedPorts::default(),
+        certificates: None,
     };
     let outcome = match run.plan_cluster().and_then(|it| LocalCluster::new(it, &run.children)) {
         Err(error) => Err(error),
@@ -102,6 +106,15 @@ pub(super) async fn run(arguments: &[OsString]) -> Result<u8> {
     })
 }
 
+/// Moves this process into a new session. As the command's parent in another group of the caller's
+/// session, it would pass for a job-control shell: Ctrl-Z would stop a command that nothing can
+/// resume, and the command's exit could send `SIGHUP` to the caller's stopped processes.
+fn leave_session(launcher_group: i32) -> Result<()> {
+    // The leader of a process group cannot start a session.
+    rustix::process::setpgid(None, rustix::process::Pid::from_raw(launcher_group))?;
+    rustix::process::setsid().map(drop).context("cannot start a session")
+}
+
 async fn wait_for_launcher_exit(launcher: i32) {
     while std::os::unix::process::parent_id() == launcher.unsigned_abs() {
         sleep(LAUNCHER_POLL_INTERVAL).await;
@@ -110,14 +123,26 @@ async fn wait_for_launcher_exit(launcher: i32) {
 
 impl TestRun<'_> {
     fn plan_cluster(&mut self) -> Result<ClusterSpec> {
-        let TestRun { options, directory, ports, .. } = self;
-        let flags = MEMBER_FLAGS.map(str::to_owned).into_iter().chain(options.member_flags.clone());
+        let TestRun { options, directory, ports, certificates, .. } = self;
+        *certificates = options
+            .uses_tls
+            .then(|| TestCertificates::create(&directory.join("tls")))
+            .transpose()?;
+        let tls_flags = certificates.iter().flat_map(|files| {
+            [("cert", &files.server_cert), ("key", &files.server_key), ("trusted-ca", &files.ca)]
+                .map(|(name, path)| format!("--{name}-file={}", path.display()))
+        });
+        let flags = MEMBER_FLAGS.map(str::to_owned).into_iter().chain(tls_flags);
+        let flags = flags.chain(options.member_flags.clone());
         let record = env::var_os(RECORD_VARIABLE).map(|path| private_files::create(path.as_ref()));
         let record = record
             .transpose()
             .with_context(|| format!("cannot create the file in {RECORD_VARIABLE}"))?;
         let mut layout = ClusterSpec {
-            recorder: options.steps.is_some().then(|| Arc::new(Recorder::new(record))),
+            recorder: Some(Arc::new(match options.steps {
+                Some(_) => Recorder::new(record),
+                None => Recorder::scripted(options.copies),
+            })),
             members: Vec::new(),
             peer_relays: Vec::new(),
             cluster_token: format!("{:x}", rand::random::<u64>()),
@@ -128,6 +153,7 @@ impl TestRun<'_> {
             layout.members.push(MemberSpec {
                 log: data.with_extension("log"),
                 data,
+                scheme: if options.uses_tls { Scheme::Https } else { Scheme::Http },
                 client_port: ports.reserve()?,
                 peer_port: ports.reserve()?,
                 flags: flags.clone().collect(),
@@ -154,16 +180,22 @@ impl TestRun<'_> {
             started = cluster.bootstrap() => started?,
             signal = signals.next() => return Ok(signal_exit_code(signal)),
         }
-        let environments =
-            program::create_environments(cluster, &fault_url, self.directory, self.inherited)?;
-        let recorder = cluster.clients.as_ref().and_then(|it| it.traffic.recorder.as_ref());
-        let code = if let Some((steps, recorder)) = self.options.steps.as_ref().zip(recorder) {
+        let (inherited, certificates) = (self.inherited, self.certificates.as_ref());
+        let environments = program::create_environments(
+            cluster,
+            &fault_url,
+            self.directory,
+            inherited,
+            certificates,
+        )?;
+        tokio::select! {
+            prepared = self.set_up(&environments[0]) => prepared?,
+            signal = signals.next() => return Ok(signal_exit_code(signal)),
+        }
+        let recorder = &cluster.clients()?.traffic.recorder;
+        let code = if let Some(steps) = &self.options.steps {
             let copies = ProgramCopies::new(&self.options, environments, &self.children, recorder);
-            let schedule = schedule::run(cluster, recorder, &copies, steps, &self.options);
-            let outcome = tokio::select! {
-                outcome = schedule => outcome,
-                signal = signals.next() => Ok(signal_exit_code(signal)),
-            };
+            let outcome = schedule::run(cluster, &copies, steps, &self.options, signals).await;
             copies.stop().await;
             return outcome;
         } else if self.options.command.is_empty() {
@@ -173,15 +205,24 @@ impl TestRun<'_> {
                 signal = signals.next() => signal_exit_code(signal),
             }
         } else {
-            self.run_command(&environments, signals).await?
+            self.run_command(cluster, &environments, signals).await?
         };
         warn_of_hidden_failures(cluster).await;
         Ok(code)
     }
 
+    async fn set_up(&self, environment: &CopyEnvironment) -> Result<()> {
+        let Some(script) = &self.options.hooks.setup else { return Ok(()) };
+        let HookResult { failure, output } = run_hook(script, environment, &self.children).await?;
+        let Some(status) = failure else { return Ok(()) };
+        output.iter().for_each(|line| warn(&format!("setup | {line}")));
+        bail!("the --setup command failed ({status})")
+    }
+
     /// Runs the copies to completion; returns the first non-zero exit code.
     async fn run_command(
         &self,
+        cluster: &LocalCluster,
         environments: &[CopyEnvironment],
         signals: &mut Signals,
     ) -> Result<u8> {
@@ -194,6 +235,8 @@ impl TestRun<'_> {
             let spawned = self.children.spawn(&mut command);
             copies.push(spawned.map_err(|cause| SpawnError::new(&command, cause))?);
         }
+        leave_session(self.launcher_group)?;
+        _ = cluster.programs.set(copies.clone());
         let ids = Vec::from_iter(copies.iter().map(|copy| copy.id().to_string()));
         fs::write(self.directory.join(STARTED_FILE), ids.join("\n"))?;
         let exits = loop {

@@ -31,6 +31,7 @@ mod reload;
 mod revocation;
 mod self_signed;
 mod stream;
+mod test_ca;
 #[cfg(test)]
 mod tests;
 mod verify;
@@ -47,6 +48,7 @@ pub use self::policy::TlsPolicy;
 pub use self::revocation::check_crl_file;
 pub use self::self_signed::self_signed;
 pub use self::stream::SecureStream;
+pub use self::test_ca::TestCertificates;
 pub use self::x509::public_key;
 
 /// An error in setting up TLS. The messages match etcd's.

@@ -44,7 +44,7 @@ pub fn self_signed(
     Ok((path(&certificate)?, path(&key)?))
 }
 
-fn write(dir: &Path, path: &Path, pem: &str, mode: u32) -> io::Result<()> {
+pub(super) fn write(dir: &Path, path: &Path, pem: &str, mode: u32) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
     // Remove any existing file instead of overwriting it: a process that still has it open could
     // read the new key.

@@ -145,7 +145,8 @@ impl Environment for NativeEnvironment {
     }
 
     fn env_var(&self, name: &str) -> Option<String> {
-        std::env::var(name).ok()
+        // `coracle test` cannot set the variables themselves: etcd's etcdctl would reject its flags.
+        std::env::var(name).or_else(|_| std::env::var(format!("CORACLE_TEST_{name}"))).ok()
     }
 
     fn now(&self) -> Duration {

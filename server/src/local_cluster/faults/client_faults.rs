@@ -37,7 +37,7 @@ fn describe_matching_write(ResponseLoss { copy, prefix }: &ResponseLoss) -> Stri
 }
 
 impl LocalCluster {
-    pub(super) fn clients(&self) -> Result<&ClientRelays> {
+    pub(crate) fn clients(&self) -> Result<&ClientRelays> {
         self.clients.as_ref().ok_or_else(|| {
             rejection_error(
                 "the demo has only the members' faults; use `coracle test` for this one",
@@ -46,7 +46,7 @@ impl LocalCluster {
     }
 
     /// Converts the 1-based number of a program copy to its index.
-    fn copy_index(&self, number: Option<usize>) -> Result<Option<usize>> {
+    pub(super) fn copy_index(&self, number: Option<usize>) -> Result<Option<usize>> {
         let copies = self.clients()?.copy_count;
         match number {
             Some(number) if !(1..=copies).contains(&number) => Err(rejection_error(format!(
@@ -97,6 +97,20 @@ impl LocalCluster {
         Ok(FaultEffect::new(message, []))
     }
 
+    /// Open streams outlive their token, as in etcd.
+    pub(super) async fn expire_tokens(&self) -> Result<FaultEffect> {
+        self.clients()?;
+        if self.members[0].arguments.iter().any(|flag| flag.starts_with("--auth-token=jwt")) {
+            return Err(rejection_error(
+                "a JWT cannot expire early; give --auth-token a short ttl",
+            ));
+        }
+        for member in self.members.iter().filter(|member| member.is_up()) {
+            member.expire_tokens().await?;
+        }
+        Ok(FaultEffect::new("expired all tokens".to_owned(), []))
+    }
+
     /// Expires leases by holding back their keep-alives. Revoking them would be unrealistic,
     /// because the holder's own clock would still show time remaining.
     pub(super) async fn expire_lease(
@@ -137,7 +151,7 @@ impl LocalCluster {
 
     /// The lease of the oldest leased key under `prefix`. If `prefix` names a lock, this is the
     /// lock holder's lease.
-    async fn oldest_lease(
+    pub(super) async fn oldest_lease(
         &self,
         leader: &Member,
         prefix: &str,

@@ -24,6 +24,10 @@ impl LocalCluster {
             Fault::Freeze { member } => self.freeze(self.resolve_member(&member, &[]).await?).await,
             Fault::Isolate { member } => self.isolate(self.resolve_member(&member, &[]).await?),
             Fault::Partition { groups } => self.partition(&groups).await,
+            Fault::LoseQuorum {} => {
+                let groups = self.members.iter().map(|member| vec![member.name.clone()]);
+                self.partition(&Vec::from_iter(groups)).await
+            }
             Fault::Latency { member, ms } => {
                 self.add_latency(self.resolve_optional(member).await?, ms)
             }

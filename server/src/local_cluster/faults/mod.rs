@@ -2,6 +2,7 @@
 
 mod client_faults;
 mod member_faults;
+mod program_faults;
 mod reset;
 
 use std::time::Duration;
@@ -12,7 +13,7 @@ use tokio::time::timeout;
 
 pub(crate) use self::client_faults::MAX_LEASE_TTL;
 use super::LocalCluster;
-use super::members::{MemberStage, url};
+use super::members::MemberStage;
 
 /// How long a fault waits for the previous fault to finish, which may involve waiting for a
 /// 60-second lease to expire.
@@ -70,8 +71,26 @@ pub(crate) enum Fault {
     Compact {
         copy: Option<usize>,
     },
+    ExpireTokens {},
+    /// Without `copy`, these apply to the copy with the oldest leased key.
+    PauseHolder {
+        copy: Option<usize>,
+    },
+    KillCopy {
+        copy: Option<usize>,
+    },
+    LoseQuorum {},
     Reset {},
     Status {},
+    Findings {},
+}
+
+impl Fault {
+    /// The fault's name in the command line and the HTTP API.
+    pub(crate) fn verb(&self) -> String {
+        let tagged = serde_json::json!(self);
+        tagged.as_object().and_then(|it| it.keys().next().cloned()).unwrap_or_default()
+    }
 }
 
 /// Whether a member fault also waits until the other members have reacted to it.
@@ -87,7 +106,7 @@ pub(crate) enum WaitMode {
 #[error("{0}")]
 pub(crate) struct FaultRejected(pub(crate) String);
 
-fn rejection_error(text: impl Into<String>) -> anyhow::Error {
+pub(super) fn rejection_error(text: impl Into<String>) -> anyhow::Error {
     FaultRejected(text.into()).into()
 }
 
@@ -114,6 +133,9 @@ pub(crate) struct FaultOutcome {
     pub(crate) leader: Option<String>,
     pub(crate) members: Vec<MemberState>,
     pub(crate) warnings: Vec<String>,
+    /// The JSON report, in response to `findings`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) report: Option<serde_json::Value>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -153,6 +175,12 @@ impl LocalCluster {
         if fault == (Fault::Status {}) {
             return Ok(self.outcome(self.status().await).await);
         }
+        if fault == (Fault::Findings {}) {
+            let report = self.scripted_report().await?;
+            let effect = FaultEffect::new(report.terminal(None).trim().to_owned(), []);
+            let report = Some(serde_json::to_value(&report)?);
+            return Ok(FaultOutcome { report, ..self.outcome(effect).await });
+        }
         let acquire = async {
             timeout(FAULT_LOCK_TIMEOUT, self.fault_lock.lock()).await.map_err(|_| {
                 rejection_error(
@@ -169,7 +197,11 @@ impl LocalCluster {
         // Discard earlier exits: another program may have killed a member, which must not fail this
         // fault.
         self.members.iter().for_each(|member| _ = member.take_unexpected_exit());
+        let script = self.record_scripted_fault(&fault);
         let effect = match fault {
+            Fault::ExpireTokens {} => self.expire_tokens().await?,
+            Fault::PauseHolder { copy } => self.run_interruptible(self.pause_holder(copy)).await?,
+            Fault::KillCopy { copy } => self.kill_copy(copy).await?,
             Fault::Disconnect { member, copy } => self.disconnect(member, copy).await?,
             Fault::CutOff { member, copy } => self.isolate_clients(member, copy).await?,
             Fault::LoseResponse { prefix, copy } => self.lose_response(prefix, copy)?,
@@ -186,6 +218,7 @@ impl LocalCluster {
                 effect
             }
         };
+        self.record_scripted_effect(script, &effect.targets).await;
         Ok(self.outcome(effect).await)
     }
 
@@ -227,7 +260,9 @@ impl LocalCluster {
     /// A member's endpoint for the first copy of the program, or its direct endpoint in the demo.
     fn endpoint(&self, index: usize) -> String {
         let relay = self.clients.iter().flat_map(|it| it.relays(Some(0), Some(index))).next();
-        url(relay.map_or(self.members[index].client_port, |relay| relay.port))
+        self.members[index]
+            .scheme
+            .url(relay.map_or(self.members[index].client_port, |relay| relay.port))
     }
 
     async fn outcome(
@@ -247,6 +282,7 @@ impl LocalCluster {
             leader: leader.map(name),
             members: (0..self.members.len()).map(state).collect(),
             warnings,
+            report: None,
         }
     }
 
@@ -266,7 +302,7 @@ impl LocalCluster {
                 }),
             };
         }
-        let address = given.trim_start_matches("http://").trim_end_matches('/');
+        let address = given.rsplit("://").next().unwrap_or(given).trim_end_matches('/');
         let port = address.strip_prefix("127.0.0.1:").or(address.strip_prefix("localhost:"));
         let port = port.and_then(|port| port.parse().ok());
         let found = self.members.iter().find(|member| {

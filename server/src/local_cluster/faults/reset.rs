@@ -36,8 +36,8 @@ impl LocalCluster {
             anyhow!("a membership change has left the cluster without a quorum; start another one")
         })?;
         self.clear_store(leader).await.context("cannot empty the store")?;
-        clients.traffic.clear_lease_owners();
         self.catch_up(leader.index).await?;
+        clients.traffic.reset(leader.revision().await?);
         let message = "healed everything and emptied the store".to_owned();
         Ok(FaultEffect { warnings, ..FaultEffect::new(message, []) })
     }

@@ -335,3 +335,37 @@ async fn invalid_fault_commands_fail_with_a_one_line_error() -> Result<()> {
     }
     cluster.close()
 }
+
+#[tokio::test]
+async fn lost_responses_have_etcds_codes_and_include_revocations() -> Result<()> {
+    let cluster = TestCluster::start(&["--members=1"])?;
+    let mut client = HttpClient::new(address(cluster.field(FIRST_ENDPOINT)));
+    client.post("/v3/lease/grant", r#"{"ID": 7, "TTL": 600}"#).await?;
+    for (path, body, code) in [
+        ("/v3/lock/lock", r#"{"name": "YQ==", "lease": 7}"#, 2),
+        ("/v3/election/campaign", r#"{"name": "Yg==", "lease": 7}"#, 2),
+        ("/v3/lease/revoke", r#"{"ID": 7}"#, 14),
+    ] {
+        cluster.fault("lose-response")?;
+        let error = client.post(path, body).await?.json();
+        assert_eq!(
+            (&error["code"], &error["message"]),
+            (&json!(code), &json!("etcdserver: request timed out"))
+        );
+    }
+    Ok(())
+}
+
+#[test]
+fn a_waiting_read_fails_when_its_member_learns_of_a_leader() -> Result<()> {
+    let cluster = TestCluster::start(&[])?;
+    cluster.fault("isolate member-1")?;
+    let mut stream = TcpStream::connect(address(cluster.field(FIRST_ENDPOINT)))?;
+    stream
+        .write_all(b"POST /v3/kv/range HTTP/1.0\r\nContent-Length: 14\r\n\r\n{\"key\":\"YQ==\"}")?;
+    assert!(is_silent(&mut stream)?);
+    cluster.fault("heal")?;
+    let response = std::io::read_to_string(stream)?;
+    assert!(response.contains("etcdserver: leader changed"), "{response}");
+    Ok(())
+}

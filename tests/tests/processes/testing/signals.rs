@@ -2,10 +2,12 @@
 //! launcher or to the launcher's process group.
 
 use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::process::Command;
 use std::time::Duration;
 use std::{fs, thread};
 
 use anyhow::{Context, Result};
+use coracle_tests::programs;
 use coracle_tests::subprocess::{ChildGuard, restore_keyboard_signals};
 use coracle_tests::wait::eventually;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
@@ -150,5 +152,20 @@ fn signals_are_forwarded_if_the_sentinel_is_killed_or_stays_stopped() -> Result<
         kill_process(run.launcher, Signal::INT)?;
         assert_eq!(run.wait_for_interrupt()?, Some(1), "{signal:?}");
     }
+    Ok(())
+}
+
+#[test]
+fn ctrl_z_does_not_stop_a_command_that_no_shell_could_resume() -> Result<()> {
+    let directory = TempDir::new()?;
+    // `setsid` makes the process group an orphan, for which the kernel discards `SIGTSTP`.
+    let inner = "while [ $(ps -o sid= -p $PPID) = $(ps -o sid= -p $$) ]; do sleep 0.1; done
+        kill -TSTP 0; touch alive";
+    let script = r#"exec setsid -w "$0" test --members=1 -- sh -c "$1""#;
+    let mut command = Command::new("sh");
+    command.args(["-c", script]).arg(fs::canonicalize(programs::coracle()?)?).arg(inner);
+    let mut running = ChildGuard(command.current_dir(directory.path()).spawn()?);
+    eventually("the command's end", || Ok(directory.path().join("alive").exists()))?;
+    assert!(running.0.wait()?.success());
     Ok(())
 }
