@@ -3,8 +3,9 @@
 
     cargo xtask test processes --long --only findings
 
-By hand, it needs Go, Debian's golang-etcd-server-dev, Node, CORACLE_BIN, and a CORACLE_PYTHON with
-etcd3 and etcd3gw. Arguments select the cases whose names contain one of them.
+By hand, it needs Go, Debian's golang-etcd-server-dev, Node, CORACLE_BIN, CORACLE_NODE_MODULES,
+ETCDCTL35_BIN, and a CORACLE_PYTHON with etcd3 and etcd3gw.
+Arguments select the cases whose names contain one of them.
 
 | variable | meaning |
 |---|---|
@@ -25,6 +26,7 @@ from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[2]
@@ -46,11 +48,21 @@ class Check:
 
 MISSED_CHANGE = Check("missed-change", "missed changes", "error")
 LOST_UPDATE = Check("unguarded-write", "lost updates", "error")
-LOST_WATCH = Check("not-recovered", "lost watches", "warning")
-LOST_REGISTRATION = Check("not-recovered", "lost registrations", "warning")
-BAD_MEMBER = Check("bad-member", "bad members", "warning")
-EXIT = Check("exit", "exits", "warning")
-CHECKS = (MISSED_CHANGE, LOST_UPDATE, LOST_WATCH, LOST_REGISTRATION, BAD_MEMBER, EXIT)
+LOST_WATCH = Check("not-recovered", "lost watches", "error")
+LOST_REGISTRATION = Check("not-recovered", "lost registrations", "error")
+BAD_MEMBER = Check("bad-member", "bad members", "error")
+# A client that retries on a bad member recovers with it.
+BAD_ENDPOINT = Check("bad-member", "bad members", "warning")
+EXIT = Check("exit", "exits", "error")
+PROGRESS = Check("not-recovered", "progress", "error")
+STALE_READ = Check("lost-update", "racing updates", "error")
+DUPLICATE = Check("duplicate-write", "duplicate writes", "error")
+STOLEN_LOCK = Check("stolen-lock", "stolen locks", "error")
+TWO_HOLDERS = Check("two-holders", "overlapping holders", "error")
+LEAK = Check("leak", "leaks", "error")
+RETRY_STORM = Check("retry-storm", "retry storms", "error")
+CHECKS = (MISSED_CHANGE, LOST_UPDATE, LOST_WATCH, LOST_REGISTRATION, BAD_MEMBER, EXIT, PROGRESS)
+ENABLE_AUTH = "--setup=coracle ctl user add root:made-up && coracle ctl auth enable"
 
 
 @dataclass(frozen=True)
@@ -64,6 +76,59 @@ class Case:
     fails: Check | None = None
     # The checks that must have had something to check, and have passed.
     passes: tuple[Check, ...] = ()
+    flags: tuple[str, ...] = ()
+    # The faults that may be blamed, if not the selected ones.
+    blames: str | None = None
+
+
+def gateway_cases() -> list[Case]:
+    def pair(check: Check, program: str, fault: str, **fields: Any) -> list[Case]:
+        file, function = program.split(".")
+        command = (sys.executable, "-B", str(HERE / "gateway" / f"{file}.py"), function)
+        name = f"{check.kind}-{function.replace('_', '-')}"
+        return [
+            Case(f"{name}-wrong", (*command, "wrong"), fault, fails=check, **fields),
+            Case(f"{name}-right", (*command, "right"), fault, passes=(check,), **fields),
+        ]
+
+    reconnections = "disconnect-copy,compact-history"
+    return [
+        *pair(PROGRESS, "writes.stops_at_first_error", "crash-leader"),
+        *pair(DUPLICATE, "writes.retries_under_a_new_key", "lose-response"),
+        *pair(
+            STALE_READ,
+            "writes.modifies_without_a_comparison",
+            "add-latency",
+            copies=2,
+            blames="none,add-latency",
+        ),
+        *pair(STOLEN_LOCK, "writes.unlocks_by_name", "pause-holder", copies=2),
+        *pair(LOST_REGISTRATION, "writes.never_renews", "cut-off-copy", blames="none"),
+        *pair(RETRY_STORM, "writes.retries_at_once", "lose-quorum"),
+        *pair(LOST_WATCH, "watches.retries_a_compacted_revision", "compact-history"),
+        *pair(MISSED_CHANGE, "watches.skips_a_compaction", "compact-history"),
+        *pair(MISSED_CHANGE, "watches.watches_an_empty_prefix_from_now", "none"),
+        *pair(MISSED_CHANGE, "watches.reads_pages_at_different_revisions", "none"),
+        *pair(LEAK, "watches.adds_watchers", reconnections),
+        *pair(LOST_WATCH, "watches.logs_in_once", "expire-tokens", flags=(ENABLE_AUTH,)),
+    ]
+
+
+def holder_cases() -> list[Case]:
+    """Programs of others with one added line, and Coracle's own as their corrected versions."""
+    job = ("lock", "job", "--ttl=5", "--", "sh", "-c")
+    job += ('echo "coracle: holds job while $$"; exec sleep 3600',)
+    own = ("sh", "-c", 'while :; do coracle ctl "$@"; sleep 0.5; done', "sh")
+    election = ("node", str(HERE / "js/election.mjs"))
+    wrong = {"fails": TWO_HOLDERS, "copies": 2}
+    right = {"passes": (TWO_HOLDERS,), "copies": 2}
+    etcdctl, outages = os.environ["ETCDCTL35_BIN"], "cut-off-copy,kill-copy"
+    return [
+        Case("two-holders-etcdctl-wrong", (etcdctl, *job), outages, **wrong),
+        Case("two-holders-etcdctl-right", (*own, *job), outages, **right),
+        Case("two-holders-election-wrong", (*election, "wrong"), "cut-off-copy", **wrong),
+        Case("two-holders-election-right", (*election, "right"), "cut-off-copy", **right),
+    ]
 
 
 def cases(build: Path) -> list[Case]:
@@ -96,12 +161,14 @@ def cases(build: Path) -> list[Case]:
         *pair(LOST_REGISTRATION, "registration", "go", "expire-lease"),
         *pair(LOST_REGISTRATION, "registration", "python", "expire-lease"),
         *pair(BAD_MEMBER, "frozen", "go", "freeze-follower"),
-        *pair(BAD_MEMBER, "frozen", "js", "freeze-follower"),
-        *pair(BAD_MEMBER, "frozen", "python", "freeze-follower"),
+        *pair(BAD_ENDPOINT, "frozen", "js", "freeze-follower"),
+        *pair(BAD_ENDPOINT, "frozen", "python", "freeze-follower"),
         *pair(BAD_MEMBER, "isolated", "go", "isolate-leader"),
-        *pair(BAD_MEMBER, "isolated", "python", "isolate-leader"),
+        *pair(BAD_ENDPOINT, "isolated", "python", "isolate-leader"),
         *pair(EXIT, "", "go", "lose-response"),
         *pair(EXIT, "", "python", "crash-leader"),
+        *gateway_cases(),
+        *holder_cases(),
     ]
 
 
@@ -139,7 +206,8 @@ def mismatches(case: Case, exit_code: int, report: dict) -> list[str]:
     found = {(it["kind"], it["severity"]) for it in report["findings"]}
     expect("findings", found, {(it.kind, it.severity) for it in failing})
     if case.fails and case.fault:
-        expect("their faults", {it["fault"] for it in report["findings"]}, {case.fault})
+        blamed = {it["fault"] for it in report["findings"]}
+        expect("other faults", blamed - set((case.blames or case.fault).split(",")), set())
     statuses = {it["subject"]: it["status"] for it in report["checks"]}
     for check in failing:
         expect(check.subject, statuses.get(check.subject), "found")
@@ -165,7 +233,7 @@ def run(case: Case, number: int, results: Path) -> bool:
     directory.mkdir()
     record, report_file = directory / "record.jsonl", directory / "coracle-report.json"
     faults = f"--faults={case.fault}" if case.fault else "--faults"
-    flags = [faults, "--strict", f"--copies={case.copies}"]
+    flags = [faults, "--strict", f"--copies={case.copies}", *case.flags]
     with subprocess.Popen(
         [Path(os.environ["CORACLE_BIN"]).resolve(), "test", *flags, "--", *case.command],
         cwd=directory,
