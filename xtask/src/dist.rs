@@ -33,7 +33,10 @@ use clap::ValueEnum;
 use crate::package::{package, smoke_test};
 use crate::run::{Steps, capture, cargo, run, run_with_timeout};
 use crate::wasm::Build;
-use crate::{containers, edge, manual, package_docs, paths, pgo, setup, wheel, www};
+use crate::{
+    containers, edge, exercises, fonts, license_expression, manual, package_docs, paths, pgo,
+    setup, wheel, www,
+};
 
 /// Target triples without the architecture.
 const MUSL: &str = "unknown-linux-musl";
@@ -192,7 +195,9 @@ fn server(options: &Options, steps: &mut Steps, page: &Path, dist: &Path) -> Res
     let containers =
         steps.step("containers", "the image and the Helm chart", || containers::pack(dist))?;
     let wheel = steps.step("wheel", "the binary and the pytest plugin", || {
-        wheel::pack(&dist.join("root/usr/local/bin/coracle"), &[notices], dist)
+        let crates = license_expression::of_crates(&binary_crates(&format!("{ARCH}-{target}")))?;
+        let licenses = [crates, fonts::licenses()?, exercises::licenses()?].concat();
+        wheel::pack(&dist.join("root/usr/local/bin/coracle"), &[notices], &licenses, dist)
     })?;
     if options.try_out {
         steps.step("try out", "the package in a bare Debian", || smoke_test(&packages[1]))?;
@@ -363,12 +368,16 @@ fn notices(target: &str, dist: &Path) -> Result<PathBuf> {
     fs::create_dir_all(&directory)?;
     // Debian expects the licence under this name.
     fs::copy(paths::root().join("LICENSE"), directory.join("copyright"))?;
-    let triple = format!("{ARCH}-{target}");
-    let mut products = vec![("coracle-server", triple.as_str())];
-    products.extend_from_slice(&SITE_CRATES);
     let path = directory.join(package_docs::NOTICES);
-    fs::write(&path, package_docs::notices(&products)?)?;
+    fs::write(&path, package_docs::notices(&binary_crates(&format!("{ARCH}-{target}")))?)?;
     Ok(path)
+}
+
+/// The crates in the binary for `triple`, each with its target. The binary embeds the site.
+fn binary_crates(triple: &str) -> Vec<(&str, &str)> {
+    let mut crates = vec![("coracle-server", triple)];
+    crates.extend_from_slice(&SITE_CRATES);
+    crates
 }
 
 /// Writes man pages and shell completions from the output of `coracle outline`.

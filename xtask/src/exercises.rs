@@ -84,6 +84,16 @@ pub(crate) fn files(
     Ok(bundled.chain(programs).map(|(from, name)| (from, directory.join(name))).collect())
 }
 
+/// The SPDX expression of each bundled library.
+pub(crate) fn licenses() -> Result<Vec<String>> {
+    let modules = setup::exercise_libraries()?;
+    let license = |package: &str| {
+        let (name, _) = package.rsplit_once('@').context("a package has a version")?;
+        crate::license_expression::of_npm_package(&modules.join(name))
+    };
+    setup::EXERCISE_LIBRARIES.into_iter().map(license).collect()
+}
+
 fn notices(modules: &Path) -> Result<String> {
     let mut all = "The files in this directory contain parts of these packages.\n".to_owned();
     for package in setup::EXERCISE_LIBRARIES {

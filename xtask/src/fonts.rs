@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 
-use crate::setup;
+use crate::{license_expression, setup};
 
 struct Font {
     package: &'static str,
@@ -39,6 +39,15 @@ pub(crate) fn files() -> Result<Vec<(PathBuf, PathBuf)>> {
         files.push((directory.join("LICENSE"), format!("fonts/{name}-license.txt").into()));
     }
     Ok(files)
+}
+
+/// The SPDX expression of each font.
+pub(crate) fn licenses() -> Result<Vec<String>> {
+    let license = |Font { package, version, .. }: &Font| {
+        let modules = setup::node_package(&format!("{package}@{version}"))?;
+        license_expression::of_npm_package(&modules.join(package))
+    };
+    FONTS.iter().map(license).collect()
 }
 
 /// Like [`files`], but returns nothing on failure, because the demo must also start without npm.

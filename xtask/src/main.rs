@@ -37,6 +37,7 @@ mod install;
 mod lessons;
 mod library;
 mod libtest;
+mod license_expression;
 mod machines;
 mod manual;
 mod offline;

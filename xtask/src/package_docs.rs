@@ -52,21 +52,36 @@ fn without_links(page: &str, is_dead: impl Fn(&str) -> bool) -> String {
     text
 }
 
+pub(crate) struct CLibrary {
+    /// The end of its target triples.
+    suffix: &'static str,
+    /// Its name in Debian.
+    package: &'static str,
+    pub(crate) license: &'static str,
+}
+
+/// The C library that is linked into a static binary for `target`.
+pub(crate) fn c_library(target: &str) -> Option<CLibrary> {
+    let libraries = [
+        CLibrary { suffix: "musl", package: "musl", license: "MIT" },
+        CLibrary { suffix: "gnu", package: "libc6", license: "LGPL-2.1-or-later" },
+    ];
+    libraries.into_iter().find(|library| target.ends_with(library.suffix))
+}
+
+/// The crates that are linked into `product`, one per line in cargo's `format`.
+pub(crate) fn dependency_tree(product: &str, target: &str, format: &str) -> Result<String> {
+    let mut tree = cargo();
+    tree.args(["tree", "--locked", "--edges=normal,no-proc-macro", "--prefix=none"]);
+    capture(tree.args(["-p", product, "--target", target, "--format", format]))
+}
+
 /// The licence notices of all dependencies of `products`, each of which is a crate with its target.
 pub(crate) fn notices(products: &[(&str, &str)]) -> Result<String> {
     // Maps each licence text to the dependencies that use it.
     let mut texts = BTreeMap::<String, BTreeSet<String>>::new();
     for (product, target) in products {
-        let tree = capture(cargo().args([
-            "tree",
-            "--locked",
-            "--edges=normal,no-proc-macro",
-            "--prefix=none",
-            "-p",
-            product,
-            "--target",
-            target,
-        ]))?;
+        let tree = dependency_tree(product, target, "{p}")?;
         let metadata = capture(cargo().args([
             "metadata",
             "--locked",
@@ -94,14 +109,11 @@ pub(crate) fn notices(products: &[(&str, &str)]) -> Result<String> {
             });
         }
         // Debian keeps the notices of its C libraries here.
-        for (suffix, library) in [("musl", "musl"), ("gnu", "libc6")]
-            .into_iter()
-            .filter(|(suffix, _)| target.ends_with(suffix))
-        {
-            let text = fs::read_to_string(format!("/usr/share/doc/{library}/copyright"));
+        if let Some(CLibrary { suffix, package, .. }) = c_library(target) {
+            let text = fs::read_to_string(format!("/usr/share/doc/{package}/copyright"));
             let text =
                 text.unwrap_or_else(|_| format!("See the licence of the C library {suffix}."));
-            texts.entry(text).or_default().insert(library.to_owned());
+            texts.entry(text).or_default().insert(package.to_owned());
         }
     }
     let mut all =

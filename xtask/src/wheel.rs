@@ -11,7 +11,7 @@ use anyhow::{Context, Result, ensure};
 
 use crate::files::remove_dir;
 use crate::run::{capture, run};
-use crate::{paths, setup};
+use crate::{license_expression, paths, setup};
 
 const PACKAGE: &str = "pytest_coracle";
 const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -25,17 +25,25 @@ pub(crate) fn path(directory: &Path) -> PathBuf {
     directory.join(format!("{PACKAGE}-{VERSION}-py3-none-{platforms}.whl"))
 }
 
-/// Packs a wheel for tests into `target/wheel`, with `binary` and without third-party licences.
+/// Packs a wheel for tests into `target/wheel`, with `binary` and without third-party notices.
 pub(crate) fn pack_for_tests(binary: &Path) -> Result<PathBuf> {
     let directory = paths::target().join("wheel");
     fs::create_dir_all(&directory)?;
     let stripped = directory.join("coracle");
     run(Command::new("strip").arg("-o").arg(&stripped).arg(binary))?;
-    pack(&stripped, &[], &directory)
+    let target = format!("{ARCH}-unknown-linux-musl");
+    let licenses = license_expression::of_crates(&[("coracle-server", target.as_str())])?;
+    pack(&stripped, &[], &licenses, &directory)
 }
 
 /// Packs `binary` into a wheel in `directory`, with Coracle's licence and the files `notices`.
-pub(crate) fn pack(binary: &Path, notices: &[PathBuf], directory: &Path) -> Result<PathBuf> {
+/// `expressions` are the SPDX expressions of everything in the binary.
+pub(crate) fn pack(
+    binary: &Path,
+    notices: &[PathBuf],
+    expressions: &[String],
+    directory: &Path,
+) -> Result<PathBuf> {
     let sources = paths::root().join("xtask/packaging/python");
     let work = directory.join("unpacked-wheel");
     remove_dir(&work)?;
@@ -55,8 +63,10 @@ pub(crate) fn pack(binary: &Path, notices: &[PathBuf], directory: &Path) -> Resu
         licences.push(format!("License-File: {}", copy_into(file, &info.join("licenses"))?));
     }
     let metadata = fs::read_to_string(sources.join("dist-info/METADATA"))?;
-    let metadata =
-        metadata.replace("RELEASE", VERSION).replace("LICENSE_FILES", &licences.join("\n"));
+    let metadata = metadata
+        .replace("RELEASE", VERSION)
+        .replace("LICENSE_EXPRESSION", &license_expression::conjunction(expressions)?)
+        .replace("LICENSE_FILES", &licences.join("\n"));
     fs::write(info.join("METADATA"), metadata)?;
     let tags = PLATFORMS.map(|platform| format!("Tag: py3-none-{platform}_{ARCH}\n")).concat();
     let header = "Wheel-Version: 1.0\nGenerator: coracle-xtask\nRoot-Is-Purelib: false\n";

@@ -47,8 +47,10 @@ def test_verbs_variables_and_fields_are_complete(with_binary):
     verbs = with_binary.run("coracle fault --help").split("Verbs:\n")[1].split("\n\n")[0]
     listed = re.findall(r"^\| `([a-z-]+)", section("Faults"), re.MULTILINE)
     assert sorted(listed) == sorted(line.split()[0] for line in verbs.splitlines())
-    line = json.loads(with_binary.run("coracle test --members=1 < /dev/null"))
-    assert set(re.findall(r"`([A-Z_]+)`", section("Variables"))) == line["env"].keys() - {"PATH"}
+    line = json.loads(with_binary.run("coracle test --members=1 --tls < /dev/null"))
+    # Only `coracle ctl` and the wrapper of `etcdctl` read the variables with this prefix.
+    public = {name for name in line["env"] if not name.startswith("CORACLE_TEST_")}
+    assert set(re.findall(r"`([A-Z_]+)`", section("Variables"))) == public
     assert set(re.findall(r"`([a-z_]+)`", section("Parallel tests"))) == line.keys()
     placeholders = [
         set(re.findall(r"\{[a-z-]+\}", text))

@@ -10,7 +10,8 @@ from email import message_from_bytes
 from pathlib import Path
 
 import pytest
-from project import eventually
+from packaging.licenses import canonicalize_license_expression
+from project import Project, eventually
 
 # Each process writes the token of its cluster into a file.
 RECORD = """
@@ -27,13 +28,21 @@ def tokens(project):
     return {path.stem: path.read_text() for path in project.directory.glob("*.token")}
 
 
+def copy_suite(project: Project, name: str) -> None:
+    shutil.copy(Path(__file__).parent / "suites" / name, project.directory / "test_all.py")
+
+
 def test_contents(with_wheel, environment):
     with zipfile.ZipFile(os.environ["CORACLE_WHEEL"]) as wheel:
         names = wheel.namelist()
         [info] = [name.removesuffix("/METADATA") for name in names if name.endswith("/METADATA")]
         metadata = message_from_bytes(wheel.read(f"{info}/METADATA"))
         tags = message_from_bytes(wheel.read(f"{info}/WHEEL")).get_all("Tag")
-    assert "Requires-Dist" not in metadata
+    assert metadata.get_all("Requires-Dist") == ["pytest>=7"]
+    licenses = metadata["License-Expression"]
+    assert canonicalize_license_expression(licenses) == licenses
+    # Those of Coracle, tokio, rustls-webpki and subtle, none of which offers a choice.
+    assert {"Apache-2.0", "MIT", "ISC", "BSD-3-Clause"} <= set(licenses.split(" AND "))
     assert "pytest_coracle/py.typed" in names
     assert "LICENSE" in metadata.get_all("License-File")
     assert all(f"{info}/licenses/{name}" in names for name in metadata.get_all("License-File"))
@@ -44,9 +53,60 @@ def test_contents(with_wheel, environment):
 
 
 def test_fixture_without_activating_the_environment(project, environment):
-    shutil.copy(Path(__file__).parent / "suites/fixture.py", project.directory / "test_all.py")
+    copy_suite(project, "fixture.py")
     flags = "--strict-markers -W error::pytest_coracle.CoracleWarning"
     assert "10 passed" in project.run(f"{environment}/bin/pytest {flags}")
+
+
+def test_findings(with_wheel: Project) -> None:
+    copy_suite(with_wheel, "findings.py")
+    assert "4 passed" in with_wheel.run("pytest -W error::pytest_coracle.CoracleWarning")
+
+
+@pytest.mark.parametrize(
+    ("launcher", "options", "scheme"),
+    [
+        ("", "-o coracle_members=1", "http"),
+        ("", "-o coracle_members=1 -o coracle_tls=true", "https"),
+        ("coracle test --members=1 --tls --", "", "https"),
+    ],
+)
+def test_tls_and_etcdctl(with_wheel: Project, launcher: str, options: str, scheme: str) -> None:
+    copy_suite(with_wheel, "environment.py")
+    # Like etcd's etcdctl, it knows only the variables `ETCDCTL_…`, so it needs the wrapper.
+    with_wheel.write(
+        "etcdctl",
+        """#!/bin/sh
+case "$ETCDCTL_ENDPOINTS $*" in *://*) ;; *) echo no endpoints; exit 1 ;; esac
+for name in ENDPOINTS CACERT CERT KEY; do unset "CORACLE_TEST_ETCDCTL_$name"; done
+exec coracle ctl "$@"
+""",
+    )
+    (with_wheel.directory / "etcdctl").chmod(0o755)
+    with_wheel.add_to_path(with_wheel.directory)
+    files = " ".join(f"ETCDCTL_{name}=missing.pem" for name in ["CACERT", "CERT", "KEY"])
+    # The unwrapped etcdctl is first on PATH, as after activating a virtual environment.
+    variables = f'ETCDCTL_ENDPOINTS=unix://missing.sock {files} PATH="$PWD:$PATH"'
+    with_wheel.write("run", f"DEFAULT_SCHEME={scheme} {variables} pytest {options}")
+    assert "4 passed" in with_wheel.run(f"{launcher} sh run")
+
+
+@pytest.mark.parametrize(
+    ("table", "members"),
+    [("tool.pytest", "1"), ("tool.pytest", '"1"'), ("tool.pytest.ini_options", "1")],
+)
+def test_options_in_toml(with_wheel: Project, table: str, members: str) -> None:
+    options = f"coracle_members = {members}\ncoracle_copies = 2\ncoracle_tls = true"
+    with_wheel.write("pyproject.toml", f"[{table}]\n{options}\n")
+    with_wheel.write(
+        "test_it.py",
+        """
+def test_options(coracle):
+    assert [len(endpoints) for endpoints in coracle.copies] == [1, 1]
+    assert coracle.endpoints[0].startswith("https://")
+""",
+    )
+    assert "1 passed" in with_wheel.run("pytest")
 
 
 def test_uses_the_cluster_of_coracle_test(with_wheel):
@@ -77,6 +137,9 @@ def test_two_members(coracle): pass
 @pytest.mark.coracle(member=1)
 def test_misspelled(coracle): pass
 
+@pytest.mark.coracle(tls="no")
+def test_wrong_type(coracle): pass
+
 @pytest.mark.coracle(member_flags=["--no-such-flag"])
 def test_wrong_flag(coracle): pass
 
@@ -89,7 +152,7 @@ def test_unfired(coracle):
 """,
     )
     output = with_wheel.run("pytest", status=1)
-    assert "1 passed" in output and "3 errors" in output
+    assert "1 passed" in output and "4 errors" in output
     assert '--members must be 1, 3 or 5, not "2"' in output
     assert "invalid arguments for the marker" in output
     assert "not defined: -no-such-flag" in output

@@ -1,4 +1,4 @@
-"""A running cluster, as a test sees it: its endpoints and its faults."""
+"""A running cluster, as a test sees it: its endpoints, faults and findings."""
 
 from __future__ import annotations
 
@@ -8,11 +8,27 @@ from dataclasses import dataclass, field
 
 # Imported by name, so that a test can mock `subprocess` without affecting its cluster.
 from subprocess import DEVNULL, PIPE, Popen
-from typing import Literal
+from typing import Any, Literal
+
+from .findings import Finding, parse_finding
 
 
 class CoracleError(Exception):
     """The cluster did not start, or a fault was rejected or did not take effect."""
+
+
+class InconclusiveError(CoracleError):
+    """`findings()` found no error, but could not check something that the clients did."""
+
+    def __init__(self, obstacles: list[str], findings: list[Finding]) -> None:
+        super().__init__(obstacles, findings)
+        self.obstacles = obstacles
+        """What could not be checked, each with its remedy."""
+        self.findings = findings
+        """The warnings of the checks that were possible."""
+
+    def __str__(self) -> str:
+        return "\n".join(["the result is inconclusive:", *self.obstacles, *map(str, self.findings)])
 
 
 class CoracleWarning(UserWarning):
@@ -62,7 +78,7 @@ class Cluster:
     @property
     def host(self) -> str:
         """The host of all endpoints."""
-        return self.endpoints[0].removeprefix("http://").rpartition(":")[0]
+        return self.endpoints[0].partition("://")[2].rpartition(":")[0]
 
     @property
     def ports(self) -> list[int]:
@@ -73,6 +89,21 @@ class Cluster:
     def port(self) -> int:
         """The port of `member-1`, for clients that take a single endpoint."""
         return self.ports[0]
+
+    @property
+    def ca_file(self) -> str | None:
+        """With TLS, the path of the certificate of the members' CA."""
+        return self.env.get("CORACLE_TLS_CA")
+
+    @property
+    def cert_file(self) -> str | None:
+        """With TLS, the path of the client certificate that the members require."""
+        return self.env.get("CORACLE_TLS_CERT")
+
+    @property
+    def key_file(self) -> str | None:
+        """With TLS, the path of the client certificate's private key."""
+        return self.env.get("CORACLE_TLS_KEY")
 
     def fault(
         self,
@@ -90,6 +121,9 @@ class Cluster:
         Raises `CoracleError` if the fault is rejected or does not take effect.
         """
         __tracebackhide__ = True
+        if verb == "findings":
+            # A `FaultResult` has no verdict, so the test would pass despite errors.
+            raise CoracleError("`findings` is not a fault; call `coracle.findings()`")
         words = [verb, *map(str, arguments)]
         if copy is not None:
             words.append(f"--copy={copy}")
@@ -97,6 +131,28 @@ class Cluster:
             words.append(f"--lease={lease % 2**64:x}")
         if not wait:
             words.append("--no-wait")
+        result = _parse(self._run(words))
+        # `status` only lists the faults that are still armed.
+        if verb != "status":
+            for text in result.warnings:
+                warnings.warn(text, CoracleWarning, stacklevel=2)
+        return result
+
+    def findings(self) -> list[Finding]:
+        """Checks the requests since the test began, or since `reset`. Errors come first.
+
+        Waits for clients that still have time to recover. Raises `InconclusiveError` if there is
+        no error but something could not be checked, and `CoracleError` while a fault is active.
+        """
+        __tracebackhide__ = True
+        report = self._run(["findings"])["report"]
+        findings = [parse_finding(fields) for fields in report["findings"]]
+        if report["verdict"] == "inconclusive":
+            raise InconclusiveError(report["obstacles"], findings)
+        return findings
+
+    def _run(self, words: list[str]) -> dict[str, Any]:
+        __tracebackhide__ = True
         command = [self.binary, "fault", "--json", *words]
         shown = f"coracle fault {' '.join(words)}"
         try:
@@ -110,18 +166,14 @@ class Cluster:
                 output, errors = process.communicate()
             finally:
                 process.kill()
-        if process.returncode != 0:
+        # The exit status of a report may be its verdict.
+        if process.returncode != 0 and not output:
             raise failure(shown, process.returncode, errors)
-        result = _parse(output)
-        # `status` only lists the faults that are still armed.
-        if verb != "status":
-            for text in result.warnings:
-                warnings.warn(text, CoracleWarning, stacklevel=2)
-        return result
+        response: dict[str, Any] = json.loads(output)
+        return response
 
 
-def _parse(output: bytes) -> FaultResult:
-    fields = json.loads(output)
+def _parse(fields: dict[str, Any]) -> FaultResult:
     return FaultResult(
         message=fields["message"],
         targets=fields["targets"],

@@ -3,27 +3,49 @@
 from __future__ import annotations
 
 import os
-import shutil
 import warnings
 from collections.abc import Iterator
 from dataclasses import replace
+from typing import Any
 
 import pytest
 
 from .cluster import Cluster, CoracleError, CoracleWarning
-from .process import PrivateCluster, Settings, inherited_cluster
+from .findings import Finding
+from .process import ETCDCTL_VARIABLES, TLS_VARIABLES, PrivateCluster, Settings, inherited_cluster
 
-MARKER = "coracle(members=3, copies=1, member_flags=[])"
+MARKER = "coracle(members=3, copies=1, member_flags=[], tls=False)"
+
+
+def _number_type() -> Any:
+    """pytest 9 enforces an option's type in TOML. Earlier versions convert numbers to strings."""
+    if pytest.version_tuple >= (9, 2):
+        return int | str
+    return "int" if pytest.version_tuple >= (9,) else "string"
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addini("coracle_members", "the number of members in the coracle fixture: 1, 3 or 5")
-    parser.addini("coracle_copies", "the number of separate sets of endpoints in that fixture")
+    for name, text in [
+        ("coracle_members", "the number of members in the coracle fixture: 1, 3 or 5"),
+        ("coracle_copies", "the number of separate sets of endpoints in that fixture"),
+    ]:
+        parser.addini(name, text, type=_number_type(), default="")
+    parser.addini("coracle_tls", "whether that fixture's members require mTLS", type="bool")
     parser.addini("coracle_member_flags", "flags of `coracle serve` for each member", type="args")
 
 
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", f"{MARKER}: the cluster of the coracle fixture")
+
+
+def pytest_assertrepr_compare(op: str, left: object, right: object) -> list[str] | None:
+    """Explains each finding when `assert coracle.findings() == []` fails."""
+    if op != "==" or not (isinstance(left, list) and isinstance(right, list)) or (left and right):
+        return None
+    findings = left or right
+    if not findings or not all(isinstance(item, Finding) for item in findings):
+        return None
+    return ["no findings", *"\n".join(map(str, findings)).splitlines()]
 
 
 class Clusters:
@@ -35,6 +57,7 @@ class Clusters:
             members=str(config.getini("coracle_members")) or None,
             copies=str(config.getini("coracle_copies")) or None,
             member_flags=tuple(config.getini("coracle_member_flags")),
+            tls=config.getini("coracle_tls") or None,
         )
         # The workers of pytest-xdist would see each other's faults.
         is_worker = hasattr(config, "workerinput")
@@ -81,6 +104,8 @@ def _apply_marker(settings: Settings, marker: pytest.Mark) -> Settings:
         settings = replace(settings, members=str(given.pop("members")))
     if "copies" in given:
         settings = replace(settings, copies=str(given.pop("copies")))
+    if isinstance(given.get("tls"), bool):
+        settings = replace(settings, tls=given.pop("tls"))
     flags = given.pop("member_flags", ())
     if marker.args or given or not isinstance(flags, (list, tuple)):
         raise CoracleError(f"invalid arguments for the marker; write @pytest.mark.{MARKER}")
@@ -102,6 +127,7 @@ def coracle(
     """A healthy and empty etcd-compatible cluster; inject faults with `coracle.fault(…)`.
 
     During the test, `ETCD_ENDPOINTS` and the other variables of `coracle test` are set.
+    `coracle.findings()` checks the test's requests for client bugs.
     """
     try:
         settings = _coracle_clusters.defaults
@@ -110,9 +136,10 @@ def coracle(
         cluster = _coracle_clusters.take(settings)
     except CoracleError as error:
         raise pytest.fail.Exception(str(error), pytrace=False) from None
+    for name in ETCDCTL_VARIABLES + TLS_VARIABLES:
+        monkeypatch.delenv(name, raising=False)
     for name, value in cluster.env.items():
         monkeypatch.setenv(name, value)
-    if shutil.which("coracle") != cluster.binary:
-        monkeypatch.setenv("PATH", os.path.dirname(cluster.binary), prepend=os.pathsep)
+    monkeypatch.setenv("PATH", os.path.dirname(cluster.binary), prepend=os.pathsep)
     yield cluster
     _coracle_clusters.reset(cluster)

@@ -18,16 +18,26 @@ from .cluster import Cluster, CoracleError, failure
 
 DISTRIBUTION = "pytest-coracle"
 STOP_LIMIT_SECONDS = 30
-# What `coracle test` passes to its command, except `PATH`.
+# What `coracle test` always passes to its command, except `PATH`.
 VARIABLES = (
     "ETCD_ENDPOINTS",
-    "ETCDCTL_ENDPOINTS",
+    "CORACLE_TEST_ETCDCTL_ENDPOINTS",
     "CORACLE_DIRECT_ENDPOINTS",
     "CORACLE_COPY",
     "CORACLE_COPY_DIR",
     "CORACLE_FAULT_URL",
     "CORACLE_FAULT_TOKEN",
 )
+TLS_VARIABLES = (
+    "CORACLE_TLS_CA",
+    "CORACLE_TLS_CERT",
+    "CORACLE_TLS_KEY",
+    "CORACLE_TEST_ETCDCTL_CACERT",
+    "CORACLE_TEST_ETCDCTL_CERT",
+    "CORACLE_TEST_ETCDCTL_KEY",
+)
+# These take precedence over the cluster's, so inherited values would select another cluster.
+ETCDCTL_VARIABLES = ("ETCDCTL_ENDPOINTS", "ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY")
 
 
 @dataclass(frozen=True)
@@ -37,11 +47,13 @@ class Settings:
     members: str | None = None
     copies: str | None = None
     member_flags: tuple[str, ...] = ()
+    tls: bool | None = None
 
     def flags(self) -> list[str]:
         pairs = [("members", self.members), ("copies", self.copies)]
         pairs += [("member-flag", flag) for flag in self.member_flags]
-        return [f"--{name}={value}" for name, value in pairs if value is not None]
+        flags = [f"--{name}={value}" for name, value in pairs if value is not None]
+        return [*flags, "--tls"] if self.tls else flags
 
 
 @cache
@@ -62,14 +74,15 @@ def find_binary() -> str:
 
 def inherited_cluster(environment: Mapping[str, str]) -> Cluster | None:
     """The cluster of `coracle test -- pytest`. Only the first copy gets it, as it resets it."""
-    env = {name: environment[name] for name in VARIABLES if name in environment}
-    if env.get("CORACLE_COPY") != "1" or not env.keys() >= set(VARIABLES) - {"ETCDCTL_ENDPOINTS"}:
+    env = {name: environment[name] for name in VARIABLES + TLS_VARIABLES if name in environment}
+    if env.get("CORACLE_COPY") != "1" or not env.keys() >= set(VARIABLES):
         return None
     return Cluster(
         copies=[env["ETCD_ENDPOINTS"].split(",")],
         direct_endpoints=env["CORACLE_DIRECT_ENDPOINTS"].split(","),
         env=env,
-        binary=shutil.which("coracle", path=environment.get("PATH")) or find_binary(),
+        # `PATH` may no longer begin with this directory, as in a virtual environment.
+        binary=os.path.join(os.path.dirname(env["CORACLE_COPY_DIR"]), "bin", "coracle"),
     )
 
 
@@ -79,11 +92,18 @@ class PrivateCluster:
 
     def __init__(self, settings: Settings) -> None:
         binary, words = find_binary(), ["test", *settings.flags()]
+        # Those of an enclosing `coracle test --tls` belong to another cluster.
+        env = {name: value for name, value in os.environ.items() if name not in TLS_VARIABLES}
         with tempfile.TemporaryFile() as errors:
             try:
                 # In its own session, it survives a Ctrl-C in the debugger.
                 self._process = Popen(
-                    [binary, *words], stdin=PIPE, stdout=PIPE, stderr=errors, start_new_session=True
+                    [binary, *words],
+                    stdin=PIPE,
+                    stdout=PIPE,
+                    stderr=errors,
+                    env=env,
+                    start_new_session=True,
                 )
             except OSError as error:
                 raise CoracleError(f"cannot run {binary}: {error.strerror}") from None
@@ -101,7 +121,7 @@ class PrivateCluster:
                 errors.seek(0)
                 raise failure(f"coracle {' '.join(words)}", self._process.returncode, errors.read())
         fields = json.loads(line)
-        # This directory has only a link to the program, so it shadows nothing else on `PATH`.
+        # This directory has only `coracle` and the `etcdctl` wrapper, so it shadows nothing else.
         programs = fields["env"].pop("PATH").split(os.pathsep)[0]
         self.cluster = Cluster(
             copies=fields["copies"],
