@@ -1,5 +1,5 @@
 // A store inside a Node process, for the tests of applications. Its time passes only when a test
-// advances it.
+// advances it. A fault is named after a verb of `coracle fault` only if it has the same meaning.
 import { connect } from "./client/index.js";
 import { checked, withCountedArguments } from "./client/options.js";
 import { TestClock } from "./testing/clock.js";
@@ -26,10 +26,13 @@ export class TestStore {
   #members = [];
   /** @type {Map<string, boolean>} */
   #tokens = new Map();
+  /** @type {Link[]} */
+  #links = [];
 
   static {
-    // `kill(2, 3)` would leave member 3 running.
-    for (const name of /** @type {const} */ (["kill", "pause", "isolate", "silence", "reset"])) {
+    // `crash(2, 3)` would leave member 3 running.
+    const all = /** @type {const} */ (["crash", "freeze", "isolate", "cutOff", "restart", "heal"]);
+    for (const name of all) {
       const fault = TestStore.prototype[name];
       /** @this {TestStore} @param {number} [member] @param {unknown} [further] */
       function ofOneMember(member, further) {
@@ -59,7 +62,7 @@ export class TestStore {
     if (members !== 3) throw new TypeError("a cluster has three members, and no options");
     const store = new TestStore(THREE);
     await store.advance(START_MILLIS);
-    await store.#moveLeader(await store.leader(), 1, {});
+    await store.#transferLeadership(await store.leader(), 1, {});
     store.#clock.application = new ApplicationTimers();
     return store;
   }
@@ -71,26 +74,27 @@ export class TestStore {
   }
 
   /**
-   * A client that uses the store's clock, and member 1 until that fails. `disconnect()` cuts it off
-   * as a network fault would, so that its leases and locks end when their time has passed.
-   * `loseNextAnswer()` lets its next write happen, and then breaks the connection.
+   * A client that uses the store's clock, and member 1 until that fails. After `goOffline()`, its
+   * connections fail until `goOnline()` or `heal()`, so its leases and locks expire.
+   * `loseResponse()` applies its next write or revocation, and then breaks the connection.
    * @param {Parameters<typeof connect>[1]} [options]
    */
   connect(options) {
     const link = new Link(this.#tokens);
+    this.#links.push(link);
     const targets = this.#members.map((member) => link.to(member));
     const client = connect(targets, { ...options, clock: this.#clock });
     const close = client.close.bind(client);
     return Object.assign(client, {
       // During a fault, it would wait for a clock that the test no longer advances.
       close: async () => {
-        const isWhole = !link.isDisconnected && this.#healthy().length === this.#members.length;
+        const isWhole = !link.isOffline && this.#healthy().length === this.#members.length;
         await (isWhole ? close() : Promise.race([close(), this.#clock.settle()]));
       },
-      disconnect: () => link.disconnect(),
-      reconnect: () => link.reconnect(),
-      loseNextAnswer: () => {
-        link.losesNextAnswer = true;
+      goOffline: () => link.goOffline(),
+      goOnline: () => link.goOnline(),
+      loseResponse: () => {
+        link.losesResponse = true;
       },
     });
   }
@@ -143,14 +147,14 @@ export class TestStore {
     return promise;
   }
 
-  /** Ends a member and its connections. It keeps its data. */
-  kill(member = 1) {
-    this.#member(member).kill();
+  /** Kills a member and closes its connections. It keeps its data. */
+  crash(member = 1) {
+    this.#member(member).crash();
   }
 
   /** Stops a member as SIGSTOP does. Its connections stay open. */
-  pause(member = 1) {
-    this.#member(member).pause();
+  freeze(member = 1) {
+    this.#member(member).freeze();
   }
 
   /** Cuts a member off from the other members. Clients still reach it. */
@@ -159,20 +163,26 @@ export class TestStore {
     this.#member(member).isIsolated = true;
   }
 
-  /** Drops all data between a member and its clients, without an error. */
-  silence(member = 1) {
-    this.#member(member).silence();
+  /** Silently drops the client traffic of a member, or of all. @param {number} [member] */
+  cutOff(member) {
+    for (const each of this.#oneOrAll(member)) each.cutOff();
   }
 
-  /** Replaces a member by a new instance, as a deployment or an eviction does at the edge. */
-  reset(member = 1) {
-    this.kill(member);
-    this.#member(member).start();
+  /** Restarts a member with its data, as a deployment or an eviction does at the edge. Without a
+   * member, restarts all that are down. @param {number} [member] */
+  restart(member) {
+    const targets = this.#oneOrAll(member).filter((each) => member !== undefined || each.isDown);
+    if (targets.length === 0) throw new Error("no member is down: name the member to restart");
+    for (const each of targets) {
+      each.crash();
+      each.start();
+    }
   }
 
-  /** Ends the faults of all members. */
-  heal() {
-    for (const member of this.#members) member.heal();
+  /** Ends the faults of a member, or those of all members and clients. @param {number} [member] */
+  heal(member) {
+    for (const each of this.#oneOrAll(member)) each.heal();
+    if (member === undefined) for (const link of this.#links) link.heal();
   }
 
   /** Makes the store refuse the tokens that its clients have now. */
@@ -180,8 +190,8 @@ export class TestStore {
     for (const token of this.#tokens.keys()) this.#tokens.set(token, true);
   }
 
-  /** Discards all history. @param {Login} [login] */
-  async compact(login = {}) {
+  /** Compacts at the current revision. Connections stay open. @param {Login} [login] */
+  async discardHistory(login = {}) {
     const leader = await this.leader(login);
     const { revision } = (await this.#call(leader, "maintenance/status", {}, login)).header;
     await this.#call(leader, "kv/compaction", { revision }, login).catch((error) => {
@@ -203,17 +213,17 @@ export class TestStore {
   }
 
   /** Makes another member the leader, and returns its number. @param {Login} [login] */
-  async changeLeader(login = {}) {
-    this.#requireCluster("changeLeader");
+  async moveLeader(login = {}) {
+    this.#requireCluster("moveLeader");
     const from = await this.leader(login);
     const to = this.#healthy().find((number) => number !== from);
     if (to === undefined) throw new Error("both other members have a fault: call heal() first");
-    await this.#moveLeader(from, to, login);
+    await this.#transferLeadership(from, to, login);
     return to;
   }
 
   /** @param {number} from @param {number} to @param {Login} login */
-  async #moveLeader(from, to, login) {
+  async #transferLeadership(from, to, login) {
     const targetID = (await this.#call(to, "maintenance/status", {}, login)).header.member_id;
     await this.#call(from, "maintenance/transfer-leadership", { targetID }, login);
   }
@@ -234,6 +244,11 @@ export class TestStore {
     const member = this.#members[number - 1];
     if (member) return member;
     throw new RangeError(`members have the numbers 1 to ${this.#members.length}, not ${number}`);
+  }
+
+  /** @param {number | undefined} number */
+  #oneOrAll(number) {
+    return number === undefined ? this.#members : [this.#member(number)];
   }
 
   /** @param {string} name */

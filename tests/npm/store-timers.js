@@ -29,12 +29,12 @@ for (const [name, pause] of Object.entries(PAUSES)) {
   test(`an application that backs off with ${name} outlasts an outage`, async () => {
     for (const store of [new TestStore(), await TestStore.cluster()]) {
       const client = store.connect({ timeoutMs: SECOND });
-      client.disconnect();
+      client.goOffline();
       let failures = 0;
       async function write() {
         for (; ; await pause(2 * SECOND)) {
           if (await client.put("a", "1").catch(() => false)) return;
-          if (++failures === 2) client.reconnect();
+          if (++failures === 2) client.goOnline();
         }
       }
       const start = store.now();
@@ -68,7 +68,7 @@ test("a deadline and a lease expire in the order of the store's time", async () 
   const store = new TestStore();
   const [holder, waiter] = [store.connect(), store.connect()];
   await holder.lock("job", { ttl: 10 });
-  holder.disconnect();
+  holder.goOffline();
   const [early, late] = [8, 12].map((seconds) =>
     waiter.lock("job", { signal: AbortSignal.timeout(seconds * SECOND) }),
   );

@@ -46,23 +46,23 @@ test("a watch continues without a gap after its client reconnects", async () => 
   })();
   await writer.put("a", "");
   await store.advance(0);
-  reader.disconnect();
+  reader.goOffline();
   await writer.put("b", "");
   await store.advance(60 * SECOND);
   assert.deepEqual(seen, ["a"]);
-  reader.reconnect();
+  reader.goOnline();
   await store.advance(60 * SECOND);
   assert.deepEqual(seen, ["a", "b"]);
   await reader.close();
   await reading;
 });
 
-test("a client that has lost its lock while disconnected cleans up at once", async () => {
+test("a client that has lost its lock while offline cleans up at once", async () => {
   const store = new TestStore();
   const client = store.connect();
   const lock = await client.lock("a", { ttl: 10 });
   await client.lock("b", { ttl: 100 });
-  client.disconnect();
+  client.goOffline();
   await store.advance(10 * SECOND);
   await lock.release();
   await client.close();
@@ -72,7 +72,7 @@ test("a release does not fail because the store is unavailable", async () => {
   const store = new TestStore();
   const client = store.connect();
   const lock = await client.lock("a", { ttl: 100 });
-  client.disconnect();
+  client.goOffline();
   await Promise.all([lock.release(), store.advance(20 * SECOND)]);
 });
 
@@ -108,15 +108,59 @@ test("the store works while all timers are fake", async (t) => {
 test("a write says whether its outcome is unknown", async () => {
   const store = new TestStore();
   const client = store.connect();
-  client.loseNextAnswer();
+  client.loseResponse();
   await assert.rejects(client.transact((tx) => tx.put("a", "")), { outcomeUnknown: true });
   assert.equal((await client.get("a")).version, 1);
-  store.pause();
+  store.freeze();
   await assert.rejects(store.until(client.put("b", ""), 10 * SECOND), { outcomeUnknown: true });
-  store.kill();
+  store.crash();
   await assert.rejects(store.until(client.put("c", ""), 10 * SECOND), { outcomeUnknown: false });
   store.heal();
   assert.equal(await client.get("c"), undefined);
+});
+
+test("the response to a revocation can be lost", async () => {
+  const store = new TestStore();
+  const client = store.connect();
+  const lease = await client.grant(60);
+  await client.put("a", "", { lease });
+  client.loseResponse();
+  await store.until(Promise.allSettled([client.revoke(lease)]));
+  assert.equal(await client.get("a"), undefined);
+  // This would fail if the fault were still armed.
+  await client.put("b", "");
+});
+
+test("no fault has a name that means something else in `coracle fault`", () => {
+  const store = new TestStore();
+  for (const name of ["reset", "kill", "pause", "compact"]) assert.equal(store[name], undefined);
+  assert.equal(store.connect().disconnect, undefined);
+});
+
+test("without a member, restart applies to those that are down, and cutOff to all", async () => {
+  const store = await TestStore.cluster();
+  const client = store.connect();
+  await client.put("a", "1");
+  assert.throws(() => store.restart(), /no member is down/);
+  store.crash(2);
+  store.crash(3);
+  store.restart();
+  assert.equal((await store.until(client.get("a"))).value, "1");
+  store.cutOff();
+  await assert.rejects(store.until(client.get("a")), { code: 4 });
+});
+
+test("heal ends the faults of one member, or of all members and clients", async () => {
+  const store = await TestStore.cluster();
+  const [client, other] = [store.connect(), store.connect()];
+  client.goOffline();
+  client.loseResponse();
+  for (const member of [1, 2, 3]) store.crash(member);
+  store.heal(1);
+  await assert.rejects(store.until(other.get("a")), { code: 14 });
+  store.heal();
+  await store.leader();
+  await store.until(client.put("a", ""));
 });
 
 test("without a majority, calls end in time, and a watch waits", async () => {
@@ -127,8 +171,8 @@ test("without a majority, calls end in time, and a watch waits", async () => {
   await store.advance(SECOND);
   const term = async () => Number((await client.call("/v3/maintenance/status", {})).raftTerm);
   const termBefore = await store.until(term());
-  store.kill(2);
-  store.pause(3);
+  store.crash(2);
+  store.freeze(3);
   const failed = (call) => assert.rejects(call, { code: 14, outcomeUnknown: false });
   await store.until(Promise.all([client.get("a"), client.put("a", "1")].map(failed)), 10 * SECOND);
   assert.ok(lock.signal.aborted);
@@ -142,16 +186,16 @@ test("without a majority, calls end in time, and a watch waits", async () => {
   assert.equal((await store.until(watch.next(), 10 * SECOND)).value.value, "2");
 });
 
-test("an idle watch survives compactions, and a reset after them", async () => {
+test("an idle watch survives compactions, and a restart after them", async () => {
   const store = new TestStore();
   const client = store.connect();
   const watch = client.watch("quiet");
   await watch.ready;
   for (const _ of [1, 2]) {
     for (const value of "12") await client.put("busy", value);
-    await store.compact();
+    await store.discardHistory();
     await store.advance(25 * SECOND);
-    store.reset();
+    store.restart(1);
     await store.advance(SECOND);
   }
   await client.put("quiet", "");
@@ -164,16 +208,16 @@ test("dead streams are found, also if the key or the history is gone", async () 
   const holder = await client.lock("l");
   const [waiter, missed] = [store.connect().lock("l"), client.watch("missed")];
   await store.advance(0);
-  store.silence();
+  store.cutOff();
   store.heal();
   await Promise.all([client.put("missed", ""), holder.release()]);
   await client.put("busy", "");
-  await store.compact();
+  await store.discardHistory();
   const error = assert.rejects(missed.next(), { name: "CompactedError" });
   await store.until(Promise.all([waiter, error]), 10 * SECOND);
   const watches = Array.from({ length: 40 }, () => client.watch("brief"));
   await store.advance(0);
-  store.silence();
+  store.cutOff();
   store.heal();
   await client.put("brief", "");
   await client.delete("brief");
@@ -187,7 +231,7 @@ test("transact starts again if its revision is compacted", async () => {
   let runs = 0;
   const read = await client.transact(async (tx) => {
     await tx.get("a");
-    if (runs++ === 0) await client.put("b", "1").then(() => store.compact());
+    if (runs++ === 0) await client.put("b", "1").then(() => store.discardHistory());
     return tx.get("b");
   });
   assert.deepEqual([read.value, runs], ["1", 2]);

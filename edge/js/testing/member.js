@@ -30,11 +30,11 @@ export class TestMember {
   #all;
   #settings;
   #rows = memoryRows();
-  /** @type {Runner | undefined} Undefined while the member is killed. */
+  /** @type {Runner | undefined} Undefined while the member is down. */
   #runner;
   /** @type {unknown} */
   #alarm;
-  /** @type {Set<() => void> | undefined} While the member is paused: its timers that are due. */
+  /** @type {Set<() => void> | undefined} While the member is frozen: its timers that are due. */
   #held;
   /** Shared by the clients' connections. Those that were silent once stay so. */
   #network = { isSilent: false };
@@ -50,6 +50,10 @@ export class TestMember {
     const access = { url: "http://localhost", secret: "" };
     this.#settings = { ...place, ...access, is_named: false, retention: null };
     this.start();
+  }
+
+  get isDown() {
+    return this.#runner === undefined;
   }
 
   get isHealthy() {
@@ -86,16 +90,16 @@ export class TestMember {
     return to.#runner?.hear(data);
   }
 
-  kill() {
+  crash() {
     this.#runner?.stop("the test has ended this member");
     this.#runner = this.#held = undefined;
   }
 
-  pause() {
+  freeze() {
     this.#held ??= new Set();
   }
 
-  silence() {
+  cutOff() {
     this.#network.isSilent = true;
   }
 

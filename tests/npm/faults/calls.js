@@ -51,7 +51,7 @@ test("calls that would do nothing throw", async () => {
     () => client.lock("lock", {}, () => {}),
     () => client.watch(""),
     () => client.mirror({ from: "z", to: "a" }),
-    () => new TestStore().kill(1, 2),
+    () => new TestStore().crash(1, 2),
     () => TestStore.cluster(5),
   ];
   for (const call of calls) await assert.rejects(async () => call(), /TypeError|RangeError/);
@@ -134,13 +134,13 @@ test("a mirror reports whole transactions, and what it has missed before a compa
   const flags = await reader.namespace("app/").mirror("f/", { onChange });
   await writer.txn({ success: [{ put: "f/a", value: "2" }, { put: "f/0", value: "1" }] });
   await store.advance(0);
-  reader.disconnect();
+  reader.goOffline();
   await writer.put("f/a", "3");
   await writer.delete("f/b");
-  await store.compact();
+  await store.discardHistory();
   await store.advance(60_000);
   assert.equal(flags.get("f/a").value, "2");
-  reader.reconnect();
+  reader.goOnline();
   await store.advance(10_000);
   assert.deepEqual(reports, [
     ["put f/a 1 2", "put f/0 undefined 1"],
@@ -164,13 +164,13 @@ test("a mirror keeps keys apart that are no text, and ends when it is refused", 
   await client.call("/v3/auth/user/add", { name: "root", options: { no_password: true } });
   await client.call("/v3/auth/user/grant", { user: "root", role: "root" });
   const aborted = once(copy.signal, "abort");
-  absent.disconnect();
+  absent.goOffline();
   await client.call("/v3/auth/enable");
   await store.until(aborted);
   assert.throws(copy.entries, /permission denied/);
   // A mirror that had no watch to cancel is rejected when it reconnects.
   assert.equal(absentCopy.entries().length, 2);
-  absent.reconnect();
+  absent.goOnline();
   await store.until(once(absentCopy.signal, "abort"));
   assert.throws(absentCopy.entries, /user name is empty/);
 });

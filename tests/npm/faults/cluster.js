@@ -95,12 +95,12 @@ export class Cluster {
     });
   }
 
-  async kill(index = 0) {
+  async crash(index = 0) {
     await kill(this.#members[index].child);
     this.#members[index].child = undefined;
   }
 
-  pause(index = 0) {
+  freeze(index = 0) {
     this.#members[index].child.kill("SIGSTOP");
   }
 
@@ -109,7 +109,7 @@ export class Cluster {
     return this.#cut(this.#isolated);
   }
 
-  silence(index = 0) {
+  cutOff(index = 0) {
     this.#members[index].link.set("silent");
     this.#members[index].isSilent = true;
   }

@@ -70,7 +70,7 @@ const views = [watcher, connect(cluster.urls, { webSockets: false })].map((clien
 });
 
 async function disturb() {
-  const faults = ["kill", "pause", "isolate", "silence", "forget", "elect"];
+  const faults = ["crash", "freeze", "isolate", "cutOff", "forget", "elect"];
   for (const end = Date.now() + seconds * 1000; Date.now() < end; report.faults++) {
     await sleep(500 + below(1500));
     const [fault, member] = [faults[below(faults.length)], below(3)];

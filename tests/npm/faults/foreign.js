@@ -234,7 +234,7 @@ for (const isTested of [true, false]) {
     await proxy.advance(3000);
     for (const value of "123") await direct.put("other", value);
     if (isTested) await proxy.advance(8000);
-    await proxy.store.compact();
+    await proxy.store.discardHistory();
     mend();
     await proxy.advance(30_000);
     // Only its stream can show that the watch has missed nothing in the lost history.

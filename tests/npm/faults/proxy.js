@@ -26,7 +26,7 @@ for (const { status, body } of REFUSALS) {
     const watch = client.watch("key");
     await watch.ready;
     refusals = 0;
-    store.reset();
+    store.restart(1);
     const written = client.put("once", "");
     if (status === 408) await assert.rejects(written, { outcomeUnknown: true });
     await store.advance(3000);

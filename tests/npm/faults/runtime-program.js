@@ -18,7 +18,7 @@ const PARTS = {
       const mirror = await second.mirror("");
       const held = await first.lock("job", { ttl: 10, signal: new AbortController().signal });
       const waiting = second.lock("job");
-      first.disconnect();
+      first.goOffline();
       await store.advance(12_000);
       assert.ok(held.signal.aborted);
       await second.transact((tx) => tx.put("a", "1"), { guard: (await waiting).guard });

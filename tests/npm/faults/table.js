@@ -103,7 +103,7 @@ async function stranded(world, login, { other, prefix }) {
   const held = await client.namespace(prefix).lock("l", { ttl: 10 });
   const reason = other.lock("l").then(() => held.signal.reason);
   return async () => {
-    client.disconnect?.();
+    client.goOffline?.();
     assert.equal((await reason)?.name, "LostError");
     await client.close();
   };

@@ -35,16 +35,16 @@ const virtual = (store) => ({
   expireTokens: () => store.expireTokens(),
 });
 
-const ofMember = (store) => ({
-  killed: () => store.kill(),
-  paused: () => store.pause(),
-  "cut off": () => store.isolate(),
-  silent: () => store.silence(),
+const ofMember = (store, member) => ({
+  killed: () => store.crash(member),
+  paused: () => store.freeze(member),
+  "cut off": () => store.isolate(member),
+  silent: () => store.cutOff(member),
 });
 
 async function native(kind, work) {
   const cluster = await Cluster.start(kind);
-  const faults = { ...ofMember(cluster), "new leader": () => cluster.elect(2) };
+  const faults = { ...ofMember(cluster, 0), "new leader": () => cluster.elect(2) };
   const heal = (leads) => cluster.heal().then(() => cluster.elect(leads ? 0 : 1));
   await work({ ...real(cluster.urls), faults, heal }).finally(() => cluster.stop());
 }
@@ -87,13 +87,13 @@ export const WORLDS = {
   "edge-3-one-url": (work) => edge(3, work, true),
   async "test-store"(work) {
     const store = await TestStore.cluster();
-    const more = { "new leader": () => store.changeLeader(ROOT), reset: () => store.reset() };
+    const more = { "new leader": () => store.moveLeader(ROOT), reset: () => store.restart(1) };
     const heal = async (leads) => {
       store.heal();
       await store.advance(10_000);
-      if (((await store.leader(ROOT)) === 1) !== leads) await store.changeLeader(ROOT);
+      if (((await store.leader(ROOT)) === 1) !== leads) await store.moveLeader(ROOT);
     };
-    await work({ ...virtual(store), faults: { ...ofMember(store), ...more }, heal });
+    await work({ ...virtual(store), faults: { ...ofMember(store, 1), ...more }, heal });
   },
   async "test-store-1"(work) {
     const store = new TestStore();
@@ -103,10 +103,10 @@ export const WORLDS = {
       store.heal();
     };
     const faults = {
-      reset: () => store.reset(),
-      restarted: briefly("kill"),
-      resumed: briefly("pause"),
-      "dead connection": briefly("silence"),
+      reset: () => store.restart(1),
+      restarted: briefly("crash"),
+      resumed: briefly("freeze"),
+      "dead connection": briefly("cutOff"),
     };
     await work({ ...virtual(store), faults, heal: () => store.heal() });
   },
