@@ -1,4 +1,4 @@
-//! Records the requests and faults of `coracle test`, and delays selected requests to provoke races.
+//! Records the requests and faults of `coracle test`, and delays some requests to provoke races.
 
 use std::fs::File;
 use std::io::{self, BufWriter, Write};

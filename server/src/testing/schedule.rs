@@ -22,8 +22,8 @@ use super::{print_line, races, verdict_exit_code};
 use crate::local_cluster::LocalCluster;
 use crate::local_cluster::recorder::{Recorder, wait_until};
 
-/// A program that is still doing new things is starting. The warm-up lasts up to `MAX_EXTRA_WARM_UP`
-/// longer, until it has done nothing new for `MAX_QUIET_TIME`.
+/// A program that is still doing new things is starting. The warm-up lasts up to
+/// `MAX_EXTRA_WARM_UP` longer, until it has done nothing new for `MAX_QUIET_TIME`.
 const MAX_EXTRA_WARM_UP: Duration = Duration::from_secs(20);
 const MAX_QUIET_TIME: Duration = Duration::from_secs(3);
 /// How long `--ready` may keep failing, and the pause between two attempts.
@@ -124,7 +124,7 @@ impl Schedule<'_> {
         };
         let problem = tokio::select! {
             biased;
-            () = races::race_reads(cluster, recorder, &self.options.ignore_rules) => pending().await,
+            () = races::race_reads(cluster, recorder, &self.setup.ignores) => pending().await,
             problem = all => problem?,
         };
         // Let pending checks finish without further provoked races: a program that polls needs time
@@ -212,8 +212,8 @@ impl Schedule<'_> {
         Ok(None)
     }
 
-    /// Waits until no check is pending, because the next fault could mask a result. Then samples the
-    /// connections, and runs `--check`.
+    /// Waits until no check is pending, because the next fault could mask a result. Then samples
+    /// the connections, and runs `--check`.
     async fn judge(&self) -> Result<()> {
         let FaultInjector { cluster, recorder, copies, .. } = self.injector;
         recorder.await_verdict().await;

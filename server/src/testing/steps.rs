@@ -246,8 +246,8 @@ impl FaultInjector<'_> {
         self.inject_for(duration, fault, [Target::Copy(copy)], Impairment::CutOff).await
     }
 
-    /// Kills the process that talks to the cluster. Any work that it has started keeps running until
-    /// a successor has had time to take over.
+    /// Kills the process that talks to the cluster. Any work that it has started keeps running
+    /// until a successor has had time to take over.
     async fn kill_holder(&self) -> Result<()> {
         let holder = &self.copies[self.lock_holder()];
         let (leases, clients) =

@@ -81,7 +81,8 @@ impl History {
         writers.into_keys().map(|(key, _)| key).min_by_key(|key| !is_read(key)).cloned()
     }
 
-    /// The program copy that holds a declared name or a lock, or else the one with the oldest leased key.
+    /// The program copy that holds a declared name or a lock, or else the one with the oldest
+    /// leased key.
     pub fn lock_holder_copy(&self) -> Option<usize> {
         let oldest = || {
             let everything = KeyRange { start: Bytes::new(), end: None };

@@ -307,7 +307,8 @@ impl<'a> Canvas<'a> {
             let mut drawn = BTreeMap::new();
             for &hold in &holds {
                 let (from, to) = (self.x(hold.from), self.x(hold.until));
-                // Skip what is narrower than a pixel, because a name can pass on thousands of times.
+                // Skip what is narrower than a pixel, because a name can pass on thousands of
+                // times.
                 if drawn.get(&hold.run).is_none_or(|end| to > end + 1.0) {
                     drawn.insert(hold.run, to);
                     self.bar("declared", (from, to), y(self, hold), 5.0, &format!("holds {name}"));

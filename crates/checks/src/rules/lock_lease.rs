@@ -101,9 +101,7 @@ fn expired_lock(history: &History, tenure: &LockTenure<'_>, count: usize) -> Fin
         action: format!("let the lock {} expire", tenure.name()),
         label: "loses a lock".to_owned(),
         explanation: vec![
-            format!(
-                "the lock expired {count} times without any fault, although it is released at other times"
-            ),
+            format!("the lock expired {count} times without a fault, but is usually released"),
             "so its holder worked without it, or kept the others waiting".to_owned(),
         ],
         evidence: vec![

@@ -1,7 +1,7 @@
-//! A write does not rest on a stale read: it does not replace a change that its writer has not seen.
+//! A write does not rest on a stale read, and so replace a change that its writer has not seen.
 //!
-//! Replacing is harmless if the last writer is meant to win. So the rule applies only to a key whose
-//! values evidently derive from each other.
+//! Replacing is harmless if the last writer is meant to win. So the rule applies only to a key
+//! whose values evidently derive from each other.
 
 use std::collections::BTreeSet;
 

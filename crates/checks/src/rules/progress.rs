@@ -159,8 +159,8 @@ fn interruption(history: &History, call: &Call, period: Micros) -> Option<Micros
     history.step_at(met).map(|_| met)
 }
 
-/// When `other` continued `work`, after the `stop` from its last success to its interruption. Unless
-/// the copies have roles, each does its own work, so only a run that was idle takes over.
+/// When `other` continued `work`, after the `stop` from its last success to its interruption.
+/// Unless the copies have roles, each does its own work, so only a run that was idle takes over.
 fn takeover(
     other: &Work<'_>,
     work: &Work<'_>,

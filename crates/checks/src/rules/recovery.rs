@@ -31,8 +31,8 @@ impl Loss {
 impl RecoveryTally {
     /// `finding` gets the time until which the loss lasted.
     ///
-    /// A recovery after the deadline does not count, because a later fault may have caused it. A run
-    /// that exits in time is not reported here: it restarts from scratch, which `exit` judges.
+    /// A recovery after the deadline does not count, because a later fault may have caused it. A
+    /// run that exits in time is not reported here: it restarts from scratch, which `exit` judges.
     pub(super) fn add(
         &mut self,
         history: &History,

@@ -145,7 +145,7 @@ impl Environment for NativeEnvironment {
     }
 
     fn env_var(&self, name: &str) -> Option<String> {
-        // `coracle test` cannot set the variables themselves: etcd's etcdctl would reject its flags.
+        // `coracle test` sets these, because the real names make etcd's etcdctl reject its flags.
         std::env::var(name).or_else(|_| std::env::var(format!("CORACLE_TEST_{name}"))).ok()
     }
 
