@@ -12,7 +12,7 @@ pub struct Process {
     pub pid: Pid,
     parent: i32,
     pub(crate) group: i32,
-    pub(crate) session: i32,
+    pub session: i32,
     pub is_zombie: bool,
 }
 
@@ -31,15 +31,8 @@ impl Process {
     }
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum ProcessScope {
-    All,
-    /// Excludes processes that have daemonised by moving to another session.
-    ExceptDaemons,
-}
-
 /// This process's descendants, parents before their children.
-pub fn descendants(scope: ProcessScope) -> Vec<Process> {
+pub fn descendants() -> Vec<Process> {
     let mut children: HashMap<i32, Vec<Process>> = HashMap::new();
     for entry in fs::read_dir("/proc").into_iter().flatten().flatten() {
         let pid = entry.file_name().to_str().and_then(|name| Pid::from_raw(name.parse().ok()?));
@@ -53,11 +46,14 @@ pub fn descendants(scope: ProcessScope) -> Vec<Process> {
         found.extend(children.remove(&process.pid.as_raw_pid()).unwrap_or_default());
         next += 1;
     }
+    found
+}
+
+/// The session of this process.
+pub fn session() -> i32 {
     // SAFETY: the call takes only an integer. libc is used because rustix rejects session ID 0,
     // which is returned for a session in another PID namespace.
-    let session = unsafe { libc::getsid(0) };
-    found.retain(|process| scope == ProcessScope::All || process.session == session);
-    found
+    unsafe { libc::getsid(0) }
 }
 
 /// Makes orphaned descendants children of this process, so that they can still be found.

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 use std::{fs, io};
 
-use coracle_tools::supervision::{self, ProcessScope};
+use coracle_tools::supervision::{self, Process};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::{Instant, sleep};
 
@@ -29,8 +29,16 @@ pub(super) fn adopt_orphans() {
     _ = supervision::adopt_orphans();
 }
 
-/// Terminates all descendants, except daemons that have their own session.
-pub(super) async fn terminate_descendants() {
+/// The sessions in which a run starts processes. Whatever has left them is a daemon.
+#[derive(Clone, Copy)]
+pub(super) struct Sessions {
+    pub(super) caller: i32,
+    /// The supervisor's process ID, which is that of the session that it may start.
+    pub(super) supervisor: i32,
+}
+
+/// Terminates all descendants, except daemons.
+pub(super) async fn terminate_descendants(sessions: Sessions) {
     let stages = [
         (&[][..], FINISH_GRACE),
         (&[Signal::CONT, Signal::TERM], TERMINATE_GRACE),
@@ -39,7 +47,7 @@ pub(super) async fn terminate_descendants() {
     for (signals, limit) in stages {
         let (deadline, mut signalled) = (Instant::now() + limit, Vec::new());
         while Instant::now() < deadline {
-            let mut left = descendants();
+            let mut left = descendants(sessions);
             if left.is_empty() {
                 return;
             }
@@ -53,15 +61,14 @@ pub(super) async fn terminate_descendants() {
             sleep(CHECK_INTERVAL).await;
         }
     }
-    for pid in descendants() {
+    for pid in descendants(sessions) {
         warn(&format!("coracle test: cannot end process {}", pid.as_raw_pid()));
     }
 }
 
-/// The live descendants in this process's session.
-fn descendants() -> Vec<Pid> {
-    let all = supervision::descendants(ProcessScope::ExceptDaemons);
-    all.into_iter().filter(|it| !it.is_zombie).map(|it| it.pid).collect()
+fn descendants(Sessions { caller, supervisor }: Sessions) -> Vec<Pid> {
+    let is_left = |it: &Process| !it.is_zombie && [caller, supervisor].contains(&it.session);
+    supervision::descendants().into_iter().filter(is_left).map(|it| it.pid).collect()
 }
 
 /// Deletes the run's directory, if it exists, and warns if that fails.

@@ -7,8 +7,10 @@ use std::path::{self, Path, PathBuf};
 use std::{env, fs, io};
 
 use anyhow::{Context, Result, bail};
+use coracle_tools::supervision::session;
 use rustix::process::Signal;
 
+use super::cleanup::Sessions;
 use super::options::Options;
 use super::sentinel::SignalSentinel;
 use super::signals::{Signals, end_of_input, signal_exit_code};
@@ -59,7 +61,8 @@ pub(super) async fn run(options: &Options, arguments: &[OsString]) -> Result<u8>
         sentinel.stop().await;
     }
     if status.signal().is_some() || directory.exists() {
-        cleanup::terminate_descendants().await;
+        let sessions = Sessions { caller: session(), supervisor: supervisor.id().cast_signed() };
+        cleanup::terminate_descendants(sessions).await;
         cleanup::delete_run_directory(&directory);
     }
     if status.signal().is_some_and(|own| !received.contains(&own)) {

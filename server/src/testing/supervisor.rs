@@ -13,11 +13,12 @@ use anyhow::{Context, Result, bail};
 use coracle_core::error::Code;
 use coracle_net::socket::Listener;
 use coracle_net::tls::TestCertificates;
-use coracle_tools::supervision::die_with_parent;
+use coracle_tools::supervision::{die_with_parent, session};
 use futures_util::future::{BoxFuture, join_all};
 use http::Request;
 use tokio::time::sleep;
 
+use super::cleanup::Sessions;
 use super::copies::ProgramCopies;
 use super::hooks::{HookResult, run_hook};
 use super::launcher::DIRECTORY_PREFIX;
@@ -73,6 +74,7 @@ pub(super) async fn run(arguments: &[OsString]) -> Result<u8> {
     let options = Options::parse(arguments)?.with_context(invalid)?;
     let (children, mut signals) = (Children::start_reaper()?, Signals::install()?);
     cleanup::adopt_orphans();
+    let sessions = Sessions { caller: session(), supervisor: std::process::id().cast_signed() };
     let inherited = InheritedSettings::override_for_supervisor()?;
     DirBuilder::new().mode(0o700).create(directory).with_context(|| {
         format!("cannot create {}; set TMPDIR to a writable directory", directory.display())
@@ -97,7 +99,7 @@ pub(super) async fn run(arguments: &[OsString]) -> Result<u8> {
             outcome
         }
     };
-    cleanup::terminate_descendants().await;
+    cleanup::terminate_descendants(sessions).await;
     cleanup::delete_run_directory(directory);
     outcome.or_else(|error| {
         let cannot_run: SpawnError = error.downcast()?;

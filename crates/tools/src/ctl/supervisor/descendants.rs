@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, wait};
 
-use crate::supervision::{Process, ProcessScope, descendants};
+use crate::supervision::{Process, descendants, session};
 
 /// How long killed processes may take to exit, and how often that is checked.
 const KILL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -24,13 +24,20 @@ pub(super) struct ProcessTree {
     session: i32,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum ProcessScope {
+    All,
+    /// Excludes processes that have daemonised by moving to another session.
+    ExceptDaemons,
+}
+
 impl ProcessTree {
     /// This process must still be in the command's process group and session.
     pub(super) fn new(command: Pid) -> ProcessTree {
-        // SAFETY: the calls take only integers. libc is used because rustix rejects the ID 0, which
-        // stands for a group or session in another PID namespace.
-        let (group, session) = unsafe { (libc::getpgrp(), libc::getsid(0)) };
-        ProcessTree { command, exit_code: None, group, session }
+        // SAFETY: the call has no preconditions. libc is used because rustix rejects the ID 0,
+        // which stands for a group in another PID namespace.
+        let group = unsafe { libc::getpgrp() };
+        ProcessTree { command, exit_code: None, group, session: session() }
     }
 
     /// Reaps all children that have exited. Returns the command's code once it has exited.
@@ -46,7 +53,7 @@ impl ProcessTree {
     /// The command, unless it has exited, and the other descendants that match.
     fn select(&mut self, matches: impl Fn(&Process) -> bool) -> Vec<Pid> {
         let command = self.reap().is_none().then_some(self.command);
-        let others = descendants(ProcessScope::All).into_iter().filter(matches).map(|it| it.pid);
+        let others = descendants().into_iter().filter(matches).map(|it| it.pid);
         command.into_iter().chain(others.filter(|pid| Some(*pid) != command)).collect()
     }
 

@@ -14,11 +14,12 @@ use tokio::net::unix::OwnedReadHalf;
 use tokio::signal::unix::{self, SignalKind, signal};
 use tokio::time::sleep;
 
+use super::descendants::ProcessScope;
 use super::descendants::ProcessTree;
 use super::signals::Signals;
 use super::{ControlMessage, monotonic_now};
 use crate::ctl::process;
-use crate::supervision::{ProcessScope, adopt_orphans, die_with_parent};
+use crate::supervision::{adopt_orphans, die_with_parent};
 
 /// How often to check the deadline, because timers do not advance while the host is suspended.
 const CLOCK_INTERVAL: Duration = Duration::from_millis(250);
