@@ -37,6 +37,17 @@ impl ScriptedEffect {
     }
 }
 
+/// The impairment of a fault whose target or end is unknown in advance. Recording its beginning
+/// keeps the rules from blaming its effects on the program.
+fn initial_impairment(fault: &Fault) -> Option<Impairment> {
+    match fault {
+        Fault::ExpireLease { .. } | Fault::PauseHolder { .. } => Some(Impairment::RenewalsHeld),
+        Fault::KillCopy { .. } => Some(Impairment::Killed),
+        Fault::Latency { .. } => Some(Impairment::Slow),
+        _ => None,
+    }
+}
+
 impl LocalCluster {
     fn script_recorder(&self) -> Option<&Recorder> {
         Some(&*self.clients.as_ref()?.traffic.recorder).filter(|recorder| recorder.is_scripted)
@@ -55,6 +66,10 @@ impl LocalCluster {
                 let name = fault.verb();
                 let (verb, object) = (name.clone(), String::new());
                 recorder.record(EventKind::StepBegan { name, verb, object });
+                let copies = 0..self.clients.as_ref().map_or(0, |clients| clients.copy_count);
+                if let Some(impairment) = initial_impairment(fault) {
+                    copies.for_each(|copy| recorder.record_moment(Target::Copy(copy), impairment));
+                }
             }
         }
         effect

@@ -10,6 +10,7 @@ use coracle_checks::pluralize;
 use coracle_checks::record::{EventKind, SECOND};
 use coracle_checks::report::{Abort, NO_FAULT, Report, Setup};
 use coracle_checks::rules::Severity;
+use jiff::Timestamp;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::copies::{ProgramCopies, ProgramCopy};
@@ -51,21 +52,12 @@ pub(super) async fn run(
     copies: &ProgramCopies,
     steps: &[Step],
     options: &Options,
+    files: &ReportFiles,
     signals: &mut Signals,
 ) -> Result<u8> {
-    let files = ReportFiles::prepare(&options.report_name)?;
     let traffic = &*cluster.clients()?.traffic;
     let recorder: &Recorder = &traffic.recorder;
-    let setup = Setup {
-        arguments: options.arguments.clone(),
-        selected_faults: options.faults_value.clone(),
-        copies: options.copies,
-        members: options.members,
-        is_strict: options.is_strict,
-        ignores: options.ignore_rules.clone(),
-        unix_seconds: recorder.unix_seconds,
-        is_scripted: false,
-    };
+    let setup = report_setup(options, recorder.unix_seconds);
     let injector = FaultInjector { cluster, traffic, recorder, copies: &copies.copies };
     let schedule = Schedule { injector, options, setup };
     print_line(&format!(
@@ -100,6 +92,26 @@ pub(super) async fn run(
         report.terminal(written.as_ref().ok().and_then(Option::as_deref)).trim()
     ));
     written.map(|_| received.map_or(verdict_exit_code(report.verdict), signal_exit_code))
+}
+
+/// Writes the report of a run that has ended before its program started.
+pub(super) fn report_early_end(options: &Options, files: &ReportFiles, abort: Abort) -> Result<()> {
+    let (history, setup) =
+        (History::default(), report_setup(options, Timestamp::now().as_second()));
+    files.write(&Report::new(&history, &setup, Some(abort), Vec::new()), &history).map(drop)
+}
+
+fn report_setup(options: &Options, unix_seconds: i64) -> Setup {
+    Setup {
+        arguments: options.arguments.clone(),
+        selected_faults: options.faults_value.clone(),
+        copies: options.copies,
+        members: options.members,
+        is_strict: options.is_strict,
+        ignores: options.ignore_rules.clone(),
+        unix_seconds,
+        is_scripted: false,
+    }
 }
 
 impl Schedule<'_> {
@@ -240,18 +252,16 @@ impl Schedule<'_> {
         recorder.record(EventKind::StepBegan { name, verb, object });
         let exits = || self.injector.copies.iter().map(|copy| copy.exits().len()).sum::<usize>();
         let exits_before = exits();
-        let skipped =
+        let mut skipped =
             self.injector.run(step).await.inspect_err(|_| print_line(&format!("{after}failed")))?;
         if skipped.is_none() {
             sleep(RECOVERY_TIME).await;
         }
         wait_until(RECONNECT_TIMEOUT, || !recorder.with_history(History::is_any_copy_starting))
             .await;
-        if exits() > exits_before
-            && let Some(problem) = self.first_unready().await?
-        {
-            let (failure, output) = (Some(problem), Vec::new());
-            recorder.record(EventKind::Asserted { failure, output });
+        if exits() > exits_before && self.first_unready().await?.is_some() {
+            skipped =
+                Some(Skip::Ineffective("--ready kept failing after a restart; see the output"));
         }
         self.judge().await?;
         let is_ineffective = matches!(skipped, Some(Skip::Ineffective(_)));

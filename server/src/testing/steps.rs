@@ -6,7 +6,7 @@ use anyhow::Result;
 use coracle_checks::history::{History, MAX_TTL};
 use coracle_checks::record::{EventKind, Impairment, Target};
 use coracle_checks::rules::{MAX_FROZEN_WAIT, MAX_MEMBER_WAIT, is_any_copy_waiting};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::copies::ProgramCopy;
 use crate::local_cluster::LocalCluster;
@@ -35,6 +35,8 @@ pub(super) const WRITE_TIMEOUT: Duration = Duration::from_secs(4);
 pub(super) const EXPECTED_WRITE_TIMEOUT: Duration = Duration::from_secs(12);
 /// `lose-response` loses one response for each of this many key prefixes.
 const MAX_LOST_PREFIXES: usize = 4;
+const LEASE_POLL_INTERVAL: Duration = Duration::from_millis(20);
+const LONG_LEASE: Skip = Skip::Ineffective("a lease lasts over 90 s; shorten its TTL for the test");
 
 /// Why a fault was not injected.
 #[derive(Clone, Copy)]
@@ -134,16 +136,7 @@ impl FaultInjector<'_> {
             CutOffCopy => self.cut_off_holder().await?,
             KillCopy => self.kill_holder().await?,
             ExpireTokens => return self.expire_tokens().await,
-            ExpireLease => {
-                let leases = self.short_leases(None).await?;
-                if leases.is_empty() {
-                    return Ok(Some(self.without_leases()));
-                }
-                let owners = Vec::from_iter(leases.iter().map(|it| self.traffic.lease_owner(*it)));
-                let copies = (0..self.copies.len()).filter(|copy| owners.contains(&Some(*copy)));
-                self.record_impairment(copies.map(Target::Copy), Impairment::RenewalsHeld);
-                self.expire_leases(leases).await?;
-            }
+            ExpireLease => return self.expire_all_leases().await,
             CompactHistory => {
                 self.record_impairment(self.all_copies(), Impairment::Disconnected);
                 self.inject(Fault::Compact { copy: None }).await?;
@@ -239,6 +232,26 @@ impl FaultInjector<'_> {
         Ok(())
     }
 
+    async fn expire_all_leases(&self) -> Result<Option<Skip>> {
+        // A program that takes a lease for each job has none between two jobs.
+        let has_granted = self.recorder.with_history(History::longest_ttl) > 0;
+        let deadline = Instant::now() + if has_granted { WRITE_TIMEOUT } else { Duration::ZERO };
+        let mut leases = self.short_leases(None).await?;
+        while leases.is_empty() && Instant::now() < deadline {
+            sleep(LEASE_POLL_INTERVAL).await;
+            leases = self.short_leases(None).await?;
+        }
+        if leases.is_empty() {
+            return Ok(Some(self.without_leases()));
+        }
+        let owners = Vec::from_iter(leases.iter().map(|it| self.traffic.lease_owner(*it)));
+        let copies = (0..self.copies.len()).filter(|copy| owners.contains(&Some(*copy)));
+        self.record_impairment(copies.map(Target::Copy), Impairment::RenewalsHeld);
+        self.expire_leases(leases).await?;
+        self.heal().await?;
+        Ok(self.recorder.with_history(History::renews_long_lease).then_some(LONG_LEASE))
+    }
+
     async fn cut_off_holder(&self) -> Result<()> {
         let copy = self.lock_holder();
         let duration = MIN_OUTAGE.max(self.longest_ttl(Some(copy)).await? + SUCCESSOR_TIME);
@@ -312,7 +325,7 @@ impl FaultInjector<'_> {
 
     pub(super) fn without_leases(&self) -> Skip {
         match self.recorder.with_history(History::renews_long_lease) {
-            true => Skip::Ineffective("its leases last over 90 s; shorten their TTL for the test"),
+            true => LONG_LEASE,
             false => Skip::NotApplicable("no copy has a lease of up to 90 s"),
         }
     }

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use coracle_checks::report::Abort;
 use coracle_core::error::Code;
 use coracle_net::socket::Listener;
 use coracle_net::tls::TestCertificates;
@@ -24,6 +25,7 @@ use super::hooks::{HookResult, run_hook};
 use super::launcher::DIRECTORY_PREFIX;
 use super::options::Options;
 use super::program::{self, CopyEnvironment, InheritedSettings, SpawnError};
+use super::report_files::ReportFiles;
 use super::signals::{Signals, end_of_input, signal_exit_code};
 use super::{
     EXIT_INTERNAL_FAILURE, RECORD_VARIABLE, SUPERVISOR_COMMAND, cleanup, exit_code, print_line,
@@ -178,26 +180,24 @@ impl TestRun<'_> {
         let fault_url = url(listener.local_addr()?.port());
         let listeners = vec![(Listener::Tcp(listener), listener_settings())];
         let _front = Front::start(listeners, 1, &Arc::new(FaultServer(cluster.clone())))?;
-        tokio::select! {
-            started = cluster.bootstrap() => started?,
-            signal = signals.next() => return Ok(signal_exit_code(signal)),
-        }
-        let (inherited, certificates) = (self.inherited, self.certificates.as_ref());
-        let environments = program::create_environments(
-            cluster,
-            &fault_url,
-            self.directory,
-            inherited,
-            certificates,
-        )?;
-        tokio::select! {
-            prepared = self.set_up(&environments[0]) => prepared?,
-            signal = signals.next() => return Ok(signal_exit_code(signal)),
-        }
+        let report_name =
+            if self.options.steps.is_some() { &*self.options.report_name } else { "" };
+        let files = ReportFiles::prepare(report_name)?;
+        let end_early = |abort| schedule::report_early_end(&self.options, &files, abort);
+        let environments = tokio::select! {
+            prepared = self.prepare(cluster, &fault_url) => match prepared {
+                Ok(environments) => environments,
+                Err(error) => return end_early(Abort::Broken(format!("{error:#}"))).and(Err(error)),
+            },
+            signal = signals.next() => {
+                return end_early(Abort::Interrupted).map(|()| signal_exit_code(signal));
+            }
+        };
         let recorder = &cluster.clients()?.traffic.recorder;
         let code = if let Some(steps) = &self.options.steps {
             let copies = ProgramCopies::new(&self.options, environments, &self.children, recorder);
-            let outcome = schedule::run(cluster, &copies, steps, &self.options, signals).await;
+            let outcome =
+                schedule::run(cluster, &copies, steps, &self.options, &files, signals).await;
             copies.stop().await;
             return outcome;
         } else if self.options.command.is_empty() {
@@ -211,6 +211,25 @@ impl TestRun<'_> {
         };
         warn_of_hidden_failures(cluster).await;
         Ok(code)
+    }
+
+    /// Starts the cluster, and runs `--setup`.
+    async fn prepare(
+        &self,
+        cluster: &Arc<LocalCluster>,
+        fault_url: &str,
+    ) -> Result<Vec<CopyEnvironment>> {
+        cluster.bootstrap().await?;
+        let (inherited, certificates) = (self.inherited, self.certificates.as_ref());
+        let environments = program::create_environments(
+            cluster,
+            fault_url,
+            self.directory,
+            inherited,
+            certificates,
+        )?;
+        self.set_up(&environments[0]).await?;
+        Ok(environments)
     }
 
     async fn set_up(&self, environment: &CopyEnvironment) -> Result<()> {

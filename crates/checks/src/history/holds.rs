@@ -10,6 +10,7 @@ use crate::record::{Micros, SECOND};
 /// This many declarations are heartbeats, if each follows the previous one within the interval.
 const MIN_HEARTBEATS: usize = 3;
 const MAX_HEARTBEAT_INTERVAL: Micros = 3 * SECOND;
+const MAX_MISSED_HEARTBEATS: u64 = 3;
 
 #[derive(Default)]
 pub(super) struct Declarations(BTreeMap<String, Name>);
@@ -19,6 +20,7 @@ struct Name {
     series: Vec<Series>,
     /// Whether a copy has sent heartbeats for this name.
     has_heartbeats: bool,
+    declared_at: Micros,
 }
 
 /// One declaration, or a run of heartbeats.
@@ -36,6 +38,19 @@ pub(crate) struct Hold {
     pub(crate) run: RunId,
     pub(crate) from: Micros,
     pub(crate) until: Micros,
+    pub(crate) is_released: bool,
+}
+
+impl Series {
+    /// Whether a declaration at `time` continues the series. After missing heartbeats, a holder
+    /// has had a break if another run has declared meanwhile.
+    fn continues_at(&self, time: Micros, latest_declaration: Micros) -> bool {
+        let interval = (self.last - self.first).checked_div(self.count as u64 - 1);
+        let is_late = interval.is_some_and(|it| time > self.last + MAX_MISSED_HEARTBEATS * it);
+        self.released_at.is_none()
+            && time <= self.last + MAX_HEARTBEAT_INTERVAL
+            && !(is_late && latest_declaration > self.last)
+    }
 }
 
 impl Declarations {
@@ -47,8 +62,9 @@ impl Declarations {
         names_process: bool,
     ) {
         let name = self.0.entry(name).or_default();
+        let latest = std::mem::replace(&mut name.declared_at, at);
         let own = name.series.iter_mut().rfind(|series| series.run == run);
-        match own.filter(|it| it.released_at.is_none() && at <= it.last + MAX_HEARTBEAT_INTERVAL) {
+        match own.filter(|it| it.continues_at(at, latest)) {
             Some(series) => {
                 (series.last, series.count) = (at, series.count + 1);
                 name.has_heartbeats |= series.count >= MIN_HEARTBEATS;
@@ -89,7 +105,8 @@ impl History {
                     released if series.names_process => released.unwrap_or(self.now),
                     released => released.unwrap_or(self.now).min(self.run_end_time(series.run)),
                 };
-                Hold { run: series.run, from: series.first, until }
+                let is_released = series.released_at.is_some();
+                Hold { run: series.run, from: series.first, until, is_released }
             };
             (text.as_str(), name.series.iter().map(hold).collect())
         })

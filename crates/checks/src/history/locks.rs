@@ -3,16 +3,19 @@
 //! A key of the form `NAME/LEASE` is not enough evidence, because service registrations look the
 //! same.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use bytes::Bytes;
 use coracle_api::etcdserverpb::compare::TargetUnion;
 use coracle_api::etcdserverpb::range_request::SortTarget;
 use coracle_api::v3lockpb::LockRequest;
 
-use super::{Change, History, RunId};
+use super::{Change, History, Lease, RunId};
 use crate::keys::{KeyRange, directory, format_key};
 use crate::operations::{RequestedOps, decode};
+
+/// How many keys of a candidate range are examined after each request.
+const MAX_EXAMINED_KEYS: usize = 32;
 
 #[derive(Default)]
 pub(crate) struct Locks {
@@ -21,6 +24,17 @@ pub(crate) struct Locks {
     /// Candidate single-key locks: for each leased key, the program copies that tried to create it
     /// in a transaction that compares it.
     contenders: BTreeMap<Bytes, BTreeSet<usize>>,
+    /// Ranges that were read in the order of creation, as job queues and registries are too.
+    candidates: BTreeMap<KeyRange, Listing>,
+    /// The lease of each key that was put with one.
+    leased_keys: BTreeMap<Bytes, i64>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Listing {
+    Whole,
+    /// Only the oldest key, or the predecessor of one.
+    Limited,
 }
 
 /// The period during which one key held a lock.
@@ -55,18 +69,31 @@ impl Locks {
         }
     }
 
-    /// Detects locks from the operations of a KV request. `is_lease` says whether a lease ID
-    /// exists.
+    /// Detects locks from the operations of a request.
     pub(super) fn record_operations(
         &mut self,
         copy: usize,
         requested: &RequestedOps,
-        is_lease: impl Fn(i64) -> bool,
+        leases: &HashMap<i64, Lease>,
     ) {
         for read in requested.reads.iter().filter(|it| it.sort_target() == SortTarget::Create) {
             let range = KeyRange::new(&read.key, &read.range_end);
-            self.queues.extend(Some(range).filter(|it| !it.is_single() && it.end.is_some()));
+            if !range.is_single() && range.end.is_some() && !self.queues.contains(&range) {
+                let is_limited = read.limit > 0 || read.max_create_revision > 0;
+                let listing = self.candidates.entry(range).or_insert(Listing::Whole);
+                *listing = if is_limited { Listing::Limited } else { *listing };
+            }
         }
+        let leased = requested.puts.iter().filter(|put| put.lease != 0);
+        self.leased_keys.extend(leased.map(|put| (put.key.clone(), put.lease)));
+        let confirmed = self.candidates.extract_if(.., |range, listing| {
+            let keys = self.leased_keys.range::<Bytes, _>(range.bounds());
+            keys.take(MAX_EXAMINED_KEYS).any(|(key, lease)| {
+                let is_renewed = leases.get(lease).is_some_and(|it| it.renewed_at.is_some());
+                named_lease(key) == Some(*lease) || (*listing == Listing::Limited && is_renewed)
+            })
+        });
+        self.queues.extend(confirmed.map(|(range, _)| range));
         for comparison in &requested.comparisons {
             let key = &comparison.key;
             if requested.puts.iter().any(|put| put.key == key && put.lease != 0) {
@@ -74,9 +101,8 @@ impl Locks {
             }
             // An ownership check compares the create revision of a key named after its lease, which
             // reveals a lock queue.
-            let name = str::from_utf8(&key[directory(key).len()..]).unwrap_or_default();
             if matches!(comparison.target_union, Some(TargetUnion::CreateRevision(1..)))
-                && i64::from_str_radix(name, 16).is_ok_and(&is_lease)
+                && named_lease(key).is_some_and(|lease| leases.contains_key(&lease))
             {
                 self.queues.insert(KeyRange::prefix(directory(key)));
             }
@@ -94,10 +120,19 @@ impl Locks {
 
     /// Whether all of `range` belongs to a lock.
     pub(crate) fn covers(&self, range: &KeyRange) -> bool {
-        let is_contested =
-            || self.contenders.get(&range.start).is_some_and(|copies| copies.len() > 1);
-        self.queues.iter().any(|queue| queue.covers(range)) || (range.is_single() && is_contested())
+        self.queues.iter().any(|queue| queue.covers(range))
+            || (range.is_single() && self.is_contested(&range.start))
     }
+
+    /// Whether several copies have tried to create `key` under a lease.
+    pub(crate) fn is_contested(&self, key: &[u8]) -> bool {
+        self.contenders.get(key).is_some_and(|copies| copies.len() > 1)
+    }
+}
+
+/// The lease ID in a key of the form `NAME/LEASE`.
+fn named_lease(key: &[u8]) -> Option<i64> {
+    i64::from_str_radix(str::from_utf8(&key[directory(key).len()..]).ok()?, 16).ok()
 }
 
 impl History {

@@ -134,6 +134,7 @@ pub(crate) struct CallResponse {
     pub(crate) at: Micros,
     pub(crate) revision: i64,
     pub(crate) is_lost: bool,
+    pub(crate) has_failed_comparison: bool,
 }
 
 #[derive(Default)]
@@ -427,9 +428,8 @@ impl History {
         let requested = RequestedOps::from_request(&call.method, &message);
         call.activity = Activity::of(&requested);
         self.locks.record_call(&call.method, &message);
-        self.locks.record_operations(copy, &requested, |lease| self.leases.contains_key(&lease));
-        let single = requested.deletions.into_iter().filter(KeyRange::is_single);
-        let mut deleted = Vec::from_iter(single.map(|range| range.start));
+        let single = requested.deletions.iter().filter(|range| range.is_single());
+        let mut deleted = Vec::from_iter(single.map(|range| range.start.clone()));
         match call.method.as_str() {
             "Watch" => self.record_watch_request(at, id, &message),
             "LeaseKeepAlive" => {
@@ -452,6 +452,7 @@ impl History {
             }
             _ => {}
         }
+        self.locks.record_operations(copy, &requested, &self.leases);
         deleted.into_iter().for_each(|key| self.deletions.entry(key).or_default().push(at));
     }
 
@@ -459,7 +460,9 @@ impl History {
         let header = decode::<HeaderOnly>(message).and_then(|response| response.header);
         let revision = header.unwrap_or_default().revision;
         let call = &mut self.calls[id];
-        call.response.get_or_insert(CallResponse { at, revision, is_lost });
+        let has_failed_comparison = call.method == "Txn"
+            && decode(message).is_some_and(|it: pb::TxnResponse| !it.succeeded);
+        call.response.get_or_insert(CallResponse { at, revision, is_lost, has_failed_comparison });
         match call.method.as_str() {
             "Watch" => self.record_watch_response(at, id, message),
             "LeaseGrant" => {

@@ -77,9 +77,24 @@ impl Observations {
 
     /// The reads that observed `key` or its absence, in no particular order.
     pub(crate) fn reads_of(&self, key: &[u8]) -> impl Iterator<Item = &Observation> {
+        self.read_lists(key).flat_map(|reads| reads.iter().rev())
+    }
+
+    /// The last read of the value of `key` up to `time`, unless a newer event has followed it.
+    pub(crate) fn basis(&self, key: &[u8], time: Micros) -> Option<Observation> {
+        let last = |list: &Vec<Observation>| {
+            let earlier = &list[..list.partition_point(|it| it.at <= time)];
+            earlier.iter().rfind(|it| it.has_values).copied()
+        };
+        let read = self.read_lists(key).filter_map(last).max_by_key(|read| read.at)?;
+        let event = self.events.get(key).and_then(last);
+        event.is_none_or(|event| event.revision <= read.revision).then_some(read)
+    }
+
+    fn read_lists(&self, key: &[u8]) -> impl Iterator<Item = &Vec<Observation>> {
         let ranges = self.ranges.iter().filter(move |(range, _)| range.contains(key));
         let lists = [self.keys.get(key), self.partial_reads.get(key)].into_iter().flatten();
-        lists.chain(ranges.map(|(_, reads)| reads)).flat_map(|reads| reads.iter().rev())
+        lists.chain(ranges.map(|(_, reads)| reads))
     }
 
     /// The watch events for `key`, latest first.

@@ -1,6 +1,6 @@
 //! The user's own assertion, `--check`, holds before the first fault and after each one.
 
-use super::{Check, Coverage, Finding, FindingKind, Row};
+use super::{Cause, Check, Coverage, Finding, FindingKind, Row};
 use crate::history::History;
 use crate::pluralize;
 
@@ -10,7 +10,8 @@ pub(super) fn check(history: &History) -> Option<Check> {
     // A broken invariant usually stays broken, so later faults are not to blame.
     let mut failures = history.assertions.iter().filter_map(|it| Some((it, it.failure.as_ref()?)));
     let finding = failures.next().map(|(assertion, status)| {
-        let step = history.step_at(assertion.at);
+        let mut injected = history.steps.iter().filter(|step| step.skip_reason.is_none());
+        let step = injected.rfind(|step| step.began_at <= assertion.at);
         let when =
             step.map_or("before the first fault".to_owned(), |it| format!("after {}", it.name));
         let row = Row::for_event(assertion.at, "the test".to_owned(), "--check".to_owned());
@@ -19,7 +20,8 @@ pub(super) fn check(history: &History) -> Option<Check> {
             label: "check fails".to_owned(),
             explanation: vec![format!("it failed {when}")],
             evidence: vec![row.into_proof(status)],
-            fix: "find what the program did during this fault in the history of requests",
+            cause: Cause::at(step.map_or(0, |step| step.began_at)),
+            fix: "find the cause in the history of requests; --check runs while the copies work",
             output: assertion.output.clone(),
             ..Finding::error(FindingKind::Check, history, 0, assertion.at)
         }

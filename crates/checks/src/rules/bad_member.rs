@@ -14,6 +14,8 @@ pub const MAX_MEMBER_WAIT: Micros = 15 * SECOND;
 /// How long keepalive pings may take to detect a frozen member. Kubernetes pings after 30 s, with a
 /// timeout of 10 s.
 pub const MAX_FROZEN_WAIT: Micros = 41 * SECOND;
+/// A client that sends nothing for this long may have a request without a deadline.
+const MIN_SILENCE: Micros = 12 * SECOND;
 /// The time within which a resumed member reports the calls that it received while frozen.
 const RESUME_WINDOW: Micros = SECOND;
 
@@ -53,12 +55,14 @@ fn outage_episodes(history: &History) -> impl Iterator<Item = OutageEpisode<'_>>
 }
 
 /// Whether a program copy is currently waiting for a bad member, in which case the supervisor keeps
-/// the fault active. A frozen member does not report cancellations, so only its streams count.
+/// the fault active. A frozen member does not report cancellations, so only its streams count,
+/// and the copies that have fallen silent.
 pub fn is_any_copy_waiting(history: &History) -> bool {
     let mut current = outage_episodes(history).filter(|episode| episode.outage.until.is_none());
     current.any(|episode| {
         let mut waits = episode.waits().into_iter().filter(|wait| wait.until == history.now);
         waits.any(|wait| !episode.is_frozen() || wait.kind == WaitKind::Stream)
+            || episode.has_silenced_a_copy()
     })
 }
 
@@ -111,6 +115,16 @@ fn is_stream(call: &Call) -> bool {
 impl OutageEpisode<'_> {
     fn is_frozen(&self) -> bool {
         self.outage.impairment == Impairment::Frozen
+    }
+
+    /// Whether a copy has sent something to the frozen member, and long since nothing to any member.
+    fn has_silenced_a_copy(&self) -> bool {
+        let history = self.history;
+        self.outage.send_times.iter().any(|(copy, times)| {
+            let sent = times.last().copied().unwrap_or(history.now);
+            let mut later = history.calls.iter().rev().take_while(|call| call.began_at > sent);
+            history.now > sent + MIN_SILENCE && later.all(|it| history.runs[it.run].copy != *copy)
+        })
     }
 
     fn is_in_resume_window(&self, time: Micros) -> bool {

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use super::values::{Edit, edit};
+use super::values::{Edit, edit, timeless_words};
 use super::{Check, Coverage, Finding, FindingKind, Row, copy_name};
 use crate::history::{Call, Change, History};
 use crate::keys::{family, format_key};
@@ -24,6 +24,13 @@ enum Effect<'a> {
     },
 }
 
+impl<'a> Effect<'a> {
+    fn created_words(self) -> Option<Vec<&'a [u8]>> {
+        let Effect::Created(value) = self else { return None };
+        Some(timeless_words(value).collect())
+    }
+}
+
 struct Write<'a> {
     change: &'a Change,
     call: &'a Call,
@@ -34,24 +41,37 @@ pub(super) fn check(history: &History) -> Check {
     let is_lost = |call: &Call| call.response.as_ref().is_some_and(|response| response.is_lost);
     let changes = history.store.changes_after(0).iter();
     let lost = Vec::from_iter(changes.filter(|it| history.writer_of(it).is_some_and(is_lost)));
-    let findings = lost.iter().filter_map(|change| {
+    let (mut findings, mut judged) = (Vec::new(), 0);
+    for change in &lost {
         let writes = related_writes(history, change);
-        let index = writes.iter().position(|write| std::ptr::eq(write.change, *change))?;
-        let (first, second) = (&writes[index], writes.get(index + 1)?);
+        let index = writes.iter().position(|write| std::ptr::eq(write.change, *change));
+        let Some([first, later @ ..]) = index.map(|index| &writes[index..]) else { continue };
         let others = writes.iter().filter(|write| !is_lost(write.call)).filter_map(|it| it.effect);
-        let is_duplicate = first.effect.is_some()
-            && first.effect == second.effect
-            && are_distinct(others)
-            && !is_superseded(first.change, second.change);
-        is_duplicate.then(|| finding(history, first, second))
-    });
+        let Some(effect) = first.effect.filter(|_| are_distinct(others.clone())) else { continue };
+        judged += 1;
+        // A retry may take the time again.
+        let ignores_times = are_distinct(others.filter_map(Effect::created_words));
+        let is_same = |other: Effect<'_>| {
+            other == effect
+                || (ignores_times
+                    && effect.created_words().is_some_and(|it| Some(it) == other.created_words()))
+        };
+        let second = later
+            .first()
+            .filter(|it| it.effect.is_some_and(is_same) && !is_superseded(change, it.change));
+        findings.extend(second.map(|second| finding(history, first, second)));
+    }
     let lost_count = |count| format!("{} lost", pluralize(count, "response was", "responses were"));
+    let otherwise = match lost.is_empty() {
+        true => "no write lost its response",
+        false => "a second application would look like any other write",
+    };
     Check {
         kind: FindingKind::DuplicateWrite,
         subject: "duplicate writes",
         claim: "no write took effect twice",
-        findings: findings.collect(),
-        coverage: Coverage::counted(lost.len(), lost_count, "no write lost its response"),
+        findings,
+        coverage: Coverage::counted(judged, lost_count, otherwise),
         is_pending: false,
     }
 }
@@ -79,7 +99,7 @@ fn effect<'a>(history: &'a History, change: &'a Change) -> Option<Effect<'a>> {
     }
 }
 
-fn are_distinct<'a>(mut effects: impl Iterator<Item = Effect<'a>>) -> bool {
+fn are_distinct(mut effects: impl Iterator<Item: Ord>) -> bool {
     let mut seen = BTreeSet::new();
     effects.all(|effect| seen.insert(effect)) && seen.len() >= MIN_OTHER_WRITES
 }

@@ -51,6 +51,7 @@ impl Row {
     pub(crate) fn for_call(history: &History, call: &Call) -> Row {
         let result = match (&call.response, &call.end) {
             (Some(response), _) if response.is_lost => "applied, but the test lost the response",
+            (Some(response), _) if response.has_failed_comparison => "the comparison failed",
             (Some(_), _) => "ok",
             (None, Some((_, CallOutcome::Failed(error)))) => error,
             (None, Some((_, CallOutcome::Cancelled))) => "cancelled or timed out",
@@ -141,6 +142,9 @@ fn format_as_etcdctl(call: &Call) -> String {
     let deletions = deletions.iter().map(|range| format!("del {range}"));
     let first = puts.chain(deletions).chain(reads.iter().map(get)).next();
     let described = match call.method.as_str() {
+        "Watch" => Some("watch".to_owned()),
+        // The member has rejected the call before it read the request.
+        _ if call.request.is_empty() => None,
         "Txn" => Some(match (comparisons.first(), first) {
             (Some(it), Some(first)) if written == Some(&it.key) => format!("txn if …: {first}"),
             (Some(it), Some(first)) => format!("txn if {}: {first}", format_key(&it.key)),
@@ -155,7 +159,6 @@ fn format_as_etcdctl(call: &Call) -> String {
         }
         "LeaseKeepAlive" => Some("lease keep-alive".to_owned()),
         "LeaseRevoke" => Some("lease revoke".to_owned()),
-        "Watch" => Some("watch".to_owned()),
         _ => first,
     };
     described.unwrap_or_else(|| call.method.clone())

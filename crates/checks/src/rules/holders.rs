@@ -1,11 +1,13 @@
 //! A name that the copies declare has one holder: never two, and not none for long after a fault.
 
+use std::collections::HashMap;
+
 use bytes::Bytes;
 
 use super::recovery::RECOVERY_TIMEOUT;
 use super::{Cause, Check, Coverage, Finding, FindingKind, Recipe, Row, copy_name, format_seconds};
 use crate::history::{History, Hold};
-use crate::keys::format_key;
+use crate::keys::{family, format_key};
 use crate::pluralize;
 use crate::record::{Impairment, Micros, SECOND, Target};
 
@@ -15,6 +17,8 @@ const RESUME_GRACE: Micros = 2 * SECOND;
 const MIN_OVERLAP: Micros = SECOND / 4;
 /// A name with a more recent holder does not delay the next fault.
 const MIN_VACANCY: Micros = 3 * SECOND;
+/// A name that has been held this often is meant to be held again.
+const MIN_STANDING_HOLDS: usize = 3;
 
 /// A period in which two copies held the same name, and both were running.
 #[derive(Clone, Copy)]
@@ -108,12 +112,25 @@ fn locks_guard_outside_work(history: &History) -> bool {
 pub(super) fn check_succession(history: &History) -> Check {
     let (mut findings, mut names, mut is_pending) = (Vec::new(), 0, false);
     let timeout = RECOVERY_TIMEOUT + history.longest_ttl();
+    let mut newest_names = HashMap::<Vec<u8>, Micros>::new();
+    for (name, holds) in history.holds() {
+        let newest = newest_names.entry(family(name.as_bytes())).or_default();
+        *newest = holds[0].from.max(*newest);
+    }
     for (name, holds) in history.holds() {
         names += 1;
+        // Names such as job-1 and job-2 follow each other, and need no successor of their own.
+        let is_superseded = |last: Hold| newest_names[&family(name.as_bytes())] > last.until;
+        let is_standing =
+            |last| holds.len() >= MIN_STANDING_HOLDS || ends_in_a_fault(history, last);
         let mut last = holds[0];
         for next in holds[1..].iter().map(Some).chain([None]) {
             let filled = next.map_or(history.now, |next| next.from);
-            if filled > last.until && history.step_at(filled).is_some() {
+            if filled > last.until
+                && history.step_at(filled).is_some()
+                && is_standing(last)
+                && !is_superseded(last)
+            {
                 match history.longest_rest(last.until, filled) >= timeout {
                     true => findings.push(no_holder(history, name, last, filled)),
                     false => is_pending |= next.is_none() && filled > last.until + MIN_VACANCY,
@@ -131,6 +148,11 @@ pub(super) fn check_succession(history: &History) -> Check {
         findings,
         is_pending,
     }
+}
+
+/// A holder's last heartbeat precedes the fault that stops it.
+fn ends_in_a_fault(history: &History, hold: Hold) -> bool {
+    history.step_at(hold.until + if hold.is_released { 0 } else { MIN_VACANCY }).is_some()
 }
 
 fn hold_row(history: &History, name: &str, hold: Hold) -> Row {
@@ -163,8 +185,8 @@ fn two_holders(history: &History, name: &str, first: &Overlap, all: &[Overlap]) 
             hold_row(history, name, former),
             hold_row(history, name, successor).into_proof(proof),
         ],
-        fix: "after waiting for a lock, check that your own key still exists; stop working one TTL \
-              after sending the last keep-alive that succeeded, and when the program is killed",
+        fix: "start working only once a response has shown your own key first; stop one TTL after \
+              sending the last keep-alive that succeeded, and when the program is killed",
         recipe: Recipe::Election,
         ..Finding::error(FindingKind::TwoHolders, history, former.run, from)
     }
@@ -200,7 +222,7 @@ fn no_holder(history: &History, name: &str, last: Hold, filled: Micros) -> Findi
         evidence: leftover_row.into_iter().chain([proof]).collect(),
         fix: match leftover {
             Some(_) => "keep the lock's key under a lease, and revoke that if an unlock fails",
-            None => "campaign in a loop, with a new session whenever the lease is lost",
+            None => "campaign in a loop with a new session each time, and close the previous one",
         },
         recipe: Recipe::Election,
         ..Finding::error(FindingKind::NoHolder, history, last.run, at)

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use bytes::Bytes;
 
 use super::{Cause, Check, Coverage, Finding, FindingKind, Recipe, Row, copy_name};
-use crate::history::{History, Lease, RunId, Watch};
+use crate::history::{Change, History, Lease, RunId, Watch};
 use crate::keys::{KeyRange, family};
 use crate::record::{Micros, SECOND};
 
@@ -111,9 +111,11 @@ fn lease_series(history: &History) -> Vec<Series> {
     let mut groups = BTreeMap::<(RunId, Option<Vec<u8>>), Vec<&Lease>>::new();
     for (id, lease) in history.leases.iter().filter(|(_, lease)| lease.renewed_at.is_some()) {
         // Keys with different values stand for different things, which a program may well add.
-        let purpose = first_keys
-            .get(id)
-            .map(|put| [&family(&put.key), put.value.as_deref().unwrap_or_default()].concat());
+        // So do the locks of different shards.
+        let purpose = first_keys.get(id).map(|put| match is_passed_around(history, put) {
+            true => put.key.to_vec(),
+            false => [&family(&put.key), put.value.as_deref().unwrap_or_default()].concat(),
+        });
         groups.entry((lease.run, purpose)).or_default().push(lease);
     }
     let is_kept = |lease: &Lease, at: Micros| {
@@ -132,6 +134,13 @@ fn lease_series(history: &History) -> Vec<Series> {
         samples: samples(history, run, |at| leases.iter().filter(|it| is_kept(it, at)).count()),
     });
     series.collect()
+}
+
+/// Whether the copies compete for the key of `put`, or take it over from each other.
+fn is_passed_around(history: &History, put: &Change) -> bool {
+    let copy = |it: &Change| history.leases.get(&it.lease).map(|it| history.runs[it.run].copy);
+    let mut owners = history.store.key_changes(&put.key, 0).filter_map(copy);
+    history.locks.is_contested(&put.key) || owners.any(|owner| Some(owner) != copy(put))
 }
 
 fn connection_series(history: &History) -> Vec<Series> {

@@ -72,13 +72,9 @@ fn updates<'a>(history: &'a History, key: &[u8]) -> Vec<Update<'a>> {
         let (write, replaced) = (changes[index], changes[index - 1]);
         let call = history.writer_of(write).filter(|_| write.value.is_some())?;
         run_of(replaced).filter(|run| *run != call.run)?;
-        let observations = &history.runs[call.run].observations;
-        let is_before = |it: &&Observation| it.has_values && it.at <= call.began_at;
-        let read = *observations.reads_of(key).filter(is_before).max_by_key(|it| it.at)?;
-        let event = observations.events_of(key).find(is_before);
+        let read = history.runs[call.run].observations.basis(key, call.began_at)?;
         let own = changes[..index].iter().rfind(|change| run_of(change) == Some(call.run));
-        let is_latest = own.is_none_or(|own| own.revision <= read.revision)
-            && event.is_none_or(|event| event.revision <= read.revision);
+        let is_latest = own.is_none_or(|own| own.revision <= read.revision);
         let basis = history.store.last_change_at(key, read.revision);
         let earlier = index.checked_sub(2).map(|index| changes[index]);
         is_latest.then_some(Update { write, call, read, basis, replaced, earlier })

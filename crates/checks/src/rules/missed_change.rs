@@ -19,11 +19,10 @@ const POLL_THRESHOLD: Micros = SECOND;
 pub(super) fn check(history: &History) -> Check {
     let (mut findings, mut is_pending) = (Vec::<Finding>::new(), false);
     let mut reported: BTreeSet<(usize, &KeyRange)> = BTreeSet::new();
-    for watch in &history.watches {
+    for (watch, until) in history.watches.iter().zip(watched_until(history)) {
         let copy = history.runs[watch.run].copy;
         // A watch that ends within the grace period cannot leave the client stale for long.
-        let is_brief =
-            watch.end.as_ref().is_some_and(|end| end.at < watch.created_at + GRACE_PERIOD);
+        let is_brief = until < watch.created_at + GRACE_PERIOD;
         if is_brief || reported.contains(&(copy, &watch.range)) {
             continue;
         }
@@ -33,8 +32,8 @@ pub(super) fn check(history: &History) -> Check {
         }
         let deadline = change.map_or(watch.created_at + GRACE_PERIOD, |it| deadline(watch, it));
         if history.now < deadline {
-            is_pending |= watch.end.is_none() && history.runs[watch.run].exit.is_none();
-        } else if watch.is_open_at(deadline) {
+            is_pending |= until == Micros::MAX && history.runs[watch.run].exit.is_none();
+        } else if until > deadline {
             reported.insert((copy, &watch.range));
             findings.push(finding(history, watch, change));
         }
@@ -47,6 +46,25 @@ pub(super) fn check(history: &History) -> Check {
         findings,
         is_pending,
     }
+}
+
+/// Until when the client relied on each watch; `Micros::MAX` if it still does. A long poll that is
+/// renewed at once, and without a read, counts as the same watch.
+fn watched_until(history: &History) -> Vec<Micros> {
+    let end_time = |watch: &Watch| watch.end.as_ref().map_or(Micros::MAX, |end| end.at);
+    let mut until = Vec::from_iter(history.watches.iter().map(end_time));
+    for (index, watch) in history.watches.iter().enumerate().rev() {
+        let Some(previous) = watch.previous else { continue };
+        let (earlier, read) =
+            (&history.watches[previous], |it: &Watch| it.baseline.map(|read| read.call));
+        let is_renewal = earlier.end.as_ref().is_some_and(|end| {
+            end.cause == EndCause::Client && watch.requested_at < end.at + POLL_THRESHOLD
+        });
+        if is_renewal && read(earlier) == read(watch) {
+            until[previous] = until[index];
+        }
+    }
+    until
 }
 
 fn deadline(watch: &Watch, change: &Change) -> Micros {

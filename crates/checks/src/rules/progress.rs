@@ -5,14 +5,16 @@ use std::ops::Range;
 
 use super::recovery::{Loss, RECOVERY_TIMEOUT, RecoveryTally};
 use super::{Check, Coverage, Finding, FindingKind, Recipe, Row, copy_name, format_seconds};
-use crate::history::{Activity, Call, History, LockTenure, RunId};
-use crate::keys::{KeyRange, format_key};
+use crate::history::{Activity, Call, Change, History, LockTenure, RunId};
+use crate::keys::{KeyRange, family, format_key};
 use crate::pluralize;
 use crate::record::{Micros, SECOND};
 
 /// Requests that are closer than this belong to the same round of a loop.
 const MIN_PERIOD: Micros = SECOND / 4;
 const MAX_PERIOD: Micros = 6 * SECOND;
+/// The longest interval of writes that a program may have given up, if it then falls silent.
+const MAX_SLOW_PERIOD: Micros = 30 * SECOND;
 /// Work is steady after this many rounds, which must span at least `MIN_STEADY_TIME`.
 const MIN_ROUNDS: usize = 3;
 const MIN_STEADY_TIME: Micros = 3 * SECOND / 2;
@@ -36,11 +38,22 @@ struct Work<'a> {
 
 pub(super) fn check(history: &History) -> Check {
     let (works, mut tally) = (works(history), RecoveryTally::default());
-    let has_roles = history.has_locks() || history.has_declarations();
-    let handover_time = if has_roles { history.longest_ttl() } else { 0 };
+    let tenures = history.tenures();
+    let has_roles = !tenures.is_empty() || history.has_declarations();
+    let handover_time = if has_roles || history.has_locks() { history.longest_ttl() } else { 0 };
     let mut is_steady = false;
     for work in works.iter().filter(|work| !serves_a_lock_or_watch(history, work)) {
-        let Some(period) = work.period else { continue };
+        let Some(period) = work.period else {
+            let last = work.rounds[work.rounds.len() - 1];
+            if let Some(at) = final_failure(history, work).filter(|_| !has_roles) {
+                let period = at - last.began_at;
+                let loss = Loss { run: work.run, at, timeout: RECOVERY_TIMEOUT + 2 * period };
+                tally.add(history, loss, None, |until| {
+                    stopped_work(history, last, period, at..until)
+                });
+            }
+            continue;
+        };
         let timeout = RECOVERY_TIMEOUT + 2 * period + handover_time;
         for (index, last) in work.rounds.iter().enumerate() {
             let resumed = work.rounds.get(index + 1).map(|call| call.began_at);
@@ -48,6 +61,9 @@ pub(super) fn check(history: &History) -> Check {
                 continue;
             }
             let Some(at) = interruption(history, last, period) else { continue };
+            if works.iter().any(|other| follows(other, work, last.began_at..at)) {
+                continue;
+            }
             let others =
                 works.iter().filter_map(|it| takeover(it, work, last.began_at..at, has_roles));
             let finding = |until| stopped_work(history, last, period, at..until);
@@ -60,19 +76,20 @@ pub(super) fn check(history: &History) -> Check {
         }
         is_steady = true;
     }
-    let tenures = history.tenures();
     for tenure in tenures.chunk_by(|a, b| a.lock == b.lock).filter_map(<[_]>::last) {
         if let Some(end) = tenure.until.filter(|end| history.expired_put(end).is_some()) {
             let is_renewed = history.leases[&tenure.key_put.lease].renewed_at.is_some();
             let timeout = RECOVERY_TIMEOUT + handover_time;
-            if is_renewed && history.step_at(end.at).is_some() {
+            if is_renewed && history.step_at(end.at).is_some() && !has_newer_lock(history, end) {
                 let loss = Loss { run: tenure.run, at: end.at, timeout };
                 tally.add(history, loss, None, |_| vacant_lock(history, tenure, end.at));
             }
         }
     }
     let coverage = match tally.recovered {
-        _ if !is_steady => Coverage::NotChecked("no copy read or wrote steadily".to_owned()),
+        _ if !is_steady => {
+            Coverage::NotChecked("no copy read or wrote steadily, apart from locks".to_owned())
+        }
         0 => Coverage::Checked("no fault paused the work".to_owned()),
         count => {
             Coverage::Checked(format!("it continued after {}", pluralize(count, "pause", "pauses")))
@@ -153,10 +170,41 @@ fn interruption(history: &History, call: &Call, period: Micros) -> Option<Micros
     let mut failed = later.filter(|call| call.run == run && !call.has_succeeded());
     let has_failed = |call: &&Call| call.end.is_some() || history.now > call.began_at + SECOND;
     let outages = history.outages.iter().map(|outage| outage.from);
-    let outage = outages.filter(|from| next_round.contains(from)).min();
+    // A round that was overdue before the fault began has not been stopped by it.
+    let outage =
+        outages.filter(|from| (last..last + period * 5 / 4 + MIN_PERIOD).contains(from)).min();
     let call = failed.find(has_failed).map(|call| call.began_at);
     let met = outage.into_iter().chain(call).max()?;
     history.step_at(met).map(|_| met)
+}
+
+/// Whether the run of `work` had moved on to `other` during `stop`, and so had finished.
+fn follows(other: &Work<'_>, work: &Work<'_>, stop: Range<Micros>) -> bool {
+    other.run == work.run && (stop.start + MIN_PERIOD..stop.end).contains(&other.rounds[0].began_at)
+}
+
+/// When a write of `work` failed, if that was the last call of its run, and none is open.
+fn final_failure(history: &History, work: &Work<'_>) -> Option<Micros> {
+    let mut calls = history.calls.iter().rev().filter(|call| call.run == work.run);
+    let (last, success) = (calls.next()?, work.rounds.last()?.began_at);
+    let is_same = |it: &Activity| it.is_write && it.family == work.activity.family;
+    let is_final = work.activity.is_write
+        && !last.has_succeeded()
+        && last.end.is_some()
+        && last.activity.as_ref().is_some_and(is_same)
+        && (success + MIN_PERIOD..success + MAX_SLOW_PERIOD).contains(&last.began_at)
+        && history.step_at(last.began_at).is_some()
+        && calls.all(|call| call.end.is_some());
+    is_final.then_some(last.began_at)
+}
+
+/// Whether a similar lock was first taken after `end`, as when each job has its own.
+fn has_newer_lock(history: &History, end: &Change) -> bool {
+    history.store.changes_after(end.revision).iter().any(|later| {
+        later.lease != 0
+            && family(&later.key) == family(&end.key)
+            && history.store.last_change_at(&later.key, end.revision).is_none()
+    })
 }
 
 /// When `other` continued `work`, after the `stop` from its last success to its interruption.

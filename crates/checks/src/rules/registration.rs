@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::recovery::{Loss, RecoveryTally};
 use super::{Cause, Check, Coverage, Finding, FindingKind, Recipe, Row, copy_name, format_seconds};
-use crate::history::{Change, History, Lease, MAX_TTL, RunId};
+use crate::history::{Change, History, Lease, LockTenure, MAX_TTL, RunId};
 use crate::keys::{KeyRange, directory, format_key};
 use crate::pluralize;
 use crate::record::{Micros, SECOND};
@@ -16,16 +16,27 @@ use crate::record::{Micros, SECOND};
 const MAX_AWAITED_TTL: Micros = 15 * SECOND;
 /// A key without renewals is a registration only if it has one of these words, or an address.
 const REGISTRY_WORDS: [&str; 10] = [
-    "service", "regist", "discover", "member", "instance", "endpoint", "node", "worker", "peer",
+    "service",
+    "registration",
+    "discover",
+    "member",
+    "instance",
+    "endpoint",
+    "node",
+    "worker",
+    "peer",
     "server",
 ];
 
 pub(super) fn check(history: &History) -> Check {
-    let mut tally = RecoveryTally::default();
+    let (tenures, mut tally) = (history.tenures(), RecoveryTally::default());
     for deletion in history.store.changes_after(0).iter().filter(|change| change.value.is_none()) {
         let Some(put) = history.expired_put(deletion) else { continue };
         let run = history.leases[&put.lease].run;
-        if is_registration(history, put) && history.run_end_time(run) >= deletion.at {
+        if is_registration(history, put)
+            && history.run_end_time(run) >= deletion.at
+            && !passes_with_a_lock(history, &tenures, put, deletion)
+        {
             let recovered_at = replacement(history, put, deletion.revision).map(|later| later.at);
             let finding = |until| finding(history, put, deletion, until);
             tally.add(history, Loss::new(run, deletion.at), recovered_at, finding);
@@ -59,14 +70,41 @@ fn is_registration(history: &History, put: &Change) -> bool {
     is_kept && !history.locks.covers(&KeyRange::single(&put.key))
 }
 
+/// Whether only a lock's holder has such a key, so that its successor puts the next one.
+fn passes_with_a_lock(
+    history: &History,
+    tenures: &[LockTenure<'_>],
+    put: &Change,
+    deletion: &Change,
+) -> bool {
+    let is_live = |key: &Bytes| {
+        history
+            .store
+            .last_change_at(key, deletion.revision - 1)
+            .is_some_and(|it| it.value.is_some())
+    };
+    let mut similar =
+        history.store.keys().filter(|key| **key != put.key && differ_in_an_id(key, &put.key));
+    tenures
+        .iter()
+        .any(|it| it.key_put.lease == put.lease && it.includes_revision(put.create_revision))
+        && !similar.any(is_live)
+}
+
 pub(super) fn names_a_service(put: &Change) -> bool {
     let key = String::from_utf8_lossy(directory(&put.key)).to_lowercase();
     let value = String::from_utf8_lossy(put.value.as_deref().unwrap_or_default());
+    // Without these signs, a word such as user:1234 is more likely an ID.
+    let is_host = |host: &str| {
+        host.starts_with(char::is_alphabetic)
+            && (host == "localhost"
+                || value.contains("://")
+                || !host.chars().all(char::is_alphabetic))
+    };
     let is_address = |word: &str| {
         word.parse::<SocketAddr>().is_ok()
             || word.split_once(':').is_some_and(|(host, port)| {
-                host.starts_with(char::is_alphabetic)
-                    && port.parse::<u16>().is_ok_and(|it| it >= 80)
+                is_host(host) && port.parse::<u16>().is_ok_and(|it| it >= 80)
             })
     };
     REGISTRY_WORDS.iter().any(|word| key.contains(word)) || value.split(['"', '/']).any(is_address)
@@ -155,6 +193,7 @@ fn finding(history: &History, put: &Change, deletion: &Change, until: Micros) ->
     let lease @ Lease { ttl, .. } = &history.leases[&put.lease];
     let renewals = match lease.renewed_at {
         None => "was never renewed".to_owned(),
+        Some(at) if at >= deletion.at => "got no keep-alive in time".to_owned(),
         Some(at) => format!("got its last keep-alive at {}", format_seconds(at)),
     };
     Finding {

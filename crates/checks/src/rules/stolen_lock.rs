@@ -1,5 +1,8 @@
 //! Only its holder ends a lock: no other copy deletes or overwrites the lock's key unconditionally.
 
+use coracle_api::etcdserverpb::Compare;
+use coracle_api::etcdserverpb::compare::{CompareResult, TargetUnion};
+
 use super::{Check, Coverage, Finding, FindingKind, Recipe, Row, copy_name};
 use crate::history::{Call, Change, History, LockTenure};
 use crate::pluralize;
@@ -25,9 +28,18 @@ pub(super) fn check(history: &History) -> Check {
     }
 }
 
-/// A comparison shows that the writer knew whose lock it ended, as in a deliberate takeover.
+/// A comparison shows that the writer knew whose lock it ended, as in a deliberate takeover, unless
+/// it asks only that the key exist.
 fn compares_key(call: &Call, change: &Change) -> bool {
-    call.requested().comparisons.iter().any(|comparison| comparison.key == change.key)
+    let accepts_any_holder = |it: &Compare| {
+        use TargetUnion::{CreateRevision, Lease, ModRevision, Version};
+        matches!(it.result(), CompareResult::Greater | CompareResult::NotEqual)
+            && matches!(
+                it.target_union,
+                None | Some(CreateRevision(0) | Lease(0) | ModRevision(0) | Version(0))
+            )
+    };
+    call.requested().comparisons.iter().any(|it| it.key == change.key && !accepts_any_holder(it))
 }
 
 fn finding(history: &History, tenure: &LockTenure<'_>, end: &Change, call: &Call) -> Finding {
@@ -39,7 +51,7 @@ fn finding(history: &History, tenure: &LockTenure<'_>, end: &Change, call: &Call
         label: "removes a lock".to_owned(),
         explanation: vec![
             format!("{holder} held the lock, and its lease was alive"),
-            format!("{copy} {verb} the key without a comparison, so both may have had the lock"),
+            format!("{copy} {verb} the key whatever its owner, so both may have had the lock"),
         ],
         evidence: vec![
             Row::for_acquisition(history, tenure),

@@ -21,7 +21,10 @@ pub(super) fn edit<'a>(old: &[u8], new: &'a [u8]) -> Option<Edit<'a>> {
         let start = prefix - old[..prefix].iter().rev().take_while(is_numeric).count();
         let end = |value: &[u8]| start + value[start..].iter().take_while(is_numeric).count();
         let added = count(&new[start..end(new)])? - count(&old[start..end(old)])?;
-        (added != 0 && old[end(old)..] == new[end(new)..]).then_some(Edit::Added(added))
+        (added != 0
+            && !has_clock_time(&old[start.saturating_sub(3)..end(old)])
+            && old[end(old)..] == new[end(new)..])
+            .then_some(Edit::Added(added))
     };
     let insertion = || new[prefix..].strip_suffix(&old[prefix..]).filter(|it| !it.is_empty());
     sum().or_else(|| insertion().map(Edit::Inserted))
@@ -36,19 +39,27 @@ fn count(bytes: &[u8]) -> Option<i64> {
         .filter(|it| (-MAX_COUNT..MAX_COUNT).contains(it))
 }
 
-/// How often each word and number occurs in `value`, apart from times.
-fn words(value: &[u8]) -> BTreeMap<&[u8], usize> {
+fn has_clock_time(text: &[u8]) -> bool {
+    text.array_windows().any(|[a, b, colon, c, d]| {
+        *colon == b':' && [a, b, c, d].into_iter().all(u8::is_ascii_digit)
+    })
+}
+
+/// The words and numbers of `value`, apart from times.
+pub(super) fn timeless_words(value: &[u8]) -> impl Iterator<Item = &[u8]> {
     let is_time = |word: &[u8]| {
         let digits = word.iter().filter(|byte| byte.is_ascii_digit()).count();
-        digits >= 10 && digits * 3 >= word.len() * 2
+        (digits >= 10 && digits * 3 >= word.len() * 2) || has_clock_time(word)
     };
-    let mut counts = BTreeMap::new();
     let is_separator = |byte: &u8| !byte.is_ascii_alphanumeric() && !b".:-".contains(byte);
-    for text in value.split(is_separator).filter(|text| !is_time(text)) {
-        for word in text.split(|byte| *byte == b':').filter(|word| !word.is_empty()) {
-            *counts.entry(word).or_default() += 1;
-        }
-    }
+    let texts = value.split(is_separator).filter(move |text| !is_time(text));
+    texts.flat_map(|text| text.split(|byte| *byte == b':')).filter(|word| !word.is_empty())
+}
+
+/// How often each of the [`timeless_words`] occurs.
+fn words(value: &[u8]) -> BTreeMap<&[u8], usize> {
+    let mut counts = BTreeMap::new();
+    timeless_words(value).for_each(|word| *counts.entry(word).or_default() += 1);
     counts
 }
 
@@ -76,6 +87,7 @@ mod tests {
             (["x", "x,y", "x,y,z"], Some(true)),
             (["one 1799999990", "two 1799999991", "one 1799999991"], Some(false)),
             (["2027-01-09T10:00:00Z", "2027-01-09T10:00:01Z", "2027-01-09T10:00:01Z"], None),
+            (["2027-01-09 10:00:00", "2027-01-09 10:00:01", "2027-01-09 10:00:02"], None),
         ] {
             let [previous, current, next] = values.map(str::as_bytes);
             assert_eq!(builds_on(previous, current, next), expected, "{values:?}");
@@ -87,6 +99,7 @@ mod tests {
         assert!(edit(b"10", b"7") == Some(Edit::Added(-3)));
         assert!(edit(b"{a:19,b:5}", b"{a:20,b:5}") == Some(Edit::Added(1)));
         assert!(edit(b"[a]", b"[a,b]") == Some(Edit::Inserted(b",b")));
+        assert!(edit(b"10:00:01", b"10:00:02").is_none());
         assert!(edit(b"[a]", b"[b]").is_none() && edit(b"ab", b"a").is_none());
     }
 }

@@ -14,8 +14,7 @@ use tokio::net::unix::OwnedReadHalf;
 use tokio::signal::unix::{self, SignalKind, signal};
 use tokio::time::sleep;
 
-use super::descendants::ProcessScope;
-use super::descendants::ProcessTree;
+use super::descendants::{ProcessScope, ProcessTree};
 use super::signals::Signals;
 use super::{ControlMessage, monotonic_now};
 use crate::ctl::process;
