@@ -182,6 +182,13 @@ pub(crate) struct FaultStep {
     pub(crate) is_ineffective: bool,
 }
 
+impl FaultStep {
+    /// Whether the fault may have affected the program, if only in part.
+    pub(crate) fn applies(&self) -> bool {
+        self.skip_reason.is_none() || self.is_ineffective
+    }
+}
+
 /// The period during which a fault impaired a program copy or a member.
 pub(crate) struct Outage {
     pub(crate) target: Target,

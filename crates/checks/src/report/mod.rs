@@ -386,7 +386,7 @@ fn faults_to_repeat(history: &History, finding: &Finding) -> String {
     let first = history.step_at(finding.cause.from).map_or(0, |step| step.began_at);
     let steps =
         history.steps.iter().filter(|it| (first..=finding.cause.until).contains(&it.began_at));
-    let mut names = Vec::from_iter(steps.filter(|it| it.skip_reason.is_none()).map(|it| &*it.name));
+    let mut names = Vec::from_iter(steps.filter(|it| it.applies()).map(|it| &*it.name));
     if let Some(earlier) = finding.earlier_fault.filter(|earlier| !names.contains(earlier)) {
         names.insert(0, earlier);
     }

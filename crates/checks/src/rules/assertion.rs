@@ -10,7 +10,7 @@ pub(super) fn check(history: &History) -> Option<Check> {
     // A broken invariant usually stays broken, so later faults are not to blame.
     let mut failures = history.assertions.iter().filter_map(|it| Some((it, it.failure.as_ref()?)));
     let finding = failures.next().map(|(assertion, status)| {
-        let mut injected = history.steps.iter().filter(|step| step.skip_reason.is_none());
+        let mut injected = history.steps.iter().filter(|step| step.applies());
         let step = injected.rfind(|step| step.began_at <= assertion.at);
         let when =
             step.map_or("before the first fault".to_owned(), |it| format!("after {}", it.name));

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used)] // `unwrap` is also allowed in the helpers of these tests.
 
+mod lookalikes;
 mod properties;
 mod recorded;
 mod script;

@@ -8,13 +8,13 @@ use coracle_checks::rules::run_checks;
 use crate::script::{Script, bytes, prefix_request};
 use crate::scripted::{NO_FINDINGS, run, run_with_lock};
 
-const NOT_RECOVERED: [&str; 1] = ["error[not-recovered]"];
+pub(crate) const NOT_RECOVERED: [&str; 1] = ["error[not-recovered]"];
 
-fn crash_member(script: &mut Script) {
+pub(crate) fn crash_member(script: &mut Script) {
     script.outage(Target::Member(0), Impairment::Down, 3);
 }
 
-fn write_steadily(script: &mut Script, copies: &[usize]) {
+pub(crate) fn write_steadily(script: &mut Script, copies: &[usize]) {
     for round in 0..4 {
         script.wait(1);
         copies
@@ -102,7 +102,10 @@ fn a_key_without_renewals_must_stay_only_if_it_names_a_service() {
     for (key, value, expected) in [
         ("services/api/1", "up", &NOT_RECOVERED[..]),
         ("api/1", "10.0.0.1:80", &NOT_RECOVERED),
+        ("api/1", "host-1:8080", &NOT_RECOVERED),
         ("cache/1", "at 12:30", &NO_FINDINGS),
+        ("cache/1", "user:1234", &NO_FINDINGS),
+        ("/registry/events/1", "started", &NO_FINDINGS),
     ] {
         let mut script = Script::before_faults();
         script.grant(0, 7, false);
@@ -130,6 +133,8 @@ fn a_retry_is_a_duplicate_if_its_effect_is_otherwise_unique() {
         (["o/1", "o/2", "o/3", "o/4"], ["a", "b", "c", "c"], duplicate),
         (["o/1", "o/2", "o/3", "o/3"], ["a", "b", "c", "c"], &NO_FINDINGS),
         (["o/1", "o/2", "o/3", "o/4"], ["a", "a", "a", "a"], &NO_FINDINGS),
+        (["o/1", "o/2", "o/3", "o/4"], ["a 10:01", "b 10:02", "c 10:03", "c 10:04"], duplicate),
+        (["o/1", "o/2", "o/3", "o/4"], ["a 10:01", "a 10:02", "a 10:03", "a 10:04"], &NO_FINDINGS),
         (["list"; 4], ["a", "a,b", "a,b,c", "a,b,c,c"], duplicate),
         (["sum"; 4], ["1", "3", "10", "17"], duplicate),
         (["count"; 4], ["1", "2", "3", "4"], &NO_FINDINGS),
@@ -171,7 +176,7 @@ fn only_its_holder_may_delete_a_lock() {
     }
 }
 
-fn hold(script: &mut Script, copy: usize) {
+pub(crate) fn hold(script: &mut Script, copy: usize) {
     script.record(EventKind::Holds { copy, name: "job".to_owned(), names_process: false });
 }
 

@@ -3,6 +3,9 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use coracle_api::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use coracle_api::etcdserverpb::request_op::Request;
+use coracle_api::etcdserverpb::response_op::Response;
 use coracle_api::etcdserverpb::watch_request::RequestUnion;
 use coracle_api::etcdserverpb::{self as pb, RangeRequest, ResponseHeader, WatchCreateRequest};
 use coracle_api::mvccpb::{Event as StoreEvent, KeyValue};
@@ -142,6 +145,28 @@ impl Script {
         self.end(call, CallOutcome::Failed("etcdserver: request timed out".to_owned()));
     }
 
+    /// Puts a leased key in a transaction that compares the key's create revision with 0.
+    pub(crate) fn put_if(&mut self, copy: usize, result: CompareResult, key: &str, lease: i64) {
+        let compare = vec![pb::Compare {
+            key: bytes(key),
+            result: result.into(),
+            target: CompareTarget::Create.into(),
+            target_union: Some(TargetUnion::CreateRevision(0)),
+            ..<_>::default()
+        }];
+        let put = pb::PutRequest { key: bytes(key), lease, ..<_>::default() };
+        let success = vec![pb::RequestOp { request: Some(Request::RequestPut(put)) }];
+        let call =
+            self.send(copy, "Txn", &pb::TxnRequest { compare, success, failure: Vec::new() });
+        let succeeded = self.keys.contains_key(key.as_bytes()) != (result == CompareResult::Equal);
+        let responses = Vec::from_iter(succeeded.then(|| {
+            self.change(key, Some(""), lease);
+            pb::ResponseOp { response: Some(Response::ResponsePut(<_>::default())) }
+        }));
+        self.respond(call, &pb::TxnResponse { header: self.header(), succeeded, responses });
+        self.end(call, CallOutcome::Finished);
+    }
+
     pub(crate) fn delete(&mut self, copy: usize, key: &str) {
         let request = pb::DeleteRangeRequest { key: bytes(key), ..<_>::default() };
         let call = self.send(copy, "DeleteRange", &request);
@@ -212,6 +237,10 @@ impl Script {
     /// Advances the time by a minute, ends the run and returns its report.
     pub(crate) fn report(mut self, ignores: &[&str]) -> Report {
         self.wait(60);
+        self.report_now(ignores)
+    }
+
+    fn report_now(mut self, ignores: &[&str]) -> Report {
         self.record(EventKind::Stopped { revision: self.revision });
         let ignores = ignores.iter().map(|text| text.parse().unwrap()).collect();
         let setup = Setup { copies: 2, members: 3, ignores, ..Setup::default() };
@@ -219,8 +248,13 @@ impl Script {
     }
 
     /// The findings, labelled as in the terminal: `error[missed-change]`.
-    pub(crate) fn findings(self) -> Vec<String> {
-        let findings = self.report(&[]).findings.into_iter();
+    pub(crate) fn findings(mut self) -> Vec<String> {
+        self.wait(60);
+        self.findings_now()
+    }
+
+    pub(crate) fn findings_now(self) -> Vec<String> {
+        let findings = self.report_now(&[]).findings.into_iter();
         findings.map(|it| format!("{:?}[{}]", it.severity, it.kind.name()).to_lowercase()).collect()
     }
 }

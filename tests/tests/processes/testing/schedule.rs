@@ -152,6 +152,36 @@ fn sigterm_leaves_an_inconclusive_report() -> Result<()> {
 }
 
 #[test]
+fn a_run_that_ends_during_setup_replaces_the_previous_report() -> Result<()> {
+    let directory = TempDir::new()?;
+    let report = directory.path().join("coracle-report.xml");
+    for (setup, reason) in [
+        ("--setup=exit 7", "the --setup command failed"),
+        ("--setup=kill $PPID; exec sleep 3600", "a signal ended the run early"),
+    ] {
+        fs::write(&report, "passed")?;
+        let flags = ["--faults", "--members=1", setup, "--", "true"];
+        let output = coracle_test(directory.path(), &flags)?.output()?;
+        assert!(!output.status.success(), "{output:?}");
+        assert!(fs::read_to_string(&report)?.contains(reason), "{output:?}");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_lease_that_no_fault_can_expire_is_inconclusive_beside_a_short_one() -> Result<()> {
+    let directory = TempDir::new()?;
+    let script = "coracle ctl lock long --ttl=120 & while :; do
+        coracle ctl lock short --ttl=2 -- sleep 1; sleep 1; done";
+    let flags = ["--faults=expire-lease", "--members=1", "--ignore=two-holders"];
+    let output =
+        coracle_test(directory.path(), &flags)?.args(["--", "sh", "-c", script]).output()?;
+    assert_eq!(output.status.code(), Some(3), "{output:?}");
+    assert!(utf8_lossy(&output.stdout).contains("a lease lasts over 90 s"), "{output:?}");
+    Ok(())
+}
+
+#[test]
 fn coracle_fault_accepts_the_name_of_every_step() -> Result<()> {
     let directory = TempDir::new()?;
     let script = r#"for name in $(coracle test --help | sed '1,/^Faults:/d' | cut -c3-20); do
