@@ -2,7 +2,7 @@
 
 use std::future::pending;
 use std::io::{self, Write};
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::{Context, Result};
 use coracle_checks::history::History;
@@ -10,7 +10,6 @@ use coracle_checks::pluralize;
 use coracle_checks::record::{EventKind, SECOND};
 use coracle_checks::report::{Abort, NO_FAULT, Report, Setup};
 use coracle_checks::rules::Severity;
-use jiff::Timestamp;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::copies::{ProgramCopies, ProgramCopy};
@@ -97,7 +96,7 @@ pub(super) async fn run(
 /// Writes the report of a run that has ended before its program started.
 pub(super) fn report_early_end(options: &Options, files: &ReportFiles, abort: Abort) -> Result<()> {
     let (history, setup) =
-        (History::default(), report_setup(options, Timestamp::now().as_second()));
+        (History::default(), report_setup(options, UNIX_EPOCH.elapsed()?.as_secs().cast_signed()));
     files.write(&Report::new(&history, &setup, Some(abort), Vec::new()), &history).map(drop)
 }
 

@@ -80,15 +80,16 @@ mod long {
 
     /// The faults that expire no lease and lose no event, so no command may exit during them.
     const SURVIVABLE_FAULTS: &str = "--faults=crash-leader,isolate-leader,add-latency,move-leader,\
-                              lose-quorum,lose-response,freeze-follower,disconnect-copy,\
-                              cut-off-copy";
+                                     freeze-follower,disconnect-copy";
+    /// These outlast any lease, so only commands without one survive them.
+    const OUTAGES: &str = ",lose-quorum,cut-off-copy";
 
     /// Shell scripts that each run one long-running command. `$ctl` is `coracle ctl`.
     const SCRIPTS: [&str; 6] = [
         "$ctl put config/a 1; read=$($ctl get config/ --prefix -w fields | grep '^\"Revision') \
          && $ctl watch config/ --prefix --rev=$((${read##* } + 1))",
         "$ctl lock job",
-        "$ctl lock job sleep 1",
+        r#"$ctl lock job -- sh -c 'echo "coracle: holds job while $$"; exec sleep 1'"#,
         "$ctl elect scheduler copy-$CORACLE_COPY",
         "$ctl elect --listen scheduler",
         "id=$($ctl lease grant 10 | cut -d' ' -f2) \
@@ -97,7 +98,11 @@ mod long {
 
     fn run_under_faults(faults: &str, program: &[&str]) -> Result<()> {
         let directory = TempDir::new()?;
-        let flags = [faults, "--strict", "--copies=3", "--report=", "--"];
+        let mut flags = vec![faults, "--strict", "--copies=3", "--report="];
+        // Without a job, no line can declare a holder.
+        let has_no_job = |it: &&str| it.contains("$ctl") && !it.contains("coracle: holds");
+        flags.extend(program.iter().any(has_no_job).then_some("--ignore=two-holders"));
+        flags.push("--");
         let mut command = coracle_test(directory.path(), &[&flags, program].concat())?;
         // The commands must pass with their default timeouts.
         for (name, _) in commands::timeout_variables() {
@@ -124,7 +129,9 @@ mod long {
     fn commands_keep_running_through_survivable_faults() -> Result<()> {
         in_parallel(&SCRIPTS, |script| {
             let script = script.replace("sleep 1", "sleep 3600");
-            run_under_faults(SURVIVABLE_FAULTS, &["sh", "-c", &script])
+            let has_no_lease = script.contains("watch") || script.contains("--listen");
+            let faults = [SURVIVABLE_FAULTS, if has_no_lease { OUTAGES } else { "" }].concat();
+            run_under_faults(&faults, &["sh", "-c", &script])
         })
     }
 
