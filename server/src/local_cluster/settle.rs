@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use coracle_api::etcdserverpb::{RangeRequest, RangeResponse};
+use coracle_api::etcdserverpb::{
+    MemberListRequest, MemberListResponse, RangeRequest, RangeResponse,
+};
 use coracle_core::error::Error;
 use futures_util::future::{join_all, try_join_all};
 use tokio::time::{Instant, sleep};
@@ -166,6 +168,20 @@ impl LocalCluster {
             }
             sleep(CHECK_INTERVAL).await;
         }
-        self.settle().await
+        self.settle().await?;
+        // A client that takes its endpoints from the member list must find all of them.
+        while began.elapsed() < SETTLE_TIMEOUT && !self.lists_all_client_urls().await {
+            sleep(CHECK_INTERVAL).await;
+        }
+        Ok(())
+    }
+
+    async fn lists_all_client_urls(&self) -> bool {
+        let request = MemberListRequest::default();
+        let lists =
+            self.members.iter().map(|it| it.call::<MemberListResponse>("MemberList", &request));
+        try_join_all(lists).await.is_ok_and(|lists| {
+            lists.iter().flat_map(|list| &list.members).all(|it| !it.client_ur_ls.is_empty())
+        })
     }
 }
