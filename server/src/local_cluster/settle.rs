@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use coracle_api::etcdserverpb::{
     MemberListRequest, MemberListResponse, RangeRequest, RangeResponse,
 };
@@ -170,7 +170,9 @@ impl LocalCluster {
         }
         self.settle().await?;
         // A client that takes its endpoints from the member list must find all of them.
-        while began.elapsed() < SETTLE_TIMEOUT && !self.lists_all_client_urls().await {
+        let settled = Instant::now();
+        while !self.lists_all_client_urls().await {
+            ensure!(settled.elapsed() < SETTLE_TIMEOUT, "a member has not published its URLs");
             sleep(CHECK_INTERVAL).await;
         }
         Ok(())
