@@ -117,7 +117,7 @@ impl OutageEpisode<'_> {
         self.outage.impairment == Impairment::Frozen
     }
 
-    /// Whether a copy has sent something to the frozen member, and long since nothing to any member.
+    /// Whether a copy has been silent for long since it sent something to the frozen member.
     fn has_silenced_a_copy(&self) -> bool {
         let history = self.history;
         self.outage.send_times.iter().any(|(copy, times)| {
