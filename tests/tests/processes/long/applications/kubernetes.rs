@@ -1,16 +1,18 @@
 //! Runs the Kubernetes API server.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use coracle_tests::cluster::{Cluster, ServerKind};
 use coracle_tests::commands::run;
 use coracle_tests::member::DEFAULT_ELECTION_TIMEOUT;
+use coracle_tests::programs;
 use coracle_tests::subprocess::{ChildGuard, free_port};
 use coracle_tests::wait::eventually;
 use serde_json::{Value, json};
+use tempfile::TempDir;
 
 use super::recoveries::Recovery;
 use super::{applications_dir, read_log, spawn};
@@ -23,24 +25,30 @@ struct ApiServer {
     log: PathBuf,
 }
 
+/// Writes the server's credentials to `dir`, and returns its flags for that working directory.
+fn prepare_flags(dir: &Path, endpoints: &str, port: u16) -> Result<Vec<String>> {
+    run(Command::new("openssl").args(["genrsa", "-out", "key"]).current_dir(dir))?;
+    fs::write(dir.join("tokens"), "example,admin,1,system:masters\n")?;
+    let flags = [
+        &format!("--etcd-servers={endpoints}"),
+        &format!("--secure-port={port}"),
+        "--bind-address=127.0.0.1",
+        "--advertise-address=127.0.0.1",
+        "--endpoint-reconciler-type=none",
+        "--cert-dir=certificates",
+        "--token-auth-file=tokens",
+        "--service-account-issuer=example",
+        "--service-account-key-file=key",
+        "--service-account-signing-key-file=key",
+    ];
+    Ok(flags.map(str::to_owned).into())
+}
+
 impl ApiServer {
     fn start(cluster: &Cluster) -> Result<ApiServer> {
         let (dir, port) = (cluster.dir().to_owned(), free_port()?);
-        run(Command::new("openssl").args(["genrsa", "-out", "key"]).current_dir(&dir))?;
-        fs::write(dir.join("tokens"), "example,admin,1,system:masters\n")?;
         let mut command = Command::new(applications_dir()?.join("kube-apiserver"));
-        command.current_dir(&dir).args([
-            &format!("--etcd-servers={}", cluster.endpoints()),
-            &format!("--secure-port={port}"),
-            "--bind-address=127.0.0.1",
-            "--advertise-address=127.0.0.1",
-            "--endpoint-reconciler-type=none",
-            "--cert-dir=certificates",
-            "--token-auth-file=tokens",
-            "--service-account-issuer=example",
-            "--service-account-key-file=key",
-            "--service-account-signing-key-file=key",
-        ]);
+        command.current_dir(&dir).args(prepare_flags(&dir, &cluster.endpoints(), port)?);
         let log = dir.join("apiserver.log");
         let server = ApiServer { _process: spawn(&mut command, &log)?, port, log };
         server.wait_for("api/v1/namespaces/default")?;
@@ -132,5 +140,21 @@ fn the_watch_cache_reloads_after_each_recovery() -> Result<()> {
         ensure!(resource_version(&new)? > resource_version(&lost)?, "{recovery:?}: {new}");
         server.wait_for_cached_maps(&["kept", "new"]).with_context(|| format!("{recovery:?}"))?;
     }
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs --long and Kubernetes' API server"]
+fn the_api_server_passes_every_fault() -> Result<()> {
+    let (dir, port) = (TempDir::new()?, free_port()?);
+    let ready = format!(
+        "--ready=curl -sfk --noproxy '*' -H 'Authorization: Bearer example' \
+         https://127.0.0.1:{port}/readyz"
+    );
+    let mut command = Command::new(fs::canonicalize(programs::coracle()?)?);
+    command.current_dir(&dir).args(["test", "--faults", &ready, "--"]);
+    command.arg(applications_dir()?.join("kube-apiserver"));
+    let output = command.args(prepare_flags(dir.path(), "{endpoints}", port)?).output()?;
+    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stdout));
     Ok(())
 }
