@@ -55,8 +55,9 @@ BAD_MEMBER = Check("bad-member", "bad members", "error")
 BAD_ENDPOINT = Check("bad-member", "bad members", "warning")
 EXIT = Check("exit", "exits", "error")
 PROGRESS = Check("not-recovered", "progress", "error")
-STALE_READ = Check("lost-update", "racing updates", "error")
+RACING_UPDATE = Check("lost-update", "racing updates", "error")
 DUPLICATE = Check("duplicate-write", "duplicate writes", "error")
+LOCK_LEASE = Check("lock-lease", "the leases of locks", "error")
 STOLEN_LOCK = Check("stolen-lock", "stolen locks", "error")
 TWO_HOLDERS = Check("two-holders", "overlapping holders", "error")
 LEAK = Check("leak", "leaks", "error")
@@ -96,7 +97,7 @@ def gateway_cases() -> list[Case]:
         *pair(PROGRESS, "writes.stops_at_first_error", "crash-leader"),
         *pair(DUPLICATE, "writes.retries_under_a_new_key", "lose-response"),
         *pair(
-            STALE_READ,
+            RACING_UPDATE,
             "writes.modifies_without_a_comparison",
             "add-latency",
             copies=2,
@@ -128,6 +129,30 @@ def holder_cases() -> list[Case]:
         Case("two-holders-etcdctl-right", (*own, *job), outages, **right),
         Case("two-holders-election-wrong", (*election, "wrong"), "cut-off-copy", **wrong),
         Case("two-holders-election-right", (*election, "right"), "cut-off-copy", **right),
+    ]
+
+
+def reported_cases() -> list[Case]:
+    """Bugs from public reports that one fault exposes, and the corrected versions of all."""
+
+    def command(program: str, version: str) -> tuple[str, ...]:
+        return (sys.executable, "-B", str(HERE / "reported" / f"{program}.py"), version, "holds")
+
+    def wrong(check: Check, program: str, fault: str) -> Case:
+        name = f"{check.kind}-reported-{program.replace('_', '-')}-wrong"
+        return Case(name, command(program, "wrong"), fault, copies=3, fails=check)
+
+    programs = sorted({file.stem for file in (HERE / "reported").glob("*.py")} - {"gateway"})
+    return [
+        wrong(LOST_REGISTRATION, "dead_lease", "expire-lease"),
+        wrong(LOST_REGISTRATION, "lost_registration", "expire-lease"),
+        wrong(LOCK_LEASE, "detached_lock", "none"),
+        wrong(BAD_MEMBER, "leaderless_watch", "isolate-leader"),
+        wrong(BAD_MEMBER, "no_timeout", "freeze-follower"),
+        wrong(BAD_ENDPOINT, "no_failover", "isolate-leader"),
+        wrong(MISSED_CHANGE, "resume_from_now", "crash-leader"),
+        wrong(TWO_HOLDERS, "deaf_leader", "cut-off-copy"),
+        *(Case(f"reported-{it}-right", command(it, "right"), None, copies=3) for it in programs),
     ]
 
 
@@ -169,6 +194,7 @@ def cases(build: Path) -> list[Case]:
         *pair(EXIT, "", "python", "crash-leader"),
         *gateway_cases(),
         *holder_cases(),
+        *reported_cases(),
     ]
 
 
