@@ -62,7 +62,7 @@ def test_inconclusive_result_raises(coracle: Cluster) -> None:
     with connect(coracle.endpoints[0]) as store:
         store.put("key", "value")
     coracle.fault("compact")
-    with pytest.raises(InconclusiveError, match="no request during any fault") as raised:
+    with pytest.raises(InconclusiveError, match="no request during or after") as raised:
         coracle.findings()
     assert len(raised.value.obstacles) == 1 and raised.value.findings == []
 
