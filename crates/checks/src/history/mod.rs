@@ -102,6 +102,10 @@ pub(crate) struct Activity {
 }
 
 impl Activity {
+    pub(crate) fn is_like(&self, other: &Activity) -> bool {
+        self.is_write == other.is_write && self.family == other.family
+    }
+
     fn of(requested: &RequestedOps) -> Option<Activity> {
         let puts = requested.puts.iter().map(|put| &put.key);
         let written = puts.chain(requested.deletions.iter().map(|range| &range.start)).next();

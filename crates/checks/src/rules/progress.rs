@@ -61,7 +61,7 @@ pub(super) fn check(history: &History) -> Check {
                 continue;
             }
             let Some(at) = interruption(history, last, period) else { continue };
-            if works.iter().any(|other| follows(other, work, last.began_at..at)) {
+            if works.iter().any(|other| follows(history, other, work, last.began_at..at)) {
                 continue;
             }
             let others =
@@ -178,20 +178,26 @@ fn interruption(history: &History, call: &Call, period: Micros) -> Option<Micros
     history.step_at(met).map(|_| met)
 }
 
-/// Whether the run of `work` had moved on to `other` during `stop`, and so had finished.
-fn follows(other: &Work<'_>, work: &Work<'_>, stop: Range<Micros>) -> bool {
-    other.run == work.run && (stop.start + MIN_PERIOD..stop.end).contains(&other.rounds[0].began_at)
+/// Whether the run of `work` had finished it, and began `other`: during `stop`, or else with its
+/// very next request.
+fn follows(history: &History, other: &Work<'_>, work: &Work<'_>, stop: Range<Micros>) -> bool {
+    let began = other.rounds[0].began_at;
+    let is_next = || {
+        let later = &history.calls[history.calls.partition_point(|it| it.began_at <= stop.start)..];
+        let next = later.iter().filter(|it| it.run == work.run).find_map(|it| it.activity.as_ref());
+        next.is_some_and(|it| it.is_like(other.activity))
+    };
+    other.run == work.run && began >= stop.start + MIN_PERIOD && (began < stop.end || is_next())
 }
 
 /// When a write of `work` failed, if that was the last call of its run, and none is open.
 fn final_failure(history: &History, work: &Work<'_>) -> Option<Micros> {
     let mut calls = history.calls.iter().rev().filter(|call| call.run == work.run);
     let (last, success) = (calls.next()?, work.rounds.last()?.began_at);
-    let is_same = |it: &Activity| it.is_write && it.family == work.activity.family;
     let is_final = work.activity.is_write
         && !last.has_succeeded()
         && last.end.is_some()
-        && last.activity.as_ref().is_some_and(is_same)
+        && last.activity.as_ref().is_some_and(|it| it.is_like(work.activity))
         && (success + MIN_PERIOD..success + MAX_SLOW_PERIOD).contains(&last.began_at)
         && history.step_at(last.began_at).is_some()
         && calls.all(|call| call.end.is_some());
@@ -215,8 +221,7 @@ fn takeover(
     stop: Range<Micros>,
     has_roles: bool,
 ) -> Option<Micros> {
-    let is_same = other.activity.is_write == work.activity.is_write
-        && other.activity.family == work.activity.family;
+    let is_same = other.activity.is_like(work.activity);
     let first_after = |time| {
         let index = other.rounds.partition_point(|call| call.began_at <= time);
         other.rounds.get(index).map(|call| call.began_at)

@@ -107,12 +107,19 @@ fn work_has_finished_if_a_round_was_overdue_or_other_work_had_begun() {
     crash_member(&mut script);
     assert_eq!(script.findings(), NO_FINDINGS);
 
-    let mut script = Script::before_faults();
-    write_steadily(&mut script, &[0]);
-    script.wait(1);
-    script.get(0, prefix_request("next/"));
-    crash_member(&mut script);
-    assert_eq!(script.findings(), NO_FINDINGS);
+    for (has_failed, expected) in [(false, &NO_FINDINGS[..]), (true, &NOT_RECOVERED)] {
+        let mut script = Script::before_faults();
+        write_steadily(&mut script, &[0]);
+        script.begin_fault();
+        if has_failed {
+            let put = PutRequest { key: bytes("status/0"), ..<_>::default() };
+            let call = script.send(0, "Put", &put);
+            script.end(call, CallOutcome::Severed);
+        }
+        crash_member(&mut script);
+        script.get(0, prefix_request("next/"));
+        assert_eq!(script.findings(), expected);
+    }
 }
 
 #[test]
