@@ -300,10 +300,14 @@ def main() -> int:
             sys.exit("no case is selected")
         build_go(build, "programs", go_files("go"))
         results = Path(tempfile.mkdtemp(prefix="coracle-findings-"))
+        # A tight loop is a storm only if it gets enough CPU time, so those cases run alone.
+        shared = [it for it in runs if it[0].fails is not RETRY_STORM]
+        alone = [it for it in runs if it[0].fails is RETRY_STORM]
         with ThreadPoolExecutor(jobs) as pool:
-            outcomes = list(pool.map(lambda it: run(*it, results), runs))
+            outcomes = list(pool.map(lambda it: run(*it, results), shared))
+        outcomes += [run(*it, results) for it in alone]
     total = Counter(case.name for case, _ in runs)
-    passed = Counter(case.name for (case, _), is_ok in zip(runs, outcomes) if is_ok)
+    passed = Counter(case.name for (case, _), is_ok in zip(shared + alone, outcomes) if is_ok)
     print()
     for name in total:
         print(f"{passed[name]:>3} of {total[name]:<3} {name}")
