@@ -16,11 +16,6 @@ type difference struct {
 
 // differences is indexed by the names of observations.
 var differences = map[string]difference{
-	"a read that waits while a leader appears": {
-		etcd:       "Unavailable: etcdserver: leader changed",
-		coracle:    ok,
-		documented: "A linearizable read that loses its leader fails with `etcdserver: leader changed`",
-	},
 	"a transaction with only comparisons": {
 		etcd:       ok,
 		coracle:    timedOut,

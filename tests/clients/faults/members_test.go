@@ -154,8 +154,8 @@ func (c *cluster) expectMinority(member string, majority []string, separate func
 	go func() { waiting <- outcome(kv.Range(c.ctx, &pb.RangeRequest{Key: []byte("key")})) }()
 	c.expect("a plain watch", plain.next(c.within(patience)), silent)
 	c.fault("heal", arguments{})
-	const what = "a read that waits while a leader appears"
-	c.expect(what, <-waiting, c.differing(what))
+	c.expect("a read that waits while a leader appears", <-waiting,
+		"Unavailable: etcdserver: leader changed")
 	c.expect("a plain watch, after healing", plain.next(c.ctx), "after")
 	c.expectEverywhere("after")
 }
