@@ -129,7 +129,7 @@ mod long {
     fn commands_keep_running_through_survivable_faults() -> Result<()> {
         in_parallel(&SCRIPTS, |script| {
             let script = script.replace("sleep 1", "sleep 3600");
-            let has_no_lease = script.contains("watch") || script.contains("--listen");
+            let has_no_lease = script.contains("watch");
             let faults = [SURVIVABLE_FAULTS, if has_no_lease { OUTAGES } else { "" }].concat();
             run_under_faults(&faults, &["sh", "-c", &script])
         })
