@@ -9,8 +9,10 @@ use tokio::time::timeout;
 use super::dial::Dialers;
 use super::fetch;
 
-/// rustls's errors for a non-TLS response (as from Coracle) and for no response (as from etcd).
-const NO_TLS_ERRORS: [&str; 2] = ["received corrupt message", "tls handshake eof"];
+/// rustls's errors for a non-TLS response (as from Coracle) and for no response (as from etcd),
+/// which is a reset if the server has not read the whole handshake.
+const NO_TLS_ERRORS: [&str; 3] =
+    ["received corrupt message", "tls handshake eof", "connection reset by peer"];
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Rewrites a TLS connection error to say that the port is plaintext, if the endpoint responds to a

@@ -93,7 +93,8 @@ impl Machines {
         let member = &self.members[index];
         ensure!(!self.has_logged(index, SERVING_LOG_LINE), "{}", member.log_tail());
         ensure!(http_get(&member.health_address, "/livez")? == "ok\n");
-        ensure!(http_get(&member.health_address, "/readyz")?.contains("the member is waiting"));
+        let page = http_get(&member.health_address, "/readyz")?;
+        ensure!(page.contains("the member is waiting"), "{page:?}\n{}", member.log_tail());
         Ok(())
     }
 
