@@ -251,16 +251,18 @@ impl Schedule<'_> {
         recorder.record(EventKind::StepBegan { name, verb, object });
         let exits = || self.injector.copies.iter().map(|copy| copy.exits().len()).sum::<usize>();
         let exits_before = exits();
-        let mut skipped =
+        let skipped =
             self.injector.run(step).await.inspect_err(|_| print_line(&format!("{after}failed")))?;
         if skipped.is_none() {
             sleep(RECOVERY_TIME).await;
         }
         wait_until(RECONNECT_TIMEOUT, || !recorder.with_history(History::is_any_copy_starting))
             .await;
-        if exits() > exits_before && self.first_unready().await?.is_some() {
-            skipped =
-                Some(Skip::Ineffective("--ready kept failing after a restart; see the output"));
+        if exits() > exits_before
+            && let Some(problem) = self.first_unready().await?
+        {
+            let (failure, output) = (Some(problem), Vec::new());
+            recorder.record(EventKind::Asserted { failure, output });
         }
         self.judge().await?;
         let is_ineffective = matches!(skipped, Some(Skip::Ineffective(_)));

@@ -1,4 +1,5 @@
-//! The user's own assertion, `--check`, holds before the first fault and after each one.
+//! The user's own assertion, `--check`, holds before the first fault and after each one, and
+//! `--ready` succeeds again after a restart.
 
 use super::{Cause, Check, Coverage, Finding, FindingKind, Row};
 use crate::history::History;
@@ -14,7 +15,7 @@ pub(super) fn check(history: &History) -> Option<Check> {
         let step = injected.rfind(|step| step.began_at <= assertion.at);
         let when =
             step.map_or("before the first fault".to_owned(), |it| format!("after {}", it.name));
-        let row = Row::for_event(assertion.at, "the test".to_owned(), "--check".to_owned());
+        let row = Row::for_event(assertion.at, "the test".to_owned(), "your command".to_owned());
         Finding {
             action: "your assertion failed".to_owned(),
             label: "check fails".to_owned(),
