@@ -97,6 +97,11 @@ pub(crate) fn family(key: &[u8]) -> Vec<u8> {
     words.flatten().copied().collect()
 }
 
+/// Whether the last segment of `key` has a digit, as an ID has.
+pub(crate) fn is_numbered(key: &[u8]) -> bool {
+    key.iter().rev().take_while(|byte| **byte != b'/').any(u8::is_ascii_digit)
+}
+
 pub(crate) fn format_key(key: &[u8]) -> String {
     format_bytes(key, MAX_KEY_DISPLAY_BYTES)
 }

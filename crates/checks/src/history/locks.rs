@@ -30,7 +30,7 @@ pub(crate) struct Locks {
     leased_keys: BTreeMap<Bytes, i64>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum Listing {
     Whole,
     /// Only the oldest key, or the predecessor of one.

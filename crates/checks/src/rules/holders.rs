@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::recovery::RECOVERY_TIMEOUT;
 use super::{Cause, Check, Coverage, Finding, FindingKind, Recipe, Row, copy_name, format_seconds};
 use crate::history::{History, Hold};
-use crate::keys::{family, format_key};
+use crate::keys::{family, format_key, is_numbered};
 use crate::pluralize;
 use crate::record::{Impairment, Micros, SECOND, Target};
 
@@ -120,7 +120,9 @@ pub(super) fn check_succession(history: &History) -> Check {
     for (name, holds) in history.holds() {
         names += 1;
         // Names such as job-1 and job-2 follow each other, and need no successor of their own.
-        let is_superseded = |last: Hold| newest_names[&family(name.as_bytes())] > last.until;
+        let is_superseded = |last: Hold| {
+            is_numbered(name.as_bytes()) && newest_names[&family(name.as_bytes())] > last.until
+        };
         let is_standing =
             |last| holds.len() >= MIN_STANDING_HOLDS || ends_in_a_fault(history, last);
         let mut last = holds[0];

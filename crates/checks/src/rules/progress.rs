@@ -6,7 +6,7 @@ use std::ops::Range;
 use super::recovery::{Loss, RECOVERY_TIMEOUT, RecoveryTally};
 use super::{Check, Coverage, Finding, FindingKind, Recipe, Row, copy_name, format_seconds};
 use crate::history::{Activity, Call, Change, History, LockTenure, RunId};
-use crate::keys::{KeyRange, family, format_key};
+use crate::keys::{KeyRange, family, format_key, is_numbered};
 use crate::pluralize;
 use crate::record::{Micros, SECOND};
 
@@ -206,11 +206,12 @@ fn final_failure(history: &History, work: &Work<'_>) -> Option<Micros> {
 
 /// Whether a similar lock was first taken after `end`, as when each job has its own.
 fn has_newer_lock(history: &History, end: &Change) -> bool {
-    history.store.changes_after(end.revision).iter().any(|later| {
-        later.lease != 0
-            && family(&later.key) == family(&end.key)
-            && history.store.last_change_at(&later.key, end.revision).is_none()
-    })
+    is_numbered(&end.key)
+        && history.store.changes_after(end.revision).iter().any(|later| {
+            later.lease != 0
+                && family(&later.key) == family(&end.key)
+                && history.store.last_change_at(&later.key, end.revision).is_none()
+        })
 }
 
 /// When `other` continued `work`, after the `stop` from its last success to its interruption.

@@ -21,9 +21,11 @@ fn win(script: &mut Script, winner: usize, key: &str, lease: i64) {
 
 #[test]
 fn a_name_needs_no_successor_if_it_stands_for_one_job() {
-    for (names, has_faults, vacancies) in
-        [(&["job-1", "job-2"][..], true, 1), (&["a", "b"], true, 2), (&["migration"], false, 0)]
-    {
+    for (names, has_faults, vacancies) in [
+        (&["job-1", "job-2"][..], true, 1),
+        (&["locks/leader", "locks/job-1"], true, 2),
+        (&["migration"], false, 0),
+    ] {
         let mut script = if has_faults { Script::new() } else { Script::before_faults() };
         for name in names.iter().map(ToString::to_string) {
             script.record(EventKind::Holds { copy: 0, name: name.clone(), names_process: false });
@@ -36,12 +38,16 @@ fn a_name_needs_no_successor_if_it_stands_for_one_job() {
 
 #[test]
 fn a_lock_may_stay_vacant_if_the_next_job_has_its_own() {
-    for (next, expected) in [("claims/2", &NO_FINDINGS[..]), ("other/2", &NOT_RECOVERED)] {
+    for (lost, next, expected) in [
+        ("claims/1", "claims/2", &NO_FINDINGS[..]),
+        ("claims/1", "other/2", &NOT_RECOVERED),
+        ("claims/leader", "claims/2", &NOT_RECOVERED),
+    ] {
         let mut script = Script::new();
-        win(&mut script, 0, "claims/1", 1);
-        script.change("claims/1", None, 0);
+        win(&mut script, 0, lost, 1);
+        script.change(lost, None, 0);
         win(&mut script, 0, next, 2);
-        assert_eq!(script.findings(), expected, "{next}");
+        assert_eq!(script.findings(), expected, "{lost} {next}");
     }
 }
 
