@@ -21,10 +21,12 @@ fn win(script: &mut Script, winner: usize, key: &str, lease: i64) {
 
 #[test]
 fn a_name_needs_no_successor_if_it_stands_for_one_job() {
-    for (names, has_faults, vacancies) in [
-        (&["job-1", "job-2"][..], true, 1),
-        (&["locks/leader", "locks/job-1"], true, 2),
-        (&["migration"], false, 0),
+    // Findings in one directory are merged into the earliest.
+    for (names, has_faults, vacant) in [
+        (&["job-1", "job-2"][..], true, &["job-2"][..]),
+        (&["a", "b"], true, &["a", "b"]),
+        (&["locks/leader", "locks/job-1"], true, &["locks/leader"]),
+        (&["migration"], false, &[]),
     ] {
         let mut script = if has_faults { Script::new() } else { Script::before_faults() };
         for name in names.iter().map(ToString::to_string) {
@@ -32,7 +34,9 @@ fn a_name_needs_no_successor_if_it_stands_for_one_job() {
             script.record(EventKind::Releases { copy: 0, name });
         }
         crash_member(&mut script);
-        assert_eq!(script.findings(), vec!["error[no-holder]"; vacancies], "{names:?}");
+        let titles = Vec::from_iter(script.report(&[]).findings.into_iter().map(|it| it.title));
+        let expected = vacant.iter().map(|name| format!("copy 1 had no successor for {name}"));
+        assert_eq!(titles, Vec::from_iter(expected));
     }
 }
 
