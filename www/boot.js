@@ -105,15 +105,14 @@ const startConductor = (worker, script, module) => {
   worker.postMessage({ module, workerMaker: port2 }, [port2]);
 };
 
-// Starts the conductor's worker before the page. The page takes over the worker and its messages
-// until then (web/src/client.rs). If the worker cannot start, the page shows why.
-const engine = (script) => {
+// Creates a conductor's worker. The page takes over the worker and its messages until then
+// (web/src/client). If the worker cannot start, the page shows why.
+const engine = (script, isGuest) => {
   const early = [];
   try {
-    // Frames, lessons and scenarios do not use the disks of the visitor's own cluster.
-    const hasOwnCluster = isEmbedded || /lesson=|scenario=/.test(location.hash);
-    const usual = hasOwnCluster ? "conductor-in-memory" : "conductor";
-    const name = /lesson=/.test(location.hash) ? "conductor-for-lesson" : usual;
+    // Frames and guests do not use the disks of the visitor's own cluster.
+    const usual = isEmbedded || isGuest ? "conductor-in-memory" : "conductor";
+    const name = isGuest && /^#lesson=|&lesson=/.test(location.hash) ? "conductor-for-lesson" : usual;
     const worker = new Worker(script, { type: "module", name });
     worker.onmessage = ({ data }) => early.push(data);
     // The event has no message if the script cannot be loaded, for example in browsers without
@@ -177,12 +176,26 @@ const start = async () => {
     await (await import("./frame.js")).wanted;
   }
   const glue = import("./coracle.js");
+  // A guess, to start early: web/src/app/address.rs decides which cluster is shown.
+  const expectsGuest = /[#&](lesson|scenario|question|run)=/.test(location.hash) && history.state !== "own";
+  const engines = new Map();
   const prepared = workerScript().then((script) => {
-    window.engine = engine(script);
+    window.engine = engine(script, expectsGuest);
+    engines.set(expectsGuest, window.engine);
     return script;
   });
   const [script, module] = await Promise.all([prepared, program("coracle.wasm")]);
   if (window.engine.worker) startConductor(window.engine.worker, script, module);
+  // Returns the conductor of the guest or of the visitor's own cluster (web/src/client/mod.rs).
+  window.useConductor = (isGuest) => {
+    if (!engines.has(isGuest)) {
+      const started = engine(script, isGuest);
+      if (started.worker) startConductor(started.worker, script, module);
+      engines.set(isGuest, started);
+    }
+    window.engine = engines.get(isGuest);
+    return window.engine;
+  };
   // Starts another worker with this program (web/src/dom/jobs.rs).
   window.startJobWorker = () => {
     const worker = new Worker(script, { type: "module", name: "jobs" });

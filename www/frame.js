@@ -59,7 +59,7 @@ addEventListener("message", async ({ data, origin, source }) => {
   }
 });
 
-// The program handles this event like that of a hidden tab (web/src/client.rs).
+// The program handles this event like that of a hidden tab (web/src/client).
 new IntersectionObserver((changes) => {
   root.toggleAttribute("data-out-of-sight", !changes.at(-1).isIntersecting);
   document.dispatchEvent(new Event("visibilitychange"));

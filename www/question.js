@@ -52,7 +52,7 @@ const observe = () => {
 const start = async () => {
   // The frame could only report a missing story in a notice, which is hidden until it is live.
   if (!(await fetch(`${figure.dataset.question}.json`)).ok) throw new Error("there is no story");
-  Object.assign(frame, { src: "../?embed", title: "The live cluster", inert: true });
+  Object.assign(frame, { src: `../?embed#question=${figure.dataset.question}`, title: "The live cluster", inert: true });
   find(".screen").insertBefore(frame, status);
   await new Promise((loaded) => frame.addEventListener("load", loaded, { once: true }));
   const inner = frame.contentDocument;

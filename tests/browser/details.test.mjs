@@ -19,7 +19,7 @@ test("events are followed, long values cut, and data is deleted after a question
   const { page } = await visitor(t, { usesWheel: true });
   await openEvents(page);
   await toggleTopic(page, "messages");
-  await page.keyboard.press("t");
+  await page.keyboard.press("Alt+t");
   for (let put = 0; put < 7; put += 1) {
     await id(page, "terminal-input").fill(`put a ${put}`);
     await id(page, "terminal-input").press("Enter");
@@ -63,7 +63,7 @@ test("events are followed, long values cut, and data is deleted after a question
 
 test("disks that are lost stay lost, and a watch goes on at another node", async (t) => {
   const { page } = await visitor(t, { isNewTab: true });
-  await page.keyboard.press("t");
+  await page.keyboard.press("Alt+t");
   await succeeds(page, "put a 1");
   await id(page, "terminal-input").fill("watch a --rev=2");
   await id(page, "terminal-input").press("Enter");
@@ -72,7 +72,7 @@ test("disks that are lost stay lost, and a watch goes on at another node", async
   await page.keyboard.press("Escape");
   // The first node is asked.
   await page.keyboard.press("1");
-  await page.keyboard.press("d");
+  await page.keyboard.press("Alt+d");
   await eventually(page, "it is back with all data and a vote", (state) =>
     agree(state) && state.nodes.every(({ role }) => role !== "learner"));
   await succeeds(page, "put a 2");
@@ -85,7 +85,7 @@ test("disks that are lost stay lost, and a watch goes on at another node", async
   await sees(node(page, one).getByText("disk lost"));
   await sees(id(page, "situation").getByText("The disks of 2 of 3 voting nodes are lost."));
   await page.keyboard.press("Escape");
-  await page.keyboard.press("h");
+  await page.keyboard.press("Alt+h");
   await sees(id(page, "notice").getByText("it has to start over"));
   await page.reload();
   await ready(page);
@@ -153,7 +153,7 @@ test("what is chosen shows in the system's colours, and axe-core finds nothing",
   await isAccessible(page, "a new cluster");
   await page.locator(css.TITLE).click();
   await page.keyboard.press(String(first));
-  await page.keyboard.press("i");
+  await page.keyboard.press("Alt+i");
   await eventually(page, "it is cut off", (state) => state.links.length === 4);
   await untilTwoLeaders(page);
   await comes(id(page, "situation").getByText("still thinks it leads"));
@@ -164,7 +164,7 @@ test("what is chosen shows in the system's colours, and axe-core finds nothing",
 
   // For a projector, everything is large and can still be clicked.
   await page.setViewportSize({ width: 1920, height: 1080 });
-  await page.keyboard.press("x");
+  await page.keyboard.press("Alt+x");
   await page.waitForFunction((css) =>
     document.querySelector(css.NODE_ROLE).getBoundingClientRect().height > 26, css.inPage);
   await openPanel(page, numbersBut(await lab(page).state(), first)[0]);

@@ -21,7 +21,7 @@ test("a node's log, disk and clock by its buttons", async (t) => {
   const { page, rest: [victim] } = await visitor(t);
   const act = (name) => id(page, `action-${name}`).click();
   const troubles = (text) => comes(node(page, victim).getByText(text));
-  await page.keyboard.press("t");
+  await page.keyboard.press("Alt+t");
   await succeeds(page, "put a 1");
   await openPanel(page, victim);
 
@@ -57,21 +57,21 @@ test("a node's log, disk and clock by its buttons", async (t) => {
   await act("fill-disk");
   await troubles("disk full");
   assert.equal(of(await lab(page).state(), victim).disk_full, true);
-  await page.keyboard.press("t");
+  await page.keyboard.press("Alt+t");
   // The node with the full disk closes its connections when it stops.
   const asked = leader(await eventually(page, "a leader", leader)).id;
   assert.notEqual(asked, victim);
   await succeeds(page, `put b 2 --endpoints=node${asked}:2379`);
   await is(page, victim, "stopped");
   await page.locator(css.TITLE).click();
-  await page.keyboard.press("h");
+  await page.keyboard.press("Alt+h");
   await eventually(page, "room again, and all data", (state) => agree(state) &&
     state.nodes.every((node) => node.revision === "3" && !node.disk_full));
 });
 
 test("a node with a damaged disk heals under its own ID", async (t) => {
   const { page, rest: [victim] } = await visitor(t);
-  await page.keyboard.press("t");
+  await page.keyboard.press("Alt+t");
   await succeeds(page, "put a 1");
   const members = await succeeds(page, "member list");
   await openPanel(page, victim);
@@ -79,7 +79,7 @@ test("a node with a damaged disk heals under its own ID", async (t) => {
   await comes(id(page, "feed").getByText(/replaced its log and database/));
   await eventually(page, "it has the data again", (state) =>
     agree(state) && of(state, victim).revision === "2");
-  await page.keyboard.press("t");
+  await page.keyboard.press("Alt+t");
   assert.deepEqual(await succeeds(page, "member list"), members);
 });
 
@@ -109,7 +109,7 @@ test("leadership and links of a node by its buttons", async (t) => {
   const lost = await eventually(page, "the others have another leader", (state) =>
     state.nodes.some((node) => node.role === "leader" && node.id !== target));
   assert.equal(of(lost, target).up, true, "it runs, and hears no other node");
-  await page.keyboard.press("h");
+  await page.keyboard.press("Alt+h");
   await eventually(page, "three stores alike", healed);
 });
 
@@ -155,7 +155,7 @@ test("a client in the picture by its buttons, and its name is text", async (t) =
 
 test("a link by its buttons: cut, one way, slow, lossy, whole", async (t) => {
   const { page } = await visitor(t);
-  await page.keyboard.press("b");
+  await page.keyboard.press("Alt+b");
   await settled(page);
   const box = await link(page, 2, 3).locator(css.LINK_TARGET).boundingBox();
   await page.mouse.click(box.x + box.width * 0.5, box.y + box.height * 0.5);
@@ -233,29 +233,29 @@ test("every key does what the list of keys says", async (t) => {
   await chosen("1×");
   await press(page, " ");
   await sees(page.locator(css.PAUSED));
-  await press(page, "b");
+  await press(page, "Alt+b");
   await inMenu(page, "speed", () => sees(page.locator("[data-testid=heartbeats]:not(:checked)")));
 
-  await press(page, "Delete");
+  await press(page, "Alt+r");
   await sees(id(page, "notice").getByText("Select a node first"));
   await press(page, one);
   const { term } = of(await lab(page).state(), one);
-  await press(page, "e");
+  await press(page, "Alt+e");
   const stood = await eventually(page, "it stood", (state) =>
     Number(leader(state)?.term) > Number(term));
   const [next] = numbersBut(stood, leader(stood).id);
   await press(page, next);
-  await press(page, "l");
+  await press(page, "Alt+l");
   await eventually(page, "it takes over", (state) => leader(state)?.id === next);
-  await press(page, "i");
+  await press(page, "Alt+i");
   await eventually(page, "it is isolated", (state) => state.links.length === 4);
-  await press(page, "h");
+  await press(page, "Alt+h");
   await eventually(page, "it is back", (state) => healed(state) && leader(state));
-  await press(page, "f");
+  await press(page, "Alt+f");
   await eventually(page, "its disk is full", (state) => of(state, next).disk_full);
-  await press(page, "h");
+  await press(page, "Alt+h");
   await eventually(page, "it has room", (state) => !of(state, next).disk_full && healed(state));
-  await press(page, "n");
+  await press(page, "Alt+n");
   await is(page, 4, "up");
   await eventually(page, "a voter more", (state) => of(state, 4)?.role === "follower");
 
@@ -266,10 +266,10 @@ test("every key does what the list of keys says", async (t) => {
   await page.waitForFunction(() => document.activeElement.matches("#details button"));
   await press(page, "Escape");
   await sees(id(page, "side-panel"), "detached");
-  await press(page, "w");
+  await press(page, "Alt+w");
   await page.waitForFunction(() => document.activeElement.id === "put-key");
   await press(page, "Escape");
-  await press(page, "t");
+  await press(page, "Alt+t");
   await page.waitForFunction(() => document.activeElement.id === "terminal-input");
   await press(page, "Escape");
   const still = await lab(page).state();
@@ -292,7 +292,7 @@ test("the client's forms write, read, watch, lease and compare", async (t) => {
     await comes(output.and(page.locator(css.ENDED)));
     return output.innerText();
   };
-  await page.keyboard.press("w");
+  await page.keyboard.press("Alt+w");
   const watch = await run("watch", { key: "k" }, false);
   assert.match(await run("put", { key: "k", value: "1" }), /OK/);
   await run("put", { key: "k", value: "2" });
@@ -326,7 +326,7 @@ test("the client's forms write, read, watch, lease and compare", async (t) => {
 
 test("the terminal remembers and completes", async (t) => {
   const { page } = await visitor(t);
-  await page.keyboard.press("t");
+  await page.keyboard.press("Alt+t");
   await succeeds(page, "put a 1");
   const prompt = id(page, "terminal-input");
   await prompt.press("ArrowUp");

@@ -27,7 +27,7 @@ const GLANCE_MS = 50;
 const ANSWER_MS = 10_000;
 const LATE = { error: "timeout", message: "Firefox has not answered" };
 /// Keys without a letter, as WebDriver names them.
-const KEYS = { ArrowRight: "\uE014", Enter: "\uE007", Escape: "\uE00C", Tab: "\uE004" };
+const KEYS = { Alt: "\uE00A", ArrowRight: "\uE014", Enter: "\uE007", Escape: "\uE00C", Tab: "\uE004" };
 
 const preferences = () =>
   Object.entries(PREFERENCES)
@@ -157,12 +157,15 @@ export class Tab {
     ]);
   }
 
-  /// Presses keys, one after the other: letters, or names such as `Enter`.
+  /// Presses keys, one after the other: letters, names such as `Enter`, or chords such as `Alt+h`.
   async press(...keys) {
-    const strokes = keys.map((key) => KEYS[key] ?? key);
-    await this.act("key", strokes.flatMap((value) => [
-      { type: "keyDown", value },
-      { type: "keyUp", value },
-    ]));
+    const stroke = (chord) => {
+      const values = chord.split(/(?<=.)\+/).map((key) => KEYS[key] ?? key);
+      return [
+        ...values.map((value) => ({ type: "keyDown", value })),
+        ...values.toReversed().map((value) => ({ type: "keyUp", value })),
+      ];
+    };
+    await this.act("key", keys.flatMap(stroke));
   }
 }

@@ -16,7 +16,7 @@ test("Firefox runs the cluster, and repeats a run from a link", { skip }, async 
     "document.querySelector('[data-testid^=node-][data-role=leader]')?.dataset.testid.slice(5)",
   );
   const run = async (line) => {
-    await tab.press("t");
+    await tab.press("Alt+t");
     await tab.until("document.activeElement.id === 'terminal-input'");
     const before = await tab.evaluate("document.querySelectorAll('[data-testid=run]').length");
     await tab.press(...line, "Enter");
@@ -33,7 +33,7 @@ test("Firefox runs the cluster, and repeats a run from a link", { skip }, async 
   await tab.click("[data-testid=action-crash]");
   await tab.until(`coracle.state().then(${led})`);
   assert.match(await run("get colour"), /^0colour\nblue/);
-  await tab.press("h");
+  await tab.press("Alt+h");
   await tab.until("coracle.state().then(({ nodes }) => nodes.every((node) => node.up))");
 
   await tab.evaluate("coracle.start({ storage: 'memory', seed: '7' }).then(() => coracle.pause())");

@@ -25,7 +25,7 @@ test("an incident hides its cause, is solved by typing, and then shows the cause
   await comes(id(page, "application").getByText("getting errors"));
   const telling = [...["open-laboratory", "situation", "heal"].map(css.testId), css.NODE_BODY, ".log-table"].join();
   assert.equal(await page.locator(telling).count(), 0);
-  await page.keyboard.press("h");
+  await page.keyboard.press("Alt+h");
   assert.equal((await lab(page).state()).links.length, 1, "a key has repaired the link");
   assert.deepEqual(await violations(page, [css.CLASSROOM, css.STAGE]), []);
   for (const layout of [LAYOUTS.phone, LAYOUTS.frame, LAYOUTS.laptop]) {

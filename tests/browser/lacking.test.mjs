@@ -88,12 +88,12 @@ for (const [what, workers] of [
     assert.match(sentence, /disks are in memory and are lost when you close it\. Everything else works\./);
     await ready(page);
     await elected(page);
-    await page.keyboard.press("t");
+    await page.keyboard.press("Alt+t");
     await succeeds(page, "put a 1");
     const state = await eventually(page, "a leader", leader);
     await page.locator(css.TITLE).click();
     await page.keyboard.press(String(leader(state).id));
-    await page.keyboard.press("c");
+    await page.keyboard.press("Alt+c");
     await comes(node(page, leader(state).id).and(page.locator(css.condition("down"))));
   });
 }
@@ -139,6 +139,6 @@ test("a browser that gives no more room stops the node that wanted it, in its wo
   await page.keyboard.press(await stopped.getAttribute("data-node"));
   await sees(id(page, "popover").getByText(/It has stopped: .*(quota|space|room)/i));
   await session.send("Storage.overrideQuotaForOrigin", { origin });
-  await page.keyboard.press("h");
+  await page.keyboard.press("Alt+h");
   await eventually(page, "all run again", ({ nodes }) => nodes.every((node) => node.up));
 });

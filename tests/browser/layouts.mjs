@@ -39,7 +39,7 @@ export async function arrange(page, layout) {
       document.activeElement.blur();
       root.toggleAttribute("data-embed", isEmbedded);
       if (root.hasAttribute("data-projector") === isProjected) return;
-      document.body.dispatchEvent(new KeyboardEvent("keydown", { key: "x", bubbles: true }));
+      document.body.dispatchEvent(new KeyboardEvent("keydown", { key: "x", altKey: true, bubbles: true }));
     }, [attribute === "data-embed", Boolean(isProjected)]),
   ]);
   const found = await inTime("a new layout", page.evaluate(async () => {

@@ -123,7 +123,7 @@ async function type(page, { line, node, input }, begun) {
 async function act(page, action, begun) {
   const [[name, value]] = Object.entries(action);
   await page.keyboard.press("Escape");
-  if (name === "heal") return page.keyboard.press("h");
+  if (name === "heal") return page.keyboard.press("Alt+h");
   if (value >= FIRST_CLIENT) {
     const label = { crash: "Crash", pause: "Pause", resume: "Resume" }[name];
     await id(page, `client-${value}`).press("Enter");

@@ -18,7 +18,7 @@ test("a visitor sees a leader and crashes it with a click", async (t) => {
     return second && second.id !== first;
   });
   await comes(node(page, leader(state).id).and(page.locator(css.role("leader"))));
-  await page.keyboard.press("t");
+  await page.keyboard.press("Alt+t");
   assert.match(await succeeds(page, "put greeting hello"), /OK/);
   await id(page, "action-restart").click();
   await eventually(page, "three stores alike", agree);
@@ -26,7 +26,7 @@ test("a visitor sees a leader and crashes it with a click", async (t) => {
 
 test("a partition by dragging: the minority serves the past only", async (t) => {
   const { page, first, rest } = await visitor(t);
-  await page.keyboard.press("t");
+  await page.keyboard.press("Alt+t");
   await succeeds(page, "put a old");
   for (const other of rest) await drag(page, first, other);
   const cut = (state) => state.links.filter((link) => link.cut).length;
@@ -40,33 +40,33 @@ test("a partition by dragging: the minority serves the past only", async (t) => 
   assert.equal(refused.code, "1");
   assert.match(await succeeds(page, "get a --consistency=s", first), /a\nold/);
   await page.locator(css.TITLE).click();
-  await page.keyboard.press("h");
+  await page.keyboard.press("Alt+h");
   await eventually(page, "three stores alike", (state) => state.links.length === 0 && agree(state));
 });
 
 test("keys: pause and resume a leader, lose a disk", async (t) => {
   const { page, first } = await visitor(t);
   await page.keyboard.press(String(first));
-  await page.keyboard.press("p");
+  await page.keyboard.press("Alt+p");
   await comes(node(page, first).and(page.locator(css.condition("paused"))));
   const state = await eventually(page, "another leader", (state) => {
     const second = state.nodes.find((node) => node.role === "leader" && node.up);
     return second && second.id !== first;
   });
-  await page.keyboard.press("p");
+  await page.keyboard.press("Alt+p");
   await comes(node(page, first).and(page.locator(css.condition("up"))));
   await eventually(page, "it follows", (state) => state.nodes[first - 1].role === "follower");
 
   const [victim] = numbersBut(state, first, leader(state)?.id ?? first);
   await page.keyboard.press(String(victim));
-  await page.keyboard.press("d");
+  await page.keyboard.press("Alt+d");
   await eventually(page, "it is back with all data", agree);
 });
 
 test("a whole round by keys alone: elect, crash, cut, read, heal, step back, share", async (t) => {
   const { page, rest: [one] } = await visitor(t);
   const typed = async (line) => {
-    await press(page, "t");
+    await press(page, "Alt+t");
     await page.waitForFunction(() => document.activeElement.id === "terminal-input");
     const before = await id(page, "run").count();
     await page.keyboard.type(line);
@@ -84,22 +84,22 @@ test("a whole round by keys alone: elect, crash, cut, read, heal, step back, sha
 
   const begun = await lab(page).state();
   await press(page, one);
-  await press(page, "e");
+  await press(page, "Alt+e");
   const elected = await next("an election", begun);
   await press(page, leader(elected).id);
-  await press(page, "c");
+  await press(page, "Alt+c");
   const crashed = await next("another leader", elected);
-  await press(page, "c");
+  await press(page, "Alt+c");
   await eventually(page, "three stores alike", agree);
 
   const [cut] = numbersBut(crashed, leader(crashed).id);
   await press(page, cut);
-  await press(page, "i");
+  await press(page, "Alt+i");
   await eventually(page, "it is cut off", (state) => state.links.length === 4);
   await typed(`put colour blue --endpoints=node${leader(crashed).id}:2379`);
   const old = await typed(`get colour --consistency=s --endpoints=node${cut}:2379`);
   assert.match(old, /colour\nred/);
-  await press(page, "h");
+  await press(page, "Alt+h");
   await eventually(page, "it is back", (state) => state.links.length === 0 && agree(state));
 
   // Back to before the read: the terminal shows what it showed then.
@@ -109,7 +109,7 @@ test("a whole round by keys alone: elect, crash, cut, read, heal, step back, sha
   }
   assert.equal(await id(page, "run").count(), all - 1);
   const before = page.url();
-  await press(page, "s");
+  await press(page, "Alt+s");
   await page.waitForFunction((before) => location.href !== before, before);
   const other = await blankTab(t);
   await other.goto(page.url());
@@ -125,10 +125,10 @@ test("a learner joins by a click, is promoted by a key, and a voter is removed",
   await comes(node(page, 4).and(page.locator(css.role("learner"))));
   await eventually(page, "it has caught up", ({ nodes }) => nodes[3]?.applied === nodes[0].applied);
   await page.keyboard.press("4");
-  await page.keyboard.press("v");
+  await page.keyboard.press("Alt+v");
   await comes(node(page, 4).and(page.locator(css.role("follower"))));
   await page.keyboard.press(String(rest[0]));
-  await page.keyboard.press("Delete");
+  await page.keyboard.press("Alt+r");
   const up = (state) => state.nodes.filter((node) => node.up).length;
   await eventually(page, "three are left", (state) => up(state) === 3);
 });
@@ -160,7 +160,7 @@ test("a message is stopped on its way by clicking its dot", async (t) => {
 
 test("a message is delayed by keys alone", async (t) => {
   const { page } = await visitor(t);
-  await press(page, ",", "m");
+  await press(page, ",", "Alt+m");
   const number = await id(page, "message-panel").getAttribute("data-id");
   await page.keyboard.press("Enter");
   await page.waitForFunction(() => document.activeElement.id === "panel-inspect");
@@ -179,28 +179,28 @@ test("a message is delayed by keys alone", async (t) => {
 
 test("a crashed node and a reloaded page: the data is back from the browser's files", async (t) => {
   const { page, rest } = await visitor(t, { isNewTab: true });
-  await page.keyboard.press("t");
+  await page.keyboard.press("Alt+t");
   await succeeds(page, "put kept forever");
   await page.locator(css.TITLE).click();
   await page.keyboard.press(String(rest[0]));
-  await page.keyboard.press("c");
+  await page.keyboard.press("Alt+c");
   await comes(node(page, rest[0]).and(page.locator(css.condition("down"))));
   await page.reload();
   await storesIn(page, "browser");
   await elected(page);
   await eventually(page, "three stores alike", agree);
-  await page.keyboard.press("t");
+  await page.keyboard.press("Alt+t");
   assert.equal(await succeeds(page, "get kept"), "kept\nforever\n");
   assert.equal(await succeeds(page, "get kept --consistency=s", rest[0]), "kept\nforever\n");
 });
 
 test("an experiment is saved and loaded by its buttons, in another browser", async (t) => {
   const { page, first } = await visitor(t);
-  await page.keyboard.press("t");
+  await page.keyboard.press("Alt+t");
   await succeeds(page, "put a 1");
   await page.locator(css.TITLE).click();
   await page.keyboard.press(String(first));
-  await page.keyboard.press("c");
+  await page.keyboard.press("Alt+c");
   await comes(node(page, first).and(page.locator(css.condition("down"))));
   await openMenu(page, "share");
   const [download] = await Promise.all([page.waitForEvent("download"), id(page, "save").click()]);
@@ -228,7 +228,7 @@ test("an experiment is saved and loaded by its buttons, in another browser", asy
 
 test("the terminal streams a watch from the past until it is stopped", async (t) => {
   const { page } = await visitor(t);
-  await page.keyboard.press("t");
+  await page.keyboard.press("Alt+t");
   await succeeds(page, "put a 1");
   await id(page, "terminal-input").fill("watch a --rev=2");
   await id(page, "terminal-input").press("Enter");
@@ -242,7 +242,7 @@ test("the terminal streams a watch from the past until it is stopped", async (t)
 
 test("etcd's words in the terminal: lease, compaction, a failing condition", async (t) => {
   const { page } = await visitor(t);
-  await page.keyboard.press("t");
+  await page.keyboard.press("Alt+t");
   const [, lease] = /lease ([0-9a-f]+) granted/.exec(await succeeds(page, "lease grant 2"));
   await succeeds(page, `put --lease=${lease} a 1`);
   const gone = (state) => agree(state) && state.nodes.every((node) => node.revision === "3");

@@ -222,7 +222,7 @@ test("the timeline leads back to an event, and the run goes on differently from 
   await advance(page, 100);
   await node(page, first).focus();
   await page.keyboard.press("Enter");
-  await page.keyboard.press("c");
+  await page.keyboard.press("Alt+c");
   await comes(page.locator(`[data-node="${first}"][data-condition=down]`));
   const isUp = page.locator(`[data-testid=node-${first}][data-condition=up]`);
   await comes(shown(page, "leader"));
@@ -235,7 +235,7 @@ test("the timeline leads back to an event, and the run goes on differently from 
   await sees(id(page, "past").getByText("In the past"));
   assert.equal((await lab(page).state()).nodes[first - 1].up, false, "the cluster itself stays");
   assert.deepEqual(await violations(page), []);
-  await page.keyboard.press("p");
+  await page.keyboard.press("Alt+p");
   await sees(id(page, "notice").getByText("cannot change the past"));
   await choose(page, "past", "to-now");
   await sees(isUp, "detached");

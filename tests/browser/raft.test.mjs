@@ -44,7 +44,7 @@ test("the story goes forward and back, and recovers from the reader's fault", as
 test("a challenge is solved with the keyboard, has a link, and fails with its rule", async (t) => {
   const page = await openPage(t, "#lesson=challenges&step=stale-leader", QUICK);
   await is(page, "stale-leader");
-  await press(page, "h");
+  await press(page, "Alt+h");
   await sees(id(page, "notice").getByText("only the listed moves"));
   // Neither a script's action nor an undone move has an effect.
   await id(page, "move-mend-2-3").press("Enter");

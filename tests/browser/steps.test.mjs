@@ -103,7 +103,7 @@ test("a step takes no command before it is prepared, and shortcuts after a choic
   await begin(page, "elections", "failover");
   await id(page, "choice").first().check();
   await page.keyboard.press("3");
-  await page.keyboard.press("c");
+  await page.keyboard.press("Alt+c");
   await lab(page).until({ state: { nodes: [{ id: 3, condition: "down" }] } });
 });
 

@@ -43,4 +43,7 @@ mod state;
 pub mod strings;
 pub mod widgets;
 
-pub use classroom::discover::run_trial;
+/// Runs a job of `dom::jobs` in its worker.
+pub fn run_job(job: &str) -> String {
+    coracle_lessons::play::past::execute(job).unwrap_or_else(|| classroom::discover::run_trial(job))
+}

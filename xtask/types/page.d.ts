@@ -1,8 +1,12 @@
 // Types for the page's scripts: generated files and variables.
 
-/** The conductor's worker, and its messages before the page started (web/src/client.rs). */
+/** A conductor's worker, and its messages before the page took it over (web/src/client). */
+type Conductor = { worker?: Worker; early: unknown[] };
+
 interface Window {
-  engine: { worker?: Worker; early: unknown[] };
+  /** The conductor of the cluster that is shown. */
+  engine: Conductor;
+  useConductor: (isGuest: boolean) => Conductor;
   /** In workers: the other end of the messages, and the way to create workers (www/worker.js). */
   host: { postMessage(message: unknown): void };
   /** In workers: the address of their script. */

@@ -6,7 +6,7 @@
 fn main() {
     #[cfg(any(target_arch = "wasm32", clippy))]
     if web_sys::window().is_none() {
-        return coracle_worker::main(coracle_web::run_trial);
+        return coracle_worker::main(coracle_web::run_job);
     }
     coracle_web::app::start();
 }

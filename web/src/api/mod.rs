@@ -26,6 +26,7 @@ use wasm_bindgen_futures::future_to_promise;
 use self::values::{from_js, options, to_js};
 use crate::client::Engine;
 use crate::control::Controller;
+use crate::model::ClusterRole;
 
 type Reply = Result<JsValue, String>;
 
@@ -233,6 +234,9 @@ async fn start(engine: Engine, settings: JsValue) -> Reply {
 }
 
 async fn take_over(engine: Engine) -> Reply {
+    if engine.shown() == ClusterRole::Guest {
+        return Err("take_over needs the visitor's own cluster: open #laboratory first".to_owned());
+    }
     engine.send(Request::TakeOver);
     engine.request(|id| Request::State { id }).await?;
     Ok(JsValue::UNDEFINED)

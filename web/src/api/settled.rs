@@ -9,6 +9,7 @@ use coracle_lab::protocol::Request;
 use crate::classroom::actions::ClassroomControl;
 use crate::control::Controller;
 use crate::dom;
+use crate::pictures::contents::missing_past_moment;
 use crate::state::classroom::ClassroomView;
 
 /// While virtual time is running, every frame triggers requests, so the wait gives up after this
@@ -52,6 +53,8 @@ fn is_loading(control: &Controller) -> bool {
     let state = control.store.read();
     let is_opening =
         state.classroom.view == ClassroomView::Loading || state.classroom.is_preparing();
-    (is_opening || state.playback.has_deferred_action() || dom::has_calls_in_flight())
-        && state.fatal_error.is_none()
+    let is_waiting = state.playback.has_deferred_action()
+        || control.past.is_busy()
+        || missing_past_moment(&state).is_some();
+    (is_opening || is_waiting || dom::has_calls_in_flight()) && state.fatal_error.is_none()
 }

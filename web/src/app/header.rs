@@ -41,7 +41,7 @@ pub(crate) fn Header() -> Html {
             if is_lesson { <Breadcrumbs /> } else if !is_small { <NavLinks /> }
             if let Some(reason) = unsaved {
                 <Dropdown id="unsaved" class="storage" label={html! { { text::UNSAVED } }}>
-                    <p class="options-note">{ engine::storage(&reason) }</p>
+                    <p class="options-note">{ reason }</p>
                 </Dropdown>
             }
             if can_switch { { laboratory_toggle(&control, is_laboratory) } }
@@ -56,12 +56,15 @@ pub(crate) fn Header() -> Html {
     }
 }
 
-/// Why the visitor's own cluster is not persisted, unless the visitor has chosen in-memory storage.
-fn unsaved_reason(state: &State) -> Option<StorageReason> {
-    let is_own = matches!(state.classroom.view, ClassroomView::Closed | ClassroomView::Tour);
+/// Why the cluster is not saved, unless that is the visitor's choice or nothing of theirs is in it.
+fn unsaved_reason(state: &State) -> Option<String> {
+    if state.is_guest() {
+        return state.has_visitor_writes().then(|| engine::GUEST_NOT_SAVED.to_owned());
+    }
+    let is_shown = matches!(state.classroom.view, ClassroomView::Closed | ClassroomView::Tour);
     let is_unwanted =
-        |it: &StorageReason| it.kind() == StorageKind::Memory && *it != StorageReason::Asked;
-    state.storage.clone().filter(|reason| is_own && is_unwanted(reason))
+        |it: &&StorageReason| it.kind() == StorageKind::Memory && **it != StorageReason::Asked;
+    state.storage.as_ref().filter(|reason| is_shown && is_unwanted(reason)).map(engine::storage)
 }
 
 /// The button that switches between a lesson and the laboratory. It is the same element in both, so

@@ -1,13 +1,12 @@
 //! The site's root component, and the window's event listeners.
 
+mod address;
 mod header;
-mod links;
 mod stage;
 
 use yew::prelude::*;
 
 use self::header::Header;
-use self::links::open_link;
 use self::stage::{SelectionPopover, Stage};
 use crate::classroom::Classroom;
 use crate::classroom::actions::ClassroomControl;
@@ -15,12 +14,12 @@ use crate::classroom::goals::GoalBar;
 use crate::classroom::homework::RecordingBanner;
 use crate::cluster_view::{ActionSink, ViewControl};
 use crate::components::banners::Banners;
-use crate::components::confirm_reset::ConfirmResetDialog;
+use crate::components::confirm_loss::ConfirmLossDialog;
 use crate::components::help::Help;
 use crate::components::replaying::ReplayBanner;
 use crate::components::terminal::Terminal;
 use crate::components::tooltips::GlossaryTooltip;
-use crate::control::{Controller, use_controller, use_slice};
+use crate::control::{Controller, transcript, use_controller, use_slice};
 use crate::dom::{self, layout};
 use crate::laboratory::NeedsCluster;
 use crate::laboratory::client::{ActionBar, ClientBar};
@@ -55,12 +54,13 @@ fn App() -> Html {
     use_effect_with(*resets, {
         let (control, resets) = ((*control).clone(), resets.clone());
         move |&count| {
+            let address = address::follow(&control);
             let listener = dom::Listener::new(dom::window().into(), RESET_EVENT, move |_| {
                 control.reset();
                 ClassroomControl::new(control.clone()).choose_first_view();
                 resets.set(count + 1);
             });
-            move || drop(listener)
+            move || drop((address, listener))
         }
     });
     use_effect_with((), {
@@ -69,11 +69,9 @@ fn App() -> Html {
             let classroom = ClassroomControl::new(control.clone());
             paint::start(control.clone(), move || classroom.poll());
             pictures::contents::start_polling(control.clone());
-            open_link(&control, true);
-            let addressed = control.clone();
-            let moments = dom::url::on_popstate(move || open_link(&addressed, false));
+            let transcript = transcript::keep(&control);
             let keys = dom::on_key(move |key| control.handle_key(key));
-            move || drop((keys, moments))
+            move || drop((keys, transcript))
         }
     });
     let cluster = control.cluster.clone();
@@ -128,7 +126,7 @@ fn Page() -> Html {
             </main>
             if is_laboratory { <TimeBar /><ActionBar /> }
             <Help />
-            <ConfirmResetDialog />
+            <ConfirmLossDialog />
         </div>
     }
 }

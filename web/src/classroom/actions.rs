@@ -20,7 +20,7 @@ use crate::control::{
 };
 use crate::dom;
 use crate::library::load::{self, Route};
-use crate::library::record::{self, SolvedStep};
+use crate::library::record::SolvedStep;
 use crate::state::Msg;
 use crate::state::classroom::{ClassroomMsg, ClassroomView, OpenLesson};
 use crate::state::playback::pinned::PinMsg;
@@ -82,7 +82,7 @@ impl ClassroomControl {
     }
 
     /// Selects the view for the first render. The default, the full laboratory, would be slow to
-    /// render, and would be visible until [`ClassroomControl::follow_url`] replaces it.
+    /// render, and would be visible until [`ClassroomControl::navigate`] replaces it.
     pub(crate) fn choose_first_view(&self) {
         self.store.dispatch(ClassroomMsg::View(match Route::current() {
             Route::Laboratory => ClassroomView::Closed,
@@ -93,25 +93,15 @@ impl ClassroomControl {
         }));
     }
 
-    /// Shows the view that the URL selects, now and whenever the URL changes.
-    pub(crate) fn follow_url(&self) -> dom::Listener {
-        self.store.dispatch(ClassroomMsg::SolvedSteps(record::stored()));
-        let place = Route::current();
-        if matches!(place, Route::Lesson { .. }) {
-            // For a lesson's URL, `www/boot.js` has not opened the visitor's own disks.
-            self.store.dispatch(ClassroomMsg::LessonOwnsCluster);
-        }
-        self.navigate(place);
-        let control = self.clone();
-        dom::url::on_fragment_change(move || control.navigate(Route::current()))
-    }
-
-    fn navigate(&self, place: Route) {
-        if !matches!(place, Route::Lesson { .. } | Route::Laboratory) {
-            self.leave_lesson();
+    /// Shows a view. The caller has already selected its cluster.
+    pub(crate) fn navigate(&self, place: Route) {
+        let view = self.store.read().classroom.view.clone();
+        let has_scripts = matches!(view, ClassroomView::Lesson(_) | ClassroomView::LessonCheck(_));
+        if has_scripts && !matches!(place, Route::Lesson { .. }) {
+            self.store.dispatch(ClassroomMsg::AbandonCluster);
         }
         match place {
-            Route::Laboratory => self.restore_own_cluster(),
+            Route::Laboratory => self.store.dispatch(ClassroomMsg::View(ClassroomView::Closed)),
             Route::Tour => {
                 self.store.dispatch(ClassroomMsg::View(ClassroomView::Tour));
                 self.fetch_course();
@@ -155,33 +145,14 @@ impl ClassroomControl {
         }
     }
 
-    /// Replaces the cluster of a lesson, which may be broken on purpose, with a new one.
-    pub(super) fn leave_lesson(&self) {
-        let view = self.store.read().classroom.view.clone();
-        if matches!(
-            view,
-            ClassroomView::Lesson(_) | ClassroomView::Ending(_) | ClassroomView::LessonCheck(_)
-        ) {
-            self.replace_cluster(Speed::Rate(1.0));
-        }
-    }
-
-    fn replace_cluster(&self, speed: Speed) {
+    /// Replaces the cluster of a lesson, which may be broken on purpose, with a new, paused one.
+    pub(super) fn replace_cluster(&self) {
         self.store.dispatch(ClassroomMsg::AbandonCluster);
         self.store.dispatch(Msg::NewExperiment);
         self.store.dispatch(Msg::ClearRuns);
         let settings = Settings { storage: StorageKind::Memory, ..Settings::default() };
         self.engine.send(Request::Start { settings });
-        self.playback.set_speed(speed);
-    }
-
-    /// Returns to the visitor's own cluster, which the lesson has not changed.
-    fn restore_own_cluster(&self) {
-        let is_borrowed = self.store.read().classroom.is_lesson_cluster;
-        self.store.dispatch(ClassroomMsg::View(ClassroomView::Closed));
-        if is_borrowed {
-            dom::reload();
-        }
+        self.playback.set_speed(Speed::Paused);
     }
 
     fn fetch_course(&self) {
@@ -290,8 +261,7 @@ impl ClassroomControl {
     }
 
     fn end_lesson(&self, name: String, lesson: Rc<coracle_lessons::Lesson>) {
-        self.store.dispatch(ClassroomMsg::LessonOwnsCluster);
-        self.replace_cluster(Speed::Paused);
+        self.replace_cluster();
         self.engine.end_replay();
         if !dom::is_embedded() {
             self.fetch_course();

@@ -24,7 +24,6 @@ const TYPING_PAUSE_MS: u32 = 1_000;
 
 impl ClassroomControl {
     pub(super) fn check_lesson(&self, name: String, lesson: Rc<Lesson>) {
-        self.store.dispatch(ClassroomMsg::LessonOwnsCluster);
         self.store.dispatch(ClassroomMsg::AbandonCluster);
         let cluster = ScriptCluster::new(&self.director, ScriptKind::Directed);
         let mut state =
@@ -45,7 +44,7 @@ impl ClassroomControl {
     }
 
     fn end_check(&self, check: LessonCheck) {
-        self.leave_lesson();
+        self.replace_cluster();
         self.show_check(LessonCheck { is_running: false, ..check });
     }
 

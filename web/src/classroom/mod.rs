@@ -60,15 +60,15 @@ use self::lesson::Lesson;
 use self::server::ServerInstructions;
 use self::tour::TourPanel;
 use crate::control::use_slice;
-use crate::state::classroom::ClassroomView;
+use crate::library::record;
+use crate::state::classroom::{ClassroomMsg, ClassroomView};
 use crate::strings::classroom as strings;
 
 #[component]
 pub(crate) fn Classroom() -> Html {
     let control = use_classroom();
     use_effect_with((), move |()| {
-        let listener = control.follow_url();
-        move || drop(listener)
+        control.store.dispatch(ClassroomMsg::SolvedSteps(record::stored()))
     });
     let (view, attempt) =
         use_slice((), |state, ()| (state.classroom.view.clone(), state.classroom.attempt));

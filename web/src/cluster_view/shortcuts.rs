@@ -1,6 +1,11 @@
 //! Keyboard shortcuts. `strings::labels::shortcuts::ALL` lists them for visitors.
+//!
+//! A letter alone always starts a command in the terminal, so that typing never changes the
+//! cluster. Shortcuts with a letter need Alt.
 
 use coracle_lab::protocol::{Action, Condition, NodeNumber, NodeView};
+
+pub(crate) const PROJECTOR_KEY: &str = "Alt+x";
 
 /// What a keyboard shortcut does.
 #[derive(Clone, Debug, PartialEq)]
@@ -30,28 +35,26 @@ pub(crate) enum Shortcut {
     StartTyping,
 }
 
-/// The shortcut for `key`, given the `node` selected with the keyboard. A node selected by mouse is
-/// ignored, so that typing `del /a` after a click goes to the terminal instead of wiping the node's
-/// disk.
+/// The shortcut for `key`, as `dom::on_key` names it, given the selected `node`.
 pub(crate) fn shortcut(key: &str, node: Option<&NodeView>) -> Option<Shortcut> {
     Some(match key {
         " " => Shortcut::TogglePause,
         "." => Shortcut::StepEvent,
         "," => Shortcut::StepMessage,
         "[" => Shortcut::StepBack,
-        "s" => Shortcut::CopyLink,
+        "Alt+s" => Shortcut::CopyLink,
         "+" | "=" => Shortcut::Faster,
         "-" => Shortcut::Slower,
         "?" => Shortcut::Help,
         "Escape" => Shortcut::Escape,
-        "b" => Shortcut::ToggleHeartbeats,
-        "x" => Shortcut::ToggleProjector,
-        "h" => Shortcut::Heal,
-        "n" => Shortcut::AddNode,
-        "m" => Shortcut::NextMessage,
+        "Alt+b" => Shortcut::ToggleHeartbeats,
+        PROJECTOR_KEY => Shortcut::ToggleProjector,
+        "Alt+h" => Shortcut::Heal,
+        "Alt+n" => Shortcut::AddNode,
+        "Alt+m" => Shortcut::NextMessage,
         "Enter" => Shortcut::OpenActions,
-        "t" => Shortcut::FocusTerminal,
-        "w" => Shortcut::OpenPutForm,
+        "Alt+t" => Shortcut::FocusTerminal,
+        "Alt+w" => Shortcut::OpenPutForm,
         "1" | "2" | "3" | "4" | "5" | "6" | "7" | "8" | "9" => {
             Shortcut::SelectNode(key.parse().ok()?)
         }
@@ -63,35 +66,33 @@ pub(crate) fn shortcut(key: &str, node: Option<&NodeView>) -> Option<Shortcut> {
 /// cluster.
 pub(crate) fn incident_shortcut(key: &str) -> Option<Shortcut> {
     match key {
-        " " | "+" | "=" | "-" | "x" | "Escape" => shortcut(key, None),
+        " " | "+" | "=" | "-" | PROJECTOR_KEY | "Escape" => shortcut(key, None),
         _ => node_shortcut(key, None).filter(|command| *command == Shortcut::StartTyping),
     }
 }
 
 fn node_shortcut(key: &str, node: Option<&NodeView>) -> Option<Shortcut> {
     let is_letter = key.len() == 1 && key.bytes().all(|byte| byte.is_ascii_alphabetic());
-    let act = |make: fn(&NodeView) -> Action| match node {
-        Some(node) => Some(Shortcut::Act(make(node))),
-        None if is_letter => Some(Shortcut::StartTyping),
-        None => Some(Shortcut::NoNode),
+    let act = |make: fn(&NodeView) -> Action| {
+        Some(node.map_or(Shortcut::NoNode, |node| Shortcut::Act(make(node))))
     };
     match key {
-        "c" => act(|node| match node.condition {
+        "Alt+c" => act(|node| match node.condition {
             Condition::Down | Condition::Stopped(_) => Action::Restart(node.id),
             _ => Action::Crash(node.id),
         }),
-        "k" => act(|node| Action::Kill(node.id)),
-        "p" => act(|node| match node.condition {
+        "Alt+k" => act(|node| Action::Kill(node.id)),
+        "Alt+p" => act(|node| match node.condition {
             Condition::Paused => Action::Resume(node.id),
             _ => Action::Pause(node.id),
         }),
-        "i" => act(|node| Action::Isolate(node.id)),
-        "e" => act(|node| Action::Elect(node.id)),
-        "l" => act(|node| Action::Transfer(node.id)),
-        "d" => act(|node| Action::LoseDisk(node.id)),
-        "f" => act(|node| Action::FillDisk(node.id, !node.disk_full)),
-        "v" => act(|node| Action::Promote(node.id)),
-        "Delete" => act(|node| Action::RemoveNode(node.id)),
+        "Alt+i" => act(|node| Action::Isolate(node.id)),
+        "Alt+e" => act(|node| Action::Elect(node.id)),
+        "Alt+l" => act(|node| Action::Transfer(node.id)),
+        "Alt+d" => act(|node| Action::LoseDisk(node.id)),
+        "Alt+f" => act(|node| Action::FillDisk(node.id, !node.disk_full)),
+        "Alt+v" => act(|node| Action::Promote(node.id)),
+        "Alt+r" => act(|node| Action::RemoveNode(node.id)),
         _ => is_letter.then_some(Shortcut::StartTyping),
     }
 }
@@ -103,12 +104,14 @@ mod tests {
     #[test]
     fn a_shortcut_depends_on_the_selected_node() {
         let mut node = NodeView { id: 2, condition: Condition::Up, ..NodeView::default() };
-        assert_eq!(shortcut("c", Some(&node)), Some(Shortcut::Act(Action::Crash(2))));
+        assert_eq!(shortcut("Alt+c", Some(&node)), Some(Shortcut::Act(Action::Crash(2))));
         node.condition = Condition::Down;
-        assert_eq!(shortcut("c", Some(&node)), Some(Shortcut::Act(Action::Restart(2))));
-        assert_eq!(shortcut("d", None), Some(Shortcut::StartTyping));
-        assert_eq!(shortcut("g", Some(&node)), Some(Shortcut::StartTyping));
-        assert_eq!(shortcut("Delete", None), Some(Shortcut::NoNode));
+        assert_eq!(shortcut("Alt+c", Some(&node)), Some(Shortcut::Act(Action::Restart(2))));
+        for letter in ('a'..='z').chain('A'..='Z') {
+            assert_eq!(shortcut(&letter.to_string(), Some(&node)), Some(Shortcut::StartTyping));
+        }
+        assert_eq!(shortcut("Delete", Some(&node)), None);
+        assert_eq!(shortcut("Alt+r", None), Some(Shortcut::NoNode));
         assert_eq!(shortcut("7", None), Some(Shortcut::SelectNode(7)));
         assert_eq!(shortcut("F5", None), None);
     }

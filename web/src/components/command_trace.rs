@@ -5,7 +5,7 @@ use coracle_lab::queries::{Query, QueryResult, RequestsQuery};
 use yew::prelude::*;
 
 use super::tooltips::with_hover_tips;
-use crate::control::{QueryResults, use_queries, use_slice};
+use crate::control::{use_queries, use_slice};
 use crate::strings::{self, steps as text};
 
 /// The maximum number of requests shown for one command, counting from the latest.
@@ -20,10 +20,18 @@ pub(crate) struct Props {
 pub(crate) fn CommandPanel(props: &Props) -> Html {
     let command = props.command;
     let line = use_slice(command, |state, command| {
-        let runs = state.runs.all();
+        let runs = state.shown_runs();
         runs.iter().find(|run| run.id == *command).map(|run| run.line.clone())
     });
-    let requests = request_traces(&use_queries(vec![requests_query(command)], true));
+    let requests = use_requests(command);
+    if line.is_none() {
+        return html! {
+            <div class="inspect" data-testid="command-panel">
+                <h2>{ text::TITLE }</h2>
+                <p class="faint">{ text::NOT_IN_TERMINAL }</p>
+            </div>
+        };
+    }
     html! {
         <div class="inspect" data-testid="command-panel">
             <h2>{ text::TITLE }</h2>
@@ -61,7 +69,7 @@ fn request_view(request: &RequestTrace) -> Html {
 /// What a running command is waiting for, in a few words.
 #[component]
 pub(crate) fn WaitReason(props: &Props) -> Html {
-    let requests = request_traces(&use_queries(vec![requests_query(props.command)], true));
+    let requests = use_requests(props.command);
     html! {
         if let Some(reason) = requests.last().and_then(text::brief_wait_reason) {
             <span class="run-status" data-testid="run-status">{ reason }</span>
@@ -69,16 +77,12 @@ pub(crate) fn WaitReason(props: &Props) -> Html {
     }
 }
 
-fn requests_query(command: u64) -> Query {
-    Query::Requests(RequestsQuery {
-        command: Some(command),
-        limit: REQUESTS_MAX,
-        ..RequestsQuery::default()
-    })
-}
-
-fn request_traces(results: &QueryResults) -> Vec<RequestTrace> {
-    match results.first() {
+/// The command's requests, as they were at the displayed time.
+#[hook]
+fn use_requests(command: u64) -> Vec<RequestTrace> {
+    let until = use_slice((), |state, ()| state.past_moment().map(|moment| moment.time));
+    let query = RequestsQuery { client: None, command: Some(command), limit: REQUESTS_MAX, until };
+    match use_queries(vec![Query::Requests(query)], true).first() {
         Some((_, Ok(QueryResult::Requests(requests)))) => requests.clone(),
         _ => Vec::new(),
     }

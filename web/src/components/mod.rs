@@ -5,7 +5,7 @@ pub(crate) mod banners;
 pub(crate) mod clients;
 pub(crate) mod command;
 pub(crate) mod command_trace;
-pub(crate) mod confirm_reset;
+pub(crate) mod confirm_loss;
 pub(crate) mod help;
 pub(crate) mod logs;
 pub(crate) mod message_panel;

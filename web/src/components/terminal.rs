@@ -230,7 +230,15 @@ impl LineEditor {
                 self.completions.set(offered);
                 Some(completed)
             }
-            "ArrowUp" => self.history.borrow_mut().navigate(true),
+            "ArrowUp" => {
+                let mut history = self.history.borrow_mut();
+                // After a reload or a lesson, the history is empty but the terminal is not.
+                if history.lines.is_empty() {
+                    let runs = self.control.store.read().runs.all();
+                    runs.iter().for_each(|run| history.push(&run.with_pipeline().line));
+                }
+                history.navigate(true)
+            }
             "ArrowDown" => self.history.borrow_mut().navigate(false),
             "c" if is_control && !dom::has_selection() => {
                 self.queue.cancel();

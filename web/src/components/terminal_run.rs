@@ -28,7 +28,6 @@ pub(super) fn RunView(props: &Props) -> Html {
     let control = use_controller();
     let (run, id) = (&props.run, props.run.id);
     let is_laboratory = use_slice((), |state, ()| state.is_laboratory());
-    let is_present = use_slice((), |state, ()| !state.playback.is_rewound());
     // Hide the cause of a failure in an incident: the learner has to find it.
     let is_concealed = use_slice((), |state, ()| state.classroom.is_incident_hidden());
     let is_running = run.is_running();
@@ -50,10 +49,7 @@ pub(super) fn RunView(props: &Props) -> Html {
                             { text::target_node_label(node, run.revisions_behind) }
                         </span>
                     }
-                    if is_running
-                        && is_present
-                        && CommandKind::classify(&run.line) == CommandKind::Other
-                    {
+                    if is_running && CommandKind::classify(&run.line) == CommandKind::Other {
                         <WaitReason command={id} />
                     }
                 } else {

@@ -2,19 +2,36 @@
 
 use std::rc::Rc;
 
+use coracle_lab::availability::fallback_node;
+use coracle_lab::conductor::Experiment;
 use coracle_lab::protocol::{
-    Action, LabResponse, NodeNumber, Request, Settings, Speed, StorageKind,
+    Action, LabResponse, NodeNumber, Request, Settings, Speed, StorageKind, StorageReason,
 };
+use coracle_lab::shell::CommandPurpose;
+use yew::Callback;
 use yew::platform::spawn_local;
 
 use super::{Director, EngineDriver, PlaybackControl, Store};
 use crate::client::Engine;
 use crate::dom::{self, url};
 use crate::state::classroom::ClassroomMsg;
+use crate::state::confirmation::{Confirmation, Loss};
 use crate::state::presets::{Preset, RunningPreset};
-use crate::state::{ExperimentStart, Msg, PlaybackMsg};
-use crate::strings::labels::experiment::DOWNLOAD_BLOCKED;
-use crate::strings::{permalinks, situation};
+use crate::state::{Msg, PlaybackMsg, State};
+use crate::strings::labels::experiment as text;
+use crate::strings::{engine, permalinks, situation};
+
+/// An experiment to start. Starting it deletes the current data.
+#[derive(Clone)]
+pub(crate) enum ExperimentStart {
+    New {
+        seed: u64,
+        nodes: NodeNumber,
+        storage: StorageKind,
+    },
+    /// A saved experiment.
+    Saved(String),
+}
 
 #[derive(Clone)]
 pub(crate) struct ClusterControl {
@@ -57,34 +74,79 @@ impl ClusterControl {
     pub(crate) fn exec(&self, line: &str, node: Option<NodeNumber>, typed: &[String]) -> u64 {
         let (own_line, own_input) = (line.to_owned(), typed.to_vec());
         let later = move |it: &Self| _ = it.exec(&own_line, node, &own_input);
-        match !self.director.defer_if_behind(self, later) && self.director.permits_change(None) {
-            true => self.driver.begin_command(line, node, typed),
-            false => self.engine.next_id(),
+        if self.director.defer_if_behind(self, later) || !self.director.permits_change(None) {
+            return self.engine.next_id();
+        }
+        // A lesson shows what happens at the default node, and its cluster ends with the step.
+        if self.store.read().classroom.lesson().is_some() || self.driver.reject_if_rewound() {
+            return self.driver.begin_command(line, node, typed);
+        }
+        let purpose = CommandPurpose::classify(line.trim().trim_start_matches("etcdctl "));
+        if purpose.may_write() {
+            self.record_write();
+        }
+        // "Any node" is one that can serve the request. The command records the node, so that a
+        // replay uses the same one.
+        let needs_quorum = purpose.may_write() || purpose == CommandPurpose::LinearizableRead;
+        let fallback = self.store.get(|it| fallback_node(it.current_lab()));
+        let fallback = fallback.filter(|_| needs_quorum && !line.contains("--endpoints"));
+        self.driver.begin_command(line, node.or(fallback), typed)
+    }
+
+    fn record_write(&self) {
+        // A frame is an illustration, and must not hold up the page around it.
+        if dom::is_embedded() || self.store.read().has_visitor_writes() {
+            return;
+        }
+        self.store.dispatch(Msg::VisitorWrites(true));
+        if self.store.read().is_guest() {
+            self.store.show_notice(engine::GUEST_NOT_SAVED);
+        }
+    }
+
+    /// Calls `proceed` at once if that loses nothing, and otherwise after a confirmation.
+    pub(crate) fn confirm_loss(&self, loss: Option<Loss>, proceed: impl Fn() + 'static) {
+        let store = self.store.clone();
+        let on_confirm = Callback::from(move |()| {
+            store.dispatch(Msg::VisitorWrites(false));
+            proceed();
+        });
+        match loss {
+            None => on_confirm.emit(()),
+            Some(loss) => {
+                let confirmation = Confirmation { loss, on_confirm, on_cancel: Callback::noop() };
+                self.store.dispatch(Msg::Confirm(Some(confirmation)));
+            }
         }
     }
 
     pub(crate) fn take_over_disks(&self) {
-        self.store.dispatch(Msg::NewExperiment);
-        self.engine.send(Request::TakeOver);
+        let control = self.clone();
+        self.confirm_loss(
+            self.store.get(State::has_visitor_writes).then_some(Loss::Cluster),
+            move || {
+                control.store.dispatch_all([Msg::NewExperiment, Msg::ClearRuns]);
+                control.engine.send(Request::TakeOver);
+            },
+        );
     }
 
     /// Starts another experiment. If that would delete data, asks for confirmation first.
     pub(crate) fn confirm_and_start(&self, experiment: ExperimentStart) {
+        if let ExperimentStart::Saved(saved) = &experiment
+            && let Err(reason) = Experiment::validate(saved)
+        {
+            return self.store.show_notice(&text::rejected_file(&reason));
+        }
         if !self.director.permits_change(None) {
             return;
         }
-        let has_data = self.store.read().view.has_data();
-        match has_data {
-            true => self.store.dispatch(Msg::ConfirmStart(Some(experiment))),
-            false => self.start_experiment(experiment),
-        }
-    }
-
-    pub(crate) fn start_experiment(&self, experiment: ExperimentStart) {
-        match experiment {
-            ExperimentStart::New { seed, nodes, storage } => self.restart(seed, nodes, storage),
-            ExperimentStart::Saved(text) => self.load(text),
-        }
+        let control = self.clone();
+        let start = move || match experiment.clone() {
+            ExperimentStart::New { seed, nodes, storage } => control.restart(seed, nodes, storage),
+            ExperimentStart::Saved(saved) => control.load(saved),
+        };
+        self.confirm_loss(self.store.get(may_have_data).then_some(Loss::Cluster), start);
     }
 
     /// Starts an experiment with this seed, number of nodes and kind of storage. The network
@@ -107,9 +169,12 @@ impl ClusterControl {
             let response = control.engine.request(|id| Request::Save { id }).await;
             let seed = control.store.read().view.lab.seed;
             match response {
-                Ok(LabResponse::Text(text)) => {
-                    if dom::download(&format!("coracle-{seed}.json"), text.as_bytes()).is_err() {
-                        control.store.show_notice(DOWNLOAD_BLOCKED);
+                Ok(LabResponse::Text(saved)) => {
+                    if dom::download(&format!("coracle-{seed}.json"), saved.as_bytes()).is_err() {
+                        return control.store.show_notice(text::DOWNLOAD_BLOCKED);
+                    }
+                    if control.store.read().playback.is_rewound() {
+                        control.store.show_notice(text::SAVED_WHOLE_RUN);
                     }
                 }
                 Ok(_) => {}
@@ -118,8 +183,9 @@ impl ClusterControl {
         });
     }
 
+    /// Replaces the cluster with the replay of a valid experiment.
     pub(crate) fn load(&self, experiment: String) {
-        self.store.dispatch(Msg::NewExperiment);
+        self.store.dispatch_all([Msg::NewExperiment, Msg::ClearRuns]);
         self.store.dispatch(PlaybackMsg::Speed(Speed::Paused));
         self.store.dispatch(ClassroomMsg::RunFromLink);
         let (control, attempt) = (self.clone(), self.store.read().attempt);
@@ -143,11 +209,16 @@ impl ClusterControl {
         };
         let copied =
             if until.is_some() { permalinks::COPIED_WHILE_REWOUND } else { permalinks::COPIED };
-        let control = self.clone();
+        let (control, attempt) = (self.clone(), self.store.read().attempt);
         spawn_local(async move {
             // The UI already shows any error.
-            if let Ok(link) = control.engine.link(until).await {
-                url::push(&link);
+            if let Ok(link) = control.engine.link(until).await
+                && control.store.read().attempt == attempt
+            {
+                url::push_link(&link, control.engine.shown());
+                if until.is_none() && control.store.read().is_guest() {
+                    control.store.dispatch(Msg::GuestAddress(url::fragment()));
+                }
                 let is_copied = url::copy_to_clipboard(&link).await;
                 control.store.show_notice(if is_copied {
                     copied
@@ -182,5 +253,15 @@ impl ClusterControl {
         for action in actions {
             self.act(action);
         }
+    }
+}
+
+/// Whether the cluster has data at present, or has saved disks that no node has read yet.
+fn may_have_data(state: &State) -> bool {
+    // The revision of an empty store is 1.
+    match state.current_lab().nodes.iter().map(|node| node.revision).max() {
+        Some(1) => state.has_visitor_writes(),
+        None | Some(0) => state.storage == Some(StorageReason::Browser),
+        Some(_) => true,
     }
 }

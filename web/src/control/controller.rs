@@ -1,11 +1,11 @@
-//! Starts the engine, assembles the controller's parts, and routes keyboard shortcuts to them.
+//! Assembles the controller's parts, and routes keyboard shortcuts to them.
 
 use std::rc::Rc;
 
 use coracle_lab::protocol::{Action, Report, StepUnit, StorageKind, StorageReason};
 use yew::Callback;
 
-use super::{ClusterControl, Director, EngineDriver, PlaybackControl, Store};
+use super::{ClusterControl, Director, EngineDriver, PastCluster, PlaybackControl, Store};
 use crate::client::Engine;
 use crate::cluster_view::shortcuts::{self, Shortcut};
 use crate::cluster_view::{ViewControl, ViewMsg};
@@ -35,6 +35,7 @@ pub(crate) struct Controller {
     pub(crate) director: Rc<Director>,
     pub(crate) playback: Rc<PlaybackControl>,
     pub(crate) cluster: Rc<ClusterControl>,
+    pub(crate) past: Rc<PastCluster>,
 }
 
 impl PartialEq for Controller {
@@ -44,12 +45,11 @@ impl PartialEq for Controller {
 }
 
 impl Controller {
-    /// Starts the engine.
     pub(crate) fn new() -> Controller {
         let store = Store::new();
         store.dispatch_all(initial_messages());
         let (reported, is_recorded) = (store.clone(), std::cell::Cell::new(false));
-        let engine = Engine::start(move |reports| {
+        let engine = Engine::new(move |reports| {
             let before = reported.read().view.notices.last().map(|notice| notice.number);
             for report in &reports {
                 if *report == Report::Storage(StorageReason::Empty)
@@ -81,7 +81,8 @@ impl Controller {
         let playback = Rc::new(PlaybackControl::new(director.clone()));
         let cluster = Rc::new(ClusterControl::new(playback.clone()));
         let view = store.view_control();
-        Controller { store, engine, view, driver, director, playback, cluster }
+        let past = Rc::new(PastCluster::new(store.clone(), engine.clone()));
+        Controller { store, engine, view, driver, director, playback, cluster, past }
     }
 
     /// Resets the UI to its state after loading. The cluster keeps running.
@@ -127,8 +128,8 @@ impl Controller {
         if self.store.read().classroom.is_exercise() {
             return false;
         }
-        // The course overview shows no cluster either, but `x` still toggles projector mode there.
-        if self.store.read().classroom.hides_cluster() && key != "x" {
+        // The course overview shows no cluster either, but projector mode applies to it.
+        if self.store.read().classroom.hides_cluster() && key != shortcuts::PROJECTOR_KEY {
             return false;
         }
         if self.director.switch_stop_by_key(key) {
@@ -136,7 +137,7 @@ impl Controller {
         }
         let command = match self.store.read() {
             state if state.classroom.is_incident_hidden() => shortcuts::incident_shortcut(key),
-            state => shortcuts::shortcut(key, state.view.keyboard_selected_node()),
+            state => shortcuts::shortcut(key, state.view.selected_node()),
         };
         let Some(command) = command else { return false };
         // Leave the key unconsumed, so that the browser types it into the newly focused terminal.

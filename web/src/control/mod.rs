@@ -4,6 +4,7 @@
 //! | module | holds |
 //! |---|---|
 //! | [`controller`], [`queries`] | assembles the parts, handles shortcuts; components' queries |
+//! | [`transcript`], [`past`] | the terminal across a reload; queries about an earlier time |
 //! | [`cluster`] | actions, commands and experiments |
 //! | [`playback`] | speed, single steps and rewinding |
 //! | [`director`], [`stops`] | stories and challenges, which may defer or reject a change |
@@ -15,20 +16,23 @@ mod cluster;
 mod controller;
 mod director;
 mod driver;
+mod past;
 mod playback;
 mod queries;
 mod script_cluster;
 pub(crate) mod stops;
 mod store;
+pub(crate) mod transcript;
 
 use yew::prelude::*;
 
-pub(crate) use self::cluster::ClusterControl;
+pub(crate) use self::cluster::{ClusterControl, ExperimentStart};
 pub(crate) use self::controller::{Controller, TERMINAL_INPUT};
 pub(crate) use self::director::Director;
 pub(crate) use self::driver::EngineDriver;
+pub(crate) use self::past::PastCluster;
 pub(crate) use self::playback::PlaybackControl;
-pub(crate) use self::queries::{QueryResults, use_queries};
+pub(crate) use self::queries::{QueryResults, use_past_queries, use_queries};
 pub(crate) use self::script_cluster::{Pace, ScriptCluster, ScriptKind};
 pub(crate) use self::store::Store;
 use crate::cluster_view::ViewStore;

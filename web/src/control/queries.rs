@@ -8,6 +8,7 @@ use yew::platform::spawn_local;
 use yew::prelude::*;
 
 use super::{Controller, use_controller};
+use crate::state::time::PastMoment;
 
 /// The polling interval, in wall-clock milliseconds.
 const POLL_INTERVAL_MS: u32 = 200;
@@ -30,6 +31,29 @@ pub(crate) fn use_queries(queries: Vec<Query>, is_live: bool) -> QueryResults {
         move || is_active.set(false)
     });
     (*results).clone()
+}
+
+/// Runs queries on the cluster as it was at `moment`. Returns `None` until the results for that
+/// moment have arrived.
+#[hook]
+pub(crate) fn use_past_queries(
+    moment: Option<PastMoment>,
+    queries: Vec<Query>,
+) -> Option<QueryResults> {
+    let control = use_controller();
+    let known = use_state(|| None::<(PastMoment, QueryResults)>);
+    let setter = known.setter();
+    use_effect_with((moment.clone(), queries), move |(moment, queries)| {
+        let (moment, queries) = (moment.clone(), queries.clone());
+        spawn_local(async move {
+            let Some(moment) = moment else { return };
+            let results = control.past.query_all(&moment, &queries).await;
+            if control.store.read().past_moment().as_ref() == Some(&moment) {
+                setter.set(Some((moment, Rc::new(queries.into_iter().zip(results).collect()))));
+            }
+        });
+    });
+    known.as_ref().filter(|(at, _)| Some(at) == moment.as_ref()).map(|(_, results)| results.clone())
 }
 
 struct QueryPoller {

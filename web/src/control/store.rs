@@ -3,12 +3,12 @@
 use std::cell::{Cell, Ref, RefCell};
 use std::rc::Rc;
 
-use coracle_lab::protocol::{Lab, NodeView, Settings};
 use futures_channel::oneshot;
 
 use crate::cluster_view::subscribers::Subscribers;
 use crate::cluster_view::{ClusterView, ViewControl, ViewMsg, ViewStore};
 use crate::dom;
+use crate::state::clusters::placeholder_lab;
 use crate::state::{Msg, State};
 
 #[derive(Default)]
@@ -101,11 +101,4 @@ impl ViewStore for Store {
     fn subscribers(&self) -> Subscribers {
         self.0.subscribers.clone()
     }
-}
-
-/// The placeholder cluster that is shown until the first frame arrives.
-fn placeholder_lab() -> Lab {
-    let nodes = 1..=Settings::default().nodes;
-    let nodes = nodes.map(|id| NodeView { id, ..NodeView::default() }).collect();
-    Lab { nodes, ..Lab::default() }
 }

@@ -24,11 +24,10 @@ impl WorkerJobs {
     /// Starts the jobs, and calls `on_result` with each result in order, or with the error message
     /// if the worker fails.
     pub(crate) fn start(
-        jobs: impl Iterator<Item = String>,
+        jobs: impl IntoIterator<Item = String>,
         on_result: impl Fn(String) + 'static,
     ) -> Result<WorkerJobs, String> {
-        let reason = |error: JsValue| format!("{error:?}");
-        let worker = start_worker().map_err(reason)?;
+        let worker = start_worker().map_err(|error| format!("{error:?}"))?;
         let on_result = Rc::new(on_result);
         let listeners = ["message", "error"].map(|name| {
             let on_result = on_result.clone();
@@ -39,10 +38,13 @@ impl WorkerJobs {
             })
         });
         let started = WorkerJobs { worker, _listeners: listeners };
-        for job in jobs {
-            started.worker.post_message(&job.into()).map_err(reason)?;
-        }
+        jobs.into_iter().try_for_each(|job| started.push(&job))?;
         Ok(started)
+    }
+
+    /// Adds a job after the others.
+    pub(crate) fn push(&self, job: &str) -> Result<(), String> {
+        self.worker.post_message(&job.into()).map_err(|error| format!("{error:?}"))
     }
 }
 

@@ -19,17 +19,16 @@ pub(crate) fn overflows(element: &Element) -> bool {
 /// easily, the attribute `data-tight` first makes the style sheet omit details, and then break
 /// words. If the content still does not fit, the element becomes a tab stop, so that it can be
 /// scrolled.
-pub(crate) fn fit_font(id: &str) {
-    let Some(area) = element(id) else { return };
+pub(crate) fn fit_font(area: &Element) {
     let set = |size: &f64| {
-        set_attribute(&area, "style", &format!("font-size:max({size}rem,var(--type-least))"))
+        set_attribute(area, "style", &format!("font-size:max({size}rem,var(--type-least))"))
     };
     let mut fitting = 0;
     for (tightness, least) in [("", READABLE_SIZE_RANK), ("brief", 1), ("brief broken", 0)] {
-        set_attribute(&area, "data-tight", tightness);
+        set_attribute(area, "data-tight", tightness);
         fitting = FONT_SIZES.partition_point(|size| {
             set(size);
-            !overflows(&area)
+            !overflows(area)
         });
         if fitting >= least {
             break;
@@ -37,16 +36,15 @@ pub(crate) fn fit_font(id: &str) {
     }
     set(&FONT_SIZES[fitting.saturating_sub(1)]);
     match fitting {
-        0 => set_attribute(&area, "tabindex", "0"),
+        0 => set_attribute(area, "tabindex", "0"),
         _ => drop(area.remove_attribute("tabindex")),
     }
 }
 
 /// Makes an element a tab stop while its content overflows, so that the keyboard can scroll it.
-pub(crate) fn focusable_if_overflowing(id: &str) {
-    let Some(area) = element(id) else { return };
+pub(crate) fn focusable_if_overflowing(area: &Element) {
     match area.scroll_height() > area.client_height() {
-        true => set_attribute(&area, "tabindex", "0"),
+        true => set_attribute(area, "tabindex", "0"),
         false => drop(area.remove_attribute("tabindex")),
     }
 }

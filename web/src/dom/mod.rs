@@ -223,6 +223,20 @@ pub(crate) fn is_out_of_sight() -> bool {
     is_hidden() || root().has_attribute("data-out-of-sight")
 }
 
+/// Calls back when the result of [`is_out_of_sight`] may have changed.
+pub(crate) fn on_visibility_change(callback: impl Fn() + 'static) -> Listener {
+    Listener::new(document().into(), "visibilitychange", move |_| callback())
+}
+
+/// Makes the browser ask before it leaves or reloads the page, whenever `loses_work` says so.
+pub fn confirm_unload(loses_work: impl Fn() -> bool + 'static) -> Listener {
+    Listener::new(window().into(), "beforeunload", move |event| {
+        if loses_work() {
+            event.prevent_default();
+        }
+    })
+}
+
 pub(crate) fn prefers_reduced_motion() -> bool {
     matches_media("(prefers-reduced-motion: reduce)")
 }
@@ -410,8 +424,8 @@ pub(crate) fn on_scroll(id: &str, callback: impl Fn() + 'static) -> Option<Liste
     Some(Listener::new(element(id)?.into(), "scroll", move |_| callback()))
 }
 
-/// Calls back for each key that is not typed into a field. The callback returns whether it used the
-/// key.
+/// Calls back for each key that is not typed into a field. A letter with Alt is passed as in `Alt+h`.
+/// The callback returns whether it used the key.
 pub fn on_key(callback: impl Fn(&str) -> bool + 'static) -> (Listener, Listener) {
     // Whether the focus was set by a pointer rather than the Tab key.
     let is_pointed = Rc::new(Cell::new(false));
@@ -427,15 +441,29 @@ pub fn on_key(callback: impl Fn(&str) -> bool + 'static) -> (Listener, Listener)
         if key == " " && is_pointed.get() && focus_matches(BUTTON_SELECTOR) {
             blur();
         }
-        let has_modifier = event.ctrl_key() || event.alt_key() || event.meta_key();
-        if has_modifier || is_handled_by_focused(&key) {
-            return;
-        }
+        let key = match event.alt_key() {
+            _ if event.ctrl_key() || event.meta_key() => return,
+            true => match pressed_letter(&event) {
+                // On a Mac, Alt with a letter types a symbol into a field.
+                Some(letter) if !focus_matches(TEXT_FIELD_SELECTOR) => format!("Alt+{letter}"),
+                _ => return,
+            },
+            false if is_handled_by_focused(&key) => return,
+            false => key,
+        };
         if callback(&key) {
             event.prevent_default();
         }
     });
     (pointer, keys)
+}
+
+/// The lower-case letter of a key. If the layout or a modifier makes it another character, it is
+/// the letter at that position of a US keyboard.
+fn pressed_letter(event: &KeyboardEvent) -> Option<char> {
+    let letter = |text: &str| text.parse().ok().filter(char::is_ascii_alphabetic);
+    let letter = letter(&event.key()).or_else(|| letter(event.code().strip_prefix("Key")?));
+    letter.map(|letter: char| letter.to_ascii_lowercase())
 }
 
 /// Calls back on a horizontal swipe, with whether it went left. Drags that start on a node or on
@@ -514,14 +542,22 @@ pub(crate) struct SizeObserver {
 }
 
 impl SizeObserver {
-    pub(crate) fn new(
-        id: &'static str,
-        callback: impl Fn(f64, f64) + 'static,
+    /// Observes the element with this id, which no other component may use. During a change of the
+    /// view, the page can still have the elements of the previous one.
+    pub(crate) fn new(id: &str, callback: impl Fn(f64, f64) + 'static) -> Option<SizeObserver> {
+        SizeObserver::of(element(id)?, move |element| {
+            callback(f64::from(element.client_width()), f64::from(element.client_height()))
+        })
+    }
+
+    pub(crate) fn of(
+        watched: Element,
+        callback: impl Fn(&Element) + 'static,
     ) -> Option<SizeObserver> {
-        let watched = element(id)?;
+        let element = watched.clone();
         let notify = move || {
-            if let Some(element) = element(id) {
-                callback(f64::from(element.client_width()), f64::from(element.client_height()));
+            if element.is_connected() {
+                callback(&element);
             }
         };
         notify();

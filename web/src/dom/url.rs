@@ -1,10 +1,22 @@
 //! The page's URL, which can encode a run, and the browser's history.
 
+use std::cell::RefCell;
+
 use wasm_bindgen::JsValue;
 use wasm_bindgen_futures::JsFuture;
 use web_sys::Url;
 
 use super::{Listener, window};
+use crate::model::ClusterRole;
+
+/// The state of a history entry whose link was copied from the visitor's own cluster.
+/// `www/boot.js` knows it too.
+const OWN_CLUSTER_STATE: &str = "own";
+
+thread_local! {
+    /// The fragment before the next navigation, which its event does not report.
+    static KNOWN_FRAGMENT: RefCell<String> = const { RefCell::new(String::new()) };
+}
 
 /// The URL's fragment, including the `#`.
 pub fn fragment() -> String {
@@ -45,14 +57,23 @@ pub fn with_fragment(fragment: &str) -> String {
     format!("{page}{fragment}")
 }
 
-/// Pushes a URL onto the browser's history, so that Back returns to the current one. The history
-/// entry is flagged as created by the site itself.
+/// Pushes a URL onto the browser's history, without an event.
 pub fn push(address: &str) {
+    push_with_state(address, None);
+}
+
+/// Like [`push`], for a link to the run of this cluster.
+pub(crate) fn push_link(address: &str, cluster: ClusterRole) {
+    push_with_state(address, (cluster == ClusterRole::Own).then_some(OWN_CLUSTER_STATE));
+}
+
+fn push_with_state(address: &str, state: Option<&str>) {
     if let Ok(history) = window().history() {
         // Browsers throttle this after hundreds of calls within seconds. The URL then stays
         // unchanged.
-        let _ = history.push_state_with_url(&JsValue::TRUE, "", Some(address));
+        let _ = history.push_state_with_url(&state.into(), "", Some(address));
     }
+    KNOWN_FRAGMENT.set(fragment());
 }
 
 /// Changes the fragment without a new entry in the history, and without an event.
@@ -61,11 +82,13 @@ pub fn replace(fragment: &str) {
         // Browsers throttle this call like `push`.
         let _ = history.replace_state_with_url(&JsValue::NULL, "", Some(&with_fragment(fragment)));
     }
+    KNOWN_FRAGMENT.set(self::fragment());
 }
 
-/// Whether [`push`] created the current history entry.
-pub(crate) fn is_self_pushed() -> bool {
-    window().history().and_then(|history| history.state()).is_ok_and(|state| state.is_truthy())
+/// Whether [`push_link`] created the current history entry for the visitor's own cluster.
+pub(crate) fn is_of_own_cluster() -> bool {
+    let state = window().history().and_then(|history| history.state());
+    state.is_ok_and(|state| state == OWN_CLUSTER_STATE)
 }
 
 /// Copies a text to the clipboard. Returns whether the browser permitted it.
@@ -82,7 +105,11 @@ pub fn on_fragment_change(callback: impl Fn() + 'static) -> Listener {
     Listener::new(window().into(), "hashchange", move |_| callback())
 }
 
-/// Calls back when the visitor goes back or forward, or opens another link to this page.
-pub(crate) fn on_popstate(callback: impl Fn() + 'static) -> Listener {
-    Listener::new(window().into(), "popstate", move |_| callback())
+/// Calls back when the visitor goes back or forward, or follows a link within this page, with
+/// whether the fragment has changed.
+pub(crate) fn on_navigation(callback: impl Fn(bool) + 'static) -> Listener {
+    KNOWN_FRAGMENT.set(fragment());
+    Listener::new(window().into(), "popstate", move |_| {
+        callback(KNOWN_FRAGMENT.replace(fragment()) != fragment())
+    })
 }

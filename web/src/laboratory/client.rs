@@ -1,6 +1,5 @@
 //! The client's buttons above the terminal, and the bar of frequent actions in a compact window.
 
-use coracle_lab::availability::fallback_node;
 use coracle_lab::protocol::NodeNumber;
 use yew::prelude::*;
 
@@ -11,7 +10,6 @@ use crate::control::{Controller, use_controller, use_slice};
 use crate::dom;
 use crate::icon::{Icon, icon};
 use crate::model::Tab;
-use crate::state::State;
 use crate::state::command::CommandLine;
 use crate::state::workspace::{RequestDraft, WorkspaceMsg};
 use crate::strings::labels::client as text;
@@ -19,15 +17,9 @@ use crate::strings::panels;
 use crate::strings::pictures::ellipsize;
 use crate::widgets::dropdown::{Dropdown, dropdown_label, heading, hint, option};
 
-/// The node that receives the next request: the selected one or, with "Any node", one that can
-/// serve it. The command records the node, so that a replay uses the same one.
-fn request_target(state: &State) -> Option<NodeNumber> {
-    state.target_node().or_else(|| fallback_node(state.current_lab()))
-}
-
 fn write(control: &Controller) {
     let (RequestDraft { key, value }, node) =
-        control.store.get(|it| (it.workspace.draft.clone(), request_target(it)));
+        control.store.get(|it| (it.workspace.draft.clone(), it.target_node()));
     if control.driver.reject_if_rewound() {
         return;
     }
@@ -49,7 +41,7 @@ fn write(control: &Controller) {
 fn read(control: &Controller, serializable_from: Option<NodeNumber>) {
     let (key, node, is_compact) = {
         let state = control.store.read();
-        let node = serializable_from.or_else(|| request_target(&state));
+        let node = serializable_from.or(state.target_node());
         (state.workspace.draft.key.clone(), node, state.is_compact())
     };
     let line = CommandLine::new("get")

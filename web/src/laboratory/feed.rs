@@ -74,7 +74,8 @@ fn FeedLines(props: &LinesProps) -> Html {
             let shown = |(number, line): (usize, Rc<FeedLine>)| {
                 (number < VISIBLE_LINES_MAX || line.topic == FeedTopic::Fault).then_some(line)
             };
-            let lines = || state.feed.lines(filter).into_iter().rev().filter(is_due).enumerate();
+            let lines =
+                || state.shown_feed().lines(filter).into_iter().rev().filter(is_due).enumerate();
             (!is_reading).then(|| lines().filter_map(shown).collect::<Vec<_>>())
         });
     if let Some(lines) = fresh {

@@ -8,7 +8,7 @@ use coracle_lessons::Lesson;
 use coracle_lessons::lesson::DEFAULT_QUESTION_OUTPUTS;
 use yew::prelude::*;
 
-use super::scenarios::play_from;
+use super::scenarios::{Approach, play_from};
 use crate::components::output::Output;
 use crate::control::{Controller, use_slice};
 use crate::dom::url;
@@ -52,13 +52,13 @@ pub(crate) async fn open(control: Controller, fragment: String) {
     match present
         .filter(|it| continues && it.phase == GuidePhase::Stopped && it.stop_states.len() == stop)
     {
-        Some(guide) => play_from(&control, guide, false),
+        Some(guide) => play_from(&control, guide, Approach::Continue),
         None => {
             // Placeholders suffice: a figure never revisits a stop, so only their count matters.
             let stop_states = vec![Rc::default(); stop];
             let guide = ScenarioGuide::new(name.to_owned(), story);
             let guide = ScenarioGuide { stop_states, is_figure: true, ..guide };
-            play_from(&control, guide, true);
+            play_from(&control, guide, Approach::Restart);
         }
     }
     control.change_workspace(workspace::WorkspaceMsg::Tab(tab));

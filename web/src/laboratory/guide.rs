@@ -6,11 +6,11 @@ use std::slice;
 use coracle_lessons::lesson::{Text, plain_text};
 use yew::prelude::*;
 
-use super::scenarios::play;
+use super::scenarios::{play, release};
 use crate::components::output::Output;
 use crate::components::progress;
 use crate::components::tooltips::with_tooltips;
-use crate::control::{Controller, TERMINAL_INPUT, use_controller, use_slice};
+use crate::control::{Controller, use_controller, use_slice};
 use crate::dom;
 use crate::icon::{Icon, icon};
 use crate::state::guide::{GuideMsg, GuidePhase, ScenarioGuide};
@@ -130,12 +130,7 @@ fn navigation(control: &Controller, panel: &GuidePanelState) -> Html {
         _ if stop + 1 < guide.stop_states.len() => revisit_stop(it, stop + 1),
         _ => play(it, guide.clone()),
     });
-    let try_it = control.on(|it| {
-        it.focus_terminal();
-        let resume = it.store.read().playback.resume_speed;
-        it.playback.set_speed(resume);
-        dom::after_rendering(|| dom::focus(TERMINAL_INPUT));
-    });
+    let try_it = control.on(release);
     html! {
         <nav aria-label={text::STOPS}>
             <button data-testid="guide-back" aria-disabled={(!has_back).to_string()} onclick={back}>

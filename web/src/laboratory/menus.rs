@@ -7,10 +7,9 @@ use yew::prelude::*;
 use super::NeedsCluster;
 use super::scenarios::{SCENARIO_PREFIX, load_scenario_list};
 use super::settings::Settings;
-use crate::control::{use_controller, use_slice};
+use crate::control::{ExperimentStart, use_controller, use_slice};
 use crate::dom;
 use crate::icon::{Icon, icon};
-use crate::state::ExperimentStart;
 use crate::state::presets::Preset;
 use crate::strings::labels::{experiment, header as text};
 use crate::strings::scenarios;
@@ -88,6 +87,8 @@ fn ScenariosMenu() -> Html {
 #[component]
 fn ShareMenu() -> Html {
     let control = use_controller();
+    let is_rewound = use_slice((), |state, ()| state.playback.is_rewound());
+    let extent = if is_rewound { hint(experiment::WHOLE_RUN) } else { Html::default() };
     let copy = control.on(|it| it.cluster.copy_link());
     let onchange = {
         let control = control.clone();
@@ -103,8 +104,8 @@ fn ShareMenu() -> Html {
     };
     html! {
         <>
-            { option("copy-link", experiment::LINK, shortcut("S"), copy) }
-            { option("save", experiment::SAVE, html! {}, control.on(|it| it.cluster.save())) }
+            { option("copy-link", experiment::LINK, shortcut("Alt+S"), copy) }
+            { option("save", experiment::SAVE, extent, control.on(|it| it.cluster.save())) }
             <label class="option">
                 { experiment::LOAD }
                 <input class="hidden" type="file" accept=".json,application/json"

@@ -52,7 +52,7 @@ pub(super) fn AddNode() -> Html {
     let [voter, learner] = [Action::AddNode(true), Action::AddLearner(true)];
     html! {
         <>
-            { option("add-node", text::ADD_NODE, shortcut("N"), control.action_callback(voter)) }
+            { option("add-node", text::ADD_NODE, shortcut("Alt+N"), control.action_callback(voter)) }
             { option("add-learner", text::ADD_LEARNER, html! {}, control.action_callback(learner)) }
         </>
     }
@@ -160,7 +160,7 @@ pub(super) fn NetworkOptions() -> Html {
                 value={percent(network.duplicate_ppm)} onchange={change(|value| NetworkChange {
                     duplicate: Some(value / 100.0), ..NetworkChange::default() })} />
             <hr />
-            { option("heal", text::HEAL, shortcut("H"),
+            { option("heal", text::HEAL, shortcut("Alt+H"),
                 control.action_callback(Action::Heal(true))) }
         </>
     }

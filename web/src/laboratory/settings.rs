@@ -8,9 +8,9 @@ use super::network::{AddNode, NetworkOptions, remove_last_node};
 use super::time_bar::SpeedOptions;
 use crate::cluster_view::ViewMsg;
 use crate::components::nav_links::NavLinks;
-use crate::control::{Controller, use_controller, use_slice};
+use crate::control::{Controller, ExperimentStart, use_controller, use_slice};
 use crate::dom::{self, Theme};
-use crate::state::{ExperimentStart, Msg};
+use crate::state::Msg;
 use crate::strings::engine;
 use crate::strings::labels::{experiment as text, faults, header, time};
 use crate::widgets::dropdown::{option, row, shortcut};
@@ -45,7 +45,7 @@ pub(super) fn Settings() -> Html {
             </NeedsCluster>
             <hr />
             { select_field("theme", header::THEME, themes.to_vec(), theme, set_theme) }
-            { option("projector", projector, shortcut("X"), project) }
+            { option("projector", projector, shortcut("Alt+X"), project) }
             { option("help-button", header::HELP, shortcut("?"), help) }
         </>
     }
@@ -56,6 +56,7 @@ pub(super) fn Settings() -> Html {
 fn ExperimentSettings() -> Html {
     let control = use_controller();
     let reason = use_slice((), |state, ()| state.storage.clone());
+    let is_guest = use_slice((), |state, ()| state.is_guest());
     let kind = reason.as_ref().map(StorageReason::kind).unwrap_or_default();
     let seed = use_state(|| control.store.read().view.lab.seed.to_string());
     let nodes = use_state(|| control.store.read().view.ring().len().max(1) as NodeNumber);
@@ -93,11 +94,11 @@ fn ExperimentSettings() -> Html {
             </label>
             { select_field("node-count", text::NODES, counts, *nodes,
                 nodes.setter().to_callback()) }
-            { select_field("storage-kind", text::DISKS, kinds, storage, choose) }
+            if !is_guest { { select_field("storage-kind", text::DISKS, kinds, storage, choose) } }
             if let Some(reason) = reason {
                 <p class="options-note" data-testid="storage"
                     data-kind={if kind == StorageKind::Browser { "browser" } else { "memory" }}>
-                    { engine::storage(&reason) }
+                    { if is_guest { engine::GUEST_NOT_SAVED.into() } else { engine::storage(&reason) } }
                 </p>
             }
         </>

@@ -1,13 +1,13 @@
 //! The panel that compares the keys of the nodes at any revision.
 
-use coracle_lab::protocol::NodeNumber;
+use coracle_lab::protocol::{Condition, NodeNumber};
 use coracle_lab::queries::{Keys, KeysQuery, Lease, NodeQuery, Query, QueryResult};
 use yew::prelude::*;
 
-use crate::control::{QueryResults, use_queries, use_slice};
+use crate::control::{QueryResults, use_past_queries, use_queries, use_slice};
 use crate::dom;
 use crate::model::stores::{KeyCell, KeyTable, table};
-use crate::strings::stores as text;
+use crate::strings::{stores as text, timeline};
 use crate::widgets::cells::{ArrowKey, CellPosition, CellTable, cell};
 
 /// How many keys of each node are compared.
@@ -30,7 +30,14 @@ pub(super) fn KeysPanel() -> Html {
     });
     // `None` for the newest revision.
     let revision = use_state_eq(|| None::<i64>);
-    let result = use_queries(queries(&nodes, *revision), true);
+    let chosen = revision.filter(|chosen| *chosen < newest);
+    let Some(result) = use_keys(queries(&nodes, chosen)) else {
+        return html! {
+            <div class="inspect" data-testid="keys" aria-busy="true">
+                <p class="faint">{ timeline::REPLAYING_PAST }</p>
+            </div>
+        };
+    };
     let table = table(&keys_by_node(&result));
     let onchange = {
         let revision = revision.clone();
@@ -39,7 +46,7 @@ pub(super) fn KeysPanel() -> Html {
             revision.set(chosen.filter(|chosen| *chosen < newest));
         })
     };
-    let chosen = revision.unwrap_or(newest);
+    let (is_newest, chosen) = (chosen.is_none(), chosen.unwrap_or(newest));
     let errors = result.iter().filter_map(|(query, result)| match (query, result) {
         (Query::Keys(KeysQuery { node: Some(node), .. }), Err(error)) => {
             Some(html! { <li>{ text::query_error(*node, error) }</li> })
@@ -51,14 +58,34 @@ pub(super) fn KeysPanel() -> Html {
             <label class="slider">
                 <span>{ text::REVISION }</span>
                 <input type="range" data-testid="keys-revision"
-                    min={table.compacted.max(1).to_string()} max={newest.to_string()}
+                    min={table.compacted.clamp(1, newest).to_string()} max={newest.to_string()}
                     value={chosen.to_string()} oninput={onchange} />
-                <output>{ chosen }{ " " }if revision.is_none() { { text::NEWEST } }</output>
+                <output>{ chosen }{ " " }if is_newest { { text::NEWEST } }</output>
             </label>
             <KeysTable {table} leases={leases(&result)} />
             <ul class="faint">{ for errors }</ul>
         </div>
     }
+}
+
+/// The results of the panel's queries at the displayed time, or `None` while they need a replay.
+/// Usually the nodes still have their keys at an earlier revision, which is quicker.
+#[hook]
+fn use_keys(queries: Vec<Query>) -> Option<QueryResults> {
+    let (moment, was_complete) = use_slice((), |state, ()| {
+        let is_complete = state.view.lab.nodes.iter().all(|node| node.condition == Condition::Up);
+        (state.past_moment(), is_complete && !state.has_broken_rule)
+    });
+    let present = use_queries(queries.clone(), true);
+    // Leases have no history.
+    let is_enough = was_complete
+        && present.iter().all(|(_, result)| match result {
+            Ok(QueryResult::Keys(keys)) => keys.keys.iter().all(|key| key.lease == 0),
+            result => result.is_ok(),
+        });
+    let moment = moment.filter(|_| !is_enough);
+    let past = use_past_queries(moment.clone(), queries);
+    if moment.is_some() { past } else { Some(present) }
 }
 
 #[derive(Properties, PartialEq)]

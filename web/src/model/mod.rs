@@ -10,6 +10,16 @@ use coracle_lessons::lesson::Picture;
 pub(crate) use self::geometry::{Point, Rect, Viewport};
 pub(crate) use self::tour::TourStep;
 
+/// Which of a tab's two clusters is meant.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum ClusterRole {
+    /// The visitor's own cluster, which the browser saves if it can.
+    #[default]
+    Own,
+    /// The cluster of a lesson, a scenario, a figure or a link, which is in memory.
+    Guest,
+}
+
 /// The view shown next to the ring.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Tab {

@@ -37,9 +37,7 @@ use yew::prelude::*;
 use self::scene::Scene;
 use crate::control::use_slice;
 use crate::dom;
-use crate::strings::pictures as text;
-
-const AREA_ID: &str = "ideas";
+use crate::strings::{pictures as text, timeline};
 
 /// A rendered picture: its caption and its content.
 type RenderedPicture = (String, Html);
@@ -58,18 +56,27 @@ pub(crate) fn full_width_picture(pictures: &[Picture]) -> Html {
 #[component]
 pub(crate) fn ConceptDiagrams() -> Html {
     let (pictures, scene) = use_slice((), |state, ()| (state.pictures(), Scene::from_state(state)));
-    use_effect(|| dom::layout::fit_font(AREA_ID));
-    use_effect_with((), |()| {
-        let watch = dom::SizeObserver::new(AREA_ID, |_, _| dom::layout::fit_font(AREA_ID));
+    let area = use_node_ref();
+    let fitted = area.clone();
+    use_effect(move || fitted.cast().iter().for_each(dom::layout::fit_font));
+    use_effect_with(area.clone(), |area| {
+        let watch = area.cast().and_then(|area| dom::SizeObserver::of(area, dom::layout::fit_font));
         move || drop(watch)
     });
+    let Some(scene) = scene else {
+        return html! {
+            <div ref={area} class="ideas" aria-busy="true">
+                <p class="ideas-note">{ timeline::REPLAYING_PAST }</p>
+            </div>
+        };
+    };
     let is_drawn = |client: &&ClientView| {
         pictures.contains(&Picture::Cluster) || pictures.contains(&picture_for(&client.does))
     };
     let others: Vec<_> = scene.clients.iter().filter(|client| !is_drawn(client)).collect();
     let is_loading = scene.store.revision == 0 && !scene.is_stale;
     html! {
-        <div id={AREA_ID} class="ideas" aria-busy={is_loading.to_string()}>
+        <div ref={area} class="ideas" aria-busy={is_loading.to_string()}>
             if scene.is_stale { <p class="ideas-note">{ text::stale_note(scene.is_rewound) }</p> }
             <div class="figures">{ for pictures.iter().filter_map(|it| figure(*it, &scene)) }</div>
             if !others.is_empty() {

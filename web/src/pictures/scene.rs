@@ -4,8 +4,8 @@
 
 use std::rc::Rc;
 
-use coracle_lab::protocol::{ClientView, Condition, Nanos, NodeNumber};
-use coracle_lab::queries::activity::{Activity, Call, Reply, RequestOrigin};
+use coracle_lab::protocol::{ClientView, Condition, NodeNumber};
+use coracle_lab::queries::activity::{Activity, Call, RequestOrigin};
 use coracle_lab::queries::history::StoreHistory;
 use coracle_lab::queries::{Key, Lease};
 use coracle_lab::shell::CommandPurpose;
@@ -50,8 +50,14 @@ pub(super) struct TerminalCommand {
 }
 
 impl Scene {
-    pub(super) fn from_state(state: &State) -> Scene {
-        let contents = &state.contents;
+    /// `None` while the contents of an earlier moment are being replayed.
+    pub(super) fn from_state(state: &State) -> Option<Scene> {
+        let contents = match state.past_moment() {
+            Some(moment) => {
+                &state.past_contents.as_ref().filter(|it| it.moment == moment)?.contents
+            }
+            None => &state.contents,
+        };
         let typed = |run: &Rc<crate::state::runs::CommandRun>| TerminalCommand {
             id: run.id,
             line: run.line.clone(),
@@ -79,51 +85,7 @@ impl Scene {
         let since = state.classroom.prepared_at();
         scene.activity.calls.retain(|call| call.origin.at >= since);
         scene.activity.transactions.retain(|it| it.origin.at >= since);
-        if scene.is_rewound {
-            let revision = state.view.lab.nodes.iter().map(|node| node.revision).max().unwrap_or(1);
-            scene.rewind(state.view.lab.time, revision);
-        }
-        scene
-    }
-
-    /// Rewinds the scene, by removing everything after `time` and `revision`.
-    fn rewind(&mut self, time: Nanos, revision: i64) {
-        let Activity { calls, transactions, watchers, .. } = &mut self.activity;
-        let forget = |reply: &mut Option<Reply>| _ = reply.take_if(|reply| reply.at > time);
-        calls.retain(|call| call.origin.at <= time);
-        calls.iter_mut().for_each(|call| forget(&mut call.reply));
-        transactions.retain(|it| it.origin.at <= time);
-        transactions.iter_mut().for_each(|it| forget(&mut it.reply));
-        watchers.retain(|watcher| watcher.origin.at <= time);
-        for watcher in watchers {
-            let later = watcher.events.iter().filter(|event| event.at > time).count();
-            watcher.events.truncate(watcher.events.len() - later);
-            watcher.count -= later as u64;
-            if watcher.closed.take_if(|closed| *closed > time).is_some() {
-                watcher.compacted = 0;
-            }
-        }
-        self.written_keys.clear();
-        let store = Rc::make_mut(&mut self.store);
-        self.is_stale |= revision < store.first;
-        store.revision = revision.clamp(store.first.min(store.revision), store.revision);
-        for key in &mut store.keys {
-            key.versions.retain(|version| version.of.mod_revision <= store.revision);
-        }
-        store.keys.retain(|key| !key.versions.is_empty());
-        store.count = store.current_keys().count() as u64;
-        // Past leases are not recorded, so reconstruct them from the keys' lease IDs.
-        self.leases.clear();
-        for key in store.current_keys().filter(|key| key.lease != 0) {
-            if !self.leases.iter().any(|lease| lease.id == key.lease) {
-                let known = self.activity.leases.iter().find(|it| it.id == key.lease);
-                let ttl = known.map_or(0, |known| known.ttl);
-                self.leases.push(Lease { id: key.lease, ttl, ..Lease::default() });
-            }
-            let lease = self.leases.iter_mut().find(|lease| lease.id == key.lease);
-            lease.into_iter().for_each(|it| it.keys.push(String::from_utf8_lossy(&key.key).into()));
-        }
-        self.activity.leases.retain(|it| self.leases.iter().any(|lease| lease.id == it.id));
+        Some(scene)
     }
 
     /// The terminal's latest get, put or del.

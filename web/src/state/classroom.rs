@@ -58,8 +58,6 @@ pub(crate) struct Classroom {
     /// Incremented for each cluster that is prepared. Used to discard late responses about earlier
     /// ones.
     pub(crate) attempt: u32,
-    /// Whether the cluster belongs to a lesson, and not to the visitor.
-    pub(crate) is_lesson_cluster: bool,
     /// The results of querying the nodes for the goals' conditions.
     pub(crate) goal_facts: NodeFacts,
     pub(crate) reached_stop: Option<ReachedStop>,
@@ -174,8 +172,6 @@ pub(crate) enum ClassroomMsg {
     Course(Vec<Entry>),
     SolvedSteps(Vec<SolvedStep>),
     ProgressFile(Option<ProgressFile>),
-    /// The cluster belongs to a lesson from now on.
-    LessonOwnsCluster,
     /// The learner begins another step of the open lesson, or the same one again.
     Step(usize),
     /// The preparation of a cluster has succeeded or failed.
@@ -227,10 +223,8 @@ impl Classroom {
             ClassroomMsg::Course(course) => self.course = Rc::new(course),
             ClassroomMsg::SolvedSteps(done) => self.solved_steps = Rc::new(done),
             ClassroomMsg::ProgressFile(report) => self.progress_file = report.map(Rc::new),
-            ClassroomMsg::LessonOwnsCluster => self.is_lesson_cluster = true,
             ClassroomMsg::Step(step) => {
                 self.attempt += 1;
-                self.is_lesson_cluster = true;
                 self.goal_facts = NodeFacts::default();
                 self.last_query = (0, true);
                 if let ClassroomView::Lesson(open) = &mut self.view {

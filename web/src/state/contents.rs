@@ -6,6 +6,8 @@ use coracle_lab::queries::activity::Activity;
 use coracle_lab::queries::history::StoreHistory;
 use coracle_lab::queries::{Key, Lease};
 
+use super::time::PastMoment;
+
 /// The latest query results for the pictures.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct StoreContents {
@@ -21,4 +23,11 @@ pub(crate) struct StoreContents {
     /// Whether `history` is only the last known state, because no node with the latest data is
     /// running.
     pub(crate) is_stale: bool,
+}
+
+/// The query results for an earlier moment.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct PastContents {
+    pub(crate) moment: PastMoment,
+    pub(crate) contents: Rc<StoreContents>,
 }

@@ -2,22 +2,8 @@
 
 use std::rc::Rc;
 
-use coracle_lab::protocol::{NodeNumber, StorageKind};
-
 use super::State;
 use crate::model::TourStep;
-
-/// An experiment to start. Starting it deletes the current data.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum ExperimentStart {
-    New {
-        seed: u64,
-        nodes: NodeNumber,
-        storage: StorageKind,
-    },
-    /// A saved experiment.
-    Saved(String),
-}
 
 impl State {
     pub(super) fn start_experiment(&mut self) {
@@ -32,7 +18,7 @@ impl State {
         self.guide = None;
         self.attempt += 1;
         self.fatal_error = None;
-        self.pending_start = None;
+        self.confirmation = None;
         // Drop the persistent warnings, which are about the previously loaded experiment.
         self.view.notices.retain(|notice| notice.expires);
     }
@@ -45,7 +31,8 @@ impl State {
         // Bump the counters, so that tasks that are still running see that they are stale.
         (self.attempt, self.classroom.attempt) = (old.attempt + 1, old.classroom.attempt + 1);
         self.view.last_notice_id = old.view.last_notice_id;
-        self.scenarios = old.scenarios;
+        (self.scenarios, self.clusters) = (old.scenarios, old.clusters);
+        self.clusters.forget_writes();
     }
 
     /// Removes the data of the previous run.

@@ -8,7 +8,8 @@
 //! | [`classroom`] | the open lesson, and the learner's progress |
 //! | [`presentation`], [`symbols`] | the cluster view's options; which messages are drawn |
 //! | [`display`], [`workspace`] | the pictures and controls; the open parts of the laboratory |
-//! | [`experiment`] | starting another experiment |
+//! | [`clusters`] | which of the tab's two clusters is shown, and what is unsaved |
+//! | [`experiment`], [`confirmation`] | starting another experiment; asking before that |
 //! | [`feed`], [`causes`] | the lines of the event feed; why a node's role changes |
 //! | [`runs`], [`typed_command`] | commands and their output; their adapter for goal checks |
 //! | [`command`], [`operation`] | builds and completes command lines; the forms' fields |
@@ -18,7 +19,9 @@
 pub(crate) mod affected;
 mod causes;
 pub(crate) mod classroom;
+pub(crate) mod clusters;
 pub(crate) mod command;
+pub(crate) mod confirmation;
 pub(crate) mod contents;
 pub(crate) mod display;
 mod experiment;
@@ -34,7 +37,7 @@ pub(crate) mod runs;
 mod symbols;
 #[cfg(test)]
 mod tests;
-mod time;
+pub(crate) mod time;
 pub(crate) mod typed_command;
 pub(crate) mod workspace;
 
@@ -44,9 +47,10 @@ use coracle_lab::protocol::StorageReason;
 use coracle_lessons::lesson::Entry;
 
 use self::classroom::Classroom;
-use self::contents::StoreContents;
+use self::clusters::Clusters;
+use self::confirmation::Confirmation;
+use self::contents::{PastContents, StoreContents};
 use self::display::DisplayOptions;
-pub(crate) use self::experiment::ExperimentStart;
 use self::feed::EventFeed;
 use self::guide::ScenarioGuide;
 use self::playback::Playback;
@@ -63,12 +67,14 @@ pub(crate) struct State {
     pub(crate) view: ClusterView,
     pub(crate) playback: Playback,
     pub(crate) classroom: Classroom,
+    clusters: Clusters,
     /// Whether a frame has arrived.
     pub(crate) has_frame: bool,
     pub(crate) feed: EventFeed,
     pub(crate) runs: CommandRuns,
     pub(crate) display: DisplayOptions,
     pub(crate) contents: Rc<StoreContents>,
+    pub(crate) past_contents: Option<PastContents>,
     pub(crate) workspace: Workspace,
     pub(crate) storage: Option<StorageReason>,
     pub(crate) fatal_error: Option<String>,
@@ -77,8 +83,7 @@ pub(crate) struct State {
     /// Whether projector mode is on, which enlarges everything for a lecture hall.
     pub(crate) is_projector_mode: bool,
     pub(crate) is_help_open: bool,
-    /// The experiment to start once the visitor confirms that the data may be deleted.
-    pub(crate) pending_start: Option<ExperimentStart>,
+    pub(crate) confirmation: Option<Confirmation>,
     pub(crate) running_preset: Option<RunningPreset>,
     pub(crate) guide: Option<ScenarioGuide>,
     /// The scenarios of this site, after they are loaded.
@@ -92,7 +97,4 @@ pub(crate) struct State {
     prepared_actions: usize,
     /// Whether an action has disabled a rule of Raft, or made a node lose data that it had synced.
     pub(crate) has_broken_rule: bool,
-    /// Whether the run is replayed from a link, rather than loaded from the visitor's own saved
-    /// disks.
-    pub(crate) is_linked: bool,
 }

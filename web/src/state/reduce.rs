@@ -5,7 +5,8 @@ use std::rc::Rc;
 use coracle_lab::protocol::{Lab, NodeNumber, PacketId, Report, Speed};
 
 use super::classroom::ClassroomMsg;
-use super::contents::StoreContents;
+use super::confirmation::Confirmation;
+use super::contents::{PastContents, StoreContents};
 use super::display::DisplayOptions;
 use super::guide::GuideMsg;
 use super::playback::pinned::PinMsg;
@@ -13,9 +14,9 @@ use super::presentation::presentation;
 use super::presets::RunningPreset;
 use super::runs::{self, OutputSource};
 use super::workspace::{self, SidePanelContent, Workspace};
-use super::{ExperimentStart, PlaybackMsg, State};
+use super::{PlaybackMsg, State};
 use crate::cluster_view::{PopoverMode, Selection, ViewMsg};
-use crate::model::Viewport;
+use crate::model::{ClusterRole, Viewport};
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Msg {
@@ -35,10 +36,11 @@ pub(crate) enum Msg {
     /// The visitor is about to type a command.
     ShowTerminal,
     Contents(Rc<StoreContents>),
+    PastContents(PastContents),
     LargeTerminal(bool),
     WindowResized(Viewport),
     Help(bool),
-    ConfirmStart(Option<ExperimentStart>),
+    Confirm(Option<Confirmation>),
     ProjectorMode(bool),
     CommandStarted {
         id: u64,
@@ -50,6 +52,8 @@ pub(crate) enum Msg {
         text: String,
     },
     ClearRuns,
+    /// Puts the commands from before a reload at the start of the terminal.
+    EarlierRuns(runs::CommandRuns),
     /// Removes this many of the oldest commands from the terminal.
     DropOldestRuns(usize),
     RunningPreset(Option<RunningPreset>),
@@ -60,8 +64,12 @@ pub(crate) enum Msg {
     Reset,
     /// Shows an incident's initial cluster state, if there is one, as a rewound view.
     RevealIncident,
-    /// Records that the current run was loaded from a shared link.
-    RunFromLink,
+    /// Shows this cluster, and suspends the other.
+    ShowCluster(ClusterRole),
+    /// The guest, as it is now, can be reopened with this URL fragment.
+    GuestAddress(String),
+    /// Whether the cluster has writes of the visitor that no link or file has.
+    VisitorWrites(bool),
 }
 
 impl From<ViewMsg> for Msg {
@@ -113,16 +121,18 @@ impl State {
             Msg::Workspace(change) => self.change_workspace(change),
             Msg::ShowTerminal => self.show_terminal(),
             Msg::Contents(contents) => self.contents = contents,
+            Msg::PastContents(contents) => self.past_contents = Some(contents),
             Msg::LargeTerminal(is_large) => self.display.is_terminal_large = is_large,
             Msg::WindowResized(viewport) => self.window = viewport,
             Msg::Help(open) => self.is_help_open = open,
-            Msg::ConfirmStart(experiment) => self.pending_start = experiment,
+            Msg::Confirm(confirmation) => self.confirmation = confirmation,
             Msg::ProjectorMode(is_projected) => self.is_projector_mode = is_projected,
             Msg::CommandStarted { id, line, node } => self.runs.begin(id, line, node),
             Msg::CommandInput { id, text } => {
                 self.runs.push(id, OutputSource::Stdin, text.as_bytes())
             }
             Msg::ClearRuns => self.runs.clear(),
+            Msg::EarlierRuns(runs) => self.runs.prepend(runs),
             Msg::DropOldestRuns(count) => self.runs.drop_oldest(count),
             Msg::RunningPreset(playing) => self.running_preset = playing,
             Msg::Guide(msg) => self.apply_guide_msg(msg),
@@ -133,7 +143,9 @@ impl State {
                     self.playback.show_state(&mut self.view.lab, Lab::clone(found), &[]);
                 }
             }
-            Msg::RunFromLink => self.is_linked = true,
+            Msg::ShowCluster(role) => self.show_cluster(role),
+            Msg::GuestAddress(address) => self.clusters.set_guest_address(address),
+            Msg::VisitorWrites(has_writes) => self.clusters.set_has_writes(has_writes),
         }
     }
 

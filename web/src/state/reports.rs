@@ -17,7 +17,9 @@ impl State {
             Report::Frame(frame) => self.apply_frame(*frame, real),
             Report::Began { id, line, node } => self.runs.begin(id, line, node),
             Report::ReplayRestarted => {
+                // The replay shows every command of the run again.
                 self.runs.drop_replayed();
+                self.runs.clear();
                 self.clear_run_data();
             }
             Report::Typed { id, text } => self.runs.push(id, OutputSource::Stdin, text.as_bytes()),

@@ -7,6 +7,7 @@ use coracle_lab::availability::{Isolation, default_node, isolation};
 use coracle_lab::protocol::{Body, Lab, Nanos, NodeNumber, OutputStream, REPLAYED_ID_BASE};
 use coracle_lab::shell::CommandPurpose;
 use coracle_lessons::play::Transcript;
+use serde::{Deserialize, Serialize};
 
 use crate::strings::labels::terminal::CANCELLED;
 
@@ -68,7 +69,7 @@ struct OutputCheckpoint {
     exit_code: Option<i32>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum OutputSource {
     Stdout,
     Stderr,
@@ -138,7 +139,15 @@ impl CommandRun {
                 output.push((*source, bytes[..shown].to_vec()));
             }
         }
-        Some(CommandRun { output, exit_code, ..self.clone() })
+        let mut run = CommandRun { output, exit_code, ..self.clone() };
+        if run.is_running() {
+            run.revisions_behind = 0;
+            // A pipeline's output has no checkpoints, and most of it follows the command's exit.
+            let filters = run.pipe_output.take().map(|piped| piped.filters);
+            run.pipe_output =
+                filters.map(|filters| PipeOutput { filters, ..PipeOutput::default() });
+        }
+        Some(run)
     }
 
     /// The command with its pipeline's output and exit code instead of its own. Goals see the
@@ -290,6 +299,11 @@ impl CommandRuns {
     /// The commands as they were at an earlier time.
     pub(crate) fn at(&self, time: Nanos) -> Vec<Rc<CommandRun>> {
         self.all.iter().filter_map(|run| run.at(time)).map(Rc::new).collect()
+    }
+
+    pub(crate) fn prepend(&mut self, mut earlier: CommandRuns) {
+        earlier.all.append(&mut self.all);
+        self.all = earlier.all;
     }
 
     /// Removes the oldest commands.

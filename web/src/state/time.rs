@@ -2,9 +2,11 @@
 
 use std::rc::Rc;
 
-use coracle_lab::protocol::{Lab, Speed};
+use coracle_lab::protocol::{Lab, Nanos, Speed};
 
 use super::State;
+use super::feed::EventFeed;
+use super::guide::StopState;
 use super::playback::flights::FrameTime;
 use super::runs::CommandRun;
 use crate::cluster_view::{PopoverMode, Selection};
@@ -12,7 +14,31 @@ use crate::cluster_view::{PopoverMode, Selection};
 /// How far drawing may extrapolate beyond the last frame, in wall-clock milliseconds.
 const EXTRAPOLATION_MS_MAX: f64 = 17.0;
 
+/// The earlier moment that a rewound view shows.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct PastMoment {
+    attempt: u32,
+    pub(crate) time: Nanos,
+    /// The scenario's stop at this time. It precedes the next stop's actions, which have the same
+    /// time.
+    pub(crate) stop: Option<Rc<StopState>>,
+}
+
 impl State {
+    /// `None` unless the view is rewound.
+    pub(crate) fn past_moment(&self) -> Option<PastMoment> {
+        self.playback.is_rewound().then(|| PastMoment {
+            attempt: self.attempt,
+            time: self.view.lab.time,
+            stop: self.revisited_stop().cloned(),
+        })
+    }
+
+    /// The events, of which a rewound view shows only those up to its time.
+    pub(crate) fn shown_feed(&self) -> &EventFeed {
+        self.revisited_stop().map_or(&self.feed, |stop| &stop.feed)
+    }
+
     /// The time to draw. It is extrapolated slightly beyond the last frame, so that dots move
     /// smoothly.
     pub(crate) fn now(&self, wall_ms: f64) -> FrameTime {
@@ -56,6 +82,9 @@ impl State {
 
     /// The commands in the terminal at the displayed time.
     pub(crate) fn shown_runs(&self) -> Vec<Rc<CommandRun>> {
+        if let Some(stop) = self.revisited_stop() {
+            return stop.runs.clone();
+        }
         // While an incident's cause is shown, keep the commands that repaired it visible.
         match self.playback.is_rewound() && !self.shows_incident_cause() {
             true => self.runs.at(self.view.lab.time),

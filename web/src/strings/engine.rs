@@ -54,3 +54,5 @@ pub(crate) fn stop_reason(end: &FatalReason) -> String {
 
 pub(crate) const DISKS_EVICTED: &str =
     "The browser has removed the disks saved on your last visit, so this is a new cluster.";
+pub(crate) const GUEST_NOT_SAVED: &str = "This cluster is not saved: a reload discards your \
+    writes. To keep them, choose “Share”. Your own cluster is under “Experiment”.";

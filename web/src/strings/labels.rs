@@ -72,15 +72,37 @@ pub(crate) mod experiment {
     pub(crate) const LINK: &str = "Copy a link to this moment";
     pub(crate) const SAVE: &str = "Save to a file";
     pub(crate) const LOAD: &str = "Open a file";
+    pub(crate) const WHOLE_RUN: &str = "the whole run";
+    pub(crate) const SAVED_WHOLE_RUN: &str = "The file has the whole run up to now, including what \
+        follows this moment. A link ends at the moment that is shown.";
     pub(crate) const UNREADABLE: &str = "The file could not be read.";
+
+    pub(crate) fn rejected_file(reason: &str) -> String {
+        format!("Nothing was changed, because {reason}.")
+    }
+
     pub(crate) const DOWNLOAD_BLOCKED: &str = "Your browser blocked the download.";
 }
 
-pub(crate) mod confirm_delete {
-    pub(crate) const TITLE: &str = "Delete the data?";
-    pub(crate) const EXPLANATION: &str = "A new experiment starts with empty disks, so everything \
-        in the cluster is deleted. Save this experiment first if you want to come back to it.";
-    pub(crate) const YES: &str = "Delete it and continue";
+pub(crate) mod confirm_loss {
+    pub(crate) struct Question {
+        pub(crate) title: &'static str,
+        pub(crate) explanation: &'static str,
+        pub(crate) yes: &'static str,
+    }
+
+    pub(crate) const CLUSTER: Question = Question {
+        title: "Delete the data?",
+        explanation: "This replaces the cluster, so everything in it is deleted. To come back to \
+            it later, close this dialog and choose “Share”.",
+        yes: "Delete it and continue",
+    };
+    pub(crate) const GUEST_WRITES: Question = Question {
+        title: "Discard your writes?",
+        explanation: "You have written in the cluster of a link or a scenario, which is not saved. \
+            To keep it, close this dialog and choose “Share”. Your own cluster is not affected.",
+        yes: "Discard them and continue",
+    };
 }
 
 pub mod stage {
@@ -369,8 +391,8 @@ pub(crate) mod keys {
     pub(crate) const TITLE: &str = "Legend, glossary and shortcuts";
     pub(crate) const SHORTCUTS: &str = "Keyboard shortcuts";
     pub(crate) const GLOSSARY: &str = "Glossary";
-    pub(crate) const SHORTCUTS_NOTE: &str = "A node's shortcuts work once you have selected it \
-        with the keyboard. Otherwise, letters start a command in the terminal.";
+    pub(crate) const SHORTCUTS_NOTE: &str = "A letter alone starts a command in the terminal, and Esc \
+        leaves the terminal. On a Mac, Alt is the Option key.";
     pub(crate) const NO_NODE: &str = "Select a node first: press its number.";
     pub(crate) const NO_MESSAGE: &str = "No message is in flight. Press . for the next event.";
 
@@ -380,27 +402,27 @@ pub(crate) mod keys {
         (".", "next event"),
         (",", "next message"),
         ("[", "previous event"),
-        ("s", "copy a link to this moment"),
+        ("Alt+S", "copy a link to this moment"),
         ("+  −", "faster, slower"),
         ("1 … 9", "select a node"),
-        ("m", "select the next message in flight"),
+        ("Alt+M", "select the next message in flight"),
         ("Enter", "open the selection's menu; Tab moves through it"),
-        ("c", "crash or restart the node"),
-        ("k", "kill its process"),
-        ("p", "pause or resume the node"),
-        ("i", "isolate the node"),
-        ("e", "make the node campaign"),
-        ("l", "transfer leadership to the node"),
-        ("d", "wipe the node's disk"),
-        ("f", "fill the node's disk, or free it"),
-        ("v", "promote a learner"),
-        ("Delete", "remove the node from the cluster"),
-        ("n", "add a node"),
-        ("h", "repair everything"),
-        ("b", "show or hide heartbeats"),
-        ("t", "go to the terminal"),
-        ("w", "open the form for a put"),
-        ("x", "projector mode"),
+        ("Alt+C", "crash or restart the node"),
+        ("Alt+K", "kill its process"),
+        ("Alt+P", "pause or resume the node"),
+        ("Alt+I", "isolate the node"),
+        ("Alt+E", "make the node campaign"),
+        ("Alt+L", "transfer leadership to the node"),
+        ("Alt+D", "wipe the node's disk"),
+        ("Alt+F", "fill the node's disk, or free it"),
+        ("Alt+V", "promote a learner"),
+        ("Alt+R", "remove the node from the cluster"),
+        ("Alt+N", "add a node"),
+        ("Alt+H", "repair everything"),
+        ("Alt+B", "show or hide heartbeats"),
+        ("Alt+T", "go to the terminal"),
+        ("Alt+W", "open the form for a put"),
+        ("Alt+X", "projector mode"),
         ("?", "show this list"),
         ("Esc", "close, or clear the selection"),
     ];

@@ -8,7 +8,7 @@ pub(crate) const COPY_FROM_ADDRESS_BAR: &str =
     "The address bar now holds the link to this moment. Copy it from there.";
 pub(crate) const BROKEN_LINK: &str =
     "This link does not work: part of it is missing or has been changed. Ask for a new copy.";
-pub(crate) const REPLAYING: &str = "Replaying the run up to the linked moment:";
+pub(crate) const REPLAYING: &str = "Replaying the run:";
 
 /// The progress of a replay, in virtual seconds.
 pub(crate) fn replay_progress(done: f64, all: f64) -> String {

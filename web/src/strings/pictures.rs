@@ -56,7 +56,7 @@ pub(crate) fn more_keys(count: u64) -> String {
 
 pub(crate) fn stale_note(is_past: bool) -> &'static str {
     match is_past {
-        true => "This moment is older than the history kept for this view.",
+        true => "No node was running at this moment.",
         false => "No node with the latest data is running. This is the last known state.",
     }
 }

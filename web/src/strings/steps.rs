@@ -11,6 +11,8 @@ pub(crate) const TITLE: &str = "The life of a command";
 pub(crate) const NO_REQUESTS: &str =
     "There is no record of this command: it sent no request of its own, or it is too old.";
 
+pub(crate) const NOT_IN_TERMINAL: &str = "This command is not in the terminal at this moment.";
+
 /// The node that received the request, and the kind of request.
 pub(crate) fn request(request: &RequestTrace) -> String {
     format!("{} request to {}", request.method, node(request.node))
@@ -74,12 +76,17 @@ pub(crate) fn summary(requests: &[RequestTrace]) -> Option<String> {
 /// A short form of [`wait_reason`] for the terminal, if the request is waiting inside the cluster.
 pub(crate) fn brief_wait_reason(request: &RequestTrace) -> Option<String> {
     let has = |passed| request.first_step(passed, None).is_some();
-    let awaited = match () {
-        () if has(RequestStepKind::Answered) || has(RequestStepKind::Committed) => None,
-        () if has(RequestStepKind::Appended) => Some("a majority"),
-        () => has(RequestStepKind::Arrived).then_some("a leader"),
-    }?;
-    Some(format!("{} is waiting for {awaited}", nodes(&[request.node])))
+    let receiver = node(request.node);
+    let forwarded = request.first_step(RequestStepKind::Forwarded, None).and_then(|it| it.other);
+    let is_read = request.method == "Range";
+    Some(match forwarded {
+        _ if has(RequestStepKind::Answered) || has(RequestStepKind::Committed) => return None,
+        _ if has(RequestStepKind::Confirmed) || !has(RequestStepKind::Arrived) => return None,
+        _ if has(RequestStepKind::Appended) => format!("{receiver} is waiting for a majority"),
+        Some(leader) => format!("on its way to the leader, {}", node(leader)),
+        None if is_read => format!("{receiver} is waiting for a leader's confirmation"),
+        None => format!("{receiver} is waiting for a leader"),
+    })
 }
 
 /// Why a request to an isolated node has failed.

@@ -44,7 +44,7 @@ pub(crate) const AFTER_LECTURE_INTRO: &str =
     "Each student hands in one file. Nothing is sent to a server.";
 
 pub(crate) const DEMOS_HEADING: &str = "More demonstrations";
-pub(crate) const DEMOS_INTRO: &str = "Press x to enlarge any lesson for a projector.";
+pub(crate) const DEMOS_INTRO: &str = "Press Alt+X to enlarge any lesson for a projector.";
 pub(crate) const DEMONSTRATIONS: [LinkCard; 3] = [
     LinkCard {
         icon: None,

@@ -10,6 +10,7 @@ pub(crate) const CONTINUE_WARNING: &str = "Discards the rest";
 /// The notice shown when a visitor tries to change the cluster while it is rewound.
 pub(crate) const PAST_IS_READ_ONLY: &str = "You cannot change the past. Open \"In the past\" below \
      the clock, and choose \"Continue from here\" or \"Back to now\".";
+pub(crate) const REPLAYING_PAST: &str = "Replaying the run up to this moment…";
 /// The timeline label of a write whose key is unknown.
 pub(crate) const WRITE: &str = "write";
 

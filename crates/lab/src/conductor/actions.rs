@@ -272,6 +272,10 @@ impl Conductor {
     /// Starts to remove `node`. A leader hands over to the first of the configured successors that
     /// follows it; left to itself, it would choose the follower that responds first.
     fn remove_member(&mut self, node: NodeNumber) {
+        // A second request, as from a double click, would fail once the first has succeeded.
+        if self.membership_changes.contains(&MembershipChange::Remove { node }) {
+            return;
+        }
         let follows = |number: &NodeNumber| {
             self.nodes.get(number).is_some_and(|it| {
                 it.is_running()

@@ -12,6 +12,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Deserializer, Serialize, de};
 use serde_json::Value;
+use serde_json::error::Category;
 
 use super::script::{Milestone, Note, Script, Step};
 use super::{BootConfig, DiskImage, packed};
@@ -35,6 +36,10 @@ const OMITTED_SETTINGS: &str = r#"{
 }"#;
 const LINK_TOO_LARGE_ERROR: &str = "this cluster started with too much data for a link: save the \
                              experiment as a file instead, or start over with empty disks";
+const OTHER_FILE_ERROR: &str =
+    "this is not a saved experiment: use a file from “Save to a file”, without changes";
+const TRUNCATED_ERROR: &str =
+    "this is not a saved experiment, but only the start of one: ask for a new copy";
 /// No run lasts this long, ten years, and its replay would never end.
 const TIME_MAX: Nanos = 10 * 365 * 86_400_000 * MILLISECOND;
 /// How many digits of the trace hash a link contains; enough to detect that a replay has diverged.
@@ -115,8 +120,11 @@ impl Experiment {
     /// # Errors
     /// Fails if `text` is not a saved experiment.
     pub fn parse(text: &str) -> Result<Experiment, String> {
-        let experiment: Experiment = serde_json::from_str(text)
-            .map_err(|error| format!("this is not a saved experiment: {error}"))?;
+        let experiment: Experiment =
+            serde_json::from_str(text).map_err(|error| match error.classify() {
+                Category::Eof if text.starts_with(r#"{"version""#) => TRUNCATED_ERROR,
+                _ => OTHER_FILE_ERROR,
+            })?;
         match experiment.version {
             1..=VERSION => match experiment.find_invalid_part() {
                 None => Ok(experiment),
@@ -129,6 +137,14 @@ impl Experiment {
                 "a saved experiment of version {other}; this page reads 1 to {VERSION}"
             )),
         }
+    }
+
+    /// Checks that a conductor would load `text`.
+    ///
+    /// # Errors
+    /// Fails with the reason for which it would reject it.
+    pub fn validate(text: &str) -> Result<(), String> {
+        Experiment::parse(text)?.boot_config().map(drop)
     }
 
     /// Validates the parts that the conductor does not check later: the node list, the order and

@@ -207,6 +207,8 @@ pub struct Conductor {
     hash_requests: Vec<u64>,
     /// Maps the conductor's IDs for terminal commands to the web UI's IDs.
     command_ids: BTreeMap<u64, u64>,
+    /// The same for the commands that have exited.
+    exited_command_ids: BTreeMap<u64, u64>,
     next_command: u64,
 }
 
@@ -284,6 +286,7 @@ impl Conductor {
             pending_hashes: BTreeSet::new(),
             hash_requests: Vec::new(),
             command_ids: BTreeMap::new(),
+            exited_command_ids: BTreeMap::new(),
             next_command: 1,
         };
         for node in memory.nodes {
@@ -444,6 +447,7 @@ impl Conductor {
             }
             Request::Save { id } => self.save(id, SaveAs::File, None),
             Request::Link { id, until } => self.save(id, SaveAs::Link, until),
+            Request::Past { id, until } => self.save_past(id, until),
             Request::GoBack { id, until } => self.rewind(id, until),
             Request::Load { id, experiment } => self.load(id, &experiment),
             // The host handles this request itself.

@@ -13,7 +13,7 @@ use super::Conductor;
 use super::experiment::Experiment;
 use super::queries::QueryPurpose;
 use super::replay::Replay;
-use crate::protocol::{LabResponse, MAX_NODES, Nanos, NodeNumber};
+use crate::protocol::{LabResponse, MAX_NODES, Nanos, NodeNumber, PastRun};
 use crate::queries::{Query, QueryResult};
 
 /// The length of the digest. It only needs to detect accidental divergence.
@@ -51,13 +51,7 @@ impl Conductor {
     /// Responds to the request `id` with the run up to now, or up to `until`.
     pub(super) fn save(&mut self, id: u64, form: SaveAs, until: Option<Nanos>) {
         let response = match (until.filter(|until| *until < self.now), &self.unreproduced) {
-            // The trace hash and the digest are known only for the current time.
-            (Some(past), _) => form.serialize(&Experiment::new(
-                &self.boot,
-                &self.script.until(past),
-                past,
-                String::new(),
-            )),
+            (Some(past), _) => form.serialize(&self.experiment_until(past)),
             (None, Some(loaded)) => form.serialize(loaded),
             (None, None) => {
                 let saved = Experiment::new(&self.boot, &self.script, self.now, self.trace.hash());
@@ -65,6 +59,20 @@ impl Conductor {
             }
         };
         self.respond(id, response);
+    }
+
+    /// Responds to the request `id` with a [`PastRun`].
+    pub(super) fn save_past(&mut self, id: u64, until: Nanos) {
+        let mut command_ids = self.exited_command_ids.clone();
+        command_ids.extend(&self.command_ids);
+        let text = self.experiment_until(until.min(self.now)).to_json_string();
+        let run = text.map(|experiment| Box::new(PastRun { experiment, command_ids }));
+        self.respond(id, run.map(LabResponse::Past));
+    }
+
+    /// The run without a trace hash and a digest, which are known only for the current time.
+    fn experiment_until(&self, time: Nanos) -> Experiment {
+        Experiment::new(&self.boot, &self.script.until(time), time, String::new())
     }
 
     /// Computes the digest of the current state, and then responds to the request `id`.

@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use super::activity::ActivityRecorder;
 use super::describe::{Description, describe};
+use super::diagram::millis;
 use super::outcome::DigestRequest;
 use super::{Conductor, Task};
 use crate::protocol::{Flight, LabResponse, MILLISECOND, Nanos, NodeNumber, Speed};
@@ -229,8 +230,10 @@ impl Conductor {
                 QueryResult::Clients(self.clients.views().into_iter().map(Into::into).collect())
             }
             Query::Requests(options) => {
+                let until_ms = options.until.map_or(f64::INFINITY, millis);
                 let is_selected = |request: &RequestTrace| {
-                    options.client.is_none_or(|client| client == request.client)
+                    request.begun_ms <= until_ms
+                        && options.client.is_none_or(|client| client == request.client)
                         && (options.command.is_none() || options.command == request.command)
                 };
                 let voters = self.voters();
@@ -238,6 +241,7 @@ impl Conductor {
                     is_selected,
                     options.limit as usize,
                     &voters,
+                    until_ms,
                 ))
             }
             Query::Log(options) => {

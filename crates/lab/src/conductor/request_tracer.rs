@@ -239,19 +239,28 @@ impl RequestTracer {
         filter: impl Fn(&RequestTrace) -> bool,
         limit: usize,
         voters: &[NodeNumber],
+        until_ms: f64,
     ) -> Vec<RequestTrace> {
         let picked = self.requests.iter().rev().filter(|it| filter(&it.request)).take(limit);
-        let mut views: Vec<RequestTrace> = picked.map(|traced| traced.view(voters)).collect();
+        let mut views: Vec<RequestTrace> =
+            picked.map(|traced| traced.view(voters, until_ms)).collect();
         views.reverse();
         views
     }
 }
 
 impl TracedRequest {
-    fn view(&self, voters: &[NodeNumber]) -> RequestTrace {
+    fn view(&self, voters: &[NodeNumber], until_ms: f64) -> RequestTrace {
         let mut request = self.request.clone();
-        let is_open =
-            self.entry.is_some() && request.first_step(RequestStepKind::Committed, None).is_none();
+        request.steps.retain(|step| step.at_ms <= until_ms);
+        let has = |steps: &[RequestStep], kind| steps.iter().any(|step| step.step == kind);
+        let has_ended = |steps: &[RequestStep]| {
+            has(steps, RequestStepKind::Answered) || has(steps, RequestStepKind::Received)
+        };
+        request.error.take_if(|_| has_ended(&self.request.steps) && !has_ended(&request.steps));
+        let is_open = self.entry.is_some()
+            && has(&request.steps, RequestStepKind::Appended)
+            && !has(&request.steps, RequestStepKind::Committed);
         if is_open {
             // The leader does not acknowledge its own entry.
             let leader = request.first_step(RequestStepKind::Appended, None).map(|step| step.node);

@@ -696,7 +696,7 @@ impl Conductor {
             match end {
                 FinishedTask::Command { id } => {
                     self.script.push(at, Step::Reached(Milestone::Exited(id)));
-                    self.command_ids.remove(&id);
+                    self.exited_command_ids.extend(self.command_ids.remove_entry(&id));
                     self.pacer.advancing_commands.remove(&id);
                     if self.pacer.advancing_commands.is_empty() && self.pacer.is_paused() {
                         self.pacer.set_speed(Speed::Paused, self.now);

@@ -1,5 +1,6 @@
 //! The reports from the conductor to the web UI.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -119,6 +120,16 @@ pub enum LabResponse {
     Took(f64),
     /// The experiment was loaded, but its replay diverged from the saved trace.
     OtherCourse(ReplayDivergence),
+    Past(Box<PastRun>),
+}
+
+/// A run up to an earlier time.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PastRun {
+    /// The text for [`Request::Load`](super::Request::Load).
+    pub experiment: String,
+    /// The web UI's ID for each command, by its ID in the experiment.
+    pub command_ids: BTreeMap<u64, u64>,
 }
 
 /// How a replay diverged from the original run. Its `Display` output is shown to the user.

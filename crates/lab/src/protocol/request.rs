@@ -103,6 +103,11 @@ pub enum Request {
         id: u64,
         until: Option<Nanos>,
     },
+    /// Requests the run up to an earlier time, for a replay elsewhere.
+    Past {
+        id: u64,
+        until: Nanos,
+    },
     /// Rewinds by replaying the run up to an earlier time. The rest of the run is discarded, and
     /// time is paused.
     GoBack {

@@ -14,6 +14,15 @@ pub struct Activity {
     pub leases: Vec<LeaseActivity>,
 }
 
+impl Activity {
+    pub fn origins_mut(&mut self) -> impl Iterator<Item = &mut RequestOrigin> {
+        (self.calls.iter_mut().map(|it| &mut it.origin))
+            .chain(self.transactions.iter_mut().map(|it| &mut it.origin))
+            .chain(self.watchers.iter_mut().map(|it| &mut it.origin))
+            .chain(self.leases.iter_mut().map(|it| &mut it.origin))
+    }
+}
+
 /// Which client sent a request, to which node, and when.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RequestOrigin {

@@ -77,11 +77,13 @@ pub struct RequestsQuery {
     pub client: Option<NodeNumber>,
     pub command: Option<u64>,
     pub limit: u32,
+    /// Omits what happened after this time. `window.coracle` does not offer it.
+    pub until: Option<Nanos>,
 }
 
 impl Default for RequestsQuery {
     fn default() -> RequestsQuery {
-        RequestsQuery { client: None, command: None, limit: DEFAULT_REQUESTS_LIMIT }
+        RequestsQuery { client: None, command: None, limit: DEFAULT_REQUESTS_LIMIT, until: None }
     }
 }
 

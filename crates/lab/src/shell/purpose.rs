@@ -1,4 +1,4 @@
-//! Classifies a command line, so that the web UI can choose a diagram for it.
+//! Classifies a command line, so that the web UI can choose a diagram and a node for it.
 
 use super::arguments::ParsedArguments;
 use crate::split_words;
@@ -9,6 +9,9 @@ pub enum CommandPurpose {
     /// in the queue.
     Watch,
     Transaction,
+    /// Any other command that changes keys, leases, users or roles.
+    Write,
+    LinearizableRead,
     SerializableRead,
     SaveSnapshot {
         file: String,
@@ -30,11 +33,21 @@ impl CommandPurpose {
             ["elect"] if has("-l") || has("--listen") => CommandPurpose::Watch,
             ["txn"] => CommandPurpose::Transaction,
             ["get"] if is_serializable => CommandPurpose::SerializableRead,
+            ["get"] => CommandPurpose::LinearizableRead,
+            ["user" | "role", "get" | "list"] => CommandPurpose::Other,
+            ["put" | "del" | "compaction"]
+            | ["lease", "grant" | "revoke"]
+            | ["auth", "enable" | "disable"]
+            | ["user" | "role", _] => CommandPurpose::Write,
             ["snapshot", "save"] => CommandPurpose::SaveSnapshot {
                 file: arguments.into_iter().next().unwrap_or_default(),
             },
             _ => CommandPurpose::Other,
         }
+    }
+
+    pub fn may_write(&self) -> bool {
+        matches!(self, CommandPurpose::Write | CommandPurpose::Transaction)
     }
 }
 
@@ -47,9 +60,11 @@ mod tests {
         for line in ["watch a", "--command-timeout 1s watch a", "elect -l a", "elect a --listen"] {
             assert_eq!(CommandPurpose::classify(line), CommandPurpose::Watch, "{line}");
         }
-        for line in ["lock watch", "elect watch a", "lock a -- ls -l", "put a --consistency=s", ""]
-        {
+        for line in ["lock watch", "elect watch a", "lock a -- ls -l", "user list", ""] {
             assert_eq!(CommandPurpose::classify(line), CommandPurpose::Other, "{line}");
+        }
+        for line in ["put a --consistency=s", "lease grant 5", "role add watch"] {
+            assert_eq!(CommandPurpose::classify(line), CommandPurpose::Write, "{line}");
         }
         assert_eq!(
             CommandPurpose::classify("get a --consistency s"),

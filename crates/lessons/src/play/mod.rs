@@ -34,6 +34,7 @@ pub mod local;
 mod mismatch;
 mod nodes;
 mod output;
+pub mod past;
 mod reads;
 pub mod recording;
 pub mod run_link;

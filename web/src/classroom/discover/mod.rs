@@ -18,7 +18,7 @@ use yew::prelude::*;
 
 use self::majorities::Majorities;
 use self::timeouts::Timeouts;
-pub use self::trials::run_trial;
+pub(crate) use self::trials::run_trial;
 use super::actions::{HEADING_ID, PANE_ID, use_classroom};
 use super::lesson::{Props, StepFooter, hints, status_name};
 use super::pane::ScrollHint;

@@ -15,7 +15,7 @@ const PREVIOUS_CURVES_MAX: usize = 2;
 
 /// Runs a trial in a worker. The job is a [`Trial`] in JSON, and the result is an [`Election`] in
 /// JSON or the text of an error.
-pub fn run_trial(job: &str) -> String {
+pub(crate) fn run_trial(job: &str) -> String {
     let trial = serde_json::from_str::<Trial>(job).map_err(|error| error.to_string());
     let election = trial.and_then(|it| it.run().now_or_never().expect("a trial never waits"));
     let json = |it| serde_json::to_string(&it).map_err(|error| error.to_string());

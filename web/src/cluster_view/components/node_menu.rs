@@ -44,7 +44,7 @@ pub fn NodeActions(props: &Props) -> Html {
     let (control, actions) = (use_view_control(), use_actions());
     let (has_details, is_live) =
         use_view((), |state, ()| (state.popover == PopoverMode::Details, state.live.is_some()));
-    // Shortcuts apply only to a node that was selected with the keyboard.
+    // Only those who use the keyboard are shown the shortcuts.
     let has_keys = use_view((), |state, ()| state.is_keyboard_selection);
     let Some((view, wanted)) = use_view(props.node, menu_state) else { return html! {} };
     let mut items = fault_actions(&view, is_live);
@@ -95,25 +95,26 @@ pub(crate) fn fault_actions(view: &NodeView, is_live: bool) -> Vec<MenuItem> {
         key,
         action,
     };
-    let crash = |hint| item("crash", Icon::Power, text::CRASH, hint, "C", Action::Crash(node));
+    let crash = |hint| item("crash", Icon::Power, text::CRASH, hint, "Alt+C", Action::Crash(node));
     let mut items = if is_down(view) {
         let restart = Action::Restart(node);
-        vec![item("restart", Icon::Power, text::RESTART, menu_hints::RESTART, "C", restart)]
+        vec![item("restart", Icon::Power, text::RESTART, menu_hints::RESTART, "Alt+C", restart)]
     } else if is_live {
         vec![crash(menu_hints::CRASH)]
     } else {
-        let kill = item("kill", Icon::Close, text::KILL, menu_hints::KILL, "K", Action::Kill(node));
+        let kill =
+            item("kill", Icon::Close, text::KILL, menu_hints::KILL, "Alt+K", Action::Kill(node));
         vec![crash(menu_hints::POWER_LOSS), kill]
     };
     if view.condition == Condition::Paused {
         let resume = Action::Resume(node);
-        items.push(item("resume", Icon::Play, text::RESUME, menu_hints::RESUME, "P", resume));
+        items.push(item("resume", Icon::Play, text::RESUME, menu_hints::RESUME, "Alt+P", resume));
     } else if !is_down(view) {
         let pause = Action::Pause(node);
-        items.push(item("pause", Icon::Pause, text::PAUSE, menu_hints::PAUSE, "P", pause));
+        items.push(item("pause", Icon::Pause, text::PAUSE, menu_hints::PAUSE, "Alt+P", pause));
     }
     let isolate = Action::Isolate(node);
-    items.push(item("isolate", Icon::Cut, text::ISOLATE, menu_hints::ISOLATE, "I", isolate));
+    items.push(item("isolate", Icon::Cut, text::ISOLATE, menu_hints::ISOLATE, "Alt+I", isolate));
     items
 }
 
@@ -135,12 +136,12 @@ pub(crate) fn role_actions(
     let mut items = Vec::new();
     if !is_down(view) && view.role != Role::Leader {
         let transfer = Action::Transfer(node);
-        items.push(item("elect", text::ELECT, menu_hints::ELECT, "E", Action::Elect(node)));
-        items.push(item("transfer", text::TRANSFER, menu_hints::TRANSFER, "L", transfer));
+        items.push(item("elect", text::ELECT, menu_hints::ELECT, "Alt+E", Action::Elect(node)));
+        items.push(item("transfer", text::TRANSFER, menu_hints::TRANSFER, "Alt+L", transfer));
     }
     if view.role == Role::Learner {
         let promote =
-            item("promote", text::PROMOTE, menu_hints::PROMOTE, "V", Action::Promote(node));
+            item("promote", text::PROMOTE, menu_hints::PROMOTE, "Alt+V", Action::Promote(node));
         items.push(MenuItem { icon: Icon::Check, ..promote });
     }
     items.retain(|item| is_wanted(item.id));

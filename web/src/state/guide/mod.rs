@@ -5,11 +5,13 @@ mod tests;
 
 use std::rc::Rc;
 
-use coracle_lab::protocol::{Lab, Nanos};
+use coracle_lab::protocol::{Flight, Lab, Nanos, PastRun};
 use coracle_lessons::Lesson;
 use coracle_lessons::lesson::{Entry, Step};
 use coracle_lessons::play::ScriptPlayer;
 
+use super::feed::EventFeed;
+use super::runs::CommandRun;
 use super::{State, workspace};
 use crate::model::Tab;
 
@@ -21,15 +23,32 @@ pub(crate) struct ScenarioGuide {
     /// The scenario's name in links.
     pub(crate) name: String,
     pub(crate) story: Rc<Lesson>,
-    /// The cluster state at each stop reached so far. `player` is the script player at the last
-    /// one.
-    pub(crate) stop_states: Vec<Rc<Lab>>,
+    /// The stops reached so far. `player` is the script player at the last one.
+    pub(crate) stop_states: Vec<Rc<StopState>>,
     pub(crate) player: ScriptPlayer,
     pub(crate) phase: GuidePhase,
     /// Whether the panel is collapsed to make space for the client.
     pub(crate) is_collapsed: bool,
     /// Whether this is a question's embedded figure, whose text the embedding page shows.
     pub(crate) is_figure: bool,
+}
+
+/// What the page showed at a stop. A time does not identify it, because the next stop's first
+/// actions have the same.
+#[derive(Debug, Default)]
+pub(crate) struct StopState {
+    lab: Lab,
+    flights: Vec<Flight>,
+    pub(super) runs: Vec<Rc<CommandRun>>,
+    pub(super) feed: EventFeed,
+    pub(crate) run: PastRun,
+}
+
+/// By identity, because components compare the guide after each frame.
+impl PartialEq for StopState {
+    fn eq(&self, other: &StopState) -> bool {
+        std::ptr::eq(self, other)
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,7 +100,7 @@ impl ScenarioGuide {
 
     /// Whether the visitor has let time pass since the last stop.
     pub(crate) fn has_left_stop(&self, present: &Lab) -> bool {
-        self.stop_states.last().is_some_and(|stop_state| present.time > stop_state.time)
+        self.stop_states.last().is_some_and(|stop_state| present.time > stop_state.lab.time)
     }
 }
 
@@ -91,15 +110,32 @@ impl State {
         self.guide.as_ref().filter(|guide| guide.is_figure)
     }
 
+    /// Records the present as a stop. `run` is the run up to it.
+    pub(crate) fn capture_stop(&self, run: PastRun) -> StopState {
+        let lab = self.current_lab().clone();
+        let present = self.playback.stashed_present.as_ref();
+        let flights = present.map_or(&self.playback.flights, |(_, flights)| flights);
+        let flights = flights.in_flight(lab.time, true);
+        StopState { lab, flights, runs: self.runs.all(), feed: self.feed.clone(), run }
+    }
+
+    /// The stop to which the view is rewound.
+    pub(super) fn revisited_stop(&self) -> Option<&Rc<StopState>> {
+        let guide = self.guide.as_ref().filter(|_| self.playback.is_rewound())?;
+        guide.stop_states.iter().rfind(|stop| stop.lab.time == self.view.lab.time)
+    }
+
     /// The index of the stop whose text describes the displayed time.
     pub(crate) fn visible_stop(&self) -> Option<usize> {
         let guide = self.guide.as_ref().filter(|guide| guide.phase == GuidePhase::Stopped)?;
         let (time, is_past) = (self.view.lab.time, self.playback.is_rewound());
         // Unless rewound, always use the last stop: the frame that reaches it may still be in
         // flight, so the displayed time can be earlier.
-        let stop =
-            guide.stop_states.iter().rposition(|stop_state| !is_past || stop_state.time <= time)?;
-        (time <= guide.stop_states[stop].time + STOP_TEXT_LIFETIME).then_some(stop)
+        let stop = guide
+            .stop_states
+            .iter()
+            .rposition(|stop_state| !is_past || stop_state.lab.time <= time)?;
+        (time <= guide.stop_states[stop].lab.time + STOP_TEXT_LIFETIME).then_some(stop)
     }
 
     /// Whether the scenario's panel replaces the client panel. It is hidden when no stop's text
@@ -134,7 +170,7 @@ impl State {
                     (&mut self.view.lab, has_left || stop + 1 < guide.stop_states.len());
                 match guide.stop_states.get(stop).filter(|_| is_past) {
                     Some(stop_state) => {
-                        self.playback.show_state(shown, Lab::clone(stop_state), &[])
+                        self.playback.show_state(shown, stop_state.lab.clone(), &stop_state.flights)
                     }
                     None => self.playback.rewind(shown, None),
                 }

@@ -121,6 +121,13 @@ impl Playback {
         }
     }
 
+    /// Takes over the settings that apply to every cluster.
+    pub(super) fn adopt_preferences(&mut self, other: &Playback) {
+        self.wants_slow_motion = other.wants_slow_motion;
+        self.prefers_reduced_motion = other.prefers_reduced_motion;
+        self.shows_heartbeats = other.shows_heartbeats;
+    }
+
     pub(crate) fn choose_speed(&mut self, speed: Speed) {
         self.is_paused_for_message = false;
         self.speed = speed;

@@ -13,6 +13,7 @@ mod selection;
 use std::collections::BTreeMap;
 
 use coracle_lessons::symbol::{FocusPart, Symbol};
+use web_sys::Element;
 use yew::prelude::*;
 
 use self::columns::{Columns, RaftVariable, TableWidth};
@@ -23,8 +24,6 @@ use crate::dom::{self, layout};
 use crate::icon::{Icon, icon};
 use crate::strings::{logs as text, raft};
 use crate::widgets::cells::{CellPosition, CellTable};
-
-const LOG_AREA_ID: &str = "log-area";
 
 /// The commands in log entries, keyed by index and term.
 pub type EntryCommands = BTreeMap<(u64, u64), String>;
@@ -47,7 +46,8 @@ pub fn LogTable(Props { commands, onexplore, onexplain }: &Props) -> Html {
     let sheet = use_view((), |state, ()| state.log_sheet());
     let is_emphasised =
         use_view((), |state, ()| state.presentation.focus.part == Some(FocusPart::Logs));
-    let columns = Columns::new(&sheet, use_table_width());
+    let area = use_node_ref();
+    let columns = Columns::new(&sheet, use_table_width(&area));
     let has_note = use_no_op_note(&sheet, &columns, onexplain.clone());
 
     let picked = use_state_eq(|| None::<CellPosition>);
@@ -74,7 +74,7 @@ pub fn LogTable(Props { commands, onexplore, onexplain }: &Props) -> Html {
     html! {
         <div {class} data-testid="picture-logs" style={format!("--nodes:{}", sheet.rows.len())}>
             { header(&sheet, has_note) }
-            <div id={LOG_AREA_ID} class="log-area" {onpointerdown}>
+            <div ref={area} class="log-area" {onpointerdown}>
                 if sheet.is_selectable {
                     <CellTable name={selection::CELL_ID_PREFIX} class="logs" {style}
                         label={text::TABLE_LABEL} {onpick} {beside}>{ content }</CellTable>
@@ -91,21 +91,23 @@ pub fn LogTable(Props { commands, onexplore, onexplain }: &Props) -> Html {
 
 /// The width of the table's area. The component re-renders when it changes.
 #[hook]
-fn use_table_width() -> TableWidth {
+fn use_table_width(area: &NodeRef) -> TableWidth {
     let room = use_state_eq(TableWidth::default);
-    use_effect_with((), {
-        let setter = room.setter();
-        move |()| {
-            let watch = dom::SizeObserver::new(LOG_AREA_ID, move |width, _| {
-                let em =
-                    dom::element(LOG_AREA_ID).map_or(layout::rem(), |it| layout::font_size(&it));
-                setter.set(TableWidth { em: width / em, rem: width / layout::rem() });
+    let setter = room.setter();
+    use_effect_with(area.clone(), move |area| {
+        let measure = move |area: &Element| {
+            let width = f64::from(area.client_width());
+            setter.set(TableWidth {
+                em: width / layout::font_size(area),
+                rem: width / layout::rem(),
             });
-            move || drop(watch)
-        }
+        };
+        let watch = area.cast().and_then(|area| dom::SizeObserver::of(area, measure));
+        move || drop(watch)
     });
     // An overflowing table must be focusable, so that the keyboard can scroll it.
-    use_effect(|| layout::focusable_if_overflowing(LOG_AREA_ID));
+    let area = area.clone();
+    use_effect(move || area.cast().iter().for_each(layout::focusable_if_overflowing));
     *room
 }
 
