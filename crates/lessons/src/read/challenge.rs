@@ -2,8 +2,9 @@
 
 use yaml_serde::Value;
 
-use super::options::{into_list, parse_string};
+use super::options::{as_json, into_list, parse_string};
 use super::task::{parse_inline_text, parse_step_id};
+use super::yaml::Decimals;
 use super::{json, parse_script};
 use crate::lesson::{Challenge, Move};
 use crate::script::Instruction;
@@ -49,7 +50,7 @@ fn expand_move_group(name: &str, group: Value) -> Result<Vec<Move>, String> {
     let say = parse_string(parts.remove("say").ok_or(EXAMPLE)?)?;
     let choices = parts.remove("for").map_or(vec![Value::Sequence(Vec::new())], into_list);
     let lines = parts.remove("do").map(into_list).unwrap_or_default();
-    let template = serde_json::to_string(&lines).map_err(|_| EXAMPLE)?;
+    let template = as_json(lines.into(), Decimals::Numbers).map_err(|_| EXAMPLE)?;
     if !parts.is_empty() || choices.len() > MOVES_MAX {
         return Err(EXAMPLE.into());
     }
@@ -65,8 +66,8 @@ fn expand_move_group(name: &str, group: Value) -> Result<Vec<Move>, String> {
                     "a shorter word in `for`, of at most {FOR_VALUE_BYTES_MAX} characters"
                 ));
             }
-            filled =
-                filled.replace(&json(&placeholder), &json(&value)).replace(&placeholder, &word);
+            let argument = as_json(value, Decimals::Strings)?;
+            filled = filled.replace(&json(&placeholder), &argument).replace(&placeholder, &word);
             words.push(word);
         }
         let script = parse_script(yaml_serde::from_str(&filled).map_err(|it| it.to_string())?)?;

@@ -3,8 +3,9 @@
 use yaml_serde::value::{Tag, TaggedValue};
 use yaml_serde::{Mapping, Value};
 
-use super::options::{as_json, deserialize, into_list, parse_string};
+use super::options::{as_json, deserialize, into_list, parse_literal, parse_string};
 use super::text::{is_node, valid_node_names};
+use super::yaml::Decimals;
 use crate::condition::Condition;
 
 const EXAMPLE: &str = "a condition, for example {leader: new} or {read: {key: /a, value: 1}}";
@@ -42,16 +43,19 @@ fn expand_shorthands(value: Value) -> Result<Value, String> {
         return Err("a condition as well as `say`, for example {say: …, leader: new}".to_owned());
     }
     for (name, part) in &mut parts {
-        let value = std::mem::take(part);
+        let value = take_value(name, part)?;
         *part = match name.as_str().unwrap_or_default() {
             "any" | "all" => {
                 into_list(value).into_iter().map(expand_shorthands).collect::<Result<_, _>>()?
             }
             "not" => expand_shorthands(value)?,
             "during" => Value::Sequence(into_list(value)),
-            "prints" | "delete" => string_list(value)?,
+            "delete" => string_list(value)?,
+            "prints" => literal_list(value)?,
+            "exec" | "error" | "request" => parse_string(value)?.into(),
+            "stdout" => parse_literal(value)?.into(),
             "took_ms" | "delay_ms" | "revision" => expand_bounds(value),
-            "holds" => Value::String(holds_to_json(&value)?),
+            "holds" => Value::String(holds_to_json(value)?),
             "read" | "write" | "txn" | "watch" => expand_request(value)?,
             name if NODE_FIELDS.contains(&name) => parse_node_name(name, value)?,
             _ => value,
@@ -64,17 +68,19 @@ fn expand_shorthands(value: Value) -> Result<Value, String> {
 /// its key.
 fn expand_request(value: Value) -> Result<Value, String> {
     let mut parts = match value {
-        Value::Bool(true) => Mapping::new(),
+        any if any.as_bool() == Some(true) => Mapping::new(),
         Value::Mapping(parts) => parts,
         key => Mapping::from_iter([("key".into(), key)]),
     };
     for (name, part) in &mut parts {
-        let value = std::mem::take(part);
+        let value = take_value(name, part)?;
         *part = match name.as_str().unwrap_or_default() {
-            "key" | "value" | "not_value" | "events" => string_list(value)?,
+            "key" | "events" => string_list(value)?,
+            "value" | "not_value" => literal_list(value)?,
+            "absent" | "prefix" | "compares" if !value.is_bool() => parse_literal(value)?.into(),
             "count" | "from" | "progress" => expand_bounds(value),
             "create_revision" | "mod_revision" | "version" => expand_bounds(value),
-            "writes" => expand_per_key(value, string_list)?,
+            "writes" => expand_per_key(value, literal_list)?,
             "guards" => expand_per_key(value, |guard| Ok(expand_token(guard)))?,
             _ => value,
         };
@@ -95,9 +101,9 @@ fn expand_per_key(
 
 /// Expands the shorthand for a transaction guard: a bare number means a fencing token.
 fn expand_token(value: Value) -> Value {
-    match value {
-        Value::Number(_) => Value::Tagged(TaggedValue { tag: Tag::new("token"), value }.into()),
-        name => name,
+    match value.is_number() {
+        true => Value::Tagged(TaggedValue { tag: Tag::new("token"), value }.into()),
+        false => value,
     }
 }
 
@@ -105,12 +111,25 @@ fn string_list(value: Value) -> Result<Value, String> {
     into_list(value).into_iter().map(parse_string).collect()
 }
 
+fn literal_list(value: Value) -> Result<Value, String> {
+    into_list(value).into_iter().map(parse_literal).collect()
+}
+
+/// Takes a field's value. Null is an error, because it would drop the field from the condition.
+fn take_value(name: &Value, part: &mut Value) -> Result<Value, String> {
+    let name = name.as_str().unwrap_or_default();
+    match std::mem::take(part) {
+        Value::Null => Err(format!(
+            "a value after `{name}`; quote `null`, `~`, and a string that contains a comma"
+        )),
+        value => Ok(value),
+    }
+}
+
 fn expand_bounds(value: Value) -> Value {
-    match value {
-        Value::Number(_) => {
-            Mapping::from_iter([("min".into(), value.clone()), ("max".into(), value)]).into()
-        }
-        expand_bounds => expand_bounds,
+    match value.is_number() {
+        true => Mapping::from_iter([("min".into(), value.clone()), ("max".into(), value)]).into(),
+        false => value,
     }
 }
 
@@ -123,15 +142,15 @@ fn parse_node_name(part: &str, value: Value) -> Result<Value, String> {
 }
 
 /// Converts a condition of `window.coracle.holds` to JSON.
-fn holds_to_json(value: &Value) -> Result<String, String> {
+fn holds_to_json(value: Value) -> Result<String, String> {
     let is_known = |(name, query): (&Value, &Value)| match name.as_str() {
         Some("clients" | "messages") => query.is_sequence(),
         Some("keys" | "leases" | "watches" | "log" | "state" | "events") => query.is_mapping(),
         _ => false,
     };
     match value.as_mapping() {
-        Some(holds_to_json) if !holds_to_json.is_empty() && holds_to_json.iter().all(is_known) => {
-            as_json(value)
+        Some(queries) if !queries.is_empty() && queries.iter().all(is_known) => {
+            as_json(value, Decimals::Strings)
         }
         _ => Err("for holds {keys: {prefix: /a, count: 2}}, or the same with leases, watches, \
                   log, state or events, or {clients: [{id: 11, status: holding}]}"

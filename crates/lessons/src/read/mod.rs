@@ -5,7 +5,8 @@
 //! |---|---|
 //! | this file | the structure of a lesson: front matter, introduction, steps |
 //! | [`text`] | CommonMark as a tree with few kinds of nodes |
-//! | [`options`] | the YAML of front matter and blocks |
+//! | [`options`] | the options of front matter and blocks |
+//! | [`yaml`] | YAML whose scalars keep their spelling |
 //! | [`yaml_cost`] | limits for the nesting and the aliases of YAML |
 //! | [`task`] | the `coracle` block |
 //! | [`challenge`] | the moves of a challenge |
@@ -24,6 +25,7 @@ mod question;
 mod script;
 mod task;
 mod text;
+mod yaml;
 mod yaml_cost;
 
 use std::fmt;
@@ -34,7 +36,7 @@ use self::options::Options;
 pub use self::question::question;
 pub use self::script::parse_script;
 use self::text::{Block, LocatedBlock};
-use crate::lesson::{Entry, Lesson, Step, Text};
+use crate::lesson::{Entry, Lesson, Step, Text, plain_text};
 use crate::sketch::Sketch;
 
 /// The maximum size of a lesson. Lessons have only a few pages.
@@ -44,6 +46,9 @@ const FORMAT: u64 = 2;
 const MINUTES_MAX: u64 = 240;
 const MISSING_FRONT_MATTER: &str = "a lesson begins with `---`, `title: …`, `minutes: 10`, `about: \
                             one sentence`, `---`, each on its own line";
+/// Front matter that other Markdown tools use. The site does not show it.
+const IGNORED_OPTIONS: [&str; 7] =
+    ["author", "authors", "date", "keywords", "lang", "license", "tags"];
 const MISSING_STEP_ID: &str =
     "this heading gives no name for links: add a ```coracle block with `#| step: …`";
 
@@ -87,6 +92,8 @@ pub fn read(markdown: &str) -> Result<Lesson, Vec<Problem>> {
 struct LessonParser {
     lesson: Lesson,
     has_front_matter: bool,
+    /// The line of front matter without a `title`, until a `# Title` supplies one.
+    missing_title: Option<usize>,
     format: Option<u64>,
     /// The line of the current step's heading, and whether its `coracle` block has been read.
     step: Option<(usize, bool)>,
@@ -102,6 +109,7 @@ impl LessonParser {
                 self.has_front_matter = true;
                 self.parse_front_matter(line, &yaml);
             }
+            Block::Title(title) => self.push_title(line, title),
             Block::StepHeading(title) => {
                 self.end_step();
                 self.step = Some((line, false));
@@ -110,6 +118,18 @@ impl LessonParser {
             Block::Coracle(code) => self.parse_task(line, &code),
             Block::StarterCode(code) => self.starter_code.push(code),
             Block::Text(text) => self.current_text().push(text),
+        }
+    }
+
+    /// Handles a `# Title`, which supplies the front matter's title, repeats it, or is a subtitle.
+    fn push_title(&mut self, line: usize, title: Vec<Text>) {
+        let words = plain_text(&title).trim().to_owned();
+        if self.step.is_some() || words.is_empty() {
+            self.problems.push(Problem::new(line, text::HEADING_USAGE));
+        } else if self.missing_title.take().is_some() {
+            self.lesson.title = words;
+        } else if !words.eq_ignore_ascii_case(&self.lesson.title.replace('`', "")) {
+            self.lesson.intro.push(Text::Element("h4".to_owned(), title));
         }
     }
 
@@ -127,9 +147,12 @@ impl LessonParser {
             Ok(options) => options,
             Err(problem) => return self.problems.push(problem),
         };
-        let mut text = |name| options.take(name, options::parse_string, &mut self.problems);
-        self.lesson.title = text("title").unwrap_or_default();
-        self.lesson.about = text("about").unwrap_or_default();
+        options.ignore(&IGNORED_OPTIONS);
+        self.missing_title = (!options.has("title")).then_some(line + 1);
+        let title = options.take_optional("title", options::parse_string, &mut self.problems);
+        self.lesson.title = title.unwrap_or_default();
+        let about = options.take("about", options::parse_string, &mut self.problems);
+        self.lesson.about = about.unwrap_or_default();
         let minutes = |value: Value| match value.as_u64() {
             Some(minutes) if (1..=MINUTES_MAX).contains(&minutes) => Ok(minutes as u32),
             _ => Err(format!("a number from 1 to {MINUTES_MAX}, for example 10")),
@@ -148,7 +171,7 @@ impl LessonParser {
             known.ok_or_else(|| format!("1 or {FORMAT}; a higher one needs a newer Coracle"))
         };
         self.format = options.take_optional("format", format, &mut self.problems);
-        let known = "title, minutes, about, format, part, takeaways, sketches";
+        let known = "title, minutes, about, format, part, takeaways, sketches, author";
         options.reject_unknown(known, &mut self.problems);
     }
 
@@ -210,6 +233,7 @@ impl LessonParser {
 
     fn finish(mut self) -> Result<Lesson, Vec<Problem>> {
         self.end_step();
+        self.problems.extend(self.missing_title.map(|it| Problem::new(it, "`title` is missing")));
         if !self.has_front_matter {
             self.problems.push(Problem::new(1, MISSING_FRONT_MATTER));
         } else if self.lesson.steps.is_empty() {
@@ -257,5 +281,7 @@ pub fn read_to_json(markdown: &str) -> String {
     })
 }
 
+#[cfg(test)]
+mod spelling_tests;
 #[cfg(test)]
 mod tests;

@@ -4,10 +4,9 @@ use serde::de::DeserializeOwned;
 use yaml_serde::{Mapping, Value};
 
 use super::Problem;
+use super::yaml::{self, Decimals};
 
-/// The hint appended to YAML syntax errors, which are often caused by missing quotes.
-const QUOTING_HINT: &str = "quote a string if it contains `: ` or ` #`, or starts with one of `` ` \
-                      `` `{` `[` `*` `&` `%` `@` `-`";
+const STRING_USAGE: &str = "a string; quote `null`, `~`, `true`, `false` and a leading `#`";
 
 /// The options of a YAML block that have not been consumed yet.
 pub(super) struct Options {
@@ -20,22 +19,18 @@ pub(super) struct Options {
 impl Options {
     /// Reads YAML that begins at the line `first_line` of the lesson.
     pub(super) fn read(first_line: usize, yaml: &str) -> Result<Options, Problem> {
-        let too_costly =
-            |expected| Problem::new(first_line, format!("this block takes {expected}"));
-        super::yaml_cost::check(yaml).map_err(too_costly)?;
-
-        let parsed: Result<Option<Mapping>, _> = yaml_serde::from_str(yaml);
-        let values = parsed.map_err(|error| {
-            let line = error.location().map_or(first_line, |it| first_line + it.line() - 1);
-            Problem::new(line, format!("this is not valid YAML: {error}; {QUOTING_HINT}"))
-        })?;
+        let values = match yaml::parse(first_line, yaml)? {
+            Value::Mapping(values) => values,
+            Value::Null => Mapping::new(),
+            _ => return Err(Problem::new(first_line, "write each option as `name: value`")),
+        };
         let name = |(number, line): (usize, &str)| {
             let is_option = !line.starts_with([' ', '-', '#']);
             let (name, _) = line.split_once(':').filter(|_| is_option)?;
             Some((name.trim().to_owned(), first_line + number))
         };
         let lines = yaml.lines().enumerate().filter_map(name).collect();
-        Ok(Options { lines, first_line, values: values.unwrap_or_default() })
+        Ok(Options { lines, first_line, values })
     }
 
     fn line(&self, name: &str) -> usize {
@@ -74,6 +69,11 @@ impl Options {
         read(value).map_err(|expected| problems.push(wrong(expected))).ok()
     }
 
+    /// Removes options that have no effect.
+    pub(super) fn ignore(&mut self, names: &[&str]) {
+        self.values.retain(|name, _| name.as_str().is_none_or(|name| !names.contains(&name)));
+    }
+
     /// Reports the remaining options as unknown.
     pub(super) fn reject_unknown(self, known: &str, problems: &mut Vec<Problem>) {
         for name in self.values.keys() {
@@ -84,19 +84,22 @@ impl Options {
     }
 }
 
-/// Converts a YAML string or number to a string.
+/// Converts a YAML string or number to a string that is not blank.
 pub(super) fn parse_string(value: Value) -> Result<String, String> {
-    match value {
-        Value::String(text) if !text.trim().is_empty() => Ok(text),
-        Value::Number(number) => Ok(number.to_string()),
-        _ => Err("a string".to_owned()),
-    }
+    let text = yaml::spelling(&value).filter(|text| !value.is_bool() && !text.trim().is_empty());
+    text.ok_or_else(|| STRING_USAGE.to_owned())
+}
+
+/// Converts data, such as a key's value, to a string. It may be empty, or a word such as `true`.
+pub(super) fn parse_literal(value: Value) -> Result<String, String> {
+    yaml::spelling(&value).ok_or_else(|| STRING_USAGE.to_owned())
 }
 
 /// Encodes a value as JSON. Fails if a key is a list, a mapping or `null`, which JSON does not
 /// allow.
-pub(super) fn as_json(value: &Value) -> Result<String, String> {
-    serde_json::to_string(value).map_err(|_| "a word before each `:`".to_owned())
+pub(super) fn as_json(value: Value, decimals: Decimals) -> Result<String, String> {
+    serde_json::to_string(&yaml::without_spellings(value, decimals))
+        .map_err(|_| "a word before each `:`".to_owned())
 }
 
 /// Returns the elements of a YAML list. Any other value is wrapped in a single-element list.
@@ -109,5 +112,6 @@ pub(super) fn into_list(value: Value) -> Vec<Value> {
 
 /// Deserializes a value into one of this crate's types. The error describes what is wrong.
 pub(super) fn deserialize<T: DeserializeOwned>(value: Value) -> Result<T, String> {
+    let value = yaml::without_spellings(value, Decimals::Numbers);
     yaml_serde::from_value(value).map_err(|error| error.to_string())
 }

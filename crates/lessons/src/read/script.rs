@@ -5,6 +5,7 @@ use yaml_serde::{Mapping, Value};
 use super::condition::parse_condition;
 use super::options::{as_json, into_list, parse_string};
 use super::text::{is_client, is_node, terminate_txn_input, valid_node_names};
+use super::yaml::Decimals;
 use crate::script::{Command, Instruction, NODE_PLACEHOLDERS};
 
 /// The maximum virtual time by which one `run` instruction can advance the cluster.
@@ -154,7 +155,9 @@ fn parse_action(name: &str, value: Value) -> Result<String, String> {
         .map(|(part, signature)| action_argument(part, signature));
     let mut parts = parts.collect::<Option<Vec<Value>>>().ok_or_else(wrong)?;
     let value = if signature.len() > 1 { Value::Sequence(parts) } else { parts.remove(0) };
-    as_json(&Value::Mapping([(Value::String(name.to_owned()), value)].into_iter().collect()))
+    // A client's keys and values are strings, and none of its settings is a decimal.
+    let decimals = if *signature == "C" { Decimals::Strings } else { Decimals::Numbers };
+    as_json(Mapping::from_iter([(name.into(), value)]).into(), decimals)
 }
 
 /// Validates one argument of an action against its signature letter. Node names are returned as
@@ -172,7 +175,7 @@ fn action_argument(value: Value, signature: char) -> Option<Value> {
         'R' => matches!(value.as_str(), Some("log_check" | "sync")).then_some(value),
         'F' => value.as_f64().is_some().then_some(value),
         'B' => value.is_bool().then_some(value),
-        'T' => (value == Value::Bool(true)).then_some(value),
+        'T' => (value.as_bool() == Some(true)).then_some(value),
         'G' => {
             let Value::Sequence(groups) = value else { return None };
             let groups = groups.into_iter().map(|group| all_nodes(group).map(Value::Sequence));

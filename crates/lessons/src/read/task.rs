@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use yaml_serde::Value;
 
 use super::condition::parse_condition;
-use super::options::{Options, deserialize, into_list, parse_string};
+use super::options::{Options, deserialize, into_list, parse_literal, parse_string};
 use super::script::parse_script;
 use super::text::parse_inline;
 use super::{Problem, challenge, exercise, json};
@@ -131,7 +131,7 @@ fn parse_incident(value: Value) -> Result<BTreeMap<String, Vec<String>>, String>
     let Value::Mapping(details) = value else { return Err(usage()) };
     let detail = |(name, choices)| {
         let choices: Vec<String> =
-            into_list(choices).into_iter().map(parse_string).collect::<Result<_, _>>()?;
+            into_list(choices).into_iter().map(parse_literal).collect::<Result<_, _>>()?;
         if choices.is_empty() { Err(usage()) } else { Ok((parse_string(name)?, choices)) }
     };
     details.into_iter().map(detail).collect()
@@ -238,9 +238,9 @@ struct Tuning {
 fn parse_setup(mut value: Value) -> Result<String, String> {
     // Seeds are passed as strings, because JavaScript numbers are exact only up to 2^53.
     if let Some(seed) = value.get_mut("seed")
-        && let Ok(text) = parse_string(seed.clone())
+        && let Some(number) = seed.as_u64()
     {
-        *seed = Value::String(text);
+        *seed = Value::String(number.to_string());
     }
     let example = "{nodes: 3, seed: \"7\"}";
     let setup: Setup = deserialize(value).map_err(|error| format!("{example}; {error}"))?;
@@ -288,7 +288,9 @@ fn parse_prediction(value: Value) -> Result<Prediction, String> {
     let why = parts.remove("why").map(parse_inline_text).transpose()?.unwrap_or_default();
     let mut part = |name| parts.remove(name).ok_or_else(|| PREDICT_USAGE.to_owned());
     let question = parse_inline_text(part("question")?)?;
-    let choices: Vec<Vec<Text>> = parse_inline_texts(part("choices")?)?;
+    let choice = |value| parse_inline_text(parse_literal(value)?.into());
+    let choices: Vec<Vec<Text>> =
+        into_list(part("choices")?).into_iter().map(choice).collect::<Result<_, _>>()?;
     let expected = part("right")?.as_u64().unwrap_or(0) as usize;
     if choices.len() < 2 || !(1..=choices.len()).contains(&expected) || !parts.is_empty() {
         return Err(format!("{PREDICT_USAGE}; `right` is the number of a choice, from 1"));

@@ -1,11 +1,12 @@
 //! Converts CommonMark to a tree with a small, safe set of node types.
 //!
-//! HTML in a lesson is treated as plain text, and link URLs can only navigate to a page.
+//! HTML in a lesson is plain text, except that comments are dropped. Link URLs can only navigate to
+//! a page.
 
 use pulldown_cmark::{CodeBlockKind, CowStr, Event, HeadingLevel, Options, Parser, Tag};
 
-use super::Problem;
 use super::script::parse_script;
+use super::{Problem, yaml};
 use crate::lesson::{Text, plain_text};
 use crate::script::{Command, Instruction, NODE_NAMES};
 
@@ -17,10 +18,16 @@ const INVALID_IMAGE_URL: &str = "the address of an image is https://…, a path 
                       lesson such as images/log.png, or data:image/png;base64,…";
 const MISSING_ALT_TEXT: &str =
     "an image needs alt text for readers who cannot see it: ![what it shows](…)";
+const STRAY_OPTIONS: &str = "learners would see these `#|` options: put them between ```coracle \
+                             and ```, unindented, and close any block or HTML before it";
+pub(super) const HEADING_USAGE: &str = "headings are `## …` for a step, and `### …` and `#### …` \
+                                        in its text; `# …` is the title, before the first step";
 
 /// A top-level block of a lesson.
 pub(super) enum Block {
     FrontMatter(String),
+    /// A first-level heading.
+    Title(Vec<Text>),
     /// The heading of a step.
     StepHeading(String),
     /// The content of a `coracle` block.
@@ -49,12 +56,16 @@ enum ElementKind {
     Image(String),
     /// A code block with its language.
     Code(String),
+    Html,
+    Title,
     StepHeading,
     FrontMatter,
 }
 
 /// Splits a lesson into its blocks, in order.
 pub(super) fn parse_blocks(markdown: &str, problems: &mut Vec<Problem>) -> Vec<LocatedBlock> {
+    let markdown =
+        &markdown.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n");
     let options = Options::ENABLE_TABLES | Options::ENABLE_YAML_STYLE_METADATA_BLOCKS;
     let mut builder = TreeBuilder { blocks: Vec::new(), open_elements: Vec::new(), problems };
     let (mut line, mut offset) = (1, 0);
@@ -94,6 +105,7 @@ impl TreeBuilder<'_> {
         match event {
             Event::Start(tag) => self.start(tag, line),
             Event::End(_) => self.end(),
+            Event::InlineHtml(html) if html.starts_with("<!--") => {}
             Event::Text(text) | Event::Html(text) | Event::InlineHtml(text) => {
                 self.push_plain(&text)
             }
@@ -117,9 +129,11 @@ impl TreeBuilder<'_> {
         }
         let kind = match tag {
             Tag::MetadataBlock(_) => ElementKind::FrontMatter,
+            Tag::HtmlBlock => ElementKind::Html,
             Tag::Heading { level, .. } => self.heading(level, line),
             Tag::CodeBlock(CodeBlockKind::Fenced(language)) => {
-                ElementKind::Code(language.into_string())
+                // Quarto and Pandoc write `{coracle}` and `{.coracle}`.
+                ElementKind::Code(language.to_lowercase().replace(['{', '}', '.', ','], " "))
             }
             Tag::CodeBlock(CodeBlockKind::Indented) => ElementKind::Code(String::new()),
             Tag::Link { dest_url, .. } => ElementKind::Link(self.validate_link(dest_url, line)),
@@ -147,13 +161,12 @@ impl TreeBuilder<'_> {
 
     fn heading(&mut self, level: HeadingLevel, line: usize) -> ElementKind {
         match level {
+            HeadingLevel::H1 if self.open_elements.is_empty() => ElementKind::Title,
             HeadingLevel::H2 if self.open_elements.is_empty() => ElementKind::StepHeading,
             HeadingLevel::H3 => ElementKind::Element("h4"),
             HeadingLevel::H4 => ElementKind::Element("h5"),
             _ => {
-                let text = "headings are `## …` for a step, `### …` and `#### …` in its text; the \
-                            lesson's own title goes in the front matter";
-                self.report_error(line, text);
+                self.report_error(line, HEADING_USAGE);
                 ElementKind::Element("h5")
             }
         }
@@ -214,26 +227,66 @@ impl TreeBuilder<'_> {
                 let row = Text::Element("tr".to_owned(), children);
                 return self.push_element("thead", vec![row], line);
             }
-            ElementKind::Element(name) => return self.push_element(name, children, line),
-            ElementKind::StepHeading => Block::StepHeading(plain_text(&children)),
-            ElementKind::FrontMatter => Block::FrontMatter(plain_text(&children)),
-            ElementKind::Code(language) => {
-                let code = plain_text(&children);
-                let mut words = language.split_whitespace();
-                match (words.next(), words.next(), words.next()) {
-                    (Some("coracle"), None, None) if self.open_elements.is_empty() => {
-                        Block::Coracle(code)
+            ElementKind::Element(name) => {
+                for child in &children {
+                    if let Text::Plain(text) = child {
+                        self.reject_stray_options(text, line);
                     }
-                    (Some("js"), Some("start"), None) if self.open_elements.is_empty() => {
-                        Block::StarterCode(code)
-                    }
-                    (Some("etcdctl"), node, None) => {
-                        return self.push_command_buttons(&code, node, line);
-                    }
-                    (Some("act"), None, None) => return self.push_action_buttons(&code, line),
-                    _ => return self.push_element("pre", vec![Text::Plain(code)], line),
                 }
+                return self.push_element(name, children, line);
             }
+            ElementKind::Html => return self.push_html(&plain_text(&children), line),
+            ElementKind::Code(info) => return self.push_code(&info, plain_text(&children), line),
+            ElementKind::Title => Block::Title(children),
+            ElementKind::StepHeading => Block::StepHeading(plain_text(&children).trim().to_owned()),
+            ElementKind::FrontMatter => Block::FrontMatter(plain_text(&children)),
+        };
+        self.blocks.push(LocatedBlock { line, block });
+    }
+
+    /// Reports a `coracle` block that was not recognised as one, and so would give away a solution.
+    fn reject_stray_options(&mut self, text: &str, line: usize) {
+        let is_option = |at: &usize| {
+            let rest = text[at + "#|".len()..].trim_start();
+            rest.starts_with("step:") || rest.starts_with("solution:")
+        };
+        if text.match_indices("#|").any(|(at, _)| is_option(&at)) {
+            self.report_error(line, STRAY_OPTIONS);
+        }
+    }
+
+    /// Adds a block of HTML as a paragraph, without its comments.
+    fn push_html(&mut self, mut html: &str, line: usize) {
+        let mut shown = String::new();
+        while let Some((before, comment)) = html.split_once("<!--") {
+            let Some((_, after)) = comment.split_once("-->") else {
+                return self.report_error(line, "this comment has no end: close it with `-->`");
+            };
+            shown += before;
+            html = after;
+        }
+        shown += html;
+        if !shown.trim().is_empty() {
+            self.reject_stray_options(&shown, line);
+            self.push_element("p", vec![Text::Plain(shown)], line);
+        }
+    }
+
+    /// Adds a code block. `info` holds the words after its opening fence.
+    fn push_code(&mut self, info: &str, code: String, line: usize) {
+        let is_top_level = self.open_elements.is_empty();
+        let words = Vec::from_iter(info.split_whitespace());
+        // A `markdown` block may quote a lesson.
+        if !matches!(words[..], ["markdown" | "md"]) && (words != ["coracle"] || !is_top_level) {
+            self.reject_stray_options(&code, line);
+        }
+        let block = match words[..] {
+            ["coracle"] if is_top_level => Block::Coracle(code),
+            ["js" | "javascript", "start"] if is_top_level => Block::StarterCode(code),
+            ["etcdctl"] => return self.push_command_buttons(&code, None, line),
+            ["etcdctl", node] => return self.push_command_buttons(&code, Some(node), line),
+            ["act"] => return self.push_action_buttons(&code, line),
+            _ => return self.push_element("pre", vec![Text::Plain(code)], line),
         };
         self.blocks.push(LocatedBlock { line, block });
     }
@@ -241,27 +294,23 @@ impl TreeBuilder<'_> {
     /// Parses an `act` block, which has one label and action per line.
     fn push_action_buttons(&mut self, code: &str, line: usize) {
         let mut buttons = Vec::new();
-        for (number, text) in code.lines().enumerate() {
+        for (text, line) in code.lines().zip(line + 1..).filter(|(it, _)| !it.trim().is_empty()) {
+            let wrong = |expected: &str| Problem::new(line, format!("this line takes {expected}"));
             let read = || {
-                let (label, action) =
-                    text.split_once(": ").ok_or_else(|| ACTION_USAGE.to_owned())?;
-                super::yaml_cost::check(action)?;
-
-                let action = yaml_serde::from_str(action).map_err(|error| error.to_string())?;
-                Ok::<_, String>((label.to_owned(), parse_script(action)?))
+                let (label, action) = text.split_once(": ").ok_or_else(|| wrong(ACTION_USAGE))?;
+                let script = parse_script(yaml::parse(line, action)?).map_err(|it| wrong(&it))?;
+                Ok((label.to_owned(), script))
             };
             match read() {
                 Ok(button) => buttons.push(button),
-                Err(expected) => {
-                    self.report_error(line + 1 + number, &format!("this line takes {expected}"))
-                }
+                Err(problem) => self.problems.push(problem),
             }
         }
         self.push_node(Text::Buttons(buttons), line);
     }
 
     /// Parses an `etcdctl` block, which has one command per line. The lines after `txn` are its
-    /// input.
+    /// input. A shell's prompts and comments are dropped.
     fn push_command_buttons(&mut self, code: &str, node: Option<&str>, line: usize) {
         if let Some(name) = node.filter(|name| !is_node(name)) {
             return self.report_error(
@@ -273,9 +322,13 @@ impl TreeBuilder<'_> {
         for text in code.lines() {
             match commands.last_mut().filter(|last| last.line.starts_with("txn")) {
                 Some(txn) => txn.input.push(text.to_owned()),
-                None if text.trim().is_empty() => {}
+                None if text.trim().is_empty() || text.trim().starts_with('#') => {}
                 None => commands.push(Command {
-                    line: text.trim().trim_start_matches("etcdctl ").to_owned(),
+                    line: text
+                        .trim()
+                        .trim_start_matches("$ ")
+                        .trim_start_matches("etcdctl ")
+                        .to_owned(),
                     node: node.map(str::to_owned),
                     input: Vec::new(),
                 }),
